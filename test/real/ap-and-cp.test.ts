@@ -39,7 +39,7 @@ describe.concurrent("the example ap-and-cp", () => {
     });
   });
 
-  test("the availability-versus-consistency example prints and saves a timeline of a partition for each mode", async () => {
+  test("the availability-versus-consistency example prints and saves a partition timeline for both modes", async () => {
     using out = new OutputFolder();
     await using example = new OsProcess([...AS_SCRIPT, "--once", "--out", out.path]);
     expect(await example.ended(), example.output).toBe(0);
@@ -64,7 +64,7 @@ describe.concurrent("the example ap-and-cp", () => {
     for (const { token } of cp.holdings) expect(example.output).toContain(`with token ${token}`);
   });
 
-  test("the availability-versus-consistency example keeps a name holder on the majority side until Ctrl-C", async () => {
+  test("the availability-versus-consistency example keeps its job running on the majority side until Ctrl-C", async () => {
     using out = new OutputFolder();
     await using example = new OsProcess([programOf(MAIN), "--out", out.path]);
     await example.says("Round 3");

@@ -88,7 +88,7 @@ test.each([
   [{ ttlMs: 49 }, "leases.ttlMs"],
   [{ ttlMs: 1_000.5 }, "ttlMs"],
   [{ ttl: 1_000 }, "ttl"],
-])("the in-memory lease store rejects the options %o", (options, path) => {
+])("the in-memory lease store rejects the invalid options %o", (options, path) => {
   const make = (): unknown => memoryLeases(options as { ttlMs: number });
   expect(make).toThrow(InvalidArgumentError);
   expect(make).toThrow(expect.objectContaining({ path }));

@@ -26,7 +26,7 @@ describeUnless(reason, "the model of strict names", () => {
     expect(complaintOf(SOUND, found)).toBeUndefined();
   });
 
-  test("the Spin model checker finds two lease holders if a recovering server resumes grants after one renewal", () => {
+  test("the Spin model checker finds two lease holders if a recovering server resumes granting too early", () => {
     expect(complaintOf(EARLY_END, search(MODEL, EARLY_END))).toBeUndefined();
   });
 

@@ -163,8 +163,11 @@ describeWith("node", "on the newest LTS release of Node.js", (node) => {
     ["channels", () => [], { line: "ann: hi", code: 1012 }],
     ["channels-client", () => [], { status: "stale" }],
     ["testing", () => [], { answer: 42, seeds: 1 }],
-  ])("the program %s.mjs works with the installed package", async ([name, words, result], { expect }) => {
-    const { stdout } = await run(node, [`${name}.mjs`, nats.url, ...words()], { cwd: project, ...LIMITED });
-    expect(JSON.parse(stdout)).toEqual(result);
-  });
+  ])(
+    "the smoke test program %s.mjs runs against the installed npm package",
+    async ([name, words, result], { expect }) => {
+      const { stdout } = await run(node, [`${name}.mjs`, nats.url, ...words()], { cwd: project, ...LIMITED });
+      expect(JSON.parse(stdout)).toEqual(result);
+    },
+  );
 });

@@ -441,7 +441,7 @@ describe.concurrent("programs that use the installed package", () => {
     ["redis", () => redis.url],
     ["jetstream", () => nats.url],
   ])(
-    "the installed package grants a strict name to one holder at a time, with increasing tokens: %s",
+    "the installed package grants a lease-backed name to one holder at a time, with increasing tokens: %s",
     async (kind, address) => {
       const result = await node("leases.mjs", nats.url, kind, address());
       expect(result).toEqual({ whileHeld: "NAME_TAKEN", isTokenHigher: true });

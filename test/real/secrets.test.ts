@@ -176,7 +176,9 @@ test.each<Place>([
   ["tls.keyFile", (keyFile) => tlsOptionsFor({ keyFile }, ["localhost"])],
   ["host.store", (store) => served.node.host(rollcall.defineObject("t", Account.definition), { store })],
   ["the address of a call", (to) => served.node.call(to, 1)],
-])("the error for an invalid %s does not reveal a secret", (_, use) => expectNoLeak(use, VALUES));
+])("the error for an invalid configuration value (%s) does not reveal a secret", (_, use) =>
+  expectNoLeak(use, VALUES),
+);
 
 test.each([
   ..."NATS_URL NATS_CREDS REDIS_URLS LOG_LEVEL".split(" "),
@@ -441,7 +443,7 @@ test.each([
   ['must be an email (was "abcdefghijk...")', "abcdefghijklmnop", 'must be an email (was "(hidden)...")'],
   ["must be positive, not 0", 0, "must be positive, not 0"],
   ["hunter2-x is too weak", { password: "hunter2-x" }, "(hidden) is too weak"],
-])("redact() removes the rejected input from the error message %s", (message, value, expected) => {
+])("the rejected input is redacted from the validation message: %s", (message, value, expected) => {
   expect(redact(message, value)).toBe(expected);
 });
 
@@ -452,7 +454,7 @@ test.each([
   ["Quantity must be at least 1", "Quantity surveying"],
   ["must be below 1000", 1000],
   ["must end with @example.com", "example.com"],
-])("redact() leaves the message %s unchanged for the input %s", (message, input) => {
+])('redacting the validation message "%s" changes nothing when the input was "%s"', (message, input) => {
   expect(readIssue({ message }, input).expected).toBe(message);
 });
 

@@ -106,7 +106,7 @@ test.each<[words: string[], message: string]>([
   [["--seed"], "--seed"],
   [["--speed", "5"], "--speed"],
   [["s17"], "s17"],
-])("the simulator rejects the arguments %j, and explains the correct usage", (words, message) => {
+])("the simulator rejects the invalid command-line arguments %j, and prints its usage", (words, message) => {
   expect(() => readOptions(words)).toThrow(message);
   expect(() => readOptions(words)).toThrow("npm run sim -- [options]");
 });
@@ -153,18 +153,21 @@ test("the simulator's --help lists every option", async () => {
 const untimed = (summary: SimulationSummary): unknown =>
   JSON.parse(JSON.stringify({ ...summary, elapsedMs: 0, seedsPerSecond: 0 }));
 
-test.each(NAMES)("the %s simulation gives the same summary in several processes as in one", async (name) => {
-  const { options } = SIMULATION_TIERS[name];
-  const { code, stdout } = await run(...options, "--seeds", "3", "--from", "40", "--jobs", "2", "--json");
-  expect(code).toBe(0);
-  const summary = JSON.parse(stdout) as SimulationSummary;
-  expect(summary).toMatchObject({ seeds: 3, failures: {}, violations: [] });
-  const clock = new VirtualClock();
-  const here = await withSimulationTier(name, (tier) => runSeedBatch({ from: 40, seeds: 3, tier, clock }));
-  expect(untimed(summary)).toEqual(untimed(here));
-});
+test.each(NAMES)(
+  "the simulator (%s mode) gives the same summary in several processes as in one",
+  async (name) => {
+    const { options } = SIMULATION_TIERS[name];
+    const { code, stdout } = await run(...options, "--seeds", "3", "--from", "40", "--jobs", "2", "--json");
+    expect(code).toBe(0);
+    const summary = JSON.parse(stdout) as SimulationSummary;
+    expect(summary).toMatchObject({ seeds: 3, failures: {}, violations: [] });
+    const clock = new VirtualClock();
+    const here = await withSimulationTier(name, (tier) => runSeedBatch({ from: 40, seeds: 3, tier, clock }));
+    expect(untimed(summary)).toEqual(untimed(here));
+  },
+);
 
-test.each(NAMES)("the %s simulation gives the same run for one seed in two processes", async (name) => {
+test.each(NAMES)("the simulator (%s mode) gives the same run for one seed in two processes", async (name) => {
   const hashOf = (seed: string) =>
     withSimulationTier(name, async (tier) => (await tier.run(tier.generate(seed))).hash);
   const { code, stdout } = await run(...SIMULATION_TIERS[name].options, "--seed", "s7", "--json");
@@ -192,7 +195,7 @@ test.each([
   { name: "shell", fault: "crash", ...LATE },
   { name: "leases", fault: "clock runs at 0.3", ...SLOW },
 ] as const)(
-  "the $name simulation shrinks a failing scenario to a smaller one with the same failure",
+  "the simulator ($name mode) shrinks a failing scenario to a smaller one with the same failure",
   async ({ fault, invariant, kinds, name, plan, seen }) => {
     const expectReport = async <P extends AnySimulationPlan>(tier: SimulationTier<P>): Promise<void> => {
       const report = await buildFailureReport(tier.parse(JSON.stringify(plan)), tier);

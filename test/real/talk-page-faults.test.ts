@@ -34,11 +34,11 @@ async function startTalk(cluster: string): Promise<Talk> {
 }
 
 test.each([
-  { tunnels: "refuse", signal: "SIGKILL", own: "talk-1", next: "talk-2" },
-  { tunnels: "hold", signal: "SIGSTOP", own: "talk-2", next: "talk-3" },
+  ["killed", { tunnels: "refuse", signal: "SIGKILL", own: "talk-1", next: "talk-2" }],
+  ["frozen", { tunnels: "hold", signal: "SIGSTOP", own: "talk-2", next: "talk-3" }],
 ] as const)(
-  "the conference talk demo page without WebSockets ($tunnels) fails over when its node gets $signal",
-  async ({ next, own, signal, tunnels }) => {
+  "the conference talk demo page fails over without WebSockets when its node is %s",
+  async (_label, { next, own, signal, tunnels }) => {
     await using network = await HttpOnlyProxy.start(tunnels);
     const problems = new PageErrors();
     const proxy = { server: network.url, bypass: "<-loopback>" };

@@ -3,7 +3,7 @@ import { expect, inject, test } from "vitest";
 import { isPublicOnly } from "../../scripts/test-target.ts";
 import { startNode } from "../../src/index.ts";
 
-test("a test that imports only public entry points runs against the built bundle, unless run on the sources", async () => {
+test("a test that imports only the public API runs against the built bundle, unless source mode is selected", async () => {
   const { stack } = await startNode({ cluster: "" }).catch((error) => error);
   expect(stack).toMatch(
     inject("isBuilt") ? /parseOptions .*\/dist\/chunks\// : /parseOptions .*\/src\/node\//,
@@ -11,9 +11,9 @@ test("a test that imports only public entry points runs against the built bundle
 });
 
 test.each([
-  ["../support/service-fixture.ts", true],
-  ["../support/shells.ts", false],
-  ["../unit/features/objects/alarms.test.ts", false],
-])("the test setup detects whether %s imports only public entry points (expected: %s)", (file, expected) => {
+  ["a helper imports only the public API", "../support/service-fixture.ts", true],
+  ["a helper imports internal modules", "../support/shells.ts", false],
+  ["a test file imports internal modules", "../unit/features/objects/alarms.test.ts", false],
+])("the test setup detects that %s", (_label, file, expected) => {
   expect(isPublicOnly(fileURLToPath(new URL(file, import.meta.url)))).toBe(expected);
 });

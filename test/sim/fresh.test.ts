@@ -50,7 +50,7 @@ describe.each(TIER_CONFIGS)("simulator tier $name", ({ name, folder, freshSeeds 
 
   const regressions = new URL(folder, import.meta.url);
   test.each(readdirSync(regressions).filter((file) => file.endsWith(".json")))(
-    "the simulation passes the saved regression scenario %s",
+    "the simulator replays a saved scenario of a fixed bug without failing (%s)",
     async (file) => {
       const text = readFileSync(new URL(file, regressions), "utf8");
       await withSimulationTier(name, (tier) => replayPlan(tier, text));

@@ -44,7 +44,7 @@ describe("the repository follows its style rules", () => {
     expect(ALLOWED.filter(({ file, what, reason }) => !isNeeded(file, what) || reason === "")).toEqual([]);
   });
 
-  test("api/inside.ts exports only a limited number of internals, each used by an add-on", () => {
+  test("the module that exposes internals to add-ons has a limited number of exports, all of them used", () => {
     const { staticExports } = parseSync(INSIDE, readFileSync(join(root, INSIDE), "utf8")).module;
     const names = staticExports.flatMap(({ entries }) => entries.map(({ exportName }) => exportName.name));
     const importing = library.filter(({ source }) => source.includes("/api/inside.ts"));
@@ -155,51 +155,140 @@ describe("style checker", () => {
     ["file length", `${lines(FILE_LINES + 1)}f();`],
     ["function length", `const f = () => {${lines(FUNCTION_LINES + 1)}};`],
     ["function length", `class A { method() {${lines(FUNCTION_LINES + 1)}} }`],
-  ])("the code style checker reports the violation %s (case %#)", (what, source) => {
+  ])('the code style checker flags source code that breaks its "%s" rule (case %#)', (what, source) => {
     expect(
       findViolations("src/kernel/planted.ts", source, "library").map((violation) => violation.what),
     ).toContain(what);
   });
 
-  test.each<[string, string, string]>([
-    ["import upward, kernel -> bus", "src/kernel/a.ts", 'import { a } from "../bus/port.ts";'],
-    ["import upward, kernel -> bus", "src/kernel/a.ts", 'import type { A } from "../bus/port.ts";'],
-    ["import upward, kernel -> bus", "src/kernel/a.ts", 'export { A } from "../bus/nats/client.ts";'],
-    ["import upward, bus -> node", "src/bus/nats/a.ts", 'const a = await import("../../node/a.ts");'],
-    ["import upward, bus -> node", "src/bus/a.ts", 'type A = import("../node/a.ts").A;'],
-    ["import upward, node -> (top)", "src/node/a.ts", 'import { a } from "../index.ts";'],
+  test.each<[string, string, string, string]>([
     [
+      "an import from a higher layer",
+      "import upward, kernel -> bus",
+      "src/kernel/a.ts",
+      'import { a } from "../bus/port.ts";',
+    ],
+    [
+      "a type import from a higher layer",
+      "import upward, kernel -> bus",
+      "src/kernel/a.ts",
+      'import type { A } from "../bus/port.ts";',
+    ],
+    [
+      "a re-export from a higher layer",
+      "import upward, kernel -> bus",
+      "src/kernel/a.ts",
+      'export { A } from "../bus/nats/client.ts";',
+    ],
+    [
+      "a dynamic import from a higher layer",
+      "import upward, bus -> node",
+      "src/bus/nats/a.ts",
+      'const a = await import("../../node/a.ts");',
+    ],
+    [
+      "an inline type import from a higher layer",
+      "import upward, bus -> node",
+      "src/bus/a.ts",
+      'type A = import("../node/a.ts").A;',
+    ],
+    [
+      "an internal module that imports the package's entry point",
+      "import upward, node -> (top)",
+      "src/node/a.ts",
+      'import { a } from "../index.ts";',
+    ],
+    [
+      "a core module that imports a feature",
       "import upward, node -> features/objects",
       "src/node/a.ts",
       'import type { A } from "../features/objects/a.ts";',
     ],
-    ["import upward, lease -> drivers/redis", "src/lease/a.ts", 'import { a } from "../drivers/redis/a.ts";'],
-    ["import upward, runtime -> addons/web", "src/runtime/a.ts", 'import { a } from "../addons/web/a.ts";'],
-    ["import upward, node -> api", "src/node/a.ts", 'import type { A } from "../api/a.ts";'],
-    ["import upward, runtime -> api", "src/runtime/a.ts", 'import type { A } from "../api/cluster-node.ts";'],
-    ["import sideways, groups -> global", "src/groups/a.ts", 'import { a } from "../global/a.ts";'],
-    ["import from outside src", "src/cli/a.ts", 'import { a } from "../../tools/sim/a.ts";'],
-    ["import of an add-on, (top) -> cli", "src/index.ts", 'export { a } from "./cli/a.ts";'],
     [
+      "lease code that imports a database driver",
+      "import upward, lease -> drivers/redis",
+      "src/lease/a.ts",
+      'import { a } from "../drivers/redis/a.ts";',
+    ],
+    [
+      "runtime code that imports an add-on",
+      "import upward, runtime -> addons/web",
+      "src/runtime/a.ts",
+      'import { a } from "../addons/web/a.ts";',
+    ],
+    [
+      "node internals that import the public API",
+      "import upward, node -> api",
+      "src/node/a.ts",
+      'import type { A } from "../api/a.ts";',
+    ],
+    [
+      "runtime code that imports the public API",
+      "import upward, runtime -> api",
+      "src/runtime/a.ts",
+      'import type { A } from "../api/cluster-node.ts";',
+    ],
+    [
+      "an import between two folders of the same layer",
+      "import sideways, groups -> global",
+      "src/groups/a.ts",
+      'import { a } from "../global/a.ts";',
+    ],
+    [
+      "source code that imports a development tool",
+      "import from outside src",
+      "src/cli/a.ts",
+      'import { a } from "../../tools/sim/a.ts";',
+    ],
+    [
+      "an entry point that re-exports the CLI",
+      "import of an add-on, (top) -> cli",
+      "src/index.ts",
+      'export { a } from "./cli/a.ts";',
+    ],
+    [
+      "an add-on that imports node internals",
       "import of internals, addons/http -> node",
       "src/addons/http/a.ts",
       'import type { A } from "../../node/a.ts";',
     ],
     [
+      "an add-on that imports an internal API file",
       "import of internals, addons/otel -> api",
       "src/addons/otel/a.ts",
       'import { a } from "../../api/a.ts";',
     ],
     [
+      "an add-on that imports another add-on's entry point",
       "import of internals, addons/otel -> (top)",
       "src/addons/otel/a.ts",
       'import { a } from "../../http.ts";',
     ],
-    ["import of internals, cli -> drivers/s3", "src/cli/a.ts", 'await import("../drivers/s3/a.ts");'],
-    ["import of internals, cli -> lease", "src/cli/doctor/a.ts", 'import { a } from "../../lease/a.ts";'],
-    ["common is in no layer", "src/node/a.ts", 'import { a } from "../common/a.ts";'],
-    ["import from outside src", "src/node/a.ts", 'import { a } from "../../test/a.ts";'],
-  ])('the check of imports between source layers reports the violation "%s"', (what, file, source) => {
+    [
+      "CLI code that imports a driver's internals",
+      "import of internals, cli -> drivers/s3",
+      "src/cli/a.ts",
+      'await import("../drivers/s3/a.ts");',
+    ],
+    [
+      "CLI code that imports lease internals",
+      "import of internals, cli -> lease",
+      "src/cli/doctor/a.ts",
+      'import { a } from "../../lease/a.ts";',
+    ],
+    [
+      "an import from a folder that belongs to no layer",
+      "common is in no layer",
+      "src/node/a.ts",
+      'import { a } from "../common/a.ts";',
+    ],
+    [
+      "source code that imports a test file",
+      "import from outside src",
+      "src/node/a.ts",
+      'import { a } from "../../test/a.ts";',
+    ],
+  ])("the import style check reports %s", (_label, what, file, source) => {
     expect(findViolations(file, source, "library")).toEqual([{ file, what, line: 1 }]);
   });
 
@@ -258,7 +347,7 @@ describe("style checker", () => {
     expect(importCycles(sources)).toEqual([["src/a.ts", "src/b.ts", "src/c.ts"]]);
   });
 
-  test("packagesImported returns package names without their sub-paths", () => {
+  test("the import checker extracts package names without their sub-paths", () => {
     const source =
       'import a from "@nats-io/kv/x"; import "zod/mini"; import "node:fs"; import "./a.ts"; export { b } from "nats";';
     expect(packagesImported("src/a.ts", source)).toEqual(["@nats-io/kv", "zod", "nats"]);

@@ -15,7 +15,7 @@ export function describeGuard(get: Get): void {
     member.connection += 1;
   };
 
-  test.concurrent("a lease server that got no request for half a TTL pauses granting, but keeps its data", async () => {
+  test.concurrent("a lease server that got no request for half a TTL temporarily stops granting leases, but keeps its data", async () => {
     const { ttlMs, harness } = get();
     if (harness.dataLoss === undefined) return;
     const a = await get().member("a");
@@ -31,7 +31,7 @@ export function describeGuard(get: Get): void {
     expect(await (await get().member("b")).take("x")).toBeGreaterThan(token);
   });
 
-  test.concurrent("a lease server keeps its leases and resumes if all sessions renew after an idle period", async () => {
+  test.concurrent("after an idle period, a lease server grants leases again once all existing sessions have renewed", async () => {
     const { ttlMs, harness } = get();
     const [a, b] = [await get().member("a"), await get().member("b")];
     const token = await a.take("x");
@@ -42,7 +42,7 @@ export function describeGuard(get: Get): void {
     expect(await b.acquire("y")).toMatchObject({ kind: "granted" });
   });
 
-  test.concurrent("a lease server grants nothing after an idle period while a session has not renewed", async () => {
+  test.concurrent("after an idle period, a lease server grants no lease while an existing session has not renewed", async () => {
     const { ttlMs, harness } = get();
     if (harness.dataLoss === undefined) return;
     const [a, silent, leaving] = [await get().member("a"), await get().member("b"), await get().member("c")];
@@ -92,7 +92,7 @@ export function describeGuard(get: Get): void {
     },
   );
 
-  test.concurrent("a lease server refuses a recovery request from before its latest restart", async () => {
+  test.concurrent("a lease server ignores a request to finish recovery that was meant for its previous restart", async () => {
     const { harness } = get();
     if (harness.dataLoss === undefined) return;
     const a = await get().member("a");

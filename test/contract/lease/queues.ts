@@ -15,7 +15,7 @@ export function describeQueues(get: Get): void {
     expect(await c.acquire("y", waiting())).toMatchObject({ kind: "granted" });
   });
 
-  test("a client waiting for a lease moves back in the queue when it presents a higher queue number", async () => {
+  test("a client waiting for a lease moves back in the queue if it resends its request with a later queue number", async () => {
     const [a, b, c] = [await get().member("a"), await get().member("b"), await get().member("c")];
     await a.take("x");
     await b.acquire("x", waiting());
@@ -64,7 +64,7 @@ export function describeQueues(get: Get): void {
     expect(await b.acquire("x", waiting(1))).toMatchObject({ kind: "held", ticket: 1, ahead: 0 });
   });
 
-  test("when a client misses its reserved lease, its requests directly behind in the queue are skipped too", async () => {
+  test("a client that fails to take its reserved lease also loses its next consecutive places in the wait queue", async () => {
     const [a, b, c] = [await get().member("a"), await get().member("b"), await get().member("c")];
     await a.take("x");
     for (const claim of [1, 2, 3]) await b.acquire("x", { claim, ticket: 0 });
@@ -117,7 +117,7 @@ export function describeQueues(get: Get): void {
     expect(await a.release("x")).toBe(c.id);
   });
 
-  test("a client can give a grant back to a lease server and keep its place in the wait queue", async () => {
+  test("a client that returns a lease to the server can keep its place in the wait queue", async () => {
     const [a, b] = [await get().member("a"), await get().member("b")];
     expect(await a.acquire("x", waiting())).toMatchObject({ kind: "granted" });
     expect(await b.acquire("x", waiting())).toMatchObject({ kind: "held", ticket: 2 });

@@ -29,7 +29,7 @@ export function describeFirstUse(get: Get): void {
     expect(await member.take("x")).toBe(5_001);
   });
 
-  test("a lease server ignores a request to resume granting that carries the wrong recovery id", async () => {
+  test("a recovering lease server does not resume granting leases on a request with the wrong recovery id", async () => {
     if (get().harness.dataLoss === undefined) return;
     const peer = await get().peer("a");
     const recover = { kind: "recover", guard: "another", floor: 7, first: true } as const;
@@ -98,7 +98,7 @@ export function describeSessions(get: Get): void {
     expect(await again.confirm("x", 500)).toBe("lost");
   });
 
-  test("a lease server answers noSession to every request of an unknown session", async () => {
+  test('a lease server answers every request of an unknown session with a "no session" error', async () => {
     const peer = await get().peer("a");
     await get().member("b");
     const member = new SessionClient(peer, SERVER);

@@ -20,7 +20,7 @@ export function describeVotes(get: Get): void {
     expect(await b.read("y")).toEqual({ kind: "none" });
   });
 
-  test("a lease server treats two acquisitions by one session as different holders", async () => {
+  test("a lease server treats two attempts by one client to acquire a lease as different holders", async () => {
     const a = await get().member("a");
     await a.take("x", { claim: 1 });
     expect(await a.acquire("x", { claim: 2 })).toMatchObject({ kind: "held", vote: { claim: 1 } });
@@ -37,7 +37,7 @@ export function describeVotes(get: Get): void {
     expect(await b.acquire("x")).toMatchObject({ kind: "granted" });
   });
 
-  test("a lease granted by other servers can be copied to a server only if the name is free there", async () => {
+  test("a lease won on other servers can be copied to a server only if no other client holds it there", async () => {
     const [a, b] = [await get().member("a"), await get().member("b")];
     expect(await a.confirm("x", 200, "attach")).toBe("stored");
     expect(await a.confirm("x", 200, "attach")).toBe("stored");
@@ -47,7 +47,7 @@ export function describeVotes(get: Get): void {
     expect(await b.read("x")).toMatchObject({ vote: { session: b.id, token: 300 } });
   });
 
-  test("a lease server answers a full batch of names in request order", async () => {
+  test("a lease server answers a maximum-size batch of lease requests in order", async () => {
     const a = await get().member("a");
     const odd = ["0", "a.b", "{a}", ">", "*", "a b", "\r\n", "\0", "ü😀", "__proto__", "x".repeat(512)];
     const names = Array.from({ length: ITEMS_PER_REQUEST }, (_, index) => odd[index] ?? `name ${index}`);
@@ -91,7 +91,7 @@ export function describeTokens(get: Get): void {
     expect(tokens).toEqual([...new Set(tokens)].sort((left, right) => left - right));
   });
 
-  test("a lease server issues fencing tokens above the last one that a holder confirmed", async () => {
+  test("a lease server's next fencing token exceeds the one that the last holder wrote back to it", async () => {
     const [a, b] = [await get().member("a"), await get().member("b")];
     await a.take("x", { proposal: 200 });
     expect(await a.confirm("x", 900)).toBe("stored");
@@ -102,7 +102,7 @@ export function describeTokens(get: Get): void {
     expect(await b.take("x")).toBeGreaterThan(900);
   });
 
-  test("only the holder of a lease can confirm its fencing token", async () => {
+  test("only the holder of a lease can write its final fencing token back to the server", async () => {
     const [a, b] = [await get().member("a"), await get().member("b")];
     expect(await a.confirm("x", 900)).toBe("lost");
     await a.take("x");

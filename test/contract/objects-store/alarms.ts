@@ -82,7 +82,7 @@ export function describeAlarms(test: StoreTest): void {
     expect(await store.dueShards("list", 101)).toContain(500);
   });
 
-  test("neither a change of owner nor a rejected save changes an object's stored alarm", async ({
+  test("an object's stored alarm time is unchanged by a change of owner or a rejected save", async ({
     store,
   }) => {
     const former = await take(store, idOf("a"));

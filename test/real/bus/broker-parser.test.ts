@@ -111,26 +111,26 @@ describe("the broker's parser", () => {
   });
 
   test.each([
-    ["GET / HTTP/1.1\r\n", "Unknown Protocol Operation"],
-    ["\r\n", "Unknown Protocol Operation"],
-    ["\0\0\0\0\n", "Unknown Protocol Operation"],
-    ["PUBX a 1\r\n", "Unknown Protocol Operation"],
-    ["PUB a\r\n", "Parser Error"],
-    ["PUB a b c 1\r\nx\r\n", "Parser Error"],
-    ["PUB a -1\r\n", "Parser Error"],
-    ["PUB a 1e3\r\n", "Parser Error"],
-    ["PUB a 99999999999999999999\r\n", "Parser Error"],
-    ["PUB a 2\r\nabc\r\n", "Parser Error"],
-    ["HPUB a 5 4\r\nabcd\r\n", "Parser Error"],
-    ["HPUB a 4\r\n", "Parser Error"],
-    ["SUB\r\n", "Parser Error"],
-    ["SUB a b c d e f g\r\n", "Parser Error"],
-    ["UNSUB\r\n", "Parser Error"],
-    ["UNSUB 1 x\r\n", "Parser Error"],
-    ["PUB a 1048577\r\n", "Maximum Payload Violation"],
-    [`SUB ${"x".repeat(4_100)} 1\r\n`, "Maximum Control Line Exceeded"],
-    ["x".repeat(5_000), "Maximum Control Line Exceeded"],
-  ])("the embedded broker's parser rejects %j with the error %s", (wire, violation) => {
+    ["an HTTP request", "GET / HTTP/1.1\r\n", "Unknown Protocol Operation"],
+    ["an empty line", "\r\n", "Unknown Protocol Operation"],
+    ["NUL bytes", "\0\0\0\0\n", "Unknown Protocol Operation"],
+    ["an unknown command", "PUBX a 1\r\n", "Unknown Protocol Operation"],
+    ["a PUB without a size", "PUB a\r\n", "Parser Error"],
+    ["a PUB with too many arguments", "PUB a b c 1\r\nx\r\n", "Parser Error"],
+    ["a negative payload size", "PUB a -1\r\n", "Parser Error"],
+    ["a payload size with an exponent", "PUB a 1e3\r\n", "Parser Error"],
+    ["a 20-digit payload size", "PUB a 99999999999999999999\r\n", "Parser Error"],
+    ["a payload longer than its declared size", "PUB a 2\r\nabc\r\n", "Parser Error"],
+    ["headers longer than the whole message", "HPUB a 5 4\r\nabcd\r\n", "Parser Error"],
+    ["an HPUB with only one size", "HPUB a 4\r\n", "Parser Error"],
+    ["a SUB without arguments", "SUB\r\n", "Parser Error"],
+    ["a SUB with too many arguments", "SUB a b c d e f g\r\n", "Parser Error"],
+    ["an UNSUB without arguments", "UNSUB\r\n", "Parser Error"],
+    ["an UNSUB with a non-numeric limit", "UNSUB 1 x\r\n", "Parser Error"],
+    ["a payload over the size limit", "PUB a 1048577\r\n", "Maximum Payload Violation"],
+    ["an overlong command line", `SUB ${"x".repeat(4_100)} 1\r\n`, "Maximum Control Line Exceeded"],
+    ["an overlong line that never ends", "x".repeat(5_000), "Maximum Control Line Exceeded"],
+  ])("the embedded NATS broker's parser rejects %s", (_label, wire, violation) => {
     const { sink, commands } = recorder();
     expect(new CommandParser(sink, BROKER_LIMITS).push(Buffer.from(wire, "latin1"))).toBe(violation);
     expect(commands).toEqual([]);

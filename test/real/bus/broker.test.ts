@@ -141,15 +141,19 @@ describe("the embedded broker speaks core NATS to any client", () => {
 
 describe("the embedded broker with misbehaving clients", () => {
   test.each([
-    ["GET / HTTP/1.1\r\nHost: localhost\r\n\r\n", "Unknown Protocol Operation"],
-    ["PUB t 5\r\nabcdefgh\r\n", "Parser Error"],
-    [`PUB ${"x".repeat(10_000)}`, "Maximum Control Line Exceeded"],
-    ["PUB t 2000000\r\n", "Maximum Payload Violation"],
-    ["CONNECT {nonsense\r\n", "Parser Error"],
-    [Buffer.from([0, 255, 254, 10, 13, 10]).toString("latin1"), "Unknown Protocol Operation"],
+    ["an HTTP request", "GET / HTTP/1.1\r\nHost: localhost\r\n\r\n", "Unknown Protocol Operation"],
+    ["a payload longer than declared", "PUB t 5\r\nabcdefgh\r\n", "Parser Error"],
+    ["an overlong command line", `PUB ${"x".repeat(10_000)}`, "Maximum Control Line Exceeded"],
+    ["an oversized payload", "PUB t 2000000\r\n", "Maximum Payload Violation"],
+    ["a CONNECT with invalid JSON", "CONNECT {nonsense\r\n", "Parser Error"],
+    [
+      "binary garbage",
+      Buffer.from([0, 255, 254, 10, 13, 10]).toString("latin1"),
+      "Unknown Protocol Operation",
+    ],
   ])(
-    "the embedded broker answers %j with an error, and disconnects only that client",
-    async (garbage, error) => {
+    "the embedded NATS broker answers %s with an error, and disconnects only that client",
+    async (_label, garbage, error) => {
       const host = await startHost();
       await host.listen("t.ok");
       const raw = new RawClient();

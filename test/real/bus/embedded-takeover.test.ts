@@ -126,7 +126,7 @@ describe("when the host of the embedded bus closes", () => {
     expect(await child.ended()).toBe(0);
   });
 
-  test("a former embedded bus host that has reconnected is not reported as gone", async () => {
+  test("a node that used to run the embedded broker is not reported as gone once it has reconnected", async () => {
     const port = await freePort();
     const [host, b] = [await connectMember(port, "host@1"), await connectMember(port, "b@1")];
     await host.connection.close();
@@ -202,7 +202,7 @@ describe("an embedded bus port that is in use", () => {
   });
 });
 
-test("a closing embedded bus host hands the state of a service that it runs to exactly one successor", async () => {
+test("when the node running the embedded broker closes, exactly one successor receives its service state", async () => {
   const port = await freePort();
   const legacies: (string | undefined)[] = [];
   const serving = embeddedBusWithLimits(port, {}, (legacy) => {

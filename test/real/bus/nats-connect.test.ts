@@ -53,7 +53,7 @@ describe("options", () => {
     [{ dialTimeoutMs: 1 }, "natsBus.dialTimeoutMs"],
     [{ server: "x" }, "natsBus.server"],
     [null, "natsBus"],
-  ])("natsBus rejects the invalid options %j with an error that mentions %s", (options, path) => {
+  ])("the NATS adapter rejects the invalid options %j with an error that names %s", (options, path) => {
     const make = (): unknown => Reflect.apply(natsBus, undefined, [options]);
     expect(make).toThrow(expect.objectContaining({ code: "INVALID_ARGUMENT", path }));
   });

@@ -128,7 +128,7 @@ describe("a connection to a server in lame duck mode", () => {
     expect(mover.statusKinds).toEqual(["warning", "disconnected", "connected"]);
   });
 
-  test("a client switching NATS servers keeps the old connection until all live peers have sent on the new one", async () => {
+  test("a client switching NATS servers keeps the old connection until it has heard from all live peers on the new one", async () => {
     const { beginOverlap, endOverlap, exchange, mover, pings } = await startMover();
     await beginOverlap();
     endOverlap("in");
@@ -298,7 +298,7 @@ describe("nodes on a server in lame duck mode", () => {
   test.each([
     ["the stopping server, is declared down at once", 0],
     ["a third server, does not hold up the move", 2],
-  ])("during a NATS server switchover, a peer that dies on %s", async (_, victimAt) => {
+  ])("while a client switches NATS servers, a peer that dies on %s", async (_, victimAt) => {
     const cluster = keep(await startNatsCluster({ size: 3, config }));
     const [first = expect.unreachable(), second = expect.unreachable()] = cluster.servers;
     await untilRouted(cluster.servers);

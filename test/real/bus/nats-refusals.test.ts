@@ -106,7 +106,7 @@ describe("a node that NATS isolates at startup", () => {
   });
 });
 
-test("opening a scope that NATS forbids fails promptly, and the node keeps running", async () => {
+test("joining a namespace that NATS permissions forbid fails promptly, and the node keeps running", async () => {
   const server = keep(await NatsServer.start({ config: "max_subscriptions: 6" }));
   const node = await join(server, "a");
   await node.scope("one");
@@ -117,7 +117,7 @@ test("opening a scope that NATS forbids fails promptly, and the node keeps runni
   expect(node.names.whereis("still")).toBeDefined();
 });
 
-test("a scope that NATS forbids does not fail other scopes opened concurrently", async () => {
+test("a namespace that NATS permissions forbid does not affect others that are joined concurrently", async () => {
   const subjects = new Subjects("allowed", makeNodeId("a", makeIncarnation(1, [0, 1])));
   const forbidden = Subjects.withAnySender(subjects.scope("forbidden"));
   const config = user(`subscribe: { allow: [">"], deny: ["${forbidden}"] }`);

@@ -99,7 +99,7 @@ test("`doctor` reports an object that repeatedly fails to start", async () => {
   expect(stdout).toMatch(/The object "broken" of type "list" could not start \d times in a row/);
 });
 
-test("`send --strict` reaches the holder of a strict name", async () => {
+test("`send --strict` reaches the holder of a lease-backed name", async () => {
   const port = await freePort();
   await using node = await startNode({ cluster: "strict", bus: embeddedBus({ port }) });
   const variables = { ROLLCALL_BUS_PORT: String(port), ROLLCALL_CLUSTER: "strict" };

@@ -8,7 +8,7 @@ const TTL_MS = 3_000;
 const NAMES = ["one", "two", "three"] as const;
 const STRICT = { flags: ["--strict"] };
 
-test("only one of three `rollcall register --strict` instances runs the job at a time", async () => {
+test("of three CLI instances competing for a lease, only one runs the job at a time", async () => {
   await using fixture = await RunnerFixture.start(TTL_MS);
   const { journal } = fixture;
   for (const name of NAMES) fixture.run(name, STRICT);
@@ -26,7 +26,7 @@ test("only one of three `rollcall register --strict` instances runs the job at a
   expect(journal.lines.some(({ kind }) => kind === "asked")).toBe(false);
 });
 
-test("the job of a paused `rollcall register --strict` is killed before another instance starts its own", async () => {
+test("when a CLI instance holding a lease is paused, its job is killed before another instance starts one", async () => {
   await using fixture = await RunnerFixture.start(TTL_MS);
   const { journal } = fixture;
   for (const name of NAMES) fixture.run(name, { ...STRICT, mode: "stubborn" });
@@ -45,7 +45,7 @@ test("the job of a paused `rollcall register --strict` is killed before another 
   expect(journal.overlaps).toStrictEqual([]);
 });
 
-test("`rollcall register --strict --again` reruns its job after losing the name during a pause", async () => {
+test("with --again, the CLI reruns its job after losing its lease during a pause", async () => {
   await using fixture = await RunnerFixture.start(TTL_MS);
   const { journal } = fixture;
   fixture.run("one", { flags: ["--strict", "--again"] });
@@ -63,7 +63,7 @@ test("`rollcall register --strict --again` reruns its job after losing the name 
   expect(journal.overlaps).toStrictEqual([]);
 });
 
-test("killing the watchdog process of `rollcall register --strict` stops the job and frees the name", async () => {
+test("killing the CLI's watchdog process stops the supervised job and frees its lease", async () => {
   await using fixture = await RunnerFixture.start(TTL_MS);
   const { journal } = fixture;
   for (const name of NAMES.slice(0, 2)) fixture.run(name, { ...STRICT, mode: "stubborn" });
@@ -76,7 +76,7 @@ test("killing the watchdog process of `rollcall register --strict` stops the job
   expect(journal.overlaps).toStrictEqual([]);
 });
 
-test("a `rollcall register` job stops when its name is lost, even if its watchdog process is paused", async () => {
+test("a job run by the CLI stops when its registered name is lost, even if the watchdog process is paused", async () => {
   await using fixture = await RunnerFixture.start(TTL_MS);
   const { journal } = fixture;
   const runner = fixture.run("one", { ...STRICT, mode: "stubborn" });

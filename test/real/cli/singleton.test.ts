@@ -13,7 +13,7 @@ afterEach(() => {
   process.execArgv.splice(-2);
 });
 
-test("a restarted `rollcall register` job survives the exit of the previous run's watchdog process", async () => {
+test("a job restarted by the CLI is not killed when the previous run's watchdog process exits", async () => {
   await using node = await startNode({ cluster: "rounds", bus: embeddedBus({ port: await freePort() }) });
   let round = 0;
   // The name is lost in the first round and reacquired at once, before the pipe to the first watchdog is seen to close.

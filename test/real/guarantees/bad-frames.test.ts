@@ -142,7 +142,7 @@ describe.each([
     await eventually(async () => (await droppedBy(cluster.running))[cause] >= before[cause] + 2);
   });
 
-  test("X1: well-formed bus frames from an unknown sender change no names or groups", async () => {
+  test("X1: valid messages from a sender that is not a cluster member change no names or groups", async () => {
     const before = { names: await a.node.names(), groups: await a.node.groups() };
     const random = new SeededRandom("stranger");
     let said = 0;

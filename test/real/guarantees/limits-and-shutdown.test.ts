@@ -64,7 +64,7 @@ describe("with small limits", () => {
     await b.node.exit(far);
   });
 
-  test("X2: namesPerNode bounds the names of a node's processes, whichever node registers them", async () => {
+  test("X2: the per-node limit on names counts each name against its holder's node, whichever node registers it", async () => {
     const pid = await c.node.spawn();
     const first = await c.node.raceMany("limited-", 30, pid);
     const second = await a.node.raceMany("limited-also-", 30, pid);

@@ -80,7 +80,7 @@ describe("on three OS processes and a real nats-server", () => {
     await agree([a, b, c], (worker) => holderOf(worker, "soon"), pid);
   });
 
-  test("A2: settled() resolves when all of this node's writes are applied on every live node", async () => {
+  test("A2: waiting for replication resolves when every live node has applied this node's writes", async () => {
     const [pid, foreign] = [await a.node.spawn(), await b.node.spawn()];
     await a.node.registerMany("settled-", 300, pid, 1);
     await a.node.register("settled foreign", foreign, { meta: 1 });
@@ -192,7 +192,7 @@ describe("with nodes that hang", () => {
     await agree([a, b, c], (worker) => holderOf(worker, "waits"), undefined);
   });
 
-  test("A2: settled() waits for an unresponsive node until that node is declared down", async () => {
+  test("A2: waiting for replication blocks on an unresponsive node until that node is declared down", async () => {
     const pid = await a.node.spawn();
     c.signal("SIGSTOP");
     try {

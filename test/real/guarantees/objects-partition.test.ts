@@ -126,7 +126,7 @@ test.concurrent.for(["plain", "strict"])(
 );
 
 test.concurrent.for(["drains", "closes its host", "stops and restarts"])(
-  "O4: after a partition heals, reading an object shows changes made on the other side, even if the owner there %s",
+  "O4: after a partition heals, reading an object shows the other side's changes, even if the node there %s",
   async (ending, { expect }) => {
     const name = ending.replaceAll(" ", "-");
     await using cluster = await SplitCluster.start(name, redis);
@@ -207,7 +207,7 @@ function runSingleton(nodes: readonly ClusterNode[], strict: boolean) {
   return { runs, running, overlaps };
 }
 
-test.concurrent("S1: a non-strict singleton runs on both sides of a partition, and on one after the heal", async ({
+test.concurrent("S1: a singleton without a lease runs on both sides of a partition, and only once after it heals", async ({
   expect,
 }) => {
   await using cluster = await SplitCluster.start("plain-singleton", redis);
@@ -226,7 +226,7 @@ test.concurrent("S1: a non-strict singleton runs on both sides of a partition, a
   });
 });
 
-test.concurrent("S2: a strict singleton never runs on two nodes at once during a partition", async ({
+test.concurrent("S2: a lease-backed singleton never runs on two nodes at once during a partition", async ({
   expect,
 }) => {
   await using cluster = await SplitCluster.start("strict-singleton", redis);

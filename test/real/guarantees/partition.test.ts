@@ -149,7 +149,7 @@ describe("a partition into two nodes and one, and its heal", () => {
     await agree([a, b, c], (worker) => holderOf(worker, "kept"), before.kept);
   });
 
-  test("A3: losers of a name conflict exit with reason nameClash and the winner's pid, and winners survive", async () => {
+  test("A3: the losers of a name conflict exit with a reason that identifies the winner, which keeps running", async () => {
     for (const scope of ["default", "newest", "most"] as const) {
       const { first, second } = contenders(scope);
       const [winner, loser] = scope === "default" ? [first, second] : [second, first];
@@ -208,9 +208,13 @@ describe("a partition into two nodes and one, and its heal", () => {
     );
   });
 
-  test.each(["throws", "junk", "never"] as const)(
-    "A3: if a conflict resolver fails (%s), the default winner is used and the error is logged",
-    async (scope) => {
+  test.each([
+    ["throws", "throws"],
+    ["returns an invalid result", "junk"],
+    ["never returns", "never"],
+  ] as const)(
+    "A3: if a name conflict resolver %s, the default winner is used and the error is logged",
+    async (_label, scope) => {
       const { first, second } = contenders(scope);
       await agree([a, b, c], (worker) => holderOf(worker, "n", scope), first);
       const { reason } = await c.saw("exited", ({ pid }) => pid === second);

@@ -57,7 +57,7 @@ describe.concurrent("a stalled holder of a strict name", () => {
 });
 
 // `test/unit/lease/contention.test.ts` checks in virtual time that this takes at most one TTL plus a second.
-test.concurrent("C1, C2: a killed holder's strict name goes to another node, with a higher token", async () => {
+test.concurrent("C1, C2: a killed holder's lease-backed name goes to another node, with a higher token", async () => {
   const strict = own(await StrictCluster.start(2, TTL_MS));
   const [doomed, heir] = strict.cluster.workers;
   const { token } = await doomed.node.strictRegister("x", undefined);

@@ -6,20 +6,42 @@ import { InvalidArgumentError } from "../../../src/kernel/errors.ts";
 const nowhere = (): boolean => false;
 
 test.each([
-  [{}, false, undefined],
-  [{ NODE_ENV: "development", NATS_URL: " " }, false, undefined],
-  [{ NATS_URL: "nats://a" }, false, /NATS_URL is set, but startNode was given no bus\. Pass bus: busFromEnv/],
-  [{ NODE_ENV: "production" }, false, /startNode was given no bus\. Set NATS_URL and pass/],
-  [{ NODE_ENV: "production" }, true, /: NATS_URL is not set\. If all nodes/],
-  [{ KUBERNETES_SERVICE_HOST: "10.0.0.1" }, false, /Nodes on other machines cannot find this node/],
-])(
-  "the warning about a missing bus depends on the environment (variables: %j, bus from environment: %s, warning: %s)",
-  (environment, isGiven, expected) => {
-    const warning = busWarning(environment, isGiven, nowhere);
-    if (expected === undefined) expect(warning).toBeUndefined();
-    else expect(warning).toMatch(expected);
-  },
-);
+  ["does not warn about a missing NATS URL in an empty environment", {}, false, undefined],
+  [
+    "does not warn about a blank NATS URL in development",
+    { NODE_ENV: "development", NATS_URL: " " },
+    false,
+    undefined,
+  ],
+  [
+    "warns if NATS_URL is set but no message bus is configured",
+    { NATS_URL: "nats://a" },
+    false,
+    /NATS_URL is set, but startNode was given no bus\. Pass bus: busFromEnv/,
+  ],
+  [
+    "warns in production if no message bus is configured",
+    { NODE_ENV: "production" },
+    false,
+    /startNode was given no bus\. Set NATS_URL and pass/,
+  ],
+  [
+    "warns in production if the message bus relies on an unset NATS_URL",
+    { NODE_ENV: "production" },
+    true,
+    /: NATS_URL is not set\. If all nodes/,
+  ],
+  [
+    "warns in Kubernetes if no message bus is configured",
+    { KUBERNETES_SERVICE_HOST: "10.0.0.1" },
+    false,
+    /Nodes on other machines cannot find this node/,
+  ],
+])("startup %s", (_label, environment, isGiven, expected) => {
+  const warning = busWarning(environment, isGiven, nowhere);
+  if (expected === undefined) expect(warning).toBeUndefined();
+  else expect(warning).toMatch(expected);
+});
 
 test("a Docker container is detected by its /.dockerenv file", () => {
   expect(busWarning({}, false, (path) => path === "/.dockerenv")).toMatch(/no bus/);

@@ -51,7 +51,7 @@ test("the cluster overview on any node lists an object type's hosts, active obje
   expect((await look())[0]?.hosts.flatMap(({ failing }) => failing)).toEqual([]);
 });
 
-test("the cluster overview lists an unresponsive host without its object count", async () => {
+test("the cluster overview lists an unresponsive hosting node without its object count", async () => {
   const shells = new Shells("overview of a silent host");
   const [a, visitor] = await shells.startAll("a", "visitor");
   a.host(Counter);

@@ -3,7 +3,7 @@ import { expect, test } from "vitest";
 import { readOptions } from "../../../bench/options.ts";
 import { replaceWritten } from "../../../bench/report.ts";
 
-test("the page that the benchmark's `--docs` flag updates has markers for the table", () => {
+test("the docs page that benchmarks update contains the markers for the results table", () => {
   expect(readOptions([])?.docs).toBeUndefined();
   const page = readOptions(["--docs"])?.docs ?? "";
   expect(page).toBe("docs/internals/benchmarks.md");

@@ -133,7 +133,7 @@ describe.each([
     expect(moving.move.finish()[direction][0]?.subject).toBe("1");
   });
 
-  test("moving to another NATS server pings peers again if buffered messages were dropped during a ping", async () => {
+  test("a client switching NATS servers pings its peers again if it dropped buffered messages meanwhile", async () => {
     const moving = await untilConfirming();
     for (const subject of numbers(0, limitMib + 1)) moving[direction](subject, LARGE);
     await moving.reply([]);

@@ -27,7 +27,7 @@ test("the doctor command reports no problem for objects that are running or movi
   expect(judged({}, { failing: [{ key: "home", times: 2, reason: "busy" }] })).toEqual([]);
 });
 
-test("the doctor command reports unhosted object types, unowned shards and objects that cannot start", () => {
+test("the doctor command reports object types that no node runs, shards without an owner, and failing objects", () => {
   expect(judged({ hosts: [], missedBy: [WEB] })).toEqual([
     'warn: No node hosts objects of type "list". They were called by web-1.',
   ]);

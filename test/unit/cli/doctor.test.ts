@@ -90,7 +90,7 @@ describe("the doctor", () => {
     expect(badIn([well("a", { clock: { aheadMs: 1_200, withinMs: 300 } })]).join()).not.toContain("clock");
   });
 
-  test("the doctor command reports lease servers as in use only if a majority has been used", () => {
+  test("the doctor command reports the lease servers as in use only if a majority of them holds lease data", () => {
     const none = (address: string) => well(address, { state: "none" });
     expect(evaluateProbes([well("a"), none("b"), none("c")]).isUsed).toBe(false);
     expect(evaluateProbes([well("a"), well("b"), none("c")]).isUsed).toBe(true);
@@ -125,15 +125,15 @@ describe("the doctor", () => {
     expect(levels({ tls_required: true, version: "2.8.4" })).toBe("bus warn");
   });
 
-  test.each<[string, boolean]>([
-    ["127.0.0.1", true],
-    ["127.8.9.10", true],
-    ["localhost", true],
-    ["::1", true],
-    ["128.0.0.1", false],
-    ["127.0.0.1.example.com", false],
-    ["redis", false],
-  ])("the doctor command treats %s as a local address: %s", (host, is) => {
+  test.each<[string, string, boolean]>([
+    ["127.0.0.1 as a loopback address", "127.0.0.1", true],
+    ["127.8.9.10 as a loopback address", "127.8.9.10", true],
+    ["localhost as a loopback address", "localhost", true],
+    ["::1 as a loopback address", "::1", true],
+    ["128.0.0.1 as a remote address", "128.0.0.1", false],
+    ["127.0.0.1.example.com as a remote address", "127.0.0.1.example.com", false],
+    ['the host name "redis" as a remote address', "redis", false],
+  ])("the CLI's diagnostics treat %s", (_label, host, is) => {
     expect(isLoopback(host)).toBe(is);
   });
 });

@@ -113,14 +113,17 @@ describe("environment variables", () => {
     ["ROLLCALL_LEASE_REPLICAS", "2", "1, 3 or 5"],
     ["ROLLCALL_LEASE_MAX_BYTES", "65535", "from 65536"],
     ["LOG_LEVEL", "loud", "debug, info, warn, error, silent"],
-  ])("an invalid %s of %j gives a one-line error that says what is expected", (name, value, takes) => {
-    const { exitCode, message } = failureOf({ [name]: value });
-    expect(exitCode).toBe(2);
-    expect(message).toMatch(new RegExp(`^${name} is ("|a string of)`));
-    expect(message).toContain(`. It must be `);
-    expect(message).toContain(takes);
-    expect(message).not.toContain("\n");
-  });
+  ])(
+    "the invalid environment setting %s=%j gives a one-line error that says what is expected",
+    (name, value, takes) => {
+      const { exitCode, message } = failureOf({ [name]: value });
+      expect(exitCode).toBe(2);
+      expect(message).toMatch(new RegExp(`^${name} is ("|a string of)`));
+      expect(message).toContain(`. It must be `);
+      expect(message).toContain(takes);
+      expect(message).not.toContain("\n");
+    },
+  );
 
   test.each<[string, string]>([
     ["ROLLCALL_SECRET", "hunter2"],

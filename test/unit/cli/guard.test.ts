@@ -21,13 +21,13 @@ function startGuard(times = TIMES): {
 }
 
 describe("the command watchdog", () => {
-  test("the watchdog leaves a command running while its lease deadline is far away", () => {
+  test("the CLI's job watchdog leaves a job running while its lease deadline is far away", () => {
     const { step, guard } = startGuard();
     expect(step("tick", at(7_999))).toStrictEqual([]);
     expect(guard.nextTickMs(at(7_999))).toBe(1);
   });
 
-  test("the watchdog sends one SIGTERM ahead of the lease deadline, and one SIGKILL just before it", () => {
+  test("the CLI's job watchdog sends one SIGTERM ahead of the lease deadline, and one SIGKILL just before it", () => {
     const { step } = startGuard();
     expect(step("tick", at(8_000))).toStrictEqual([signal("SIGTERM")]);
     expect(step("tick", at(9_899))).toStrictEqual([]);
@@ -35,14 +35,14 @@ describe("the command watchdog", () => {
     expect(step("tick", at(9_901))).toStrictEqual([]);
   });
 
-  test("the watchdog uses the newest lease deadline, however late the update arrives", () => {
+  test("the CLI's job watchdog uses the newest lease deadline, however late the update arrives", () => {
     const { step } = startGuard();
     expect(step({ kind: "deadline", deadline: at(15_000) }, at(12_000))).toStrictEqual([]);
     expect(step("tick", at(12_000))).toStrictEqual([]);
     expect(step("tick", at(14_900))).toStrictEqual([signal("SIGTERM"), signal("SIGKILL")]);
   });
 
-  test("a command keeps its grace period if its lease is renewed after the watchdog sent SIGTERM", () => {
+  test("a job keeps its grace period if its lease is renewed after the watchdog sent SIGTERM", () => {
     const { step } = startGuard();
     expect(step("tick", at(8_000))).toStrictEqual([signal("SIGTERM")]);
     step({ kind: "deadline", deadline: at(60_000) }, at(8_001));
@@ -50,7 +50,7 @@ describe("the command watchdog", () => {
     expect(step("tick", at(13_000))).toStrictEqual([signal("SIGKILL")]);
   });
 
-  test("the watchdog sends SIGTERM and later SIGKILL to a command whose lease is lost", () => {
+  test("the CLI's job watchdog sends SIGTERM and later SIGKILL to a job whose lease is lost", () => {
     const early = startGuard();
     expect(early.step("lost", at(1_000))).toStrictEqual([signal("SIGTERM")]);
     expect(early.step("tick", at(5_999))).toStrictEqual([]);
@@ -60,7 +60,7 @@ describe("the command watchdog", () => {
     expect(late.step("tick", at(9_900))).toStrictEqual([signal("SIGKILL")]);
   });
 
-  test("the watchdog kills a command whose lease expired while the machine was suspended", () => {
+  test("the CLI's job watchdog kills a job whose lease expired while the machine was suspended", () => {
     const { step } = startGuard();
     const woken = at(1_000, WALL_MS + 3_600_000);
     expect(step("tick", woken)).toStrictEqual([signal("SIGTERM"), signal("SIGKILL")]);
@@ -78,15 +78,15 @@ describe("the command watchdog", () => {
     expect(startGuard().guard.nextTickMs(at(0))).toBe(250);
   });
 
-  test("the watchdog kills the command at once when the supervising process is gone", () => {
+  test("the CLI's job watchdog kills the job at once when the supervising process is gone", () => {
     expect(startGuard().step("runnerGone", at(1))).toStrictEqual([signal("SIGKILL")]);
   });
 
-  test("the watchdog forwards signals to the command", () => {
+  test("the CLI's job watchdog forwards signals to the job", () => {
     expect(startGuard().step({ kind: "pass", signal: "SIGINT" }, at(1))).toStrictEqual([signal("SIGINT")]);
   });
 
-  test("the watchdog ends the remaining processes in the group when the command exits", () => {
+  test("the CLI's job watchdog ends the remaining processes in the group when the job exits", () => {
     const { step, guard } = startGuard();
     expect(step({ kind: "ended", code: 3, signal: null }, at(1))).toStrictEqual([
       signal("SIGKILL"),
@@ -100,7 +100,7 @@ describe("the command watchdog", () => {
     ["the deadline", "tick", 8_000],
     ["a lost name", "lost", 1],
   ])(
-    "the watchdog reports a lost lease if %s ended the command, whatever its exit code",
+    "the CLI's job watchdog reports a lost lease if %s ended the job, whatever its exit code",
     (_what, input, ms) => {
       const { step } = startGuard();
       step(input, at(ms));
@@ -111,7 +111,7 @@ describe("the command watchdog", () => {
     },
   );
 
-  test("the watchdog does not start a command whose lease is lost or about to expire", () => {
+  test("the CLI's job watchdog does not start a job whose lease is lost or about to expire", () => {
     const late = new Guard(TIMES, at(10_000));
     expect(late.step({ kind: "go" }, at(8_000))).toStrictEqual([]);
     expect(late.step({ kind: "tick" }, at(8_000))).toStrictEqual([signal("SIGTERM")]);
@@ -120,7 +120,7 @@ describe("the command watchdog", () => {
     expect(lost.step({ kind: "go" }, at(2))).toStrictEqual([]);
   });
 
-  test("the watchdog ignores an expired initial deadline until it is asked to start the command", () => {
+  test("the CLI's job watchdog ignores an expired lease deadline until it is asked to start the job", () => {
     const guard = new Guard(TIMES, at(10_000));
     expect(guard.step({ kind: "tick" }, at(11_000))).toStrictEqual([]);
     guard.step({ kind: "deadline", deadline: at(20_000) }, at(11_000));

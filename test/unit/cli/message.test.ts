@@ -2,44 +2,44 @@ import { expect, test } from "vitest";
 import { looksLikeJson, parseMeta, readMessage } from "../../../src/cli/message.ts";
 
 test.each([
-  '// an order\n{"add":5}',
-  '{"add":5} // an order',
-  '/* an order */ {"add":5}',
-  "# sizes\n[1]",
-  "5 // apples",
-  '// a greeting\n"hello"',
-  '{"add":5,}',
-  '{"add":5};',
-  "[1,2],",
-  "{add:5}",
-  "{'add': True}",
-  "{“add”:5}",
-  "'{\"add\":5}'",
-  '{\\"add\\":5}',
-  '{"add":5',
-  "[1, 2",
-  '```json\n{"add":5}\n```',
-  'Order\n{"add":5}\nThanks',
-  '{"add":5}\n{"add":6}',
-  `// ${"long ".repeat(9)}\n{"text":"${"x".repeat(100_000)}"}`,
-])("a CLI message that is broken JSON is detected (%#)", (text) => {
+  ["a leading line comment", '// an order\n{"add":5}'],
+  ["a trailing comment", '{"add":5} // an order'],
+  ["a block comment", '/* an order */ {"add":5}'],
+  ["a shell-style comment", "# sizes\n[1]"],
+  ["a comment after a number", "5 // apples"],
+  ["a comment before a string", '// a greeting\n"hello"'],
+  ["a trailing comma in an object", '{"add":5,}'],
+  ["a trailing semicolon", '{"add":5};'],
+  ["a comma after an array", "[1,2],"],
+  ["an unquoted key", "{add:5}"],
+  ["Python syntax", "{'add': True}"],
+  ["curly quotes", "{“add”:5}"],
+  ["shell quotes around it", "'{\"add\":5}'"],
+  ["escaped quotes", '{\\"add\\":5}'],
+  ["an unclosed object", '{"add":5'],
+  ["an unclosed array", "[1, 2"],
+  ["a Markdown code fence", '```json\n{"add":5}\n```'],
+  ["lines of text around it", 'Order\n{"add":5}\nThanks'],
+  ["two objects", '{"add":5}\n{"add":6}'],
+  ["a comment before a very long object", `// ${"long ".repeat(9)}\n{"text":"${"x".repeat(100_000)}"}`],
+])("the CLI recognizes a message as broken JSON if it has %s", (_label, text) => {
   expect(looksLikeJson(text)).toBe(true);
 });
 
 test.each([
-  "hello",
-  "",
-  "[a] b",
-  "[2024-01-01] started",
-  "{name} has joined",
-  "https://example.org/a",
-  "// a comment",
-  "# heading",
-  "1.2.3",
-  "007",
-  'order {"id":5} failed',
-  "/*".repeat(1_000_000),
-])("a plain-text CLI message is not mistaken for broken JSON (%#)", (text) => {
+  ["a plain word", "hello"],
+  ["an empty message", ""],
+  ["text that starts with brackets", "[a] b"],
+  ["a log line that starts with a date", "[2024-01-01] started"],
+  ["text that starts with braces", "{name} has joined"],
+  ["a URL", "https://example.org/a"],
+  ["a lone comment", "// a comment"],
+  ["a Markdown heading", "# heading"],
+  ["a version number", "1.2.3"],
+  ["digits with leading zeros", "007"],
+  ["a sentence that contains JSON", 'order {"id":5} failed'],
+  ["a million comment openers", "/*".repeat(1_000_000)],
+])("the CLI does not mistake %s for broken JSON", (_label, text) => {
   expect(looksLikeJson(text)).toBe(false);
 });
 

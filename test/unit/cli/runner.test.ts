@@ -41,19 +41,19 @@ class RunnerHarness {
 }
 
 describe("the singleton runner", () => {
-  test("the singleton runner exits with its command's exit code after releasing the name", () => {
+  test("the CLI's job runner exits with its job's exit code after releasing the registered name", () => {
     const harness = new RunnerHarness().running();
     expect(harness.ended(5, 7)).toStrictEqual([{ kind: "release" }]);
     expect(harness.at(6, { kind: "released" })).toStrictEqual([exit(7)]);
   });
 
-  test("the singleton runner exits with 128 plus the number of the signal that ended its command", () => {
+  test("the CLI's job runner exits with 128 plus the number of the signal that ended its job", () => {
     const harness = new RunnerHarness().running();
     harness.ended(5, null, "SIGTERM");
     expect(harness.at(6, { kind: "released" })).toStrictEqual([exit(143)]);
   });
 
-  test("the singleton runner forwards a signal, and releases the name only after the command exits", () => {
+  test("the CLI's job runner forwards a signal, and releases the registered name only after the job exits", () => {
     const harness = new RunnerHarness().running();
     expect(harness.at(5, { kind: "signal", signal: "SIGINT" })).toStrictEqual([
       tell({ kind: "pass", signal: "SIGINT" }),
@@ -62,24 +62,24 @@ describe("the singleton runner", () => {
     expect(harness.at(4_001, { kind: "released" })).toStrictEqual([exit(0)]);
   });
 
-  test("the singleton runner stops waiting for the name when it receives a signal", () => {
+  test("the CLI's job runner stops waiting for the registered name when it receives a signal", () => {
     const harness = new RunnerHarness();
     expect(harness.at(5, { kind: "signal", signal: "SIGTERM" })).toStrictEqual([{ kind: "withdraw" }]);
     expect(harness.at(6, { kind: "withdrawn" })).toStrictEqual([exit(143)]);
   });
 
-  test("the singleton runner releases a name that is granted while it is being cancelled", () => {
+  test("the CLI's job runner releases a name that is granted while it is being cancelled", () => {
     const harness = new RunnerHarness();
     harness.at(5, { kind: "signal", signal: "SIGINT" });
     expect(harness.at(6, { kind: "granted", deadline })).toStrictEqual([{ kind: "release" }]);
     expect(harness.at(7, { kind: "released" })).toStrictEqual([exit(130)]);
   });
 
-  test("the singleton runner exits with the error's exit code when its name registration is refused", () => {
+  test("the CLI's job runner exits with the error's exit code when its name registration is refused", () => {
     expect(new RunnerHarness().at(1, { kind: "refused", exitCode: 5 })).toStrictEqual([exit(5)]);
   });
 
-  test("the singleton runner exits with code 5 after it loses its name and its command ends", () => {
+  test("the CLI's job runner exits with code 5 after it loses its registered name and its job ends", () => {
     const harness = new RunnerHarness().running();
     expect(harness.at(5, { kind: "lost" })).toStrictEqual([{ kind: "sayLost" }, tell({ kind: "lost" })]);
     expect(harness.at(6, { kind: "lost" })).toStrictEqual([]);
@@ -87,13 +87,13 @@ describe("the singleton runner", () => {
     expect(harness.at(8, { kind: "released" })).toStrictEqual([exit(5)]);
   });
 
-  test("the singleton runner reports a lost name that the watchdog detected first", () => {
+  test("the CLI's job runner reports a lost lease even if its watchdog process noticed the loss first", () => {
     const harness = new RunnerHarness().running();
     expect(harness.ended(7, null, "SIGKILL", true)).toStrictEqual([{ kind: "sayLost" }, { kind: "release" }]);
     expect(harness.at(8, { kind: "released" })).toStrictEqual([exit(5)]);
   });
 
-  test("the singleton runner can be configured to wait for its name again after losing it", () => {
+  test("the CLI's job runner can be configured to wait for its registered name again after losing it", () => {
     const goesBack = new RunnerHarness(true).running();
     goesBack.at(5, { kind: "lost" });
     goesBack.ended(6, 0);
@@ -113,14 +113,14 @@ describe("the singleton runner", () => {
     expect(askedLate.at(9, { kind: "released" })).toStrictEqual([exit(5)]);
   });
 
-  test("the singleton runner forwards each new lease deadline to the watchdog", () => {
+  test("the CLI's job runner forwards each new lease deadline to the watchdog", () => {
     const harness = new RunnerHarness().running();
     const next = { kind: "deadline", deadline: at(13_000) } as const;
     expect(harness.at(3_000, next)).toStrictEqual([tell(next)]);
     expect(harness.at(9_999, { kind: "tick" })).toStrictEqual([]);
   });
 
-  test("the singleton runner kills the process group and the watchdog if the watchdog misses the deadline", () => {
+  test("the CLI's job runner kills the process group and the watchdog if the watchdog misses the deadline", () => {
     const harness = new RunnerHarness().running();
     expect(harness.at(9_949, { kind: "tick" })).toStrictEqual([]);
     expect(harness.runner.nextTickMs(at(9_949))).toBe(1);
@@ -138,14 +138,14 @@ describe("the singleton runner", () => {
     expect(harness.at(10_462, { kind: "released" })).toStrictEqual([exit(5)]);
   });
 
-  test("the singleton runner kills the command itself if the watchdog fails to after the name is lost", () => {
+  test("the CLI's job runner kills the job itself if the watchdog fails to after the registered name is lost", () => {
     const harness = new RunnerHarness().running();
     harness.at(1_000, { kind: "lost" });
     expect(harness.at(6_499, { kind: "tick" })).toStrictEqual([]);
     expect(harness.at(6_500, { kind: "tick" })).toStrictEqual([{ kind: "killGroup", group: GROUP }]);
   });
 
-  test("the singleton runner kills the process group if the watchdog dies, and releases the name once it is gone", () => {
+  test("the CLI's job runner kills the process group if the watchdog dies, and releases the registered name once it is gone", () => {
     const harness = new RunnerHarness().running();
     expect(harness.at(5, { kind: "watchdogGone" })).toStrictEqual([
       { kind: "killGroup", group: GROUP },
@@ -155,20 +155,20 @@ describe("the singleton runner", () => {
     expect(harness.at(7, { kind: "released" })).toStrictEqual([exit(137)]);
   });
 
-  test("the singleton runner does not release the name while a process of the group may still be running", () => {
+  test("the CLI's job runner does not release the registered name while a process of the group may still be running", () => {
     const harness = new RunnerHarness().running();
     harness.at(5, { kind: "watchdogGone" });
     expect(harness.at(6, { kind: "groupLookedFor", isGone: false })).toStrictEqual([exit(137, true)]);
   });
 
-  test("the singleton runner exits without killing anything if the watchdog dies before the command starts", () => {
+  test("the CLI's job runner exits without killing anything if the watchdog dies before the job starts", () => {
     const harness = new RunnerHarness();
     harness.at(0, { kind: "granted", deadline });
     expect(harness.at(1, { kind: "watchdogGone" })).toStrictEqual([{ kind: "release" }]);
     expect(harness.at(2, { kind: "released" })).toStrictEqual([exit(1)]);
   });
 
-  test("the singleton runner ignores the watchdog's exit after its final report", () => {
+  test("the CLI's job runner ignores its watchdog process exiting once the job's result has been reported", () => {
     const harness = new RunnerHarness().running();
     harness.ended(5, 0);
     expect(harness.at(6, { kind: "watchdogGone" })).toStrictEqual([]);

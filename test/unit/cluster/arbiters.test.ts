@@ -13,7 +13,7 @@ function answered(node: MachineNode, requests: readonly number[]): boolean {
 }
 
 describe("an unreachable arbiter", () => {
-  test("a hung name arbiter delays a registration by at most arbiterTimeoutMs", () => {
+  test("a hung coordinator node delays a name registration by at most the configured timeout", () => {
     const { cluster, nodes } = three("hangs");
     const [a, , c] = nodes as [MachineNode, MachineNode, MachineNode];
     const pid = a.spawn();
@@ -26,7 +26,7 @@ describe("an unreachable arbiter", () => {
     expect(answered(a, requests)).toBe(true);
   });
 
-  test("a name arbiter gets no more requests once its node is down", () => {
+  test("a node that is down gets no more requests to grant names", () => {
     const { cluster, nodes } = three("down");
     const [a, , c] = nodes as [MachineNode, MachineNode, MachineNode];
     const pid = a.spawn();
@@ -37,7 +37,7 @@ describe("an unreachable arbiter", () => {
     expect(answered(a, requests)).toBe(true);
   });
 
-  test("a disconnected node registers a name on its own only after arbiterTimeoutMs", () => {
+  test("a disconnected node registers a name locally only after its request to the coordinator times out", () => {
     const { cluster, nodes } = three("no-bus");
     const [a, b, c] = nodes as [MachineNode, MachineNode, MachineNode];
     const pid = a.spawn();
@@ -66,7 +66,7 @@ describe("a hung node that holds names", () => {
   }
 
   test.each(["c", "b"] as const)(
-    "requests for names already held on node %s fail within one timeout while a node hangs",
+    "registering a name that is already taken (on node %s) fails within one timeout while a node hangs",
     (holder) => {
       const { a, cluster, held } = hanging(holder);
       const requests = [a.spawn(), a.spawn(), a.spawn()].flatMap((pid) =>
@@ -87,7 +87,7 @@ describe("a hung node that holds names", () => {
     expect(requests.filter((request) => a.answers.has(request))).toEqual([]);
   });
 
-  test("a hung node's names can be taken over within arbiterTimeoutMs", () => {
+  test("names held on a hung node can be taken over within one coordinator timeout", () => {
     const { a, cluster } = hanging("c");
     const pid = a.spawn();
     const requests = NAMES.map((name) => a.register(name, pid, { takeover: true }));

@@ -66,7 +66,7 @@ describe("name conflict after a two-way partition heals", () => {
     }
   });
 
-  test("name watchers on the loser's side of a partition see the conflict as the reason for the new holder", () => {
+  test("watchers on the losing side of a partition see a name conflict given as the reason why the holder changed", () => {
     const { cluster, nodes, older, newer } = meet("watched");
     agree(cluster, nodes, older);
     const ends = nodes.flatMap((node) => node.nameEvents.filter((event) => event.kind === "unregistered"));
@@ -78,7 +78,7 @@ describe("name conflict after a two-way partition heals", () => {
 
   // 1. c loses x to a, and announces that.
   // 2. d, on the same side as c, has not met a or b yet and sees x as free.
-  test("a node on the loser's side of a partition cannot register the name right after the conflict", () => {
+  test("right after a name conflict is resolved, a node on the losing side cannot register that name", () => {
     for (const seed of ["stood by 1", "stood by 2", "stood by 3"]) {
       const { cluster, nodes, older } = meet(seed);
       const [a, b, , d] = nodes as [MachineNode, MachineNode, MachineNode, MachineNode];
@@ -96,7 +96,7 @@ describe("name conflict after a two-way partition heals", () => {
     }
   });
 
-  test("a name arbiter that still considers a conflict's winner down does not grant the name to the loser", () => {
+  test("a coordinator that still considers a name conflict's winner down does not grant the name to the loser", () => {
     for (let round = 0; round < 8; round += 1) {
       const { cluster, nodes, second, older } = meet(`loser retries ${round}`);
       const [a, b, , d] = nodes as [MachineNode, MachineNode, MachineNode, MachineNode];
@@ -114,7 +114,7 @@ describe("name conflict after a two-way partition heals", () => {
   // 1. a registers x. c is partitioned away and registers it too.
   // 2. b takes x over from a, and a learns of that late.
   // 3. The partition heals and c wins. c's entry must also replace a's, or a would start a second conflict.
-  test("resolving a name conflict also removes the holder that the loser had replaced", () => {
+  test("resolving a name conflict also removes an earlier holder whose name the loser had taken over", () => {
     const cluster = new MachineCluster({ seed: "inherits" });
     const [a, b, c] = cluster.startMany(["a", "b", "c"]);
     if (a === undefined || b === undefined || c === undefined) throw new Error("three nodes");

@@ -141,7 +141,7 @@ const PAST_COUNTEREXAMPLES: [string, readonly ScriptEvent[]][] = [
   ],
 ];
 
-test.each(PAST_COUNTEREXAMPLES)("all nodes converge in a scenario that once failed: %s", (_what, events) =>
+test.each(PAST_COUNTEREXAMPLES)("all nodes converge in a regression scenario: %s", (_what, events) =>
   expectAgreementAfter(events),
 );
 

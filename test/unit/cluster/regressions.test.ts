@@ -71,7 +71,7 @@ describe("registrations of one name that arrive out of order", () => {
   // 1. a holds a name. b takes it over and releases it.
   // 2. c registers it, because the arbiter knows that it is free.
   // 3. a receives c's entry before b's.
-  test("a name registration that is replicated before an earlier takeover and release causes no conflict", () => {
+  test("a name's new registration causes no conflict if it is replicated before the earlier changes to that name", () => {
     const all = takenOver("release");
     const { cluster, nodes, pids } = all;
     const [, b, c] = nodes;
@@ -164,7 +164,7 @@ describe("log entries written in one event-loop turn", () => {
     });
   }
 
-  test("log entries of one event-loop iteration are sent in one batch, even between name requests", () => {
+  test("replicated writes of one event-loop iteration are sent in one batch, even if name requests come between them", () => {
     const { cluster, nodes, pids } = startThreeNodes("together");
     const [a] = nodes;
     const effects = effectsOf(a, cluster, NAMES, pids[0]);
@@ -199,7 +199,7 @@ describe("a newly joined arbiter", () => {
   // 2. p joins, and never meets h.
   // 3. a still sees h as the holder and says so in its claims, so p waits for h's log.
   // 4. a learns that h has left, and sees the names as free.
-  test("a new name arbiter does not wait for the log of a node that left before it joined", () => {
+  test("a newly joined node grants names without waiting for updates from a node that left before it joined", () => {
     const { cluster, nodes, pids } = startThreeNodes("never met");
     const [h, a, other] = nodes;
     for (const name of NAMES) h.register(name, pids[0]);
@@ -221,7 +221,7 @@ describe("a scope that is being opened", () => {
   // 1. b opens a scope, and a, which has it open, is notified.
   // 2. a asks b to take over a name that a holds in that scope.
   // 3. b has not seen a in the scope yet, so it would act as the only arbiter and grant itself the name.
-  test("a node registers names for other nodes in a scope only after it has joined that scope", () => {
+  test("a node accepts name registrations from peers only after it has joined their namespace", () => {
     const { cluster, nodes, pids } = startThreeNodes("opening");
     const [a, b] = nodes;
     const opened = openScope(a, "s");
@@ -253,7 +253,7 @@ describe("a scope that is being opened", () => {
     expect(nodes.flatMap((node) => node.exits)).toEqual([]);
   });
 
-  test("opening a scope while the node is leaving the cluster blocks neither operation", () => {
+  test("joining a namespace while the node is leaving the cluster blocks neither operation", () => {
     const { cluster, nodes } = startThreeNodes("retiring");
     const [a, b] = nodes;
     openScope(b, "s");
@@ -271,7 +271,7 @@ describe("settle", () => {
   // 2. c is killed.
   // 3. d starts, and never meets c.
   // 4. a has not noticed the kill yet, and asks d whether it has applied c's log.
-  test("waiting for replication does not require a new node to apply a dead node's log", () => {
+  test("waiting for replication does not require a new node to receive a dead node's updates", () => {
     const { cluster, nodes, pids } = startThreeNodes("settle");
     const [a, , c] = nodes;
     const registered = a.register("x", pids[2]);

@@ -60,7 +60,7 @@ describe("arbiter membership during joins and leaves", () => {
     expect(membership.arbitersOf("x", NONE)).toEqual([self]);
   });
 
-  test("a joining node grants a name only if the node that used to grant it agrees", () => {
+  test("a joining node grants a name only with the consent of the node previously responsible for it", () => {
     membership.peerUp(a, 0);
     for (let name = 0; name < 50; name += 1) {
       const arbiters = membership.arbitersOf(`n${name}`, NONE);
@@ -71,7 +71,7 @@ describe("arbiter membership during joins and leaves", () => {
     ).toEqual(new Set([1, 2]));
   });
 
-  test("a node grants its share of the names alone once it has announced that it joined", () => {
+  test("once it has fully joined, a node grants the names assigned to it without asking other nodes", () => {
     meet(a);
     const arbiters = Array.from({ length: 50 }, (_, name) => membership.arbitersOf(`n${name}`, NONE));
     expect(arbiters.every((asked) => asked.length === 1)).toBe(true);
@@ -90,7 +90,7 @@ describe("arbiter membership during joins and leaves", () => {
     });
   });
 
-  test("a node has joined only after all peers acknowledge it and it has applied their logs", () => {
+  test("a node finishes joining only after all peers acknowledge it and it has replicated their state", () => {
     membership.peerUp(a, 0);
     membership.peerUp(b, 0);
     membership.message(
@@ -112,7 +112,7 @@ describe("arbiter membership during joins and leaves", () => {
     expect([sentTo(a, "active").length, sentTo(b, "active").length]).toEqual([1, 1]);
   });
 
-  test("a joining node waits for a node that only its peer knows", () => {
+  test("a joining node waits to meet a cluster member that it has only heard of from a peer", () => {
     membership.peerUp(a, 0);
     membership.message(
       a,
@@ -131,7 +131,7 @@ describe("arbiter membership during joins and leaves", () => {
     expect(membership.joined).toBe(true);
   });
 
-  test("a node acknowledges a joining peer only after its own earlier name requests have finished", () => {
+  test("a node acknowledges a joining peer only after its own in-flight name registrations have finished", () => {
     oldestOpenView = membership.view;
     membership.peerUp(a, 0);
     membership.message(a, { ...OLD_RELEASE_FIELDS, kind: "joinAsk", scope, session: 4 }, 0);
@@ -186,7 +186,7 @@ describe("arbiter membership during joins and leaves", () => {
     expect(membership.left).toBe(true);
   });
 
-  test("peers never let a leaving node grant names on its own", () => {
+  test("peers do not rely on a leaving node alone to approve name registrations", () => {
     meet(a);
     meet(b);
     oldestOpenView = membership.view;

@@ -33,14 +33,14 @@ describe("name arbiter", () => {
     return context.sentTo(node).map(({ kind }) => kind);
   }
 
-  test("name arbiter grants a free name to the first request and queues the second", () => {
+  test("a name's coordinator grants a free name to the first requester and queues the second", () => {
     arbiter.handleClaim(claim(a, 1), 0);
     arbiter.handleClaim(claim(b, 1), 0);
     expect(answersTo(a)).toEqual(["granted"]);
     expect(answersTo(b)).toEqual(["queued"]);
   });
 
-  test("name arbiter includes a name's recently ended registrations when it grants the name", () => {
+  test("when it grants a name, the coordinator also lists that name's recently ended registrations", () => {
     recorded.apply(a, 1, put("x"));
     recorded.apply(a, 2, drop("x"));
     recorded.apply(b, 4, put("x"));
@@ -52,7 +52,7 @@ describe("name arbiter", () => {
 
   // 1. b saw a as the holder, but a went down before this node met it.
   // 2. b cancels its claim, and the cancellation is lost.
-  test("name arbiter drops a blocked request once the requesting node stops retrying", () => {
+  test("a name's coordinator drops a queued request once the requesting node stops retrying", () => {
     const seen = [{ owner: a, id: 5 }];
     for (const atMs of [0, 300, 600]) arbiter.handleClaim(claim(b, 1, { seen }), atMs);
     arbiter.tick(600 + context.limits.arbiterTimeoutMs - 1);
@@ -61,13 +61,13 @@ describe("name arbiter", () => {
     expect(arbiter.size).toBe(0);
   });
 
-  test("name arbiter repeats its grant when it receives a duplicate request", () => {
+  test("a name's coordinator repeats its approval when it receives a duplicate request", () => {
     arbiter.handleClaim(claim(a, 1), 0);
     arbiter.handleClaim(claim(a, 1), 300);
     expect(answersTo(a)).toEqual(["granted", "granted"]);
   });
 
-  test("name arbiter refuses the queued requests for a name once that name is registered", () => {
+  test("a name's coordinator refuses the queued requests once the name is registered", () => {
     arbiter.handleClaim(claim(a, 1), 0);
     arbiter.handleClaim(claim(b, 1), 0);
     recorded.apply(a, 1, put("x", { claim: 1 }));
@@ -78,7 +78,7 @@ describe("name arbiter", () => {
     expect(arbiter.size).toBe(0);
   });
 
-  test("name arbiter never revokes a granted name because of a timeout", () => {
+  test("a name's coordinator never revokes a reservation because of a timeout", () => {
     arbiter.handleClaim(claim(a, 1), 0);
     arbiter.handleClaim(claim(b, 1), 0);
     for (let nowMs = 0; nowMs < 60_000; nowMs += 100) arbiter.tick(nowMs);
@@ -86,7 +86,7 @@ describe("name arbiter", () => {
     expect(answersTo(a).filter((kind) => kind === "confirm").length).toBeGreaterThan(0);
   });
 
-  test("name arbiter grants a name to the next requester when the first cancels or goes down", () => {
+  test("a name's coordinator grants the name to the next requester when the first cancels or goes down", () => {
     arbiter.handleClaim(claim(a, 1), 0);
     arbiter.handleClaim(claim(b, 1), 0);
     arbiter.handleClaim(claim(self, 1), 0);
@@ -96,7 +96,7 @@ describe("name arbiter", () => {
     expect(answersTo(self)).toEqual(["queued", "granted"]);
   });
 
-  test("name arbiter grants a name to the next requester once the first confirms it has finished", () => {
+  test("a name's coordinator serves the next requester once the first confirms that it has finished", () => {
     arbiter.handleClaim(claim(a, 1), 0);
     arbiter.handleClaim(claim(b, 1), 0);
     arbiter.tick(1_000);
@@ -117,7 +117,7 @@ describe("name arbiter", () => {
     expect(answersTo(b)).toEqual(["queued", "granted"]);
   });
 
-  test("name arbiter asks the holder's node whether a name is still held before refusing it", () => {
+  test("before refusing a taken name, the coordinator asks the holder's node whether it is still held", () => {
     recorded.apply(a, 1, put("x"));
     arbiter.handleClaim(claim(b, 1), 0);
     expect(sent[0]).toEqual([a, { kind: "confirm", scope: "default", name: "x", id: 1, claim: 0 }]);
@@ -131,7 +131,7 @@ describe("name arbiter", () => {
     expect(answersTo(b)).toEqual(["queued", "granted"]);
   });
 
-  test("name arbiter refuses a request once the holder's node confirms that the name is held", () => {
+  test("a name's coordinator refuses a request once the holder's node confirms that the name is taken", () => {
     recorded.apply(a, 1, put("x", { serial: 4 }));
     arbiter.handleClaim(claim(b, 1), 0);
     arbiter.confirmed(
@@ -142,14 +142,14 @@ describe("name arbiter", () => {
     expect(sent.at(-1)).toEqual([b, { kind: "refused", scope: "default", claim: 1, holder: makePid(a, 4) }]);
   });
 
-  test("name arbiter refuses a request after a timeout if the holder's node hangs", () => {
+  test("a name's coordinator refuses a request after a timeout if the holder's node hangs", () => {
     recorded.apply(a, 1, put("x"));
     arbiter.handleClaim(claim(b, 1), 0);
     for (let nowMs = 0; nowMs <= 3_000; nowMs += 100) arbiter.tick(nowMs);
     expect(answersTo(b)).toEqual(["queued", "refused"]);
   });
 
-  test("name arbiter allows a transfer only if the name still has the expected registration", () => {
+  test("a name's coordinator allows a transfer only if the name still has the expected holder", () => {
     recorded.apply(a, 1, put("x"));
     arbiter.handleClaim(claim(b, 1, { takeover: true, expect: { owner: a, id: 9 } }), 0);
     recorded.apply(a, 9, put("y"));

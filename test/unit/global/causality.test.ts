@@ -30,7 +30,7 @@ describe("replaced registrations", () => {
   });
 });
 
-test("a registration stays marked as the loser of a name conflict after the name changes hands again", () => {
+test("the record that a process lost a name conflict survives later changes of the name's holder", () => {
   const lost = { owner: b, id: 4, how: "clashExit" } as const;
   const taken = { owner: b, id: 4, how: "takenOver" } as const;
   expect(mergeSuperseded([lost], [taken], a)).toEqual([lost]);

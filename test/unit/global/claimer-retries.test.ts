@@ -51,7 +51,7 @@ test("a pending name request is resent once per interval, not when an unrelated 
   ]);
 });
 
-test("a node that requests a name counts duplicate grants only once", () => {
+test("a node registering a name counts duplicate approvals only once", () => {
   const { begin, ended, grant, sent } = setUp();
   begin();
   for (const node of [a, a, b]) grant(node);
@@ -63,7 +63,7 @@ test("a node that requests a name counts duplicate grants only once", () => {
   expect(sent()).toEqual(["claimReleased a", "claimReleased b", "claimReleased c"]);
 });
 
-test("after a name request times out, later requests try the unresponsive name arbiter again", () => {
+test("a coordinator that timed out on one name request is tried again for later requests", () => {
   const { context, begin, claimer, sent, tick, timeoutMs } = setUp();
   begin();
   context.suspects.add(b);
@@ -75,7 +75,7 @@ test("after a name request times out, later requests try the unresponsive name a
   expect(begin().skipped.size).toBe(0);
 });
 
-test("registering a name waits for news of a holder on an unknown node, but taking it over does not", () => {
+test("registering a name waits if its holder is on a node not yet known, but a forced takeover does not", () => {
   for (const isRead of [true, false]) {
     const { context, begin, claimer, tick, timeoutMs } = setUp();
     claimer.noteUnknownHolder("x", { owner: c, id: 5 }, a, 0);

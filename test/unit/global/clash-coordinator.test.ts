@@ -35,7 +35,7 @@ describe("name conflict coordinator", () => {
     }
   }
 
-  test("a name conflict's coordinator catches up with the participants' logs before running the resolver", () => {
+  test("the node resolving a name conflict catches up on the other nodes' updates before it picks a winner", () => {
     promise(2, 0);
     expect(runs()).toBe(0);
     recorded.apply(c, 2, put("x", { id: 1, atMs: 3, meta: 2 }));
@@ -43,7 +43,7 @@ describe("name conflict coordinator", () => {
     expect(runs()).toBe(1);
   });
 
-  test("a name conflict's coordinator continues when the log entries it waited for concern other names", () => {
+  test("the node resolving a name conflict proceeds if the updates it waited for concern other names", () => {
     promise(2, 0);
     recorded.apply(c, 2, put("y"));
     coordinator.tick(300);
@@ -51,7 +51,7 @@ describe("name conflict coordinator", () => {
   });
 
   // c updates its metadata every 100 ms, and b reads each update 200 ms before this node does.
-  test("a name conflict's coordinator finishes even if it never fully catches up with a participant's log", () => {
+  test("the node resolving a name conflict finishes even if it never fully catches up with a busy peer", () => {
     for (let sequence = 2; sequence < 40; sequence += 1) {
       promise(sequence + 2, 100 * sequence);
       recorded.apply(c, sequence, put("x", { id: 1, atMs: 3, meta: sequence }));

@@ -91,7 +91,7 @@ test("only the node that has locked a registration can commit the result of its 
   expect(receive(c, "promise", "other")).toBe("promised");
 });
 
-test("a resent result of a name conflict is acknowledged only if all its losers are already replaced", () => {
+test("a resent decision on a name conflict is acknowledged only if it has already been applied to all losers", () => {
   const { entry, pin, receive } = promised();
   entry.supersedes.push({ owner: b, id: 4 }, { owner: c, id: 4 }, { owner: b, id: 5 });
   expect(receive(c, "pin", "other")).toBe(false);

@@ -93,22 +93,22 @@ describe("name conflict verdicts", () => {
     expect(clashEvents(c)).toMatchObject([{ verdict: { keep: winner, losers: "notify" } }]);
   });
 
-  test.each([true, false])(
-    "a conflict resolver that picks no winner frees the name (notify: %s)",
-    (notify) => {
-      using cluster = new NameCluster();
-      const { a, b, c } = cluster;
-      const pids = contenders(cluster, a, b);
-      cluster.heal();
-      a.resolve({ kind: "none", notify });
-      expect(cluster.holders("x")).toEqual([undefined, undefined, undefined]);
-      const notices = pids.map((pid) => ({ kind: "nameClash", name: "x", scope: "default", pid }));
-      expect([...a.notices, ...b.notices]).toEqual(notify ? notices : []);
-      expect([...a.exits, ...b.exits, ...a.resolvers, ...b.resolvers]).toEqual([]);
-      expect(clashEvents(c)).toMatchObject([{ verdict: { keep: "none" } }]);
-      expect(c.events.at(-1)).toMatchObject({ kind: "unregistered", reason: { kind: "nameClash" } });
-    },
-  );
+  test.each([
+    ["and notifies", true],
+    ["without notifying", false],
+  ])("a name conflict resolver that picks no winner frees the name, %s the contenders", (_label, notify) => {
+    using cluster = new NameCluster();
+    const { a, b, c } = cluster;
+    const pids = contenders(cluster, a, b);
+    cluster.heal();
+    a.resolve({ kind: "none", notify });
+    expect(cluster.holders("x")).toEqual([undefined, undefined, undefined]);
+    const notices = pids.map((pid) => ({ kind: "nameClash", name: "x", scope: "default", pid }));
+    expect([...a.notices, ...b.notices]).toEqual(notify ? notices : []);
+    expect([...a.exits, ...b.exits, ...a.resolvers, ...b.resolvers]).toEqual([]);
+    expect(clashEvents(c)).toMatchObject([{ verdict: { keep: "none" } }]);
+    expect(c.events.at(-1)).toMatchObject({ kind: "unregistered", reason: { kind: "nameClash" } });
+  });
 
   test("watchers see every name conflict that ends without a winner", () => {
     using cluster = new NameCluster();
@@ -260,7 +260,7 @@ describe("changes while a name conflict is being resolved", () => {
   });
 
   test.each(["meets the winner", "times out"])(
-    "a node that has seen only the loser of a name conflict delays registering the name until it %s",
+    "a node that knows only the loser of a name conflict delays registering that name until it %s",
     (how) => {
       using cluster = new NameCluster();
       const { a, b, c } = cluster;
@@ -280,7 +280,7 @@ describe("changes while a name conflict is being resolved", () => {
 });
 
 test.each(["promise", "promised", "pin", "pinned"] as const)(
-  "a lost protocol message (%s) delays the resolution of a name conflict by one retry",
+  'losing one message of the two-phase commit ("%s") delays resolving a name conflict by one retry',
   (kind) => {
     using cluster = new NameCluster();
     const { a, b } = cluster;
@@ -323,7 +323,7 @@ describe("promises in the two-phase commit of a name conflict", () => {
     expect(cluster.count("unpromise")).toBe(2);
   });
 
-  test("the losing registration of a name conflict stays locked until its node has read the result", () => {
+  test("the losing registration of a name conflict stays locked until its node has learned the decision", () => {
     using cluster = new NameCluster();
     const { a, b } = cluster;
     const [winner] = contenders(cluster, a, b);

@@ -130,7 +130,7 @@ describe.each([
 
 describe("concurrent name commands", () => {
   test.each(["a", "b", "c"] as const)(
-    "exactly one of three concurrent registrations succeeds (arbiter on node %s)",
+    "exactly one of three concurrent registrations of a name succeeds when node %s coordinates them",
     (arbiter) => {
       using cluster = new NameCluster();
       const name = cluster.nameAt(cluster[arbiter]);
@@ -282,7 +282,7 @@ describe("callers read their own writes", () => {
     });
   });
 
-  test("a node tracks the name changes that it requested on another node until that node goes down", () => {
+  test("a node remembers the name changes that it asked a peer to make until that peer goes down", () => {
     using cluster = new NameCluster();
     const { a, b, c } = cluster;
     const writes = () => Object.fromEntries(b.scope.names.remoteWrites);
@@ -299,7 +299,7 @@ describe("callers read their own writes", () => {
   });
 
   test.each(["yields", "goes down", "stays silent"])(
-    "a name takeover completes when the former holder's node %s",
+    "taking over a registered name completes when the previous holder's node %s",
     (how) => {
       using cluster = new NameCluster();
       const { a, b } = cluster;

@@ -44,7 +44,7 @@ test.each(["leaving", "leaveAck", "leaveSync", "leaveSynced"] as const)(
   },
 );
 
-test("a joining node waits for a peer's replication log until that peer is suspected of failure", () => {
+test("a joining node waits for a peer's replicated state until that peer is suspected of failure", () => {
   using cluster = new NameCluster();
   const { a, b, c } = cluster;
   cluster.isolate(c);
@@ -57,7 +57,7 @@ test("a joining node waits for a peer's replication log until that peer is suspe
   expect(membershipOf(b).isActive(c.id)).toBe(true);
 });
 
-test("a joining node does not grant names on its own", () => {
+test("a node that is still joining cannot approve a name registration by itself", () => {
   using cluster = new NameCluster();
   const { a, b, c } = cluster;
   cluster.isolate(c);
@@ -73,7 +73,7 @@ test("a joining node does not grant names on its own", () => {
   expect(request.outcome).toBe("registration");
 });
 
-test("a node that discovers a leaving peer never lets that peer grant names on its own", () => {
+test("a node does not rely on a newly discovered peer alone to approve names if that peer is leaving", () => {
   using cluster = new NameCluster();
   const { a, c } = cluster;
   const name = cluster.nameAt(a);
@@ -97,7 +97,7 @@ test("a leaving node waits for the pending name requests that only it can decide
 });
 
 test.each(["the unmet node", "the peer"])(
-  "a joining node that waits for a node known only to its peer finishes when %s goes down",
+  "a joining node stops waiting for a member that it has not met when %s goes down",
   (which) => {
     using cluster = new NameCluster();
     const { a, b, c } = cluster;

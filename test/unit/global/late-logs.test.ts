@@ -13,7 +13,7 @@ function heldUnknownToArbiter(cluster: NameCluster) {
   return { name, holder };
 }
 
-test("a name takeover replaces a holder that the name arbiter has not seen yet", () => {
+test("taking over a name also replaces a holder that the name's coordinator has not heard of yet", () => {
   using cluster = new NameCluster();
   const { a, b } = cluster;
   const { name, holder } = heldUnknownToArbiter(cluster);
@@ -33,7 +33,7 @@ test("lookups never return a released name registration that is replicated after
   expect(c.events).toMatchObject([{ kind: "registered", registration: { pid } }]);
 });
 
-test("a name request stops waiting for news of the previous holder once that holder has unregistered", () => {
+test("a name registration stops waiting for the previous holder's updates once that holder has unregistered", () => {
   using cluster = new NameCluster();
   const { a, b } = cluster;
   const { name } = heldUnknownToArbiter(cluster);
@@ -43,7 +43,7 @@ test("a name request stops waiting for news of the previous holder once that hol
   expect(request.outcome).toBe("registration");
 });
 
-test("name arbiter does not wait for the log of a node that it has declared down", () => {
+test("a name's coordinator does not wait for updates from a node that it has declared down", () => {
   using cluster = new NameCluster();
   const { a, b, c } = cluster;
   const name = cluster.nameAt(c);
@@ -54,7 +54,7 @@ test("name arbiter does not wait for the log of a node that it has declared down
   expect(b.table.visible(name)).toHaveLength(2);
 });
 
-test("a name never appears free during a handover if the former holder's log arrives first", () => {
+test("a name never appears free during a transfer, even if the old holder's update arrives before the new one's", () => {
   using cluster = new NameCluster();
   const { a, b, c } = cluster;
   const name = cluster.nameAt(b);
@@ -66,9 +66,12 @@ test("a name never appears free during a handover if the former holder's log arr
   expect(c.events.map(({ kind }) => kind)).toEqual(["registered", "unregistered", "registered"]);
 });
 
-test.each([true, false])(
-  "name arbiter learns from a snapshot that a name it granted was registered (first snapshot: %s)",
-  (isFirst) => {
+test.each([
+  ["first snapshot", true],
+  ["later snapshot", false],
+])(
+  "the node that granted a name drops its reservation once a peer's %s shows the name registered",
+  (_label, isFirst) => {
     using cluster = new NameCluster();
     const { a, c } = cluster;
     if (!isFirst) a.hold("earlier");
@@ -81,9 +84,12 @@ test.each([true, false])(
   },
 );
 
-test.each(["keep", "none"] as const)(
-  "resolving a name conflict does not restore a holder that the loser had replaced (verdict: %s)",
-  (kind) => {
+test.each([
+  ["with a winner", "keep"],
+  ["without a winner", "none"],
+] as const)(
+  "resolving a name conflict %s does not restore a holder that the loser had replaced",
+  (_label, kind) => {
     using cluster = new NameCluster();
     const { a, b, c } = cluster;
     const name = cluster.nameAt(b);
@@ -115,7 +121,7 @@ test("a queued name request is granted when the node that blocks it goes down", 
   expect(cluster.holders(name)).toEqual([...b.alive, ...b.alive]);
 });
 
-test("a name transfer fails if the name is released before the new holder claims it", () => {
+test("a name transfer fails if the name is released before the new holder registers it", () => {
   using cluster = new NameCluster();
   const { a, b, c } = cluster;
   const name = cluster.nameAt(c);
@@ -127,7 +133,7 @@ test("a name transfer fails if the name is released before the new holder claims
   expect([request.outcome, b.holder(name)]).toEqual(["NO_SUCH_NAME", undefined]);
 });
 
-test("a metadata update reports the name as missing if the competing registration has ended", () => {
+test("a metadata update that loses a race reports the name as missing if the winner has since released it", () => {
   using cluster = new NameCluster();
   const { a, b } = cluster;
   a.hold("x");
@@ -154,7 +160,7 @@ test("the resolver of a name conflict is not called with a process that has alre
   expect([a.table.visible("x").length, a.clashes]).toEqual([2, []]);
 });
 
-test("name arbiter keeps a name reserved while the requesting node confirms that it still wants it", () => {
+test("a name's coordinator keeps the name reserved while the requester confirms that it still wants it", () => {
   using cluster = new NameCluster();
   const { a, b, c } = cluster;
   const name = cluster.nameAt(c);

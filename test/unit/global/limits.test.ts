@@ -72,7 +72,7 @@ test("a name table over its limit still accepts an update of the same size", () 
   expect(a.update("x", META.toUpperCase()).outcome).toBe("registration");
 });
 
-test("names that the library registers for object shards do not count against the tableBytes limit", () => {
+test("the library's internal names for shards do not count against the registry's memory limit", () => {
   using cluster = new NameCluster({ tableBytes: 1, scope: SHARD_SCOPE });
   for (const name of ["x", "y"]) cluster.a.hold(name);
 });
@@ -109,7 +109,7 @@ test("the queue of pending operations on one name is bounded", () => {
   expect(new Set(queued.map(({ outcome }) => outcome))).toEqual(new Set(["registration"]));
 });
 
-test("name arbiter limits how many requests it queues", () => {
+test("a name's coordinator limits how many requests it queues", () => {
   const context = new FakeNameContext();
   const arbiter = new Arbiter(context, OPEN_CLAIMS);
   const [from, unread] = [nodeNamed("a"), { owner: nodeNamed("b"), id: 1 }];

@@ -93,9 +93,12 @@ function withUnreachableNode(isReleased = false) {
   return { mesh, hidden, others, joiner };
 }
 
-test.each([false, true])(
-  "a joining node waits for a node that only its peers know (older release: %s)",
-  (isReleased) => {
+test.each([
+  ["single-version", false],
+  ["mixed-version", true],
+])(
+  "a joining node waits to meet a member that only its peers know, in a %s cluster",
+  (_label, isReleased) => {
     const { mesh, hidden, joiner } = withUnreachableNode(isReleased);
     expect(joiner.membership.joined).toBe(false);
     expect(joiner.membership.waitingFor()).toEqual([hidden.id]);
@@ -138,7 +141,7 @@ test.each([
   { claimers: 1, lists: Array.from({ length: 9 }, () => 1) },
   { claimers: 8, lists: [] },
 ])(
-  "a leaving node lists the nodes that requested names from it only if they are few ($claimers nodes)",
+  "a leaving node's announcement lists the peers that requested names from it only if they are few ($claimers)",
   ({ claimers, lists }) => {
     const { mesh, leaver } = beforeLeave(claimers);
     leaver.membership.leave(400);
@@ -148,9 +151,12 @@ test.each([
   },
 );
 
-test.each([false, true])(
-  "a leaving node waits for a peer that is missing a log entry (older release: %s)",
-  (isReleased) => {
+test.each([
+  ["of the same version", false],
+  ["of an older version", true],
+])(
+  "a node delays leaving the cluster until a lagging peer %s has caught up on replication",
+  (_label, isReleased) => {
     const { mesh, leaver, behind, writer } = beforeLeave(8);
     if (isReleased) {
       mesh.released.add(behind);
@@ -178,7 +184,7 @@ test("a leaving node does not send its replication offsets to a peer that is alr
   expect(mesh.lists).toEqual([]);
 });
 
-test("a leaving node sends a lagging peer only the offset of the log that the peer is behind on", () => {
+test("a leaving node sends a lagging peer only the replication offset on which that peer is behind", () => {
   const { mesh, leaver, behind, writer } = beforeLeave(8);
   behind.context.recorded.positions.set(writer.id, 4);
   behind.membership.logAdvanced(writer.id, 400);
@@ -200,7 +206,7 @@ test("nodes that leave together do not exchange lists of replication offsets", (
   expect(mesh.lists).toEqual([]);
 });
 
-test("a leaving node sends a peer only the replication offset of a node that just went down", () => {
+test("a leaving node sends only one replication offset, not the full list, after another node goes down", () => {
   const { mesh, leaver, behind: peer, writer } = beforeLeave(8);
   peer.context.nowMs = 400;
   peer.context.recorded.positions.delete(writer.id);
@@ -211,7 +217,7 @@ test("a leaving node sends a peer only the replication offset of a node that jus
   expect(mesh.lists).toEqual([1]);
 });
 
-test("a leaving node does not send lists of replication offsets just because a peer is suspected", () => {
+test("a leaving node does not send its full list of replication offsets merely because a peer seems unresponsive", () => {
   const { mesh, leaver, writer } = beforeLeave(8);
   mesh.members.splice(mesh.members.indexOf(writer), 1);
   for (const { context } of mesh.members) context.suspects.add(writer.id);
@@ -221,7 +227,7 @@ test("a leaving node does not send lists of replication offsets just because a p
   expect(mesh.lists).toEqual([]);
 });
 
-test("a peer sends a joining node one update when several nodes go down in a row", () => {
+test("a joining node gets one membership update from a peer when several nodes go down in a row", () => {
   const { mesh, others, joiner } = withUnreachableNode();
   const [peer, ...lost] = others;
   for (const [index, { id }] of lost.entries()) {

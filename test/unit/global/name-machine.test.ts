@@ -38,7 +38,7 @@ function won(name: string, node: NodeId): NamePut {
 test.each<[string, (machine: NameMachine) => void]>([
   ["goes down", (machine) => machine.peerDown(b, { kind: "normal" }, 0)],
   ["reconnects after it declared this node down", (machine) => machine.peerRejoined(b, 0)],
-])("a registration locked during a name conflict is unlocked when the coordinating node %s", (_how, end) => {
+])("a name locked for conflict resolution is unlocked when the coordinating node %s", (_how, end) => {
   const { ask, machine } = setUp();
   ask(b, { kind: "promise", clash: "first" });
   expect(ask(c, { kind: "promise", clash: "other" })).toMatchObject({ status: { kind: "busy" } });
@@ -46,7 +46,7 @@ test.each<[string, (machine: NameMachine) => void]>([
   expect(ask(c, { kind: "promise", clash: "other" })).toMatchObject({ status: { kind: "promised" } });
 });
 
-test("a node confirms that it uses a name only while it holds or requests that name", () => {
+test("a node answers that a name is in use only while it holds or is requesting that name", () => {
   const { ask } = setUp();
   const answers = [{}, { id: 2 }, { claim: 3 }].map((fields) =>
     ask(b, { kind: "confirm", claim: 0, ...fields }),
@@ -64,7 +64,7 @@ test("a snapshot includes a name conflict's result for as long as the winning re
 });
 
 test.each(["reset", "applySnapshotPart"] as const)(
-  "a name conflict in a repeated snapshot is reported only once (%s)",
+  "a name conflict is reported only once even if a peer's snapshot repeats it (via %s)",
   (method) => {
     const { events, machine } = setUp();
     for (const upTo of [1, 2]) machine[method](b, upTo, [{ sequence: 1, operation: won("y", b) }]);

@@ -19,7 +19,7 @@ const SUCCESSOR = {
 } as const;
 
 describe("name table", () => {
-  test("name table shows the older of two competing registrations, whichever arrives first", () => {
+  test("the name registry shows the older of two competing registrations, whichever arrives first", () => {
     const one = new RecordedTable();
     one.apply(a, 1, put("x", { atMs: 5 }));
     one.apply(b, 1, put("x", { atMs: 3 }));
@@ -31,7 +31,7 @@ describe("name table", () => {
     expect(one.table.visible("x").map((entry) => entry.owner)).toEqual([b, a]);
   });
 
-  test("name table hides a replaced registration, whether it arrives before or after its replacement", () => {
+  test("the name registry hides a replaced registration, whether it arrives before or after its replacement", () => {
     const taken = put("x", { atMs: 9, supersedes: [{ owner: a, id: 1, how: "takenOver" }] });
     const inOrder = new RecordedTable();
     inOrder.apply(a, 1, put("x"));
@@ -45,7 +45,7 @@ describe("name table", () => {
     expect(overtaken.changes).toEqual(["x: ->b"]);
   });
 
-  test("name table shows a name without metadata if a peer sent malformed metadata", () => {
+  test("the name registry shows a name without metadata if a peer sent malformed metadata", () => {
     const recorded = new RecordedTable();
     recorded.apply(a, 1, { ...put("x"), meta: Value.fromBytes(Uint8Array.of(0xc1, 0xff)) });
     expect(recorded.table.whereis("x")).toMatchObject({ name: "x", pid: makePid(a, 1), meta: undefined });
@@ -77,7 +77,7 @@ describe("name table", () => {
     expect(recorded.table.whereis("x")).toBe(undefined);
   });
 
-  test("when a registration is replaced, name table also hides that node's older registrations of the name", () => {
+  test("when a name gets a new holder, the registry also hides older registrations from the previous holder's node", () => {
     const recorded = new RecordedTable();
     recorded.apply(b, 1, put("x", { atMs: 9, supersedes: [{ owner: a, id: 2, how: "takenOver" }] }));
     recorded.apply(a, 1, put("x", { atMs: 1 }));
@@ -87,7 +87,7 @@ describe("name table", () => {
     expect(recorded.holder("x")).toBe(makePid(a, 1));
   });
 
-  test("name table keeps a replaced registration hidden after its replacement has ended too", () => {
+  test("the registry does not bring back a name's replaced holder when the new holder releases it", () => {
     const recorded = new RecordedTable();
     const supersedes = [{ owner: a, id: 1, how: "takenOver" }] as const;
     recorded.apply(b, 1, put("x", { supersedes }));
@@ -101,7 +101,7 @@ describe("name table", () => {
   });
 
   describe("recently ended registrations", () => {
-    test("name table remembers the last registration of a name that each node has ended", () => {
+    test("the registry remembers each node's most recently released registration of a name", () => {
       const recorded = new RecordedTable();
       recorded.apply(a, 1, put("x"));
       recorded.apply(a, 2, put("x"));
@@ -117,7 +117,7 @@ describe("name table", () => {
       ]);
     });
 
-    test("name table evicts the oldest ended registrations when over its limit", () => {
+    test("the name registry evicts the oldest ended registrations when over its limit", () => {
       const recorded = new RecordedTable();
       const ends = 2 * MAX_RECENT_ENDS + 1;
       for (let index = 0; index < ends; index += 1) {
@@ -137,7 +137,7 @@ describe("name table", () => {
     const ref = { owner: a, id: 1 };
     const takeover = put("x", { atMs: 9, supersedes: [{ ...ref, how: "takenOver" }] });
 
-    test("name table never shows a registration again once it is reported as ended", () => {
+    test("the name registry never shows a registration again once it is reported as ended", () => {
       const known = new RecordedTable();
       known.apply(a, 1, put("x"));
       known.apply(b, 1, takeover);
@@ -163,7 +163,7 @@ describe("name table", () => {
       expect(recorded.changes).toEqual(["x: ->b"]);
     });
 
-    test("a name stays visible until the holder's own node confirms a third node's report of its release", () => {
+    test("a name stays registered despite a second-hand report of its release, until the holder's node confirms it", () => {
       const recorded = new RecordedTable();
       recorded.apply(a, 1, put("x"));
       recorded.apply(b, 1, put("x", { atMs: 9, ended: [ref] }));
@@ -175,7 +175,7 @@ describe("name table", () => {
     // 1. c announces a's registration before a's log does, and then reports it as ended.
     // 2. b announces a later registration of a, which replaces it.
     // 3. a's log delivers the first registration.
-    test("a name registration known only from third nodes stays hidden once it is reported as ended", () => {
+    test("a name registration known only second-hand stays hidden once it is reported as released", () => {
       const recorded = new RecordedTable();
       const announced = { serial: 1, meta: Value.undefined, supersedes: [] };
       recorded.apply(c, 1, drop("x", { ...announced, ...ref, sequence: 1, stamp: stampAt(1) }));
@@ -185,7 +185,7 @@ describe("name table", () => {
       expect(recorded.changes).toEqual(["x: ->a", "x: a>c released"]);
     });
 
-    test("name table shows a node's new registration after its previous one was reported as ended", () => {
+    test("the name registry shows a node's new registration after its previous one was reported as ended", () => {
       const recorded = new RecordedTable();
       recorded.apply(b, 1, takeover);
       recorded.apply(b, 2, drop("x", undefined, [ref]));
@@ -195,7 +195,7 @@ describe("name table", () => {
       expect(recorded.table.endedAhead).toBe(0);
     });
 
-    test("name table drops a third node's report of a release once the holder's node confirms it or dies", () => {
+    test("the registry drops a second-hand report of a name's release once the holder's node confirms it or dies", () => {
       const end = drop("x", undefined, [ref]);
       const byDrop = new RecordedTable();
       byDrop.apply(a, 1, put("x"));
@@ -218,7 +218,7 @@ describe("name table", () => {
       for (const { table } of [byDrop, bySnapshot, byDeath, byKnowledge]) expect(table.endedAhead).toBe(0);
     });
 
-    test("name table treats a tombstone as the end of a registration", () => {
+    test("the name registry treats a tombstone as the end of a registration", () => {
       const tombstone = put("x", { id: 1, serial: 0, supersedes: [{ owner: b, id: 1, how: "takenOver" }] });
       const later = new RecordedTable();
       later.apply(b, 1, put("x", { ended: [ref] }));
@@ -240,7 +240,7 @@ describe("name table", () => {
     });
   });
 
-  test("name table never shows a name as free during a handover if the former holder's update arrives first", () => {
+  test("the name registry never shows a name as free during a handover if the former holder's update arrives first", () => {
     const recorded = new RecordedTable();
     recorded.apply(a, 1, put("x"));
     const supersedes = [{ owner: a, id: 1, how: "takenOver" }] as const;
@@ -256,7 +256,7 @@ describe("name table", () => {
     expect(recorded.changes).toEqual(["x: ->a", "x: a>b takenOver"]);
   });
 
-  test("name table emits every metadata change of a holder that it first learned of from a third node", () => {
+  test("the registry emits every metadata change of a name holder that it first learned of second-hand", () => {
     const recorded = new RecordedTable();
     recorded.apply(a, 1, put("x"));
     const supersedes = [{ owner: a, id: 1, how: "takenOver" }] as const;
@@ -269,7 +269,7 @@ describe("name table", () => {
     expect(recorded.changes).toEqual(["x: ->a", "x: a>b takenOver", "x: b>b", "x: b>b"]);
   });
 
-  test("name table keeps the later of two registrations that it knows only from third nodes", () => {
+  test("the registry keeps the later of two registrations of a name that it knows only second-hand", () => {
     const recorded = new RecordedTable();
     const announced = { owner: b, serial: 7, meta: metaOf(1), stamp: stampAt(9), supersedes: [] };
     recorded.apply(a, 2, drop("x", { ...announced, id: 8, sequence: 8 }));
@@ -277,7 +277,7 @@ describe("name table", () => {
     expect(recorded.table.holder("x")?.id).toBe(8);
   });
 
-  test("name table reports the old holder as released when a newer registration becomes visible", () => {
+  test("the registry emits a release event for a name's old holder when a newer registration appears", () => {
     const recorded = new RecordedTable();
     recorded.apply(a, 1, put("x", { atMs: 1 }));
     recorded.apply(b, 1, put("x", { atMs: 2 }));
@@ -285,7 +285,7 @@ describe("name table", () => {
     expect(recorded.changes).toEqual(["x: ->a", "x: a>b released"]);
   });
 
-  test("name table reports a release when a registration ends and a newer one appears", () => {
+  test("the registry emits a release event when one registration of a name ends and a newer one appears", () => {
     const recorded = new RecordedTable();
     const supersedes = [{ owner: c, id: 1, how: "clashExit" }] as const;
     recorded.apply(a, 1, put("x", { atMs: 1, supersedes }));
@@ -294,7 +294,7 @@ describe("name table", () => {
     expect(recorded.changes).toEqual(["x: ->a", "x: a>b released"]);
   });
 
-  test("name table does not report a lost name conflict as a takeover by an unrelated process", () => {
+  test("the registry does not report losing a name conflict as a takeover by an unrelated process", () => {
     const recorded = new RecordedTable();
     recorded.apply(a, 1, put("x", { atMs: 1 }));
     recorded.apply(b, 1, put("x", { atMs: 3 }));
@@ -304,7 +304,7 @@ describe("name table", () => {
     expect(recorded.changes).toEqual(["x: ->a", "x: a>c ended"]);
   });
 
-  test("name table counts a registration once if both a third node and the holder's node report it", () => {
+  test("the registry counts a name once if it hears of it both second-hand and from the holder's node", () => {
     const recorded = new RecordedTable();
     recorded.apply(a, 1, put("x"));
     const supersedes = [{ owner: a, id: 1, how: "takenOver" }] as const;
@@ -326,7 +326,7 @@ describe("name table", () => {
     expect([table.count(), table.count(b), table.namesOf(makePid(b, 7))]).toEqual([0, 0, []]);
   });
 
-  test("name table drops a holder reported by a third node if the holder's node does not confirm it", () => {
+  test("the registry drops a name holder that it knows only second-hand if the holder's node does not confirm it", () => {
     const recorded = new RecordedTable();
     recorded.apply(a, 1, put("x"));
     recorded.apply(a, 2, drop("x", SUCCESSOR));
@@ -401,7 +401,7 @@ describe("name table", () => {
     expect([...recorded.table.list()].map((registration) => registration.name)).toEqual(["x", "z"]);
   });
 
-  test("name table treats __proto__ and constructor as ordinary names", () => {
+  test("the name registry treats __proto__ and constructor as ordinary names", () => {
     const recorded = new RecordedTable();
     for (const [index, name] of ["__proto__", "constructor", "a.b >*", "\r\n", "💥"].entries()) {
       expect(recorded.holder(name)).toBe(undefined);
@@ -411,7 +411,7 @@ describe("name table", () => {
     expect(recorded.table.namesOf(makePid(a, 1)).length).toBe(5);
   });
 
-  test("name table converges to the same state however the nodes' logs interleave", () => {
+  test("the name registry converges to the same state however the nodes' logs interleave", () => {
     const owners = [a, b, c];
     const operation = fc.record({
       owner: fc.constantFrom(0, 1, 2),

@@ -57,7 +57,7 @@ describe("lost messages", () => {
     expect(request.outcome).toBe("registration");
   });
 
-  test("name arbiter drops an unused reservation even if no other request arrives", () => {
+  test("a name's coordinator drops an unused reservation even if no other request arrives", () => {
     using cluster = new NameCluster();
     const { a, c } = cluster;
     cluster.loses = ({ message }) => message.kind === "granted" || message.kind === "claimReleased";
@@ -86,7 +86,7 @@ describe("lost messages", () => {
 });
 
 describe("an unresponsive arbiter", () => {
-  test("queued name operations wait only one timeout in total for an unresponsive name arbiter", () => {
+  test("queued operations on a name wait only one timeout in total for its unresponsive coordinator", () => {
     using cluster = new NameCluster();
     const { a, b } = cluster;
     const name = cluster.nameAt(b);
@@ -100,7 +100,7 @@ describe("an unresponsive arbiter", () => {
     expect(a.register(name, a.spawn(), { takeover: true }).outcome).toBe("pending");
   });
 
-  test("a name arbiter is replaced immediately when its node goes down", () => {
+  test("another node takes over coordinating a name as soon as its coordinator goes down", () => {
     using cluster = new NameCluster();
     const { a, b } = cluster;
     cluster.pause(b);
@@ -110,7 +110,7 @@ describe("an unresponsive arbiter", () => {
   });
 
   test.each(["suspected", "unreachable"])(
-    "a register request skips an unresponsive name arbiter and all %s nodes after one timeout",
+    "registering a name skips an unresponsive coordinator and all %s nodes after one timeout",
     (how) => {
       using cluster = new NameCluster();
       const { a, b, c } = cluster;
@@ -123,7 +123,7 @@ describe("an unresponsive arbiter", () => {
     },
   );
 
-  test("a request for a taken name waits only one timeout if one hung node is both name arbiter and holder", () => {
+  test("a request for a taken name waits only one timeout if one hung node both coordinates and holds the name", () => {
     using cluster = new NameCluster();
     const { a, b } = cluster;
     const name = cluster.nameAt(b);
@@ -143,7 +143,7 @@ describe("an unresponsive arbiter", () => {
   });
 });
 
-test("a name arbiter with an outdated table does not grant a name that is held", () => {
+test("a coordinator with an outdated view of the registry does not grant a name that is taken", () => {
   using cluster = new NameCluster();
   const { a, b, c } = cluster;
   const name = cluster.nameAt(c);
@@ -158,7 +158,7 @@ test("a name arbiter with an outdated table does not grant a name that is held",
   expect(request.answer).toMatchObject({ error: { holder } });
 });
 
-test("a just-released name can be registered even if the release reaches the name arbiter late", () => {
+test("a just-released name can be registered even if its coordinator learns of the release late", () => {
   using cluster = new NameCluster();
   const { a, b, c } = cluster;
   const name = cluster.nameAt(c);
@@ -204,7 +204,7 @@ describe("arbiter replies", () => {
     expect(request.outcome).toBe("registration");
   });
 
-  test("a name request's timeout is extended when the name arbiter reports it as queued", () => {
+  test("a name request's timeout is extended when the coordinator reports it as queued", () => {
     using cluster = new NameCluster();
     const { request, reply } = claiming(cluster);
     cluster.run(ARBITER_TIMEOUT_MS - 1);

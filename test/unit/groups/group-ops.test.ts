@@ -8,17 +8,20 @@ import { metaOf } from "./meta.ts";
 
 const operations = defineMessages({ memberPut: [1, memberPut], memberDrop: [2, memberDrop] });
 
-test.each<MessageOf<typeof operations>>([
-  { kind: "memberPut", group: "g", serial: 1, meta: Value.undefined, joins: 1 },
-  {
-    kind: "memberPut",
-    group: "__proto__",
-    serial: Number.MAX_SAFE_INTEGER,
-    meta: metaOf({ a: [1] }),
-    joins: 70_000,
-  },
-  { kind: "memberDrop", group: "💥", serial: 36 },
-])("a group operation survives encoding and decoding: %j", (operation) => {
+test.each<[string, MessageOf<typeof operations>]>([
+  ["join", { kind: "memberPut", group: "g", serial: 1, meta: Value.undefined, joins: 1 }],
+  [
+    "join with extreme values",
+    {
+      kind: "memberPut",
+      group: "__proto__",
+      serial: Number.MAX_SAFE_INTEGER,
+      meta: metaOf({ a: [1] }),
+      joins: 70_000,
+    },
+  ],
+  ["leave", { kind: "memberDrop", group: "💥", serial: 36 }],
+])("a replicated group %s survives encoding and decoding", (_label, operation) => {
   const [read] = operations.decodeAll(operations.encode(operation));
   expect({ ...read, meta: undefined }).toStrictEqual({ ...operation, meta: undefined });
   if (operation.kind === "memberPut" && read?.kind === "memberPut")

@@ -85,7 +85,7 @@ describe("joining and leaving", () => {
     expect(table.count("g")).toBe(0);
   });
 
-  test("leaving a group without being a member writes no log entry", () => {
+  test("leaving a group without being a member replicates nothing", () => {
     const { table, join } = own();
     join("g", [p1]);
     expect(table.planLeave("g", [p2])).toStrictEqual([]);
@@ -102,7 +102,7 @@ describe("joining and leaving", () => {
     expect(table.members("g")).toMatchObject([{ joins: 3, meta: { role: "reader" } }]);
   });
 
-  test("a group metadata update that changes nothing writes no log entry", () => {
+  test("a group metadata update that changes nothing is not replicated", () => {
     const { table, join } = own();
     join("g", [p1], { role: "writer" });
     expect(table.planUpdate("g", p1, metaOf({ role: "writer" }))).toStrictEqual([]);
@@ -110,7 +110,7 @@ describe("joining and leaving", () => {
     expect(table.planUpdate("g", p1, metaOf({ role: "reader" }))).toHaveLength(1);
   });
 
-  test("preparing a group join, leave or update does not modify the group table", () => {
+  test("computing a group join, leave or update does not change the membership until it is applied", () => {
     const { table, join } = own();
     join("g", [p1]);
     const before = table.snapshot();
@@ -183,7 +183,7 @@ describe("members on other nodes", () => {
     expect(table.list()).toStrictEqual(["g"]);
   });
 
-  test("group table ignores operations on unknown members and unknown nodes", () => {
+  test("the process group registry ignores operations on unknown members and unknown nodes", () => {
     const { table } = own();
     table.watched = true;
     expect(table.apply(there, 1, { kind: "memberDrop", group: "g", serial: 1 })).toStrictEqual([]);
@@ -266,7 +266,7 @@ describe.each([1, 2, 8, 9, 10, 1_000])("a group of %i members on each of two nod
     return node;
   }
 
-  test("group table lists, counts and finds all members of a group", () => {
+  test("the process group registry lists, counts and finds all members of a group", () => {
     const { table } = filled();
     expect(new Set(pids(table.members("g"))).size).toBe(2 * size);
     expect(pids(table.localMembers("g"))).toStrictEqual(
@@ -295,13 +295,13 @@ describe.each([1, 2, 8, 9, 10, 1_000])("a group of %i members on each of two nod
 });
 
 describe("group events", () => {
-  test("group table creates no events while it has no watcher", () => {
+  test("the process group registry creates no events while it has no watcher", () => {
     const { table } = own();
     expect(table.apply(there, 1, put("g", 1))).toStrictEqual([]);
     expect(table.reset(there, [])).toStrictEqual([]);
   });
 
-  test("group table emits events for a join, a repeated join, a metadata update and a leave", () => {
+  test("the process group registry emits events for a join, a repeated join, a metadata update and a leave", () => {
     const events = watchedHistory([
       put("g", 1, "a", 1),
       put("g", 1, "a", 2),

@@ -159,7 +159,7 @@ describe("values are copied when encoded and read-only when decoded", () => {
     );
   });
 
-  test("decoded objects and arrays are deeply frozen, in both tree and graph encodings", () => {
+  test("decoded objects and arrays are deeply frozen, with or without shared references", () => {
     for (const extra of [{}, { rich: new Map([["inner", [{ deep: [1] }]]]) }]) {
       const value = received({ list: [{ a: [] }], ...extra }) as {
         list: [{ a: [] }];

@@ -27,7 +27,7 @@ function isLostWithoutServer1(script: ScriptedQuorum): boolean {
 }
 
 test.each(["before", "after"])(
-  "a server's vote that arrives %s the node abandons its session does not grant the lease",
+  "a lease server's grant that arrives %s the client abandons its session does not count toward the majority",
   (when) => {
     const script = renewing();
     script.acquire("x");
@@ -42,7 +42,7 @@ test.each(["before", "after"])(
 test.each([
   ["does not keep a name held if its session was abandoned", true],
   ["keeps a name held if its session is alive", false],
-])("a lease server's late vote %s", (_, isAbandoned) => {
+])("a lease server's late grant %s", (_, isAbandoned) => {
   const script = renewing();
   script.acquire("x");
   script.grant(1, TOKEN);
@@ -55,7 +55,7 @@ test.each([
 test.each([
   ["does not keep a name held if its session was abandoned", true],
   ["keeps a name held if its session is alive", false],
-])("a lease server's vote obtained after the name was granted %s", (_, isAbandoned) => {
+])("a lease server's grant that arrives after the majority was reached %s", (_, isAbandoned) => {
   const script = renewing();
   script.acquire("x");
   script.grant(1, TOKEN);
@@ -66,7 +66,7 @@ test.each([
   expect(isLostWithoutServer1(script)).toBe(isAbandoned);
 });
 
-test("a renewal reply for an abandoned session does not mark the next session as open", () => {
+test("a late renewal reply for an abandoned lease session does not mark the next session as open", () => {
   const script = renewing();
   script.advance(1_700);
   expect(script.open(0, "renew")).toHaveLength(2);
@@ -77,32 +77,29 @@ test("a renewal reply for an abandoned session does not mark the next session as
   expect([0, 1, 2].map((server) => script.open(server, "acquire").length)).toEqual([0, 1, 1]);
 });
 
-test.each<[LeaseReply, boolean]>([
-  [{ kind: "closed" }, true],
-  [{ kind: "noSession" }, true],
-  [{ kind: "failed", message: "busy" }, false],
-])(
-  "a lease release in an abandoned session is confirmed only if closing the session succeeded (reply: %j)",
-  (reply, confirmed) => {
-    const script = renewing();
-    script.acquire("x");
-    for (const server of [0, 1, 2]) script.grant(server, TOKEN);
-    script.step({
-      kind: "release",
-      command: 2,
-      name: "x",
-      claim: script.effectsOf("granted")[0]?.claim ?? 0,
-    });
-    script.reply(1, "release", { kind: "released", items: [{ next: undefined }] });
-    abandon(script, 0);
-    expect(script.effectsOf("released")).toEqual([]);
-    script.reply(0, "close", reply);
-    script.advance(1_700);
-    expect(script.effectsOf("released")).toMatchObject([{ confirmed }]);
-  },
-);
+test.each<[string, LeaseReply, boolean]>([
+  ["is confirmed once the server has closed the session", { kind: "closed" }, true],
+  ["is confirmed if the server no longer knows the session", { kind: "noSession" }, true],
+  ["is not confirmed if the server reports an error", { kind: "failed", message: "busy" }, false],
+])("releasing a lease by closing its session %s", (_label, reply, confirmed) => {
+  const script = renewing();
+  script.acquire("x");
+  for (const server of [0, 1, 2]) script.grant(server, TOKEN);
+  script.step({
+    kind: "release",
+    command: 2,
+    name: "x",
+    claim: script.effectsOf("granted")[0]?.claim ?? 0,
+  });
+  script.reply(1, "release", { kind: "released", items: [{ next: undefined }] });
+  abandon(script, 0);
+  expect(script.effectsOf("released")).toEqual([]);
+  script.reply(0, "close", reply);
+  script.advance(1_700);
+  expect(script.effectsOf("released")).toMatchObject([{ confirmed }]);
+});
 
-test("unanswered lease releases do not end a session that another held lease depends on", () => {
+test("a client keeps its session despite unanswered lease releases if another of its leases needs that session", () => {
   const script = new ScriptedQuorum(1);
   const inputs = Array.from({ length: MAX_PENDING_RELEASES + 3 }, (_, command) => {
     return {

@@ -2,7 +2,7 @@ import { expect, test } from "vitest";
 import { MAX_CONCURRENT_BALLOTS } from "../../../src/lease/limits.ts";
 import { type BallotSlot, BallotWindow } from "../../../src/lease/quorum/window.ts";
 
-test("finishing a lease vote twice frees only one concurrency slot", () => {
+test("finishing one lease acquisition attempt twice frees only one concurrency slot", () => {
   const window = new BallotWindow();
   let running = 0;
   const enter = (): BallotSlot => window.enter(() => (running += 1), false);
@@ -19,7 +19,7 @@ test("finishing a lease vote twice frees only one concurrency slot", () => {
   expect(running).toBe(MAX_CONCURRENT_BALLOTS + 1);
 });
 
-test("urgent lease votes start before other queued votes", () => {
+test("urgent lease acquisition attempts start before other queued attempts", () => {
   const window = new BallotWindow();
   const started: number[] = [];
   const slots = [false, false, true, true, false].map((isUrgent, index) =>

@@ -74,7 +74,7 @@ describe("clocks", () => {
     expect(world.holds(b, next)).toBe(true);
   });
 
-  test("reading a millisecond-resolution wall clock often does not speed up lease time", () => {
+  test("frequent reads of a millisecond-resolution wall clock do not make a lease expire early", () => {
     const core = new QuorumCore({ owner: "n1", servers: 1, settings: DEFAULT_LEASE_SETTINGS });
     const look = (ms: number): void =>
       core.updateClock({ monotonicMs: ms, wallMs: Math.floor(1_000_000.7 + ms) });
@@ -155,7 +155,7 @@ describe("clocks", () => {
     expect(world.warnings()).toEqual([]);
   });
 
-  test("a lease server detects a clock jump that is too small to make it pause granting", () => {
+  test("a small clock jump on a lease server causes a warning, and the holder keeps its lease", () => {
     const world = new LeaseScenario();
     const a = world.node(0);
     const grant = world.take(a, "x");

@@ -66,7 +66,7 @@ describe("contention for one name", () => {
     }
   });
 
-  test("waiters get a name in the order in which they asked", () => {
+  test("waiters get a lease in the order in which they asked", () => {
     const world = new LeaseScenario({ nodes: 6 });
     let grant: Grant = world.take(world.node(0), "x");
     const asked = [4, 2, 5, 1, 3].map((index) => {
@@ -136,7 +136,7 @@ describe("contention for one name", () => {
     expect(asked.endedMs - releasedMs).toBeLessThan(15);
   });
 
-  test("two waiters on the same node each get the name in turn", () => {
+  test("two waiters on the same node each get the lease in turn", () => {
     const world = new LeaseScenario();
     const [a, b] = [world.node(0), world.node(1)];
     const grant = world.take(a, "x");
@@ -177,7 +177,7 @@ describe("contention for one name", () => {
     expect(world.nowMs - crashedMs).toBeLessThan(TTL_MS + 1_000);
   });
 
-  test("all names of a crashed node can be acquired after one TTL", () => {
+  test("all leases of a crashed node can be acquired after one TTL", () => {
     const world = new LeaseScenario();
     const [a, b] = [world.node(0), world.node(1)];
     const names = Array.from({ length: 500 }, (_, index) => `name ${index}`);
@@ -188,7 +188,7 @@ describe("contention for one name", () => {
     expect(asked.filter(({ outcome }) => outcome?.kind === "granted")).toHaveLength(500);
   });
 
-  test("a node that closes frees all its names with one request to each server", () => {
+  test("a node that closes frees all its leases with one request to each server", () => {
     const world = new LeaseScenario();
     const [a, b] = [world.node(0), world.node(1)];
     for (const name of ["x", "y", "z"]) world.take(a, name);

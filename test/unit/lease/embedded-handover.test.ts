@@ -85,19 +85,20 @@ test("a lease handover is ignored if another host may have granted leases since"
   expect(lookUp(host({ estate, ageMs: SETTINGS.ttlMs / 2 }))).toMatchObject({ kind: "guarded" });
 });
 
-test("an embedded lease server that is not yet allowed to grant passes that wait on to its successor", () => {
+test("an embedded lease server that is still in its startup delay passes the remaining delay to its successor", () => {
   const unsure = host(undefined);
   expect(lookUp(unsure)).toMatchObject({ kind: "guarded" });
   const estate = unsure.end() ?? new Uint8Array();
   expect(lookUp(host({ estate, ageMs: 0 }))).toMatchObject({ kind: "guarded" });
 });
 
-test.each([Buffer.from("?"), pack([]), pack([1, [["shop", 1]]])])(
-  "a malformed lease handover is ignored: %j",
-  (estate) => {
-    expect(lookUp(host({ estate, ageMs: 0 }))).toMatchObject({ kind: "guarded" });
-  },
-);
+test.each([
+  ["is garbage", Buffer.from("?")],
+  ["is an empty list", pack([])],
+  ["has a malformed entry", pack([1, [["shop", 1]]])],
+])("a new embedded lease server ignores its predecessor's handover data if it %s", (_label, estate) => {
+  expect(lookUp(host({ estate, ageMs: 0 }))).toMatchObject({ kind: "guarded" });
+});
 
 test("the embedded lease server ignores data that is not a lease request", () => {
   const note = { kind: "endGuard", guard: "1.1" } as const;

@@ -24,24 +24,30 @@ const item = { name: "x", claim: 3, value };
 
 describe("entries of the lease log", () => {
   // Logs outlive an upgrade, so the order of the fields is fixed.
-  test.each<[LogEntry["request"], unknown[]]>([
-    [{ kind: "status" }, [null, null, null]],
-    [{ kind: "recover", guard: "g", floor: 4, first: true }, ["g", 4, true]],
-    [{ kind: "read", names: ["x", "y"] }, [["x", "y"], null, null]],
-    [{ kind: "renew", ...inSession }, [session, 2, null]],
+  test.each<[string, LogEntry["request"], unknown[]]>([
+    ["a status query", { kind: "status" }, [null, null, null]],
+    ["a recovery request", { kind: "recover", guard: "g", floor: 4, first: true }, ["g", 4, true]],
+    ["a lookup", { kind: "read", names: ["x", "y"] }, [["x", "y"], null, null]],
+    ["a session renewal", { kind: "renew", ...inSession }, [session, 2, null]],
     [
+      "an acquisition",
       { kind: "acquire", ...inSession, items: [{ ...item, proposal: 4, ticket: 0 }] },
       [session, 2, [["x", 3, 4, value, 0]]],
     ],
-    [{ kind: "attach", ...inSession, items: [{ ...item, token: 4 }] }, [session, 2, [["x", 3, 4, value]]]],
     [
+      "a lease copied from other servers",
+      { kind: "attach", ...inSession, items: [{ ...item, token: 4 }] },
+      [session, 2, [["x", 3, 4, value]]],
+    ],
+    [
+      "a release",
       { kind: "release", ...inSession, items: [{ name: "x", claim: 3, leave: true }] },
       [session, 2, [["x", 3, true]]],
     ],
-    [{ kind: "expire", session, keptAt: 4 }, [session, 4, null]],
-    [{ kind: "lost", maxToken: 4, epoch: 5 }, [4, 5, null]],
-    [{ kind: "endGuard", guard: "g" }, ["g", null, null]],
-  ])("the lease log entry %j keeps its stored layout", (request, fields) => {
+    ["a session expiry", { kind: "expire", session, keptAt: 4 }, [session, 4, null]],
+    ["a data loss report", { kind: "lost", maxToken: 4, epoch: 5 }, [4, 5, null]],
+    ["the end of a recovery delay", { kind: "endGuard", guard: "g" }, ["g", null, null]],
+  ])("the binary format of a stored lease log entry is unchanged for %s", (_label, request, fields) => {
     const entry = { author: "author", number: 7, id: 8, configuration: "c", mark, request };
     const bytes = Buffer.from(pack(["author", 7, 8, "c", request.kind, ...fields, 11, 12, 13]));
     expect(Buffer.from(encodeEntry(entry))).toEqual(bytes);
@@ -49,11 +55,11 @@ describe("entries of the lease log", () => {
   });
 
   test.each([
-    [["unknown", session, 2, null]],
-    [["renew", session, 1.5, null]],
-    [["recover", "g", 4, "yes"]],
-    [["attach", session, 2, [["x", 3, 4, "text"]]]],
-  ])("the lease log entry %j is rejected as malformed", (fields) => {
+    ["an unknown request type", ["unknown", session, 2, null]],
+    ["a fractional connection number", ["renew", session, 1.5, null]],
+    ["a string in place of a boolean", ["recover", "g", 4, "yes"]],
+    ["text in place of bytes", ["attach", session, 2, [["x", 3, 4, "text"]]]],
+  ])("a stored lease log entry with %s is rejected as malformed", (_label, fields) => {
     expect(() => decodeEntry(pack(["author", 7, 8, "c", ...fields]))).toThrow(MalformedError);
   });
 });
@@ -88,20 +94,17 @@ describe("snapshots of the lease log", () => {
   });
 
   test.each([
-    [31, true],
-    [32, false],
-  ])(
-    "a lease log reader that starts at entry %d can use a snapshot taken at entry 30: %s",
-    (first, isUsable) => {
-      const reader = new LogReader(
-        new LeaseReplica({ ttlMs: 1_000, clockRateBound: 0, serverStepMs: 0 }, () => 0),
-        first,
-      );
-      for (const data of encodeSnapshot(snapshotOf(value), "author") ?? [])
-        reader.take({ kind: "part", data, at: first, writtenMs: 0 });
-      expect(reader.hasFullState).toBe(isUsable);
-    },
-  );
+    ["can use a snapshot that ends just before its first entry", 31, true],
+    ["cannot use a snapshot that leaves a gap before its first entry", 32, false],
+  ])("a reader of the lease log %s", (_label, first, isUsable) => {
+    const reader = new LogReader(
+      new LeaseReplica({ ttlMs: 1_000, clockRateBound: 0, serverStepMs: 0 }, () => 0),
+      first,
+    );
+    for (const data of encodeSnapshot(snapshotOf(value), "author") ?? [])
+      reader.take({ kind: "part", data, at: first, writtenMs: 0 });
+    expect(reader.hasFullState).toBe(isUsable);
+  });
 
   test("snapshot parts from several nodes may interleave in the lease log, up to a limit", () => {
     const assembler = new SnapshotAssembler();
@@ -127,16 +130,21 @@ describe("snapshots of the lease log", () => {
 
 describe("errors of JetStream", () => {
   test.each([
-    [10_002, true, "account"],
-    [10_023, true, "max_file_store"],
-    [10_077, true, "max_bytes"],
-    [10_005, false, "too few servers for 3"],
-    [10_026, false, "one consumer"],
-    [10_065, false, "another bucket"],
-    [10_120, false, "3 replicas"],
-    [10_122, false, "smaller maxBytes"],
-    [1, false, "docs/jetstream.md"],
-  ])("the advice for JetStream error %d (full: %s) mentions %s", (code, full, remedy) => {
+    ["a full JetStream account mentions the account", 10_002, true, "account"],
+    ["a full JetStream disk mentions max_file_store", 10_023, true, "max_file_store"],
+    ["a full JetStream stream mentions max_bytes", 10_077, true, "max_bytes"],
+    [
+      "a JetStream placement error says that there are too few servers",
+      10_005,
+      false,
+      "too few servers for 3",
+    ],
+    ["JetStream's consumer limit says how many consumers are needed", 10_026, false, "one consumer"],
+    ["overlapping JetStream subjects suggests another bucket", 10_065, false, "another bucket"],
+    ["missing JetStream account limits mentions the replica count", 10_120, false, "3 replicas"],
+    ["an oversized JetStream stream suggests a smaller size limit", 10_122, false, "smaller maxBytes"],
+    ["an unknown JetStream error points to the docs", 1, false, "docs/jetstream.md"],
+  ])("the advice for %s", (_label, code, full, remedy) => {
     const failure = readAcknowledgement(JSON.stringify({ error: { description: "words", err_code: code } }));
     expect(failure).toEqual({ description: "words", code });
     expect(isFull({ description: "", code })).toBe(full);
@@ -163,42 +171,50 @@ describe("replies of the Redis script", () => {
   };
   const vote = { session, claim: 3, token: Number.MAX_SAFE_INTEGER, value };
 
-  test.each<[unknown[], LeaseReply]>([
+  test.each<[string, unknown[], LeaseReply]>([
     [
+      "a server that is still recovering",
       ["guarded", "g", 5, 1, 0, 6, 7],
       { kind: "guarded", guard: "g", waitMs: 5, needsFloor: true, empty: false, upMs: 6, ageMs: 7 },
     ],
-    [["kept", 5, "6"], { kind: "kept", serverMs: 5, maxToken: 6 }],
-    [["acquired", 1], { kind: "acquired", items: [{ kind: "granted", token: 4 }] }],
+    ["a renewed session", ["kept", 5, "6"], { kind: "kept", serverMs: 5, maxToken: 6 }],
+    ["a granted lease", ["acquired", 1], { kind: "acquired", items: [{ kind: "granted", token: 4 }] }],
     [
+      "a lease held by another client",
       ["acquired", [["held", session, 3, `${vote.token}`, value, 5, 6, 7]]],
       { kind: "acquired", items: [{ kind: "held", vote, leftMs: 5, ticket: 6, ahead: 7 }] },
     ],
     [
+      "a lease reserved for a waiter",
       ["acquired", [["reserved", 5, 0, 7, session]]],
       {
         kind: "acquired",
         items: [{ kind: "reserved", next: session, leftMs: 5, ticket: undefined, ahead: 7 }],
       },
     ],
-    [["confirmed", [1, 0]], { kind: "confirmed", items: [{ kind: "stored" }, { kind: "lost" }] }],
     [
+      "confirmed fencing tokens",
+      ["confirmed", [1, 0]],
+      { kind: "confirmed", items: [{ kind: "stored" }, { kind: "lost" }] },
+    ],
+    [
+      "released leases",
       ["released", [0, Buffer.from(session)]],
       { kind: "released", items: [{ next: undefined }, { next: session }] },
     ],
-  ])("the Redis lease reply %j is decoded", (reply, expected) => {
+  ])("the lease client decodes the Redis reply for %s", (_label, reply, expected) => {
     expect(decodeReply(reply, request)).toEqual(expected);
   });
 
   test.each([
-    ["OK"],
-    [["unknown"]],
-    [[7]],
-    [["ready", "1.5"]],
-    [["acquired", 2]],
-    [["acquired", [["unknown"]]]],
-    [["read", [["vote", session, 3, 4, "text", 5]]]],
-  ])("the Redis lease reply %j is rejected as malformed", (reply) => {
+    ["that is not a list", "OK"],
+    ["of an unknown kind", ["unknown"]],
+    ["whose kind is a number", [7]],
+    ["with a fractional number", ["ready", "1.5"]],
+    ["with more results than were requested", ["acquired", 2]],
+    ["with an unknown result for a lease", ["acquired", [["unknown"]]]],
+    ["with text in place of bytes", ["read", [["vote", session, 3, 4, "text", 5]]]],
+  ])("the lease client rejects a Redis reply %s as malformed", (_label, reply) => {
     expect(() => decodeReply(reply, request)).toThrow(MalformedError);
   });
 });

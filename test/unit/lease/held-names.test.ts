@@ -63,7 +63,7 @@ test("a lease server counts as essential if a held lease would lose its majority
   expect(links.map((link) => held.dependsOn(link))).toEqual([false, false, false]);
 });
 
-test("a node stops requesting server votes for a lease that it no longer holds", () => {
+test("a node stops asking the remaining servers to grant a lease that it no longer holds", () => {
   const { answer, core, held, links } = setUp();
   held.hold(heldName(0), 0b011, 0);
   held.hold(heldName(1), 0b011, 0);
@@ -83,7 +83,7 @@ test("a node stops requesting server votes for a lease that it no longer holds",
   ]);
 });
 
-test("a lease server's late vote counts only for the same acquisition in the current session", () => {
+test("a lease server's late grant counts only for the same acquisition attempt in the current session", () => {
   const { core, held, links } = setUp();
   const third = links[2] ?? expect.unreachable();
   const isRedundant = () => !links.some((link) => held.dependsOn(link));

@@ -10,7 +10,7 @@ const PER_SERVER =
   /\.#(links|missing|refused|isAttaching|guards|firstSeen|floorQueriedMs|firstUseGuards)$|#samples(\[\])?$|#port\.links$/;
 
 test.each([1, 2, 3, 4, 5, 6])(
-  "random lease commands and disconnects leak no state or votes (seed %d)",
+  "random lease operations and disconnects leak no state on clients or servers (seed %d)",
   (seed) => {
     const world = new LeaseScenario({ seed: `nothing left ${seed}` });
     const random = new SeededRandom(`commands ${seed}`);

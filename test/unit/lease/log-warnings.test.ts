@@ -52,7 +52,7 @@ test.each<[string, JetstreamFailure, number, RegExp]>([
   },
 );
 
-test("a lease log warning is logged once until the log is usable again", () => {
+test("a warning about an unusable JetStream lease stream is logged once until the stream works again", () => {
   const { warnings, logged } = setUp();
   for (let each = 0; each < 3; each += 1) warnings.warn("it hung up");
   expect(logged).toHaveLength(1);

@@ -37,7 +37,7 @@ describe("holder lookup", () => {
     expect(world.refused(world.acquire(b, "x", { timeoutMs: 3_000 }))).toEqual({ kind: "indeterminate" });
   });
 
-  test("a lookup never returns the previous holder once a new one has the name", () => {
+  test("a lookup never returns the previous holder once a new one has the lease", () => {
     for (let seed = 0; seed < 30; seed += 1) {
       const world = new LeaseScenario({ nodes: 3, seed: `handoff ${seed}`, delayMs: [0.1, 20] });
       const [a, b, c] = [world.node(0), world.node(1), world.node(2)];
@@ -67,7 +67,7 @@ describe("holder lookup", () => {
     }
   });
 
-  test("a lease lookup does not report a held name as free when its votes move between servers", () => {
+  test("a lookup does not report a held lease as free while the set of servers that back it changes", () => {
     const world = new LeaseScenario();
     const [a, b] = [world.node(0), world.node(1)];
     world.cutLink(a, 2);
@@ -102,7 +102,7 @@ describe("holder lookup", () => {
     expect(world.holder(b, "x")).toBeUndefined();
   });
 
-  test("a lease lookup does not restore the server votes of a cancelled name registration", () => {
+  test("looking up a lease does not recreate the server records of a cancelled acquisition", () => {
     const world = new LeaseScenario({ nodes: 3 });
     const [a, b, c] = [world.node(0), world.node(1), world.node(2)];
     const letGo = [1, 2].map((server) => world.holdRequests(a, server));

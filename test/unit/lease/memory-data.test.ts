@@ -26,7 +26,7 @@ function busyServer(): ServerData {
   return data;
 }
 
-test("a lease server's handover preserves every field", () => {
+test("handing a lease server's data to its successor preserves every field", () => {
   const clusters = [
     ["shop", busyServer().dump()],
     ["unused", new ServerData().dump()],

@@ -23,11 +23,11 @@ function setUp() {
 }
 
 test.each([
-  [-1, "guarded"],
-  [0, "ready"],
-  [SETTINGS.ttlMs / 2, "ready"],
-  [SETTINGS.ttlMs / 2 + 1, "guarded"],
-])("a lease server whose clock moves by %d ms between two requests has the status %s", (ms, kind) => {
+  ["pauses granting if its clock goes backwards", -1, "guarded"],
+  ["keeps granting if no time passes", 0, "ready"],
+  ["keeps granting if half a TTL passes", SETTINGS.ttlMs / 2, "ready"],
+  ["pauses granting if more than half a TTL passes", SETTINGS.ttlMs / 2 + 1, "guarded"],
+])("a lease server %s between two requests", (_label, ms, kind) => {
   expect(setUp().statusAfter(ms).kind).toBe(kind);
 });
 
@@ -70,19 +70,16 @@ test("a lease server that restarts with its data never issues lower fencing toke
 });
 
 test.each([
-  ["acquire", "kept"],
-  ["attach", "kept"],
-  ["confirm", "noSession"],
-  ["release", "noSession"],
-] as const)(
-  "renewing a lease session past its original expiry, after a request of type %s, gets the reply %s",
-  (kind, expected) => {
-    const { ask, statusAfter } = setUp();
-    const inSession = { session: makeSessionId("a", 1), connection: 1 };
-    ask({ kind: "open", ...inSession });
-    statusAfter(400);
-    ask({ kind, ...inSession, items: [] });
-    for (const ms of [400, 400]) statusAfter(ms);
-    expect(ask({ kind: "renew", ...inSession }).kind).toBe(expected);
-  },
-);
+  ["acquiring a lease extends the client's session on the server", "acquire", "kept"],
+  ["copying a lease to a server extends the client's session there", "attach", "kept"],
+  ["confirming a fencing token does not extend the client's lease session", "confirm", "noSession"],
+  ["releasing a lease does not extend the client's session on the server", "release", "noSession"],
+] as const)("%s", (_label, kind, expected) => {
+  const { ask, statusAfter } = setUp();
+  const inSession = { session: makeSessionId("a", 1), connection: 1 };
+  ask({ kind: "open", ...inSession });
+  statusAfter(400);
+  ask({ kind, ...inSession, items: [] });
+  for (const ms of [400, 400]) statusAfter(ms);
+  expect(ask({ kind: "renew", ...inSession }).kind).toBe(expected);
+});

@@ -35,7 +35,7 @@ function setUp({ servers }: (typeof STORES)[number]): { world: LeaseScenario; no
 }
 
 test.each(STORES)(
-  "a lease request fails with no quorum after a third of the TTL when servers return errors ($servers)",
+  "a lease request fails for lack of a quorum after a third of the TTL when servers return errors (servers: $servers)",
   (store) => {
     const { world, node } = setUp(store);
     const noQuorum = { kind: "noQuorum", reached: store.reached, needed: store.needed };
@@ -66,7 +66,7 @@ test.each(STORES)(
 );
 
 test.each(STORES)(
-  "a lease request fails with no quorum when servers are silent, even with a short timeout ($servers)",
+  "a lease request to silent servers reports a missing quorum, even with a short timeout (servers: $servers)",
   (store) => {
     const { world, node } = setUp(store);
     const noQuorum = { kind: "noQuorum", reached: store.reached, needed: store.needed };
@@ -86,7 +86,7 @@ test.each(STORES)(
   },
 );
 
-test("contenders still get a name when one of three servers returns errors", () => {
+test("contenders still get a lease when one of three servers returns errors", () => {
   const world = new LeaseScenario({ nodes: 2, settings: { ttlMs: TTL_MS }, delayMs: [0.1, 20] });
   fail(world, [0]);
   for (let name = 0; name < 40; name += 1) {

@@ -94,23 +94,26 @@ describe("a held name", () => {
   });
 
   test.each([
-    { next: ["p", "p", "p"], notified: [[], ["p"], ["p"]] },
-    { next: ["p", "q", "p"], notified: [[], [], ["p", "q"]] },
-  ])(
-    "releasing a lease notifies the waiting nodes $next only after enough servers have replied",
-    ({ next, notified }) => {
-      const { script, claim } = holding();
-      script.step({ kind: "release", command: 2, name: "x", claim });
-      const seen = next.map((owner, server) => {
-        script.reply(server, "release", {
-          kind: "released",
-          items: [{ next: makeSessionId(owner, server) }],
-        });
-        return script.effectsOf("passOn").map((effect) => effect.owner);
+    [
+      "once a majority of servers names the same one",
+      { next: ["p", "p", "p"], notified: [[], ["p"], ["p"]] },
+    ],
+    [
+      "only after all servers reply, if they name different ones",
+      { next: ["p", "q", "p"], notified: [[], [], ["p", "q"]] },
+    ],
+  ])("releasing a lease wakes the next waiter %s", (_label, { next, notified }) => {
+    const { script, claim } = holding();
+    script.step({ kind: "release", command: 2, name: "x", claim });
+    const seen = next.map((owner, server) => {
+      script.reply(server, "release", {
+        kind: "released",
+        items: [{ next: makeSessionId(owner, server) }],
       });
-      expect(seen).toEqual(notified);
-    },
-  );
+      return script.effectsOf("passOn").map((effect) => effect.owner);
+    });
+    expect(seen).toEqual(notified);
+  });
 });
 
 describe("inconclusive votes", () => {
@@ -123,19 +126,16 @@ describe("inconclusive votes", () => {
   }
 
   test.each([
-    [{}, 1],
-    [{ token: 49 }, 0],
-    [{ claim: 999 }, 0],
-  ])(
-    "a lease lookup that finds the node's own vote %j is resolved without sending a message",
-    (difference, found) => {
-      const { script, claim } = holding();
-      lookUp(script, { ...RIVAL, session: makeSessionId("n1", 1), claim, token: 50, ...difference });
-      expect([script.effectsOf("ask").length, script.effectsOf("found").length]).toEqual([0, found]);
-    },
-  );
+    ["itself as the holder", {}, 1],
+    ["its own record with an old fencing token", { token: 49 }, 0],
+    ["its own record from another acquisition", { claim: 999 }, 0],
+  ])("a node that looks up a lease and finds %s messages no other node", (_label, difference, found) => {
+    const { script, claim } = holding();
+    lookUp(script, { ...RIVAL, session: makeSessionId("n1", 1), claim, token: 50, ...difference });
+    expect([script.effectsOf("ask").length, script.effectsOf("found").length]).toEqual([0, found]);
+  });
 
-  test("a lease holder's answer is ignored if it arrives after the request stopped waiting", () => {
+  test("a reply confirming who holds a lease is ignored if it arrives after the request stopped waiting", () => {
     const script = new ScriptedQuorum();
     lookUp(script, RIVAL);
     const question = script.effectsOf("ask")[0]?.question ?? 0;
@@ -146,23 +146,20 @@ describe("inconclusive votes", () => {
   });
 
   test.each([
-    [true, "taken"],
-    [false, "timeout"],
-    [undefined, "indeterminate"],
-  ])(
-    "if the suspected holder answers %s when asked about a name, registering it ends as %s",
-    (holds, kind) => {
-      const script = new ScriptedQuorum();
-      script.step(acquire(1, "x", false, 1));
-      script.vote(0, held(RIVAL));
-      script.vote(1, { kind: "reserved", next: RIVAL.session, leftMs: 1, ticket: undefined, ahead: 0 });
-      const question = script.effectsOf("ask")[0]?.question ?? 0;
-      if (holds !== undefined) script.step({ kind: "answer", question, holds });
-      script.grant(2, 10);
-      script.advance(1);
-      expect(refusals(script)).toMatchObject([{ kind }]);
-    },
-  );
+    ["is refused if the presumed holder confirms that it has the lease", true, "taken"],
+    ["times out if the presumed holder denies having the lease", false, "timeout"],
+    ["has an unknown result if the presumed holder does not answer", undefined, "indeterminate"],
+  ])("a contested lease request %s", (_label, holds, kind) => {
+    const script = new ScriptedQuorum();
+    script.step(acquire(1, "x", false, 1));
+    script.vote(0, held(RIVAL));
+    script.vote(1, { kind: "reserved", next: RIVAL.session, leftMs: 1, ticket: undefined, ahead: 0 });
+    const question = script.effectsOf("ask")[0]?.question ?? 0;
+    if (holds !== undefined) script.step({ kind: "answer", question, holds });
+    script.grant(2, 10);
+    script.advance(1);
+    expect(refusals(script)).toMatchObject([{ kind }]);
+  });
 
   test("a name counts as free only if two consecutive reads of the lease servers agree", () => {
     const script = new ScriptedQuorum();
@@ -174,7 +171,7 @@ describe("inconclusive votes", () => {
     expect(found).toEqual([0, 1]);
   });
 
-  test("lease servers' votes count toward one majority only if their owner, request and token match", () => {
+  test("lease servers' grants form a majority only if they have the same owner, request and fencing token", () => {
     const votesWith = (other: Partial<Vote>) => tallyOf([RIVAL, { ...RIVAL, ...other }]).votes;
     const sessions: SessionId[] = [makeSessionId("rival", 2), makeSessionId("other", 1)];
     expect([...sessions.map((session) => ({ session })), { claim: 2 }, { token: 10 }].map(votesWith)).toEqual(
@@ -192,13 +189,13 @@ describe("a waiter", () => {
   }
 
   test.each([
-    [{ ahead: 0 }, POLL_MS.next],
-    [{ ahead: 2 }, POLL_MS.next + 2 * POLL_MS.perPlace],
-    [{ ahead: 100 }, Math.ceil(renewEveryMs)],
-    [{ leftMs: 200 }, 201],
+    ["soon if it is first", { ahead: 0 }, POLL_MS.next],
+    ["later if others are ahead of it", { ahead: 2 }, POLL_MS.next + 2 * POLL_MS.perPlace],
+    ["at least once per renewal interval", { ahead: 100 }, Math.ceil(renewEveryMs)],
+    ["as soon as the holder's lease expires", { leftMs: 200 }, 201],
   ])(
-    "a lease waiter at queue position %j retries after %d ms, keeping its queue number",
-    (position, afterMs) => {
+    "a client waiting for a lease keeps its place in the queue, and retries %s",
+    (_label, position, afterMs) => {
       const script = waiting(held(RIVAL, { ticket: 4, ...position }));
       script.advance(afterMs - 1);
       expect(script.open(0, "acquire")).toEqual([]);
@@ -207,7 +204,7 @@ describe("a waiter", () => {
     },
   );
 
-  test("a lease waiter sends its highest queue number to all servers without a long delay", () => {
+  test("a client waiting for a lease promptly sends its highest queue number to all servers, so their queues agree", () => {
     const script = waiting(
       held(RIVAL, { ticket: 7 }),
       held(RIVAL, { ticket: 2 }),
@@ -217,7 +214,7 @@ describe("a waiter", () => {
     expect(script.open(1, "acquire")).toMatchObject([{ request: { items: [{ ticket: 7 }] } }]);
   });
 
-  test("a lease waiter notifies the node that is first in the queue for a free name", () => {
+  test("a waiting client that finds a lease free wakes the node that is first in the queue", () => {
     const script = waiting({ kind: "reserved", next: RIVAL.session, leftMs: 250, ticket: 2, ahead: 1 });
     expect(script.effectsOf("passOn")).toEqual([{ kind: "passOn", owner: "rival", name: "x" }]);
   });
@@ -232,7 +229,7 @@ describe("a waiter", () => {
     expect(script.open(0, "acquire")).toEqual([]);
   });
 
-  test("a waiter's polling is not slowed by waiters that have finished", () => {
+  test("a client waiting for a lease does not poll more slowly because of waiters that have already finished", () => {
     const script = new ScriptedQuorum(1);
     for (let command = 2; command < 2 * POLL_MS.next; command += 1)
       script.step({ kind: "together", inputs: [acquire(command, "y", true), { kind: "cancel", command }] });
@@ -330,7 +327,7 @@ test.each<[string, (script: ScriptedQuorum, token: number) => void]>([
       script.reply(0, "renew", { kind: "kept", serverMs: script.nowMs, maxToken });
     },
   ],
-])("a fencing token seen in %s raises the next proposed token", (_where, show) => {
+])("a client proposes a fencing token above the one it saw in %s", (_where, show) => {
   const script = new ScriptedQuorum(1);
   show(script, 2 ** 50);
   script.step(acquire(2, "y"));
@@ -338,7 +335,7 @@ test.each<[string, (script: ScriptedQuorum, token: number) => void]>([
 });
 
 test.each(["sleeping", "queued for a ballot"])(
-  "a lease waiter that is %s gets priority over other waiters once its name becomes free",
+  "a client waiting for a lease (%s) is served first once that lease becomes free",
   (state) => {
     const script = new ScriptedQuorum(1);
     const others = Array.from({ length: MAX_CONCURRENT_BALLOTS + 1 }, (_, index) =>
@@ -367,7 +364,7 @@ test("a server's late vote for a released lease does not count for the next acqu
   expect(script.effectsOf("lost")).toMatchObject([{ token: 51 }]);
 });
 
-test("a lease server is no longer considered brand new after it has disconnected", () => {
+test("a lease server is no longer treated as never used once its connection has dropped", () => {
   const script = new ScriptedQuorum(3, false);
   const unused = {
     kind: "guarded",

@@ -30,7 +30,7 @@ test("the quorum status counts each lease server once", () => {
   expect(quorumOf(coreAt(100), links, 3).refusing).toBeUndefined();
 });
 
-test("the quorum status predicts a quorum for the time when enough servers will have recovered", () => {
+test("a client predicts when a lease quorum will be available from the servers' remaining recovery times", () => {
   expect([1, 2, 3].map((missing) => quorumExpectedAtMs(links, missing))).toEqual([
     300,
     1_000,
@@ -38,7 +38,7 @@ test("the quorum status predicts a quorum for the time when enough servers will 
   ]);
 });
 
-test("a query to a name's holder is answered once: locally, by the holder, or by a timeout", () => {
+test("asking whether a node still holds a lease yields exactly one answer: local, remote or a timeout", () => {
   const clock = new VirtualClock();
   let lastId = 0;
   const core = {

@@ -16,7 +16,7 @@ function reopen(script: ScriptedQuorum, server: number): void {
 }
 
 describe("the quorum state machine with scripted servers", () => {
-  test("a lease server's vote does not count toward the majority once its session has ended", () => {
+  test("a server's grant stops counting toward a lease's majority once the client's session there has ended", () => {
     const script = new ScriptedQuorum();
     script.advance(3_000);
     script.acquire("x");
@@ -28,7 +28,7 @@ describe("the quorum state machine with scripted servers", () => {
     expect(script.effectsOf("granted")).toEqual([]);
   });
 
-  test("a held lease loses a server's vote when that session ends, even if a new session is open", () => {
+  test("a server stops backing a held lease when the client's session there ends, even if a new session is open", () => {
     const script = new ScriptedQuorum();
     script.acquire("x");
     script.grant(0, 50);
@@ -40,7 +40,7 @@ describe("the quorum state machine with scripted servers", () => {
     expect(script.effectsOf("lost")).toHaveLength(1);
   });
 
-  test("a new server session supports a held lease only after it has regained that server's vote", () => {
+  test("after a new session is opened, a server counts toward a held lease only once it has granted that lease again", () => {
     const script = new ScriptedQuorum();
     script.acquire("x");
     for (const server of [0, 1, 2]) script.grant(server, 50);
@@ -54,7 +54,7 @@ describe("the quorum state machine with scripted servers", () => {
     expect(script.effectsOf("lost")).toHaveLength(1);
   });
 
-  test("a lease server that votes late with a different fencing token is asked to store the holder's token", () => {
+  test("a server that grants a lease late with a different fencing token is asked to store the holder's token", () => {
     const script = new ScriptedQuorum();
     script.acquire("x");
     script.grant(0, 50);
@@ -64,7 +64,7 @@ describe("the quorum state machine with scripted servers", () => {
     expect(script.open(2, "attach")[0]?.request).toMatchObject({ items: [{ name: "x", token: 50 }] });
   });
 
-  test("a node does not use votes from ended sessions to settle on a fencing token", () => {
+  test("grants from expired sessions are ignored when choosing a lease's fencing token", () => {
     const script = new ScriptedQuorum();
     script.advance(3_000);
     script.acquire("x");
@@ -110,7 +110,7 @@ describe("the quorum state machine with scripted servers", () => {
     expect(script.open(0, "release")).toHaveLength(1);
   });
 
-  test("after a split vote on a lease, a node retries at one server before it asks the others", () => {
+  test("after competing clients split the servers' votes on a lease, a client retries at one server first", () => {
     const script = new ScriptedQuorum();
     const held = (owner: string) => {
       const vote = { session: makeSessionId(owner, 1), claim: 1, token: 9, value: new Uint8Array() };
@@ -128,7 +128,7 @@ describe("the quorum state machine with scripted servers", () => {
     expect(asked()).toEqual([0, 1, 2].filter((server) => server !== first));
   });
 
-  test("a failed lease vote does not also time out while the node is querying the current holder", () => {
+  test("a failed attempt to acquire a lease does not also time out while the current holder is being queried", () => {
     const script = new ScriptedQuorum();
     const vote = { session: makeSessionId("n2", 1), claim: 1, token: 9, value: new Uint8Array() };
     script.acquire("x");
@@ -147,7 +147,7 @@ describe("the quorum state machine with scripted servers", () => {
     expect([0, 1, 2].reduce((sum, server) => sum + script.open(server, "acquire").length, 0)).toBe(1);
   });
 
-  test("a node never treats lease servers that it has used as new, whatever uptime they report", () => {
+  test("a client never treats a lease server that it has used as freshly installed, whatever uptime it reports", () => {
     const script = new ScriptedQuorum();
     script.advance(3_400);
     for (const server of [0, 1, 2]) {
@@ -231,7 +231,7 @@ describe("the quorum state machine with scripted servers", () => {
     expect(script.effectsOf("refused")).toEqual([]);
   });
 
-  test("concurrent lease votes are limited, and queued ones start by urgency and then by age", () => {
+  test("concurrent attempts to acquire leases are limited, and queued ones start by urgency, then by age", () => {
     const script = new ScriptedQuorum();
     const acquire = (command: number, wait: boolean): void =>
       script.step({

@@ -22,7 +22,7 @@ function takeMany(world: LeaseScenario, node: SimLeaseNode, count: number): read
 }
 
 describe("a name held on a majority of lease servers", () => {
-  test("a name is acquired in one round trip, and held as long as its sessions are renewed", () => {
+  test("a lease is acquired in one round trip, and held as long as its sessions are renewed", () => {
     const world = new LeaseScenario();
     const a = world.node(0);
     const grant = world.take(a, "x");
@@ -33,7 +33,7 @@ describe("a name held on a majority of lease servers", () => {
     expect(world.lost(a)).toEqual([]);
   });
 
-  test("a second claim for a held name is refused, and reports the holder", () => {
+  test("a second request for a held lease is refused, and the refusal identifies the holder", () => {
     const world = new LeaseScenario();
     const grant = world.take(world.node(0), "x");
     const refusal = world.refused(world.acquire(world.node(1), "x"));
@@ -67,7 +67,7 @@ describe("a name held on a majority of lease servers", () => {
     for (const { name } of grants.slice(0, 5)) world.take(b, name);
   });
 
-  test("a node keeps its other names when it releases more than the pending-release limit at once", () => {
+  test("a node keeps its other leases when it releases more leases at once than its release queue holds", () => {
     const world = new LeaseScenario({ nodes: 2 });
     const a = world.node(0);
     const other = world.take(a, "of another process");
@@ -95,7 +95,7 @@ describe("a name held on a majority of lease servers", () => {
     expect(world.sent(a, "release")).toBeLessThanOrEqual(3 * Math.ceil(grants.length / ITEMS_PER_REQUEST));
   });
 
-  test("a node sends each server one renewal per third of a TTL, however many names it holds", () => {
+  test("a node sends each server one renewal per third of a TTL, however many leases it holds", () => {
     const world = new LeaseScenario({ nodes: 1 });
     const a = world.node(0);
     const asked = Array.from({ length: 1_000 }, (_, index) => world.acquire(a, `name ${index}`));
@@ -125,7 +125,7 @@ describe("a name held on a majority of lease servers", () => {
     expect(world.holds(a, grant)).toBe(true);
   });
 
-  test("a name is granted as soon as a majority has voted, however slow the other servers are", () => {
+  test("a lease is granted as soon as a majority has voted, however slow the other servers are", () => {
     const world = new LeaseScenario();
     const a = world.node(0);
     world.linkBetween(a, 1).extraDelayMs = 500;
@@ -218,7 +218,7 @@ describe("an unreachable majority", () => {
     expect(world.granted(asked).token).toBeGreaterThan(0);
   });
 
-  test("a holder that cannot reach a majority loses its names before another node can acquire them", () => {
+  test("a holder that cannot reach a majority loses its leases before another node can acquire them", () => {
     const world = new LeaseScenario();
     const [a, b] = [world.node(0), world.node(1)];
     const grant = world.take(a, "x");
@@ -238,7 +238,7 @@ describe("an unreachable majority", () => {
     expect(overlapped).toBe(false);
   });
 
-  test("a lost name stays lost when the majority becomes reachable again", () => {
+  test("a lost lease stays lost when a majority of servers becomes reachable again", () => {
     const world = new LeaseScenario();
     const a = world.node(0);
     const grant = world.take(a, "x");
@@ -251,7 +251,7 @@ describe("an unreachable majority", () => {
     expect(world.take(a, "x").token).toBeGreaterThan(grant.token);
   });
 
-  test("two nodes that reach different majorities cannot hold the same name", () => {
+  test("two nodes that reach different majorities cannot hold the same lease", () => {
     const world = new LeaseScenario();
     const [a, b] = [world.node(0), world.node(1)];
     world.cutLink(a, 2);

@@ -78,7 +78,7 @@ describe("recovery from server data loss", () => {
     expect(world.take(c, "x").token).toBeGreaterThan(grant.token);
   });
 
-  test("a held lease regains the vote of a restarted server, whatever tokens that server has issued since", () => {
+  test("a restarted server grants a held lease to its holder again, whatever fencing tokens it has issued since", () => {
     const world = new LeaseScenario();
     const [a, b] = [world.node(0), world.node(1)];
     const grant = world.take(a, "x");
@@ -156,7 +156,7 @@ describe("recovery from server data loss", () => {
     expect(world.granted(asked).token).toBeGreaterThan(grant.token);
   });
 
-  test("nodes determine the highest fencing token for a restarted server only after its recovery delay", () => {
+  test("a restarted lease server is given its minimum fencing token only after its recovery delay", () => {
     // Asking earlier could miss a token:
     // 1. Node a confirms a token at server 0.
     // 2. Server 0 restarts empty.
@@ -213,7 +213,7 @@ describe("recovery from server data loss", () => {
   });
 
   test.each([1, 3])(
-    "when all %d servers are wiped while running, a holder loses its name before another node gets it",
+    "when all %d servers are wiped while running, a holder loses its lease before another node gets it",
     (servers) => {
       const world = new LeaseScenario({ servers, nodes: 2 });
       const [a, b] = [world.node(0), world.node(1)];

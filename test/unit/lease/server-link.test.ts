@@ -92,7 +92,7 @@ describe("releases", () => {
     expect(fixture.sent()).toMatchObject([{ request: { kind: "release", items: [{ name: "y" }] } }]);
   });
 
-  test("a lease release keeps its order among the acquire requests issued at the same moment", () => {
+  test("a lease release stays in order with acquire requests issued at the same moment", () => {
     const { link, sent } = setUp();
     const none = (): void => undefined;
     link.acquire(item("x", 1), none);
@@ -153,7 +153,7 @@ describe("releases", () => {
     expect(gone).toBe(MAX_PENDING_RELEASES + 2);
   });
 
-  test("unanswered lease releases block new requests if the session cannot safely be closed", () => {
+  test("a client sends no new lease requests while too many releases are unanswered and its session must stay open", () => {
     const fixture = setUp({ isNeeded: true });
     const { link, pass, sent } = fixture;
     const { session } = link;
@@ -178,7 +178,7 @@ describe("releases", () => {
   });
 });
 
-test("the cleanup of a failed lease attempt is not resent after a retry has won the server's vote", () => {
+test("the release that cleans up a failed lease attempt is not resent once a retry has succeeded", () => {
   const { link, sent } = setUp();
   link.queueRelease({ name: "x", claim: 1, leave: false });
   link.endStep();

@@ -5,7 +5,7 @@ import { ScriptedQuorum } from "./scripted-quorum.ts";
 
 const { guardMs, requestMs } = leaseTimes(DEFAULT_LEASE_SETTINGS);
 
-test("each round of a lease vote has its own timeout", () => {
+test("each round of requests to acquire a lease has its own timeout", () => {
   const script = new ScriptedQuorum();
   script.acquire("x");
   script.advance(0.9 * requestMs);

@@ -33,7 +33,7 @@ function setUp() {
   return { execute, roundTrips, script, sessions };
 }
 
-test("a node ends up with one session after initializing a new lease server twice", () => {
+test("a client that initializes a new lease server twice ends up with only one session", () => {
   const { roundTrips, script, sessions } = setUp();
   // Both `open` requests are refused. Each refusal causes a `recover`, and each of those causes an `open`.
   script.advance(1_700);

@@ -22,7 +22,7 @@ describe("votes and renewals", () => {
     expect(world.granted(asked).token).toBeGreaterThan(grant.token);
   });
 
-  test("lease votes from an ended session do not count for the next session", () => {
+  test("lease grants from an ended session do not count for the client's next session", () => {
     const world = new LeaseScenario();
     const [a, b] = [world.node(0), world.node(1)];
     world.cutLink(a, 2);
@@ -40,7 +40,7 @@ describe("votes and renewals", () => {
     expect(world.holds(b, next)).toBe(true);
   });
 
-  test("lease votes granted before a node's long pause do not count after the pause", () => {
+  test("lease grants collected before a client's long pause do not count after the pause", () => {
     const world = new LeaseScenario();
     const [a, b] = [world.node(0), world.node(1)];
     const asked = world.acquire(a, "x", { timeoutMs: 60_000 });
@@ -52,7 +52,7 @@ describe("votes and renewals", () => {
     expect(world.holds(b, grant)).toBe(true);
   });
 
-  test("lease votes whose replies were lost are released, so another node can acquire the name", () => {
+  test("lease grants whose replies were lost are released, so that another node can acquire the lease", () => {
     const world = new LeaseScenario();
     const [a, b] = [world.node(0), world.node(1)];
     world.linkBetween(a, 0).isDroppingReplies = true;
@@ -65,7 +65,7 @@ describe("votes and renewals", () => {
     expect(world.take(b, "x")).toBeDefined();
   });
 
-  test("a server refuses vote requests that arrive late from an earlier connection", () => {
+  test("a lease server refuses acquire requests that arrive late from an earlier connection", () => {
     const world = new LeaseScenario();
     const [a, b] = [world.node(0), world.node(1)];
     const letGo = [0, 1, 2].map((server) => world.holdRequests(a, server));
@@ -129,7 +129,7 @@ describe("late messages", () => {
     expect(world.holds(b, grant)).toBe(true);
   });
 
-  test("a lease vote that a paused server grants after the timeout is released at once", () => {
+  test("a lease that a paused server grants after the request timed out is released at once", () => {
     const world = new LeaseScenario();
     const [a, b] = [world.node(0), world.node(1)];
     world.servers[0]?.pause();

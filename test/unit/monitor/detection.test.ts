@@ -373,7 +373,7 @@ describe("bus outages", () => {
     expect(downs(cluster, at(nodes, 0)).map(({ afterMs }) => afterMs)).toEqual(Array(3).fill(10_000));
   });
 
-  test("after a bus restart, a NATS disconnect notice marks a peer down without the longer grace period", () => {
+  test("after a NATS restart, a peer is declared down without the extended grace period if NATS reports its disconnect", () => {
     const { cluster, nodes } = settled(4);
     for (const node of nodes) cluster.disconnect(node);
     cluster.run(50);
@@ -387,7 +387,7 @@ describe("bus outages", () => {
     );
   });
 
-  test("nodes that all disappear from another bus server at once get a grace period before they are down", () => {
+  test("nodes that vanish together from another NATS server get a grace period before they are declared down", () => {
     const cluster = new Cluster();
     for (const index of [1, 2, 3]) cluster.start(`here${index}`, { server: "s1" });
     const there = [1, 2, 3].map((index) => cluster.start(`there${index}`, { server: "s2" }));

@@ -279,7 +279,7 @@ describe("reconnecting after a partition", () => {
     expect(cluster.of("rejoined", second).length).toBeGreaterThanOrEqual(1);
   });
 
-  test("two nodes that declared each other down each get one up event and no rejoined event", () => {
+  test('two nodes that declared each other down each emit only a "node up" event when they reconnect', () => {
     const cluster = new Cluster();
     const [first, second] = [cluster.start("first"), cluster.start("second")];
     cluster.run(1_000);
@@ -412,7 +412,7 @@ describe("protocol versions", () => {
 });
 
 describe("scopes", () => {
-  test("a node resends its list of open scopes to a peer that missed a change", () => {
+  test("a node resends the list of namespaces that it has joined to a peer that missed a change", () => {
     const cluster = new Cluster();
     const [first, second] = [cluster.start("first"), cluster.start("second")];
     cluster.run(1_000);

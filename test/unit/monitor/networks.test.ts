@@ -53,7 +53,7 @@ describe("discovery", () => {
     expect(discovered(cluster, second)?.effect.alone).toBe(false);
   });
 
-  test("two nodes that start together in a distant region both discover the existing node before starting", () => {
+  test("two nodes that start together far from an existing node both discover it before they become ready", () => {
     const { cluster, node } = onServers({ near: 1 }, 400);
     const starters = ["x", "y"].map((name) => cluster.start(name, { server: "far" }));
     cluster.run(4_000);
@@ -88,7 +88,7 @@ describe("discovery", () => {
     }
   });
 
-  test("a starting node that missed a peer's failure reports detects the failure after discovery", () => {
+  test("a starting node that missed the reports of a peer's failure detects that failure itself", () => {
     const { cluster, node } = onServers({ s1: 2 });
     cluster.loses = (_, { kind }) => kind === "rumour";
     const starter = cluster.start("a");
@@ -190,9 +190,12 @@ describe("links between bus servers", () => {
     },
   );
 
-  test.each([true, false])(
-    "a killed node is detected quickly after a bus server restart (new release: %s)",
-    (isNew) => {
+  test.each([
+    ["the current", true],
+    ["an older", false],
+  ])(
+    "a killed node is detected quickly after a NATS server restart, if nodes run %s version",
+    (_label, isNew) => {
       const { cluster, nodes, node } = onServers({ s1: 2 });
       const first = node("s1");
       if (!isNew)
@@ -287,7 +290,7 @@ describe("links between bus servers", () => {
     expect(cluster.of("down")).toEqual([]);
   });
 
-  test("a node checks a remote bus server through a second peer if the first peer hangs", () => {
+  test("a node checks whether a remote NATS server is reachable by pinging a second peer there if the first hangs", () => {
     const { cluster, node } = onServers({ a: 1, b: 4 });
     for (const index of [1, 2]) cluster.freeze(node("b", index));
     cluster.kill(node("b", 0));

@@ -52,7 +52,7 @@ test("a node drops a peer's old monitors when that peer rejoins", () => {
   expect(there.monitors.gauges().watchesHeld).toBe(0);
 });
 
-test("the check that two nodes agree on their monitors detects a wrong count, hash or number of exits", () => {
+test("comparing two nodes' summaries of their process monitors detects a wrong count, hash or number of exits", () => {
   const record = new WatcherRecord({ nowMs: () => 0, roundTripMs: () => 0 });
   record.add(1);
   const digest = addToDigest(0, 1);
@@ -70,7 +70,7 @@ test("the check that two nodes agree on their monitors detects a wrong count, ha
   ]);
 });
 
-test("a monitoring node must resend all its monitors if it missed more exits than its peer retains", () => {
+test("a node resends all its process monitors if it missed more exit notifications than its peer retains", () => {
   const record = new WatcherRecord({ nowMs: () => 0, roundTripMs: () => 0 });
   const serials = Array.from({ length: 2 * MAX_EXITS_IN_FLIGHT + 1 }, (_, index) => index + 1);
   record.recordExits(serials);
@@ -91,7 +91,7 @@ test("only running local processes are reported alive, even right after a lookup
   expect(here.local.isAlive(pid)).toBe(false);
 });
 
-test("requests for a peer's monitor list back off until the list arrives", () => {
+test("a node asks a peer to resend its process monitors with backoff until they arrive", () => {
   const network = new MonitorNetwork(2);
   const [watcher, watched] = [network.side(0), network.side(1)];
   network.loses = ({ kind }) => kind === "watch" || kind === "watchAll";
@@ -103,7 +103,7 @@ test("requests for a peer's monitor list back off until the list arrives", () =>
   expect(watched.monitors.gauges().watchesHeld).toBe(1);
 });
 
-test("a burst of process exits on a high-latency link does not cause the monitor list to be resent", () => {
+test("a burst of process exits on a high-latency link triggers no resync of process monitors", () => {
   const record = new WatcherRecord({ nowMs: () => 0, roundTripMs: () => 2_000 });
   const serials = Array.from({ length: 5 * MAX_EXITS_IN_FLIGHT }, (_, index) => index + 1);
   record.recordExits(serials);

@@ -120,7 +120,7 @@ describe("monitors recover from lost messages", () => {
     expect(there.monitors.counts.repairs).toBe(1);
   });
 
-  test("a node resends its monitor list if the peer has the right number of monitors but the wrong ones", () => {
+  test("a node resyncs its process monitors if the peer has the right number of them but the wrong ones", () => {
     const { network, here, there } = setUp();
     const [former, next] = [network.spawn(there), network.spawn(there)];
     const monitor = network.watch(here, former);
@@ -151,7 +151,7 @@ describe("monitors recover from lost messages", () => {
     expect(here.fired.length).toBe(10);
   });
 
-  test("a lost notification of the last process exit is resent without resending the whole monitor list", () => {
+  test("a lost notification of the last process exit is resent without a full resync of monitors", () => {
     const { network, here, there } = setUp();
     const pid = network.spawn(there);
     network.watch(here, pid);
@@ -211,7 +211,7 @@ describe("monitors recover from lost messages", () => {
     }
   });
 
-  test("a long monitor list is resent if one of its parts is lost", () => {
+  test("a multi-part resync of process monitors is repeated if one part is lost", () => {
     const { network, here, there } = setUp();
     const pids = Array.from({ length: SERIALS_PER_MESSAGE * 2 + 5 }, () => network.spawn(there));
     network.loses = (message) => message.kind === "watch";
@@ -230,7 +230,7 @@ describe("monitors recover from lost messages", () => {
   });
 });
 
-test("process exit notifications in flight do not make two nodes' monitor lists appear different", () => {
+test("exit notifications still in flight trigger no resync of process monitors", () => {
   const { network, here, there } = setUp();
   const pids = Array.from({ length: 100 }, () => network.spawn(there));
   for (const pid of pids) network.watch(here, pid);
@@ -248,7 +248,7 @@ test("process exit notifications in flight do not make two nodes' monitor lists 
   expect(there.monitors.counts.repairs).toBe(0);
 });
 
-test("a monitor list that was resent after a mismatch is not resent again", () => {
+test("process monitors are resynced only once after a mismatch between two nodes", () => {
   const { network, here, there } = setUp();
   const pids = Array.from({ length: 10 }, () => network.spawn(there));
   for (const pid of pids) network.watch(here, pid);
@@ -276,7 +276,7 @@ test("a monitor list that was resent after a mismatch is not resent again", () =
   expect(here.fired.length).toBe(6);
 });
 
-test("cancelling a monitor while its process exits does not make two nodes' monitor lists differ", () => {
+test("cancelling a monitor while its process exits triggers no resync of monitors", () => {
   const { network, here, there } = setUp();
   const [ended, lives] = [network.spawn(there), network.spawn(there)];
   const monitor = network.watch(here, ended);
@@ -297,7 +297,7 @@ test("cancelling a monitor while its process exits does not make two nodes' moni
   expect(there.monitors.gauges().watchesHeld).toBe(1);
 });
 
-test("a node never resends its monitor list when no message is lost", () => {
+test("process monitors are never resynced between nodes when no message is lost", () => {
   const { network, here, there } = setUp();
   for (let turn = 0; turn < 20; turn += 1) {
     const pids = [network.spawn(there), network.spawn(there), network.spawn(there)] as const;
@@ -313,7 +313,7 @@ test("a node never resends its monitor list when no message is lost", () => {
   expect(there.monitors.gauges().watchesHeld).toBe(20);
 });
 
-test("creating a monitor long after the previous one ended does not cause the monitor list to be resent", () => {
+test("monitoring a process long after the previous monitor ended triggers no resync of monitors", () => {
   const { network, here, there } = setUp();
   for (let turn = 0; turn < 3; turn += 1) {
     const pid = network.spawn(there);

@@ -55,28 +55,31 @@ afterEach(() => {
   Reflect.deleteProperty(Object.prototype, "everywhere");
 });
 
-test.each(METHODS)("%s refuses an unknown option and lists the known ones", async (method, taken, use) => {
-  const shells = new Shells("unknown options");
-  const leases = new MemoryLeases({ clock: shells.clock, random: new SeededRandom("leases") });
-  const node = await shells.start("a", { leases });
-  const refused = async (options: Loose): Promise<unknown> => {
-    try {
-      return await use(node, options);
-    } catch (error) {
-      return error;
-    }
-  };
-  const error = await refused({ timeout: 5 });
-  expect(error).toBeInstanceOf(InvalidArgumentError);
-  expect(error).toMatchObject({
-    path: "options.timeout",
-    value: 5,
-    message: `Unknown option "timeout" for ${method}(). Known options: ${taken}.`,
-  });
-  expect(await refused({ ...["x"] })).toMatchObject({ path: "options.0" });
-  expect(node.names.count() + node.groups.list().length).toBe(0);
-  expect(node.stats().pendingRequests).toBe(0);
-});
+test.each(METHODS)(
+  "the API method %s() refuses an unknown option and lists the known ones",
+  async (method, taken, use) => {
+    const shells = new Shells("unknown options");
+    const leases = new MemoryLeases({ clock: shells.clock, random: new SeededRandom("leases") });
+    const node = await shells.start("a", { leases });
+    const refused = async (options: Loose): Promise<unknown> => {
+      try {
+        return await use(node, options);
+      } catch (error) {
+        return error;
+      }
+    };
+    const error = await refused({ timeout: 5 });
+    expect(error).toBeInstanceOf(InvalidArgumentError);
+    expect(error).toMatchObject({
+      path: "options.timeout",
+      value: 5,
+      message: `Unknown option "timeout" for ${method}(). Known options: ${taken}.`,
+    });
+    expect(await refused({ ...["x"] })).toMatchObject({ path: "options.0" });
+    expect(node.names.count() + node.groups.list().length).toBe(0);
+    expect(node.stats().pendingRequests).toBe(0);
+  },
+);
 
 test("inherited object properties are not treated as options", async () => {
   const shells = new Shells("inherited");

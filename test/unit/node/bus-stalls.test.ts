@@ -12,7 +12,7 @@ async function behindSlowLink() {
   return { shells, link, hub, holder, bus: shells.network.bus("edge", { serverId: "leaf" }) };
 }
 
-test("a starting node waits for a peer's names even if the peer is suspected meanwhile", async () => {
+test("a starting node waits for a peer's registered names even if it suspects that peer of failure meanwhile", async () => {
   const { bus, holder, hub, link, shells } = await behindSlowLink();
   await shells.until(Promise.all(NAMES.map((name) => hub.names.register(name, holder))));
   const counted = shells.begin("edge", { bus }).then((edge) => edge.names.count());
@@ -23,7 +23,7 @@ test("a starting node waits for a peer's names even if the peer is suspected mea
   expect(await shells.until(counted)).toBe(NAMES.length);
 });
 
-test("opening a scope waits for a peer's names even if the peer is suspected meanwhile", async () => {
+test("joining a namespace waits for a peer's registered names even if that peer is suspected of failure meanwhile", async () => {
   const { bus, holder, hub, link, shells } = await behindSlowLink();
   const edge = await shells.start("edge", { bus });
   const { names } = await shells.until(hub.scope("users"));

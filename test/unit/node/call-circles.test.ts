@@ -94,7 +94,7 @@ describe("calls that are not deadlocks", () => {
     expect(await shells.until(Promise.all(later))).toEqual(["second", "second", "second"]);
   });
 
-  test("a process may call itself if its concurrency leaves a handler free", async () => {
+  test("a process may call itself if its concurrency limit leaves room for another handler", async () => {
     const shells = new Shells("concurrency");
     const a = await shells.start("a");
     const free = a.spawn(passOn(a), { concurrency: 2 });

@@ -146,7 +146,7 @@ describe("scopes", () => {
     expect(scopes.hasHash(core.subjects.scopeHash("jobs"))).toBe(true);
   });
 
-  test("a node accepts a scope's messages while the bus is still confirming its subscription", async () => {
+  test("a node accepts messages for a namespace while NATS is still confirming its subscription", async () => {
     const shells = new Shells("hesitant bus");
     const a = await shells.start("a");
     const inner = shells.network.bus("b");

@@ -70,7 +70,7 @@ describe("MemoryGauge", () => {
     expect(gauge.pressure).toBeGreaterThan(1);
   });
 
-  test("memory gauge estimates usage between garbage collections from the bytes that queues reserve", () => {
+  test("the memory usage estimate between garbage collections includes the bytes added to queues", () => {
     const { budget, gauge, memory } = setUp();
     budget.used = 0.7 * LIMIT_BYTES;
     expect(gauge.pressure).toBeLessThan(0.1);
@@ -185,7 +185,7 @@ describe.each([
     return { memory, refusalsOf };
   }
 
-  test("a default byte limit refuses data only while memory is low", async () => {
+  test("a default queue size limit refuses data only while the process is low on memory", async () => {
     const { memory, refusalsOf } = await setUp();
     memory.collect(0.6);
     expect(await refusalsOf(100)).toEqual([]);
@@ -195,7 +195,7 @@ describe.each([
     expect(await refusalsOf(2)).toEqual([]);
   });
 
-  test("a default byte limit allows its share of the heap even when memory is low", async () => {
+  test("a queue with the default size limit may use its minimum share of the heap even when memory is low", async () => {
     const { memory, refusalsOf } = await setUp();
     memory.collect(0.9);
     expect(await refusalsOf(8)).toEqual([]);
@@ -208,7 +208,7 @@ describe.each([
   });
 });
 
-test("a process whose mailbox fills the heap leaves room for a process that keeps up", async () => {
+test("a slow process whose mailbox fills the heap does not stop a fast process from receiving messages", async () => {
   const { memory, node, shells } = await start("inboundBytes");
   const [stuck, quick] = [node.spawn(() => NEVER), node.spawn(() => "answer")];
   for (let sent = 0; sent < 100; sent += 1) node.send(stuck, TEXT);
@@ -218,7 +218,7 @@ test("a process whose mailbox fills the heap leaves room for a process that keep
   expect(await shells.until(node.call(quick, TEXT))).toBe("answer");
 });
 
-test("when memory is low, an oversized mailbox leaves less room for names and groups", async () => {
+test("when memory is low, a very large mailbox reduces the memory available for registered names and groups", async () => {
   const { memory, node } = await start("inboundBytes", {}, "tableBytes");
   const join = () => node.groups.join("g", node.spawn(), { meta: TEXT });
   const stuck = node.spawn(() => NEVER);

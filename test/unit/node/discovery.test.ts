@@ -39,7 +39,7 @@ async function withSilentHolder() {
   return shells;
 }
 
-test("a starting node waits for a peer that others suspect, and gets its names", async () => {
+test("a starting node waits for a peer that others suspect of failure, and receives its registered names", async () => {
   const shells = await withSilentHolder();
   const found = shells.begin("late").then((node) => node.names.whereis("billing"));
   await shells.run(6_000);

@@ -46,6 +46,16 @@ const obstacles: Readonly<Record<string, (shells: Shells) => () => void>> = {
   },
 };
 
+/** The wording for test names. The keys above also serve as seeds. */
+const DESCRIPTIONS: Readonly<Record<string, string>> = {
+  "when its time is over": "on a timeout",
+  "by its signal": "through its abort signal",
+  "with a multicall": "as part of a multicall",
+  "the caller has no bus": "the caller is disconnected",
+  "nobody has a bus": "both nodes are disconnected",
+  "the callee stands still": "the callee is paused",
+};
+
 async function setUp(seed: string) {
   const shells = new Shells(seed);
   const [a, b] = await shells.startAll("a", "b");
@@ -58,7 +68,7 @@ async function setUp(seed: string) {
 describe("a call whose caller has stopped waiting", () => {
   for (const [how, giveUp] of Object.entries(giveUps)) {
     for (const [why, hinder] of Object.entries(obstacles)) {
-      test(`a delayed call is never run if its caller stops waiting ${how} (fault: ${why})`, async () => {
+      test(`a call that the caller abandons ${DESCRIPTIONS[how]} never runs after being delayed because ${DESCRIPTIONS[why]}`, async () => {
         const { a, b, begun, callee, shells } = await setUp(`${how} ${why}`);
         const goOn = hinder(shells);
         for (const attempt of ["one", "two", "three"])
@@ -145,7 +155,7 @@ describe("a call whose caller has stopped waiting", () => {
 
 describe("a delayed call whose caller is still waiting", () => {
   for (const [why, hinder] of Object.entries(obstacles)) {
-    test(`calls that are delayed because ${why} for a while still run, in order`, async () => {
+    test(`calls that are briefly delayed because ${DESCRIPTIONS[why]} still run, in order`, async () => {
       const { a, begun, callee, shells } = await setUp(why);
       const goOn = hinder(shells);
       a.send(callee, 1);

@@ -149,7 +149,7 @@ describe.each([
   test.each([
     ["early", 8, 20],
     ["late, but rarely", 4, 300],
-  ])("load shedding refuses nothing when calls are aborted %s", async (_when, count, afterMs) => {
+  ])("load shedding refuses no calls when callers cancel them %s", async (_when, count, afterMs) => {
     const { ended, send, shells } = await setUp(callee, () => 20);
     const { signal } = new AbortController();
     const caller = async () => {
@@ -172,7 +172,7 @@ describe.each([
     ["a shutdown signal", () => shutdown, false],
     ["a new signal from another node", () => new AbortController().signal, true],
   ])(
-    "under overload, calls with %s are all answered while other callers keep aborting",
+    "under overload, calls with %s are all answered while other callers keep cancelling theirs",
     async (_what, signalOf, isElsewhere) => {
       const { ended, send, shells } = await setUp(callee, () => 40);
       const isPatient = (number: number) => number % 25 === 0;
@@ -206,7 +206,7 @@ describe.each([
     ["without", undefined],
     ["with", new AbortController().signal],
   ])(
-    "load shedding refuses no queued call %s an abort signal just because other callers abort",
+    "other callers' cancellations do not make load shedding refuse a queued call %s an abort signal",
     async (_how, signal) => {
       const { ended, send, shells } = await setUp(callee, () => 40);
       void send(20, 1_000, signal);

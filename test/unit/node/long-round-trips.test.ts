@@ -13,14 +13,15 @@ async function race(nodes: readonly ClusterNode[], name: string, before = async 
 }
 
 const WORKLOADS: Record<string, Workload> = {
-  "racing claims": (_, nodes) => Promise.all(times(100, (index) => race(nodes, `name${index}`))),
-  "remote commands": (_, [a, b]) =>
+  "competing name registrations": (_, nodes) =>
+    Promise.all(times(100, (index) => race(nodes, `name${index}`))),
+  "registering names for remote processes": (_, [a, b]) =>
     Promise.all(times(100, (index) => a.names.register(`name${index}`, b.spawn().pid))),
-  "settled()": (_, [a]) => {
+  "waiting until writes have replicated": (_, [a]) => {
     a.groups.join("group", a.spawn());
     return Promise.all(times(100, () => a.settled()));
   },
-  "opening scopes": (_, [a]) => Promise.all(times(10, (index) => a.scope(`${"s".repeat(50)}${index}`))),
+  "joining namespaces": (_, [a]) => Promise.all(times(10, (index) => a.scope(`${"s".repeat(50)}${index}`))),
   "exits of monitored processes": async (sim, [a, b]) => {
     const processes = times(1_000, () => b.spawn());
     for (const { pid } of processes) a.monitor(pid);
@@ -29,22 +30,25 @@ const WORKLOADS: Record<string, Workload> = {
   },
 };
 
-test.each(Object.entries(WORKLOADS))("high latency adds no extra traffic for %s", async (_, workload) => {
-  const bytes: number[] = [];
-  const sent = (nodes: Nodes) => nodes.reduce((sum, node) => sum + node.stats().frames.bytesSent, 0);
-  for (const delayMs of [NEAR, LONG_DELAY_MS]) {
-    await run(
-      async (sim, nodes) => {
-        const before = sent(nodes);
-        await Promise.all([workload(sim, nodes), sim.sleep(8_000)]);
-        bytes.push(sent(nodes) - before);
-      },
-      { delayMs },
-    );
-  }
-  const [near = 0, far] = bytes;
-  expect(far).toBeLessThan(1.15 * near);
-});
+test.each(Object.entries(WORKLOADS))(
+  "high network latency causes no extra traffic for %s",
+  async (_, workload) => {
+    const bytes: number[] = [];
+    const sent = (nodes: Nodes) => nodes.reduce((sum, node) => sum + node.stats().frames.bytesSent, 0);
+    for (const delayMs of [NEAR, LONG_DELAY_MS]) {
+      await run(
+        async (sim, nodes) => {
+          const before = sent(nodes);
+          await Promise.all([workload(sim, nodes), sim.sleep(8_000)]);
+          bytes.push(sent(nodes) - before);
+        },
+        { delayMs },
+      );
+    }
+    const [near = 0, far] = bytes;
+    expect(far).toBeLessThan(1.15 * near);
+  },
+);
 
 test("a name conflict between high-latency nodes is resolved", () =>
   run(async (sim, nodes) => {

@@ -99,7 +99,7 @@ test.each(["a process", "an object without a host"])(
   },
 );
 
-test("in-memory object states are still handed over to a host that is briefly full", async () => {
+test("in-memory object states are still handed over to a node that is briefly full", async () => {
   const { a, b, shells } = await setUp({ inboundBytes: 5_000 });
   const Counter = defineObject("counter", { state: () => 0, calls: { up: (self) => (self.state += 1) } });
   const first = a.host(Counter);
@@ -119,7 +119,7 @@ const Notes = defineObject("notes", {
   reads: { count: (state) => state },
 });
 
-test("calls that wait for an object's host count only once against the byte limit for pending requests", async () => {
+test("calls waiting for a node to serve their object count only once against the byte limit for pending requests", async () => {
   const { a, b, shells } = await setUp({ pendingBytes: 60_000 });
   const calls = Promise.all(Array.from({ length: 5 }, () => b.object(Notes, "x").add(KB_10)));
   await shells.run(100);
@@ -144,7 +144,7 @@ test("calls that wait for a hung object store do not use up the memory that read
   expect(await shells.until(b.object(Notes, "other").count())).toBe(1);
 });
 
-test("in-memory objects received from another host do not use up the memory that persistent objects need", async () => {
+test("in-memory objects received from another node do not use up the memory that persistent objects need", async () => {
   const { a, b, shells } = await setUp({ objectBytes: 1_000_000 });
   const Cache = defineObject("cache", {
     state: () => "",
@@ -160,7 +160,7 @@ test("in-memory objects received from another host do not use up the memory that
   expect(await shells.until(b.object(Notes, "x").add(""))).toBe(1);
 });
 
-test("objects still move to a new host while the byte limit for pending requests is exhausted", async () => {
+test("objects still move to a new node while the byte limit for pending requests is exhausted", async () => {
   const { a, b, shells } = await setUp({ pendingBytes: 100_000 });
   const [store, over] = [memoryObjects(), new AbortController()];
   const addAll = async (node: typeof a) => {

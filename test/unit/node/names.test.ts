@@ -44,7 +44,7 @@ describe("names", () => {
     await expect(a.names.update("nobody", () => 1)).rejects.toThrow(NoSuchNameError);
   });
 
-  test("name operations see another node's new name once a later message from that node has arrived", async () => {
+  test("name operations see a peer's new registration once any later message from that peer has arrived", async () => {
     const shells = new Shells("what a node knows");
     const [a, b] = await shells.startAll("a", "b");
     const holder = a.spawn();

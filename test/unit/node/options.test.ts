@@ -124,7 +124,7 @@ describe("invalid options", () => {
   ];
 
   test.each(cases)(
-    "an invalid option is reported with its name, value and allowed values: %j",
+    "an invalid node option is reported with its name, value and allowed values: %j",
     (options, path, expected) => {
       const error = refused(options);
       expect(error.path).toBe(path);

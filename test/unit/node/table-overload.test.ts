@@ -45,7 +45,7 @@ describe("logBytes", () => {
 });
 
 describe("tableBytes", () => {
-  test("other nodes' names count against the table memory limit until they are removed", async () => {
+  test("other nodes' names count against the registry's memory limit until they are removed", async () => {
     const { shells, a, b } = await cluster({ tableBytes: 90 * KIB });
     const holder = a.spawn();
     const burst = times(20, (index) => a.names.register(`n${index}`, holder, { meta: large(index) }));
@@ -63,7 +63,7 @@ describe("tableBytes", () => {
     await shells.until(a.names.register("x", pid, { meta }));
   });
 
-  test("a full name table accepts updates and takeovers that add no bytes", async () => {
+  test("a name registry at its memory limit still accepts changes that add no bytes", async () => {
     const { shells, a, b } = await cluster({ tableBytes: 20 * KIB });
     const pid = a.spawn().pid;
     a.groups.join("g", pid, { meta: large(0) });
@@ -84,7 +84,7 @@ describe("tableBytes", () => {
     expect(used(b, "tableBytes")).toBe(0);
   });
 
-  test("metadata counts against the table memory limit at its decoded size", async () => {
+  test("metadata counts against the registry's memory limit at its decoded size", async () => {
     const { a } = await cluster({ tableBytes: 100 * KIB });
     a.groups.join(
       "g",
@@ -94,7 +94,7 @@ describe("tableBytes", () => {
     expect(() => a.groups.join("h", a.spawn(), { meta: times(2_000, () => ({})) })).toThrow("tableBytes");
   });
 
-  test("subscriptions count against the table memory limit until they end", async () => {
+  test("subscriptions count against the registry's memory limit until they end", async () => {
     const { a } = await cluster({ tableBytes: 20 * KIB });
     const [pubsub, subscriber] = [createPubSub(a), a.spawn()];
     expect(() => times(30, (index) => pubsub.subscribe(`t${index}`, subscriber))).toThrow("tableBytes");
@@ -102,7 +102,7 @@ describe("tableBytes", () => {
     expect(used(a, "tableBytes")).toBe(0);
   });
 
-  test("the HTTP service's copy of names and groups counts against the table memory limit until it stops", async () => {
+  test("the HTTP service's copy of names and groups counts against the registry's memory limit until it stops", async () => {
     const { shells, a } = await cluster();
     a.groups.join("g", a.spawn());
     const before = used(a, "tableBytes") ?? 0;
@@ -122,7 +122,7 @@ describe("tableBytes", () => {
     expect(used(a, "tableBytes")).toBe(before);
   });
 
-  test("lease-backed names count against the table memory limit until they are released", async () => {
+  test("lease-backed names count against the registry's memory limit until they are released", async () => {
     await simulate({
       seeds: 1,
       nodes: 1,
@@ -136,7 +136,7 @@ describe("tableBytes", () => {
     });
   });
 
-  test("monitors beyond the first 10,000 are refused when the table memory limit is reached", async () => {
+  test("monitors beyond the first 10,000 are refused when the registry's memory limit is reached", async () => {
     const { a } = await cluster({ tableBytes: 100 * KIB });
     const { pid } = a.spawn();
     const monitors = times(10_000, () => a.monitor(pid));

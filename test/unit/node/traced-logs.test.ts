@@ -39,12 +39,23 @@ function cartOf(
   return node.object(Cart, "ann", { timeoutMs: 60_000 });
 }
 
-test.each<[line: string, span: string, Act]>([
-  ["A handler threw", "process", (node) => node.send(node.spawn(fail).pid, 1)],
-  ["A handler threw", "process", (node) => node.send(node.spawn(async () => fail()).pid, 1)],
-  ["The callback handler", "process", (node, slowly) => node.send(node.spawn(slowly).pid, 1)],
-  ["A call failed", "process/call", (node) => node.call(node.spawn(fail).pid, 1)],
+test.each<[label: string, line: string, span: string, Act]>([
+  ["a handler that throws", "A handler threw", "process", (node) => node.send(node.spawn(fail).pid, 1)],
   [
+    "an async handler that rejects",
+    "A handler threw",
+    "process",
+    (node) => node.send(node.spawn(async () => fail()).pid, 1),
+  ],
+  [
+    "a slow handler",
+    "The callback handler",
+    "process",
+    (node, slowly) => node.send(node.spawn(slowly).pid, 1),
+  ],
+  ["a failed process call", "A call failed", "process/call", (node) => node.call(node.spawn(fail).pid, 1)],
+  [
+    "a full mailbox",
     "A mailbox is full",
     "send",
     (node) => {
@@ -53,6 +64,7 @@ test.each<[line: string, span: string, Act]>([
     },
   ],
   [
+    "a failing topic listener",
     "A listener of a topic",
     "process",
     (node) => {
@@ -60,40 +72,65 @@ test.each<[line: string, span: string, Act]>([
       createPubSub(node).broadcast("news", 1);
     },
   ],
-  ["A call failed", "cart/fail", (...args) => cartOf(...args).fail()],
+  ["a failed object call", "A call failed", "cart/fail", (...args) => cartOf(...args).fail()],
   [
+    "a failed call addressed by type and key",
     "A call failed",
     "cart/fail",
     (node, slowly) => cartOf(node, slowly) && node.call({ object: "cart", key: "ann" }, { call: "fail" }),
   ],
   [
+    "a failed one-way message",
     "A one-way message",
     "cart/fail",
     (node, slowly) => cartOf(node, slowly) && node.send({ object: "cart", key: "ann" }, { call: "fail" }),
   ],
-  ["The callback cart.slowly", "cart/slowly", (...args) => cartOf(...args).slowly()],
-  ["The callback cart.state", "cart/add", (...args) => cartOf(...args, undefined, true).add()],
-  ["A self.after() callback", "cart/effect", (...args) => cartOf(...args).effect()],
-  ["An object could not be loaded", "load cart", (...args) => cartOf(...args, "claim").add()],
-  ["An object could not be saved", "save cart", (...args) => cartOf(...args, "save").add()],
-])('the log message "%s" is written only inside the trace span "%s"', async (line, span, act) => {
-  const spans = new RecordedSpans();
-  const transaction = new AsyncLocalStorage<string>();
-  const lines: [spanId: string | undefined, transaction: string | undefined][] = [];
-  const log = (_details: object, message: string): void => {
-    if (message.startsWith(line))
-      lines.push([trace.getActiveSpan()?.spanContext().spanId, transaction.getStore()]);
-  };
-  const shells = new Shells("logs");
-  const node = await shells.start("a", {
-    telemetry: openTelemetry(),
-    logger: { debug: log, info: log, warn: log, error: log },
-    limits: { slowCallbackMs: 500 },
-  });
-  const slowly = () => new Promise<void>((resolve) => shells.clock.after(1_000, resolve));
-  transaction.run("open", () => spans.within("request", () => act(node, slowly))).catch(() => undefined);
-  await shells.run(3_000);
-  expect(lines.map(([spanId, open]) => [spans.placeOf(spanId), open])).toEqual([
-    [`request: ${span}`, undefined],
-  ]);
-});
+  ["a slow object method", "The callback cart.slowly", "cart/slowly", (...args) => cartOf(...args).slowly()],
+  [
+    "a slow state initializer",
+    "The callback cart.state",
+    "cart/add",
+    (...args) => cartOf(...args, undefined, true).add(),
+  ],
+  [
+    "a failed after-save callback",
+    "A self.after() callback",
+    "cart/effect",
+    (...args) => cartOf(...args).effect(),
+  ],
+  [
+    "a failed object load",
+    "An object could not be loaded",
+    "load cart",
+    (...args) => cartOf(...args, "claim").add(),
+  ],
+  [
+    "a failed object save",
+    "An object could not be saved",
+    "save cart",
+    (...args) => cartOf(...args, "save").add(),
+  ],
+])(
+  "the log line about %s is written inside the trace span that caused it",
+  async (_label, line, span, act) => {
+    const spans = new RecordedSpans();
+    const transaction = new AsyncLocalStorage<string>();
+    const lines: [spanId: string | undefined, transaction: string | undefined][] = [];
+    const log = (_details: object, message: string): void => {
+      if (message.startsWith(line))
+        lines.push([trace.getActiveSpan()?.spanContext().spanId, transaction.getStore()]);
+    };
+    const shells = new Shells("logs");
+    const node = await shells.start("a", {
+      telemetry: openTelemetry(),
+      logger: { debug: log, info: log, warn: log, error: log },
+      limits: { slowCallbackMs: 500 },
+    });
+    const slowly = () => new Promise<void>((resolve) => shells.clock.after(1_000, resolve));
+    transaction.run("open", () => spans.within("request", () => act(node, slowly))).catch(() => undefined);
+    await shells.run(3_000);
+    expect(lines.map(([spanId, open]) => [spans.placeOf(spanId), open])).toEqual([
+      [`request: ${span}`, undefined],
+    ]);
+  },
+);

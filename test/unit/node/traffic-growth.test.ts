@@ -80,6 +80,9 @@ test.each([
   { event: "a drain during writes", scenario: drainDuringWrites, size: 8 },
   { event: "a host that joins and drains", scenario: joinAndDrainOfHost, size: 4 },
   { event: "the kill of a host with states", scenario: killOfHostWithStates, size: 8 },
-])("the traffic per node for $event does not grow when the cluster doubles", async ({ scenario, size }) => {
-  expect(await bytesPerNode(2 * size, scenario)).toBeLessThan(1.3 * (await bytesPerNode(size, scenario)));
-});
+])(
+  "the traffic per node does not grow when the cluster doubles (scenario: $event)",
+  async ({ scenario, size }) => {
+    expect(await bytesPerNode(2 * size, scenario)).toBeLessThan(1.3 * (await bytesPerNode(size, scenario)));
+  },
+);

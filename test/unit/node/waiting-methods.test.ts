@@ -77,7 +77,7 @@ const METHODS: Readonly<Record<string, Begin>> = {
 describe.each(Object.entries(METHODS))("%s", (method, begin) => {
   // A multicall reports timeouts in its result.
   if (method !== "multicall")
-    test(`a timeout error from ${method} includes the caller's stack trace`, async () => {
+    test(`a timeout error includes the caller's stack trace (API: ${method})`, async () => {
       const { node, resume, shells } = await startStalled();
       const usersFunction = () => begin(node, { timeoutMs: 50 });
       const error = await shells.until(
@@ -92,7 +92,7 @@ describe.each(Object.entries(METHODS))("%s", (method, begin) => {
     });
 
   if (method !== "multicall")
-    test(`when the node stops, each pending ${method} call fails with its own stack trace`, async () => {
+    test(`a pending operation fails with its own stack trace when the node stops (API: ${method})`, async () => {
       const { node, resume, shells } = await startStalled();
       const firstCaller = () => begin(node, {});
       const secondCaller = () => begin(node, {});
@@ -113,7 +113,7 @@ describe.each(Object.entries(METHODS))("%s", (method, begin) => {
       );
     });
 
-  test(`concurrent calls of ${method} share one listener on their abort signal`, async () => {
+  test(`concurrent operations share one listener on their abort signal (API: ${method})`, async () => {
     const { node, resume, shells } = await startStalled();
     const controller = new AbortController();
     const { signal } = controller;
@@ -134,7 +134,7 @@ test.each([
   ["names.register", "registerMs"],
   ["names.update", "registerMs"],
   ["names.waitFor", "registerMs"],
-] as const)("the method %s times out after limits.%s when no timeout is given", async (method, limit) => {
+] as const)("%s() uses the configured default timeout (%s) when none is given", async (method, limit) => {
   const limits = { callMs: 300, registerMs: 700, startMs: 3_000 };
   const { node, resume, shells } = await startStalled(limits);
   const error = await shells.until(Promise.resolve(METHODS[method]?.(node, {})).catch((thrown) => thrown));
@@ -184,7 +184,7 @@ test("drain on a stopped node rejects with its caller's stack", async () => {
 });
 
 test.each(Object.entries(METHODS))(
-  "%s rejects with an abort reason that is a frozen Rollcall error",
+  "an aborted operation rejects with the abort reason even if that error object is frozen (API: %s)",
   async (_method, begin) => {
     const { node, resume, shells } = await startStalled();
     const controller = new AbortController();
@@ -232,7 +232,7 @@ test("an object call that is aborted while it runs has an unknown outcome, whate
   expect(reason).toHaveProperty("outcome", "unknown");
 });
 
-test("an object call that is aborted with another call's error does not keep that call's outcome", async () => {
+test("an object call aborted with another call's error does not inherit that error's report of side effects", async () => {
   const shells = new Shells("aborted");
   const node = await shells.start("a");
   const controller = new AbortController();

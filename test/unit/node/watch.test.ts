@@ -148,7 +148,7 @@ describe("closing a watch", () => {
     expect(() => streams.open(undefined, undefined)).toThrow(LimitExceededError);
   });
 
-  test("waiting for a name does not count against limits.watches", () => {
+  test("waiting for a name to be registered does not count against the limit on watchers", () => {
     const { streams, quota } = setUp({ watches: 1 });
     const waiter: Watcher<string> = { push: () => {}, end: () => {} };
     streams.add("k", () => waiter);

@@ -108,7 +108,7 @@ const PATHS = [
   ["low-bandwidth", NARROW],
 ] as const;
 
-test.each(PATHS)("each node's table is sent only once over a %s link", (_, path) => {
+test.each(PATHS)("a node's snapshot of names and groups is sent only once over a %s link", (_, path) => {
   const link = joining(5, 9_000, path);
   link.catchUp();
   expect(link.entriesSent).toBe(5 * 9_000);
@@ -129,9 +129,12 @@ test.each(PATHS)("a long run of missed log entries is sent only once over a %s l
 test.each([
   [10, 1],
   [200, 5],
-])("replicating the tables of 300 nodes with %i entries each takes %i round trips", (entries, roundTrips) => {
-  expect(Math.round(joining(300, entries, FAR).catchUp() / FAR.roundTripMs)).toBe(roundTrips);
-});
+])(
+  "replicating the state of 300 nodes with %i entries each takes %i round trip(s)",
+  (entries, roundTrips) => {
+    expect(Math.round(joining(300, entries, FAR).catchUp() / FAR.roundTripMs)).toBe(roundTrips);
+  },
+);
 
 test("a hung peer does not keep one of the limited slots for log transfers", () => {
   const link = joining(FETCH_SLOTS.first + 1, 2_000, NARROW);
@@ -140,7 +143,7 @@ test("a hung peer does not keep one of the limited slots for log transfers", () 
   expect(link.catchUp()).toBeLessThan(5_000);
 });
 
-test("a node does not resend queued log data when the replica retries too early", () => {
+test("a node does not resend replication data that is still queued when the replica retries too early", () => {
   const link = joining(1, 9_000, NARROW);
   const [owner] = link.owners as [Replica];
   const askWithRetry = () => {
@@ -156,7 +159,7 @@ test("a node does not resend queued log data when the replica retries too early"
   expect(link.entriesSent).toBe(9_000);
 });
 
-test("a late snapshot request does not start a new snapshot", () => {
+test("a delayed request for part of an old snapshot does not start a new snapshot transfer", () => {
   const link = joining(1, 9_000, FAR);
   const [owner] = link.owners as [Replica];
   link.catchUp();
@@ -174,7 +177,7 @@ test("a snapshot that was not requested is ignored", () => {
   expect(link.reader.table(owner.id).size).toBe(10);
 });
 
-test("a replica waits before requesting more data when an older-release peer keeps restarting its snapshot", () => {
+test("a replica backs off when a peer on an older version keeps restarting its snapshot transfer", () => {
   const { owners, reader } = joining(1, 0, FAR);
   const [owner] = owners as [Replica];
   for (const id of [1, 2, 3]) {
@@ -192,7 +195,7 @@ test("a replica waits before requesting more data when an older-release peer kee
 
 const RELEASED = { roundTripMs: 0, bytesPerMs: 64 };
 
-test("log requests to a silent peer on an older release repeat every 3 s without backoff", () => {
+test("replication requests to a silent peer on an older version repeat every 3 s without backoff", () => {
   const { reader } = joining(1, 0, RELEASED);
   const askedAtMs: number[] = [];
   for (let nowMs = 0; nowMs <= 12_000; nowMs += 100) {
@@ -202,7 +205,7 @@ test("log requests to a silent peer on an older release repeat every 3 s without
   expect(askedAtMs).toEqual([0, 3_000, 6_000, 9_000, 12_000]);
 });
 
-test("a replica resumes only one snapshot transfer when several older-release peers restart theirs", () => {
+test("when several peers on an older version restart their snapshot transfers, a replica resumes only one", () => {
   const { owners, reader } = joining(2, 0, RELEASED);
   for (const id of [1, 2]) {
     reader.sent.length = 0;

@@ -33,11 +33,11 @@ describe("built-in conflict resolvers", () => {
       keepBy(({ meta }) => (meta === "c" ? Infinity : -Infinity)),
       { keep: third, losers: "exit" },
     ],
-  ])("a built-in conflict resolver returns the expected verdict: %s", (_title, resolver, verdict) => {
+  ])("a built-in name conflict resolver returns the expected decision (%s)", (_title, resolver, verdict) => {
     expect(resolver(three)).toStrictEqual(verdict);
   });
 
-  test("the conflict resolvers randomExit and randomNotify pick the same winner", () => {
+  test("the two built-in random conflict resolvers pick the same winner", () => {
     expect(randomExit(three)).toMatchObject({ losers: "exit" });
     expect(randomNotify(three)).toMatchObject({ losers: "notify" });
     expect(keptBy(randomExit, three)).toBe(keptBy(randomNotify, three));

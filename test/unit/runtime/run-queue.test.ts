@@ -85,7 +85,7 @@ describe("the time budget of handlers per event-loop turn", () => {
     },
   );
 
-  test("the scheduler reads the clock only after every second fast message", () => {
+  test("the scheduler reads the clock only once per two messages while they are handled quickly", () => {
     const { looks, took } = runAll([10_000, () => 0.001]);
     expect(looks).toBeLessThan(10_000 / 2 + 10);
     expect(took.length).toBe(1);

@@ -73,12 +73,12 @@ describe("independent random streams in the simulator", () => {
     expect(withJoin.length).toBeGreaterThan(without.length);
   });
 
-  test.each<TestPlan["faults"][number]>([
-    { kind: "clog", atMs: 1_000, forMs: 2_000, from: 0, to: 1, byMs: 50 },
-    { kind: "deaf", atMs: 1_000, forMs: 300, from: 0, to: 1 },
-    { kind: "step", atMs: 1_000, node: 1, byMs: 5_000 },
-    { kind: "drift", atMs: 1_000, forMs: 2_000, node: 1, rate: 1.05 },
-  ])("a simulated fault ($kind) does not change message delays on unrelated links", (fault) => {
+  test.each<[string, TestPlan["faults"][number]]>([
+    ["a congested link", { kind: "clog", atMs: 1_000, forMs: 2_000, from: 0, to: 1, byMs: 50 }],
+    ["one-way message loss", { kind: "deaf", atMs: 1_000, forMs: 300, from: 0, to: 1 }],
+    ["a clock jump", { kind: "step", atMs: 1_000, node: 1, byMs: 5_000 }],
+    ["clock drift", { kind: "drift", atMs: 1_000, forMs: 2_000, node: 1, rate: 1.05 }],
+  ])("simulating %s does not change message delays on unrelated links", (_label, fault) => {
     const joins = [1_200, 1_500, 1_900].map((atMs) => ({
       ...({ kind: "join", node: 2, group: "g", process: 0, meta: 1 } as const),
       atMs,

@@ -119,7 +119,7 @@ describe("scripted lease scenarios", () => {
     ],
     ["a slow final reply", slowLastQuorumReplyScenario, ["granted", "lost"]],
   ])(
-    "the simulated lease scenario with %s exercises its intended code paths for any seed",
+    "the simulator's lease scenario with %s reaches the code that it targets, for any seed",
     (_what, scenario, coveragePoints) => {
       const draw = new RandomPicker(new SeededRandom("stories"));
       for (let count = 0; count < repeated(8); count += 1) {
@@ -142,46 +142,47 @@ describe("scripted lease scenarios", () => {
 
 describe("fault statistics of the lease simulation", () => {
   const late = { atMs: 1_000, forMs: 400 };
-  test.each<[LeaseFault, LeaseFault]>([
+  test.each<[string, LeaseFault, LeaseFault]>([
     [
+      "a broken connection",
       { kind: "cut", ...late, node: 0, server: 0 },
       { kind: "cut", atMs: 1_000, forMs: 0, node: 0, server: 0 },
     ],
     [
+      "a slow connection",
       { kind: "slow", ...late, node: 0, server: 0, byMs: 50 },
       { kind: "slow", ...late, node: 0, server: 0, byMs: 0 },
     ],
+    ["a node pause", { kind: "pause", ...late, node: 0 }, { kind: "pause", atMs: 1_000, forMs: 0, node: 0 }],
     [
-      { kind: "pause", ...late, node: 0 },
-      { kind: "pause", atMs: 1_000, forMs: 0, node: 0 },
-    ],
-    [
+      "message loss between nodes",
       { kind: "deaf", atMs: 2_400, forMs: 1_000, node: 0, other: 1 },
       { kind: "deaf", atMs: 1_000, forMs: 10, node: 0, other: 1 },
     ],
+    ["a node crash", { kind: "crash", ...late, node: 0 }, { kind: "crash", ...late, node: 2 }],
     [
-      { kind: "crash", ...late, node: 0 },
-      { kind: "crash", ...late, node: 2 },
-    ],
-    [
+      "a node's clock jump",
       { kind: "step", ...late, node: 0, byMs: 20 },
       { kind: "step", ...late, node: 0, byMs: 0 },
     ],
     [
+      "a server's clock jump",
       { kind: "serverStep", ...late, server: 0, byMs: 20 },
       { kind: "serverStep", ...late, server: 0, byMs: 0 },
     ],
     [
+      "a server pause",
       { kind: "serverPause", ...late, server: 0 },
       { kind: "serverPause", atMs: 1_000, forMs: 0, server: 0 },
     ],
     [
+      "a delayed request",
       { kind: "late", atMs: 900, forMs: 1_000, node: 0, server: 0 },
       { kind: "late", atMs: 1_000, forMs: 2, node: 0, server: 0 },
     ],
   ])(
-    "lease simulation counts an injected fault ($kind) only if it affects the run",
-    (effectiveFault, ineffectiveFault) => {
+    "the lease simulator counts %s as an injected fault only if it affects the run",
+    (_label, effectiveFault, ineffectiveFault) => {
       // A dropped link between nodes matters only if they communicate. A node contacts the holder when only two servers
       // report the name as taken, so cut off the third.
       const faults: LeaseFault[] =

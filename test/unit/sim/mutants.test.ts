@@ -55,7 +55,7 @@ describe("planted bugs", () => {
   });
 
   test.each(MUTANTS.filter(({ plan }) => plan !== undefined).map((mutant) => [mutant.name, mutant] as const))(
-    "a saved simulation plan detects the injected bug: %s",
+    "replaying a saved simulation detects a deliberately injected bug: %s",
     async (_name, mutant) => {
       const plan = await readFile(new URL(`../../sim/regressions/${mutant.plan}`, import.meta.url), "utf8");
       const bundle = await bundleMutant(mutant, "simulate", folder);

@@ -67,7 +67,7 @@ describe("full-node simulation", () => {
       expect(reached.get(point), point).toBeGreaterThanOrEqual(SEEDS / 6);
   });
 
-  test("a simulation of complete nodes includes the operations and faults of the protocol-only one with the same seed", () => {
+  test("for one seed, the full-node simulation includes all operations and faults of the protocol-only simulation", () => {
     for (let seed = 1; seed <= repeated(12); seed += 1) {
       const [plan, more] = [
         generateClusterTestPlan(`calm ${seed}`),
@@ -119,7 +119,7 @@ describe("full-node simulation", () => {
   });
 
   test.each(readdirSync(regressions).filter((file) => file.endsWith(".json")))(
-    "simulating complete nodes passes the saved regression scenario %s",
+    "a simulated cluster replays a saved scenario of a fixed bug without failing (%s)",
     async (file) => {
       const { violation } = await runFullNodeSimulation(
         parseTestPlan(readFileSync(join(regressions, file), "utf8")),

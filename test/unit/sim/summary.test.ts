@@ -56,7 +56,7 @@ test("a batch of simulations runs no seeds when its abort signal has already fir
 });
 
 test.each(Object.values(SIMULATION_TIERS))(
-  "the $name simulation has no duplicates in its list of code paths to cover",
+  "the $name simulation lists each of its coverage targets only once",
   ({ expectedCoveragePoints, name }) => {
     // The network tier runs the shell tier's plans, and lists only the coverage points that it adds.
     if (name === "network") expect(expectedCoveragePoints).toHaveLength(2);

@@ -115,7 +115,7 @@ describe("simulate", () => {
     });
   });
 
-  test("waiting for a simulation to become idle ignores the retries of a singleton's standby nodes", async () => {
+  test("a simulation counts as idle even while standby nodes keep retrying to take over a singleton", async () => {
     await simulate({
       seeds: 1,
       nodes: 5,
@@ -131,7 +131,7 @@ describe("simulate", () => {
     });
   });
 
-  test("waiting for a simulation to become idle includes name requests made by a singleton's standby node", async () => {
+  test("a simulation does not count as idle while a singleton's standby node is registering a name", async () => {
     await simulate({
       seeds: 1,
       async workload(simulation) {
@@ -250,24 +250,24 @@ describe("simulate", () => {
     expect(Date.now()).toBeGreaterThan(0);
   });
 
-  test.each<[path: string, options: object]>([
-    ["seeds", { seeds: 0 }],
-    ["nodes", { nodes: 0 }],
-    ["nodes", { nodes: 1.5 }],
-    ["nodes", { nodes: 101 }],
-    ["seed", { seed: "" }],
-    ["seed", { seed: 17 }],
-    ["withinMs", { withinMs: 0 }],
-    ["withinMs", { withinMs: Number.NaN }],
-    ["delayMs[0]", { delayMs: [-1, 5] }],
-    ["delayMs[1]", { delayMs: [5, 1] }],
-    ["bytesPerSecond", { bytesPerSecond: 0 }],
-    ["bytesPerSecond", { bytesPerSecond: Number.NaN }],
-    ["workload", { workload: undefined }],
-    ["node", { node: 5 }],
-    ["resolve", { options: { resolve: "mine" } }],
-    ["limits.mail", { options: { limits: { mail: 5 } } }],
-  ])("simulate refuses an invalid %s before anything runs: %j", async (path, options) => {
+  test.each<[label: string, path: string, options: object]>([
+    ["zero seeds", "seeds", { seeds: 0 }],
+    ["zero nodes", "nodes", { nodes: 0 }],
+    ["a fractional node count", "nodes", { nodes: 1.5 }],
+    ["more than 100 nodes", "nodes", { nodes: 101 }],
+    ["an empty seed", "seed", { seed: "" }],
+    ["a numeric seed", "seed", { seed: 17 }],
+    ["a time limit of 0", "withinMs", { withinMs: 0 }],
+    ["a time limit of NaN", "withinMs", { withinMs: Number.NaN }],
+    ["a negative network delay", "delayMs[0]", { delayMs: [-1, 5] }],
+    ["a maximum delay below the minimum", "delayMs[1]", { delayMs: [5, 1] }],
+    ["a bandwidth of 0", "bytesPerSecond", { bytesPerSecond: 0 }],
+    ["a bandwidth of NaN", "bytesPerSecond", { bytesPerSecond: Number.NaN }],
+    ["no workload", "workload", { workload: undefined }],
+    ["a node setup that is not a function", "node", { node: 5 }],
+    ["an unknown conflict resolver", "resolve", { options: { resolve: "mine" } }],
+    ["an unknown limit", "limits.mail", { options: { limits: { mail: 5 } } }],
+  ])("a simulation refuses to start with %s", async (_label, path, options) => {
     let began = 0;
     const begin = (): void => {
       began += 1;
@@ -279,24 +279,36 @@ describe("simulate", () => {
     expect(began).toBe(0);
   });
 
-  test.each<[path: string, run: (simulation: Simulation) => unknown]>([
-    ["ms", (simulation) => simulation.sleep(Number.NaN)],
-    ["ms", (simulation) => simulation.sleep(-1)],
-    ["list", (simulation) => simulation.pick([])],
-    ["withinMs", (simulation) => simulation.eventually(() => true, { withinMs: Number.NaN })],
-    ["withinMs", (simulation) => simulation.settle({ withinMs: -1 })],
-    ["byMs", (simulation) => simulation.clog("n1", "n2", Number.POSITIVE_INFINITY)],
-    ["noticeAfterMs", (simulation) => simulation.disconnect("n1", { noticeAfterMs: -5 })],
-    ["node", (simulation) => simulation.clog("n1", "n7", 5)],
-    ["node", (simulation) => simulation.deafen("n7", "n1")],
-    ["node", (simulation) => simulation.disconnect("n7")],
-    ["node", (simulation) => simulation.reconnect("n7")],
-    ["node", (simulation) => simulation.pause("n7")],
-    ["node", (simulation) => simulation.resume("n7")],
-    ["node", (simulation) => simulation.kill("n7")],
-    ["node", (simulation) => simulation.stop("n7")],
-    ["name", (simulation) => simulation.start("n2")],
-  ])("a simulation method refuses an invalid %s (%s)", async (path, run) => {
+  test.each<[label: string, path: string, run: (simulation: Simulation) => unknown]>([
+    ["sleeping for NaN ms", "ms", (simulation) => simulation.sleep(Number.NaN)],
+    ["sleeping for a negative time", "ms", (simulation) => simulation.sleep(-1)],
+    ["picking from an empty list", "list", (simulation) => simulation.pick([])],
+    [
+      "waiting for a condition with a NaN timeout",
+      "withinMs",
+      (simulation) => simulation.eventually(() => true, { withinMs: Number.NaN }),
+    ],
+    [
+      "waiting for idleness with a negative timeout",
+      "withinMs",
+      (simulation) => simulation.settle({ withinMs: -1 }),
+    ],
+    ["an infinite link delay", "byMs", (simulation) => simulation.clog("n1", "n2", Number.POSITIVE_INFINITY)],
+    [
+      "a negative delay for detecting a disconnect",
+      "noticeAfterMs",
+      (simulation) => simulation.disconnect("n1", { noticeAfterMs: -5 }),
+    ],
+    ["congesting a link to an unknown node", "node", (simulation) => simulation.clog("n1", "n7", 5)],
+    ["dropping messages of an unknown node", "node", (simulation) => simulation.deafen("n7", "n1")],
+    ["disconnecting an unknown node", "node", (simulation) => simulation.disconnect("n7")],
+    ["reconnecting an unknown node", "node", (simulation) => simulation.reconnect("n7")],
+    ["pausing an unknown node", "node", (simulation) => simulation.pause("n7")],
+    ["resuming an unknown node", "node", (simulation) => simulation.resume("n7")],
+    ["killing an unknown node", "node", (simulation) => simulation.kill("n7")],
+    ["stopping an unknown node", "node", (simulation) => simulation.stop("n7")],
+    ["starting a node that is already running", "name", (simulation) => simulation.start("n2")],
+  ])("the simulation API rejects %s", async (_label, path, run) => {
     await simulate({
       seeds: 1,
       async workload(simulation) {
@@ -309,7 +321,7 @@ describe("simulate", () => {
     });
   });
 
-  test("a node started during a simulated partition joins the side that lists it, or else the unlisted nodes", async () => {
+  test("a node started during a simulated partition joins its assigned side, or by default the unassigned nodes", async () => {
     await simulate({
       seed: "newcomers",
       async workload(simulation) {

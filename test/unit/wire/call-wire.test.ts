@@ -15,17 +15,14 @@ const call = {
 } as const;
 
 test.each([
-  [undefined, false],
-  [undefined, true],
-  ["a span", false],
-  ["a span", true],
-])(
-  "an encoded call keeps its optional trace span (%s) and its isImpatient flag (%s)",
-  (span, isImpatient) => {
-    const encoded = userMessages.encode({ ...call, span, isImpatient });
-    expect(userMessages.decodeAll(encoded)).toMatchObject([{ span, isImpatient }]);
-  },
-);
+  ["no trace context or cancellation flag", undefined, false],
+  ["only a cancellation flag", undefined, true],
+  ["only a trace context", "a span", false],
+  ["a trace context and a cancellation flag", "a span", true],
+])("a call message with %s survives encoding and decoding", (_label, span, isImpatient) => {
+  const encoded = userMessages.encode({ ...call, span, isImpatient });
+  expect(userMessages.decodeAll(encoded)).toMatchObject([{ span, isImpatient }]);
+});
 
 test("an encoded call keeps its last optional field when the earlier ones are unset", () => {
   const marked = { span: undefined, isImpatient: false, isForOnStop: true };
@@ -44,7 +41,7 @@ test.each([
   [2, "threw"],
   [3, "notHolder"],
   [4, "circle"],
-])("the wire code %i of a failed call is decoded as the cause %s", (code, cause) => {
+])('the numeric error code %i in a failed call\'s reply is decoded as "%s"', (code, cause) => {
   // A MessagePack array of the message type, the call number, the cause and three unset fields.
   const encoded = Uint8Array.of(0x96, 93, 2, code, 0xc0, 0xc0, 0xc0);
   expect(userMessages.decodeAll(encoded)).toMatchObject([{ kind: "failure", call: 2, cause }]);

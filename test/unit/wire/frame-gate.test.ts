@@ -208,7 +208,7 @@ describe("invalid frames", () => {
 });
 
 describe("replay protection state per sender", () => {
-  test("frames from unknown senders never evict the replay protection state of a live peer", () => {
+  test("traffic from unknown senders never evicts the state that protects a live peer against replay attacks", () => {
     const up = new Set([other]);
     const { admit, drops, gate } = makeGate({ up, maxSenders: 10 });
     const sender = new Sender();
@@ -221,7 +221,7 @@ describe("replay protection state per sender", () => {
     expect(drops).toEqual(["replayed"]);
   });
 
-  test("replay protection keeps the most recently heard unknown senders", () => {
+  test("the table that detects replayed messages keeps the most recently seen unknown senders", () => {
     const { admit, gate } = makeGate({ maxSenders: 3 });
     const [a, b, c, d] = ["a", "b", "c", "d"].map((name) => new Sender(node(name))) as [
       Sender,

@@ -19,13 +19,13 @@ describe.each([
   ["namePut", [0, "name", 1, 2, META, STAMP, 3, [[NODE, 4, 1]], [0], SETTLED, SUCCESSOR, [[NODE, 9]], 10]],
   ["memberPut", [3, "group", 1, META, 2]],
 ])("the frequent log operation %s", (_, wire) => {
-  test("the optimised codec of a log operation matches its schema", () => {
+  test("the hand-optimised encoding of a replicated operation matches the generic one", () => {
     const held = byShape.read(wire);
     expect(Object.entries(operation.read(wire))).toEqual(Object.entries(held));
     expect(operation.write(held)).toEqual(byShape.write(held));
   });
 
-  test("a log operation is refused if any field has the wrong type", () => {
+  test("decoding a replicated operation fails if any field has the wrong type", () => {
     for (let part = 1; part < wire.length; part += 1)
       expect(() => operation.read(wire.with(part, -1)), `part ${part}`).toThrow(MalformedError);
   });
@@ -35,14 +35,14 @@ describe.each([
   ["claim", [40, "scope", 1, "name", true, [NODE, 2], [[NODE, 3]]]],
   ["granted", [41, "scope", 1, "name", [[NODE, 4, 1]]]],
 ])("the message %s", (_, wire) => {
-  test("the optimised codec of a message matches its schema", () => {
+  test("the hand-optimised encoding of a message matches the generic one", () => {
     const shape = oneOf(claimMessages);
     const message = shape.read(wire);
     expect(clusterMessages.decodeAll(pack(wire)).map(Object.entries)).toEqual([Object.entries(message)]);
     expect([...clusterMessages.encode(message)]).toEqual([...pack(shape.write(message))]);
   });
 
-  test("a message is refused if any field has the wrong type", () => {
+  test("decoding a message fails if any field has the wrong type", () => {
     for (let part = 1; part < wire.length; part += 1)
       expect(() => clusterMessages.decodeAll(pack(wire.with(part, -1))), `part ${part}`).toThrow(
         MalformedError,

@@ -130,7 +130,7 @@ const bytes = (text: string): Uint8Array => Buffer.from(text);
 const repeated = (prelude: string): Stream => ({ family: 2, prelude: bytes(prelude) });
 
 describe("frames", () => {
-  test("outbox batches the messages of one event-loop iteration into one frame per destination", () => {
+  test("the send queue batches the messages of one event-loop iteration into one frame per destination", () => {
     const { counts, outbox, sent } = setUp();
     for (const text of ["1", "2", "3"]) {
       outbox.sendTo(b, USER, bytes(text));
@@ -144,7 +144,7 @@ describe("frames", () => {
     expect(sent()).toHaveLength(2);
   });
 
-  test("outbox writes a shared header once for messages that differ only in payload", () => {
+  test("the send queue writes a shared header once for messages that differ only in payload", () => {
     const { outbox, sent } = setUp();
     const [g, h] = [repeated("g"), repeated("h")];
     outbox.sendTo(b, g, bytes("1"));
@@ -156,7 +156,7 @@ describe("frames", () => {
     expect(sent()).toEqual(["b 4: [g] 1 2 [h] 3 4 [h] 5"]);
   });
 
-  test("outbox keeps broadcasts and direct messages in the order they were sent", () => {
+  test("the send queue keeps broadcasts and direct messages in the order they were sent", () => {
     const { outbox, sent } = setUp();
     outbox.sendTo(b, USER, bytes("1"));
     outbox.sendTo(c, USER, bytes("2"));
@@ -169,7 +169,7 @@ describe("frames", () => {
     expect(sent()).toEqual(["b 1: 1", "c 2: 2", "all 3: 3 4", "scope 4: 5", "b 5: 6", "all 6: 7"]);
   });
 
-  test("outbox sends batched log entries before any later user message", () => {
+  test("the send queue sends batched log entries before any later user message", () => {
     const { outbox, sent, write } = setUp();
     write("1");
     outbox.sendTo(b, STATE, bytes("2"));
@@ -182,7 +182,7 @@ describe("frames", () => {
     expect(sent()).toEqual(["b 1: 2", "scope 2: 13", "scope 3: 4", "b 4: 5", "scope 5: 6"]);
   });
 
-  test("outbox sends a full frame at once, and the remaining messages in order", () => {
+  test("the send queue sends a full frame at once, and the remaining messages in order", () => {
     const { connection, outbox, sent } = setUp();
     connection.maxPayload = 2_000;
     for (let number = 0; number < 10; number += 1) outbox.sendTo(b, USER, bytes(`${number}`.repeat(500)));
@@ -200,7 +200,7 @@ describe("frames", () => {
     for (const { data } of connection.published) expect(data.length).toBeLessThanOrEqual(2_000);
   });
 
-  test("outbox refuses a message that is too large for the bus", () => {
+  test("the send queue refuses a message that is too large for the bus", () => {
     const { connection, outbox } = setUp();
     connection.maxPayload = 2_000;
     expect(() => outbox.checkRoom(USER, new Uint8Array(1_500), b)).not.toThrow();
@@ -230,7 +230,7 @@ describe("a bus with a small payload limit", () => {
     return { whole, largest: Math.max(...connection.published.map(({ data }) => data.length)) };
   };
 
-  test("outbox splits a replication message that exceeds the payload limit into fragments", () => {
+  test("the send queue splits a replication message that exceeds the payload limit into fragments", () => {
     const { connection, counts, outbox } = setUp();
     connection.maxPayload = 2_048;
     for (const send of [
@@ -253,7 +253,7 @@ describe("a bus with a small payload limit", () => {
     expect(counts.stateDropped).toBe(0);
   });
 
-  test("outbox sends no fragments to a node that cannot reassemble them", () => {
+  test("the send queue sends no fragments to a node that cannot reassemble them", () => {
     const { connection, counts, outbox } = setUp();
     connection.maxPayload = 2_048;
     outbox.sendTo(c, STATE, large);
@@ -263,7 +263,7 @@ describe("a bus with a small payload limit", () => {
     expect(counts.why).toEqual(["largeForOld"]);
   });
 
-  test("outbox still delivers buffered replication messages when the payload limit shrinks", () => {
+  test("the send queue still delivers buffered replication messages when the payload limit shrinks", () => {
     const { connection, outbox } = setUp();
     outbox.sendTo(b, STATE, clusterMessages.encode(scopeAnswer("before")));
     outbox.sendTo(b, STATE, large);
@@ -274,7 +274,7 @@ describe("a bus with a small payload limit", () => {
     expect(largest).toBeLessThanOrEqual(2_048);
   });
 
-  test("outbox splits resent frames for a smaller payload limit, without causing duplicates", () => {
+  test("the send queue splits resent frames for a smaller payload limit, without causing duplicates", () => {
     const { connection, counts, outbox, sent } = setUp();
     const texts = ["1", "2", "3", "4"].map((digit) => digit.repeat(900));
     for (const text of texts) outbox.sendTo(b, USER, bytes(text));
@@ -292,7 +292,7 @@ describe("a bus with a small payload limit", () => {
     expect(counts).toMatchObject({ userDropped: 1, why: ["large"] });
   });
 
-  test("outbox reports dropped replication messages when the payload limit is too small even for fragments", () => {
+  test("the send queue reports dropped replication messages when the payload limit is too small even for fragments", () => {
     const { connection, counts, outbox } = setUp();
     connection.maxPayload = 400;
     outbox.sendTo(b, STATE, large);
@@ -302,7 +302,7 @@ describe("a bus with a small payload limit", () => {
 });
 
 describe("while the bus is disconnected", () => {
-  test("while disconnected, outbox queues user messages but drops replication messages", () => {
+  test("while disconnected, the send queue keeps user messages but drops replication messages", () => {
     const { connection, counts, outbox, sent } = setUp();
     outbox.sendTo(b, STATE, bytes("s1"));
     outbox.sendTo(b, USER, bytes("1"));
@@ -327,7 +327,7 @@ describe("while the bus is disconnected", () => {
     expect(sent()).toEqual(["b 1: 1", "scope 2: 2", "b 3: 3", "b 4: 4", "b 5: 5"]);
   });
 
-  test("after a reconnect, outbox resends unconfirmed user messages with their original sequence numbers", async () => {
+  test("after a reconnect, the send queue resends unconfirmed user messages with their original sequence numbers", async () => {
     const { clock, connection, outbox, sent } = setUp();
     outbox.sendTo(b, USER, bytes("1"));
     outbox.flush();
@@ -356,7 +356,7 @@ describe("while the bus is disconnected", () => {
     expect(sent()).toEqual(["b 2: 2", "b 4: 3", "b 5: 4", "b 6: 5"]);
   });
 
-  test("after a reconnect, outbox holds user messages until their target nodes are back", () => {
+  test("after a reconnect, the send queue holds user messages until their target nodes are back", () => {
     const { connection, outbox, sent } = setUp();
     outbox.suspend();
     connection.epoch = 2;
@@ -369,7 +369,7 @@ describe("while the bus is disconnected", () => {
     expect(sent()).toEqual(["b 1: s", "b 3: 1 2"]);
   });
 
-  test("while disconnected, outbox drops the messages queued for a node that goes down", () => {
+  test("while disconnected, the send queue drops the messages for a node that goes down", () => {
     const { connection, counts, outbox, sent } = setUp();
     connection.connected = false;
     outbox.sendTo(b, USER, bytes("1"));
@@ -403,7 +403,7 @@ describe("limits.outboundBytes", () => {
     expect(() => outbox.checkRoom(USER, new Uint8Array(4_000), b)).not.toThrow();
   });
 
-  test("a full outbox keeps a bounded reserve for replication messages", () => {
+  test("a full send queue keeps a bounded reserve for replication messages", () => {
     const { counts, outbox } = setUp(10_000);
     outbox.sendTo(b, USER, new Uint8Array(9_990));
     for (let index = 0; index < 3; index += 1) outbox.sendTo(b, STATE, new Uint8Array(1_000));
@@ -413,7 +413,7 @@ describe("limits.outboundBytes", () => {
     expect(counts.why).toEqual(["full"]);
   });
 
-  test("a nearly empty outbox accepts a replication message larger than its byte limit", () => {
+  test("a nearly empty send queue accepts a replication message larger than its byte limit", () => {
     const { connection, counts, outbox } = setUp(2_000);
     outbox.sendTo(b, STATE, new Uint8Array(5_000));
     outbox.flush();
@@ -436,7 +436,7 @@ describe("limits.outboundBytes", () => {
     await expect(outbox.confirm()).rejects.toThrow();
   });
 
-  test("outbox periodically confirms delivery to the bus even when traffic is light", () => {
+  test("the send queue periodically confirms delivery to the bus even when traffic is light", () => {
     const { clock, connection, outbox } = setUp();
     for (let index = 0; index < 5; index += 1) {
       outbox.sendTo(b, USER, bytes("x"));

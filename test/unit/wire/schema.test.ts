@@ -158,12 +158,15 @@ describe("fields", () => {
       [makePid(node, 1), makePid(node, 2 ** 40)],
       [node, `${node}/0`, `${node}/`, `${node}/A`, "x/1", "/1", 1, null],
     ],
-  ])("the %s field type accepts valid values and refuses others", (_name, field, good, bad) => {
-    for (const value of good) expect(field.read(value)).toBe(value);
-    for (const value of bad) expect(() => field.read(value)).toThrow(MalformedError);
-  });
+  ])(
+    'the wire format\'s "%s" field type accepts valid values and refuses others',
+    (_name, field, good, bad) => {
+      for (const value of good) expect(field.read(value)).toBe(value);
+      for (const value of bad) expect(() => field.read(value)).toThrow(MalformedError);
+    },
+  );
 
-  test("pid validation gives the same result after a pid of the same node was decoded", () => {
+  test("process id validation gives the same result after another id from the same node was decoded", () => {
     pid.read(makePid(node, 1));
     for (const serial of ["0", "01", "", "Z", "-1", "1/1", " 1", "{", "123456789012", "1\u0000"]) {
       expect(() => pid.read(`${node}/${serial}`)).toThrow(MalformedError);

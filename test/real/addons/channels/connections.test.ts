@@ -73,7 +73,7 @@ describe("a WebSocket", () => {
     ]);
   });
 
-  test("the channels' connect() callback receives the client's auth token, and its result reaches the channels", async () => {
+  test("the WebSocket authentication callback receives the client's token, and its result reaches the channel handlers", async () => {
     let seen: ConnectRequest | undefined;
     const { app, url } = await fixture.start({
       connect(request) {
@@ -303,7 +303,7 @@ describe("sockets", () => {
     expect(await answer.json()).toEqual({ status: 500 });
   });
 
-  test("a malformed internal disconnect broadcast closes no channel socket", async () => {
+  test("a malformed cluster message to disconnect a user closes no WebSocket", async () => {
     const { problems, node, app, url } = await fixture.start();
     const control = createPubSub(node, { name: "channels" });
     await using client = await joined(url);
@@ -334,7 +334,7 @@ describe("sockets", () => {
     await (await joined(url))[Symbol.asyncDispose]();
   });
 
-  test("channels leave other paths of the HTTP server to other handlers", async () => {
+  test("the WebSocket channel server leaves other URL paths to the HTTP server's other handlers", async () => {
     const { port, server, app, url } = await fixture.start();
     expect(await (await fetch(`http://127.0.0.1:${port}/page`)).text()).toBe("not here");
     await expect(RawSocket.openUrl(`ws://127.0.0.1:${port}/other?vsn=2.0.0`)).rejects.toThrow(

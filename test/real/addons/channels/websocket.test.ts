@@ -87,7 +87,7 @@ describe("a channel, by WebSocket", () => {
     expect(server.app.stats()).toMatchObject({ channels: 0, topics: 0 });
   });
 
-  test("rejoining a channel closes the old join before the new one is accepted", async () => {
+  test("when a client joins a channel again, its previous membership is closed first", async () => {
     await join("room:1", "1");
     client.send("2", "2", "room:1", "phx_join", {});
     expect(await client.take(2)).toEqual([
@@ -177,7 +177,7 @@ describe("a channel, by WebSocket", () => {
     expect([await client.quiet(), await other.quiet()]).toEqual([[], []]);
   });
 
-  test("an unrelated message on the channels' pub-sub topic is dropped and logged", async () => {
+  test("a foreign message on the WebSocket server's internal pub-sub topic is dropped and logged", async () => {
     await join("room:1", "1");
     createPubSub(server.node, { name: "channels" }).broadcast("room:1", "no event");
     expect(await client.quiet()).toEqual([]);

@@ -242,7 +242,7 @@ describe("two services on one node", () => {
     expect((await client.get("/readyz")).status).toBe(200);
   });
 
-  test("an HTTP session's limit on names and groups counts those of all scopes together", async () => {
+  test("an HTTP session's limit on registered names and joined groups applies across all namespaces together", async () => {
     const { client } = await fixture.serve({ scopes: ["extra"], limits: { holdings: 2 } });
     const session = await client.openSession();
     const put = (path: string) => session.ask("PUT", path);

@@ -108,12 +108,15 @@ test.each([
   "presence:talk:room",
   "pubsub:talk:phoenix",
   "pubsub:talk:room:1",
-])("HTTP clients cannot join or publish to the internal group %s", async (group) => {
-  const session = await here.client.openSession();
-  expect(await session.ask("PUT", `/groups/${group}`)).toMatchObject(FORBIDDEN);
-  expect(await publish(group)).toMatchObject(FORBIDDEN);
-  expect(await session.ask("PUT", `/groups/${group}?scope=other`)).toMatchObject({ status: 201 });
-});
+])(
+  "HTTP clients cannot join or publish to a process group that the library uses internally (%s)",
+  async (group) => {
+    const session = await here.client.openSession();
+    expect(await session.ask("PUT", `/groups/${group}`)).toMatchObject(FORBIDDEN);
+    expect(await publish(group)).toMatchObject(FORBIDDEN);
+    expect(await session.ask("PUT", `/groups/${group}?scope=other`)).toMatchObject({ status: 201 });
+  },
+);
 
 test.each([
   "objects:42",
@@ -124,18 +127,21 @@ test.each([
   "presence:room:1",
   "presence:default:room",
   "pubsub:default:room",
-])("HTTP clients can reach the application group %s and its members", async (group) => {
-  const member = there.node.spawn(() => "reached");
-  there.node.groups.join(group, member, { meta: { runs: 3 } });
-  await there.node.settled();
-  const session = await here.client.openSession();
-  expect(await session.ask("PUT", `/groups/${group}`, { meta: {} })).toMatchObject({ status: 201 });
-  expect(await publish(group)).toMatchObject({ status: 202 });
-  expect((await post("/v1/call", { to: { pid: member.pid }, message: 1 })).body).toEqual({
-    result: "reached",
-  });
-  member.exit();
-});
+])(
+  "HTTP clients can reach an application's process group whose name only looks internal (%s)",
+  async (group) => {
+    const member = there.node.spawn(() => "reached");
+    there.node.groups.join(group, member, { meta: { runs: 3 } });
+    await there.node.settled();
+    const session = await here.client.openSession();
+    expect(await session.ask("PUT", `/groups/${group}`, { meta: {} })).toMatchObject({ status: 201 });
+    expect(await publish(group)).toMatchObject({ status: 202 });
+    expect((await post("/v1/call", { to: { pid: member.pid }, message: 1 })).body).toEqual({
+      result: "reached",
+    });
+    member.exit();
+  },
+);
 
 test.each([
   ["objects:later", { stateVersion: 1 }],
@@ -143,7 +149,7 @@ test.each([
   ["singleton:later", CANDIDATE],
   ["socket.io:later", { isServer: 1 }],
 ])(
-  "an HTTP session cannot pose as an internal member of the group %s by joining with %j",
+  "an HTTP client cannot impersonate a library process by joining an internal group (%s, metadata %j)",
   async (group, meta) => {
     const session = await here.client.openSession();
     expect(await session.ask("PUT", `/groups/${group}`, { meta })).toMatchObject(FORBIDDEN);
@@ -152,7 +158,7 @@ test.each([
   },
 );
 
-test("object hosts and singletons ignore unrelated processes that join their internal groups", async () => {
+test("unrelated processes that join the library's internal groups are not mistaken for object or singleton nodes", async () => {
   const received: unknown[] = [];
   const stranger = here.node.spawn((message) => void received.push(message));
   here.node.groups.join("objects:late", stranger, { meta: { stateVersion: 1 } });
@@ -188,7 +194,7 @@ test("Socket.IO servers send nothing to unrelated processes that join their inte
   await io.of("/").adapter.close();
 });
 
-test("an HTTP session is removed from a group once Socket.IO or channels start using that group internally", async () => {
+test("an HTTP client is removed from a process group once the library starts using that group internally", async () => {
   const session = await here.client.openSession();
   const taken = [
     "socket.io:next",
@@ -213,7 +219,7 @@ test("an HTTP session is removed from a group once Socket.IO or channels start u
 });
 
 test.each(["here", "there"])(
-  "an HTTP session receives no internal broadcast from channels that start after it joined their group (%s)",
+  "an HTTP client that joined a group before the library began using it gets no internal broadcasts (%s)",
   async (name) => {
     const { node } = name === "here" ? here : there;
     const session = await here.client.openSession();
@@ -308,7 +314,7 @@ test("an HTTP session receives application messages in groups whose names look i
 });
 
 test.each(["rollcall:objects", "rollcall.service"])(
-  "HTTP clients cannot use names or groups in the internal scope %s",
+  "HTTP clients cannot use names or groups in the library's reserved namespace %s",
   async (scope) => {
     using socket = await SocketClient.connect(here.service.url);
     for (const [operation, fields] of [

@@ -53,7 +53,7 @@ test.each<[string, number, (size: number) => Promise<Answer>]>([
   ["a message", 524_288, (size) => call({ name: "sink" }, text(size - 5))],
   ["a body", 1_048_576, postPadded],
   ["a session's ttlMs", 3_600_000, (ttlMs) => served.client.ask("POST", "/v1/sessions", { ttlMs })],
-])("the HTTP limit for %s is exactly %d, and the error names it", async (_what, limit, ask) => {
+])("the HTTP service limits %s to exactly %d, and its error names the limit", async (_what, limit, ask) => {
   expect((await ask(limit)).status).toBeLessThan(300);
   const { body, status } = await ask(limit + 1);
   expect([400, 413]).toContain(status);

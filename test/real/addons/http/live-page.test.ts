@@ -300,14 +300,14 @@ describe("the rows of the live page", () => {
     expect(await fits(page)).toBe(true);
   });
 
-  test("the live dashboard includes another node's lease-based singleton in its count of strict names", async () => {
+  test("the live dashboard counts another node's singleton among the lease-backed names", async () => {
     expect(await textOf(page, "#strict-count")).toBe("0");
     worker.singleton("billing", () => ({}), { strict: true });
     await says(page, "#strict-count", /^1$/);
     await says(page, "#name-rows", /^billing CP ?singleton worker/);
   });
 
-  test("a switch on the live dashboard shows internal groups and command-line nodes", async () => {
+  test("a toggle on the live dashboard reveals internal groups and the temporary nodes of CLI commands", async () => {
     const variables = { ROLLCALL_CLUSTER: "shop", ROLLCALL_BUS_PORT: String(busPort) };
     expect((await rollcallInProcess(["nodes"], variables)).stdout).toContain("worker");
     await eventually(() => web.nodes().length === 3);

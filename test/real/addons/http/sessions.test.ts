@@ -117,7 +117,7 @@ describe("a session", () => {
     await reading.ask("DELETE", "");
   });
 
-  test("an HTTP session gets a fencing token with a strict name, and the next holder gets a higher one", async () => {
+  test("an HTTP session gets a fencing token with a lease-backed name, and the next holder gets a higher one", async () => {
     const one = await here.openSession();
     const other = await there.openSession();
     const held = await one.ask("PUT", "/strict-names/leader", { meta: "one", timeoutMs: 20_000 });

@@ -69,7 +69,7 @@ describe("a session owned by another server", () => {
     expect(await other.client.ask("DELETE", session)).toMatchObject({ status: 200 });
   });
 
-  test("messages that a session sends through any server carry its own pid", async () => {
+  test("a message sent by an HTTP session carries that session's process id, whichever server relays it", async () => {
     const { at } = await openedAt(home);
     const { at: listener } = await openedAt(other);
     await listener.ask("PUT", "/groups/ears");

@@ -100,27 +100,33 @@ describe("a session over a WebSocket", () => {
   });
 
   test.each([
-    "",
-    "{",
-    "null",
-    "[]",
-    "1",
-    '{"id":1}',
-    '{"id":1,"op":"nonsense"}',
-    '{"id":{},"op":"join","group":"g"}',
-    '{"id":1,"op":"join"}',
-    '{"id":1,"op":"join","group":""}',
-    '{"id":1,"op":"send","to":{"pid":1},"message":1}',
-    '{"id":1,"op":"send","to":{"pid":"a","name":"b"},"message":1}',
-    '{"id":1,"op":"register","name":"x","__proto__":{"y":1},"timeoutMs":-1}',
-    Buffer.from([0, 255]),
-  ])("invalid WebSocket message %j gets an error reply, and the connection stays open", async (nonsense) => {
-    using client = await SocketClient.connect(here.service.url);
-    client.send(nonsense);
-    await eventually(() => client.received.some(({ error }) => error?.["status"] === 400));
-    expect(await client.ask("join", { group: "after nonsense" })).toMatchObject({ ok: {} });
-    client.close();
-  });
+    ["that is empty", ""],
+    ["with truncated JSON", "{"],
+    ["that is JSON null", "null"],
+    ["that is an array", "[]"],
+    ["that is a number", "1"],
+    ["without an operation", '{"id":1}'],
+    ["with an unknown operation", '{"id":1,"op":"nonsense"}'],
+    ["with an object as its id", '{"id":{},"op":"join","group":"g"}'],
+    ["that joins without naming a group", '{"id":1,"op":"join"}'],
+    ["that joins an empty group name", '{"id":1,"op":"join","group":""}'],
+    ["with a numeric process id", '{"id":1,"op":"send","to":{"pid":1},"message":1}'],
+    ["with two recipients", '{"id":1,"op":"send","to":{"pid":"a","name":"b"},"message":1}'],
+    [
+      "with a __proto__ key and a negative timeout",
+      '{"id":1,"op":"register","name":"x","__proto__":{"y":1},"timeoutMs":-1}',
+    ],
+    ["with binary data", Buffer.from([0, 255])],
+  ])(
+    "a WebSocket message %s gets an error reply, and the connection stays open",
+    async (_label, nonsense) => {
+      using client = await SocketClient.connect(here.service.url);
+      client.send(nonsense);
+      await eventually(() => client.received.some(({ error }) => error?.["status"] === 400));
+      expect(await client.ask("join", { group: "after nonsense" })).toMatchObject({ ok: {} });
+      client.close();
+    },
+  );
 
   test("the HTTP service closes a WebSocket that sends an oversized message", async () => {
     using client = await SocketClient.connect(here.service.url, "/v1/socket?graceMs=0");

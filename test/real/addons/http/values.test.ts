@@ -68,7 +68,7 @@ describe("a value in a body", () => {
     ['{"a":1,"a":2}', "message.a appears twice"],
     ['"\\ud800"', "lone surrogate"],
   ])(
-    "a JSON body that cannot be parsed losslessly is rejected with the value's path: %s",
+    "the HTTP service rejects JSON that would lose data when parsed, and says where: %s",
     async (message, why) => {
       const body = `{"to":{"name":"echo"},"message":${message}}`;
       const { status, text } = await ask("POST", "/v1/call", body);

@@ -63,7 +63,7 @@ test("store queries of an unsampled call are not exported as spans", async () =>
   expect(spans.all).toEqual([]);
 });
 
-test("a save shared by several object calls is recorded in the first sampled call's trace", async () => {
+test("a state save that covers several calls is recorded in the trace of the first sampled call", async () => {
   let held: Promise<void> | undefined;
   let release = (): void => undefined;
   const { cart, shells, spans } = await start(() => held);

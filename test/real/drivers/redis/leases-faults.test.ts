@@ -72,7 +72,7 @@ describe("a Redis server that may have lost leases suspends grants for a guard p
     expect((await guardOf(member.peer)).guard).not.toBe(guard);
   });
 
-  test("a Redis primary that was briefly a replica suspends lease grants, even though it never restarted", async () => {
+  test("a Redis primary that was briefly a replica pauses granting leases, even though it never restarted", async () => {
     const config = "repl-diskless-sync-delay 0";
     const [server, other] = [await fixture.server({ config }), await fixture.server({ config })];
     const member = await fixture.member(redisLeases(server.url, { ttlMs: TTL_MS }));
@@ -158,7 +158,7 @@ describe("a Redis server that may have lost leases suspends grants for a guard p
     ["the server stalled again", ["HSET", STATE_KEY, "seen", "1"]],
     ["an older version began another suspension", ["HSET", STATE_KEY, "guard", "theirs"]],
   ] as const)(
-    "a Redis server that suspended lease grants does not resume them on a renewal if %s",
+    "a lease renewal does not end a Redis server's safety pause in granting leases if %s",
     async (_, [command, ...args]) => {
       const server = await fixture.server();
       const member = await fixture.member(redisLeases(server.url, { ttlMs: TTL_MS }));
@@ -182,7 +182,7 @@ describe("a Redis server that may have lost leases suspends grants for a guard p
     expect((await guardOf(member.peer)).guard).not.toBe(first.guard);
   });
 
-  test("a new Redis lease server delays grants by the longest TTL that any client uses", async () => {
+  test("a new Redis lease server waits for the longest TTL of any client before it grants leases", async () => {
     const server = await fixture.server();
     const brief = fixture.peer(redisLeases(server.url, { ttlMs: 1_000 }), "brief");
     const long = fixture.peer(redisLeases(server.url, { ttlMs: TTL_MS }), "long");
@@ -340,7 +340,7 @@ describe("connections", () => {
   });
 });
 
-test("a Redis lease session counts as expired as soon as a rival is granted its lease", async () => {
+test("a lease holder's session in Redis counts as expired once another client is granted its lease", async () => {
   const server = await fixture.server();
   const store = redisLeases(server.url, { ttlMs: 50, serverStepMs: 0 });
   const rival = await fixture.member(store, "rival");

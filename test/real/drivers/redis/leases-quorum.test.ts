@@ -32,7 +32,7 @@ async function start(...owners: readonly string[]): Promise<readonly QuorumNode[
   return started;
 }
 
-test("a strict name survives one Redis server restarting empty, and tokens keep increasing", async () => {
+test("a lease-backed name survives one Redis server restarting empty, and tokens keep increasing", async () => {
   const [a, b] = (await start("a", "b")) as [QuorumNode, QuorumNode];
   const first = await a.take("x");
   expect(await b.acquire("x")).toMatchObject({ kind: "refused", refusal: { kind: "taken" } });
@@ -66,7 +66,7 @@ test("a holder without a Redis majority loses its name before another node can g
   await b.take("x");
 });
 
-test("waiters for a strict name are served in order, and a dead waiter is skipped", async () => {
+test("waiters for a lease-backed name are served in order, and a dead waiter is skipped", async () => {
   const [a, b, c, d] = (await start("a", "b", "c", "d")) as [QuorumNode, QuorumNode, QuorumNode, QuorumNode];
   const { claim } = await a.take("x");
   const order: string[] = [];

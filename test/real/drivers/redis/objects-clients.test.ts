@@ -101,7 +101,7 @@ test.each([
   ["HDEL", "state"],
   ["HSET", "about", "nonsense"],
 ])(
-  "the Redis object store reports an object as corrupt after the command %s on its field %s",
+  'the Redis object store reports corruption after an outside %s command changes an object\'s "%s" field',
   async (command, ...args) => {
     const store = open(server.url);
     await store.save(ID, (await take(store, ID)).turn, 1, recordOf("x"));

@@ -99,7 +99,7 @@ test("an S3 server that ignores conditional writes is refused", async () => {
   await take(store, ID);
 });
 
-test("an S3 alarm scan does not delete the index entry of an alarm that is still being saved", async () => {
+test("scanning S3 for due alarms does not delete the index entry of an alarm that is still being saved", async () => {
   const { turn } = await take(store, ID);
   let before: unknown;
   server.before = async (method, name) => {
@@ -160,7 +160,7 @@ describe("deadlines", () => {
     ["due", "silent"],
     ["dueShards", "stalled"],
   ] as const)(
-    "S3 store method %s rejects and closes its connection when the server is %s",
+    "the S3 store's %s() request fails and closes its connection when the server is %s",
     async (method, fault) => {
       const { turn } = await take(store, ID);
       let isAsked = false;
@@ -227,21 +227,29 @@ describe("unexpected replies", () => {
 
   const BYTES = { transformToByteArray: async () => new Uint8Array(1) };
   test.each([
-    [{ ETag: '"a"' }, "no body"],
-    [{ ETag: '"a"', Body: "text" }, "no body"],
-    [{ Body: BYTES }, "no ETag"],
-    [{ ETag: '"a"', Body: BYTES, ContentLength: 2 }, "1 bytes instead of 2"],
-  ])("the malformed S3 GetObject response %j is an error", async (reply, message) => {
+    ["without a body", { ETag: '"a"' }, "no body"],
+    ["whose body is a plain string", { ETag: '"a"', Body: "text" }, "no body"],
+    ["without an ETag", { Body: BYTES }, "no ETag"],
+    [
+      "shorter than its Content-Length",
+      { ETag: '"a"', Body: BYTES, ContentLength: 2 },
+      "1 bytes instead of 2",
+    ],
+  ])("the S3 object store treats a GetObject response %s as an error", async (_label, reply, message) => {
     const odd = s3Objects({ client: { send: async () => reply } as never, bucket: "a" });
     await expect(odd.claim(ID, undefined)).rejects.toThrow(message);
   });
 
   test.each([
-    [{ IsTruncated: true }, "incomplete"],
-    [{ IsTruncated: true, NextContinuationToken: "same" }, "incomplete"],
-    [{ Contents: [{}] }, "has the name undefined"],
-    [{ Contents: [{ Key: "rollcall%2Flist" }] }, 'has the name "rollcall%2Flist"'],
-  ])("the malformed S3 listing %j is an error", async (reply, message) => {
+    ["that is truncated without a continuation token", { IsTruncated: true }, "incomplete"],
+    [
+      "that repeats its continuation token",
+      { IsTruncated: true, NextContinuationToken: "same" },
+      "incomplete",
+    ],
+    ["with an entry that has no key", { Contents: [{}] }, "has the name undefined"],
+    ["with a URL-encoded key", { Contents: [{ Key: "rollcall%2Flist" }] }, 'has the name "rollcall%2Flist"'],
+  ])("the S3 object store treats a bucket listing %s as an error", async (_label, reply, message) => {
     const odd = s3Objects({ client: { send: async () => reply } as never, bucket: "a" });
     await expect(odd.due("list", 7, 10, 10)).rejects.toThrow(message);
   });
@@ -278,7 +286,7 @@ describe("prefixes that servers normalize", () => {
     return prefixed;
   }
 
-  test("the S3 prefixes /shop/ and shop/ stay distinct on a server that does not normalize keys", async () => {
+  test('the S3 key prefixes "/shop/" and "shop/" are kept separate on a server that does not normalize keys', async () => {
     await setAlarm("shop/", "plain");
     const slashed = await setAlarm("/shop/", "slashed");
     expect(await slashed.due("list", 7, 10, 10)).toEqual([{ key: "slashed", atMs: 5 }]);
@@ -341,7 +349,7 @@ describe("dueShards", () => {
     expect(await store.due("list", 7, 10, 10)).toEqual([{ key: "home", atMs: 5 }]);
   });
 
-  test("the S3 store finds a due alarm among 1,001 alarms set for an extremely distant time", async () => {
+  test("the S3 store finds the one due alarm among 1,001 alarms set in the far future", async () => {
     for (let index = 0; index < 1_001; index += 1) addEntry(7, 1e300, `never-${index}`);
     await store.save(ID, (await take(store, ID)).turn, 1, recordOf("x", 1_800_000_000_000));
     expect(await store.dueShards?.("list", 2e12)).toContain(7);

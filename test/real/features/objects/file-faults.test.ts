@@ -89,7 +89,7 @@ test("a file store read restarts if a save replaces the file that it was about t
   expect(Buffer.from((await store.read?.(HOME))?.state ?? []).toString()).toBe("later");
 });
 
-test("a paginated file store listing continues even after concurrent listings closed its directory handle", async () => {
+test("listing the file store page by page continues even if other listings closed its directory handle", async () => {
   const keys = [..."abcdefghijkl"];
   await Promise.all(
     keys.map(async (key) => store.save(idOf(key), (await take(store, idOf(key))).turn, 1, recordOf(key))),

@@ -23,7 +23,7 @@ test.each([
   ["a disconnect", () => clients.disconnect("ann"), ["disconnected"]],
   ["another user's disconnect", () => clients.disconnect("bob"), []],
 ])(
-  "%s during a client's admission closes its new socket only if it applies to that client",
+  "%s while a client is being authenticated closes its socket only if that client is affected",
   async (_what, intervene, closes) => {
     const admission = await admit();
     intervene();
@@ -53,7 +53,10 @@ test.each([
   { id: "" },
   { id: "a", expiresMs: 1 },
   { id: "a", expiresMs: Number.NaN },
-])("a channel client is refused if connect() returns %j", async (user) => {
-  result = user;
-  expect((await admit()).kind).toBe("refused");
-});
+])(
+  "a WebSocket client is refused if the authentication callback returns the invalid result %j",
+  async (user) => {
+    result = user;
+    expect((await admit()).kind).toBe("refused");
+  },
+);

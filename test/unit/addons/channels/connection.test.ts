@@ -54,7 +54,7 @@ describe("joins", () => {
     expect(transport.take().slice(1)).toEqual([[null, null, "room:1", "said", { n: 1 }]]);
   });
 
-  test("concurrent joins of many new topics wait only once for the other nodes to confirm", async () => {
+  test("joining many new topics at once waits only once for other nodes to confirm the subscriptions", async () => {
     const settled = vi.spyOn(a, "settled");
     for (let index = 0; index < 20; index += 1) {
       here.connect().send("1", "1", `room:${index}`, "phx_join", {});
@@ -64,7 +64,7 @@ describe("joins", () => {
     expect([settled.mock.calls.length, here.app.stats().topics]).toEqual([2, 20]);
   });
 
-  test("clients of a topic share one subscription and one encoded frame", async () => {
+  test("WebSocket clients of one topic share a pub-sub subscription, and each message is encoded once", async () => {
     const before = a.stats();
     const clients = [await join("room:1"), await join("room:1")];
     expect(a.stats()).toMatchObject({
@@ -95,7 +95,7 @@ describe("joins", () => {
     [false, ["phx_reply"]],
     ["yes", ["phx_reply"]],
   ])(
-    "a channel holds back messages, presence and handlers until join() returns %j",
+    "a channel delivers nothing to a client until its join callback has finished (result: %j)",
     async (verdict, events) => {
       let decide = (): void => {};
       const handler = vi.fn();
@@ -203,7 +203,7 @@ describe("events", () => {
     ["a broadcast of an unknown event", ({ broadcast }) => broadcast("other" as never, {} as never)],
     ["a push over outboundBytes", ({ push }) => push("said", { text: "x".repeat(8_192) })],
     ["track without presence", ({ track }) => track({})],
-  ])("in a channel, %s is logged once and hidden from the client", async (_what, run) => {
+  ])("a WebSocket channel logs the error for %s once, and hides it from the client", async (_what, run) => {
     here.app.channel("own", {
       accepts: { run: Any },
       emits: { said: Any },
@@ -322,7 +322,7 @@ describe("feeds", () => {
     ]);
   });
 
-  test("a channel that mirrors an object passes the connected user to the object's methods", async () => {
+  test("a channel that syncs a server-side object to browsers passes the connected user to its methods", async () => {
     const Door = defineObject("door", {
       state: () => ({ banned: "" }),
       calls: {
@@ -367,7 +367,7 @@ describe("limits on client input", () => {
     expect(first).toMatchObject([{ 4: { status: "error", response: { reason: "refused" } } }]);
   });
 
-  test("a REFUSED error thrown in join() refuses the client", async () => {
+  test("a channel's join callback can refuse a client by throwing an error with the code REFUSED", async () => {
     here.app.channel("club", {
       ...SILENT,
       join: () => Promise.reject(Object.assign(new Error("no"), { code: "REFUSED" })),
@@ -391,7 +391,7 @@ describe("limits on client input", () => {
     expect([transport.isPaused, connection.stalledMs]).toEqual([true, 5_000]);
   });
 
-  test("a channel that mirrors an object hides the object's state errors from the client", async () => {
+  test("a channel that syncs a server-side object hides errors about the stored state from the browser", async () => {
     const Club = defineObject("club", {
       state: () => ({ members: 1 }),
       schema: z.object({ members: z.number().min(0) }),

@@ -81,7 +81,7 @@ test("a channel history of several pages is replayed completely", async () => {
   expect((await visit(cursor)).got).toEqual(numbers);
 });
 
-test("a client is reset if its cursor matches no message in the channel history", async () => {
+test("a client is asked to start over if its replay position is not in the channel's message history", async () => {
   const { say, shells, visit } = await start("cursors");
   await shells.until(say(0));
   const { cursor } = await visit();
@@ -98,7 +98,7 @@ test("an idle channel history is deleted after historyMs", async () => {
   expect([await isStored(), node.stats().objects.active]).toEqual([false, 0]);
 });
 
-test("a channel history abandoned by its owning node is deleted by a scheduled alarm", async () => {
+test("a channel's message history is deleted on schedule even after the node that owned it is gone", async () => {
   const { isStored, node, open, say, shells } = await start("orphan");
   await shells.until(say(0));
   await shells.until(node.stop());
@@ -109,7 +109,7 @@ test("a channel history abandoned by its owning node is deleted by a scheduled a
   expect(await isStored()).toBe(false);
 });
 
-test("a history channel refuses broadcasts beyond its limits", async () => {
+test("a channel with message history refuses broadcasts that exceed the history's limits", async () => {
   const { say, shells } = await start("limits", { historyBytes: 1_000, historyQueueBytes: 2_000 });
   expect(await failureOf(say(0, "x".repeat(1_000)))).toMatchObject({ limit: "historyBytes" });
   const queued = [say(1, "x".repeat(600)), say(2, "x".repeat(600))];

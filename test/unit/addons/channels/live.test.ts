@@ -63,18 +63,21 @@ test.each([
   ["a date", { at: new Date(0) }],
   ["a map", new Map()],
   ["a value beyond outboundBytes", "x".repeat(100_000)],
-])("a channel marks its value as stale when the object's read method returns %s", async (_, value) => {
-  const set = await start("stale");
-  expect(await set(value)).toEqual([["stale", "{}"]]);
-  expect(await set(0)).toEqual([["value", expect.stringContaining('"value":0')]]);
-});
+])(
+  "a value synced to browsers is marked as stale when the server's read method returns %s",
+  async (_, value) => {
+    const set = await start("stale");
+    expect(await set(value)).toEqual([["stale", "{}"]]);
+    expect(await set(0)).toEqual([["value", expect.stringContaining('"value":0')]]);
+  },
+);
 
-test("a channel that mirrors an object ends without sending a value if the read is refused", async () => {
+test("a channel that syncs a server-side object closes without sending data if the client may not read it", async () => {
   const set = await start("refused");
   expect(await set("secret")).toEqual([["refused"]]);
 });
 
-test("clients keep sharing one object watch after a previously refused client leaves", async () => {
+test("browser clients still share one subscription to an object after a refused client leaves", async () => {
   const { nodes, shells } = await startCluster("shared", "a");
   const [node] = nodes;
   node.host(Box);
@@ -125,7 +128,7 @@ test("a client's queued calls to an object do not run after the client leaves th
 });
 
 test.each(["-", "__proto__", "constructor", "toJSON", "hasOwnProperty", "", "a/b", "~1", "0", "length"])(
-  "a change to the key %j is sent as a correct patch or as the whole value",
+  "a change under the unusual key %j reaches browsers as a correct JSON Patch or as the whole value",
   (key) => {
     const texts = ["", `,"${key}":1`, `,"${key}":{"a":1}`, `,"${key}":{"a":[2]}`].map((rest) =>
       JSON.stringify(JSON.parse(`{"long":"${"x".repeat(200)}"${rest}}`)),

@@ -16,7 +16,7 @@ describe("presences in JSON", () => {
     Object.fromEntries(entries.map(([key, ...metas]) => [key, { metas }]));
   const read = (json: string | undefined): unknown => JSON.parse(json ?? "null");
 
-  test("the JSON presence state includes keys such as __proto__, and follows each change", () => {
+  test("the presence list sent as JSON handles keys such as __proto__, and reflects each change", () => {
     const there = of(["ann", meta("1")], ["__proto__", meta("2", { as: '"' })]);
     texts.reset(there);
     expect(read(texts.state)).toEqual(there);
@@ -32,12 +32,12 @@ describe("presences in JSON", () => {
     expect(read(texts.state)).toEqual({});
   });
 
-  test("a Buffer in a presence has the JSON form of a Uint8Array", () => {
+  test("a Buffer in presence metadata is serialized to JSON like a Uint8Array", () => {
     texts.reset(of(["ann", meta("1", { keys: [Buffer.of(7), Uint8Array.of(7)] })]));
     expect(texts.state).toContain('"keys":[{"0":7},{"0":7}]');
   });
 
-  test("the JSON presence state keeps a key's other entries when one leaves", () => {
+  test("the presence list sent as JSON keeps a user's other connections when one leaves", () => {
     texts.reset(of(["ann", meta("1"), meta("2")]));
     expect(read(texts.change({}, of(["ann", meta("1")])))).toEqual({
       joins: {},
@@ -46,7 +46,7 @@ describe("presences in JSON", () => {
     expect(read(texts.state)).toEqual(of(["ann", meta("2")]));
   });
 
-  test("the JSON presence state is encoded once for all clients until it changes", () => {
+  test("the presence list is serialized to JSON once for all clients until it changes", () => {
     let encoded = 0;
     const counting = {
       toJSON() {
@@ -65,7 +65,7 @@ describe("presences in JSON", () => {
     expect(encoded).toBe(1);
   });
 
-  test("the JSON presence state omits unserializable metadata, and reports it once", () => {
+  test("the presence list sent as JSON omits unserializable metadata, and reports it once", () => {
     const odd = meta("9", { n: 1n });
     texts.reset(of(["odd", odd], ["ann", meta("1"), meta("8", { n: 1n })]));
     expect(read(texts.state)).toEqual(of(["ann", meta("1")]));

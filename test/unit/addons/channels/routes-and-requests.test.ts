@@ -41,35 +41,48 @@ describe("routes", () => {
     expect(routesOf({ room: 1 }).find("__proto__")).toBeUndefined();
   });
 
-  test.each(["", "a*b", "**", "phoenix", "x".repeat(256)])("the route pattern %j is rejected", (pattern) => {
-    expect(() => routesOf({ [pattern]: 1 })).toThrow(InvalidArgumentError);
-  });
+  test.each(["", "a*b", "**", "phoenix", "x".repeat(256)])(
+    "the invalid channel topic pattern %j is rejected",
+    (pattern) => {
+      expect(() => routesOf({ [pattern]: 1 })).toThrow(InvalidArgumentError);
+    },
+  );
 });
 
 describe("origins", () => {
   const HOST = "shop.example:8080";
 
-  test.each<[string[] | undefined, string | undefined, boolean]>([
-    [undefined, undefined, true],
-    [undefined, "http://shop.example:8080", true],
-    [undefined, "https://SHOP.example:8080", true],
-    [undefined, "http://shop.example", false],
-    [undefined, "http://shop.example:8080.evil.example", false],
-    [undefined, "null", false],
-    [undefined, "", false],
-    [["*"], "https://evil.example", true],
-    [["https://a.example"], "https://a.example", true],
-    [["https://a.example"], "http://a.example", false],
-    [["https://a.example"], "https://a.example:444", false],
-    [["https://a.example"], "https://b.a.example", false],
-    [["//a.example"], "http://a.example", true],
-    [["//a.example"], "no origin", false],
-    [["//a.example:81"], "http://a.example:81", true],
-    [["//*.a.example"], "https://b.c.a.example", true],
-    [["//*.a.example"], "https://a.example", false],
-    [["//*.a.example"], "https://evila.example", false],
-    [["https://b.example", "//a.example"], "http://a.example", true],
-  ])("the allowed-origin list %j accepts the origin %s: %s", (check, origin, isAllowed) => {
+  test.each<[string, string[] | undefined, string | undefined, boolean]>([
+    ["accepts a request without an Origin header by default", undefined, undefined, true],
+    ["accepts the server's own origin by default", undefined, "http://shop.example:8080", true],
+    ["ignores the scheme and letter case by default", undefined, "https://SHOP.example:8080", true],
+    ["rejects another port by default", undefined, "http://shop.example", false],
+    [
+      "rejects an origin that only starts with the server's host",
+      undefined,
+      "http://shop.example:8080.evil.example",
+      false,
+    ],
+    ['rejects the origin "null" by default', undefined, "null", false],
+    ["rejects an empty origin by default", undefined, "", false],
+    ['accepts any origin if "*" is allowed', ["*"], "https://evil.example", true],
+    ["accepts a listed origin", ["https://a.example"], "https://a.example", true],
+    ["rejects a listed host with another scheme", ["https://a.example"], "http://a.example", false],
+    ["rejects a listed host with another port", ["https://a.example"], "https://a.example:444", false],
+    ["rejects a subdomain of a listed host", ["https://a.example"], "https://b.a.example", false],
+    ["accepts HTTP for a host listed without a scheme", ["//a.example"], "http://a.example", true],
+    ["rejects an origin that is not a URL", ["//a.example"], "no origin", false],
+    ["accepts a listed host and port", ["//a.example:81"], "http://a.example:81", true],
+    ["accepts a nested subdomain of a wildcard pattern", ["//*.a.example"], "https://b.c.a.example", true],
+    ["rejects the bare domain of a wildcard pattern", ["//*.a.example"], "https://a.example", false],
+    ["rejects a lookalike of a wildcard pattern's domain", ["//*.a.example"], "https://evila.example", false],
+    [
+      "accepts an origin that matches the second list entry",
+      ["https://b.example", "//a.example"],
+      "http://a.example",
+      true,
+    ],
+  ])("the WebSocket origin check %s", (_label, check, origin, isAllowed) => {
     expect(originCheck(check)(origin, HOST)).toBe(isAllowed);
   });
 
@@ -81,7 +94,7 @@ describe("origins", () => {
   );
 
   test.each(["", "a.example", "https://", "https://a.example/path", "https://*", "https://a.*.b"])(
-    "the allowed-origin pattern %j is rejected",
+    "the malformed allowed-origin pattern %j is rejected",
     (origin) => {
       expect(() => originCheck([origin])).toThrow(InvalidArgumentError);
     },
@@ -111,7 +124,7 @@ describe("requests", () => {
     ]);
   });
 
-  test("splitTarget() extracts the path from any request target, even a malformed one", () => {
+  test("the URL path is extracted from any HTTP request target, even a malformed one", () => {
     const paths = ["/a/b", "/\\a:99999/?x", "//a:99999/b?", "*", "?", "http://[", "/%", "/a?b?c=1"];
     expect(paths.map((url) => splitTarget(url)[0])).toEqual([
       "/a/b",
@@ -154,7 +167,7 @@ describe("limits", () => {
     { channels: 1.5 },
     { idleMs: 2 ** 31 },
     { idleMs: Number.NaN },
-  ])("the channel limits %j are rejected", (limits) => {
+  ])("the invalid WebSocket channel limits %j are rejected", (limits) => {
     expect(() => checkLimits(limits)).toThrow(InvalidArgumentError);
   });
 });

@@ -57,7 +57,7 @@ describe("a session", () => {
     expect(admit()).toEqual([]);
   });
 
-  test("a channel session keeps no state for a refused join", () => {
+  test("the channel server keeps no state for a refused join", () => {
     join("1");
     expect(session.step({ kind: "refused", topic: "room", reason: "no" })).toEqual([
       reply("1", "1", "error", { reason: "no" }),

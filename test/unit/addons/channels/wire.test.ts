@@ -9,16 +9,29 @@ import {
 } from "../../../../src/addons/channels/wire.ts";
 
 describe("server frames", () => {
-  test.each<[ServerMessage, string]>([
+  test.each<[string, ServerMessage, string]>([
     [
+      "a reply",
       { kind: "reply", joinRef: "1", ref: "2", topic: "t", status: "ok", json: '{"a":1}' },
       '["1","2","t","phx_reply",{"status":"ok","response":{"a":1}}]',
     ],
-    [{ kind: "push", joinRef: "1", topic: "t", event: "e", json: "{}" }, '["1",null,"t","e",{}]'],
-    [{ kind: "push", joinRef: null, topic: "t", event: "e", json: "{}" }, '[null,null,"t","e",{}]'],
-    [{ kind: "closed", joinRef: "1", topic: "t" }, '["1","1","t","phx_close",{}]'],
-    [{ kind: "crashed", joinRef: "1", topic: "t" }, '["1","1","t","phx_error",{"reason":"crashed"}]'],
-  ])("a server message is encoded as a Phoenix text frame: %j", (message, frame) => {
+    [
+      "a push to one client",
+      { kind: "push", joinRef: "1", topic: "t", event: "e", json: "{}" },
+      '["1",null,"t","e",{}]',
+    ],
+    [
+      "a push without a join reference",
+      { kind: "push", joinRef: null, topic: "t", event: "e", json: "{}" },
+      '[null,null,"t","e",{}]',
+    ],
+    ["a channel's close", { kind: "closed", joinRef: "1", topic: "t" }, '["1","1","t","phx_close",{}]'],
+    [
+      "a channel's crash",
+      { kind: "crashed", joinRef: "1", topic: "t" },
+      '["1","1","t","phx_error",{"reason":"crashed"}]',
+    ],
+  ])("the channel server encodes %s as a Phoenix text frame", (_label, message, frame) => {
     expect(encode(message)).toBe(frame);
   });
 });

@@ -59,14 +59,14 @@ describe("access control", () => {
   });
 
   test.each([undefined, "", "Bearer", "Bearer x", `Basic ${ADMIN}`, `Bearer ${ADMIN}x`, ADMIN])(
-    "the Authorization header %j is rejected",
+    "the HTTP service rejects the wrong or missing Authorization header %j",
     (authorization) => {
       const given = authorization === undefined ? {} : { authorization };
       expect(check("read", given)).toBe("UNAUTHENTICATED");
     },
   );
 
-  test("without access tokens, local HTTP clients may read and write but not evict", () => {
+  test("without access tokens, local HTTP clients may read and write but not remove other clients' registrations", () => {
     expect(check("read", { tokens: [] })).toBe("ok");
     expect(check("write", { tokens: [] })).toBe("ok");
     expect(check("admin", { tokens: [] })).toBe("UNAUTHENTICATED");
@@ -87,7 +87,7 @@ describe("access control", () => {
     ["evil.example:4780", "FORBIDDEN"],
     ["localhost.evil.example", "FORBIDDEN"],
     ["", "FORBIDDEN"],
-  ])("an HTTP request with the Host header %j gets the access result %s", (host, result) => {
+  ])("the HTTP service's DNS rebinding check answers the Host header %j with %s", (host, result) => {
     expect(check("read", { tokens: [], host })).toBe(result);
   });
 
@@ -99,7 +99,7 @@ describe("access control", () => {
     ["null", "FORBIDDEN"],
     ["", "FORBIDDEN"],
   ])(
-    "an HTTP request from the origin %j gets the access result %s, with or without a token",
+    "the HTTP service's cross-origin check answers the origin %j with %s, with or without a token",
     (origin, result) => {
       expect(check("read", { tokens: [], origin })).toBe(result);
       expect(check("read", { origin, ...bearer(ADMIN) })).toBe(result);
@@ -112,7 +112,7 @@ describe("access control", () => {
     ["https://rollcall.example:8443", "rollcall.example:8443", "ok"],
     ["https://rollcall.example", "rollcall.example:80", "FORBIDDEN"],
   ])(
-    "an HTTP request from the origin %j with the Host header %j gets the access result %s",
+    "the HTTP service's same-origin check answers the origin %j and the Host header %j with %s",
     (origin, host, result) => {
       expect(check("read", { origin, host, ...bearer(READ) })).toBe(result);
     },
@@ -125,7 +125,7 @@ describe("access control", () => {
     "a b c d e f g h i j k",
     "=0123456789abcdef",
     "",
-  ])("the HTTP service rejects the access token list %j", (text) => {
+  ])("the HTTP service rejects the malformed access token setting %j", (text) => {
     expect(() => parseTokens(text)).toThrow(InvalidArgumentError);
     if (text !== "") expect(() => parseTokens(text)).not.toThrow(text);
   });
@@ -207,19 +207,19 @@ describe("toJson", () => {
   circle.self = circle;
 
   test.each([
-    [undefined, null],
-    [12n, { $bigint: "12" }],
-    [Number.NaN, { $number: "NaN" }],
-    [new Uint8Array([1, 2]), { $bytes: "AQI=" }],
-    [new Map([["a", 1n]]), { $map: [["a", { $bigint: "1" }]] }],
-    [new Set([1]), { $set: [1] }],
-    [new Date(0), { $date: "1970-01-01T00:00:00.000Z" }],
-    [new Error("no"), { $error: { name: "Error", message: "no" } }],
-    [JSON.parse('{"__proto__": 1}'), JSON.parse('{"__proto__": 1}')],
-    ["\ud800", "\ufffd"],
-    [circle, { self: { $deep: true } }],
-    [Array(1).concat(1), [null, 1]],
-  ])("toJson() converts a value that JSON cannot represent: %s", (value, json) => {
+    ["undefined", undefined, null],
+    ["a bigint", 12n, { $bigint: "12" }],
+    ["NaN", Number.NaN, { $number: "NaN" }],
+    ["a byte array", new Uint8Array([1, 2]), { $bytes: "AQI=" }],
+    ["a Map", new Map([["a", 1n]]), { $map: [["a", { $bigint: "1" }]] }],
+    ["a Set", new Set([1]), { $set: [1] }],
+    ["a Date", new Date(0), { $date: "1970-01-01T00:00:00.000Z" }],
+    ["an Error", new Error("no"), { $error: { name: "Error", message: "no" } }],
+    ["an object with a __proto__ key", JSON.parse('{"__proto__": 1}'), JSON.parse('{"__proto__": 1}')],
+    ["a lone surrogate", "\ud800", "\ufffd"],
+    ["a circular object", circle, { self: { $deep: true } }],
+    ["a sparse array", Array(1).concat(1), [null, 1]],
+  ])("the HTTP service converts %s to a JSON-safe form", (_label, value, json) => {
     expect(toJson(value)).toEqual(json);
   });
 
@@ -252,11 +252,14 @@ describe("toJson", () => {
     ["messages of errors", doubled(6, new Error("x".repeat(100_000)))],
     ["keys", doubled(6, { ["x".repeat(100_000)]: 1 })],
     ["holes", new Array(1_000_000)],
-  ])("toJson() limits its output size for values with repeated references to %s", (_what, value) => {
-    const said = JSON.stringify(toJson(value));
-    expect(said).toContain('{"$large":true}');
-    expect(said.length).toBeLessThan(3_000_000);
-  });
+  ])(
+    "converting a value to JSON has bounded output when it refers many times to the same %s",
+    (_what, value) => {
+      const said = JSON.stringify(toJson(value));
+      expect(said).toContain('{"$large":true}');
+      expect(said.length).toBeLessThan(3_000_000);
+    },
+  );
 
   test("toJson() does not truncate a large value that has no repeated references", () => {
     const value = [Array.from({ length: 200_000 }, () => [1]), "x".repeat(3_000_000)];

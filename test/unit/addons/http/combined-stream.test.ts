@@ -110,7 +110,7 @@ describe("the combined stream", () => {
     expect(open(client.lastId).client.words).toEqual(["hello", "names one", "events two"]);
   });
 
-  test("the dashboard stream sends no duplicates to a client that disconnected between two tables", () => {
+  test("the dashboard's event stream sends no duplicates to a client that disconnected partway through the snapshots", () => {
     const client = new Client();
     const { stream } = open(undefined, client);
     change(names, "one");
@@ -153,7 +153,7 @@ describe("the combined stream", () => {
     expect(client.words.slice(3)).toEqual(["names resync", "names resync", "names resync", "nodes up"]);
   });
 
-  test("the dashboard stream sends no event id until it has sent all tables", () => {
+  test("the dashboard's event stream sends no resume id until the initial snapshots are complete", () => {
     rows = Array.from({ length: 1_200 }, (_, index) => `n${index}`);
     const client = new Client();
     client.room = 3;

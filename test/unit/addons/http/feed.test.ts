@@ -240,7 +240,7 @@ describe("a watched table", () => {
     ]);
   });
 
-  test("a table's change feed serializes the rows once for watchers that start at the same position", () => {
+  test("watchers that start at the same position of a change feed share one serialized snapshot", () => {
     const table = new Table();
     table.set("a", 1);
     table.set("b", 2);

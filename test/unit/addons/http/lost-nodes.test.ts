@@ -57,7 +57,7 @@ describe("recently lost nodes", () => {
     expect(JSON.parse(received[0]?.text ?? "")).toMatchObject({ names: 1_000 });
   });
 
-  test("the report of a lost node restarts its counts when the node returns and is lost again", () => {
+  test("the dashboard's count of names lost with a node starts from zero each time that node is lost", () => {
     purged();
     down();
     comesUp("perth@1", "perth", LATER);

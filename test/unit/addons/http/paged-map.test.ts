@@ -20,7 +20,7 @@ function readAll(map: PagedMap<number>, between: (after: string) => void = () =>
   return keys;
 }
 
-test("a page of keys matches a full scan, whatever changed since the previous page", () => {
+test("a paginated key listing matches a full scan, whatever changed since the previous page", () => {
   const key = fc.string({ unit: fc.constantFrom("0", "1", "2"), maxLength: 3 });
   const query = fc.record({
     prefix: key,

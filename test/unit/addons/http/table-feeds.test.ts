@@ -73,9 +73,12 @@ describe("table feeds of a stopping node", () => {
     return feed;
   };
 
-  test.each([undefined, new Error("closed")])(
-    "change feeds end their streams and refuse new ones when the node stops (%s)",
-    async (error) => {
+  test.each([
+    ["cleanly", undefined],
+    ["with an error", new Error("closed")],
+  ])(
+    "HTTP change feeds end their streams and refuse new ones when the node stops %s",
+    async (_label, error) => {
       const ended: string[] = [];
       for (const kind of WATCH_KINDS)
         watching.watch(

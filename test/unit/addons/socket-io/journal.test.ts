@@ -28,7 +28,7 @@ function setUp() {
   return { journal, session, emit, missed, inherit };
 }
 
-test("the Socket.IO journal replays missed events once and in order", () => {
+test("Socket.IO session recovery replays missed events once and in order", () => {
   const { emit, missed } = setUp();
   const first = emit("first");
   emit("b", ["b"]);
@@ -39,7 +39,7 @@ test("the Socket.IO journal replays missed events once and in order", () => {
   expect(missed(first)).toEqual(["b", "both", "all"]);
 });
 
-test("the Socket.IO journal does not replay a room's events from before the session joined it", () => {
+test("Socket.IO session recovery does not replay a room's events from before the client joined it", () => {
   const { emit, journal, missed, session } = setUp();
   journal.join({ ...session, sid: "other", rooms: new Map() }, "c");
   const first = emit("first");
@@ -49,20 +49,21 @@ test("the Socket.IO journal does not replay a room's events from before the sess
   expect(missed(first)).toEqual(["after"]);
 });
 
-test.each(["eviction", "leaving", "loss"])(
-  "Socket.IO session recovery refuses an offset from before %s",
-  (cause) => {
-    const { emit, journal, missed, session } = setUp();
-    const first = emit("first");
-    emit("second", ["a"]);
-    if (cause === "eviction") journal.evict(3, Infinity);
-    else if (cause === "leaving") journal.leave(session, "a");
-    else journal.markLoss();
-    const third = emit("third");
-    emit("fourth");
-    expect([missed(first), missed(third)]).toEqual([undefined, ["fourth"]]);
-  },
-);
+test.each([
+  ["an evicted event", "eviction"],
+  ["its departure from a room", "leaving"],
+  ["a lost event", "loss"],
+])("a Socket.IO client cannot resume from an offset older than %s", (_label, cause) => {
+  const { emit, journal, missed, session } = setUp();
+  const first = emit("first");
+  emit("second", ["a"]);
+  if (cause === "eviction") journal.evict(3, Infinity);
+  else if (cause === "leaving") journal.leave(session, "a");
+  else journal.markLoss();
+  const third = emit("third");
+  emit("fourth");
+  expect([missed(first), missed(third)]).toEqual([undefined, ["fourth"]]);
+});
 
 test("an idle Socket.IO client can still recover after its last offset was evicted", () => {
   const { emit, journal, missed } = setUp();
@@ -81,9 +82,12 @@ test("Socket.IO session recovery does not replay an event twice after the sessio
   expect([missed("there.0"), missed("there.1"), missed("there.2")]).toEqual([["1", "2"], ["2"], undefined]);
 });
 
-test.each(["own", "inherited"])(
-  "a Socket.IO recovery offset cannot be reused after a replay of %s events",
-  (kind) => {
+test.each([
+  ["this server", "own"],
+  ["its previous server", "inherited"],
+])(
+  "a Socket.IO client cannot resume twice from one offset after events from %s were replayed",
+  (_label, kind) => {
     const { emit, inherit, journal, missed, session } = setUp();
     inherit("1");
     const last = kind === "own" ? emit("2") : "there.1";
@@ -93,7 +97,7 @@ test.each(["own", "inherited"])(
   },
 );
 
-test("a truncated Socket.IO event history reports the offset after which no event is missing", () => {
+test("a truncated Socket.IO event history reports the earliest offset from which it is complete", () => {
   const { emit, journal, session } = setUp();
   emit("b1", ["b"]);
   const base = emit("a1", ["a"]);

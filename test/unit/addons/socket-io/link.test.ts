@@ -76,7 +76,7 @@ test("a link between Socket.IO adapters limits unacknowledged data to its flow c
   expect(b.lines.length).toBe(100);
 });
 
-test("each side of a Socket.IO adapter link learns when the other has discarded its state", () => {
+test("two connected Socket.IO servers each learn when the other has discarded their connection state", () => {
   const { a, b, step } = pair();
   a.link.write("one");
   step(2);
@@ -90,7 +90,7 @@ test("each side of a Socket.IO adapter link learns when the other has discarded 
   expect([b.lines.length, a.broken[0]]).toEqual([2, "outgoing"]);
 });
 
-test("a peer's timestamp never converts to a later local time than the real one, despite clock skew", () => {
+test("converting a peer's timestamp to local time never gives too late a time, despite clock skew", () => {
   const { a, step } = pair(undefined, 3_600_000);
   step(50);
   expect(a.link.peerToLocalMs).toBeLessThanOrEqual(-3_600_000);

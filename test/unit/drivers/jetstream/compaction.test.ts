@@ -50,13 +50,13 @@ test.each<[string, Partial<typeof DEFAULTS>, unknown[]]>([
   ["is kept if the stream has no size limit of its own", { maxStreamBytes: Number.POSITIVE_INFINITY }, []],
   ["is kept if this node's copy is not trusted", { snapshotAt: 40, isTrusted: false }, []],
   ["that cannot be purged is reported", { fails: true }, [expect.stringContaining("no leader")]],
-])("a full lease log %s", async (_what, differences, expected) => {
+])("a lease log that fills its JetStream stream %s", async (_what, differences, expected) => {
   const { done, makeRoom } = setUp(differences);
   await makeRoom();
   expect(done).toEqual(expected);
 });
 
-test("the lease log is not replaced when the JetStream account is full", async () => {
+test("the lease log is not replaced by a snapshot when the whole JetStream account is out of storage", async () => {
   const { done, makeRoom } = setUp();
   await makeRoom({ description: "account", code: 10_002 });
   expect(done).toEqual([]);

@@ -154,7 +154,7 @@ test("a lagging replica or a malformed message is not mistaken for a diverged le
   expectSameState(nodes);
 });
 
-test("a node reports no data loss for a lease log divergence that is already resolved", () => {
+test("a node reports no data loss if the lease log's replicas diverged but have already been reconciled", () => {
   const { log, a, b, nodes } = makePair();
   a.acquire(A, "x", [0]);
   b.acquire(B, "x", [1]);
@@ -184,7 +184,7 @@ test("a stale snapshot written after the lease log lost data does not restore th
   expectSameState([late, ...nodes]);
 });
 
-test("a node corrects a data loss report if it has seen a higher fencing token than the report", () => {
+test("after the lease log loses data, a node raises the minimum fencing token if it has seen a higher one", () => {
   const { log, a, b, nodes } = makePair();
   a.ask({
     kind: "acquire",
@@ -215,7 +215,7 @@ test("repeated reports of data loss in the lease log are rate-limited", () => {
   expect(log.losses).toBeLessThanOrEqual((400 / 100) * 6 + 1);
 });
 
-test("of two data loss reports in the lease log, the one with the higher epoch wins in either order", () => {
+test("if two nodes report data loss in the lease log, the report with the higher epoch wins, in either order", () => {
   const { log, a, b, nodes } = makePair();
   a.write({ kind: "lost", epoch: 4, maxToken: 0 });
   a.read();
@@ -227,9 +227,9 @@ test("of two data loss reports in the lease log, the one with the higher epoch w
 });
 
 test.each([
-  [MARK_HISTORY_SIZE - 5, true],
-  [MARK_HISTORY_SIZE + 5, false],
-])("a diverged lease log is detected when the writing node is %d entries behind: %s", (behind, isForked) => {
+  ["detected if the writer lags by less than the checksum history", MARK_HISTORY_SIZE - 5, true],
+  ["not detected if the writer lags by more than the checksum history", MARK_HISTORY_SIZE + 5, false],
+])("divergence between replicas of the lease log is %s", (_label, behind, isForked) => {
   const { a, b } = makePair();
   b.ask({ kind: "status" }, [1]);
   for (let each = 0; each < behind; each += 1) a.write({ kind: "status" }, [0]);

@@ -110,7 +110,7 @@ describe("a log that differs from what was read", () => {
     expect(await node.ask(READ)).toEqual({ kind: "read", items: [{ kind: "none" }] });
   });
 
-  test("a lease session is closed on all nodes if the log loses the last entry that its node read", async () => {
+  test("a node's lease session is closed everywhere if JetStream loses the last log entry that the node read", async () => {
     await using stream = new ScriptedStream();
     const node = await holder(stream);
     await node.renew();
@@ -158,7 +158,7 @@ test("another node expires an unrenewed lease session, but not before its TTL ha
   expect(await other.ask(READ)).toMatchObject({ items: [{ kind: "none" }] });
 });
 
-test("a lease log entry that arrives after the connection's idle timeout is not trusted", async () => {
+test("a lease log entry is discarded as stale if it arrives after the connection's idle timeout", async () => {
   await using stream = new ScriptedStream();
   const node = await holder(stream);
   const id = node.send(STATUS);
@@ -170,19 +170,19 @@ test("a lease log entry that arrives after the connection's idle timeout is not 
   expect(await node.renew()).toBe("kept");
 });
 
-test.each([true, false])(
-  "a lease request that JetStream rejects fails after a backoff, unless its connection closes (%s)",
-  async (ends) => {
-    await using stream = new ScriptedStream();
-    const node = await holder(stream);
-    node.client.refuse(99);
-    expect(node.replies.has(99)).toBe(false);
-    if (ends) await node.client.close();
-    await stream.flow();
-    await stream.run(REFUSAL_BACKOFF_MS.first);
-    expect(node.replies.get(99)).toEqual(ends ? undefined : { kind: "failed", message: "account is full" });
-  },
-);
+test.each([
+  ["gets no reply if the client closes first", true],
+  ["fails after a backoff", false],
+])("a lease request that JetStream rejects %s", async (_label, ends) => {
+  await using stream = new ScriptedStream();
+  const node = await holder(stream);
+  node.client.refuse(99);
+  expect(node.replies.has(99)).toBe(false);
+  if (ends) await node.client.close();
+  await stream.flow();
+  await stream.run(REFUSAL_BACKOFF_MS.first);
+  expect(node.replies.get(99)).toEqual(ends ? undefined : { kind: "failed", message: "account is full" });
+});
 
 test("deliveries from a server with a JetStream domain are parsed", async () => {
   await using stream = new ScriptedStream();
@@ -237,7 +237,7 @@ test("a node stops answering lease requests from a log replica that has diverged
   expect(await node.ask(STATUS)).toMatchObject({ kind: "guarded" });
 });
 
-test("a JetStream no-leader error for an already delivered entry is not flagged as inconsistent", async () => {
+test('a late "no leader" error from JetStream for a write that succeeded is not treated as an inconsistency', async () => {
   await using stream = new ScriptedStream();
   const node = await holder(stream);
   node.client.refuse(2, NO_RESPONDERS);

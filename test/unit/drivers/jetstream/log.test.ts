@@ -47,7 +47,7 @@ function applied(node: ReturnType<typeof makeNode>, entry: LogEntry, at: number)
   return result.reply;
 }
 
-test("the lease log answers any request sequence like the in-memory server", () => {
+test("the JetStream lease store answers any request sequence like the in-memory reference server", () => {
   fc.assert(
     fc.property(fc.array(leaseRequest, { maxLength: 60 }), (asked) => {
       const memory = new MemoryLeaseServer({ settings: SETTINGS, now: () => START_MS });

@@ -34,7 +34,7 @@ test.each<[object, string]>([
   [{ connection: {} }, "jetstreamLeases.connection"],
   [{ advisories: "a" }, "jetstreamLeases.advisories"],
   [{ ttl: 5 }, "jetstreamLeases.ttl"],
-])("the jetstreamLeases options %j are rejected with an error that names the option", (options, path) => {
+])("the JetStream lease driver rejects the invalid options %j, and names the option", (options, path) => {
   const act = (): unknown => jetstreamLeases(options as never);
   expect(act).toThrow(InvalidArgumentError);
   expect(act).toThrow(expect.objectContaining({ path }));
@@ -60,13 +60,13 @@ test("jetstreamLeases never shows a password", () => {
 });
 
 test.each([
-  ["2.8.4", false],
-  ["1.9.9", false],
-  ["", false],
-  ["2.9.0", true],
-  ["2.12.1", true],
-  ["3.0.0-beta", true],
-])("nats-server %s is supported: %s", (version, fits) => {
+  ["rejects nats-server 2.8.4", "2.8.4", false],
+  ["rejects nats-server 1.9.9", "1.9.9", false],
+  ["rejects an empty version", "", false],
+  ["accepts nats-server 2.9.0", "2.9.0", true],
+  ["accepts nats-server 2.12.1", "2.12.1", true],
+  ["accepts nats-server 3.0.0-beta", "3.0.0-beta", true],
+])("the JetStream version check %s", (_label, version, fits) => {
   const fault = checkVersion(version);
   expect(fault === undefined).toBe(fits);
   if (fault !== undefined) expect(fault).toMatch(/Upgrade it to 2\.9/);
@@ -116,7 +116,7 @@ describe("an existing stream", () => {
     storage: "file",
   };
 
-  test("an existing stream is accepted if it retains all messages", () => {
+  test("an existing JetStream stream is accepted for leases if it retains all messages", () => {
     expect(checkStreamConfig(fit as never, plan)).toBeUndefined();
   });
 
@@ -127,11 +127,14 @@ describe("an existing stream", () => {
     [{ discard: "old" }, /discard: new/],
     [{ max_age: 1 }, /max_age: 0/],
     [{ max_msgs_per_subject: 1 }, /1 messages/],
-  ])("an existing stream with %j is refused, with advice on how to fix it", (change, expected) => {
-    expect(checkStreamConfig({ ...fit, ...change } as never, plan)).toMatch(expected);
-  });
+  ])(
+    "the lease driver refuses an existing JetStream stream with the unsuitable setting %j, and explains the fix",
+    (change, expected) => {
+      expect(checkStreamConfig({ ...fit, ...change } as never, plan)).toMatch(expected);
+    },
+  );
 
-  test("an existing stream is refused if it is kept in the memory of a single server", () => {
+  test("an existing JetStream stream is refused for leases if it is kept only in one server's memory", () => {
     const alone = { ...fit, num_replicas: 1, storage: "memory" };
     expect(checkStreamConfig(alone as never, planOf("b", 1))).toMatch(/memory/);
   });

@@ -99,7 +99,7 @@ test.each([
   ["reset", ["connecting", "failed", "connecting"]],
   ["silent", ["failed", "connecting"]],
 ])(
-  "after a %s JetStream connection, reconnecting on the second attempt emits the statuses %j",
+  "after a JetStream connection is lost (%s), a reconnect that needs two attempts reports the statuses %j",
   async (kind, expected) => {
     await using stream = new ScriptedStream();
     const node = await stream.connect("a");

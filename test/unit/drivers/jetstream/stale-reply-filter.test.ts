@@ -16,7 +16,7 @@ test("a reply is discarded as stale if its request was sent before the connectio
   expect([filter.isLate(3, 2_710), filter.isLate(4, 2_720)]).toEqual([true, false]);
 });
 
-test("slow replies are not stale as long as replies keep arriving", () => {
+test("slow replies from a lease server are not discarded as stale while replies keep arriving", () => {
   const filter = new StaleReplyFilter(2_000);
   for (let number = 1; number <= 10; number += 1) filter.onSent(number, 0);
   for (let number = 1; number <= 10; number += 1) expect(filter.isLate(number, number * 1_900)).toBe(false);

@@ -38,7 +38,7 @@ test("log checksums differ if an entry, its time or an earlier entry differs", (
   );
 });
 
-test("a lease log position can be verified as long as its checksum is still remembered", () => {
+test("a position in the lease log can be checked for divergence while its checksum is still cached", () => {
   const history = new MarkHistory();
   for (let count = 1; count < MARK_HISTORY_SIZE; count += 1) history.extend(DATA, count);
   expect([history.compare(LOG_START), history.compare({ ...LOG_START, digest: 1 })]).toEqual([
@@ -50,7 +50,7 @@ test("a lease log position can be verified as long as its checksum is still reme
   expect(history.compare(LOG_START)).toBe("unknown");
 });
 
-test("lease log positions from before a snapshot cannot be verified", () => {
+test("positions in the lease log from before a snapshot cannot be checked for divergence", () => {
   const [history, fresh] = [new MarkHistory(), new MarkHistory()];
   const mark = { epoch: 1, count: 5, digest: 9 };
   history.load(mark);
@@ -72,7 +72,7 @@ test("resetting the lease log ends the sessions that were opened before the rese
   expect(ended()).toEqual([false, true, false]);
 });
 
-test("after data loss, the lease log is trusted again only once its epoch and tokens have caught up", () => {
+test("after data loss, a node trusts the lease log again only once its epoch and fencing tokens exceed the lost ones", () => {
   const losses = new LogLossTracker(new SeededRandom("a"), 100);
   expect(losses.trusts(readerAt(0), 0)).toBe(true);
   losses.markLost(readerAt(5, { highestToken: 50 }));
@@ -86,7 +86,7 @@ test("after data loss, the lease log is trusted again only once its epoch and to
   expect(losses.trusts(readerAt(6, { highestToken: 51 }), 50)).toBe(false);
 });
 
-test("a report of lease log data loss uses an epoch above all known epochs", () => {
+test("a node that reports data loss in the lease log picks an epoch above all that it has seen", () => {
   const losses = new LogLossTracker(new SeededRandom("a"), 100);
   const note = (reader: LogReader, nowMs: number) => {
     const lost = losses.lostNote(reader, nowMs);

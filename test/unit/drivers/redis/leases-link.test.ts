@@ -167,7 +167,7 @@ test.each([
   [{ SCRIPT: new Error("NOPERM") }, "does not allow a command"],
   [{ EVAL: new Error("ERR unknown command") }, "does not allow a command"],
   [{ EVAL: 0 }, "cannot use INFO"],
-])("the handshake refuses a Redis server that answers %o", async (answers, warning) => {
+])("the lease driver refuses a Redis server whose setup command fails: %o", async (answers, warning) => {
   const { accept, events, warnings } = open(3, "redis://:secret@127.0.0.1:700N/2");
   await accept(0, answers);
   expect([events, warnings]).toEqual([[], [expect.stringContaining(warning)]]);

@@ -54,7 +54,7 @@ describe("addresses", () => {
     ["a b", "host"],
     ["unix:/tmp/s", "Unix socket"],
     ["/tmp/redis.sock?db=2", "Unix socket"],
-  ])("the Redis address %j is rejected with a reason", (text, why) => {
+  ])("the malformed Redis address %j is rejected with a reason", (text, why) => {
     expect(parseRedisAddress(text)).toBeUndefined();
     expect(refusalOf(text).message).toContain(why);
   });
@@ -78,31 +78,31 @@ describe("options", () => {
     [["a", 7, "b"], "redisLeases.servers[1]", /must be a string/],
     ["redis://h:port", "redisLeases.servers[0]", /The port must be a number/],
     ["redis://:s3c%ret@h", "redisLeases.servers[0]", /percent sign/],
-  ])("redisLeases rejects the servers %j", (servers, path, message) => {
+  ])("the Redis lease driver rejects the invalid server list %j", (servers, path, message) => {
     const error = refusalOf(servers);
     expect(error.path).toBe(path);
     expect(error.message).toMatch(message);
     expect(`${error.message} ${JSON.stringify(error)}`).not.toContain("s3c");
   });
 
-  test.each<[unknown, string]>([
-    [{ ttlMs: 49 }, "leases.ttlMs"],
-    [{ ttlMs: 600_001 }, "leases.ttlMs"],
-    [{ ttlMs: 1_000.5 }, "redisLeases.ttlMs"],
-    [{ ttlMs: "1000" }, "redisLeases.ttlMs"],
-    [{ clockRateBound: 0.21 }, "leases.clockRateBound"],
-    [{ clockRateBound: Number.NaN }, "redisLeases.clockRateBound"],
-    [{ serverStepMs: -1 }, "leases.serverStepMs"],
-    [{ ttlMs: 500 }, "leases.serverStepMs"],
-    [{ namespace: "" }, "redisLeases.namespace"],
-    [{ namespace: "a:b" }, "redisLeases.namespace"],
-    [{ namespace: "a}b" }, "redisLeases.namespace"],
-    [{ namespace: "a".repeat(65) }, "redisLeases.namespace"],
-    [{ tls: true }, "redisLeases.tls"],
-    [{ tls: {} }, "redisLeases.tls"],
-    [{ ttl: 1_000 }, "redisLeases.ttl"],
-    [null, "redisLeases"],
-  ])("redisLeases rejects the options %j", (options, path) => {
+  test.each<[string, unknown, string]>([
+    ["a TTL below the minimum", { ttlMs: 49 }, "leases.ttlMs"],
+    ["a TTL above the maximum", { ttlMs: 600_001 }, "leases.ttlMs"],
+    ["a fractional TTL", { ttlMs: 1_000.5 }, "redisLeases.ttlMs"],
+    ["a TTL given as a string", { ttlMs: "1000" }, "redisLeases.ttlMs"],
+    ["a clock drift bound above the maximum", { clockRateBound: 0.21 }, "leases.clockRateBound"],
+    ["a clock drift bound of NaN", { clockRateBound: Number.NaN }, "redisLeases.clockRateBound"],
+    ["a negative tolerance for clock jumps", { serverStepMs: -1 }, "leases.serverStepMs"],
+    ["a TTL too short for the tolerated clock jump", { ttlMs: 500 }, "leases.serverStepMs"],
+    ["an empty namespace", { namespace: "" }, "redisLeases.namespace"],
+    ["a namespace with a colon", { namespace: "a:b" }, "redisLeases.namespace"],
+    ["a namespace with a brace", { namespace: "a}b" }, "redisLeases.namespace"],
+    ["an overlong namespace", { namespace: "a".repeat(65) }, "redisLeases.namespace"],
+    ["a TLS setting of true", { tls: true }, "redisLeases.tls"],
+    ["TLS settings without a TLS URL", { tls: {} }, "redisLeases.tls"],
+    ["an unknown option", { ttl: 1_000 }, "redisLeases.ttl"],
+    ["being null", null, "redisLeases"],
+  ])("the Redis lease driver's options are rejected for %s", (_label, options, path) => {
     expect(refusalOf("a", options).path).toBe(path);
   });
 });
@@ -149,17 +149,25 @@ describe("checks of the INFO reply", () => {
   });
 
   test.each([
-    [{ redis_version: "5.0.14" }, "The server runs Redis 5.0.14. Upgrade it to 6.0 or later."],
-    [{ redis_version: undefined }, "Upgrade it to 6.0"],
-    [{ redis_mode: "sentinel" }, "Use the server that it watches"],
-    [{ redis_mode: undefined, server_mode: "sentinel" }, "Use the server that it watches"],
-    [{ redis_mode: "cluster" }, "cluster-enabled no"],
-    [{ cluster_enabled: "1" }, "cluster-enabled no"],
-    [{ role: "slave" }, "REPLICAOF NO ONE"],
-    [{ maxmemory_policy: "volatile-lru" }, "maxmemory-policy is volatile-lru"],
-    [{ run_id: undefined }, "has no run_id"],
-    [{ loading: "1" }, "still loading its data"],
-  ])("a Redis server whose INFO reply has %j is refused", (fields, message) => {
+    [
+      "is older than version 6",
+      { redis_version: "5.0.14" },
+      "The server runs Redis 5.0.14. Upgrade it to 6.0 or later.",
+    ],
+    ["reports no version", { redis_version: undefined }, "Upgrade it to 6.0"],
+    ["is a Sentinel", { redis_mode: "sentinel" }, "Use the server that it watches"],
+    [
+      "reports Sentinel mode in its server_mode field",
+      { redis_mode: undefined, server_mode: "sentinel" },
+      "Use the server that it watches",
+    ],
+    ["reports cluster mode", { redis_mode: "cluster" }, "cluster-enabled no"],
+    ["has clustering enabled", { cluster_enabled: "1" }, "cluster-enabled no"],
+    ["is a replica", { role: "slave" }, "REPLICAOF NO ONE"],
+    ["may evict keys", { maxmemory_policy: "volatile-lru" }, "maxmemory-policy is volatile-lru"],
+    ["reports no run id", { run_id: undefined }, "has no run_id"],
+    ["is still loading its data", { loading: "1" }, "still loading its data"],
+  ])("the lease driver refuses a Redis server that %s", (_label, fields, message) => {
     expect(checkFields(fields)).toEqual({ kind: "refused", message: expect.stringContaining(message) });
   });
 });

@@ -9,7 +9,7 @@ const double = (value: number) => Buffer.from(Float64Array.of(value).buffer).toS
 const packed = (request: Parameters<typeof argumentsOf>[0]) =>
   Buffer.from(argumentsOf(request, "")[2] as Uint8Array).toString("hex");
 
-test("lease requests without items are encoded as plain Redis arguments", () => {
+test("lease requests that name no leases are encoded as plain Redis arguments", () => {
   const recover = { kind: "recover", guard: "g", floor: 7 } as const;
   expect(argumentsOf({ ...recover, first: true }, "c")).toEqual(["g", 7, 1, "c"]);
   expect(argumentsOf({ ...recover, first: false }, "c")).toEqual(["g", 7, 0, "c"]);
@@ -17,7 +17,7 @@ test("lease requests without items are encoded as plain Redis arguments", () => 
   expect(argumentsOf({ kind: "read", names: ["x", "y"] }, "c")).toEqual(["x", "y"]);
 });
 
-test("lease request items are packed in the format that the Lua script reads", () => {
+test("a batch of lease requests is encoded in the format that the Redis Lua script reads", () => {
   const valued = `${NAME_AND_CLAIM}${double(5)}01000000ff`;
   const acquire = [undefined, 0].map((ticket) => ({ ...item, proposal: 5, ticket }));
   const release = [true, false].map((leave) => ({ name: "é", claim: 12, leave }));
@@ -31,7 +31,7 @@ test("a long name of three-byte characters is packed without truncation", () => 
   expect(packed({ kind: "release", ...from, items })).toBe(`2c010000${"e282ac".repeat(100)}013101`);
 });
 
-test("a Redis reply that holds only a count is decoded as the default result for each lease", () => {
+test("a Redis reply that is only a count is decoded as the default result for each lease in the batch", () => {
   const acquire = { kind: "acquire", ...from, items: [{ ...item, proposal: 5, ticket: 0 }] } as const;
   const confirm = { kind: "confirm", ...from, items: [{ ...item, token: 5 }] } as const;
   const release = { kind: "release", ...from, items: [{ ...item, leave: true }] } as const;

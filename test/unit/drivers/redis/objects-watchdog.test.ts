@@ -56,7 +56,7 @@ function watch(isShared: boolean, connection = fakeConnection(), client: object 
 test.each([
   ["the store's own connection after one timeout", false, TIMEOUT_MS],
   ["a user-supplied connection after two timeouts", true, 2 * TIMEOUT_MS],
-])("the Redis watchdog closes %s of silence", (_, isShared, limitMs) => {
+])("the Redis object store closes %s without a reply", (_, isShared, limitMs) => {
   const { isClosedAfter, send } = watch(isShared);
   send();
   expect([isClosedAfter(FIRST_CHECK_MS + limitMs - 1), isClosedAfter(1)]).toEqual([false, true]);
@@ -91,7 +91,7 @@ test("an idle Redis connection has no watchdog timer until its next request", ()
   expect([isClosedAfter(FIRST_CHECK_MS + TIMEOUT_MS - 1), isClosedAfter(1)]).toEqual([false, true]);
 });
 
-test("the timeout of a large Redis write starts once the previous request has left the queue", () => {
+test("the timeout of a large Redis write starts only when the previous request has finished", () => {
   const { clock, isClosedAfter, queue, send } = watch(false);
   send();
   send([OUR_KEY, Buffer.alloc(65_536)], 5_000);

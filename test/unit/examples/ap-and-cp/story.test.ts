@@ -19,7 +19,7 @@ test("consecutive numbers are formatted as a range", () => {
   expect(numbered([7])).toBe("number 7");
 });
 
-test("the AP/CP example's report mentions a pause longer than its job's normal interval", () => {
+test("the AP/CP example's report mentions when its periodic job paused for longer than usual", () => {
   expect(stallNote([AVAILABLE, STRICT])).toBeUndefined();
   expect(stallNote([AVAILABLE, { ...STRICT, stallMs: 1_234 }])).toContain("paused for up to 1,234 ms");
 });

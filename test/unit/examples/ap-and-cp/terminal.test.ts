@@ -7,7 +7,7 @@ import { AVAILABLE, STRICT } from "./timelines.ts";
 const PLAIN = { columns: 68, colour: false };
 
 describe("the terminal timeline", () => {
-  test("the terminal timeline marks the time when two nodes held the lock with an X", () => {
+  test("the example's terminal timeline marks the time when two nodes held the lock with an X", () => {
     expect(drawTimeline(AVAILABLE, PLAIN)).toEqual([
       "Available names (node.names): both sides go on",
       "",
@@ -29,7 +29,7 @@ describe("the terminal timeline", () => {
     ]);
   });
 
-  test("the terminal timeline shows even the shortest gap between two lock holders", () => {
+  test("the example's terminal timeline shows even the shortest gap between two lock holders", () => {
     expect(drawTimeline(STRICT, PLAIN)).toEqual([
       "Strict names (node.strictNames): the majority goes on, alone",
       "",
@@ -51,21 +51,21 @@ describe("the terminal timeline", () => {
     ]);
   });
 
-  test("a fencing token label never hides an overlap in the terminal timeline", () => {
+  test("in the example's terminal timeline, a label never hides a period with two lock holders", () => {
     const holdings = STRICT.holdings.map((each) => ({ ...each, toMs: 10_000 }));
     const lanes = drawTimeline({ ...STRICT, holdings }, PLAIN);
     expect(lanes[4]).toBe(`west-2            ┆         ${"X".repeat(30)}`);
     expect(lanes[6]).toBe(`east-1       ${"█".repeat(15)}${"X".repeat(30)}`);
   });
 
-  test("the coloured terminal timeline has the same text, with overlaps in red", () => {
+  test("the example's coloured terminal timeline has the same text, with overlaps in red", () => {
     const coloured = drawTimeline(AVAILABLE, { ...PLAIN, colour: true });
     expect(coloured.join("\n")).toContain("\u001b[31mXXXXXXXXXXXXX\u001b[39m");
     const stripped = coloured.map((line) => stripVTControlCharacters(line).trimEnd());
     expect(stripped).toEqual(drawTimeline(AVAILABLE, PLAIN));
   });
 
-  test.each([60, 80, 120])("the terminal timeline fits within %d columns", (columns) => {
+  test.each([60, 80, 120])("the example's terminal timeline fits within %d columns", (columns) => {
     for (const timeline of [AVAILABLE, STRICT]) {
       const lanes = drawTimeline(timeline, { columns, colour: false }).slice(2, 10);
       expect(lanes).toHaveLength(8);
@@ -73,7 +73,7 @@ describe("the terminal timeline", () => {
     }
   });
 
-  test("the terminal timeline ends with a table of measurements", () => {
+  test("the example's terminal timeline ends with a table of measurements", () => {
     expect(drawComparison([AVAILABLE, STRICT])).toEqual([
       "                                 available names           strict names",
       "two ran at once                  2,500 ms                  0 ms",

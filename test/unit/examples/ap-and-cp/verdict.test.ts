@@ -9,34 +9,55 @@ describe("the check of a round", () => {
   });
 
   const [east, west] = STRICT.holdings as [Timeline["holdings"][number], Timeline["holdings"][number]];
-  test.each<[string, readonly Timeline[]]>([
-    ["nothing was recorded of available names", [STRICT]],
-    ["nothing was recorded of strict names", [AVAILABLE]],
-    ["available names: two never ran at once", [{ ...AVAILABLE, holdings: STRICT.holdings }, STRICT]],
+  test.each<[string, string, readonly Timeline[]]>([
+    ["AP mode recorded nothing", "nothing was recorded of available names", [STRICT]],
+    ["CP mode recorded nothing", "nothing was recorded of strict names", [AVAILABLE]],
     [
+      "AP mode never had two lock holders at once",
+      "available names: two never ran at once",
+      [{ ...AVAILABLE, holdings: STRICT.holdings }, STRICT],
+    ],
+    [
+      "AP mode had no lock holder on one side of the partition",
       "available names: nobody ran in the west during the partition",
       [{ ...AVAILABLE, holdings: [{ ...east, toMs: 10_000 }] }, STRICT],
     ],
-    ["available names: the resolver ran 0 times, not once", [{ ...AVAILABLE, decisions: [] }, STRICT]],
     [
+      "AP mode never resolved its conflict",
+      "available names: the resolver ran 0 times, not once",
+      [{ ...AVAILABLE, decisions: [] }, STRICT],
+    ],
+    [
+      "AP mode ended with two lock holders",
       "available names: 2 ran at the end, not one",
       [{ ...AVAILABLE, holdings: AVAILABLE.holdings.map((each) => ({ ...each, toMs: 10_000 })) }, STRICT],
     ],
     [
+      "CP mode had two lock holders at once",
       "strict names: two ran at once",
       [AVAILABLE, { ...STRICT, holdings: [{ ...east, toMs: west.fromMs + 0.001 }, west] }],
     ],
-    ["strict names: nobody ran before the cut", [AVAILABLE, { ...STRICT, holdings: [west] }]],
     [
+      "CP mode had no lock holder before the partition",
+      "strict names: nobody ran before the cut",
+      [AVAILABLE, { ...STRICT, holdings: [west] }],
+    ],
+    [
+      "CP mode had no lock holder on the majority side",
       "strict names: nobody ran in the west, which has the majority, during the partition",
       [AVAILABLE, { ...STRICT, holdings: [east, { ...west, fromMs: 6_000 }] }],
     ],
     [
+      "CP mode reused a fencing token",
       "strict names: the tokens do not rise: 1795259806252000, 1795259806252000",
       [AVAILABLE, { ...STRICT, holdings: [east, { ...west, token: east.token ?? "" }] }],
     ],
-    ["strict names: nobody ran before the cut", [AVAILABLE, { ...STRICT, holdings: [] }]],
-  ])("the AP/CP example's self-check reports the problem: %s", (sentence, timelines) => {
+    [
+      "CP mode never had a lock holder",
+      "strict names: nobody ran before the cut",
+      [AVAILABLE, { ...STRICT, holdings: [] }],
+    ],
+  ])("the AP/CP example's self-check reports a run in which %s", (_label, sentence, timelines) => {
     expect(shortcomings(timelines)).toContain(sentence);
   });
 });

@@ -39,7 +39,7 @@ test.each<[string[], string]>([
   expect(read).toThrow(USAGE);
 });
 
-test("the pub-sub example builds a shell-quoted restart command, unless its port is random", () => {
+test("the pub-sub example prints a shell-quoted command to restart it, unless its port is random", () => {
   expect(commandFor(DEFAULTS, 2)).toBe("npm run example:pubsub -- --only 2");
   expect(commandFor({ ...DEFAULTS, port: 0 }, 2)).toBeUndefined();
   const all = { port: 5000, host: "0.0.0.0", busPort: 5100, cluster: "ann's", only: undefined };

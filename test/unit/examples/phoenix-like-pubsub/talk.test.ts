@@ -57,7 +57,7 @@ test("a visitor's new presence entry gets a higher revision than their existing 
 });
 
 test.each([null, 7, {}, { name: "Ann", rating: 11 }])(
-  "a visitor's join with %j is refused",
+  "the demo app refuses a visitor who joins with the invalid payload %j",
   async (params) => {
     expect([(await join(params)).reply, metas()]).toMatchObject([{ status: "error" }, []]);
   },
@@ -82,7 +82,7 @@ test.each<[string, unknown]>([
   ["rename", { name: 7 }],
   ["emoji", { emoji: "<script>" }],
   ["emoji", {}],
-])("the event %s with the payload %j is refused", async (event, input) => {
+])('the demo app refuses a "%s" event with the invalid payload %j', async (event, input) => {
   expect(await (await join()).push(event, input)).toMatchObject({ response: { code: "INVALID_ARGUMENT" } });
   expect(metas()).toMatchObject([{ revision: 1 }]);
 });

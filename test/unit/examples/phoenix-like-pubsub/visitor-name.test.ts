@@ -23,6 +23,6 @@ test.each([
   ["x".repeat(25), "at most 24 characters"],
   ["\ud800", "well-formed text"],
   [7, ""],
-])("the visitor name %j is rejected", (given, why) => {
+])("the demo app rejects the invalid visitor name %j", (given, why) => {
   expect(VisitorName.safeParse(given).error?.issues[0]?.message).toContain(why);
 });

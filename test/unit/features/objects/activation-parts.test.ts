@@ -34,7 +34,7 @@ function trackSaves() {
   return { change, outcomes, tracker };
 }
 
-test("a confirmed save acknowledges only the changes that it contains", () => {
+test("when the store confirms a save, only the changes included in that save are acknowledged", () => {
   const { outcomes, tracker } = trackSaves();
   expect(tracker.begin()).toBeUndefined();
   tracker.confirm();
@@ -45,19 +45,16 @@ test("a confirmed save acknowledges only the changes that it contains", () => {
 });
 
 test.each([
-  [true, false, "unsaved"],
-  [true, true, "unknown"],
-  [false, false, "unknown"],
-])(
-  "an abandoned state save (refused: %s, retried: %s) reports the outcome %s",
-  (isRefused, isRetried, outcome) => {
-    const { change, outcomes, tracker } = trackSaves();
-    if (isRetried) tracker.recordRetry();
-    tracker.abandon(isRefused);
-    change();
-    expect([outcomes, tracker.begin()]).toEqual([[outcome, "unsaved", "unsaved"], undefined]);
-  },
-);
+  ["after the store refused it is reported as not saved", true, false, "unsaved"],
+  ["after the store refused its retry has an unknown outcome", true, true, "unknown"],
+  ["without a refusal from the store has an unknown outcome", false, false, "unknown"],
+])("a state save that is abandoned %s", (_label, isRefused, isRetried, outcome) => {
+  const { change, outcomes, tracker } = trackSaves();
+  if (isRetried) tracker.recordRetry();
+  tracker.abandon(isRefused);
+  change();
+  expect([outcomes, tracker.begin()]).toEqual([[outcome, "unsaved", "unsaved"], undefined]);
+});
 
 function setUpAlarm() {
   const clock = new VirtualClock();
@@ -82,7 +79,7 @@ test("an alarm beyond the maximum timer delay fires on time, and a replaced alar
   expect(rung).toHaveLength(1);
 });
 
-test("an alarm counts as imminent when it is due in under 40 s", () => {
+test("an object's alarm is classified as due soon when less than 40 s remain", () => {
   const { clock, startMs } = setUpAlarm();
   const times = [startMs + 39_999, startMs + 40_000, undefined];
   expect(times.map((atMs) => isNear(clock, atMs))).toEqual([true, false, false]);
@@ -114,7 +111,7 @@ test("the alarm backoff doubles after each failed onAlarm, and resets on success
   expect(pauseAfterFailure()).toBe(2_000);
 });
 
-test("a long-poll read is answered exactly once: on replacement, timeout, save or stop", () => {
+test("a request waiting for an object to change is answered exactly once, whether by a save, timeout, stop or newer request", () => {
   const clock = new VirtualClock();
   const activation = {
     id: { type: "t", key: "k", shard: 7 },
@@ -146,7 +143,7 @@ test("a long-poll read is answered exactly once: on replacement, timeout, save o
   expect([replies, reads.size, clock.pending]).toEqual([["read", [NOT_OWNER, 7], [NOT_OWNER, 7]], 0, 0]);
 });
 
-test("an object's state versions are ordered by owner generation, then by save count", () => {
+test("an object's state versions are ordered first by ownership epoch, then by number of saves", () => {
   const others: Version[] = [
     [1, 5, 2n],
     [1, 6, 2n],

@@ -42,7 +42,7 @@ async function setUp(seed: string) {
   };
 }
 
-test("a host reloads its objects when a client node returns from the other side of a partition", async () => {
+test("a node reloads its objects from the store when a client-only node returns after a partition", async () => {
   const { changeOnBAndDrain, expectChangesOnA, shells } = await setUp("bystander");
   shells.network.partition([["a"], ["b", "c"]]);
   await shells.run(13_000);
@@ -56,7 +56,7 @@ test.each([
   ["before", 13_000, 3_000],
   ["after", 3_000, 13_000],
 ])(
-  "a host reloads its objects if another host goes down %s it reconnects to the bus",
+  "a node reloads its objects from the store if a peer goes down just %s its own reconnect",
   async (_, awayMs, backMs) => {
     const { c, changeOnBAndDrain, expectChangesOnA, shells } = await setUp("cut off");
     await shells.until(c.stop());
@@ -69,7 +69,7 @@ test.each([
   },
 );
 
-test("hosts do not reload their objects after events that do not indicate a network partition", async () => {
+test("nodes do not reload their objects after events that do not indicate a network partition", async () => {
   const { shells, stopped } = await setUp("crash");
   shells.network.disconnect("a");
   shells.network.reconnect("a");

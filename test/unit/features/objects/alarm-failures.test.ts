@@ -43,7 +43,7 @@ test.each(["throws", "crashes"])(
   },
 );
 
-test("an alarm that onAlarm sets and saves is kept even if onAlarm then throws", async () => {
+test("a new alarm that an alarm handler sets and saves is kept even if the handler then throws", async () => {
   const { nodes, shells, store } = await startCluster("replaced", "a");
   let rings = 0;
   const Bell = define({
@@ -73,7 +73,7 @@ async function withStoredAlarm(seed: string) {
 }
 
 test.each(["onStart", "upgrade"])(
-  "an object that starts for an alarm is retried soon if %s throws",
+  "starting an object to run its alarm is retried soon if its %s hook throws",
   async (hook) => {
     const { b, shells, store } = await withStoredAlarm(hook);
     let tries = 0;
@@ -93,7 +93,7 @@ test.each(["onStart", "upgrade"])(
   },
 );
 
-test("a stored alarm without an onAlarm handler is logged and kept, and its object can deactivate", async () => {
+test("a stored alarm of an object without an alarm handler is logged and kept, and the object can still unload", async () => {
   const { b, shells, store } = await withStoredAlarm("no onAlarm");
   const host = b.host(define({ idleMs: 500, calls: { go: (self) => self.alarmMs } }), { store });
   expect(await shells.until(b.call({ object: "bell", key: "k" }, { call: "go" }))).toBeTypeOf("number");
@@ -110,7 +110,7 @@ test("a stored alarm without an onAlarm handler is logged and kept, and its obje
   await shells.eventually(() => hasRung, 3_000);
 });
 
-test("an alarm fires on time while its shard waits to move to a new host", async () => {
+test("an alarm fires on time while its shard waits to move to a new node", async () => {
   const { b, shells, store } = await withStoredAlarm("waits to move");
   const c = await shells.start("c");
   let hasRung = false;
@@ -139,7 +139,7 @@ test("alarm failures of one object type do not suppress log entries of another t
   expect(shells.log).toMatchObject([{ details: { object: "one" } }, { details: { object: "two" } }]);
 });
 
-test("a host that started during a network partition finds the alarms set on the other side", async () => {
+test("a hosting node that started during a network partition finds the alarms set on the other side", async () => {
   const { nodes, shells, store } = await startCluster("born in a split", "a", "b");
   const [a, b] = nodes;
   const rung: unknown[] = [];

@@ -58,7 +58,7 @@ function start(due: (shard: number) => unknown, dueShards?: () => unknown) {
   return { search, seen, shells };
 }
 
-test("the alarm search scans all shards within 2 s if the store cannot list shards with due alarms", async () => {
+test("polling for due alarms scans all shards within 2 s if the store cannot list the shards that have any", async () => {
   const { seen, shells } = start(oneAlarm);
   await shells.run(2_000);
   expect(seen.woken.size).toBe(SHARDS);
@@ -66,7 +66,7 @@ test("the alarm search scans all shards within 2 s if the store cannot list shar
   expect(seen).toMatchObject({ requests: SHARDS, mostRunning: 64, errors: [] });
 });
 
-test("the alarm search reads only the shards that the store lists as having due alarms", async () => {
+test("polling for due alarms reads only the shards that the store lists as having any", async () => {
   const { search, seen, shells } = start(oneAlarm, () => [3, 700]);
   await shells.run(20_000);
   expect(seen).toMatchObject({ requests: 3, woken: new Set([3, 700]) });
@@ -78,34 +78,40 @@ test("the alarm search reads only the shards that the store lists as having due 
 test.each([
   ["fails", refuse],
   ["is malformed", () => ["3"]],
-])("the alarm search reads every shard if the store's dueShards() %s", async (_, dueShards) => {
-  const { seen, shells } = start(oneAlarm, dueShards);
-  await shells.run(2_200);
-  expect(seen.woken.size).toBe(SHARDS);
-  expect(seen.errors).toHaveLength(1);
-});
+])(
+  "polling for due alarms reads every shard if the store's list of shards with due alarms %s",
+  async (_, dueShards) => {
+    const { seen, shells } = start(oneAlarm, dueShards);
+    await shells.run(2_200);
+    expect(seen.woken.size).toBe(SHARDS);
+    expect(seen.errors).toHaveLength(1);
+  },
+);
 
 test.each([
   ["fail", refuse],
   ["hang", () => NEVER],
   ["have malformed replies", () => undefined],
   ["have malformed entries", () => [{ id: "a" }]],
-])("the alarm search retries shards that %s, without delaying other shards", async (_, reply) => {
-  const damaged = new Set([0, 1, 500, 1_023]);
-  const { seen, shells } = start((shard) => (damaged.has(shard) ? reply() : oneAlarm(shard)));
-  await shells.run(2_200);
-  expect(seen.woken.size).toBe(SHARDS - damaged.size);
-  damaged.clear();
-  await shells.run(6_000);
-  expect(seen.woken.size).toBe(SHARDS);
-  expect(seen.errors).toHaveLength(1);
-});
+])(
+  "polling for due alarms retries store reads that %s, without delaying other shards' alarms",
+  async (_, reply) => {
+    const damaged = new Set([0, 1, 500, 1_023]);
+    const { seen, shells } = start((shard) => (damaged.has(shard) ? reply() : oneAlarm(shard)));
+    await shells.run(2_200);
+    expect(seen.woken.size).toBe(SHARDS - damaged.size);
+    damaged.clear();
+    await shells.run(6_000);
+    expect(seen.woken.size).toBe(SHARDS);
+    expect(seen.errors).toHaveLength(1);
+  },
+);
 
 test.each([
   ["refuses", refuse],
   ["hangs", () => NEVER],
 ])(
-  "the alarm search sends a store that %s about one request a second, and warns twice a minute",
+  "polling for due alarms sends about one request a second to a store that %s, and warns twice a minute",
   async (_, reply) => {
     let isDown = true;
     const { seen, shells } = start((shard) => (isDown ? reply() : oneAlarm(shard)));
@@ -118,7 +124,7 @@ test.each([
   },
 );
 
-test("the alarm search lets the host check for a network partition every second", async () => {
+test("the loop that polls for due alarms also checks for a network partition every second", async () => {
   const { seen, shells } = start(oneAlarm, () => [3]);
   await shells.run(30_500);
   expect(seen).toMatchObject({ polls: 30, requests: 2 });

@@ -24,7 +24,7 @@ function setUp() {
   return { clock, memory, refuseLast, started, starts };
 }
 
-test("at most 256 objects load for their alarms at once, and the rest are queued", () => {
+test("at most 256 objects are loaded at once to run their due alarms, and the rest are queued", () => {
   const { refuseLast, started, starts } = setUp();
   starts.start(idOf("of another host", 0));
   for (let key = 0; key < 260; key += 1) starts.start(idOf(`${key}`));
@@ -36,7 +36,7 @@ test("at most 256 objects load for their alarms at once, and the rest are queued
   expect(started.slice(256)).toEqual(["257", "258"]);
 });
 
-test("a failed object start for an alarm is retried with exponential backoff", () => {
+test("starting an object to run its alarm is retried with exponential backoff", () => {
   const { clock, refuseLast, started, starts } = setUp();
   starts.start(idOf("x"));
   for (const [tries, ms] of [500, 1_000, 2_000].entries()) {

@@ -135,7 +135,7 @@ test("a failed alarm keeps its retry time even if other calls throw meanwhile", 
   expect(rings).toBe(1);
 });
 
-test("an alarm still fires when it is queued behind a call that ends its object", async () => {
+test("an object's alarm still fires when it is queued behind a call that stops the object", async () => {
   const { nodes, shells, store } = await startCluster("an end before an alarm", "a");
   const [a] = nodes;
   const rings: string[] = [];
@@ -156,7 +156,7 @@ test("an alarm still fires when it is queued behind a call that ends its object"
   expect(rings).toEqual(["x"]);
 });
 
-test("an alarm set during a network split fires even if the other side keeps the object", async () => {
+test("an alarm set during a partition fires even if the other side ends up owning the object", async () => {
   const { nodes, shells, store } = await startCluster("split alarms", "a", "b", "c");
   const [a, b] = nodes;
   const rings: string[] = [];

@@ -10,21 +10,21 @@ const valid = { state: () => 0, calls: { run }, reads: { look: run } };
 const Box = defineObject("box", valid);
 const refusing = (path: string) => expect.objectContaining({ code: "INVALID_ARGUMENT", path });
 
-test.each<[string, object]>([
-  ["state", { state: undefined }],
-  ["calls", { calls: null }],
-  ["strict", { strict: 1 }],
-  ["onstart", { onstart: run }],
-  ["version", { version: 0 }],
-  ["version", { version: 1.5 }],
-  ["idleMs", { idleMs: 0 }],
-  ["idleMs", { idleMs: Number.NaN }],
-  ["calls.run", { calls: { run: 1 } }],
-  ["reads.look", { reads: { look: 1 } }],
-  ["reads.run", { reads: { run } }],
+test.each<[string, string, object]>([
+  ["no initial state", "state", { state: undefined }],
+  ["null as its methods", "calls", { calls: null }],
+  ["a number for a boolean option", "strict", { strict: 1 }],
+  ["a misspelled hook name", "onstart", { onstart: run }],
+  ["version 0", "version", { version: 0 }],
+  ["a fractional version", "version", { version: 1.5 }],
+  ["an idle timeout of 0", "idleMs", { idleMs: 0 }],
+  ["an idle timeout of NaN", "idleMs", { idleMs: Number.NaN }],
+  ["a method that is not a function", "calls.run", { calls: { run: 1 } }],
+  ["a read-only method that is not a function", "reads.look", { reads: { look: 1 } }],
+  ["a read-only and a mutating method of the same name", "reads.run", { reads: { run } }],
   // biome-ignore lint/suspicious/noThenProperty: this is the mistake under test
-  ["calls.then", { calls: { then: run } }],
-])("an object definition with an invalid %s is rejected (%#)", (path, parts) => {
+  ['a method named "then"', "calls.then", { calls: { then: run } }],
+])("an object type definition is rejected if it has %s", (_label, path, parts) => {
   expect(() => defineObject("box", { ...valid, ...parts })).toThrow(refusing(`definition.${path}`));
 });
 

@@ -67,7 +67,7 @@ test("the newest call result is cached for retries regardless of its size", asyn
   expect((dropped as unknown[]).slice(0, 3)).toEqual(["add one", new Uint8Array(), true]);
 });
 
-test("a stored record with too many cached results loads fully, and shrinks at the next save", async () => {
+test("a stored object with too many cached call results loads fully, and drops the excess at its next save", async () => {
   const answers = ["a", "b", "c"].map((id) => [`add ${id}`, pack(id.repeat(10_000))]);
   const record = { version: 1, state: pack([pack({ count: 3 }), answers]) };
   const store: ObjectStore = {

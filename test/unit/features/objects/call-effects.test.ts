@@ -112,7 +112,7 @@ test("an object's context rejects invalid arguments, and any change after the ca
   }
 });
 
-test("an object that has deleted its state cannot restore it with a second end() or from onStop", async () => {
+test("an object that has deleted its state cannot bring it back while it is stopping", async () => {
   const reasons: string[] = [];
   const { run, shells, stored } = await setUp("forget", {
     onStop(self, why) {
@@ -184,7 +184,7 @@ test("a failed self.save() rejects with its caller's stack", async () => {
   expect(stack).toContain("usersCall");
 });
 
-test("a call has an unknown outcome if the store rejects the retry of its save", async () => {
+test("a call has an unknown outcome if the object store rejects the retry of its save", async () => {
   const { a, begin, id, look, run, shells, store } = await setUp("refused retry");
   await run(set("one"));
   store.loseAnswers();
@@ -255,7 +255,7 @@ test("object statistics include lifecycle hooks and the arguments of queued call
   expect(Object.values(stats()?.methods["onAlarm"]?.failures ?? {})).toEqual([1]);
 });
 
-test("onStart and onAlarm are deferred until a call repairs a state that fails the schema", async () => {
+test("an object's start and alarm hooks are postponed until a call repairs its invalid stored state", async () => {
   const hooks: unknown[] = [];
   const onAlarm: Step = (self) => hooks.push(`onAlarm ${self.state}`);
   const { look, redeploy, run, shells } = await setUp("repair", { onAlarm });
@@ -272,7 +272,7 @@ test("onStart and onAlarm are deferred until a call repairs a state that fails t
   expect([hooks, await look()]).toEqual([["onStart 1", "onAlarm 1"], { resolved: 1 }]);
 });
 
-test("an object keeps its repaired state even if its postponed onStart hook then throws", async () => {
+test("an object whose invalid state was repaired keeps the repair even if its start hook then throws", async () => {
   const { a, look, redeploy, run, shells } = await setUp("repair fails");
   await run(set("text"));
   await redeploy({ schema: z.number(), onStart: thenThrow(() => undefined) });
@@ -286,7 +286,7 @@ test("an object keeps its repaired state even if its postponed onStart hook then
   expect(await look()).toEqual({ resolved: 1 });
 });
 
-test("a stored state of an older version without upgrade() fails the call and is kept", async () => {
+test("calling an object with an old state version and no upgrade function fails, and leaves the state unchanged", async () => {
   const { look, redeploy, run, stored } = await setUp("no upgrade");
   await run(set("one"));
   await redeploy({ version: 2 });
@@ -343,7 +343,7 @@ test("an object eventually stops retrying a save that its store never confirms",
   expect(a.stats().objects).toMatchObject({ saves: 1, bytes: 0 });
 });
 
-test("a schema default is saved before a read returns it, even inside a Map", async () => {
+test("a default value added by the schema is saved before a read returns it, even inside a Map", async () => {
   const { a, look, redeploy, run } = await setUp("defaults");
   await run(set(new Map([["k", {}]])));
   await redeploy({ schema: z.map(z.string(), z.object({ n: z.number().default(1) })) });
@@ -361,7 +361,7 @@ test("an object's abort signal is already aborted if it is first accessed after 
   expect(kept.map(({ signal }) => signal.aborted)).toEqual([true]);
 });
 
-test("no call runs when the store refuses to let the node claim the object", async () => {
+test("no call runs when the store denies the node ownership of the object", async () => {
   const { begin, shells, store } = await setUp("claim refused");
   const claim = store.claim.bind(store);
   store.claim = async () => "superseded";

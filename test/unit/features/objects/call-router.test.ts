@@ -49,7 +49,7 @@ function setUp(hosts: readonly object[], isUp = true) {
   return { clock, cluster, events, replies, reply, router, submit };
 }
 
-test("the number of calls queued for a shard with an unknown owner is limited to the mailbox size", () => {
+test("calls queued for a shard whose owner is unknown are limited in number", () => {
   const { clock, events, router, submit } = setUp([]);
   for (const kind of [CALL, CALL, CALL, FIND]) submit(kind);
   expect(events.splice(0)).toEqual(["failed"]);
@@ -58,9 +58,9 @@ test("the number of calls queued for a shard with an unknown owner is limited to
 });
 
 test.each([
-  [[], ["unhosted", "unused"]],
-  [[HOST], []],
-])("an idle call router is released only if its object type has no host (%#)", (hosts, expected) => {
+  ["freed if no node hosts the type", [], ["unhosted", "unused"]],
+  ["kept while a node hosts the type", [HOST], []],
+])("idle routing state for an object type is %s", (_label, hosts, expected) => {
   const { clock, events, replies, router, submit } = setUp(hosts, false);
   const call = submit();
   clock.advanceBy(10_000);
@@ -83,7 +83,7 @@ test("a call follows its first redirect at once, and later redirects only after 
   expect([replies.length, cluster.counts.sentOn]).toEqual([3, 2]);
 });
 
-test("a call that a host refused is resent after 100 ms, unless it was cancelled", async () => {
+test("a call that a hosting node refused is resent after 100 ms, unless it was cancelled", async () => {
   const { clock, cluster, replies, reply, submit } = setUp([HOST]);
   const call = submit();
   await reply([NOT_OWNER, 1]);

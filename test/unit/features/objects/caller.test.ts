@@ -22,7 +22,7 @@ import { scriptHost, startScripted, Thing } from "./scripted-host.ts";
 const SENT_BACK: HostReply = [NOT_OWNER, shardOf("thing", "x")];
 const AGE = 8;
 
-test("each kind of host reply maps to the right error code and outcome", async () => {
+test("each kind of failure reply to an object call maps to the right error code, and says if the call took effect", async () => {
   const { caller, reply } = await startScripted("outcomes");
   const cases: [HostReply, object][] = [
     [[NOT_STARTED, "why"], { code: "CALL_FAILED", cause: "why", outcome: "none" }],
@@ -47,7 +47,7 @@ test("each kind of host reply maps to the right error code and outcome", async (
   });
 });
 
-test("a retried call carries the time since its first attempt if that attempt may have been saved", async () => {
+test("a retried object call includes its age if the first attempt may have been saved", async () => {
   const { caller, host, reply } = await startScripted("age");
   const answer = caller.object(Thing, "x", { id: "1" }).run();
   for (const outcome of ["unsaved", "unknown", "unsaved"] as const) await reply([MOVED, outcome], 980);
@@ -57,7 +57,7 @@ test("a retried call carries the time since its first attempt if that attempt ma
   expect(seconds).toEqual([Number.NaN, Number.NaN, 1, 2]);
 });
 
-test("a call retried after its host went down carries the time since its first attempt", async () => {
+test("an object call that is retried after a node failure includes the time since its first attempt", async () => {
   const { a, caller, host, shells } = await startScripted("gone");
   const failure = failureOf(caller.object(Thing, "x", { id: "1" }).run());
   await shells.run(100);
@@ -71,7 +71,7 @@ test("a call retried after its host went down carries the time since its first a
   expect(await shells.until(failure)).toMatchObject({ limit: "mailbox", outcome: "unknown" });
 });
 
-test("a call that the caller marks as a retry always fails with an unknown outcome", async () => {
+test("when a call marked as a retry fails, its error always says that it may have taken effect", async () => {
   const { caller, host, reply } = await startScripted("marked");
   const failure = failureOf(caller.object(Thing, "x", { id: "1", ageMs: 7_000 }).run());
   await reply([FULL, "mailbox", 1]);
@@ -80,20 +80,17 @@ test("a call that the caller marks as a retry always fails with an unknown outco
 });
 
 test.each([
-  [[], "none"],
-  [[[MOVED, "unknown"]], "unknown"],
-] as const)(
-  "a call that is redirected after the replies %j times out with the outcome %s",
-  async (before, outcome) => {
-    const { caller, host, reply, shells } = await startScripted("sent back");
-    const failure = failureOf(caller.object(Thing, "x", { id: "1", timeoutMs: 1_000 }).run());
-    for (const answer of before) await reply(answer);
-    await shells.run(before.length === 0 ? 950 : 730);
-    host.reply(SENT_BACK);
-    expect(await shells.until(failure, 60)).toMatchObject({ code: "TIMEOUT", outcome });
-    expect([caller.stats().pendingBytes, caller.stats().objects.sentOn]).toEqual([0, 1]);
-  },
-);
+  ["reports that it had no effect", [], "none"],
+  ["reports an unknown outcome if an earlier attempt may have run", [[MOVED, "unknown"]], "unknown"],
+] as const)("a redirected object call that times out %s", async (_label, before, outcome) => {
+  const { caller, host, reply, shells } = await startScripted("sent back");
+  const failure = failureOf(caller.object(Thing, "x", { id: "1", timeoutMs: 1_000 }).run());
+  for (const answer of before) await reply(answer);
+  await shells.run(before.length === 0 ? 950 : 730);
+  host.reply(SENT_BACK);
+  expect(await shells.until(failure, 60)).toMatchObject({ code: "TIMEOUT", outcome });
+  expect([caller.stats().pendingBytes, caller.stats().objects.sentOn]).toEqual([0, 1]);
+});
 
 test("a call without a reply times out with an unknown outcome", async () => {
   const { caller, shells } = await startScripted("no reply");
@@ -122,7 +119,7 @@ test("calls stay in order when their object moves to a new owner", async () => {
   await shells.run(50);
 });
 
-test("calls that wait for a host count against pendingBytes until they end", async () => {
+test("calls waiting for a node to serve their object count against the byte limit for pending requests", async () => {
   const shells = new Shells("pending");
   const a = await shells.start("a", { limits: { pendingBytes: 2 ** 20 } });
   const [aborted, kept] = [new AbortController(), new AbortController()];
@@ -141,7 +138,7 @@ test("calls that wait for a host count against pendingBytes until they end", asy
   expect(await call(aborted)).toBe("enough");
 });
 
-test("an aborted call is not sent to a host that appears later", async () => {
+test("an aborted call is not sent to a hosting node that appears later", async () => {
   const { nodes, shells } = await startCluster("aborted", "a");
   const controller = new AbortController();
   const failure = failureOf(nodes[0].object(Thing, "x", { signal: controller.signal }).run());
@@ -152,7 +149,7 @@ test("an aborted call is not sent to a host that appears later", async () => {
   expect([await failure, host.requests]).toEqual([controller.signal.reason, []]);
 });
 
-test("stopping a node fails its calls that are waiting for a host", async () => {
+test("stopping a node fails its calls that are waiting for a hosting node", async () => {
   const { nodes, shells } = await startCluster("stop", "a");
   const failure = failureOf(nodes[0].object(Thing, "x", { timeoutMs: 60_000 }).run());
   await shells.run(10);
@@ -160,7 +157,7 @@ test("stopping a node fails its calls that are waiting for a host", async () => 
   expect(await shells.until(failure, 100)).toMatchObject({ code: "BUS_CLOSED", outcome: "none" });
 });
 
-test("the last 16 object types called without a host are reported for five minutes", async () => {
+test("diagnostics list the last 16 object types that were called but run on no node, for five minutes", async () => {
   const { nodes, shells } = await startCluster("unhosted", "a");
   const [a] = nodes;
   const miss = (type: string) =>
@@ -198,7 +195,7 @@ test("monitoring an object finds it if it is running, and never starts it", asyn
   expect((await shells.until(ended)).reason.kind).toBe("normal");
 });
 
-test("an object monitor fires if the last host leaves without replying", async () => {
+test("a monitor of an object fires if the last node that could run it leaves without replying", async () => {
   const { caller, host, shells } = await startScripted("monitor gone");
   const { down } = caller.monitor({ object: "thing", key: "x" });
   await shells.run(1_500);
@@ -236,7 +233,7 @@ test("an object handle can be printed and awaited without calling the object", a
   expect(await shells.until(plug.socket())).toBe("mine");
 });
 
-test("a caller reports to the host how many of its calls may have been redirected", async () => {
+test("to keep calls in order, a caller reports how many of its earlier calls may have been redirected", async () => {
   const { caller, host, reply, shells } = await startScripted("counts");
   const call = (timeoutMs: number) => void failureOf(caller.object(Thing, "x", { timeoutMs }).run());
   const last = () => host.requests.at(-1)?.slice(6, 8) ?? [];

@@ -12,7 +12,7 @@ import { VirtualClock } from "../../../../src/testing/virtual-clock.ts";
 const link = (pid: string, call = 1): CallLink => ["t", pid, pid as Pid, call];
 const calling = (...links: CallLink[]) => new Map(links.map((by) => [by, ["t", by[1]] as const]));
 
-test("a deadlock search continues after a failed probe, and stops after 16 steps", async () => {
+test("deadlock detection continues after a failed probe, and stops after 16 steps", async () => {
   const object = { turns: [], outgoingCalls: calling(link("a"), link("b")) };
   const probe: CycleProbe = async (_, key, { steps }) => {
     if (key === "a") throw new Error("away");

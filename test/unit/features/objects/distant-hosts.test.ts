@@ -24,9 +24,12 @@ test("a drain hands over all shards on a high-latency link", () =>
     expect(counts.filter((count) => count !== 1)).toHaveLength(0);
   }));
 
-test.each([{ isEverywhere: true }, { isEverywhere: false }])(
-  "calls from onStop hooks are served when hosts on high-latency links drain together (%o)",
-  ({ isEverywhere }) =>
+test.each([
+  ["with every type hosted on every node", { isEverywhere: true }],
+  ["with types hosted on different nodes", { isEverywhere: false }],
+])(
+  "calls from objects' stop hooks are served when distant nodes drain together, %s",
+  (_label, { isEverywhere }) =>
     run(
       async (sim, nodes) => {
         let paidOut = 0;
@@ -58,7 +61,7 @@ test.each([{ isEverywhere: true }, { isEverywhere: false }])(
     ),
 );
 
-test("messages from onStop reach high-latency hosts that are also draining", () =>
+test("messages from objects' stop hooks reach high-latency hosting nodes that are also draining", () =>
   run(
     async (sim, nodes) => {
       let received = 0;
@@ -82,7 +85,7 @@ test("messages from onStop reach high-latency hosts that are also draining", () 
     { delayMs: [480, 500] },
   ));
 
-test("overlapping refreshes keep an object watch live on a high-latency link", () =>
+test("a watcher of an object stays up to date when refresh requests overlap on a high-latency link", () =>
   run(async (sim, [a, b]) => {
     a.host(Counter);
     const watch = b.watch(Counter, "key", "get");
@@ -91,7 +94,7 @@ test("overlapping refreshes keep an object watch live on a high-latency link", (
     expect(seen).toEqual(times(4, () => ({ status: "live", value: 0 })));
   }));
 
-test("a deadlock across three high-latency hosts is detected", () =>
+test("a deadlock across three high-latency hosting nodes is detected", () =>
   run(async (sim, nodes) => {
     const linkOf = (index: number) => objectNamed<typeof Counter>(`link ${index % nodes.length}`);
     const links = nodes.map((node, index) => {
@@ -114,7 +117,7 @@ test("a deadlock across three high-latency hosts is detected", () =>
     ]);
   }, FARTHEST));
 
-test("the object overview includes the report of a high-latency host", () =>
+test("the object overview includes the report of a high-latency node", () =>
   run(async (sim, [a, b]) => {
     a.host(Counter);
     await sim.sleep(5_000);

@@ -68,7 +68,7 @@ describe.each([
   });
 
   test.each(["onStart", "onStop"])(
-    "a drain serves other objects in the shard while an %s hangs",
+    "a draining node keeps serving its other objects while one object's %s hook hangs",
     async (hook) => {
       const { a, at, callDuring, shells } = await setUp(hasStore, {
         [hook]: (self: Self<number>) =>
@@ -80,7 +80,7 @@ describe.each([
     },
   );
 
-  test("a drain completes without failing calls even if a shard is never idle", async () => {
+  test("a drain completes without failing calls even if a shard receives calls continuously", async () => {
     const { a, at, shells } = await setUp(hasStore);
     let isDrained = false;
     const workers = [0, 1, 2, 3].map(async (index) => {
@@ -111,7 +111,7 @@ describe.each([
   );
 
   test.each(["s/total", "other"])(
-    "an onStop hook can call the object %s while its node drains",
+    'an object\'s stop hook can call another object (key "%s") while its node drains',
     async (total) => {
       const onStop = async (self: Self<unknown>): Promise<void> => {
         if (self.key !== total)
@@ -125,7 +125,7 @@ describe.each([
     },
   );
 
-  test("a drain completes even if two objects restart each other from onStop", async () => {
+  test("a drain completes even if two objects keep restarting each other from their stop hooks", async () => {
     const onStop = async (self: Self<unknown>): Promise<void> =>
       void (await self.object(objectNamed<Counter>("counter"), self.key === "s/1" ? "s/2" : "s/1").add(1));
     const { a, at, shells } = await setUp(hasStore, { onStop });
@@ -146,7 +146,7 @@ test("a drain serves other objects in the shard while one object's save hangs", 
   await callDuring("s/idle", a.drain());
 });
 
-test("onStop can call objects of another type while the only node drains", async () => {
+test("an object's stop hook can call objects of another type while the only node drains", async () => {
   const { nodes, shells, store } = await startCluster("last", "a", "b");
   const [a, b] = nodes;
   const Total = defineObject("total", { state: () => 0, calls: { add }, onStop() {} });
@@ -166,7 +166,7 @@ test("onStop can call objects of another type while the only node drains", async
 });
 
 test.each(["call", "handler", "onNotice", "singleton"])(
-  "a %s can call objects while the only node drains",
+  "user code (%s) can still call objects while the only node drains",
   async (from) => {
     const { nodes, shells, store } = await startCluster(from, "a");
     const [a] = nodes;
@@ -224,7 +224,7 @@ describe("call cycles through onStart", () => {
     ],
     ["to a read of the starting object", { x: "x" }, "get", [["x", "z"]]],
   ] as const)(
-    "a call from onStart %s fails with CallCircleError",
+    "a circular call from an object's start hook fails instead of deadlocking: %s",
     async (name, asks: Record<string, string>, method, calls) => {
       const { nodes, shells, store } = await startCluster(name, "a", "b");
       const type = define(async (self) => {
@@ -246,22 +246,26 @@ describe("call cycles through onStart", () => {
 test.each([
   ["one has none", undefined],
   ["they differ", (key: unknown) => `other ${key}`],
-])("hosts report that their key-to-shard functions disagree: %s", async (name, together) => {
-  const { nodes, shells, store } = await startCluster(name, "a", "b");
-  const [a, b] = nodes;
-  const Old = defineObject("seat", { state: () => 0, calls: { add }, together });
-  a.host(Old, { store });
-  b.host(defineObject("seat", { ...Old.definition, together: (key) => `hall ${key}` }), { store });
-  await shells.run(500);
-  expect(shells.log).toHaveLength(together === undefined ? 2 : 0);
-  const keys = Array.from({ length: 20 }, (_, index) => `k${index}`);
-  const results = await shells.until(
-    Promise.all(keys.map((key) => failureOf(a.object(Old, key, { timeoutMs: 1_000 }).add(1)))),
-  );
-  const messages = results.flatMap((result) => (result instanceof Error ? [result.message] : []));
-  expect(messages.length).toBeGreaterThan(0);
-  for (const text of [...messages, shells.log[0]?.message]) expect(text).toContain("disagree on together()");
-});
+])(
+  "nodes report a mismatch between their functions that map keys to shards when %s",
+  async (name, together) => {
+    const { nodes, shells, store } = await startCluster(name, "a", "b");
+    const [a, b] = nodes;
+    const Old = defineObject("seat", { state: () => 0, calls: { add }, together });
+    a.host(Old, { store });
+    b.host(defineObject("seat", { ...Old.definition, together: (key) => `hall ${key}` }), { store });
+    await shells.run(500);
+    expect(shells.log).toHaveLength(together === undefined ? 2 : 0);
+    const keys = Array.from({ length: 20 }, (_, index) => `k${index}`);
+    const results = await shells.until(
+      Promise.all(keys.map((key) => failureOf(a.object(Old, key, { timeoutMs: 1_000 }).add(1)))),
+    );
+    const messages = results.flatMap((result) => (result instanceof Error ? [result.message] : []));
+    expect(messages.length).toBeGreaterThan(0);
+    for (const text of [...messages, shells.log[0]?.message])
+      expect(text).toContain("disagree on together()");
+  },
+);
 
 test("a drain calls onStop for an object whose onStart finishes during the drain", async () => {
   const hooks: string[] = [];
@@ -278,7 +282,7 @@ test("a drain calls onStop for an object whose onStart finishes during the drain
   expect(hooks).toEqual(["start a", "stop a", "start b"]);
 });
 
-test("a draining host with a store lets a call run until 500 ms before the deadline", async () => {
+test("a draining node lets a call to a persistent object run until 500 ms before the drain deadline", async () => {
   const { a, at, shells } = await setUp(true);
   const call = at("k", 10_000).work(4_450);
   await shells.run(100);
@@ -286,7 +290,7 @@ test("a draining host with a store lets a call run until 500 ms before the deadl
   await expect(shells.until(call)).resolves.toBeUndefined();
 });
 
-test("the only host, while draining, hands its object states to a host that joins during onStop", async () => {
+test("a draining node hands its object states to a node that joins while their stop hooks run", async () => {
   const { nodes, shells } = await startCluster("appears", "a", "b");
   const [a, b] = nodes;
   const Count = defineObject("count", {
@@ -305,7 +309,7 @@ test("the only host, while draining, hands its object states to a host that join
   expect(await addToAll()).toEqual(keys.map(() => 2));
 });
 
-test("a read of a deleted object waits for its onStop without blocking the shard", async () => {
+test("reading a deleted object waits for its stop hook without blocking other objects", async () => {
   const { at, b, shells } = await setUp(true, {
     calls: { add, remove: (self: Self<unknown>) => self.end({ forget: true }) } as never,
     reads: { inspect: (state) => state },

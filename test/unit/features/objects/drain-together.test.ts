@@ -18,7 +18,7 @@ const levelNamed = (level: number) => objectNamed<typeof Adder>(`level ${level}`
  * total is complete only if every call from every `onStop` was served.
  */
 test.each(Array.from({ length: SEEDS }, (_, seed) => seed))(
-  "calls from onStop are served when all hosts drain together (seed %d)",
+  "calls from objects' stop hooks are served when all hosting nodes drain together (seed %d)",
   async (seed) => {
     const random = new SeededRandom(`drain together ${seed}`);
     const below = (count: number): number => random.u32() % count;
@@ -81,46 +81,43 @@ test.each(Array.from({ length: SEEDS }, (_, seed) => seed))(
 );
 
 test.each([
-  { via: "node", hosts: 1, totalStops: false },
-  { via: "node", hosts: 2, totalStops: true },
-  { via: "process", hosts: 2, totalStops: false },
-  { via: "process", hosts: 1, totalStops: true },
-])(
-  "onStop hooks can call other objects through the node while all hosts drain (%o)",
-  async ({ hosts, totalStops, via }) => {
-    const { shells, start } = setUp("plain calls");
-    const store = memoryObjects();
-    const Total = defineObject("total", {
-      state: () => 0,
-      calls: { add: (self, amount: number) => (self.state += amount) },
-      ...(totalStops && { onStop: () => undefined }),
-    });
-    const [first, later] = [await start("first"), await start("later")];
-    const nodes = hosts === 1 ? [first] : [first, await start("second")];
-    const clerk = first.spawn(() => first.object(Total, "all").add(1));
-    for (const node of nodes) {
-      const onStop = async (): Promise<void> => {
-        await (via === "node" ? node.object(Total, "all").add(1) : node.call(clerk, 1));
-      };
-      node.host(Total, { store });
-      node.host(defineObject("adder", { ...Adder.definition, onStop }), { store });
-    }
-    await shells.run(100);
-    await shells.until(
-      Promise.all(Array.from({ length: KEYS }, (_, key) => later.object(Adder, `${key}`).add(1))),
-    );
-    await shells.until(Promise.all(nodes.map((node) => node.drain())), totalStops ? 2_000 : 1_000);
-    later.host(Total, { store });
-    expect(await shells.until(later.object(Total, "all").add(0))).toBe(KEYS);
-  },
-);
+  ["directly while the only hosting node drains", { via: "node", hosts: 1, totalStops: false }],
+  ["directly while both hosting nodes drain", { via: "node", hosts: 2, totalStops: true }],
+  ["through a process while both hosting nodes drain", { via: "process", hosts: 2, totalStops: false }],
+  ["through a process while the only hosting node drains", { via: "process", hosts: 1, totalStops: true }],
+])("objects' stop hooks can call another object %s", async (_label, { hosts, totalStops, via }) => {
+  const { shells, start } = setUp("plain calls");
+  const store = memoryObjects();
+  const Total = defineObject("total", {
+    state: () => 0,
+    calls: { add: (self, amount: number) => (self.state += amount) },
+    ...(totalStops && { onStop: () => undefined }),
+  });
+  const [first, later] = [await start("first"), await start("later")];
+  const nodes = hosts === 1 ? [first] : [first, await start("second")];
+  const clerk = first.spawn(() => first.object(Total, "all").add(1));
+  for (const node of nodes) {
+    const onStop = async (): Promise<void> => {
+      await (via === "node" ? node.object(Total, "all").add(1) : node.call(clerk, 1));
+    };
+    node.host(Total, { store });
+    node.host(defineObject("adder", { ...Adder.definition, onStop }), { store });
+  }
+  await shells.run(100);
+  await shells.until(
+    Promise.all(Array.from({ length: KEYS }, (_, key) => later.object(Adder, `${key}`).add(1))),
+  );
+  await shells.until(Promise.all(nodes.map((node) => node.drain())), totalStops ? 2_000 : 1_000);
+  later.host(Total, { store });
+  expect(await shells.until(later.object(Total, "all").add(0))).toBe(KEYS);
+});
 
 test.each([
   { from: "another node", stopMs: 1_500, rounds: 1 },
   { from: "the leaving node", stopMs: 500, rounds: 1 },
   { from: "the leaving node", stopMs: 1_500, rounds: 3 },
 ])(
-  "continuous calls from $from during a drain make an onStop hook of $stopMs ms run $rounds times",
+  "a drain ends despite continuous calls from $from, within $rounds run(s) of a $stopMs ms stop hook",
   async ({ from, rounds, stopMs }) => {
     const { shells, start } = setUp("steady calls");
     const [host, other] = [await start("host"), await start("other")];
@@ -142,10 +139,10 @@ test.each([
 );
 
 test.each([
-  { hosts: 1, hasSuccessor: false },
-  { hosts: 3, hasSuccessor: false },
-  { hosts: 2, hasSuccessor: true },
-])("messages from onStop reach hosts that are also draining (%o)", async ({ hasSuccessor, hosts }) => {
+  ["the only hosting node drains", { hosts: 1, hasSuccessor: false }],
+  ["all three hosting nodes drain", { hosts: 3, hasSuccessor: false }],
+  ["two nodes drain and another takes over", { hosts: 2, hasSuccessor: true }],
+])("messages from objects' stop hooks are delivered while %s", async (_label, { hasSuccessor, hosts }) => {
   const { shells, start } = setUp("sends");
   const store = memoryObjects();
   const Total = defineObject("total", {
@@ -177,7 +174,7 @@ test.each([
   expect(shells.log.filter(({ level }) => level !== "debug")).toEqual([]);
 });
 
-test("an undeliverable message from onStop is logged, and delays the drain by at most 2 s", async () => {
+test("an undeliverable message from an object's stop hook is logged, and delays the drain by at most 2 s", async () => {
   const { shells, start } = setUp("lost send");
   const node = await start("host");
   const onStop = (): void => node.send({ object: "unhosted", key: "all" }, { call: "add" });

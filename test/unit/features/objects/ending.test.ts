@@ -40,7 +40,7 @@ test("a drain completes while one object is calling another that is deactivating
   await shells.until(left);
 });
 
-test("an object reloads its state on the next call after a former owner has claimed it in the store", async () => {
+test("an object whose save is rejected because another node took ownership reloads its state on the next call", async () => {
   const { nodes, shells, store } = await startCluster("taken over", "a");
   const [a] = nodes;
   const Log = defineObject("log", {
@@ -166,7 +166,7 @@ test("a deleted state is gone from the store by the time the caller gets the rep
   expect(await shells.until(account.email())).toBe("");
 });
 
-test("end({ forget: true }) deletes the state after self.save(), but not if the call throws", async () => {
+test("a call that deletes its object's state does so even after an explicit save, but not if it throws", async () => {
   const { nodes, shells, store } = await startCluster("not forgotten", "a");
   const [a] = nodes;
   const stops: string[] = [];
@@ -273,7 +273,7 @@ test("a cancelled call that is then redirected does not block later calls to its
 });
 
 test.each([["a"], ["b"], ["a and b"]])(
-  "object states from both sides of a partition are merged when %s drain as it heals",
+  "an object's states from both sides of a partition are merged if nodes (%s) drain while it heals",
   async (leaving) => {
     const { nodes, shells } = await startCluster("merged late", "a", "b", "c");
     const [a, b, c] = nodes;

@@ -96,7 +96,7 @@ describe.each([1, 2])("onStop calls its own object type on %d hosts at their mem
     ["through an object that calls a process", ({ folder, key }) => folder(`agent of ${key}`).forward()],
     ["through an async read", ({ folder, key }) => folder(`agent of ${key}`).addToParent(key)],
   ])(
-    "an onStop hook can call objects of its own type %s while other objects wait for memory",
+    "an evicted object's stop hook can call other objects %s while new objects wait for memory",
     async (_how, report) => {
       const { open, results, shells } = await setUp(hosts, report);
       const opened: Promise<unknown>[] = [];
@@ -123,19 +123,22 @@ describe.each([1, 2])("onStop calls its own object type on %d hosts at their mem
       ({ first, relay }) => first.call(relay, "slow"),
       ({ key, node, relay }) => node.call(relay, key),
     ],
-  ])("onStop can call an object of its own type that is busy with %s", async (_what, begin, report) => {
-    const scene = await setUp(hosts, report);
-    const { open, results, shells } = scene;
-    const running = begin(scene);
-    await shells.run(20);
-    await shells.until(Promise.all([running, open("burst", 40 * hosts)]));
-    await shells.run(6_000);
-    expect(results.length).toBeGreaterThan(15 * hosts);
-    expect(new Set(results)).toEqual(new Set(["answered"]));
-  });
+  ])(
+    "an evicted object's stop hook can call another object that is busy with %s",
+    async (_what, begin, report) => {
+      const scene = await setUp(hosts, report);
+      const { open, results, shells } = scene;
+      const running = begin(scene);
+      await shells.run(20);
+      await shells.until(Promise.all([running, open("burst", 40 * hosts)]));
+      await shells.run(6_000);
+      expect(results.length).toBeGreaterThan(15 * hosts);
+      expect(new Set(results)).toEqual(new Set(["answered"]));
+    },
+  );
 });
 
-test("an onStop hook that waits for a slow process makes the host exceed its memory limit only briefly", async () => {
+test("a slow stop hook of an evicted object makes the node exceed its memory limit only briefly", async () => {
   const shells = new Shells("eviction loans");
   const node = await shells.start("a", { limits: { objectBytes: LIMIT } });
   const slow = node.spawn(() => pause(shells.clock, 4_000), { concurrency: 1_000 });

@@ -56,7 +56,7 @@ describe("eviction of objects with names or groups", () => {
     expect(stopped).toEqual([]);
   });
 
-  test("objects that hold names or group memberships are evicted last", async () => {
+  test("objects that hold registered names or group memberships are evicted from memory last", async () => {
     const { node, open, stopped, warnings } = await setUp(join);
     for (const key of upTo(30)) await open(key);
     expect(stopped).toEqual(upTo(stopped.length));
@@ -139,52 +139,55 @@ describe("calls from onStop during eviction", () => {
     ["on other full hosts", 3, afterAwaits],
     ["through a call that uses node.object()", 3, ({ parent }) => parent("parent").forward()],
     ["through an onStart that uses node.object()", 3, ({ parent }) => parent("eager parent").add()],
-  ])("an evicted object can call its own type from onStop %s", async (_how, hosts, report) => {
-    const { node, shells, store } = await start();
-    const nodes = [node];
-    for (const name of upTo(hosts - 1))
-      nodes.push(await shells.start(name, { limits: { objectBytes: LIMIT } }));
-    const results: unknown[] = [];
-    const isLeaf = (key: unknown): boolean => !`${key}`.includes("parent");
-    const define = (host: ClusterNode) => {
-      const parentOf = ({ key }: Self<unknown>, prefix: string): Parent =>
-        host.object(Folder, `${prefix} of ${key}`);
-      const Folder = defineObject("folder", {
-        state: (key) => ({ page: isLeaf(key) ? PAGE : "", count: 0 }),
-        calls: {
-          add: (self) => ++self.state.count,
-          forward: (self): Promise<number> => parentOf(self, "parent").add(),
-        },
-        async onStart(self): Promise<void> {
-          if (`${self.key}`.startsWith("eager")) await parentOf(self, "parent").add();
-        },
-        async onStop(self): Promise<void> {
-          if (!isLeaf(self.key)) return;
-          const reported = report({
-            self,
-            parent: (prefix) => parentOf(self, prefix),
-            viaSelf: () => self.object(Folder, `parent of ${self.key}`),
-            sleep: () => pause(shells.clock, 20),
-          });
-          results.push(await reported.then(undefined, (error) => error.code));
-        },
-      });
-      return Folder;
-    };
-    for (const host of nodes) host.host(define(host), { store });
-    await shells.run(1_000);
-    const Folder = define(node);
-    for (const round of upTo(4)) {
-      const keys = upTo(12 * hosts).map((key) => `${round} ${key}`);
-      await shells.until(Promise.all(keys.map((key) => node.object(Folder, key).add())));
-      await shells.run(6_000);
-    }
-    expect(results.length).toBeGreaterThan(25 * hosts);
-    expect(new Set(results)).toEqual(new Set([1]));
-  });
+  ])(
+    "an evicted object's stop hook can call another object of the same type %s",
+    async (_how, hosts, report) => {
+      const { node, shells, store } = await start();
+      const nodes = [node];
+      for (const name of upTo(hosts - 1))
+        nodes.push(await shells.start(name, { limits: { objectBytes: LIMIT } }));
+      const results: unknown[] = [];
+      const isLeaf = (key: unknown): boolean => !`${key}`.includes("parent");
+      const define = (host: ClusterNode) => {
+        const parentOf = ({ key }: Self<unknown>, prefix: string): Parent =>
+          host.object(Folder, `${prefix} of ${key}`);
+        const Folder = defineObject("folder", {
+          state: (key) => ({ page: isLeaf(key) ? PAGE : "", count: 0 }),
+          calls: {
+            add: (self) => ++self.state.count,
+            forward: (self): Promise<number> => parentOf(self, "parent").add(),
+          },
+          async onStart(self): Promise<void> {
+            if (`${self.key}`.startsWith("eager")) await parentOf(self, "parent").add();
+          },
+          async onStop(self): Promise<void> {
+            if (!isLeaf(self.key)) return;
+            const reported = report({
+              self,
+              parent: (prefix) => parentOf(self, prefix),
+              viaSelf: () => self.object(Folder, `parent of ${self.key}`),
+              sleep: () => pause(shells.clock, 20),
+            });
+            results.push(await reported.then(undefined, (error) => error.code));
+          },
+        });
+        return Folder;
+      };
+      for (const host of nodes) host.host(define(host), { store });
+      await shells.run(1_000);
+      const Folder = define(node);
+      for (const round of upTo(4)) {
+        const keys = upTo(12 * hosts).map((key) => `${round} ${key}`);
+        await shells.until(Promise.all(keys.map((key) => node.object(Folder, key).add())));
+        await shells.run(6_000);
+      }
+      expect(results.length).toBeGreaterThan(25 * hosts);
+      expect(new Set(results)).toEqual(new Set([1]));
+    },
+  );
 });
 
-test("background work left by an onStop hook cannot use the memory reserved for stopping objects", async () => {
+test("background work started by a stop hook cannot use the memory reserved for stopping objects", async () => {
   const { node, shells, store } = await start();
   const look = (key: string): Promise<unknown> => node.object(Session, key, { timeoutMs: 2_000 }).look();
   let peakBytes = 0;
@@ -207,7 +210,7 @@ test("background work left by an onStop hook cannot use the memory reserved for 
   expect(peakBytes).toBeLessThan(LIMIT + 12_000);
 });
 
-test("onStop can send a call to its own object through node.object()", async () => {
+test("an object's stop hook can send a call to that same object", async () => {
   const { node, shells, store } = await start();
   let restarted: Promise<string> | undefined;
   const Job = defineObject("job", {
@@ -277,7 +280,7 @@ describe("warning about dropped idle states", () => {
     expect(warnings(DROPPED).map(({ details }) => details)).toEqual([{ object: "cart", idleMs: 60_000 }]);
   });
 
-  test("discarding an idle object's state that came from another host logs a warning", async () => {
+  test("a warning is logged when an idle in-memory object loses state that it received from another node", async () => {
     const { node, shells, warnings } = await start();
     const Cart = define(5_000);
     const first = node.host(Cart);

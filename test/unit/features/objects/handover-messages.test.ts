@@ -52,19 +52,16 @@ test("object states are handed over in batches of half the maximum message size"
 });
 
 test.each([
-  [false, ["other:", "winner:"]],
-  [true, ["winner:"]],
-])(
-  "a handover message for an empty shard is sent only if two nodes owned it at once (strict: %s)",
-  async (strict, expected) => {
-    const { handover, sent, world } = setUp(strict);
-    await handover.handOver(1, [], undefined);
-    world.other = "other";
-    await handover.handOver(1, [], undefined);
-    await handover.handOver(1, [], "winner" as Pid);
-    expect(sent).toEqual(expected);
-  },
-);
+  ["every node that also owned it is notified", false, ["other:", "winner:"]],
+  ["only a conflict's winner is notified if the shard is leased", true, ["winner:"]],
+])("when a shard without objects moves, %s", async (_label, strict, expected) => {
+  const { handover, sent, world } = setUp(strict);
+  await handover.handOver(1, [], undefined);
+  world.other = "other";
+  await handover.handOver(1, [], undefined);
+  await handover.handOver(1, [], "winner" as Pid);
+  expect(sent).toEqual(expected);
+});
 
 test.each([
   ...["mailbox", "mailboxBytes", "inboundBytes", "outboundBytes", "pendingCalls", "pendingBytes"].map(
@@ -72,7 +69,7 @@ test.each([
   ),
   ["messageBytes", 1] as const,
 ])(
-  "a shard handover that exceeds %s is attempted %i times before the failure is logged",
+  "sending a shard's states to another node is tried up to the retry limit when it exceeds %s (attempts: %i)",
   async (limit, times) => {
     const { clock, events, handover, sent, world } = setUp();
     world.error = new LimitExceededError(limit, 1, "Full");
@@ -82,7 +79,7 @@ test.each([
   },
 );
 
-test("a shard that returns to its previous node gets its states back exactly once", async () => {
+test("a shard that moves back to its previous node gets its object states back exactly once", async () => {
   const { events, handover, sent, world } = setUp();
   world.assigned = "self";
   await handover.handOver(1, recordsOf(1, 100), undefined);
@@ -93,7 +90,7 @@ test("a shard that returns to its previous node gets its states back exactly onc
   expect([sent, events]).toEqual([[], ["state 0", "state bell", "wake bell", "lost 1"]]);
 });
 
-test("a host that cannot own a shard forwards the object states that it receives for the shard", () => {
+test("a node that cannot own a shard forwards the object states that it receives for the shard", () => {
   const { events, handover, sent, world } = setUp();
   world.canOwn = false;
   handover.receive(1, recordsOf(1));

@@ -44,7 +44,7 @@ test("a shard's states are handed over even if they do not fit in one message", 
   expect(a.stats().objects).toMatchObject({ active: 0, bytes: 0, shards: 0, starts: 10, ends: 10 });
 });
 
-test("an alarm fires once after its object moves to another host, even if the object is never called", async () => {
+test("an alarm fires once after its object moves to another node, even if the object is never called", async () => {
   const { a, b, shells } = await setUp("alarm");
   const rung: unknown[] = [];
   const Thing = defineThing({ onAlarm: (self) => rung.push(self.state) });
@@ -57,7 +57,7 @@ test("an alarm fires once after its object moves to another host, even if the ob
   expect(rung).toEqual(["kept"]);
 });
 
-test("a shard moves to a new host after 5 s, and onStop receives the reason", async () => {
+test("a shard moves to a new node after 5 s, and onStop receives the reason", async () => {
   const { a, b, shells } = await setUp("rebalance");
   const reasons: string[] = [];
   const Thing = defineThing({ onStop: (_self, why) => reasons.push(why) });
@@ -73,7 +73,7 @@ test("a shard moves to a new host after 5 s, and onStop receives the reason", as
   expect(reasons).toEqual(["moved", "drained"]);
 });
 
-test("a shard handover that the receiving host does not confirm is reported", async () => {
+test("a shard handover that the receiving node does not confirm is reported", async () => {
   const { a, b, shells } = await setUp("lost");
   const Thing = defineThing();
   const host = a.host(Thing);
@@ -110,7 +110,7 @@ test.each<[string, Partial<AnyDefinition>, string]>([
   ]);
 });
 
-test("an object keeps its state if its shard is assigned back while it stops", async () => {
+test("an object keeps its state if its shard is reassigned to the same node while the object is stopping", async () => {
   const { a, b, shells } = await setUp("back");
   const Thing = defineThing({ onStop: () => pause(shells.clock, 2_000) });
   a.host(Thing);
@@ -123,7 +123,7 @@ test("an object keeps its state if its shard is assigned back while it stops", a
   expect(await shells.until(a.object(Thing, "x").look())).toBe("kept");
 });
 
-test("a host forwards object states that it receives for a shard owned by another host", async () => {
+test("a node forwards object states that it receives for a shard owned by another node", async () => {
   const { a, b, shells } = await setUp("pass on");
   const Thing = defineThing();
   a.host(Thing);
@@ -140,7 +140,7 @@ test("a host forwards object states that it receives for a shard owned by anothe
   expect(await shells.until(a.object(Thing, "x").look())).toBe("kept");
 });
 
-test("a handover is retried while the next host is overloaded", async () => {
+test("a handover is retried while the next hosting node is overloaded", async () => {
   const { a, b, shells } = await setUp("overloaded", { mailbox: 1 });
   const Thing = defineThing();
   const host = a.host(Thing);

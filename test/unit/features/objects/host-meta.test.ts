@@ -5,7 +5,7 @@ import { bitsOf } from "../../../../src/features/objects/shards.ts";
 
 const base = { shards: bitsOf([0, 1_023]), deployment: 0 };
 
-test("missing or unknown fields in a host's metadata are treated as unset", () => {
+test("missing or unknown fields in a hosting node's metadata are treated as unset", () => {
   const meta = { ...base, leaving: "later", onStop: "later", awaitsStore: false };
   expect(hostMetaOf({ meta })).toStrictEqual({ ...base, strict: false, isStored: false, isAble: false });
   const full = { ...base, strict: true, isStored: true, isAble: true, hasServed: false, hasTogether: false };
@@ -14,12 +14,12 @@ test("missing or unknown fields in a host's metadata are treated as unset", () =
     expect(hostMetaOf({ meta: other })).toBeUndefined();
 });
 
-test("a host's metadata is displayed with its shard count, and other metadata unchanged", () => {
+test("a node's object-hosting metadata is displayed with its shard count, and other metadata unchanged", () => {
   expect(displayHostMeta("objects:t", base)).toMatchObject({ shards: 2 });
   expect(displayHostMeta("objects-missed", base)).toBeUndefined();
 });
 
-test("a host report with missing parts is ignored", () => {
+test("an incomplete status report from a node that runs objects is ignored", () => {
   const report = { active: 0, awaited: { shards: 0, forMs: 0 }, failing: [] };
   expect(readReport([0, report])).toEqual(report);
   for (const other of [null, ...Object.keys(report).map((field) => ({ ...report, [field]: undefined }))])

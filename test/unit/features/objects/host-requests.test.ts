@@ -80,7 +80,7 @@ test("an alarm that is delayed by the limit on active objects fires once there i
   expect(rung).toEqual(["x"]);
 });
 
-test("one alarm search reads all pages of a shard's due alarms", async () => {
+test("one poll for due alarms reads all result pages of a shard", async () => {
   const kept = memoryObjects();
   const pages = [Array(1_000).fill({ key: "x", atMs: 0 }), [{ key: "y", atMs: 0 }]];
   const claimed = new Set<unknown>();
@@ -98,7 +98,7 @@ test("one alarm search reads all pages of a shard's due alarms", async () => {
   expect([...claimed]).toEqual(["x", "y"]);
 });
 
-test("a host reports its objects and shards", async () => {
+test("a node reports its objects and shards", async () => {
   const { a, b, bell, shells } = await setUp("report");
   await shells.until(bell.work(0));
   await shells.run(500);
@@ -112,22 +112,25 @@ test("a host reports its objects and shards", async () => {
   expect(type?.hosts).toMatchObject([{ active: 1, shards: 1, awaited: { shards: 0, forMs: 0 } }]);
 });
 
-test.each<[unknown]>([
-  ["text"],
-  [[99]],
-  [[CALL, 1, "run", new Uint8Array(), undefined, []]],
-  [[CALL, "x", "run", [], undefined, []]],
-  [[CALL, "x", "run", new Uint8Array(), 1, []]],
-  [[CALL, "x", "run", new Uint8Array(), undefined, null]],
-  [[CALL, "x", "run", new Uint8Array(), undefined, [], 1]],
-  [[FIND, 1]],
-  [[PROBE, "x", null]],
-  [[HANDOVER, "1", []]],
-])("a malformed request to a host is refused (%#)", (request) => {
+test.each<[string, unknown]>([
+  ["a request that is plain text", "text"],
+  ["a request of an unknown kind", [99]],
+  ["a call with a numeric key", [CALL, 1, "run", new Uint8Array(), undefined, []]],
+  ["a call whose arguments are not bytes", [CALL, "x", "run", [], undefined, []]],
+  ["a call with a numeric id", [CALL, "x", "run", new Uint8Array(), 1, []]],
+  ["a call whose list of callers is null", [CALL, "x", "run", new Uint8Array(), undefined, null]],
+  [
+    "a call with a queue id but no acknowledgement count",
+    [CALL, "x", "run", new Uint8Array(), undefined, [], 1],
+  ],
+  ["a lookup with a numeric key", [FIND, 1]],
+  ["a deadlock probe whose payload is null", [PROBE, "x", null]],
+  ["a handover whose shard number is a string", [HANDOVER, "1", []]],
+])("a node that hosts objects refuses %s", (_label, request) => {
   expect(() => readRequest(request)).toThrow("not a request");
 });
 
-test("a failed search for alarms in the store is logged", async () => {
+test("a failed query for due alarms in the store is logged", async () => {
   const store = memoryObjects();
   const { shells } = await setUp("search fails", {}, { store });
   store.dueShards = () => Promise.reject(new Error("no index"));

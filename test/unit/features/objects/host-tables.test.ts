@@ -54,7 +54,7 @@ test("the ten objects that fail most are reported for five minutes", () => {
   expect(starts.report()).toEqual([]);
 });
 
-test("object states received from another host count toward the memory limit until used or expired", () => {
+test("object states received from another node count toward the memory limit until used or expired", () => {
   const memory = new ObjectMemory(
     new ByteBudget("objectBytes", 2 ** 20),
     new VirtualClock(),
@@ -75,7 +75,7 @@ test("object states received from another host count toward the memory limit unt
   expect([states.isEmpty, memory.used, memory.storelessBytes]).toEqual([true, 0, 0]);
 });
 
-test("a host refuses a call that would overtake earlier redirected calls from the same node", () => {
+test("a node refuses an object call that would overtake the same caller's earlier, redirected calls", () => {
   const call = (queue: number | undefined, known: number, chain: CallLink[] = []): CallRequest => [
     ...([CALL, "x", "run", new Uint8Array(), undefined] as const),
     ...([chain, queue, known] as const),
@@ -95,7 +95,7 @@ test("a host refuses a call that would overtake earlier redirected calls from th
   expect([calls.wouldOvertake(call(1, 0)), calls.wouldOvertake(call(2, 0))]).toEqual([false, true]);
 });
 
-test("calls go to a shard's current owner, or to its assigned host if it has no owner", () => {
+test("calls go to a shard's current owner, or to its assigned node if it has no owner", () => {
   const host = (pid: string, shards: number[], meta = {}) =>
     ({
       pid,

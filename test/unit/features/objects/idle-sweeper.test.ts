@@ -12,30 +12,33 @@ test.each<[string, object, boolean, boolean]>([
   ["with a far alarm and a store", alarm(false), true, true],
   ["with a far alarm and no store", alarm(false), false, false],
   ["with an alarm but no onAlarm", { ...alarm(true), hasOnAlarm: false }, true, true],
-])("the idle sweeper deactivates an object %s only if it is not needed", (_, parts, isStored, isStopped) => {
-  const clock = new VirtualClock();
-  const usedAtMs = clock.now().monotonicMs;
-  const objects = new Set([{ usedAtMs, isIdle: true, hasOnAlarm: true, alarm: {}, state: {}, ...parts }]);
-  const host = {
-    cluster: { clock },
-    definition: {},
-    store: isStored ? {} : undefined,
-    deactivate: () => objects.clear(),
-  };
-  const table = {
-    get size() {
-      return objects.size;
-    },
-    handed: { isEmpty: true, expire: () => 0 },
-    activationsIn: (shard: number) => (shard === SHARDS - 1 ? [...objects] : []),
-  };
-  const sweeper = new IdleSweeper(host as never, table as never);
-  sweeper.start();
-  sweeper.start();
-  clock.advanceBy(59_999);
-  expect(objects.size).toBe(1);
-  clock.advanceBy(1);
-  expect([objects.size, clock.pending]).toEqual(isStopped ? [0, 0] : [1, 1]);
-  sweeper.stop();
-  expect(clock.pending).toBe(0);
-});
+])(
+  "idle cleanup unloads an object only if it is no longer needed: an object %s",
+  (_, parts, isStored, isStopped) => {
+    const clock = new VirtualClock();
+    const usedAtMs = clock.now().monotonicMs;
+    const objects = new Set([{ usedAtMs, isIdle: true, hasOnAlarm: true, alarm: {}, state: {}, ...parts }]);
+    const host = {
+      cluster: { clock },
+      definition: {},
+      store: isStored ? {} : undefined,
+      deactivate: () => objects.clear(),
+    };
+    const table = {
+      get size() {
+        return objects.size;
+      },
+      handed: { isEmpty: true, expire: () => 0 },
+      activationsIn: (shard: number) => (shard === SHARDS - 1 ? [...objects] : []),
+    };
+    const sweeper = new IdleSweeper(host as never, table as never);
+    sweeper.start();
+    sweeper.start();
+    clock.advanceBy(59_999);
+    expect(objects.size).toBe(1);
+    clock.advanceBy(1);
+    expect([objects.size, clock.pending]).toEqual(isStopped ? [0, 0] : [1, 1]);
+    sweeper.stop();
+    expect(clock.pending).toBe(0);
+  },
+);

@@ -5,7 +5,7 @@ import { expect, onTestFinished, test, vi } from "vitest";
 import { Spool } from "../../../../src/features/objects/states/spool.ts";
 
 test.each([".", "missing"])(
-  "the import spool can be read twice, and leaves no temporary file (TMPDIR: %s)",
+  "input buffered for a state import can be read twice, and leaves no temporary file (TMPDIR: %s)",
   async (name) => {
     const folder = mkdtempSync(join(tmpdir(), "spool-test-"));
     vi.stubEnv("TMPDIR", join(folder, name));

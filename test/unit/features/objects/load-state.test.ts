@@ -26,13 +26,13 @@ test.each<[string, unknown, unknown, unknown, boolean]>([
   ["a transform that would repeat", z.string().transform((text) => `${text}!`), "a", "a", false],
   ["a transform to another type", z.string().transform(Number), "1", "1", false],
 ])(
-  "a loaded state needs a save only if its schema adds values: %s",
+  "a loaded object state is saved again only if schema validation added values (schema with %s)",
   async (_, schema, stored, state, isUnsaved) => {
     expect(await load({ schema }, stored)).toEqual([state, isUnsaved, undefined]);
   },
 );
 
-test("an upgraded state needs a save, unless it fails the schema", async () => {
+test("an object state migrated to a new version is saved again, unless it fails the schema", async () => {
   const definition = { version: 3, upgrade: (n: unknown, from: number) => ({ n, from }) };
   expect(await load(definition, 5, 2)).toEqual([{ n: 5, from: 2 }, true, undefined]);
   expect(await load({ ...definition, schema: counter }, "x", 2)).toEqual([
@@ -44,7 +44,7 @@ test("an upgraded state needs a save, unless it fails the schema", async () => {
   await expect(load({ version: 2 }, 5)).rejects.toThrow("no `upgrade`");
 });
 
-test("an object's state hook may return undefined only if the state was already undefined", () => {
+test("a hook that transforms an object's state may return undefined only if the state was already undefined", () => {
   expect([checkReturned("merge", undefined, undefined), checkReturned("merge", null, 1)]).toEqual([
     undefined,
     null,
@@ -52,9 +52,12 @@ test("an object's state hook may return undefined only if the state was already 
   expect(() => checkReturned("merge", undefined, null)).toThrow("merge() returned undefined");
 });
 
-test.each(["01", "9101", "92c40001", "92c400919201c400", "92c4009192a16101"])(
-  "the stored bytes %s are rejected as a damaged record",
-  (hex) => {
-    expect(() => unpackState(Buffer.from(hex, "hex"))).toThrow("is damaged");
-  },
-);
+test.each([
+  ["is a bare number", "01"],
+  ["is a list of one number", "9101"],
+  ["has a number in place of its cached results", "92c40001"],
+  ["has a cached result with a numeric id", "92c400919201c400"],
+  ["has a cached result that is not bytes", "92c4009192a16101"],
+])("a stored object record is rejected as damaged if it %s", (_label, hex) => {
+  expect(() => unpackState(Buffer.from(hex, "hex"))).toThrow("is damaged");
+});

@@ -44,22 +44,25 @@ describe.each([0, 5, 80])("a stream of new objects with a store that loads in %d
     ["sleeps", 0, 1],
     ["sleeps, and state() is async", 30, 1],
     ["calls a slow process", 0, 1 + 1 / 24],
-  ])("new objects stay within the memory limit while onStop %s", async (how, stateMs, bound) => {
-    const { measure, node, seen, sleep, store, stream } = await start(latencyMs);
-    const audit = node.spawn(() => sleep(2_000), { concurrency: 1_000 });
-    const Session = defineObject("session", {
-      state: () => (stateMs > 0 ? sleep(stateMs).then(() => PAGE) : PAGE),
-      calls: { look: measure },
-      onStop: () => (how.startsWith("sleeps") ? sleep(2_000) : node.call(audit.pid, "flush")),
-    });
-    node.host(Session, { store });
-    await stream((key) => node.object(Session, key).look());
-    expect(seen.peak).toBeGreaterThan(0.95);
-    expect(seen.peak).toBeLessThan(bound + 2 * ONE_OBJECT);
-    expect(seen.answers).toBeGreaterThan(90);
-  });
+  ])(
+    "new objects stay within the memory limit while the stop hook of evicted objects %s",
+    async (how, stateMs, bound) => {
+      const { measure, node, seen, sleep, store, stream } = await start(latencyMs);
+      const audit = node.spawn(() => sleep(2_000), { concurrency: 1_000 });
+      const Session = defineObject("session", {
+        state: () => (stateMs > 0 ? sleep(stateMs).then(() => PAGE) : PAGE),
+        calls: { look: measure },
+        onStop: () => (how.startsWith("sleeps") ? sleep(2_000) : node.call(audit.pid, "flush")),
+      });
+      node.host(Session, { store });
+      await stream((key) => node.object(Session, key).look());
+      expect(seen.peak).toBeGreaterThan(0.95);
+      expect(seen.peak).toBeLessThan(bound + 2 * ONE_OBJECT);
+      expect(seen.answers).toBeGreaterThan(90);
+    },
+  );
 
-  test("new objects exceed the memory limit by at most a twelfth while objects of another type stop slowly", async () => {
+  test("a node exceeds its memory limit by at most a twelfth while evicted objects of another type stop slowly", async () => {
     const { measure, node, seen, sleep, store, stream } = await start(latencyMs);
     const definition = { state: () => PAGE, calls: { look: measure } };
     const Slow = defineObject("slow", { ...definition, onStop: () => sleep(3_000) });
@@ -71,7 +74,7 @@ describe.each([0, 5, 80])("a stream of new objects with a store that loads in %d
   });
 });
 
-test("a burst of new objects leaves enough memory for the object that their initializer calls", async () => {
+test("a burst of new objects leaves enough memory to load another object that they call while initializing", async () => {
   const { node, shells, sleep, store } = await start(1);
   const Template = defineObject("template", { state: () => 0, calls: { page: () => PAGE } });
   const Doc = defineObject("doc", {
@@ -144,7 +147,7 @@ test("a hanging state initializer releases its reserved memory once no caller is
   await shells.run(8_000);
 });
 
-test("a hanging state() releases its reserved memory although callers keep retrying", async () => {
+test("an object whose initializer hangs releases its reserved memory even if callers keep retrying", async () => {
   const { node, shells, sleep, store } = await start(0);
   const Doc = defineObject("doc", {
     state: (key) => (`${key}`.startsWith("hung") ? sleep(8_000).then(() => PAGE) : PAGE),
@@ -164,7 +167,7 @@ test("a hanging state() releases its reserved memory although callers keep retry
   await shells.run(8_000);
 });
 
-test("slow calls from onStop hooks are all served, within twice the memory limit", async () => {
+test("slow calls made by evicted objects' stop hooks all complete, using at most twice the memory limit", async () => {
   const { measure, node, seen, shells, sleep, store } = await start(0);
   const Archive = defineObject("archive", {
     state: () => PAGE,
@@ -191,7 +194,7 @@ test("slow calls from onStop hooks are all served, within twice the memory limit
 });
 
 test.each([0, 10])(
-  "a call that onStop makes through a timer is served, with %d ms between object starts",
+  "a call made from a timer in an object's stop hook is served when objects start %d ms apart",
   async (everyMs) => {
     const { measure, node, seen, shells, sleep, store } = await start(0);
     const jobs: (() => void)[] = [];

@@ -21,16 +21,28 @@ async function start() {
 
 describe.each(["onStart", "call", "onAlarm"])("a burst of objects that are busy in their %s", (busyIn) => {
   test.each([
-    { via: "self", type: "other", child: "shared", depth: 1 },
-    { via: "self", type: "other", child: "shared", depth: 2 },
-    { via: "node", type: "other", child: "own", depth: 2 },
-    { via: "self", type: "same", child: "own", depth: 2 },
-    { via: "node", type: "same", child: "shared", depth: 1 },
-    { via: "node", type: "same", child: "own", depth: 1 },
-    { via: "node", type: "same", child: "own", depth: 2 },
+    ["one shared object of another type", { via: "self", type: "other", child: "shared", depth: 1 }],
+    [
+      "a shared chain of two objects of another type",
+      { via: "self", type: "other", child: "shared", depth: 2 },
+    ],
+    ["separate chains of objects of another type", { via: "node", type: "other", child: "own", depth: 2 }],
+    ["separate chains of objects of their own type", { via: "self", type: "same", child: "own", depth: 2 }],
+    [
+      "one shared object of their own type through the node's API",
+      { via: "node", type: "same", child: "shared", depth: 1 },
+    ],
+    [
+      "one object each of their own type through the node's API",
+      { via: "node", type: "same", child: "own", depth: 1 },
+    ],
+    [
+      "separate chains of objects of their own type through the node's API",
+      { via: "node", type: "same", child: "own", depth: 2 },
+    ],
   ])(
-    "busy objects at the memory limit can still call other objects: %o",
-    async ({ child, depth, type, via }) => {
+    "busy objects on a node at its memory limit can still call %s",
+    async (_label, { child, depth, type, via }) => {
       const { measure, node, seen, shells, sleep } = await start();
       const finished = new Set<unknown>();
       /** The first character of a key is the object's depth in the call chain. */
@@ -67,7 +79,7 @@ describe.each(["onStart", "call", "onAlarm"])("a burst of objects that are busy 
   );
 });
 
-test("calls that grow their states far beyond the memory limit can still call other objects", async () => {
+test("objects whose states grow far beyond the memory limit can still call other objects", async () => {
   const { node, shells, sleep } = await start();
   const Index = defineObject("index", { state: () => PAGE, calls: { add: () => 1 } });
   const Doc = defineObject("doc", {
@@ -89,7 +101,7 @@ test("calls that grow their states far beyond the memory limit can still call ot
 });
 
 test.each([20, 400])(
-  "a slow call every %d ms makes the host exceed its memory limit by at most a twelfth",
+  "with a slow call every %d ms, a node exceeds its memory limit for objects by at most a twelfth",
   async (everyMs) => {
     const { measure, node, seen, shells, sleep } = await start();
     const Job = defineObject("job", { state: () => PAGE, calls: { run: () => sleep(100 * everyMs) } });

@@ -126,7 +126,7 @@ test("all alarms fire when more are due than can load at once", async () => {
   expect(seen.rings).toHaveLength(500);
 });
 
-test("a full host refuses new objects instead of evicting objects that have no store", async () => {
+test("a full node refuses new objects instead of evicting objects that have no store", async () => {
   const { shells, stats, stored, storeless } = await start();
   for (const key of upTo(15)) await shells.until(storeless(key).fill(50_000));
   expect(await shells.until(failureOf(storeless(15).fill(1)))).toMatchObject({ ...REFUSAL, outcome: "none" });
@@ -166,7 +166,7 @@ test("new objects without a store that exceed the memory limit are refused befor
   expect(runs).toBe(40 - refusals.length);
 });
 
-test("object states received from another host are dropped only far above the memory limit", async () => {
+test("object states received from another node are dropped only far above the memory limit", async () => {
   const { close, shells, stats, Storeless, storeless } = await start();
   const large = await shells.start("b");
   large.host(Storeless, { deployment: 1 });
@@ -182,7 +182,7 @@ test("object states received from another host are dropped only far above the me
   expect(stats().bytes).toBe(0);
 });
 
-test("calls pause while callbacks or replies pile up behind a save, then run in order", async () => {
+test("an object pauses new calls while replies pile up behind a slow save, then runs them in order", async () => {
   const { holdSaves, seen, shells, stats, stored } = await start();
   await shells.until(Promise.all([stored(0).fill(20_000), stored(1).fill(0)]));
   const before = stats().bytes;

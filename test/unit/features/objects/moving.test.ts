@@ -153,7 +153,7 @@ test("a call fails with an unknown outcome when its object's node crashes", asyn
   expect(failure).toMatchObject({ outcome: "unknown" });
 });
 
-test("a node cannot host an object type with settings that conflict with other hosts", async () => {
+test("a node cannot host an object type with settings that conflict with other nodes", async () => {
   const { nodes, shells, store } = await startCluster("unlike", "a", "b");
   const [a, b] = nodes;
   a.host(Log, { store });

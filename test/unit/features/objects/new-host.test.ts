@@ -63,7 +63,7 @@ test.each([
   ["refuses", 1],
   ["hangs", 1],
 ] as const)(
-  "a host whose store %s takes no shards until the store answers (deployment %d)",
+  "a node whose object store %s is assigned no shards until the store answers (variant %d)",
   async (fault, deployment) => {
     const { added, addToAll, broken, link, old, shells, store } = await setUp(fault);
     old.host(Counter, { store });
@@ -80,7 +80,7 @@ test.each([
   },
 );
 
-test("listing object states uses a host with a working store, not a broken one", async () => {
+test("listing object states uses a node with a working store, not a broken one", async () => {
   const { added, addToAll, broken, old, shells, store } = await setUp();
   old.host(Counter, { store });
   await addToAll(old);
@@ -89,7 +89,7 @@ test("listing object states uses a host with a working store, not a broken one",
   expect(await shells.until(old.states(Counter).get("key 0"))).toMatchObject({ state: { count: 1 } });
 });
 
-test("a state export switches to another host when the first host's store fails", async () => {
+test("a state export switches to another hosting node when the first node's store fails", async () => {
   const { added, addToAll, broken, link, old, shells, store } = await setUp();
   link.isBroken = false;
   const fail = vi.fn(FAULTS.refuses);
@@ -112,7 +112,7 @@ test.each([
   ["with a list() that hangs", 100, { list: FAULTS.hangs }],
   ["with a stub list()", 100, { list: async () => ({ keys: [] }) }],
 ])(
-  "a host whose store hangs on everything but alarm queries takes no shards if it starts %s",
+  "a node whose object store hangs on all but alarm queries is assigned no shards if it starts %s",
   async (_, afterMs, methods) => {
     const { added, addToAll, broken, link, old, shells, store } = await setUp("hangs");
     shells.clock.after(100, () => old.host(Counter, { store }));
@@ -129,7 +129,7 @@ test.each([
   },
 );
 
-test("the health probe of a custom store changes no data and no object ownership", async () => {
+test("the health check of a custom store changes no data and no object ownership", async () => {
   const { added, addToAll, broken, link, old, shells, store } = await setUp();
   link.isBroken = false;
   old.host(Counter, { store, deployment: 1 });
@@ -155,7 +155,7 @@ describe.each(Object.entries(DISLIKES))(
       due: async () => [],
     });
 
-    test("hosts that start together serve their first calls although the health probe fails", async () => {
+    test("hosting nodes that start together serve their first calls although the health check fails", async () => {
       const { added, addToAll, old, shells, store } = await setUp();
       for (const node of [old, added]) node.host(Counter, { store: pickyOf(store) });
       await shells.run(50);
@@ -170,7 +170,7 @@ describe.each(Object.entries(DISLIKES))(
       ["throws", 0, FAULTS.refuses],
       ["is slow", 1_500, async () => []],
     ])(
-      "a host whose store rejects the health probe still gets shards if its alarm query %s",
+      "a node whose object store rejects health checks is still assigned shards if its query for due alarms %s",
       async (_, dueMs, search) => {
         const { added, addToAll, old, shells, store } = await setUp();
         old.host(Counter, { store: pickyOf(store) });
@@ -187,23 +187,26 @@ describe.each(Object.entries(DISLIKES))(
 test.each([
   ["hangs", Number.POSITIVE_INFINITY],
   ["times out", 3_000],
-])("a host whose store %s takes no shards from a host with a working custom store", async (_, afterMs) => {
-  const { added, addToAll, broken, old, shells, store } = await setUp();
-  old.host(Counter, {
-    store: { ...broken, claim: store.claim.bind(store), save: store.save.bind(store), due: async () => [] },
-  });
-  await shells.run(100);
-  await addToAll(old);
-  const claim = () =>
-    Number.isFinite(afterMs) ? pause(shells.clock, afterMs).then(FAULTS.refuses) : FAULTS.hangs();
-  added.host(Counter, { store: { ...broken, claim, due: async () => [] }, deployment: 1 });
-  for (let count = 2; count < 15; count += 1) {
-    await shells.run(1_000);
-    expect([await addToAll(old), added.stats().objects.shards]).toEqual([all(count), 0]);
-  }
-});
+])(
+  "a node whose object store %s takes no shards from a node with a working custom store",
+  async (_, afterMs) => {
+    const { added, addToAll, broken, old, shells, store } = await setUp();
+    old.host(Counter, {
+      store: { ...broken, claim: store.claim.bind(store), save: store.save.bind(store), due: async () => [] },
+    });
+    await shells.run(100);
+    await addToAll(old);
+    const claim = () =>
+      Number.isFinite(afterMs) ? pause(shells.clock, afterMs).then(FAULTS.refuses) : FAULTS.hangs();
+    added.host(Counter, { store: { ...broken, claim, due: async () => [] }, deployment: 1 });
+    for (let count = 2; count < 15; count += 1) {
+      await shells.run(1_000);
+      expect([await addToAll(old), added.stats().objects.shards]).toEqual([all(count), 0]);
+    }
+  },
+);
 
-test("a host with a hanging store gives up its shards once a peer's store passes the health probe", async () => {
+test("a node with a hanging store gives up its shards once a peer's store passes the health check", async () => {
   const { added, addToAll, broken, old, shells, store } = await setUp("hangs");
   const connected = pause(shells.clock, 2_000);
   const claim: ObjectStore["claim"] = (...given) => connected.then(() => store.claim(...given));
@@ -217,7 +220,7 @@ test.each([
   ["loses its trial shards when a load times out", {}, 5_900],
   ["gets no trial shards if its list() hangs too", { list: FAULTS.hangs }, 500],
 ])(
-  "when its peer's store rejects health probes, a host whose store hangs %s",
+  "when no object store passes a health check, a node whose store hangs %s",
   async (_, methods, timeoutMs) => {
     const { added, addToAll, broken, old, picky, shells } = await setUp("hangs");
     old.host(Counter, { store: picky });
@@ -228,14 +231,14 @@ test.each([
   },
 );
 
-test("a custom store that fails its health probes does not make the node unready", async () => {
+test("a custom object store that rejects health checks does not fail the node's readiness check", async () => {
   const { added, broken, readinessOf, shells } = await setUp();
   const readiness = await readinessOf(added);
   added.host(Counter, { store: broken });
   expect((await shells.until(readiness.status())).ready).toBe(true);
 });
 
-test("a host whose store rejects the health probe's key gets shards, even after a failed load", async () => {
+test("a node whose object store rejects only the health check's test key is assigned shards, even after a failed load", async () => {
   const { added, addToAll, old, picky, shells, store } = await setUp();
   old.host(Counter, { store });
   await shells.run(100);
@@ -249,7 +252,7 @@ test("a host whose store rejects the health probe's key gets shards, even after 
   expect([await addToAll(old), added.stats().objects.active]).toEqual([all(1), 8]);
 });
 
-test("a host gets no shards if its custom store fails loads and alarm queries with the same error", async () => {
+test("a node is assigned no shards if its custom object store fails every kind of request with the same error", async () => {
   const { added, addToAll, broken, old, shells, store } = await setUp();
   old.host(Counter, { store });
   await shells.run(100);
@@ -271,7 +274,7 @@ test.each([
     }),
   ],
 ])(
-  "while another host has %s working store, a host whose store fails every operation gets no shards",
+  "a node with a broken object store is assigned no shards while a peer's store (%s) works",
   async (_, wrap) => {
     const { added, addToAll, broken, old, shells, store } = await setUp();
     old.host(Counter, { store: wrap(store) });
@@ -287,7 +290,7 @@ test.each([
   },
 );
 
-test("a host with a broken store gives up its shards to a healthy host that starts at the same time", async () => {
+test("a node with a broken store gives up its shards to a healthy node that starts at the same time", async () => {
   const { added, addToAll, broken, old, store } = await setUp();
   added.host(Counter, { store: broken, deployment: 1 });
   const calls = addToAll(added, 3_000);
@@ -295,7 +298,7 @@ test("a host with a broken store gives up its shards to a healthy host that star
   expect(await calls).toEqual(all(1));
 });
 
-test("a single host passes store errors to callers, and serves them once the store recovers", async () => {
+test("a single hosting node passes store errors to callers, and serves them once the store recovers", async () => {
   const { added, addToAll, broken, link, old, shells } = await setUp();
   added.host(Counter, { store: broken });
   await expect(addToAll(old)).rejects.toThrow("wrong password");
@@ -303,7 +306,7 @@ test("a single host passes store errors to callers, and serves them once the sto
   expect(await addToAll(old, 5_000)).toEqual(all(1));
 });
 
-test("a healthy host can drain even if the only other host has a broken store", async () => {
+test("a healthy node can drain even if the only other node that runs objects has a broken store", async () => {
   const { added, addToAll, broken, link, old, shells, store } = await setUp();
   old.host(Counter, { store });
   await addToAll(old);
@@ -319,7 +322,7 @@ test.each([
   ["throws", FAULTS.refuses],
   ["hangs", FAULTS.hangs],
   ["returns nothing", () => undefined as never],
-])("a host with a working store gets shards even if the store's alarm query %s", async (_, due) => {
+])("a node with a working store gets shards even if the store's alarm query %s", async (_, due) => {
   const { added, addToAll, broken, link, old, shells, store } = await setUp();
   link.isBroken = false;
   old.host(Counter, { store });
@@ -330,7 +333,7 @@ test.each([
   expect([added.stats().objects.active, shells.log]).toEqual([8, []]);
 });
 
-test("a cluster's only host sends no health probe to a working store", async () => {
+test("a node sends no health check to its working object store if no other node runs those objects", async () => {
   const { added, broken, link, shells } = await setUp();
   link.isBroken = false;
   const claim = vi.fn(broken.claim);
@@ -339,7 +342,7 @@ test("a cluster's only host sends no health probe to a working store", async () 
   expect(claim).not.toHaveBeenCalled();
 });
 
-test("a cluster's only host sends no health probe to its store after a failed load", async () => {
+test("a node that alone runs an object type sends no health check to its store after a failed load", async () => {
   const { added, addToAll, broken, link, shells } = await setUp();
   link.isBroken = false;
   const claim = vi.fn(broken.claim).mockImplementationOnce(FAULTS.refuses);
@@ -351,7 +354,7 @@ test("a cluster's only host sends no health probe to its store after a failed lo
   );
 });
 
-test("no call is lost while shards are tentatively assigned to a host with a failing store", async () => {
+test("no call is lost while shards are provisionally assigned to a node whose object store fails", async () => {
   const { added, addToAll, broken, old, shells, store } = await setUp();
   old.host(Counter, { store });
   await addToAll(old);
@@ -386,7 +389,7 @@ test.each([
   ["with it", 0, 200],
   ["later", 1_500, 2_500],
 ])(
-  "calls that wait for a hanging store go to a working host that starts %s",
+  "calls that wait for a hanging store go to a working hosting node that starts %s",
   async (_, afterMs, timeoutMs) => {
     const { added, broken, old, shells, store } = await setUp("hangs");
     added.host(Counter, { store: broken });
@@ -399,16 +402,16 @@ test.each([
   },
 );
 
-test.each([
-  { firstMs: 100, secondMs: 900 },
-  { firstMs: 1_500, secondMs: 2_500 },
-  { firstMs: 3_500, secondMs: 4_200 },
-  { firstMs: 12_000, secondMs: 13_000 },
-  { firstMs: 0, secondMs: 1_500, aloneMs: 500 },
-  { firstMs: 0, secondMs: 1_500, aloneMs: 500, refusals: 1 },
+test.each<[string, { firstMs: number; secondMs: number; aloneMs?: number; refusals?: number }]>([
+  ["0.9 s to connect", { firstMs: 100, secondMs: 900 }],
+  ["2.5 s to connect", { firstMs: 1_500, secondMs: 2_500 }],
+  ["4.2 s to connect", { firstMs: 3_500, secondMs: 4_200 }],
+  ["13 s to connect", { firstMs: 12_000, secondMs: 13_000 }],
+  ["only the second store is slow", { firstMs: 0, secondMs: 1_500, aloneMs: 500 }],
+  ["one request is refused", { firstMs: 0, secondMs: 1_500, aloneMs: 500, refusals: 1 }],
 ])(
-  "a delayed ownership claim in a slow store never takes an object from its current host: %o",
-  async ({ aloneMs = 0, firstMs, refusals = 0, secondMs }) => {
+  "a slow store's late ownership request never takes an object from its current node (%s)",
+  async (_label, { aloneMs = 0, firstMs, refusals = 0, secondMs }) => {
     const { added, addToAll, old, shells, store } = await setUp();
     const connectingFor = (ms: number): ObjectStore => {
       const connected = pause(shells.clock, ms);
@@ -430,7 +433,7 @@ test.each([
   },
 );
 
-test("if the stores of all hosts hang, a call fails with an error that names the store, and never runs", async () => {
+test("if the stores of all hosting nodes hang, a call fails with an error that names the store, and never runs", async () => {
   const { added, addToAll, broken, link, old, shells } = await setUp("hangs");
   for (const node of [old, added]) node.host(Counter, { store: broken });
   await shells.run(50);

@@ -134,7 +134,7 @@ test("an object monitor fires when the object's node crashes", async () => {
   expect(await shells.until(monitor.down)).toMatchObject({ node: owner.id, reason: { kind: "nodeDown" } });
 });
 
-test("a node forgets an unhosted object type once no call is waiting for it", async () => {
+test("a node frees its routing state for an object type that no node runs once no call is waiting", async () => {
   const { c, failure, shells } = await setUp("unknown object types");
   const { watches } = c.stats();
   const calls = Array.from({ length: 20 }, (_, index) =>
@@ -150,7 +150,7 @@ test("a node forgets an unhosted object type once no call is waiting for it", as
   expect(c.stats().watches).toBe(watches);
 });
 
-test("stopping a node cleans up its object monitors and its calls to unhosted types", async () => {
+test("stopping a node cancels its object monitors and its calls to object types that no node runs", async () => {
   const { c, shells } = await setUp("objects and a stop");
   c.call({ object: "unknown", key: "x" }, { call: "add" }, { timeoutMs: 60_000 }).catch(() => undefined);
   c.monitor({ object: "list", key: "home" });

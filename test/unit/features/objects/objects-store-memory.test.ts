@@ -8,7 +8,7 @@ describeObjectStore("memoryObjects", async () => {
   return { open: () => store, async [Symbol.asyncDispose]() {} };
 });
 
-test("the memory store evicts old keys without a state instead of growing without limit", async () => {
+test("the in-memory object store evicts old ownership records that have no state, so it stays bounded", async () => {
   const store = memoryObjects();
   const [full, empty] = [idOf("full"), idOf("empty")];
   const kept = await take(store, full);

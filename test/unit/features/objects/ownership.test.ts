@@ -61,20 +61,23 @@ function setUp({ closeMs = 0, isBusy = false } = {}) {
 test.each([
   ["its store", false, 1_000, 32],
   ["user code", true, 100, 48],
-])("at most 16 shards move at once, unless a move is waiting for %s", async (_, isBusy, afterMs, more) => {
-  const { ownership, seen, shells, takeAllAndRelease } = setUp({ closeMs: 1_500, isBusy });
-  for (let round = 0; round < 2; round += 1) {
-    await takeAllAndRelease();
-    await shells.run(afterMs - 1);
-    expect(seen.closing).toBe(16);
-    await shells.run(2);
-    expect(seen.closing).toBe(more);
-    await shells.run(10_000);
-    expect([ownership.owned, shells.clock.pending]).toEqual([[], 0]);
-  }
-});
+])(
+  "at most 16 shards move between nodes at once, not counting moves that wait for %s",
+  async (_, isBusy, afterMs, more) => {
+    const { ownership, seen, shells, takeAllAndRelease } = setUp({ closeMs: 1_500, isBusy });
+    for (let round = 0; round < 2; round += 1) {
+      await takeAllAndRelease();
+      await shells.run(afterMs - 1);
+      expect(seen.closing).toBe(16);
+      await shells.run(2);
+      expect(seen.closing).toBe(more);
+      await shells.run(10_000);
+      expect([ownership.owned, shells.clock.pending]).toEqual([[], 0]);
+    }
+  },
+);
 
-test("requests that wait for a shard's ownership end when the shard is assigned to another host", async () => {
+test("requests that wait for a shard's ownership end when the shard is assigned to another node", async () => {
   const { acquire, names, ownership, seen, shells } = setUp();
   names.register = (_name, _pid, { signal }) =>
     new Promise((_resolve, reject) => signal.addEventListener("abort", reject));
@@ -102,7 +105,7 @@ test("a failure to acquire a shard is logged, and retried on the next request", 
   expect([seen.owned, seen.warnings]).toEqual([[false, true], 1]);
 });
 
-test("an overloaded node keeps trying to unregister a shard's name", async () => {
+test("an overloaded node keeps retrying to release its ownership of a shard", async () => {
   const { acquire, names, ownership, shells } = setUp();
   let tries = 0;
   names.unregister = async () => {
@@ -141,7 +144,7 @@ function detectSplits() {
   return { change, clock, host, node, splits };
 }
 
-test("a network partition is suspected when a lost host returns, or a new host has already served calls", () => {
+test("a partition is suspected when a node that ran objects returns, or a new one has already served calls", () => {
   const { host, node, splits } = detectSplits();
   const views = [
     [host("a1")],
@@ -156,7 +159,7 @@ test("a network partition is suspected when a lost host returns, or a new host h
   expect([splits.recordHosts([]), splits.recordHosts([host("a3")])]).toEqual([false, false]);
 });
 
-test("a returning node suggests a network split only if a host was lost before", () => {
+test("a peer's return is treated as a healed partition only if a node that ran objects was lost earlier", () => {
   const { change, host, splits } = detectSplits();
   const returns = () => change("down", "c1") || change("up", "c1");
   splits.recordHosts([host("a1")]);
@@ -168,9 +171,9 @@ test("a returning node suggests a network split only if a host was lost before",
 });
 
 test.each([
-  [29_999, true],
-  [30_000, false],
-])("losing a host %i ms after a reconnect suggests a network split: %s", (laterMs, isSplit) => {
+  ["within 30 s of a reconnect is treated as a possible network partition", 29_999, true],
+  ["30 s after a reconnect is not treated as a network partition", 30_000, false],
+])("losing a peer that hosts objects %s", (_label, laterMs, isSplit) => {
   const { clock, host, node, splits } = detectSplits();
   splits.recordHosts([host("a1")]);
   node.reconnects += 1;

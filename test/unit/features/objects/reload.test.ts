@@ -160,7 +160,7 @@ describe.each(["get", "look"])("state returned by %s is saved", (method) => {
   test.each([
     ["an upgraded state", { version: 2, upgrade: invent }],
     ["a default of the schema", { schema: z.object({ code: z.number().default(() => invent().code) }) }],
-  ])("%s is saved before a reply exposes it", async (_, parts) => {
+  ])("an object saves %s before it returns that data to a caller", async (_, parts) => {
     const { call, deploy } = await setUp("upgraded");
     await deploy({});
     await call("put", "x", "a field that the schema drops");
@@ -171,7 +171,7 @@ describe.each(["get", "look"])("state returned by %s is saved", (method) => {
   });
 });
 
-test("an object that was only read is stored only if its initial state is not deterministic", async () => {
+test("an object that was only read is written to the store only if its initial state is not deterministic", async () => {
   const { call, deploy, shells, stored } = await setUp("only read");
   await deploy({ state: async () => ({}) });
   await call("look");
@@ -249,7 +249,7 @@ describe("state schema", () => {
     },
   );
 
-  test("a new object may start with a state that fails the schema until a call completes it", async () => {
+  test("a new object's initial state may be invalid under its schema until the first call fills it in", async () => {
     const { call, deploy } = await setUp("incomplete");
     await deploy({ schema });
     expect([await call("look"), await call("get")]).toEqual([{}, {}]);

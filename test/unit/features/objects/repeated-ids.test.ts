@@ -68,7 +68,7 @@ test("a reused call id with different arguments warns even if the cached result 
   expect(warningsOf(shells)).toHaveLength(1);
 });
 
-test("equal call arguments have the same digest", () => {
+test("equal call arguments have the same hash", () => {
   const shared = { n: 1 };
   const cycle = (keys: string): unknown => {
     const root: Record<string, unknown> = {};
@@ -94,7 +94,7 @@ test("equal call arguments have the same digest", () => {
   for (const [one, other] of pairs) expect(digestArguments(one)).toBe(digestArguments(other));
 });
 
-test("different call arguments have different digests", () => {
+test("different call arguments have different hashes", () => {
   const values = [
     ...[undefined, null, 1, "1", 1n, true, Object(1), Object(2), [], {}, [1, 2], [2, 1], [[1], 2], [[1, 2]]],
     ...[{ a: 1, b: 2 }, { a: 2, b: 1 }, { c: 1, d: 2 }, new Date(1), new Date(2), /a/, /a/g],
@@ -111,6 +111,6 @@ test("different call arguments have different digests", () => {
   expect(new Set(values.map((value) => digestArguments([value]))).size).toBe(values.length);
 });
 
-test("the argument digest in stored records keeps its format", () => {
+test("the hash of call arguments that is stored for deduplication keeps its format", () => {
   expect(digestArguments(["milk", { count: 2, tags: new Set([Buffer.of(1)]) }])).toBe(1866498956);
 });

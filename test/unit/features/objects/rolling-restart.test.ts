@@ -7,7 +7,7 @@ import { Shells } from "../../../support/shells.ts";
 
 const Counter = defineObject("counter", { state: () => 0, calls: { add: (self) => (self.state += 1) } });
 
-test("a newly added host forwards its calls to the shard's current owner instead of waiting", async () => {
+test("a newly added node forwards its calls to the shard's current owner instead of waiting", async () => {
   const shells = new Shells("rolling");
   const [staying, added] = await shells.startAll("staying", "added");
   const store = memoryObjects();

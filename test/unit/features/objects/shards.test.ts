@@ -40,7 +40,7 @@ test("calls that wait for a shard's lease are limited in number and in time", as
   }
 });
 
-test("a call that its host keeps redirecting times out, and is reported as not started", async () => {
+test("a call that its hosting node keeps redirecting times out, and is reported as not started", async () => {
   const Strict = defineObject("strict", { strict: true, state: () => 0, calls: { go: () => true } });
   const { shells, start, cutAll } = setUp("sent back");
   const [a, b] = [await start("a"), await start("b")];
@@ -51,13 +51,13 @@ test("a call that its host keeps redirecting times out, and is reported as not s
   expect(await shells.until(call, 31_000)).toMatchObject({ code: "TIMEOUT", outcome: "none" });
 });
 
-test("hosting a strict object type without a lease store throws", async () => {
+test("hosting a lease-backed object type without a lease store throws", async () => {
   const { nodes } = await startCluster("no leases", "a");
   const Strict = defineObject("strict", { strict: true, state: () => 0, calls: { go: () => true } });
   expect(() => nodes[0].host(Strict)).toThrow(/leases/);
 });
 
-test("the error names the `together` option when that function does not return a string", async () => {
+test("a key-grouping function that returns a non-string causes an error that names the option", async () => {
   const { nodes, shells } = await startCluster("bad together", "a");
   const [a] = nodes;
   const Bad = defineObject("bad", {
@@ -77,7 +77,7 @@ test("setting an alarm fails if the object type has no onAlarm", async () => {
   expect(String(await shells.until(failureOf(a.object(Mute, "x").set())))).toContain("onAlarm");
 });
 
-test("a host runs objects after recovering from a failure to join its process group scope", async () => {
+test("a node runs objects once it recovers from a failure to join the cluster's internal namespace", async () => {
   const shells = new Shells("objects late scope");
   const a = await shells.start("a", { limits: { startMs: 2_000 } });
   await shells.start("b");
@@ -89,7 +89,7 @@ test("a host runs objects after recovering from a failure to join its process gr
   expect(await shells.until(a.object(Plain, "x").go())).toBe(true);
 });
 
-test("hosts that disagree on a key's shard do not redirect a call back and forth in a tight loop", async () => {
+test("nodes that disagree on a key's shard do not redirect a call back and forth in a tight loop", async () => {
   const shells = new Shells("objects disagree");
   const [a, b, c] = await shells.startAll("a", "b", "c");
   for (const node of [a, b])

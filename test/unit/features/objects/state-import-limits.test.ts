@@ -34,9 +34,12 @@ test.each<[string, unknown]>([
   ['{"$sparse":[3,[[0,1],[1,2]]]}', Object.assign(Array(3), [1, 2])],
   ['{"$set":[],"other":1}', { $set: [], other: 1 }],
   ['[{"$ref":0},{"$shared":[0,{"$date":"1970-01-01T00:00:00Z"}]},1]', [shared, shared, 1]],
-])("importing the JSON state %s stores the same bytes as a normal save", async (json, value) => {
-  expect(await importState(json)).toBe(hexOf(encodeState(value).bytes));
-});
+])(
+  "importing an edge-case value from JSON stores the same bytes as saving it directly: %s",
+  async (json, value) => {
+    expect(await importState(json)).toBe(hexOf(encodeState(value).bytes));
+  },
+);
 
 test("importing a state with a forward reference ($ref before $shared) reads no uninitialized memory", async () => {
   const spy = vi.spyOn(Buffer, "allocUnsafe").mockImplementation((size) => Buffer.alloc(size, 0xd8));
@@ -59,34 +62,34 @@ test.each([
     (content) => `{"$error":${content}}`,
   ),
   ...['{"$regexp":["a"]}', '{"$regexp":["a","x"]}', '{"$number":"one"}', '{"$view":["Date","AA=="]}'],
-])("importing the state %s fails", async (json) => {
+])("importing an object state rejects a type-tagged JSON value with malformed content: %s", async (json) => {
   await expect(importState(json)).rejects.toThrow(`${/\$\w+/.exec(json)?.[0]} is not valid`);
 });
 
-test("a state import limits the total number of holes in sparse arrays", async () => {
+test("an import of object states limits the total number of holes in sparse arrays", async () => {
   const withHoles = (holes: number) => `[{"$sparse":[${holes},[[0,1]]]},{"$sparse":[1,[]]}]`;
   await expect(importState(withHoles(MAX_HOLES))).resolves.toBeDefined();
   await expect(importState(withHoles(MAX_HOLES + 1))).rejects.toThrow("too many holes");
 });
 
 test.each([
-  ['{"$set":[', "]}"],
-  ['{"$map":[[1,', "]]}"],
-  ['{"$map":[[', ",1]]}"],
-])("a state import counts %s as one level of nesting", async (open, close) => {
+  ["a Set", '{"$set":[', "]}"],
+  ["a Map around its values", '{"$map":[[1,', "]]}"],
+  ["a Map around its keys", '{"$map":[[', ",1]]}"],
+])("importing an object state counts %s as one level of nesting", async (_label, open, close) => {
   const nested = (depth: number) => `${"[".repeat(depth - 2)}${open}[]${close}${"]".repeat(depth - 2)}`;
   await expect(importState(nested(200))).resolves.toBeDefined();
   await expect(importState(nested(201))).rejects.toThrow("nested more than 200");
 });
 
-test("a state import rejects UTF-16 input that ends in the middle of a character", async () => {
+test("an import of object states rejects UTF-16 input that ends in the middle of a character", async () => {
   const bytes = Buffer.from('\ufeff{"key":"k","state":1}\n', "utf16le");
   await expect(read(bytes.subarray(0, -1))).rejects.toThrow("not valid UTF-16");
 });
 
 const lineWith = (fields: object): Buffer => Buffer.from(JSON.stringify({ key: "k", state: 1, ...fields }));
 
-test("an imported state without a version gets the version that the hosts run", async () => {
+test("an imported state without a version gets the version that the hosting nodes run", async () => {
   const [line] = await read(lineWith({ type: null, alarmMs: null, answers: null }));
   expect(line?.record).toMatchObject({ version: 3, alarmMs: undefined });
   const [other] = await read(lineWith({ type: "cart", version: 1, alarmMs: 0 }), { anyType: true });
@@ -94,17 +97,17 @@ test("an imported state without a version gets the version that the hosts run", 
 });
 
 test.each([
-  { version: 0 },
-  { version: 1.5 },
-  { version: null },
-  { alarmMs: -1 },
-  { type: 1 },
-  { answers: 1 },
-])("a state import rejects an input line with %j", async (fields) => {
+  ["version 0", { version: 0 }],
+  ["a fractional version", { version: 1.5 }],
+  ["a null version", { version: null }],
+  ["a negative alarm time", { alarmMs: -1 }],
+  ["a numeric type name", { type: 1 }],
+  ["a number in place of the cached call results", { answers: 1 }],
+])("importing object states rejects a line with %s", async (_label, fields) => {
   await expect(read(lineWith(fields), { anyType: true })).rejects.toThrow(`Line 1: ${Object.keys(fields)} `);
 });
 
-test("a key that is too long for a store can be imported only into a type without a store", async () => {
+test("a key that is too long for persistent storage can be imported only for in-memory objects", async () => {
   const line = lineWith({ key: '"'.repeat(512) });
   await expect(read(line)).rejects.toThrow("key must be at most 1024 bytes");
   expect(await read(line, { isStored: false })).toHaveLength(1);

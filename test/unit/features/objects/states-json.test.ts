@@ -57,7 +57,7 @@ const cycle: unknown[] = [new Map()];
 cycle.push(cycle);
 const deep = Array.from({ length: 199 }).reduce<unknown>((inner) => [inner], [new Date(0)]);
 
-test("tagged JSON round-trips every value type", async () => {
+test("every supported value type survives export to JSON and import", async () => {
   const values = [
     ...[undefined, null, "é\u2028", -0, Number.NaN, Number.NEGATIVE_INFINITY, 1e21, 5n, -(2n ** 90n)],
     ...[
@@ -183,18 +183,25 @@ test("an imported state has the same size limit as a saved state", async () => {
   await expect(read(`{"key":"k","state":"${largest}x"}`)).rejects.toThrow("Line 1: It is too large");
 });
 
-test("a state import does not count a Buffer's type tag against the size limit", async () => {
+test("importing a state does not count the marker that identifies a Buffer against the size limit", async () => {
   const text = "x".repeat(MAX_STATE_BYTES - 9);
   expect(() => encodeState([Buffer.of(1), `${text}x`])).toThrow("too large");
   expect(await read(await lineOf([Buffer.of(1), text]))).toHaveLength(1);
 });
 
-test.each(["92", "0101", "c190", "c19101", "c191920291 05", "c19192 0001", "c19191 63", "810101"])(
-  "the damaged state with the bytes %s is not exported",
-  (hex) =>
-    expect(lineOfBytes(Buffer.from(hex.replace(" ", ""), "hex"))).rejects.toMatchObject({
-      name: "MalformedError",
-    }),
+test.each([
+  ["are truncated", "92"],
+  ["have trailing data", "0101"],
+  ["encode an empty object graph", "c190"],
+  ["encode a graph node that is a bare number", "c19101"],
+  ["refer to a missing graph node", "c191920291 05"],
+  ["encode a graph node with invalid content", "c19192 0001"],
+  ["encode an unknown kind of graph node", "c19191 63"],
+  ["encode an object with a numeric key", "810101"],
+])("exporting an object state fails if its stored bytes %s", (_label, hex) =>
+  expect(lineOfBytes(Buffer.from(hex.replace(" ", ""), "hex"))).rejects.toMatchObject({
+    name: "MalformedError",
+  }),
 );
 
 const withState = (state: string): string => `{"key":"a","state":${state}}`;
@@ -243,7 +250,7 @@ test.each([
     '{"$error":{"class":"Error"}}',
   ].map((state) => [withState(state), `${/\$\w+/.exec(state)?.[0]} is not valid`]),
 ])(
-  "a state import's error message does not reveal the values in the invalid line (%#)",
+  "the error for an invalid line of a state import names the problem without leaking its data (case %#)",
   async (line, problem) => {
     const { message } = (await read(line as string).catch((error: unknown) => error)) as Error;
     expect(message).toContain(problem);
@@ -257,7 +264,7 @@ test("importing the wrong kind of file gives an error that names the kind", asyn
   await expect(read(`${"a.jsonl".padEnd(257, "\0")}ustar  \0`)).rejects.toThrow("It is a tar archive");
 });
 
-test("a state import accepts files as text editors and Windows save them", async () => {
+test("an import of object states accepts files as text editors and Windows save them", async () => {
   for (const end of ["\n", "\r\n", "\r"])
     for (const start of ["", "\ufeff"]) {
       const text = ['{"key":"é😀","state":1}', " ", '{"key":"b",', '"state":2}']

@@ -37,13 +37,13 @@ async function setUp() {
   return { a, b, exportWith, firstPage, restOf, reader, shells };
 }
 
-test("an export of in-memory objects fails if a host is lost, and a new listing succeeds", async () => {
+test("an export of in-memory objects fails if a node is lost, and a new listing succeeds", async () => {
   const { b, exportWith, reader, shells } = await setUp();
   expect(await exportWith(() => b.stop())).toMatchObject({ ...INCOMPLETE, node: b.id });
   expect((await shells.until(reader.states(Counter).list({ limit: 1 }))).keys).toHaveLength(1);
 });
 
-test("an export of in-memory objects is complete if its hosts drain just as another starts", async () => {
+test("an export of in-memory objects is complete if its nodes drain just as another starts", async () => {
   const { a, b, exportWith, reader } = await setUp();
   const replaceHosts = async (): Promise<void> => {
     await b.drain();
@@ -53,13 +53,13 @@ test("an export of in-memory objects is complete if its hosts drain just as anot
   expect(await exportWith(() => void replaceHosts())).toEqual({ resolved: KEYS });
 });
 
-test("an export of in-memory objects fails if all hosts drain before a new one starts", async () => {
+test("an export of in-memory objects fails if all hosting nodes drain before a new one starts", async () => {
   const { a, b, exportWith, reader } = await setUp();
   const replaceHosts = () => Promise.all([a.drain(), b.drain()]).then(() => reader.host(Counter));
   expect(await exportWith(replaceHosts)).toMatchObject(INCOMPLETE);
 });
 
-test("a paged listing of in-memory objects fails if a host is lost between pages", async () => {
+test("a paged listing of in-memory objects fails if a node is lost between pages", async () => {
   const { a, b, firstPage, reader, restOf, shells } = await setUp();
   const { next } = await firstPage(reader);
   await shells.until(b.stop());
@@ -69,7 +69,7 @@ test("a paged listing of in-memory objects fails if a host is lost between pages
     expect(await restOf(node, next)).toMatchObject({ ...INCOMPLETE, node: b.id });
 });
 
-test("a listing of in-memory objects continues on another node if a host was lost before it began", async () => {
+test("a listing of in-memory objects can continue through another node if a peer was lost before it began", async () => {
   const { a, b, firstPage, reader, restOf, shells } = await setUp();
   await firstPage(a);
   await shells.until(b.stop());
@@ -78,7 +78,7 @@ test("a listing of in-memory objects continues on another node if a host was los
   expect(await restOf(a, next)).toEqual({ resolved: a.stats().objects.active - 5 });
 });
 
-test("a listing of in-memory objects fails on another node if a host joins and is lost between pages", async () => {
+test("a listing of in-memory objects that continues through another node fails if a peer joins and is lost between pages", async () => {
   const { a, b, firstPage, reader, restOf, shells } = await setUp();
   const { next } = await firstPage(b);
   reader.host(Counter);
@@ -89,7 +89,7 @@ test("a listing of in-memory objects fails on another node if a host joins and i
   expect(await restOf(a, next)).toMatchObject({ ...INCOMPLETE, node: reader.id });
 });
 
-test("a listing of in-memory objects continues on any node after a host has drained", async () => {
+test("a listing of in-memory objects continues on any node after a node has drained", async () => {
   const { a, b, firstPage, reader, restOf, shells } = await setUp();
   const { next } = await firstPage(reader);
   await shells.until(b.drain());
@@ -106,7 +106,7 @@ test("a listing accepts a cursor in the 0.2.0 format, and rejects a damaged curs
   expect(await restOf(reader, `${asReadByOldNode}=abcd`)).toMatchObject({ code: "INVALID_ARGUMENT" });
 });
 
-test("a listing cursor detects a host that joined and was lost, even after many hosts have joined", async () => {
+test("a paginated listing detects that a node joined and crashed between pages, even after many joins", async () => {
   const hostNames = Array.from({ length: 12 }, (_, index) => `host${index}`);
   const { nodes, shells } = await startCluster("many hosts", "first", "reader", "lost", ...hostNames);
   const [first, reader, lost, ...others] = nodes;

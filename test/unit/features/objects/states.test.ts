@@ -46,36 +46,39 @@ async function exported(states: States): Promise<string[]> {
   return lines.sort();
 }
 
-test.each([true, false])(
-  "reading object states does not start the objects (stored: %s)",
-  async (isStored) => {
-    const { counter, hooks, shells, states } = await open("look", isStored);
-    const keys = ["x1", "x2", ["x", "y"], "z"];
-    await shells.until(states.import(keys.map((key) => line(key, { count: 4 }))));
-    await shells.until(counter("running").add());
-    const listed: Key[] = [];
-    let after: string | undefined;
-    do {
-      const page = await shells.until(states.list({ prefix: "x", limit: 2, after }));
-      listed.push(...page.keys);
-      after = page.next;
-    } while (after !== undefined);
-    expect(listed.sort()).toStrictEqual([["x", "y"], "x1", "x2"]);
-    expect(await shells.until(states.get(["x", "y"]))).toStrictEqual({
-      key: ["x", "y"],
-      version: 2,
-      state: { count: 4 },
-    });
-    expect(await shells.until(states.get("missing"))).toBeUndefined();
-    expect(await shells.until(exported(states))).toHaveLength(5);
-    expect(await shells.until(counter("running").add())).toBe(2);
-    expect(hooks).toStrictEqual(["start running"]);
-  },
-);
+test.each([
+  ["persistent", true],
+  ["in-memory", false],
+])("reading the states of %s objects does not start those objects", async (_label, isStored) => {
+  const { counter, hooks, shells, states } = await open("look", isStored);
+  const keys = ["x1", "x2", ["x", "y"], "z"];
+  await shells.until(states.import(keys.map((key) => line(key, { count: 4 }))));
+  await shells.until(counter("running").add());
+  const listed: Key[] = [];
+  let after: string | undefined;
+  do {
+    const page = await shells.until(states.list({ prefix: "x", limit: 2, after }));
+    listed.push(...page.keys);
+    after = page.next;
+  } while (after !== undefined);
+  expect(listed.sort()).toStrictEqual([["x", "y"], "x1", "x2"]);
+  expect(await shells.until(states.get(["x", "y"]))).toStrictEqual({
+    key: ["x", "y"],
+    version: 2,
+    state: { count: 4 },
+  });
+  expect(await shells.until(states.get("missing"))).toBeUndefined();
+  expect(await shells.until(exported(states))).toHaveLength(5);
+  expect(await shells.until(counter("running").add())).toBe(2);
+  expect(hooks).toStrictEqual(["start running"]);
+});
 
-test.each([true, false])(
-  "an external state change is queued in order with the object's calls (stored: %s)",
-  async (isStored) => {
+test.each([
+  ["a persistent", true],
+  ["an in-memory", false],
+])(
+  "an administrator's change to %s object's state is queued in order with its calls",
+  async (_label, isStored) => {
     const { Counter, counter, hooks, nodes, shells, states } = await open("queue", isStored);
     const watch = nodes[2].watch(Counter, "k", "count");
     const before = counter("k").add(500);
@@ -96,28 +99,28 @@ test.each([true, false])(
   },
 );
 
-test.each([true, false])(
-  "importing or deleting a state also updates its alarm (stored: %s)",
-  async (isStored) => {
-    const { counter, hooks, shells, states } = await open("alarms", isStored);
-    await shells.until(counter("deleted").ring(2_000));
-    expect(await shells.until(states.delete("deleted"))).toBe(true);
-    expect(await shells.until(states.delete("deleted"))).toBe(false);
-    const { wallMs } = shells.clock.now();
-    const ringing = (key: string, afterMs: number) => line(key, { count: 1 }, { alarmMs: wallMs + afterMs });
-    await shells.until(states.import([ringing("soon", 1_000), ringing("late", 70_000)]));
-    await shells.run(1_500);
-    expect(hooks).toContain("alarm soon");
-    await shells.run(70_000);
-    expect(hooks).toContain("alarm late");
-    expect(hooks.filter((hook) => hook.includes("deleted"))).toStrictEqual([
-      "start deleted",
-      "stop deleted ended",
-    ]);
-  },
-);
+test.each([
+  ["a persistent", true],
+  ["an in-memory", false],
+])("importing or deleting %s object's state also updates its alarm", async (_label, isStored) => {
+  const { counter, hooks, shells, states } = await open("alarms", isStored);
+  await shells.until(counter("deleted").ring(2_000));
+  expect(await shells.until(states.delete("deleted"))).toBe(true);
+  expect(await shells.until(states.delete("deleted"))).toBe(false);
+  const { wallMs } = shells.clock.now();
+  const ringing = (key: string, afterMs: number) => line(key, { count: 1 }, { alarmMs: wallMs + afterMs });
+  await shells.until(states.import([ringing("soon", 1_000), ringing("late", 70_000)]));
+  await shells.run(1_500);
+  expect(hooks).toContain("alarm soon");
+  await shells.run(70_000);
+  expect(hooks).toContain("alarm late");
+  expect(hooks.filter((hook) => hook.includes("deleted"))).toStrictEqual([
+    "start deleted",
+    "stop deleted ended",
+  ]);
+});
 
-test("importing an export restores state versions and call ids", async () => {
+test("importing exported object states restores their versions and idempotency ids", async () => {
   const { counter, shells, states } = await open("restore");
   await shells.until(counter("k", "once").add());
   await shells.until(states.import(line("old", 7, { version: 1 })));
@@ -151,7 +154,7 @@ test("a state export succeeds when many large states follow small ones", async (
   expect(await shells.until(count())).toBe(63);
 });
 
-test("a state import completes even if it is larger than the limit on bytes in flight", async () => {
+test("an import of object states completes even if it is larger than the limit on bytes in flight", async () => {
   const { shells, states } = await open("window");
   // The window is 16 MiB, so the last state has to wait for the release of an earlier one.
   const lines = ["a", "b"].map((key) => line(key, "x".repeat(8 * 1_048_576)));
@@ -173,7 +176,7 @@ test("one invalid line makes a whole state import fail", async () => {
   expect(await shells.until(states.list())).toStrictEqual({ keys: [] });
 });
 
-test("a state import into in-memory objects survives the drain of a host", async () => {
+test("states imported into in-memory objects survive the drain of a node", async () => {
   const { nodes, shells, states } = await open("drain", false);
   const lines = Array.from({ length: 100 }, (_, count) => line(`k${count}`, { count }));
   const onProgress = (done: number, total?: number): void => {
@@ -183,7 +186,7 @@ test("a state import into in-memory objects survives the drain of a host", async
   expect(await shells.until(exported(states))).toHaveLength(100);
 });
 
-test("errors from states() name the missing host, method or release", async () => {
+test("errors from the API for inspecting object states say if a node, a method or a newer version is missing", async () => {
   const { nodes, shells, states, store } = await open("errors");
   const [a, , c] = nodes;
   const failure = (promise: Promise<unknown>) => shells.until(failureOf(promise));
@@ -216,7 +219,7 @@ test("errors from states() name the missing host, method or release", async () =
     });
 });
 
-test("a host rejects a request to modify object state that is forged from plain JSON values", async () => {
+test("a request to modify an object's state cannot be forged from plain JSON values", async () => {
   const { nodes, shells } = await open("json");
   const host = nodes[2].groups.members(groupOf("counter"))[0]?.pid;
   const failure = await shells.until(failureOf(nodes[2].call(host as never, [6, "id", 0, 2, [1]])));
@@ -235,7 +238,7 @@ test("an in-memory object keeps its state if an imported replacement exceeds the
   expect(await shells.until(node.object(Small, "k").count())).toBe(1);
 });
 
-test("a deleted object is not started by the retry of its alarm", async () => {
+test("a deleted object is not recreated by a pending retry of its alarm", async () => {
   const { hooks, shells, states } = await open("retry");
   await shells.until(states.import(line("k", { count: -1 }, { alarmMs: 1 })));
   await shells.eventually(() => hooks.includes("start k"));

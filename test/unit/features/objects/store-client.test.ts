@@ -78,7 +78,7 @@ test.each([
   },
 );
 
-test("failed saves are not reported once the outage that caused them is over", async () => {
+test("a store's failed saves no longer appear as a health problem once the outage is over", async () => {
   const { check, fail, store } = setUp();
   store.due = () => Promise.reject(new Error("away"));
   await fail("saves", 3);
@@ -87,7 +87,7 @@ test("failed saves are not reported once the outage that caused them is over", a
   expect(await check()).toBeUndefined();
 });
 
-test("saves that timed out are not reported once the store answers them", async () => {
+test("timed-out saves no longer appear as a health problem once the store answers them", async () => {
   const { check, client, shells } = setUp();
   const job = jobOf({ send: () => pause(shells.clock, 9_000) });
   await shells.until(Promise.all([1, 2, 3].map(() => client.saves.submit({ ...job }))));
@@ -187,7 +187,7 @@ test.each<[string, () => boolean, number]>([
   ["goes on for ever", () => true, 600_000],
   ["has stopped", () => false, 1_000],
   ["cannot be measured", () => JSON.parse(""), 1_000],
-])("a store transfer that %s is eventually aborted", (_, isProgressing, afterMs) => {
+])("a data transfer to the object store that %s is eventually aborted", (_, isProgressing, afterMs) => {
   const clock = new VirtualClock();
   const errors: Error[] = [];
   const deadline = new StoreDeadline(clock, 1_000, (error) => errors.push(error));

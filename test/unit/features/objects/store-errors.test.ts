@@ -20,7 +20,7 @@ test("a key prefix matches the start of a string key, or of an array key's first
   expect(encodePrefixes('a"')).toEqual(['"a\\"', '["a\\"']);
 });
 
-test("an alarm search throws for a damaged record only if it found no alarms", async () => {
+test("a query for due alarms throws on a damaged record only if it found no valid alarms", async () => {
   const damage = new DamageCollector();
   expect(damage.throwIfEmpty([])).toEqual([]);
   for (const message of ["first", "second"]) await damage.skip(Promise.reject(new DamagedError(message)));
@@ -31,9 +31,9 @@ test("an alarm search throws for a damaged record only if it found no alarms", a
 });
 
 test.each([
-  [undefined, 1],
-  [0, 2],
-])("a store health check cached for %s ms runs %i times, and again after a reset", async (validMs, times) => {
+  ["is cached until it is reset", undefined, 1],
+  ["with a cache time of 0 is shared only by concurrent callers", 0, 2],
+])("a store health check %s", async (_label, validMs, times) => {
   const runs: unknown[] = [];
   const check = new CachedCheck(async (request) => void runs.push(request), validMs);
   const ensure = () => check.ensure({ timeoutMs: 60_000 });
@@ -57,7 +57,7 @@ test("a store request's deadline is extended only while new bytes arrive", () =>
   expect(results).toEqual([false, true, false]);
 });
 
-test("a malformed reply to claim() or save() is an error, never an empty state", () => {
+test("a malformed store reply to a load or save is an error, never mistaken for an empty state", () => {
   const state = new Uint8Array(1);
   const records = [
     null,

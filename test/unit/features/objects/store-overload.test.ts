@@ -176,7 +176,7 @@ test("a burst of saves delays neither loads nor calls that change nothing", asyn
   expect(await tally(saves)).toEqual({ answered: 1_000 });
 });
 
-test("a host with a saturated store starts shedding calls only after a call has timed out", async () => {
+test("a node with an overloaded store starts rejecting calls only after one has timed out", async () => {
   const { burst, counter, pool, seen, shells, store, tally } = await start(500);
   store.behaviour = pool(1, 20);
   const saves = burst(400, 30_000);
@@ -217,7 +217,7 @@ test("saves do not wait behind a burst of loads, and abandoned loads are not sen
   expect(seen.claim).toBeLessThan(300);
 });
 
-test("saves without a waiting caller yield to new calls, but are still written", async () => {
+test("background saves have lower priority than new calls, but are still written", async () => {
   const { burst, counter, pool, seen, shells, store, tally } = await start(200);
   store.behaviour = pool(1, 100);
   await tally(burst(199, 1_000));
@@ -247,7 +247,7 @@ test("the total size of saves in flight is limited", async () => {
   expect(seen.mostInFlight).toBe(3);
 });
 
-test("a save larger than storeBytes is sent while small saves keep coming", async () => {
+test("a save larger than the limit on bytes in flight is not starved by a stream of small saves", async () => {
   const { counter, shells, sleep, store, tally } = await start(5, { storeBytes: 500_000, storeRequests: 64 });
   store.behaviour = () => sleep(100);
   let isBusy = true;

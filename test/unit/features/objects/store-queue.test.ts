@@ -56,13 +56,16 @@ test("the concurrency limit for an unresponsive store rises slowly, by one reque
 test.each([
   ["an answer", "resolve", 34],
   ["a rejection", "reject", 32],
-] as const)("store concurrency stays low if a burst begins with %s", async (_, end, count) => {
-  const { run, sent, submit } = setUp(300);
-  submit(300);
-  sent[0]?.[end](new Error("no"));
-  await run(500);
-  expect(sent).toHaveLength(count);
-});
+] as const)(
+  "the limit on concurrent store requests stays low if a burst's first request gets %s",
+  async (_, end, count) => {
+    const { run, sent, submit } = setUp(300);
+    submit(300);
+    sent[0]?.[end](new Error("no"));
+    await run(500);
+    expect(sent).toHaveLength(count);
+  },
+);
 
 test("a store request with a long deadline frees its concurrency slot after the normal timeout", async () => {
   const { run, sent, submit } = setUp(1);
@@ -73,7 +76,7 @@ test("a store request with a long deadline frees its concurrency slot after the 
   expect(sent).toHaveLength(2);
 });
 
-test("a store request keeps its concurrency slot while the store is answering earlier requests", async () => {
+test("a store request past its timeout keeps its concurrency slot while the store answers earlier requests", async () => {
   const { run, sent, submit } = setUp(2);
   submit(4);
   await run(4_000);
@@ -85,24 +88,21 @@ test("a store request keeps its concurrency slot while the store is answering ea
 });
 
 test.each([
-  [false, 2],
-  [true, 3],
-])(
-  "a rejected store request frees its concurrency slot at once only if it is a retry (retry: %s)",
-  async (isRetry, count) => {
-    const { run, sent, submit } = setUp(1);
-    submit(3, { isRetry });
-    sent[0]?.resolve();
-    await run(0);
-    sent[1]?.reject(new Error("no"));
-    await run(0);
-    expect(sent).toHaveLength(count);
-    await run(50);
-    expect(sent).toHaveLength(3);
-  },
-);
+  ["first request to the store frees its concurrency slot after a delay", false, 2],
+  ["retry of a store request frees its concurrency slot at once", true, 3],
+])("a rejected %s", async (_label, isRetry, count) => {
+  const { run, sent, submit } = setUp(1);
+  submit(3, { isRetry });
+  sent[0]?.resolve();
+  await run(0);
+  sent[1]?.reject(new Error("no"));
+  await run(0);
+  expect(sent).toHaveLength(count);
+  await run(50);
+  expect(sent).toHaveLength(3);
+});
 
-test("after a late store reply, retries wait for a second but first attempts do not", async () => {
+test("after the store replies late, retries are held back for a second but new requests are not", async () => {
   const { run, sent, submit } = setUp(10);
   submit(1, { timeoutMs: () => 100 });
   await run(100);
@@ -198,7 +198,7 @@ test("the concurrency limit grows faster for a high-latency store", () => {
   expect(window.baseMs).toBe(10);
 });
 
-test("only replies to earlier store requests count as progress for a waiting request", () => {
+test("a waiting store request treats only replies to earlier requests as a sign of progress", () => {
   const progress = new StoreProgress();
   progress.answered(2, 1_000);
   progress.answered(5, 2_000);

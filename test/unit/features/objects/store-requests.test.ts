@@ -120,21 +120,32 @@ test("a load is not aborted while its reply is still arriving", async () => {
 
 const state = new Uint8Array([1]);
 test.each([
-  [undefined, "returned undefined"],
-  ["Superseded", "returned a string"],
-  [{ turn: 1 }, "the turn 1"],
-  [{ turn: 1n, record: null }, "a record that is null"],
-  [{ turn: 1n, version: 1, state }, "a state outside of `record`"],
-  [{ turn: 1n, record: { version: 1, state: "\\x01" } }, "a state that is a string"],
-  [{ turn: 1n, record: { state } }, "the version undefined"],
-  [{ turn: 1n, record: { version: 1, alarmMs: Number.NaN, state } }, "the alarmMs NaN"],
-])("a malformed reply to claim() fails the call, and nothing is saved (%#)", async (reply, message) => {
-  let saves = 0;
-  const { counter, shells } = await start(() => ({ claim: async () => reply, save: async () => saves++ }));
-  const failure = await shells.until(failureOf(counter.count()));
-  expect(String((failure as Error).cause)).toContain(message);
-  expect(saves).toBe(0);
-});
+  ["undefined", undefined, "returned undefined"],
+  ["an unknown string", "Superseded", "returned a string"],
+  ["an ownership number of the wrong type", { turn: 1 }, "the turn 1"],
+  ["a null record", { turn: 1n, record: null }, "a record that is null"],
+  ["a state outside its record", { turn: 1n, version: 1, state }, "a state outside of `record`"],
+  [
+    "a state that is a string",
+    { turn: 1n, record: { version: 1, state: "\\x01" } },
+    "a state that is a string",
+  ],
+  ["a record without a version", { turn: 1n, record: { state } }, "the version undefined"],
+  [
+    "an alarm time of NaN",
+    { turn: 1n, record: { version: 1, alarmMs: Number.NaN, state } },
+    "the alarmMs NaN",
+  ],
+])(
+  "an object call fails and saves nothing if the store answers the load with %s",
+  async (_label, reply, message) => {
+    let saves = 0;
+    const { counter, shells } = await start(() => ({ claim: async () => reply, save: async () => saves++ }));
+    const failure = await shells.until(failureOf(counter.count()));
+    expect(String((failure as Error).cause)).toContain(message);
+    expect(saves).toBe(0);
+  },
+);
 
 test("a save with a malformed reply is retried", async () => {
   const replies: unknown[] = [undefined, false, 1, "saved"];

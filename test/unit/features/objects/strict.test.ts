@@ -57,7 +57,7 @@ test("a lease-backed object has one owner with an increasing fencing token, even
   }
 });
 
-test("a host disconnected from the message bus releases its leases, so other nodes take over its objects", async () => {
+test("a node disconnected from the message bus releases its leases, so other nodes take over its objects", async () => {
   const { shells, start } = setUp("strict without a bus");
   const [a, b, c] = [await start("a"), await start("b"), await start("c")];
   const store = new SimulatedObjects(shells.clock, new SeededRandom("strict without a bus"));

@@ -66,7 +66,7 @@ async function setUpWarnings() {
   return { node, shells, spans };
 }
 
-test("the warning about a dropped call result is logged in the trace of its call", async () => {
+test("the warning that a call's cached result was dropped is logged in that call's trace", async () => {
   const { node, shells, spans } = await setUpWarnings();
   const caller = await shells.start("caller", { telemetry: openTelemetry() });
   const full = vi.spyOn(Outbox.prototype, "sendCallNotice").mockReturnValue(false);
@@ -82,7 +82,7 @@ test("the warning about a dropped call result is logged in the trace of its call
   expect(spans.parentsOf("An answer to a c")).toEqual(["request: broken/fail"]);
 });
 
-test("warnings about a repeated id and about overload are logged in the trace of their call", async () => {
+test("warnings about a reused idempotency id or overload are logged in the affected call's trace", async () => {
   const { node, shells, spans } = await setUpWarnings();
   const Till = defineObject("till", {
     state: () => 0,

@@ -41,7 +41,7 @@ async function start() {
   return { shells, host, caller, spansOf, call };
 }
 
-test("an unknown method is recorded as _OTHER in both spans and in the host's metrics", async () => {
+test("a call to an unknown method gets the placeholder label _OTHER in trace spans and metrics", async () => {
   const { call, caller, host, shells } = await start();
   expect(await call("order-17")).toEqual([
     "host cart/_OTHER cart _OTHER order-17",
@@ -54,7 +54,7 @@ test("an unknown method is recorded as _OTHER in both spans and in the host's me
   });
 });
 
-test("a caller's telemetry records a method's name only after the host confirms that the method exists", async () => {
+test("a caller's telemetry records a method's name only after the hosting node confirms that the method exists", async () => {
   const { call } = await start();
   expect(await call("add")).toContain("caller cart/add cart add");
   expect(await call("fail")).toContain("caller cart/fail cart fail");
@@ -64,7 +64,7 @@ test("a caller's telemetry records a method's name only after the host confirms 
   expect(await call("hang", "cart", "two")).toEqual(["caller cart/hang cart hang"]);
 });
 
-test("telemetry does not record an unverified method name when the sharding function throws", async () => {
+test("telemetry does not use a caller-supplied method name as a label when the sharding function throws", async () => {
   const { call, host, shells } = await start();
   host.host(defineObject("line", { state: () => ({}), calls: {}, together: () => JSON.parse("{") }));
   await shells.run(100);
@@ -79,7 +79,7 @@ test("telemetry records the name of a timed-out method if the caller's node has 
   ]);
 });
 
-test("telemetry records an object type that is unknown to the caller and has no host as _OTHER", async () => {
+test("telemetry uses the placeholder label _OTHER for an object type that no node knows", async () => {
   const { call, caller, spansOf } = await start();
   expect(await call("add", "user-17")).toEqual(["caller _OTHER/_OTHER _OTHER _OTHER add"]);
   expect(await spansOf(caller.object(objectNamed<typeof Cart>("user-18"), "ann").add())).toEqual([

@@ -43,9 +43,9 @@ async function startLive(seed: string) {
 }
 
 test.each([
-  [4n, 9],
-  [5n, 0],
-])("an object watch ignores the older version %s.%s", async (turn, seq) => {
+  ["the object's previous owner", 4n, 9],
+  ["an earlier save by the same owner", 5n, 0],
+])("a watcher of an object ignores a value from %s", async (_label, turn, seq) => {
   const { reply, watch } = await startLive("older");
   for (let times = 0; times < 3; times += 1) await reply(watched(turn, seq, "old"));
   expect([watch.current, watch.version]).toEqual([{ status: "stale", value: "one" }, "5.1"]);
@@ -74,7 +74,7 @@ test("a watch refresh ignores replies to requests sent before the refresh", asyn
   expect([(await first).value, (await second).value]).toEqual(["two", "three"]);
 });
 
-test("an object watch is marked stale when a refresh gets no reply for 2 s", async () => {
+test("a watched object's value is marked stale when a refresh gets no reply for 2 s", async () => {
   const { shells, watch } = await startLive("silent");
   const refreshed = watch.refresh();
   await shells.run(1_900);
@@ -82,7 +82,7 @@ test("an object watch is marked stale when a refresh gets no reply for 2 s", asy
   expect(await shells.until(refreshed, 200)).toEqual({ status: "stale", value: "one" });
 });
 
-test("a second watcher does not start with the first watcher's cached value", async () => {
+test("a new watcher of an object fetches a fresh value instead of reusing another watcher's cached one", async () => {
   const { caller, reply, watch } = await startLive("second");
   const second = caller.watch(Thing, "x", "look");
   const next = second.next();
@@ -95,7 +95,7 @@ test("a second watcher does not start with the first watcher's cached value", as
   expect(await second.next()).toEqual({ done: true, value: undefined });
 });
 
-test("an object watch resends its request after its node reconnects", async () => {
+test("a watcher of an object resends its request after its node reconnects", async () => {
   const { lastWaitMs, shells } = await startLive("reconnect");
   shells.network.disconnect("caller");
   shells.network.reconnect("caller");
@@ -111,20 +111,23 @@ test("closing an object watch cancels its pending request", async () => {
   expect(host.requests.at(-1)).toEqual([UNWATCH, "x", id]);
 });
 
-test.each<[HostReply, string]>([
-  [[NO_METHOD, []], 'The type has no read "look".'],
-  [[FULL, "mailbox", 1], "The owner has reached its limit mailbox."],
-  [[NOT_STARTED, new Error("no start")], "no start"],
-])("an object watch turns stale after the reply %j, logs a warning, and recovers", async (answer, error) => {
-  const { lastWaitMs, reply, shells, watch } = await startLive("failure");
-  await reply(answer);
-  expect([watch.current.status, lastWaitMs()]).toEqual(["stale", 0]);
-  expect(shells.log.at(-1)?.details).toMatchObject({ object: "thing", key: "x", read: "look", error });
-  await reply([WATCHED, [1, 1, 5n]]);
-  expect(watch.current).toEqual({ status: "live", value: "one" });
-});
+test.each<[string, HostReply, string]>([
+  ["the read method is unknown", [NO_METHOD, []], 'The type has no read "look".'],
+  ["the object's mailbox is full", [FULL, "mailbox", 1], "The owner has reached its limit mailbox."],
+  ["the object fails to start", [NOT_STARTED, new Error("no start")], "no start"],
+])(
+  "a watcher of an object marks its value stale, warns and recovers if %s",
+  async (_label, answer, error) => {
+    const { lastWaitMs, reply, shells, watch } = await startLive("failure");
+    await reply(answer);
+    expect([watch.current.status, lastWaitMs()]).toEqual(["stale", 0]);
+    expect(shells.log.at(-1)?.details).toMatchObject({ object: "thing", key: "x", read: "look", error });
+    await reply([WATCHED, [1, 1, 5n]]);
+    expect(watch.current).toEqual({ status: "live", value: "one" });
+  },
+);
 
-test("an object watch is marked stale when no host is left for its object", async () => {
+test("a watched object's value is marked stale when no node is left to run the object", async () => {
   const { a, host, reply, shells, watch } = await startLive("no host");
   a.groups.leave("objects:thing", host.process);
   await reply([NOT_OWNER, 0], 1_500);
@@ -134,7 +137,7 @@ test("an object watch is marked stale when no host is left for its object", asyn
   expect(shells.log.at(-1)?.message).toContain("no reachable node has called node.host()");
 });
 
-test("an object watch polls a host of an older release once a second", async () => {
+test("a watcher of an object polls a node of an older release once a second", async () => {
   const { caller, host, reply, shells } = await startScripted("polled");
   const watch = caller.watch(Thing, "x", "look");
   await reply([VALUE, "one"], 900);
@@ -198,7 +201,7 @@ test("a watch leaves no listener on its abort signal, and does not open if it is
   expect([(await aborted.next()).done, await aborted.refresh()]).toEqual([true, { status: "stale" }]);
 });
 
-test("a host deactivates its stale copy of an object when a watcher has seen a newer owner", async () => {
+test("a node unloads its outdated copy of an object when a watcher reports a newer owner", async () => {
   const { nodes, shells, store } = await startCluster("former owner", "a");
   const [a] = nodes;
   a.host(Scale, { store });

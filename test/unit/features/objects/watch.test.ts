@@ -47,7 +47,7 @@ async function start(seed: string, isStored = true) {
   return { a, b, c, doc, host, options, shells, store };
 }
 
-test("an object watch yields the current value, then each changed value", async () => {
+test("a watcher of an object yields the current value, then each changed value", async () => {
   const { c, doc, shells } = await start("values");
   const seen = collect(c.watch(Doc, "x", "text"));
   for (const call of [() => doc.touch(), () => doc.touch(), () => doc.write("two")]) {
@@ -58,7 +58,7 @@ test("an object watch yields the current value, then each changed value", async 
   expect(seen).toEqual(["live one", "live two"]);
 });
 
-test("an object watch shows a change only after it is saved", async () => {
+test("a watcher of an object shows a change only after it is saved", async () => {
   const { c, doc, shells, store } = await start("saved");
   const seen = collect(c.watch(Doc, "x", "text"));
   await shells.run(100);
@@ -72,19 +72,19 @@ test("an object watch shows a change only after it is saved", async () => {
   expect(seen).toEqual(["live one", "live two"]);
 });
 
-test.each([true, false])(
-  "a watch stays live when its object moves to another node (store: %s)",
-  async (isStored) => {
-    const { b, c, doc, host, options, shells } = await start("move", isStored);
-    const seen = collect(c.watch(Doc, "x", "text"));
-    await shells.run(100);
-    b.host(Doc, options);
-    await shells.until(host.close());
-    await shells.until(doc.write("two"));
-    await shells.run(600);
-    expect(seen).toEqual(["live one", "live two"]);
-  },
-);
+test.each([
+  ["a persistent", true],
+  ["an in-memory", false],
+])("a watcher keeps getting updates when %s object moves to another node", async (_label, isStored) => {
+  const { b, c, doc, host, options, shells } = await start("move", isStored);
+  const seen = collect(c.watch(Doc, "x", "text"));
+  await shells.run(100);
+  b.host(Doc, options);
+  await shells.until(host.close());
+  await shells.until(doc.write("two"));
+  await shells.run(600);
+  expect(seen).toEqual(["live one", "live two"]);
+});
 
 test("object watches of the same read method share their requests", async () => {
   const { a, c, doc, shells } = await start("shared");
@@ -103,7 +103,7 @@ test("object watches of the same read method share their requests", async () => 
   expect([c.stats().objects.watches, c.stats().pendingCalls, a.stats().objects.active]).toEqual([0, 0, 0]);
 });
 
-test("an object watch is marked stale if its read method throws, and ends if access is refused", async () => {
+test("a watcher of an object is marked stale if its read method throws, and ends if access is refused", async () => {
   const { c, doc, shells } = await start("errors");
   const seen = collect(c.watch(Doc, "x", "text", { args: ["bob"] }));
   for (const call of [
@@ -128,7 +128,7 @@ test("refreshing an object watch shows the effect of every call that has already
   expect(watch.version).toMatch(/^\d+\.2$/);
 });
 
-test("an object watch starts over when the store has lost its data", async () => {
+test("a watcher of an object starts over when the store has lost its data", async () => {
   const { a, c, host, shells, store } = await start("lost");
   for (let claims = 0; claims < 50; claims += 1)
     await shells.until(store.claim({ type: "doc", key: "y", shard: 0 }, undefined));
@@ -141,7 +141,7 @@ test("an object watch starts over when the store has lost its data", async () =>
   expect(seen).toEqual(["live old", "stale old", "live "]);
 });
 
-test("an object watch never runs a mutating method, and ends when its node stops", async () => {
+test("a watcher of an object never runs a mutating method, and ends when its node stops", async () => {
   const { c, doc, shells } = await start("calls");
   expect(() => c.watch(Doc, "x", "touch" as never)).toThrow(/one of the type's reads \(text\)/);
   const seen = collect(c.watch(objectNamed<typeof Doc>("doc"), "x", "touch" as never));
@@ -152,7 +152,7 @@ test("an object watch never runs a mutating method, and ends when its node stops
   expect(seen).toEqual(["stale undefined", "end"]);
 });
 
-test("checked() passes the schema's output and any further arguments to the method", async () => {
+test("a method wrapped with schema validation receives the validated input and any further arguments", async () => {
   const { doc, shells } = await start("checked");
   expect(await shells.until(doc.sign("input" as never, "ann"))).toEqual([null, "ann"]);
 });

@@ -83,7 +83,7 @@ describe("presence keys", () => {
     );
   });
 
-  test("a presence key lists its metadata in pid order on every node", async () => {
+  test("a user's presence entries are listed in process id order on every node", async () => {
     const { shells, a, b, onA, onB } = await setUp("in order");
     const processes = Array.from({ length: 12 }, () => a.spawn());
     const inOrder: PresenceMeta[] = [];
@@ -190,7 +190,7 @@ describe("presence lists", () => {
 });
 
 describe("presence watches", () => {
-  test("a presence watch opened during a change sees that change once, in its initial state", async () => {
+  test("a presence watcher that starts during a change sees that change once, in its initial snapshot", async () => {
     const { shells, a, b, onA } = await setUp("in between");
     const [loser, winner] = [a.spawn(), b.spawn()];
     onA.track(loser, "room", "ann");
@@ -250,7 +250,7 @@ describe("during a state machine step", () => {
     return events;
   }
 
-  test("a presence watch opened while the node is processing an event reports exits caused by that event", async () => {
+  test("a presence watcher that starts in the middle of an event still sees the process exits caused by that event", async () => {
     const { shells, a, onA } = await setUp("watched in the middle");
     const [ann, bob, cid] = [a.spawn(), a.spawn(), a.spawn()];
     onA.track(ann, "room", "ann");
@@ -279,7 +279,7 @@ describe("during a state machine step", () => {
     expect(onA.getByKey("room", "bob")).toMatchObject([{ later: true }]);
   });
 
-  test("a presence watch opened and closed while the node is processing an event leaves no stale entry", async () => {
+  test("a presence watcher that starts and stops within one event leaves no stale cache entry", async () => {
     const { shells, a, onA } = await setUp("in and out");
     const [ann, bob] = [a.spawn(), a.spawn()];
     for (const topic of ["room", "hall"]) onA.track(ann, topic, "ann");
@@ -295,7 +295,7 @@ describe("during a state machine step", () => {
     ]);
   });
 
-  test("a presence watch ends if its node stops during the same event that opened the watch", async () => {
+  test("a presence watcher ends if its node stops within the same event that started the watcher", async () => {
     const { shells, a, b, onA, onB } = await setUp("stopped in the middle");
     // A remote presence keeps the table alive. With only local presences, stopping the node would drop the table.
     onB.track(b.spawn(), "room", "bob");
@@ -318,7 +318,7 @@ describe("during a state machine step", () => {
     expect(areOthersDone).toBe(true);
   });
 
-  test("a presence resync while the node is processing an event is followed only by later changes", async () => {
+  test("a presence snapshot resent in the middle of an event is followed only by later changes", async () => {
     const shells = new Shells("resync");
     const a = await shells.start("a", { limits: { watchQueue: 2 } });
     const onA = createPresence(createPubSub(a));
@@ -362,7 +362,7 @@ describe("cached presence tables", () => {
     expect(Object.keys(onB.list("room"))).toEqual(["bob"]);
   });
 
-  test("a presence table read while the node is processing an event keeps no stale entry", async () => {
+  test("reading a presence list in the middle of an event leaves no stale cache entry", async () => {
     const { shells, a, onA } = await setUp("in the middle");
     const [process, holder] = [a.spawn(), a.spawn()];
     onA.track(process, "room", "ann");

@@ -108,14 +108,14 @@ describe("a presence", () => {
     expect(new Set(refs.map(({ phx_ref }) => phx_ref)).size).toBe(5);
   });
 
-  test("presence references are unique across separate presence trackers on one node", async () => {
+  test("presence entry ids are unique across separate presence trackers on one node", async () => {
     const { a } = await setUp("references");
     const [one, other] = ["one", "other"].map((name) => createPresence(createPubSub(a, { name })));
     const metas = [one, other, one].map((presence) => presence?.track(a.spawn(), "room", "ann"));
     expect(new Set(metas.map((meta) => meta?.phx_ref)).size).toBe(3);
   });
 
-  test("updating a presence changes its reference, and emits one diff with a leave and a join", async () => {
+  test("updating a presence entry gives it a new id, and emits one diff with a leave and a join", async () => {
     const { shells, a, onA, onB } = await setUp("update");
     const process = a.spawn();
     const first = onA.track(process, "room", "ann", { as: "ann", here: true });
@@ -163,7 +163,7 @@ describe("a presence", () => {
     expect(Object.keys(onA.list("room"))).toEqual(["ann"]);
   });
 
-  test("a presence leaves with its latest metadata when its process exits", async () => {
+  test("when a process exits, its presence leave event carries its latest metadata", async () => {
     const { shells, a, onA, onB } = await setUp("exit");
     const process = a.spawn();
     const meta = onA.track(process, "room", "ann", { as: "ann" });
@@ -362,7 +362,7 @@ describe("unusual input", () => {
       expect(() => onA.track(process, "room", wrong as string)).toThrow(InvalidArgumentError);
   });
 
-  test("presence metadata is validated, limited in size, and cannot override the reference fields", async () => {
+  test("presence metadata is validated, limited in size, and cannot override the reserved id fields", async () => {
     const { a, onA } = await setUp("hostile meta");
     const process = a.spawn();
     for (const wrong of [null, 7, "x", [1]])
@@ -433,7 +433,7 @@ describe("unusual input", () => {
     expect(b.stats().bugs).toBe(0);
   });
 
-  test("a getter in presence metadata may exit the process, or track another key", async () => {
+  test("tracking presence is safe if a getter in the metadata exits the process or tracks another key", async () => {
     const { shells, a, onA, onB } = await setUp("hostile getters");
     const [first, second] = [a.spawn(), a.spawn()];
     const ending = {
@@ -456,7 +456,7 @@ describe("unusual input", () => {
     expect(Object.keys(onB.list("room")).sort()).toEqual(["bob", "other"]);
   });
 
-  test("the callback of a presence update may exit or untrack the process", async () => {
+  test("updating presence is safe if the update callback exits or untracks the process", async () => {
     const { a, onA } = await setUp("hostile update");
     const [first, second] = [a.spawn(), a.spawn()];
     onA.track(first, "room", "ann");

@@ -33,7 +33,7 @@ describe("a schema that changes the message in place", () => {
     return { value };
   });
 
-  test("a schema that mutates a message works on a copy, which only its own subscribers receive", async () => {
+  test("a validation schema that mutates a message affects only the subscribers that use that schema", async () => {
     const shells = new Shells("in place");
     const [a, b] = await shells.startAll("a", "b");
     const got: [string, unknown][] = [];

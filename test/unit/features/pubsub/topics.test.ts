@@ -87,7 +87,7 @@ describe("a topic", () => {
     expect(got).toEqual(Array.from({ length: 30 }, (_, n) => n));
   });
 
-  test("a new subscriber receives broadcasts from other nodes once settled() resolves", async () => {
+  test("a new subscriber receives broadcasts from other nodes once its subscription has replicated", async () => {
     const { shells, a, b, onA, onB, note, take } = await setUp("settled");
     for (let round = 0; round < 20; round += 1) {
       const [here, there, node] = round % 2 ? ([onA, onB, a] as const) : ([onB, onA, b] as const);

@@ -100,7 +100,7 @@ describe("with schemas by topic", () => {
 });
 
 describe("with other schema options", () => {
-  test("a single schema types all topics, and a schema function or untyped record leaves messages unknown", async () => {
+  test("a single schema gives all topics one message type, while dynamically chosen schemas give the type unknown", async () => {
     const a = await new Shells("types of the others").start("a");
     const one = createPubSub(a, { messages: Move });
     expectTypeOf(one).toEqualTypeOf<

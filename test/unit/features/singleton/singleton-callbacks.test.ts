@@ -49,7 +49,7 @@ test.each([[42], [{ close() {} }], [{ stop: true }], [new Map()]])(
   },
 );
 
-test("a singleton's cleanup function may return an unserializable value, and handle() may type its message", async () => {
+test("a singleton's cleanup function may return an unserializable value, and its handler may declare a message type", async () => {
   const { a, shells } = await twoNodes("cleanup");
   const cleanup = a.singleton("server", () => () => new (class Server {})());
   a.singleton("adder", () => ({ handle: (message: { count: number }) => message.count + 1 }));
@@ -98,7 +98,7 @@ test.each(["start", "stop"])(
   },
 );
 
-test("a singleton that starts too slowly on every node ends up running on the last node tried", async () => {
+test("a singleton whose start times out on every node is finally left running on the last node tried", async () => {
   const { a, b, shells } = await twoNodes("slow everywhere");
   const running = new Set<string>();
   let starts = 0;

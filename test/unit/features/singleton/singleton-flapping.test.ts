@@ -29,13 +29,13 @@ async function setUp(options: Partial<NodeOptions> = {}) {
   return { disconnect, ended, repeat, shells };
 }
 
-test("a node that keeps losing its connection does not win its singleton back", async () => {
+test("a node with a flapping connection does not keep taking a singleton back from a stable node", async () => {
   const { disconnect, ended, repeat } = await setUp();
   await repeat(4, 2_000, disconnect("a"));
   expect(ended).toEqual(["a"]);
 });
 
-test("a node that is cut off from the majority wins its singleton back only once", async () => {
+test("a node cut off from the majority regains its singleton on reconnecting only the first time", async () => {
   const { ended, repeat, shells } = await setUp();
   await repeat(4, 12_000, () => shells.network.cut([["a"], ["b", "c"]]));
   expect(ended.filter((name) => name !== "a")).toHaveLength(1);

@@ -95,7 +95,7 @@ test("a singleton's handed-over state passes from a node whose start() throws to
   expect(seen.slice(1)).toMatchObject([{ at: "c", handed: 1 }]);
 });
 
-test("a node whose singleton failed to start reuses the inherited state if no other node is left", async () => {
+test("a node retries a singleton's failed start with the handed-over state if no other node is left", async () => {
   const shells = new Shells("singleton offers once");
   const [a, b, c] = await shells.startAll("a", "b", "c");
   const seen: Seen[] = [];
@@ -323,7 +323,7 @@ test("a singleton that restarts many times leaks no listeners", async () => {
   expect(warn).not.toHaveBeenCalled();
 });
 
-test("a singleton that hits the watch limit reports the failure and backs off", async () => {
+test("a singleton that exceeds the node's limit on watchers reports the failure and backs off", async () => {
   const shells = new Shells("singleton without watches");
   const a = await shells.start("a", { limits: { watches: 1 } });
   const register = a.names.register.bind(a.names);

@@ -241,7 +241,7 @@ describe("a message to a strict name", () => {
     expect(got).toEqual([["old", 1]]);
   });
 
-  test("a call to a lease-backed name reaches the new holder if it runs on the old holder's node", async () => {
+  test("a call to a lease-backed name reaches its new holder even if the old holder ran on the same node", async () => {
     const { shells, start } = setUp("next door");
     const [a, c] = [await start("a"), await start("c")];
     const [old, next] = [a.spawn(() => "old"), a.spawn(() => "next")];

@@ -155,7 +155,7 @@ describe("a lease", () => {
   });
 
   test.each(["signal", "isHeld"])(
-    "a lease that expired during a stall shows this in its %s property before the next message is handled",
+    "a lease that expired during a process stall shows as lost (via %s) before the next message is handled",
     async (what) => {
       const { shells, start } = setUp(`stall ${what}`);
       const [a, b] = [await start("a"), await start("b")];

@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { setUp } from "./fixture.ts";
 
-test("messages dropped by a full outbound queue after a name lookup are counted and freed", async () => {
+test("messages that are dropped after their recipient was looked up, because the send queue is full, are counted and freed", async () => {
   const { shells, start } = setUp("no room");
   const a = await start("a");
   const b = await start("b", { limits: { outboundBytes: 10_000 } });

@@ -23,14 +23,14 @@ test.each([
   ["socket/", "wss://localhost/app/socket/websocket?team=a&vsn=2.0.0"],
   ["http://127.0.0.1:81/s?b=1", "ws://127.0.0.1:81/s/websocket?b=1&team=a&vsn=2.0.0"],
   ["wss://127.0.0.1", "wss://127.0.0.1/websocket?team=a&vsn=2.0.0"],
-])("the client resolves %s to a WebSocket URL", async (url, endpoint) => {
+])("the browser client resolves %s to a WebSocket URL", async (url, endpoint) => {
   const { client, attempt } = scripted({ params: { team: "a" } }, url);
   vi.stubGlobal("location", { href: "https://localhost/app/" });
   client.live("a").subscribe(ignore);
   expect((await attempt()).url).toBe(endpoint);
 });
 
-test("the client throws for an invalid URL", () => {
+test("the browser client throws for an invalid URL", () => {
   for (const url of [[], "localhost:3000", "http://"]) expect(() => connect(url)).toThrow(TypeError);
 });
 
@@ -90,7 +90,7 @@ test("client reconnects are spread over half a second, and over two seconds in a
   expect(inOutage.max).toBeLessThanOrEqual(2_010);
 });
 
-test("the client tries its URLs in turn, even if one never answers", async () => {
+test("the browser client tries its URLs in turn, even if one never answers", async () => {
   const { client, sockets, attempt, accept } = scripted({}, ["ws://127.0.0.1:1", "ws://127.0.0.1:2"]);
   client.live("a").subscribe(ignore);
   await attempt();
@@ -108,7 +108,7 @@ test("a WebSocket error without a close event ends the connection attempt", asyn
   expect(sockets).toHaveLength(2);
 });
 
-test("the client marks a silent connection as stale and replaces it", async () => {
+test("the browser client marks a silent connection as stale and replaces it", async () => {
   const { client, sockets, accept } = scripted();
   const room = client.channel("a");
   room.subscribe(ignore);
@@ -117,7 +117,7 @@ test("the client marks a silent connection as stale and replaces it", async () =
   expect([room.get().status, sockets.length]).toEqual(["stale", 2]);
 });
 
-test("the client uses long polling only while WebSockets fail", async () => {
+test("the browser client uses long polling only while WebSockets fail", async () => {
   const { client, fetch, attempt } = scripted();
   const serve = async (url: string) =>
     url.includes("token=t") ? new Promise<never>(ignore) : { text: () => '{"status":410,"token":"t"}' };

@@ -14,7 +14,7 @@ async function liveList() {
   return { ...fixture, list, shown, socket, add: (input: unknown) => failure(list.calls["add"]?.(input)) };
 }
 
-test("the client applies a patch to a new copy of the value, without mutating the old one", async () => {
+test("the browser client applies a patch to a new copy of the value, without mutating the old one", async () => {
   const { list, shown, socket } = await liveList();
   const before = list.get();
   expect(list.get()).toBe(before);
@@ -31,7 +31,7 @@ test("the client applies a patch to a new copy of the value, without mutating th
   expect(socket.sent("phx_join")).toHaveLength(1);
 });
 
-test("the client rebuilds each new value from the server's patches", () => {
+test("the browser client reconstructs each new state from the server's JSON patches", () => {
   const key = fc.constantFrom("a", "", "0", "-", "~1", "a/b", "length");
   const { json } = fc.letrec((tie) => ({
     json: fc.oneof({ maxDepth: 3 }, fc.constantFrom(null, 0, "a"), tie("array"), tie("object")),
@@ -51,15 +51,18 @@ test.each([
   { op: "replace", path: "/5", value: 0 },
   { op: "remove", path: "/5" },
   { op: "add", path: "/5/text", value: 0 },
-])("the client rejoins its channel when a patch's $op operation cannot be applied", async (operation) => {
-  const { shown, socket } = await liveList();
-  socket.push("patch", { ops: [operation], version: "9.10" });
-  await advance(500);
-  expect([shown, socket.sent("phx_join").length]).toEqual([["live [1]", "stale [1]"], 2]);
-});
+])(
+  "the browser client rejoins its channel when a JSON Patch $op operation cannot be applied",
+  async (operation) => {
+    const { shown, socket } = await liveList();
+    socket.push("patch", { ops: [operation], version: "9.10" });
+    await advance(500);
+    expect([shown, socket.sent("phx_join").length]).toEqual([["live [1]", "stale [1]"], 2]);
+  },
+);
 
 test.each(["9.8", "8.100"])(
-  "the client ignores a value with the older version %s until it rejoins the channel",
+  "the browser client ignores a state update with an outdated version (%s) until it rejoins the channel",
   async (version) => {
     const { shown, socket } = await liveList();
     socket.push("value", { value: [], version });
@@ -97,21 +100,24 @@ test("the browser client resends unanswered calls in their original order", asyn
   expect(await Promise.all(results)).toMatchObject([1, { outcome: "unknown" }, { outcome: "unsaved" }]);
 });
 
-test.each(["timer", "sleep"])("the client never sends a call after it has timed out (%s)", async (cause) => {
-  const { socket, accept, add } = await liveList();
-  const sent = add("a");
-  socket.close();
-  const unsent = add("b");
-  if (cause === "timer") await advance(10_000);
-  else vi.setSystemTime(Date.now() + 60_000);
-  expect((await accept()).sent("call")).toEqual([]);
-  expect([await sent, await unsent]).toMatchObject([
-    { outcome: "unknown", code: "TIMEOUT" },
-    { outcome: "none", code: "TIMEOUT" },
-  ]);
-});
+test.each(["timer", "sleep"])(
+  "the browser client never sends a queued call that has already timed out (%s)",
+  async (cause) => {
+    const { socket, accept, add } = await liveList();
+    const sent = add("a");
+    socket.close();
+    const unsent = add("b");
+    if (cause === "timer") await advance(10_000);
+    else vi.setSystemTime(Date.now() + 60_000);
+    expect((await accept()).sent("call")).toEqual([]);
+    expect([await sent, await unsent]).toMatchObject([
+      { outcome: "unknown", code: "TIMEOUT" },
+      { outcome: "none", code: "TIMEOUT" },
+    ]);
+  },
+);
 
-test("the client does not resend a call that is too large", async () => {
+test("the browser client does not resend a call that is too large", async () => {
   const { socket, accept, add } = await liveList();
   void add("small");
   const large = add("x".repeat(1_000));
@@ -120,7 +126,7 @@ test("the client does not resend a call that is too large", async () => {
   expect((await accept()).sent("call")).toMatchObject([{ payload: { input: "small" } }]);
 });
 
-test("awaiting or printing the `calls` proxy sends no call", async () => {
+test("awaiting or printing the browser client's RPC proxy sends no remote call", async () => {
   const { list, socket } = await liveList();
   expect(await list.calls).toBe(list.calls);
   expect([JSON.stringify(list.calls), String(list.calls)]).toEqual(["{}", "[object Object]"]);
@@ -128,7 +134,7 @@ test("awaiting or printing the `calls` proxy sends no call", async () => {
   expect(socket.sent("call")).toEqual([]);
 });
 
-test("the client accepts a lower state version after the server's store has lost data", async () => {
+test("the browser client accepts a lower state version after the server's store has lost data", async () => {
   const { list, shown, socket } = await liveList();
   socket.push("value", { value: [], version: "1.0" });
   const added = list.calls["add"]?.(2);

@@ -3,7 +3,7 @@ import { advance, failure, scripted } from "./scripted-server.ts";
 
 const ignore = () => {};
 
-test("listeners of one channel share a single join, which ends a second after the last is removed", async () => {
+test("browser listeners of one channel share a subscription, which ends a second after the last one is removed", async () => {
   const { client, accept } = scripted();
   const room = client.channel("a", { colour: "red" });
   expect(client.channel("a")).toBe(room);
@@ -26,7 +26,7 @@ test("listeners of one channel share a single join, which ends a second after th
   expect(get().status).toBe("stale");
 });
 
-test("the client's history cursor ignores messages that belong to an earlier join", async () => {
+test("the browser client does not advance its replay position for messages from an earlier channel join", async () => {
   const { client, accept, logged } = scripted();
   const heard: unknown[] = [];
   const room = client.channel("a");
@@ -57,7 +57,7 @@ test("the client's history cursor ignores messages that belong to an earlier joi
   expect(logged).toHaveBeenCalledTimes(2);
 });
 
-test("a message that arrives while a channel has no listener is fetched again", async () => {
+test("the browser client refetches a message that arrived while its channel had no listener", async () => {
   const { client, accept } = scripted();
   const room = client.channel("a");
   const stop = room.on("said", ignore);
@@ -71,7 +71,7 @@ test("a message that arrives while a channel has no listener is fetched again", 
   expect(socket.sent("phx_join").map(({ payload }) => payload)).toEqual([{}, { since: "c0" }, {}]);
 });
 
-test("the client creates a new presence value on each change, without mutating the old one", async () => {
+test("the browser client creates a new presence value on each change, without mutating the old one", async () => {
   const { client, accept } = scripted();
   const room = client.channel("a");
   room.subscribe(ignore);
@@ -90,7 +90,7 @@ test("the client creates a new presence value on each change, without mutating t
 });
 
 test.each(["refused", "unmatched topic"])(
-  "the client does not retry a join that is answered with %s",
+  'the browser client does not retry a channel join that fails with the reason "%s"',
   async (reason) => {
     const { client, attempt, accept } = scripted();
     const room = client.channel("a");
@@ -115,7 +115,7 @@ test.each(["refused", "unmatched topic"])(
   },
 );
 
-test("the client never resends an event that it has pushed to a channel", async () => {
+test("the browser client never resends an event that it has pushed to a channel", async () => {
   const { client, accept } = scripted();
   const room = client.channel("a");
   room.subscribe(ignore);

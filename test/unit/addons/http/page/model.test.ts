@@ -128,7 +128,7 @@ describe("the dashboard model", () => {
     expect([model.members, model.groups.size]).toEqual([0, 0]);
   });
 
-  test("the dashboard keeps a newly granted lease when the previous lease's end arrives late", () => {
+  test("the dashboard keeps showing a new lease when the notice that the previous lease ended arrives late", () => {
     applyEvent("strict-names", "registered", { ...name("s", "lima"), token: "1" });
     applyEvent("strict-names", "registered", { ...name("s", "oslo"), token: "2" });
     applyEvent("strict-names", "unregistered", { ...name("s", "lima"), token: "1" });
@@ -213,7 +213,7 @@ describe("the dashboard model", () => {
 });
 
 describe("topMatches", () => {
-  test("topMatches() returns the first matches in sorted order, and counts all matches", () => {
+  test("the dashboard's search returns the first matches in sorted order, and counts all matches", () => {
     const numbers = Array.from({ length: 10_000 }, (_, index) => (index * 7_919) % 10_007);
     const isEven = (number: number) => number % 2 === 0;
     const { count, first } = topMatches(numbers, isEven, (one, other) => one < other, 50);

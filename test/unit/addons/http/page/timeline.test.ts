@@ -15,7 +15,7 @@ describe("the timeline", () => {
   const words = () => timeline.entries.map(({ parts }) => toPlainText(parts));
   const tones = () => timeline.entries.map(({ tone }) => tone);
 
-  test("the timeline lists the newest events first, each with its severity", () => {
+  test("the dashboard timeline lists the newest events first, each with its severity", () => {
     timeline.add(builder.event("nodes", "up", { id: nodeOf("oslo"), name: "oslo" }));
     timeline.add(builder.event("nodes", "suspect", { id: nodeOf("oslo"), name: "oslo" }));
     timeline.add(
@@ -46,7 +46,7 @@ describe("the timeline", () => {
     ]);
   });
 
-  test("the timeline does not group events with different nodes, reasons or times", () => {
+  test("the dashboard timeline does not group events with different nodes, reasons or times", () => {
     timeline.add(builder.registered("a", "oslo"));
     timeline.add(builder.registered("b", "lima"));
     timeline.add(builder.unregistered("c", "oslo", { kind: "released" }));
@@ -91,20 +91,29 @@ describe("the timeline", () => {
   });
 
   test.each([
-    [{ keep: pidOf("delhi"), losers: "exit" }, "delhi keeps it, cairo loses it, and its process ends"],
     [
+      "the loser exits",
+      { keep: pidOf("delhi"), losers: "exit" },
+      "delhi keeps it, cairo loses it, and its process ends",
+    ],
+    [
+      "the loser keeps running",
       { keep: pidOf("cairo"), losers: "notify" },
       "cairo keeps it, delhi loses it, and its process keeps running",
     ],
-    [{ keep: "none", notify: true }, "no process keeps it. It was held by delhi and cairo"],
-  ])("the timeline records how a name conflict was resolved (%#)", (verdict, expected) => {
+    [
+      "no process keeps the name",
+      { keep: "none", notify: true },
+      "no process keeps it. It was held by delhi and cairo",
+    ],
+  ])("the dashboard timeline describes a name conflict in which %s", (_label, verdict, expected) => {
     const contenders = ["delhi", "cairo"].map((city) => ({ pid: pidOf(city), node: nodeOf(city) }));
     timeline.add(builder.event("names", "clash", { name: "billing", contenders, verdict }));
     expect(words()).toEqual([`Clash over billing: ${expected}`]);
     expect(timeline.clashes).toHaveLength(1);
   });
 
-  test("the dashboard timeline lists a name conflict once, even if it was inferred from its outcome", () => {
+  test("the dashboard timeline lists a name conflict once, even if it first deduced the conflict from a holder change", () => {
     const clashes = () =>
       timeline.clashes.map(
         ({ timelineEvent }) => `${timelineEvent.name}: ${toPlainText(describeVerdict(timelineEvent))}`,
@@ -162,14 +171,14 @@ describe("the timeline", () => {
     expect(timeline.missed).toBe(5_000);
   });
 
-  test("the timeline ignores duplicate events", () => {
+  test("the dashboard timeline ignores duplicate events", () => {
     const timelineEvent = builder.registered("a", "oslo");
     timeline.add(timelineEvent);
     timeline.add(timelineEvent);
     expect(timeline.entries.map(({ count }) => count)).toEqual([1]);
   });
 
-  test("the timeline drops old entries, however many events arrive", () => {
+  test("the dashboard timeline drops old entries, however many events arrive", () => {
     for (let second = 0; second < 2_000; second += 1) {
       timeline.add(builder.unregistered(`n${second}`, "oslo", { kind: "normal" }));
       builder.atMs += 3_000;

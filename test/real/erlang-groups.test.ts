@@ -60,7 +60,7 @@ test("a remote group member is listed in the members, but not in the local membe
   await a.node.exit(pid);
 });
 
-test("a node that starts or opens a scope late sees the existing group members", async () => {
+test("a node that starts or joins a namespace late sees the existing group members", async () => {
   const pid = await a.node.spawn();
   await a.node.openScope("late");
   await a.in("late").join("early birds", pid);

@@ -88,7 +88,7 @@ test.each(["stop", "drain"] as const)(
   },
 );
 
-test("the same name can have different holders in two scopes", async () => {
+test("the same name can have different holders in two namespaces", async () => {
   await Promise.all([a, b].map((worker) => worker.node.openScope("inner")));
   const [outer, inner] = [await c.node.spawn(), await a.node.spawn()];
   await c.node.register("both", outer);
@@ -183,7 +183,7 @@ test("name counts agree on all nodes, and per-node counts add up to the total", 
   }
 });
 
-test("names are replicated only to nodes that have opened the names' scope", async () => {
+test("names are replicated only to nodes that have joined their namespace", async () => {
   await Promise.all([a, b].map((worker) => worker.node.openScope("ab")));
   await Promise.all([b, c].map((worker) => worker.node.openScope("bc")));
   await d.node.openScope("ab");
@@ -198,7 +198,7 @@ test("names are replicated only to nodes that have opened the names' scope", asy
   );
 });
 
-test("using a scope that the caller's or the process's node has not opened throws a typed error", async () => {
+test("using a namespace that the caller's or the process's node has not joined throws a typed error", async () => {
   await a.node.openScope("only a and b");
   await b.node.openScope("only a and b");
   const foreign = await c.node.spawn();

@@ -63,7 +63,7 @@ test("`names` lists names by prefix, `groups` lists members, and `whereis` print
   worker.exit();
 });
 
-test("a CLI command sees only the names and groups of the scope that it is given", async () => {
+test("a CLI command sees only the names and groups of the namespace that it is given", async () => {
   const rooms = await shop.node.scope("rooms");
   const room = shop.node.spawn();
   await rooms.names.register("lobby", room);

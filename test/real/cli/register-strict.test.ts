@@ -88,7 +88,7 @@ test("a job run by the CLI stops when its registered name is lost, even if the w
   expect(isAlive(first.ppid)).toBe(false);
 });
 
-test("`register --strict` terminates its command before the lease expires if the lease quorum is lost", async () => {
+test("the CLI terminates its supervised job before the lease expires if the lease quorum is lost", async () => {
   await using fixture = await RunnerFixture.start(TTL_MS);
   const { journal } = fixture;
   const runner = fixture.run("one", STRICT);

@@ -48,7 +48,7 @@ describe("name conflict after a two-way partition heals", () => {
     expect(nodes.map((node) => node.machine.counters()["tables.resolverRuns"])).toEqual([1, 0, 0, 0]);
   });
 
-  test("a name conflict ends only the losing process, with the exit reason nameClash", () => {
+  test("a name conflict terminates only the losing process, and its exit reason names the conflict", () => {
     const { cluster, nodes, second, older, newer } = meet("ends");
     agree(cluster, nodes, older);
     const reason = { kind: "nameClash", name: "x", winner: older };
@@ -56,7 +56,7 @@ describe("name conflict after a two-way partition heals", () => {
     expect(nodes.flatMap((node) => node.exits).length).toBe(1);
   });
 
-  test("a name conflict ends no process before the winner's node has committed the result", () => {
+  test("no process is terminated for a name conflict before the winner's node has committed the result", () => {
     for (const seed of ["pinned 1", "pinned 2", "pinned 3"]) {
       const { cluster, first, second } = meet(seed);
       const verdicts = (): number => first.nameEvents.filter(({ kind }) => kind === "clash").length;

@@ -158,7 +158,7 @@ describe("name conflict verdicts", () => {
 
 describe("changes while a name conflict is being resolved", () => {
   test.each([0, 1] as const)(
-    "a name conflict ends no process if the chosen winner (process %d) has already exited",
+    "a name conflict terminates no process if the chosen winner (process %d) has already exited",
     (index) => {
       using cluster = new NameCluster();
       const { a, b } = cluster;

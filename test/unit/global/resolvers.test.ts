@@ -38,7 +38,7 @@ test("registering a name again with another conflict resolver replaces the first
   expect(resolverInClash(cluster)).toBe(OWN);
 });
 
-test("a conflict resolver set for one name takes priority over the scope-wide resolver", () => {
+test("a conflict resolver set for one name takes priority over the namespace's resolver", () => {
   for (const [resolver, expected] of [
     [OWN, OWN],
     [0, 2],

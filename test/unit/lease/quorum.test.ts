@@ -176,7 +176,7 @@ describe("a name held on a majority of lease servers", () => {
     expect(world.take(c, "x").token).toBeGreaterThan(second.token);
   });
 
-  test("a cancelled name registration releases the server votes that it has collected", () => {
+  test("a cancelled lease request releases the grants that it has already collected from servers", () => {
     const world = new LeaseScenario();
     const [a, b] = [world.node(0), world.node(1)];
     const asked = world.acquire(a, "x");

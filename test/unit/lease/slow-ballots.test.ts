@@ -30,7 +30,7 @@ test("a retried lease acquisition succeeds on high-latency servers", () => {
   expect(world.sent(node, "acquire")).toBeGreaterThan(3);
 });
 
-test("a slow vote from a lease server that has just recovered does not fail the name registration", () => {
+test("a slow reply from a lease server that has just recovered does not fail the lease request", () => {
   const roundTripMs = 1_000;
   const script = new ScriptedQuorum(1, false);
   const guardEndMs = script.nowMs + guardMs;

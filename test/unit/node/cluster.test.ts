@@ -117,7 +117,7 @@ describe("nodes", () => {
 });
 
 describe("scopes", () => {
-  test("a scope is shared by the nodes that opened it, and isolated from other scopes", async () => {
+  test("a namespace is shared by the nodes that joined it, and isolated from other namespaces", async () => {
     const shells = new Shells("scopes");
     const [a, b, c] = await shells.startAll("a", "b", "c");
     const [scopeA, scopeB] = await shells.until(Promise.all([a.scope("jobs"), b.scope("jobs")]));
@@ -134,7 +134,7 @@ describe("scopes", () => {
     expect(a.nodes().map((node) => node.scopes.includes("jobs"))).toEqual([true, true, false]);
   });
 
-  test("a scope that fails to open leaves no state behind", async () => {
+  test("a failed attempt to join a namespace leaves no state behind", async () => {
     const shells = new Shells("refused scopes");
     const { parts } = await shells.startShell("a");
     const { core, scopes } = parts;

@@ -18,7 +18,7 @@ test("a long bus outage is logged once, and a short one is not logged", async ()
   await shells.until(a.stop());
 });
 
-test("log entries larger than the outbound queue still reach peers, with a warning", async () => {
+test("replicated updates larger than the send queue still reach peers, with a warning", async () => {
   const shells = new Shells("a short queue");
   const a = await shells.start("a", { limits: { outboundBytes: 2_048 } });
   const b = await shells.start("b");

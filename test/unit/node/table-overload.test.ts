@@ -34,7 +34,7 @@ const times = <T>(length: number, make: (index: number) => T): T[] =>
   Array.from({ length }, (_, index) => make(index));
 
 describe("logBytes", () => {
-  test("the replication logs of all scopes share one byte limit", async () => {
+  test("the replication logs of all namespaces share one byte limit", async () => {
     const { shells, a } = await cluster({ logBytes: 200 * KIB });
     const member = a.spawn();
     for (const { groups } of [a, await shells.until(a.scope("other"))])

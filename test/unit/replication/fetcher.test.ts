@@ -36,14 +36,14 @@ describe("requests for missing log data", () => {
     return { asked, fetcher, first, holder };
   }
 
-  test("a cancelled log transfer passes its slot to the next one in the queue", () => {
+  test("a cancelled replication transfer passes its concurrency slot to the next one in the queue", () => {
     const { asked, fetcher, holder } = withQueue();
     fetcher.cancel(holder);
     fetcher.tick(1);
     expect(asked).toEqual(["first"]);
   });
 
-  test("a log transfer that is cancelled while queued gets no slot", () => {
+  test("a replication transfer that is cancelled while queued takes no concurrency slot", () => {
     const { asked, fetcher, first, holder } = withQueue();
     fetcher.cancel(first);
     fetcher.cancel(holder);
@@ -51,7 +51,7 @@ describe("requests for missing log data", () => {
     expect(asked).toEqual(["second"]);
   });
 
-  test("a cancelled request for log data is not retried", () => {
+  test("a cancelled request for missing replication data is not retried", () => {
     const { asked, feed, fetcher } = setUp();
     const gone = feed("gone");
     for (const each of [gone, feed("silent")]) fetcher.request(each, false, 0);
@@ -60,7 +60,7 @@ describe("requests for missing log data", () => {
     expect(asked).toEqual(["gone", "silent", "silent"]);
   });
 
-  test("requests for log data back off when the peer is silent", () => {
+  test("requests for missing replication data back off when the peer is silent", () => {
     const { asked, feed, fetcher } = setUp();
     fetcher.request(feed("silent"), false, 0);
     asked.length = 0;
@@ -81,7 +81,7 @@ describe("resending replies with log data", () => {
     expect(waits).toEqual([150, 300, 600, 1_200, 2_400, 2_400]);
   });
 
-  test("the time allowed for a log transfer doubles up to a limit", () => {
+  test("the timeout of a replication transfer doubles up to a limit", () => {
     const reply = new SentReply(0, 0);
     const waits = intervals(5, 1_000, (nowMs) => reply.takeRepeat(10 * SECOND_OF_BYTES, 1, nowMs));
     expect(waits).toEqual([11_000, 21_000, 41_000, 82_000, 83_000]);

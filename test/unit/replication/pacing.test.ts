@@ -136,7 +136,7 @@ test.each([
   },
 );
 
-test("a hung peer does not keep one of the limited slots for log transfers", () => {
+test("a hung peer does not block one of the limited slots for replication transfers", () => {
   const link = joining(FETCH_SLOTS.first + 1, 2_000, NARROW);
   link.step();
   for (const owner of link.owners.slice(0, -1)) link.hung.add(owner);

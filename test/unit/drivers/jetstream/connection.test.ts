@@ -172,7 +172,7 @@ test("a lease log entry that JetStream rejects is reported asynchronously, with 
   ]);
 });
 
-test("a purge deletes the log entries before the given sequence number", async () => {
+test("purging the JetStream lease stream deletes the entries before the given sequence number", async () => {
   const { connection, manager } = await open();
   expect(await connection.purgeBefore(5)).toBe(4);
   expect(manager.streams.purge).toHaveBeenCalledWith("rollcall-lease-b", { seq: 5 });

@@ -129,7 +129,7 @@ test("an object that has deleted its state cannot bring it back while it is stop
   expect([await stored(), reasons]).toEqual([undefined, ["ended"]]);
 });
 
-test("state changes in onStop are saved, and an error in onStop is logged", async () => {
+test("state changes in an object's stop hook are saved, and an error in that hook is logged", async () => {
   const { look, redeploy, run, shells } = await setUp("onStop", { onStop: set("stopped") });
   await run(set("running"));
   await redeploy({ onStop: thenThrow(set("lost")) });
@@ -170,7 +170,7 @@ test("a call fails with a not-saved error when another node has taken over its o
   expect(byType["box"]?.methods["run"]).toMatchObject({ calls: 2, failures: { OBJECT_MOVED: 1 } });
 });
 
-test("a failed self.save() rejects with its caller's stack", async () => {
+test("when an object's explicit save fails, the error has its caller's stack trace", async () => {
   const { id, run, shells, store } = await setUp("save stack");
   await run(set("one"));
   await shells.until(store.claim(id, undefined));
@@ -373,7 +373,7 @@ test("no call runs when the store denies the node ownership of the object", asyn
   expect(await shells.until(answer)).toEqual({ resolved: 1 });
 });
 
-test("a call that arrives during onStop is served after the object restarts", async () => {
+test("a call that arrives while an object is stopping is served after the object restarts", async () => {
   const events: string[] = [];
   const stop = deferred<void>();
   const { begin, run, shells } = await setUp("during onStop", {

@@ -267,7 +267,7 @@ test.each([
   },
 );
 
-test("a drain calls onStop for an object whose onStart finishes during the drain", async () => {
+test("a drain runs the stop hook of an object that finishes starting during the drain", async () => {
   const hooks: string[] = [];
   const { a, at, shells } = await setUp(true, {
     async onStart(self) {

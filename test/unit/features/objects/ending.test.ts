@@ -104,7 +104,7 @@ test("a call with an idempotency id is not rerun if it saved before a crash or a
   expect(await shells.until(b.object(Purse, "x").paid())).toBe(3);
 });
 
-test("a call whose self.save() gets no reply fails with an unknown outcome", async () => {
+test("a call fails with an unknown outcome if the store never answers the save that it requested", async () => {
   const { nodes, shells, store } = await startCluster("save by hand", "a");
   const [a] = nodes;
   const Purse = defineObject("purse", {

@@ -227,7 +227,7 @@ test("an object's stop hook can send a call to that same object", async () => {
   expect(await restarted).toBe("seen");
 });
 
-test("the memory limit holds for a stream of new objects with a slow onStop", async () => {
+test("a node stays within its memory limit under a stream of new objects whose stop hooks are slow", async () => {
   const { node, shells, store } = await start();
   const Session = defineObject("session", {
     state: () => ({ page: PAGE }),
@@ -246,7 +246,7 @@ test("the memory limit holds for a stream of new objects with a slow onStop", as
   await shells.run(20_000);
 });
 
-test("a new object waits for a slow onStop to free memory, without exceeding the limit", async () => {
+test("a new object waits for another object's slow stop hook to free memory, without exceeding the limit", async () => {
   const { node, shells, store } = await start();
   const Session = defineObject("session", {
     state: () => ({ page: PAGE }),

@@ -206,7 +206,7 @@ test("a lease-backed singleton gets a higher fencing token and the previous stat
   expect(seen[1]?.token).toBeGreaterThan(seen[0]?.token ?? 0n);
 });
 
-test("a node cannot join a singleton if it disagrees with other nodes about the `strict` option", async () => {
+test("a node cannot run a singleton if it disagrees with other nodes on whether it needs a lease", async () => {
   const { shells, start } = setUp("mixed singletons");
   const [a, b] = [await start("a"), await start("b")];
   const seen: Seen[] = [];

@@ -40,7 +40,7 @@ test("the lease holder cache ignores late reports about an earlier holder", () =
   expect(events).toEqual(["registered default x 2", "unregistered default x 2"]);
 });
 
-test("the lease holder cache can be queried by scope, or by scope and name", () => {
+test("the cache of lease holders can be queried by namespace, or by namespace and name", () => {
   const { known } = setUp();
   known.record(X, holder(1), 0);
   known.record(keyOf("default", "y"), holder(2), 0);

@@ -39,7 +39,7 @@ describe("strict names", () => {
     expect(next.token).toBeGreaterThan(lease.token);
   });
 
-  test("the same lease-backed name can be held separately in different scopes", async () => {
+  test("the same lease-backed name can be held separately in different namespaces", async () => {
     const { shells, start } = setUp("scopes");
     const a = await start("a");
     const other = await shells.until(a.scope("other"));

@@ -10,6 +10,7 @@ import {
   HANGING_SINGLETON_FAILS_OVER,
   LEASED_NAMES_ARE_ACQUIRABLE,
   LONG_CALL_BLOCKS_ONLY_ITS_OBJECT,
+  ON_STOP_CALLS_ARE_SERVED,
   READS_INCLUDE_ACKNOWLEDGED_WRITES,
   READS_RETURN_SAVED_STATE,
   SAVED_ALARMS_FIRE,
@@ -83,7 +84,7 @@ export const CALLBACKS: readonly Mutant[] = [
   ),
   defineMutant(
     "callbacks: the last host refuses calls from onStop",
-    [GRACEFUL_RESTARTS_FAIL_NO_CALL],
+    [ON_STOP_CALLS_ARE_SERVED, GRACEFUL_RESTARTS_FAIL_NO_CALL],
     530,
     "src/features/objects/host/shard-closer.ts",
     "return chain.length > 0;",

@@ -17,6 +17,7 @@ export const GRACEFUL_RESTARTS_FAIL_NO_CALL = "graceful restarts fail no call";
 export const NO_UNEXPECTED_ERRORS = "no call fails with an unexpected error";
 export const DRAIN_MEETS_DEADLINE = "a drain ends by its deadline";
 export const LONG_CALL_BLOCKS_ONLY_ITS_OBJECT = "a long call delays only its own object";
+export const ON_STOP_CALLS_ARE_SERVED = "the last host serves calls from onStop without delay";
 export const HANGING_CALLBACK_IS_REPORTED = "a callback that hangs is reported";
 export const SLOW_STORE_IS_TOLERATED = "a slow store is tolerated";
 export const AT_MOST_ONE_LEASE_HOLDER = "a strict name or singleton has one holder";

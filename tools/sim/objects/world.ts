@@ -14,6 +14,7 @@ import {
   CALL_CYCLES_ARE_REJECTED,
   GRACEFUL_RESTARTS_FAIL_NO_CALL,
   NO_DUPLICATE_EXECUTION,
+  ON_STOP_CALLS_ARE_SERVED,
 } from "./invariants.ts";
 import { defineListActor, LIST_ACTOR_TYPE_NAME, type ListActorType } from "./list-object.ts";
 import { hasOnlyGracefulFaults, type ObjectTestPlan, objectKeysOf } from "./plan.ts";
@@ -33,6 +34,8 @@ const FAULT_RECOVERY_PERIOD_MS = 20_000;
 const CYCLE_DETECTION_DEADLINE_MS = 1_000;
 /** How late an alarm may fire, in addition to the time taken by calls queued before it. */
 const MAX_ALARM_DELAY_MS = 3_000;
+/** How long the last host may take for a call from `onStop`. A call that it refuses at first is served after a second. */
+const MAX_ON_STOP_CALL_MS = 500;
 
 /**
  * The simulated cluster of one object plan: its nodes, their shared store and lease servers, and the recorded
@@ -191,8 +194,18 @@ export class DurableObjectSimulation implements ObjectRunContext {
   }
 
   async #trackCallFromStopHook(member: NodeInstance, call: Promise<unknown>): Promise<void> {
+    const beganMs = this.nodes.nowMs;
+    const isLastHost = member.state === "leaving" && this.nodes.present.length === 1;
     try {
       await call;
+      const tookMs = Math.round(this.nodes.nowMs - beganMs);
+      if (
+        isLastHost &&
+        this.hasOnlyGracefulFaults &&
+        this.#isFaultFreeSince(beganMs) &&
+        tookMs > MAX_ON_STOP_CALL_MS
+      )
+        this.fail(ON_STOP_CALLS_ARE_SERVED, `a call from onStop on ${member.name} took ${tookMs} ms`);
       this.coverage.add("onStop calls another object");
     } catch (error) {
       if (this.hasOnlyGracefulFaults)

@@ -2,6 +2,7 @@ import type { ClusterNode } from "../../../src/api/cluster-node.ts";
 import { objectNamed } from "../../../src/features/objects/define.ts";
 import type { Remote } from "../../../src/features/objects/types.ts";
 import { CallCircleError, CallFailedError, type Outcome, RollcallError } from "../../../src/kernel/errors.ts";
+import { stackTraceOf } from "../fixed-stack-traces.ts";
 import type { ListEntry } from "./history.ts";
 import {
   CALL_CYCLES_ARE_REJECTED,
@@ -12,7 +13,6 @@ import {
 } from "./invariants.ts";
 import { LIST_ACTOR_TYPE_NAME, type ListActorType } from "./list-object.ts";
 import { hasOnlyGracefulFaults, type ObjectOperation, objectKeysOf } from "./plan.ts";
-import { stackTraceOf } from "./run-context.ts";
 import { acquireAndHoldLeasedName } from "./strict-names.ts";
 import type { DurableObjectSimulation } from "./world.ts";
 

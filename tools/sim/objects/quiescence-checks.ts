@@ -1,6 +1,7 @@
 import type { ClusterNode } from "../../../src/api/cluster-node.ts";
 import { groupOf, hostMetaOf } from "../../../src/features/objects/host-meta.ts";
 import { hasBit, SHARDS } from "../../../src/features/objects/shards.ts";
+import { stackTraceOf } from "../fixed-stack-traces.ts";
 import {
   ACKNOWLEDGED_WRITES_PERSIST,
   EVERY_OBJECT_IS_CALLABLE,
@@ -10,7 +11,6 @@ import {
 import { LIST_ACTOR_TYPE_NAME } from "./list-object.ts";
 import { CALL_TIMEOUT_MS, createListActorProxy } from "./operations.ts";
 import { objectKeysOf } from "./plan.ts";
-import { stackTraceOf } from "./run-context.ts";
 import { checkLeasedNamesAcquirable } from "./strict-names.ts";
 import { isStoreNetworkFault } from "./unreliable-store.ts";
 import type { DurableObjectSimulation } from "./world.ts";

@@ -13,7 +13,3 @@ export interface ObjectRunContext {
   fail(invariant: string, seen: string): void;
   recordEvent(source: string, what: string): void;
 }
-
-export function stackTraceOf(error: unknown): string {
-  return error instanceof Error ? (error.stack ?? error.message) : String(error);
-}

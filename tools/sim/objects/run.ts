@@ -1,4 +1,5 @@
 import { DeterminismGuard } from "../../../src/testing/guard.ts";
+import { stackTraceOf, useFixedStackTraces } from "../fixed-stack-traces.ts";
 import type { Tracer } from "../machine/trace-lines.ts";
 import { NO_EXCEPTION_INVARIANT, type RunResult } from "../run.ts";
 import { InvariantViolation } from "../violation.ts";
@@ -6,7 +7,6 @@ import { ObjectFaultInjector } from "./faults.ts";
 import { ObjectOperationRunner } from "./operations.ts";
 import type { ObjectTestPlan } from "./plan.ts";
 import { checkAtQuiescence, STABILIZATION_PERIOD_MS } from "./quiescence-checks.ts";
-import { stackTraceOf } from "./run-context.ts";
 import { DurableObjectSimulation } from "./world.ts";
 
 /**
@@ -26,6 +26,7 @@ export async function runObjectSimulation<W extends DurableObjectSimulation>(
   const guard = new DeterminismGuard((problem, cause) =>
     world.fail(NO_EXCEPTION_INVARIANT, `${problem}: ${stackTraceOf(cause)}`),
   );
+  const restoreStacks = useFixedStackTraces();
   guard.install();
   try {
     await executeTestPlan(world, faults);
@@ -33,6 +34,7 @@ export async function runObjectSimulation<W extends DurableObjectSimulation>(
     if (!(error instanceof InvariantViolation)) world.fail(NO_EXCEPTION_INVARIANT, stackTraceOf(error));
   } finally {
     guard.remove();
+    restoreStacks();
     for (const { name } of world.nodes.present) world.nodes.kill(name);
   }
   const { coverage, nodes, trace, violation } = world;

@@ -2,6 +2,7 @@ import type { Role, Running, Singleton } from "../../../src/features/singleton/t
 import { pause } from "../../../src/kernel/clock.ts";
 import { RollcallError } from "../../../src/kernel/errors.ts";
 import type { NodeInstance } from "../../../src/testing/simulated-cluster.ts";
+import { stackTraceOf } from "../fixed-stack-traces.ts";
 import type { CallbackHangInjector } from "./callback-hangs.ts";
 import {
   AT_MOST_ONE_LEASE_HOLDER,
@@ -11,7 +12,7 @@ import {
   SINGLETON_STATE_IS_HANDED_OVER,
 } from "./invariants.ts";
 import { hasOnlyGracefulFaults, type ObjectTestPlan } from "./plan.ts";
-import { type ObjectRunContext, stackTraceOf } from "./run-context.ts";
+import type { ObjectRunContext } from "./run-context.ts";
 import type { MutualExclusionChecker } from "./single-holder-checker.ts";
 
 const SINGLETON_NAME = "journal";

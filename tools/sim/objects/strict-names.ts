@@ -1,9 +1,9 @@
 import { pause } from "../../../src/kernel/clock.ts";
 import { RollcallError } from "../../../src/kernel/errors.ts";
 import type { NodeInstance } from "../../../src/testing/simulated-cluster.ts";
+import { stackTraceOf } from "../fixed-stack-traces.ts";
 import { AT_MOST_ONE_LEASE_HOLDER, LEASED_NAMES_ARE_ACQUIRABLE, NO_UNEXPECTED_ERRORS } from "./invariants.ts";
 import type { ObjectOperation } from "./plan.ts";
-import { stackTraceOf } from "./run-context.ts";
 import type { DurableObjectSimulation } from "./world.ts";
 
 type LockOperation = Pick<Extract<ObjectOperation, { kind: "lock" }>, "name" | "wait" | "holdMs" | "by">;

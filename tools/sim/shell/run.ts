@@ -1,4 +1,5 @@
 import { DeterminismGuard } from "../../../src/testing/guard.ts";
+import { stackTraceOf, useFixedStackTraces } from "../fixed-stack-traces.ts";
 import type { Tracer } from "../machine/trace-lines.ts";
 import type { Fault, TestPlan } from "../plan.ts";
 import { InvariantViolation } from "../violation.ts";
@@ -43,7 +44,7 @@ export async function runFullNodeSimulation(
   const record = new SimulationRecord(plan, options.tracer);
   const programs = new SimulatedPrograms(record);
   const guard = new DeterminismGuard((problem, cause) => record.fail(problem, stackTraceOf(cause)));
-  const restoreStacks = useFixedStackTraces();
+  const restoreStacks = useFixedStackTraces("\n    at the simulation");
   guard.install();
   try {
     await runPlan(record, programs);
@@ -107,32 +108,4 @@ async function checkOutboundQueues(record: SimulationRecord, programs: Simulated
     const { queuedBytes } = node.stats().outbound;
     record.fail("the outbound queue empties", `${queuedBytes} bytes on ${node.id}`);
   }
-}
-
-/** The real stacks of the errors that were given a fixed one. */
-const originalStackTraces = new WeakMap<Error, string>();
-
-/**
- * Removes file paths from error stacks, and returns a function that undoes this. A failed call carries its stack, so a
- * real one would make frame sizes, and with them the run, depend on the path of the checkout.
- */
-function useFixedStackTraces(): () => void {
-  const original = Error.prepareStackTrace;
-  Error.prepareStackTrace = (error, sites) => {
-    const real = [String(error), ...sites].join("\n    at ");
-    // The determinism guard captures stacks on plain objects, and needs their file paths.
-    if (!(error instanceof Error)) return real;
-    originalStackTraces.set(error, real);
-    return `${error}\n    at the simulation`;
-  };
-  return () => {
-    Error.prepareStackTrace = original;
-  };
-}
-
-function stackTraceOf(error: unknown): string {
-  if (!(error instanceof Error)) return String(error);
-  // Read first, because V8 formats a stack only when it is used.
-  const { stack = error.message } = error;
-  return originalStackTraces.get(error) ?? stack;
 }

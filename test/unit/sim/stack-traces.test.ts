@@ -1,0 +1,72 @@
+import { describe, expect, test } from "vitest";
+import { generateObjectTestPlan } from "../../../tools/sim/objects/generate.ts";
+import { runObjectSimulation } from "../../../tools/sim/objects/run.ts";
+import { DurableObjectSimulation } from "../../../tools/sim/objects/world.ts";
+import { NO_EXCEPTION_INVARIANT } from "../../../tools/sim/run.ts";
+import { withSimulationTier } from "../../../tools/sim/tiers.ts";
+
+/** Calls `run` while error stacks name files in `folder`, as they do in a checkout there. */
+async function inFolder<T>(folder: string, run: () => Promise<T>): Promise<T> {
+  const original = Error.prepareStackTrace;
+  Error.prepareStackTrace = (error, sites) =>
+    [String(error), ...sites].join("\n    at ").replaceAll("/src/", `${folder}/src/`);
+  try {
+    return await run();
+  } finally {
+    Error.prepareStackTrace = original;
+  }
+}
+
+async function violationOf(execute: (world: DurableObjectSimulation) => Promise<void>) {
+  const world = new DurableObjectSimulation(generateObjectTestPlan("stacks"), undefined);
+  return (await runObjectSimulation(world, execute)).violation;
+}
+
+describe("error stacks in simulations of whole nodes", () => {
+  // In these seeds, errors cross the simulated network.
+  test.each([
+    ["objects", "s92"],
+    ["shell", "s3"],
+  ] as const)("a seed of the %s tier has the same fingerprint in any folder", async (tier, seed) => {
+    const fingerprint = async (): Promise<string> => {
+      const { events, hash } = await withSimulationTier(tier, async ({ generate, run }) =>
+        run(generate(seed)),
+      );
+      return `${hash} ${events}`;
+    };
+    expect(await inFolder("/long".repeat(200), fingerprint)).toBe(await inFolder("", fingerprint));
+  });
+
+  test("errors have no file paths in their stacks while an object simulation runs", async () => {
+    let stack: string | undefined;
+    await violationOf(async () => {
+      stack = new Error("sent").stack;
+    });
+    expect(stack).toBe("Error: sent");
+    expect(new Error("afterwards").stack).toContain("stack-traces.test");
+  });
+
+  test("object simulation reports an unexpected exception with its real stack", async () => {
+    const violation = await violationOf(async function faultyStep() {
+      throw new TypeError("unexpected");
+    });
+    expect(violation?.invariant).toBe(NO_EXCEPTION_INVARIANT);
+    expect(violation?.seen).toMatch(/^TypeError: unexpected\n +at faultyStep .*stack-traces\.test/);
+  });
+
+  test("object simulation reports where it caught an error whose stack was overwritten", async () => {
+    const violation = await violationOf(async () => {
+      const error = new Error("refused");
+      error.stack = "Error: refused";
+      throw error;
+    });
+    expect(violation?.seen).toMatch(/^Error: refused\n +caught\n +at runObjectSimulation /);
+  });
+
+  test("object simulation reports a read of the real clock, with the stack of the reader", async () => {
+    const violation = await violationOf(async function readsClock() {
+      Date.now();
+    });
+    expect(violation?.seen).toMatch(/^real time or randomness in a simulation: .*at readsClock /s);
+  });
+});

@@ -25,7 +25,7 @@ async function violationOf(execute: (world: DurableObjectSimulation) => Promise<
 describe("error stacks in simulations of whole nodes", () => {
   // In these seeds, errors cross the simulated network.
   test.each([
-    ["objects", "s92"],
+    ["objects", "s72"],
     ["shell", "s3"],
   ] as const)("a seed of the %s tier has the same fingerprint in any folder", async (tier, seed) => {
     const fingerprint = async (): Promise<string> => {
@@ -34,7 +34,10 @@ describe("error stacks in simulations of whole nodes", () => {
       );
       return `${hash} ${events}`;
     };
-    expect(await inFolder("/long".repeat(200), fingerprint)).toBe(await inFolder("", fingerprint));
+    const expected = await inFolder("", fingerprint);
+    // Not every change of a frame's size changes the run, so try several.
+    for (const depth of [5, 50, 5_000])
+      expect(await inFolder("/long".repeat(depth), fingerprint)).toBe(expected);
   });
 
   test("errors have no file paths in their stacks while an object simulation runs", async () => {

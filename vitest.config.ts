@@ -43,12 +43,18 @@ const CPU_HEAVY = [
   "real/changed-intrinsics",
 ];
 
-/** Slow unit tests. They run after all files of `real`, because vitest replaces a worker whenever the project changes. */
+/**
+ * Slow unit tests. In a run of both projects they follow all files of `real`, because vitest replaces a worker whenever
+ * the project changes. `.ci/run` runs the projects side by side.
+ */
 const LONG_UNIT = [
   "unit/sim/",
   "unit/features/objects/store-overload",
   "unit/features/objects/moving",
   "unit/features/objects/drain-shards",
+  "unit/features/objects/memory",
+  "unit/features/objects/states",
+  "unit/features/objects/eviction",
   "unit/node/load-shedding",
   "unit/monitor/detection",
   "style/rules",

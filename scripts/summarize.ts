@@ -1,14 +1,17 @@
-// Prints what a test run came to, its last line being "N passed, N failed", and fails unless all that ran passed.
+// Adds up the reports of test runs. Ends with "N passed, N failed", and fails unless each run had tests and all passed.
 import { readFileSync } from "node:fs";
 import { type Count, count, type Report } from "./count.ts";
 import { skippedLines } from "./skipped.ts";
 
-const { passed, failed, skipped, broken } = read(process.argv[2] ?? "");
-for (const file of broken) console.log(`failed before or around its tests: ${file}`);
-for (const line of skippedLines(skipped)) console.log(line);
+const runs = process.argv.slice(2).map(read);
+const passed = runs.reduce((sum, run) => sum + run.passed, 0);
+const failed = runs.reduce((sum, run) => sum + run.failed, 0);
+for (const file of runs.flatMap((run) => run.broken))
+  console.log(`failed before or around its tests: ${file}`);
+for (const line of skippedLines(runs.flatMap((run) => run.skipped))) console.log(line);
 if (passed + failed === 0) console.log("no test ran");
 console.log(`${passed} passed, ${failed} failed`);
-process.exitCode = failed > 0 || passed === 0 ? 1 : 0;
+process.exitCode = failed > 0 || passed === 0 || runs.some((run) => run.passed === 0) ? 1 : 0;
 
 function read(file: string): Count {
   try {

@@ -21,7 +21,8 @@ export function environmentOf(variables: Variables): NodeJS.ProcessEnv {
 /** A `rollcall` command that runs in its own OS process. */
 export class Cli extends OsProcess {
   constructor(words: readonly string[], variables: Variables = {}) {
-    super([shippedProgram("cli/main.js"), ...words], { env: environmentOf(variables) });
+    // No V8 flags: they invalidate the code cache of Node.js's own modules, which costs a command more than they save.
+    super([shippedProgram("cli/main.js"), ...words], { env: environmentOf(variables) }, [process.execPath]);
   }
 }
 

@@ -9,9 +9,10 @@ export { busFromEnvironment } from "./bus/from-environment.ts";
 export { natsBus } from "./bus/nats.ts";
 export type { Bus, BusConnection, BusConnectOptions, BusStatus } from "./bus/port.ts";
 export type { NatsBusOptions } from "./clients/nats/options.ts";
+export type { MethodStats } from "./features/methods/metrics.ts";
 export type { ObjectStats } from "./features/objects/counts.ts";
 export { checked, defineObject, objectNamed } from "./features/objects/define.ts";
-export type { MethodStats, ObjectTypeStats } from "./features/objects/metrics.ts";
+export type { ObjectTypeStats } from "./features/objects/metrics.ts";
 export type {
   SavedState,
   StateExportOptions,
@@ -68,6 +69,19 @@ export type {
   Subscription,
   TypedPubSubOptions,
 } from "./features/pubsub/types.ts";
+export { defineService, serviceNamed } from "./features/services/define.ts";
+export type {
+  AnyServiceType,
+  CloseOptions,
+  ServeOptions,
+  ServiceCallOptions,
+  ServiceContext,
+  ServiceDefinition,
+  ServiceHandle,
+  ServiceInstance,
+  ServiceStats,
+  ServiceType,
+} from "./features/services/types.ts";
 export type { Role, Running, Singleton, SingletonOptions, Started } from "./features/singleton/types.ts";
 export type { NameEvent, Notice, UnregisterReason } from "./global/types.ts";
 export type { GroupEvent, Member } from "./groups/types.ts";
@@ -146,6 +160,7 @@ export type {
   Scope,
   ScopeOptions,
   SendOptions,
+  ServiceAddress,
   StrictNameAddress,
   UnregisterOptions,
 } from "./node/types.ts";

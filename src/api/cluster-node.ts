@@ -12,6 +12,13 @@ import type {
   Remote,
   Result,
 } from "../features/objects/types.ts";
+import type {
+  AnyServiceType,
+  ServeOptions,
+  ServiceCallOptions,
+  ServiceHandle,
+  ServiceInstance,
+} from "../features/services/types.ts";
 import type { Role, Singleton, SingletonOptions, Started } from "../features/singleton/types.ts";
 import type { NodeId } from "../kernel/ids.ts";
 import type { NodeEvent, NodeView } from "../monitor/types.ts";
@@ -31,6 +38,7 @@ import type {
   Scope,
   ScopeOptions,
   SendOptions,
+  ServiceAddress,
 } from "../node/types.ts";
 import type {
   AnyHandler,
@@ -97,6 +105,20 @@ export interface ClusterNode extends AsyncDisposable {
   singleton<T>(name: string, start: (role: Role<T>) => Started<T>, options?: SingletonOptions): Singleton;
 
   /**
+   * Starts an instance of a service. Any number of nodes can serve it, and calls are balanced between them.
+   *
+   * @throws BusClosedError if the node is draining
+   */
+  serve(type: AnyServiceType, options?: ServeOptions): ServiceInstance;
+
+  /**
+   * Returns a proxy for a service, wherever it runs. A call waits for an instance with room, and is repeated on another one when
+   * that is safe. If the method throws, the call fails with a `CallFailedError` whose `cause` is the thrown error. An error's
+   * `outcome` says whether the method may have run.
+   */
+  service<D extends AnyServiceType>(type: D, options?: ServiceCallOptions): ServiceHandle<D>;
+
+  /**
    * Makes this node a host for the objects of a type. The objects are spread over all hosts, and each object runs on one host.
    *
    * @throws InvalidArgumentError also if another node hosts the type with different settings
@@ -143,7 +165,7 @@ export interface ClusterNode extends AsyncDisposable {
    * @throws LimitExceededError if the message exceeds `limits.messageBytes`, or the outbound queue is full (`outboundBytes`).
    *   `flushed()` waits until the queue has room
    */
-  send(to: Address | ObjectAddress, message: unknown, options?: SendOptions): void;
+  send(to: Address | ObjectAddress | ServiceAddress, message: unknown, options?: SendOptions): void;
 
   /**
    * Sends a message and resolves with a mutable copy of the handler's return value. Like `GenServer.call`.
@@ -160,7 +182,11 @@ export interface ClusterNode extends AsyncDisposable {
     message: Message,
     options?: CallOptions,
   ): Promise<T>;
-  call<T = unknown>(to: Address | ObjectAddress, message: unknown, options?: CallOptions): Promise<T>;
+  call<T = unknown>(
+    to: Address | ObjectAddress | ServiceAddress,
+    message: unknown,
+    options?: CallOptions,
+  ): Promise<T>;
 
   /**
    * Calls several processes in parallel, and waits for all of them. Like `GenServer.multi_call`.

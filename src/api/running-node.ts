@@ -19,10 +19,17 @@ import type {
 } from "../features/objects/types.ts";
 import { openPubSub } from "../features/pubsub/create.ts";
 import { attachFactory, PUBSUB_FACTORY } from "../features/pubsub/factories.ts";
+import { isServiceAddress, Services } from "../features/services/services.ts";
+import type {
+  AnyServiceType,
+  ServeOptions,
+  ServiceCallOptions,
+  ServiceHandle,
+  ServiceInstance,
+} from "../features/services/types.ts";
 import { openSingleton } from "../features/singleton/singleton.ts";
 import type { Role, Singleton, SingletonOptions, Started } from "../features/singleton/types.ts";
 import type { ByteBudget } from "../kernel/byte-budget.ts";
-import { MAX_TIMER_MS } from "../kernel/clock.ts";
 import { describeValue } from "../kernel/describe.ts";
 import { InvalidArgumentError } from "../kernel/errors.ts";
 import { exposeGauges, type GaugeReader } from "../kernel/gauges.ts";
@@ -34,11 +41,12 @@ import { spanOf } from "../kernel/span-context.ts";
 import { checkText } from "../kernel/text.ts";
 import type { NodeEvent, NodeView } from "../monitor/types.ts";
 import { holderOf } from "../node/addressing.ts";
-import { checkOptions, checkSpawnOptions, toPid } from "../node/arguments.ts";
+import { checkDeadline, checkOptions, checkSpawnOptions, toPid } from "../node/arguments.ts";
 import { spawnProcess } from "../node/core.ts";
+import { drain } from "../node/drain.ts";
 import { MonitorHandles } from "../node/monitor-handles.ts";
 import type { NodeParts } from "../node/parts.ts";
-import { drain, type Shell } from "../node/shell.ts";
+import type { Shell } from "../node/shell.ts";
 import type { StrictNames } from "../node/strict/types.ts";
 import { startOutgoing } from "../node/tracing.ts";
 import type {
@@ -56,10 +64,12 @@ import type {
   Scope,
   ScopeOptions,
   SendOptions,
+  ServiceAddress,
 } from "../node/types.ts";
 import { runWaiting } from "../node/waiting.ts";
 import { callerCodeOf } from "../runtime/metrics.ts";
 import { checkFunction, checkSignal } from "../runtime/option-checks.ts";
+import { completeOutcome } from "../runtime/outcome.ts";
 import type { Tracer } from "../runtime/tracer.ts";
 import type {
   Handler,
@@ -138,6 +148,7 @@ export class RunningNode implements ClusterNode {
   readonly #parts: NodeParts;
   readonly #objects: Objects;
   readonly #objectMessaging: ObjectMessaging;
+  readonly #services: Services;
 
   constructor(shell: Shell, defaultScope: Scope, objectMetrics: ObjectMetrics) {
     const { cluster, self } = shell.parts.core;
@@ -152,8 +163,9 @@ export class RunningNode implements ClusterNode {
     partsOfNodes.set(this, shell.parts);
     this.#objects = openObjects(this, shell.parts, objectMetrics);
     this.#objectMessaging = new ObjectMessaging(shell.parts, this.#objects);
+    this.#services = new Services(shell.parts, defaultScope.groups);
     shell.parts.inbox.reporter = new NodeReporter(shell.parts.core, () =>
-      statsOf(this.#parts, this.#objects),
+      statsOf(this.#parts, this.#objects, this.#services),
     );
     attachFactory(this, PUBSUB_FACTORY, (options) => openPubSub(partsOf(this), options));
   }
@@ -205,6 +217,16 @@ export class RunningNode implements ClusterNode {
     return openSingleton(this, this.#parts.core, name, start, options);
   }
 
+  serve(type: AnyServiceType, options?: ServeOptions): ServiceInstance {
+    this.#parts.core.checkAcceptsWork();
+    return this.#services.serve(type, options);
+  }
+
+  service<D extends AnyServiceType>(type: D, options?: ServiceCallOptions): ServiceHandle<D> {
+    this.#shell.checkOpen();
+    return this.#services.service(type, options);
+  }
+
   host(type: AnyObjectType, options?: HostOptions): ObjectHost {
     this.#parts.core.checkAcceptsWork();
     return this.#objects.host(type, options);
@@ -248,20 +270,26 @@ export class RunningNode implements ClusterNode {
     return monitors.monitorPid(toPid(target, "target"));
   }
 
-  send(to: Address | ObjectAddress, message: unknown, options?: SendOptions): void {
+  send(to: Address | ObjectAddress | ServiceAddress, message: unknown, options?: SendOptions): void {
     try {
       this.#shell.checkOpen();
       const checked = checkOptions(options, "send");
       if (isObjectAddress(to)) this.#objectMessaging.send(to, message, checked);
+      else if (isServiceAddress(to)) this.#services.send(to, message, checked);
       else this.#parts.messaging.send(to, message, checked);
     } catch (error) {
       this.#parts.core.sendFailures.handle(error);
     }
   }
 
-  async call<T = unknown>(to: Address | ObjectAddress, message: unknown, options?: CallOptions): Promise<T> {
+  async call<T = unknown>(
+    to: Address | ObjectAddress | ServiceAddress,
+    message: unknown,
+    options?: CallOptions,
+  ): Promise<T> {
     this.#shell.checkOpen();
     const checked = checkOptions(options, "call");
+    if (isServiceAddress(to)) return (await this.#services.call(to, message, checked)) as T;
     const { failures, outgoing, tracer } = this.#parts.core;
     const isOwn = isInternal(checked);
     // Object calls are counted and traced further down.
@@ -278,6 +306,7 @@ export class RunningNode implements ClusterNode {
       // The reply type is a contract between caller and callee, and is not checked.
       return (await answer) as T;
     } catch (error) {
+      if (!isObject) completeOutcome(error, checked?.signal);
       if (!isOwn) failures.explain(error, site, checked, nameOfCallee(to, message), span ?? spanOf(answer));
       counts?.failed(error);
       span?.fail(error, callerCodeOf(error));
@@ -316,20 +345,18 @@ export class RunningNode implements ClusterNode {
 
   stats(): NodeStats {
     this.#shell.checkOpen();
-    return statsOf(this.#parts, this.#objects);
+    return statsOf(this.#parts, this.#objects, this.#services);
   }
 
   async drain(options?: DrainOptions): Promise<void> {
     this.#shell.checkOpen();
     const deadlineMs = checkOptions(options, "drain")?.deadlineMs ?? this.#parts.core.limits.drainMs;
-    if (typeof deadlineMs !== "number" || !(deadlineMs >= 0 && deadlineMs <= MAX_TIMER_MS)) {
-      throw new InvalidArgumentError(
-        "deadlineMs",
-        deadlineMs,
-        `a number of milliseconds from 0 to ${MAX_TIMER_MS}`,
-      );
-    }
-    await drain(this.#shell, deadlineMs, () => this.#objects.waitForFinalStops());
+    await drain(
+      this.#shell,
+      checkDeadline(deadlineMs),
+      () => this.#objects.waitForFinalStops(),
+      () => this.#services.hasUnsent,
+    );
   }
 
   stop(): Promise<void> {

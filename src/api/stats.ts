@@ -1,9 +1,11 @@
 import type { ObjectStats } from "../features/objects/counts.ts";
 import type { Objects } from "../features/objects/objects.ts";
+import type { Services } from "../features/services/services.ts";
+import type { ServiceStats } from "../features/services/types.ts";
 import type { NodeParts } from "../node/parts.ts";
 import { type LeaseStats, NO_LEASES } from "../node/strict/stats.ts";
 import type { MessageCounts } from "../runtime/counts.ts";
-import type { CallStats } from "../runtime/metrics.ts";
+import type { CallStats, CallTarget } from "../runtime/metrics.ts";
 import type { DropCause } from "../wire/frame-gate.ts";
 
 /** A node's counters (since its start) and current sizes. It is plain data that can be sent, printed and compared. */
@@ -17,8 +19,8 @@ export interface NodeStats {
     readonly dropped: Readonly<Record<DropCause, number>>;
   };
   readonly messages: Readonly<MessageCounts>;
-  /** The calls that this node has made to processes and to objects, with the codes of the errors that their callers got. */
-  readonly calls: { readonly process: CallStats; readonly object: CallStats };
+  /** The calls that this node has made to processes, objects and services, with the codes of the errors that their callers got. */
+  readonly calls: Readonly<Record<CallTarget, CallStats>>;
   readonly outbound: {
     /** Bytes that the bus has not confirmed. */
     readonly queuedBytes: number;
@@ -44,6 +46,8 @@ export interface NodeStats {
   /** How many singletons this node is a candidate for (`standing`), and how many of them run here. */
   readonly singletons: { readonly standing: number; readonly running: number };
   readonly objects: ObjectStats;
+  /** The services that this node has served since its start, by name. */
+  readonly services: Readonly<Record<string, ServiceStats>>;
   /** How often the reader of a watch fell behind. */
   readonly resyncs: number;
   /** Reconnects of the bus. */
@@ -58,7 +62,7 @@ export interface NodeStats {
   readonly cluster: Readonly<Record<string, number>>;
 }
 
-export function statsOf(parts: NodeParts, objects: Objects): NodeStats {
+export function statsOf(parts: NodeParts, objects: Objects, services: Services): NodeStats {
   const { core, leases, monitors, scopes } = parts;
   const { calls, counts, machine, outbox, processes, pump, waits, watchQuota } = core;
   return {
@@ -70,7 +74,11 @@ export function statsOf(parts: NodeParts, objects: Objects): NodeStats {
       dropped: { ...counts.dropped },
     },
     messages: { ...counts.messages },
-    calls: { process: core.outgoing.process.snapshot(), object: core.outgoing.object.snapshot() },
+    calls: {
+      process: core.outgoing.process.snapshot(),
+      object: core.outgoing.object.snapshot(),
+      service: core.outgoing.service.snapshot(),
+    },
     outbound: { queuedBytes: outbox.queuedBytes },
     leases: leases?.stats() ?? NO_LEASES,
     processes: processes.size,
@@ -87,6 +95,7 @@ export function statsOf(parts: NodeParts, objects: Objects): NodeStats {
     subscriptions: counts.subscriptions,
     singletons: { standing: counts.singletons, running: counts.singletonsRunning },
     objects: objects.stats(),
+    services: services.stats(),
     resyncs: watchQuota.resyncs,
     reconnects: counts.reconnects,
     resolverErrors: counts.resolverErrors,

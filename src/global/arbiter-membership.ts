@@ -145,6 +145,10 @@ export class ArbiterMembership {
     return this.#handover !== undefined;
   }
 
+  isLeaving(peer: NodeId): boolean {
+    return this.#peers.get(peer)?.status === "leaving";
+  }
+
   get left(): boolean {
     return this.#handover?.isComplete === true;
   }

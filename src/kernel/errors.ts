@@ -9,7 +9,7 @@ import { isRecord } from "./unknown-fields.ts";
  */
 export abstract class RollcallError extends Error {
   abstract readonly code: string;
-  /** For a failed call to an object: what happened to its state. Also `none` if a process rejected a call before starting it. */
+  /** For a failed call: whether it has begun, and for an object, what happened to its state. */
   declare readonly outcome?: Outcome;
 
   constructor(message: string, options?: ErrorOptions) {
@@ -19,11 +19,11 @@ export abstract class RollcallError extends Error {
 }
 
 /**
- * The effect of a failed call to an object.
+ * The effect of a failed call.
  *
- * - `none`: the call did not start.
- * - `unsaved`: the call started, but the state is as before, or as of the call's last `self.save()`. Other side effects remain.
- * - `unknown`: the call may have changed the state. Give the call an `id` to make it safe to retry.
+ * - `none`: the call did not start, and never will.
+ * - `unsaved`: a call to an object started, but the state is as before, or as of the call's last `self.save()`. Other side effects remain.
+ * - `unknown`: the call may have run, wholly or in part. Give a call to an object an `id` to make it safe to retry.
  */
 export type Outcome = "none" | "unsaved" | "unknown";
 

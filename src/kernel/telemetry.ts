@@ -44,7 +44,10 @@ export type MetricName =
   | "object.call.duration"
   | "object.queue.wait"
   | "object.save.duration"
-  | "object.refusals";
+  | "object.refusals"
+  | "service.calls"
+  | "service.call.failures"
+  | "service.call.duration";
 
 /** What a span covers. */
 export interface Operation {
@@ -67,7 +70,9 @@ export interface Operation {
   readonly type?: string | undefined;
   readonly key?: string | undefined;
   readonly method?: string | undefined;
-  /** What the caller asked for, if `method` is `_OTHER` because it is not known. `type` may then be `_OTHER` too. */
+  /** For a service: its name. `method` and `key` are those of the call. */
+  readonly service?: string | undefined;
+  /** What the caller asked for, if `method` is `_OTHER` because it is not known. `type` or `service` may then be `_OTHER` too. */
   readonly requested?: { readonly type: string; readonly method: string } | undefined;
 }
 

@@ -7,7 +7,8 @@ import { HybridClock, type Stamp } from "../kernel/hlc.ts";
 import { type NodeId, nameOfNode, type Pid, serialOfPid } from "../kernel/ids.ts";
 import { LocalProcesses } from "../monitor/local-processes.ts";
 import { Membership } from "../monitor/membership.ts";
-import type { MembershipEffect, MembershipInput, NewPeer } from "../monitor/membership-types.ts";
+import type { MembershipEffect, MembershipInput } from "../monitor/membership-types.ts";
+import { viewOf } from "../monitor/node-view.ts";
 import type { MembershipMessage } from "../monitor/protocol.ts";
 import { Resumptions } from "../monitor/retries.ts";
 import type { NodeView } from "../monitor/types.ts";
@@ -90,7 +91,7 @@ export class NodeMachine implements NodeMachinePort {
       node: {
         self,
         isAlive: (pid) => this.#locals.isAlive(pid),
-        isSuspect: (node) => this.#membership.isSuspect(node),
+        isSuspect: this.isSuspect,
         roundTripMs: (node) => this.roundTripMs(node),
         resumedAtMs: (node) => this.#resumptions.atMs(node),
         isGone: (node) => this.#membership.downCause(node) !== undefined,
@@ -146,9 +147,11 @@ export class NodeMachine implements NodeMachinePort {
     return node === this.id || this.#membership.isUp(node);
   }
 
-  roundTripMs(node: NodeId): number {
-    return this.#membership.roundTripMs(node);
-  }
+  readonly isSuspect = (node: NodeId): boolean => this.#membership.isSuspect(node);
+
+  readonly isLeaving = (node: NodeId): boolean => this.#scopes.isLeaving(node);
+
+  readonly roundTripMs = (node: NodeId): number => this.#membership.roundTripMs(node);
 
   hasEntriesOf(pid: Pid): boolean {
     return this.#scopes.hasEntriesOf(pid);
@@ -493,8 +496,4 @@ export class NodeMachine implements NodeMachinePort {
       else early.push(effect);
     }
   }
-}
-
-function viewOf(peer: NewPeer, state: "up" | "suspect"): NodeView {
-  return { id: peer.id, name: nameOfNode(peer.id), state, scopes: peer.scopes };
 }

@@ -88,6 +88,11 @@ export class ScopeSet {
     return membership?.joined === true && (membership.leaving || membership.waitingFor().length === 0);
   }
 
+  /** True if the peer has begun to hand over its work as an arbiter, which it does when it drains or stops. */
+  isLeaving(peer: NodeId): boolean {
+    return this.#scopes.get(DEFAULT_SCOPE)?.names.membership.isLeaving(peer) === true;
+  }
+
   lagging(request: number): readonly NodeId[] {
     if (this.#retireRequests.has(request)) {
       return [...new Set([...this.#scopes.values()].flatMap((scope) => scope.names.membership.waitingFor()))];

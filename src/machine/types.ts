@@ -137,6 +137,9 @@ export interface NodeMachinePort {
   readonly rejoins: number;
   /** True if this incarnation is up or suspected. Frames from other nodes affect no table, and nothing is sent to them. */
   isUp(node: NodeId): boolean;
+  isSuspect(node: NodeId): boolean;
+  /** True if the peer has announced that it is draining or stopping. */
+  isLeaving(node: NodeId): boolean;
   /** The measured round trip to a peer, or 0 if it is unknown. */
   roundTripMs(node: NodeId): number;
   /** True if the process holds a name or is in a group, in any open scope. */

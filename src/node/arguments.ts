@@ -1,3 +1,4 @@
+import { MAX_TIMER_MS } from "../kernel/clock.ts";
 import { InvalidArgumentError } from "../kernel/errors.ts";
 import { checkPid, type Pid } from "../kernel/ids.ts";
 import { filterOf, isInternal } from "../kernel/internal.ts";
@@ -86,7 +87,17 @@ export function checkOptions<O extends object>(options: O | undefined, method: M
   return options === undefined ? undefined : checkMethodOptions(options, method, KNOWN_OPTIONS[method]);
 }
 
-const MAX_CONCURRENCY = 1_000_000;
+/** Checks the `deadlineMs` of a drain. @throws InvalidArgumentError */
+export function checkDeadline(deadlineMs: number): number {
+  if (typeof deadlineMs === "number" && deadlineMs >= 0 && deadlineMs <= MAX_TIMER_MS) return deadlineMs;
+  throw new InvalidArgumentError(
+    "deadlineMs",
+    deadlineMs,
+    `a number of milliseconds from 0 to ${MAX_TIMER_MS}`,
+  );
+}
+
+export const MAX_CONCURRENCY = 1_000_000;
 const MAX_MAILBOX = 10_000_000;
 
 /** @throws InvalidArgumentError */

@@ -12,7 +12,7 @@ import type { WatchQuota } from "../runtime/event-streams.ts";
 import type { Failures } from "../runtime/failures.ts";
 import type { LimitErrorCache } from "../runtime/limit-error-cache.ts";
 import type { MachineRequests } from "../runtime/machine-requests.ts";
-import type { OutgoingCalls } from "../runtime/metrics.ts";
+import type { CallTarget, OutgoingCalls } from "../runtime/metrics.ts";
 import type { LocalProcess } from "../runtime/process.ts";
 import type { ProcessTable } from "../runtime/process-table.ts";
 import type { ProcessSettings } from "../runtime/process-types.ts";
@@ -43,7 +43,7 @@ export interface NodeCore {
   /** Undefined without the option `telemetry`. */
   readonly tracer: Tracer | undefined;
   /** Counts the calls that this node makes, by what they are made to. */
-  readonly outgoing: Readonly<Record<"process" | "object", OutgoingCalls>>;
+  readonly outgoing: Readonly<Record<CallTarget, OutgoingCalls>>;
   readonly machine: NodeMachinePort;
   readonly pump: Pump<NodeInput, NodeEffect>;
   readonly outbox: Outbox;

@@ -90,6 +90,7 @@ export class Inbox {
   /** Drops the state kept for a node, including messages that were buffered because it never came up. */
   nodeDown(node: NodeId): void {
     this.#clocks.forget(node);
+    for (const reply of this.#pendingReplies.get(node)?.values() ?? []) reply.abandon("callerDown");
     this.#pendingReplies.delete(node);
     this.#options.core.counts.messages.tooEarly += this.#options.early.take(node).length;
   }
@@ -254,9 +255,11 @@ export class Inbox {
     } else if (message.kind === "reply") {
       call.resolve(Value.fromBytes(message.payload).mutableCopy());
     } else {
-      const { cause, circle, limit, mailbox, reason, trace } = message;
+      const { cause, circle, isBehindAsync, isNotBegun, limit, mailbox, reason, trace } = message;
       const error = reason?.kind === "error" ? attachTrace(reason.error, trace) : undefined;
-      call.reject(callError(call.callee, { cause, error, limit, allowed: mailbox, circle }));
+      call.reject(
+        callError(call.callee, { cause, error, limit, allowed: mailbox, circle, isBehindAsync, isNotBegun }),
+      );
     }
   }
 

@@ -5,9 +5,9 @@ import { Envelope, Value } from "../kernel/value.ts";
 import type { PendingCall } from "../runtime/calls.ts";
 import { Delivery } from "../runtime/delivery.ts";
 import { callerCodeOf } from "../runtime/metrics.ts";
-import { markNotStarted } from "../runtime/not-started.ts";
 import { currentOnStopContext, type OnStopContext } from "../runtime/on-stop-context.ts";
 import { toWaitOptions } from "../runtime/option-checks.ts";
+import { completeOutcome, markNotStarted } from "../runtime/outcome.ts";
 import { RemoteCall } from "../runtime/remote-call.ts";
 import { LocalReply } from "../runtime/reply.ts";
 import type { Span } from "../runtime/tracer.ts";
@@ -27,6 +27,8 @@ import type { Address, CallOptions, GroupAddress, MulticallResult, SendOptions }
 /** A resolved address: a pid, a strict name that still needs a lookup, or undefined for a name without a holder. */
 type Target = Pid | ScopedName | undefined;
 
+const NO_CALLER: Caller = { from: undefined, chain: undefined, span: undefined, onStop: undefined };
+
 /** Implements `send`, `call` and `multicall`: resolves the recipient, encodes the message and routes it. */
 export class Messaging {
   readonly #core: NodeCore;
@@ -38,7 +40,7 @@ export class Messaging {
     this.#core = core;
     this.#strict = new StrictMessaging(core, leases, {
       deliver: (to, value, from, span, holding) => this.#deliver(to, value, from, span, holding),
-      call: async (to, value, caller, wait, holding) => this.#call(to, value, caller, wait, holding),
+      call: async (to, value, caller, wait, holding) => this.#begin(to, value, caller, wait, holding).promise,
     });
   }
 
@@ -61,6 +63,24 @@ export class Messaging {
 
   /** Not `async`, so that it throws synchronously on invalid input and saves one promise per call. */
   call(to: Address, message: unknown, options: CallOptions | undefined, span?: string): Promise<unknown> {
+    try {
+      return this.#checkAndCall(to, message, options, span);
+    } catch (error) {
+      throw error === options?.signal?.reason ? error : markNotStarted(error);
+    }
+  }
+
+  /** Starts a call with a message that is already encoded. @throws if the call cannot start */
+  begin(pid: Pid, value: Value, wait: WaitOptions, caller: Caller = NO_CALLER): PendingCall {
+    return this.#begin(pid, value, caller, wait, undefined);
+  }
+
+  #checkAndCall(
+    to: Address,
+    message: unknown,
+    options: CallOptions | undefined,
+    span?: string,
+  ): Promise<unknown> {
     const { limits, message: limit } = this.#core;
     const target = this.#resolve(to, "to");
     // A request to a host has its own mark, because it may be sent from the context of another caller.
@@ -68,7 +88,7 @@ export class Messaging {
     const caller = callerOf(this.#core, options?.from, span, onStop);
     const value = Value.encode(message, limit, "message");
     const wait = toWaitOptions("call", options, limits.callMs);
-    if (typeof target === "string") return this.#call(target, value, caller, wait, undefined);
+    if (typeof target === "string") return this.#begin(target, value, caller, wait, undefined).promise;
     return this.#callTarget(target, to, value, caller, wait).then((reply) => reply.value);
   }
 
@@ -114,7 +134,11 @@ export class Messaging {
     const failures: { to: Address; error: unknown }[] = [];
     outcomes.forEach((outcome, index) => {
       if (outcome.status === "fulfilled") replies.push(outcome.value);
-      else failures.push({ to: addresses[index] as Address, error: outcome.reason });
+      else
+        failures.push({
+          to: addresses[index] as Address,
+          error: completeOutcome(outcome.reason, wait.signal),
+        });
     });
     return { replies, failures };
   }
@@ -123,13 +147,7 @@ export class Messaging {
   async callNode(node: NodeId, request: unknown, timeoutMs: number): Promise<unknown> {
     const value = Value.encode(request, this.#core.message, "message");
     const wait = toWaitOptions("call", undefined, timeoutMs);
-    return this.#call(
-      makePid(node, NODE_SERIAL),
-      value,
-      callerOf(this.#core, undefined, undefined),
-      wait,
-      undefined,
-    );
+    return this.begin(makePid(node, NODE_SERIAL), value, wait).promise;
   }
 
   #resolve(to: Address, path: string): Target {
@@ -144,9 +162,9 @@ export class Messaging {
     caller: Caller,
     wait: WaitOptions,
   ): Promise<{ readonly pid: Pid; readonly value: unknown }> {
-    if (target === undefined) throw new NoSuchNameError(nameIn(to), noPeersHint(this.#core));
+    if (target === undefined) throw markNotStarted(new NoSuchNameError(nameIn(to), noPeersHint(this.#core)));
     if (typeof target === "object") return this.#strict.call(target, value, caller, wait);
-    return { pid: target, value: await this.#call(target, value, caller, wait, undefined) };
+    return { pid: target, value: await this.begin(target, value, wait, caller).promise };
   }
 
   /** Returns false if the message is known to be undeliverable. */
@@ -189,19 +207,19 @@ export class Messaging {
     return stream;
   }
 
-  #call(
+  #begin(
     pid: Pid,
     value: Value,
     caller: Caller,
     wait: WaitOptions,
     holding: ScopedName | undefined,
-  ): Promise<unknown> {
+  ): PendingCall {
     const { calls, machine, message, processes, self } = this.#core;
     const node = nodeOfPid(pid);
     const process = processes.find(pid);
-    if (node === self && process === undefined) throw new NoSuchProcessError(pid);
-    if (!machine.isUp(node)) throw new NodeDownError(node);
-    if (hasInvalidSerial(pid)) throw new NoSuchProcessError(pid);
+    if (!machine.isUp(node)) throw markNotStarted(new NodeDownError(node));
+    if ((node === self && process === undefined) || hasInvalidSerial(pid))
+      throw markNotStarted(new NoSuchProcessError(pid));
     const call = calls.begin(pid, wait, process === undefined ? value.bytes.length : 0);
     caller.onStop?.track(call.promise);
     if (process !== undefined) {
@@ -211,14 +229,14 @@ export class Messaging {
       const delivery = new Delivery(withTrace(payloadOf(value), span), from, strictKey, reply, chain);
       delivery.isForOnStop = onStop !== undefined;
       processes.deliverTo(process, delivery);
-      return call.promise;
+      return call;
     }
     try {
       this.#sendRemoteCall(node, call, wait.timeoutMs, value, caller, holding);
     } catch (error) {
       call.reject(markNotStarted(error));
     }
-    return call.promise;
+    return call;
   }
 
   #sendRemoteCall(

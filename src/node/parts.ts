@@ -243,6 +243,7 @@ function makeObservers(
   const outgoing = {
     process: new OutgoingCalls(tracer, "process"),
     object: new OutgoingCalls(tracer, "object"),
+    service: new OutgoingCalls(tracer, "service"),
   };
   return { tracer, outgoing };
 }
@@ -339,7 +340,7 @@ function makeInbox(
     scopes,
     clusterMessages,
     early,
-    replies: { outbox, message, onReplyDropped },
+    replies: { outbox, deadlines, message, onReplyDropped },
   });
 }
 

@@ -14,6 +14,7 @@ import type { LocalProcess } from "../runtime/process.ts";
 import type { ProcessTable } from "../runtime/process-table.ts";
 import type { ProcessHost } from "../runtime/process-types.ts";
 import type { Pump } from "../runtime/pump.ts";
+import { CONCURRENCY_HINT } from "../runtime/reply.ts";
 import type { RunQueue } from "../runtime/run-queue.ts";
 import type { Tracer } from "../runtime/tracer.ts";
 import type { Handler } from "../runtime/types.ts";
@@ -86,7 +87,7 @@ export class NodeProcessHost implements ProcessHost<LocalProcess> {
     this.#options.counts.messages.shedCalls += 1;
     this.#options.log.warn(
       { pid: process.pid },
-      "A process gets more calls than it can answer in time. Some are refused before they begin.",
+      `A process gets more calls than it can answer in time. Some are refused before they begin.${hintFor(process)}`,
       this.#options.tracer?.at(trace?.context),
     );
   }
@@ -95,7 +96,7 @@ export class NodeProcessHost implements ProcessHost<LocalProcess> {
     this.#options.counts.messages.mailboxFull += 1;
     this.#options.log.warn(
       { pid: process.pid, limit, allowed },
-      "A mailbox is full. New messages for it are dropped until its handler catches up.",
+      `A mailbox is full. New messages for it are dropped until its handler catches up.${hintFor(process)}`,
       this.#options.tracer?.at(trace?.context),
     );
   }
@@ -104,9 +105,10 @@ export class NodeProcessHost implements ProcessHost<LocalProcess> {
     this.#options.leases()?.beforeHandler();
   }
 
-  wrap(handler: Handler, delivery: Delivery): Handler {
+  wrap(handler: Handler, delivery: Delivery, { settings }: LocalProcess): Handler {
     const { clock, tracer } = this.#options;
-    const isTraced = tracer !== undefined && delivery.trace !== undefined;
+    const isTraced =
+      tracer !== undefined && delivery.trace !== undefined && settings.describe !== "dispatcher";
     const traced = isTraced ? tracedHandler(tracer, handler, delivery) : handler;
     if (!delivery.isForOnStop) return traced;
     return (message, context) => runForOnStop(clock, () => traced(message, context));
@@ -119,6 +121,10 @@ export class NodeProcessHost implements ProcessHost<LocalProcess> {
   checkReason(reason: ExitReason): ExitReason {
     return checkReason(reason);
   }
+}
+
+function hintFor(process: LocalProcess): string {
+  return process.isWaitingForAsync ? CONCURRENCY_HINT : "";
 }
 
 const EXPECTED_REASON =

@@ -38,7 +38,11 @@ export class ScopeGroups implements Groups {
     this.messaging = new GroupMessaging(core, scope, reader);
     this.#scope = scope;
     this.#reader = reader;
-    this.#picker = new MemberPicker(reader, core.random.fork(`pick:${scope}`));
+    this.#picker = new MemberPicker(reader, core.random.fork(`pick:${scope}`), ({ node }) =>
+      node === core.self
+        ? !core.drainDeadline.isSet
+        : !core.machine.isSuspect(node) && !core.machine.isLeaving(node),
+    );
     this.streams = new EventStreams<GroupEvent>({
       quota: core.watchQuota,
       watchQueue: core.limits.watchQueue,
@@ -166,16 +170,20 @@ class MemberPicker {
   /** The next round-robin position of each group. */
   readonly #cursors = new Map<string, number>();
 
-  constructor(reader: GroupReader, random: Random) {
+  /** False for a member on a draining or suspect node. */
+  readonly #isAvailable: (member: Member) => boolean;
+
+  constructor(reader: GroupReader, random: Random, isAvailable: (member: Member) => boolean) {
+    this.#isAvailable = isAvailable;
     this.#reader = reader;
     this.#random = random;
   }
 
   pick(group: string, strategy: PickStrategy): Member | undefined {
     const near = strategy === "nearest" ? this.#pickRandom(this.#reader.localList(group).all) : undefined;
-    if (near !== undefined) return near;
+    if (near !== undefined && this.#isAvailable(near)) return near;
     const list = this.#reader.memberList(group);
-    if (strategy === "nearest" || strategy === "random") return this.#pickRandom(list.all);
+    if (strategy === "nearest" || strategy === "random") return this.#pickAvailable(list.all);
     if (strategy === "roundRobin") return this.#pickRoundRobin(group, list.all);
     if (typeof strategy === "object" && strategy !== null && typeof strategy.hash === "string") {
       return this.#pickByHash(strategy.hash, list.all);
@@ -187,6 +195,12 @@ class MemberPicker {
     );
   }
 
+  #pickAvailable(members: readonly Member[]): Member | undefined {
+    const picked = this.#pickRandom(members);
+    if (picked === undefined || this.#isAvailable(picked)) return picked;
+    return this.#pickRandom(members.filter(this.#isAvailable)) ?? picked;
+  }
+
   #pickRandom(members: readonly Member[]): Member | undefined {
     return members.length <= 1 ? members[0] : members[this.#random.u32() % members.length];
   }
@@ -194,8 +208,11 @@ class MemberPicker {
   #pickRoundRobin(group: string, members: readonly Member[]): Member | undefined {
     const turn = this.#cursors.get(group) ?? 0;
     if (this.#cursors.size >= MAX_CURSORS) this.#cursors.clear();
-    this.#cursors.set(group, turn + 1);
-    return members[turn % members.length];
+    const { length } = members;
+    let skipped = 0;
+    while (skipped < length && !this.#isAvailable(members[(turn + skipped) % length] as Member)) skipped += 1;
+    this.#cursors.set(group, turn + skipped + 1);
+    return members[(turn + skipped) % length];
   }
 
   /** Picks by rendezvous hashing: every node picks the same member, and a join or leave moves only that member's keys. */

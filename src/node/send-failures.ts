@@ -28,6 +28,7 @@ export function failUnsent(
       cause: "threw",
       reason: { kind: "error", error: cause },
       ...{ mailbox: undefined, trace: undefined, circle: undefined, limit: undefined },
+      ...{ isNotBegun: false, isBehindAsync: false },
     });
     if (!outbox.sendCallNotice(to, failure)) counts.messages.repliesDropped += 1;
   }

@@ -30,6 +30,13 @@ export interface ObjectAddress {
   readonly key: string | readonly string[];
 }
 
+/** Addresses a service by its name. Messages to it have the form `{ call, args }`, where `call` names a call or read. */
+export interface ServiceAddress {
+  readonly service: string;
+  /** Calls with the same key go to the same instance. */
+  readonly key?: string | undefined;
+}
+
 /** A message to an object. */
 export interface ObjectMessage {
   /** The name of a call or read that the object's type defines. */

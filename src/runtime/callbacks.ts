@@ -79,7 +79,7 @@ export class Callbacks {
    */
   run<T>(site: CallbackSite | undefined, callback: () => T): T | Promise<Awaited<T>> {
     const result = inEmptyContext(callback);
-    if (site !== undefined && result instanceof Promise) this.#watch(site, result);
+    if (site !== undefined && result instanceof Promise) this.watch(site, result);
     return result;
   }
 
@@ -94,8 +94,18 @@ export class Callbacks {
     const result = handler(message, context);
     if (!isThenable(result)) return result;
     const promise = Promise.resolve(result);
-    if (site !== undefined) this.#watch(site, promise);
+    if (site !== undefined) this.watch(site, promise);
     return promise;
+  }
+
+  /** Warns if a callback's promise stays pending for too long. */
+  watch(site: CallbackSite, promise: Promise<unknown>): void {
+    const pending = { site, promise, sinceMs: this.#nowMs, isReported: false };
+    const settled = (): void => void this.#pending.delete(pending);
+    this.#pending.add(pending);
+    promise.then(settled, settled);
+    this.#runQueue.startedAsync();
+    if (!this.#timer.isSet) this.#timer.set(CHECK_EVERY_MS);
   }
 
   /** Called when a call is queued at a site. Explains a blocked call now, because a short timeout may end before the next check. */
@@ -106,15 +116,6 @@ export class Callbacks {
 
   get #nowMs(): number {
     return monotonicNow(this.#clock);
-  }
-
-  #watch(site: CallbackSite, promise: Promise<unknown>): void {
-    const pending = { site, promise, sinceMs: this.#nowMs, isReported: false };
-    const settled = (): void => void this.#pending.delete(pending);
-    this.#pending.add(pending);
-    promise.then(settled, settled);
-    this.#runQueue.startedAsync();
-    if (!this.#timer.isSet) this.#timer.set(CHECK_EVERY_MS);
   }
 
   #check(): void {

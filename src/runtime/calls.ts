@@ -4,8 +4,9 @@ import { type BusClosedError, NodeDownError } from "../kernel/errors.ts";
 import { HashTable } from "../kernel/hash-table.ts";
 import { isPidOnNode, type NodeId, type Pid } from "../kernel/ids.ts";
 import { AbortHistory } from "./abort-history.ts";
+import type { SignalledReply } from "./call-signal.ts";
 import type { Deadlines } from "./deadlines.ts";
-import { markNotStarted } from "./not-started.ts";
+import { markNotStarted } from "./outcome.ts";
 import type { RemoteCall } from "./remote-call.ts";
 import { Wait, type WaitOptions, Waits } from "./waits.ts";
 
@@ -17,6 +18,8 @@ export class PendingCall extends Wait<unknown> {
   readonly isImpatient: boolean;
   /** Undefined if the callee is on this node. */
   remote: RemoteCall | undefined;
+  /** Undefined if the callee is on another node. */
+  local: SignalledReply | undefined;
   /** Describes the slow callback that blocks this call, if the callee has reported one. */
   blocker: string | undefined;
   abandonedAtMs: number | undefined;
@@ -43,6 +46,13 @@ export class PendingCall extends Wait<unknown> {
     }
   }
 
+  /** Withdraws a call whose answer is no longer needed. Its promise resolves with undefined. */
+  cancel(): void {
+    if (this.settled) return;
+    this.onAbandoned();
+    this.resolve(undefined);
+  }
+
   protected override describe(operation: string): string {
     return `${operation} to ${this.callee}`;
   }
@@ -57,6 +67,7 @@ export class PendingCall extends Wait<unknown> {
 
   protected override onSettled(): void {
     this.#calls.remove(this);
+    this.local?.abandon("cancelled");
   }
 
   protected override onAbandoned(): void {
@@ -96,7 +107,7 @@ export class Calls {
       this.#byId.set(call.id, call);
       return call;
     } catch (error) {
-      throw markNotStarted(error);
+      throw error === options.signal?.reason ? error : markNotStarted(error);
     }
   }
 

@@ -1,12 +1,11 @@
 import type { Pid } from "../kernel/ids.ts";
 import type { BlockedCall } from "./callbacks.ts";
 import type { Delivery } from "./delivery.ts";
-import type { ReplyTo } from "./reply.ts";
 import type { HandlerContext, Process } from "./types.ts";
 
 interface HandlingProcess {
   readonly handle: Process;
-  isAwaited(reply: ReplyTo | undefined): boolean;
+  nowMs(): number;
   discard(call: Delivery): void;
 }
 
@@ -35,7 +34,16 @@ export class MessageContext implements HandlerContext {
 
   /** A bound function, because handlers destructure their context. */
   get isAwaited(): () => boolean {
-    return () => this.#process.isAwaited(this.#call?.reply);
+    return () => this.#call?.reply?.isAbandoned(this.#process.nowMs()) === false;
+  }
+
+  get remainingMs(): () => number {
+    return () =>
+      Math.max(0, (this.#call?.reply?.expiresAtMs ?? Number.POSITIVE_INFINITY) - this.#process.nowMs());
+  }
+
+  get callSignal(): AbortSignal {
+    return this.#call?.reply?.signal ?? this.signal;
   }
 
   get signal(): AbortSignal {
@@ -47,10 +55,15 @@ export class MessageContext implements HandlerContext {
     return #call in context ? context.#call?.reply : undefined;
   }
 
+  /** Returns the delivery of a call. Undefined if the message is not a call. */
+  static callOf(context: HandlerContext): Delivery | undefined {
+    return #call in context ? context.#call : undefined;
+  }
+
   /** Drops a call's message once the handler no longer needs it, so that it stops counting against `limits.inboundBytes`. */
   static discardMessage(context: HandlerContext): void {
     if (#call in context && context.#call !== undefined) context.#process.discard(context.#call);
   }
 }
 
-export const { callerOf, discardMessage } = MessageContext;
+export const { callerOf, callOf, discardMessage } = MessageContext;

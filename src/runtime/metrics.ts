@@ -124,12 +124,14 @@ export class Durations {
   }
 }
 
-/** Counts the calls that a node makes to processes, or to objects. */
+export type CallTarget = "process" | "object" | "service";
+
+/** Counts the calls that a node makes to one kind of target. */
 export class OutgoingCalls {
   readonly #calls: Counter;
   readonly #failures: CountersByLabel;
 
-  constructor(sink: MetricSink | undefined, target: "process" | "object") {
+  constructor(sink: MetricSink | undefined, target: CallTarget) {
     this.#calls = new Counter(sink, "calls", { target });
     this.#failures = new CountersByLabel(sink, "call.failures", { target }, "code");
   }

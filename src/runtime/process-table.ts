@@ -3,8 +3,9 @@ import { sumOf } from "../kernel/gauges.ts";
 import { isPidOnNode, makePid, type NodeId, type Pid, PRIVATE_SERIALS, serialOfPid } from "../kernel/ids.ts";
 import type { Counts } from "./counts.ts";
 import type { Delivery } from "./delivery.ts";
-import { LocalProcess, undeliveredCause } from "./process.ts";
+import { LocalProcess, undelivered } from "./process.ts";
 import type { ProcessHost, ProcessSettings } from "./process-types.ts";
+import { NO_SUCH_PROCESS } from "./reply.ts";
 
 /** The processes of one node. */
 export class ProcessTable {
@@ -69,7 +70,7 @@ export class ProcessTable {
   deliver(serial: number, delivery: Delivery): boolean {
     const process = this.#bySerial.get(serial);
     if (process === undefined) {
-      delivery.reply?.fail({ cause: undeliveredCause(delivery) });
+      delivery.reply?.fail(undelivered(delivery));
       return false;
     }
     this.deliverTo(process, delivery);
@@ -83,7 +84,7 @@ export class ProcessTable {
   deliverTo(process: LocalProcess, delivery: Delivery, scope?: string, group?: string): void {
     if (process.settings.filter?.(delivery, scope, group) === false) {
       this.#counts.messages.undelivered += 1;
-      delivery.reply?.fail({ cause: "noSuchProcess" });
+      delivery.reply?.fail(NO_SUCH_PROCESS);
     } else if (process.deliver(delivery)) this.#counts.messages.delivered += 1;
   }
 

@@ -18,9 +18,9 @@ export interface ProcessSettings {
   readonly onNotice: ((notice: Notice, context: { readonly self: Process }) => void) | undefined;
   /**
    * Names the handler in warnings where its pid would not help. `"internal"` marks a process whose callbacks are never reported
-   * as slow.
+   * as slow. `"dispatcher"` marks one that runs users' methods, and reports and traces each of them itself.
    */
-  readonly describe?: (() => CallbackName) | "internal";
+  readonly describe?: (() => CallbackName) | "internal" | "dispatcher";
 }
 
 /** The services that a process needs from its node. */
@@ -46,7 +46,7 @@ export interface ProcessHost<P> {
   /** Reports expired leases before a handler runs. This may run user code, and may end this process. */
   beforeHandler(): void;
   /** Runs the handler in the contexts that the message carries: its trace, and that of an `onStop` which waits for it. */
-  wrap(handler: Handler, delivery: Delivery): Handler;
+  wrap(handler: Handler, delivery: Delivery, process: P): Handler;
   /** Returns the fencing token if the process currently holds the strict name. */
   tokenOf(process: P, strictKey: string): bigint | undefined;
 }

@@ -4,7 +4,7 @@ import type { Gauges } from "../kernel/gauges.ts";
 import type { Pid } from "../kernel/ids.ts";
 import { abortInEmptyContext, runCaught } from "../kernel/user-code.ts";
 import { type CallChain, extendChain, findCallCycle } from "../wire/call-chain.ts";
-import type { FailureCause } from "../wire/message-wire.ts";
+import { cycleGraceMs } from "./call-cycle.ts";
 import type { BlockedCall, CallbackName, CallbackSite } from "./callbacks.ts";
 import type { Delivery } from "./delivery.ts";
 import { MessageContext } from "./handler-context.ts";
@@ -12,7 +12,7 @@ import { LoadShedder } from "./load-shedder.ts";
 import { EXPIRED, Mailbox, SWEEP_MS } from "./mailbox.ts";
 import { ProcessHandle } from "./process-handle.ts";
 import type { ProcessHost, ProcessSettings } from "./process-types.ts";
-import type { ReplyTo } from "./reply.ts";
+import { type Failure, NO_SUCH_PROCESS, type ReplyTo } from "./reply.ts";
 import { type Runnable, type TimeBudget, WEIGHT } from "./run-queue.ts";
 import type { Process } from "./types.ts";
 import { type Deferred, deferred } from "./waits.ts";
@@ -22,16 +22,6 @@ const MANY_RECEIVERS = 16;
 
 /** The number of messages that one process handles before it yields to other processes. */
 const MESSAGES_PER_SLICE = 64;
-
-/**
- * The grace period before a call that forms a cycle is refused. The handler that caused the call might not await it: it then
- * returns, and the call can run. A handler that awaits it never returns. The period is longer if it is not certain that the
- * handler made the call.
- */
-const CYCLE_GRACE_MS = { certain: 250, uncertain: 1_000 };
-
-/** The grace period is at most this fraction of the caller's remaining time, so that it gets a cycle error and not a timeout. */
-const CYCLE_GRACE_FRACTION = 1 / 4;
 
 /** A process, its mailbox, and its handler. */
 export class LocalProcess implements Process, Runnable {
@@ -93,6 +83,12 @@ export class LocalProcess implements Process, Runnable {
     return this.queuedMessages === 0 && this.#handling === 0;
   }
 
+  /** True if the handler is `async`, and as many messages have run at once as `concurrency` allows. */
+  get isWaitingForAsync(): boolean {
+    // A call is also refused at the front of the mailbox, just after one handler has finished.
+    return this.#running !== undefined && this.#handling + 1 >= this.settings.concurrency;
+  }
+
   get queuedMessages(): number {
     return this.#mailbox?.length ?? 0;
   }
@@ -152,9 +148,9 @@ export class LocalProcess implements Process, Runnable {
     if (call.holders === 1) this.#mailbox?.discard(call);
   }
 
-  /** True if the caller still waits for the reply. Used by the handler's context. */
-  isAwaited(reply: ReplyTo | undefined): boolean {
-    return reply !== undefined && !reply.isAbandoned(this.#host.nowMs());
+  /** Used by the handler's context. */
+  nowMs(): number {
+    return this.#host.nowMs();
   }
 
   /** Returns the chain of callers that would wait on a call made by this process now. Undefined if none is known. */
@@ -217,7 +213,7 @@ export class LocalProcess implements Process, Runnable {
       if (delivery === EXPIRED) continue;
       mailbox.release(delivery);
       if (delivery.reply === undefined) lost += 1;
-      else delivery.reply.fail({ cause: undeliveredCause(delivery) });
+      else delivery.reply.fail(undelivered(delivery));
     }
     this.#mailbox = undefined;
     if (lost > 0) this.#host.undelivered(lost);
@@ -282,7 +278,7 @@ export class LocalProcess implements Process, Runnable {
     const allowed =
       limit === "mailbox" ? this.settings.mailbox : { mailboxBytes, inboundBytes: inbound }[limit].bytes;
     mailbox.noteDropped();
-    delivery.reply?.fail({ cause: "mailboxFull", limit, allowed });
+    delivery.reply?.fail({ cause: "mailboxFull", limit, allowed, isBehindAsync: this.isWaitingForAsync });
     this.#host.mailboxFull(this, limit, allowed, delivery);
     return false;
   }
@@ -329,7 +325,8 @@ export class LocalProcess implements Process, Runnable {
   }
 
   #shed(delivery: Delivery, reply: ReplyTo): void {
-    reply.fail({ cause: "mailboxFull", limit: "timeoutMs", allowed: Math.ceil(reply.timeoutMs) });
+    const allowed = Math.ceil(reply.timeoutMs);
+    reply.fail({ cause: "mailboxFull", limit: "timeoutMs", allowed, isBehindAsync: this.isWaitingForAsync });
     this.#host.shed(this, delivery);
   }
 
@@ -366,8 +363,7 @@ export class LocalProcess implements Process, Runnable {
     const message = this.#started;
     const cycle = this.settings.concurrency === 1 ? findCallCycle(chain, this.pid, message) : undefined;
     if (cycle === undefined) return;
-    const shareMs = (reply.expiresAtMs - this.#host.nowMs()) * CYCLE_GRACE_FRACTION;
-    this.#host.after(Math.min(CYCLE_GRACE_MS[chain.isCertain ? "certain" : "uncertain"], shareMs), () => {
+    this.#host.after(cycleGraceMs(chain, reply.expiresAtMs - this.#host.nowMs()), () => {
       if (this.#handling > 0 && this.#started === message) reply.fail({ cause: "circle", circle: cycle });
     });
   }
@@ -388,7 +384,7 @@ export class LocalProcess implements Process, Runnable {
     const token = delivery.strictKey === undefined ? undefined : this.#host.tokenOf(this, delivery.strictKey);
     if (!this.alive || (delivery.strictKey !== undefined && token === undefined)) {
       if (reply === undefined) this.#host.undelivered(1);
-      else reply.fail({ cause: undeliveredCause(delivery) });
+      else reply.fail(undelivered(delivery));
       return false;
     }
     if (handler === undefined) {
@@ -397,11 +393,12 @@ export class LocalProcess implements Process, Runnable {
       return false;
     }
     this.#current = delivery;
+    const isPlain = delivery.trace === undefined && !delivery.isForOnStop;
     try {
       const context = new MessageContext(this, delivery, token, mailbox.takeMissed());
       const result = this.#host.callbacks.runHandler(
         this.#site ?? this.#handlerSite(),
-        delivery.trace === undefined && !delivery.isForOnStop ? handler : this.#host.wrap(handler, delivery),
+        isPlain ? handler : this.#host.wrap(handler, delivery, this),
         delivery.message,
         context,
       );
@@ -418,7 +415,7 @@ export class LocalProcess implements Process, Runnable {
 
   #handlerSite(): CallbackSite | undefined {
     const { describe } = this.settings;
-    if (describe === "internal") return undefined;
+    if (typeof describe === "string") return undefined;
     this.#site ??= {
       describe: describe ?? (() => this.#nameOf("handler")),
       blockedCalls: () => (this.alive ? this.#blockedCalls() : undefined),
@@ -492,7 +489,7 @@ export class LocalProcess implements Process, Runnable {
   }
 }
 
-/** Returns the cause to report for a call that did not start. With `notHolder`, the caller of a strict name repeats its lookup. */
-export function undeliveredCause({ strictKey }: Pick<Delivery, "strictKey">): FailureCause {
-  return strictKey === undefined ? "noSuchProcess" : "notHolder";
+/** Returns the failure of a call that did not start. With `notHolder`, the caller of a strict name repeats its lookup. */
+export function undelivered({ strictKey }: Pick<Delivery, "strictKey">): Failure {
+  return strictKey === undefined ? NO_SUCH_PROCESS : { cause: "notHolder" };
 }

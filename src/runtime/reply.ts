@@ -17,9 +17,11 @@ import type { Outbox } from "../wire/outbox.ts";
 import { tooLargeForBus } from "../wire/payload-limit.ts";
 import { exitReason } from "../wire/reason.ts";
 import { attachTrace, trace, traceOf } from "../wire/trace-wire.ts";
+import { SignalledReply } from "./call-signal.ts";
 import type { BlockedCall } from "./callbacks.ts";
 import type { PendingCall } from "./calls.ts";
-import { markNotStarted } from "./not-started.ts";
+import { Deadline, type Deadlines } from "./deadlines.ts";
+import { markNotStarted } from "./outcome.ts";
 
 /** Why a call was not answered. */
 export interface Failure {
@@ -31,10 +33,22 @@ export interface Failure {
   readonly allowed?: number | undefined;
   /** The processes in the call cycle, if `cause` is `circle`. */
   readonly circle?: readonly Pid[] | undefined;
+  /** For `noSuchProcess`: true if the handler never got the call. */
+  readonly isNotBegun?: boolean | undefined;
+  /** For `mailboxFull`: true if the queue waits for an `async` handler, so that a higher `concurrency` may help. */
+  readonly isBehindAsync?: boolean | undefined;
 }
+
+/** The failure of a call that arrived after its process had ended. */
+export const NO_SUCH_PROCESS: Failure = { cause: "noSuchProcess", isNotBegun: true };
+
+export const CONCURRENCY_HINT =
+  " Its handler is async: spawn() it with a higher `concurrency` to run more at once.";
 
 /** The callee's handle for replying to a call. */
 export interface ReplyTo extends BlockedCall {
+  /** Aborts when the caller stops waiting. */
+  readonly signal: AbortSignal;
   /** Called before the handler starts. Returns false if the caller has given up, so the handler must not run. */
   begin(nowMs: number): boolean;
   /** True if the caller has given up, as far as this node knows. */
@@ -44,11 +58,13 @@ export interface ReplyTo extends BlockedCall {
 }
 
 /** Replies to a caller on this node. The caller gets its own mutable copy, as a remote caller would. */
-export class LocalReply implements ReplyTo {
+export class LocalReply extends SignalledReply implements ReplyTo {
   readonly #call: PendingCall;
   readonly #limit: ByteLimit;
 
   constructor(call: PendingCall, limit: ByteLimit) {
+    super();
+    call.local = this;
     this.#call = call;
     this.#limit = limit;
   }
@@ -83,6 +99,8 @@ export class LocalReply implements ReplyTo {
 
   answer(value: unknown): void {
     try {
+      const aborted = this.finish();
+      if (aborted !== undefined) throw aborted;
       this.#call.resolve(encodeAnswer(value, this.#limit).mutableCopy());
     } catch (error) {
       this.fail({ cause: "threw", error });
@@ -90,6 +108,8 @@ export class LocalReply implements ReplyTo {
   }
 
   fail(failure: Failure): void {
+    if (failure.cause === "noSuchProcess") this.abandon("processEnded");
+    else this.finish();
     this.#call.reject(callError(this.#call.callee, { ...failure, error: asReceived(failure.error) }));
   }
 }
@@ -97,6 +117,7 @@ export class LocalReply implements ReplyTo {
 /** The services that a `RemoteReply` needs from its node. */
 export interface ReplyChannel {
   readonly outbox: Outbox;
+  readonly deadlines: Deadlines;
   readonly message: ByteLimit;
   /** Called if neither a reply nor an error could be sent to the caller. */
   onReplyDropped(error: unknown, trace: TracePosition | undefined): void;
@@ -118,7 +139,7 @@ interface IncomingCall {
 }
 
 /** Replies to a caller on another node. */
-export class RemoteReply implements ReplyTo {
+export class RemoteReply extends SignalledReply implements ReplyTo {
   readonly expiresAtMs: number;
   abandonedAtMs: number | undefined;
   readonly #channel: ReplyChannel;
@@ -126,9 +147,13 @@ export class RemoteReply implements ReplyTo {
   /** The unanswered calls from the caller's node, by call id. */
   readonly #pending: HashTable<number, RemoteReply>;
   #isClosed = false;
+  #isFailed = false;
   #isExplained = false;
+  /** Aborts the signal at the timeout, in case the caller's cancellation is lost. */
+  #timeout: Deadline | undefined;
 
   constructor(channel: ReplyChannel, call: IncomingCall, waiting: HashTable<number, RemoteReply>) {
+    super();
     this.#channel = channel;
     this.#call = call;
     this.#pending = waiting;
@@ -153,6 +178,15 @@ export class RemoteReply implements ReplyTo {
     this.abandonedAtMs = nowMs;
     this.#pending.delete(this.#call.id);
     this.#isClosed = true;
+    this.#timeout?.cancel();
+    this.abandon("cancelled");
+  }
+
+  protected override onSignalCreated(): void {
+    const { deadlines } = this.#channel;
+    this.#timeout = new Deadline(deadlines, () => this.abandon("cancelled"));
+    // `expiresAtMs` is only an estimate, which may be early.
+    this.#timeout.set(this.#call.atMs + this.#call.timeoutMs - deadlines.nowMs());
   }
 
   begin(nowMs: number): boolean {
@@ -178,10 +212,14 @@ export class RemoteReply implements ReplyTo {
   }
 
   answer(value: unknown): void {
+    if (this.#isFailed) return;
     this.#pending.delete(this.#call.id);
+    this.#timeout?.cancel();
     const { message, outbox } = this.#channel;
     let bytes: number | undefined;
     try {
+      const aborted = this.finish();
+      if (aborted !== undefined) throw aborted;
       const { bytes: payload } = encodeAnswer(value, message);
       bytes = payload.length;
       const encoded = userMessages.encode({ kind: "reply", call: this.#call.id, payload });
@@ -194,11 +232,24 @@ export class RemoteReply implements ReplyTo {
   }
 
   fail(failure: Failure): void {
+    const { allowed, cause, circle, error, isBehindAsync = false, isNotBegun = false, limit } = failure;
+    this.#timeout?.cancel();
+    if (cause === "noSuchProcess") this.abandon("processEnded");
+    else this.finish();
     if (this.#isClosed) return;
-    const { allowed, cause, circle, error, limit } = failure;
+    this.#isFailed = true;
     this.#pending.delete(this.#call.id);
     this.#isClosed = true;
-    const header = { kind: "failure", call: this.#call.id, cause, mailbox: allowed, circle, limit } as const;
+    const header = {
+      kind: "failure",
+      call: this.#call.id,
+      cause,
+      mailbox: allowed,
+      circle,
+      limit,
+      isNotBegun,
+      isBehindAsync,
+    } as const;
     if (cause !== "threw") {
       this.#sendBrief({ ...header, reason: undefined, trace: undefined });
       return;
@@ -256,20 +307,25 @@ export class NotHolderError extends NoSuchProcessError {}
 export function callError(callee: Pid, failure: Failure): RollcallError {
   switch (failure.cause) {
     case "notHolder":
-      return new NotHolderError(callee);
+      return markNotStarted(new NotHolderError(callee));
     case "noSuchProcess":
-      return new NoSuchProcessError(callee);
+      return failure.isNotBegun === true
+        ? markNotStarted(new NoSuchProcessError(callee))
+        : new NoSuchProcessError(callee);
     case "mailboxFull":
-      return refusalError(callee, failure.limit ?? "mailbox", failure.allowed ?? 0);
+      return refusalError(callee, failure);
     case "threw":
       return new CallFailedError(callee, failure.error);
     case "circle":
-      return new CallCircleError(failure.circle ?? [callee, callee]);
+      return markNotStarted(new CallCircleError(failure.circle ?? [callee, callee]));
   }
 }
 
-/** Returns the error for a call that was refused before it started. @param callee a pid, or a description of an object */
-function refusalError(callee: string, limit: string, allowed: number): LimitExceededError {
+/** Returns the error for a call that was refused before it started. */
+function refusalError(
+  callee: Pid,
+  { allowed = 0, isBehindAsync, limit = "mailbox" }: Failure,
+): LimitExceededError {
   const what =
     limit === "timeoutMs"
       ? `The call has not begun: ${callee} is too busy to answer it in time`
@@ -282,6 +338,7 @@ function refusalError(callee: string, limit: string, allowed: number): LimitExce
     what,
     limit === "timeoutMs" ? `timeoutMs is ${allowed}` : undefined,
   );
+  if (isBehindAsync === true) error.message += CONCURRENCY_HINT;
   return markNotStarted(error);
 }
 

@@ -48,6 +48,13 @@ export interface HandlerContext {
   readonly isCall: boolean;
   /** True if a caller still waits for the reply. False once this node knows that the caller has timed out or aborted. */
   readonly isAwaited: () => boolean;
+  /**
+   * Aborted when the caller times out, aborts or dies, or the process ends, but not after the handler has finished. A handler that
+   * returns after this signal has aborted fails its call. For a message that is not a call, this is `signal`.
+   */
+  readonly callSignal: AbortSignal;
+  /** Returns the milliseconds until the caller times out, or `Infinity` for a message that is not a call. */
+  readonly remainingMs: () => number;
   /** How many messages were dropped since the previous one, because the mailbox was full. */
   readonly missed: number;
   /** Aborted when the process ends. */

@@ -73,6 +73,10 @@ export const userMessages = defineMessages({
       trace: optional(trace),
       circle: cycleField,
       limit: optional(text),
+      /** For `noSuchProcess`: the handler never got the call. Nodes that do not know the field never set it. */
+      isNotBegun: trailingFlag,
+      /** For `mailboxFull`: the queue waits for an `async` handler. */
+      isBehindAsync: trailingFlag,
     },
   ],
   /** The caller has given up, so the call must not be started any more. */

@@ -25,8 +25,10 @@ export const LAYERS: ReadonlyMap<string, number> = new Map([
   ["machine", 6],
   ["runtime", 7],
   ["node", CORE],
+  ["features/methods", 9],
   ["features/objects", 9],
   ["features/pubsub", 9],
+  ["features/services", 9],
   ["features/singleton", 9],
   ["api", 10],
   ["drivers/jetstream", 11],
@@ -49,6 +51,16 @@ export const SIDEWAYS: readonly { readonly from: string; readonly to: string; re
     from: "lease",
     to: "bus",
     reason: "the host of the embedded bus keeps leases, and nodes reach them over that bus",
+  },
+  {
+    from: "features/objects",
+    to: "features/methods",
+    reason: "definitions, handles and metrics are shared with services",
+  },
+  {
+    from: "features/services",
+    to: "features/methods",
+    reason: "definitions, handles and metrics are shared with objects",
   },
 ];
 

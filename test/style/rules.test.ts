@@ -1,5 +1,5 @@
 import { existsSync, readdirSync, readFileSync } from "node:fs";
-import { join } from "node:path/posix";
+import { basename, join } from "node:path/posix";
 import { parseSync } from "vite";
 import { describe, expect, test } from "vitest";
 import { ALLOWED } from "./allowed.ts";
@@ -74,7 +74,9 @@ describe("the repository follows its style rules", () => {
 
   test("every allowed import between folders of the same layer is used and has a reason", () => {
     const isNeeded = (from: string, to: string) =>
-      library.some(({ file, source }) => file.startsWith(`src/${from}/`) && source.includes(`/${to}/`));
+      library.some(
+        ({ file, source }) => file.startsWith(`src/${from}/`) && source.includes(`/${basename(to)}/`),
+      );
     expect(SIDEWAYS.filter(({ from, to, reason }) => !isNeeded(from, to) || reason === "")).toEqual([]);
   });
 

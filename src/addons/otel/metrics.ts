@@ -12,6 +12,9 @@ const INSTRUMENTS: Readonly<Record<MetricName, readonly [unit: "s" | "{call}", d
   "object.queue.wait": ["s", "Time from the arrival of a call until it begins"],
   "object.save.duration": ["s", "Time until the store confirmed a save"],
   "object.refusals": ["{call}", "Calls that were refused before they began, by limit"],
+  "service.calls": ["{call}", "Methods and streams that this node's services have run"],
+  "service.call.failures": ["{call}", "Methods and streams of services that threw, by code"],
+  "service.call.duration": ["s", "Time that a method or stream of a service ran"],
 };
 
 /** Measurements are pushed, not observed: the API has no observable histogram, and they must outlast a node that stops. */

@@ -1,23 +1,8 @@
 import { types } from "node:util";
-import { InvalidArgumentError, LimitExceededError } from "../../kernel/errors.ts";
 import { digestBytes, hashNumber, hashText } from "../../kernel/hash.ts";
 import { MalformedError } from "../../kernel/malformed.ts";
 import { Value } from "../../kernel/value.ts";
-import { type ByteLimit, MAX_DEPTH } from "../../kernel/value-walk.ts";
-
-/**
- * Copies the arguments of a call. The call may be queued, and the caller may change them in the meantime.
- *
- * @param call the name of the call in error messages
- * @throws InvalidArgumentError, LimitExceededError
- */
-export function copyArguments(args: readonly unknown[], limit: ByteLimit, call: string): Value {
-  try {
-    return Value.encode(args, limit, "args");
-  } catch (error) {
-    throw markNotStarted(error instanceof InvalidArgumentError ? withArgumentPath(error, call) : error);
-  }
-}
+import { MAX_DEPTH } from "../../kernel/value-walk.ts";
 
 /** @throws MalformedError */
 export function readArguments(bytes: Uint8Array): readonly unknown[] {
@@ -69,18 +54,4 @@ function digestObject(value: object, digest: (part: unknown) => number): number 
     }
   }
   return hash;
-}
-
-function withArgumentPath(error: InvalidArgumentError, call: string): InvalidArgumentError {
-  const [, index = "", rest = ""] = /^args\[(\d+)\](.*)$/s.exec(error.path) ?? [];
-  if (index === "") return error;
-  const root = `argument ${Number(index) + 1} of ${call}${rest === "" ? "" : ": "}`;
-  const message = error.message.replace(`args[${index}]`, () => root);
-  return new InvalidArgumentError(root + rest, error.value, error.expected, message);
-}
-
-function markNotStarted(error: unknown): unknown {
-  if (error instanceof InvalidArgumentError || error instanceof LimitExceededError)
-    Object.defineProperty(error, "outcome", { value: "none", enumerable: true });
-  return error;
 }

@@ -10,6 +10,7 @@ import {
   valueAtPath,
 } from "../../kernel/schema.ts";
 import { checkText } from "../../kernel/text.ts";
+import { checkFields, checkMethods } from "../methods/definition.ts";
 import type { AnyObjectType, Calls, ObjectDefinition, ObjectType, Reads, Self } from "./types.ts";
 
 const FIELD_TYPES: Readonly<Record<keyof ObjectDefinition<unknown, Calls<unknown>, Reads<unknown>>, string>> =
@@ -43,53 +44,24 @@ export function defineObject<S, C extends Calls<S>, R extends Reads<S>>(
   checkText(name, "name", 200);
   if (typeof definition !== "object" || definition === null)
     throw new InvalidArgumentError("definition", definition, "an object with `state` and `calls`");
-  for (const key of new Set([...REQUIRED, ...Object.keys(definition)])) checkField(definition, key);
-  for (const kind of ["calls", "reads"] as const) checkMethods(definition, kind);
+  checkFields(definition, FIELD_TYPES, "an object", REQUIRED);
+  checkMethods(definition, ["calls", "reads"], "the object");
   const { idleMs = 1, version = 1 } = definition;
   checkWholeNumber("definition.version", version);
   if (!(idleMs > 0)) throw new InvalidArgumentError("definition.idleMs", idleMs, "milliseconds above 0");
   return { name, definition };
 }
 
-function checkField(definition: object, key: string): void {
-  const expected = (FIELD_TYPES as Readonly<Record<string, string | undefined>>)[key];
-  const value: unknown = (definition as Readonly<Record<string, unknown>>)[key];
-  const path = `definition.${key}`;
-  if (expected === undefined) {
-    const known = Object.keys(FIELD_TYPES).join(", ");
-    const message = `Unknown part ${JSON.stringify(key)} of an object's definition. Known parts: ${known}.`;
-    throw new InvalidArgumentError(path, value, `one of ${known}`, message);
-  }
-  if (value === undefined && !REQUIRED.includes(key)) return;
-  if (expected !== "any" && (typeof value !== expected || value === null))
-    throw new InvalidArgumentError(path, value, `${expected === "object" ? "an" : "a"} ${expected}`);
-}
-
-function checkMethods(
-  definition: { readonly calls: object; readonly reads?: object },
-  kind: "calls" | "reads",
-): void {
-  for (const [key, method] of Object.entries(definition[kind] ?? {})) {
-    const path = `definition.${kind}.${key}`;
-    if (typeof method !== "function")
-      throw new InvalidArgumentError(path, method, "a function whose first parameter is the object");
-    // `await node.object(…)` would invoke a method named `then`.
-    if (key === "then") throw new InvalidArgumentError(path, method, 'named something other than "then"');
-    if (kind === "reads" && Object.hasOwn(definition.calls, key))
-      throw new InvalidArgumentError(path, method, "named differently, because a call has the same name");
-  }
-}
-
 /**
- * Wraps a call so that a schema (zod, valibot, arktype) validates its input before `run` gets it. Use it for untrusted input,
+ * Wraps a method of an object or a service so that a schema (zod, valibot, arktype) validates its input before `run` gets it. Use it for untrusted input,
  * such as from browsers. Invalid input makes the call throw `InvalidArgumentError`. Further arguments are passed on unchecked.
  */
-export function checked<S, In, Value, Out, Rest extends unknown[] = []>(
+export function checked<S, In, Value, Out, Rest extends unknown[] = [], First = Self<S>>(
   schema: StandardSchema<In, Value>,
-  run: (self: Self<S>, input: Value, ...rest: Rest) => Out,
-): (self: Self<S>, input: In, ...rest: Rest) => Out {
+  run: (self: First, input: Value, ...rest: Rest) => Out,
+): (self: First, input: In, ...rest: Rest) => Out {
   const validator = createValidator(schema as StandardSchema);
-  const call = (self: Self<S>, input: In, ...rest: Rest): Out => {
+  const call = (self: First, input: In, ...rest: Rest): Out => {
     const judgement = validator?.validate("input", () => input);
     if (judgement === undefined || judgement.fits)
       return run(self, (judgement === undefined ? input : judgement.value) as Value, ...rest);

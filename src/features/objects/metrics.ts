@@ -1,18 +1,6 @@
 import { getOrCreate } from "../../kernel/get-or-create.ts";
-import {
-  type CallStats,
-  Counter,
-  CountersByLabel,
-  Durations,
-  type Histogram,
-  type MetricSink,
-} from "../../runtime/metrics.ts";
-
-/** The finished runs of one call, read or hook. `calls` includes those that failed or were refused. */
-export interface MethodStats extends CallStats {
-  /** The time from the arrival of a call until its reply, including queue, load and save. Excludes refused calls. */
-  readonly latency: Histogram;
-}
+import { CountersByLabel, Durations, type Histogram, type MetricSink } from "../../runtime/metrics.ts";
+import { MethodMetrics, type MethodStats } from "../methods/metrics.ts";
 
 /** What the objects of one type have done on this node, since the node started. */
 export interface ObjectTypeStats {
@@ -26,22 +14,6 @@ export interface ObjectTypeStats {
   readonly refusals: Readonly<Record<string, number>>;
   /** The current size of the arguments of calls that have not begun. */
   readonly mailboxBytes: number;
-}
-
-class MethodMetrics {
-  readonly calls: Counter;
-  readonly failures: CountersByLabel;
-  readonly latency: Durations;
-
-  constructor(sink: MetricSink | undefined, type: string, method: string) {
-    this.calls = new Counter(sink, "object.calls", { type, method });
-    this.failures = new CountersByLabel(sink, "object.call.failures", { type, method }, "code");
-    this.latency = new Durations(sink, "object.call.duration", { type, method });
-  }
-
-  snapshot(): MethodStats {
-    return { calls: this.calls.value, failures: this.failures.snapshot(), latency: this.latency.snapshot() };
-  }
 }
 
 /** The metrics of one object type. They outlive its host, so that counters never go down. */
@@ -91,7 +63,7 @@ export class TypeMetrics {
   }
 
   #add(name: string): MethodMetrics {
-    const method = new MethodMetrics(this.#sink, this.#type, name);
+    const method = new MethodMetrics(this.#sink, "object", { type: this.#type, method: name });
     this.#methods.set(name, method);
     return method;
   }

@@ -1,4 +1,4 @@
-import { CallFailedError, InvalidArgumentError, messageOf } from "../../kernel/errors.ts";
+import { CallFailedError, messageOf } from "../../kernel/errors.ts";
 import { checkKeys } from "../../kernel/options.ts";
 import { spanOf } from "../../kernel/span-context.ts";
 import { checkText } from "../../kernel/text.ts";
@@ -7,10 +7,10 @@ import { checkFrom } from "../../node/addressing.ts";
 import type { NodeParts } from "../../node/parts.ts";
 import type { CallOptions, Monitor, ObjectAddress, ObjectMessage, SendOptions } from "../../node/types.ts";
 import { keysOf, toWaitOptions } from "../../runtime/option-checks.ts";
+import { checkMessage } from "../methods/arguments.ts";
 import type { Objects } from "./objects.ts";
 import { checkKey } from "./shards.ts";
 
-const EXPECTED_MESSAGE = '{ call, args?, id? }, such as { call: "add", args: ["milk"] }';
 const ADDRESS_KEYS = keysOf<ObjectAddress>({ object: true, key: true });
 const MESSAGE_KEYS = keysOf<ObjectMessage>({ call: true, args: true, id: true });
 
@@ -68,7 +68,11 @@ export class ObjectMessaging {
     const { limits, message: limit, self } = this.#parts.core;
     const { key, object: type } = checkAddress(to, "to");
     checkFrom(self, options?.from);
-    const { args = [], call: method, id } = checkMessage(Value.encode(message, limit, "message").get());
+    const {
+      args = [],
+      call: method,
+      id,
+    } = checkMessage(Value.encode(message, limit, "message").get(), MESSAGE_KEYS, "an object");
     const { signal, timeoutMs } = toWaitOptions("call", options, limits.callMs);
     signal?.throwIfAborted();
     const encodedArgs = Value.encode(args, limit, "message.args");
@@ -83,17 +87,4 @@ function checkAddress(address: ObjectAddress, path: string): ObjectAddress {
     object: checkText(address.object, `${path}.object`, MAX_TYPE_BYTES),
     key: checkKey(address.key, `${path}.key`),
   };
-}
-
-/** @throws InvalidArgumentError */
-function checkMessage(message: unknown): ObjectMessage {
-  if (typeof message !== "object" || message === null || !("call" in message))
-    throw new InvalidArgumentError("message", message, EXPECTED_MESSAGE);
-  checkKeys(message, MESSAGE_KEYS, "a message to an object", "message.");
-  const { args, call, id } = message as Partial<ObjectMessage>;
-  if (args !== undefined && !Array.isArray(args))
-    throw new InvalidArgumentError("message.args", args, "an array");
-  checkText(call, "message.call");
-  if (id !== undefined) checkText(id, "message.id");
-  return message as ObjectMessage;
 }

@@ -8,10 +8,10 @@ import { spanOf } from "../../kernel/span-context.ts";
 import { checkText } from "../../kernel/text.ts";
 import type { Value } from "../../kernel/value.ts";
 import { checkMethodOptions, checkSignal, keysOf, toWaitOptions } from "../../runtime/option-checks.ts";
-import { copyArguments } from "./arguments.ts";
+import { copyArguments } from "../methods/arguments.ts";
 import { CallRouter } from "./caller/call-router.ts";
 import { CallSpans } from "./caller/call-spans.ts";
-import { makeHandle } from "./caller/handle.ts";
+import { objectHandle } from "./caller/handle.ts";
 import { type CallSettings, nameOfCall, ObjectCall } from "./caller/object-call.ts";
 import { PidLookup } from "./caller/pid-lookup.ts";
 import { UnhostedTypes } from "./caller/unhosted-types.ts";
@@ -155,7 +155,7 @@ export class Objects {
         waits?.end();
       }
     };
-    return makeHandle(type, key, call) as Remote<D>;
+    return objectHandle(type, key, call) as Remote<D>;
   }
 
   /** @throws InvalidArgumentError, LimitExceededError */

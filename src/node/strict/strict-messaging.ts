@@ -5,6 +5,7 @@ import { nodeOfPid, type Pid } from "../../kernel/ids.ts";
 import { exponentialBackoff } from "../../kernel/random.ts";
 import type { Value } from "../../kernel/value.ts";
 import type { OnStopContext } from "../../runtime/on-stop-context.ts";
+import { markNotStarted } from "../../runtime/outcome.ts";
 import { NotHolderError } from "../../runtime/reply.ts";
 import { remainderOf, Wait, type WaitOptions } from "../../runtime/waits.ts";
 import type { CallChain } from "../../wire/call-chain.ts";
@@ -117,9 +118,7 @@ export class StrictMessaging {
     const key = keyOf(to.scope, to.name);
     let holder = this.#cachedHolder(key);
     for (let tries = 0; ; tries += 1) {
-      holder ??= (await this.#lookUp(key, left()))?.pid;
-      if (holder === undefined)
-        throw new NoSuchNameError(to.name, " It was looked up among the strict names.");
+      holder ??= await this.#findHolder(to, left());
       try {
         return { pid: holder, value: await this.#messaging.call(holder, value, caller, left(), to) };
       } catch (error) {
@@ -131,6 +130,17 @@ export class StrictMessaging {
         ...left(),
         timeoutMs: Math.min(exponentialBackoff(RETRY_MS, tries), left().timeoutMs),
       }).promise;
+    }
+  }
+
+  /** Looks up the holder for a call, which has not begun if this fails. */
+  async #findHolder({ name, scope }: ScopedName, wait: WaitOptions): Promise<Pid> {
+    try {
+      const holder = await this.#lookUp(keyOf(scope, name), wait);
+      if (holder !== undefined) return holder.pid;
+      throw new NoSuchNameError(name, " It was looked up among the strict names.");
+    } catch (error) {
+      throw error === wait.signal?.reason ? error : markNotStarted(error);
     }
   }
 

@@ -70,7 +70,7 @@ export const CALLBACKS: readonly Mutant[] = [
     "callbacks: inner waits ignore the deadline of a drain",
     [ACKNOWLEDGED_WRITES_PERSIST, READS_RETURN_SAVED_STATE, GRACEFUL_RESTARTS_FAIL_NO_CALL],
     2_500,
-    "src/node/shell.ts",
+    "src/node/drain.ts",
     "core.drainDeadline.set(deadlineMs, core.roundTrips);",
     "",
   ),

@@ -20,7 +20,7 @@ export const PUBLIC_API: readonly Mutant[] = [
     tier: "shell",
     edits: [
       {
-        file: "src/node/shell.ts",
+        file: "src/node/drain.ts",
         find: "    void notified.then(() => {\n      pendingNotices -= 1;\n    });",
         replace: "    void notified.then(() => {\n      pendingNotices = 0;\n    });",
       },

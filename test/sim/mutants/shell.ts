@@ -94,7 +94,7 @@ export const SHELL: readonly Mutant[] = [
     edits: [
       {
         file: "src/runtime/process.ts",
-        find: "if (delivery.reply === undefined) lost += 1;\n      else delivery.reply.fail({ cause: undeliveredCause(delivery) });",
+        find: "if (delivery.reply === undefined) lost += 1;\n      else delivery.reply.fail(undelivered(delivery));",
         replace: "lost += 1;",
       },
     ],
@@ -132,9 +132,9 @@ export const SHELL: readonly Mutant[] = [
     tier: "shell",
     edits: [
       {
-        file: "src/node/shell.ts",
-        find: "() => pendingNotices === 0 && core.processes.idle",
-        replace: "() => pendingNotices === 0 || core.processes.idle",
+        file: "src/node/drain.ts",
+        find: "pendingNotices === 0 && core.processes.idle",
+        replace: "pendingNotices === 0 || core.processes.idle",
       },
     ],
     detectedBy: ["a draining node waits for its processes", "a draining node answers pending calls"],

@@ -405,9 +405,9 @@ export const SMALL_MISTAKES: readonly Mutant[] = [
     tier: "shell",
     edits: [
       {
-        file: "src/runtime/process.ts",
-        find: "return reply !== undefined && !reply.isAbandoned(this.#host.nowMs());",
-        replace: "return reply?.isAbandoned(this.#host.nowMs()) !== true;",
+        file: "src/runtime/handler-context.ts",
+        find: "isAbandoned(this.#process.nowMs()) === false",
+        replace: "isAbandoned(this.#process.nowMs()) !== true",
       },
     ],
     detectedBy: ["a call's outcome matches its handler's result"],

@@ -124,6 +124,8 @@ describe("error traces on the wire", () => {
       trace: undefined,
       circle: undefined,
       limit: undefined,
+      isNotBegun: false,
+      isBehindAsync: false,
     });
     const [read] = userMessages.decodeAll(encoded);
     expect(read).toMatchObject({ kind: "failure", trace: undefined });
@@ -143,6 +145,8 @@ describe("error traces on the wire", () => {
         trace: { ...trace, causes },
         circle: undefined,
         limit: undefined,
+        isNotBegun: false,
+        isBehindAsync: false,
       });
     expect(userMessages.decodeAll(encode(trace.causes))).toHaveLength(1);
     const text = Buffer.from(encode(trace.causes)).toString("latin1");

@@ -45,6 +45,7 @@ test("metrics record the count and latency of object calls, reads and lifecycle 
   expect(client.stats().calls).toEqual({
     process: { calls: 0, failures: {} },
     object: { calls: 4, failures: {} },
+    service: { calls: 0, failures: {} },
   });
 });
 

@@ -3,9 +3,11 @@ import type { ClusterNode } from "../../../src/api/cluster-node.ts";
 import type { Clock } from "../../../src/kernel/clock.ts";
 import { NodeDownError } from "../../../src/kernel/errors.ts";
 import { HashTable } from "../../../src/kernel/hash-table.ts";
+import { Deadlines } from "../../../src/runtime/deadlines.ts";
 import { RemoteReply } from "../../../src/runtime/reply.ts";
 import type { Process } from "../../../src/runtime/types.ts";
 import { ProcessClock } from "../../../src/testing/process-clock.ts";
+import { VirtualClock } from "../../../src/testing/virtual-clock.ts";
 import { Shells } from "../../support/shells.ts";
 
 const GIVES_UP_MS = 400;
@@ -145,7 +147,11 @@ describe("a call whose caller has stopped waiting", () => {
     const onReplyDropped = (error: unknown): never => expect.fail(String(error));
     const waiting = new HashTable<number, RemoteReply>();
     const call = { from: a.id, id: 1, timeoutMs: 1_000, atMs: 0, lateMs: 0, isImpatient: false };
-    const reply = new RemoteReply({ message, outbox, onReplyDropped }, call, waiting);
+    const reply = new RemoteReply(
+      { message, outbox, deadlines: new Deadlines(new VirtualClock()), onReplyDropped },
+      call,
+      waiting,
+    );
     expect(waiting.size).toBe(1);
     reply.cancel(0);
     reply.fail({ cause: "noSuchProcess" });

@@ -18,6 +18,7 @@ import { VirtualClock } from "../../../src/testing/virtual-clock.ts";
 const node = makeNodeId("n", makeIncarnation(1_700_000_000_000, [1, 2]));
 
 class Reply implements ReplyTo {
+  readonly signal = new AbortController().signal;
   expiresAtMs = Number.POSITIVE_INFINITY;
   readonly timeoutMs = Number.POSITIVE_INFINITY;
   readonly outcomes: unknown[] = [];

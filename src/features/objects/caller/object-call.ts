@@ -14,8 +14,8 @@ import {
 import type { Pid } from "../../../kernel/ids.ts";
 import { quote } from "../../../kernel/quote.ts";
 import { Value } from "../../../kernel/value.ts";
-import { setOutcome } from "../../../runtime/not-started.ts";
 import { currentOnStopContext } from "../../../runtime/on-stop-context.ts";
+import { setOutcome } from "../../../runtime/outcome.ts";
 import { isUnsentAnswer } from "../../../runtime/reply.ts";
 import type { Cluster } from "../cluster.ts";
 import { TOGETHER_DIFFERS } from "../host-meta.ts";

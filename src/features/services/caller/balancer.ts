@@ -1,0 +1,177 @@
+import { hashText, rendezvousWeight } from "../../../kernel/hash.ts";
+import { compareText, type Pid } from "../../../kernel/ids.ts";
+
+/** What the choice of an instance needs to know about it. */
+export interface InstanceLoad {
+  readonly pid: Pid;
+  /** The hash of its node's name, which survives a restart. */
+  readonly nameHash: number;
+  /** The calls and streams that this node has open there. */
+  readonly outstanding: number;
+  readonly hasRoom: boolean;
+}
+
+/** A choice compares this many instances, so that its cost does not grow with the cluster. */
+const COMPARED = 8;
+/** Latencies up to twice the best one plus this count as equal, so that noise does not unbalance the load. */
+const TOLERANCE_MS = 1;
+/** An avoided instance gets a trial call after `minMs` if `picks` calls have gone by since any trial, and after `maxMs` in any case. */
+const TRIAL = { minMs: 1_000, picks: 100, maxMs: 5_000 } as const;
+/** A thrown error counts as this many typical latencies. Otherwise an instance that fails at once would attract all calls. */
+const ERROR_LATENCIES = 10;
+/** How long a read runs before it is unusually slow: at least `minMs`, and `unknownMs` until the method has been measured. */
+const SLOW_READ = { minMs: 20, unknownMs: 1_000 } as const;
+/** The weight of a new latency in the moving averages. */
+const SMOOTHING = 1 / 16;
+
+/** One method on one instance, with its recent latencies. */
+export class Endpoint<I extends InstanceLoad> {
+  readonly instance: I;
+  /** The position among the endpoints. */
+  index = 0;
+  chosenAtMs = Number.NEGATIVE_INFINITY;
+  /** The lowest of the last three latencies, so that one slow call has no effect and a recovery counts at once. */
+  measuredMs: number | undefined;
+  #lastMs = 0;
+  #previousMs = 0;
+  #pending = 0;
+  #silentSinceMs = 0;
+
+  constructor(instance: I) {
+    this.instance = instance;
+  }
+
+  /** A hanging instance gives no measurements, so the time without any answer counts too. */
+  latencyMs(nowMs: number): number {
+    return Math.max(this.measuredMs ?? 0, this.#pending > 0 ? nowMs - this.#silentSinceMs : 0);
+  }
+
+  sent(nowMs: number): void {
+    if (this.#pending === 0) this.#silentSinceMs = nowMs;
+    this.#pending += 1;
+    this.chosenAtMs = nowMs;
+  }
+
+  /** @param answeredAtMs undefined if the call ended without an answer */
+  ended(answeredAtMs: number | undefined): void {
+    this.#pending -= 1;
+    if (answeredAtMs !== undefined) this.#silentSinceMs = answeredAtMs;
+  }
+
+  record(latencyMs: number): void {
+    this.measuredMs = Math.min(latencyMs, this.#lastMs, this.#previousMs);
+    this.#previousMs = this.#lastMs;
+    this.#lastMs = latencyMs;
+  }
+
+  /** Records a call that timed out. That is enough to avoid the instance. */
+  recordTimeout(latencyMs: number): void {
+    this.#lastMs = latencyMs;
+    this.#previousMs = latencyMs;
+    this.record(latencyMs);
+  }
+
+  /** True after three measurements. */
+  get isMeasured(): boolean {
+    return (this.measuredMs ?? 0) > 0;
+  }
+}
+
+/** Chooses between the instances that have one method. */
+export class Balancer<I extends InstanceLoad> {
+  endpoints: readonly Endpoint<I>[] = [];
+  #byInstance = new Map<I, Endpoint<I>>();
+  #cursor: number;
+  #picksSinceTrial = 0;
+  #meanMs: number | undefined;
+  #deviationMs = 0;
+  readonly #compared: Endpoint<I>[] = [];
+
+  /** @param start a random number, so that callers do not all begin with the same instance */
+  constructor(start: number) {
+    this.#cursor = start;
+  }
+
+  setInstances(instances: readonly I[]): void {
+    this.endpoints = instances.map((instance) => this.endpointOf(instance) ?? new Endpoint(instance));
+    for (const [index, endpoint] of this.endpoints.entries()) endpoint.index = index;
+    this.#byInstance = new Map(this.endpoints.map((endpoint) => [endpoint.instance, endpoint]));
+  }
+
+  /** Undefined if the instance does not have the method. */
+  endpointOf(instance: I): Endpoint<I> | undefined {
+    return this.#byInstance.get(instance);
+  }
+
+  /** How long a read may run before it is repeated. */
+  get slowAfterMs(): number {
+    if (this.#meanMs === undefined) return SLOW_READ.unknownMs;
+    return Math.max(SLOW_READ.minMs, 2 * this.#meanMs + 4 * this.#deviationMs);
+  }
+
+  recordAnswer(endpoint: Endpoint<I>, latencyMs: number): void {
+    // In virtual time, a local call takes no time at all.
+    endpoint.record(Math.max(latencyMs, Number.MIN_VALUE));
+    const meanMs = this.#meanMs ?? latencyMs;
+    this.#deviationMs += SMOOTHING * (Math.abs(latencyMs - meanMs) - this.#deviationMs);
+    this.#meanMs = meanMs + SMOOTHING * (latencyMs - meanMs);
+  }
+
+  recordError(endpoint: Endpoint<I>, latencyMs: number): void {
+    endpoint.record(Math.max(latencyMs, ERROR_LATENCIES * ((this.#meanMs ?? 0) + TOLERANCE_MS)));
+  }
+
+  /** Records a call that was withdrawn. Its time so far counts only if that is already slow. */
+  recordWithdrawn(endpoint: Endpoint<I>, elapsedMs: number): void {
+    if (elapsedMs >= this.slowAfterMs) endpoint.record(elapsedMs);
+  }
+
+  /** Returns the instance with room that has the fewest outstanding calls, weighted by how slow it is. Equals take turns. */
+  pick(nowMs: number, accepts?: (instance: I) => boolean): Endpoint<I> | undefined {
+    const { endpoints } = this;
+    const compared = this.#compared;
+    let count = 0;
+    let bestMs = Number.POSITIVE_INFINITY;
+    for (let step = 0; step < endpoints.length && count < COMPARED; step += 1) {
+      const endpoint = endpoints[(this.#cursor + step) % endpoints.length] as Endpoint<I>;
+      if (!endpoint.instance.hasRoom || accepts?.(endpoint.instance) === false) continue;
+      compared[count++] = endpoint;
+      if (endpoint.isMeasured) bestMs = Math.min(bestMs, endpoint.latencyMs(nowMs));
+    }
+    this.#picksSinceTrial += 1;
+    const trialAfterMs = this.#picksSinceTrial >= TRIAL.picks ? TRIAL.minMs : TRIAL.maxMs;
+    let chosen: Endpoint<I> | undefined;
+    let lowestCost = Number.POSITIVE_INFINITY;
+    for (let index = 0; index < count; index += 1) {
+      const endpoint = compared[index] as Endpoint<I>;
+      const slowness = Math.max(1, endpoint.latencyMs(nowMs) / (2 * bestMs + TOLERANCE_MS));
+      if (slowness > 1 && accepts === undefined && nowMs - endpoint.chosenAtMs >= trialAfterMs) {
+        this.#picksSinceTrial = 0;
+        return endpoint;
+      }
+      const cost = (endpoint.instance.outstanding + 1) * slowness * slowness;
+      if (cost >= lowestCost) continue;
+      chosen = endpoint;
+      lowestCost = cost;
+    }
+    if (chosen !== undefined) this.#cursor = chosen.index + 1;
+    return chosen;
+  }
+
+  /** Returns the instance for a key by rendezvous hashing, whether or not it has room. */
+  pickByKey(key: string, accepts: (instance: I) => boolean): Endpoint<I> | undefined {
+    const keyHash = hashText(key);
+    let best: Endpoint<I> | undefined;
+    let bestWeight = -1;
+    for (const endpoint of this.endpoints) {
+      const { instance } = endpoint;
+      const weight = rendezvousWeight(keyHash, instance.nameHash);
+      if (weight < bestWeight || !accepts(instance)) continue;
+      if (weight === bestWeight && best !== undefined && compareText(best.instance.pid, instance.pid) < 0)
+        continue;
+      best = endpoint;
+      bestWeight = weight;
+    }
+    return best;
+  }
+}

@@ -1,0 +1,127 @@
+import { NoSuchProcessError, TimeoutError } from "../../../kernel/errors.ts";
+import { hashText } from "../../../kernel/hash.ts";
+import { type NodeId, nameOfNode, nodeOfPid, type Pid } from "../../../kernel/ids.ts";
+import { Envelope, Value } from "../../../kernel/value.ts";
+import type { NodeParts } from "../../../node/parts.ts";
+import { CLOSING, type Control, type InstanceMeta, POLL_MS, RELEASE, RESERVE } from "../protocol.ts";
+import type { Balancer, Endpoint, InstanceLoad } from "./balancer.ts";
+import { CallQueue, type QueuedCall } from "./call-queue.ts";
+
+/** The timeout of a control message. It doubles with each retry. */
+const CONTROL_TIMEOUT = { minMs: 2 * POLL_MS, roundTrips: 8 } as const;
+const MAX_CONTROL_TIMEOUT_MS = 60_000;
+
+/** A call in a queue. */
+export interface WaitingCall extends QueuedCall {
+  readonly route: Balancer<RemoteInstance>;
+  /** Called when this call is the oldest that waits for an instance which has room. */
+  takeTurn(endpoint: Endpoint<RemoteInstance>): void;
+}
+
+export interface InstanceListener {
+  /** Returns how many calls wait for room on the instance. */
+  waitingFor(instance: RemoteInstance): number;
+  onRoom(instance: RemoteInstance): void;
+  onGone(): void;
+}
+
+/** An instance of a service as one calling node sees it. It may run on the same node. */
+export class RemoteInstance implements InstanceLoad {
+  readonly pid: Pid;
+  readonly node: NodeId;
+  readonly nameHash: number;
+  readonly meta: InstanceMeta;
+  /** The calls whose key belongs to this instance. */
+  readonly queue = new CallQueue<WaitingCall>();
+  outstanding = 0;
+  isSuspect = false;
+  /** True once the instance has closed, which this node may learn before it sees the instance leave its group. */
+  isGone = false;
+  readonly #parts: NodeParts;
+  readonly #listener: InstanceListener;
+  /** True from a refusal until the instance has reserved places for this node. */
+  #isFull = false;
+  #reserved = 0;
+
+  constructor(parts: NodeParts, listener: InstanceListener, pid: Pid, meta: InstanceMeta) {
+    this.#parts = parts;
+    this.#listener = listener;
+    this.pid = pid;
+    this.node = nodeOfPid(pid);
+    this.nameHash = hashText(nameOfNode(this.node));
+    this.meta = meta;
+  }
+
+  get hasRoom(): boolean {
+    if (this.isGone || this.isSuspect) return false;
+    return this.#isFull ? this.#reserved > 0 : this.outstanding < this.meta.concurrency;
+  }
+
+  /** Records that a request has been sent. */
+  take(): void {
+    this.outstanding += 1;
+    if (this.#reserved > 0) this.#reserved -= 1;
+  }
+
+  /** Records that a call or stream has ended. */
+  give(): void {
+    this.outstanding -= 1;
+    this.#listener.onRoom(this);
+  }
+
+  markGone(): void {
+    if (this.isGone) return;
+    this.isGone = true;
+    this.#listener.onGone();
+  }
+
+  /** Called when the instance has refused a call for lack of room. Other nodes use it too, or aborted methods still run. */
+  markFull(): void {
+    if (this.#isFull) return;
+    this.#isFull = true;
+    void this.#reserve();
+  }
+
+  /** Sends a control message, and repeats it for as long as it times out. */
+  async control(message: Control, signal?: AbortSignal): Promise<unknown> {
+    let timeoutMs = this.#parts.core.roundTrips.waitMs(CONTROL_TIMEOUT);
+    for (;;) {
+      try {
+        return await this.controlOnce(message, timeoutMs, signal);
+      } catch (error) {
+        if (!(error instanceof TimeoutError) || signal?.aborted === true) throw error;
+      }
+      timeoutMs = Math.min(2 * timeoutMs, MAX_CONTROL_TIMEOUT_MS);
+    }
+  }
+
+  async controlOnce(message: Control, timeoutMs: number, signal?: AbortSignal): Promise<unknown> {
+    const { core, messaging } = this.#parts;
+    const value = Value.encode(new Envelope(message), core.message, "message");
+    return await messaging.begin(this.meta.control, value, { operation: "service", timeoutMs, signal })
+      .promise;
+  }
+
+  /** Asks for places until no call waits for them. */
+  async #reserve(): Promise<void> {
+    const listener = this.#listener;
+    do {
+      const timeoutMs = POLL_MS + 2 * this.#parts.core.roundTrips.to(this.node);
+      try {
+        const places = await this.controlOnce([RESERVE, Math.max(1, listener.waitingFor(this))], timeoutMs);
+        if (places === CLOSING) this.markGone();
+        else this.#reserved = places as number;
+      } catch (error) {
+        if (error instanceof NoSuchProcessError) this.markGone();
+        // After any other error, such as a full outbox, the waiting calls meet it themselves.
+        if (!(error instanceof TimeoutError)) break;
+      }
+      listener.onRoom(this);
+      // A lost release is covered by the expiry of the reservation.
+      if (this.#reserved > 0) this.controlOnce([RELEASE, this.#reserved], timeoutMs).catch(() => undefined);
+      this.#reserved = 0;
+    } while (!this.isGone && !this.isSuspect && listener.waitingFor(this) > 0);
+    this.#isFull = false;
+    listener.onRoom(this);
+  }
+}

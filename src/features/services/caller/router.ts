@@ -1,0 +1,238 @@
+import { HashTable } from "../../../kernel/hash-table.ts";
+import type { Pid } from "../../../kernel/ids.ts";
+import { quote } from "../../../kernel/quote.ts";
+import type { Random } from "../../../kernel/random.ts";
+import { DEFAULT_SCOPE } from "../../../machine/scope-set.ts";
+import type { NodeParts } from "../../../node/parts.ts";
+import { Deadline } from "../../../runtime/deadlines.ts";
+import type { Watcher } from "../../../runtime/event-streams.ts";
+import { groupOf, instanceMetaOf, METHOD_KINDS } from "../protocol.ts";
+import { Balancer } from "./balancer.ts";
+import { CallQueue } from "./call-queue.ts";
+import { type InstanceListener, RemoteInstance, type WaitingCall } from "./remote-instance.ts";
+import type { ServiceCall } from "./service-call.ts";
+
+/** Each read earns a tenth of a repeat, and at most 20 can be saved up. Counted in tenths. */
+const REPEATS = { cost: 10, saved: 200 } as const;
+
+/** A router is dropped after this long without a call. */
+const IDLE_MS = 60_000;
+
+/** The instances that have one method, and the calls without a key that wait for any of them. */
+export class MethodRoute extends Balancer<RemoteInstance> {
+  readonly method: string;
+  readonly isStream: boolean;
+  readonly queue = new CallQueue<WaitingCall>();
+  /** True if every instance has the method among its reads. During a deploy, they may disagree. */
+  isRead = false;
+  openCalls = 0;
+
+  constructor(method: string, isStream: boolean, start: number) {
+    super(start);
+    this.method = method;
+    this.isStream = isStream;
+  }
+
+  update(all: Iterable<RemoteInstance>): void {
+    const { isStream, method } = this;
+    const instances = [...all].filter(
+      ({ isGone, meta }) =>
+        !isGone &&
+        (isStream
+          ? meta.streams.includes(method)
+          : meta.reads.includes(method) || meta.calls.includes(method)),
+    );
+    this.setInstances(instances);
+    this.isRead = instances.every(({ meta }) => !meta.calls.includes(method));
+  }
+}
+
+/** One node's view of one service: its instances, and the calls that this node has open. */
+export class ServiceRouter implements InstanceListener {
+  readonly service: string;
+  readonly parts: NodeParts;
+  readonly #random: Random;
+  readonly #onUnused: () => void;
+  #instances = new Map<Pid, RemoteInstance>();
+  readonly #routes = { calls: new Map<string, MethodRoute>(), streams: new Map<string, MethodRoute>() };
+  readonly #calls = new HashTable<number, ServiceCall>();
+  /** The routes whose queue may have calls. */
+  readonly #backlogged = new Set<MethodRoute>();
+  /** Slow reads that wait for the budget to allow their repeat. */
+  readonly #overdue = new Set<ServiceCall>();
+  #repeatBudget: number = REPEATS.saved;
+  readonly #idleTimer: Deadline;
+  #wasUsed = false;
+  #isUpdateDue = false;
+
+  constructor(parts: NodeParts, service: string, random: Random, onUnused: () => void) {
+    this.parts = parts;
+    this.service = service;
+    this.#random = random;
+    this.#onUnused = onUnused;
+    this.#idleTimer = new Deadline(parts.deadlines, () => this.#checkIdle());
+    this.#idleTimer.set(IDLE_MS);
+    parts.nodes.add(undefined, () => this.#watcher);
+    parts.scopes.get(DEFAULT_SCOPE)?.groups.streams.add(groupOf(service), () => this.#watcher);
+    this.#update();
+  }
+
+  get openCalls(): number {
+    return this.#calls.size;
+  }
+
+  /** The calls and streams that this node has open on all instances. */
+  get outstanding(): number {
+    let outstanding = 0;
+    for (const instance of this.#instances.values()) outstanding += instance.outstanding;
+    return outstanding;
+  }
+
+  /** Registers a call, and returns its route. */
+  add(call: ServiceCall, method: string, isStream: boolean): MethodRoute {
+    this.#wasUsed = true;
+    this.#calls.set(call.dueAtMs, call);
+    const routes = this.#routesOf(isStream);
+    let route = routes.get(method);
+    if (route === undefined) {
+      route = new MethodRoute(method, isStream, this.#random.u32() % 1_000_000);
+      route.update(this.#instances.values());
+      routes.set(method, route);
+    }
+    route.openCalls += 1;
+    return route;
+  }
+
+  remove(call: ServiceCall, route: MethodRoute): void {
+    this.#calls.delete(call.dueAtMs);
+    route.openCalls -= 1;
+    if (this.#backlogged.size > 0 && route.queue.size === 0) this.#backlogged.delete(route);
+    if (this.#overdue.size > 0) this.#overdue.delete(call);
+    // Callers can make up any name, so only those that an instance has are kept.
+    if (route.endpoints.length === 0 && route.openCalls === 0)
+      this.#routesOf(route.isStream).delete(route.method);
+    if (this.#calls.size === 0 && this.#instances.size === 0) this.#close();
+  }
+
+  onQueued(route: MethodRoute): void {
+    this.#backlogged.add(route);
+  }
+
+  /** True if an instance has this method as a stream, or as anything else if `isStream` is false. */
+  has(method: string, isStream: boolean): boolean {
+    const kinds = isStream ? (["streams"] as const) : (["calls", "reads"] as const);
+    return [...this.#instances.values()].some(({ meta }) =>
+      kinds.some((kind) => meta[kind].includes(method)),
+    );
+  }
+
+  get hasInstances(): boolean {
+    return this.#instances.size > 0;
+  }
+
+  /** Returns a sentence that says why a call to this route is still waiting. */
+  explainWait({ endpoints, method }: MethodRoute): string {
+    const service = quote(this.service);
+    if (endpoints.some(({ instance }) => !instance.isSuspect))
+      return `It has not begun: no instance of ${service} had room for it. Add instances, or raise their \`concurrency\`.`;
+    if (endpoints.length > 0) return `It has not begun: the nodes that serve ${service} do not respond.`;
+    const metas = [...this.#instances.values()].flatMap(({ isGone, meta }) => (isGone ? [] : [meta]));
+    if (metas.length === 0)
+      return `No node serves ${service}: none has called node.serve(), or all have left.`;
+    const known = new Set(metas.flatMap((meta) => METHOD_KINDS.flatMap((kind) => meta[kind])));
+    return `No instance of ${service} has the method ${quote(method)}. Known: ${[...known].join(", ")}.`;
+  }
+
+  /** Adds a new read's share to the budget for repeats. */
+  earnRepeat(): void {
+    if (this.#repeatBudget === REPEATS.saved) return;
+    this.#repeatBudget += 1;
+    for (const call of this.#overdue) {
+      if (this.#repeatBudget < REPEATS.cost) return;
+      this.#overdue.delete(call);
+      this.repeatSlow(call);
+    }
+  }
+
+  /** Repeats a slow read now, or when the budget allows it. */
+  repeatSlow(call: ServiceCall): void {
+    if (this.#repeatBudget < REPEATS.cost) this.#overdue.add(call);
+    else if (call.repeatSlow()) this.#repeatBudget -= REPEATS.cost;
+  }
+
+  waitingFor(instance: RemoteInstance): number {
+    let waiting = instance.queue.size;
+    for (const route of this.#backlogged)
+      if (route.endpointOf(instance) !== undefined) waiting += route.queue.size;
+    return waiting;
+  }
+
+  /** Sends the oldest calls that the instance can take. */
+  onRoom(instance: RemoteInstance): void {
+    while ((this.#backlogged.size > 0 || instance.queue.size > 0) && instance.hasRoom) {
+      let oldest = instance.queue.first;
+      for (const route of this.#backlogged) {
+        const { first } = route.queue;
+        if (first === undefined) this.#backlogged.delete(route);
+        else if (
+          first.dueAtMs < (oldest?.dueAtMs ?? Number.POSITIVE_INFINITY) &&
+          route.endpointOf(instance) !== undefined
+        )
+          oldest = first;
+      }
+      const endpoint = oldest?.route.endpointOf(instance);
+      if (oldest === undefined || endpoint === undefined) return;
+      oldest.takeTurn(endpoint);
+    }
+  }
+
+  onGone(): void {
+    this.#update();
+  }
+
+  readonly #watcher: Watcher<unknown> = {
+    push: () => {
+      if (this.#isUpdateDue) return;
+      this.#isUpdateDue = true;
+      this.parts.core.pump.whenIdle(() => this.#update());
+    },
+    end: () => this.#close(),
+  };
+
+  #update(): void {
+    this.#isUpdateDue = false;
+    const { machine } = this.parts.core;
+    const instances = new Map<Pid, RemoteInstance>();
+    for (const member of machine.groups(DEFAULT_SCOPE)?.memberList(groupOf(this.service)).all ?? []) {
+      const known = this.#instances.get(member.pid);
+      const meta = known?.meta ?? instanceMetaOf(member);
+      if (meta === undefined) continue;
+      const instance = known ?? new RemoteInstance(this.parts, this, member.pid, meta);
+      instance.isSuspect = machine.isSuspect(instance.node);
+      instances.set(member.pid, instance);
+    }
+    for (const [pid, instance] of this.#instances) instance.isGone ||= !instances.has(pid);
+    this.#instances = instances;
+    for (const routes of Object.values(this.#routes))
+      for (const route of routes.values()) route.update(instances.values());
+    for (const call of this.#calls.values()) call.reconsider();
+  }
+
+  #routesOf(isStream: boolean): Map<string, MethodRoute> {
+    return isStream ? this.#routes.streams : this.#routes.calls;
+  }
+
+  #checkIdle(): void {
+    if (this.#wasUsed || this.#calls.size > 0 || this.outstanding > 0) this.#idleTimer.set(IDLE_MS);
+    else this.#close();
+    this.#wasUsed = false;
+  }
+
+  #close(): void {
+    const { nodes, scopes } = this.parts;
+    if (!nodes.remove(this.#watcher, undefined)) return;
+    this.#idleTimer.cancel();
+    scopes.get(DEFAULT_SCOPE)?.groups.streams.remove(this.#watcher, groupOf(this.service));
+    this.#onUnused();
+  }
+}

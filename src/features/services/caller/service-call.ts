@@ -1,0 +1,379 @@
+import {
+  CallFailedError,
+  InvalidArgumentError,
+  LimitExceededError,
+  NodeDownError,
+  NoSuchProcessError,
+  RollcallError,
+  TimeoutError,
+} from "../../../kernel/errors.ts";
+import type { Value } from "../../../kernel/value.ts";
+import type { Caller } from "../../../node/strict/strict-messaging.ts";
+import type { PendingCall } from "../../../runtime/calls.ts";
+import type { DeadlineEntry } from "../../../runtime/deadlines.ts";
+import { setOutcome } from "../../../runtime/outcome.ts";
+import { Wait } from "../../../runtime/waits.ts";
+import { BUSY, CLOSE } from "../protocol.ts";
+import type { Endpoint } from "./balancer.ts";
+import type { CallQueue } from "./call-queue.ts";
+import type { RemoteInstance, WaitingCall } from "./remote-instance.ts";
+import type { MethodRoute, ServiceRouter } from "./router.ts";
+
+/** A read begins at most this often, so that one bad input cannot crash every instance. */
+const MAX_RUNS = 3;
+/** A call fails once this many instances have refused it because of a node's limits or its overload. */
+const MAX_REFUSALS = 3;
+/** A read with a key stays with its instance for at least this long, because that instance may have its data cached. */
+const KEYED_SLOW_MS = 250;
+
+export interface CallSettings {
+  /** The name of the call in error messages, such as `pricing.quote()`. */
+  readonly name: string;
+  readonly method: string;
+  readonly key: string | undefined;
+  readonly timeoutMs: number;
+  readonly signal: AbortSignal | undefined;
+  /** False if the caller's own definition or mode forbids a second run, whatever the instances say. */
+  readonly mayRepeat: boolean;
+  /** True if the instance answers when the method starts. Such an answer says nothing about the method's latency. */
+  readonly isOneWay?: boolean;
+  /** The id of the stream that this call opens, if it does. The call then resolves with the `RemoteInstance`. */
+  readonly stream: number | undefined;
+}
+
+/** The error for a stream that was called like a call or read, or the reverse. */
+export class WrongKindError extends InvalidArgumentError {
+  constructor({ method, name, stream }: CallSettings) {
+    const advice =
+      stream === undefined ? "a stream. Read it with `for await` on a handle" : "not a stream. Await it";
+    super("method", method, stream === undefined ? "a call or read" : "a stream", `${name} is ${advice}.`);
+    this.name = InvalidArgumentError.name;
+  }
+}
+
+/** One request of a call to one instance. It expires when a read has become slow. */
+class Attempt implements DeadlineEntry {
+  dueAtMs = 0;
+  heapIndex = -1;
+  pending: PendingCall | undefined;
+
+  constructor(
+    readonly call: ServiceCall,
+    readonly endpoint: Endpoint<RemoteInstance>,
+    readonly sentAtMs: number,
+  ) {}
+
+  expire(): void {
+    this.call.router.repeatSlow(this.call);
+  }
+}
+
+/** Holds a queued call's timeout, abort listener and memory. */
+class QueueWait extends Wait<void> {
+  call: ServiceCall | undefined;
+
+  override expire(): void {
+    this.call?.expire();
+  }
+
+  override reject(error: unknown): void {
+    this.call?.fail(error);
+  }
+}
+
+/** One call to a service, on the caller's side, from the choice of an instance to the first answer. */
+export class ServiceCall implements WaitingCall {
+  /** The call's serial number, by which queues are ordered. */
+  readonly dueAtMs: number;
+  heapIndex = -1;
+  readonly expiresAtMs: number;
+  readonly timeoutMs: number;
+  readonly router: ServiceRouter;
+  readonly route: MethodRoute;
+  readonly promise: Promise<unknown>;
+  readonly #settings: CallSettings;
+  readonly #request: Value;
+  readonly #caller: Caller;
+  #resolve: (value: unknown) => void = unset;
+  #reject: (error: unknown) => void = unset;
+  /** The attempts that have no answer yet. */
+  #attempts: Attempt[] = [];
+  /** The attempts that may have begun, including those that have no answer yet. */
+  #runs = 0;
+  #mayRepeat: boolean;
+  #refusedBy: RemoteInstance[] | undefined;
+  #lastError: unknown;
+  #queue: CallQueue<WaitingCall> | undefined;
+  #wait: QueueWait | undefined;
+  #isDone = false;
+
+  constructor(router: ServiceRouter, serial: number, settings: CallSettings, request: Value, caller: Caller) {
+    const nowMs = router.parts.deadlines.nowMs();
+    this.dueAtMs = serial;
+    this.timeoutMs = settings.timeoutMs;
+    this.expiresAtMs = nowMs + settings.timeoutMs;
+    this.router = router;
+    this.#settings = settings;
+    this.#request = request;
+    this.#caller = caller;
+    this.#mayRepeat = settings.mayRepeat;
+    this.promise = new Promise((resolve, reject) => {
+      this.#resolve = resolve;
+      this.#reject = reject;
+    });
+    this.route = router.add(this, settings.method, settings.stream !== undefined);
+    if (this.#mayRepeat && this.route.isRead && !this.route.isStream) router.earnRepeat();
+    this.#place(nowMs);
+  }
+
+  /** Sends or queues the call, unless an attempt on a responsive node is under way. Called after any change of the instances. */
+  reconsider(): void {
+    if (this.#isDone) return;
+    const { machine } = this.router.parts.core;
+    const nowMs = this.#nowMs;
+    const isCovered = this.#attempts.some(({ endpoint }) => !machine.isSuspect(endpoint.instance.node));
+    if (!isCovered && (this.#runs === 0 || this.#canRepeat)) this.#place(nowMs);
+    else if (this.#attempts.length > 0) this.#stopWaiting(nowMs);
+    else this.fail(this.#lastError);
+  }
+
+  takeTurn(endpoint: Endpoint<RemoteInstance>): void {
+    const nowMs = this.#nowMs;
+    const parallel =
+      this.#settings.key === undefined ? this.router.outstanding : endpoint.instance.outstanding;
+    if (nowMs >= this.expiresAtMs) this.expire();
+    else if (this.route.isStream || this.#queue?.mayBegin(this, nowMs, parallel + 1) !== false)
+      this.#send(endpoint, nowMs);
+    else {
+      const what = `${this.#settings.name} has not begun: the service is too busy to answer it in time`;
+      this.fail(new LimitExceededError("timeoutMs", this.timeoutMs, what, `timeoutMs is ${this.timeoutMs}`));
+    }
+  }
+
+  /** Repeats a slow read on another instance. Returns false if it may not be repeated, or no other instance has room. */
+  repeatSlow(): boolean {
+    const latest = this.#attempts.at(-1);
+    if (latest === undefined || this.#queue !== undefined || !this.#canRepeat) return false;
+    const nowMs = this.#nowMs;
+    const { key } = this.#settings;
+    const accepts = (instance: RemoteInstance): boolean => instance.hasRoom && this.#isUntried(instance);
+    const endpoint = key === undefined ? this.route.pick(nowMs, accepts) : this.route.pickByKey(key, accepts);
+    if (endpoint !== undefined) this.#send(endpoint, nowMs);
+    else this.#watch(latest, nowMs - latest.sentAtMs);
+    return endpoint !== undefined;
+  }
+
+  expire(blockedBy?: string): void {
+    this.#queue?.expired(this, this.#nowMs);
+    const hint = this.#hasBegun
+      ? "It may have run."
+      : this.#queue === undefined
+        ? ""
+        : this.router.explainWait(this.route);
+    this.fail(
+      new TimeoutError(this.#settings.name, Math.round(this.timeoutMs), [], hint && ` ${hint}`, blockedBy),
+    );
+  }
+
+  fail(error: unknown): void {
+    if (this.#isDone) return;
+    // An abort reason may be shared with calls that have begun.
+    const isUnknown = this.#hasBegun || error === this.#settings.signal?.reason;
+    this.#end();
+    this.#reject(setOutcome(error, isUnknown ? "unknown" : "none"));
+  }
+
+  get #nowMs(): number {
+    return this.router.parts.deadlines.nowMs();
+  }
+
+  /** A stream's generator starts only at the first pull. */
+  get #hasBegun(): boolean {
+    return this.#runs > 0 && !this.route.isStream;
+  }
+
+  get #canRepeat(): boolean {
+    return this.#mayRepeat && this.route.isRead && this.#runs < MAX_RUNS;
+  }
+
+  readonly #isUntried = (instance: RemoteInstance): boolean =>
+    this.#refusedBy?.includes(instance) !== true &&
+    !this.#attempts.some(({ endpoint }) => endpoint.instance === instance);
+
+  /** Sends the call to an instance with room, or puts it into the right queue. */
+  #place(nowMs: number): void {
+    const { route, router } = this;
+    const { key, method } = this.#settings;
+    let queue = route.queue;
+    let endpoint: Endpoint<RemoteInstance> | undefined;
+    if (key === undefined) {
+      const isFirst = this.#attempts.length === 0 && this.#refusedBy === undefined;
+      endpoint = route.pick(nowMs, isFirst ? undefined : this.#isUntried);
+    } else {
+      // A call waits for a suspect instance, because it may still be running earlier calls with this key.
+      const skipsSuspects = this.#canRepeat;
+      endpoint = route.pickByKey(
+        key,
+        (instance) => !(skipsSuspects && instance.isSuspect) && this.#isUntried(instance),
+      );
+      queue = endpoint?.instance.queue ?? queue;
+      // Older calls with this key go first.
+      if (endpoint?.instance.hasRoom !== true || (queue.first?.dueAtMs ?? this.dueAtMs) < this.dueAtMs)
+        endpoint = undefined;
+    }
+    if (endpoint !== undefined) this.#send(endpoint, nowMs);
+    else if (this.#refusedBy !== undefined && this.#attempts.length === 0) this.fail(this.#lastError);
+    else if (route.endpoints.length === 0 && router.has(method, !route.isStream))
+      this.fail(new WrongKindError(this.#settings));
+    else this.#enqueue(queue, nowMs);
+  }
+
+  #enqueue(queue: CallQueue<WaitingCall>, nowMs: number): void {
+    if (this.#queue === queue) return;
+    this.#queue?.remove(this, nowMs);
+    this.#queue = queue;
+    queue.add(this, nowMs);
+    if (queue === this.route.queue) this.router.onQueued(this.route);
+    if (this.#wait !== undefined) return;
+    const options = {
+      operation: "service",
+      timeoutMs: this.expiresAtMs - nowMs,
+      signal: this.#settings.signal,
+    };
+    try {
+      this.#wait = new QueueWait(this.router.parts.core.waits, options, this.#request.bytes.length);
+      this.#wait.call = this;
+    } catch (error) {
+      this.fail(error);
+    }
+  }
+
+  #stopWaiting(nowMs: number): void {
+    this.#queue?.remove(this, nowMs);
+    this.#queue = undefined;
+    this.#wait?.resolve();
+    this.#wait = undefined;
+  }
+
+  #send(endpoint: Endpoint<RemoteInstance>, nowMs: number): void {
+    const { instance } = endpoint;
+    const { key, signal } = this.#settings;
+    const attempt = new Attempt(this, endpoint, nowMs);
+    this.#stopWaiting(nowMs);
+    this.#attempts.push(attempt);
+    this.#runs += 1;
+    this.#mayRepeat &&= this.route.isRead;
+    instance.take();
+    endpoint.sent(nowMs);
+    const wait = { operation: "service", timeoutMs: Math.max(1, this.expiresAtMs - nowMs), signal };
+    let answer: Promise<unknown>;
+    try {
+      attempt.pending = this.router.parts.messaging.begin(instance.pid, this.#request, wait, this.#caller);
+      answer = attempt.pending.promise;
+    } catch (error) {
+      answer = Promise.reject(error);
+    }
+    answer.then(
+      (value) => this.#onAnswer(attempt, value),
+      (error: unknown) => this.#onError(attempt, error),
+    );
+    if (!this.#canRepeat || this.route.isStream) return;
+    this.#watch(
+      attempt,
+      Math.max(key === undefined ? 0 : KEYED_SLOW_MS, this.route.slowAfterMs * this.#runs),
+    );
+  }
+
+  #watch(attempt: Attempt, delayMs: number): void {
+    const { deadlines } = this.router.parts;
+    deadlines.remove(attempt);
+    deadlines.add(attempt, delayMs);
+  }
+
+  /** Returns false if the attempt has already been withdrawn. */
+  #detach(attempt: Attempt, answeredAtMs: number | undefined): boolean {
+    const attempts = this.#attempts;
+    if (attempts.at(-1) === attempt) attempts.pop();
+    else if (attempts.includes(attempt)) this.#attempts = attempts.filter((other) => other !== attempt);
+    else return false;
+    this.router.parts.deadlines.remove(attempt);
+    attempt.endpoint.ended(answeredAtMs);
+    return true;
+  }
+
+  #onAnswer(attempt: Attempt, value: unknown): void {
+    const { endpoint, sentAtMs } = attempt;
+    const nowMs = this.#nowMs;
+    if (!this.#detach(attempt, nowMs)) return;
+    if (this.#settings.isOneWay !== true) this.route.recordAnswer(endpoint, nowMs - sentAtMs);
+    this.#end();
+    // A stream keeps its place until its reader ends it.
+    this.#resolve(this.route.isStream ? endpoint.instance : value);
+    if (!this.route.isStream) endpoint.instance.give();
+  }
+
+  #onError(attempt: Attempt, error: unknown): void {
+    const { endpoint, sentAtMs } = attempt;
+    const { instance } = endpoint;
+    const nowMs = this.#nowMs;
+    const isAborted = this.#settings.signal?.aborted === true && error === this.#settings.signal.reason;
+    const isThrown = !isAborted && error instanceof CallFailedError;
+    if (!this.#detach(attempt, isThrown ? nowMs : undefined)) return;
+    const isRefused = !isAborted && error instanceof RollcallError && error.outcome === "none";
+    if (isRefused || attempt.pending === undefined) this.#runs -= 1;
+    else this.#closeStream(instance);
+    if (isAborted) {
+      this.route.recordWithdrawn(endpoint, nowMs - sentAtMs);
+      this.fail(error);
+    } else if (error instanceof TimeoutError) {
+      // A call that was sent with little time left says nothing about the instance.
+      if (nowMs - sentAtMs > this.timeoutMs / 2) endpoint.recordTimeout(nowMs - sentAtMs);
+      this.expire(error.blockedBy);
+    } else if (!this.#mayTryAgain(attempt, error, nowMs)) {
+      if (isThrown) this.route.recordError(endpoint, nowMs - sentAtMs);
+      this.fail(error);
+    }
+    this.reconsider();
+    instance.give();
+  }
+
+  /** Records why an attempt failed. Returns false if no other instance would do better. */
+  #mayTryAgain({ endpoint, sentAtMs }: Attempt, error: unknown, nowMs: number): boolean {
+    const { instance } = endpoint;
+    if (error instanceof LimitExceededError && error.limit === BUSY) {
+      instance.markFull();
+      return true;
+    }
+    this.#lastError = error;
+    if (error instanceof NoSuchProcessError) instance.markGone();
+    if (error instanceof NoSuchProcessError || error instanceof NodeDownError) return true;
+    if (!(error instanceof LimitExceededError) || error.outcome !== "none") return false;
+    this.route.recordError(endpoint, nowMs - sentAtMs);
+    this.#refusedBy = [...(this.#refusedBy ?? []), instance];
+    const isLast =
+      this.#refusedBy.length >= MAX_REFUSALS || (this.#settings.key !== undefined && !this.#canRepeat);
+    return !isLast || this.#attempts.length > 0;
+  }
+
+  #end(): void {
+    this.#isDone = true;
+    if (this.#wait !== undefined || this.#queue !== undefined) this.#stopWaiting(this.#nowMs);
+    this.router.remove(this, this.route);
+    for (let attempt = this.#attempts.at(-1); attempt !== undefined; attempt = this.#attempts.at(-1)) {
+      const { endpoint, pending, sentAtMs } = attempt;
+      this.#detach(attempt, undefined);
+      this.route.recordWithdrawn(endpoint, this.#nowMs - sentAtMs);
+      pending?.cancel();
+      this.#closeStream(endpoint.instance);
+      endpoint.instance.give();
+    }
+  }
+
+  /** An attempt without an answer may have opened the stream. */
+  #closeStream(instance: RemoteInstance): void {
+    const { stream } = this.#settings;
+    if (stream !== undefined) instance.control([CLOSE, stream]).catch(() => undefined);
+  }
+}
+
+function unset(): void {}

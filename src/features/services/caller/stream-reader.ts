@@ -1,0 +1,121 @@
+import { whenAborted } from "../../../kernel/abort-listeners.ts";
+import { Value } from "../../../kernel/value.ts";
+import { Deadline, type Deadlines } from "../../../runtime/deadlines.ts";
+import { setOutcome } from "../../../runtime/outcome.ts";
+import { type Batch, CLOSE, KEEP, KEEP_MS, PULL } from "../protocol.ts";
+import type { RemoteInstance } from "./remote-instance.ts";
+
+export interface StreamSource {
+  readonly id: number;
+  readonly deadlines: Deadlines;
+  /** The caller's signal. */
+  readonly signal: AbortSignal | undefined;
+  /** Resolves with the instance that has opened the stream. */
+  open(signal: AbortSignal): Promise<RemoteInstance>;
+  /** Counts a failure, and returns the error that the reader gets. */
+  onError(error: unknown): unknown;
+  /** Called once, when the stream has ended in any way. */
+  onClosed(): void;
+}
+
+/** The caller's side of one stream. It opens at the first `next()`, and fetches one batch ahead of the reader. */
+export class StreamReader implements AsyncIterableIterator<unknown> {
+  readonly #source: StreamSource;
+  readonly #values = this.#read();
+  /** Aborted by the caller's signal, or by `return()`. */
+  readonly #stopping = new AbortController();
+  #hasLeft = false;
+  #instance: RemoteInstance | undefined;
+  #keepAlive: Deadline | undefined;
+  #stopListening: (() => void) | undefined;
+
+  constructor(source: StreamSource) {
+    this.#source = source;
+  }
+
+  [Symbol.asyncIterator](): this {
+    return this;
+  }
+
+  next(): Promise<IteratorResult<unknown>> {
+    return this.#values.next();
+  }
+
+  /** Unlike that of a generator, it also ends a `next()` that is waiting. */
+  return(): Promise<IteratorResult<unknown>> {
+    this.#hasLeft = true;
+    this.#stop(undefined);
+    return this.#values.return(undefined);
+  }
+
+  async *#read(): AsyncGenerator<unknown, undefined> {
+    const { deadlines, id, signal } = this.#source;
+    try {
+      if (signal?.aborted === true) this.#stop(signal.reason);
+      else this.#stopListening = whenAborted(signal, () => this.#stop(signal?.reason));
+      const instance = await this.#source.open(this.#stopping.signal);
+      this.#instance = instance;
+      this.#keepAlive = new Deadline(deadlines, () => {
+        instance.controlOnce([KEEP, id], KEEP_MS).catch(() => undefined);
+        this.#keepAlive?.set(KEEP_MS);
+      });
+      this.#keepAlive.set(KEEP_MS);
+      let next = this.#pull(instance, 0);
+      for (let number = 1; ; number += 1) {
+        const [values, isLast] = await next;
+        if (!isLast) next = this.#pull(instance, number);
+        for (const bytes of values) {
+          signal?.throwIfAborted();
+          yield Value.fromBytes(bytes).mutableCopy();
+        }
+        if (isLast) return undefined;
+      }
+    } catch (error) {
+      if (this.#hasLeft) return undefined;
+      throw this.#source.onError(error);
+    } finally {
+      this.#close();
+    }
+  }
+
+  /** The last batch or an error frees the instance's place at once, even if the reader is still busy with earlier values. */
+  #pull(instance: RemoteInstance, number: number): Promise<Batch> {
+    const fetch = async (): Promise<Batch> => {
+      try {
+        for (;;) {
+          const batch = (await instance.control([PULL, this.#source.id, number], this.#stopping.signal)) as
+            | Batch
+            | undefined;
+          if (batch?.[1] === true) this.#release();
+          if (batch !== undefined) return batch;
+        }
+      } catch (error) {
+        this.#release();
+        throw setOutcome(error, "unknown");
+      }
+    };
+    const batch = fetch();
+    // The reader may leave before it gets to this batch.
+    batch.catch(() => undefined);
+    return batch;
+  }
+
+  #stop(reason: unknown): void {
+    this.#stopping.abort(reason);
+    this.#release();
+  }
+
+  #close(): void {
+    this.#release();
+    this.#source.onClosed();
+  }
+
+  #release(): void {
+    const instance = this.#instance;
+    this.#instance = undefined;
+    this.#stopListening?.();
+    this.#keepAlive?.cancel();
+    instance?.control([CLOSE, this.#source.id]).catch(() => undefined);
+    instance?.give();
+  }
+}

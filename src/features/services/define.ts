@@ -1,0 +1,79 @@
+import { InvalidArgumentError } from "../../kernel/errors.ts";
+import { checkText } from "../../kernel/text.ts";
+import { checkFields, checkMethods } from "../methods/definition.ts";
+import { METHOD_KINDS, type MethodKind } from "./protocol.ts";
+import type {
+  AnyServiceType,
+  ServiceDefinition,
+  ServiceMethods,
+  ServiceStreams,
+  ServiceType,
+} from "./types.ts";
+
+/** The maximum length of a service's name. */
+export const MAX_SERVICE_BYTES = 200;
+
+const FIELD_TYPES: Readonly<Record<MethodKind, string>> = {
+  calls: "object",
+  reads: "object",
+  streams: "object",
+};
+
+/**
+ * Defines a service: methods that any number of nodes can run. `node.serve(service)` starts an instance, and
+ * `node.service(service)` calls one from any node.
+ *
+ * @throws InvalidArgumentError
+ */
+export function defineService<C extends ServiceMethods, R extends ServiceMethods, S extends ServiceStreams>(
+  name: string,
+  definition: ServiceDefinition<C, R, S>,
+): ServiceType<C, R, S> {
+  checkText(name, "name", MAX_SERVICE_BYTES);
+  if (typeof definition !== "object" || definition === null)
+    throw new InvalidArgumentError("definition", definition, "an object with `calls`, `reads` or `streams`");
+  checkFields(definition, FIELD_TYPES, "a service");
+  checkMethods(definition, METHOD_KINDS, "the context");
+  for (const kind of METHOD_KINDS) checkTable(definition[kind], kind);
+  const { calls = {} as C, reads = {} as R, streams = {} as S } = definition;
+  return { name, definition: { calls, reads, streams } };
+}
+
+function checkTable(table: object | undefined, kind: MethodKind): void {
+  if (table === undefined) return;
+  const path = `definition.${kind}`;
+  // The methods of a class are on its prototype, and would be missing without any error.
+  if (Object.keys(table).length === 0 && ![null, Object.prototype].includes(Object.getPrototypeOf(table)))
+    throw new InvalidArgumentError(path, table, "a plain object of functions");
+  for (const [name, method] of Object.entries(table)) {
+    checkText(name, `A name in ${path}`);
+    if (kind !== "streams" && /GeneratorFunction\]$/.test(Object.prototype.toString.call(method)))
+      throw new InvalidArgumentError(`${path}.${name}`, method, "in `streams`, because it is a generator");
+  }
+}
+
+/** Refers to a service by name, for a program that calls it without having its code: `serviceNamed<typeof Pricing>("pricing")`. */
+export function serviceNamed<D extends AnyServiceType>(name: string): D {
+  const definition = { calls: {}, reads: {}, streams: {} };
+  return { name: checkText(name, "name", MAX_SERVICE_BYTES), definition, isNameOnly: true } as unknown as D;
+}
+
+/** False for what `serviceNamed` returned. */
+export function hasDefinition(type: AnyServiceType): boolean {
+  return !("isNameOnly" in type);
+}
+
+/** Returns the table of the definition that has this method. */
+export function kindOf({ definition }: AnyServiceType, method: string): MethodKind | undefined {
+  if (Object.hasOwn(definition.reads, method)) return "reads";
+  if (Object.hasOwn(definition.calls, method)) return "calls";
+  return Object.hasOwn(definition.streams, method) ? "streams" : undefined;
+}
+
+/** @throws InvalidArgumentError */
+export function checkService(type: unknown): AnyServiceType {
+  const { definition, name } = Object(type) as { readonly definition?: unknown; readonly name?: unknown };
+  if (typeof name === "string" && METHOD_KINDS.every((kind) => typeof Object(definition)[kind] === "object"))
+    return type as AnyServiceType;
+  throw new InvalidArgumentError("type", type, "what defineService() or serviceNamed() returned");
+}

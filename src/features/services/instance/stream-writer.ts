@@ -1,0 +1,183 @@
+import { plainView } from "../../../kernel/msgpack.ts";
+import { abortInEmptyContext, inEmptyContext } from "../../../kernel/user-code.ts";
+import { Envelope, Value } from "../../../kernel/value.ts";
+import type { NodeParts } from "../../../node/parts.ts";
+import { Deadline } from "../../../runtime/deadlines.ts";
+import { type Batch, KEEP_MS, POLL_MS } from "../protocol.ts";
+import type { RunLimits } from "./context.ts";
+
+/** The size of a batch, and of the buffer that holds the generator back. A larger value is sent alone. */
+const BATCH_BYTES = 64 * 1024;
+/** What a value counts besides its bytes, so that tiny values are limited too. */
+const VALUE_OVERHEAD_BYTES = 32;
+
+const MAX_SILENCE_MS = 6 * KEEP_MS;
+
+export interface StreamRun {
+  /** Runs the method, and passes its result to `read`. Rejects with what either throws. */
+  run(limits: RunLimits, read: (iterable: unknown) => Promise<void>): Promise<unknown>;
+  /** Called once, when the stream is closed and its generator has returned. */
+  onEnded(): void;
+}
+
+/** The instance's side of one stream. The generator starts at the first pull, so that opening a stream is safe to repeat. */
+export class StreamWriter implements RunLimits {
+  readonly expiresAtMs = Number.POSITIVE_INFINITY;
+  readonly #parts: NodeParts;
+  readonly #run: StreamRun;
+  readonly #controller = new AbortController();
+  readonly #batchBytes: number;
+  readonly #silence: Deadline;
+  readonly #poll: Deadline;
+  #phase: "open" | "running" | "returned" = "open";
+  #isClosed = false;
+  #failure: { readonly error: unknown } | undefined;
+  #values: Uint8Array[] = [];
+  #bytes = 0;
+  /** The last batch, which is kept until the reader asks for the next one, because the answer may be lost. */
+  #sent: Batch | undefined;
+  #nextNumber = 0;
+  /** Answers the pull that waits for a value. */
+  #answerPull: (() => void) | undefined;
+  #isFlushDue = false;
+  #resume: (() => void) | undefined;
+  #stopIterator: (() => void) | undefined;
+
+  constructor(parts: NodeParts, run: StreamRun) {
+    this.#parts = parts;
+    this.#run = run;
+    this.#batchBytes = Math.min(BATCH_BYTES, parts.core.message.bytes);
+    this.#silence = new Deadline(parts.deadlines, () => this.close("The reader of this stream is gone."));
+    this.#poll = new Deadline(parts.deadlines, this.#flush);
+    this.keep();
+  }
+
+  get signal(): AbortSignal {
+    return this.#controller.signal;
+  }
+
+  keep(): void {
+    this.#silence.set(MAX_SILENCE_MS);
+  }
+
+  /** Returns the batch with this number, or undefined if there is no value in time. Rejects with the generator's error. */
+  async pull(number: number): Promise<Envelope<Batch> | undefined> {
+    if (number === this.#nextNumber && this.#values.length === 0 && this.#phase !== "returned") {
+      this.#flush();
+      await new Promise<void>((resolve) => {
+        this.#answerPull = resolve;
+        this.#poll.set(POLL_MS);
+        if (this.#phase === "open") this.#start();
+      });
+    }
+    if (number === this.#nextNumber) this.#cutBatch();
+    return number === this.#nextNumber - 1 && this.#sent !== undefined ? new Envelope(this.#sent) : undefined;
+  }
+
+  /** Ends the stream. A generator that has not returned is aborted for this reason. */
+  close(why: string): void {
+    if (this.#isClosed) return;
+    this.#isClosed = true;
+    const error = new DOMException(why, "AbortError");
+    // A generator that returns because of the abort must not look complete.
+    this.#failure ??= { error };
+    this.#values = [];
+    this.#silence.cancel();
+    this.#flush();
+    if (this.#phase !== "running") {
+      this.#run.onEnded();
+      return;
+    }
+    abortInEmptyContext(this.#controller, error);
+    this.#stopIterator?.();
+    this.#resume?.();
+  }
+
+  #start(): void {
+    this.#phase = "running";
+    const onReturned = (): void => {
+      this.#phase = "returned";
+      this.#flush();
+      if (this.#isClosed) this.#run.onEnded();
+    };
+    this.#run
+      .run(this, (iterable) => this.#read(iterable))
+      .then(onReturned, (error: unknown) => {
+        this.#failure ??= { error };
+        onReturned();
+      });
+  }
+
+  async #read(iterable: unknown): Promise<void> {
+    const { message: limit, runQueue } = this.#parts.core;
+    const iterator = iteratorOf(iterable);
+    let stopped: Promise<unknown> | undefined;
+    // Called at the abort, and not only after the next value, because an iterator over events may never have one.
+    const stop = (): Promise<unknown> => (stopped ??= inEmptyContext(async () => iterator.return?.()));
+    this.#stopIterator = () => void stop().catch(() => undefined);
+    while (!this.#isClosed) {
+      const { done, value } = await iterator.next();
+      if (done === true && !this.#isClosed) return;
+      if (this.#isClosed) break;
+      try {
+        this.#push(Value.encode(value, limit, "value").bytes);
+      } catch (error) {
+        await stop();
+        throw error;
+      }
+      while (!this.#isClosed && (this.#bytes >= this.#batchBytes || !runQueue.tryTake())) {
+        const isFull = this.#bytes >= this.#batchBytes;
+        await new Promise<void>((resolve) => {
+          this.#resume = resolve;
+          if (!isFull) runQueue.addOnce(resolve);
+        });
+        if (!isFull) break;
+      }
+    }
+    await stop();
+  }
+
+  #push(bytes: Uint8Array): void {
+    this.#values.push(plainView(bytes));
+    this.#bytes += bytes.length + VALUE_OVERHEAD_BYTES;
+    if (this.#answerPull === undefined || this.#isFlushDue) return;
+    this.#isFlushDue = true;
+    this.#parts.runQueue.atEndOfTurn(this.#flush);
+  }
+
+  readonly #flush = (): void => {
+    this.#isFlushDue = false;
+    this.#poll.cancel();
+    this.#answerPull?.();
+    this.#answerPull = undefined;
+  };
+
+  /** Moves buffered values into the next batch, if there are any or the generator has returned. */
+  #cutBatch(): void {
+    if (this.#values.length === 0) {
+      if (this.#failure !== undefined) throw this.#failure.error;
+      if (this.#phase !== "returned") return;
+    }
+    // Only the last value can be over the limit. Together with the others, it might not fit into a message.
+    const lastBytes = (this.#values.at(-1)?.length ?? 0) + VALUE_OVERHEAD_BYTES;
+    const keepsLast = this.#bytes > this.#batchBytes && this.#values.length > 1;
+    const values = this.#values;
+    this.#values = keepsLast ? values.splice(-1) : [];
+    this.#bytes = keepsLast ? lastBytes : 0;
+    this.#sent = [values, this.#phase === "returned" && !keepsLast && this.#failure === undefined];
+    this.#nextNumber += 1;
+    this.#resume?.();
+  }
+}
+
+/** Accepts what `for await` accepts. */
+function iteratorOf(iterable: unknown): AsyncIterator<unknown> {
+  const source = Object(iterable) as Partial<AsyncIterable<unknown> & Iterable<unknown>>;
+  const iterator = source[Symbol.asyncIterator]?.();
+  if (iterator !== undefined) return iterator;
+  if (source[Symbol.iterator] === undefined || typeof iterable === "string")
+    throw new TypeError("A method in `streams` must be a generator, or return an iterable.");
+  return (async function* () {
+    yield* source as Iterable<unknown>;
+  })();
+}

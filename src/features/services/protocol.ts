@@ -1,0 +1,124 @@
+import { isPid, isPrivatePid, type Pid } from "../../kernel/ids.ts";
+import { MalformedError } from "../../kernel/malformed.ts";
+import { plainView } from "../../kernel/msgpack.ts";
+import { MAX_NAME_BYTES } from "../../kernel/text.ts";
+import { looseFields } from "../../kernel/unknown-fields.ts";
+import { Envelope, Value } from "../../kernel/value.ts";
+import type { ByteLimit } from "../../kernel/value-walk.ts";
+import { copyArguments } from "../methods/arguments.ts";
+
+const GROUP_PREFIX = "services:";
+
+/** Returns the group that the instances of a service join. */
+export function groupOf(service: string): string {
+  return GROUP_PREFIX + service;
+}
+
+/** The inverse of `groupOf`. Undefined for any other group. */
+export function serviceOfGroup(group: string): string | undefined {
+  return group.startsWith(GROUP_PREFIX) ? group.slice(GROUP_PREFIX.length) : undefined;
+}
+
+export const METHOD_KINDS = ["calls", "reads", "streams"] as const;
+export type MethodKind = (typeof METHOD_KINDS)[number];
+
+/** The metadata of an instance in its group: the names of its methods, by kind. The member's own pid takes the requests. */
+export interface InstanceMeta extends Readonly<Record<MethodKind, readonly string[]>> {
+  readonly concurrency: number;
+  /** The process that takes `Control` messages, which must not queue behind requests. */
+  readonly control: Pid;
+}
+
+/** Any process may join a service's group. Returns undefined unless the member is an instance. */
+export function instanceMetaOf({
+  meta,
+  pid,
+}: {
+  readonly meta: unknown;
+  readonly pid: Pid;
+}): InstanceMeta | undefined {
+  const fields = looseFields<keyof InstanceMeta>(meta);
+  const isValid =
+    isPrivatePid(pid) &&
+    isPid(fields.control) &&
+    typeof fields.concurrency === "number" &&
+    METHOD_KINDS.every((kind) => Array.isArray(fields[kind]));
+  return isValid ? (meta as InstanceMeta) : undefined;
+}
+
+/** The modes of a request. A positive number opens the stream with that id, which is unique on the calling node. */
+export const AWAITED = 0;
+/** The instance answers when the method starts, and lets it run without a deadline. */
+export const ONE_WAY = -1;
+
+/** The `limit` of the refusal by which an instance says that it has no room. */
+export const BUSY = "concurrency";
+
+/** Room for the method's name and the mode, which do not count against `limits.messageBytes`. */
+const HEADER_BYTES = MAX_NAME_BYTES + 16;
+
+const UNLIMITED: ByteLimit = { name: "messageBytes", bytes: Number.POSITIVE_INFINITY };
+
+/**
+ * Encodes a request as `[...args, method, mode]`, so that an error names the right argument. It is sent as a byte array, which the
+ * receiving node does not decode and freeze: the method gets arguments that it may change.
+ *
+ * @param call the name of the call in error messages
+ * @throws InvalidArgumentError, LimitExceededError
+ */
+export function encodeRequest(
+  method: string,
+  mode: number,
+  args: readonly unknown[],
+  limit: ByteLimit,
+  call: string,
+): Value {
+  const { bytes } = copyArguments(new Envelope([...args, method, mode], HEADER_BYTES), limit, call);
+  return Value.encode(plainView(bytes), UNLIMITED, "args");
+}
+
+export interface Request {
+  readonly method: string;
+  readonly mode: number;
+  readonly args: unknown[];
+}
+
+/** @throws MalformedError */
+export function decodeRequest(message: unknown): Request {
+  const args = message instanceof Uint8Array ? Value.fromBytes(message).mutableCopy() : undefined;
+  if (Array.isArray(args)) {
+    const mode: unknown = args.pop();
+    const method: unknown = args.pop();
+    if (typeof method === "string" && typeof mode === "number") return { method, mode, args };
+  }
+  throw new MalformedError("not a request to a service. Call the service by its name, not by a pid");
+}
+
+export const RESERVE = 0;
+export const RELEASE = 1;
+export const PULL = 2;
+export const KEEP = 3;
+export const CLOSE = 4;
+
+/** The calls to an instance's control process. */
+export type Control =
+  /** Waits for room, and reserves up to this many places for the calling node. Answers with their number, or `CLOSING`. */
+  | readonly [typeof RESERVE, places: number]
+  /** Gives back reserved places. */
+  | readonly [typeof RELEASE, places: number]
+  /** Asks for a stream's batch by its number, and confirms the one before. Answers undefined if it has no value after `POLL_MS`. */
+  | readonly [typeof PULL, stream: number, batch: number]
+  /** Says that a stream still has a reader. */
+  | readonly [typeof KEEP, stream: number]
+  | readonly [typeof CLOSE, stream: number];
+
+export const CLOSING = -1;
+
+/** The encoded values of one batch. */
+export type Batch = readonly [values: readonly Uint8Array[], isLast: boolean];
+
+/** A `RESERVE` or `PULL` is repeated after this long, in case it was lost. */
+export const POLL_MS = 2_000;
+
+/** A reader sends `KEEP` this often. An instance aborts a stream after six periods without it: the reader may consider it down. */
+export const KEEP_MS = 10_000;

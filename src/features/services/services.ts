@@ -1,0 +1,214 @@
+import { whenAborted } from "../../kernel/abort-listeners.ts";
+import { MAX_TIMER_MS, monotonicNow } from "../../kernel/clock.ts";
+import { InvalidArgumentError } from "../../kernel/errors.ts";
+import { exposeGauges, sumOf } from "../../kernel/gauges.ts";
+import { getOrCreate } from "../../kernel/get-or-create.ts";
+import { checkKeys, checkWholeNumber } from "../../kernel/options.ts";
+import { printAs } from "../../kernel/print.ts";
+import { quote } from "../../kernel/quote.ts";
+import { checkText } from "../../kernel/text.ts";
+import { checkFrom } from "../../node/addressing.ts";
+import { checkDeadline, MAX_CONCURRENCY } from "../../node/arguments.ts";
+import type { NodeParts } from "../../node/parts.ts";
+import type { CallOptions, Groups, SendOptions, ServiceAddress } from "../../node/types.ts";
+import { checkMethodOptions, keysOf, toWaitOptions } from "../../runtime/option-checks.ts";
+import { markNotStarted } from "../../runtime/outcome.ts";
+import { checkMessage } from "../methods/arguments.ts";
+import { makeHandle } from "../methods/handle.ts";
+import { type Invocation, ServiceClient } from "./caller/client.ts";
+import { checkService, hasDefinition, kindOf, MAX_SERVICE_BYTES } from "./define.ts";
+import type { ContextHost } from "./instance/context.ts";
+import { Instance } from "./instance/instance.ts";
+import { ServiceMetrics } from "./metrics.ts";
+import type {
+  AnyServiceType,
+  CloseOptions,
+  ServeOptions,
+  ServiceCallOptions,
+  ServiceContext,
+  ServiceHandle,
+  ServiceInstance,
+  ServiceStats,
+} from "./types.ts";
+
+const DEFAULT_CONCURRENCY = 1_000;
+
+const SERVE_OPTIONS = keysOf<ServeOptions>({ concurrency: true });
+const CLOSE_OPTIONS = keysOf<CloseOptions>({ deadlineMs: true });
+const CALL_OPTIONS = keysOf<ServiceCallOptions>({ key: true, timeoutMs: true, signal: true });
+const ADDRESS_KEYS = keysOf<ServiceAddress>({ service: true, key: true });
+const MESSAGE_KEYS = new Set(["call", "args"]);
+
+/** True if the value has the shape of a service's address. It does not validate the address. */
+export function isServiceAddress(to: unknown): to is ServiceAddress {
+  if (typeof to !== "object" || to === null || !("service" in to)) return false;
+  return !["pid", "name", "strictName", "object"].some((other) => other in to);
+}
+
+interface Served {
+  readonly metrics: ServiceMetrics;
+  readonly instances: Set<Instance>;
+}
+
+/** The entry point for services on one node. It starts instances, and calls services on any node. */
+export class Services implements ContextHost {
+  readonly #parts: NodeParts;
+  readonly #groups: Groups;
+  readonly #client: ServiceClient;
+  readonly #served = new Map<string, Served>();
+
+  constructor(parts: NodeParts, groups: Groups) {
+    this.#parts = parts;
+    this.#groups = groups;
+    this.#client = new ServiceClient(parts);
+    exposeGauges(parts.core, (gauges) => gauges.releases({ serviceCalls: this.#client.openCalls }));
+  }
+
+  /** True while one-way messages wait for an instance. */
+  get hasUnsent(): boolean {
+    return this.#client.unsent > 0;
+  }
+
+  /** @throws InvalidArgumentError, LimitExceededError */
+  serve(type: AnyServiceType, options?: ServeOptions): ServiceInstance {
+    const { core } = this.#parts;
+    const { concurrency = DEFAULT_CONCURRENCY } = checkMethodOptions(options, "serve", SERVE_OPTIONS) ?? {};
+    const { name } = checkService(type);
+    if (!hasDefinition(type))
+      throw new InvalidArgumentError("type", type, "a service that defineService() returned");
+    checkWholeNumber("concurrency", concurrency, MAX_CONCURRENCY);
+    const { instances, metrics } = getOrCreate(this.#served, name, () => ({
+      metrics: new ServiceMetrics(core.tracer, name),
+      instances: new Set<Instance>(),
+    }));
+    const instance = new Instance({
+      parts: this.#parts,
+      groups: this.#groups,
+      contexts: this,
+      metrics,
+      type,
+      concurrency,
+    });
+    instances.add(instance);
+    void instance.closed.then(() => instances.delete(instance));
+    return new InstanceHandle(name, instance, core.limits.drainMs);
+  }
+
+  /**
+   * @param parent the context of the method that makes the calls, if any
+   * @throws InvalidArgumentError
+   */
+  service<D extends AnyServiceType>(
+    type: D,
+    options?: ServiceCallOptions,
+    parent?: ServiceContext,
+  ): ServiceHandle<D> {
+    const { name: service } = checkService(type);
+    const key = checkKey(checkMethodOptions(options, "service", CALL_OPTIONS)?.key, "key");
+    const wait = toWaitOptions("service", options, this.#parts.core.limits.callMs);
+    const timeoutFrom = options?.timeoutMs === undefined ? parent : undefined;
+    const call = (method: string, args: readonly unknown[]): unknown => {
+      const kind = kindOf(type, method);
+      const leftMs = timeoutFrom?.remainingMs() ?? Number.POSITIVE_INFINITY;
+      const timeoutMs = Number.isFinite(leftMs)
+        ? Math.min(Math.max(1, leftMs), MAX_TIMER_MS)
+        : wait.timeoutMs;
+      const { onEnded, signal } = eitherOf(parent?.signal, wait.signal);
+      const invocation = { service, method, kind, args, key, timeoutMs, signal, onEnded };
+      if (kind === undefined) return this.#client.callOrStream(invocation);
+      return kind === "streams" ? this.#client.stream(invocation) : this.#client.call(invocation);
+    };
+    return makeHandle("ServiceHandle", {
+      hasDefinition: hasDefinition(type),
+      defines: (method) => kindOf(type, method) !== undefined,
+      call,
+      address: () => (key === undefined ? { service } : { service, key }),
+      describe: () => (key === undefined ? service : `${service}(${quote(key)})`),
+    }) as ServiceHandle<D>;
+  }
+
+  /** @throws InvalidArgumentError */
+  call(to: ServiceAddress, message: unknown, options: CallOptions | undefined): Promise<unknown> {
+    return this.#client.call(this.#invocationOf(to, message, options));
+  }
+
+  /** @throws InvalidArgumentError, LimitExceededError */
+  send(to: ServiceAddress, message: unknown, options: SendOptions | undefined): void {
+    this.#client.send(this.#invocationOf(to, message, options));
+  }
+
+  stats(): Record<string, ServiceStats> {
+    return Object.fromEntries(
+      Array.from(this.#served, ([name, { instances, metrics }]) => {
+        const running = sumOf(instances, ({ places }) => places.running);
+        return [name, { instances: instances.size, running, busy: metrics.busy, methods: metrics.methods() }];
+      }),
+    );
+  }
+
+  nowMs(): number {
+    return monotonicNow(this.#parts.core.clock);
+  }
+
+  serviceFor(parent: ServiceContext): ServiceContext["service"] {
+    return (type, options) => this.service(type, options, parent);
+  }
+
+  #invocationOf(to: ServiceAddress, message: unknown, options: CallOptions | undefined): Invocation {
+    const { limits, self } = this.#parts.core;
+    try {
+      checkKeys(to, ADDRESS_KEYS, "the address of a service", "to.");
+      checkFrom(self, options?.from);
+      const service = checkText(to.service, "to.service", MAX_SERVICE_BYTES);
+      const { args = [], call: method } = checkMessage(message, MESSAGE_KEYS, "a service");
+      const { signal, timeoutMs } = toWaitOptions("call", options, limits.callMs);
+      return { service, method, kind: undefined, args, key: checkKey(to.key, "to.key"), timeoutMs, signal };
+    } catch (error) {
+      throw markNotStarted(error);
+    }
+  }
+}
+
+function checkKey(key: unknown, path: string): string | undefined {
+  return key === undefined ? undefined : checkText(key, path);
+}
+
+/** Combines two signals for one call. Unlike `AbortSignal.any`, it leaves nothing on a long-lived signal once the call has ended. */
+function eitherOf(
+  first: AbortSignal | undefined,
+  second: AbortSignal | undefined,
+): Pick<Invocation, "signal" | "onEnded"> {
+  if (first === undefined || second?.aborted === true) return { signal: second };
+  if (second === undefined || first.aborted) return { signal: first };
+  const either = new AbortController();
+  const stops = [first, second].map((signal) => whenAborted(signal, () => either.abort(signal.reason)));
+  const onEnded = (): void => {
+    for (const stop of stops) stop?.();
+  };
+  return { signal: either.signal, onEnded };
+}
+
+class InstanceHandle implements ServiceInstance {
+  static {
+    printAs(InstanceHandle, "ServiceInstance", (handle) => ({ service: handle.#service }));
+  }
+
+  readonly #service: string;
+  readonly #instance: Instance;
+  readonly #drainMs: number;
+
+  constructor(service: string, instance: Instance, drainMs: number) {
+    this.#service = service;
+    this.#instance = instance;
+    this.#drainMs = drainMs;
+  }
+
+  async close(options?: CloseOptions): Promise<void> {
+    const deadlineMs = checkMethodOptions(options, "close", CLOSE_OPTIONS)?.deadlineMs ?? this.#drainMs;
+    await this.#instance.close(checkDeadline(deadlineMs));
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.close();
+  }
+}

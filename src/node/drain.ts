@@ -1,0 +1,67 @@
+import { monotonicNow } from "../kernel/clock.ts";
+import { Deadline } from "../runtime/deadlines.ts";
+import type { NodeParts } from "./parts.ts";
+import type { Shell } from "./shell.ts";
+
+/** How often a drain polls whether the work is done, in milliseconds. */
+const DRAIN_POLL_MS = 20;
+
+/** Polls until `isDone` returns true or `withinMs` has passed. */
+function pollUntilDone(
+  { core, deadlines }: NodeParts,
+  isDone: () => boolean,
+  withinMs: number,
+): Promise<void> {
+  const endsAtMs = monotonicNow(core.clock) + withinMs;
+  return new Promise((resolve) => {
+    const poll = new Deadline(deadlines, () => {
+      const remainingMs = endsAtMs - monotonicNow(core.clock);
+      if (remainingMs <= 0 || isDone()) resolve();
+      else poll.set(Math.min(remainingMs, DRAIN_POLL_MS));
+    });
+    // Do not check synchronously: messages that are still sent in this turn must be handled too.
+    poll.set(0);
+  });
+}
+
+/**
+ * Lets a node finish its pending work, then stops it. Ends after `deadlineMs` at the latest, or when the node is stopped in the
+ * meantime. Processes are notified first, so that they can leave their groups and transfer their names. Promises that `onNotice`
+ * returns are awaited.
+ *
+ * @param untilLastNames resolves when Rollcall's internal processes need to register no more names
+ * @param hasUnsent returns true while one-way messages wait for a receiver
+ */
+export async function drain(
+  shell: Shell,
+  deadlineMs: number,
+  untilLastNames: () => Promise<unknown>,
+  hasUnsent: () => boolean,
+): Promise<void> {
+  const { core } = shell.parts;
+  const endsAtMs = monotonicNow(core.clock) + deadlineMs;
+  shell.beginDrain();
+  core.drainDeadline.set(deadlineMs, core.roundTrips);
+  let pendingNotices = 0;
+  for (const process of core.processes.all()) {
+    const notified = process.notify({ kind: "draining", deadlineMs });
+    if (notified === undefined) continue;
+    pendingNotices += 1;
+    void notified.then(() => {
+      pendingNotices -= 1;
+    });
+  }
+  const retire = async (): Promise<void> => {
+    await untilLastNames();
+    const wait = { operation: "drain", timeoutMs: Math.max(1, endsAtMs - monotonicNow(core.clock)) };
+    await core.requests.submit(wait, (request) => ({ kind: "retire", request }));
+  };
+  // A peer that has not acknowledged the handover by the deadline will find this node gone.
+  const retired = retire().catch(() => {});
+  const isIdle = (): boolean => pendingNotices === 0 && core.processes.idle && !hasUnsent();
+  await Promise.race([Promise.all([retired, pollUntilDone(shell.parts, isIdle, deadlineMs)]), shell.closed]);
+  // Peers send calls until they have heard of the drain, so more may have arrived after an idle moment.
+  const leftMs = endsAtMs - monotonicNow(core.clock);
+  if (leftMs > 0 && !isIdle()) await Promise.race([pollUntilDone(shell.parts, isIdle, leftMs), shell.closed]);
+  await shell.close("stopped");
+}

@@ -1,0 +1,47 @@
+import { abortInEmptyContext } from "../kernel/user-code.ts";
+
+/** Why no caller waits for a call any more. */
+const ABANDON_MESSAGES = {
+  cancelled: "The caller no longer waits for this call.",
+  callerDown: "The node of the caller is down.",
+  processEnded: "The process that handles this call has ended.",
+} as const;
+
+type AbandonCause = keyof typeof ABANDON_MESSAGES;
+
+/** The part of a reply that tells the handler when its caller is gone. Most handlers never ask, so the signal is created lazily. */
+export abstract class SignalledReply {
+  #controller: AbortController | undefined;
+  #state: "open" | "finished" | AbandonCause = "open";
+
+  /** Aborts when the caller stops waiting, but never after the handler has finished. */
+  get signal(): AbortSignal {
+    if (this.#controller === undefined) {
+      this.#controller = new AbortController();
+      if (this.#state === "open") this.onSignalCreated();
+      else this.#abort();
+    }
+    return this.#controller.signal;
+  }
+
+  abandon(cause: AbandonCause): void {
+    if (this.#state !== "open") return;
+    this.#state = cause;
+    // The listeners are user code, which must not run in the middle of a frame or a step of the state machine.
+    if (this.#controller !== undefined) void Promise.resolve().then(() => this.#abort());
+  }
+
+  protected onSignalCreated(): void {}
+
+  /** Records that the handler has finished. Returns the abort reason if its signal has aborted: its result may then be incomplete. */
+  protected finish(): unknown {
+    this.#state = "finished";
+    return this.#controller?.signal.reason;
+  }
+
+  #abort(): void {
+    const state = this.#state;
+    if (state === "open" || state === "finished" || this.#controller === undefined) return;
+    abortInEmptyContext(this.#controller, new DOMException(ABANDON_MESSAGES[state], "AbortError"));
+  }
+}

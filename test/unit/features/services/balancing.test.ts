@@ -1,0 +1,195 @@
+import { expect, test } from "vitest";
+import { defineService, type ServiceContext } from "../../../../src/index.ts";
+import { countOf, ServiceCluster } from "./cluster.ts";
+
+/** Opens a service whose call and read return their node's name after that node's delay. */
+async function open(names: string, delays: Record<string, number> = {}, concurrency?: number) {
+  const cluster = new ServiceCluster("balancing");
+  const starts: string[] = [];
+  const running: Record<string, number> = {};
+  const peaks: Record<string, number> = {};
+  const define = (name: string) => {
+    const work = async (_: ServiceContext) => {
+      starts.push(name);
+      running[name] = (running[name] ?? 0) + 1;
+      peaks[name] = Math.max(peaks[name] ?? 0, running[name]);
+      await cluster.sleep(delays[name] ?? 5);
+      running[name] -= 1;
+      return name;
+    };
+    return defineService("work", { calls: { call: work }, reads: { read: work } });
+  };
+  const Work = await cluster.open(names, define, { concurrency });
+  return { cluster, define, peaks, starts, Work, work: cluster.caller.service(Work) };
+}
+
+test.each([1, 30])(
+  "equal instances of a service get equal shares of the calls, with %i under way",
+  async (workers) => {
+    const { cluster, work } = await open("abc");
+    const names = await cluster.load(workers, 500, () => work.call());
+    for (const name of "abc") expect(countOf(names, name) / names.length).toBeCloseTo(1 / 3, 1);
+  },
+);
+
+test.each([1, 16])(
+  "V4: a slow instance gets few calls, and its share after it recovers, with %i under way",
+  async (workers) => {
+    const delays = { a: 200 };
+    const { cluster, work } = await open("abc", delays);
+    await cluster.load(workers, 1_000, () => work.call());
+    const during = await cluster.load(workers, 2_000, () => work.call());
+    expect(countOf(during, "a") / during.length).toBeLessThan(0.02);
+    delays.a = 5;
+    await cluster.load(1, 2_000, () => work.call());
+    const after = await cluster.load(workers, 500, () => work.call());
+    expect(countOf(after, "a") / after.length).toBeGreaterThan(0.28);
+  },
+);
+
+test("an instance that throws at once does not attract the calls", async () => {
+  const { cluster, work } = await open("ab", { a: 20, b: 20 });
+  const call = () => {
+    throw new Error("no database");
+  };
+  await cluster.add("c", defineService("work", { calls: { call } }));
+  const names = await cluster.load(16, 1_000, () => work.call().catch(() => "c"));
+  expect(countOf(names, "c") / names.length).toBeLessThan(0.1);
+});
+
+test.each([1, 3])(
+  "V5: workers run one job at a time, and a slow one gets fewer, with %i calling nodes",
+  async (callers) => {
+    const { cluster, peaks, starts, Work } = await open("ab", { a: 50, b: 200 }, 1);
+    const nodes = [cluster.caller];
+    while (nodes.length < callers) nodes.push(await cluster.start(`caller${nodes.length}`));
+    const done = await Promise.all(
+      nodes.map((node) => cluster.load(4, 4_000, () => node.service(Work).call())),
+    );
+    expect(peaks).toEqual({ a: 1, b: 1 });
+    expect(countOf(starts, "a") / countOf(starts, "b")).toBeCloseTo(4, 0);
+    expect(starts.length).toBeGreaterThan(90);
+    for (const { length } of done) expect(length).toBeGreaterThan((0.7 * starts.length) / callers);
+    await cluster.run(100);
+    expect(cluster.leftovers()).toBe(0);
+  },
+);
+
+test("V5: a method keeps its place after its caller has timed out", async () => {
+  const { cluster, peaks, Work, work } = await open("a", { a: 1_000 }, 1);
+  const impatient = cluster.caller.service(Work, { timeoutMs: 100 });
+  expect(await cluster.failure(impatient.call())).toMatchObject({ outcome: "unknown" });
+  const waited = await cluster.failure(impatient.call());
+  expect(waited).toMatchObject({ code: "TIMEOUT", outcome: "none" });
+  expect(waited.message).toContain("concurrency");
+  expect(await cluster.until(work.call())).toBe("a");
+  expect(peaks).toEqual({ a: 1 });
+});
+
+test("a worker pool at three times its capacity still answers most of what it can in time", async () => {
+  const { cluster, Work } = await open("ab", { a: 20, b: 20 }, 1);
+  const calls: Promise<unknown>[] = [];
+  for (let step = 0; step < 1_500; step += 1) {
+    calls.push(
+      cluster.caller
+        .service(Work, { timeoutMs: 250 })
+        .call()
+        .then(() => "answered", String),
+    );
+    await cluster.run(10 / 3);
+  }
+  expect(countOf(await cluster.until(Promise.all(calls)), "answered")).toBeGreaterThan(0.8 * 470);
+});
+
+test("V6: a key has one instance for all callers, also after a restart, and a new instance takes only its share", async () => {
+  const { cluster, define, Work } = await open("abc");
+  const keys = Array.from({ length: 200 }, (_, index) => `user${index}`);
+  const owners = (node = cluster.caller) =>
+    cluster.until(Promise.all(keys.map((key) => node.service(Work, { key }).call())));
+  const first = await owners();
+  expect(await owners(cluster.server("b").node)).toEqual(first);
+  await cluster.until(cluster.server("a").node.drain());
+  await cluster.add("a", define("a"));
+  expect(await owners()).toEqual(first);
+  await cluster.add("d", define("d"));
+  const moved = (await owners()).filter((owner, index) => owner !== first[index]);
+  expect(new Set(moved)).toEqual(new Set("d"));
+  expect(moved.length / keys.length).toBeCloseTo(0.25, 0.8);
+});
+
+test("V6: calls with a key wait for their full instance", async () => {
+  const { cluster, Work } = await open("abc", {}, 1);
+  const keyed = cluster.caller.service(Work, { key: "ann" });
+  expect(new Set(await cluster.load(10, 200, () => keyed.call())).size).toBe(1);
+});
+
+test.each(["drain", "close"])(
+  "V2: replacing all instances by %s() fails no call, and takes as long as the calls",
+  async (how) => {
+    const { cluster, define, work } = await open("abc", { a: 100, b: 100, c: 100 });
+    const load = cluster.load(8, 2_500, () => Promise.all([work.call(), work.read()]));
+    for (const name of "abc") {
+      await cluster.add(name.toUpperCase(), define(name));
+      const { instance, node } = cluster.server(name);
+      await cluster.until(how === "drain" ? node.drain() : instance.close().then(() => node.stop()), 300);
+    }
+    expect((await load).length).toBeGreaterThan(100);
+  },
+);
+
+test.each(["kill", "partition"])(
+  "V3: after a %s of one instance, only the calls sent to it fail",
+  async (fault) => {
+    const { cluster, work } = await open("abc");
+    let longestMs = 0;
+    const read = async () => {
+      const startMs = cluster.nowMs;
+      await work.read();
+      longestMs = Math.max(longestMs, cluster.nowMs - startMs);
+    };
+    await cluster.load(9, 200, read);
+    const loads = Promise.all([
+      cluster.load(9, 1_000, read),
+      cluster.load(3, 1_000, () => work.call().catch((error) => error.outcome)),
+    ]);
+    if (fault === "kill") cluster.network.kill("a");
+    else cluster.network.partition([["a"], ["b", "c", "caller"]], { blackHole: true });
+    const [, calls] = await loads;
+    expect(longestMs).toBeLessThan(100);
+    expect(new Set(calls)).toEqual(new Set(["b", "c", "unknown"]));
+  },
+);
+
+test("V3: reads on a suspect node are repeated even when the budget for slow reads is used up", async () => {
+  const { cluster, work } = await open("ab", { a: 300, b: 300 });
+  const reads = Array.from({ length: 200 }, () => work.read());
+  cluster.network.partition([["a"], ["b", "caller"]], { blackHole: true });
+  expect(new Set(await cluster.until(Promise.all(reads)))).toEqual(new Set("b"));
+});
+
+test("V3: a read that kills its instances begins three times at most", async () => {
+  const cluster = new ServiceCluster("poison");
+  const killed: string[] = [];
+  const define = (name: string) => {
+    const read = () => {
+      killed.push(name);
+      cluster.network.kill(name);
+    };
+    return defineService("poison", { reads: { read } });
+  };
+  const Poison = await cluster.open("abcde", define);
+  const error = await cluster.failure(cluster.caller.service(Poison, { timeoutMs: 60_000 }).read());
+  expect(error).toMatchObject({ code: "NODE_DOWN", outcome: "unknown" });
+  expect(killed).toHaveLength(3);
+});
+
+test("V11: repeats of slow reads add at most a tenth to the load, plus 20", async () => {
+  const delays = { a: 5, b: 5, c: 5 };
+  const { cluster, starts, work } = await open("abc", delays);
+  await cluster.load(10, 500, () => work.read());
+  Object.assign(delays, { a: 500, b: 500, c: 500 });
+  starts.length = 0;
+  await cluster.until(Promise.all(Array.from({ length: 300 }, () => work.read())));
+  expect(starts.length).toBeGreaterThan(300);
+  expect(starts.length).toBeLessThanOrEqual(350);
+});

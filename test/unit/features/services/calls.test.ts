@@ -1,0 +1,199 @@
+import { inspect } from "node:util";
+import { expect, expectTypeOf, test } from "vitest";
+import { z } from "zod";
+import { checked, defineService, type ServiceContext, serviceNamed } from "../../../../src/index.ts";
+import { collect, countOf, ServiceCluster } from "./cluster.ts";
+
+const Pricing = defineService("pricing", {
+  calls: {
+    order: checked(
+      z.object({ sku: z.string() }),
+      async (context, { sku }) => `${sku} ${context.signal.aborted}`,
+    ),
+    sort: (_, items: number[]) => items.sort(),
+  },
+  reads: {
+    quote: (_, sku: string) => sku.length,
+    fail() {
+      throw Object.assign(new Error("sold out"), { code: "SOLD_OUT" });
+    },
+  },
+  streams: {
+    async *history(_, skus: string[]) {
+      yield* skus;
+    },
+  },
+});
+
+async function open(names = "a") {
+  const cluster = new ServiceCluster("calls");
+  await cluster.open(names, () => Pricing);
+  return cluster;
+}
+
+test.each(["a remote", "the local"])(
+  "calls, reads and streams of a service work on %s instance",
+  async (where) => {
+    const cluster = await open();
+    const node = where === "a remote" ? cluster.caller : cluster.server("a").node;
+    for (const pricing of [node.service(Pricing), node.service(serviceNamed<typeof Pricing>("pricing"))]) {
+      expect(await cluster.until(pricing.quote("apple"))).toBe(5);
+      expect(await cluster.until(pricing.order({ sku: "pear" }))).toBe("pear false");
+      expect(await cluster.until(pricing.sort([2, 1]))).toEqual([1, 2]);
+      expect(await cluster.until(collect(pricing.history(["x", "y"])))).toEqual(["x", "y"]);
+    }
+    await cluster.run(100);
+    expect(cluster.leftovers()).toBe(0);
+    expect(node.stats().calls.service).toEqual({ calls: 8, failures: {} });
+  },
+);
+
+test("a service handle has its method types, prints its name, and has its address as JSON", async () => {
+  const { caller } = await open("");
+  const named = caller.service(serviceNamed<typeof Pricing>("pricing"));
+  expectTypeOf(named).toEqualTypeOf(caller.service(Pricing));
+  expectTypeOf<keyof typeof named>().toEqualTypeOf<"order" | "sort" | "quote" | "fail" | "history">();
+  expectTypeOf(named.quote).toEqualTypeOf<(sku: string) => Promise<number>>();
+  expectTypeOf(named.order).toEqualTypeOf<(input: { sku: string }) => Promise<string>>();
+  expectTypeOf(named.history).toEqualTypeOf<(skus: string[]) => AsyncIterable<string>>();
+  expect(JSON.stringify(caller.service(Pricing, { key: "ann" }))).toBe('{"service":"pricing","key":"ann"}');
+  expect(inspect(caller.service(Pricing))).toBe("ServiceHandle pricing");
+});
+
+test("V11: an error that a read throws reaches the caller, and the read is not repeated", async () => {
+  const cluster = await open("ab");
+  const error = await cluster.failure(cluster.caller.service(Pricing).fail());
+  expect(error).toMatchObject({ code: "CALL_FAILED", outcome: "unknown", cause: { code: "SOLD_OUT" } });
+  expect(error.message).toMatch(/^The call to pricing.fail\(\) failed: .*sold out/);
+  await cluster.run(3_000);
+  const stats = ["a", "b"].flatMap(
+    (name) => cluster.server(name).node.stats().services["pricing"]?.methods["fail"] ?? [],
+  );
+  expect(stats).toMatchObject([{ calls: 1, failures: { SOLD_OUT: 1 } }]);
+});
+
+test("V7: a call waits for the first instance of a service, and its timeout names the service", async () => {
+  const cluster = await open("");
+  const error = await cluster.failure(cluster.caller.service(Pricing, { timeoutMs: 300 }).quote("a"));
+  expect(error).toMatchObject({ code: "TIMEOUT", outcome: "none", timeoutMs: 300 });
+  expect(error.message).toContain('No node serves "pricing"');
+  const items = [2, 1];
+  const waiting = cluster.caller.service(Pricing).sort(items);
+  const stream = cluster.caller.service(serviceNamed<typeof Pricing>("pricing")).history(["x"]);
+  items.push(0);
+  await cluster.add("a", Pricing);
+  expect(await cluster.until(waiting)).toEqual([1, 2]);
+  expect(await cluster.until(collect(stream))).toEqual(["x"]);
+});
+
+test("V8: a call goes only to instances that have its method", async () => {
+  const cluster = await open("ab");
+  const Newer = defineService("pricing", { reads: { discount: () => "new" } });
+  const error = await cluster.failure(cluster.caller.service(Newer).discount());
+  expect(error).toMatchObject({ code: "TIMEOUT", outcome: "none" });
+  expect(error.message).toContain('has the method "discount". Known: order, sort, quote, fail, history.');
+  await cluster.add("c", Newer);
+  const answers = await cluster.load(4, 50, () => cluster.caller.service(Newer).discount());
+  expect(countOf(answers, "new")).toBe(answers.length);
+});
+
+test("call() and send() reach a service by its address, and refuse a stream", async () => {
+  const cluster = await open();
+  const to = { service: "pricing" };
+  expect(await cluster.until(cluster.caller.call(to, { call: "quote", args: ["fig"] }))).toBe(3);
+  const refused = await cluster.failure(cluster.caller.call(to, { call: "history", args: [[]] }));
+  expect(refused).toMatchObject({ name: "InvalidArgumentError", outcome: "none" });
+  cluster.caller.send(to, { call: "fail" });
+  cluster.caller.send(to, { call: "history" });
+  await cluster.run(100);
+  expect(cluster.server("a").node.stats().messages.handlerErrors).toBe(1);
+  expect(cluster.caller.stats().messages.undelivered).toBe(1);
+  expect(() => cluster.caller.send(to, { call: "quote", args: [() => 1] })).toThrow(
+    "argument 1 of pricing.quote()",
+  );
+});
+
+test("a one-way message to a service runs to its end, even if its sender drains at once", async () => {
+  const cluster = new ServiceCluster("send");
+  const ends: boolean[] = [];
+  const work = async ({ signal }: ServiceContext) => {
+    await cluster.sleep(1_000, signal);
+    ends.push(signal.aborted);
+  };
+  await cluster.open("a", () => defineService("jobs", { calls: { work } }), { concurrency: 1 });
+  for (let job = 0; job < 3; job += 1) cluster.caller.send({ service: "jobs" }, { call: "work" });
+  await cluster.until(cluster.caller.drain());
+  await cluster.run(1_500);
+  expect(ends).toEqual([false, false, false]);
+});
+
+const ENDINGS: Record<string, (cluster: ServiceCluster, abort: AbortController) => unknown> = {
+  aborts: (_, abort) => abort.abort("enough"),
+  "times out": () => undefined,
+  dies: (cluster) => cluster.network.kill("caller"),
+  stops: (cluster) => cluster.caller.stop(),
+};
+
+test.each(Object.keys(ENDINGS))(
+  "V9: the signals of a method and its nested call abort when the caller %s",
+  async (how) => {
+    const cluster = new ServiceCluster("abort");
+    const aborted: string[] = [];
+    const remaining: number[] = [];
+    const Inner = defineService("inner", {
+      calls: {
+        async wait({ remainingMs, signal }) {
+          remaining.push(remainingMs());
+          await cluster.sleep(60_000, signal);
+          aborted.push("inner");
+        },
+      },
+    });
+    const outer = ({ service }: ServiceContext) =>
+      service(Inner)
+        .wait()
+        .catch(() => aborted.push("outer"));
+    const Outer = await cluster.open("a", () => defineService("outer", { calls: { outer } }));
+    await cluster.add("b", Inner);
+    const abort = new AbortController();
+    const timeoutMs = how === "times out" ? 2_000 : 30_000;
+    const call = cluster.caller
+      .service(Outer, { signal: abort.signal, timeoutMs })
+      .outer()
+      .catch((error) => error);
+    await cluster.run(100);
+    ENDINGS[how]?.(cluster, abort);
+    await cluster.run(3_000);
+    expect(aborted.sort()).toEqual(["inner", "outer"]);
+    expect(remaining[0]).toBeCloseTo(timeoutMs, -2);
+    if (how === "aborts") expect(await call).toBe("enough");
+    if (how === "times out") expect(await call).toMatchObject({ code: "TIMEOUT", outcome: "unknown" });
+  },
+);
+
+test("a method that returns because its instance has closed does not look successful", async () => {
+  const cluster = new ServiceCluster("deadline");
+  const work = ({ signal }: ServiceContext) => cluster.sleep(60_000, signal);
+  const Jobs = await cluster.open("a", () => defineService("jobs", { calls: { work } }));
+  const failure = cluster.caller
+    .service(Jobs)
+    .work()
+    .catch((error) => error);
+  await cluster.run(100);
+  await cluster.until(cluster.server("a").instance.close({ deadlineMs: 200 }), 300);
+  expect(await cluster.until(failure)).toMatchObject({ code: "NO_SUCH_PROCESS", outcome: "unknown" });
+  expect(cluster.server("a").node.stats().processes).toBe(0);
+});
+
+test("V1: a nested call that did not begin does not get the outer call repeated", async () => {
+  const cluster = new ServiceCluster("nested");
+  let runs = 0;
+  const outer = ({ service }: ServiceContext) => {
+    runs += 1;
+    return service(Pricing, { timeoutMs: 50 }).quote("apple");
+  };
+  const Outer = await cluster.open("ab", () => defineService("outer", { calls: { outer } }));
+  const error = await cluster.failure(cluster.caller.service(Outer).outer());
+  expect(error).toMatchObject({ outcome: "unknown", cause: { outcome: "none" } });
+  expect(runs).toBe(1);
+});

@@ -1,0 +1,154 @@
+import { EventEmitter, on } from "node:events";
+import { expect, test } from "vitest";
+import { defineService, type ServiceContext } from "../../../../src/index.ts";
+import { collect, ServiceCluster } from "./cluster.ts";
+
+async function open(names = "a") {
+  const cluster = new ServiceCluster("streams");
+  const seen = { produced: 0, finished: 0, emitter: new EventEmitter() };
+  const Feed = defineService("feed", {
+    streams: {
+      async *count(
+        { signal }: ServiceContext,
+        total: number,
+        options: { bytes?: number; pauseMs?: number } = {},
+      ) {
+        const row = { index: 0, text: "x".repeat(options.bytes ?? 0) };
+        try {
+          for (; row.index < total && !signal.aborted; row.index += 1) {
+            seen.produced += 1;
+            yield row;
+            if (options.pauseMs !== undefined) await cluster.sleep(options.pauseMs, signal);
+          }
+        } finally {
+          seen.finished += 1;
+        }
+      },
+      *broken() {
+        yield 1;
+        throw new Error("disk failed");
+      },
+      events: () => on(seen.emitter, "row"),
+    },
+  });
+  await cluster.open(names, () => Feed);
+  return { cluster, Feed, feed: cluster.caller.service(Feed), seen };
+}
+
+const indexesUpTo = (total: number) => Array.from({ length: total }, (_, index) => index);
+
+test.each([
+  [10_000, 0],
+  [12, 500_000],
+])("V10: a stream delivers copies of its %i values of %i bytes in order", async (total, bytes) => {
+  const { cluster, feed } = await open();
+  const rows = await cluster.until(collect(feed.count(total, { bytes })));
+  expect(rows.map(({ index }) => index)).toEqual(indexesUpTo(total));
+  await cluster.run(100);
+  expect(cluster.leftovers()).toBe(0);
+});
+
+test("V10: a value over the message limit fails the stream, and ends the generator", async () => {
+  const { cluster, feed, seen } = await open();
+  const error = await cluster.failure(collect(feed.count(2, { bytes: 2_000_000 })));
+  expect(error).toMatchObject({ outcome: "unknown", cause: { code: "LIMIT_EXCEEDED" } });
+  expect(seen.finished).toBe(1);
+});
+
+test("V10: a slow reader holds the generator back, and the stream stays open", async () => {
+  const { cluster, feed, seen } = await open();
+  const rows = feed.count(1_000, { bytes: 10_000 });
+  await cluster.until(rows[Symbol.asyncIterator]().next());
+  await cluster.run(90_000);
+  expect(seen.produced).toBeLessThan(25);
+  expect(await cluster.until(collect(rows))).toHaveLength(999);
+});
+
+test("V10: a value arrives without waiting for the next, and timeoutMs does not limit the stream", async () => {
+  const { cluster, Feed } = await open();
+  const rows: unknown[] = [];
+  const done = collect(cluster.caller.service(Feed, { timeoutMs: 100 }).count(2, { pauseMs: 9_000 }), rows);
+  await cluster.eventually(() => rows.length > 0, 50);
+  expect(rows).toHaveLength(1);
+  expect(await cluster.until(done)).toHaveLength(2);
+});
+
+test("a stream delivers the values before its generator's error, then throws", async () => {
+  const { cluster, feed } = await open();
+  const values: number[] = [];
+  expect(await cluster.failure(collect(feed.broken(), values))).toMatchObject({
+    cause: { message: "disk failed" },
+  });
+  expect(values).toEqual([1]);
+});
+
+test.each(["caller", "a"])(
+  "V10: a stream loses and repeats no value when the bus of node %s reconnects",
+  async (name) => {
+    const { cluster, feed } = await open();
+    const done = collect(feed.count(300, { pauseMs: 3 }));
+    for (let outage = 0; outage < 5; outage += 1) {
+      await cluster.run(101);
+      cluster.network.disconnect(name);
+      await cluster.run(50);
+      cluster.network.reconnect(name);
+    }
+    expect((await cluster.until(done)).map(({ index }) => index)).toEqual(indexesUpTo(300));
+  },
+);
+
+test.each(["is killed", "closes at its deadline", "drains until its deadline"])(
+  "V10: a stream throws when its instance %s",
+  async (how) => {
+    const { cluster, feed, seen } = await open("ab");
+    const failure = collect(feed.count(1_000, { pauseMs: 100 })).catch((error) => error);
+    await cluster.run(500);
+    const name = cluster.server("a").node.stats().services["feed"]?.running === 1 ? "a" : "b";
+    const { instance, node } = cluster.server(name);
+    if (how === "is killed") cluster.network.kill(name);
+    else
+      await cluster.until(
+        how.startsWith("closes") ? instance.close({ deadlineMs: 300 }) : node.drain({ deadlineMs: 300 }),
+      );
+    expect(await cluster.until(failure)).toMatchObject({ outcome: "unknown" });
+    if (how !== "is killed") expect(seen.finished).toBe(1);
+  },
+);
+
+test("V2: a drain waits for a stream that ends before the deadline", async () => {
+  const { cluster, feed } = await open();
+  const done = collect(feed.count(10, { pauseMs: 100 }));
+  await cluster.run(50);
+  await cluster.until(cluster.server("a").node.drain(), 1_100);
+  expect(await cluster.until(done)).toHaveLength(10);
+});
+
+test.each(["leaves the loop", "aborts without reading on", "dies"])(
+  "V9: a generator's finally runs when the reader %s",
+  async (how) => {
+    const { cluster, Feed, seen } = await open();
+    const abort = new AbortController();
+    const rows = cluster.caller.service(Feed, { signal: abort.signal }).count(1e9)[Symbol.asyncIterator]();
+    await cluster.until(rows.next());
+    if (how === "leaves the loop") await rows.return?.();
+    else if (how === "dies") cluster.network.kill("caller");
+    else abort.abort("enough");
+    await cluster.run(3_000);
+    expect(seen.finished).toBe(1);
+    expect(cluster.server("a").node.stats().services["feed"]?.running).toBe(0);
+    if (how.startsWith("aborts")) await expect(rows.next()).rejects.toBe("enough");
+  },
+);
+
+test("return() ends a stream of events that is waiting for its next value, on both sides", async () => {
+  const { cluster, feed, seen } = await open();
+  const events = feed.events()[Symbol.asyncIterator]();
+  const next = events.next();
+  await cluster.run(100);
+  expect(seen.emitter.listenerCount("row")).toBe(1);
+  void events.return?.();
+  expect(await cluster.until(next, 10)).toEqual({ done: true, value: undefined });
+  await cluster.run(100);
+  expect(seen.emitter.listenerCount("row")).toBe(0);
+  expect(cluster.leftovers()).toBe(0);
+});

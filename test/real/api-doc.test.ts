@@ -23,7 +23,7 @@ import { Programs } from "../support/program.ts";
 const page = (name: string): string => readFileSync(`docs/${name}`, "utf8");
 
 /** The pages whose code is compiled and run here. */
-const REFERENCE = ["api.md", "limits.md", "nats.md", "processes.md", "names.md", "groups.md"]
+const REFERENCE = ["api.md", "limits.md", "nats.md", "services.md", "processes.md", "names.md", "groups.md"]
   .map(page)
   .join("\n");
 
@@ -104,16 +104,8 @@ describe("the API reference", () => {
   });
 
   test("every complete program in the API reference is run by a test", () => {
-    const run = ["API: nodes", "Stopping", "Groups, topics and presence"].map(programUnder);
+    const run = ["Stopping", "Groups, topics and presence"].map(programUnder);
     expect(blocks("js")).toEqual(run);
-  });
-
-  test("the overview program in the API reference prints the expected output and exits", async () => {
-    const example = runUnder("API: nodes");
-    expect(await example.ended()).toBe(0);
-    expect(example.stdout).toBe("an apple costs 12\nshop hears: closing time\nprices is gone: normal\n");
-    const lines = programUnder("API: nodes").split("\n");
-    expect(lines.filter((line) => line !== "" && !line.startsWith("//")).length).toBeLessThan(21);
   });
 
   test("the chat program in the API reference reports joins, messages and leaves", async () => {

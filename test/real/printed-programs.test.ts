@@ -49,19 +49,89 @@ test("every introductory page with code has a test that runs it", () => {
   expect([...followed].sort()).toEqual(withCode.sort());
 });
 
-follow("README.md", "the documented commands list, call and broadcast to a service", async (reader) => {
+follow("README.md", "two copies of the service answer a call, and both get a broadcast", async (reader) => {
   await reader.save("service.mjs");
   await reader.save("client.mjs");
   const port = await freePort();
   // This is what `npm start` runs.
   await ready(reader.shell(`npx rollcall serve --port ${port}`), `:${port}`);
   const page = new HttpClient(`http://127.0.0.1:${port}`);
-  const service = reader.start("node service.mjs");
-  await eventually(async () => (await page.get("/v1/names/prices")).status === 200);
+  const copies = await Promise.all([1, 2].map(() => ready(reader.start("node service.mjs"), "ready")));
+  const isListed = async () => JSON.stringify((await page.get("/v1/groups")).body).includes("caches");
+  await eventually(isListed);
   expect(await reader.run("node client.mjs")).toContain("an apple costs 12");
-  await service.says("clearing apple");
-  service.signal("SIGINT");
-  await eventually(async () => (await page.get("/v1/names/prices")).status === 404);
+  for (const copy of copies) await copy.says("clearing apple");
+  await Promise.all(copies.map(interrupt));
+  await eventually(async () => !(await isListed()));
+});
+
+/** Keeps 16 reads under way. It answers a line of input once each of them has ended 20 more times. */
+const LOAD = `const failures = [];
+const counts = Array(16).fill(0);
+counts.forEach(async (_, loop) => {
+  for (;; counts[loop] += 1)
+    await prices.quote("apple").then(
+      (price) => price === 12 || failures.push(price),
+      (error) => failures.push(error.message),
+    );
+});
+process.stdin.on("data", async (line) => {
+  const before = [...counts];
+  while (counts.some((count, loop) => count < before[loop] + 20)) await new Promise(setImmediate);
+  console.log(String(line).trim() + ":", JSON.stringify(failures));
+});`;
+
+/** Starts three copies of the README's service, and its client with a load in place of the single read. */
+async function startUnderLoad(reader: DocReader) {
+  await reader.save("service.mjs");
+  await reader.save("client.mjs");
+  const [head] = (await readFile(join(reader.folder, "client.mjs"), "utf8")).split("console.log(");
+  await writeFile(join(reader.folder, "load.mjs"), head + LOAD);
+  const start = () => ready(reader.start("node service.mjs"), "ready");
+  const busHost = await start();
+  const load = reader.shell("node load.mjs");
+  const others = await Promise.all([start(), start()]);
+  const expectNoFailedRead = async (step: string): Promise<void> => {
+    load.type(step);
+    await load.says(new RegExp(`${step}: .*\n`));
+    expect(load.lines.at(-1)).toBe(`${step}: []`);
+  };
+  await expectNoFailedRead("started");
+  return { busHost, others, start, expectNoFailedRead };
+}
+
+test("README.md: no read fails while three instances are replaced one by one, and one is killed", async () => {
+  await using reader = await DocReader.open(archive, "README.md");
+  const { busHost, others, start, expectNoFailedRead } = await startUnderLoad(reader);
+  const replacements: OsProcess[] = [];
+  for (const old of [busHost, ...others]) {
+    old.signal("SIGTERM");
+    expect(await old.ended(), old.output).toBe(0);
+    replacements.push(await start());
+    await expectNoFailedRead(`replaced ${old.pid}`);
+  }
+  await replacements[0]?.kill();
+  await expectNoFailedRead("killed");
+});
+
+test("README.md: no read fails when the instance that hosts the embedded bus is killed", async () => {
+  await using reader = await DocReader.open(archive, "README.md");
+  const { busHost, expectNoFailedRead } = await startUnderLoad(reader);
+  await busHost.kill();
+  await expectNoFailedRead("killed");
+});
+
+follow("docs/guides/worker-pool.md", "all jobs finish although a worker is stopped", async (reader) => {
+  await reader.save("worker.mjs");
+  await reader.save("submit.mjs");
+  const start = () => ready(reader.start("node worker.mjs"), "ready");
+  const workers = await Promise.all([start(), start()]);
+  const submitted = reader.run("node submit.mjs");
+  for (const worker of workers) await worker.says("resizing");
+  await interrupt(workers[0]);
+  expect((await submitted).match(/^small-\d+\.png$/gm)).toHaveLength(10);
+  const begun = workers.flatMap(({ lines }) => lines.filter((line) => line.startsWith("resizing")));
+  expect(begun.sort()).toEqual(Array.from({ length: 10 }, (_, index) => `resizing ${index}.png`));
 });
 
 async function say(tab: Page, text: string): Promise<void> {

@@ -2,8 +2,6 @@ import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path/posix";
 import { expect, test } from "vitest";
 
-const folder = new URL("../real/", import.meta.url).pathname;
-
 const GUARANTEES = [
   ...["A1", "A2", "A3", "A4", "A5"],
   ...["C1", "C2", "C3", "C4", "C5"],
@@ -14,13 +12,24 @@ const GUARANTEES = [
   ...["X1", "X2", "X3"],
 ];
 
-test("each documented guarantee has a test on real servers that is named after it", () => {
+/** Returns the guarantees that the tests in this folder are named after. */
+function claimsIn(path: string): readonly string[] {
+  const folder = new URL(path, import.meta.url).pathname;
   const sources = readdirSync(folder, { recursive: true, encoding: "utf8" })
     .filter((file) => file.endsWith(".test.ts"))
     .map((file) => readFileSync(join(folder, file), "utf8"))
     .join("\n");
-  const claims = [...sources.matchAll(/["`]((?:[ACGMOSX]\d, )*[ACGMOSX]\d): /g)].flatMap(([, ids = ""]) =>
-    ids.split(", "),
-  );
+  return [...sources.matchAll(/["`]((?:[A-Z]\d+, )*[A-Z]\d+): /g)].flatMap(([, ids = ""]) => ids.split(", "));
+}
+
+test("each documented guarantee has a test on real servers that is named after it", () => {
+  const claims = claimsIn("../real/");
   expect(GUARANTEES.filter((id) => !claims.includes(id))).toStrictEqual([]);
+});
+
+// The leak check covers V12 after every test.
+test("each guarantee of services has a test that is named after it", () => {
+  const claims = claimsIn("./features/services/");
+  const ids = Array.from({ length: 11 }, (_, index) => `V${index + 1}`);
+  expect(ids.filter((id) => !claims.includes(id))).toStrictEqual([]);
 });

@@ -7,6 +7,7 @@ const TESTS = readFileSync("docs/internals/guarantee-tests.md", "utf8");
 test.each([
   ["What is promised", 30],
   ["Fault by fault", 26],
+  ["Services", 12],
   ["Objects and singletons", 25],
 ])("the documented table of guarantees in section %s cites only test files that exist", (heading, least) => {
   const [, section = ""] = new RegExp(`\n## ${heading}\n([\\s\\S]*?)\n## `).exec(TESTS) ?? [];
@@ -18,7 +19,7 @@ test.each([
 });
 
 test("every documented guarantee has tests", () => {
-  const promises = GUARANTEES.match(/(?<=^- \*\*)[A-Z]\d(?=\*\*)/gm) ?? [];
-  expect(promises.length).toBeGreaterThanOrEqual(29);
-  expect(TESTS.match(/(?<=^\| )[A-Z]\d(?= \| `)/gm)?.sort()).toEqual([...promises].sort());
+  const promises = GUARANTEES.match(/(?<=^- \*\*)[A-Z]\d+(?=\*\*)/gm) ?? [];
+  expect(promises.length).toBeGreaterThanOrEqual(41);
+  expect(TESTS.match(/(?<=^\| )[A-Z]\d+(?= \| `)/gm)?.sort()).toEqual([...promises].sort());
 });

@@ -12,12 +12,7 @@ export { MAX_SERVERS } from "../lease/limits.ts";
 export { majorityOf } from "../lease/settings.ts";
 export { keyOf, nameOfKey } from "../node/strict/key.ts";
 export { busOf, type ClusterVariables, readClusterVariables } from "./environment.ts";
-export type { NodeLoad, ReportRequest } from "./node-report.ts";
-export {
-  type ObjectHostView,
-  type ObjectTypeView,
-  objectTypesOf,
-  type SingletonView,
-  singletonsOf,
-} from "./overview.ts";
+export type { NodeLoad } from "./node-report.ts";
+export { callsOfType, type ObjectTypeView, objectTypesOf, singletonsOf } from "./overview.ts";
 export { askNode, exposeWithNode, tableBudgetOf, tracerOf } from "./running-node.ts";
+export { instancesOf, type ServiceView, servicesOf } from "./service-overview.ts";

@@ -10,7 +10,9 @@ export type ReportRequest =
   /** The reply is a `NodeLoad`. */
   | { readonly kind: "load" }
   /** The reply is the type's entry in `stats().objects.byType`, or null if it has none. */
-  | { readonly kind: "calls"; readonly type: string };
+  | { readonly kind: "calls"; readonly type: string }
+  /** The reply is `stats().services`. */
+  | { readonly kind: "services" };
 
 /** Requests share one reading for this long, because `stats()` visits every process. */
 const REUSE_MS = 250;
@@ -49,7 +51,7 @@ interface Reading {
   readonly load: NodeLoad;
 }
 
-/** Answers other nodes' questions about this node, so that one HTTP service can show all of them. */
+/** Answers other nodes' questions about this node, so that one HTTP server can show all of them. */
 export class NodeReporter implements Reporter {
   readonly #core: NodeCore;
   readonly #stats: () => NodeStats;
@@ -64,6 +66,7 @@ export class NodeReporter implements Reporter {
   report(request: unknown): unknown {
     const { kind, type } = (request ?? {}) as { readonly kind?: unknown; readonly type?: unknown };
     if (kind === "load") return this.#read().load;
+    if (kind === "services") return this.#read().stats.services;
     if (kind !== "calls" || typeof type !== "string") return undefined;
     const { byType } = this.#read().stats.objects;
     return Object.hasOwn(byType, type) ? byType[type] : null;

@@ -1,4 +1,4 @@
-import { hostMetaOf, typeOfGroup } from "../features/objects/host-meta.ts";
+import { groupOf, hostMetaOf, typeOfGroup } from "../features/objects/host-meta.ts";
 import {
   type FailingObject,
   type HostReport,
@@ -11,11 +11,23 @@ import { hasBit, SHARDS } from "../features/objects/shards.ts";
 import { type CandidateStatus, singletonOfGroup } from "../features/singleton/singleton.ts";
 import { compareText, type NodeId } from "../kernel/ids.ts";
 import { asInternal, UNHOSTED_GROUP } from "../kernel/internal.ts";
+import { isText } from "../kernel/text.ts";
+import {
+  askNodes,
+  type Coverage,
+  coverageOf,
+  type LatencyView,
+  type MethodView,
+  sumCounters,
+  sumMethods,
+  summarize,
+} from "./call-reports.ts";
 import type { ClusterNode } from "./cluster-node.ts";
 import { reportTimeoutMs } from "./running-node.ts";
+import type { NodeStats } from "./stats.ts";
 
 /*
- * Reports on objects and singletons for operators, used by the command line, the HTTP service and the doctor. Any node can build
+ * Reports on objects and singletons for operators, used by the command line, the HTTP API and the doctor. Any node can build
  * them.
  */
 
@@ -44,6 +56,16 @@ export interface ObjectHostView {
   readonly failing: readonly FailingObject[];
   /** Only with `checkStores`: why this host's store does not work. */
   readonly storeFailure?: StoreFailure;
+}
+
+export interface TypeCallsView extends Coverage {
+  readonly type: string;
+  /** The methods that have been used, the slowest first. */
+  readonly methods: readonly MethodView[];
+  readonly queueWait: LatencyView;
+  readonly saveLatency: LatencyView;
+  /** Calls that were refused, by limit. */
+  readonly refusals: Readonly<Record<string, number>>;
 }
 
 export interface SingletonView {
@@ -102,6 +124,28 @@ export async function objectTypesOf(
     missedBy,
   }));
   return [...hosted, ...unhosted].sort((a, b) => compareText(a.type, b.type));
+}
+
+/** Sums the calls of an object type over all its hosts. Resolves with undefined if no node hosts the type. */
+export async function callsOfType(node: ClusterNode, type: string): Promise<TypeCallsView | undefined> {
+  const group = groupOf(type);
+  const members = isText(group) ? node.groups.members(group) : [];
+  const hosts = members.filter(hostMetaOf).map((member) => member.node);
+  if (hosts.length === 0) return undefined;
+  const reports = await askNodes<NodeStats["objects"]["byType"][string] | null>(node, hosts, {
+    kind: "calls",
+    type,
+  });
+  const coverage = coverageOf(hosts, reports);
+  const stats = coverage.counted.flatMap((host) => reports.get(host) ?? []);
+  return {
+    type,
+    methods: sumMethods(stats),
+    queueWait: summarize(stats.map(({ queueWait }) => queueWait)),
+    saveLatency: summarize(stats.map(({ saveLatency }) => saveLatency)),
+    refusals: sumCounters(stats.map(({ refusals }) => refusals)),
+    ...coverage,
+  };
 }
 
 /** Returns all singletons, sorted by name. */

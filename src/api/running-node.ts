@@ -31,7 +31,7 @@ import { openSingleton } from "../features/singleton/singleton.ts";
 import type { Role, Singleton, SingletonOptions, Started } from "../features/singleton/types.ts";
 import type { ByteBudget } from "../kernel/byte-budget.ts";
 import { describeValue } from "../kernel/describe.ts";
-import { InvalidArgumentError } from "../kernel/errors.ts";
+import { InvalidArgumentError, NoSuchProcessError } from "../kernel/errors.ts";
 import { exposeGauges, type GaugeReader } from "../kernel/gauges.ts";
 import { checkNodeId, isPid, type NodeId, nameOfNode } from "../kernel/ids.ts";
 import { isInternal } from "../kernel/internal.ts";
@@ -110,14 +110,21 @@ export function tracerOf(node: ClusterNode): Tracer | undefined {
 const REPORT_TIMEOUT = { minMs: 2_000, roundTrips: 2 } as const;
 
 /**
- * Asks `target`, which may be `node` itself, for a report. Resolves with undefined if `node` is from another copy of this package.
+ * Asks `target`, which may be `node` itself, for a report. Resolves with undefined if its version does not know the request,
+ * or `node` is from another copy of this package.
  *
- * @throws NoSuchProcessError if `target` runs an earlier version; NodeDownError, TimeoutError
+ * @throws NodeDownError, TimeoutError
  */
 export async function askNode(node: ClusterNode, target: NodeId, request: ReportRequest): Promise<unknown> {
   const parts = partsOfNodes.get(node);
   if (target === node.id) return parts?.inbox.reporter?.report(request);
-  return parts?.messaging.callNode(target, request, reportTimeoutMs(node));
+  try {
+    return await parts?.messaging.callNode(target, request, reportTimeoutMs(node));
+  } catch (error) {
+    // Version 0.1.0 has no reports.
+    if (error instanceof NoSuchProcessError) return undefined;
+    throw error;
+  }
 }
 
 /** Returns how long `node` waits for another node's report. */

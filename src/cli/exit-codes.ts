@@ -4,6 +4,7 @@ import {
   IndeterminateError,
   InvalidArgumentError,
   LeaseLostError,
+  messageOf,
   NameTakenError,
   NodeDownError,
   NoLeasesError,
@@ -11,6 +12,7 @@ import {
   NoSuchNameError,
   NoSuchProcessError,
   NotHostedError,
+  RollcallError,
   TimeoutError,
   UnauthorizedError,
 } from "../kernel/errors.ts";
@@ -20,7 +22,7 @@ export const EXIT = {
   ok: 0,
   failed: 1,
   usage: 2,
-  /** No process holds the name, or the group is empty. */
+  /** No process holds the name, the group is empty, or the service has no instance. */
   noTarget: 3,
   /** The bus, a majority of the lease servers, or the called process did not respond. */
   unreachable: 4,
@@ -58,6 +60,12 @@ export function exitCodeOf(error: unknown): number {
   if (error instanceof CommandError) return error.exitCode;
   const found = EXIT_CODE_BY_ERROR.find(([, classes]) => classes.some((oneOf) => error instanceof oneOf));
   return found?.[0] ?? EXIT.failed;
+}
+
+/** Returns an error's message. For a failed call it adds the outcome, which tells whether a retry is safe. */
+export function describeError(error: unknown): string {
+  const outcome = error instanceof RollcallError ? error.outcome : undefined;
+  return messageOf(error) + (outcome === undefined ? "" : ` (outcome: ${outcome})`);
 }
 
 export function exitCodeOfSignal(signal: NodeJS.Signals): number {

@@ -29,7 +29,7 @@ export async function readMessage(argument: string | undefined): Promise<unknown
  *
  * @throws CommandError if parsing the JSON would lose data
  */
-function parseMessage(text: string): unknown {
+export function parseMessage(text: string): unknown {
   try {
     return readJson(withoutBom(text), "message");
   } catch (error) {

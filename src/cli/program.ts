@@ -2,7 +2,6 @@ import { readFileSync } from "node:fs";
 import { inspect } from "node:util";
 import { Command, CommanderError } from "commander";
 import { describeValue } from "../kernel/describe.ts";
-import { messageOf } from "../kernel/errors.ts";
 import { readVariable } from "../kernel/variables.ts";
 import { type AddCommand, withClusterFlags } from "./command.ts";
 import { addCall } from "./commands/call.ts";
@@ -18,11 +17,12 @@ import { addPublish } from "./commands/publish.ts";
 import { addRegister } from "./commands/register.ts";
 import { addSend } from "./commands/send.ts";
 import { addServe } from "./commands/serve.ts";
+import { addServices } from "./commands/services.ts";
 import { addStates } from "./commands/states.ts";
 import { addTop } from "./commands/top.ts";
 import { addWatch } from "./commands/watch.ts";
 import { addWhereis } from "./commands/whereis.ts";
-import { CommandError, EXIT, exitCodeOf } from "./exit-codes.ts";
+import { CommandError, describeError, EXIT, exitCodeOf } from "./exit-codes.ts";
 import { escapeText } from "./format-values.ts";
 
 /** All commands, in the order in which the help lists them. This is the only place where a new command must be added. */
@@ -31,6 +31,7 @@ const COMMANDS: readonly AddCommand[] = [
   addNodes,
   addNames,
   addGroups,
+  addServices,
   addObjects,
   addStates,
   addWhereis,
@@ -51,7 +52,7 @@ A MESSAGE is JSON or plain text. Without one, the command reads it from standard
 the cluster as a node of its own, and leaves when it is done.
 
 Environment: ROLLCALL_CLUSTER, ROLLCALL_SECRET, NATS_URL, NATS_CREDS, REDIS_URLS, ROLLCALL_LEASES, LOG_LEVEL and
-more: docs/cli.md. Exit codes: 0 success, 1 failure, 2 wrong arguments, 3 no holder or no members, 4 no answer,
+more: docs/cli.md. Exit codes: 0 success, 1 failure, 2 wrong arguments, 3 no holder, member or instance, 4 no answer,
 5 the name is taken or was lost, 128 + signal.`;
 
 /** @param args the words of the command line, which errors must not repeat */
@@ -84,7 +85,7 @@ export async function run(args: readonly string[]): Promise<number> {
     if (error instanceof CommanderError) return error.exitCode === 0 ? EXIT.ok : EXIT.usage;
     // `main` prints a readable message for a missing package.
     if ((error as NodeJS.ErrnoException).code === "ERR_MODULE_NOT_FOUND") throw error;
-    process.stderr.write(`rollcall: ${escapeText(messageOf(error))}\n`);
+    process.stderr.write(`rollcall: ${escapeText(describeError(error))}\n`);
     if (readVariable(process.env, "LOG_LEVEL") === "debug" && error instanceof Error)
       process.stderr.write(`${inspect(error, { depth: 5 }).split("\n").map(escapeText).join("\n")}\n`);
     return exitCodeOf(error);

@@ -3,9 +3,13 @@ import type { Pid } from "./ids.ts";
 /** Registered symbols, because an add-on may come from another copy of this package than its node. */
 const INTERNAL = Symbol.for("rollcall.internal");
 const FILTER = Symbol.for("rollcall.filter");
+const ONE_WAY = Symbol.for("rollcall.oneWay");
 
 /** Each channel server joins the group of this prefix and its name, so that HTTP services know which topics belong to channels. */
 export const CHANNELS_GROUP_PREFIX = "rollcall.channels:";
+
+/** The instances of a service join the group of this prefix and its name. */
+export const SERVICE_GROUP_PREFIX = "services:";
 
 /**
  * Scope of the names that record who owns each object shard. Exempt from `limits.tableBytes`: they are few, and shards must be
@@ -26,6 +30,15 @@ export function asInternal<const O extends object>(options: O): O {
 
 export function isInternal(options: unknown): boolean {
   return typeof options === "object" && options !== null && INTERNAL in options;
+}
+
+/** Marks the options of a call to a service as those of a one-way message. The call resolves when the method has started. */
+export function asOneWay<const O extends object>(options: O): O {
+  return { ...options, [ONE_WAY]: true };
+}
+
+export function isOneWay(options: object | undefined): boolean {
+  return options !== undefined && ONE_WAY in options;
 }
 
 /**

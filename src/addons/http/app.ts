@@ -15,6 +15,7 @@ import { addClusterRoutes } from "./routes/cluster.ts";
 import { addHealthRoutes } from "./routes/health.ts";
 import { addObjectRoutes } from "./routes/objects.ts";
 import { addPage } from "./routes/page.ts";
+import { addServiceRoutes } from "./routes/services.ts";
 import { addSessionRoutes } from "./routes/sessions.ts";
 import { addStateRoutes, isStateImport } from "./routes/states.ts";
 import { addStreamRoutes } from "./routes/streams.ts";
@@ -64,6 +65,7 @@ export function createApp(
   addHealthRoutes(app, parts, metrics);
   addSessionRoutes(app, parts);
   addClusterRoutes(app, parts);
+  addServiceRoutes(app, parts);
   addObjectRoutes(app, parts);
   addStateRoutes(app, parts);
   addStreamRoutes(app, parts);
@@ -166,7 +168,7 @@ function addOpenApiDocument(app: OpenAPIHono<ServiceEnv>): void {
   app.openAPIRegistry.registerComponent("securitySchemes", "bearer", {
     type: "http",
     scheme: "bearer",
-    description: "Needed if the service has tokens (read, write or admin)",
+    description: "Needed if the server has tokens (read, write or admin)",
   });
   app.doc31("/openapi.json", {
     openapi: "3.1.0",

@@ -38,7 +38,7 @@ export function createMetrics(
   addLeases(parts, gauge, counter);
   addObjects(parts, gauge, counter);
   addCallMetrics(registry, () => parts.node.stats());
-  addService(parts, webSockets, gauge, counter);
+  addHttp(parts, webSockets, gauge, counter);
   return registry;
 }
 
@@ -241,7 +241,7 @@ function addObjects({ node }: ServiceParts, gauge: AddMetric, counter: AddMetric
   );
 }
 
-function addService(parts: ServiceParts, webSockets: WebSockets, gauge: AddMetric, counter: AddMetric): void {
+function addHttp(parts: ServiceParts, webSockets: WebSockets, gauge: AddMetric, counter: AddMetric): void {
   const { counts, operations, sessions, tableFeeds } = parts;
   gauge("http_sessions", "Open sessions", () => sessions.size);
   counter("http_sessions_opened", "Sessions opened", () => sessions.opened);

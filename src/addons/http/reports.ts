@@ -1,14 +1,10 @@
 import { z } from "@hono/zod-openapi";
-import type { NodeLoad, ReportRequest } from "../../api/inside.ts";
-import { askNode, groupOf, hostMetaOf } from "../../api/inside.ts";
+import { askNode, type NodeLoad } from "../../api/inside.ts";
 import type { ClusterNode } from "../../index.ts";
-import { NoSuchProcessError } from "../../kernel/errors.ts";
-import { compareText, type NodeId } from "../../kernel/ids.ts";
-import { LATENCY_BUCKETS_MS } from "../../kernel/telemetry.ts";
-import { isText } from "../../kernel/text.ts";
+import type { NodeId } from "../../kernel/ids.ts";
 import { ServiceError } from "./problem.ts";
 
-/* Collects other nodes' reports on their load and on their objects' calls. */
+/* Other nodes' reports on their load, and on the calls of their objects and services. */
 
 const count = (description: string) => z.number().openapi({ description });
 const usage = (description: string) =>
@@ -42,43 +38,57 @@ const latency = z.object({
     description: "99 % took at most this long. null: nothing was measured, or more than `maxBucketMs`",
   }),
 });
-const nodeIds = (description: string) => z.array(z.string()).openapi({ description });
+const strings = (description: string) => z.array(z.string()).readonly().openapi({ description });
+const methodCalls = z.object({
+  method: z.string(),
+  calls: z.number(),
+  errors: z.number(),
+  failures: z.record(z.string(), z.number()).openapi({ description: "The errors, by code" }),
+  ...latency.shape,
+});
+const slowestFirst = <M extends z.ZodType>(method: M) =>
+  z.array(method).readonly().openapi({ description: "The highest mean latency first" });
+const coverage = {
+  maxBucketMs: count("The highest latency that percentiles can show"),
+  counted: strings("The nodes whose calls are counted, each since its start"),
+  unavailable: strings("Nodes of an earlier version, which count no calls"),
+  silent: strings("Nodes that did not answer"),
+};
 
 export const typeCalls = z.object({
   type: z.string(),
-  methods: z
-    .array(
-      z.object({
-        method: z.string(),
-        calls: z.number(),
-        errors: z.number(),
-        failures: z.record(z.string(), z.number()).openapi({ description: "The errors, by code" }),
-        ...latency.shape,
-      }),
-    )
-    .openapi({ description: "The highest mean latency first" }),
+  methods: slowestFirst(methodCalls),
   queueWait: latency,
   saveLatency: latency,
   refusals: z.record(z.string(), z.number()).openapi({ description: "Calls that were refused, by limit" }),
-  maxBucketMs: count("The highest latency that percentiles can show"),
-  counted: nodeIds("The hosts whose calls are counted, each since its start"),
-  unavailable: nodeIds("Hosts of an earlier version, which count no calls"),
-  silent: nodeIds("Hosts that did not answer"),
+  ...coverage,
 });
 
-const histogram = z.object({ count: z.number(), sumMs: z.number(), buckets: z.array(z.number()) });
-const counters = z.record(z.string(), z.number());
-const hostCalls = z
+export const serviceView = z
   .object({
-    methods: z.record(z.string(), z.object({ calls: z.number(), failures: counters, latency: histogram })),
-    queueWait: histogram,
-    saveLatency: histogram,
-    refusals: counters,
+    service: z.string().openapi({ example: "pricing" }),
+    instances: z
+      .array(
+        z.object({
+          node: z.string(),
+          concurrency: count("How many methods the instance runs at once"),
+          calls: strings("Its methods that may have side effects"),
+          reads: strings("Its methods that are safe to repeat"),
+          streams: strings("Its streams, which cannot be read over HTTP"),
+        }),
+      )
+      .readonly(),
+    running: count("The methods and streams that run now"),
+    busy: count("Calls that found an instance full. They waited, or went to another one"),
+    methods: slowestFirst(
+      methodCalls.extend({
+        kind: z.enum(["call", "read", "stream"]),
+        instances: count("How many instances have this method"),
+      }),
+    ),
+    ...coverage,
   })
-  .nullable();
-
-type Histogram = z.output<typeof histogram>;
-type HostCalls = NonNullable<z.output<typeof hostCalls>>;
+  .openapi("Service");
 
 /**
  * Asks a node for its load. `load` is null if the node's version cannot report it.
@@ -93,82 +103,5 @@ export async function loadOfNode(
   const id = node.nodes().find(({ id, name }) => id === target || name === target)?.id;
   if (id === undefined)
     throw new ServiceError("NOT_FOUND", `No live node has the name or id ${JSON.stringify(target)}.`);
-  return { node: id, load: nodeLoad.safeParse(await ask(node, id, { kind: "load" })).data ?? null };
-}
-
-/** Sums the calls of an object type over all its hosts. @throws ServiceError if no node hosts the type */
-export async function callsOfType(node: ClusterNode, type: string): Promise<z.output<typeof typeCalls>> {
-  const group = groupOf(type);
-  const members = isText(group) ? node.groups.members(group) : [];
-  const hosts = [...new Set(members.filter(hostMetaOf).map((member) => member.node))].sort(compareText);
-  if (hosts.length === 0)
-    throw new ServiceError("NOT_FOUND", `No node hosts objects of type ${JSON.stringify(type)}.`);
-  const replies = await Promise.allSettled(hosts.map((host) => ask(node, host, { kind: "calls", type })));
-  const nodes = { counted: [] as NodeId[], unavailable: [] as NodeId[], silent: [] as NodeId[] };
-  const reports: HostCalls[] = [];
-  for (const [index, host] of hosts.entries()) {
-    const reply = replies[index];
-    const parsed = reply?.status === "fulfilled" ? hostCalls.safeParse(reply.value) : undefined;
-    nodes[parsed === undefined ? "silent" : parsed.success ? "counted" : "unavailable"].push(host);
-    if (parsed?.data) reports.push(parsed.data);
-  }
-  return {
-    type,
-    methods: sumMethods(reports),
-    queueWait: summarize(reports.map(({ queueWait }) => queueWait)),
-    saveLatency: summarize(reports.map(({ saveLatency }) => saveLatency)),
-    refusals: sumCounters(reports.map(({ refusals }) => refusals)),
-    maxBucketMs: Math.max(...LATENCY_BUCKETS_MS),
-    ...nodes,
-  };
-}
-
-/** Resolves with undefined if the node's version does not know the request. */
-async function ask(node: ClusterNode, target: NodeId, request: ReportRequest): Promise<unknown> {
-  try {
-    return await askNode(node, target, request);
-  } catch (error) {
-    if (error instanceof NoSuchProcessError) return undefined;
-    throw error;
-  }
-}
-
-function sumMethods(reports: readonly HostCalls[]): z.output<typeof typeCalls>["methods"] {
-  const byName = new Map<string, HostCalls["methods"][string][]>();
-  for (const { methods } of reports)
-    for (const [name, stats] of Object.entries(methods))
-      byName.set(name, [...(byName.get(name) ?? []), stats]);
-  return Array.from(byName, ([method, perHost]) => {
-    const failures = sumCounters(perHost.map((stats) => stats.failures));
-    return {
-      method,
-      calls: sum(perHost.map(({ calls }) => calls)),
-      errors: sum(Object.values(failures)),
-      failures,
-      ...summarize(perHost.map((stats) => stats.latency)),
-    };
-  }).sort((a, b) => (b.meanMs ?? -1) - (a.meanMs ?? -1) || compareText(a.method, b.method));
-}
-
-/** Merges histograms. Percentiles cannot be averaged, so they come from the merged buckets. */
-function summarize(histograms: readonly Histogram[]): z.output<typeof latency> {
-  const total = sum(histograms.map(({ count }) => count));
-  if (total === 0) return { meanMs: null, p99Ms: null };
-  let seen = 0;
-  const p99Ms = LATENCY_BUCKETS_MS.find((_, index) => {
-    seen += sum(histograms.map(({ buckets }) => buckets[index] ?? 0));
-    return seen * 100 >= total * 99;
-  });
-  return { meanMs: sum(histograms.map(({ sumMs }) => sumMs)) / total, p99Ms: p99Ms ?? null };
-}
-
-function sumCounters(records: readonly Readonly<Record<string, number>>[]): Record<string, number> {
-  const sums = new Map<string, number>();
-  for (const record of records)
-    for (const [name, value] of Object.entries(record)) sums.set(name, (sums.get(name) ?? 0) + value);
-  return Object.fromEntries(sums);
-}
-
-function sum(values: readonly number[]): number {
-  return values.reduce((total, value) => total + value, 0);
+  return { node: id, load: nodeLoad.safeParse(await askNode(node, id, { kind: "load" })).data ?? null };
 }

@@ -13,7 +13,7 @@ export function describeIssue({ issues: [issue] }: Pick<z.ZodError, "issues">): 
 export const nameSchema = z.string().min(1).openapi({ example: "chat/room-7" });
 export const scopeSchema = z.string().min(1).openapi({
   example: "default",
-  description: "A scope that the service was started with. Default: `default`",
+  description: "A scope that the server was started with. Default: `default`",
 });
 const anyJson = z.unknown().openapi({ description: "Any JSON", example: { text: "hello" } });
 /** Any JSON value, but required. */
@@ -99,6 +99,12 @@ export const keySchema = z.union([z.string(), z.array(z.string()).readonly()]).o
 const object = z
   .strictObject({ object: z.string().openapi({ example: "list" }), key: keySchema })
   .openapi({ description: "An object. The message is { call, args?, id? }" });
+const service = z
+  .strictObject({
+    service: z.string().openapi({ example: "pricing" }),
+    key: z.string().optional().openapi({ description: "Calls with the same key go to the same instance" }),
+  })
+  .openapi({ description: "A service. The message is { call, args? }, and must not name a stream" });
 
 /** The recipient of a message, in exactly one of these forms. */
 const address = z
@@ -107,6 +113,7 @@ const address = z
     z.strictObject({ name: nameSchema, scope: scopeSchema.optional() }),
     z.strictObject({ strictName: nameSchema, scope: scopeSchema.optional() }),
     object,
+    service,
   ])
   .openapi({ example: { name: "prices" } });
 
@@ -272,7 +279,7 @@ export const problemView = z
     }),
     outcome: z.enum(["none", "unsaved", "unknown"]).optional().openapi({
       description:
-        "The outcome of a call to an object. none: it has not begun. unsaved: the state is as before. unknown: the state may have changed",
+        "The outcome of a failed call. none: it has not begun. unsaved: the object's state is as before. unknown: it may have had an effect",
     }),
   })
   .openapi("Problem");

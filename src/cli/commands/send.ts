@@ -1,35 +1,52 @@
+import { MAX_TIMER_MS } from "../../kernel/clock.ts";
+import { asOneWay } from "../../kernel/internal.ts";
 import {
   type AddCommand,
   addExamples,
   type CommonFlags,
   flagsOf,
+  integerParser,
   runInCluster,
   withCommonFlags,
 } from "../command.ts";
 import { EXIT } from "../exit-codes.ts";
-import { readMessage } from "../message.ts";
-import { OBJECT_FLAG, objectAddress, objectMessage } from "../object-address.ts";
+import {
+  callMethod,
+  isForMethod,
+  type MethodFlags,
+  readMessageFor,
+  withMethodFlags,
+} from "../method-call.ts";
 
-interface Flags extends CommonFlags {
-  readonly object?: string;
+interface Flags extends CommonFlags, MethodFlags {
   readonly strict?: boolean;
+  readonly timeoutMs?: number;
 }
 
 export const addSend: AddCommand = (program, done) => {
   const command = withCommonFlags(program.command("send"))
-    .description("send a message to the holder of a name (exit code 3 if there is none)")
+    .description(
+      "send a message to the holder of a name, a service or an object (exit code 3 if there is none)",
+    )
     .argument("<name>")
     .argument("[message]", "JSON or plain text (default: read from standard input)")
-    .option("--strict", "send it to the holder of a strict name")
-    .option(...OBJECT_FLAG)
-    .action(async (name: string, argument?: string) => {
-      const message = await readMessage(argument);
+    .option("--strict", "send it to the holder of a strict name");
+  withMethodFlags(command)
+    .option(
+      "--timeout-ms <ms>",
+      "how long to wait for a service or an object (default: 5000)",
+      integerParser("--timeout-ms", 1, MAX_TIMER_MS),
+    )
+    .action(async (name: string, argument: string | undefined, args: readonly string[]) => {
       const flags = flagsOf<Flags>(command);
-      const { object, strict = false } = flags;
+      const message = await readMessageFor(flags, argument, args);
+      const { strict = false, timeoutMs } = flags;
       const work = runInCluster(flags, { needsLeases: strict }, async ({ node, output, scope, signal }) => {
-        if (object !== undefined) {
-          // Wait for the reply: an object skips calls whose caller is gone, and this node is about to leave.
-          await node.call(objectAddress(node, object, name), objectMessage(message), { signal });
+        if (isForMethod(flags)) {
+          // This node is about to leave. An object skips calls whose caller is gone, so wait for its reply. A service's method
+          // only has to start.
+          const options = { timeoutMs, signal };
+          await callMethod(node, flags, name, message, flags.service === true ? asOneWay(options) : options);
           return EXIT.ok;
         }
         const holder = strict ? await scope.strictNames.lookup(name, { signal }) : scope.names.whereis(name);
@@ -45,6 +62,7 @@ export const addSend: AddCommand = (program, done) => {
     });
   addExamples(command, [
     `send printer '{"print":"hello"}'`,
+    "send thumbnails resize photo.jpg --service",
     `send home '{"call":"add","args":["milk"]}' --object list`,
   ]);
 };

@@ -12,7 +12,7 @@ const DEADLINE_MS = 25_000;
 
 export const addServe: AddCommand = (program, done) => {
   const command = withClusterFlags(program.command("serve"))
-    .description("run a node with an HTTP and WebSocket service and a live page")
+    .description("run a node with the HTTP API, its WebSockets and its live page")
     .option(
       "--host <address>",
       "the address to listen on (other machines can connect only with ROLLCALL_TOKEN)",
@@ -29,8 +29,8 @@ export const addServe: AddCommand = (program, done) => {
       "a second port with only /livez, /readyz and /metrics, without tokens (default: ROLLCALL_PROBE_PORT, or none)",
     )
     .option("--probe-host <address>", "the address of that port (default: ROLLCALL_PROBE_HOST, or --host)")
-    .option("--allow-host <name...>", "host names that clients may use for the service")
-    .option("--allow-origin <origin...>", "origins of web pages that may use the service")
+    .option("--allow-host <name...>", "host names that clients may use for the HTTP API")
+    .option("--allow-origin <origin...>", "origins of web pages that may use the HTTP API")
     .option("--scopes <name...>", "scopes that clients may use, besides `default`")
     .option(
       "--keep-alive-ms <ms>",

@@ -1,6 +1,8 @@
-import type { ObjectHostView, ObjectTypeView } from "../../api/inside.ts";
+import type { ObjectTypeView } from "../../api/inside.ts";
 import { nameOfNode } from "../../kernel/ids.ts";
 import { type Finding, fail, warn } from "./finding.ts";
+
+type HostView = ObjectTypeView["hosts"][number];
 
 /** After this many consecutive failed starts, an object is not expected to recover by itself. */
 const MAX_FAILED_STARTS = 3;
@@ -39,7 +41,7 @@ export function checkObjects(types: readonly ObjectTypeView[], ttlMs: number): r
 }
 
 /** Reports each kind of failure once, because all hosts of a type share its store. */
-function checkStore(type: string, hosts: readonly ObjectHostView[]): readonly Finding[] {
+function checkStore(type: string, hosts: readonly HostView[]): readonly Finding[] {
   return (["check", "load", "save"] as const).flatMap((request) => {
     const affected = hosts.filter(({ storeFailure }) => storeFailure?.request === request);
     const reason = affected[0]?.storeFailure?.reason;
@@ -59,11 +61,7 @@ function checkStore(type: string, hosts: readonly ObjectHostView[]): readonly Fi
   });
 }
 
-function checkAwaited(
-  type: string,
-  { awaited, node }: ObjectHostView,
-  longestMs: number,
-): readonly Finding[] {
+function checkAwaited(type: string, { awaited, node }: HostView, longestMs: number): readonly Finding[] {
   if (awaited.forMs <= longestMs) return [];
   return [
     fail(
@@ -74,7 +72,7 @@ function checkAwaited(
   ];
 }
 
-function checkStarts(type: string, { failing, storeFailure }: ObjectHostView): readonly Finding[] {
+function checkStarts(type: string, { failing, storeFailure }: HostView): readonly Finding[] {
   return failing.flatMap(({ byStore, key, reason, times }) => {
     if (times < MAX_FAILED_STARTS) return [];
     const object = `object ${JSON.stringify(key)} of type ${type}`;

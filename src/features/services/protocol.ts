@@ -1,4 +1,5 @@
 import { isPid, isPrivatePid, type Pid } from "../../kernel/ids.ts";
+import { SERVICE_GROUP_PREFIX } from "../../kernel/internal.ts";
 import { MalformedError } from "../../kernel/malformed.ts";
 import { plainView } from "../../kernel/msgpack.ts";
 import { MAX_NAME_BYTES } from "../../kernel/text.ts";
@@ -7,16 +8,14 @@ import { Envelope, Value } from "../../kernel/value.ts";
 import type { ByteLimit } from "../../kernel/value-walk.ts";
 import { copyArguments } from "../methods/arguments.ts";
 
-const GROUP_PREFIX = "services:";
-
 /** Returns the group that the instances of a service join. */
 export function groupOf(service: string): string {
-  return GROUP_PREFIX + service;
+  return SERVICE_GROUP_PREFIX + service;
 }
 
 /** The inverse of `groupOf`. Undefined for any other group. */
 export function serviceOfGroup(group: string): string | undefined {
-  return group.startsWith(GROUP_PREFIX) ? group.slice(GROUP_PREFIX.length) : undefined;
+  return group.startsWith(SERVICE_GROUP_PREFIX) ? group.slice(SERVICE_GROUP_PREFIX.length) : undefined;
 }
 
 export const METHOD_KINDS = ["calls", "reads", "streams"] as const;

@@ -3,6 +3,7 @@ import { MAX_TIMER_MS, monotonicNow } from "../../kernel/clock.ts";
 import { InvalidArgumentError } from "../../kernel/errors.ts";
 import { exposeGauges, sumOf } from "../../kernel/gauges.ts";
 import { getOrCreate } from "../../kernel/get-or-create.ts";
+import { isOneWay } from "../../kernel/internal.ts";
 import { checkKeys, checkWholeNumber } from "../../kernel/options.ts";
 import { printAs } from "../../kernel/print.ts";
 import { quote } from "../../kernel/quote.ts";
@@ -129,7 +130,8 @@ export class Services implements ContextHost {
 
   /** @throws InvalidArgumentError */
   call(to: ServiceAddress, message: unknown, options: CallOptions | undefined): Promise<unknown> {
-    return this.#client.call(this.#invocationOf(to, message, options));
+    const invocation = this.#invocationOf(to, message, options);
+    return isOneWay(options) ? this.#client.sendAndWait(invocation) : this.#client.call(invocation);
   }
 
   /** @throws InvalidArgumentError, LimitExceededError */

@@ -110,7 +110,7 @@ test("the `call` command prints the reply of a name's holder, or why the call fa
   expect((await here("call", "echo", "text of mine")).stdout).toBe('{"got":"text of mine"}\n');
   const failed = await here("call", "echo", "fail");
   expect(failed).toMatchObject({ code: 1, stdout: "" });
-  expect(failed.stderr).toMatch(/^rollcall: .*no\\u000away\n$/);
+  expect(failed.stderr).toMatch(/^rollcall: .*no\\u000away \(outcome: unknown\)\n$/);
   expect((await here("call", "nobody", "x")).code).toBe(3);
   echo.exit();
   const silent = shop.node.spawn(() => new Promise(() => undefined));

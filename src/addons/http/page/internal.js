@@ -1,8 +1,8 @@
 /* Recognizes what the page hides by default. The names are the only marks that the tables have. */
 
-/** The groups of object hosts, singleton candidates, Socket.IO and channel servers, topics and presence. */
+/** The groups of service instances, object hosts, singleton candidates, Socket.IO and channel servers, topics and presence. */
 const INTERNAL_GROUP =
-  /^(?:objects-missed$|(?:objects|singleton|socket\.io|rollcall\.channels):|(?:pubsub|presence):[\w-]{1,64}:)/;
+  /^(?:objects-missed$|(?:services|objects|singleton|socket\.io|rollcall\.channels):|(?:pubsub|presence):[\w-]{1,64}:)/;
 const SINGLETON_PREFIX = "singleton:";
 const ONE_OFF_PREFIX = "rollcall-cli-";
 

@@ -34,7 +34,7 @@ let areListsDirty = true;
 let isListTimerSet = false;
 let listsDrawnAtMs = 0;
 /** @type {import("./running.js").Running} */
-let running = { types: [], singletons: [] };
+let running = { services: [], types: [], singletons: [] };
 
 const search = /** @type {HTMLInputElement} */ (element("search"));
 const nameKind = /** @type {HTMLSelectElement} */ (element("name-kind"));
@@ -67,7 +67,7 @@ const live = new LiveStream({
   },
   onStatus(newStatus) {
     if (newStatus.kind === "refused" && newStatus.status === 401)
-      access.promptForToken(`The service says: ${newStatus.why}`);
+      access.promptForToken(`The server says: ${newStatus.why}`);
     status = newStatus;
     statusAtMs = Date.now();
     void pollRunning();

@@ -2,12 +2,12 @@ import { getJson } from "./api.js";
 import { containsText } from "./directory.js";
 import { createElement, element, reconcile, setBadge, setParts, setText } from "./dom.js";
 import { formatList, pluralize, userText } from "./format.js";
+import { showServiceCalls, showTypeCalls } from "./method-calls.js";
 import { OpenRows, partsOfRow } from "./open-rows.js";
 import { nodeName } from "./safe-text.js";
-import { showCalls } from "./type-calls.js";
 import { showStates } from "./type-states.js";
 
-/* Displays the cluster's objects and singletons. They are polled, because the service has to query other nodes for them. */
+/* Displays the cluster's services, objects and singletons. They are polled, because the server has to query other nodes for them. */
 
 /**
  * @typedef {import("./format.js").Part} Part
@@ -16,20 +16,24 @@ import { showStates } from "./type-states.js";
  * @typedef {{ type: string, strict: boolean, stored: boolean, free: number, hosts: HostRow[], missedBy: string[] }} TypeRow
  * @typedef {{ name: string, strict: boolean, running: string[], standingBy: string[],
  *   failures: { node: string, reason: string }[] }} SingletonRow
- * @typedef {{ types: TypeRow[], singletons: SingletonRow[] }} Running
+ * @typedef {{ service: string, instances: { node: string, concurrency: number }[], running: number, silent: string[] }} ServiceRow
+ * @typedef {"service" | "object" | "singleton"} Kind
+ * @typedef {{ services: ServiceRow[], types: TypeRow[], singletons: SingletonRow[] }} Running
  */
 
 const MAX_ROWS = 100;
 
+const openServices = new OpenRows();
 const openTypes = new OpenRows();
 
 /** @returns {Promise<Running | undefined>} undefined on failure. Never rejects */
 export async function fetchRunning() {
   try {
-    const [types, singletons] = await Promise.all([getJson("v1/objects"), getJson("v1/singletons")]);
-    return { types: types.items, singletons: singletons.items };
+    const lists = await Promise.all(["v1/services", "v1/objects", "v1/singletons"].map(getJson));
+    const [services, types, singletons] = lists.map(({ items }) => items);
+    return { services, types, singletons };
   } catch {
-    // The page already shows elsewhere that the service is unreachable or needs a token.
+    // The page already shows elsewhere that the server is unreachable or needs a token.
     return undefined;
   }
 }
@@ -38,8 +42,9 @@ export async function fetchRunning() {
  * @param {Running} running
  * @param {string} text the search
  */
-export function drawRunning({ singletons, types }, text) {
+export function drawRunning({ services, singletons, types }, text) {
   const needle = text.toLowerCase();
+  drawRows("service", services, needle, ({ service }) => service, describeService);
   drawRows("object", types, needle, ({ type }) => type, describeType);
   drawRows("singleton", singletons, needle, ({ name }) => name, describeSingleton);
 }
@@ -58,12 +63,12 @@ export function countObjects(types) {
 }
 
 /**
- * @template {{ strict: boolean }} T
- * @param {"object" | "singleton"} kind
+ * @template T
+ * @param {Kind} kind
  * @param {T[]} rows
  * @param {string} needle in lower case
  * @param {(row: T) => string} nameOf
- * @param {(row: T) => { summary: Part[], errors: Part[] }} describe
+ * @param {(row: T) => { strict?: boolean, summary: Part[], errors: Part[] }} describe
  */
 function drawRows(kind, rows, needle, nameOf, describe) {
   const matches = rows.filter((row) => containsText(nameOf(row), needle));
@@ -74,9 +79,9 @@ function drawRows(kind, rows, needle, nameOf, describe) {
     nameOf,
     (row) => createRow(kind, nameOf(row)),
     (/** @type {HTMLElement} */ item, row) => {
-      const [, badge, where, fault] = kind === "object" ? partsOfRow(item).heading : item.children;
-      const { errors, summary } = describe(row);
-      if (badge instanceof HTMLElement) setBadge(badge, row.strict ? "CP" : "AP");
+      const [, badge, where, fault] = kind === "singleton" ? item.children : partsOfRow(item).heading;
+      const { errors, strict, summary } = describe(row);
+      if (badge instanceof HTMLElement && strict !== undefined) setBadge(badge, strict ? "CP" : "AP");
       if (where !== undefined) setParts(where, summary);
       if (fault !== undefined) setParts(fault, errors);
     },
@@ -89,16 +94,17 @@ function drawRows(kind, rows, needle, nameOf, describe) {
 }
 
 /**
- * @param {"object" | "singleton"} kind
+ * @param {Kind} kind
  * @param {string} name
  */
 function createRow(kind, name) {
   const label = createElement("b");
   setParts(label, [userText(name)]);
   const heading = [label, createElement("span"), createElement("small"), createElement("small", "fault")];
+  if (kind === "service") return openServices.create(name, heading, (body) => showServiceCalls(body, name));
   if (kind === "object")
     return openTypes.create(name, heading, (body) => {
-      showCalls(body, name);
+      showTypeCalls(body, name);
       showStates(body, name);
     });
   const item = createElement("li");
@@ -106,8 +112,23 @@ function createRow(kind, name) {
   return item;
 }
 
+/** @param {ServiceRow} service */
+function describeService({ instances, running, silent }) {
+  const nodes = [...new Set(instances.map(({ node }) => nodeName(node)))];
+  const concurrency = instances.reduce((sum, instance) => sum + instance.concurrency, 0);
+  const summary = [
+    `${pluralize(instances.length, "instance")} on `,
+    ...formatList(nodes),
+    ` · running ${running.toLocaleString("en")} of at most ${concurrency.toLocaleString("en")}`,
+  ];
+  return {
+    summary,
+    errors: silent.length === 0 ? [] : ["No answer from ", ...formatList(silent.map(nodeName)), "."],
+  };
+}
+
 /** @param {TypeRow} type */
-function describeType({ hosts, missedBy, stored }) {
+function describeType({ hosts, missedBy, stored, strict }) {
   const summary = hosts.flatMap(({ active, node, ready, shards }) => [
     userText(nodeName(node)),
     active === null ? " does not answer" : ` ${pluralize(active, "object")}, ${pluralize(shards, "shard")}`,
@@ -126,11 +147,15 @@ function describeType({ hosts, missedBy, stored }) {
   );
   if (hosts.length === 0)
     errors.push("No node hosts it. Called by ", ...formatList(missedBy.map(nodeName)), ".");
-  return { summary: hosts.length === 0 ? [] : [...summary, stored ? "with a store" : "in memory"], errors };
+  return {
+    strict,
+    summary: hosts.length === 0 ? [] : [...summary, stored ? "with a store" : "in memory"],
+    errors,
+  };
 }
 
 /** @param {SingletonRow} singleton */
-function describeSingleton({ failures, running, standingBy }) {
+function describeSingleton({ failures, running, standingBy, strict }) {
   /** @type {Part[]} */
   const summary =
     running.length === 0 ? ["runs nowhere"] : ["runs on ", ...formatList(running.map(nodeName))];
@@ -141,5 +166,5 @@ function describeSingleton({ failures, running, standingBy }) {
     userText(reason),
     ". ",
   ]);
-  return { summary, errors };
+  return { strict, summary, errors };
 }

@@ -143,7 +143,8 @@ const send = endpoint({
   method: "post",
   path: "/v1/send",
   tag: "messages",
-  summary: "Send a message to one process, at most once. There is no error if the process does not exist",
+  summary:
+    "Send a message to a process, service or object, at most once. There is no error if it does not exist",
   request: { body: jsonBody(schemas.send) },
   status: 202,
   returns: "The message was sent",
@@ -154,7 +155,7 @@ const call = endpoint({
   method: "post",
   path: "/v1/call",
   tag: "messages",
-  summary: "Call a process and wait for its answer",
+  summary: "Call a process, service or object, and wait for its answer",
   request: { body: jsonBody(schemas.call) },
   status: 200,
   returns: "The answer",

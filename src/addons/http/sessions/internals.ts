@@ -4,6 +4,7 @@ import { isPid, isPrivatePid, type Pid } from "../../../kernel/ids.ts";
 import {
   CHANNELS_GROUP_PREFIX,
   type MessageFilter,
+  SERVICE_GROUP_PREFIX,
   SHARD_SCOPE,
   UNHOSTED_GROUP,
 } from "../../../kernel/internal.ts";
@@ -24,24 +25,30 @@ interface GroupKind {
   hasName(group: string): boolean;
   /** Recognizes Rollcall's members by their metadata. Nodes of 0.2.0 and earlier have no private pids. */
   isOwn(meta: unknown): boolean;
-  /** Recognizes incomplete metadata, for which those nodes would still ask the member for states. */
-  isTrusted?(meta: unknown): boolean;
+  /** Recognizes other metadata that clients may not use, such as that for which those nodes would ask the member for states. */
+  isReserved?(meta: unknown): boolean;
 }
 
 const GROUP_KINDS: readonly GroupKind[] = [
   {
     hasName: (group) => typeOfGroup(group) !== undefined,
     isOwn: (meta) => hostMetaOf({ meta }) !== undefined,
-    isTrusted: (meta) => looseFields<"stateVersion">(meta).stateVersion !== undefined,
+    isReserved: (meta) => looseFields<"stateVersion">(meta).stateVersion !== undefined,
   },
   {
     hasName: (group) => singletonOfGroup(group) !== undefined,
     isOwn: isCandidateStatus,
-    isTrusted: (meta) => looseFields<"hands">(meta).hands === true,
+    isReserved: (meta) => looseFields<"hands">(meta).hands === true,
   },
   {
     hasName: (group) => group.startsWith(SOCKET_IO_PREFIX),
     isOwn: (meta) => Boolean(looseFields<"isServer">(meta).isServer),
+  },
+  {
+    hasName: (group) => group.startsWith(SERVICE_GROUP_PREFIX),
+    // Every instance has a private pid.
+    isOwn: () => false,
+    isReserved: (meta) => isPid(looseFields<"control">(meta).control),
   },
   { hasName: (group) => group === UNHOSTED_GROUP, isOwn: Array.isArray },
   { hasName: (group) => group.startsWith(CHANNELS_GROUP_PREFIX), isOwn: () => false },
@@ -120,7 +127,7 @@ export class Internals {
   /** @throws ServiceError if a session with this metadata would pass for one of Rollcall's processes, which may join later */
   checkMeta(scope: string, group: string, meta: unknown): void {
     const kind = scope === "default" ? kindOf(group) : undefined;
-    if (kind?.isOwn(meta) || kind?.isTrusted?.(meta)) throw forbidden("metadata for the group", group);
+    if (kind?.isOwn(meta) || kind?.isReserved?.(meta)) throw forbidden("metadata for the group", group);
   }
 
   #isOwn(pid: Pid): boolean {

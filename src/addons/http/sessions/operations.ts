@@ -1,29 +1,43 @@
 import type { z } from "@hono/zod-openapi";
 import {
+  callsOfType,
+  instancesOf,
   keyOf,
   nameOfKey,
   type ObjectTypeView,
   objectTypesOf,
-  type SingletonView,
+  type ServiceView,
+  servicesOf,
   singletonsOf,
 } from "../../../api/inside.ts";
-import type { Address, ClusterNode, MonitorTarget, ObjectAddress, Scope } from "../../../index.ts";
+import type {
+  Address,
+  ClusterNode,
+  MonitorTarget,
+  ObjectAddress,
+  Scope,
+  ServiceAddress,
+} from "../../../index.ts";
 import type { Clock } from "../../../kernel/clock.ts";
-import { LimitExceededError, NoSuchNameError } from "../../../kernel/errors.ts";
+import { InvalidArgumentError, LimitExceededError, NoSuchNameError } from "../../../kernel/errors.ts";
 import type { Gauges } from "../../../kernel/gauges.ts";
 import type { NodeId, Pid } from "../../../kernel/ids.ts";
+import { looseFields } from "../../../kernel/unknown-fields.ts";
 import { holderJson, registrationJson } from "../feeds/tables.ts";
 import { toJson } from "../json.ts";
 import type { ServiceLimits } from "../limits.ts";
 import { ServiceError } from "../problem.ts";
-import { callsOfType, loadOfNode } from "../reports.ts";
+import { loadOfNode } from "../reports.ts";
 import type * as schemas from "../schemas.ts";
 import type { Internals } from "./internals.ts";
 import type { HttpSession } from "./session.ts";
 import type { Sessions } from "./sessions.ts";
 
-/** How long the list of object types is cached. */
+/** How long the lists of object types and services are cached. */
 const CACHE_MS = 1_000;
+
+/** The fields of the error for a call that was refused before it was sent. */
+const NOT_BEGUN = { outcome: "none" } as const;
 
 interface OperationsOptions {
   readonly node: ClusterNode;
@@ -47,7 +61,10 @@ type Target = z.output<typeof schemas.monitorTarget>;
 export class Operations {
   readonly #options: OperationsOptions;
   #waits = 0;
-  #cachedTypes: { readonly seen: Promise<readonly ObjectTypeView[]>; readonly atMs: number } | undefined;
+  /** Lists the object types. */
+  readonly objectTypes: () => Promise<readonly ObjectTypeView[]> = this.#cached(objectTypesOf);
+  /** Lists the services that have an instance. */
+  readonly services: () => Promise<readonly ServiceView[]> = this.#cached(servicesOf);
 
   constructor(options: OperationsOptions) {
     this.#options = options;
@@ -158,35 +175,35 @@ export class Operations {
   }
 
   send({ from, message, to }: Send): void {
-    this.#options.node.send(this.#address(to), message, this.#from(from));
+    this.#options.node.send(this.#address(to, message), message, this.#from(from));
   }
 
   async call({ from, message, timeoutMs, to }: Call, signal?: AbortSignal): Promise<unknown> {
     const { node } = this.#options;
-    const answer = await this.#withWaitLimit(() =>
-      node.call(this.#address(to), message, { timeoutMs, signal, ...this.#from(from) }),
+    const answer = await this.#withWaitLimit(
+      () => node.call(this.#address(to, message), message, { timeoutMs, signal, ...this.#from(from) }),
+      NOT_BEGUN,
     );
     return toJson(answer);
   }
 
-  /** Lists the object types. The result is cached briefly, because this queries the hosting nodes. */
-  objectTypes(): Promise<readonly ObjectTypeView[]> {
-    const { clock, node } = this.#options;
-    const { monotonicMs } = clock.now();
-    if (this.#cachedTypes === undefined || monotonicMs - this.#cachedTypes.atMs > CACHE_MS)
-      this.#cachedTypes = { seen: this.#withWaitLimit(() => objectTypesOf(node)), atMs: monotonicMs };
-    return this.#cachedTypes.seen;
+  async callsOfType(type: string) {
+    const calls = await this.#withWaitLimit(() => callsOfType(this.#options.node, type));
+    if (calls !== undefined) return calls;
+    throw new ServiceError("NOT_FOUND", `No node hosts objects of type ${JSON.stringify(type)}.`);
   }
 
-  callsOfType(type: string) {
-    return this.#withWaitLimit(() => callsOfType(this.#options.node, type));
+  async service(name: string): Promise<ServiceView> {
+    const [view] = await this.#withWaitLimit(() => servicesOf(this.#options.node, name));
+    if (view !== undefined) return view;
+    throw new ServiceError("NOT_FOUND", `No node serves ${JSON.stringify(name)}.`);
   }
 
   loadOfNode(target: string) {
     return this.#withWaitLimit(() => loadOfNode(this.#options.node, target));
   }
 
-  singletons(): readonly SingletonView[] {
+  singletons() {
     return singletonsOf(this.#options.node);
   }
 
@@ -245,15 +262,41 @@ export class Operations {
     return { from: sender.process };
   }
 
-  #address(to: Send["to"]): Address | ObjectAddress {
+  #address(to: Send["to"], message: unknown): Address | ObjectAddress | ServiceAddress {
     const { internals } = this.#options;
     if ("pid" in to) {
       internals.checkPid(to.pid);
       return to.pid as Pid;
     }
     if ("object" in to) internals.checkObjectType(to.object);
+    else if ("service" in to) this.#refuseStream(to.service, looseFields<"call">(message).call);
     else this.#usableScope(to.scope);
     return to;
+  }
+
+  /** The node refuses streams too, but it only logs that for a one-way message. */
+  #refuseStream(service: string, method: unknown): void {
+    if (typeof method !== "string") return;
+    const instances = instancesOf(this.#options.node, service);
+    if (instances.some(({ calls, reads }) => calls.includes(method) || reads.includes(method))) return;
+    if (!instances.some(({ streams }) => streams.includes(method))) return;
+    const detail = `${service}.${method}() is a stream. The HTTP API reaches only calls and reads.`;
+    throw Object.assign(
+      new InvalidArgumentError("message.call", method, "a call or read", detail),
+      NOT_BEGUN,
+    );
+  }
+
+  /** Caches a list briefly, because building it queries other nodes. */
+  #cached<T>(list: (node: ClusterNode) => Promise<T>): () => Promise<T> {
+    let last: { readonly seen: Promise<T>; readonly atMs: number } | undefined;
+    return () => {
+      const { clock, node } = this.#options;
+      const { monotonicMs } = clock.now();
+      if (last === undefined || monotonicMs - last.atMs > CACHE_MS)
+        last = { seen: this.#withWaitLimit(() => list(node)), atMs: monotonicMs };
+      return last.seen;
+    };
   }
 
   /** Returns a scope in which the client is about to register or call a name. */
@@ -278,10 +321,14 @@ export class Operations {
     return target;
   }
 
-  async #withWaitLimit<T>(ask: () => Promise<T>): Promise<T> {
+  /** @param refusal extra fields of the error if the limit is reached */
+  async #withWaitLimit<T>(ask: () => Promise<T>, refusal: object = {}): Promise<T> {
     const { waits } = this.#options.limits;
     if (this.#waits >= waits)
-      throw new LimitExceededError("waits", waits, "Too many requests are waiting for the cluster");
+      throw Object.assign(
+        new LimitExceededError("waits", waits, "Too many requests are waiting for the cluster"),
+        refusal,
+      );
     this.#waits += 1;
     try {
       return await ask();

@@ -93,12 +93,7 @@ export class ServiceClient {
     const deliver = async (): Promise<void> => {
       this.unsent += 1;
       try {
-        await this.#begin(
-          invocation,
-          { ...settingsOf(invocation, undefined), mayRepeat: false, isOneWay: true },
-          request,
-          span,
-        );
+        await this.#begin(invocation, oneWaySettingsOf(invocation), request, span);
         span?.end();
       } catch (error) {
         core.counts.messages.undelivered += 1;
@@ -110,6 +105,11 @@ export class ServiceClient {
       }
     };
     void deliver();
+  }
+
+  /** Sends a one-way message for a node that is about to leave. Resolves when an instance has started the method. */
+  async sendAndWait(invocation: Invocation): Promise<void> {
+    await this.#begin(invocation, oneWaySettingsOf(invocation), this.#encode(invocation, ONE_WAY), undefined);
   }
 
   /** @param takeOver resolves with a call that has turned out to be this stream */
@@ -252,6 +252,10 @@ export class ServiceClient {
 
 function nameOf({ method, service }: Invocation): string {
   return `${service}.${method}()`;
+}
+
+function oneWaySettingsOf(invocation: Invocation): CallSettings {
+  return { ...settingsOf(invocation, undefined), mayRepeat: false, isOneWay: true };
 }
 
 function settingsOf(invocation: Invocation, stream: number | undefined): CallSettings {

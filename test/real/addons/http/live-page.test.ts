@@ -6,6 +6,7 @@ import { type Service, startService } from "../../../../src/http.ts";
 import {
   type ClusterNode,
   defineObject,
+  defineService,
   embeddedBus,
   type Key,
   memoryObjects,
@@ -273,6 +274,31 @@ describe("the rows of the live page", () => {
     await says(page, ".states", /11 keys$/);
     await giveToken(page, READ);
     await page.locator(".keys").waitFor({ state: "detached" });
+  });
+
+  test("the live dashboard shows a service's instances and methods, with their names as plain text", async () => {
+    expect(await page.locator("#service-card").isVisible()).toBe(false);
+    const Pricing = defineService(`${HTML_NAME}/pricing`, {
+      calls: { order: () => Promise.reject(Object.assign(new Error("sold out"), { code: "SOLD_OUT" })) },
+      reads: { [HTML_NAME]: () => 3 },
+    });
+    const instances = [web, worker].map((node) => node.serve(Pricing, { concurrency: 4 }));
+    await web.call({ service: Pricing.name }, { call: HTML_NAME });
+    await expect(web.service(Pricing).order()).rejects.toThrow("sold out");
+    await says(
+      page,
+      "#service-rows",
+      `${Pricing.name} 2 instances on web and worker · running 0 of at most 8`,
+    );
+    await row("#service-rows", "pricing").click();
+    await says(page, "#service-rows", `${HTML_NAME} read 1 0 `);
+    await says(page, "#service-rows", "order call SOLD_OUT 1 1 1 ");
+    await says(page, "#service-rows", "Counted on 2 nodes");
+    expect(await page.locator("main img").count()).toBe(0);
+    expect(await textOf(page, "#group-rows")).not.toContain("services:");
+    expect(await fits(page)).toBe(true);
+    await Promise.all(instances.map((instance) => instance.close()));
+    await page.locator("#service-card").waitFor({ state: "hidden" });
   });
 
   test("a group row on the live dashboard opens by keyboard, and keeps focus when it moves", async () => {

@@ -71,8 +71,7 @@ test("the HTTP error for a failed object call says whether the call had any effe
     status: 504,
     body: { code: "TIMEOUT", outcome: "none" },
   });
-  // Errors of calls to names have no outcome field.
-  expect((await call({ name: "nobody" }, 1)).body).not.toHaveProperty("outcome");
+  expect((await call({ name: "nobody" }, 1)).body).toMatchObject({ code: "NO_SUCH_NAME", outcome: "none" });
   for (const [to, message] of [
     [{ object: "list" }, { call: "todos" }],
     [{ ...HOME, name: "x" }, { call: "todos" }],

@@ -7,37 +7,56 @@ import { escapeInvisible, nodeName, truncate } from "./safe-text.js";
 /**
  * @typedef {import("./format.js").Part} Part
  * @typedef {{ meanMs: number | null, p99Ms: number | null }} Latency
- * @typedef {Latency & { method: string, calls: number, errors: number, failures: Record<string, number> }} Method
- * @typedef {{ methods: Method[], queueWait: Latency, saveLatency: Latency, refusals: Record<string, number>, maxBucketMs: number,
- *   counted: string[], unavailable: string[], silent: string[] }} TypeCalls
+ * @typedef {Latency & { method: string, kind?: string, calls: number, errors: number, failures: Record<string, number> }} Method
+ * @typedef {{ methods: Method[], maxBucketMs: number, counted: string[], unavailable: string[], silent: string[] }} Calls
+ * @typedef {Calls & { queueWait: Latency, saveLatency: Latency, refusals: Record<string, number> }} TypeCalls
+ * @typedef {Calls & { busy: number }} ServiceCalls
  */
 
 const REFRESH_MS = 2_000;
 const COLUMNS = ["Method", "Calls", "Errors", "Mean", "99 %"];
 
 /**
- * Shows the calls, errors and latency of each method of an object type, for as long as `body` is in the page.
- *
  * @param {HTMLElement} body
  * @param {string} type
  */
-export function showCalls(body, type) {
+export function showTypeCalls(body, type) {
+  showCalls(body, `v1/objects/${encodeURIComponent(type)}/calls`, describeTypeTotals);
+}
+
+/**
+ * @param {HTMLElement} body
+ * @param {string} service
+ */
+export function showServiceCalls(body, service) {
+  showCalls(body, `v1/services/${encodeURIComponent(service)}`, describeServiceTotals);
+}
+
+/**
+ * Shows the calls, errors and latency of each method, for as long as `body` is in the page.
+ *
+ * @template {Calls} C
+ * @param {HTMLElement} body
+ * @param {string} url
+ * @param {(calls: C) => Part[]} describeTotals
+ */
+function showCalls(body, url, describeTotals) {
   const table = createElement("table", "methods");
   const head = table.createTHead().insertRow();
   for (const column of COLUMNS) head.appendChild(createElement("th", "", column)).scope = "col";
   const rows = table.createTBody();
   table.hidden = true;
   const missing = createElement("p", "quiet warning");
-  const note = createElement("p", "quiet", "Asking the hosts…");
+  const note = createElement("p", "quiet", "Asking the nodes…");
   body.append(table, missing, note);
   void refreshWhileOpen(body, REFRESH_MS, async () => {
     try {
-      /** @type {TypeCalls} */
-      const calls = await getJson(`v1/objects/${encodeURIComponent(type)}/calls`);
+      /** @type {C} */
+      const calls = await getJson(url);
       table.hidden = calls.methods.length === 0;
       drawMethods(rows, calls);
       setParts(missing, describeMissing(calls));
-      setParts(note, describeTotals(calls));
+      setParts(note, calls.counted.length === 0 ? [] : describeTotals(calls));
     } catch (error) {
       table.hidden = true;
       setText(note, "");
@@ -48,7 +67,7 @@ export function showCalls(body, type) {
 
 /**
  * @param {HTMLElement} rows
- * @param {TypeCalls} calls
+ * @param {Calls} calls
  */
 function drawMethods(rows, { maxBucketMs, methods }) {
   const slowestMs = methods[0]?.meanMs || 1;
@@ -64,6 +83,7 @@ function drawMethods(rows, { maxBucketMs, methods }) {
       bar.append(createElement("span"));
       name.append(
         createElement("bdi", "", truncate(escapeInvisible(method), 60)),
+        createElement("small", "quiet"),
         bar,
         createElement("small", "fault"),
       );
@@ -71,9 +91,10 @@ function drawMethods(rows, { maxBucketMs, methods }) {
       row.append(name, ...COLUMNS.slice(1).map(() => createElement("td")));
       return row;
     },
-    (row, { calls, errors, failures, meanMs, p99Ms }) => {
+    (row, { calls, errors, failures, kind, meanMs, p99Ms }) => {
       const [name, callsCell, errorsCell, meanCell, p99Cell] = row.children;
-      const [, bar, codes] = name.children;
+      const [, kindLabel, bar, codes] = name.children;
+      setText(kindLabel, kind === undefined ? "" : ` ${kind}`);
       bar.firstElementChild.style.transform = `scaleX(${(meanMs ?? 0) / slowestMs})`;
       setParts(codes, describeCounts(failures));
       setText(callsCell, calls.toLocaleString("en"));
@@ -102,7 +123,7 @@ function describeCounts(counts) {
 }
 
 /**
- * @param {TypeCalls} calls
+ * @param {Calls} calls
  * @returns {Part[]}
  */
 function describeMissing({ silent, unavailable }) {
@@ -116,18 +137,34 @@ function describeMissing({ silent, unavailable }) {
  * @param {TypeCalls} calls
  * @returns {Part[]}
  */
-function describeTotals({ counted, methods, queueWait, refusals, saveLatency }) {
-  if (counted.length === 0) return [];
+function describeTypeTotals({ counted, methods, queueWait, refusals, saveLatency }) {
   const refused = describeCounts(refusals);
   const save = saveLatency.meanMs === null ? "" : ` and the save (mean ${formatLatency(saveLatency.meanMs)})`;
-  const since = counted.length === 1 ? "its start" : "their start";
   return [
-    methods.length === 0
-      ? "No calls yet. "
-      : `Slowest first. Counted on ${pluralize(counted.length, "host")} since ${since}. `,
+    methods.length === 0 ? "No calls yet. " : describeCoverage(counted, "host"),
     queueWait.meanMs === null
       ? ""
       : `Latency includes the queue (mean ${formatLatency(queueWait.meanMs)})${save}. `,
     ...(refused.length === 0 ? [] : ["Refused: ", ...refused, "."]),
   ];
+}
+
+/**
+ * @param {ServiceCalls} calls
+ * @returns {Part[]}
+ */
+function describeServiceTotals({ busy, counted }) {
+  return [
+    describeCoverage(counted, "node"),
+    busy === 0 ? "" : `${pluralize(busy, "call")} found an instance full.`,
+  ];
+}
+
+/**
+ * @param {string[]} counted
+ * @param {string} noun
+ */
+function describeCoverage(counted, noun) {
+  const since = counted.length === 1 ? "its start" : "their start";
+  return `Slowest first. Counted on ${pluralize(counted.length, noun)} since ${since}. `;
 }

@@ -1,0 +1,33 @@
+import type { OpenAPIHono } from "@hono/zod-openapi";
+import { z } from "@hono/zod-openapi";
+import type { ServiceEnv, ServiceParts } from "../context.ts";
+import { serviceView } from "../reports.ts";
+import { endpoint } from "./endpoint.ts";
+
+const listServices = endpoint({
+  method: "get",
+  path: "/v1/services",
+  tag: "services",
+  summary: "List the services, with their instances and the calls, errors and latency of each method",
+  request: {},
+  status: 200,
+  returns: "The services that have an instance, in order",
+  body: z.object({ items: z.array(serviceView).readonly() }),
+});
+
+const showService = endpoint({
+  method: "get",
+  path: "/v1/services/{service}",
+  tag: "services",
+  summary: "Show one service, with its instances and the calls, errors and latency of each method",
+  request: { params: z.object({ service: z.string().min(1).openapi({ example: "pricing" }) }) },
+  status: 200,
+  returns: "The service",
+  body: serviceView,
+});
+
+/** Adds the routes that show the cluster's services. */
+export function addServiceRoutes(app: OpenAPIHono<ServiceEnv>, { operations }: ServiceParts): void {
+  app.openapi(listServices, async (c) => c.json({ items: await operations.services() }, 200));
+  app.openapi(showService, async (c) => c.json(await operations.service(c.req.valid("param").service), 200));
+}

@@ -1,0 +1,113 @@
+import type { MethodStats } from "../features/methods/metrics.ts";
+import { compareText, type NodeId } from "../kernel/ids.ts";
+import { LATENCY_BUCKETS_MS } from "../kernel/telemetry.ts";
+import type { Histogram } from "../runtime/metrics.ts";
+import type { ClusterNode } from "./cluster-node.ts";
+import type { ReportRequest } from "./node-report.ts";
+import { askNode } from "./running-node.ts";
+
+/* Collects what nodes report on the calls of their objects and services, and sums it. */
+
+export interface LatencyView {
+  /** Null if nothing was measured. */
+  readonly meanMs: number | null;
+  /** 99 % took at most this long. Null if nothing was measured, or if it is above the highest bucket. */
+  readonly p99Ms: number | null;
+}
+
+export interface MethodView extends LatencyView {
+  readonly method: string;
+  readonly calls: number;
+  readonly errors: number;
+  /** The errors, by code. */
+  readonly failures: Readonly<Record<string, number>>;
+}
+
+/** Says what a sum covers. */
+export interface Coverage {
+  /** The highest latency that percentiles can show. */
+  readonly maxBucketMs: number;
+  /** The nodes whose calls are counted, each since its start. */
+  readonly counted: readonly NodeId[];
+  /** Nodes of an earlier version, which do not know the request. */
+  readonly unavailable: readonly NodeId[];
+  readonly silent: readonly NodeId[];
+}
+
+/** The reports by node. A node that did not answer has no entry, and one that does not know the request has undefined. */
+export type Reports<R> = ReadonlyMap<NodeId, R | undefined>;
+
+/** Asks each of the nodes once. Never rejects. */
+export async function askNodes<R>(
+  node: ClusterNode,
+  targets: readonly NodeId[],
+  request: ReportRequest,
+): Promise<Reports<R>> {
+  const reports = new Map<NodeId, R | undefined>();
+  await Promise.allSettled(
+    Array.from(new Set(targets), async (target) => {
+      reports.set(target, (await askNode(node, target, request)) as R | undefined);
+    }),
+  );
+  return reports;
+}
+
+export function coverageOf(targets: readonly NodeId[], reports: Reports<unknown>): Coverage {
+  const nodes = [...new Set(targets)].sort(compareText);
+  return {
+    maxBucketMs: Math.max(...LATENCY_BUCKETS_MS),
+    counted: nodes.filter((node) => reports.get(node) !== undefined),
+    unavailable: nodes.filter((node) => reports.has(node) && reports.get(node) === undefined),
+    silent: nodes.filter((node) => !reports.has(node)),
+  };
+}
+
+/**
+ * Sums each method over the nodes. The highest mean latency comes first.
+ *
+ * @param names the methods to list. Default: those that have been used
+ */
+export function sumMethods(
+  reports: readonly { readonly methods: Readonly<Record<string, MethodStats>> }[],
+  names: readonly string[] = reports.flatMap(({ methods }) => Object.keys(methods)),
+): readonly MethodView[] {
+  return Array.from(new Set(names), (method) => {
+    const perNode = reports.flatMap(({ methods }) => ownValue(methods, method) ?? []);
+    const failures = sumCounters(perNode.map((stats) => stats.failures));
+    return {
+      method,
+      calls: sum(perNode.map(({ calls }) => calls)),
+      errors: sum(Object.values(failures)),
+      failures,
+      ...summarize(perNode.map(({ latency }) => latency)),
+    };
+  }).sort((a, b) => (b.meanMs ?? -1) - (a.meanMs ?? -1) || compareText(a.method, b.method));
+}
+
+/** Merges histograms. Percentiles cannot be averaged, so they come from the merged buckets. */
+export function summarize(histograms: readonly Histogram[]): LatencyView {
+  const total = sum(histograms.map(({ count }) => count));
+  if (total === 0) return { meanMs: null, p99Ms: null };
+  let seen = 0;
+  const p99Ms = LATENCY_BUCKETS_MS.find((_, index) => {
+    seen += sum(histograms.map(({ buckets }) => buckets[index] ?? 0));
+    return seen * 100 >= total * 99;
+  });
+  return { meanMs: sum(histograms.map(({ sumMs }) => sumMs)) / total, p99Ms: p99Ms ?? null };
+}
+
+export function sumCounters(records: readonly Readonly<Record<string, number>>[]): Record<string, number> {
+  const sums = new Map<string, number>();
+  for (const record of records)
+    for (const [name, value] of Object.entries(record)) sums.set(name, (sums.get(name) ?? 0) + value);
+  return Object.fromEntries(sums);
+}
+
+/** Users choose the keys, so one may be `constructor`. */
+export function ownValue<V>(record: Readonly<Record<string, V>>, key: string): V | undefined {
+  return Object.hasOwn(record, key) ? record[key] : undefined;
+}
+
+export function sum(values: readonly number[]): number {
+  return values.reduce((total, value) => total + value, 0);
+}

@@ -1,0 +1,98 @@
+import {
+  groupOf,
+  type InstanceMeta,
+  instanceMetaOf,
+  METHOD_KINDS,
+  serviceOfGroup,
+} from "../features/services/protocol.ts";
+import { compareText, type NodeId } from "../kernel/ids.ts";
+import { isText } from "../kernel/text.ts";
+import {
+  askNodes,
+  type Coverage,
+  coverageOf,
+  type MethodView,
+  ownValue,
+  type Reports,
+  sum,
+  sumMethods,
+} from "./call-reports.ts";
+import type { ClusterNode } from "./cluster-node.ts";
+import type { NodeStats } from "./stats.ts";
+
+/* Reports on services for operators, used by the command line and the HTTP API. Any node can build them. */
+
+const KIND_NAMES = { calls: "call", reads: "read", streams: "stream" } as const;
+
+export interface InstanceView extends Omit<InstanceMeta, "control"> {
+  readonly node: NodeId;
+}
+
+export interface ServiceMethodView extends MethodView {
+  readonly kind: "call" | "read" | "stream";
+  /** How many instances have this method. */
+  readonly instances: number;
+}
+
+export interface ServiceView extends Coverage {
+  readonly service: string;
+  readonly instances: readonly InstanceView[];
+  /** The methods and streams that run now. */
+  readonly running: number;
+  /** Calls that found an instance full. They waited, or went to another one. */
+  readonly busy: number;
+  /** The methods of all instances, the slowest first. */
+  readonly methods: readonly ServiceMethodView[];
+}
+
+/** Returns the instances of a service that accept calls, sorted by node. */
+export function instancesOf({ groups }: ClusterNode, service: string): readonly InstanceView[] {
+  const group = groupOf(service);
+  const instances = (isText(group) ? groups.members(group) : []).flatMap((member) => {
+    const meta = instanceMetaOf(member);
+    if (meta === undefined) return [];
+    const { calls, concurrency, reads, streams } = meta;
+    return { node: member.node, concurrency, calls, reads, streams };
+  });
+  return instances.sort((a, b) => compareText(a.node, b.node));
+}
+
+/** Returns the services that have an instance, sorted by name, or only the one with this name. */
+export async function servicesOf(node: ClusterNode, only?: string): Promise<readonly ServiceView[]> {
+  const names =
+    only === undefined ? node.groups.list().flatMap((group) => serviceOfGroup(group) ?? []) : [only];
+  const services = names
+    .sort(compareText)
+    .map((service) => ({ service, instances: instancesOf(node, service) }))
+    .filter(({ instances }) => instances.length > 0);
+  const nodes = services.flatMap(({ instances }) => instances.map((instance) => instance.node));
+  const reports = await askNodes<NodeStats["services"]>(node, nodes, { kind: "services" });
+  return services.map(({ instances, service }) => viewOf(service, instances, reports));
+}
+
+function viewOf(
+  service: string,
+  instances: readonly InstanceView[],
+  reports: Reports<NodeStats["services"]>,
+): ServiceView {
+  const coverage = coverageOf(
+    instances.map(({ node }) => node),
+    reports,
+  );
+  const stats = coverage.counted.flatMap((node) => ownValue(reports.get(node) ?? {}, service) ?? []);
+  const names = instances.flatMap((instance) => METHOD_KINDS.flatMap((kind) => instance[kind]));
+  const methods = sumMethods(stats, names).map(({ method, ...sums }) => {
+    // Instances may disagree during a deploy. Callers then treat a read as a call, which comes first here too.
+    const kind = METHOD_KINDS.find((of) => instances.some((instance) => instance[of].includes(method)));
+    const having = names.filter((name) => name === method).length;
+    return { method, kind: KIND_NAMES[kind ?? "calls"], instances: having, ...sums };
+  });
+  return {
+    service,
+    instances,
+    running: sum(stats.map(({ running }) => running)),
+    busy: sum(stats.map(({ busy }) => busy)),
+    methods,
+    ...coverage,
+  };
+}

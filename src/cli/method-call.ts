@@ -1,0 +1,95 @@
+import { type Command, Option } from "commander";
+import { groupOf } from "../api/inside.ts";
+import type { CallOptions, ClusterNode, Key, ObjectAddress } from "../index.ts";
+import { TimeoutError } from "../kernel/errors.ts";
+import { CommandError, describeError, EXIT } from "./exit-codes.ts";
+import { looksLikeJson, parseMessage, readMessage } from "./message.ts";
+
+/* What `call` and `send` share to reach the methods of objects and services. */
+
+export interface MethodFlags {
+  readonly object?: string;
+  readonly service?: boolean;
+  readonly key?: string;
+}
+
+/** Adds the arguments and flags that address a method. The command must already have its MESSAGE. */
+export function withMethodFlags(command: Command): Command {
+  return command
+    .argument("[args...]", "with --object or --service, the arguments of the method that the message names")
+    .option("--object <type>", "the name is the key of an object of this type")
+    .addOption(new Option("--service", "the name is that of a service").conflicts(["object", "strict"]))
+    .option("--key <key>", "with --service, use the instance that this key belongs to");
+}
+
+export function isForMethod({ object, service }: MethodFlags): boolean {
+  return object !== undefined || service === true;
+}
+
+/**
+ * Returns the message of a command. For an object or service, that is `{ call, args }`, given whole or as separate arguments.
+ *
+ * @throws CommandError
+ */
+export async function readMessageFor(
+  flags: MethodFlags,
+  argument: string | undefined,
+  args: readonly string[],
+): Promise<unknown> {
+  if (flags.key !== undefined && flags.service !== true)
+    throw new CommandError(EXIT.usage, "--key needs --service.");
+  const message = await readMessage(argument);
+  if (isForMethod(flags) && typeof message === "string")
+    return { call: message, args: args.map(parseMessage) };
+  if (args.length === 0) return message;
+  throw new CommandError(
+    EXIT.usage,
+    "There are too many arguments. Quote a message that has spaces. Only the name of a method, with --object or --service, takes arguments.",
+  );
+}
+
+/** Calls the object or service that the flags and the name describe. */
+export async function callMethod(
+  node: ClusterNode,
+  { key, object }: MethodFlags,
+  name: string,
+  message: unknown,
+  options: CallOptions,
+): Promise<unknown> {
+  if (object !== undefined) return node.call(objectAddress(node, object, name), message, options);
+  try {
+    return await node.call({ service: name, key }, message, options);
+  } catch (error) {
+    const { instancesOf } = await import("../api/inside.ts");
+    // The call has waited for an instance, because one may be restarting.
+    if (error instanceof TimeoutError && error.outcome === "none" && instancesOf(node, name).length === 0)
+      throw new CommandError(EXIT.noTarget, describeError(error), { cause: error });
+    throw error;
+  }
+}
+
+/**
+ * Builds the address of an object from command-line arguments.
+ *
+ * @param key a string, or a JSON array of strings
+ * @throws CommandError if no node hosts the type, because the call would never be answered
+ */
+function objectAddress({ groups }: ClusterNode, type: string, key: string): ObjectAddress {
+  if (type === "" || groups.count(groupOf(type)) === 0)
+    throw new CommandError(EXIT.noTarget, `No node hosts objects of type ${JSON.stringify(type)}.`);
+  return { object: type, key: keyOf(key) };
+}
+
+function keyOf(text: string): Key {
+  try {
+    const parts: unknown = text.startsWith("[") ? JSON.parse(text) : undefined;
+    if (Array.isArray(parts) && parts.every((part) => typeof part === "string")) return parts;
+  } catch {
+    // Not JSON, although it starts like an array. Use it as a plain string.
+  }
+  if (text.includes("[") && looksLikeJson(text))
+    process.stderr.write(
+      "rollcall: The key is not a JSON array of strings and is used as a single string.\n",
+    );
+  return text;
+}

@@ -1,0 +1,185 @@
+import { spawnSync } from "node:child_process";
+import { afterAll, beforeAll, expect, test } from "vitest";
+import { defineService } from "../../../../src/index.ts";
+import { eventually } from "../../../support/eventually.ts";
+import { HttpClient } from "../../../support/http-client.ts";
+import { describeWith } from "../../../support/optional.ts";
+import { type Served, ServiceFixture } from "../../../support/service-fixture.ts";
+import { SocketClient } from "../../../support/socket-client.ts";
+
+const orders: string[] = [];
+const waiting: AbortSignal[] = [];
+const Pricing = defineService("pricing", {
+  calls: {
+    order: (_, sku: string) => orders.push(sku),
+    fail: () => Promise.reject(Object.assign(new Error("sold out"), { code: "SOLD_OUT" })),
+    wait: ({ signal }) =>
+      new Promise((resolve) => {
+        waiting.push(signal);
+        signal.addEventListener("abort", resolve);
+      }),
+  },
+  reads: { quote: (_, sku: string) => sku.length },
+  streams: { history: () => [1] },
+});
+const PRICING = { service: "pricing" };
+
+let fixture: ServiceFixture;
+let here: Served;
+let there: Served;
+
+beforeAll(async () => {
+  fixture = await ServiceFixture.start();
+  here = await fixture.serve();
+  there = await fixture.serve();
+  there.node.serve(Pricing, { concurrency: 8 });
+  await eventually(() => here.node.groups.count("services:pricing") === 1);
+});
+
+afterAll(async () => {
+  await fixture[Symbol.asyncDispose]();
+});
+
+const post = (path: string, to: object, message: unknown, more = {}) =>
+  here.client.ask("POST", `/v1/${path}`, { to, message, ...more });
+const metricsOf = async ({ service }: Served) => (await fetch(`${service.url}/metrics`)).text();
+
+test("the HTTP API calls a service and sends messages to it, also over a WebSocket", async () => {
+  const message = { call: "quote", args: ["apple"] };
+  for (const to of [PRICING, { ...PRICING, key: "user-7" }])
+    expect((await post("call", to, message)).body).toEqual({ result: 5 });
+  using socket = await SocketClient.connect(here.service.url);
+  expect((await socket.ask("call", { to: PRICING, message })).ok).toEqual({ result: 5 });
+  expect((await post("send", PRICING, { call: "order", args: ["pear"] })).status).toBe(202);
+  await eventually(() => orders.includes("pear"));
+});
+
+test.each([
+  ["a thrown error", PRICING, { call: "fail" }, 5_000, [502, "CALL_FAILED", "unknown"]],
+  ["an unknown method", PRICING, { call: "lost" }, 50, [504, "TIMEOUT", "none"]],
+  ["an unknown service", { service: "lost" }, { call: "quote" }, 50, [504, "TIMEOUT", "none"]],
+  ["a message without a method", PRICING, "quote", 50, [400, "INVALID_ARGUMENT", "none"]],
+  [
+    "a name that is too long",
+    { service: "x".repeat(600) },
+    { call: "quote" },
+    50,
+    [400, "INVALID_ARGUMENT", "none"],
+  ],
+])("the HTTP error for a service call has an outcome: %s", async (_, to, message, timeoutMs, expected) => {
+  const { body, status } = await post("call", to, message, { timeoutMs });
+  expect([status, body["code"], body["outcome"]]).toEqual(expected);
+});
+
+test.each(["call", "send"])("/v1/%s refuses a service's stream", async (path) => {
+  expect(await post(path, PRICING, { call: "history" })).toMatchObject({
+    status: 400,
+    body: { outcome: "none", detail: expect.stringContaining("pricing.history() is a stream") },
+  });
+});
+
+test("an HTTP client that disconnects aborts the service's method", async () => {
+  const client = new AbortController();
+  const response = fetch(`${here.service.url}/v1/call`, {
+    method: "POST",
+    headers: { "content-type": "application/json" },
+    body: JSON.stringify({ to: PRICING, message: { call: "wait" }, timeoutMs: 300_000 }),
+    signal: client.signal,
+  });
+  await eventually(() => waiting.length === 1);
+  client.abort();
+  await expect(response).rejects.toThrow("aborted");
+  await eventually(() => waiting[0]?.aborted === true);
+});
+
+test("an HTTP call over the limit of waiting requests has the outcome none", async () => {
+  const { client, service } = await fixture.serve({ limits: { waits: 1 } });
+  using socket = await SocketClient.connect(service.url);
+  const before = waiting.length;
+  socket.ask("call", { to: PRICING, message: { call: "wait" }, timeoutMs: 300_000 }).catch(() => undefined);
+  await eventually(() => waiting.length > before);
+  const { body } = await client.ask("POST", "/v1/call", { to: PRICING, message: { call: "order" } });
+  expect(body).toMatchObject({ limit: "waits", outcome: "none" });
+});
+
+test("a read token lists services, and calling them needs a write token", async () => {
+  const tokens = (["read", "write"] as const).map((scope) => ({
+    scope,
+    token: `${scope}-token-of-the-test`,
+  }));
+  const { service } = await fixture.serve({ tokens });
+  const statuses = [];
+  for (const { token } of tokens) {
+    const client = new HttpClient(service.url, { authorization: `Bearer ${token}` });
+    const called = await client.ask("POST", "/v1/call", {
+      to: PRICING,
+      message: { call: "order", args: ["fig"] },
+    });
+    statuses.push((await client.get("/v1/services")).status, called.status);
+  }
+  expect(statuses).toEqual([200, 403, 200, 200]);
+});
+
+test("HTTP clients cannot reach an instance by its pids or its group, nor use its metadata", async () => {
+  const [member] = here.node.groups.members<{ control: string }>("services:pricing");
+  const session = await here.client.openSession();
+  const answers = [
+    await post("call", { pid: member?.pid }, 1),
+    await post("send", { pid: member?.meta?.control }, 1),
+    await here.client.ask("POST", "/v1/groups/services:pricing/publish", { message: 1 }),
+    await session.ask("PUT", "/groups/services:pricing"),
+    await session.ask("PUT", "/groups/services:later", { meta: member?.meta }),
+  ];
+  expect(answers.map(({ status }) => status)).toEqual([403, 403, 403, 403, 403]);
+});
+
+test("a session that joined a service's group before its first instance gets none of its calls", async () => {
+  const session = await here.client.openSession();
+  expect((await session.ask("PUT", "/groups/services:later")).status).toBe(200);
+  expect((await here.client.get("/v1/services/later")).status).toBe(404);
+  await using _ = there.node.serve(defineService("later", { calls: { ping: () => "pong" } }));
+  for (let key = 0; key < 10; key += 1)
+    expect((await post("call", { service: "later", key: `${key}` }, { call: "ping" })).body).toEqual({
+      result: "pong",
+    });
+  expect((await session.ask("GET", "")).body["waiting"]).toBe(0);
+});
+
+test("every HTTP server lists the services, with their instances and calls", async () => {
+  const pricing = {
+    service: "pricing",
+    instances: [{ node: there.node.id, concurrency: 8, reads: ["quote"], streams: ["history"] }],
+    methods: expect.arrayContaining([expect.objectContaining({ method: "quote", kind: "read", calls: 3 })]),
+  };
+  expect((await here.client.get("/v1/services/pricing")).body).toMatchObject(pricing);
+  expect((await there.client.get("/v1/services")).body).toMatchObject({ items: [pricing] });
+  expect((await here.client.get(`/v1/services/${"x".repeat(600)}`)).status).toBe(404);
+});
+
+test("Prometheus metrics count calls per service and method, and outgoing calls to services", async () => {
+  expect((await metricsOf(there)).split("\n")).toEqual(
+    expect.arrayContaining([
+      'rollcall_service_calls_total{service="pricing",method="quote"} 3',
+      'rollcall_service_call_failures_total{service="pricing",method="fail",code="SOLD_OUT"} 1',
+      'rollcall_service_call_duration_seconds_bucket{service="pricing",method="quote",le="+Inf"} 3',
+      'rollcall_service_instances{service="pricing"} 1',
+      'rollcall_service_running{service="later"} 0',
+      'rollcall_service_busy_total{service="pricing"} 0',
+    ]),
+  );
+  expect(await metricsOf(here)).toContain(
+    '\nrollcall_call_failures_total{target="service",code="TIMEOUT"} 2\n',
+  );
+});
+
+describeWith("promtool", "the metrics of services", (promtool) => {
+  test("service metrics pass promtool's checks, also with quotes and line breaks in names", async () => {
+    const Odd = defineService('a "b"\n\\', { reads: { 'c"\n': () => 1 } });
+    there.node.serve(Odd);
+    await there.node.service(Odd)['c"\n']();
+    const input = await metricsOf(there);
+    expect(input).toContain('rollcall_service_calls_total{service="a \\"b\\"\\n\\\\"');
+    const { status, stderr } = spawnSync(promtool, ["check", "metrics"], { input, encoding: "utf8" });
+    expect([status, stderr]).toEqual([0, ""]);
+  });
+});

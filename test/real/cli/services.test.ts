@@ -1,0 +1,96 @@
+import { afterAll, beforeAll, expect, test } from "vitest";
+import { defineService } from "../../../src/index.ts";
+import { SingleNodeCluster } from "../../support/cli/cluster.ts";
+import { rollcallInProcess } from "../../support/cli/in-process.ts";
+import { eventually } from "../../support/eventually.ts";
+
+const jobs: AbortSignal[] = [];
+const Pricing = defineService("pricing", {
+  calls: {
+    work: ({ signal }) => new Promise(() => jobs.push(signal)),
+    fail: () => Promise.reject(new Error("sold out")),
+  },
+  reads: { echo: (_, ...args: unknown[]) => args },
+  streams: { history: () => [1] },
+});
+
+let shop: SingleNodeCluster;
+
+beforeAll(async () => {
+  shop = await SingleNodeCluster.open();
+  shop.node.serve(Pricing, { concurrency: 8 });
+});
+
+afterAll(async () => {
+  await shop[Symbol.asyncDispose]();
+});
+
+const run = (...words: readonly string[]) => rollcallInProcess(words, shop.variables);
+
+test.each([
+  ["no arguments", ["echo"], "[]\n"],
+  ["separate arguments", ["echo", "apple", "-5", '{"a":1}'], '["apple",-5,{"a":1}]\n'],
+  ["a whole message", ['{"call":"echo","args":["pear"]}'], '["pear"]\n'],
+])("`call --service` calls a method with %s", async (_, words, stdout) => {
+  expect(await run("call", "pricing", ...words, "--service")).toStrictEqual({ code: 0, stdout, stderr: "" });
+});
+
+test("`call --service --key` chooses the same instance as a program does", async () => {
+  const define = (answer: number) => defineService("cache", { calls: { which: () => answer } });
+  const instances = Array.from({ length: 8 }, (_, index) => shop.node.serve(define(index)));
+  for (const key of ["a", "b", "c"]) {
+    const expected = await shop.node.service(define(0), { key }).which();
+    expect((await run("call", "cache", "which", "--service", "--key", key)).stdout).toBe(`${expected}\n`);
+  }
+  await Promise.all(instances.map((instance) => instance.close()));
+});
+
+test.each([
+  ["a thrown error", "call pricing fail", 1, /sold out.* \(outcome: unknown\)\n$/],
+  ["a stream", "call pricing history", 2, /is a stream.* \(outcome: none\)\n$/],
+  ["a message to a stream", "send pricing history", 2, /is a stream.* \(outcome: none\)\n$/],
+  ["an unknown method", "call pricing lost --timeout-ms 50", 4, /lost.* \(outcome: none\)\n$/],
+  ["an unknown service", "call lost echo --timeout-ms 50", 3, /lost.* \(outcome: none\)\n$/],
+  ["a message to an unknown service", "send lost echo --timeout-ms 50", 3, /lost.* \(outcome: none\)\n$/],
+])("the command line reports %s with its exit code and outcome", async (_, line, code, stderr) => {
+  expect(await run(...line.split(" "), "--service")).toStrictEqual({
+    code,
+    stdout: "",
+    stderr: expect.stringMatching(stderr),
+  });
+});
+
+test.each([
+  ["--key without --service", "call pricing echo --key a", "--key needs --service"],
+  ["--service with --object", "call pricing echo --service --object list", "cannot be used with"],
+  ["--service with --strict", "send pricing echo --service --strict", "cannot be used with"],
+  ["arguments for a name", "send printer hello world", "too many arguments"],
+  ["arguments after a whole message", 'call pricing {"call":"echo"} 1 --service', "too many arguments"],
+])("the command line refuses %s", async (_, line, text) => {
+  expect(await run(...line.split(" "))).toMatchObject({ code: 2, stderr: expect.stringContaining(text) });
+});
+
+test("`send --service` exits once the method has started, and does not abort it", async () => {
+  expect(await run("send", "pricing", "work", "--service")).toStrictEqual({
+    code: 0,
+    stdout: "",
+    stderr: "",
+  });
+  await eventually(() => shop.node.nodes().length === 1);
+  expect(jobs.map(({ aborted }) => aborted)).toEqual([false]);
+});
+
+test("the `services` command lists instances, and the kinds and calls of methods", async () => {
+  shop.node.serve(defineService("two\nlines", {}));
+  const { code, stdout } = await run("services");
+  expect(code).toBe(0);
+  expect(stdout).toMatch(/^SERVICE +NODE +CONCURRENCY\npricing +web-1 +8\ntwo\\u000alines +web-1 +1000\n\n/);
+  expect(stdout).toMatch(/\nSERVICE +METHOD +KIND +INSTANCES +CALLS +ERRORS +MEAN +P99\n/);
+  expect(stdout).toMatch(/\npricing +echo +read +1 +3 +0 +[\d.]+ ms +<= [\d.]+ ms\n/);
+  expect(stdout).toMatch(/\npricing +fail +call +1 +1 +1 /);
+  expect(stdout).toMatch(/\npricing +history +stream +1 +0 +0 +- +-\n/);
+  expect(JSON.parse((await run("services", "pricing", "--json")).stdout)).toMatchObject([
+    { service: "pricing", running: 1, instances: [{ node: shop.node.id, concurrency: 8 }] },
+  ]);
+  expect(await run("services", "lost")).toMatchObject({ code: 3, stderr: 'No node serves "lost".\n' });
+});

@@ -260,6 +260,8 @@ class SessionSocket {
       const ok = await this.#dispatch(requested);
       this.#reply(id, { ok: ok ?? {} });
     } catch (error) {
+      // The client has disconnected, so this is not a server error.
+      if (this.#abort.signal.aborted && error === this.#abort.signal.reason) return;
       const { logger } = this.#options.parts;
       const problem = problemOf(error);
       if (problem === undefined)

@@ -92,6 +92,26 @@ test("an HTTP client that disconnects aborts the service's method", async () => 
   await eventually(() => waiting[0]?.aborted === true);
 });
 
+test("a WebSocket that closes aborts the service's method, and no error is logged", async () => {
+  const errors: string[] = [];
+  const ignore = () => undefined;
+  const logger = {
+    debug: ignore,
+    info: ignore,
+    warn: ignore,
+    error: (_: unknown, text: string) => errors.push(text),
+  };
+  const { service } = await fixture.serve({ logger });
+  const before = waiting.length;
+  {
+    using socket = await SocketClient.connect(service.url);
+    socket.ask("call", { to: PRICING, message: { call: "wait" }, timeoutMs: 300_000 }).catch(ignore);
+    await eventually(() => waiting.length > before);
+  }
+  await eventually(() => waiting[before]?.aborted === true);
+  expect(errors).toEqual([]);
+});
+
 test("an HTTP call over the limit of waiting requests has the outcome none", async () => {
   const { client, service } = await fixture.serve({ limits: { waits: 1 } });
   using socket = await SocketClient.connect(service.url);
@@ -135,7 +155,7 @@ test("HTTP clients cannot reach an instance by its pids or its group, nor use it
 
 test("a session that joined a service's group before its first instance gets none of its calls", async () => {
   const session = await here.client.openSession();
-  expect((await session.ask("PUT", "/groups/services:later")).status).toBe(200);
+  expect((await session.ask("PUT", "/groups/services:later")).status).toBe(201);
   expect((await here.client.get("/v1/services/later")).status).toBe(404);
   await using _ = there.node.serve(defineService("later", { calls: { ping: () => "pong" } }));
   for (let key = 0; key < 10; key += 1)

@@ -149,7 +149,7 @@ export class NodeMachine implements NodeMachinePort {
 
   readonly isSuspect = (node: NodeId): boolean => this.#membership.isSuspect(node);
 
-  readonly isLeaving = (node: NodeId): boolean => this.#scopes.isLeaving(node);
+  readonly isLeaving = (node: NodeId) => this.#membership.isDraining(node) || this.#scopes.isLeaving(node);
 
   readonly roundTripMs = (node: NodeId): number => this.#membership.roundTripMs(node);
 
@@ -208,6 +208,7 @@ export class NodeMachine implements NodeMachinePort {
       case "goodbye":
       case "busLagging":
       case "busStopping":
+      case "draining":
         this.#stepMembership(input);
         return;
       case "frame":

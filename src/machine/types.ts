@@ -91,6 +91,8 @@ export type NodeInput =
     }
   /** Hands over the arbiter role. Answered once no peer depends on this node any more. */
   | { readonly kind: "retire"; readonly request: RequestId }
+  /** Announces that this node has begun to drain. */
+  | { readonly kind: "draining" }
   /** Announces that this node is leaving. This is the last input. */
   | { readonly kind: "goodbye" };
 

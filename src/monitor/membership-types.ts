@@ -39,6 +39,8 @@ export type MembershipInput =
   /** The bus reported that the connection of `node` has closed. */
   | { readonly kind: "advisory"; readonly node: NodeId }
   | { readonly kind: "tick" }
+  /** Announces that this node has begun to drain. */
+  | { readonly kind: "draining" }
   /** Announces that this node is leaving. This is the last input. */
   | { readonly kind: "goodbye" };
 

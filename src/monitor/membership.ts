@@ -47,6 +47,7 @@ export class Membership {
   #disconnectedAtMs: number | undefined;
   #serverId = "";
   #isServerStopping = false;
+  #isDraining = false;
   #replaces = false;
   #scopes: readonly string[] = [];
   #scopesRevision = 0;
@@ -130,6 +131,10 @@ export class Membership {
 
   isSuspect(node: NodeId): boolean {
     return this.#peers.get(node)?.suspect === true;
+  }
+
+  isDraining(node: NodeId): boolean {
+    return this.#peers.get(node)?.isDraining === true;
   }
 
   /** Returns the measured round trip to a peer, or 0 if it is unknown. */
@@ -227,6 +232,10 @@ export class Membership {
       case "tick":
         this.#tick(nowMs);
         break;
+      case "draining":
+        this.#isDraining = true;
+        this.#pulse(undefined);
+        break;
       case "goodbye":
         this.#end();
         break;
@@ -297,6 +306,7 @@ export class Membership {
       case "pulse":
         if (peer === undefined) break;
         peer.beatMs = message.beatMs;
+        peer.isDraining ||= message.draining;
         this.#setServer(peer, message.server ?? peer.server, nowMs);
         // The heartbeats of earlier releases do not name the server, and the peer may have reconnected before this node did.
         if (message.server === undefined && peer.helloOnConnection !== this.#detector.connection)
@@ -365,10 +375,15 @@ export class Membership {
   }
 
   #pulse(queued: true | undefined): void {
+    this.#effects.broadcast(this.#pulseMessage(queued));
+  }
+
+  #pulseMessage(queued: true | undefined): MembershipMessage {
     const { beatMs } = this.#detector;
     const server = hashText(this.#serverId);
     const status = { queued, server, stopping: this.#isServerStopping || undefined };
-    this.#effects.broadcast({ kind: "pulse", beatMs, scopesRevision: this.#scopesRevision, ...status });
+    const draining = this.#isDraining;
+    return { kind: "pulse", beatMs, scopesRevision: this.#scopesRevision, ...status, draining };
   }
 
   /** Sends an early heartbeat, because a peer suspects this node. */
@@ -400,6 +415,7 @@ export class Membership {
     this.#discovery.replied(nowMs);
     this.#peers.add(peer);
     this.#detector.add(peer);
+    if (this.#isDraining) this.#effects.send(node, this.#pulseMessage(undefined));
     this.#effects.emit({
       kind: "up",
       peer: { id: node, scopes: peer.scopes, version, serverId: peer.serverId },

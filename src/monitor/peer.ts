@@ -36,6 +36,7 @@ export interface Peer {
   /** Number of this node's bus connection on which the peer was last heard. */
   heardOnConnection: number;
   suspect: boolean;
+  isDraining: boolean;
   /** When the suspected peer was last asked to respond. */
   askedAtMs: number;
   /** Consecutive "no responders" replies since the peer was last heard. */
@@ -74,6 +75,7 @@ export function newPeer(id: NodeId, hello: Hello, version: number, connection: n
     replyDeadline: undefined,
     heardOnConnection: connection,
     suspect: false,
+    isDraining: false,
     askedAtMs: 0,
     failedProbes: 0,
     refusedAtMs: Number.NEGATIVE_INFINITY,

@@ -6,6 +6,7 @@ import {
   nodeId,
   optional,
   text,
+  trailingFlag,
   type UnionOf,
   type Variants,
 } from "../wire/schema.ts";
@@ -61,7 +62,7 @@ export const membershipMessages = {
   /**
    * Sent with each heartbeat. `queued` reports that frames are queued between two bus servers. `server` is the hash of the
    * sender's `serverId`, in case the hello after its reconnect was lost. `stopping` means that this server will soon cut
-   * the sender off.
+   * the sender off. `draining` means that the sender wants no new work.
    */
   pulse: [
     4,
@@ -71,6 +72,7 @@ export const membershipMessages = {
       queued: optional(flag),
       server: optional(nat),
       stopping: optional(flag),
+      draining: trailingFlag,
     },
   ],
   scopesChanged: [5, { revision: nat, scopes }],

@@ -42,6 +42,8 @@ export async function drain(
   const endsAtMs = monotonicNow(core.clock) + deadlineMs;
   shell.beginDrain();
   core.drainDeadline.set(deadlineMs, core.roundTrips);
+  // Peers must stop picking this node now. It retires only after its objects have stopped, and they wait for busy handlers.
+  core.pump.feed({ kind: "draining" });
   let pendingNotices = 0;
   for (const process of core.processes.all()) {
     const notified = process.notify({ kind: "draining", deadlineMs });

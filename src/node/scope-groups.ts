@@ -39,9 +39,7 @@ export class ScopeGroups implements Groups {
     this.#scope = scope;
     this.#reader = reader;
     this.#picker = new MemberPicker(reader, core.random.fork(`pick:${scope}`), ({ node }) =>
-      node === core.self
-        ? !core.drainDeadline.isSet
-        : !core.machine.isSuspect(node) && !core.machine.isLeaving(node),
+      rankOf(core, node),
     );
     this.streams = new EventStreams<GroupEvent>({
       quota: core.watchQuota,
@@ -163,27 +161,41 @@ export class ScopeGroups implements Groups {
 /** The maximum number of groups with a round-robin position. Beyond it, all positions are reset. */
 const MAX_CURSORS = 10_000;
 
+/** Lower ranks are picked first. A draining node still answers, which a suspect one may never do. */
+const RANK = { available: 0, draining: 1, suspect: 2 } as const;
+
+function rankOf({ drainDeadline, machine, self }: NodeCore, node: NodeId): number {
+  if (machine.isSuspect(node)) return RANK.suspect;
+  return (node === self ? drainDeadline.isSet : machine.isLeaving(node)) ? RANK.draining : RANK.available;
+}
+
+/** A random pick draws this often before it looks at every member of the group. */
+const MAX_DRAWS = 8;
+
 /** Chooses one member of a group. */
 class MemberPicker {
   readonly #reader: GroupReader;
   readonly #random: Random;
   /** The next round-robin position of each group. */
   readonly #cursors = new Map<string, number>();
+  readonly #rankOf: (member: Member) => number;
 
-  /** False for a member on a draining or suspect node. */
-  readonly #isAvailable: (member: Member) => boolean;
-
-  constructor(reader: GroupReader, random: Random, isAvailable: (member: Member) => boolean) {
-    this.#isAvailable = isAvailable;
+  constructor(reader: GroupReader, random: Random, rank: (member: Member) => number) {
+    this.#rankOf = rank;
     this.#reader = reader;
     this.#random = random;
   }
 
   pick(group: string, strategy: PickStrategy): Member | undefined {
     const near = strategy === "nearest" ? this.#pickRandom(this.#reader.localList(group).all) : undefined;
-    if (near !== undefined && this.#isAvailable(near)) return near;
+    if (near !== undefined && this.#rankOf(near) === RANK.available) return near;
     const list = this.#reader.memberList(group);
-    if (strategy === "nearest" || strategy === "random") return this.#pickAvailable(list.all);
+    if (strategy === "nearest" || strategy === "random") {
+      const best = this.#pickBest(list.all);
+      return near !== undefined && best !== undefined && this.#rankOf(near) <= this.#rankOf(best)
+        ? near
+        : best;
+    }
     if (strategy === "roundRobin") return this.#pickRoundRobin(group, list.all);
     if (typeof strategy === "object" && strategy !== null && typeof strategy.hash === "string") {
       return this.#pickByHash(strategy.hash, list.all);
@@ -195,10 +207,13 @@ class MemberPicker {
     );
   }
 
-  #pickAvailable(members: readonly Member[]): Member | undefined {
-    const picked = this.#pickRandom(members);
-    if (picked === undefined || this.#isAvailable(picked)) return picked;
-    return this.#pickRandom(members.filter(this.#isAvailable)) ?? picked;
+  #pickBest(members: readonly Member[]): Member | undefined {
+    for (let draws = 0; draws < MAX_DRAWS; draws += 1) {
+      const picked = this.#pickRandom(members);
+      if (picked === undefined || this.#rankOf(picked) === RANK.available) return picked;
+    }
+    const best = members.reduce<number>((rank, member) => Math.min(rank, this.#rankOf(member)), RANK.suspect);
+    return this.#pickRandom(members.filter((member) => this.#rankOf(member) === best));
   }
 
   #pickRandom(members: readonly Member[]): Member | undefined {
@@ -210,7 +225,13 @@ class MemberPicker {
     if (this.#cursors.size >= MAX_CURSORS) this.#cursors.clear();
     const { length } = members;
     let skipped = 0;
-    while (skipped < length && !this.#isAvailable(members[(turn + skipped) % length] as Member)) skipped += 1;
+    let best = Number.POSITIVE_INFINITY;
+    for (let offset = 0; offset < length && best !== RANK.available; offset += 1) {
+      const rank = this.#rankOf(members[(turn + offset) % length] as Member);
+      if (rank >= best) continue;
+      best = rank;
+      skipped = offset;
+    }
     this.#cursors.set(group, turn + skipped + 1);
     return members[(turn + skipped) % length];
   }

@@ -207,7 +207,10 @@ export interface Groups {
   list(): readonly string[];
   groupsOf(pid: PidLike): readonly string[];
   count(group: string, options?: { readonly node?: NodeId | undefined }): number;
-  /** Returns one member, or undefined if the group is empty. The default strategy, `nearest`, prefers a member on this node. */
+  /**
+   * Returns one member, or undefined if the group is empty. The default strategy, `nearest`, prefers a member on this node. Except
+   * by `hash`, it picks a member on a draining node only if no better one exists, and one on a suspect node last.
+   */
   pick<Meta = unknown>(group: string, strategy?: PickStrategy): Member<Meta> | undefined;
   /**
    * Sends a message to every member. Delivery is at most once, and in order between one sender and one receiver.

@@ -113,6 +113,7 @@ describe("handshake", () => {
       queued: undefined,
       server: undefined,
       stopping: undefined,
+      draining: false,
     });
     single.hear(peer, { kind: "scopesChanged", revision: 4, scopes: ["x"] });
     for (const echo of [0, 3, 99, 2 ** 50]) single.hear(peer, hello({ echo }));

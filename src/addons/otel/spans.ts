@@ -32,7 +32,11 @@ export function startSpan(
   if (operation.pid !== undefined) attributes["rollcall.pid"] = operation.pid;
   if (operation.type !== undefined)
     attributes["rollcall.object.type"] = operation.requested?.type ?? operation.type;
-  if (operation.key !== undefined) attributes["rollcall.object.key"] = operation.key;
+  if (operation.service !== undefined)
+    attributes["rollcall.service.name"] = operation.requested?.type ?? operation.service;
+  if (operation.key !== undefined)
+    attributes[operation.service === undefined ? "rollcall.object.key" : "rollcall.service.key"] =
+      operation.key;
   const within = contextOf(parent);
   return new OpenSpan(tracer.startSpan(name, { kind, attributes }, within), within, operation);
 }
@@ -55,7 +59,10 @@ function contextOf(parent: TelemetrySpan | string | undefined): Context {
 type Description = readonly [name: string, kind: SpanKind, attributes: Attributes];
 
 /** Names, groups and topics often contain ids, so they are attributes and never part of a span's name. */
-function describe({ kind, method, name, type }: Operation): Description {
+function describe({ kind, method, name, service, type }: Operation): Description {
+  // An instance acknowledges a one-way message, so that is a remote call too.
+  if (service !== undefined)
+    return rpc(kind === "handleCall" ? SpanKind.SERVER : SpanKind.CLIENT, service, method ?? kind, {});
   const named = name === undefined ? {} : { "rollcall.name": name };
   switch (kind) {
     case "call":

@@ -1,13 +1,6 @@
-import { context, metrics, propagation, SpanKind, SpanStatusCode, trace } from "@opentelemetry/api";
-import { MeterProvider, MetricReader } from "@opentelemetry/sdk-metrics";
-import {
-  AlwaysOffSampler,
-  InMemorySpanExporter,
-  NodeTracerProvider,
-  type ReadableSpan,
-  SimpleSpanProcessor,
-} from "@opentelemetry/sdk-trace-node";
-import { afterEach, beforeEach, expect, test } from "vitest";
+import { context, metrics, SpanKind, SpanStatusCode, trace } from "@opentelemetry/api";
+import { AlwaysOffSampler, NodeTracerProvider } from "@opentelemetry/sdk-trace-node";
+import { expect, test } from "vitest";
 import {
   createPubSub,
   defineObject,
@@ -21,27 +14,9 @@ import { openTelemetry } from "../../../../src/otel.ts";
 import { CuttableLeases } from "../../../../src/testing/memory-leases.ts";
 import { ServiceFixture } from "../../../support/service-fixture.ts";
 import { Shells } from "../../../support/shells.ts";
+import { exporter, own, paths, pointsOf, useSdk } from "./sdk.ts";
 
-class Reader extends MetricReader {
-  protected async onForceFlush(): Promise<void> {}
-  protected async onShutdown(): Promise<void> {}
-}
-
-let exporter: InMemorySpanExporter;
-let reader: Reader;
-
-beforeEach(() => {
-  exporter = new InMemorySpanExporter();
-  reader = new Reader();
-  new NodeTracerProvider({ spanProcessors: [new SimpleSpanProcessor(exporter)] }).register();
-  metrics.setGlobalMeterProvider(new MeterProvider({ readers: [reader] }));
-});
-
-afterEach(() => {
-  for (const api of [trace, context, metrics, propagation]) api.disable();
-});
-
-const own = (name: string): void => trace.getTracer("test").startSpan(name).end();
+useSdk();
 
 const Stock = defineObject("stock", {
   state: () => ({ left: 1 }),
@@ -56,24 +31,6 @@ const Stock = defineObject("stock", {
   },
   reads: { left: (state) => state.left },
 });
-
-/** Each span as the path from its root, sorted. */
-function paths(): readonly string[] {
-  const spans = exporter.getFinishedSpans();
-  const pathOf = ({ attributes, name, parentSpanContext }: ReadableSpan): string => {
-    const label = [name, attributes["rollcall.node"] ?? []].flat().join("@");
-    if (parentSpanContext === undefined) return label;
-    const parent = spans.find((span) => span.spanContext().spanId === parentSpanContext.spanId);
-    return `${parent === undefined ? parentSpanContext.spanId : pathOf(parent)} > ${label}`;
-  };
-  return spans.map(pathOf).sort();
-}
-
-async function pointsOf(name: string) {
-  const { scopeMetrics } = (await reader.collect()).resourceMetrics;
-  return scopeMetrics.flatMap((scope) => scope.metrics).find(({ descriptor }) => descriptor.name === name)
-    ?.dataPoints;
-}
 
 async function start(
   telemetry: Telemetry = openTelemetry(),

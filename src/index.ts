@@ -182,6 +182,7 @@ export type {
   HandlerContext,
   PidLike,
   Process,
+  ProcessContext,
   SpawnOptions,
   WaitingOptions,
   WatchIterator,

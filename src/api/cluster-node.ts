@@ -44,6 +44,7 @@ import type {
   AnyHandler,
   Handler,
   Process,
+  ProcessContext,
   SpawnOptions,
   WaitingOptions,
   WatchIterator,
@@ -92,8 +93,11 @@ export interface ClusterNode extends AsyncDisposable {
    *
    * @throws LimitExceededError over `limits.processes`
    */
-  spawn(handler?: AnyHandler, options?: SpawnOptions): Process;
-  spawn<Message, Answer>(handler: Handler<Message, Answer>, options?: SpawnOptions): Process<Message, Answer>;
+  spawn(handler?: AnyHandler<ProcessContext>, options?: SpawnOptions): Process;
+  spawn<Message, Answer>(
+    handler: Handler<Message, Answer, ProcessContext>,
+    options?: SpawnOptions,
+  ): Process<Message, Answer>;
 
   /**
    * Makes this node a candidate for a singleton: a job that runs on one node of the cluster. Every node calls this; one of them

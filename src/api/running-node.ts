@@ -69,11 +69,12 @@ import type {
 import { runWaiting } from "../node/waiting.ts";
 import { callerCodeOf } from "../runtime/metrics.ts";
 import { checkFunction, checkSignal } from "../runtime/option-checks.ts";
-import { completeOutcome } from "../runtime/outcome.ts";
+import { completeOutcome, markNotStarted } from "../runtime/outcome.ts";
 import type { Tracer } from "../runtime/tracer.ts";
 import type {
   Handler,
   Process,
+  ProcessContext,
   SpawnOptions,
   WaitingOptions,
   WatchIterator,
@@ -211,7 +212,7 @@ export class RunningNode implements ClusterNode {
   }
 
   spawn<Message, Answer>(
-    handler?: Handler<Message, Answer>,
+    handler?: Handler<Message, Answer, ProcessContext>,
     options?: SpawnOptions,
   ): Process<Message, Answer> {
     this.#shell.checkOpen();
@@ -294,8 +295,7 @@ export class RunningNode implements ClusterNode {
     message: unknown,
     options?: CallOptions,
   ): Promise<T> {
-    this.#shell.checkOpen();
-    const checked = checkOptions(options, "call");
+    const checked = this.#checkCall(options);
     if (isServiceAddress(to)) return (await this.#services.call(to, message, checked)) as T;
     const { failures, outgoing, tracer } = this.#parts.core;
     const isOwn = isInternal(checked);
@@ -323,7 +323,16 @@ export class RunningNode implements ClusterNode {
     }
   }
 
-  multicall<T = unknown>(
+  #checkCall(options: CallOptions | undefined): CallOptions | undefined {
+    try {
+      this.#shell.checkOpen();
+      return checkOptions(options, "call");
+    } catch (error) {
+      throw markNotStarted(error);
+    }
+  }
+
+  async multicall<T = unknown>(
     to: GroupAddress | readonly Address[],
     message: unknown,
     options?: CallOptions,
@@ -331,10 +340,15 @@ export class RunningNode implements ClusterNode {
     const { core, messaging } = this.#parts;
     const call = { method: "multicall", options, defaultMs: core.limits.callMs } as const;
     const begin = (wait: WaitOptions) => messaging.multicall(to, message, options, wait);
-    return runWaiting(core, call, begin, (result, site) => {
-      for (const { error } of result.failures) core.failures.explain(error, site);
-      return result as MulticallResult<T>;
-    });
+    try {
+      return await runWaiting(core, call, begin, (result, site) => {
+        for (const { error } of result.failures) core.failures.explain(error, site);
+        return result as MulticallResult<T>;
+      });
+    } catch (error) {
+      // Once the first call has been sent, only an abort rejects.
+      throw completeOutcome(markNotStarted(error, options?.signal), options?.signal);
+    }
   }
 
   settled(options?: WaitingOptions): Promise<void> {

@@ -66,7 +66,7 @@ export class Messaging {
     try {
       return this.#checkAndCall(to, message, options, span);
     } catch (error) {
-      throw error === options?.signal?.reason ? error : markNotStarted(error);
+      throw markNotStarted(error, options?.signal);
     }
   }
 

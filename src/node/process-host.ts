@@ -83,20 +83,26 @@ export class NodeProcessHost implements ProcessHost<LocalProcess> {
     this.#options.counts.messages.expiredCalls += 1;
   }
 
-  shed(process: LocalProcess, { trace }: Delivery): void {
+  shed(process: LocalProcess, { trace }: Delivery, isBehindAsync: boolean): void {
     this.#options.counts.messages.shedCalls += 1;
     this.#options.log.warn(
       { pid: process.pid },
-      `A process gets more calls than it can answer in time. Some are refused before they begin.${hintFor(process)}`,
+      `A process gets more calls than it can answer in time. Some are refused before they begin.${hintFor(isBehindAsync)}`,
       this.#options.tracer?.at(trace?.context),
     );
   }
 
-  mailboxFull(process: LocalProcess, limit: string, allowed: number, { trace }: Delivery): void {
+  mailboxFull(
+    process: LocalProcess,
+    limit: string,
+    allowed: number,
+    { trace }: Delivery,
+    isBehindAsync: boolean,
+  ): void {
     this.#options.counts.messages.mailboxFull += 1;
     this.#options.log.warn(
       { pid: process.pid, limit, allowed },
-      `A mailbox is full. New messages for it are dropped until its handler catches up.${hintFor(process)}`,
+      `A mailbox is full. New messages for it are dropped until its handler catches up.${hintFor(isBehindAsync)}`,
       this.#options.tracer?.at(trace?.context),
     );
   }
@@ -123,8 +129,8 @@ export class NodeProcessHost implements ProcessHost<LocalProcess> {
   }
 }
 
-function hintFor(process: LocalProcess): string {
-  return process.isWaitingForAsync ? CONCURRENCY_HINT : "";
+function hintFor(isBehindAsync: boolean): string {
+  return isBehindAsync ? CONCURRENCY_HINT : "";
 }
 
 const EXPECTED_REASON =

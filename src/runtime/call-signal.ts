@@ -45,3 +45,9 @@ export abstract class SignalledReply {
     abortInEmptyContext(this.#controller, new DOMException(ABANDON_MESSAGES[state], "AbortError"));
   }
 }
+
+/** True if the error is the signal's abort reason, or has it as its `cause`, as the `AbortError` of Node.js does. */
+export function isCausedByAbort(error: unknown, signal: AbortSignal | undefined): boolean {
+  if (signal?.aborted !== true) return false;
+  return error === signal.reason || (error instanceof Error && error.cause === signal.reason);
+}

@@ -42,7 +42,7 @@ export class PendingCall extends Wait<unknown> {
     try {
       this.remote?.resend();
     } catch (error) {
-      this.reject(error);
+      this.reject(markNotStarted(error));
     }
   }
 
@@ -107,7 +107,7 @@ export class Calls {
       this.#byId.set(call.id, call);
       return call;
     } catch (error) {
-      throw error === options.signal?.reason ? error : markNotStarted(error);
+      throw markNotStarted(error, options.signal);
     }
   }
 

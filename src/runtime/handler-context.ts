@@ -1,7 +1,7 @@
 import type { Pid } from "../kernel/ids.ts";
 import type { BlockedCall } from "./callbacks.ts";
 import type { Delivery } from "./delivery.ts";
-import type { HandlerContext, Process } from "./types.ts";
+import type { HandlerContext, Process, ProcessContext } from "./types.ts";
 
 interface HandlingProcess {
   readonly handle: Process;
@@ -10,7 +10,7 @@ interface HandlingProcess {
 }
 
 /** The second argument of a handler. */
-export class MessageContext implements HandlerContext {
+export class MessageContext implements ProcessContext {
   readonly self: Process;
   readonly from: Pid | undefined;
   readonly token: bigint | undefined;

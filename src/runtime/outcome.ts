@@ -7,9 +7,13 @@ export function setOutcome<E>(error: E, value: Outcome): E {
   return error;
 }
 
-/** Sets `outcome: "none"` on the error of a call that did not start, to show that a retry is safe. */
-export function markNotStarted<E>(error: E): E {
-  return setOutcome(error, "none");
+/**
+ * Sets `outcome: "none"` on the error of a call that did not start, to show that a retry is safe.
+ *
+ * @param signal the call's signal. Its reason is left alone, because calls that have started may fail with it too
+ */
+export function markNotStarted<E>(error: E, signal?: AbortSignal): E {
+  return error === signal?.reason ? error : setOutcome(error, "none");
 }
 
 /** Gives the error of a failed call the outcome `unknown`, unless the call is known not to have started. */

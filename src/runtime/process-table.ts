@@ -3,9 +3,9 @@ import { sumOf } from "../kernel/gauges.ts";
 import { isPidOnNode, makePid, type NodeId, type Pid, PRIVATE_SERIALS, serialOfPid } from "../kernel/ids.ts";
 import type { Counts } from "./counts.ts";
 import type { Delivery } from "./delivery.ts";
-import { LocalProcess, undelivered } from "./process.ts";
+import { LocalProcess } from "./process.ts";
 import type { ProcessHost, ProcessSettings } from "./process-types.ts";
-import { NO_SUCH_PROCESS } from "./reply.ts";
+import { NO_SUCH_PROCESS, undelivered } from "./reply.ts";
 
 /** The processes of one node. */
 export class ProcessTable {

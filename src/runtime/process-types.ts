@@ -40,8 +40,8 @@ export interface ProcessHost<P> {
   /** Counts a call that was not started because its caller had given up. */
   expired(): void;
   /** Counts a call that was refused because it would have been answered too late. */
-  shed(process: P, delivery: Delivery): void;
-  mailboxFull(process: P, limit: string, allowed: number, delivery: Delivery): void;
+  shed(process: P, delivery: Delivery, isBehindAsync: boolean): void;
+  mailboxFull(process: P, limit: string, allowed: number, delivery: Delivery, isBehindAsync: boolean): void;
   checkReason(reason: ExitReason): ExitReason;
   /** Reports expired leases before a handler runs. This may run user code, and may end this process. */
   beforeHandler(): void;

@@ -1,3 +1,4 @@
+import { types } from "node:util";
 import type { Notice } from "../global/types.ts";
 import type { ExitReason } from "../kernel/exit-reason.ts";
 import type { Gauges } from "../kernel/gauges.ts";
@@ -5,6 +6,7 @@ import type { Pid } from "../kernel/ids.ts";
 import { abortInEmptyContext, runCaught } from "../kernel/user-code.ts";
 import { type CallChain, extendChain, findCallCycle } from "../wire/call-chain.ts";
 import { cycleGraceMs } from "./call-cycle.ts";
+import { isCausedByAbort } from "./call-signal.ts";
 import type { BlockedCall, CallbackName, CallbackSite } from "./callbacks.ts";
 import type { Delivery } from "./delivery.ts";
 import { MessageContext } from "./handler-context.ts";
@@ -12,7 +14,7 @@ import { LoadShedder } from "./load-shedder.ts";
 import { EXPIRED, Mailbox, SWEEP_MS } from "./mailbox.ts";
 import { ProcessHandle } from "./process-handle.ts";
 import type { ProcessHost, ProcessSettings } from "./process-types.ts";
-import { type Failure, NO_SUCH_PROCESS, type ReplyTo } from "./reply.ts";
+import { type ReplyTo, undelivered } from "./reply.ts";
 import { type Runnable, type TimeBudget, WEIGHT } from "./run-queue.ts";
 import type { Process } from "./types.ts";
 import { type Deferred, deferred } from "./waits.ts";
@@ -83,10 +85,14 @@ export class LocalProcess implements Process, Runnable {
     return this.queuedMessages === 0 && this.#handling === 0;
   }
 
-  /** True if the handler is `async`, and as many messages have run at once as `concurrency` allows. */
-  get isWaitingForAsync(): boolean {
+  /** True if the user has spawned an `async` handler, and its `concurrency` holds messages back. */
+  get #isBehindAsync(): boolean {
+    const { concurrency, describe, filter, handler, isPrivate } = this.settings;
+    if (describe !== undefined || filter !== undefined || isPrivate === true) return false;
     // A call is also refused at the front of the mailbox, just after one handler has finished.
-    return this.#running !== undefined && this.#handling + 1 >= this.settings.concurrency;
+    return (
+      (this.#running !== undefined || types.isAsyncFunction(handler)) && this.#handling + 1 >= concurrency
+    );
   }
 
   get queuedMessages(): number {
@@ -278,8 +284,9 @@ export class LocalProcess implements Process, Runnable {
     const allowed =
       limit === "mailbox" ? this.settings.mailbox : { mailboxBytes, inboundBytes: inbound }[limit].bytes;
     mailbox.noteDropped();
-    delivery.reply?.fail({ cause: "mailboxFull", limit, allowed, isBehindAsync: this.isWaitingForAsync });
-    this.#host.mailboxFull(this, limit, allowed, delivery);
+    const isBehindAsync = limit !== "inboundBytes" && this.#isBehindAsync;
+    delivery.reply?.fail({ cause: "mailboxFull", limit, allowed, isBehindAsync });
+    this.#host.mailboxFull(this, limit, allowed, delivery, isBehindAsync);
     return false;
   }
 
@@ -291,10 +298,11 @@ export class LocalProcess implements Process, Runnable {
     const isBusy = length > 0 || this.#handling >= this.settings.concurrency;
     if (isBusy) this.#shedder ??= new LoadShedder();
     if (length === 0) this.#shedder?.filled(this.#host.nowMs());
+    const hasTime = this.#host.runQueue.admits(reply);
     const isAdmitted =
-      this.#host.runQueue.admits(reply) &&
+      hasTime &&
       (!isBusy || this.#shedder?.admits(reply, this.#host.nowMs(), calls, length - calls) === true);
-    if (!isAdmitted) this.#shed(delivery, reply);
+    if (!isAdmitted) this.#shed(delivery, reply, hasTime && this.#isBehindAsync);
     else if (isBusy) this.#sweepLater();
     return isAdmitted;
   }
@@ -306,12 +314,11 @@ export class LocalProcess implements Process, Runnable {
     const parallel = this.#handling + 1;
     let mayBegin = !this.#expire(reply, nowMs);
     if (mayBegin && !this.isInternal) {
-      mayBegin =
-        shedder?.mayBegin(reply, nowMs, parallel, mailbox.length) !== false &&
-        this.#host.runQueue.mayBegin(reply);
+      const isInTime = shedder?.mayBegin(reply, nowMs, parallel, mailbox.length) !== false;
+      mayBegin = isInTime && this.#host.runQueue.mayBegin(reply);
       if (!mayBegin) {
         this.#host.runQueue.skipped(reply);
-        this.#shed(delivery, reply);
+        this.#shed(delivery, reply, !isInTime && this.#isBehindAsync);
       }
     }
     if (mayBegin || mailbox.calls === 0) this.#measure(mailbox, nowMs);
@@ -324,10 +331,10 @@ export class LocalProcess implements Process, Runnable {
     if (mailbox.calls === 0) this.#shedder?.emptied(nowMs);
   }
 
-  #shed(delivery: Delivery, reply: ReplyTo): void {
+  #shed(delivery: Delivery, reply: ReplyTo, isBehindAsync: boolean): void {
     const allowed = Math.ceil(reply.timeoutMs);
-    reply.fail({ cause: "mailboxFull", limit: "timeoutMs", allowed, isBehindAsync: this.isWaitingForAsync });
-    this.#host.shed(this, delivery);
+    reply.fail({ cause: "mailboxFull", limit: "timeoutMs", allowed, isBehindAsync });
+    this.#host.shed(this, delivery, isBehindAsync);
   }
 
   /** Returns true, and counts the call as expired, if its caller has given up. */
@@ -467,7 +474,9 @@ export class LocalProcess implements Process, Runnable {
     if (!this.alive) delivery.reply?.fail({ cause: "noSuchProcess" });
     else if (delivery.reply === undefined) this.#host.failed(this, error, delivery);
     else delivery.reply.fail({ cause: "threw", error });
-    if (this.settings.onError === "exit") this.exit({ kind: "error", error });
+    // Otherwise any caller that gives up would end a process whose handler uses `callSignal`.
+    if (this.settings.onError === "exit" && !isCausedByAbort(error, delivery.reply?.signal))
+      this.exit({ kind: "error", error });
   }
 
   /**
@@ -487,9 +496,4 @@ export class LocalProcess implements Process, Runnable {
       new DOMException(`The process ${this.pid} has ended (${this.#reason?.kind ?? ""}).`, "AbortError"),
     );
   }
-}
-
-/** Returns the failure of a call that did not start. With `notHolder`, the caller of a strict name repeats its lookup. */
-export function undelivered({ strictKey }: Pick<Delivery, "strictKey">): Failure {
-  return strictKey === undefined ? NO_SUCH_PROCESS : { cause: "notHolder" };
 }

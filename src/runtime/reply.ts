@@ -42,6 +42,11 @@ export interface Failure {
 /** The failure of a call that arrived after its process had ended. */
 export const NO_SUCH_PROCESS: Failure = { cause: "noSuchProcess", isNotBegun: true };
 
+/** Returns the failure of a call that did not start. With `notHolder`, the caller of a strict name repeats its lookup. */
+export function undelivered({ strictKey }: { readonly strictKey: string | undefined }): Failure {
+  return strictKey === undefined ? NO_SUCH_PROCESS : { cause: "notHolder" };
+}
+
 export const CONCURRENCY_HINT =
   " Its handler is async: spawn() it with a higher `concurrency` to run more at once.";
 

@@ -26,9 +26,9 @@ export type PidLike = Pid | Process;
  * The message is a copy. Plain objects and arrays in it are frozen, because several members of a group may share them. Values
  * that JavaScript cannot freeze, such as a Map, a Set or a byte array, are private copies for this handler.
  */
-export type Handler<Message = unknown, Answer = unknown> = (
+export type Handler<Message = unknown, Answer = unknown, Context = HandlerContext> = (
   message: Message,
-  context: HandlerContext,
+  context: Context,
 ) => Answer;
 
 /**
@@ -36,8 +36,9 @@ export type Handler<Message = unknown, Answer = unknown> = (
  * the type of the process, and reject a handler that refers to its own process: `const worker = node.spawn(() => worker.exit())`.
  */
 // biome-ignore lint/suspicious/noExplicitAny: with unknown, a handler that uses its own process does not compile
-export type AnyHandler = (message: unknown, context: HandlerContext) => any;
+export type AnyHandler<Context = HandlerContext> = (message: unknown, context: Context) => any;
 
+/** The second argument of a handler. A test that builds one may omit the members that `ProcessContext` adds. */
 export interface HandlerContext {
   readonly self: Process;
   /** The sending process, if the sender set the `from` option. */
@@ -48,6 +49,16 @@ export interface HandlerContext {
   readonly isCall: boolean;
   /** True if a caller still waits for the reply. False once this node knows that the caller has timed out or aborted. */
   readonly isAwaited: () => boolean;
+  /** How many messages were dropped since the previous one, because the mailbox was full. */
+  readonly missed: number;
+  /** Aborted when the process ends. */
+  readonly signal: AbortSignal;
+  readonly callSignal?: ProcessContext["callSignal"];
+  readonly remainingMs?: ProcessContext["remainingMs"];
+}
+
+/** The `HandlerContext` that a node passes to the handlers of processes and singletons. */
+export interface ProcessContext extends HandlerContext {
   /**
    * Aborted when the caller times out, aborts or dies, or the process ends, but not after the handler has finished. A handler that
    * returns after this signal has aborted fails its call. For a message that is not a call, this is `signal`.
@@ -55,10 +66,6 @@ export interface HandlerContext {
   readonly callSignal: AbortSignal;
   /** Returns the milliseconds until the caller times out, or `Infinity` for a message that is not a call. */
   readonly remainingMs: () => number;
-  /** How many messages were dropped since the previous one, because the mailbox was full. */
-  readonly missed: number;
-  /** Aborted when the process ends. */
-  readonly signal: AbortSignal;
 }
 
 export interface SpawnOptions {
@@ -69,7 +76,10 @@ export interface SpawnOptions {
    * `limits.mailbox`.
    */
   readonly mailbox?: number | undefined;
-  /** What happens if the handler throws: `continue` (the default), or `exit`, which ends the process with reason `error`. */
+  /**
+   * What happens if the handler throws: `continue` (the default), or `exit`, which ends the process with reason `error`. The abort
+   * of `callSignal` never ends it.
+   */
   readonly onError?: "continue" | "exit" | undefined;
   /** Called when the process loses a name, and when the node drains. A drain waits for the promise that it returns. */
   readonly onNotice?: ((notice: Notice, context: { readonly self: Process }) => void) | undefined;

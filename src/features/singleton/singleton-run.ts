@@ -4,6 +4,9 @@ import { quote } from "../../kernel/quote.ts";
 import { Value } from "../../kernel/value.ts";
 import type { NodeCore } from "../../node/core.ts";
 import type { CallbackName } from "../../runtime/callbacks.ts";
+import type { Delivery } from "../../runtime/delivery.ts";
+import { callOf } from "../../runtime/handler-context.ts";
+import { undelivered } from "../../runtime/reply.ts";
 import type { Handler, HandlerContext } from "../../runtime/types.ts";
 import { deferred } from "../../runtime/waits.ts";
 import type { Role, Running, Started } from "./types.ts";
@@ -19,6 +22,8 @@ export class SingletonRun<T> {
   readonly #started = deferred<void>();
   #running: Running<T> | undefined;
   #isCleanup = false;
+  /** The call that has left the mailbox, but has not been passed to the user's handler. */
+  #heldCall: Delivery | undefined;
   #waitsFor: "start" | "handle" | "stop" = "start";
   /** Resolves when the handler has finished with the current message. */
   idle: Promise<unknown> = Promise.resolve();
@@ -64,15 +69,22 @@ export class SingletonRun<T> {
   }
 
   async handle(message: unknown, context: HandlerContext): Promise<unknown> {
+    this.#heldCall = callOf(context);
     await this.#started.promise;
     // The singleton is stopping, so never start the handler. When the process exits, the caller learns that the call did not
     // start.
     if (this.#stopSignal.aborted) return new Promise(() => undefined);
+    this.#heldCall = undefined;
     if (this.#running?.handle === undefined && context.isCall)
       throw new Error(`The singleton "${this.#name}" has no function "handle".`);
     const answer = (async () => this.#running?.handle?.(message, context))();
     this.idle = answer.catch(() => undefined);
     return answer;
+  }
+
+  /** Called when the process ends. Without it, a call that never reached `handle` would fail as one that may have run. */
+  refuseHeldCall(): void {
+    this.#heldCall?.reply?.fail(undelivered(this.#heldCall));
   }
 
   /**

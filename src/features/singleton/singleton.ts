@@ -249,6 +249,7 @@ class Candidate<T> implements Singleton {
     const process = spawnProcess(this.#core, { ...settings, describe: () => role.describe() });
     // Abort as soon as the process exits, without waiting until the other nodes have been notified.
     process.onEnd(end);
+    process.onEnd(() => role.refuseHeldCall());
     try {
       const hold = await this.#acquireName(process, stopping.signal);
       for (const signal of [hold.lost, this.#leaving.signal]) {

@@ -118,29 +118,26 @@ export class StrictMessaging {
     const key = keyOf(to.scope, to.name);
     let holder = this.#cachedHolder(key);
     for (let tries = 0; ; tries += 1) {
-      holder ??= await this.#findHolder(to, left());
+      let attempt: WaitOptions;
       try {
-        return { pid: holder, value: await this.#messaging.call(holder, value, caller, left(), to) };
+        if (tries > 0) {
+          const timeoutMs = Math.min(exponentialBackoff(RETRY_MS, tries - 1), left().timeoutMs);
+          await new Pause(waits, { ...left(), timeoutMs }).promise;
+        }
+        holder ??= (await this.#lookUp(key, left()))?.pid;
+        if (holder === undefined)
+          throw new NoSuchNameError(to.name, " It was looked up among the strict names.");
+        attempt = left();
+      } catch (error) {
+        throw markNotStarted(error, wait.signal);
+      }
+      try {
+        return { pid: holder, value: await this.#messaging.call(holder, value, caller, attempt, to) };
       } catch (error) {
         // Retry if the process is not the holder yet (its `register` has not returned), or has just lost the name.
         if (!(error instanceof NotHolderError)) throw error;
       }
       holder = undefined;
-      await new Pause(waits, {
-        ...left(),
-        timeoutMs: Math.min(exponentialBackoff(RETRY_MS, tries), left().timeoutMs),
-      }).promise;
-    }
-  }
-
-  /** Looks up the holder for a call, which has not begun if this fails. */
-  async #findHolder({ name, scope }: ScopedName, wait: WaitOptions): Promise<Pid> {
-    try {
-      const holder = await this.#lookUp(keyOf(scope, name), wait);
-      if (holder !== undefined) return holder.pid;
-      throw new NoSuchNameError(name, " It was looked up among the strict names.");
-    } catch (error) {
-      throw error === wait.signal?.reason ? error : markNotStarted(error);
     }
   }
 

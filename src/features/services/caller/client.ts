@@ -197,9 +197,10 @@ export class ServiceClient {
       caller,
     );
     const isNamed = invocation.kind !== undefined || call.route.endpoints.length > 0;
-    if (span === undefined || isNamed || settings.isOneWay === true) return call.promise;
+    if (span === undefined || isNamed) return call.promise;
+    const kind = settings.isOneWay === true ? "send" : "call";
     // An instance that has the method may have started in the meantime.
-    return call.promise.finally(() => span.rename(this.#describe(invocation, "call")));
+    return call.promise.finally(() => span.rename(this.#describe(invocation, kind)));
   }
 
   #routerOf(service: string): ServiceRouter {

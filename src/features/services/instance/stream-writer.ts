@@ -1,8 +1,9 @@
 import { plainView } from "../../../kernel/msgpack.ts";
-import { abortInEmptyContext, inEmptyContext } from "../../../kernel/user-code.ts";
+import { abortInEmptyContext } from "../../../kernel/user-code.ts";
 import { Envelope, Value } from "../../../kernel/value.ts";
 import type { NodeParts } from "../../../node/parts.ts";
 import { Deadline } from "../../../runtime/deadlines.ts";
+import { deferred } from "../../../runtime/waits.ts";
 import { type Batch, KEEP_MS, POLL_MS } from "../protocol.ts";
 import type { RunLimits } from "./context.ts";
 
@@ -112,9 +113,12 @@ export class StreamWriter implements RunLimits {
     const { message: limit, runQueue } = this.#parts.core;
     const iterator = iteratorOf(iterable);
     let stopped: Promise<unknown> | undefined;
-    // Called at the abort, and not only after the next value, because an iterator over events may never have one.
-    const stop = (): Promise<unknown> => (stopped ??= inEmptyContext(async () => iterator.return?.()));
-    this.#stopIterator = () => void stop().catch(() => undefined);
+    const stop = (): Promise<unknown> => (stopped ??= (async () => iterator.return?.())());
+    // Stop at the abort, and not only after the next value, because an iterator over events may never have one. The promise
+    // keeps a generator's `finally` in the method's async context, and so in its trace.
+    const aborted = deferred<void>();
+    this.#stopIterator = aborted.resolve;
+    aborted.promise.then(stop).catch(() => undefined);
     while (!this.#isClosed) {
       const { done, value } = await iterator.next();
       if (done === true && !this.#isClosed) return;

@@ -393,8 +393,8 @@ export const SMALL_MISTAKES: readonly Mutant[] = [
     edits: [
       {
         file: "src/runtime/process.ts",
-        find: 'if (this.settings.onError === "exit") this.exit(',
-        replace: 'if (this.settings.onError === "exit" && delivery.reply !== undefined) this.exit(',
+        find: 'if (this.settings.onError === "exit" && ',
+        replace: 'if (this.settings.onError === "exit" && delivery.reply !== undefined && ',
       },
     ],
     detectedBy: ["a process exits exactly when expected", "an exited process starts no handler"],

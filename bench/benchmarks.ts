@@ -13,6 +13,7 @@ import { overloads } from "./benchmarks/overload.ts";
 import { postgresRows } from "./benchmarks/postgres.ts";
 import { memberLists, whereis } from "./benchmarks/reads.ts";
 import { registrations } from "./benchmarks/registrations.ts";
+import { serviceRows } from "./benchmarks/services.ts";
 import { socketIoRows } from "./benchmarks/socket-io.ts";
 import { contenders, strictPairs, strictThroughput } from "./benchmarks/strict.ts";
 import type { Benchmark, Contestant } from "./contest.ts";
@@ -26,6 +27,7 @@ export const BENCHMARKS: readonly Benchmark[] = [
   objectCalls,
   hotObject,
   objectStarts,
+  ...serviceRows,
   ...postgresRows,
   ...overloads,
   ...socketIoRows,

@@ -8,7 +8,7 @@ export interface ContestOptions {
   readonly rounds: number;
   /** Begins with a further round that does not count. */
   readonly warmsUp: boolean;
-  /** Leaves the references out: for a profile. */
+  /** Leaves the references out: for a profile, and for some rows of a quick run. */
   readonly alone: boolean;
   onRound(number: number): void;
 }

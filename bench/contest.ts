@@ -26,6 +26,8 @@ export interface Benchmark {
   readonly places?: number;
   /** In a quick run. Default: `places`. */
   readonly quickPlaces?: number;
+  /** A quick run leaves out the references, because another row already shows that they work. */
+  readonly quickAlone?: boolean;
   readonly servers?: Servers;
   /** In a quick run, the rows of a family share their processes, which then load the family's packages only once. */
   readonly family?: string;

@@ -123,7 +123,7 @@ async function runBenchmark(
     rounds,
     // A first round also frees what earlier contests have left in the process, which can make a figure of memory negative.
     warmsUp: !options.quick || benchmark.unit === "bytes",
-    alone: options.profile !== undefined,
+    alone: options.profile !== undefined || (options.quick && benchmark.quickAlone === true),
     onRound: (number) => progress(benchmark, number, rounds),
   });
   const row = await Promise.race([contest, interruption]);

@@ -2,7 +2,7 @@ import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { fileURLToPath } from "node:url";
 import { expect, onTestFinished, test } from "vitest";
-import { BENCHMARKS } from "../../bench/benchmarks.ts";
+import { BENCHMARKS, benchmarkNamed } from "../../bench/benchmarks.ts";
 import type { BenchReport } from "../../bench/report.ts";
 
 const BENCH = fileURLToPath(new URL("../../bench/run.ts", import.meta.url));
@@ -29,10 +29,12 @@ test("`bench --quick --json` reports a value for every benchmark", async () => {
     // On a busy machine, a round this short may have no answer in time. For bytes, 0 is the goal.
     if (unit === "% of capacity" || unit === "bytes per emit")
       expect(ours.figure.min, name).toBeGreaterThanOrEqual(0);
+    else if (unit === "failed reads") expect(ours.figure.max, name).toBe(0);
     else expect(ours.figure.min, name).toBeGreaterThan(0);
-    const expected = BENCHMARKS.find((benchmark) => benchmark.name === name)?.references;
-    expect(references.length, name).toBe(expected?.length);
+    const benchmark = benchmarkNamed(name);
+    expect(references.length, name).toBe(benchmark.quickAlone ? 0 : benchmark.references.length);
+    const canBeZero = unit === "bytes per emit" || unit === "failed reads";
     for (const { name: other, ratio } of references)
-      expect(ratio.min, `${name}: ${other}`).toBeGreaterThan(unit === "bytes per emit" ? -1 : 0);
+      expect(ratio.min, `${name}: ${other}`).toBeGreaterThan(canBeZero ? -1 : 0);
   }
 });

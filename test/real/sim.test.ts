@@ -90,7 +90,10 @@ afterAll(() => rmSync(folder, { recursive: true }));
 
 test.each<[words: string[], message: string]>([
   [["--tier", "moon"], '--tier is "moon"'],
-  [["--workload", "moon"], '--workload is "moon". It must be cluster, leases, objects or channels.'],
+  [
+    ["--workload", "moon"],
+    '--workload is "moon". It must be cluster, leases, objects, channels or services.',
+  ],
   [["--workload", "leases", "--tier", "shell"], "--tier cannot be used with --workload leases."],
   [["--seed", ""], "--seed must be the name of a seed, such as s8399."],
   [["--seeds", "0"], '--seeds is "0". It must be a whole number from 1 to 1000000000.'],

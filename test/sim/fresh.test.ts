@@ -1,4 +1,4 @@
-import { readdirSync, readFileSync } from "node:fs";
+import { existsSync, readdirSync, readFileSync } from "node:fs";
 import { describe, expect, test } from "vitest";
 import type { AnySimulationPlan } from "../../tools/sim/any-plan.ts";
 import { buildFailureReport, formatReport } from "../../tools/sim/report.ts";
@@ -19,6 +19,7 @@ const TIER_CONFIGS: readonly TierConfig[] = [
   { name: "network", folder: "./regressions/network/", freshSeeds: 6 },
   { name: "objects", folder: "./regressions/objects/", freshSeeds: 16 },
   { name: "channels", folder: "./regressions/channels/", freshSeeds: 10 },
+  { name: "services", folder: "./regressions/services/", freshSeeds: 12 },
 ];
 
 /** Seeds derive from a hash of the source, so each change tries new seeds and every failure is reproducible. */
@@ -49,7 +50,8 @@ describe.each(TIER_CONFIGS)("simulator tier $name", ({ name, folder, freshSeeds 
   });
 
   const regressions = new URL(folder, import.meta.url);
-  test.each(readdirSync(regressions).filter((file) => file.endsWith(".json")))(
+  const files = existsSync(regressions) ? readdirSync(regressions) : [];
+  test.each(files.filter((file) => file.endsWith(".json")))(
     "the simulator replays a saved scenario of a fixed bug without failing (%s)",
     async (file) => {
       const text = readFileSync(new URL(file, regressions), "utf8");

@@ -25,6 +25,10 @@ import { runObjectPlan } from "./objects/run.ts";
 import { OBJECT_SHRINK_STEPS } from "./objects/shrink-steps.ts";
 import { type Fault, parseTestPlan, type TestPlan } from "./plan.ts";
 import { type RunResult, runSeed } from "./run.ts";
+import { generateServiceTestPlan } from "./services/generate.ts";
+import { EXPECTED_SERVICE_COVERAGE } from "./services/invariants.ts";
+import { parseServiceTestPlan, SERVICE_SHRINK_STEPS, type ServiceTestPlan } from "./services/plan.ts";
+import { runServiceTestPlan } from "./services/run.ts";
 import { EXPECTED_FULL_NODE_COVERAGE } from "./shell/coverage-points.ts";
 import { generateFullNodeTestPlan } from "./shell/generate.ts";
 import { generateNetworkTestPlan } from "./shell/generate-network.ts";
@@ -38,7 +42,8 @@ export type SimulationTierName =
   | (typeof CLUSTER_SIMULATION_TIERS)[number]
   | "leases"
   | "objects"
-  | "channels";
+  | "channels"
+  | "services";
 
 interface SimulationTiers extends Readonly<Record<SimulationTierName, unknown>> {
   /** The synchronous state machines alone, without I/O or promises. */
@@ -53,6 +58,8 @@ interface SimulationTiers extends Readonly<Record<SimulationTierName, unknown>> 
   readonly objects: SimulationTier<ObjectTestPlan>;
   /** Watches, history and live objects, on whole nodes with model clients. */
   readonly channels: SimulationTier<ChannelTestPlan>;
+  /** Calls, reads, streams and one-way messages to services, on whole nodes. */
+  readonly services: SimulationTier<ServiceTestPlan>;
 }
 
 const CLUSTER_TIER_DEFAULTS = {
@@ -122,6 +129,17 @@ export const SIMULATION_TIERS: SimulationTiers = {
     expectedCoveragePoints: EXPECTED_CHANNEL_COVERAGE,
     seedsForFullCoverage: 1_000,
   },
+  services: {
+    name: "services",
+    options: ["--workload", "services"],
+    run: runServiceTestPlan,
+    generate: generateServiceTestPlan,
+    parse: parseServiceTestPlan,
+    shrinkSteps: SERVICE_SHRINK_STEPS,
+    legend: { ...OBJECT_DIAGRAM_LEGEND, isNoise: () => false },
+    expectedCoveragePoints: EXPECTED_SERVICE_COVERAGE,
+    seedsForFullCoverage: 1_000,
+  },
 };
 
 /** Calls `use` with the named tier, keeping the tier's plan type. */
@@ -129,6 +147,7 @@ export function withSimulationTier<T>(
   name: SimulationTierName,
   use: <P extends AnySimulationPlan>(tier: SimulationTier<P>) => T,
 ): T {
+  if (name === "services") return use(SIMULATION_TIERS.services);
   if (name === "channels") return use(SIMULATION_TIERS.channels);
   if (name === "objects") return use(SIMULATION_TIERS.objects);
   return name === "leases" ? use(SIMULATION_TIERS.leases) : use(SIMULATION_TIERS[name]);

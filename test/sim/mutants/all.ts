@@ -11,6 +11,7 @@ import { NETWORKS } from "./networks.ts";
 import { OBJECTS } from "./objects.ts";
 import { PUBLIC_API } from "./public-api.ts";
 import { REPLICATION } from "./replication.ts";
+import { SERVICES } from "./services.ts";
 import { SHELL } from "./shell.ts";
 import { THROWN_ERROR_RULE } from "./simulate.ts";
 import { SMALL_MISTAKES } from "./small-mistakes.ts";
@@ -49,4 +50,5 @@ export const MUTANTS: readonly Mutant[] = [
   ...OBJECTS,
   ...CALLBACKS,
   ...CHANNELS,
+  ...SERVICES,
 ];

@@ -62,7 +62,7 @@ export class DurableObjectSimulation implements ObjectRunContext {
   #activeFaultCount = 0;
   #faultFreeFromMs = STARTUP_PERIOD_MS;
 
-  constructor(plan: ObjectTestPlan, tracer: Tracer | undefined) {
+  constructor(plan: ObjectTestPlan, tracer: Tracer | undefined, bytesPerSecond?: number) {
     this.plan = plan;
     const onLogLine =
       tracer &&
@@ -75,6 +75,7 @@ export class DurableObjectSimulation implements ObjectRunContext {
       seed: plan.seed,
       delayMs: plan.delayMs,
       turnMs: [0, 0],
+      bytesPerSecond,
       onLog: onLogLine,
       afterEvent: () => this.#abortIfFailed(),
     });

@@ -81,6 +81,7 @@ export type {
   ServiceInstance,
   ServiceStats,
   ServiceType,
+  UntypedService,
 } from "./features/services/types.ts";
 export type { Role, Running, Singleton, SingletonOptions, Started } from "./features/singleton/types.ts";
 export type { NameEvent, Notice, UnregisterReason } from "./global/types.ts";

@@ -376,7 +376,7 @@ export class RunningNode implements ClusterNode {
       this.#shell,
       checkDeadline(deadlineMs),
       () => this.#objects.waitForFinalStops(),
-      () => this.#services.hasUnsent,
+      () => this.#services.hasWork,
     );
   }
 

@@ -30,13 +30,13 @@ function pollUntilDone(
  * returns are awaited.
  *
  * @param untilLastNames resolves when Rollcall's internal processes need to register no more names
- * @param hasUnsent returns true while one-way messages wait for a receiver
+ * @param hasOtherWork returns true while work goes on that no mailbox or handler shows
  */
 export async function drain(
   shell: Shell,
   deadlineMs: number,
   untilLastNames: () => Promise<unknown>,
-  hasUnsent: () => boolean,
+  hasOtherWork: () => boolean,
 ): Promise<void> {
   const { core } = shell.parts;
   const endsAtMs = monotonicNow(core.clock) + deadlineMs;
@@ -60,7 +60,7 @@ export async function drain(
   };
   // A peer that has not acknowledged the handover by the deadline will find this node gone.
   const retired = retire().catch(() => {});
-  const isIdle = (): boolean => pendingNotices === 0 && core.processes.idle && !hasUnsent();
+  const isIdle = (): boolean => pendingNotices === 0 && core.processes.idle && !hasOtherWork();
   await Promise.race([Promise.all([retired, pollUntilDone(shell.parts, isIdle, deadlineMs)]), shell.closed]);
   // Peers send calls until they have heard of the drain, so more may have arrived after an idle moment.
   const leftMs = endsAtMs - monotonicNow(core.clock);

@@ -305,6 +305,11 @@ export function isUnsentAnswer(cause: unknown): boolean {
   );
 }
 
+/** Like `isUnsentAnswer`, but only if the answer would fit once the outbox has emptied. */
+export function isAnswerBlocked(cause: unknown): boolean {
+  return cause instanceof Error && /^The answer has \d+ bytes, and/.test(cause.message);
+}
+
 /** The callee does not hold the strict name by which it was called, so its handler did not run. The caller repeats the lookup. */
 export class NotHolderError extends NoSuchProcessError {}
 

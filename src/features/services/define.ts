@@ -8,6 +8,7 @@ import type {
   ServiceMethods,
   ServiceStreams,
   ServiceType,
+  UntypedService,
 } from "./types.ts";
 
 /** The maximum length of a service's name. */
@@ -53,9 +54,11 @@ function checkTable(table: object | undefined, kind: MethodKind): void {
 }
 
 /** Refers to a service by name, for a program that calls it without having its code: `serviceNamed<typeof Pricing>("pricing")`. */
-export function serviceNamed<D extends AnyServiceType>(name: string): D {
+export function serviceNamed(name: string): UntypedService;
+export function serviceNamed<D extends AnyServiceType>(name: string): D;
+export function serviceNamed(name: string): UntypedService {
   const definition = { calls: {}, reads: {}, streams: {} };
-  return { name: checkText(name, "name", MAX_SERVICE_BYTES), definition, isNameOnly: true } as unknown as D;
+  return { name: checkText(name, "name", MAX_SERVICE_BYTES), definition, isNameOnly: true };
 }
 
 /** False for what `serviceNamed` returned. */

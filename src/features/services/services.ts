@@ -1,4 +1,3 @@
-import { whenAborted } from "../../kernel/abort-listeners.ts";
 import { MAX_TIMER_MS, monotonicNow } from "../../kernel/clock.ts";
 import { InvalidArgumentError } from "../../kernel/errors.ts";
 import { exposeGauges, sumOf } from "../../kernel/gauges.ts";
@@ -61,13 +60,18 @@ export class Services implements ContextHost {
   constructor(parts: NodeParts, groups: Groups) {
     this.#parts = parts;
     this.#groups = groups;
-    this.#client = new ServiceClient(parts);
+    this.#client = new ServiceClient(parts, (service) =>
+      [...(this.#served.get(service)?.instances ?? [])].flatMap((instance) =>
+        instance.isDraining ? [instance.member] : [],
+      ),
+    );
     exposeGauges(parts.core, (gauges) => gauges.releases({ serviceCalls: this.#client.openCalls }));
   }
 
-  /** True while one-way messages wait for an instance. */
-  get hasUnsent(): boolean {
-    return this.#client.unsent > 0;
+  /** True while a method or stream runs on this node, or a one-way message waits for an instance. */
+  get hasWork(): boolean {
+    const running = ({ instances }: Served): number => sumOf(instances, ({ places }) => places.running);
+    return this.#client.unsent + sumOf(this.#served.values(), running) > 0;
   }
 
   /** @throws InvalidArgumentError, LimitExceededError */
@@ -114,8 +118,16 @@ export class Services implements ContextHost {
       const timeoutMs = Number.isFinite(leftMs)
         ? Math.min(Math.max(1, leftMs), MAX_TIMER_MS)
         : wait.timeoutMs;
-      const { onEnded, signal } = eitherOf(parent?.signal, wait.signal);
-      const invocation = { service, method, kind, args, key, timeoutMs, signal, onEnded };
+      const invocation = {
+        service,
+        method,
+        kind,
+        args,
+        key,
+        timeoutMs,
+        signal: wait.signal,
+        parentSignal: parent?.signal,
+      };
       if (kind === undefined) return this.#client.callOrStream(invocation);
       return kind === "streams" ? this.#client.stream(invocation) : this.#client.call(invocation);
     };
@@ -152,10 +164,6 @@ export class Services implements ContextHost {
     return monotonicNow(this.#parts.core.clock);
   }
 
-  serviceFor(parent: ServiceContext): ServiceContext["service"] {
-    return (type, options) => this.service(type, options, parent);
-  }
-
   #invocationOf(to: ServiceAddress, message: unknown, options: CallOptions | undefined): Invocation {
     const { limits, self } = this.#parts.core;
     try {
@@ -173,21 +181,6 @@ export class Services implements ContextHost {
 
 function checkKey(key: unknown, path: string): string | undefined {
   return key === undefined ? undefined : checkText(key, path);
-}
-
-/** Combines two signals for one call. Unlike `AbortSignal.any`, it leaves nothing on a long-lived signal once the call has ended. */
-function eitherOf(
-  first: AbortSignal | undefined,
-  second: AbortSignal | undefined,
-): Pick<Invocation, "signal" | "onEnded"> {
-  if (first === undefined || second?.aborted === true) return { signal: second };
-  if (second === undefined || first.aborted) return { signal: first };
-  const either = new AbortController();
-  const stops = [first, second].map((signal) => whenAborted(signal, () => either.abort(signal.reason)));
-  const onEnded = (): void => {
-    for (const stop of stops) stop?.();
-  };
-  return { signal: either.signal, onEnded };
 }
 
 class InstanceHandle implements ServiceInstance {

@@ -41,6 +41,11 @@ export interface ServiceType<C extends ServiceMethods, R extends ServiceMethods,
 /** Any service, whatever its methods. */
 export type AnyServiceType = ServiceType<ServiceMethods, ServiceMethods, ServiceStreams>;
 
+/** A service whose methods are not known. Its handle accepts any method and arguments. */
+export interface UntypedService extends AnyServiceType {
+  readonly isNameOnly: true;
+}
+
 type Methods<T> = {
   readonly [K in keyof T as string extends K ? never : K]: T[K] extends (
     first: never,
@@ -60,9 +65,11 @@ type Streams<T> = {
 };
 
 /** A handle to a service: its methods without their first parameter. Calls and reads return promises, and streams async iterables. */
-export type ServiceHandle<D extends AnyServiceType> = Methods<D["definition"]["calls"]> &
-  Methods<D["definition"]["reads"]> &
-  Streams<D["definition"]["streams"]>;
+export type ServiceHandle<D extends AnyServiceType> = D extends UntypedService
+  ? { readonly [method: string]: (...args: unknown[]) => Promise<unknown> & AsyncIterable<unknown> }
+  : Methods<D["definition"]["calls"]> &
+      Methods<D["definition"]["reads"]> &
+      Streams<D["definition"]["streams"]>;
 
 /** For a stream, `timeoutMs` limits only the wait for an instance. */
 export interface ServiceCallOptions extends WaitingOptions {

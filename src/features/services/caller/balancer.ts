@@ -15,8 +15,11 @@ export interface InstanceLoad {
 const COMPARED = 8;
 /** Latencies up to twice the best one plus this count as equal, so that noise does not unbalance the load. */
 const TOLERANCE_MS = 1;
-/** An avoided instance gets a trial call after `minMs` if `picks` calls have gone by since any trial, and after `maxMs` in any case. */
-const TRIAL = { minMs: 1_000, picks: 100, maxMs: 5_000 } as const;
+/**
+ * An avoided instance gets a trial call when it has been left alone for four of its latencies, within `minMs` and `maxMs`, and
+ * `picks` calls have gone by since any trial. After `maxMs`, `fewestPicks` are enough.
+ */
+const TRIAL = { latencies: 4, minMs: 1_000, maxMs: 5_000, picks: 100, fewestPicks: 10 } as const;
 /** A thrown error counts as this many typical latencies. Otherwise an instance that fails at once would attract all calls. */
 const ERROR_LATENCIES = 10;
 /** How long a read runs before it is unusually slow: at least `minMs`, and `unknownMs` until the method has been measured. */
@@ -29,33 +32,45 @@ export class Endpoint<I extends InstanceLoad> {
   readonly instance: I;
   /** The position among the endpoints. */
   index = 0;
-  chosenAtMs = Number.NEGATIVE_INFINITY;
+  /** When the last call was sent or has ended. */
+  usedAtMs = Number.NEGATIVE_INFINITY;
+  trialAtMs: number | undefined;
   /** The lowest of the last three latencies, so that one slow call has no effect and a recovery counts at once. */
   measuredMs: number | undefined;
   #lastMs = 0;
   #previousMs = 0;
   #pending = 0;
-  #silentSinceMs = 0;
+  /** When the first call was sent that no answer has followed. */
+  #silentSinceMs: number | undefined;
+  /** The pending calls that an answered trial has overtaken, and the time of its answer. They are left over from a hang. */
+  #stuck = { calls: 0, beforeMs: Number.NEGATIVE_INFINITY };
 
   constructor(instance: I) {
     this.instance = instance;
   }
 
+  get load(): number {
+    return Math.max(0, this.instance.outstanding - this.#stuck.calls);
+  }
+
   /** A hanging instance gives no measurements, so the time without any answer counts too. */
   latencyMs(nowMs: number): number {
-    return Math.max(this.measuredMs ?? 0, this.#pending > 0 ? nowMs - this.#silentSinceMs : 0);
+    return Math.max(this.measuredMs ?? 0, nowMs - (this.#silentSinceMs ?? nowMs));
   }
 
   sent(nowMs: number): void {
-    if (this.#pending === 0) this.#silentSinceMs = nowMs;
+    this.#silentSinceMs ??= nowMs;
     this.#pending += 1;
-    this.chosenAtMs = nowMs;
+    this.usedAtMs = nowMs;
   }
 
-  /** @param answeredAtMs undefined if the call ended without an answer */
-  ended(answeredAtMs: number | undefined): void {
+  ended(sentAtMs: number, nowMs: number, isAnswered: boolean): void {
     this.#pending -= 1;
-    if (answeredAtMs !== undefined) this.#silentSinceMs = answeredAtMs;
+    this.usedAtMs = nowMs;
+    if (isAnswered || this.#pending === 0) this.#silentSinceMs = undefined;
+    if (sentAtMs < this.#stuck.beforeMs) this.#stuck.calls -= 1;
+    else if (isAnswered && sentAtMs === this.trialAtMs)
+      this.#stuck = { calls: this.#pending, beforeMs: nowMs };
   }
 
   record(latencyMs: number): void {
@@ -139,23 +154,32 @@ export class Balancer<I extends InstanceLoad> {
       if (endpoint.isMeasured) bestMs = Math.min(bestMs, endpoint.latencyMs(nowMs));
     }
     this.#picksSinceTrial += 1;
-    const trialAfterMs = this.#picksSinceTrial >= TRIAL.picks ? TRIAL.minMs : TRIAL.maxMs;
     let chosen: Endpoint<I> | undefined;
     let lowestCost = Number.POSITIVE_INFINITY;
     for (let index = 0; index < count; index += 1) {
       const endpoint = compared[index] as Endpoint<I>;
       const slowness = Math.max(1, endpoint.latencyMs(nowMs) / (2 * bestMs + TOLERANCE_MS));
-      if (slowness > 1 && accepts === undefined && nowMs - endpoint.chosenAtMs >= trialAfterMs) {
+      if (slowness > 1 && accepts === undefined && this.#isTrialDue(endpoint, nowMs)) {
         this.#picksSinceTrial = 0;
+        endpoint.trialAtMs = nowMs;
         return endpoint;
       }
-      const cost = (endpoint.instance.outstanding + 1) * slowness * slowness;
+      const cost = (endpoint.load + 1) * slowness * slowness;
       if (cost >= lowestCost) continue;
       chosen = endpoint;
       lowestCost = cost;
     }
     if (chosen !== undefined) this.#cursor = chosen.index + 1;
     return chosen;
+  }
+
+  #isTrialDue(endpoint: Endpoint<I>, nowMs: number): boolean {
+    const idleMs = nowMs - endpoint.usedAtMs;
+    if (idleMs >= TRIAL.maxMs) return this.#picksSinceTrial >= TRIAL.fewestPicks;
+    return (
+      this.#picksSinceTrial >= TRIAL.picks &&
+      idleMs >= Math.max(TRIAL.minMs, TRIAL.latencies * endpoint.latencyMs(nowMs))
+    );
   }
 
   /** Returns the instance for a key by rendezvous hashing, whether or not it has room. */

@@ -1,3 +1,4 @@
+import { whenAborted } from "../../../kernel/abort-listeners.ts";
 import { messageOf } from "../../../kernel/errors.ts";
 import type { Random } from "../../../kernel/random.ts";
 import { type Operation, UNKNOWN_NAME } from "../../../kernel/telemetry.ts";
@@ -21,9 +22,9 @@ import {
   ONE_WAY,
 } from "../protocol.ts";
 import type { RemoteInstance } from "./remote-instance.ts";
-import { ServiceRouter } from "./router.ts";
+import { type DrainingInstances, ServiceRouter } from "./router.ts";
 import { type CallSettings, ServiceCall, WrongKindError } from "./service-call.ts";
-import { StreamReader } from "./stream-reader.ts";
+import { iteratorWhenResolved, StreamReader } from "./stream-reader.ts";
 
 /** One use of a method. */
 export interface Invocation {
@@ -35,14 +36,8 @@ export interface Invocation {
   readonly key: string | undefined;
   readonly timeoutMs: number;
   readonly signal: AbortSignal | undefined;
-  /** Called when `signal` is no longer needed, possibly more than once. */
-  readonly onEnded?: (() => void) | undefined;
-}
-
-/** A call that has been counted and has a span. */
-interface Begun {
-  readonly args: readonly unknown[];
-  readonly span: Span | undefined;
+  /** The signal of the method that makes this call, if any. */
+  readonly parentSignal?: AbortSignal | undefined;
 }
 
 /** Makes one node's calls to services, and counts and traces them. */
@@ -50,11 +45,13 @@ export class ServiceClient {
   /** One-way messages that no instance has accepted yet. */
   unsent = 0;
   readonly #parts: NodeParts;
+  readonly #drainingInstances: DrainingInstances;
   readonly #routers = new Map<string, ServiceRouter>();
   #random: Random | undefined;
   #serial = 0;
 
-  constructor(parts: NodeParts) {
+  constructor(parts: NodeParts, drainingInstances: DrainingInstances) {
+    this.#drainingInstances = drainingInstances;
     this.#parts = parts;
   }
 
@@ -62,26 +59,24 @@ export class ServiceClient {
     return [...this.#routers.values()].reduce((sum, router) => sum + router.openCalls, 0);
   }
 
-  /**
-   * Calls a method that is not a stream.
-   *
-   * @param onStream takes over if the method turns out to be a stream. The call then rejects, but does not count as failed
-   */
-  async call(invocation: Invocation, onStream?: (begun: Begun) => void): Promise<unknown> {
+  /** @param mayStream if true and the method turns out to be a stream, the call resolves with a `StreamReader` */
+  async call(invocation: Invocation, mayStream = false): Promise<unknown> {
     const site = this.#parts.core.failures.capture();
     const span = this.#count(invocation);
+    const { release, signal } = eitherOf(invocation.signal, invocation.parentSignal);
     let request: Value | undefined;
     try {
       request = this.#encode(invocation, AWAITED);
-      const answer = await this.#begin(invocation, settingsOf(invocation, undefined), request, span);
+      const answer = await this.#begin(invocation, settingsOf(invocation, undefined, signal), request, span);
       span?.end();
-      invocation.onEnded?.();
       return answer;
     } catch (error) {
-      if (onStream === undefined || request === undefined || !(error instanceof WrongKindError))
-        throw this.#onError(error, invocation, site, span);
-      onStream({ args: decodeRequest(request.get()).args, span });
-      throw error;
+      // The caller may have changed the arguments since, so they are taken from the request.
+      if (mayStream && request !== undefined && error instanceof WrongKindError)
+        return this.stream({ ...invocation, args: decodeRequest(request.get()).args }, () => span);
+      throw this.#onError(error, { ...invocation, signal }, site, span);
+    } finally {
+      release?.();
     }
   }
 
@@ -112,61 +107,41 @@ export class ServiceClient {
     await this.#begin(invocation, oneWaySettingsOf(invocation), this.#encode(invocation, ONE_WAY), undefined);
   }
 
-  /** @param takeOver resolves with a call that has turned out to be this stream */
-  stream(invocation: Invocation, takeOver?: () => Promise<Begun>): StreamReader {
+  /** @param count counts the call when the stream opens, and returns its span */
+  stream(invocation: Invocation, count = () => this.#count(invocation)): StreamReader {
     const { core, deadlines } = this.#parts;
     const id = ++this.#serial;
     const site = core.failures.capture();
     // The arguments are copied now, but only the loop may throw.
-    const encode = async (args: readonly unknown[]): Promise<Value> =>
-      this.#encode({ ...invocation, args }, id);
-    const request = takeOver === undefined ? encode(invocation.args) : undefined;
-    request?.catch(() => undefined);
+    const request = (async () => this.#encode(invocation, id))();
+    request.catch(() => undefined);
     let span: Span | undefined;
-    let isCounted = false;
     return new StreamReader({
-      ...{ id, deadlines, signal: invocation.signal },
+      ...{ id, deadlines, signals: [invocation.signal, invocation.parentSignal] },
       open: async (signal) => {
-        const begun = takeOver && (await takeOver());
-        span = begun === undefined ? this.#count(invocation) : begun.span;
-        isCounted = true;
-        const encoded = await (request ?? encode(begun?.args ?? []));
+        span = count();
         return (await this.#begin(
           invocation,
-          { ...settingsOf(invocation, id), signal },
-          encoded,
+          settingsOf(invocation, id, signal),
+          await request,
           span,
         )) as RemoteInstance;
       },
-      onError: (error) => (isCounted ? this.#onError(error, invocation, site, span) : error),
-      onClosed: () => {
-        span?.end();
-        invocation.onEnded?.();
-      },
+      onError: (error, signal) => this.#onError(error, { ...invocation, signal }, site, span),
+      onClosed: () => span?.end(),
     });
   }
 
-  /** Calls a method of unknown kind. The result is a promise for a call or read, and an async iterable for a stream. */
+  /** Calls a method of unknown kind. The result is a promise, and for a stream also the async iterable that it resolves with. */
   callOrStream(invocation: Invocation): Promise<unknown> {
-    let begun: Begun | undefined;
-    let reader: StreamReader | undefined;
-    const answer = this.call(invocation, (asStream) => {
-      begun = asStream;
-      // The loop may begin later.
-      answer.catch(() => undefined);
-    });
-    const takeOver = async (): Promise<Begun> => {
-      await answer.catch((error: unknown) => {
-        if (begun === undefined) throw error;
-      });
-      if (begun === undefined) throw setOutcome(new WrongKindError(settingsOf(invocation, 0)), "unknown");
-      return begun;
-    };
-    (answer as Partial<AsyncIterable<unknown>>)[Symbol.asyncIterator] = () => {
-      answer.catch(() => undefined);
-      reader ??= this.stream(invocation, takeOver);
-      return reader;
-    };
+    const answer = this.call(invocation, true);
+    (answer as Partial<AsyncIterable<unknown>>)[Symbol.asyncIterator] = () =>
+      iteratorWhenResolved(
+        answer.then((reader) => {
+          if (reader instanceof StreamReader) return reader;
+          throw setOutcome(new WrongKindError(settingsOf(invocation, 0)), "unknown");
+        }),
+      );
     return answer;
   }
 
@@ -207,7 +182,11 @@ export class ServiceClient {
     let router = this.#routers.get(service);
     if (router === undefined) {
       this.#random ??= this.#parts.core.random.fork("services");
-      router = new ServiceRouter(this.#parts, service, this.#random, () => this.#routers.delete(service));
+      router = new ServiceRouter(this.#parts, service, {
+        random: this.#random,
+        drainingInstances: this.#drainingInstances,
+        onUnused: () => this.#routers.delete(service),
+      });
       this.#routers.set(service, router);
     }
     return router;
@@ -244,7 +223,6 @@ export class ServiceClient {
   ): unknown {
     const { failures, outgoing } = this.#parts.core;
     outgoing.service.failed(error);
-    invocation.onEnded?.();
     failures.explain(completeOutcome(error, invocation.signal), site, invocation, nameOf(invocation), span);
     span?.fail(error, callerCodeOf(error));
     return error;
@@ -259,7 +237,26 @@ function oneWaySettingsOf(invocation: Invocation): CallSettings {
   return { ...settingsOf(invocation, undefined), mayRepeat: false, isOneWay: true };
 }
 
-function settingsOf(invocation: Invocation, stream: number | undefined): CallSettings {
-  const { key, kind, method, signal, timeoutMs } = invocation;
+function settingsOf(
+  invocation: Invocation,
+  stream: number | undefined,
+  signal = invocation.signal,
+): CallSettings {
+  const { key, kind, method, timeoutMs } = invocation;
   return { name: nameOf(invocation), method, key, timeoutMs, signal, mayRepeat: kind !== "calls", stream };
+}
+
+/** Combines two signals for one call. Unlike `AbortSignal.any`, it leaves nothing on a long-lived signal once the call has ended. */
+function eitherOf(
+  first: AbortSignal | undefined,
+  second: AbortSignal | undefined,
+): { readonly signal: AbortSignal | undefined; release?(): void } {
+  if (first === undefined || second?.aborted === true) return { signal: second };
+  if (second === undefined || first.aborted) return { signal: first };
+  const either = new AbortController();
+  const stops = [first, second].map((signal) => whenAborted(signal, () => either.abort(signal.reason)));
+  const release = (): void => {
+    for (const stop of stops) stop?.();
+  };
+  return { signal: either.signal, release };
 }

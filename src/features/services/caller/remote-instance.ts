@@ -1,8 +1,16 @@
-import { NoSuchProcessError, TimeoutError } from "../../../kernel/errors.ts";
+import { pause } from "../../../kernel/clock.ts";
+import {
+  CallFailedError,
+  LimitExceededError,
+  NoSuchProcessError,
+  TimeoutError,
+} from "../../../kernel/errors.ts";
 import { hashText } from "../../../kernel/hash.ts";
 import { type NodeId, nameOfNode, nodeOfPid, type Pid } from "../../../kernel/ids.ts";
+import { exponentialBackoff } from "../../../kernel/random.ts";
 import { Envelope, Value } from "../../../kernel/value.ts";
 import type { NodeParts } from "../../../node/parts.ts";
+import { isAnswerBlocked } from "../../../runtime/reply.ts";
 import { CLOSING, type Control, type InstanceMeta, POLL_MS, RELEASE, RESERVE } from "../protocol.ts";
 import type { Balancer, Endpoint, InstanceLoad } from "./balancer.ts";
 import { CallQueue, type QueuedCall } from "./call-queue.ts";
@@ -10,6 +18,7 @@ import { CallQueue, type QueuedCall } from "./call-queue.ts";
 /** The timeout of a control message. It doubles with each retry. */
 const CONTROL_TIMEOUT = { minMs: 2 * POLL_MS, roundTrips: 8 } as const;
 const MAX_CONTROL_TIMEOUT_MS = 60_000;
+const RETRY_MS = { first: 10, last: 500 } as const;
 
 /** A call in a queue. */
 export interface WaitingCall extends QueuedCall {
@@ -34,7 +43,10 @@ export class RemoteInstance implements InstanceLoad {
   /** The calls whose key belongs to this instance. */
   readonly queue = new CallQueue<WaitingCall>();
   outstanding = 0;
+  answeredAtMs = Number.NEGATIVE_INFINITY;
   isSuspect = false;
+  /** True for an instance on this node while the node drains. It gets only the calls that no other instance can take. */
+  isDraining = false;
   /** True once the instance has closed, which this node may learn before it sees the instance leave its group. */
   isGone = false;
   readonly #parts: NodeParts;
@@ -55,6 +67,18 @@ export class RemoteInstance implements InstanceLoad {
   get hasRoom(): boolean {
     if (this.isGone || this.isSuspect) return false;
     return this.#isFull ? this.#reserved > 0 : this.outstanding < this.meta.concurrency;
+  }
+
+  has(method: string, isStream: boolean): boolean {
+    const { calls, reads, streams } = this.meta;
+    return isStream ? streams.includes(method) : reads.includes(method) || calls.includes(method);
+  }
+
+  /** Rewrites the error for an ended process, whose pid means nothing to the user of a service. */
+  explain(error: unknown): unknown {
+    if (error instanceof NoSuchProcessError)
+      error.message = `Its instance on node ${this.node} has stopped, or has reached the deadline of drain() or close().`;
+    return error;
   }
 
   /** Records that a request has been sent. */
@@ -82,16 +106,19 @@ export class RemoteInstance implements InstanceLoad {
     void this.#reserve();
   }
 
-  /** Sends a control message, and repeats it for as long as it times out. */
+  /** Sends a control message. Repeats it for as long as it times out, or a queue on either node is full. */
   async control(message: Control, signal?: AbortSignal): Promise<unknown> {
-    let timeoutMs = this.#parts.core.roundTrips.waitMs(CONTROL_TIMEOUT);
-    for (;;) {
+    const { clock, roundTrips } = this.#parts.core;
+    let timeoutMs = roundTrips.waitMs(CONTROL_TIMEOUT);
+    for (let refusals = 0; ; ) {
       try {
         return await this.controlOnce(message, timeoutMs, signal);
       } catch (error) {
-        if (!(error instanceof TimeoutError) || signal?.aborted === true) throw error;
+        if (signal?.aborted === true) throw error;
+        if (error instanceof TimeoutError) timeoutMs = Math.min(2 * timeoutMs, MAX_CONTROL_TIMEOUT_MS);
+        else if (isQueueFull(error)) await pause(clock, exponentialBackoff(RETRY_MS, refusals++), signal);
+        else throw this.explain(error);
       }
-      timeoutMs = Math.min(2 * timeoutMs, MAX_CONTROL_TIMEOUT_MS);
     }
   }
 
@@ -124,4 +151,10 @@ export class RemoteInstance implements InstanceLoad {
     this.#isFull = false;
     listener.onRoom(this);
   }
+}
+
+function isQueueFull(error: unknown): boolean {
+  return (
+    error instanceof LimitExceededError || (error instanceof CallFailedError && isAnswerBlocked(error.cause))
+  );
 }

@@ -6,7 +6,7 @@ import { DEFAULT_SCOPE } from "../../../machine/scope-set.ts";
 import type { NodeParts } from "../../../node/parts.ts";
 import { Deadline } from "../../../runtime/deadlines.ts";
 import type { Watcher } from "../../../runtime/event-streams.ts";
-import { groupOf, instanceMetaOf, METHOD_KINDS } from "../protocol.ts";
+import { groupOf, type InstanceMeta, instanceMetaOf, METHOD_KINDS } from "../protocol.ts";
 import { Balancer } from "./balancer.ts";
 import { CallQueue } from "./call-queue.ts";
 import { type InstanceListener, RemoteInstance, type WaitingCall } from "./remote-instance.ts";
@@ -17,6 +17,17 @@ const REPEATS = { cost: 10, saved: 200 } as const;
 
 /** A router is dropped after this long without a call. */
 const IDLE_MS = 60_000;
+
+/** Returns this node's instances of a service that have left its group because the node drains. */
+export type DrainingInstances = (
+  service: string,
+) => readonly { readonly pid: Pid; readonly meta: InstanceMeta }[];
+
+interface RouterOptions {
+  readonly random: Random;
+  readonly drainingInstances: DrainingInstances;
+  onUnused(): void;
+}
 
 /** The instances that have one method, and the calls without a key that wait for any of them. */
 export class MethodRoute extends Balancer<RemoteInstance> {
@@ -35,13 +46,9 @@ export class MethodRoute extends Balancer<RemoteInstance> {
 
   update(all: Iterable<RemoteInstance>): void {
     const { isStream, method } = this;
-    const instances = [...all].filter(
-      ({ isGone, meta }) =>
-        !isGone &&
-        (isStream
-          ? meta.streams.includes(method)
-          : meta.reads.includes(method) || meta.calls.includes(method)),
-    );
+    const able = [...all].filter((instance) => !instance.isGone && instance.has(method, isStream));
+    const staying = able.filter(({ isDraining }) => !isDraining);
+    const instances = staying.length > 0 ? staying : able;
     this.setInstances(instances);
     this.isRead = instances.every(({ meta }) => !meta.calls.includes(method));
   }
@@ -51,8 +58,7 @@ export class MethodRoute extends Balancer<RemoteInstance> {
 export class ServiceRouter implements InstanceListener {
   readonly service: string;
   readonly parts: NodeParts;
-  readonly #random: Random;
-  readonly #onUnused: () => void;
+  readonly #options: RouterOptions;
   #instances = new Map<Pid, RemoteInstance>();
   readonly #routes = { calls: new Map<string, MethodRoute>(), streams: new Map<string, MethodRoute>() };
   readonly #calls = new HashTable<number, ServiceCall>();
@@ -65,11 +71,10 @@ export class ServiceRouter implements InstanceListener {
   #wasUsed = false;
   #isUpdateDue = false;
 
-  constructor(parts: NodeParts, service: string, random: Random, onUnused: () => void) {
+  constructor(parts: NodeParts, service: string, options: RouterOptions) {
     this.parts = parts;
     this.service = service;
-    this.#random = random;
-    this.#onUnused = onUnused;
+    this.#options = options;
     this.#idleTimer = new Deadline(parts.deadlines, () => this.#checkIdle());
     this.#idleTimer.set(IDLE_MS);
     parts.nodes.add(undefined, () => this.#watcher);
@@ -95,7 +100,7 @@ export class ServiceRouter implements InstanceListener {
     const routes = this.#routesOf(isStream);
     let route = routes.get(method);
     if (route === undefined) {
-      route = new MethodRoute(method, isStream, this.#random.u32() % 1_000_000);
+      route = new MethodRoute(method, isStream, this.#options.random.u32() % 1_000_000);
       route.update(this.#instances.values());
       routes.set(method, route);
     }
@@ -120,14 +125,7 @@ export class ServiceRouter implements InstanceListener {
 
   /** True if an instance has this method as a stream, or as anything else if `isStream` is false. */
   has(method: string, isStream: boolean): boolean {
-    const kinds = isStream ? (["streams"] as const) : (["calls", "reads"] as const);
-    return [...this.#instances.values()].some(({ meta }) =>
-      kinds.some((kind) => meta[kind].includes(method)),
-    );
-  }
-
-  get hasInstances(): boolean {
-    return this.#instances.size > 0;
+    return [...this.#instances.values()].some((instance) => instance.has(method, isStream));
   }
 
   /** Returns a sentence that says why a call to this route is still waiting. */
@@ -203,12 +201,15 @@ export class ServiceRouter implements InstanceListener {
     this.#isUpdateDue = false;
     const { machine } = this.parts.core;
     const instances = new Map<Pid, RemoteInstance>();
-    for (const member of machine.groups(DEFAULT_SCOPE)?.memberList(groupOf(this.service)).all ?? []) {
+    const members = machine.groups(DEFAULT_SCOPE)?.memberList(groupOf(this.service)).all ?? [];
+    const draining = this.#options.drainingInstances(this.service);
+    for (const [index, member] of [...members, ...draining].entries()) {
       const known = this.#instances.get(member.pid);
       const meta = known?.meta ?? instanceMetaOf(member);
       if (meta === undefined) continue;
       const instance = known ?? new RemoteInstance(this.parts, this, member.pid, meta);
       instance.isSuspect = machine.isSuspect(instance.node);
+      instance.isDraining = index >= members.length;
       instances.set(member.pid, instance);
     }
     for (const [pid, instance] of this.#instances) instance.isGone ||= !instances.has(pid);
@@ -233,6 +234,6 @@ export class ServiceRouter implements InstanceListener {
     if (!nodes.remove(this.#watcher, undefined)) return;
     this.#idleTimer.cancel();
     scopes.get(DEFAULT_SCOPE)?.groups.streams.remove(this.#watcher, groupOf(this.service));
-    this.#onUnused();
+    this.#options.onUnused();
   }
 }

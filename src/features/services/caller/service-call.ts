@@ -156,10 +156,13 @@ export class ServiceCall implements WaitingCall {
     if (latest === undefined || this.#queue !== undefined || !this.#canRepeat) return false;
     const nowMs = this.#nowMs;
     const { key } = this.#settings;
-    const accepts = (instance: RemoteInstance): boolean => instance.hasRoom && this.#isUntried(instance);
+    // The last run is kept for the loss of a node, unless an instance has shown that it is alive.
+    const aliveAfterMs = this.#runs === MAX_RUNS - 1 ? latest.sentAtMs : Number.NEGATIVE_INFINITY;
+    const accepts = (instance: RemoteInstance): boolean =>
+      instance.hasRoom && instance.answeredAtMs >= aliveAfterMs && this.#isUntried(instance);
     const endpoint = key === undefined ? this.route.pick(nowMs, accepts) : this.route.pickByKey(key, accepts);
     if (endpoint !== undefined) this.#send(endpoint, nowMs);
-    else this.#watch(latest, nowMs - latest.sentAtMs);
+    else this.#watchAgain(latest, nowMs);
     return endpoint !== undefined;
   }
 
@@ -206,7 +209,8 @@ export class ServiceCall implements WaitingCall {
     const { key, method } = this.#settings;
     let queue = route.queue;
     let endpoint: Endpoint<RemoteInstance> | undefined;
-    if (key === undefined) {
+    // Latencies tell better than a key which instance is still alive for the last run.
+    if (key === undefined || this.#runs === MAX_RUNS - 1) {
       const isFirst = this.#attempts.length === 0 && this.#refusedBy === undefined;
       endpoint = route.pick(nowMs, isFirst ? undefined : this.#isUntried);
     } else {
@@ -284,6 +288,10 @@ export class ServiceCall implements WaitingCall {
     );
   }
 
+  #watchAgain(attempt: Attempt, nowMs: number): void {
+    this.#watch(attempt, Math.max(this.route.slowAfterMs, (nowMs - attempt.sentAtMs) / 2));
+  }
+
   #watch(attempt: Attempt, delayMs: number): void {
     const { deadlines } = this.router.parts;
     deadlines.remove(attempt);
@@ -291,20 +299,21 @@ export class ServiceCall implements WaitingCall {
   }
 
   /** Returns false if the attempt has already been withdrawn. */
-  #detach(attempt: Attempt, answeredAtMs: number | undefined): boolean {
+  #detach(attempt: Attempt, nowMs: number, isAnswered: boolean): boolean {
     const attempts = this.#attempts;
     if (attempts.at(-1) === attempt) attempts.pop();
     else if (attempts.includes(attempt)) this.#attempts = attempts.filter((other) => other !== attempt);
     else return false;
     this.router.parts.deadlines.remove(attempt);
-    attempt.endpoint.ended(answeredAtMs);
+    attempt.endpoint.ended(attempt.sentAtMs, nowMs, isAnswered);
+    if (isAnswered) attempt.endpoint.instance.answeredAtMs = nowMs;
     return true;
   }
 
   #onAnswer(attempt: Attempt, value: unknown): void {
     const { endpoint, sentAtMs } = attempt;
     const nowMs = this.#nowMs;
-    if (!this.#detach(attempt, nowMs)) return;
+    if (!this.#detach(attempt, nowMs, true)) return;
     if (this.#settings.isOneWay !== true) this.route.recordAnswer(endpoint, nowMs - sentAtMs);
     this.#end();
     // A stream keeps its place until its reader ends it.
@@ -318,7 +327,7 @@ export class ServiceCall implements WaitingCall {
     const nowMs = this.#nowMs;
     const isAborted = this.#settings.signal?.aborted === true && error === this.#settings.signal.reason;
     const isThrown = !isAborted && error instanceof CallFailedError;
-    if (!this.#detach(attempt, isThrown ? nowMs : undefined)) return;
+    if (!this.#detach(attempt, nowMs, isThrown)) return;
     const isRefused = !isAborted && error instanceof RollcallError && error.outcome === "none";
     if (isRefused || attempt.pending === undefined) this.#runs -= 1;
     else this.#closeStream(instance);
@@ -334,6 +343,9 @@ export class ServiceCall implements WaitingCall {
       this.fail(error);
     }
     this.reconsider();
+    const remaining = this.#attempts.at(-1);
+    // If a repeat was refused, the earlier attempt may still hang.
+    if (remaining?.heapIndex === -1 && !this.route.isStream) this.#watchAgain(remaining, nowMs);
     instance.give();
   }
 
@@ -344,7 +356,7 @@ export class ServiceCall implements WaitingCall {
       instance.markFull();
       return true;
     }
-    this.#lastError = error;
+    this.#lastError = instance.explain(error);
     if (error instanceof NoSuchProcessError) instance.markGone();
     if (error instanceof NoSuchProcessError || error instanceof NodeDownError) return true;
     if (!(error instanceof LimitExceededError) || error.outcome !== "none") return false;
@@ -361,7 +373,7 @@ export class ServiceCall implements WaitingCall {
     this.router.remove(this, this.route);
     for (let attempt = this.#attempts.at(-1); attempt !== undefined; attempt = this.#attempts.at(-1)) {
       const { endpoint, pending, sentAtMs } = attempt;
-      this.#detach(attempt, undefined);
+      this.#detach(attempt, this.#nowMs, false);
       this.route.recordWithdrawn(endpoint, this.#nowMs - sentAtMs);
       pending?.cancel();
       this.#closeStream(endpoint.instance);

@@ -8,13 +8,13 @@ import type { RemoteInstance } from "./remote-instance.ts";
 export interface StreamSource {
   readonly id: number;
   readonly deadlines: Deadlines;
-  /** The caller's signal. */
-  readonly signal: AbortSignal | undefined;
+  /** Any of them aborts the stream. */
+  readonly signals: readonly (AbortSignal | undefined)[];
   /** Resolves with the instance that has opened the stream. */
   open(signal: AbortSignal): Promise<RemoteInstance>;
   /** Counts a failure, and returns the error that the reader gets. */
-  onError(error: unknown): unknown;
-  /** Called once, when the stream has ended in any way. */
+  onError(error: unknown, signal: AbortSignal): unknown;
+  /** Called when the stream has ended in any way. */
   onClosed(): void;
 }
 
@@ -27,7 +27,8 @@ export class StreamReader implements AsyncIterableIterator<unknown> {
   #hasLeft = false;
   #instance: RemoteInstance | undefined;
   #keepAlive: Deadline | undefined;
-  #stopListening: (() => void) | undefined;
+  readonly #stopListening: ((() => void) | undefined)[] = [];
+  #failure: { readonly error: unknown } | undefined;
 
   constructor(source: StreamSource) {
     this.#source = source;
@@ -44,15 +45,18 @@ export class StreamReader implements AsyncIterableIterator<unknown> {
   /** Unlike that of a generator, it also ends a `next()` that is waiting. */
   return(): Promise<IteratorResult<unknown>> {
     this.#hasLeft = true;
-    this.#stop(undefined);
+    this.#stopping.abort();
+    this.#release();
     return this.#values.return(undefined);
   }
 
   async *#read(): AsyncGenerator<unknown, undefined> {
-    const { deadlines, id, signal } = this.#source;
+    const { deadlines, id, signals } = this.#source;
     try {
-      if (signal?.aborted === true) this.#stop(signal.reason);
-      else this.#stopListening = whenAborted(signal, () => this.#stop(signal?.reason));
+      for (const signal of signals) {
+        if (signal?.aborted === true) this.#stopping.abort(signal.reason);
+        this.#stopListening.push(whenAborted(signal, () => this.#abort(signal?.reason)));
+      }
       const instance = await this.#source.open(this.#stopping.signal);
       this.#instance = instance;
       this.#keepAlive = new Deadline(deadlines, () => {
@@ -65,16 +69,18 @@ export class StreamReader implements AsyncIterableIterator<unknown> {
         const [values, isLast] = await next;
         if (!isLast) next = this.#pull(instance, number);
         for (const bytes of values) {
-          signal?.throwIfAborted();
+          this.#stopping.signal.throwIfAborted();
           yield Value.fromBytes(bytes).mutableCopy();
         }
         if (isLast) return undefined;
       }
     } catch (error) {
       if (this.#hasLeft) return undefined;
-      throw this.#source.onError(error);
+      throw this.#fail(error);
     } finally {
-      this.#close();
+      this.#stopSignals();
+      this.#release();
+      this.#source.onClosed();
     }
   }
 
@@ -100,22 +106,42 @@ export class StreamReader implements AsyncIterableIterator<unknown> {
     return batch;
   }
 
-  #stop(reason: unknown): void {
+  /** Does all of the cleanup, because the reader may never call `next()` again. */
+  #abort(reason: unknown): void {
     this.#stopping.abort(reason);
+    this.#fail(reason);
+    this.#stopSignals();
     this.#release();
   }
 
-  #close(): void {
-    this.#release();
-    this.#source.onClosed();
+  #fail(error: unknown): unknown {
+    this.#failure ??= { error: this.#source.onError(error, this.#stopping.signal) };
+    return this.#failure.error;
+  }
+
+  #stopSignals(): void {
+    for (const stop of this.#stopListening.splice(0)) stop?.();
   }
 
   #release(): void {
     const instance = this.#instance;
     this.#instance = undefined;
-    this.#stopListening?.();
     this.#keepAlive?.cancel();
     instance?.control([CLOSE, this.#source.id]).catch(() => undefined);
     instance?.give();
   }
+}
+
+/** Returns an iterator over a stream whose reader is not known yet. */
+export function iteratorWhenResolved(reader: Promise<StreamReader>): AsyncIterableIterator<unknown> {
+  reader.catch(() => undefined);
+  const iterator: AsyncIterableIterator<unknown> = {
+    next: async () => (await reader).next(),
+    return: () => {
+      reader.then((resolved) => resolved.return()).catch(() => undefined);
+      return Promise.resolve({ done: true, value: undefined });
+    },
+    [Symbol.asyncIterator]: () => iterator,
+  };
+  return iterator;
 }

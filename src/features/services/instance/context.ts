@@ -1,4 +1,4 @@
-import type { ServiceContext } from "../types.ts";
+import type { AnyServiceType, ServiceCallOptions, ServiceContext, ServiceHandle } from "../types.ts";
 
 /** What a run of a method knows about its caller. */
 export interface RunLimits {
@@ -9,29 +9,33 @@ export interface RunLimits {
 
 export interface ContextHost {
   nowMs(): number;
-  /** Returns `node.service` for the calls that a method makes. */
-  serviceFor(parent: ServiceContext): ServiceContext["service"];
+  service<D extends AnyServiceType>(
+    type: D,
+    options: ServiceCallOptions | undefined,
+    parent: ServiceContext,
+  ): ServiceHandle<D>;
 }
 
-/** Its properties are getters, because most methods use none of them, and functions are bound, because methods destructure it. */
+/** Has only own properties and bound functions, because methods destructure it and wrappers spread it. */
 export class MethodContext implements ServiceContext {
-  readonly #host: ContextHost;
+  /** A getter, because creating a signal costs more than a call, and most methods need none. */
+  static readonly #SIGNAL: PropertyDescriptor = {
+    enumerable: true,
+    configurable: true,
+    get(this: MethodContext) {
+      return this.#limits.signal;
+    },
+  };
+
+  declare readonly signal: AbortSignal;
+  readonly remainingMs: () => number;
+  readonly service: ServiceContext["service"];
   readonly #limits: RunLimits;
 
   constructor(host: ContextHost, limits: RunLimits) {
-    this.#host = host;
     this.#limits = limits;
-  }
-
-  get signal(): AbortSignal {
-    return this.#limits.signal;
-  }
-
-  get remainingMs(): () => number {
-    return () => Math.max(0, this.#limits.expiresAtMs - this.#host.nowMs());
-  }
-
-  get service(): ServiceContext["service"] {
-    return this.#host.serviceFor(this);
+    this.remainingMs = () => Math.max(0, limits.expiresAtMs - host.nowMs());
+    this.service = (type, options) => host.service(type, options, this);
+    Object.defineProperty(this, "signal", MethodContext.#SIGNAL);
   }
 }

@@ -1,5 +1,6 @@
+import { waitAtMost } from "../../../kernel/clock.ts";
 import { getOrCreate } from "../../../kernel/get-or-create.ts";
-import type { NodeId } from "../../../kernel/ids.ts";
+import type { NodeId, Pid } from "../../../kernel/ids.ts";
 import { abortInEmptyContext, isThenable } from "../../../kernel/user-code.ts";
 import type { NodeEvent } from "../../../monitor/types.ts";
 import { spawnProcess } from "../../../node/core.ts";
@@ -41,6 +42,9 @@ import { StreamWriter } from "./stream-writer.ts";
 /** Reserved places are freed after this long, because the node that asked for them may hang. */
 const RESERVATION = { minMs: 250, roundTrips: 4 } as const;
 
+/** How long `close()` waits for other nodes and the bus. One that takes longer is stalled. */
+const PEER_WAIT = { minMs: 1_000, roundTrips: 4 } as const;
+
 /** Both processes admit everything. `Places` limits the methods, and callers send no more calls than it allows. */
 const UNLIMITED = {
   concurrency: Number.MAX_SAFE_INTEGER,
@@ -65,6 +69,7 @@ export interface InstanceOptions {
 /** One instance of a service: a member of its group that runs the methods, and a process for reservations and streams. */
 export class Instance {
   readonly places: Places;
+  readonly member: { readonly pid: Pid; readonly meta: InstanceMeta };
   readonly #options: InstanceOptions;
   readonly #methods = new Map<string, Method>();
   readonly #worker: LocalProcess;
@@ -75,7 +80,9 @@ export class Instance {
   readonly #reservationTimers = new Map<NodeId, Deadline>();
   readonly #closed = deferred<void>();
   readonly #exitTimer: Deadline;
-  #isClosing = false;
+  /** While its node drains, an instance still serves that node, whose running work may need it. */
+  #phase: "open" | "draining" | "closing" = "open";
+  #idle = deferred<void>();
 
   /** @throws LimitExceededError, BusClosedError */
   constructor(options: InstanceOptions) {
@@ -101,7 +108,7 @@ export class Instance {
         ...UNLIMITED,
         describe: "dispatcher",
         handler: this.#onRequest,
-        onNotice: (notice) => notice.kind === "draining" && this.close(notice.deadlineMs),
+        onNotice: (notice) => notice.kind === "draining" && this.#leave("draining"),
       });
     } catch (error) {
       this.#control.exit();
@@ -110,7 +117,8 @@ export class Instance {
     parts.nodes.add(undefined, () => this.#nodeWatcher);
     // The rest runs user code, which must wait until the exit has been reported.
     this.#worker.onEnd(() => void Promise.resolve().then(() => this.#onExit()));
-    const meta: InstanceMeta = { ...names, concurrency, control: this.#control.pid };
+    const meta = { ...names, concurrency, control: this.#control.pid };
+    this.member = { pid: this.#worker.pid, meta };
     try {
       groups.join(groupOf(type.name), this.#worker.pid, { meta });
     } catch (error) {
@@ -123,15 +131,42 @@ export class Instance {
     return this.#closed.promise;
   }
 
+  get isDraining(): boolean {
+    return this.#phase === "draining";
+  }
+
   /** Leaves the group, refuses what still arrives, and exits when nothing runs or at the deadline. Never rejects. */
-  close(deadlineMs: number): Promise<void> {
-    if (!this.#worker.alive) return this.closed;
-    const { groups, type } = this.#options;
-    this.#isClosing = true;
+  async close(deadlineMs: number): Promise<void> {
+    const { clock, outbox, requests, roundTrips } = this.#options.parts.core;
+    const timeoutMs = roundTrips.waitMs(PEER_WAIT);
+    if (this.#worker.alive) this.#exitWithin(deadlineMs);
+    if (this.#phase !== "closing" && this.#worker.alive) {
+      const idle = this.#leave("closing");
+      // The program may exit next. By then its callers must have stopped sending, and their answers must be out.
+      const settle = async () =>
+        requests.submit({ operation: "close", timeoutMs }, (request) => ({ kind: "settle", request }));
+      void Promise.allSettled([idle, settle()]).then(() => this.#worker.alive && this.#exitWithin(0));
+    }
+    await this.closed;
+    await waitAtMost(clock, timeoutMs, outbox.confirm());
+  }
+
+  /** Resolves when nothing runs any more. */
+  #leave(phase: "draining" | "closing"): Promise<void> {
+    const { groups, parts, type } = this.#options;
+    if (this.#phase === "closing") return this.#idle.promise;
+    this.#phase = phase;
+    const earlier = this.#idle;
+    this.#idle = deferred();
+    void this.#idle.promise.then(earlier.resolve);
     groups.leave(groupOf(type.name), this.#worker.pid);
-    this.places.dismiss(CLOSING);
-    this.#exitWithin(this.places.running === 0 ? 0 : deadlineMs);
-    return this.closed;
+    this.places.dismiss(CLOSING, this.#nowMs, phase === "draining" ? parts.core.self : undefined);
+    if (this.places.running === 0) this.#idle.resolve();
+    return this.#idle.promise;
+  }
+
+  #refuses(reply: ReplyTo): boolean {
+    return this.#phase === "closing" || (this.#phase === "draining" && reply.node !== undefined);
   }
 
   /** Always uses the timer, so that the last method's answer is sent first. */
@@ -141,10 +176,11 @@ export class Instance {
   }
 
   #onExit(): void {
-    this.#isClosing = true;
+    this.#phase = "closing";
+    this.#idle.resolve();
     this.#exitTimer.cancel();
     for (const timer of this.#reservationTimers.values()) timer.cancel();
-    this.places.dismiss(CLOSING);
+    this.places.dismiss(CLOSING, this.#nowMs);
     this.#control.exit();
     this.#options.parts.nodes.remove(this.#nodeWatcher, undefined);
     for (const node of this.#streams.keys()) this.#closeStreams(node, CLOSED_MESSAGE);
@@ -180,7 +216,7 @@ export class Instance {
     const request = decodeRequest(message);
     const reply = delivery?.reply;
     if (delivery === undefined || reply === undefined) return undefined;
-    if (this.#isClosing || !this.#methods.has(request.method)) return reply.fail(NO_SUCH_PROCESS);
+    if (this.#refuses(reply) || !this.#methods.has(request.method)) return reply.fail(NO_SUCH_PROCESS);
     if (!this.places.take(this.#nodeOf(reply))) {
       this.#options.metrics.busy += 1;
       return reply.fail({ cause: "mailboxFull", limit: BUSY, allowed: this.#options.concurrency });
@@ -192,7 +228,7 @@ export class Instance {
 
   readonly #givePlace = (): void => {
     this.places.give(this.#nowMs);
-    if (this.#isClosing && this.places.running === 0 && this.#worker.alive) this.#exitWithin(0);
+    if (this.#phase !== "open" && this.places.running === 0) this.#idle.resolve();
   };
 
   /**
@@ -294,7 +330,8 @@ export class Instance {
     if (reply === undefined) return undefined;
     const control = message as Control;
     const node = this.#nodeOf(reply);
-    if (control[0] === RESERVE) return this.#isClosing ? CLOSING : this.#reserve(node, control[1], reply);
+    if (control[0] === RESERVE)
+      return this.#refuses(reply) ? CLOSING : this.#reserve(node, control[1], reply);
     if (control[0] === RELEASE) return this.places.release(node, control[1], this.#nowMs);
     const stream = this.#streams.get(node)?.get(control[1]);
     if (control[0] === KEEP) return stream?.keep();

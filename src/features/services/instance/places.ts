@@ -22,10 +22,6 @@ export class Places {
     this.#free = concurrency;
   }
 
-  get reserved(): ReadonlyMap<NodeId, number> {
-    return this.#reserved;
-  }
-
   /** Takes a place for a call from this node. Returns false if there is none. */
   take(node: NodeId): boolean {
     if (this.#reserved.size > 0) this.#unreserve(node, 1);
@@ -55,11 +51,15 @@ export class Places {
     this.#grant(nowMs);
   }
 
-  /** Gives this answer to all waiting nodes, and ends all reservations. */
-  dismiss(answer: number): void {
-    for (const waiter of this.#waiters.values()) waiter.grant(answer);
-    this.#waiters.clear();
-    for (const [node, places] of this.#reserved) this.#unreserve(node, places);
+  /** Gives this answer to the waiting nodes, and ends their reservations. */
+  dismiss(answer: number, nowMs: number, except?: NodeId): void {
+    for (const [node, waiter] of this.#waiters) {
+      if (node === except) continue;
+      this.#waiters.delete(node);
+      waiter.grant(answer);
+    }
+    for (const [node, places] of this.#reserved) if (node !== except) this.#unreserve(node, places);
+    this.#grant(nowMs);
   }
 
   #unreserve(node: NodeId, places: number): void {

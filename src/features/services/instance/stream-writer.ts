@@ -6,6 +6,7 @@ import { Deadline } from "../../../runtime/deadlines.ts";
 import { deferred } from "../../../runtime/waits.ts";
 import { type Batch, KEEP_MS, POLL_MS } from "../protocol.ts";
 import type { RunLimits } from "./context.ts";
+import { iteratorOf } from "./source-iterator.ts";
 
 /** The size of a batch, and of the buffer that holds the generator back. A larger value is sent alone. */
 const BATCH_BYTES = 64 * 1024;
@@ -119,26 +120,30 @@ export class StreamWriter implements RunLimits {
     const aborted = deferred<void>();
     this.#stopIterator = aborted.resolve;
     aborted.promise.then(stop).catch(() => undefined);
-    while (!this.#isClosed) {
-      const { done, value } = await iterator.next();
-      if (done === true && !this.#isClosed) return;
-      if (this.#isClosed) break;
-      try {
+    try {
+      while (!this.#isClosed) {
+        const { done, value } = await iterator.next();
+        if (this.#isClosed) break;
+        if (done === true) return;
         this.#push(Value.encode(value, limit, "value").bytes);
-      } catch (error) {
-        await stop();
-        throw error;
+        if (!runQueue.tryTake()) await this.#pause((resume) => runQueue.addOnce(resume));
+        while (this.#bytes >= this.#batchBytes && !this.#isClosed) await this.#pause();
       }
-      while (!this.#isClosed && (this.#bytes >= this.#batchBytes || !runQueue.tryTake())) {
-        const isFull = this.#bytes >= this.#batchBytes;
-        await new Promise<void>((resolve) => {
-          this.#resume = resolve;
-          if (!isFull) runQueue.addOnce(resolve);
-        });
-        if (!isFull) break;
-      }
+    } catch (error) {
+      await stop().catch(() => undefined);
+      // After the abort, an error is only the source's way to stop.
+      if (!this.#isClosed) throw error;
+      return;
     }
     await stop();
+  }
+
+  /** Resolves when a batch has been taken, the stream has closed, or `schedule` calls back. */
+  #pause(schedule?: (resume: () => void) => void): Promise<void> {
+    return new Promise((resolve) => {
+      this.#resume = resolve;
+      schedule?.(resolve);
+    });
   }
 
   #push(bytes: Uint8Array): void {
@@ -172,16 +177,4 @@ export class StreamWriter implements RunLimits {
     this.#nextNumber += 1;
     this.#resume?.();
   }
-}
-
-/** Accepts what `for await` accepts. */
-function iteratorOf(iterable: unknown): AsyncIterator<unknown> {
-  const source = Object(iterable) as Partial<AsyncIterable<unknown> & Iterable<unknown>>;
-  const iterator = source[Symbol.asyncIterator]?.();
-  if (iterator !== undefined) return iterator;
-  if (source[Symbol.iterator] === undefined || typeof iterable === "string")
-    throw new TypeError("A method in `streams` must be a generator, or return an iterable.");
-  return (async function* () {
-    yield* source as Iterable<unknown>;
-  })();
 }

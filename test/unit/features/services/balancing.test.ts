@@ -193,3 +193,53 @@ test("V11: repeats of slow reads add at most a tenth to the load, plus 20", asyn
   expect(starts.length).toBeGreaterThan(300);
   expect(starts.length).toBeLessThanOrEqual(350);
 });
+
+test("V4: a hanging instance gets few calls from a caller that waits for each timeout", async () => {
+  const { cluster, work } = await open("abc", { a: 1e6, b: 100, c: 100 });
+  const names = await cluster.load(1, 30_000, () => work.call().catch(() => "a"));
+  expect(countOf(names, "a") / names.length).toBeLessThan(0.05);
+});
+
+test("V4: a recovered instance gets its share while calls from its hang are still open", async () => {
+  const delays = { a: 1e6, b: 50, c: 50 };
+  const { cluster, Work } = await open("abc", delays);
+  const patient = cluster.caller.service(Work, { timeoutMs: 60_000 });
+  for (let call = 0; call < 9; call += 1) patient.call().catch(() => undefined);
+  await cluster.run(1_000);
+  delays.a = 50;
+  await cluster.load(1, 8_000, () => patient.call());
+  const names = await cluster.load(1, 1_500, () => patient.call());
+  expect(countOf(names, "a") / names.length).toBeGreaterThan(0.28);
+});
+
+test("a hanging read is repeated once the other instance has room again", async () => {
+  const delays = { a: 1e6, b: 1_500 };
+  const { cluster, Work, work } = await open("ab", delays, 1);
+  const other = await cluster.start("other");
+  const keys = Array.from({ length: 20 }, (_, index) => `key${index}`);
+  Object.assign(delays, { a: 1, b: 1 });
+  const owners = await cluster.until(Promise.all(keys.map((key) => other.service(Work, { key }).call())));
+  Object.assign(delays, { a: 1e6, b: 1_500 });
+  const busy = other.service(Work, { key: keys[owners.indexOf("b")] }).call();
+  await cluster.eventually(() => cluster.server("b").node.stats().services["work"]?.running === 1);
+  delays.b = 1;
+  expect(await cluster.until(Promise.all([work.read(), busy]))).toEqual(["b", "b"]);
+});
+
+test("V3: reads succeed on the last instance when the three others are killed at once", async () => {
+  const { cluster, work } = await open("abcd");
+  await cluster.load(8, 200, () => work.read());
+  for (const name of "abc") cluster.network.kill(name);
+  expect(new Set(await cluster.until(Promise.all(Array.from({ length: 12 }, () => work.read()))))).toEqual(
+    new Set("d"),
+  );
+});
+
+test("V2: a program that exits as soon as close() has resolved fails no call", async () => {
+  const { cluster, work } = await open("ab", { a: 0, b: 0 });
+  const load = cluster.load(16, 100, () => work.call());
+  await cluster.sleep(20);
+  await cluster.server("a").instance.close();
+  cluster.network.kill("a");
+  expect(await load).toContain("a");
+});

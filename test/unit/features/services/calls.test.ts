@@ -197,3 +197,39 @@ test("V1: a nested call that did not begin does not get the outer call repeated"
   expect(error).toMatchObject({ outcome: "unknown", cause: { outcome: "none" } });
   expect(runs).toBe(1);
 });
+
+test("a method that runs during a drain can call a service that only its own node serves", async () => {
+  const cluster = new ServiceCluster("drain");
+  const place = async ({ service }: ServiceContext) => {
+    await cluster.sleep(200);
+    return service(Pricing).quote("apple");
+  };
+  const Orders = await cluster.open("a", () => defineService("orders", { calls: { place } }));
+  const { node } = cluster.server("a");
+  node.serve(Pricing);
+  const placed = cluster.caller.service(Orders).place();
+  await cluster.eventually(() => node.stats().services["orders"]?.running === 1);
+  const drained = node.drain();
+  const remote = await cluster.failure(cluster.caller.service(Pricing, { timeoutMs: 50 }).quote("pear"));
+  expect(remote).toMatchObject({ outcome: "none" });
+  expect(await cluster.until(placed)).toBe(5);
+  await cluster.until(drained, 100);
+});
+
+test("a copy of a method's context made by spreading has all of its members", async () => {
+  const cluster = new ServiceCluster("spread");
+  const members = (context: ServiceContext) =>
+    Object.entries({ ...context }).map(([key, value]) => `${key}: ${typeof value}`);
+  const Wrapped = await cluster.open("a", () => defineService("wrapped", { reads: { members } }));
+  const found = await cluster.until(cluster.caller.service(Wrapped).members());
+  expect(found.sort()).toEqual(["remainingMs: function", "service: function", "signal: object"]);
+});
+
+test("a stream of a service known only by name can be awaited before its loop", async () => {
+  const cluster = await open();
+  const pricing = cluster.caller.service(serviceNamed("pricing"));
+  const read = async () => collect((await pricing["history"]?.(["x"])) as AsyncIterable<string>);
+  expect(await cluster.until(read())).toEqual(["x"]);
+  const notStream = await cluster.failure(collect(pricing["quote"]?.("x") as AsyncIterable<unknown>));
+  expect(notStream.message).toContain("pricing.quote() is not a stream");
+});

@@ -1,4 +1,5 @@
 import { EventEmitter, on } from "node:events";
+import { PassThrough } from "node:stream";
 import { expect, test } from "vitest";
 import { defineService, type ServiceContext } from "../../../../src/index.ts";
 import { collect, ServiceCluster } from "./cluster.ts";
@@ -151,4 +152,40 @@ test("return() ends a stream of events that is waiting for its next value, on bo
   await cluster.run(100);
   expect(seen.emitter.listenerCount("row")).toBe(0);
   expect(cluster.leftovers()).toBe(0);
+});
+
+test.each([
+  ["an idle Node.js stream", 0, "node"],
+  ["an idle web stream", 0, "web"],
+  ["a Node.js stream that the method returns after the reader has left", 200, "node"],
+])("leaving a service's stream releases %s", async (_, delayMs, kind) => {
+  const cluster = new ServiceCluster("sources");
+  let released = 0;
+  const release = () => {
+    released += 1;
+  };
+  const destroy = (_: unknown, done: (error: Error) => void) => {
+    release();
+    done(new Error("cannot close"));
+  };
+  const tail = async (): Promise<AsyncIterable<unknown>> => {
+    await cluster.sleep(delayMs);
+    return kind === "web" ? new ReadableStream({ cancel: release }) : new PassThrough({ destroy });
+  };
+  const Logs = await cluster.open("a", () => defineService("logs", { streams: { tail } }));
+  const lines = cluster.caller.service(Logs).tail()[Symbol.asyncIterator]();
+  void lines.next();
+  await cluster.until(cluster.sleep(100));
+  await lines.return?.();
+  await cluster.until(cluster.sleep(300));
+  expect(released).toBe(1);
+  expect(cluster.leftovers()).toBe(0);
+});
+
+test("V10: streams wait when their instance's outbound queue is full", async () => {
+  const { cluster, Feed, feed } = await open("");
+  const node = await cluster.start("small", { limits: { outboundBytes: 1024 * 1024 } });
+  node.serve(Feed);
+  const streams = Array.from({ length: 8 }, () => collect(feed.count(2, { bytes: 400_000 })));
+  expect((await cluster.until(Promise.all(streams))).flat()).toHaveLength(16);
 });

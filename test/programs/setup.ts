@@ -21,6 +21,7 @@ const STARTED_OFTEN = [
   "test/support/worker",
   "test/support/channels-faults-server",
   "test/support/ledger-host",
+  "test/support/services/host",
   "test/support/channels-server",
   "test/support/singleton-program",
   "test/real/bus/fixtures/embedded-process",

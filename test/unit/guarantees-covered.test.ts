@@ -9,6 +9,7 @@ const GUARANTEES = [
   ...["M1", "M2", "M3", "M4"],
   ...["O1", "O2", "O3", "O4", "O5", "O6"],
   ...["S1", "S2", "S3"],
+  ...["V1", "V2", "V3", "V4", "V5", "V6", "V7", "V8", "V9", "V10", "V11", "V12"],
   ...["X1", "X2", "X3"],
 ];
 
@@ -25,11 +26,4 @@ function claimsIn(path: string): readonly string[] {
 test("each documented guarantee has a test on real servers that is named after it", () => {
   const claims = claimsIn("../real/");
   expect(GUARANTEES.filter((id) => !claims.includes(id))).toStrictEqual([]);
-});
-
-// The leak check covers V12 after every test.
-test("each guarantee of services has a test that is named after it", () => {
-  const claims = claimsIn("./features/services/");
-  const ids = Array.from({ length: 11 }, (_, index) => `V${index + 1}`);
-  expect(ids.filter((id) => !claims.includes(id))).toStrictEqual([]);
 });

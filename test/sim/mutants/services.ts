@@ -66,15 +66,15 @@ export const SERVICES: readonly Mutant[] = [
     [GRACEFUL_REPLACEMENTS_FAIL_NOTHING],
     300,
     INSTANCE,
-    "this.places.running === 0 ? 0 : deadlineMs",
-    "0",
+    "Promise.allSettled([idle, settle()])",
+    "Promise.allSettled([settle()])",
   ),
   defineMutant(
     "a closing instance waits for its deadline",
     [DRAINS_ARE_SHORT],
     300,
     INSTANCE,
-    "if (this.#isClosing && this.places.running === 0 && this.#worker.alive) this.#exitWithin(0);",
+    'if (this.#phase !== "open" && this.places.running === 0) this.#idle.resolve();',
     "",
   ),
   defineMutant(

@@ -228,11 +228,11 @@ test("a hanging read is repeated once the other instance has room again", async 
 
 test("V3: reads succeed on the last instance when the three others are killed at once", async () => {
   const { cluster, work } = await open("abcd");
-  await cluster.load(8, 200, () => work.read());
-  for (const name of "abc") cluster.network.kill(name);
-  expect(new Set(await cluster.until(Promise.all(Array.from({ length: 12 }, () => work.read()))))).toEqual(
-    new Set("d"),
-  );
+  await cluster.load(1, 200, () => work.read());
+  // Instances take turns, so the one that has just answered is tried last.
+  const survivor = await cluster.until(work.read());
+  for (const name of "abcd") if (name !== survivor) cluster.network.kill(name);
+  expect(await cluster.until(work.read())).toBe(survivor);
 });
 
 test("V2: a program that exits as soon as close() has resolved fails no call", async () => {

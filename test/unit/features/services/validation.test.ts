@@ -1,0 +1,67 @@
+import { expect, test } from "vitest";
+import { type ClusterNode, defineService, serviceNamed } from "../../../../src/index.ts";
+import { ServiceCluster } from "./cluster.ts";
+
+const quote = () => 1;
+const Pricing = defineService("pricing", { reads: { quote } });
+
+class Methods {
+  quote() {}
+}
+
+test.each<[string, unknown, string]>([
+  ["null", null, "definition"],
+  ["a misspelled table", { read: { quote } }, "definition.read"],
+  ["a function as a table", { calls: quote }, "definition.calls"],
+  ["a class instance as a table", { reads: new Methods() }, "definition.reads"],
+  ["a method that is not a function", { streams: { quote: 1 } }, "definition.streams.quote"],
+  ["a method without a name", { calls: { "": quote } }, "A name in definition.calls"],
+  ["one method in two tables", { calls: { quote }, streams: { quote } }, "definition.streams.quote"],
+  ["a generator in calls", { calls: { *rows() {} } }, "definition.calls.rows"],
+  ["an async generator in reads", { reads: { async *rows() {} } }, "definition.reads.rows"],
+])("defineService rejects %s", (_, definition, path) => {
+  expect(() => defineService("pricing", definition as never)).toThrow(
+    expect.objectContaining({ name: "InvalidArgumentError", path }),
+  );
+});
+
+test.each<[string, (name: string) => { readonly name: string }]>([
+  ["defineService", (name) => defineService(name, {})],
+  ["serviceNamed", serviceNamed],
+])("%s accepts names of 1 to 200 bytes", (_, named) => {
+  expect(named("é".repeat(100)).name).toHaveLength(100);
+  for (const name of ["", `${"é".repeat(100)}x`])
+    expect(() => named(name)).toThrow(expect.objectContaining({ path: "name" }));
+});
+
+const to = { service: "pricing" };
+
+test.each<[string, (node: ClusterNode) => unknown, string]>([
+  ["serve() of a name without a definition", (node) => node.serve(serviceNamed("pricing")), "type"],
+  ["serve() with a concurrency of 0", (node) => node.serve(Pricing, { concurrency: 0 }), "concurrency"],
+  ["serve() with an unknown option", (node) => node.serve(Pricing, { workers: 1 } as never), "workers"],
+  ["service() with a string as its type", (node) => node.service("pricing" as never), "type"],
+  ["service() with a number as its key", (node) => node.service(Pricing, { key: 7 as never }), "key"],
+  ["service() with an unknown option", (node) => node.service(Pricing, { keys: "a" } as never), "keys"],
+  ["close() with a negative deadline", (node) => node.serve(Pricing).close({ deadlineMs: -1 }), "deadlineMs"],
+  ["close() with an unknown option", (node) => node.serve(Pricing).close({ ms: 1 } as never), "ms"],
+])("%s throws an InvalidArgumentError", async (_, act, path) => {
+  const cluster = new ServiceCluster("options");
+  const node = await cluster.start("a");
+  expect(await cluster.failure((async () => act(node))())).toMatchObject({
+    name: "InvalidArgumentError",
+    path: expect.stringContaining(path),
+  });
+});
+
+test.each<[string, object, object, string]>([
+  ["an empty service name", { service: "" }, { call: "quote" }, "to.service"],
+  ["an empty key", { ...to, key: "" }, { call: "quote" }, "to.key"],
+  ["an unknown field in the address", { ...to, keys: "a" }, { call: "quote" }, "to.keys"],
+  ["an id, which only objects support", to, { call: "quote", id: "1" }, "message.id"],
+])("a call to a service's address fails without beginning for %s", async (_, address, message, path) => {
+  const cluster = new ServiceCluster("address");
+  const node = await cluster.start("a");
+  const error = await cluster.failure(node.call(address as never, message));
+  expect(error).toMatchObject({ name: "InvalidArgumentError", outcome: "none", path });
+});

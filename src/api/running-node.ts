@@ -372,9 +372,11 @@ export class RunningNode implements ClusterNode {
   async drain(options?: DrainOptions): Promise<void> {
     this.#shell.checkOpen();
     const deadlineMs = checkOptions(options, "drain")?.deadlineMs ?? this.#parts.core.limits.drainMs;
+    checkDeadline(deadlineMs);
+    this.#services.beginDrain();
     await drain(
       this.#shell,
-      checkDeadline(deadlineMs),
+      deadlineMs,
       () => this.#objects.waitForFinalStops(),
       () => this.#services.hasWork,
     );

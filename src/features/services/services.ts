@@ -55,6 +55,7 @@ export class Services implements ContextHost {
   readonly #parts: NodeParts;
   readonly #groups: Groups;
   readonly #client: ServiceClient;
+  #hasEarlyCalls: (() => boolean) | undefined;
   readonly #served = new Map<string, Served>();
 
   constructor(parts: NodeParts, groups: Groups) {
@@ -72,6 +73,10 @@ export class Services implements ContextHost {
   get hasWork(): boolean {
     const running = ({ instances }: Served): number => sumOf(instances, ({ places }) => places.running);
     return this.#client.unsent + sumOf(this.#served.values(), running) > 0;
+  }
+
+  beginDrain(): void {
+    this.#hasEarlyCalls ??= this.#client.trackOpenCalls();
   }
 
   /** @throws InvalidArgumentError, LimitExceededError */
@@ -93,6 +98,7 @@ export class Services implements ContextHost {
       metrics,
       type,
       concurrency,
+      isNeededInDrain: () => this.#hasWorkFromBeforeDrain(),
     });
     instances.add(instance);
     void instance.closed.then(() => instances.delete(instance));
@@ -162,6 +168,22 @@ export class Services implements ContextHost {
 
   nowMs(): number {
     return monotonicNow(this.#parts.core.clock);
+  }
+
+  /** New calls do not count, or a loop of them would hold the drain until its deadline. */
+  #hasWorkFromBeforeDrain(): boolean {
+    return (
+      [...this.#served.values()].some(({ instances }) =>
+        [...instances].some(({ hasEarlyRuns }) => hasEarlyRuns),
+      ) ||
+      this.#hasEarlyCalls?.() === true ||
+      this.#parts.core.processes
+        .all()
+        .some(
+          (process) =>
+            typeof process.settings.describe !== "string" && (!process.idle || process.isHandlingNotice),
+        )
+    );
   }
 
   #invocationOf(to: ServiceAddress, message: unknown, options: CallOptions | undefined): Invocation {

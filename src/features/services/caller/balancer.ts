@@ -19,7 +19,7 @@ const TOLERANCE_MS = 1;
  * An avoided instance gets a trial call when it has been left alone for four of its latencies, within `minMs` and `maxMs`, and
  * `picks` calls have gone by since any trial. After `maxMs`, `fewestPicks` are enough.
  */
-const TRIAL = { latencies: 4, minMs: 1_000, maxMs: 5_000, picks: 100, fewestPicks: 10 } as const;
+const TRIAL = { latencies: 4, minMs: 1_000, maxMs: 4_000, picks: 100, fewestPicks: 10 } as const;
 /** A thrown error counts as this many typical latencies. Otherwise an instance that fails at once would attract all calls. */
 const ERROR_LATENCIES = 10;
 /** How long a read runs before it is unusually slow: at least `minMs`, and `unknownMs` until the method has been measured. */
@@ -32,7 +32,7 @@ export class Endpoint<I extends InstanceLoad> {
   readonly instance: I;
   /** The position among the endpoints. */
   index = 0;
-  /** When the last call was sent or has ended. */
+  /** When the last call was sent or answered, or the last open one has ended. */
   usedAtMs = Number.NEGATIVE_INFINITY;
   trialAtMs: number | undefined;
   /** The lowest of the last three latencies, so that one slow call has no effect and a recovery counts at once. */
@@ -40,6 +40,8 @@ export class Endpoint<I extends InstanceLoad> {
   #lastMs = 0;
   #previousMs = 0;
   #pending = 0;
+  /** When the latest of the answered calls was sent. */
+  #answeredSentAtMs = Number.NEGATIVE_INFINITY;
   /** When the first call was sent that no answer has followed. */
   #silentSinceMs: number | undefined;
   /** The pending calls that an answered trial has overtaken, and the time of its answer. They are left over from a hang. */
@@ -58,6 +60,16 @@ export class Endpoint<I extends InstanceLoad> {
     return Math.max(this.measuredMs ?? 0, nowMs - (this.#silentSinceMs ?? nowMs));
   }
 
+  /** True if a call that was sent later has been answered. */
+  isOvertaken(sentAtMs: number): boolean {
+    return sentAtMs < this.#answeredSentAtMs;
+  }
+
+  /** True for a call from before the instance recovered. */
+  isStuck(sentAtMs: number): boolean {
+    return sentAtMs < this.#stuck.beforeMs && sentAtMs !== this.trialAtMs;
+  }
+
   sent(nowMs: number): void {
     this.#silentSinceMs ??= nowMs;
     this.#pending += 1;
@@ -66,9 +78,12 @@ export class Endpoint<I extends InstanceLoad> {
 
   ended(sentAtMs: number, nowMs: number, isAnswered: boolean): void {
     this.#pending -= 1;
-    this.usedAtMs = nowMs;
-    if (isAnswered || this.#pending === 0) this.#silentSinceMs = undefined;
-    if (sentAtMs < this.#stuck.beforeMs) this.#stuck.calls -= 1;
+    if (isAnswered) this.#answeredSentAtMs = Math.max(this.#answeredSentAtMs, sentAtMs);
+    if (isAnswered || this.#pending === 0) {
+      this.usedAtMs = nowMs;
+      this.#silentSinceMs = undefined;
+    }
+    if (this.isStuck(sentAtMs)) this.#stuck.calls -= 1;
     else if (isAnswered && sentAtMs === this.trialAtMs)
       this.#stuck = { calls: this.#pending, beforeMs: nowMs };
   }

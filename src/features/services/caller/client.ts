@@ -59,6 +59,12 @@ export class ServiceClient {
     return [...this.#routers.values()].reduce((sum, router) => sum + router.openCalls, 0);
   }
 
+  /** Returns a function that says whether any call which is open now is still open. */
+  trackOpenCalls(): () => boolean {
+    const serial = this.#serial;
+    return () => [...this.#routers.values()].some(({ oldestCall }) => oldestCall <= serial);
+  }
+
   /** @param mayStream if true and the method turns out to be a stream, the call resolves with a `StreamReader` */
   async call(invocation: Invocation, mayStream = false): Promise<unknown> {
     const site = this.#parts.core.failures.capture();
@@ -135,6 +141,9 @@ export class ServiceClient {
   /** Calls a method of unknown kind. The result is a promise, and for a stream also the async iterable that it resolves with. */
   callOrStream(invocation: Invocation): Promise<unknown> {
     const answer = this.call(invocation, true);
+    // The loop over a stream may begin later, or never.
+    if (this.#routers.get(invocation.service)?.isCallOrRead(invocation.method) !== true)
+      answer.catch(() => undefined);
     (answer as Partial<AsyncIterable<unknown>>)[Symbol.asyncIterator] = () =>
       iteratorWhenResolved(
         answer.then((reader) => {

@@ -70,6 +70,8 @@ export class ServiceRouter implements InstanceListener {
   readonly #idleTimer: Deadline;
   #wasUsed = false;
   #isUpdateDue = false;
+  /** While calls are being moved to their new queues, none may be taken from an old one. */
+  #isUpdating = false;
 
   constructor(parts: NodeParts, service: string, options: RouterOptions) {
     this.parts = parts;
@@ -84,6 +86,16 @@ export class ServiceRouter implements InstanceListener {
 
   get openCalls(): number {
     return this.#calls.size;
+  }
+
+  /** The serial number of the oldest open call. */
+  get oldestCall(): number {
+    return this.#calls.firstKey() ?? Number.POSITIVE_INFINITY;
+  }
+
+  /** True if the method is in use, and an instance has it as a call or read. */
+  isCallOrRead(method: string): boolean {
+    return (this.#routes.calls.get(method)?.endpoints.length ?? 0) > 0;
   }
 
   /** The calls and streams that this node has open on all instances. */
@@ -167,6 +179,7 @@ export class ServiceRouter implements InstanceListener {
 
   /** Sends the oldest calls that the instance can take. */
   onRoom(instance: RemoteInstance): void {
+    if (this.#isUpdating) return;
     while ((this.#backlogged.size > 0 || instance.queue.size > 0) && instance.hasRoom) {
       let oldest = instance.queue.first;
       for (const route of this.#backlogged) {
@@ -216,7 +229,10 @@ export class ServiceRouter implements InstanceListener {
     this.#instances = instances;
     for (const routes of Object.values(this.#routes))
       for (const route of routes.values()) route.update(instances.values());
+    this.#isUpdating = true;
     for (const call of this.#calls.values()) call.reconsider();
+    this.#isUpdating = false;
+    for (const instance of instances.values()) this.onRoom(instance);
   }
 
   #routesOf(isStream: boolean): Map<string, MethodRoute> {

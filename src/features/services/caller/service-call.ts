@@ -21,6 +21,8 @@ import type { MethodRoute, ServiceRouter } from "./router.ts";
 
 /** A read begins at most this often, so that one bad input cannot crash every instance. */
 const MAX_RUNS = 3;
+/** A dead node has been reported by this time. */
+const LAST_RUN_KEPT_MS = 2_000;
 /** A call fails once this many instances have refused it because of a node's limits or its overload. */
 const MAX_REFUSALS = 3;
 /** A read with a key stays with its instance for at least this long, because that instance may have its data cached. */
@@ -156,8 +158,10 @@ export class ServiceCall implements WaitingCall {
     if (latest === undefined || this.#queue !== undefined || !this.#canRepeat) return false;
     const nowMs = this.#nowMs;
     const { key } = this.#settings;
-    // The last run is kept for the loss of a node, unless an instance has shown that it is alive.
-    const aliveAfterMs = this.#runs === MAX_RUNS - 1 ? latest.sentAtMs : Number.NEGATIVE_INFINITY;
+    // The last run is kept for the loss of a node, unless an instance has shown that it is alive, or no loss has been reported.
+    const ageMs = nowMs - (this.expiresAtMs - this.timeoutMs);
+    const isKept = this.#runs === MAX_RUNS - 1 && ageMs < Math.min(this.timeoutMs / 2, LAST_RUN_KEPT_MS);
+    const aliveAfterMs = isKept ? latest.sentAtMs : Number.NEGATIVE_INFINITY;
     const accepts = (instance: RemoteInstance): boolean =>
       instance.hasRoom && instance.answeredAtMs >= aliveAfterMs && this.#isUntried(instance);
     const endpoint = key === undefined ? this.route.pick(nowMs, accepts) : this.route.pickByKey(key, accepts);
@@ -314,7 +318,8 @@ export class ServiceCall implements WaitingCall {
     const { endpoint, sentAtMs } = attempt;
     const nowMs = this.#nowMs;
     if (!this.#detach(attempt, nowMs, true)) return;
-    if (this.#settings.isOneWay !== true) this.route.recordAnswer(endpoint, nowMs - sentAtMs);
+    if (this.#settings.isOneWay !== true && !endpoint.isStuck(sentAtMs))
+      this.route.recordAnswer(endpoint, nowMs - sentAtMs);
     this.#end();
     // A stream keeps its place until its reader ends it.
     this.#resolve(this.route.isStream ? endpoint.instance : value);
@@ -336,7 +341,8 @@ export class ServiceCall implements WaitingCall {
       this.fail(error);
     } else if (error instanceof TimeoutError) {
       // A call that was sent with little time left says nothing about the instance.
-      if (nowMs - sentAtMs > this.timeoutMs / 2) endpoint.recordTimeout(nowMs - sentAtMs);
+      if (nowMs - sentAtMs > this.timeoutMs / 2 && !endpoint.isOvertaken(sentAtMs))
+        endpoint.recordTimeout(nowMs - sentAtMs);
       this.expire(error.blockedBy);
     } else if (!this.#mayTryAgain(attempt, error, nowMs)) {
       if (isThrown) this.route.recordError(endpoint, nowMs - sentAtMs);

@@ -72,6 +72,7 @@ export class StreamReader implements AsyncIterableIterator<unknown> {
           this.#stopping.signal.throwIfAborted();
           yield Value.fromBytes(bytes).mutableCopy();
         }
+        this.#stopping.signal.throwIfAborted();
         if (isLast) return undefined;
       }
     } catch (error) {

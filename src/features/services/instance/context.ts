@@ -16,6 +16,9 @@ export interface ContextHost {
   ): ServiceHandle<D>;
 }
 
+/** Not a private field, which a proxy or a derived object around the context could not read. */
+const LIMITS = Symbol("limits");
+
 /** Has only own properties and bound functions, because methods destructure it and wrappers spread it. */
 export class MethodContext implements ServiceContext {
   /** A getter, because creating a signal costs more than a call, and most methods need none. */
@@ -23,17 +26,17 @@ export class MethodContext implements ServiceContext {
     enumerable: true,
     configurable: true,
     get(this: MethodContext) {
-      return this.#limits.signal;
+      return this[LIMITS].signal;
     },
   };
 
   declare readonly signal: AbortSignal;
   readonly remainingMs: () => number;
   readonly service: ServiceContext["service"];
-  readonly #limits: RunLimits;
+  readonly [LIMITS]: RunLimits;
 
   constructor(host: ContextHost, limits: RunLimits) {
-    this.#limits = limits;
+    this[LIMITS] = limits;
     this.remainingMs = () => Math.max(0, limits.expiresAtMs - host.nowMs());
     this.service = (type, options) => host.service(type, options, this);
     Object.defineProperty(this, "signal", MethodContext.#SIGNAL);

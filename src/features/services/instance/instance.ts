@@ -64,6 +64,8 @@ export interface InstanceOptions {
   readonly metrics: ServiceMetrics;
   readonly type: AnyServiceType;
   readonly concurrency: number;
+  /** True while work from before the node's drain goes on, which may need this instance. */
+  isNeededInDrain(): boolean;
 }
 
 /** One instance of a service: a member of its group that runs the methods, and a process for reservations and streams. */
@@ -82,6 +84,8 @@ export class Instance {
   readonly #exitTimer: Deadline;
   /** While its node drains, an instance still serves that node, whose running work may need it. */
   #phase: "open" | "draining" | "closing" = "open";
+  /** The running methods that began during the drain. */
+  #lateRuns = 0;
   #idle = deferred<void>();
 
   /** @throws LimitExceededError, BusClosedError */
@@ -131,6 +135,10 @@ export class Instance {
     return this.#closed.promise;
   }
 
+  get hasEarlyRuns(): boolean {
+    return this.places.running > this.#lateRuns;
+  }
+
   get isDraining(): boolean {
     return this.#phase === "draining";
   }
@@ -166,7 +174,8 @@ export class Instance {
   }
 
   #refuses(reply: ReplyTo): boolean {
-    return this.#phase === "closing" || (this.#phase === "draining" && reply.node !== undefined);
+    if (this.#phase !== "draining") return this.#phase === "closing";
+    return reply.node !== undefined || !this.#options.isNeededInDrain();
   }
 
   /** Always uses the timer, so that the last method's answer is sent first. */
@@ -216,15 +225,25 @@ export class Instance {
     const request = decodeRequest(message);
     const reply = delivery?.reply;
     if (delivery === undefined || reply === undefined) return undefined;
-    if (this.#refuses(reply) || !this.#methods.has(request.method)) return reply.fail(NO_SUCH_PROCESS);
+    const isRefused = this.#refuses(reply) && !(delivery.isForOnStop && this.isDraining);
+    if (isRefused || !this.#methods.has(request.method)) return reply.fail(NO_SUCH_PROCESS);
     if (!this.places.take(this.#nodeOf(reply))) {
       this.#options.metrics.busy += 1;
       return reply.fail({ cause: "mailboxFull", limit: BUSY, allowed: this.#options.concurrency });
     }
-    if (request.mode === AWAITED) return this.#run(request, delivery, reply, reply, this.#givePlace);
-    if (request.mode === ONE_WAY) return this.#runOneWay(request, delivery);
-    return this.#openStream(request, delivery, this.#nodeOf(reply));
+    const onEnded = this.isDraining ? this.#countLateRun() : this.#givePlace;
+    if (request.mode === AWAITED) return this.#run(request, delivery, reply, reply, onEnded);
+    if (request.mode === ONE_WAY) return this.#runOneWay(request, delivery, onEnded);
+    return this.#openStream(request, delivery, this.#nodeOf(reply), onEnded);
   };
+
+  #countLateRun(): () => void {
+    this.#lateRuns += 1;
+    return () => {
+      this.#lateRuns -= 1;
+      this.#givePlace();
+    };
+  }
 
   readonly #givePlace = (): void => {
     this.places.give(this.#nowMs);
@@ -285,13 +304,13 @@ export class Instance {
     }
   }
 
-  #runOneWay(request: Request, delivery: Delivery): void {
+  #runOneWay(request: Request, delivery: Delivery, givePlace: () => void): void {
     const { parts, type } = this.#options;
     const controller = new AbortController();
     const limits = { signal: controller.signal, expiresAtMs: Number.POSITIVE_INFINITY };
     const onEnded = (): void => {
       this.#oneWay.delete(controller);
-      this.#givePlace();
+      givePlace();
     };
     this.#oneWay.add(controller);
     const run = async (): Promise<unknown> => await this.#run(request, delivery, limits, undefined, onEnded);
@@ -306,7 +325,7 @@ export class Instance {
     });
   }
 
-  #openStream(request: Request, { trace }: Delivery, node: NodeId): void {
+  #openStream(request: Request, { trace }: Delivery, node: NodeId, givePlace: () => void): void {
     const { parts } = this.#options;
     const streams = getOrCreate(this.#streams, node, () => new Map<number, StreamWriter>());
     // The caller has given up on an earlier attempt to open this stream here, which has not started.
@@ -319,7 +338,7 @@ export class Instance {
       onEnded: () => {
         streams.delete(request.mode);
         if (streams.size === 0) this.#streams.delete(node);
-        this.#givePlace();
+        givePlace();
       },
     });
     this.#streams.set(node, streams.set(request.mode, writer));

@@ -243,3 +243,44 @@ test("V2: a program that exits as soon as close() has resolved fails no call", a
   cluster.network.kill("a");
   expect(await load).toContain("a");
 });
+
+test("a read reaches the third instance when its method hangs on the first two", async () => {
+  const delays = { a: 5, b: 5, c: 5 };
+  const { cluster, work } = await open("abc", delays);
+  await cluster.load(1, 200, () => work.read());
+  const survivor = await cluster.until(work.read());
+  Object.assign(delays, { a: 1e6, b: 1e6, c: 1e6, [survivor]: 5 });
+  expect(await cluster.until(work.read())).toBe(survivor);
+});
+
+test("V4: a recovered instance keeps its share when the calls from its hang time out", async () => {
+  const delays = { a: 1e6, b: 50, c: 50 };
+  const { cluster, Work } = await open("abc", delays);
+  const patient = cluster.caller.service(Work, { timeoutMs: 8_000 });
+  for (let call = 0; call < 9; call += 1) patient.call().catch(() => undefined);
+  await cluster.run(1_000);
+  delays.a = 50;
+  await cluster.load(1, 7_000, () => patient.call());
+  const names = await cluster.load(1, 1_500, () => patient.call());
+  expect(countOf(names, "a") / names.length).toBeGreaterThan(0.28);
+});
+
+test("V2: a loop of calls on the draining node does not hold the drain of the only instance", async () => {
+  const { cluster, Work } = await open("a", { a: 20 });
+  const { node } = cluster.server("a");
+  const loop = async () => {
+    for (;;) await node.service(Work).call();
+  };
+  const ends = Array.from({ length: 4 }, () => loop().catch((error) => error.outcome));
+  await cluster.until(cluster.sleep(100));
+  await cluster.until(node.drain(), 200);
+  expect(await Promise.all(ends)).toEqual(["none", "none", "none", "none"]);
+});
+
+test("a draining node runs the one-way messages that wait for its own worker", async () => {
+  const { cluster, starts } = await open("a", { a: 20 }, 1);
+  const { node } = cluster.server("a");
+  for (let job = 0; job < 5; job += 1) node.send({ service: "work" }, { call: "call" });
+  await cluster.until(node.drain(), 300);
+  expect(starts).toHaveLength(5);
+});

@@ -219,7 +219,7 @@ test("a method that runs during a drain can call a service that only its own nod
 test("a copy of a method's context made by spreading has all of its members", async () => {
   const cluster = new ServiceCluster("spread");
   const members = (context: ServiceContext) =>
-    Object.entries({ ...context }).map(([key, value]) => `${key}: ${typeof value}`);
+    Object.entries({ ...new Proxy(context, {}) }).map(([key, value]) => `${key}: ${typeof value}`);
   const Wrapped = await cluster.open("a", () => defineService("wrapped", { reads: { members } }));
   const found = await cluster.until(cluster.caller.service(Wrapped).members());
   expect(found.sort()).toEqual(["remainingMs: function", "service: function", "signal: object"]);

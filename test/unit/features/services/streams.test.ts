@@ -1,7 +1,7 @@
 import { EventEmitter, on } from "node:events";
 import { PassThrough } from "node:stream";
 import { expect, test } from "vitest";
-import { defineService, type ServiceContext } from "../../../../src/index.ts";
+import { defineService, type ServiceContext, serviceNamed } from "../../../../src/index.ts";
 import { collect, ServiceCluster } from "./cluster.ts";
 
 async function open(names = "a") {
@@ -188,4 +188,23 @@ test("V10: streams wait when their instance's outbound queue is full", async () 
   node.serve(Feed);
   const streams = Array.from({ length: 8 }, () => collect(feed.count(2, { bytes: 400_000 })));
   expect((await cluster.until(Promise.all(streams))).flat()).toHaveLength(16);
+});
+
+test("a stream that is aborted at its last value throws the reason", async () => {
+  const { cluster, Feed } = await open();
+  const abort = new AbortController();
+  const read = async () => {
+    for await (const _ of cluster.caller.service(Feed, { signal: abort.signal }).count(1, { pauseMs: 10 })) {
+      await cluster.sleep(100);
+      abort.abort("enough");
+    }
+  };
+  expect(await cluster.failure(read())).toBe("enough");
+});
+
+test("a stream of a service known only by name fails in its loop, however late that begins", async () => {
+  const { cluster, Feed } = await open("");
+  const rows = cluster.caller.service(serviceNamed<typeof Feed>("feed"), { timeoutMs: 50 }).count(1);
+  await cluster.run(100);
+  expect(await cluster.failure(collect(rows))).toMatchObject({ code: "TIMEOUT", outcome: "none" });
 });

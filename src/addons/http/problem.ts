@@ -1,4 +1,5 @@
 import {
+  CallFailedError,
   LimitExceededError,
   NameTakenError,
   NoLeasesError,
@@ -115,6 +116,10 @@ function problem(
 function extraFieldsOf(error: RollcallError): Readonly<Record<string, unknown>> {
   if (error instanceof NameTakenError) return { holder: error.holder };
   if (error instanceof LimitExceededError) return { limit: error.limit, allowed: error.allowed };
+  if (error instanceof CallFailedError && error.cause instanceof Error) {
+    const { code, name } = error.cause as Error & { readonly code?: unknown };
+    return { cause: typeof code === "string" ? { name, code } : { name } };
+  }
   if (error instanceof NoQuorumError) {
     const { keptOut, needed, reached } = error;
     return { reached, needed, keptOut };

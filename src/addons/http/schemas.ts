@@ -277,6 +277,10 @@ export const problemView = z
       example:
         'The name "prices" is held by web-1@0mwqi6o6xhqrpxhn5/3. To wait until it is free, set `wait: true`. To replace that process on purpose, use reregister().',
     }),
+    cause: z
+      .object({ name: z.string(), code: z.string().optional() })
+      .optional()
+      .openapi({ description: "For CALL_FAILED: the error that the callee threw" }),
     outcome: z.enum(["none", "unsaved", "unknown"]).optional().openapi({
       description:
         "The outcome of a failed call. none: it has not begun. unsaved: the object's state is as before. unknown: it may have had an effect",

@@ -1,5 +1,7 @@
+import { sumOf } from "../../../kernel/gauges.ts";
 import { hashText, rendezvousWeight } from "../../../kernel/hash.ts";
 import { compareText, type Pid } from "../../../kernel/ids.ts";
+import { exponentialBackoff } from "../../../kernel/random.ts";
 
 /** What the choice of an instance needs to know about it. */
 export interface InstanceLoad {
@@ -9,6 +11,7 @@ export interface InstanceLoad {
   /** The calls and streams that this node has open there. */
   readonly outstanding: number;
   readonly hasRoom: boolean;
+  readonly isSuspect: boolean;
 }
 
 /** A choice compares this many instances, so that its cost does not grow with the cluster. */
@@ -19,9 +22,19 @@ const TOLERANCE_MS = 1;
  * An avoided instance gets a trial call when it has been left alone for four of its latencies, within `minMs` and `maxMs`, and
  * `picks` calls have gone by since any trial. After `maxMs`, `fewestPicks` are enough.
  */
-const TRIAL = { latencies: 4, minMs: 1_000, maxMs: 4_000, picks: 100, fewestPicks: 10 } as const;
-/** A thrown error counts as this many typical latencies. Otherwise an instance that fails at once would attract all calls. */
-const ERROR_LATENCIES = 10;
+const TRIAL = { latencies: 4, minMs: 1_000, maxMs: 4_500, picks: 100, fewestPicks: 10 } as const;
+/** A refusal for overload counts as this many typical latencies. */
+const REFUSAL_LATENCIES = 10;
+/**
+ * An instance whose method keeps throwing is paused, because it always has room and would get most of the calls. But errors may be
+ * ordinary answers. So its series of errors must be this unlikely at the other instances' error rate, which counts as at least `minRate`.
+ */
+const FAILING = {
+  chance: 1e-6,
+  minRate: 0.03,
+  smoothing: 1 / 64,
+  pauseMs: { first: 100, last: 4_000 },
+} as const;
 /** How long a read runs before it is unusually slow: at least `minMs`, and `unknownMs` until the method has been measured. */
 const SLOW_READ = { minMs: 20, unknownMs: 1_000 } as const;
 /** The weight of a new latency in the moving averages. */
@@ -35,6 +48,12 @@ export class Endpoint<I extends InstanceLoad> {
   /** When the last call was sent or answered, or the last open one has ended. */
   usedAtMs = Number.NEGATIVE_INFINITY;
   trialAtMs: number | undefined;
+  errorRate = 0;
+  errorsInRow = 0;
+  /** How often the instance has been paused since it last answered without an error. */
+  pauses = 0;
+  /** True while it gets only calls with a key, because its method keeps throwing. */
+  isPaused = false;
   /** The lowest of the last three latencies, so that one slow call has no effect and a recovery counts at once. */
   measuredMs: number | undefined;
   #lastMs = 0;
@@ -101,9 +120,10 @@ export class Endpoint<I extends InstanceLoad> {
     this.record(latencyMs);
   }
 
-  /** True after three measurements. */
-  get isMeasured(): boolean {
-    return (this.measuredMs ?? 0) > 0;
+  /** The latency to compare other instances with. Until there are three measurements, the last one serves. */
+  referenceMs(nowMs: number): number {
+    if (this.#lastMs === 0) return Number.POSITIVE_INFINITY;
+    return Math.max(this.measuredMs || this.#lastMs, this.latencyMs(nowMs));
   }
 }
 
@@ -124,7 +144,11 @@ export class Balancer<I extends InstanceLoad> {
 
   setInstances(instances: readonly I[]): void {
     this.endpoints = instances.map((instance) => this.endpointOf(instance) ?? new Endpoint(instance));
-    for (const [index, endpoint] of this.endpoints.entries()) endpoint.index = index;
+    for (const [index, endpoint] of this.endpoints.entries()) {
+      endpoint.index = index;
+      // The healthy instances may be gone.
+      endpoint.isPaused = false;
+    }
     this.#byInstance = new Map(this.endpoints.map((endpoint) => [endpoint.instance, endpoint]));
   }
 
@@ -140,6 +164,9 @@ export class Balancer<I extends InstanceLoad> {
   }
 
   recordAnswer(endpoint: Endpoint<I>, latencyMs: number): void {
+    endpoint.errorRate -= FAILING.smoothing * endpoint.errorRate;
+    endpoint.errorsInRow = 0;
+    endpoint.pauses = 0;
     // In virtual time, a local call takes no time at all.
     endpoint.record(Math.max(latencyMs, Number.MIN_VALUE));
     const meanMs = this.#meanMs ?? latencyMs;
@@ -147,8 +174,21 @@ export class Balancer<I extends InstanceLoad> {
     this.#meanMs = meanMs + SMOOTHING * (latencyMs - meanMs);
   }
 
-  recordError(endpoint: Endpoint<I>, latencyMs: number): void {
-    endpoint.record(Math.max(latencyMs, ERROR_LATENCIES * ((this.#meanMs ?? 0) + TOLERANCE_MS)));
+  /** Records that the method threw. Returns for how long the caller must pause the instance, if it must. */
+  recordError(endpoint: Endpoint<I>): number | undefined {
+    endpoint.errorRate += FAILING.smoothing * (1 - endpoint.errorRate);
+    endpoint.errorsInRow += 1;
+    if (endpoint.isPaused || FAILING.minRate ** endpoint.errorsInRow > FAILING.chance) return undefined;
+    const others = this.endpoints.filter((other) => other !== endpoint && !other.instance.isSuspect);
+    if (!others.some(({ errorsInRow, isPaused }) => errorsInRow === 0 && !isPaused)) return undefined;
+    const rate = sumOf(others, ({ errorRate }) => errorRate) / others.length;
+    return rate ** endpoint.errorsInRow > FAILING.chance
+      ? undefined
+      : exponentialBackoff(FAILING.pauseMs, endpoint.pauses++);
+  }
+
+  recordRefusal(endpoint: Endpoint<I>, latencyMs: number): void {
+    endpoint.record(Math.max(latencyMs, REFUSAL_LATENCIES * ((this.#meanMs ?? 0) + TOLERANCE_MS)));
   }
 
   /** Records a call that was withdrawn. Its time so far counts only if that is already slow. */
@@ -164,9 +204,9 @@ export class Balancer<I extends InstanceLoad> {
     let bestMs = Number.POSITIVE_INFINITY;
     for (let step = 0; step < endpoints.length && count < COMPARED; step += 1) {
       const endpoint = endpoints[(this.#cursor + step) % endpoints.length] as Endpoint<I>;
-      if (!endpoint.instance.hasRoom || accepts?.(endpoint.instance) === false) continue;
+      if (endpoint.isPaused || !endpoint.instance.hasRoom || accepts?.(endpoint.instance) === false) continue;
       compared[count++] = endpoint;
-      if (endpoint.isMeasured) bestMs = Math.min(bestMs, endpoint.latencyMs(nowMs));
+      bestMs = Math.min(bestMs, endpoint.referenceMs(nowMs));
     }
     this.#picksSinceTrial += 1;
     let chosen: Endpoint<I> | undefined;

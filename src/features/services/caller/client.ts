@@ -1,5 +1,5 @@
 import { whenAborted } from "../../../kernel/abort-listeners.ts";
-import { messageOf } from "../../../kernel/errors.ts";
+import { messageOf, type RollcallError } from "../../../kernel/errors.ts";
 import type { Random } from "../../../kernel/random.ts";
 import { type Operation, UNKNOWN_NAME } from "../../../kernel/telemetry.ts";
 import type { Value } from "../../../kernel/value.ts";
@@ -99,7 +99,13 @@ export class ServiceClient {
       } catch (error) {
         core.counts.messages.undelivered += 1;
         const details = { service: invocation.service, method: invocation.method, error: messageOf(error) };
-        log.warn(details, "A one-way message to a service was not accepted, and may be lost.", span);
+        const isLost = (error as Partial<RollcallError> | undefined)?.outcome === "none";
+        const what = isLost ? "was dropped" : "was not confirmed, and may be lost";
+        log.warn(
+          details,
+          `A one-way message to a service ${what}. stats().messages.undelivered counts them all.`,
+          span,
+        );
         span?.fail(error, callerCodeOf(error));
       } finally {
         this.unsent -= 1;

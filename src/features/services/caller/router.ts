@@ -7,7 +7,7 @@ import type { NodeParts } from "../../../node/parts.ts";
 import { Deadline } from "../../../runtime/deadlines.ts";
 import type { Watcher } from "../../../runtime/event-streams.ts";
 import { groupOf, type InstanceMeta, instanceMetaOf, METHOD_KINDS } from "../protocol.ts";
-import { Balancer } from "./balancer.ts";
+import { Balancer, type Endpoint } from "./balancer.ts";
 import { CallQueue } from "./call-queue.ts";
 import { type InstanceListener, RemoteInstance, type WaitingCall } from "./remote-instance.ts";
 import type { ServiceCall } from "./service-call.ts";
@@ -173,7 +173,7 @@ export class ServiceRouter implements InstanceListener {
   waitingFor(instance: RemoteInstance): number {
     let waiting = instance.queue.size;
     for (const route of this.#backlogged)
-      if (route.endpointOf(instance) !== undefined) waiting += route.queue.size;
+      if (route.endpointOf(instance)?.isPaused === false) waiting += route.queue.size;
     return waiting;
   }
 
@@ -187,7 +187,7 @@ export class ServiceRouter implements InstanceListener {
         if (first === undefined) this.#backlogged.delete(route);
         else if (
           first.dueAtMs < (oldest?.dueAtMs ?? Number.POSITIVE_INFINITY) &&
-          route.endpointOf(instance) !== undefined
+          route.endpointOf(instance)?.isPaused === false
         )
           oldest = first;
       }
@@ -195,6 +195,16 @@ export class ServiceRouter implements InstanceListener {
       if (oldest === undefined || endpoint === undefined) return;
       oldest.takeTurn(endpoint);
     }
+  }
+
+  onThrown(route: MethodRoute, endpoint: Endpoint<RemoteInstance>): void {
+    const pauseMs = route.recordError(endpoint);
+    if (pauseMs === undefined) return;
+    endpoint.isPaused = true;
+    new Deadline(this.parts.deadlines, () => {
+      endpoint.isPaused = false;
+      this.onRoom(endpoint.instance);
+    }).set(pauseMs);
   }
 
   onGone(): void {

@@ -345,7 +345,7 @@ export class ServiceCall implements WaitingCall {
         endpoint.recordTimeout(nowMs - sentAtMs);
       this.expire(error.blockedBy);
     } else if (!this.#mayTryAgain(attempt, error, nowMs)) {
-      if (isThrown) this.route.recordError(endpoint, nowMs - sentAtMs);
+      if (isThrown) this.router.onThrown(this.route, endpoint);
       this.fail(error);
     }
     this.reconsider();
@@ -366,7 +366,7 @@ export class ServiceCall implements WaitingCall {
     if (error instanceof NoSuchProcessError) instance.markGone();
     if (error instanceof NoSuchProcessError || error instanceof NodeDownError) return true;
     if (!(error instanceof LimitExceededError) || error.outcome !== "none") return false;
-    this.route.recordError(endpoint, nowMs - sentAtMs);
+    this.route.recordRefusal(endpoint, nowMs - sentAtMs);
     this.#refusedBy = [...(this.#refusedBy ?? []), instance];
     const isLast =
       this.#refusedBy.length >= MAX_REFUSALS || (this.#settings.key !== undefined && !this.#canRepeat);

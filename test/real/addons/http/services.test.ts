@@ -69,6 +69,7 @@ test.each([
 ])("the HTTP error for a service call has an outcome: %s", async (_, to, message, timeoutMs, expected) => {
   const { body, status } = await post("call", to, message, { timeoutMs });
   expect([status, body["code"], body["outcome"]]).toEqual(expected);
+  expect(body["cause"]).toEqual(status === 502 ? { name: "Error", code: "SOLD_OUT" } : undefined);
 });
 
 test.each(["call", "send"])("/v1/%s refuses a service's stream", async (path) => {

@@ -1,5 +1,6 @@
 import { expect, test } from "vitest";
 import { defineService, type ServiceContext } from "../../../../src/index.ts";
+import { SeededRandom } from "../../../../src/kernel/random.ts";
 import { countOf, ServiceCluster } from "./cluster.ts";
 
 /** Opens a service whose call and read return their node's name after that node's delay. */
@@ -257,8 +258,11 @@ test("V4: a recovered instance keeps its share when the calls from its hang time
   const delays = { a: 1e6, b: 50, c: 50 };
   const { cluster, Work } = await open("abc", delays);
   const patient = cluster.caller.service(Work, { timeoutMs: 8_000 });
-  for (let call = 0; call < 9; call += 1) patient.call().catch(() => undefined);
-  await cluster.run(1_000);
+  for (let call = 0; call < 30; call += 1) {
+    patient.call().catch(() => undefined);
+    if (call % 3 === 2) await cluster.until(cluster.sleep(3));
+  }
+  await cluster.run(900);
   delays.a = 50;
   await cluster.load(1, 7_000, () => patient.call());
   const names = await cluster.load(1, 1_500, () => patient.call());
@@ -283,4 +287,41 @@ test("a draining node runs the one-way messages that wait for its own worker", a
   for (let job = 0; job < 5; job += 1) node.send({ service: "work" }, { call: "call" });
   await cluster.until(node.drain(), 300);
   expect(starts).toHaveLength(5);
+});
+
+test("a worker that throws at once does not use up the backlog of a worker pool", async () => {
+  const { cluster, Work } = await open("ab", { a: 200, b: 200 }, 1);
+  await cluster.add(
+    "c",
+    defineService("work", { calls: { call: () => Promise.reject(new Error("no database")) } }),
+    { concurrency: 1 },
+  );
+  const pool = cluster.caller.service(Work, { timeoutMs: 60_000 });
+  const names = await cluster.until(
+    Promise.all(Array.from({ length: 100 }, () => pool.call().catch(() => "c"))),
+  );
+  expect(countOf(names, "c")).toBeLessThan(15);
+});
+
+test("errors that all instances throw equally often do not unbalance the calls", async () => {
+  const cluster = new ServiceCluster("errors");
+  const runs: string[] = [];
+  const define = (name: string) => {
+    const find = (_: ServiceContext, isMissing: boolean) => {
+      runs.push(name);
+      if (isMissing) throw new Error("not found");
+    };
+    return defineService("users", { calls: { find } });
+  };
+  const Users = await cluster.open("abc", define);
+  const random = new SeededRandom("errors");
+  const find = () =>
+    cluster.caller
+      .service(Users)
+      .find(random.u32() % 2 === 0)
+      .catch(() => undefined);
+  await cluster.load(6, 400, find);
+  runs.length = 0;
+  await cluster.load(6, 200, find);
+  for (const name of "abc") expect(countOf(runs, name) / runs.length).toBeCloseTo(1 / 3, 1);
 });

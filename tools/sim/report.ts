@@ -2,12 +2,12 @@ import type { AnySimulationPlan } from "./any-plan.ts";
 import { type Diagram, diagramToText, drawDiagram } from "./diagram.ts";
 import type { TraceLine } from "./machine/trace-lines.ts";
 import { shrinkFailingPlan } from "./shrink.ts";
-import type { SimulationTier, SimulationTierInfo } from "./tier.ts";
+import type { SimulationTier, SimulatorDescription } from "./tier.ts";
 
 /** The information needed to debug a failing seed. */
 export interface FailureReport<P extends AnySimulationPlan> {
   /** The tier on which the seed fails. */
-  readonly tier: SimulationTierInfo;
+  readonly tier: SimulatorDescription;
   readonly seed: string;
   readonly invariant: string;
   readonly seen: string;
@@ -56,12 +56,12 @@ export function formatReport(report: FailureReport<AnySimulationPlan>, file?: st
 }
 
 /** Returns the command that reruns a seed and prints its full report. */
-export function replayCommand(tier: Pick<SimulationTierInfo, "options">, seed: string): string {
+export function replayCommand(tier: Pick<SimulatorDescription, "options">, seed: string): string {
   return simCommand(tier, "--seed", seed);
 }
 
 function simCommand(
-  { options }: Pick<SimulationTierInfo, "options">,
+  { options }: Pick<SimulatorDescription, "options">,
   which: "--seed" | "--plan",
   what: string,
 ): string {

@@ -15,7 +15,7 @@ export type TestPlanRunner<P extends AnySimulationPlan> = (
 ) => RunResult | Promise<RunResult>;
 
 /** A tier's name, command-line options and coverage requirements. */
-export interface SimulationTierInfo {
+export interface SimulatorDescription {
   readonly name: string;
   /** The arguments that select this tier in `npm run sim`. */
   readonly options: readonly string[];
@@ -26,7 +26,7 @@ export interface SimulationTierInfo {
 }
 
 /** One layer or feature of the product under simulation, with the functions that generate, run and shrink its plans. */
-export interface SimulationTier<P extends AnySimulationPlan> extends SimulationTierInfo {
+export interface SimulationTier<P extends AnySimulationPlan> extends SimulatorDescription {
   readonly run: TestPlanRunner<P>;
   /** Generates a plan for this tier from a seed. */
   readonly generate: (seed: string) => P;

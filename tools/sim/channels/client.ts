@@ -56,7 +56,7 @@ export class SimulatedBrowserClient {
 
   connect(server: SimulatedChannelServer): void {
     this.disconnect();
-    const { sharedListObjectType, key, coverage, nodes } = this.#simulation;
+    const { durableObjectUnderTest, key, coverage, nodes } = this.#simulation;
     const connection: ClientConnection = { server, atMs: nodes.nowMs };
     const subscriber = {
       push: (event: string, json: string) =>
@@ -66,7 +66,7 @@ export class SimulatedBrowserClient {
     this.connection = connection;
     this.#simulation.recordEvent(server.member.name, `${this.name} joins since ${this.cursor}`);
     this.#sendToServer(connection, async () => {
-      const target = { type: sharedListObjectType, key, read: "entries", args: [], calls: ["add"] };
+      const target = { type: durableObjectUnderTest, key, read: "entries", args: [], calls: ["add"] };
       connection.live = server.live.subscribe(target, subscriber);
       connection.live.start();
       connection.feed = server.history.subscribe(key, this.cursor, subscriber);

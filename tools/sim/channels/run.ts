@@ -1,5 +1,5 @@
 import type { Tracer } from "../machine/trace-lines.ts";
-import type { ObjectFaultInjector } from "../objects/faults.ts";
+import type { ClusterFaultInjector } from "../objects/faults.ts";
 import type { ObjectFault } from "../objects/plan.ts";
 import { runObjectSimulation } from "../objects/run.ts";
 import type { RunResult } from "../run.ts";
@@ -51,7 +51,7 @@ class ChannelSimulationRun {
       this.#nextReconnectByClient.set(client, { node, atMs: 0 });
   }
 
-  async execute(faults: ObjectFaultInjector): Promise<void> {
+  async execute(faults: ClusterFaultInjector): Promise<void> {
     const world = this.#simulation;
     const { nodes, settings } = world;
     for (let nodeIndex = 0; nodeIndex < NODE_COUNT; nodeIndex += 1) void world.start(nodeIndex);

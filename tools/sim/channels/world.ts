@@ -58,7 +58,7 @@ export class ChannelSimulation extends DurableObjectSimulation {
   storedMessageCursors = new Set<string>();
   /** Counts reads of the shared list and requests to objects, to check that load does not grow with clients. */
   objectRequestCount = 0;
-  readonly sharedListObjectType = defineObject("board", {
+  readonly durableObjectUnderTest = defineObject("board", {
     state: () => ({ entries: [] as string[] }),
     idleMs: OBJECT_IDLE_TIMEOUT_MS,
     calls: {
@@ -88,8 +88,8 @@ export class ChannelSimulation extends DurableObjectSimulation {
     this.mayPartition = plan.faults.some(({ kind }) => !["crash", "drain", "store"].includes(kind));
     this.isDurable = plan.isStored || plan.faults.every(({ kind }) => kind === "drain");
     if (!plan.isStored)
-      this.sharedListObjectType = defineObject("board", {
-        ...this.sharedListObjectType.definition,
+      this.durableObjectUnderTest = defineObject("board", {
+        ...this.durableObjectUnderTest.definition,
         idleMs: 3_600_000,
       });
   }
@@ -167,7 +167,7 @@ export class ChannelSimulation extends DurableObjectSimulation {
     const counted = { host: node.host.bind(node), watch: node.watch.bind(node), object } as ClusterNode;
     const parts = { node: counted, clock: member.clock, logger: this.nodes.loggerOf(member.name) };
     const limits = { historyBytes: this.settings.historyBytes, historyMs: 300_000, historyQueueBytes: 1e6 };
-    node.host(this.sharedListObjectType, { store });
+    node.host(this.durableObjectUnderTest, { store });
     const history = new History({ ...parts, name: "sim", store, limits, random: () => randomId(random) });
     const live = new LiveObjects({ ...parts, limits: { outboundBytes: 1e6 } });
     const server = {
@@ -175,7 +175,7 @@ export class ChannelSimulation extends DurableObjectSimulation {
       node,
       history,
       live,
-      watch: node.watch(this.sharedListObjectType, this.key, "entries"),
+      watch: node.watch(this.durableObjectUnderTest, this.key, "entries"),
     };
     this.#serversByNode.set(member, server);
     void this.#checkObjectStateUpdates(server);
@@ -212,7 +212,7 @@ export class ChannelSimulation extends DurableObjectSimulation {
   #onStateStored({ type }: ObjectId, turn: bigint, record: ObjectRecord | undefined): void {
     if (record === undefined) return;
     const state = Value.fromBytes(unpackState(record.state).state).mutableCopy();
-    if (type === this.sharedListObjectType.name) {
+    if (type === this.durableObjectUnderTest.name) {
       this.#storedListStates.add((state as { entries: string[] }).entries.join());
       return;
     }

@@ -1,6 +1,6 @@
 import { replayCommand } from "../report.ts";
 import type { SimulationSummary } from "../summary.ts";
-import type { SimulationTierInfo } from "../tier.ts";
+import type { SimulatorDescription } from "../tier.ts";
 
 /** How many failing seeds the text summary prints. The JSON summary lists more. */
 const MAX_SEEDS_SHOWN = 10;
@@ -17,14 +17,17 @@ function countFailures({ failures }: SimulationSummary): number {
 }
 
 /** True if an invariant was violated, or if enough seeds ran and an expected coverage point was still missed. */
-export function isFailure(summary: SimulationSummary, { seedsForFullCoverage }: SimulationTierInfo): boolean {
+export function isFailure(
+  summary: SimulationSummary,
+  { seedsForFullCoverage }: SimulatorDescription,
+): boolean {
   return (
     countFailures(summary) > 0 || (summary.seeds >= seedsForFullCoverage && summary.unreached.length > 0)
   );
 }
 
 /** Formats the summary of many runs for the terminal. */
-export function formatSummary(summary: SimulationSummary, tier: SimulationTierInfo): string {
+export function formatSummary(summary: SimulationSummary, tier: SimulatorDescription): string {
   const { seedsForFullCoverage } = tier;
   const { seeds, events, elapsedMs, seedsPerSecond, faults, marks, unreached } = summary;
   const eventsPerSeed = seeds > 0 ? Math.round(events / seeds) : 0;
@@ -53,7 +56,7 @@ export function formatSummary(summary: SimulationSummary, tier: SimulationTierIn
   return lines.filter((line, index) => line !== "" || lines[index - 1] !== "").join("\n");
 }
 
-function formatViolations(summary: SimulationSummary, tier: SimulationTierInfo): readonly string[] {
+function formatViolations(summary: SimulationSummary, tier: SimulatorDescription): readonly string[] {
   const failed = countFailures(summary);
   if (failed === 0) return ["no rule was broken"];
   return [

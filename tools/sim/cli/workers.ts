@@ -3,7 +3,7 @@ import type { Clock } from "../../../src/kernel/clock.ts";
 import type { AnySimulationPlan } from "../any-plan.ts";
 import { runSeedBatch } from "../run-seed-batch.ts";
 import { type SimulationSummary, SummaryBuilder } from "../summary.ts";
-import type { SimulationTier, SimulationTierInfo } from "../tier.ts";
+import type { SimulationTier, SimulatorDescription } from "../tier.ts";
 
 /** The range of seeds that the parent process assigns to a worker. */
 interface SeedRange {
@@ -22,7 +22,7 @@ interface WorkerPoolOptions {
   readonly jobs: number;
   readonly from: number;
   readonly seeds: number;
-  readonly tier: SimulationTierInfo;
+  readonly tier: SimulatorDescription;
   readonly clock: Clock;
   readonly onProgress: (summary: SimulationSummary) => void;
   readonly abortSignal: AbortSignal;
@@ -51,7 +51,7 @@ export async function runInWorkers(options: WorkerPoolOptions): Promise<Simulati
 
 function runWorker(
   range: SeedRange,
-  { options }: SimulationTierInfo,
+  { options }: SimulatorDescription,
   abortSignal: AbortSignal,
   onSummary: (summary: SimulationSummary) => void,
 ): Promise<void> {

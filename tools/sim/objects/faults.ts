@@ -11,7 +11,7 @@ const DEFAULT_DRAIN_DEADLINE_MS = 30_000;
 const STOP_AFTER_DRAIN_TIMEOUT_MS = 2_500;
 
 /** Injects a plan's faults into the object simulation, and ends them on schedule. */
-export class ObjectFaultInjector {
+export class ClusterFaultInjector {
   readonly injectedFaults = new Map<string, number>();
   readonly #simulation: DurableObjectSimulation;
   readonly #activeFaults = new Set<() => void>();
@@ -44,7 +44,7 @@ export class ObjectFaultInjector {
         return endLater(() => void this.#simulation.restartIfDown(fault.node));
       case "drain":
       case "deploy": {
-        if (member?.state !== "running" || !this.#canNodeLeave(member)) return;
+        if (member?.state !== "running" || !this.#canStopNodeWithoutDataLoss(member)) return;
         const endFault = this.#simulation.beginFault();
         await this.#drainNode(member, fault.kind === "drain" ? fault.deadlineMs : undefined);
         endFault();
@@ -118,7 +118,7 @@ export class ObjectFaultInjector {
   }
 
   /** Without a store, a node may leave only if another node can take over its in-memory states. */
-  #canNodeLeave(member: NodeInstance): boolean {
+  #canStopNodeWithoutDataLoss(member: NodeInstance): boolean {
     const isSettled = (other: NodeInstance): boolean =>
       other !== member &&
       other.state === "running" &&

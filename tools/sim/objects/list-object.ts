@@ -4,7 +4,7 @@ import type { AnyObjectType, Remote, Self } from "../../../src/features/objects/
 import type { CallbackName, ObjectOperation } from "./plan.ts";
 
 /** The type name of all objects in the simulation. */
-export const LIST_ACTOR_TYPE_NAME = "list";
+export const TEST_DURABLE_OBJECT_TYPE_NAME = "list";
 
 /** The key of the object that other objects call from their `onStop`. */
 const OBJECT_KEY_CALLED_ON_STOP = "z";

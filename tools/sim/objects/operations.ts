@@ -11,7 +11,7 @@ import {
   NO_UNEXPECTED_ERRORS,
   SLOW_STORE_IS_TOLERATED,
 } from "./invariants.ts";
-import { LIST_ACTOR_TYPE_NAME, type ListActorType } from "./list-object.ts";
+import { type ListActorType, TEST_DURABLE_OBJECT_TYPE_NAME } from "./list-object.ts";
 import { hasOnlyGracefulFaults, type ObjectOperation, objectKeysOf } from "./plan.ts";
 import { acquireAndHoldLeasedName } from "./strict-names.ts";
 import type { DurableObjectSimulation } from "./world.ts";
@@ -199,7 +199,7 @@ export class ObjectOperationRunner {
 }
 
 export function createListActorProxy(node: ClusterNode, key: string, id?: string): Remote<ListActorType> {
-  return node.object(objectNamed<ListActorType>(LIST_ACTOR_TYPE_NAME), key, {
+  return node.object(objectNamed<ListActorType>(TEST_DURABLE_OBJECT_TYPE_NAME), key, {
     timeoutMs: CALL_TIMEOUT_MS,
     id,
   });

@@ -2,7 +2,7 @@ import { shardOf } from "../../../src/features/objects/shards.ts";
 import type { Random } from "../../../src/kernel/random.ts";
 import { RandomPicker } from "../random-picker.ts";
 import { HANG_WARNING_DEADLINE_MS } from "./callback-hangs.ts";
-import { LIST_ACTOR_TYPE_NAME } from "./list-object.ts";
+import { TEST_DURABLE_OBJECT_TYPE_NAME } from "./list-object.ts";
 import {
   CALLBACKS_THAT_MAY_HANG,
   type ObjectFault,
@@ -16,7 +16,9 @@ type OptionalTestFeature = (picker: RandomPicker, plan: ObjectTestPlan) => Objec
 
 /** Three object keys that hash to the same shard. */
 const SAME_SHARD_KEYS: readonly string[] = Array.from({ length: 10_000 }, (_, index) => `g${index}`)
-  .filter((key) => shardOf(LIST_ACTOR_TYPE_NAME, key) === shardOf(LIST_ACTOR_TYPE_NAME, "g0"))
+  .filter(
+    (key) => shardOf(TEST_DURABLE_OBJECT_TYPE_NAME, key) === shardOf(TEST_DURABLE_OBJECT_TYPE_NAME, "g0"),
+  )
   .slice(0, 3);
 
 /** The optional plan features, each with its probability. The key names the feature's own random stream. */

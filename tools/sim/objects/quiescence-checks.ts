@@ -8,7 +8,7 @@ import {
   IDLE_OBJECTS_DO_NOT_LEAK,
   ONE_OWNER_PER_SHARD,
 } from "./invariants.ts";
-import { LIST_ACTOR_TYPE_NAME } from "./list-object.ts";
+import { TEST_DURABLE_OBJECT_TYPE_NAME } from "./list-object.ts";
 import { CALL_TIMEOUT_MS, createListActorProxy } from "./operations.ts";
 import { objectKeysOf } from "./plan.ts";
 import { checkLeasedNamesAcquirable } from "./strict-names.ts";
@@ -100,7 +100,7 @@ async function checkObjectStates(
 function checkShardOwners(world: DurableObjectSimulation): void {
   for (const node of runningNodesOf(world)) {
     const hosts = node.groups
-      .members(groupOf(LIST_ACTOR_TYPE_NAME))
+      .members(groupOf(TEST_DURABLE_OBJECT_TYPE_NAME))
       .map((host) => ({ host, meta: hostMetaOf(host) }));
     for (let shard = 0; shard < SHARDS; shard += 1) {
       const owners = hosts.filter(({ meta }) => meta !== undefined && hasBit(meta.shards, shard));

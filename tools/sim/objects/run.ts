@@ -3,7 +3,7 @@ import { stackTraceOf, useFixedStackTraces } from "../fixed-stack-traces.ts";
 import type { Tracer } from "../machine/trace-lines.ts";
 import { NO_EXCEPTION_INVARIANT, type RunResult } from "../run.ts";
 import { InvariantViolation } from "../violation.ts";
-import { ObjectFaultInjector } from "./faults.ts";
+import { ClusterFaultInjector } from "./faults.ts";
 import { ObjectOperationRunner } from "./operations.ts";
 import type { ObjectTestPlan } from "./plan.ts";
 import { checkAtQuiescence, STABILIZATION_PERIOD_MS } from "./quiescence-checks.ts";
@@ -20,9 +20,9 @@ export function runObjectPlan(plan: ObjectTestPlan, tracer?: Tracer): Promise<Ru
 /** Runs `execute` with real time and randomness blocked, and reports the first invariant violation. */
 export async function runObjectSimulation<W extends DurableObjectSimulation>(
   world: W,
-  executeTestPlan: (world: W, faults: ObjectFaultInjector) => Promise<void>,
+  executeTestPlan: (world: W, faults: ClusterFaultInjector) => Promise<void>,
 ): Promise<RunResult> {
-  const faults = new ObjectFaultInjector(world);
+  const faults = new ClusterFaultInjector(world);
   const guard = new DeterminismGuard((problem, cause) =>
     world.fail(NO_EXCEPTION_INVARIANT, `${problem}: ${stackTraceOf(cause)}`),
   );
@@ -50,7 +50,7 @@ export async function runObjectSimulation<W extends DurableObjectSimulation>(
   };
 }
 
-async function executeTestPlan(world: DurableObjectSimulation, faults: ObjectFaultInjector): Promise<void> {
+async function executeTestPlan(world: DurableObjectSimulation, faults: ClusterFaultInjector): Promise<void> {
   const { nodes, plan } = world;
   const operations = new ObjectOperationRunner(world);
   for (let nodeIndex = 0; nodeIndex < plan.nodes; nodeIndex += 1) void world.start(nodeIndex);

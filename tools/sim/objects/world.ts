@@ -16,7 +16,7 @@ import {
   NO_DUPLICATE_EXECUTION,
   ON_STOP_CALLS_ARE_SERVED,
 } from "./invariants.ts";
-import { defineListActor, LIST_ACTOR_TYPE_NAME, type ListActorType } from "./list-object.ts";
+import { defineListActor, type ListActorType, TEST_DURABLE_OBJECT_TYPE_NAME } from "./list-object.ts";
 import { hasOnlyGracefulFaults, type ObjectTestPlan, objectKeysOf } from "./plan.ts";
 import type { ObjectRunContext } from "./run-context.ts";
 import { MutualExclusionChecker } from "./single-holder-checker.ts";
@@ -216,7 +216,7 @@ export class DurableObjectSimulation implements ObjectRunContext {
 
   #defineListActorType(member: NodeInstance): ListActorType {
     const { faults, idleMs, onStopCalls, variant } = this.plan;
-    return defineListActor(LIST_ACTOR_TYPE_NAME, {
+    return defineListActor(TEST_DURABLE_OBJECT_TYPE_NAME, {
       strict: variant === "strict",
       // Without a store, a deactivated object would lose its state.
       idleMs: variant === "memory" ? Number.POSITIVE_INFINITY : idleMs,

@@ -1,7 +1,7 @@
 import { sumOf } from "../../../src/kernel/gauges.ts";
 import type { NodeInstance } from "../../../src/testing/simulated-cluster.ts";
 import type { Tracer } from "../machine/trace-lines.ts";
-import type { ObjectFaultInjector } from "../objects/faults.ts";
+import type { ClusterFaultInjector } from "../objects/faults.ts";
 import { runObjectSimulation } from "../objects/run.ts";
 import type { RunResult } from "../run.ts";
 import {
@@ -53,7 +53,7 @@ class ServiceSimulationRun {
     this.#noticeDelayMs = MAX_NOTICE_DELAY_MS + (1_000 * bytes) / bytesPerSecond;
   }
 
-  async execute(faults: ObjectFaultInjector): Promise<void> {
+  async execute(faults: ClusterFaultInjector): Promise<void> {
     const world = this.#world;
     const { nodes, settings } = world;
     for (let nodeIndex = 0; nodeIndex < NODE_COUNT; nodeIndex += 1) void world.start(nodeIndex);

@@ -3,7 +3,7 @@ import type { ExitReasonChecker } from "./exit-reasons.ts";
 import { ListenerCountingSignal } from "./listener-counting-signal.ts";
 import type { SimulatedProgram } from "./simulated-program.ts";
 import type { SimulationRecord } from "./simulation-record.ts";
-import { WatchedStateMirror } from "./watched-state-mirror.ts";
+import { RegistryViewFromWatchEvents } from "./watched-state-mirror.ts";
 
 /**
  * Adds extra watchers to a node, and checks that their events match the tables and that closing them does not affect
@@ -12,8 +12,10 @@ import { WatchedStateMirror } from "./watched-state-mirror.ts";
 export class MultipleWatchersChecker {
   readonly #simulationRecord: SimulationRecord;
   readonly #exitReasons: ExitReasonChecker;
-  readonly #permanentWatchers: { readonly program: SimulatedProgram; readonly views: WatchedStateMirror }[] =
-    [];
+  readonly #permanentWatchers: {
+    readonly program: SimulatedProgram;
+    readonly views: RegistryViewFromWatchEvents;
+  }[] = [];
 
   constructor(record: SimulationRecord, exitReasons: ExitReasonChecker) {
     this.#simulationRecord = record;
@@ -26,7 +28,7 @@ export class MultipleWatchersChecker {
   ): void {
     const { member } = program;
     const cancellation = new ListenerCountingSignal();
-    const views = new WatchedStateMirror(this.#simulationRecord, member, program, {
+    const views = new RegistryViewFromWatchEvents(this.#simulationRecord, member, program, {
       ...{ exitReasons: this.#exitReasons, watchesOne: one, readDelayMs: paceMs },
       signal: cancellation.signal,
     });
@@ -55,7 +57,7 @@ export class MultipleWatchersChecker {
   /** Closes the watches, and checks that they remove their listeners from the signal, which may be long-lived. */
   #closeAndCheckListeners(
     { member }: SimulatedProgram,
-    views: WatchedStateMirror,
+    views: RegistryViewFromWatchEvents,
     cancellation: ListenerCountingSignal,
   ): void {
     views.closeWatches();

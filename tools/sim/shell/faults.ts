@@ -3,18 +3,18 @@ import type { NodeInstance } from "../../../src/testing/simulated-cluster.ts";
 import { describeFault } from "../machine/trace-lines.ts";
 import { isSurvivableFault } from "../network-bounds.ts";
 import type { Fault } from "../plan.ts";
-import type { SimulatedPrograms } from "./simulated-programs.ts";
+import type { SimulatedApplications } from "./simulated-programs.ts";
 import { nodeNameAt, type SimulationRecord } from "./simulation-record.ts";
 
 /** Injects the plan's faults, and records how long each one can affect the nodes. */
 export class FaultInjector {
   readonly #simulationRecord: SimulationRecord;
-  readonly #simulatedPrograms: SimulatedPrograms;
+  readonly #simulatedApplications: SimulatedApplications;
   readonly #faultCleanupCallbacks = new Set<() => void>();
 
-  constructor(record: SimulationRecord, programs: SimulatedPrograms) {
+  constructor(record: SimulationRecord, programs: SimulatedApplications) {
     this.#simulationRecord = record;
-    this.#simulatedPrograms = programs;
+    this.#simulatedApplications = programs;
   }
 
   injectFault(fault: Fault): void {
@@ -69,7 +69,7 @@ export class FaultInjector {
         if (record.world.at(nodeNameAt(fault.node)) === undefined)
           record.recordNodeStart(nodeNameAt(fault.node));
         else record.recordFault([nodeNameAt(fault.node)], 15_000);
-        this.#simulatedPrograms.start(fault.node);
+        this.#simulatedApplications.start(fault.node);
         return;
       default:
         this.#injectIntoNode(fault);
@@ -113,7 +113,7 @@ export class FaultInjector {
         return;
       case "depart":
         if (member.state === "running" && !member.clock.isPaused)
-          void this.#simulatedPrograms.stop(member, fault.drains);
+          void this.#simulatedApplications.stop(member, fault.drains);
         else {
           this.#simulationRecord.recordFault([member.name], 0);
           world.kill(member.name);
@@ -141,7 +141,7 @@ export class FaultInjector {
   #noticeDisconnect(name: string): void {
     const { world } = this.#simulationRecord;
     const member = world.at(name);
-    if (member !== undefined && this.#simulatedPrograms.promiseTracker.hasPendingRequest(member))
+    if (member !== undefined && this.#simulatedApplications.promiseTracker.hasPendingRequest(member))
       this.#simulationRecord.recordCoverage("the bus disconnects while a request is pending");
     world.network.noticeDrop(name);
   }

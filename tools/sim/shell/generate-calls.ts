@@ -9,11 +9,11 @@ export function generateCallsWithTimeouts(picker: RandomPicker, plan: TestPlan):
   const { nodes, processes, restAtMs, faults } = plan;
   if (picker.withProbability(0.4)) return [];
   const callsToFailingNodes = faults.flatMap((fault) => {
-    if (fault.kind === "depart") return generateCallsBeforeExit(picker, nodes, processes, fault, 500);
-    if (fault.kind === "crash") return generateCallsBeforeExit(picker, nodes, processes, fault, 4_000);
+    if (fault.kind === "depart") return generateCallsToExitingProcess(picker, nodes, processes, fault, 500);
+    if (fault.kind === "crash") return generateCallsToExitingProcess(picker, nodes, processes, fault, 4_000);
     // A paused node reads these calls only when it resumes, long after the callers have seen it go down.
     if (fault.kind !== "pause") return [];
-    const calls = generateCallsBeforeExit(
+    const calls = generateCallsToExitingProcess(
       picker,
       nodes,
       processes,
@@ -27,7 +27,7 @@ export function generateCallsWithTimeouts(picker: RandomPicker, plan: TestPlan):
   });
   const exit = { atMs: picker.between(600, restAtMs), node: picker.between(0, nodes - 1) };
   const callsToExitingProcess = picker.withProbability(0.5)
-    ? generateCallsBeforeExit(picker, nodes, processes, exit, 4_000)
+    ? generateCallsToExitingProcess(picker, nodes, processes, exit, 4_000)
     : [];
   const exits = callsToExitingProcess
     .slice(0, 1)
@@ -127,7 +127,7 @@ export function generateCallCycle(picker: RandomPicker, { nodes, restAtMs }: Tes
 }
 
 /** Generates calls to a slow process that exits, or whose node stops, before it replies. */
-function generateCallsBeforeExit(
+function generateCallsToExitingProcess(
   picker: RandomPicker,
   nodes: number,
   processes: number,

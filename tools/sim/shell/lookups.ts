@@ -3,7 +3,7 @@ import type { Pid } from "../../../src/kernel/ids.ts";
 import type { PickStrategy } from "../../../src/node/types.ts";
 import type { Operation } from "../plan.ts";
 import type { SimulatedProgram } from "./simulated-program.ts";
-import type { SimulatedPrograms } from "./simulated-programs.ts";
+import type { SimulatedApplications } from "./simulated-programs.ts";
 import type { SimulationRecord } from "./simulation-record.ts";
 
 type OperationOfKind<K extends Operation["kind"]> = Extract<Operation, { kind: K }>;
@@ -11,11 +11,11 @@ type OperationOfKind<K extends Operation["kind"]> = Extract<Operation, { kind: K
 /** Runs and checks lookups: waiting for a name to get a holder, and picking a member of a group. */
 export class NameAndGroupLookupChecker {
   readonly #simulationRecord: SimulationRecord;
-  readonly #simulatedPrograms: SimulatedPrograms;
+  readonly #simulatedApplications: SimulatedApplications;
 
-  constructor(record: SimulationRecord, programs: SimulatedPrograms) {
+  constructor(record: SimulationRecord, programs: SimulatedApplications) {
     this.#simulationRecord = record;
-    this.#simulatedPrograms = programs;
+    this.#simulatedApplications = programs;
   }
 
   waitForName({ node, member }: SimulatedProgram, { name, withinMs }: OperationOfKind<"waitFor">): void {
@@ -39,7 +39,7 @@ export class NameAndGroupLookupChecker {
         record.recordCoverage("waitFor ends without a holder");
       },
     );
-    this.#simulatedPrograms.promiseTracker.trackPromise(member, `waitFor ${name}`, waiting);
+    this.#simulatedApplications.promiseTracker.trackPromise(member, `waitFor ${name}`, waiting);
   }
 
   pickGroupMember(program: SimulatedProgram, { group }: OperationOfKind<"pick">): void {
@@ -64,7 +64,7 @@ export class NameAndGroupLookupChecker {
       );
     const strategy = { hash: program.member.name };
     const picked = this.#checkPickedMember(program, group, strategy, pids);
-    for (const other of this.#simulatedPrograms.allPrograms) {
+    for (const other of this.#simulatedApplications.allPrograms) {
       if (other.member.state !== "running") continue;
       const known = other.node.groups.members(group).map(({ pid }) => pid);
       if (known.toSorted().join() !== pids.toSorted().join()) continue;

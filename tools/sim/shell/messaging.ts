@@ -3,7 +3,7 @@ import { nodeOfPid, type Pid } from "../../../src/kernel/ids.ts";
 import type { Operation } from "../plan.ts";
 import type { NumberedMessage } from "./numbered-message.ts";
 import { handlerThrowsOn, type SimulatedProgram } from "./simulated-program.ts";
-import type { SimulatedPrograms } from "./simulated-programs.ts";
+import type { SimulatedApplications } from "./simulated-programs.ts";
 import type { SimulationRecord } from "./simulation-record.ts";
 
 type OperationOfKind<K extends Operation["kind"]> = Extract<Operation, { kind: K }>;
@@ -11,22 +11,22 @@ type OperationOfKind<K extends Operation["kind"]> = Extract<Operation, { kind: K
 /** Runs and checks the messaging operations: send, call, publish and multicall. */
 export class MessagingOperations {
   readonly #simulationRecord: SimulationRecord;
-  readonly #simulatedPrograms: SimulatedPrograms;
+  readonly #simulatedApplications: SimulatedApplications;
 
-  constructor(record: SimulationRecord, programs: SimulatedPrograms) {
+  constructor(record: SimulationRecord, programs: SimulatedApplications) {
     this.#simulationRecord = record;
-    this.#simulatedPrograms = programs;
+    this.#simulatedApplications = programs;
   }
 
   sendOrCall(program: SimulatedProgram, { process, how, to }: OperationOfKind<"say">): void {
-    const { deliveryChecker: delivery, promiseTracker: promises } = this.#simulatedPrograms;
+    const { deliveryChecker: delivery, promiseTracker: promises } = this.#simulatedApplications;
     const { node, member } = program;
     const from = program.processes[process]?.pid;
     if (from === undefined) return;
     const pid =
       "name" in to
         ? node.names.whereis(to.name)?.pid
-        : this.#simulatedPrograms.programAt(to.owner)?.processes[to.process]?.pid;
+        : this.#simulatedApplications.programAt(to.owner)?.processes[to.process]?.pid;
     if (pid === undefined || pid === from) return;
     const numbered = delivery.nextMessage(from);
     delivery.recordSenderGroups(numbered, node.groups.groupsOf(from));
@@ -65,8 +65,8 @@ export class MessagingOperations {
     const { node } = program;
     const from = program.processes[process]?.pid;
     if (from === undefined) return;
-    const numbered = this.#simulatedPrograms.deliveryChecker.nextMessage(from);
-    this.#simulatedPrograms.deliveryChecker.recordSenderGroups(numbered, node.groups.groupsOf(from));
+    const numbered = this.#simulatedApplications.deliveryChecker.nextMessage(from);
+    this.#simulatedApplications.deliveryChecker.recordSenderGroups(numbered, node.groups.groupsOf(from));
     const all = node.groups.members(group).map(({ pid }) => pid);
     const except = numbered.number % 5 === 2 ? all[numbered.number % all.length] : undefined;
     const only = numbered.number % 5 === 4 ? "local" : undefined;
@@ -81,7 +81,7 @@ export class MessagingOperations {
     let count = 0;
     if (!this.#trySend(() => (count = node.groups.publish(group, numbered, { from, except, only })))) return;
     for (const pid of all)
-      if (!isRecipient(pid)) this.#simulatedPrograms.deliveryChecker.expectNotDelivered(numbered, pid);
+      if (!isRecipient(pid)) this.#simulatedApplications.deliveryChecker.expectNotDelivered(numbered, pid);
     if (count !== members.length)
       this.#simulationRecord.fail(
         "a publish targets every member",
@@ -98,11 +98,11 @@ export class MessagingOperations {
   ): void {
     const from = processes[process]?.pid;
     if (from === undefined) return;
-    const numbered = this.#simulatedPrograms.deliveryChecker.nextMessage(from);
+    const numbered = this.#simulatedApplications.deliveryChecker.nextMessage(from);
     const members = node.groups.members(group).map(({ pid }) => pid);
     // A process that calls its own group would deadlock.
     if (members.includes(from)) return;
-    this.#simulatedPrograms.promiseTracker.trackPromise(
+    this.#simulatedApplications.promiseTracker.trackPromise(
       member,
       `askAll ${numbered.number} of ${from}`,
       node.multicall<number>({ group }, numbered, { from }),
@@ -132,19 +132,19 @@ export class MessagingOperations {
   ): void {
     const from = processes[process]?.pid;
     const addresses = to.flatMap(({ former, owner, process: index }) => {
-      const program = this.#simulatedPrograms.programAt(owner);
+      const program = this.#simulatedApplications.programAt(owner);
       const pid =
         program &&
         (former
-          ? this.#simulatedPrograms.lastExitedPidAtIndex(program, index)
+          ? this.#simulatedApplications.lastExitedPidAtIndex(program, index)
           : program.processes[index]?.pid);
       return pid === undefined || pid === from ? [] : [pid];
     });
     if (from === undefined || new Set(addresses).size !== addresses.length) return;
-    const { deliveryChecker: delivery, promiseTracker: promises } = this.#simulatedPrograms;
+    const { deliveryChecker: delivery, promiseTracker: promises } = this.#simulatedApplications;
     const numbered = delivery.nextMessage(from);
     const { nowMs } = this.#simulationRecord.world;
-    const wasRunning = new Set(addresses.filter((pid) => this.#simulatedPrograms.isRunning(pid)));
+    const wasRunning = new Set(addresses.filter((pid) => this.#simulatedApplications.isRunning(pid)));
     promises.trackPromise(
       member,
       `askThese ${numbered.number} of ${from}`,
@@ -164,9 +164,9 @@ export class MessagingOperations {
             const timeout = failures.find((failure) => failure.to === pid)?.error;
             const mayFail =
               (timeout instanceof TimeoutError &&
-                this.#simulatedPrograms.timedCalls.wasCalleeBusy(pid, nowMs, timeout.timeoutMs)) ||
+                this.#simulatedApplications.timedCalls.wasCalleeBusy(pid, nowMs, timeout.timeoutMs)) ||
               handlerThrowsOn(numbered.number) ||
-              !this.#simulatedPrograms.isRunning(pid) ||
+              !this.#simulatedApplications.isRunning(pid) ||
               delivery.mayHaveBeenLost(node.id, nodeOfPid(pid), nowMs) ||
               // A reply is lost while the caller is disconnected.
               this.#simulationRecord.wasAffectedByFault(nowMs, this.#simulationRecord.world.nowMs, [
@@ -186,7 +186,7 @@ export class MessagingOperations {
   /** Expects delivery only if the receiver's node is known. A message to an unknown node may be dropped. */
   #expectDelivery({ node }: SimulatedProgram, numbered: NumberedMessage, to: Pid, group?: string): void {
     if (node.nodes().some(({ id }) => id === nodeOfPid(to)))
-      this.#simulatedPrograms.deliveryChecker.expectDelivery(numbered, to, group);
+      this.#simulatedApplications.deliveryChecker.expectDelivery(numbered, to, group);
   }
 
   #trySend(run: () => void): boolean {

@@ -4,7 +4,7 @@ import type { Monitor } from "../../../src/node/types.ts";
 import type { Operation } from "../plan.ts";
 import { MAX_FAULT_DETECTION_TIME_MS } from "../time-bounds.ts";
 import type { SimulatedProgram } from "./simulated-program.ts";
-import type { SimulatedPrograms } from "./simulated-programs.ts";
+import type { SimulatedApplications } from "./simulated-programs.ts";
 import type { SimulationRecord } from "./simulation-record.ts";
 
 type OperationOfKind<K extends Operation["kind"]> = Extract<Operation, { kind: K }>;
@@ -25,21 +25,21 @@ interface TrackedMonitor {
  */
 export class ProcessMonitorChecker {
   readonly #simulationRecord: SimulationRecord;
-  readonly #simulatedPrograms: SimulatedPrograms;
+  readonly #simulatedApplications: SimulatedApplications;
   readonly #trackedMonitors: TrackedMonitor[] = [];
 
-  constructor(record: SimulationRecord, programs: SimulatedPrograms) {
+  constructor(record: SimulationRecord, programs: SimulatedApplications) {
     this.#simulationRecord = record;
-    this.#simulatedPrograms = programs;
+    this.#simulatedApplications = programs;
   }
 
   /** Checks that every monitor on a dead process or node has fired. */
   checkAtEndOfRun(): void {
-    const open = new Map(this.#simulatedPrograms.allPrograms.map((program) => [program, 0]));
+    const open = new Map(this.#simulatedApplications.allPrograms.map((program) => [program, 0]));
     for (const { program, target, state } of this.#trackedMonitors) {
       if (program.member.state !== "running" || state !== "open") continue;
       open.set(program, (open.get(program) ?? 0) + 1);
-      if (this.#simulatedPrograms.hasMonitorTargetEnded(target))
+      if (this.#simulatedApplications.hasMonitorTargetEnded(target))
         this.#simulationRecord.fail(
           "every monitor fires",
           `on ${formatMonitorTarget(target)}, of ${program.member.name}`,
@@ -69,7 +69,7 @@ export class ProcessMonitorChecker {
       this.watch(program, { pid }, program.node.monitor({ name: operation.name }));
       return;
     }
-    const owner = this.#simulatedPrograms.programAt(
+    const owner = this.#simulatedApplications.programAt(
       operation.kind === "monitor" ? operation.owner : operation.watched,
     );
     if (owner === undefined) return;
@@ -120,14 +120,14 @@ export class ProcessMonitorChecker {
   /** Checks a monitor's exit reason. It must be exact unless the process exited while the monitor was being set up. */
   #checkReportedExitReason({ atMs, isKnown, program }: TrackedMonitor, pid: Pid, { reason }: Down): void {
     const { nowMs } = this.#simulationRecord.world;
-    const endedAtMs = this.#simulatedPrograms.processExitTimeMs(pid) ?? 0;
+    const endedAtMs = this.#simulatedApplications.processExitTimeMs(pid) ?? 0;
     const { name } = program.member;
     const names = [name, this.#simulationRecord.members.get(nodeOfPid(pid))?.name ?? ""];
     const mustBeExact =
       isKnown &&
       endedAtMs >= atMs + MAX_MONITOR_SETUP_TIME_MS &&
       !this.#simulationRecord.wasAffectedByFault(endedAtMs - MAX_FAULT_DETECTION_TIME_MS, nowMs, names);
-    this.#simulatedPrograms.exitReasons.checkReported(name, pid, reason, mustBeExact);
+    this.#simulatedApplications.exitReasons.checkReported(name, pid, reason, mustBeExact);
   }
 
   #onMonitorFired(watch: TrackedMonitor, down: Down): void {
@@ -160,7 +160,7 @@ export class ProcessMonitorChecker {
       );
     record.recordCoverage(`a monitor fires: ${down.reason.kind}`);
     if ("pid" in target) this.#checkReportedExitReason(watch, target.pid, down);
-    if (this.#simulatedPrograms.hasMonitorTargetEnded(target)) return;
+    if (this.#simulatedApplications.hasMonitorTargetEnded(target)) return;
     const { nowMs } = record.world;
     const names = [program.member.name, record.members.get(node)?.name ?? ""];
     const isPlausible =

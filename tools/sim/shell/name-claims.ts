@@ -5,7 +5,7 @@ import type { Operation } from "../plan.ts";
 import { isPartitionFreePlan } from "../plan-predicates.ts";
 import { ListenerCountingSignal } from "./listener-counting-signal.ts";
 import type { SimulatedProgram } from "./simulated-program.ts";
-import type { SimulatedPrograms } from "./simulated-programs.ts";
+import type { SimulatedApplications } from "./simulated-programs.ts";
 import type { SimulationRecord } from "./simulation-record.ts";
 
 type NameLockOperation = Extract<Operation, { kind: "claim" }>;
@@ -34,19 +34,19 @@ const NAME_HANDOVER_DEADLINE_MS = 1_500;
 /** Uses names as locks, and checks that each has one holder at a time and that waiting processes eventually get it. */
 export class NameLockChecker {
   readonly #simulationRecord: SimulationRecord;
-  readonly #simulatedPrograms: SimulatedPrograms;
+  readonly #simulatedApplications: SimulatedApplications;
   readonly #lockRequests: NameLockRequest[] = [];
   /** When each name was last released by its holder. */
   readonly #lockFreeSinceMs = new Map<string, number>();
   readonly #nameReleases: NameRelease[] = [];
 
-  constructor(record: SimulationRecord, programs: SimulatedPrograms) {
+  constructor(record: SimulationRecord, programs: SimulatedApplications) {
     this.#simulationRecord = record;
-    this.#simulatedPrograms = programs;
+    this.#simulatedApplications = programs;
   }
 
   requestNameLock(program: SimulatedProgram, operation: NameLockOperation): void {
-    const pid = this.#simulatedPrograms.programAt(operation.owner)?.processes[operation.process]?.pid;
+    const pid = this.#simulatedApplications.programAt(operation.owner)?.processes[operation.process]?.pid;
     if (pid === undefined) return;
     const { by, name, waits, withinMs } = operation;
     const { member, node } = program;
@@ -83,7 +83,7 @@ export class NameLockChecker {
       if (!cancellation.signal.aborted && cancellation.listenerCount > 0)
         this.#simulationRecord.fail("abort listeners are removed after use", meta);
     });
-    this.#simulatedPrograms.promiseTracker.trackPromise(member, meta, settled, {
+    this.#simulatedApplications.promiseTracker.trackPromise(member, meta, settled, {
       error: (error) => {
         claim.state = "refused";
         if (waits && error instanceof NameTakenError)
@@ -112,7 +112,7 @@ export class NameLockChecker {
     // If the claim wins a name clash before it is answered, it carries the metadata that the resolver chose.
     const hasExpectedMeta =
       meta === claim.meta ||
-      this.#simulatedPrograms.conflictResolverChecker.matchesLastDecision(name, pid, meta);
+      this.#simulatedApplications.conflictResolverChecker.matchesLastDecision(name, pid, meta);
     if (name !== operation.name || pid !== claim.pid || !hasExpectedMeta)
       this.#simulationRecord.fail(
         "a registration matches its request",
@@ -142,16 +142,21 @@ export class NameLockChecker {
       const release: NameRelease = { name, pid, untilMs: Number.POSITIVE_INFINITY };
       this.#nameReleases.push(release);
       const released = node.names.unregister(name, { pid });
-      this.#simulatedPrograms.promiseTracker.trackPromise(program.member, `unregister ${name}`, released, {
-        result: () => {
-          release.untilMs = this.#simulationRecord.world.nowMs;
+      this.#simulatedApplications.promiseTracker.trackPromise(
+        program.member,
+        `unregister ${name}`,
+        released,
+        {
+          result: () => {
+            release.untilMs = this.#simulationRecord.world.nowMs;
+          },
         },
-      });
+      );
     });
   }
 
   #isNameHeld({ operation, pid, state }: NameLockRequest, name: string): boolean {
-    return state === "held" && operation.name === name && this.#simulatedPrograms.isRunning(pid);
+    return state === "held" && operation.name === name && this.#simulatedApplications.isRunning(pid);
   }
 
   /** Checks that a claim timed out only because another process held the name, or had held it recently. */
@@ -159,7 +164,7 @@ export class NameLockChecker {
     const { isLossless, world } = this.#simulationRecord;
     const { name, withinMs } = operation;
     this.#simulationRecord.recordCoverage("waiting for a name times out");
-    if (!isLossless || withinMs < NAME_HANDOVER_DEADLINE_MS || !this.#simulatedPrograms.isRunning(pid))
+    if (!isLossless || withinMs < NAME_HANDOVER_DEADLINE_MS || !this.#simulatedApplications.isRunning(pid))
       return;
     if (this.#lockRequests.some((other) => this.#isNameHeld(other, name))) return;
     const freeSinceMs = Math.max(atMs, this.#lockFreeSinceMs.get(name) ?? 0, this.#lastHolderExitMs(name));
@@ -175,7 +180,7 @@ export class NameLockChecker {
         const isGone = this.#simulationRecord.members.get(nodeOfPid(pid))?.state !== "running";
         return isGone
           ? this.#simulationRecord.world.nowMs
-          : (this.#simulatedPrograms.processExitTimeMs(pid) ?? 0);
+          : (this.#simulatedApplications.processExitTimeMs(pid) ?? 0);
       });
     return Math.max(0, ...exitTimesMs);
   }

@@ -14,7 +14,7 @@ import { PresenceChecker } from "./presences.ts";
 import { exhaustLimits } from "./rejected-operations.ts";
 import { SecondNamespaceOperations } from "./second-scope.ts";
 import type { SimulatedProgram } from "./simulated-program.ts";
-import type { SimulatedPrograms } from "./simulated-programs.ts";
+import type { SimulatedApplications } from "./simulated-programs.ts";
 import { nodeIndexOf, type SimulationRecord } from "./simulation-record.ts";
 import { WriteVisibilityChecker } from "./write-visibility-checker.ts";
 
@@ -23,7 +23,7 @@ type OperationOfKind<K extends Operation["kind"]> = Extract<Operation, { kind: K
 /** Runs the plan's operations through the public API. Skips operations whose node is not running. */
 export class OperationRunner {
   readonly #simulationRecord: SimulationRecord;
-  readonly #simulatedPrograms: SimulatedPrograms;
+  readonly #simulatedApplications: SimulatedApplications;
   readonly #monitorChecker: ProcessMonitorChecker;
   readonly #messagingOperations: MessagingOperations;
   readonly #writeVisibilityChecker: WriteVisibilityChecker;
@@ -37,9 +37,9 @@ export class OperationRunner {
   /** The kinds of requests that were made for a name. */
   readonly #requestKindsByName = new Map<string, Set<string>>();
 
-  constructor(record: SimulationRecord, programs: SimulatedPrograms) {
+  constructor(record: SimulationRecord, programs: SimulatedApplications) {
     this.#simulationRecord = record;
-    this.#simulatedPrograms = programs;
+    this.#simulatedApplications = programs;
     this.#monitorChecker = new ProcessMonitorChecker(record, programs);
     this.#messagingOperations = new MessagingOperations(record, programs);
     this.#writeVisibilityChecker = new WriteVisibilityChecker(record, programs);
@@ -53,7 +53,7 @@ export class OperationRunner {
   }
 
   run(operation: Operation): void {
-    const program = this.#simulatedPrograms.programAt(operation.node);
+    const program = this.#simulatedApplications.programAt(operation.node);
     // A paused node runs no operations.
     if (program === undefined || program.member.clock.isPaused) return;
     const times = "times" in operation ? operation.times : 1;
@@ -70,7 +70,7 @@ export class OperationRunner {
         this.#runNameOperation(program, operation);
         return;
       case "exit":
-        this.#simulatedPrograms.exit(program, operation.process);
+        this.#simulatedApplications.exit(program, operation.process);
         return;
       case "join":
       case "leave":
@@ -92,7 +92,7 @@ export class OperationRunner {
         this.#messagingOperations.sendOrCall(program, operation);
         return;
       case "ask":
-        this.#simulatedPrograms.timedCalls.call(program, operation);
+        this.#simulatedApplications.timedCalls.call(program, operation);
         return;
       case "askAll":
         this.#messagingOperations.callGroup(program, operation);
@@ -158,7 +158,7 @@ export class OperationRunner {
     program: SimulatedProgram,
     operation: OperationOfKind<"present" | "subscribe" | "unsubscribe" | "broadcast">,
   ): void {
-    const { pubSubChecker: topics } = this.#simulatedPrograms;
+    const { pubSubChecker: topics } = this.#simulatedApplications;
     switch (operation.kind) {
       case "present":
         this.#presenceChecker.run(program, operation);
@@ -171,7 +171,9 @@ export class OperationRunner {
         return;
       case "broadcast": {
         const to =
-          operation.to === undefined ? undefined : this.#simulatedPrograms.programAt(operation.to)?.node.id;
+          operation.to === undefined
+            ? undefined
+            : this.#simulatedApplications.programAt(operation.to)?.node.id;
         topics.broadcast(program, operation, to);
         return;
       }
@@ -181,9 +183,10 @@ export class OperationRunner {
   /** Runs the final checks on monitors, watches, updates, workers and claims, once the cluster is quiescent. */
   checkAtEndOfRun(): void {
     this.#monitorChecker.checkAtEndOfRun();
-    this.#multipleWatchersChecker.checkAtEndOfRun(this.#simulatedPrograms.allPrograms);
-    for (const { filteredWatches } of this.#simulatedPrograms.allPrograms) filteredWatches.checkAtEndOfRun();
-    this.#metadataUpdates.checkAtEndOfRun(this.#simulatedPrograms.allPrograms);
+    this.#multipleWatchersChecker.checkAtEndOfRun(this.#simulatedApplications.allPrograms);
+    for (const { filteredWatches } of this.#simulatedApplications.allPrograms)
+      filteredWatches.checkAtEndOfRun();
+    this.#metadataUpdates.checkAtEndOfRun(this.#simulatedApplications.allPrograms);
     this.#workerChecker.checkAtEndOfRun();
     this.#nameLockChecker.checkAtEndOfRun();
   }
@@ -192,14 +195,14 @@ export class OperationRunner {
     { node, member }: SimulatedProgram,
     operation: OperationOfKind<"register" | "takeover" | "transfer" | "unregister" | "update">,
   ): void {
-    const { promiseTracker: promises } = this.#simulatedPrograms;
+    const { promiseTracker: promises } = this.#simulatedApplications;
     const { kind, name } = operation;
     const { names } = node;
     const what = `${kind} ${name}`;
     this.#recordRequestKind(name, kind);
     if (kind === "unregister") {
       const { of } = operation;
-      const only = of && this.#simulatedPrograms.programAt(of.owner)?.processes[of.process]?.pid;
+      const only = of && this.#simulatedApplications.programAt(of.owner)?.processes[of.process]?.pid;
       if (of !== undefined && only === undefined) return;
       const released = this.#writeVisibilityChecker.recordRelease(member, names.whereis(name));
       const isDone = names.unregister(name, { pid: only });
@@ -212,10 +215,10 @@ export class OperationRunner {
       promises.trackPromise(member, what, ...this.#metadataUpdates.update(names, name));
       return;
     }
-    const pid = this.#simulatedPrograms.programAt(operation.owner)?.processes[operation.process]?.pid;
+    const pid = this.#simulatedApplications.programAt(operation.owner)?.processes[operation.process]?.pid;
     if (pid === undefined) return;
     const label = `${what} ${pid}`;
-    const { onGranted, resolve } = this.#simulatedPrograms.conflictResolverChecker.chooseResolver(
+    const { onGranted, resolve } = this.#simulatedApplications.conflictResolverChecker.chooseResolver(
       member,
       name,
       pid,
@@ -233,7 +236,7 @@ export class OperationRunner {
       // The name may have been granted while its node was stopping.
       if (member.state !== "running") return;
       // The process may have exited before its registration was answered.
-      if (!this.#simulatedPrograms.isRunning(pid)) return;
+      if (!this.#simulatedApplications.isRunning(pid)) return;
       const seen = names.whereis(name)?.pid;
       if (
         this.#simulationRecord.isLossless &&
@@ -267,7 +270,7 @@ export class OperationRunner {
     if (operation.kind === "join") node.groups.join(group, all, { meta: operation.meta });
     else {
       node.groups.leave(group, all);
-      for (const each of all) this.#simulatedPrograms.deliveryChecker.recordLeave(group, each.pid);
+      for (const each of all) this.#simulatedApplications.deliveryChecker.recordLeave(group, each.pid);
     }
     const expected = operation.kind === "join" ? before + times : Math.max(0, before - times);
     this.#simulationRecord.recordObservation(member.name, `${operation.kind} ${group}: ${expected}`);
@@ -288,7 +291,7 @@ export class OperationRunner {
     if (holder === undefined || holder.signal.aborted) return;
     const meta = "m".repeat(bytes);
     if (as === "name") {
-      this.#simulatedPrograms.promiseTracker.trackPromise(
+      this.#simulatedApplications.promiseTracker.trackPromise(
         member,
         `bulk ${of}`,
         node.names.register(of, holder, { meta }),

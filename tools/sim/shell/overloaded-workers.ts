@@ -10,7 +10,7 @@ import type { HandlerContext, Process } from "../../../src/runtime/types.ts";
 import type { Operation } from "../plan.ts";
 import type { ProcessMonitorChecker } from "./monitors.ts";
 import type { SimulatedProgram } from "./simulated-program.ts";
-import type { SimulatedPrograms } from "./simulated-programs.ts";
+import type { SimulatedApplications } from "./simulated-programs.ts";
 import type { SimulationRecord } from "./simulation-record.ts";
 
 type WorkOperation = Extract<Operation, { kind: "work" }>;
@@ -46,18 +46,18 @@ interface TaskMessage {
  */
 export class OverloadedWorkerChecker {
   readonly #simulationRecord: SimulationRecord;
-  readonly #simulatedPrograms: SimulatedPrograms;
+  readonly #simulatedApplications: SimulatedApplications;
   readonly #monitorChecker: ProcessMonitorChecker;
   readonly #overloadedWorkers: OverloadedWorker[] = [];
 
-  constructor(record: SimulationRecord, programs: SimulatedPrograms, monitors: ProcessMonitorChecker) {
+  constructor(record: SimulationRecord, programs: SimulatedApplications, monitors: ProcessMonitorChecker) {
     this.#simulationRecord = record;
-    this.#simulatedPrograms = programs;
+    this.#simulatedApplications = programs;
     this.#monitorChecker = monitors;
   }
 
   startWorker(client: SimulatedProgram, work: WorkOperation): void {
-    const host = this.#simulatedPrograms.programAt(work.owner);
+    const host = this.#simulatedApplications.programAt(work.owner);
     if (host === undefined || host.member.clock.isPaused || client.processes[work.process] === undefined)
       return;
     const number = this.#overloadedWorkers.length;
@@ -65,16 +65,16 @@ export class OverloadedWorkerChecker {
       (message, context) => this.#handleTask(host, message as TaskMessage, context as HandlerContext),
       { mailbox: work.mailbox, onError: work.onError, concurrency: work.concurrency },
     );
-    this.#simulatedPrograms.concurrencyChecker.addProcess(process.pid, work.concurrency ?? 1);
-    this.#simulatedPrograms.trackExtraProcess(host, process);
-    this.#simulatedPrograms.pubSubChecker.allowUnreportedMessageLoss(host.member);
+    this.#simulatedApplications.concurrencyChecker.addProcess(process.pid, work.concurrency ?? 1);
+    this.#simulatedApplications.trackExtraProcess(host, process);
+    this.#simulatedApplications.pubSubChecker.allowUnreportedMessageLoss(host.member);
     const worker: OverloadedWorker = {
       ...{ work, process, client, atMs: this.#simulationRecord.world.nowMs, id: `worker ${number}` },
       ...{ tasks: [], lastStarted: 0, isExiting: false },
     };
     this.#overloadedWorkers.push(worker);
     host.node.groups.join("workers", process, { meta: number });
-    this.#simulatedPrograms.promiseTracker.trackPromise(
+    this.#simulatedApplications.promiseTracker.trackPromise(
       host.member,
       worker.id,
       host.node.names.register(worker.id, process),
@@ -115,7 +115,7 @@ export class OverloadedWorkerChecker {
       );
       if (task.how === "send") client.node.send(pid, taskMessage, { from });
       else
-        this.#simulatedPrograms.promiseTracker.trackPromise(
+        this.#simulatedApplications.promiseTracker.trackPromise(
           client.member,
           `work ${number}`,
           client.node.call(pid, taskMessage, { from }),
@@ -135,7 +135,7 @@ export class OverloadedWorkerChecker {
     taskMessage: TaskMessage,
     context: HandlerContext,
   ): Promise<number> {
-    const { concurrencyChecker: handlers } = this.#simulatedPrograms;
+    const { concurrencyChecker: handlers } = this.#simulatedApplications;
     const { pid } = context.self;
     handlers.recordHandlerStart(pid);
     try {
@@ -159,7 +159,8 @@ export class OverloadedWorkerChecker {
     // A concurrent worker may still start a task just after another task threw, because the exit is asynchronous.
     if (
       signal.aborted ||
-      (worker.isExiting && this.#simulatedPrograms.concurrencyChecker.concurrencyLimitOf(process.pid) === 1)
+      (worker.isExiting &&
+        this.#simulatedApplications.concurrencyChecker.concurrencyLimitOf(process.pid) === 1)
     )
       this.#simulationRecord.fail("an exited process starts no handler", `${id}: ${number}`);
     if (missed > 0) this.#simulationRecord.recordCoverage("a process gets a missed count");
@@ -169,7 +170,7 @@ export class OverloadedWorkerChecker {
         `${id}: ${missed} between ${lastStarted} and ${number}`,
       );
     worker.lastStarted = number;
-    this.#simulatedPrograms.concurrencyChecker.checkNotDelayed(
+    this.#simulatedApplications.concurrencyChecker.checkNotDelayed(
       process.pid,
       `${number} of ${id}`,
       worker.client.member,
@@ -186,11 +187,11 @@ export class OverloadedWorkerChecker {
       );
     if (task.does === "exit") {
       worker.isExiting = true;
-      this.#simulatedPrograms.exitReasons.expectReason(process.pid, { kind: "killed" });
+      this.#simulatedApplications.exitReasons.expectReason(process.pid, { kind: "killed" });
       self.exit({ kind: "killed" });
     }
     const durationMs =
-      this.#simulatedPrograms.concurrencyChecker.concurrencyLimitOf(process.pid) === 1
+      this.#simulatedApplications.concurrencyChecker.concurrencyLimitOf(process.pid) === 1
         ? SLOW_TASK_DURATION_MS
         : SLOW_CONCURRENT_TASK_DURATION_MS;
     if (task.does === "slow")
@@ -199,7 +200,7 @@ export class OverloadedWorkerChecker {
     const error = Object.assign(new RangeError(`${id} fails at ${number}`), { code: "E_WORK" });
     if (worker.work.onError === "exit" && !worker.isExiting) {
       worker.isExiting = true;
-      this.#simulatedPrograms.exitReasons.expectReason(process.pid, { kind: "error", error });
+      this.#simulatedApplications.exitReasons.expectReason(process.pid, { kind: "error", error });
     }
     throw error;
   }
@@ -246,7 +247,8 @@ export class OverloadedWorkerChecker {
   /** True if a fault could have lost or delayed a task since `sinceMs`, by default since the worker was spawned. */
   #mayHaveBeenLost({ client, atMs, process }: OverloadedWorker, sinceMs = atMs): boolean {
     const [here, there] = [client.node.id, nodeOfPid(process.pid)];
-    if (here !== there) return this.#simulatedPrograms.deliveryChecker.mayHaveBeenLost(here, there, sinceMs);
+    if (here !== there)
+      return this.#simulatedApplications.deliveryChecker.mayHaveBeenLost(here, there, sinceMs);
     const { world } = this.#simulationRecord;
     return (
       client.member.state !== "running" ||

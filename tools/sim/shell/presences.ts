@@ -5,7 +5,7 @@ import { firstDifference } from "../map-difference.ts";
 import type { Operation } from "../plan.ts";
 import { UNWATCHED_TOPIC } from "./generate-rare-options.ts";
 import type { SimulatedProgram } from "./simulated-program.ts";
-import type { SimulatedPrograms } from "./simulated-programs.ts";
+import type { SimulatedApplications } from "./simulated-programs.ts";
 import type { SimulationRecord } from "./simulation-record.ts";
 import { presencesFromGroupMembers, toPresenceEntries } from "./watched-state-mirror.ts";
 
@@ -20,13 +20,13 @@ interface TrackedPresence {
 /** Runs presence operations, and checks that each process's presences match what it last tracked. */
 export class PresenceChecker {
   readonly #simulationRecord: SimulationRecord;
-  readonly #simulatedPrograms: SimulatedPrograms;
+  readonly #simulatedApplications: SimulatedApplications;
   /** The expected presences, by process, topic and key. */
   readonly #trackedPresences = new Map<Pid, Map<string, Map<string, TrackedPresence>>>();
 
-  constructor(record: SimulationRecord, programs: SimulatedPrograms) {
+  constructor(record: SimulationRecord, programs: SimulatedApplications) {
     this.#simulationRecord = record;
-    this.#simulatedPrograms = programs;
+    this.#simulatedApplications = programs;
   }
 
   run(program: SimulatedProgram, operation: PresenceOperation): void {
@@ -39,7 +39,7 @@ export class PresenceChecker {
     this.#simulationRecord.recordCoverage(`presence: ${operation.how}`);
     for (const topic of new Set([operation.topic, ...tracked.keys()]))
       this.#comparePresences(program, process, topic, tracked.get(topic) ?? new Map());
-    for (const each of this.#simulatedPrograms.allPrograms) this.#checkListOfUnwatchedTopic(each);
+    for (const each of this.#simulatedApplications.allPrograms) this.#checkListOfUnwatchedTopic(each);
   }
 
   #applyOperation(
@@ -102,7 +102,7 @@ export class PresenceChecker {
   ): void {
     const group = `presence:default:${topic}`;
     if (!node.groups.groupsOf(pid).includes(group))
-      this.#simulatedPrograms.deliveryChecker.recordLeave(group, pid);
+      this.#simulatedApplications.deliveryChecker.recordLeave(group, pid);
     const expected = [...tracked].map(([key, { meta, ref }]): [string, string] => [ref, `${key} ${meta}`]);
     const found = presencesFromGroupMembers(node, topic, pid).map(([, entry]): [string, string] => {
       const [, key, ...json] = entry.split(" ");

@@ -4,7 +4,7 @@ import { firstDifference } from "../map-difference.ts";
 import { listUnfinishedWork } from "../unfinished-work.ts";
 import { PUBSUB_TOPICS } from "./generate.ts";
 import type { SimulatedProgram } from "./simulated-program.ts";
-import type { SimulatedPrograms } from "./simulated-programs.ts";
+import type { SimulatedApplications } from "./simulated-programs.ts";
 import type { SimulationRecord } from "./simulation-record.ts";
 import { toGroupEntry, toPresenceEntries } from "./watched-state-mirror.ts";
 
@@ -21,7 +21,7 @@ const COVERAGE_POINT_BY_METRIC = [
 ] as const;
 
 /** Checks that once the cluster is quiescent, all nodes agree, their state is correct, and no work is pending. */
-export function checkQuiescentState(record: SimulationRecord, programs: SimulatedPrograms): void {
+export function checkQuiescentState(record: SimulationRecord, programs: SimulatedApplications): void {
   const { present } = record.world;
   for (const { name, state } of present) {
     if (state !== "running") record.fail("every node joins", `${name} is ${state}`);
@@ -52,7 +52,7 @@ export function checkQuiescentState(record: SimulationRecord, programs: Simulate
 }
 
 /** Checks that all nodes that opened the second scope agree on it, and that no dead process holds a name there. */
-function checkSecondNamespace(record: SimulationRecord, programs: SimulatedPrograms): void {
+function checkSecondNamespace(record: SimulationRecord, programs: SimulatedApplications): void {
   const open = programs.allPrograms.flatMap((program) =>
     program.secondScope === undefined ? [] : [{ program, scope: program.secondScope }],
   );
@@ -142,7 +142,7 @@ function checkEqual(
 
 function checkGroupsMatchLocalMembers(
   record: SimulationRecord,
-  programs: SimulatedPrograms,
+  programs: SimulatedApplications,
   seen: ReadonlyMap<string, string>,
 ): void {
   const localEntries = new Map<string, string>();

@@ -6,7 +6,7 @@ import { InvariantViolation } from "../violation.ts";
 import { FaultInjector } from "./faults.ts";
 import { OperationRunner } from "./operations.ts";
 import { checkNoLeaksAfterStop, checkQuiescentState } from "./quiescence.ts";
-import { SimulatedPrograms } from "./simulated-programs.ts";
+import { SimulatedApplications } from "./simulated-programs.ts";
 import { SimulationRecord } from "./simulation-record.ts";
 
 /**
@@ -42,7 +42,7 @@ export async function runFullNodeSimulation(
   options: { readonly tracer?: Tracer | undefined } = {},
 ): Promise<FullNodeRunResult> {
   const record = new SimulationRecord(plan, options.tracer);
-  const programs = new SimulatedPrograms(record);
+  const programs = new SimulatedApplications(record);
   const guard = new DeterminismGuard((problem, cause) => record.fail(problem, stackTraceOf(cause)));
   const restoreStacks = useFixedStackTraces("\n    at the simulation");
   guard.install();
@@ -69,7 +69,7 @@ export async function runFullNodeSimulation(
   };
 }
 
-async function runPlan(record: SimulationRecord, programs: SimulatedPrograms): Promise<void> {
+async function runPlan(record: SimulationRecord, programs: SimulatedApplications): Promise<void> {
   const { plan, world } = record;
   const operations = new OperationRunner(record, programs);
   const faults = new FaultInjector(record, programs);
@@ -97,7 +97,7 @@ async function runPlan(record: SimulationRecord, programs: SimulatedPrograms): P
 }
 
 /** Checks that each node's outbound queue empties between heartbeats, once the bus has confirmed its frames. */
-async function checkOutboundQueues(record: SimulationRecord, programs: SimulatedPrograms): Promise<void> {
+async function checkOutboundQueues(record: SimulationRecord, programs: SimulatedApplications): Promise<void> {
   const waiting = new Set(programs.allPrograms);
   for (let poll = 0; poll < OUTBOUND_QUEUE_POLL_COUNT; poll += 1) {
     await record.world.runFor(FINAL_DELIVERY_WAIT_MS / OUTBOUND_QUEUE_POLL_COUNT);

@@ -1,7 +1,7 @@
 import type { Operation } from "../plan.ts";
 import type { ProcessMonitorChecker } from "./monitors.ts";
 import { handlerThrowsOn, type SimulatedProgram } from "./simulated-program.ts";
-import type { SimulatedPrograms } from "./simulated-programs.ts";
+import type { SimulatedApplications } from "./simulated-programs.ts";
 import type { SimulationRecord } from "./simulation-record.ts";
 
 const SECOND_NAMESPACE_NAME = "aside";
@@ -9,12 +9,12 @@ const SECOND_NAMESPACE_NAME = "aside";
 /** Runs operations in a second scope that only some nodes open. It reuses some name and group keys of the default scope. */
 export class SecondNamespaceOperations {
   readonly #simulationRecord: SimulationRecord;
-  readonly #simulatedPrograms: SimulatedPrograms;
+  readonly #simulatedApplications: SimulatedApplications;
   readonly #monitorChecker: ProcessMonitorChecker;
 
-  constructor(record: SimulationRecord, programs: SimulatedPrograms, monitors: ProcessMonitorChecker) {
+  constructor(record: SimulationRecord, programs: SimulatedApplications, monitors: ProcessMonitorChecker) {
     this.#simulationRecord = record;
-    this.#simulatedPrograms = programs;
+    this.#simulatedApplications = programs;
     this.#monitorChecker = monitors;
   }
 
@@ -24,7 +24,7 @@ export class SecondNamespaceOperations {
     if (secondScope === undefined || self === undefined || self.signal.aborted) return;
     const record = this.#simulationRecord;
     const holder = secondScope.names.whereis(of)?.pid;
-    const { deliveryChecker: delivery, promiseTracker: promises } = this.#simulatedPrograms;
+    const { deliveryChecker: delivery, promiseTracker: promises } = this.#simulatedApplications;
     switch (as) {
       case "member":
         secondScope.groups.join(of, self);

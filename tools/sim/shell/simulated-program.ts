@@ -4,7 +4,7 @@ import type { Scope } from "../../../src/node/types.ts";
 import type { Process } from "../../../src/runtime/types.ts";
 import type { NodeInstance } from "../../../src/testing/simulated-cluster.ts";
 import type { FilteredWatchChecker } from "./filtered-watches.ts";
-import type { WatchedStateMirror } from "./watched-state-mirror.ts";
+import type { RegistryViewFromWatchEvents } from "./watched-state-mirror.ts";
 
 /** The simulated application that runs on one node. */
 export interface SimulatedProgram {
@@ -16,7 +16,7 @@ export interface SimulatedProgram {
   readonly processes: Process[];
   /** Additional processes, which are not replaced when they exit. */
   readonly extraProcesses: Process[];
-  readonly views: WatchedStateMirror;
+  readonly views: RegistryViewFromWatchEvents;
   readonly filteredWatches: FilteredWatchChecker;
   /** A second scope that two out of three nodes open. Undefined until it is open. */
   secondScope: Scope | undefined;

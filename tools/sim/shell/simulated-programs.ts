@@ -20,7 +20,7 @@ import { checkRejectsAfterStop, LOW_RESOURCE_LIMITS } from "./rejected-operation
 import { handlerThrowsOn, type SimulatedProgram } from "./simulated-program.ts";
 import { nodeIndexOf, nodeNameAt, type SimulationRecord } from "./simulation-record.ts";
 import { CallTimeoutChecker, isCallWithTimeoutRequest } from "./timed-calls.ts";
-import { WatchedStateMirror } from "./watched-state-mirror.ts";
+import { RegistryViewFromWatchEvents } from "./watched-state-mirror.ts";
 
 /** The watch queue limit on odd-numbered nodes. A slow reader or a burst of events overflows it. */
 const SMALL_WATCH_QUEUE_SIZE = 4;
@@ -35,7 +35,7 @@ const DRAIN_TIMEOUT_MS = 30_000;
 const CLEANUP_DURATIONS_MS = [20, 600, 300] as const;
 
 /** Starts and stops the simulated application on each node, with its processes, message handlers and watchers. */
-export class SimulatedPrograms {
+export class SimulatedApplications {
   readonly promiseTracker: PromiseTracker;
   readonly deliveryChecker: MessageDeliveryChecker;
   readonly pubSubChecker: PubSubChecker;
@@ -221,7 +221,7 @@ export class SimulatedPrograms {
     checkNewNodeDiscoveredPeer(record, member, node);
     const topics = createPubSub(node);
     const presence = createPresence(topics);
-    const views = new WatchedStateMirror(
+    const views = new RegistryViewFromWatchEvents(
       record,
       member,
       { node, presence },

@@ -10,7 +10,7 @@ import type { SimulationRecord } from "./simulation-record.ts";
 
 type CallOperation = Extract<Operation, { kind: "ask" }>;
 
-/** The part of `SimulatedPrograms` that the call checks need. */
+/** The part of `SimulatedApplications` that the call checks need. */
 interface CallCheckerDependencies {
   readonly promiseTracker: PromiseTracker;
   programAt(nodeIndex: number): SimulatedProgram | undefined;
@@ -69,23 +69,26 @@ const MAX_HEARTBEAT_INTERVAL_MS = 1_500;
  */
 export class CallTimeoutChecker {
   readonly #simulationRecord: SimulationRecord;
-  readonly #simulatedPrograms: CallCheckerDependencies;
+  readonly #simulatedApplications: CallCheckerDependencies;
   readonly #trackedCalls: CallWithTimeout[] = [];
   /** The start times of each process's call handlers. */
   readonly #handlerStartTimesMs = new Map<Pid, number[]>();
 
   constructor(record: SimulationRecord, programs: CallCheckerDependencies) {
     this.#simulationRecord = record;
-    this.#simulatedPrograms = programs;
+    this.#simulatedApplications = programs;
   }
 
   call({ node, member, processes }: SimulatedProgram, operation: CallOperation): void {
     const from = processes[operation.process];
-    const callee = this.#simulatedPrograms.programAt(operation.to.owner)?.processes[operation.to.process]
+    const callee = this.#simulatedApplications.programAt(operation.to.owner)?.processes[operation.to.process]
       ?.pid;
     if (from === undefined || from.signal.aborted || callee === undefined) return;
     // A process with a concurrency of 1 would deadlock by calling itself.
-    if (callee === from.pid && this.#simulatedPrograms.concurrencyChecker.concurrencyLimitOf(callee) === 1)
+    if (
+      callee === from.pid &&
+      this.#simulatedApplications.concurrencyChecker.concurrencyLimitOf(callee) === 1
+    )
       return;
     const { nowMs } = this.#simulationRecord.world;
     const call: CallWithTimeout = {
@@ -94,7 +97,8 @@ export class CallTimeoutChecker {
         caller: member,
         callee,
         atMs: nowMs,
-        callerRanConcurrently: this.#simulatedPrograms.concurrencyChecker.runningHandlerCount(from.pid) > 1,
+        callerRanConcurrently:
+          this.#simulatedApplications.concurrencyChecker.runningHandlerCount(from.pid) > 1,
       },
       ...{ settledAtMs: undefined, isCancelled: false, failure: undefined, hasStarted: false },
     };
@@ -113,7 +117,7 @@ export class CallTimeoutChecker {
       call.isCancelled = true;
       this.#simulationRecord.recordCoverage(`a call is abandoned, by ${by}`);
     });
-    this.#simulatedPrograms.promiseTracker.trackPromise(
+    this.#simulatedApplications.promiseTracker.trackPromise(
       member,
       `ask ${index}`,
       outcome.finally(() => {
@@ -155,7 +159,7 @@ export class CallTimeoutChecker {
         "an expired or cancelled call is not started",
         `ask ${index} was over at ${call.settledAtMs.toFixed(1)} ms; ${callee} begins at ${nowMs.toFixed(1)}`,
       );
-    this.#simulatedPrograms.concurrencyChecker.checkNotDelayed(
+    this.#simulatedApplications.concurrencyChecker.checkNotDelayed(
       callee,
       `ask ${index}`,
       call.caller,
@@ -192,7 +196,7 @@ export class CallTimeoutChecker {
       if (
         !isCancelled ||
         operation.withinMs < HANDLER_START_DEADLINE_MS ||
-        !this.#simulatedPrograms.isRunning(callee)
+        !this.#simulatedApplications.isRunning(callee)
       )
         continue;
       if (this.wasCalleeBusy(callee, atMs, operation.withinMs, call)) continue;
@@ -215,7 +219,7 @@ export class CallTimeoutChecker {
         other.operation.holdMs >= LONG_HANDLER_THRESHOLD_MS &&
         Math.abs(other.atMs - atMs) <= HANDLER_START_DEADLINE_MS + withinMs,
     );
-    return others.length >= this.#simulatedPrograms.concurrencyChecker.concurrencyLimitOf(callee);
+    return others.length >= this.#simulatedApplications.concurrencyChecker.concurrencyLimitOf(callee);
   }
 
   /** Checks that a call timed out on time. Allows for clocks that run up to 10% slow, and for paused nodes. */
@@ -237,7 +241,7 @@ export class CallTimeoutChecker {
     index: number,
     { operation, atMs, callee, caller, isCancelled }: CallWithTimeout,
   ): void {
-    const endedAtMs = this.#simulatedPrograms.processExitTimeMs(callee);
+    const endedAtMs = this.#simulatedApplications.processExitTimeMs(callee);
     const record = this.#simulationRecord;
     if (
       endedAtMs === undefined ||
@@ -254,11 +258,11 @@ export class CallTimeoutChecker {
   #checkAnsweredBeforeDrain(index: number, { atMs, callee, caller, failure }: CallWithTimeout): void {
     const record = this.#simulationRecord;
     const member = record.members.get(nodeOfPid(callee));
-    const drain = member && this.#simulatedPrograms.drainPeriodOf(member);
+    const drain = member && this.#simulatedApplications.drainPeriodOf(member);
     if (
       member === undefined ||
       drain === undefined ||
-      this.#simulatedPrograms.processExitTimeMs(callee) !== undefined
+      this.#simulatedApplications.processExitTimeMs(callee) !== undefined
     )
       return;
     // The call may have arrived after the drain ended.

@@ -38,7 +38,7 @@ const MAX_WATCH_RESYNCS = 100;
 const WATCH_FILTER = { name: "x", group: "g" } as const;
 
 /** Rebuilds a node's names, groups, peers and presences from watch events, to compare them with the node's own tables. */
-export class WatchedStateMirror {
+export class RegistryViewFromWatchEvents {
   readonly names = new Map<string, string>();
   readonly groups = new Map<string, string>();
   readonly nodes = new Map<string, string>();

@@ -7,7 +7,7 @@ import type { Operation } from "../plan.ts";
 import { isPartitionFreePlan } from "../plan-predicates.ts";
 import { MAX_FAULT_DETECTION_TIME_MS } from "../time-bounds.ts";
 import type { SimulatedProgram } from "./simulated-program.ts";
-import type { SimulatedPrograms } from "./simulated-programs.ts";
+import type { SimulatedApplications } from "./simulated-programs.ts";
 import type { SimulationRecord } from "./simulation-record.ts";
 
 /** Without faults, a name moves from one node to another within this time. */
@@ -27,15 +27,15 @@ interface NameRelease {
 /** Checks that `settled()` waits until other nodes have a node's writes, and `flushed()` until the bus has its messages. */
 export class WriteVisibilityChecker {
   readonly #simulationRecord: SimulationRecord;
-  readonly #simulatedPrograms: SimulatedPrograms;
+  readonly #simulatedApplications: SimulatedApplications;
   /** The registrations that each node made for processes on other nodes. */
   readonly #remoteRegistrations = new Map<NodeInstance, Registration[]>();
   readonly #nameReleasesByNode = new Map<NodeInstance, NameRelease[]>();
   #waitCount = 0;
 
-  constructor(record: SimulationRecord, programs: SimulatedPrograms) {
+  constructor(record: SimulationRecord, programs: SimulatedApplications) {
     this.#simulationRecord = record;
-    this.#simulatedPrograms = programs;
+    this.#simulatedApplications = programs;
   }
 
   /** Records that a node registered a name for a process on another node. */
@@ -73,7 +73,9 @@ export class WriteVisibilityChecker {
         : this.#prepareDeliveryCheck(program, thenDies === true);
     this.#waitCount += 1;
     if (thenDies === true || this.#waitCount % 4 !== 3)
-      this.#simulatedPrograms.promiseTracker.trackPromise(member, `await ${what}`, node[what](), { result });
+      this.#simulatedApplications.promiseTracker.trackPromise(member, `await ${what}`, node[what](), {
+        result,
+      });
     else this.#waitWithShortTimeout(program, what, result);
   }
 
@@ -93,7 +95,7 @@ export class WriteVisibilityChecker {
         return false;
       },
     );
-    this.#simulatedPrograms.promiseTracker.trackPromise(member, `await ${what}`, outcome, {
+    this.#simulatedApplications.promiseTracker.trackPromise(member, `await ${what}`, outcome, {
       result: (isDone) => {
         const tookMs = record.world.nowMs - atMs;
         // Allow for clocks that run up to 10% slow. A bus outage must not delay the timeout.
@@ -110,7 +112,7 @@ export class WriteVisibilityChecker {
   /** Returns the callback for `flushed()`. It may crash the node, whose flushed messages must still be delivered. */
   #prepareDeliveryCheck({ node, member }: SimulatedProgram, thenDies: boolean): () => void {
     const record = this.#simulationRecord;
-    const expectDeliveryAfterCrash = this.#simulatedPrograms.deliveryChecker.expectDeliveryAfterCrash(
+    const expectDeliveryAfterCrash = this.#simulatedApplications.deliveryChecker.expectDeliveryAfterCrash(
       node.id,
     );
     return () => {
@@ -138,7 +140,7 @@ export class WriteVisibilityChecker {
       this.#snapshotLocalWrites(node, node.id),
       secondScope && this.#snapshotLocalWrites(secondScope, node.id),
     ];
-    const before = this.#simulatedPrograms.promiseTracker.pendingNameRequests(member);
+    const before = this.#simulatedApplications.promiseTracker.pendingNameRequests(member);
     const record = this.#simulationRecord;
     return () => {
       if (member.state !== "running") return;
@@ -150,7 +152,7 @@ export class WriteVisibilityChecker {
         if (open !== undefined && member.state === "running")
           record.fail("settled() waits for earlier requests", `${open.description} on ${member.name}`);
       });
-      for (const other of this.#simulatedPrograms.allPrograms) {
+      for (const other of this.#simulatedApplications.allPrograms) {
         if (
           other.node === node ||
           other.member.state !== "running" ||
@@ -218,7 +220,7 @@ export class WriteVisibilityChecker {
 
   /** True if the registration is still valid on its holder's node, which is the first to know when it ends. */
   #isRegistrationValidOnOwnerNode(registration: Registration): boolean {
-    const owner = this.#simulatedPrograms.allPrograms.find(({ node }) => node.id === registration.node);
+    const owner = this.#simulatedApplications.allPrograms.find(({ node }) => node.id === registration.node);
     return owner?.member.state === "running" && isCurrentRegistration(owner.node, registration);
   }
 

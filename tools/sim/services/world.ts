@@ -157,7 +157,9 @@ export class ServiceSimulation extends DurableObjectSimulation {
     if (running.size === concurrency) this.coverage.add("an instance is full");
     if (running.size > concurrency) this.fail(CONCURRENCY_IS_LIMITED, `${member.name} runs ${running.size}`);
     // A stream that was opened earlier starts its generator only at the first read.
-    if (kind !== "stream" && (instance.state !== "open" || member.state !== "running"))
+    // A draining node still serves its own unfinished work. The check of the drain's duration limits that.
+    const isDrainingForOthers = member.state !== "running" && request.caller !== member;
+    if (kind !== "stream" && (instance.state !== "open" || isDrainingForOthers))
       this.fail(DRAINS_ARE_SHORT, `${kind} ${id} began on the closing instance of ${member.name}`);
     signal?.addEventListener("abort", () => {
       this.recordEvent(member.name, `aborts ${kind} ${id}`);

@@ -79,7 +79,9 @@ export type {
   ServiceDefinition,
   ServiceHandle,
   ServiceInstance,
+  ServiceMethods,
   ServiceStats,
+  ServiceStreams,
   ServiceType,
   UntypedService,
 } from "./features/services/types.ts";

@@ -11,6 +11,7 @@ import { checkFrom } from "../../node/addressing.ts";
 import { checkDeadline, MAX_CONCURRENCY } from "../../node/arguments.ts";
 import type { NodeParts } from "../../node/parts.ts";
 import type { CallOptions, Groups, SendOptions, ServiceAddress } from "../../node/types.ts";
+import { currentOnStopContext } from "../../runtime/on-stop-context.ts";
 import { checkMethodOptions, keysOf, toWaitOptions } from "../../runtime/option-checks.ts";
 import { markNotStarted } from "../../runtime/outcome.ts";
 import { checkMessage } from "../methods/arguments.ts";
@@ -69,10 +70,12 @@ export class Services implements ContextHost {
     exposeGauges(parts.core, (gauges) => gauges.releases({ serviceCalls: this.#client.openCalls }));
   }
 
-  /** True while a method or stream runs on this node, or a one-way message waits for an instance. */
+  /** True while a method or stream runs here, a one-way message waits for an instance, or a call from before the drain is open. */
   get hasWork(): boolean {
     const running = ({ instances }: Served): number => sumOf(instances, ({ places }) => places.running);
-    return this.#client.unsent + sumOf(this.#served.values(), running) > 0;
+    return (
+      this.#client.unsent + sumOf(this.#served.values(), running) > 0 || this.#hasEarlyCalls?.() === true
+    );
   }
 
   beginDrain(): void {
@@ -98,7 +101,6 @@ export class Services implements ContextHost {
       metrics,
       type,
       concurrency,
-      isNeededInDrain: () => this.#hasWorkFromBeforeDrain(),
     });
     instances.add(instance);
     void instance.closed.then(() => instances.delete(instance));
@@ -132,6 +134,7 @@ export class Services implements ContextHost {
         key,
         timeoutMs,
         signal: wait.signal,
+        isNeededInDrain: parent === undefined ? this.#drainCheck() : () => true,
         parentSignal: parent?.signal,
       };
       if (kind === undefined) return this.#client.callOrStream(invocation);
@@ -170,8 +173,13 @@ export class Services implements ContextHost {
     return monotonicNow(this.#parts.core.clock);
   }
 
-  /** New calls do not count, or a loop of them would hold the drain until its deadline. */
-  #hasWorkFromBeforeDrain(): boolean {
+  /** Returns the `isNeededInDrain` of a call that no method of a service makes. */
+  #drainCheck(): () => boolean {
+    return currentOnStopContext() === undefined ? this.#hasWorkFromBeforeDrain : () => true;
+  }
+
+  /** Other new calls do not count, or a loop of them would hold the drain until its deadline. */
+  readonly #hasWorkFromBeforeDrain = (): boolean => {
     return (
       [...this.#served.values()].some(({ instances }) =>
         [...instances].some(({ hasEarlyRuns }) => hasEarlyRuns),
@@ -184,7 +192,7 @@ export class Services implements ContextHost {
             typeof process.settings.describe !== "string" && (!process.idle || process.isHandlingNotice),
         )
     );
-  }
+  };
 
   #invocationOf(to: ServiceAddress, message: unknown, options: CallOptions | undefined): Invocation {
     const { limits, self } = this.#parts.core;
@@ -194,7 +202,16 @@ export class Services implements ContextHost {
       const service = checkText(to.service, "to.service", MAX_SERVICE_BYTES);
       const { args = [], call: method } = checkMessage(message, MESSAGE_KEYS, "a service");
       const { signal, timeoutMs } = toWaitOptions("call", options, limits.callMs);
-      return { service, method, kind: undefined, args, key: checkKey(to.key, "to.key"), timeoutMs, signal };
+      return {
+        service,
+        method,
+        kind: undefined,
+        args,
+        key: checkKey(to.key, "to.key"),
+        timeoutMs,
+        signal,
+        isNeededInDrain: this.#drainCheck(),
+      };
     } catch (error) {
       throw markNotStarted(error);
     }

@@ -11,7 +11,10 @@ export interface ServiceContext {
   readonly service: <D extends AnyServiceType>(type: D, options?: ServiceCallOptions) => ServiceHandle<D>;
 }
 
+/** The `calls` or `reads` of a definition. */
 export type ServiceMethods = Record<string, (context: ServiceContext, ...args: never[]) => unknown>;
+
+/** The `streams` of a definition. */
 export type ServiceStreams = Record<
   string,
   (context: ServiceContext, ...args: never[]) => AnyIterable<unknown> | PromiseLike<AnyIterable<unknown>>
@@ -33,13 +36,17 @@ export interface ServiceDefinition<
 }
 
 /** A service, as returned by `defineService`. */
-export interface ServiceType<C extends ServiceMethods, R extends ServiceMethods, S extends ServiceStreams> {
+export interface ServiceType<
+  C extends ServiceMethods = ServiceMethods,
+  R extends ServiceMethods = ServiceMethods,
+  S extends ServiceStreams = ServiceStreams,
+> {
   readonly name: string;
   readonly definition: { readonly calls: C; readonly reads: R; readonly streams: S };
 }
 
 /** Any service, whatever its methods. */
-export type AnyServiceType = ServiceType<ServiceMethods, ServiceMethods, ServiceStreams>;
+export type AnyServiceType = ServiceType;
 
 /** A service whose methods are not known. Its handle accepts any method and arguments. */
 export interface UntypedService extends AnyServiceType {

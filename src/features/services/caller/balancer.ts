@@ -34,6 +34,7 @@ const FAILING = {
   minRate: 0.03,
   smoothing: 1 / 64,
   pauseMs: { first: 100, last: 4_000 },
+  throttleMs: { first: 25, last: 200 },
 } as const;
 /** How long a read runs before it is unusually slow: at least `minMs`, and `unknownMs` until the method has been measured. */
 const SLOW_READ = { minMs: 20, unknownMs: 1_000 } as const;
@@ -50,6 +51,8 @@ export class Endpoint<I extends InstanceLoad> {
   trialAtMs: number | undefined;
   errorRate = 0;
   errorsInRow = 0;
+  /** The number of answers of all instances when this one began to throw, or was last considered for a pause. */
+  answersSeen = 0;
   /** How often the instance has been paused since it last answered without an error. */
   pauses = 0;
   /** True while it gets only calls with a key, because its method keeps throwing. */
@@ -133,6 +136,7 @@ export class Balancer<I extends InstanceLoad> {
   #byInstance = new Map<I, Endpoint<I>>();
   #cursor: number;
   #picksSinceTrial = 0;
+  #answers = 0;
   #meanMs: number | undefined;
   #deviationMs = 0;
   readonly #compared: Endpoint<I>[] = [];
@@ -165,6 +169,7 @@ export class Balancer<I extends InstanceLoad> {
 
   recordAnswer(endpoint: Endpoint<I>, latencyMs: number): void {
     endpoint.errorRate -= FAILING.smoothing * endpoint.errorRate;
+    this.#answers += 1;
     endpoint.errorsInRow = 0;
     endpoint.pauses = 0;
     // In virtual time, a local call takes no time at all.
@@ -175,16 +180,23 @@ export class Balancer<I extends InstanceLoad> {
   }
 
   /** Records that the method threw. Returns for how long the caller must pause the instance, if it must. */
-  recordError(endpoint: Endpoint<I>): number | undefined {
+  recordError(endpoint: Endpoint<I>, latencyMs: number): number | undefined {
+    // A quick error must not make the instance look fast.
+    endpoint.record(Math.max(latencyMs, this.#meanMs ?? 0));
     endpoint.errorRate += FAILING.smoothing * (1 - endpoint.errorRate);
+    if (endpoint.errorsInRow === 0) endpoint.answersSeen = this.#answers;
     endpoint.errorsInRow += 1;
     if (endpoint.isPaused || FAILING.minRate ** endpoint.errorsInRow > FAILING.chance) return undefined;
     const others = this.endpoints.filter((other) => other !== endpoint && !other.instance.isSuspect);
-    if (!others.some(({ errorsInRow, isPaused }) => errorsInRow === 0 && !isPaused)) return undefined;
+    const healthy = others.filter(({ errorsInRow, isPaused }) => errorsInRow === 0 && !isPaused);
     const rate = sumOf(others, ({ errorRate }) => errorRate) / others.length;
-    return rate ** endpoint.errorsInRow > FAILING.chance
-      ? undefined
-      : exponentialBackoff(FAILING.pauseMs, endpoint.pauses++);
+    if (healthy.length === 0 || rate ** endpoint.errorsInRow > FAILING.chance) return undefined;
+    const hasOtherAnswered = this.#answers > endpoint.answersSeen;
+    endpoint.answersSeen = this.#answers;
+    if (hasOtherAnswered) return exponentialBackoff(FAILING.pauseMs, endpoint.pauses++);
+    // The inputs may be at fault, and the others may hang. So only slow down a backlog, while it has nowhere else to go.
+    if (healthy.some(({ instance }) => instance.hasRoom)) return undefined;
+    return exponentialBackoff(FAILING.throttleMs, endpoint.pauses++);
   }
 
   recordRefusal(endpoint: Endpoint<I>, latencyMs: number): void {

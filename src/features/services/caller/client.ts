@@ -36,6 +36,7 @@ export interface Invocation {
   readonly key: string | undefined;
   readonly timeoutMs: number;
   readonly signal: AbortSignal | undefined;
+  readonly isNeededInDrain: CallSettings["isNeededInDrain"];
   /** The signal of the method that makes this call, if any. */
   readonly parentSignal?: AbortSignal | undefined;
 }
@@ -257,8 +258,17 @@ function settingsOf(
   stream: number | undefined,
   signal = invocation.signal,
 ): CallSettings {
-  const { key, kind, method, timeoutMs } = invocation;
-  return { name: nameOf(invocation), method, key, timeoutMs, signal, mayRepeat: kind !== "calls", stream };
+  const { isNeededInDrain, key, kind, method, timeoutMs } = invocation;
+  return {
+    name: nameOf(invocation),
+    method,
+    key,
+    timeoutMs,
+    signal,
+    mayRepeat: kind !== "calls",
+    isNeededInDrain,
+    stream,
+  };
 }
 
 /** Combines two signals for one call. Unlike `AbortSignal.any`, it leaves nothing on a long-lived signal once the call has ended. */

@@ -58,6 +58,8 @@ export class MethodRoute extends Balancer<RemoteInstance> {
 export class ServiceRouter implements InstanceListener {
   readonly service: string;
   readonly parts: NodeParts;
+  /** Calls that began during this node's drain, and wait for an instance on another node. */
+  readonly heldBack = new CallQueue<WaitingCall>();
   readonly #options: RouterOptions;
   #instances = new Map<Pid, RemoteInstance>();
   readonly #routes = { calls: new Map<string, MethodRoute>(), streams: new Map<string, MethodRoute>() };
@@ -197,8 +199,8 @@ export class ServiceRouter implements InstanceListener {
     }
   }
 
-  onThrown(route: MethodRoute, endpoint: Endpoint<RemoteInstance>): void {
-    const pauseMs = route.recordError(endpoint);
+  onThrown(route: MethodRoute, endpoint: Endpoint<RemoteInstance>, latencyMs: number): void {
+    const pauseMs = route.recordError(endpoint, latencyMs);
     if (pauseMs === undefined) return;
     endpoint.isPaused = true;
     new Deadline(this.parts.deadlines, () => {

@@ -39,6 +39,8 @@ export interface CallSettings {
   readonly mayRepeat: boolean;
   /** True if the instance answers when the method starts. Such an answer says nothing about the method's latency. */
   readonly isOneWay?: boolean;
+  /** True if the call may use an instance of its own node while that drains. */
+  isNeededInDrain(): boolean;
   /** The id of the stream that this call opens, if it does. The call then resolves with the `RemoteInstance`. */
   readonly stream: number | undefined;
 }
@@ -266,6 +268,10 @@ export class ServiceCall implements WaitingCall {
   #send(endpoint: Endpoint<RemoteInstance>, nowMs: number): void {
     const { instance } = endpoint;
     const { key, signal } = this.#settings;
+    if (instance.isDraining && !this.#settings.isNeededInDrain()) {
+      this.#enqueue(this.router.heldBack, nowMs);
+      return;
+    }
     const attempt = new Attempt(this, endpoint, nowMs);
     this.#stopWaiting(nowMs);
     this.#attempts.push(attempt);
@@ -345,7 +351,7 @@ export class ServiceCall implements WaitingCall {
         endpoint.recordTimeout(nowMs - sentAtMs);
       this.expire(error.blockedBy);
     } else if (!this.#mayTryAgain(attempt, error, nowMs)) {
-      if (isThrown) this.router.onThrown(this.route, endpoint);
+      if (isThrown) this.router.onThrown(this.route, endpoint, nowMs - sentAtMs);
       this.fail(error);
     }
     this.reconsider();

@@ -64,8 +64,6 @@ export interface InstanceOptions {
   readonly metrics: ServiceMetrics;
   readonly type: AnyServiceType;
   readonly concurrency: number;
-  /** True while work from before the node's drain goes on, which may need this instance. */
-  isNeededInDrain(): boolean;
 }
 
 /** One instance of a service: a member of its group that runs the methods, and a process for reservations and streams. */
@@ -174,8 +172,7 @@ export class Instance {
   }
 
   #refuses(reply: ReplyTo): boolean {
-    if (this.#phase !== "draining") return this.#phase === "closing";
-    return reply.node !== undefined || !this.#options.isNeededInDrain();
+    return this.#phase === "closing" || (this.isDraining && reply.node !== undefined);
   }
 
   /** Always uses the timer, so that the last method's answer is sent first. */
@@ -225,8 +222,7 @@ export class Instance {
     const request = decodeRequest(message);
     const reply = delivery?.reply;
     if (delivery === undefined || reply === undefined) return undefined;
-    const isRefused = this.#refuses(reply) && !(delivery.isForOnStop && this.isDraining);
-    if (isRefused || !this.#methods.has(request.method)) return reply.fail(NO_SUCH_PROCESS);
+    if (this.#refuses(reply) || !this.#methods.has(request.method)) return reply.fail(NO_SUCH_PROCESS);
     if (!this.places.take(this.#nodeOf(reply))) {
       this.#options.metrics.busy += 1;
       return reply.fail({ cause: "mailboxFull", limit: BUSY, allowed: this.#options.concurrency });

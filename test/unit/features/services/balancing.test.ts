@@ -325,3 +325,16 @@ test("errors that all instances throw equally often do not unbalance the calls",
   await cluster.load(6, 200, find);
   for (const name of "abc") expect(countOf(runs, name) / runs.length).toBeCloseTo(1 / 3, 1);
 });
+
+test("a series of bad inputs does not stall the only free worker of a pool", async () => {
+  const cluster = new ServiceCluster("bad inputs");
+  const run = async (_: ServiceContext, ms: number) => {
+    if (ms < 0) throw new Error("bad input");
+    await cluster.sleep(ms);
+  };
+  const Jobs = await cluster.open("ab", () => defineService("jobs", { calls: { run } }), { concurrency: 1 });
+  const jobs = cluster.caller.service(Jobs);
+  jobs.run(60_000).catch(() => undefined);
+  for (let job = 0; job < 12; job += 1) jobs.run(-1).catch(() => undefined);
+  await expect(cluster.until(jobs.run(1), 2_000)).resolves.toBeUndefined();
+});

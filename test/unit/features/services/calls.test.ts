@@ -233,3 +233,30 @@ test("a stream of a service known only by name can be awaited before its loop", 
   const notStream = await cluster.failure(collect(pricing["quote"]?.("x") as AsyncIterable<unknown>));
   expect(notStream.message).toContain("pricing.quote() is not a stream");
 });
+
+test("a drain ends soon and fails no running method while local loops call nested services", async () => {
+  const cluster = new ServiceCluster("nested drain");
+  const outer = async ({ service }: ServiceContext, ms: number) => {
+    await cluster.sleep(ms);
+    return service(Pricing).quote("apple");
+  };
+  const Outer = await cluster.open("a", () => defineService("outer", { calls: { outer } }));
+  const { node } = cluster.server("a");
+  node.serve(Pricing);
+  const loop = async (ms: number) => {
+    for (;;) await node.service(Outer).outer(ms);
+  };
+  const ends = [13, 29, 47].map((ms) => loop(ms).catch((error) => error.outcome));
+  await cluster.until(cluster.sleep(100));
+  await cluster.until(node.drain(), 300);
+  expect(await Promise.all(ends)).toEqual(["none", "none", "none"]);
+});
+
+test("a drain waits for the calls that its node has already made to a service", async () => {
+  const cluster = new ServiceCluster("outgoing");
+  const Jobs = await cluster.open("a", () =>
+    defineService("jobs", { calls: { work: () => cluster.sleep(500).then(() => "done") } }),
+  );
+  const answer = cluster.caller.service(Jobs).work();
+  expect(await cluster.until(Promise.all([answer, cluster.caller.drain()]))).toEqual(["done", undefined]);
+});

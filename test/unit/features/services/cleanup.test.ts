@@ -33,7 +33,14 @@ async function openClient() {
   onTestFinished(() => cluster.until(shell.close("stopped")));
   const client = new ServiceClient(shell.parts, () => []);
   const before = shell.parts.nodes.internalWatchers;
-  const invocation = { method: "echo", kind: undefined, args: [1], key: undefined, signal: undefined };
+  const invocation = {
+    method: "echo",
+    kind: undefined,
+    args: [1],
+    key: undefined,
+    signal: undefined,
+    isNeededInDrain: () => true,
+  };
   return {
     cluster,
     call: () => client.call({ ...invocation, service: "inner", timeoutMs: 50 }),

@@ -5,7 +5,7 @@ import type { ServiceStats } from "../features/services/types.ts";
 import type { NodeParts } from "../node/parts.ts";
 import { type LeaseStats, NO_LEASES } from "../node/strict/stats.ts";
 import type { MessageCounts } from "../runtime/counts.ts";
-import type { CallStats, CallTarget } from "../runtime/metrics.ts";
+import type { CallStats } from "../runtime/metrics.ts";
 import type { DropCause } from "../wire/frame-gate.ts";
 
 /** A node's counters (since its start) and current sizes. It is plain data that can be sent, printed and compared. */
@@ -20,7 +20,7 @@ export interface NodeStats {
   };
   readonly messages: Readonly<MessageCounts>;
   /** The calls that this node has made to processes, objects and services, with the codes of the errors that their callers got. */
-  readonly calls: Readonly<Record<CallTarget, CallStats>>;
+  readonly calls: { readonly process: CallStats; readonly object: CallStats; readonly service: CallStats };
   readonly outbound: {
     /** Bytes that the bus has not confirmed. */
     readonly queuedBytes: number;

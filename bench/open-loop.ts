@@ -3,11 +3,12 @@ import { processorMs } from "./event-loop.ts";
 
 const TICK_MS = 2;
 /**
- * The most processor time that one tick may spend on starting operations, checked once per batch. Within these bounds, it is as long as
+ * The most processor time that one tick may spend on starting operations. Within these bounds, it is as long as
  * the rest of the process has run since the last tick. A busy process has few ticks, and would otherwise offer only a fraction of the rate.
  */
-const BUSY_MS = { min: 25, max: 150 } as const;
-const BATCH = 16;
+const BUSY_MS = { min: 25, max: 400 } as const;
+/** How often the processor time is read. Reading it is a system call, which costs as much as dozens of refused operations. */
+const CHECK_MS = 5;
 /** Operations that are later than this are skipped, and not made up for in one burst. */
 const BACKLOG_MS = 2_000;
 
@@ -26,8 +27,12 @@ export async function runOpenLoop(perSecond: number, durationMs: number, start: 
     next = Math.max(next, dueAt(nowMs - BACKLOG_MS));
     const busyUntilMs =
       processorMs() + Math.min(BUSY_MS.max, Math.max(BUSY_MS.min, processorMs() - pausedAtMs));
+    let checkAtMs = nowMs + CHECK_MS;
     for (const due = dueAt(nowMs); next <= due; next += 1) {
-      if (started % BATCH === 0 && processorMs() > busyUntilMs) break;
+      if (performance.now() > checkAtMs) {
+        if (processorMs() > busyUntilMs) break;
+        checkAtMs = performance.now() + CHECK_MS;
+      }
       start();
       started += 1;
     }

@@ -30,6 +30,8 @@ export interface Tally {
 }
 
 process.once("disconnect", () => process.exit(1));
+// tsx turns them on, which makes the stack of every error several times as expensive as in production.
+process.setSourceMapsEnabled(false);
 
 const [name = "", peer = "", servers = "", redisUrl = ""] = process.argv.slice(2);
 const logged: Record<string, number> = {};

@@ -169,9 +169,9 @@ export class RunningNode implements ClusterNode {
     this.#shell = shell;
     this.#parts = shell.parts;
     partsOfNodes.set(this, shell.parts);
-    this.#objects = openObjects(this, shell.parts, objectMetrics);
+    this.#objects = openObjects(this, shell.parts, objectMetrics, () => this.#services);
     this.#objectMessaging = new ObjectMessaging(shell.parts, this.#objects);
-    this.#services = new Services(shell.parts, defaultScope.groups);
+    this.#services = new Services(shell.parts, defaultScope.groups, () => this.#objects.runsCall);
     shell.parts.inbox.reporter = new NodeReporter(shell.parts.core, () =>
       statsOf(this.#parts, this.#objects, this.#services),
     );
@@ -222,7 +222,7 @@ export class RunningNode implements ClusterNode {
   }
 
   singleton<T>(name: string, start: (role: Role<T>) => Started<T>, options?: SingletonOptions): Singleton {
-    return openSingleton(this, this.#parts.core, name, start, options);
+    return openSingleton(this, this.#parts.core, name, start, options, () => this.#services.isFinishingWork);
   }
 
   serve(type: AnyServiceType, options?: ServeOptions): ServiceInstance {
@@ -379,6 +379,7 @@ export class RunningNode implements ClusterNode {
       deadlineMs,
       () => this.#objects.waitForFinalStops(),
       () => this.#services.hasWork,
+      () => this.#services.waitForCallers(),
     );
   }
 

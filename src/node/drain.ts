@@ -1,4 +1,4 @@
-import { monotonicNow } from "../kernel/clock.ts";
+import { monotonicNow, waitAtMost } from "../kernel/clock.ts";
 import { Deadline } from "../runtime/deadlines.ts";
 import type { NodeParts } from "./parts.ts";
 import type { Shell } from "./shell.ts";
@@ -31,12 +31,14 @@ function pollUntilDone(
  *
  * @param untilLastNames resolves when Rollcall's internal processes need to register no more names
  * @param hasOtherWork returns true while work goes on that no mailbox or handler shows
+ * @param waitForCallers called once the work is done. Retiring does not wait for suspect nodes, whose calls may be on their way
  */
 export async function drain(
   shell: Shell,
   deadlineMs: number,
   untilLastNames: () => Promise<unknown>,
   hasOtherWork: () => boolean,
+  waitForCallers: () => Promise<unknown>,
 ): Promise<void> {
   const { core } = shell.parts;
   const endsAtMs = monotonicNow(core.clock) + deadlineMs;
@@ -61,7 +63,11 @@ export async function drain(
   // A peer that has not acknowledged the handover by the deadline will find this node gone.
   const retired = retire().catch(() => {});
   const isIdle = (): boolean => pendingNotices === 0 && core.processes.idle && !hasOtherWork();
-  await Promise.race([Promise.all([retired, pollUntilDone(shell.parts, isIdle, deadlineMs)]), shell.closed]);
+  const finish = async (): Promise<void> => {
+    await pollUntilDone(shell.parts, isIdle, deadlineMs);
+    await waitAtMost(core.clock, Math.max(0, endsAtMs - monotonicNow(core.clock)), waitForCallers());
+  };
+  await Promise.race([Promise.all([retired, finish()]), shell.closed]);
   // Peers send calls until they have heard of the drain, so more may have arrived after an idle moment.
   const leftMs = endsAtMs - monotonicNow(core.clock);
   if (leftMs > 0 && !isIdle()) await Promise.race([pollUntilDone(shell.parts, isIdle, leftMs), shell.closed]);

@@ -106,6 +106,8 @@ export interface Cluster {
   hasEntriesOf(pid: Pid): boolean;
   /** True if the node is draining and user handlers, `onNotice` functions or singletons are still running. */
   isFinishingWork(): boolean;
+  /** True while this node has a call to a service open. */
+  callsService(): boolean;
   /** True if this node is connected to the bus. */
   isConnected(): boolean;
   /** True if lease servers are configured. */

@@ -242,6 +242,11 @@ export class Objects {
     return Promise.all([...this.#hosts.values()].map((host) => host.finalStops));
   }
 
+  /** True while an object runs a call or hook on this node. */
+  get runsCall(): boolean {
+    return [...this.#hosts.values()].some(({ runningTurns }) => runningTurns > 0);
+  }
+
   stats(): ObjectStats {
     const hosts = [...this.#hosts.values()];
     return {

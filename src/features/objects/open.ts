@@ -22,7 +22,12 @@ const SETTLE_TIMEOUT = { minMs: 2_000, roundTrips: 2 } as const;
 const LOAD_SHED_WARNING =
   "Objects get more calls than they or their store can answer in time. Some are refused before they begin.";
 
-export function openObjects(node: ClusterNode, parts: NodeParts, metrics: ObjectMetrics): Objects {
+export function openObjects(
+  node: ClusterNode,
+  parts: NodeParts,
+  metrics: ObjectMetrics,
+  services: () => { readonly isFinishingWork: boolean; readonly hasOpenCalls: boolean },
+): Objects {
   const { core, leases, log, messaging } = parts;
   const { clock, limits, machine, message, outbox, random } = core;
   const counts = new ObjectCounts();
@@ -50,22 +55,12 @@ export function openObjects(node: ClusterNode, parts: NodeParts, metrics: Object
     spawn: (handler, options) =>
       spawnProcess(core, { ...checkSpawnOptions(handler, options, limits.mailbox), describe: "internal" }),
     scope: (scope, options) => node.scope(scope, options),
-    join: (group, process, meta) => node.groups.join(group, process, { meta }),
-    update: (group, process, meta) => node.groups.update(group, process, () => meta),
-    leave: (group, process) => void node.groups.leave(group, process),
-    groups: () => machine.groups(DEFAULT_SCOPE)?.list() ?? [],
-    // Reads the machine directly, because timers may call this after the node has stopped.
-    hosts: (group) => hostsAmong(machine.groups(DEFAULT_SCOPE)?.memberList(group)),
-    watch: (group, changed) => follow((signal) => node.groups.watch(group, { signal }), changed),
-    watchNodes: (onChange) =>
-      follow(
-        (signal) => node.watchNodes({ signal }),
-        (event) =>
-          (event.kind === "up" || event.kind === "down") && onChange({ kind: event.kind, node: event.node }),
-      ),
+    ...membershipOf(node, parts),
     hasEntriesOf: (pid) => machine.hasEntriesOf(pid) || leases?.isHolder(pid) === true,
     isFinishingWork: () =>
-      core.drainDeadline.isSet && (core.counts.singletons > 0 || core.processes.hasUserWork),
+      core.drainDeadline.isSet &&
+      (core.counts.singletons > 0 || core.processes.hasUserWork || services().isFinishingWork),
+    callsService: () => services().hasOpenCalls,
     isConnected: () => outbox.isFlowing,
     hasLeases: leases !== undefined,
     canLease: () => {
@@ -89,6 +84,27 @@ export function openObjects(node: ClusterNode, parts: NodeParts, metrics: Object
   );
   void node.closed.then(() => objects.close(() => new BusClosedError()));
   return objects;
+}
+
+function membershipOf(
+  node: ClusterNode,
+  { core: { machine } }: NodeParts,
+): Pick<Cluster, "join" | "update" | "leave" | "groups" | "hosts" | "watch" | "watchNodes"> {
+  return {
+    join: (group, process, meta) => node.groups.join(group, process, { meta }),
+    update: (group, process, meta) => node.groups.update(group, process, () => meta),
+    leave: (group, process) => void node.groups.leave(group, process),
+    groups: () => machine.groups(DEFAULT_SCOPE)?.list() ?? [],
+    // Reads the machine directly, because timers may call this after the node has stopped.
+    hosts: (group) => hostsAmong(machine.groups(DEFAULT_SCOPE)?.memberList(group)),
+    watch: (group, changed) => follow((signal) => node.groups.watch(group, { signal }), changed),
+    watchNodes: (onChange) =>
+      follow(
+        (signal) => node.watchNodes({ signal }),
+        (event) =>
+          (event.kind === "up" || event.kind === "down") && onChange({ kind: event.kind, node: event.node }),
+      ),
+  };
 }
 
 function limitsOf(limits: Limits) {

@@ -73,8 +73,19 @@ export function callbackName({ key, type }: ObjectId, name: string): CallbackNam
   return { callback: `${type}.${name}`, subject: `key ${quote(key)}`, details: { object: type, key } };
 }
 
-export function* callersOf(turns: readonly Turn[]): Iterable<BlockedCall> {
-  for (const { caller } of turns) if (caller !== undefined) yield caller;
+const CYCLE_HINT =
+  "Other calls wait behind it. If it awaits a service that calls this object, neither can finish.";
+
+/** Returns the calls that a running turn blocks. A service passes no `chain` on, so a cycle through one can only be suspected. */
+export function* blockedCallsOf(
+  { caller }: Turn,
+  queued: readonly Turn[],
+  node: { callsService(): boolean },
+): Iterable<BlockedCall> {
+  for (const turn of queued) if (turn.caller !== undefined) yield turn.caller;
+  if (caller === undefined || queued.length === 0 || !node.callsService()) return;
+  const { expiresAtMs, timeoutMs } = caller;
+  yield { expiresAtMs, timeoutMs, explain: (reason) => caller.explain(`${reason} ${CYCLE_HINT}`) };
 }
 
 /** True if the `onStop` of an object is waiting for this call. Serving it frees that object's memory. */

@@ -56,10 +56,12 @@ export class Services implements ContextHost {
   readonly #parts: NodeParts;
   readonly #groups: Groups;
   readonly #client: ServiceClient;
+  readonly #runsObjectCall: () => boolean;
   #hasEarlyCalls: (() => boolean) | undefined;
   readonly #served = new Map<string, Served>();
 
-  constructor(parts: NodeParts, groups: Groups) {
+  constructor(parts: NodeParts, groups: Groups, runsObjectCall: () => boolean) {
+    this.#runsObjectCall = runsObjectCall;
     this.#parts = parts;
     this.#groups = groups;
     this.#client = new ServiceClient(parts, (service) =>
@@ -72,10 +74,31 @@ export class Services implements ContextHost {
 
   /** True while a method or stream runs here, a one-way message waits for an instance, or a call from before the drain is open. */
   get hasWork(): boolean {
-    const running = ({ instances }: Served): number => sumOf(instances, ({ places }) => places.running);
     return (
-      this.#client.unsent + sumOf(this.#served.values(), running) > 0 || this.#hasEarlyCalls?.() === true
+      this.#instances.some(({ isBusy }) => isBusy) ||
+      this.#client.hasUnsent ||
+      this.#hasEarlyCalls?.() === true
     );
+  }
+
+  /** True while a method runs here that may be work from before the drain. It may need this node's singletons and objects. */
+  get isFinishingWork(): boolean {
+    return this.#instances.some(
+      ({ hasEarlyRuns, isBusy }) => hasEarlyRuns || (isBusy && this.#hasEarlyCalls?.() === true),
+    );
+  }
+
+  get hasOpenCalls(): boolean {
+    return this.#client.openCalls > 0;
+  }
+
+  get #instances(): readonly Instance[] {
+    return [...this.#served.values()].flatMap(({ instances }) => [...instances]);
+  }
+
+  /** Resolves when no other node sends calls to this one any more, or those that may have taken too long. */
+  waitForCallers(): Promise<unknown> {
+    return Promise.all(this.#instances.map((instance) => instance.waitForCallers()));
   }
 
   beginDrain(): void {
@@ -101,6 +124,7 @@ export class Services implements ContextHost {
       metrics,
       type,
       concurrency,
+      hasEarlyCalls: () => this.#hasEarlyCalls?.() === true,
     });
     instances.add(instance);
     void instance.closed.then(() => instances.delete(instance));
@@ -181,10 +205,10 @@ export class Services implements ContextHost {
   /** Other new calls do not count, or a loop of them would hold the drain until its deadline. */
   readonly #hasWorkFromBeforeDrain = (): boolean => {
     return (
-      [...this.#served.values()].some(({ instances }) =>
-        [...instances].some(({ hasEarlyRuns }) => hasEarlyRuns),
-      ) ||
+      this.isFinishingWork ||
       this.#hasEarlyCalls?.() === true ||
+      this.#parts.core.counts.singletonsRunning > 0 ||
+      this.#runsObjectCall() ||
       this.#parts.core.processes
         .all()
         .some(

@@ -40,6 +40,8 @@ const BACKOFF_MS = { first: 1_000, last: 60_000 } as const;
 const HANDLER_GRACE_MS = 10_000;
 /** Without `limits.singletonMs`, how long `start` may keep running after its node began to leave. */
 const START_GRACE_MS = 30_000;
+/** In a drain, how often a holder checks for running methods, and how long it waits for them if it has a successor. */
+const METHOD_WAIT = { pollMs: 20, withSuccessorMs: 250 } as const;
 /** How long a leaving holder waits for all nodes to learn that it has state to hand over. */
 const ANNOUNCE_MS = 2_000;
 /** How long it then waits for a successor, which must learn that the name is free, claim it, and ask for the state. */
@@ -114,6 +116,7 @@ export function openSingleton<T>(
   name: string,
   start: (role: Role<T>) => Started<T>,
   options: SingletonOptions | undefined,
+  runsServiceMethod: () => boolean,
 ): Singleton {
   core.checkAcceptsWork();
   checkText(name, "name");
@@ -123,7 +126,7 @@ export function openSingleton<T>(
   // This throws if no lease servers are configured. The candidate would otherwise wait forever.
   if (strict) node.strictNames.whereis(name);
   checkSameStrictness(node, name, strict);
-  return new Candidate(node, core, name, start, strict);
+  return new Candidate(node, core, name, start, strict, runsServiceMethod);
 }
 
 /** Throws if another candidate uses a different `strict` option. There would be two names, and one instance would run for each. */
@@ -166,6 +169,7 @@ class Candidate<T> implements Singleton {
     name: string,
     start: (role: Role<T>) => Started<T>,
     strict: boolean,
+    runsServiceMethod: () => boolean,
   ) {
     this.#node = node;
     this.#core = core;
@@ -178,7 +182,7 @@ class Candidate<T> implements Singleton {
       if (state !== undefined) this.#stateSent = this.#untilSent(state);
       return state && new Envelope({ state: state.get() });
     };
-    const onNotice = ({ kind }: Notice): unknown => (kind === "draining" ? this.leave() : undefined);
+    const onNotice = ({ kind }: Notice): unknown => kind === "draining" && this.#drain(runsServiceMethod);
     this.#member = spawnProcess(core, {
       ...checkSpawnOptions(give, asInternal({ onNotice }), core.limits.mailbox),
       describe: "internal",
@@ -200,6 +204,21 @@ class Candidate<T> implements Singleton {
   leave(): Promise<void> {
     this.#leaving.abort();
     return this.#loopDone;
+  }
+
+  /** Leaves once this node's service methods no longer need the job. A successor may turn out to be draining too. */
+  async #drain(runsServiceMethod: () => boolean): Promise<void> {
+    const { clock, drainDeadline } = this.#core;
+    const movesAtMs = monotonicNow(clock) + METHOD_WAIT.withSuccessorMs;
+    const mayStay = (): boolean =>
+      this.#runsHere && !this.#leaving.signal.aborted && !drainDeadline.hasPassed("calls");
+    while (
+      mayStay() &&
+      runsServiceMethod() &&
+      (monotonicNow(clock) < movesAtMs || this.#others().length === 0)
+    )
+      await pause(clock, METHOD_WAIT.pollMs, this.#leaving.signal);
+    await this.leave();
   }
 
   /** The candidate's main loop, which runs until this node leaves. Never rejects. */

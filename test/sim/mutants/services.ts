@@ -66,8 +66,8 @@ export const SERVICES: readonly Mutant[] = [
     [GRACEFUL_REPLACEMENTS_FAIL_NOTHING],
     300,
     INSTANCE,
-    "Promise.allSettled([idle, settle()])",
-    "Promise.allSettled([settle()])",
+    'void this.#leave("closing")',
+    'void Promise.race([this.#leave("closing"), undefined])',
   ),
   defineMutant(
     "a closing instance waits for its deadline",
@@ -82,8 +82,8 @@ export const SERVICES: readonly Mutant[] = [
     [GRACEFUL_REPLACEMENTS_FAIL_NOTHING],
     300,
     "src/node/drain.ts",
-    "Promise.all([retired, ",
-    "Promise.all([",
+    "Promise.all([retired, finish()])",
+    "pollUntilDone(shell.parts, isIdle, deadlineMs)",
   ),
   defineMutant(
     "a read is never repeated",

@@ -1,5 +1,6 @@
 import { whenAborted } from "../../../kernel/abort-listeners.ts";
 import { messageOf, type RollcallError } from "../../../kernel/errors.ts";
+import { sumOf } from "../../../kernel/gauges.ts";
 import type { Random } from "../../../kernel/random.ts";
 import { type Operation, UNKNOWN_NAME } from "../../../kernel/telemetry.ts";
 import type { Value } from "../../../kernel/value.ts";
@@ -44,7 +45,7 @@ export interface Invocation {
 /** Makes one node's calls to services, and counts and traces them. */
 export class ServiceClient {
   /** One-way messages that no instance has accepted yet. */
-  unsent = 0;
+  #unsent = 0;
   readonly #parts: NodeParts;
   readonly #drainingInstances: DrainingInstances;
   readonly #routers = new Map<string, ServiceRouter>();
@@ -54,6 +55,11 @@ export class ServiceClient {
   constructor(parts: NodeParts, drainingInstances: DrainingInstances) {
     this.#drainingInstances = drainingInstances;
     this.#parts = parts;
+  }
+
+  /** Those that a drain holds back do not count, or a steady sender would keep the drain from ending. */
+  get hasUnsent(): boolean {
+    return this.#unsent > sumOf(this.#routers.values(), (router) => router.heldBackMessages);
   }
 
   get openCalls(): number {
@@ -93,7 +99,7 @@ export class ServiceClient {
     const request = this.#encode(invocation, ONE_WAY);
     const span = core.tracer?.start(this.#describe(invocation, "send"));
     const deliver = async (): Promise<void> => {
-      this.unsent += 1;
+      this.#unsent += 1;
       try {
         await this.#begin(invocation, oneWaySettingsOf(invocation), request, span);
         span?.end();
@@ -109,7 +115,7 @@ export class ServiceClient {
         );
         span?.fail(error, callerCodeOf(error));
       } finally {
-        this.unsent -= 1;
+        this.#unsent -= 1;
       }
     };
     void deliver();

@@ -1,3 +1,4 @@
+import { sumOf } from "../../../kernel/gauges.ts";
 import { HashTable } from "../../../kernel/hash-table.ts";
 import type { Pid } from "../../../kernel/ids.ts";
 import { quote } from "../../../kernel/quote.ts";
@@ -90,6 +91,10 @@ export class ServiceRouter implements InstanceListener {
     return this.#calls.size;
   }
 
+  get heldBackMessages(): number {
+    return sumOf(this.#calls.values(), (call) => Number(call.isHeldBackMessage));
+  }
+
   /** The serial number of the oldest open call. */
   get oldestCall(): number {
     return this.#calls.firstKey() ?? Number.POSITIVE_INFINITY;
@@ -145,6 +150,8 @@ export class ServiceRouter implements InstanceListener {
   /** Returns a sentence that says why a call to this route is still waiting. */
   explainWait({ endpoints, method }: MethodRoute): string {
     const service = quote(this.service);
+    if (endpoints[0]?.instance.isDraining === true)
+      return `It has not begun: only this node serves ${service}, and it is draining.`;
     if (endpoints.some(({ instance }) => !instance.isSuspect))
       return `It has not begun: no instance of ${service} had room for it. Add instances, or raise their \`concurrency\`.`;
     if (endpoints.length > 0) return `It has not begun: the nodes that serve ${service} do not respond.`;

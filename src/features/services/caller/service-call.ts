@@ -110,6 +110,8 @@ export class ServiceCall implements WaitingCall {
   #queue: CallQueue<WaitingCall> | undefined;
   #wait: QueueWait | undefined;
   #isDone = false;
+  /** Decided when the call is queued, because the work that needs it may end before its turn. */
+  #wasNeededInDrain = false;
 
   constructor(router: ServiceRouter, serial: number, settings: CallSettings, request: Value, caller: Caller) {
     const nowMs = router.parts.deadlines.nowMs();
@@ -192,6 +194,10 @@ export class ServiceCall implements WaitingCall {
     this.#reject(setOutcome(error, isUnknown ? "unknown" : "none"));
   }
 
+  get isHeldBackMessage(): boolean {
+    return this.#settings.isOneWay === true && this.#queue === this.router.heldBack;
+  }
+
   get #nowMs(): number {
     return this.router.parts.deadlines.nowMs();
   }
@@ -240,6 +246,8 @@ export class ServiceCall implements WaitingCall {
 
   #enqueue(queue: CallQueue<WaitingCall>, nowMs: number): void {
     if (this.#queue === queue) return;
+    if (this.route.endpoints[0]?.instance.isDraining === true)
+      this.#wasNeededInDrain ||= this.#settings.isNeededInDrain();
     this.#queue?.remove(this, nowMs);
     this.#queue = queue;
     queue.add(this, nowMs);
@@ -268,7 +276,7 @@ export class ServiceCall implements WaitingCall {
   #send(endpoint: Endpoint<RemoteInstance>, nowMs: number): void {
     const { instance } = endpoint;
     const { key, signal } = this.#settings;
-    if (instance.isDraining && !this.#settings.isNeededInDrain()) {
+    if (instance.isDraining && !this.#wasNeededInDrain && !this.#settings.isNeededInDrain()) {
       this.#enqueue(this.router.heldBack, nowMs);
       return;
     }

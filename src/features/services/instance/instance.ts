@@ -1,4 +1,5 @@
 import { waitAtMost } from "../../../kernel/clock.ts";
+import { TimeoutError } from "../../../kernel/errors.ts";
 import { getOrCreate } from "../../../kernel/get-or-create.ts";
 import type { NodeId, Pid } from "../../../kernel/ids.ts";
 import { abortInEmptyContext, isThenable } from "../../../kernel/user-code.ts";
@@ -42,8 +43,10 @@ import { StreamWriter } from "./stream-writer.ts";
 /** Reserved places are freed after this long, because the node that asked for them may hang. */
 const RESERVATION = { minMs: 250, roundTrips: 4 } as const;
 
-/** How long `close()` waits for other nodes and the bus. One that takes longer is stalled. */
+/** How long a leaving instance waits for other nodes and the bus. One that takes longer is stalled. */
 const PEER_WAIT = { minMs: 1_000, roundTrips: 4 } as const;
+/** It waits this much longer for a stalled node that has called it. By default, a suspect node is down after both waits. */
+const CALLER_WAIT = { minMs: 4_000, roundTrips: 4 } as const;
 
 /** Both processes admit everything. `Places` limits the methods, and callers send no more calls than it allows. */
 const UNLIMITED = {
@@ -64,6 +67,8 @@ export interface InstanceOptions {
   readonly metrics: ServiceMetrics;
   readonly type: AnyServiceType;
   readonly concurrency: number;
+  /** True while a call that this node made before its drain is open. */
+  hasEarlyCalls(): boolean;
 }
 
 /** One instance of a service: a member of its group that runs the methods, and a process for reservations and streams. */
@@ -78,6 +83,8 @@ export class Instance {
   /** The signals of one-way messages whose method still runs. */
   readonly #oneWay = new Set<AbortController>();
   readonly #reservationTimers = new Map<NodeId, Deadline>();
+  /** The other nodes that have sent a request, and are not down. */
+  readonly #callers = new Set<NodeId>();
   readonly #closed = deferred<void>();
   readonly #exitTimer: Deadline;
   /** While its node drains, an instance still serves that node, whose running work may need it. */
@@ -137,24 +144,42 @@ export class Instance {
     return this.places.running > this.#lateRuns;
   }
 
+  /** True while a method runs, or a request is about to start one. */
+  get isBusy(): boolean {
+    return this.places.running > 0 || !this.#worker.idle;
+  }
+
   get isDraining(): boolean {
     return this.#phase === "draining";
   }
 
   /** Leaves the group, refuses what still arrives, and exits when nothing runs or at the deadline. Never rejects. */
   async close(deadlineMs: number): Promise<void> {
-    const { clock, outbox, requests, roundTrips } = this.#options.parts.core;
-    const timeoutMs = roundTrips.waitMs(PEER_WAIT);
+    const { clock, outbox, roundTrips } = this.#options.parts.core;
     if (this.#worker.alive) this.#exitWithin(deadlineMs);
-    if (this.#phase !== "closing" && this.#worker.alive) {
-      const idle = this.#leave("closing");
-      // The program may exit next. By then its callers must have stopped sending, and their answers must be out.
-      const settle = async () =>
-        requests.submit({ operation: "close", timeoutMs }, (request) => ({ kind: "settle", request }));
-      void Promise.allSettled([idle, settle()]).then(() => this.#worker.alive && this.#exitWithin(0));
-    }
+    if (this.#phase !== "closing" && this.#worker.alive)
+      void this.#leave("closing")
+        .then(() => this.waitForCallers())
+        .then(() => this.#worker.alive && this.#exitWithin(0));
     await this.closed;
-    await waitAtMost(clock, timeoutMs, outbox.confirm());
+    await waitAtMost(clock, roundTrips.waitMs(PEER_WAIT), outbox.confirm());
+  }
+
+  /**
+   * Waits until other nodes have seen the leave, even suspect ones. The program may exit next, and a call that is still on its way
+   * would then fail as one that may have run. Never rejects.
+   */
+  async waitForCallers(): Promise<void> {
+    const { requests, roundTrips } = this.#options.parts.core;
+    for (const limit of [PEER_WAIT, CALLER_WAIT]) {
+      const wait = { operation: "close", timeoutMs: roundTrips.waitMs(limit) };
+      try {
+        if (this.#worker.alive) await requests.submit(wait, (request) => ({ kind: "settle", request }));
+        return;
+      } catch (error) {
+        if (!(error instanceof TimeoutError && error.lagging.some((node) => this.#callers.has(node)))) return;
+      }
+    }
   }
 
   /** Resolves when nothing runs any more. */
@@ -198,6 +223,7 @@ export class Instance {
   readonly #nodeWatcher: Watcher<NodeEvent> = {
     push: (event) => {
       if (event.kind !== "down") return;
+      this.#callers.delete(event.node.id);
       this.#options.parts.core.pump.whenIdle(() =>
         this.#closeStreams(event.node.id, "The node of the reader is down."),
       );
@@ -222,12 +248,15 @@ export class Instance {
     const request = decodeRequest(message);
     const reply = delivery?.reply;
     if (delivery === undefined || reply === undefined) return undefined;
+    if (reply.node !== undefined) this.#callers.add(reply.node);
     if (this.#refuses(reply) || !this.#methods.has(request.method)) return reply.fail(NO_SUCH_PROCESS);
     if (!this.places.take(this.#nodeOf(reply))) {
       this.#options.metrics.busy += 1;
       return reply.fail({ cause: "mailboxFull", limit: BUSY, allowed: this.#options.concurrency });
     }
-    const onEnded = this.isDraining ? this.#countLateRun() : this.#givePlace;
+    // A one-way message from before the drain is no open call once it runs, so its run must count instead.
+    const isLate = this.isDraining && !(request.mode === ONE_WAY && this.#options.hasEarlyCalls());
+    const onEnded = isLate ? this.#countLateRun() : this.#givePlace;
     if (request.mode === AWAITED) return this.#run(request, delivery, reply, reply, onEnded);
     if (request.mode === ONE_WAY) return this.#runOneWay(request, delivery, onEnded);
     return this.#openStream(request, delivery, this.#nodeOf(reply), onEnded);

@@ -1,7 +1,13 @@
 import { inspect } from "node:util";
 import { expect, expectTypeOf, test } from "vitest";
 import { z } from "zod";
-import { checked, defineService, type ServiceContext, serviceNamed } from "../../../../src/index.ts";
+import {
+  checked,
+  defineObject,
+  defineService,
+  type ServiceContext,
+  serviceNamed,
+} from "../../../../src/index.ts";
 import { collect, countOf, ServiceCluster } from "./cluster.ts";
 
 const Pricing = defineService("pricing", {
@@ -259,4 +265,21 @@ test("a drain waits for the calls that its node has already made to a service", 
   );
   const answer = cluster.caller.service(Jobs).work();
   expect(await cluster.until(Promise.all([answer, cluster.caller.drain()]))).toEqual(["done", undefined]);
+});
+
+test("a call cycle through a service and an object times out with a hint", async () => {
+  const cluster = new ServiceCluster("cycle");
+  const node = await cluster.start("a");
+  const total = (): Promise<unknown> => node.object(Cart, "ann").count();
+  const Totals = defineService("totals", { calls: { total } });
+  const checkout = (): Promise<unknown> => cluster.sleep(10).then(() => node.service(Totals).total());
+  const Cart = defineObject("cart", { state: () => ({}), calls: { checkout, count: () => 1 } });
+  node.host(Cart);
+  node.serve(Totals);
+  await cluster.run(1_000);
+  const error = await cluster.failure(node.object(Cart, "ann").checkout());
+  expect(error).toMatchObject({
+    code: "TIMEOUT",
+    blockedBy: expect.stringMatching(/cart.checkout.*awaits a service/),
+  });
 });

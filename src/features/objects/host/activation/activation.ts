@@ -12,7 +12,7 @@ import { DeadlockDetector, type WaitGraphNode } from "../../deadlock-detector.ts
 import type { CallLink } from "../../messages.ts";
 import type { Claimed, Key, ObjectId } from "../../store.ts";
 import type { StoreClient } from "../../stores/client/store-client.ts";
-import { callbackName, callersOf, hookTurn, type Turn } from "../../turn.ts";
+import { blockedCallsOf, callbackName, hookTurn, type Turn } from "../../turn.ts";
 import type { AnyObjectType, ObjectCallOptions, Remote, StopReason } from "../../types.ts";
 import type { TypeObserver } from "../type-observer.ts";
 import type { ActivationHost } from "./activation-host.ts";
@@ -392,7 +392,8 @@ export class Activation implements SaverOwner, AlarmOwner, AccountOwner, WaitGra
       // `onStop` is abandoned after `FINISH_MS`, so the slow-callback warning must come before that.
       slowMs: this.#phase === "stopping" ? FINISH_MS - 1_000 : Number.POSITIVE_INFINITY,
       describe: () => callbackName(this.id, turn.name),
-      blockedCalls: () => (this.#isStopped ? undefined : callersOf(this.turns)),
+      blockedCalls: () =>
+        this.#isStopped ? undefined : blockedCallsOf(turn, this.turns, this.#host.cluster),
     };
     try {
       const result = this.#host.cluster.callbacks.run(this.#running, () => self.open(turn));

@@ -281,7 +281,8 @@ export const whole = (node: Parameters<typeof createPubSub>[0]): ClusterNode => 
 
   test("a library can emit declarations for values whose types come from a node", async () => {
     const source = `import { type ClusterNode, defineService } from "rollcall";
-export const Prices = defineService("prices", { reads: { quote: (_, sku: string) => sku.length } });
+export const Prices = defineService("prices", { reads: { quote: (_, sku: string) => 1, echo: <T,>(_: unknown, x: T) => x } });
+export const callsGenericMethod = (node: ClusterNode) => node.service(Prices).echo("hello");
 export const parts = (node: ClusterNode) => ({ ...node.stats(), spawn: node.spawn, singleton: node.singleton });
 `;
     await writeFile(join(program, "emits.mts"), source);

@@ -57,5 +57,10 @@ export const ALLOWED: readonly Allowance[] = [
     "ids and tokens that clients must not be able to guess",
   ),
   ...allow("src/drivers/s3/bucket.ts", ["node:events"], "allows many listeners on one abort signal"),
+  ...allow(
+    "test/unit/features/services/types.test.ts",
+    ["@ts-expect-error"],
+    "mistakes that must not compile",
+  ),
   ...allow("tools/demo/main.ts", ["node:events"], "waits for a server of Node's own to listen and to close"),
 ];

@@ -7,6 +7,7 @@ import type {
   ServiceDefinition,
   ServiceMethods,
   ServiceStreams,
+  ServiceTable,
   ServiceType,
   UntypedService,
 } from "./types.ts";
@@ -24,28 +25,58 @@ const FIELD_TYPES: Readonly<Record<MethodKind, string>> = {
  * Defines a service: methods that any number of nodes can run. `node.serve(service)` starts an instance, and
  * `node.service(service)` calls one from any node.
  *
+ * If a table is a class instance, callers can reach all its methods and all fields that hold functions, also inherited ones.
+ * TypeScript's `private` does not exist at run time, so hide the others with `#`.
+ *
  * @throws InvalidArgumentError
  */
-export function defineService<C extends ServiceMethods, R extends ServiceMethods, S extends ServiceStreams>(
-  name: string,
-  definition: ServiceDefinition<C, R, S>,
-): ServiceType<C, R, S> {
+export function defineService<
+  C extends ServiceTable<C, ServiceMethods> = ServiceMethods,
+  R extends ServiceTable<R, ServiceMethods> = ServiceMethods,
+  S extends ServiceTable<S, ServiceStreams> = ServiceStreams,
+>(name: string, definition: ServiceDefinition<C, R, S>): ServiceType<C, R, S> {
   checkText(name, "name", MAX_SERVICE_BYTES);
   if (typeof definition !== "object" || definition === null)
     throw new InvalidArgumentError("definition", definition, "an object with `calls`, `reads` or `streams`");
   checkFields(definition, FIELD_TYPES, "a service");
-  checkMethods(definition, METHOD_KINDS, "the context");
-  for (const kind of METHOD_KINDS) checkTable(definition[kind], kind);
-  const { calls = {} as C, reads = {} as R, streams = {} as S } = definition;
-  return { name, definition: { calls, reads, streams } };
+  const tables = {
+    calls: tableOf(definition.calls, "calls") as C,
+    reads: tableOf(definition.reads, "reads") as R,
+    streams: tableOf(definition.streams, "streams") as S,
+  };
+  checkMethods(tables, METHOD_KINDS, "the context");
+  for (const kind of METHOD_KINDS) checkTable(tables[kind], kind);
+  return { name, definition: tables };
 }
 
-function checkTable(table: object | undefined, kind: MethodKind): void {
-  if (table === undefined) return;
+/** Returns a table whose own properties are the methods. Those of a class instance are bound to it. */
+function tableOf(given: object | undefined, kind: MethodKind): object {
+  if (given === undefined) return {};
+  if (endsPrototypeChain(Object.getPrototypeOf(given))) return given;
+  const members = new Map<string, unknown>();
+  for (let owner = given; !endsPrototypeChain(owner); owner = Object.getPrototypeOf(owner))
+    for (const [name, { value }] of Object.entries(Object.getOwnPropertyDescriptors(owner)))
+      if (name !== "constructor" && !members.has(name)) members.set(name, value);
+  const methods = [...members].flatMap(([name, member]) =>
+    typeof member === "function" ? [[name, member.bind(given)] as const] : [],
+  );
+  // An array, a Map or a promise is a class instance too, but its methods are not meant.
+  if (methods.length > 0 && Object.prototype.toString.call(given) === "[object Object]")
+    return Object.fromEntries(methods);
+  throw new InvalidArgumentError(
+    `definition.${kind}`,
+    given,
+    "an object of functions, or a class instance with methods",
+  );
+}
+
+/** True for null and for `Object.prototype`, also that of another realm, as under Jest. */
+function endsPrototypeChain(prototype: object | null): boolean {
+  return prototype === null || Object.hasOwn(prototype, "isPrototypeOf");
+}
+
+function checkTable(table: object, kind: MethodKind): void {
   const path = `definition.${kind}`;
-  // The methods of a class are on its prototype, and would be missing without any error.
-  if (Object.keys(table).length === 0 && ![null, Object.prototype].includes(Object.getPrototypeOf(table)))
-    throw new InvalidArgumentError(path, table, "a plain object of functions");
   for (const [name, method] of Object.entries(table)) {
     checkText(name, `A name in ${path}`);
     if (kind !== "streams" && /GeneratorFunction\]$/.test(Object.prototype.toString.call(method)))

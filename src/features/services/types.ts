@@ -11,22 +11,45 @@ export interface ServiceContext {
   readonly service: <D extends AnyServiceType>(type: D, options?: ServiceCallOptions) => ServiceHandle<D>;
 }
 
+interface ServiceMethod<Out> {
+  (context: ServiceContext, ...args: never[]): Out;
+  /** If this type were a bare signature, TypeScript would infer a generic method's type parameters from `args`, as `never`. */
+  readonly name: string;
+}
+
 /** The `calls` or `reads` of a definition. */
-export type ServiceMethods = Record<string, (context: ServiceContext, ...args: never[]) => unknown>;
+export type ServiceMethods = Record<string, ServiceMethod<unknown>>;
 
 /** The `streams` of a definition. */
 export type ServiceStreams = Record<
   string,
-  (context: ServiceContext, ...args: never[]) => AnyIterable<unknown> | PromiseLike<AnyIterable<unknown>>
+  ServiceMethod<AnyIterable<unknown> | PromiseLike<AnyIterable<unknown>>>
 >;
 
 type AnyIterable<T> = AsyncIterable<T> | Iterable<T>;
 
-export interface ServiceDefinition<
-  C extends ServiceMethods,
-  R extends ServiceMethods,
-  S extends ServiceStreams,
-> {
+/** `K` if it names a method of the table `T`. A class instance may also have fields, and methods named by symbols. */
+type MethodName<T, K extends keyof T> = K extends symbol
+  ? never
+  : T extends Record<string, unknown>
+    ? K
+    : NonNullable<T[K]> extends (...args: never) => unknown
+      ? K
+      : never;
+
+/**
+ * The constraint on a table `T` of a definition. `Literal` gives the methods of an object literal their `context`. An interface
+ * or a class has no index signature and never matches it, so its methods are checked one by one. Only functions have
+ * `Symbol.hasInstance`.
+ */
+export type ServiceTable<T, Literal extends Record<string, unknown>> =
+  | Literal
+  | (object & { readonly [Symbol.hasInstance]?: never } & {
+      readonly [K in keyof T as MethodName<T, K>]: Literal[string];
+    });
+
+/** Each table is a plain object of functions, or a class instance. */
+export interface ServiceDefinition<C extends object, R extends object, S extends object> {
   /** Methods that may have side effects. A call goes to another instance only if it is known not to have begun. */
   readonly calls?: C;
   /** Methods that are safe to run twice. A read is repeated elsewhere if its instance dies, hangs or is unusually slow. */
@@ -37,9 +60,9 @@ export interface ServiceDefinition<
 
 /** A service, as returned by `defineService`. */
 export interface ServiceType<
-  C extends ServiceMethods = ServiceMethods,
-  R extends ServiceMethods = ServiceMethods,
-  S extends ServiceStreams = ServiceStreams,
+  C extends object = object,
+  R extends object = object,
+  S extends object = object,
 > {
   readonly name: string;
   readonly definition: { readonly calls: C; readonly reads: R; readonly streams: S };
@@ -53,30 +76,61 @@ export interface UntypedService extends AnyServiceType {
   readonly isNameOnly: true;
 }
 
-type Methods<T> = {
-  readonly [K in keyof T as string extends K ? never : K]: T[K] extends (
-    first: never,
-    ...args: infer Args
-  ) => infer Out
-    ? (...args: Args) => Promise<Awaited<Out>>
-    : never;
-};
+/**
+ * Overloads to put before a method's own, so that it has at least eight. Versions of TypeScript differ in what they infer for
+ * missing ones.
+ */
+interface Padding {
+  (position: 1): { "rollcall.padding": true };
+  (position: 2): { "rollcall.padding": true };
+  (position: 3): { "rollcall.padding": true };
+  (position: 4): { "rollcall.padding": true };
+  (position: 5): { "rollcall.padding": true };
+  (position: 6): { "rollcall.padding": true };
+  (position: 7): { "rollcall.padding": true };
+}
 
-type Streams<T> = {
-  readonly [K in keyof T as string extends K ? never : K]: T[K] extends (
-    first: never,
-    ...args: infer Args
-  ) => infer Out
+/** One overload as its callers see it, or `unknown` for padding. It compares keys, because `any` and `never` extend every type. */
+type Signature<Kind, Args extends unknown[], Out> = [keyof Out, "rollcall.padding"] extends [
+  "rollcall.padding",
+  keyof Out,
+]
+  ? unknown
+  : Kind extends "stream"
     ? (...args: Args) => AsyncIterable<Awaited<Out> extends AnyIterable<infer Item> ? Awaited<Item> : never>
-    : never;
+    : (...args: Args) => Promise<Awaited<Out>>;
+
+/** TypeScript cannot map over overloads, so this matches the last eight. It infers a type parameter as its constraint. */
+type Overloads<Kind, Method> = Method extends {
+  (context: never, ...args: infer A1): infer R1;
+  (context: never, ...args: infer A2): infer R2;
+  (context: never, ...args: infer A3): infer R3;
+  (context: never, ...args: infer A4): infer R4;
+  (context: never, ...args: infer A5): infer R5;
+  (context: never, ...args: infer A6): infer R6;
+  (context: never, ...args: infer A7): infer R7;
+  (context: never, ...args: infer A8): infer R8;
+}
+  ? Signature<Kind, A1, R1> &
+      Signature<Kind, A2, R2> &
+      Signature<Kind, A3, R3> &
+      Signature<Kind, A4, R4> &
+      Signature<Kind, A5, R5> &
+      Signature<Kind, A6, R6> &
+      Signature<Kind, A7, R7> &
+      Signature<Kind, A8, R8>
+  : never;
+
+type Methods<Kind, T> = {
+  readonly [K in keyof T as string extends K ? never : MethodName<T, K>]: Overloads<Kind, Padding & T[K]>;
 };
 
 /** A handle to a service: its methods without their first parameter. Calls and reads return promises, and streams async iterables. */
 export type ServiceHandle<D extends AnyServiceType> = D extends UntypedService
   ? { readonly [method: string]: (...args: unknown[]) => Promise<unknown> & AsyncIterable<unknown> }
-  : Methods<D["definition"]["calls"]> &
-      Methods<D["definition"]["reads"]> &
-      Streams<D["definition"]["streams"]>;
+  : Methods<"call", D["definition"]["calls"]> &
+      Methods<"call", D["definition"]["reads"]> &
+      Methods<"stream", D["definition"]["streams"]>;
 
 /** For a stream, `timeoutMs` limits only the wait for an instance. */
 export interface ServiceCallOptions extends WaitingOptions {

@@ -5,15 +5,20 @@ import { ServiceCluster } from "./cluster.ts";
 const quote = () => 1;
 const Pricing = defineService("pricing", { reads: { quote } });
 
-class Methods {
-  quote() {}
+class Empty {}
+
+class Rows {
+  *rows() {}
 }
 
 test.each<[string, unknown, string]>([
   ["null", null, "definition"],
   ["a misspelled table", { read: { quote } }, "definition.read"],
   ["a function as a table", { calls: quote }, "definition.calls"],
-  ["a class instance as a table", { reads: new Methods() }, "definition.reads"],
+  ["a class instance without methods", { reads: new Empty() }, "definition.reads"],
+  ["a Map as a table", { reads: new Map([["quote", quote]]) }, "definition.reads"],
+  ["an array as a table", { reads: [quote] }, "definition.reads"],
+  ["a class instance with a generator in reads", { reads: new Rows() }, "definition.reads.rows"],
   ["a method that is not a function", { streams: { quote: 1 } }, "definition.streams.quote"],
   ["a method without a name", { calls: { "": quote } }, "A name in definition.calls"],
   ["one method in two tables", { calls: { quote }, streams: { quote } }, "definition.streams.quote"],

@@ -1,6 +1,7 @@
 import { constants } from "node:os";
 import {
   BusClosedError,
+  CallFailedError,
   IndeterminateError,
   InvalidArgumentError,
   LeaseLostError,
@@ -62,10 +63,18 @@ export function exitCodeOf(error: unknown): number {
   return found?.[0] ?? EXIT.failed;
 }
 
-/** Returns an error's message. For a failed call it adds the outcome, which tells whether a retry is safe. */
+/**
+ * Returns an error's message. For a failed call it adds the code of the error that the callee threw, and the outcome, which tells
+ * whether a retry is safe.
+ */
 export function describeError(error: unknown): string {
+  const code: unknown = error instanceof CallFailedError ? Object(error.cause).code : undefined;
   const outcome = error instanceof RollcallError ? error.outcome : undefined;
-  return messageOf(error) + (outcome === undefined ? "" : ` (outcome: ${outcome})`);
+  return (
+    messageOf(error) +
+    (typeof code === "string" || typeof code === "number" ? ` (code: ${code})` : "") +
+    (outcome === undefined ? "" : ` (outcome: ${outcome})`)
+  );
 }
 
 export function exitCodeOfSignal(signal: NodeJS.Signals): number {

@@ -1,4 +1,5 @@
 import { MAX_TIMER_MS } from "../../kernel/clock.ts";
+import { NoSuchNameError } from "../../kernel/errors.ts";
 import {
   type AddCommand,
   addExamples,
@@ -15,6 +16,7 @@ import {
   isForMethod,
   type MethodFlags,
   readMessageFor,
+  serviceHint,
   withMethodFlags,
 } from "../method-call.ts";
 
@@ -44,7 +46,10 @@ export const addCall: AddCommand = (program, done) => {
         const ofName = strict ? { strictName: name, scope: flags.scope } : { name, scope: flags.scope };
         const answer = await (isForMethod(flags)
           ? callMethod(node, flags, name, message, { timeoutMs, signal })
-          : node.call(ofName, message, { timeoutMs, signal }));
+          : node.call(ofName, message, { timeoutMs, signal }).catch((error: unknown) => {
+              if (error instanceof NoSuchNameError) error.message += serviceHint(node, name, strict);
+              throw error;
+            }));
         if (json) output.document(answer ?? null);
         else if (answer !== undefined) output.line(formatValue(answer));
         return EXIT.ok;

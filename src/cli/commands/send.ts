@@ -15,6 +15,7 @@ import {
   isForMethod,
   type MethodFlags,
   readMessageFor,
+  serviceHint,
   withMethodFlags,
 } from "../method-call.ts";
 
@@ -51,7 +52,9 @@ export const addSend: AddCommand = (program, done) => {
         }
         const holder = strict ? await scope.strictNames.lookup(name, { signal }) : scope.names.whereis(name);
         if (holder === undefined) {
-          output.notice(`No process holds the name ${JSON.stringify(name)}.`);
+          output.notice(
+            `No process holds the name ${JSON.stringify(name)}.${serviceHint(node, name, strict)}`,
+          );
           return EXIT.noTarget;
         }
         node.send(strict ? { strictName: name, scope: flags.scope } : holder.pid, message);

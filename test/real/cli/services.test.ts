@@ -9,6 +9,7 @@ const Pricing = defineService("pricing", {
   calls: {
     work: ({ signal }) => new Promise(() => jobs.push(signal)),
     fail: () => Promise.reject(new Error("sold out")),
+    refuse: (_, code: unknown) => Promise.reject(Object.assign(new Error("refused"), { code })),
   },
   reads: { echo: (_, ...args: unknown[]) => args },
   streams: { history: () => [1] },
@@ -69,6 +70,32 @@ test.each([
 ])("the command line refuses %s", async (_, line, text) => {
   expect(await run(...line.split(" "))).toMatchObject({ code: 2, stderr: expect.stringContaining(text) });
 });
+
+test.each([
+  ["a text code", "SOLD_OUT"],
+  ["a numeric code", "14"],
+])("`call --service` prints %s of a thrown error, also with --json", async (_, code) => {
+  for (const flags of [[], ["--json"]])
+    expect(await run("call", "pricing", "refuse", code, "--service", ...flags)).toStrictEqual({
+      code: 1,
+      stdout: "",
+      stderr: `rollcall: The call to pricing.refuse() failed: refused (code: ${code}) (outcome: unknown)\n`,
+    });
+});
+
+test.each(["call", "send"])(
+  "`%s` suggests --service only if a service has the missing name",
+  async (command) => {
+    expect(await run(command, "pricing", "echo")).toMatchObject({
+      code: 3,
+      stderr: expect.stringContaining('"pricing". A service has this name. To reach it, add --service.'),
+    });
+    expect(await run(command, "lost", "echo")).toMatchObject({
+      code: 3,
+      stderr: expect.not.stringContaining("--service"),
+    });
+  },
+);
 
 test("`send --service` exits once the method has started, and does not abort it", async () => {
   expect(await run("send", "pricing", "work", "--service")).toStrictEqual({

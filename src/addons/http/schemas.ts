@@ -5,9 +5,36 @@ import { MAX_WAIT_MS, PAGE_SIZE, SESSION_GRACE, SESSION_TTL } from "./limits.ts"
 
 const INTEGER = { type: "integer" } as const;
 
+type Issue = z.ZodError["issues"][number];
+
 /** Describes the first validation issue: the path of the field, if any, and the message. */
-export function describeIssue({ issues: [issue] }: Pick<z.ZodError, "issues">): string {
-  return [...(issue?.path.length ? [issue.path.join(".")] : []), issue?.message ?? ""].join(": ");
+export function describeIssue({ issues }: Pick<z.ZodError, "issues">): string {
+  const { message, path } = firstIssue(issues);
+  return path.length === 0 ? message : `${path.join(".")}: ${message}`;
+}
+
+/** In a union, this is the first issue of the form that the value comes closest to, or the union's own if several are as close. */
+function firstIssue([issue]: readonly Issue[]): Pick<Issue, "message" | "path"> {
+  if (issue?.code !== "invalid_union") return issue ?? { message: "", path: [] };
+  const [closest, next] = issue.errors.toSorted(compareForms);
+  if (closest === undefined || (next !== undefined && compareForms(closest, next) === 0)) return issue;
+  const { message, path } = firstIssue(closest);
+  return { message, path: [...issue.path, ...path] };
+}
+
+/** Orders the forms of a union by their issues. The keys of a value show best which form was meant. */
+function compareForms(one: readonly Issue[], other: readonly Issue[]): number {
+  const unknownKeys = (issues: readonly Issue[]): number =>
+    issues.flatMap((issue) => (issue.code === "unrecognized_keys" ? issue.keys : [])).length;
+  return unknownKeys(one) - unknownKeys(other) || one.length - other.length;
+}
+
+/** A union of objects, whose error lists their fields. */
+function oneOf<const Forms extends readonly z.ZodObject[]>(forms: Forms): z.ZodUnion<Forms> {
+  const fieldsOf = ({ shape }: z.ZodObject): string[] =>
+    Object.keys(shape).map((key) => (shape[key] instanceof z.ZodOptional ? `${key}?` : key));
+  const listed = forms.map((form) => `{ ${fieldsOf(form).join(", ")} }`).join(", ");
+  return z.union(forms, { error: `Invalid input: expected one of ${listed}` });
 }
 
 export const nameSchema = z.string().min(1).openapi({ example: "chat/room-7" });
@@ -92,10 +119,14 @@ export const registerStrict = z.strictObject({
 
 export const join = z.strictObject({ meta: anyJson.optional() });
 
-export const keySchema = z.union([z.string(), z.array(z.string()).readonly()]).openapi({
-  description: "The key of an object: a string, or an array of strings",
-  example: "home",
-});
+export const keySchema = z
+  .union([z.string(), z.array(z.string()).readonly()], {
+    error: "Invalid input: expected a string or an array of strings",
+  })
+  .openapi({
+    description: "The key of an object: a string, or an array of strings",
+    example: "home",
+  });
 const object = z
   .strictObject({ object: z.string().openapi({ example: "list" }), key: keySchema })
   .openapi({ description: "An object. The message is { call, args?, id? }" });
@@ -107,24 +138,20 @@ const service = z
   .openapi({ description: "A service. The message is { call, args? }, and must not name a stream" });
 
 /** The recipient of a message, in exactly one of these forms. */
-const address = z
-  .union([
-    z.strictObject({ pid }),
-    z.strictObject({ name: nameSchema, scope: scopeSchema.optional() }),
-    z.strictObject({ strictName: nameSchema, scope: scopeSchema.optional() }),
-    object,
-    service,
-  ])
-  .openapi({ example: { name: "prices" } });
+const address = oneOf([
+  z.strictObject({ pid }),
+  z.strictObject({ name: nameSchema, scope: scopeSchema.optional() }),
+  z.strictObject({ strictName: nameSchema, scope: scopeSchema.optional() }),
+  object,
+  service,
+]).openapi({ example: { name: "prices" } });
 
-export const monitorTarget = z
-  .union([
-    z.strictObject({ pid }),
-    z.strictObject({ node }),
-    z.strictObject({ name: nameSchema, scope: scopeSchema.optional() }),
-    object,
-  ])
-  .openapi({ example: { name: "prices" } });
+export const monitorTarget = oneOf([
+  z.strictObject({ pid }),
+  z.strictObject({ node }),
+  z.strictObject({ name: nameSchema, scope: scopeSchema.optional() }),
+  object,
+]).openapi({ example: { name: "prices" } });
 
 const from = sessionId.optional().openapi({ description: "The session that sends it. Default: none" });
 
@@ -132,7 +159,7 @@ export const send = z.strictObject({ to: address, message, from });
 export const call = z.strictObject({ to: address, message, timeoutMs: timeoutMs.optional(), from });
 export const publish = z.strictObject({ message, from });
 export const monitor = z.strictObject({ target: monitorTarget });
-export const reply = z.union([
+export const reply = oneOf([
   z.strictObject({ call: z.string(), result: anyJson }),
   z.strictObject({ call: z.string(), error: z.string().max(4_096) }),
 ]);

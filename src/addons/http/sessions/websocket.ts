@@ -26,7 +26,7 @@ const CLOSE = { normal: 1_000, going: 1_001, policy: 1_008, tooBig: 1_009, resta
 const scope = schemas.scopeSchema.default("default");
 const name = schemas.nameSchema;
 const group = schemas.nameSchema;
-const id = z.union([z.number(), z.string()]);
+const id = z.union([z.number(), z.string()], { error: "Invalid input: expected a number or a string" });
 
 const request = z.discriminatedUnion("op", [
   schemas.register.extend({ op: z.literal("register"), id, scope, name }),

@@ -72,6 +72,37 @@ test.each([
   expect(body["cause"]).toEqual(status === 502 ? { name: "Error", code: "SOLD_OUT" } : undefined);
 });
 
+const ANY_FORM = /^to: .*one of { pid }, { name, scope\? }, .*{ object, key }, { service, key\? }$/;
+
+test.each<[string, unknown, RegExp]>([
+  ["a number as a service's key", { ...PRICING, key: 7 }, /^to\.key: .*expected string, received number/],
+  ["a number as a service", { service: 7, key: "a" }, /^to\.service: .*expected string/],
+  ["a scope for a service", { ...PRICING, scope: "a" }, /^to: Unrecognized key: "scope"/],
+  ["a number as a pid", { pid: 7 }, /^to\.pid: .*expected string/],
+  ["null as a name", { name: null }, /^to\.name: .*expected string/],
+  ["a number as a scope", { strictName: "a", scope: 7 }, /^to\.scope: .*expected string/],
+  ["an object without a key", { object: "list" }, /^to\.key: .*a string or an array of strings/],
+  ["a number in an object's key", { object: "list", key: ["a", 7] }, /^to\.key: .*an array of strings/],
+  ["two forms at once", { ...PRICING, name: "a" }, ANY_FORM],
+  ["a misspelled form", { servce: "pricing" }, ANY_FORM],
+  ["a string", "pricing", ANY_FORM],
+])("the HTTP error for a bad address says what is expected: %s", async (_, to, detail) => {
+  const request = { to, message: { call: "quote" } };
+  const problem = { status: 400, detail: expect.stringMatching(detail) };
+  for (const path of ["/v1/call", "/v1/send"])
+    expect((await here.client.ask("POST", path, request)).body).toMatchObject(problem);
+  using socket = await SocketClient.connect(here.service.url);
+  expect((await socket.ask("call", request)).error).toMatchObject(problem);
+});
+
+test("the HTTP errors for a monitor's target and a reply name the wrong field", async () => {
+  const session = await here.client.openSession();
+  const monitored = await session.ask("POST", "/monitors", { target: { node: 7 } });
+  expect(monitored.body["detail"]).toMatch(/^target\.node: .*expected string/);
+  const replied = await session.ask("POST", "/replies", { call: "c1", error: 7 });
+  expect(replied.body["detail"]).toMatch(/^error: .*expected string/);
+});
+
 test.each(["call", "send"])("/v1/%s refuses a service's stream", async (path) => {
   expect(await post(path, PRICING, { call: "history" })).toMatchObject({
     status: 400,

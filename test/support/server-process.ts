@@ -1,4 +1,5 @@
 import { type ChildProcess, spawn } from "node:child_process";
+import { existsSync, readdirSync, readFileSync } from "node:fs";
 import { mkdtemp, rm, writeFile } from "node:fs/promises";
 import { createConnection } from "node:net";
 import { tmpdir } from "node:os";
@@ -82,6 +83,17 @@ export abstract class ServerProcess implements AsyncDisposable {
     this.#child?.kill(signal);
   }
 
+  /**
+   * Sends SIGSTOP, and waits until it has taken effect. Linux gives the signal to one thread, and the others keep serving until
+   * that one gets a processor.
+   */
+  async freeze(): Promise<void> {
+    this.signal("SIGSTOP");
+    if (!existsSync("/proc/self/task")) return;
+    const threads = `/proc/${this.pid}/task`;
+    await eventually(() => readdirSync(threads).every((thread) => isStopped(join(threads, thread))));
+  }
+
   /** Sends SIGKILL, and waits until the process has exited. */
   async kill(): Promise<void> {
     const child = this.#child;
@@ -128,6 +140,15 @@ export function firstResponse(port: number, say?: string): Promise<string | unde
     socket.once("error", () => resolve(undefined));
     socket.once("close", () => resolve(undefined));
   });
+}
+
+function isStopped(thread: string): boolean {
+  try {
+    return /^State:\s+T/m.test(readFileSync(join(thread, "status"), "utf8"));
+  } catch {
+    // The thread has exited since it was listed.
+    return false;
+  }
 }
 
 function hasEnded({ exitCode, signalCode }: ChildProcess): boolean {

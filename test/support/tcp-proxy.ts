@@ -3,6 +3,7 @@ import { createConnection, createServer, type Server, type Socket } from "node:n
 interface Pair {
   readonly near: Socket;
   readonly far: Socket;
+  outlivesClient: boolean;
 }
 
 /**
@@ -84,6 +85,11 @@ export class TcpProxy implements AsyncDisposable {
     }
   }
 
+  /** The connections that are open now stay open towards the target when their clients close them. */
+  hideClientCloses(): void {
+    for (const pair of this.#pairs) pair.outlivesClient = true;
+  }
+
   /** Lets new connections work again, while stalled connections stay stalled. */
   acceptNew(): void {
     this.#state = "open";
@@ -127,7 +133,7 @@ export class TcpProxy implements AsyncDisposable {
       return;
     }
     const far = createConnection(this.#target);
-    const pair = { near, far };
+    const pair = { near, far, outlivesClient: false };
     this.#pairs.add(pair);
     this.#connections += 1;
     far.on("error", () => near.destroy());
@@ -138,7 +144,7 @@ export class TcpProxy implements AsyncDisposable {
       this.#forwarded += chunk.length;
     });
     far.on("data", (chunk) => near.write(chunk));
-    near.on("close", () => this.#end(pair));
+    near.on("close", () => pair.outlivesClient || this.#end(pair));
     far.on("close", () => this.#end(pair));
     if (this.#state === "stalled") {
       near.pause();

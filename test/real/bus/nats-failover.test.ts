@@ -120,7 +120,9 @@ test("the only node on a frozen NATS server fails over before it is declared dow
   const { pid } = peer.spawn((message) => void received.push(message));
   const { down } = peer.monitor(mover.spawn());
   proxy.redirect(healthy.port);
-  frozen.signal("SIGSTOP");
+  // A resumed server that fails to write to a closed connection discards what it has not read from it yet.
+  proxy.hideClientCloses();
+  await frozen.freeze();
   mover.send(pid, "while frozen");
   expect(await Promise.race([down, eventually(() => received.length > 0)])).toBe(undefined);
   frozen.signal("SIGCONT");

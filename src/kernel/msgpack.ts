@@ -66,7 +66,7 @@ function unpackKeepingBom(bytes: Uint8Array): unknown {
 }
 
 /** Converts a map key to a string in the same way as msgpackr. */
-function asKey(key: unknown): string {
+export function asKey(key: unknown): string {
   if (typeof key === "object" && key !== null) throw new MalformedError("a key that is not a string");
   return key === "__proto__" ? "__proto_" : String(key);
 }
@@ -151,7 +151,7 @@ function unsupportedType(token: number): MalformedError {
 }
 
 /** The token (fixext 1) that encodes undefined, with extension type 0. */
-const UNDEFINED = 0xd4;
+export const UNDEFINED = 0xd4;
 const REFUSED = Number.POSITIVE_INFINITY;
 const no = REFUSED;
 /** For each token from 0xc0 to 0xdf: the size in bytes of the number or length prefix that follows it. */

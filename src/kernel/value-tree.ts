@@ -17,7 +17,13 @@ const MAX_UINT64 = 2n ** 64n - 1n;
  * @returns undefined if the value is not a plain tree. It may still be encodable as a graph
  */
 export function copyTree(input: unknown, walk: ValueWalk): CopiedTree | undefined {
-  const seen: Seen = { tree: undefined, longestBuffer: -1, objects: 0, first: undefined, all: undefined };
+  const seen: Seen = {
+    tree: undefined,
+    longestBuffer: -1,
+    first: undefined,
+    second: undefined,
+    all: undefined,
+  };
   seen.tree = copy(input, walk, seen);
   return seen.tree === NOT_A_TREE ? undefined : seen;
 }
@@ -28,10 +34,10 @@ export interface CopiedTree {
   longestBuffer: number;
 }
 
-/** The objects visited so far. Most values contain only one object, so the set is created lazily. */
+/** The objects visited so far. Most values contain only one or two objects, so the set is created lazily. */
 interface Seen extends CopiedTree {
-  objects: number;
   first: object | undefined;
+  second: object | undefined;
   all: Set<object> | undefined;
 }
 
@@ -71,12 +77,12 @@ function copy(value: unknown, walk: ValueWalk, seen: Seen): unknown {
 }
 
 function isNew(object: object, seen: Seen): boolean {
-  seen.objects += 1;
-  if (seen.objects === 1) {
+  if (seen.first === object || seen.second === object) return false;
+  if (seen.second === undefined) {
+    seen.second = seen.first;
     seen.first = object;
     return true;
   }
-  if (seen.first === object) return false;
   seen.all ??= new Set();
   return seen.all.size < seen.all.add(object).size;
 }
@@ -115,15 +121,16 @@ function copyArray(array: readonly unknown[], walk: ValueWalk, seen: Seen): unkn
 }
 
 /**
- * Freezes a decoded tree, and copies its byte arrays so that it no longer references the received frame. Adds the memory used to
- * `found`, and clears `found.frozen` if there are byte arrays, which cannot be frozen. Without `found`, the tree stays mutable.
+ * Copies the byte arrays of a decoded tree so that it no longer references the received frame, and freezes it if asked. Adds the
+ * memory used to `found`, and clears `found.frozen` if there are byte arrays, which cannot be frozen.
  *
  * @param packed the bytes that the tree was unpacked from
  */
-export function freezeTree(
+export function finishTree(
   tree: unknown,
   packed: Uint8Array,
   found: { frozen: boolean; objectBytes: number } | undefined,
+  freezes: boolean,
   depth = 0,
 ): unknown {
   if (typeof tree !== "object" || tree === null) return tree;
@@ -140,7 +147,8 @@ export function freezeTree(
     parts = tree.length;
     for (let index = 0; index < tree.length; index += 1) {
       const item: unknown = tree[index];
-      if (typeof item === "object" && item !== null) tree[index] = freezeTree(item, packed, found, depth + 1);
+      if (typeof item === "object" && item !== null)
+        tree[index] = finishTree(item, packed, found, freezes, depth + 1);
     }
   } else {
     const object = tree as Record<string, unknown>;
@@ -148,10 +156,10 @@ export function freezeTree(
     parts = keys.length;
     for (const key of keys) {
       const part = object[key];
-      if (typeof part === "object" && part !== null) object[key] = freezeTree(part, packed, found, depth + 1);
+      if (typeof part === "object" && part !== null)
+        object[key] = finishTree(part, packed, found, freezes, depth + 1);
     }
   }
-  if (found === undefined) return tree;
-  found.objectBytes += MEMORY_BYTES.object + parts * MEMORY_BYTES.part;
-  return Object.freeze(tree);
+  if (found !== undefined) found.objectBytes += MEMORY_BYTES.object + parts * MEMORY_BYTES.part;
+  return freezes ? Object.freeze(tree) : tree;
 }

@@ -1,11 +1,13 @@
 import { inspect, isDeepStrictEqual } from "node:util";
 import { MalformedError } from "./malformed.ts";
 import { pack, unpack } from "./msgpack.ts";
+import { readValue, SMALL_VALUE_BYTES } from "./tuple-reader.ts";
+import { TupleWriter } from "./tuple-writer.ts";
 import { copyBytes, isBytes, MAX_TREE_BUFFER, markBuffers, packBytes, viewBytes } from "./value-bytes.ts";
 import { flatten, type GraphNode, isBufferNode } from "./value-graph.ts";
 import { type DecodedValue, rebuild } from "./value-rebuild.ts";
 import { packText, readText } from "./value-text.ts";
-import { type CopiedTree, copyTree, freezeTree } from "./value-tree.ts";
+import { type CopiedTree, copyTree, finishTree } from "./value-tree.ts";
 import { type ByteLimit, tooLargeError, ValueWalk } from "./value-walk.ts";
 
 /**
@@ -15,6 +17,8 @@ import { type ByteLimit, tooLargeError, ValueWalk } from "./value-walk.ts";
 const GRAPH_PREFIX = 0xc1;
 
 const NO_LIMIT = { name: "", bytes: Number.POSITIVE_INFINITY };
+
+const smallValues = new TupleWriter();
 
 const UNDEFINED_BYTES = pack(undefined);
 
@@ -75,9 +79,10 @@ export class Value {
   }
 
   static #encodeNested(input: unknown, limit: ByteLimit, path: string, freeBytes: number): Value {
-    const copied = copyTree(input, new ValueWalk(path, limit, freeBytes));
+    const walk = new ValueWalk(path, limit, freeBytes);
+    const copied = copyTree(input, walk);
     const nodes = copied ? [] : flatten(input, new ValueWalk(path, limit, freeBytes));
-    const bytes = copied ? packTree(copied) : packGraph(nodes);
+    const bytes = copied ? packTree(copied, walk.bytes + freeBytes) : packGraph(nodes);
     if (bytes.length - freeBytes <= limit.bytes) return new Value(bytes);
     // The marks of Buffers do not count, so that a Buffer fits wherever a Uint8Array does.
     const unmarked = copied ? pack(copied.tree).length : bytes.length - nodes.filter(isBufferNode).length;
@@ -155,12 +160,16 @@ export class Value {
   /**
    * Returns a new copy that the caller may modify: nothing in it is frozen or shared.
    *
+   * @param memory receives an estimate of the copy's memory, in addition to the encoded size
    * @throws MalformedError if the bytes cannot be decoded
    */
-  mutableCopy(): unknown {
+  mutableCopy(memory?: { frozen: boolean; objectBytes: number }): unknown {
     const { bytes } = this;
-    if (bytes[0] === GRAPH_PREFIX) return rebuild(unpack(bytes.subarray(1)), false).value;
-    return decodeFlat(bytes) ?? freezeTree(unpack(bytes), bytes, undefined);
+    if (bytes[0] !== GRAPH_PREFIX)
+      return decodeFlat(bytes) ?? finishTree(readValue(bytes), bytes, memory, false);
+    const { objectBytes, value } = rebuild(unpack(bytes.subarray(1)), false);
+    if (memory !== undefined) memory.objectBytes += objectBytes;
+    return value;
   }
 
   /** For delivery to many readers: returns the decoded value if it can be shared, else this `Value`, on which each calls `get`. */
@@ -188,9 +197,10 @@ export class Value {
   }
 }
 
-function packTree({ longestBuffer, tree }: CopiedTree): Uint8Array {
+function packTree({ longestBuffer, tree }: CopiedTree, minBytes: number): Uint8Array {
   if (longestBuffer > MAX_TREE_BUFFER) return packGraph(flatten(tree, new ValueWalk("", NO_LIMIT)));
-  return longestBuffer < 0 ? pack(tree) : markBuffers(pack(tree), tree);
+  const packed = minBytes > SMALL_VALUE_BYTES ? pack(tree) : smallValues.pack(tree);
+  return longestBuffer < 0 ? packed : markBuffers(packed, tree);
 }
 
 function packGraph(nodes: readonly GraphNode[]): Uint8Array {
@@ -212,7 +222,7 @@ function decode(bytes: Uint8Array): DecodedValue {
   if (flat !== undefined)
     return { value: flat, frozen: typeof flat === "string", comparable: true, objectBytes: 0 };
   const decoded: DecodedValue = { value: undefined, frozen: true, comparable: true, objectBytes: 0 };
-  decoded.value = freezeTree(unpack(bytes), bytes, decoded);
+  decoded.value = finishTree(readValue(bytes), bytes, decoded, true);
   return decoded;
 }
 

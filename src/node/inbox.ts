@@ -21,7 +21,7 @@ import {
 } from "../wire/frame.ts";
 import type { AdmittedFrame } from "../wire/frame-gate.ts";
 import { type Prelude, preludes, type UserMessage, userMessages } from "../wire/message-wire.ts";
-import { type Payload, readPayload, withTrace } from "../wire/payload.ts";
+import { mutablePayload, type Payload, readPayload, withTrace } from "../wire/payload.ts";
 import type { Messages } from "../wire/schema.ts";
 import { attachTrace } from "../wire/trace-wire.ts";
 import { NODE_SERIAL, type Reporter } from "./addressing.ts";
@@ -228,7 +228,11 @@ export class Inbox {
       throw new MalformedError(`a call of ${node} that claims to be from ${from}`);
     const atMs = monotonicNow(clock);
     const lateMs = sentAtMs === undefined ? 0 : this.#clocks.observe(node, sentAtMs, atMs);
-    const decoded = withTrace(readPayload(payload, 0, payload.length), message.span);
+    const content =
+      processes.get(to)?.settings.hasMutableCalls === true
+        ? mutablePayload(Value.fromBytes(payload))
+        : readPayload(payload, 0, payload.length);
+    const decoded = withTrace(content, message.span);
     const trace = tracer?.at(decoded.trace?.context);
     const arrived = { from: node, id: call, timeoutMs, isImpatient, atMs, trace, lateMs: lateMs ?? 0 };
     const reply = new RemoteReply(this.#options.replies, arrived, this.#pendingRepliesOf(node));

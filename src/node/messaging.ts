@@ -15,7 +15,7 @@ import type { PidLike } from "../runtime/types.ts";
 import type { WaitOptions } from "../runtime/waits.ts";
 import type { Stream } from "../wire/frame.ts";
 import { repeatedStream, userMessages } from "../wire/message-wire.ts";
-import { payloadOf, withTrace } from "../wire/payload.ts";
+import { mutablePayload, payloadOf, withTrace } from "../wire/payload.ts";
 import { checkFrom, membersOf, NODE_SERIAL, nameIn, noPeersHint, resolveAddress } from "./addressing.ts";
 import type { NodeCore } from "./core.ts";
 import { keyOf, type ScopedName } from "./strict/key.ts";
@@ -226,7 +226,8 @@ export class Messaging {
       const strictKey = holding === undefined ? undefined : keyOf(holding.scope, holding.name);
       const reply = new LocalReply(call, message);
       const { chain, from, onStop, span } = caller;
-      const delivery = new Delivery(withTrace(payloadOf(value), span), from, strictKey, reply, chain);
+      const payload = process.settings.hasMutableCalls === true ? mutablePayload(value) : payloadOf(value);
+      const delivery = new Delivery(withTrace(payload, span), from, strictKey, reply, chain);
       delivery.isForOnStop = onStop !== undefined;
       processes.deliverTo(process, delivery);
       return call;

@@ -13,6 +13,8 @@ export interface ProcessSettings {
   readonly mailbox: number;
   /** True if the process gets a private pid. */
   readonly isPrivate?: boolean;
+  /** True if the message of a call is not frozen, because the handler passes it on as a method's arguments. */
+  readonly hasMutableCalls?: boolean;
   readonly filter?: MessageFilter | undefined;
   readonly onError: "continue" | "exit";
   readonly onNotice: ((notice: Notice, context: { readonly self: Process }) => void) | undefined;

@@ -13,6 +13,7 @@ import {
   text,
   trailingFlag,
   tuple,
+  type UnionOf,
 } from "./schema.ts";
 import { traceContext } from "./trace-context.ts";
 import { trace } from "./trace-wire.ts";
@@ -36,7 +37,7 @@ const failureCause = causeIn<FailureCause>(["noSuchProcess", "mailboxFull", "thr
 const scopedName = tuple({ scope: text, name: text });
 
 /** The process-to-process messages in `USER_FAMILY` segments, which share no header. Payloads are encoded values. */
-export const userMessages = defineMessages({
+const USER_MESSAGES = {
   /** A call to the process with serial number `to` on the receiving node. */
   call: [
     91,
@@ -87,9 +88,42 @@ export const userMessages = defineMessages({
   clockStood: [97, {}],
   /** The call is about to time out behind this slow callback. Nodes that do not know the message count it as unknown. */
   blocked: [98, { call: nat, by: text }],
-});
+} as const;
 
-export type UserMessage = MessageOf<typeof userMessages>;
+export type UserMessage = UnionOf<typeof USER_MESSAGES>;
+
+const [CALL] = USER_MESSAGES.call;
+const [REPLY] = USER_MESSAGES.reply;
+
+/** Replies, and calls without any of the rare fields, have a fast path. They are most of the traffic. */
+export const userMessages = defineMessages(USER_MESSAGES, {
+  read(wire) {
+    const [code, first, second] = wire;
+    if (code === REPLY) return { kind: "reply", call: nat.read(first), payload: bytes.read(second) };
+    if (code !== CALL || wire.length !== 9 || (wire[5] ?? wire[6] ?? wire[8]) !== null) return undefined;
+    return {
+      kind: "call",
+      to: nat.read(first),
+      call: nat.read(second),
+      timeoutMs: nat.read(wire[3]),
+      payload: bytes.read(wire[4]),
+      from: undefined,
+      holding: undefined,
+      sentAtMs: wire[7] === null ? undefined : float.read(wire[7]),
+      chain: undefined,
+      span: undefined,
+      isImpatient: false,
+      isForOnStop: false,
+    };
+  },
+  write(message) {
+    if (message.kind === "reply") return [REPLY, message.call, message.payload];
+    if (message.kind !== "call" || message.isImpatient || message.isForOnStop) return undefined;
+    if ((message.from ?? message.holding ?? message.chain ?? message.span) !== undefined) return undefined;
+    const { call, payload, sentAtMs = null, timeoutMs, to } = message;
+    return [CALL, to, call, timeoutMs, payload, null, null, sentAtMs, null];
+  },
+});
 
 /** The headers that the messages of a `REPEATED_FAMILY` segment share. Each payload is an encoded value. */
 export const preludes = defineMessages({

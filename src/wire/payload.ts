@@ -47,6 +47,17 @@ export function payloadOf(value: Value, source?: unknown): Payload {
   return content === undefined ? decoded(value) : { content, bytes: length };
 }
 
+/**
+ * Decodes a message that its only receiver may change.
+ *
+ * @throws MalformedError if the bytes are not a valid value
+ */
+export function mutablePayload(value: Value): Payload {
+  const size = { frozen: false, objectBytes: 0 };
+  const content = value.mutableCopy(size);
+  return { content, bytes: value.bytes.length + size.objectBytes };
+}
+
 /** Returns the message for a payload that has only one receiver. */
 export function ownMessage({ content }: Payload): unknown {
   return isShared(content) ? content : copyOf(content);

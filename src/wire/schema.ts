@@ -4,9 +4,9 @@ import { isNodeId, isPid, type NodeId, type Pid } from "../kernel/ids.ts";
 import { MalformedError } from "../kernel/malformed.ts";
 import { quote } from "../kernel/quote.ts";
 import { isText, MAX_NAME_BYTES } from "../kernel/text.ts";
+import { readTuples } from "../kernel/tuple-reader.ts";
+import { TupleWriter } from "../kernel/tuple-writer.ts";
 import { Value } from "../kernel/value.ts";
-import { readTuples } from "./tuple-reader.ts";
-import { TupleWriter } from "./tuple-writer.ts";
 
 /** Converts one field of a message to and from its wire form. */
 export interface Field<T> {

@@ -1,10 +1,9 @@
 import { isPid, isPrivatePid, type Pid } from "../../kernel/ids.ts";
 import { SERVICE_GROUP_PREFIX } from "../../kernel/internal.ts";
 import { MalformedError } from "../../kernel/malformed.ts";
-import { plainView } from "../../kernel/msgpack.ts";
 import { MAX_NAME_BYTES } from "../../kernel/text.ts";
 import { looseFields } from "../../kernel/unknown-fields.ts";
-import { Envelope, Value } from "../../kernel/value.ts";
+import { Envelope, type Value } from "../../kernel/value.ts";
 import type { ByteLimit } from "../../kernel/value-walk.ts";
 import { copyArguments } from "../methods/arguments.ts";
 
@@ -56,11 +55,8 @@ export const BUSY = "concurrency";
 /** Room for the method's name and the mode, which do not count against `limits.messageBytes`. */
 const HEADER_BYTES = MAX_NAME_BYTES + 16;
 
-const UNLIMITED: ByteLimit = { name: "messageBytes", bytes: Number.POSITIVE_INFINITY };
-
 /**
- * Encodes a request as `[...args, method, mode]`, so that an error names the right argument. It is sent as a byte array, which the
- * receiving node does not decode and freeze: the method gets arguments that it may change.
+ * Encodes a request as `[...args, method, mode]`, so that an error names the right argument.
  *
  * @param call the name of the call in error messages
  * @throws InvalidArgumentError, LimitExceededError
@@ -72,8 +68,7 @@ export function encodeRequest(
   limit: ByteLimit,
   call: string,
 ): Value {
-  const { bytes } = copyArguments(new Envelope([...args, method, mode], HEADER_BYTES), limit, call);
-  return Value.encode(plainView(bytes), UNLIMITED, "args");
+  return copyArguments(new Envelope([...args, method, mode], HEADER_BYTES), limit, call);
 }
 
 export interface Request {
@@ -84,11 +79,11 @@ export interface Request {
 
 /** @throws MalformedError */
 export function decodeRequest(message: unknown): Request {
-  const args = message instanceof Uint8Array ? Value.fromBytes(message).mutableCopy() : undefined;
-  if (Array.isArray(args)) {
-    const mode: unknown = args.pop();
-    const method: unknown = args.pop();
-    if (typeof method === "string" && typeof mode === "number") return { method, mode, args };
+  if (Array.isArray(message)) {
+    const method: unknown = message.at(-2);
+    const mode: unknown = message.at(-1);
+    if (typeof method === "string" && typeof mode === "number")
+      return { method, mode, args: message.slice(0, -2) };
   }
   throw new MalformedError("not a request to a service. Call the service by its name, not by a pid");
 }

@@ -21,7 +21,7 @@ import {
   text,
   tuple,
 } from "../../../src/wire/schema.ts";
-import { readTuples } from "../../../src/wire/tuple-reader.ts";
+import { readTuples } from "../../../src/kernel/tuple-reader.ts";
 import { repeated } from "../marathon.ts";
 
 const node = makeNodeId("web-1", "0abcdefgh12345678");

@@ -86,7 +86,7 @@ export class ServiceClient {
     } catch (error) {
       // The caller may have changed the arguments since, so they are taken from the request.
       if (mayStream && request !== undefined && error instanceof WrongKindError)
-        return this.stream({ ...invocation, args: decodeRequest(request.get()).args }, () => span);
+        return this.stream({ ...invocation, args: decodeRequest(request.mutableCopy()).args }, () => span);
       throw this.#onError(error, { ...invocation, signal }, site, span);
     } finally {
       release?.();

@@ -116,6 +116,7 @@ export class Instance {
       this.#worker = spawnProcess(core, {
         ...UNLIMITED,
         describe: "dispatcher",
+        hasMutableCalls: true,
         handler: this.#onRequest,
         onNotice: (notice) => notice.kind === "draining" && this.#leave("draining"),
       });

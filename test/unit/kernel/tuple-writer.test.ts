@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { pack } from "../../../src/kernel/msgpack.ts";
-import { TupleWriter } from "../../../src/wire/tuple-writer.ts";
+import { TupleWriter } from "../../../src/kernel/tuple-writer.ts";
 import { anyTuples, EDGES, tupleOfSize } from "./tuples.ts";
 
 const hex = (bytes: Uint8Array): string => Buffer.from(bytes).toString("hex");

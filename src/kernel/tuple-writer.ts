@@ -1,4 +1,4 @@
-import { pack } from "../kernel/msgpack.ts";
+import { pack, UNDEFINED } from "./msgpack.ts";
 
 /** Consecutive messages share a buffer of this size, which stays in memory as long as any of them does. */
 const SLAB_BYTES = 16 * 1024;
@@ -8,8 +8,8 @@ const MAX_HEADER_BYTES = 5;
 const MAX_SHORT_BYTES = 31;
 
 /**
- * Encodes exactly the same bytes as `pack`, but faster. The library detects a byte array by testing one class after another, and
- * every operation contains one. So the few types that messages use are encoded here, and the rest by `pack`.
+ * Encodes exactly the same bytes as `pack`, but faster for messages and small values. The library takes long to set up, and
+ * detects a byte array by testing one class after another. So the common types are encoded here, and the rest by `pack`.
  */
 export class TupleWriter {
   #bytes = Buffer.alloc(0);
@@ -18,33 +18,61 @@ export class TupleWriter {
   #start = 0;
   #at = 0;
 
-  pack(tuple: readonly unknown[]): Uint8Array {
+  pack(value: unknown): Uint8Array {
     this.#start = this.#at;
-    this.#array(tuple);
+    this.#item(value);
     return new Uint8Array(this.#buffer, this.#start, this.#at - this.#start);
+  }
+
+  #item(item: unknown): void {
+    this.#reserve(MAX_HEADER_BYTES + MAX_SHORT_BYTES);
+    if (typeof item === "number") this.#number(item);
+    else if (typeof item === "string") this.#text(item);
+    else if (item === null) this.#byte(0xc0);
+    else if (typeof item === "boolean") this.#byte(item ? 0xc3 : 0xc2);
+    else if (item === undefined) this.#header(UNDEFINED, 0, 2);
+    else if (Array.isArray(item)) this.#array(item);
+    else if (item instanceof Uint8Array) {
+      this.#sized(0xc4, item.length);
+      this.#copy(item);
+    } else if (Object.getPrototypeOf(item) === Object.prototype)
+      this.#object(item as Readonly<Record<string, unknown>>);
+    else this.#copy(pack(item));
+  }
+
+  #number(number: number): void {
+    if (number >>> 0 === number) {
+      if (number < 0x80) this.#byte(number);
+      else this.#sized(0xcc, number);
+    } else if (number >> 0 !== number) {
+      this.#byte(0xcb);
+      this.#at = this.#bytes.writeDoubleBE(number, this.#at);
+    } else if (number >= -0x20) this.#byte(number);
+    else if (number >= -0x80) this.#header(0xd0, number, 1);
+    else if (number >= -0x8000) this.#header(0xd1, number, 2);
+    else this.#header(0xd2, number, 4);
   }
 
   #array(items: readonly unknown[]): void {
     const { length } = items;
-    this.#reserve(MAX_HEADER_BYTES);
-    if (length < 0x10) this.#byte(0x90 | length);
-    else if (length < 0x1_0000) this.#header(0xdc, length, 2);
-    else this.#header(0xdd, length, 4);
-    for (let index = 0; index < length; index += 1) {
-      const item = items[index];
-      this.#reserve(MAX_HEADER_BYTES + MAX_SHORT_BYTES);
-      if (typeof item === "number" && item >>> 0 === item) {
-        if (item < 0x80) this.#byte(item);
-        else this.#sized(0xcc, item);
-      } else if (typeof item === "string") this.#text(item);
-      else if (item === null) this.#byte(0xc0);
-      else if (typeof item === "boolean") this.#byte(item ? 0xc3 : 0xc2);
-      else if (Array.isArray(item)) this.#array(item);
-      else if (item instanceof Uint8Array) {
-        this.#sized(0xc4, item.length);
-        this.#copy(item);
-      } else this.#copy(pack(item));
+    this.#length(0x90, 0xdc, length);
+    for (let index = 0; index < length; index += 1) this.#item(items[index]);
+  }
+
+  #object(object: Readonly<Record<string, unknown>>): void {
+    const keys = Object.keys(object);
+    this.#length(0x80, 0xde, keys.length);
+    for (const key of keys) {
+      this.#item(key);
+      this.#item(object[key]);
     }
+  }
+
+  /** @param token the type code for a two-byte length. The code for four bytes is the next one. */
+  #length(fixedToken: number, token: number, length: number): void {
+    if (length < 0x10) this.#byte(fixedToken | length);
+    else if (length < 0x1_0000) this.#header(token, length, 2);
+    else this.#header(token + 1, length, 4);
   }
 
   #text(text: string): void {
@@ -57,12 +85,19 @@ export class TupleWriter {
       units |= unit;
       bytes[at] = unit;
     }
-    // The string is long, or not all ASCII.
-    if (units >= 0x80) this.#copy(pack(text));
+    if (units >= 0x80) this.#longOrWideText(text);
     else {
       bytes[this.#at] = 0xa0 | length;
       this.#at = at;
     }
+  }
+
+  #longOrWideText(text: string): void {
+    const length = Buffer.byteLength(text);
+    if (length <= MAX_SHORT_BYTES) this.#byte(0xa0 | length);
+    else this.#sized(0xd9, length);
+    this.#reserve(length);
+    this.#at += this.#bytes.write(text, this.#at, length);
   }
 
   #copy(from: Uint8Array): void {

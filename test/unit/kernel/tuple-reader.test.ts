@@ -2,7 +2,7 @@ import fc from "fast-check";
 import { expect, test } from "vitest";
 import { MalformedError } from "../../../src/kernel/malformed.ts";
 import { pack, unpack } from "../../../src/kernel/msgpack.ts";
-import { readTuples } from "../../../src/wire/tuple-reader.ts";
+import { readTuples } from "../../../src/kernel/tuple-reader.ts";
 import { anyTuples, EDGES, tupleOfSize } from "./tuples.ts";
 
 test.each(EDGES)("tuple reader decodes a number, string, list or byte array of size %i", (size) => {

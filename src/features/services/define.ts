@@ -25,9 +25,6 @@ const FIELD_TYPES: Readonly<Record<MethodKind, string>> = {
  * Defines a service: methods that any number of nodes can run. `node.serve(service)` starts an instance, and
  * `node.service(service)` calls one from any node.
  *
- * If a table is a class instance, callers can reach all its methods and all fields that hold functions, also inherited ones.
- * TypeScript's `private` does not exist at run time, so hide the others with `#`.
- *
  * @throws InvalidArgumentError
  */
 export function defineService<
@@ -39,40 +36,20 @@ export function defineService<
   if (typeof definition !== "object" || definition === null)
     throw new InvalidArgumentError("definition", definition, "an object with `calls`, `reads` or `streams`");
   checkFields(definition, FIELD_TYPES, "a service");
-  const tables = {
-    calls: tableOf(definition.calls, "calls") as C,
-    reads: tableOf(definition.reads, "reads") as R,
-    streams: tableOf(definition.streams, "streams") as S,
-  };
+  const { calls = {} as C, reads = {} as R, streams = {} as S } = definition;
+  const tables = { calls, reads, streams };
+  for (const kind of METHOD_KINDS) checkPlain(tables[kind], kind);
   checkMethods(tables, METHOD_KINDS, "the context");
   for (const kind of METHOD_KINDS) checkTable(tables[kind], kind);
   return { name, definition: tables };
 }
 
-/** Returns a table whose own properties are the methods. Those of a class instance are bound to it. */
-function tableOf(given: object | undefined, kind: MethodKind): object {
-  if (given === undefined) return {};
-  if (endsPrototypeChain(Object.getPrototypeOf(given))) return given;
-  const members = new Map<string, unknown>();
-  for (let owner = given; !endsPrototypeChain(owner); owner = Object.getPrototypeOf(owner))
-    for (const [name, { value }] of Object.entries(Object.getOwnPropertyDescriptors(owner)))
-      if (name !== "constructor" && !members.has(name)) members.set(name, value);
-  const methods = [...members].flatMap(([name, member]) =>
-    typeof member === "function" ? [[name, member.bind(given)] as const] : [],
-  );
-  // An array, a Map or a promise is a class instance too, but its methods are not meant.
-  if (methods.length > 0 && Object.prototype.toString.call(given) === "[object Object]")
-    return Object.fromEntries(methods);
-  throw new InvalidArgumentError(
-    `definition.${kind}`,
-    given,
-    "an object of functions, or a class instance with methods",
-  );
-}
-
-/** True for null and for `Object.prototype`, also that of another realm, as under Jest. */
-function endsPrototypeChain(prototype: object | null): boolean {
-  return prototype === null || Object.hasOwn(prototype, "isPrototypeOf");
+/** Refuses a class instance. TypeScript's `private` does not exist at run time, so callers could reach all its methods. */
+function checkPlain(table: object, kind: MethodKind): void {
+  const prototype: object | null = Object.getPrototypeOf(table);
+  // `Object.prototype` may be that of another realm, as under Jest.
+  if (prototype !== null && !Object.hasOwn(prototype, "isPrototypeOf"))
+    throw new InvalidArgumentError(`definition.${kind}`, table, "a plain object of functions");
 }
 
 function checkTable(table: object, kind: MethodKind): void {

@@ -48,7 +48,7 @@ export type ServiceTable<T, Literal extends Record<string, unknown>> =
       readonly [K in keyof T as MethodName<T, K>]: Literal[string];
     });
 
-/** Each table is a plain object of functions, or a class instance. */
+/** Each table is a plain object of functions. */
 export interface ServiceDefinition<C extends object, R extends object, S extends object> {
   /** Methods that may have side effects. A call goes to another instance only if it is known not to have begun. */
   readonly calls?: C;

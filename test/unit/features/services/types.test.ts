@@ -19,37 +19,11 @@ interface Streams {
   history(context: ServiceContext, sku: string): Iterable<string>;
 }
 
-class Counter {
-  protected total = 0;
-
-  count(): number {
-    return this.total;
-  }
+class Orders {
+  readonly label = (_: ServiceContext, sku: string) => sku;
 
   add(_: ServiceContext, amount: number): number {
-    return -amount;
-  }
-}
-
-class Orders extends Counter {
-  readonly currency = "EUR";
-  readonly label = (_: ServiceContext, sku: string) => `${sku} in ${this.currency}`;
-
-  get average(): number {
-    throw new Error("A getter was read.");
-  }
-
-  override add(_: ServiceContext, amount: number): number {
-    return this.#raise(amount);
-  }
-
-  [Symbol.toPrimitive](hint: string): string {
-    return hint;
-  }
-
-  #raise(amount: number): number {
-    this.total += amount;
-    return this.total;
+    return amount;
   }
 }
 
@@ -85,22 +59,12 @@ test("a service whose tables are typed by interfaces keeps its method types", as
   expect(await cluster.until(collect(pricing.history("fig")))).toEqual(["fig"]);
 });
 
-test("a class instance serves its own, inherited and arrow methods, but not its fields", async () => {
-  const Shop = defineService("shop", { calls: new Orders() });
-  const cluster = new ServiceCluster("classes");
-  await cluster.open("a", () => Shop);
-  const shop = cluster.caller.service(Shop);
-  expectTypeOf<keyof typeof shop>().toEqualTypeOf<"add" | "count" | "label">();
-  expectTypeOf(shop.add).toEqualTypeOf<(amount: number) => Promise<number>>();
-  expectTypeOf(shop.count).toEqualTypeOf<() => Promise<number>>();
-  expect(Object.keys(Shop.definition.calls).sort()).toEqual(["add", "count", "label"]);
-  expect(await cluster.until(shop.add(3))).toBe(3);
-  expect(await cluster.until(shop.count())).toBe(3);
-  expect(await cluster.until(shop.label("fig"))).toBe("fig in EUR");
+test("defineService refuses a class instance, whose private methods would be callable", () => {
+  expect(() => defineService("shop", { calls: new Orders() })).toThrow(/definition\.calls.*plain object/s);
 });
 
-test("a class instance from another realm does not serve the methods of Object", () => {
-  const reads: Reads = runInNewContext("new (class { quote() {} })()");
+test("defineService accepts a plain object from another realm", () => {
+  const reads: Reads = runInNewContext("({ quote() {} })");
   expect(Object.keys(defineService("pricing", { reads }).definition.reads)).toEqual(["quote"]);
 });
 

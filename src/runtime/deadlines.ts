@@ -55,7 +55,12 @@ export class Deadlines {
   }
 
   add(due: DeadlineEntry, delayMs: number): void {
-    due.dueAtMs = monotonicNow(this.#clock) + delayMs;
+    this.addAt(due, monotonicNow(this.#clock) + delayMs);
+  }
+
+  /** Like `add`, for a caller that has just read the clock. */
+  addAt(due: DeadlineEntry, dueAtMs: number): void {
+    due.dueAtMs = dueAtMs;
     this.#heap.add(due);
     this.#rearm();
   }

@@ -40,7 +40,7 @@ export class RemoteInstance implements InstanceLoad {
   readonly node: NodeId;
   readonly nameHash: number;
   readonly meta: InstanceMeta;
-  /** The calls whose key belongs to this instance. */
+  /** The calls whose key belongs to this instance, or that other instances have refused. */
   readonly queue = new CallQueue<WaitingCall>();
   outstanding = 0;
   answeredAtMs = Number.NEGATIVE_INFINITY;

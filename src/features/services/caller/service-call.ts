@@ -225,6 +225,8 @@ export class ServiceCall implements WaitingCall {
     if (key === undefined || this.#runs === MAX_RUNS - 1) {
       const isFirst = this.#attempts.length === 0 && this.#refusedBy === undefined;
       endpoint = route.pick(nowMs, isFirst ? undefined : this.#isUntried);
+      // The shared queue would send the call back to an instance that has refused it.
+      if (this.#refusedBy !== undefined) queue = this.#queueOfUntried() ?? queue;
     } else {
       // A call waits for a suspect instance, because it may still be running earlier calls with this key.
       const skipsSuspects = this.#canRepeat;
@@ -238,10 +240,17 @@ export class ServiceCall implements WaitingCall {
         endpoint = undefined;
     }
     if (endpoint !== undefined) this.#send(endpoint, nowMs);
-    else if (this.#refusedBy !== undefined && this.#attempts.length === 0) this.fail(this.#lastError);
+    else if (this.#refusedBy !== undefined && this.#attempts.length === 0 && queue === route.queue)
+      this.fail(this.#lastError);
     else if (route.endpoints.length === 0 && router.has(method, !route.isStream))
       this.fail(new WrongKindError(this.#settings));
     else this.#enqueue(queue, nowMs);
+  }
+
+  #queueOfUntried(): CallQueue<WaitingCall> | undefined {
+    return this.route.endpoints.find(
+      ({ instance, isPaused }) => !isPaused && !instance.isSuspect && this.#isUntried(instance),
+    )?.instance.queue;
   }
 
   #enqueue(queue: CallQueue<WaitingCall>, nowMs: number): void {
@@ -302,18 +311,18 @@ export class ServiceCall implements WaitingCall {
     if (!this.#canRepeat || this.route.isStream) return;
     this.#watch(
       attempt,
-      Math.max(key === undefined ? 0 : KEYED_SLOW_MS, this.route.slowAfterMs * this.#runs),
+      nowMs + Math.max(key === undefined ? 0 : KEYED_SLOW_MS, this.route.slowAfterMs * this.#runs),
     );
   }
 
   #watchAgain(attempt: Attempt, nowMs: number): void {
-    this.#watch(attempt, Math.max(this.route.slowAfterMs, (nowMs - attempt.sentAtMs) / 2));
+    this.#watch(attempt, nowMs + Math.max(this.route.slowAfterMs, (nowMs - attempt.sentAtMs) / 2));
   }
 
-  #watch(attempt: Attempt, delayMs: number): void {
+  #watch(attempt: Attempt, slowAtMs: number): void {
     const { deadlines } = this.router.parts;
     deadlines.remove(attempt);
-    deadlines.add(attempt, delayMs);
+    deadlines.addAt(attempt, slowAtMs);
   }
 
   /** Returns false if the attempt has already been withdrawn. */

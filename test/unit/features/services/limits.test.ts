@@ -86,6 +86,16 @@ test("a call that an overloaded node refuses goes to another instance, unless it
   await cluster.until(running);
 });
 
+test("a call that an overloaded node refuses waits for another instance that is only full", async () => {
+  const { call, cluster } = await openOverloaded("a");
+  const running = call(5_000);
+  await cluster.add("b", define(cluster, "b"), { concurrency: 1 });
+  const short = call(200);
+  expect(await cluster.until(call(0))).toBe("b");
+  expect(cluster.server("a").node.stats().messages.mailboxFull).toBeGreaterThan(0);
+  await cluster.until(Promise.allSettled([running, short]));
+});
+
 test.each([
   ["both instances have", "ab", 2],
   ["three of four instances have", "abcd", 3],

@@ -105,7 +105,8 @@ export const serviceRows: readonly Benchmark[] = [
     better: "more",
     wanted: { ratio: 1.6 },
     quickAlone: true,
-    items: { full: 30_000, quick: 50 },
+    // Each of the four processes must have compiled its code before the rounds that count.
+    items: { full: 100_000, quick: 50 },
     ...contest({
       caller: (client) => ({
         ...RESTING,
@@ -121,9 +122,9 @@ export const serviceRows: readonly Benchmark[] = [
     wanted: { ratio: 1 },
     rivals: 2,
     quickAlone: true,
-    items: { full: 2_000, quick: 10 },
+    items: { full: 8_000, quick: 10 },
     // As for plain calls: it takes some thousands until the engine has compiled all that they need.
-    rounds: 9,
+    rounds: 5,
     ...contest({
       caller: (client) => ({ ...RESTING, send: ({ items }) => oneByOne(items, () => client.read()) }),
     }),

@@ -8,9 +8,11 @@ const MAX_DEPTH = 256;
 export const SMALL_VALUE_BYTES = 512;
 
 /** They work on any Uint8Array, which saves creating a Buffer view. */
-const { readDoubleBE, readIntBE, utf8Slice } = Buffer.prototype as Buffer & {
+const { readDoubleBE, utf8Slice } = Buffer.prototype as Buffer & {
   utf8Slice(start: number, end: number): string;
 };
+
+const RECENT_KEYS = Array.from({ length: 0x100 }, () => "");
 
 /** A reusable array of character codes for each length of a short string. */
 const CHAR_CODE_BUFFERS = Array.from({ length: 32 }, (_, length) => Array.from({ length }, () => 0));
@@ -95,7 +97,7 @@ class TupleReader {
     if (depth === MAX_DEPTH) throw tooDeepError();
     const object: Record<string, unknown> = {};
     for (let index = 0; index < length; index += 1) {
-      const key = asKey(this.read(depth + 1));
+      const key = this.#key(depth + 1);
       const value = this.read(depth + 1);
       try {
         object[key] = value;
@@ -105,6 +107,25 @@ class TupleReader {
       }
     }
     return object;
+  }
+
+  /** A new string would have to be looked up in the engine's table of property names, so recent keys are reused. */
+  #key(depth: number): string {
+    const bytes = this.#bytes;
+    const start = this.#at + 1;
+    const length = (bytes[this.#at] as number) - 0xa0;
+    if (!(length > 0 && length < 0x20)) return asKey(this.read(depth));
+    const slot = (31 * (bytes[start] as number) + 7 * (bytes[start + length - 1] as number) + length) & 0xff;
+    const recent = RECENT_KEYS[slot] as string;
+    let same = recent.length === length ? 0 : -1;
+    while (same >= 0 && same < length) same = recent.charCodeAt(same) === bytes[start + same] ? same + 1 : -1;
+    if (same === length) {
+      this.#at = start + length;
+      return recent;
+    }
+    const key = asKey(this.read(depth));
+    if (/^[\x20-\x7e]+$/.test(key)) RECENT_KEYS[slot] = key;
+    return key;
   }
 
   #shortText(length: number): string {
@@ -129,7 +150,8 @@ class TupleReader {
   }
 
   #signed(size: number): number {
-    return readIntBE.call(this.#bytes, this.#take(size), size);
+    const unusedBits = 32 - 8 * size;
+    return (this.#number(size) << unusedBits) >> unusedBits;
   }
 
   #view(length: number): Uint8Array {

@@ -6,7 +6,7 @@ import { isThenable } from "../kernel/user-code.ts";
 
 /** Capturing a stack costs about as much as a call, so at most this many are captured in advance in each window. */
 const CAPTURES_PER_WINDOW = 100;
-const WINDOW_MS = 100;
+const WINDOW_MS = 500;
 
 /** These errors are not about the callee, or already say which argument of which function is wrong. */
 const UNNAMED_CODES = new Set(["BUS_CLOSED", "INVALID_ARGUMENT"]);

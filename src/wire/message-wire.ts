@@ -37,7 +37,7 @@ const failureCause = causeIn<FailureCause>(["noSuchProcess", "mailboxFull", "thr
 const scopedName = tuple({ scope: text, name: text });
 
 /** The process-to-process messages in `USER_FAMILY` segments, which share no header. Payloads are encoded values. */
-const USER_MESSAGES = {
+export const USER_MESSAGES = {
   /** A call to the process with serial number `to` on the receiving node. */
   call: [
     91,

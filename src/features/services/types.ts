@@ -28,7 +28,7 @@ export type ServiceStreams = Record<
 
 type AnyIterable<T> = AsyncIterable<T> | Iterable<T>;
 
-/** `K` if it names a method of the table `T`. A class instance may also have fields, and methods named by symbols. */
+/** `K` if it names a method of the table `T`. An interface may also have fields, and methods named by symbols. */
 type MethodName<T, K extends keyof T> = K extends symbol
   ? never
   : T extends Record<string, unknown>
@@ -39,7 +39,7 @@ type MethodName<T, K extends keyof T> = K extends symbol
 
 /**
  * The constraint on a table `T` of a definition. `Literal` gives the methods of an object literal their `context`. An interface
- * or a class has no index signature and never matches it, so its methods are checked one by one. Only functions have
+ * has no index signature and never matches it, so its methods are checked one by one. Only functions have
  * `Symbol.hasInstance`.
  */
 export type ServiceTable<T, Literal extends Record<string, unknown>> =

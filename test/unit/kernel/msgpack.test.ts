@@ -31,7 +31,7 @@ const PROGRAM = `
 import assert from "node:assert";
 import { Value } from "./src/kernel/value.ts";
 import { pack } from "./src/kernel/msgpack.ts";
-import { readTuples } from "./src/wire/tuple-reader.ts";
+import { readTuples } from "./src/kernel/tuple-reader.ts";
 for (const length of [0, 28, 29, 61, 62, 252, 253, 70000]) {
   for (const text of ["\\ufeff" + "x".repeat(length), "\\ufeff\\ufeff" + "é".repeat(length)]) {
     for (const value of [text, [1, text], { [text]: { text } }, new Map([[text, new Set([text])]])]) {

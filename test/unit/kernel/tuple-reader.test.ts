@@ -2,7 +2,7 @@ import fc from "fast-check";
 import { expect, test } from "vitest";
 import { MalformedError } from "../../../src/kernel/malformed.ts";
 import { pack, unpack } from "../../../src/kernel/msgpack.ts";
-import { readTuples } from "../../../src/kernel/tuple-reader.ts";
+import { readTuples, readValue } from "../../../src/kernel/tuple-reader.ts";
 import { anyTuples, EDGES, tupleOfSize } from "./tuples.ts";
 
 test.each(EDGES)("tuple reader decodes a number, string, list or byte array of size %i", (size) => {
@@ -35,4 +35,28 @@ test("tuple reader decodes arbitrary bytes or refuses them as malformed", () => 
     }
   });
   expect(new Set(outcomes)).toEqual(new Set([Array, MalformedError]));
+});
+
+test("small values decode like the MessagePack library decodes them, also with a byte changed", () => {
+  const outcome = (read: typeof unpack, bytes: Uint8Array): unknown => {
+    try {
+      return read(bytes);
+    } catch (error) {
+      return (error as Error).constructor;
+    }
+  };
+  for (const bytes of anyTuples(1_000).map(pack)) expect(readValue(bytes)).toStrictEqual(unpack(bytes));
+  const packed = pack({ id: [1, -2, undefined, 0.5], at: { n: null } });
+  for (let index = 0; index < packed.length; index += 1)
+    for (const byte of [0x00, 0x80, 0x90, 0xa0, 0xc0, 0xc1, 0xd4, 0xd6]) {
+      const changed = new Uint8Array(packed).fill(byte, index, index + 1);
+      const isRefused = (read: typeof unpack) => outcome(read, changed) === MalformedError;
+      expect(isRefused(readValue), `byte ${index} is ${byte}`).toBe(isRefused(unpack));
+    }
+});
+
+test("a decoded key __proto__ does not change the object's prototype", () => {
+  const bytes = Uint8Array.of(0x81, 0xa9, ...Buffer.from("__proto__"), 0x80);
+  for (const value of [readValue(bytes), readValue(bytes)])
+    expect(Object.getPrototypeOf(value)).toBe(Object.prototype);
 });

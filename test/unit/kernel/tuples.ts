@@ -13,6 +13,9 @@ export function tupleOfSize(size: number): unknown[] {
   ];
 }
 
+/** Many of these keys differ only in the middle. */
+const anyKey = fc.oneof(fc.stringMatching(/^a[bcé]{0,2}z$/), fc.stringMatching(/^[a-z]{0,33}$/));
+
 export function anyTuples(count: number): unknown[][] {
   const { tuple } = fc.letrec<{ tuple: unknown[] }>((tie) => ({
     tuple: fc.array(
@@ -24,7 +27,13 @@ export function anyTuples(count: number): unknown[][] {
         fc.string({ maxLength: 40, size: "max" }),
         fc.string({ unit: "binary" }),
         fc.uint8Array({ maxLength: 300, size: "max" }),
+        fc.constantFrom(-1, -32, -33, -128, -129, -32_768, -32_769, -(2 ** 31), -(2 ** 31) - 1),
+        fc.bigInt({ min: -(2n ** 63n), max: 2n ** 64n - 1n }),
         tie("tuple"),
+        fc.dictionary(anyKey, fc.oneof({ maxDepth: 1 }, fc.integer(), tie("tuple")), {
+          maxKeys: 17,
+          noNullPrototype: true,
+        }),
       ),
     ),
   }));

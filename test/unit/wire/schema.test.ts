@@ -5,6 +5,7 @@ import { InvariantError } from "../../../src/kernel/errors.ts";
 import { makeNodeId, makePid } from "../../../src/kernel/ids.ts";
 import { MalformedError } from "../../../src/kernel/malformed.ts";
 import { pack, unpack } from "../../../src/kernel/msgpack.ts";
+import { readTuples } from "../../../src/kernel/tuple-reader.ts";
 import {
   bytes,
   defineMessages,
@@ -21,7 +22,6 @@ import {
   text,
   tuple,
 } from "../../../src/wire/schema.ts";
-import { readTuples } from "../../../src/kernel/tuple-reader.ts";
 import { repeated } from "../marathon.ts";
 
 const node = makeNodeId("web-1", "0abcdefgh12345678");

@@ -6,7 +6,7 @@ import { asInternal } from "../../../kernel/internal.ts";
 import { exponentialBackoff } from "../../../kernel/random.ts";
 import { type FeedParts, type FeedSubscription, type Subscriber, subscribeShared } from "../feed.ts";
 import { Appender, type AppendLimits } from "./appender.ts";
-import { defineLog, type LogType, parseBatch } from "./log.ts";
+import { defineLog, type LogType, parseBatch, withSender } from "./log.ts";
 import { type Joiner, Mirror } from "./mirror.ts";
 
 /** A join waits this long for the log. The client is then admitted, and gets its replay or `reset` later. */
@@ -25,6 +25,13 @@ export interface HistoryParts extends FeedParts {
   /** Returns a short unique text without dots or quotes. */
   readonly random: () => string;
   readonly limits: AppendLimits & { readonly historyMs: number };
+}
+
+interface SubscribeOptions {
+  /** How many of the last messages follow each `reset`. Default: 0. */
+  readonly recent?: number | undefined;
+  /** The client gets only the cursors of the messages that were appended with this sender, as `phx_cursor`. */
+  readonly sender?: string | undefined;
 }
 
 /** The topics with `history: true` on one node. It hosts their logs, writes to them, and mirrors those that have clients here. */
@@ -48,16 +55,32 @@ export class History {
     return this.#readers.size;
   }
 
-  /** Resolves when the message is saved. @param json a JSON object */
-  append(topic: string, event: string, json: string): Promise<void> {
-    return this.#appender.append(topic, [event, json]);
+  /**
+   * Resolves when the message is saved.
+   *
+   * @param json a JSON object without `_cursor`
+   * @param sender the client to skip: a short text that needs no escaping in JSON
+   */
+  append(topic: string, event: string, json: string, sender?: string): Promise<void> {
+    return this.#appender.append(topic, [event, sender === undefined ? json : withSender(json, sender)]);
   }
 
   /** @throws what `node.watch` throws */
-  subscribe(topic: string, since: unknown, subscriber: Subscriber): FeedSubscription {
+  subscribe(
+    topic: string,
+    since: unknown,
+    subscriber: Subscriber,
+    { recent = 0, sender }: SubscribeOptions = {},
+  ): FeedSubscription {
     const reader = this.#readers.get(topic) ?? new LogFollower(this.#parts, this.#type, topic);
     const isCursor = typeof since === "string" && since.length <= MAX_CURSOR_LENGTH;
-    const joiner = { subscriber, since: isCursor ? since : undefined, firstRead: reader.reads + 1 };
+    const joiner = {
+      subscriber,
+      since: isCursor ? since : undefined,
+      firstRead: reader.reads + 1,
+      recent,
+      sender,
+    };
     return subscribeShared(this.#readers, topic, reader, {
       ready: reader.prepare(joiner),
       start: () => reader.add(joiner),
@@ -82,7 +105,7 @@ export class History {
 
 /** Keeps a mirror up to date. It watches only the log's last cursor, so that each message crosses the bus once. */
 class LogFollower {
-  readonly mirror = new Mirror();
+  readonly mirror: Mirror;
   subscriptions = 0;
   /** How many reads have begun. */
   reads = 0;
@@ -97,7 +120,8 @@ class LogFollower {
   #isReading = false;
   #isReplaying = false;
 
-  constructor(parts: FeedParts, type: LogType, topic: string) {
+  constructor(parts: HistoryParts, type: LogType, topic: string) {
+    this.mirror = new Mirror(({ atMs }) => atMs <= parts.clock.now().wallMs - parts.limits.historyMs);
     this.#parts = parts;
     this.#type = type;
     this.#topic = topic;

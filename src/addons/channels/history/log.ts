@@ -51,6 +51,20 @@ export function cursorOf({ messages, tag }: Batch, index = messages.length - 1):
   return `${tag}.${index}`;
 }
 
+/**
+ * Puts the sender into the payload, the only part of a message that nodes of 0.2.0 store and forward unchanged. It takes the
+ * reserved name `_cursor`, which those nodes override before a client sees it.
+ */
+export function withSender(json: string, sender: string): string {
+  return `{"_cursor":"${sender}"${json === "{}" ? "" : ","}${json.slice(1)}`;
+}
+
+/** The reverse of `withSender`. */
+export function splitSender(json: string): readonly [json: string, sender?: string] {
+  const match = /^\{"_cursor":"([^"]*)",?/.exec(json);
+  return match === null ? [json] : [`{${json.slice(match[0].length)}`, match[1] ?? ""];
+}
+
 /** The memory of a message in a log, with an allowance for its encoding. */
 export function bytesOf([event, json]: Message): number {
   return Buffer.byteLength(event) + Buffer.byteLength(json) + 8;

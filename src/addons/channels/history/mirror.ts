@@ -1,5 +1,5 @@
 import type { Subscriber } from "../feed.ts";
-import { type Batch, cursorOf, type Message, type Page } from "./log.ts";
+import { type Batch, cursorOf, type Message, type Page, splitSender } from "./log.ts";
 
 /** A client that is not yet receiving the log's new messages. */
 export interface Joiner {
@@ -8,6 +8,20 @@ export interface Joiner {
   readonly since: string | undefined;
   /** The first read of the log that began after this client came. Only from then on does an unknown cursor mean `reset`. */
   readonly firstRead: number;
+  /** How many of the last messages follow each `reset`. */
+  readonly recent: number;
+  /** The client does not get the messages of this sender, except as recent ones. */
+  readonly sender: string | undefined;
+  /** The cursor of the last recent message, until the client has it. */
+  readonly recentEnd?: string | undefined;
+}
+
+/** A message as clients get it. */
+interface Delivery {
+  readonly event: string;
+  readonly json: string;
+  readonly cursor: string;
+  readonly sender: string | undefined;
 }
 
 /** This node's copy of one topic's log, and the clients that follow it. It has no timers and does no I/O. */
@@ -19,8 +33,14 @@ export class Mirror {
   /** The number of the last read that reached the end of the log, or 0 while the copy is incomplete. */
   #completeRead = 0;
   /** The clients that have everything up to the head. */
-  readonly #current = new Set<Subscriber>();
+  readonly #current = new Map<Subscriber, Joiner>();
   readonly #waiting = new Map<Subscriber, Joiner>();
+  readonly #isExpired: (batch: Batch) => boolean;
+
+  /** @param isExpired true if a batch is too old to be recent. A quiet log keeps such batches until its next append */
+  constructor(isExpired: (batch: Batch) => boolean) {
+    this.#isExpired = isExpired;
+  }
 
   /** The cursor after which the next read continues. */
   get head(): string | undefined {
@@ -41,14 +61,30 @@ export class Mirror {
       return;
     }
     this.#waiting.delete(subscriber);
-    this.#current.add(subscriber);
-    if (since === undefined || !this.#has(since)) {
-      subscriber.push("reset", JSON.stringify({ _cursor: this.#head }));
-      return;
+    this.#current.set(subscriber, joiner);
+    const rest = this.#replay(since !== undefined && this.#has(since) ? joiner : this.#reset(joiner));
+    // A push may have ended the subscription.
+    if (!this.#current.delete(subscriber)) return;
+    (rest.since === this.#head ? this.#current : this.#waiting).set(subscriber, rest);
+  }
+
+  /** Sends a `reset` whose cursor is just before the client's recent messages. */
+  #reset(joiner: Joiner): Joiner {
+    const since = this.#cursorBefore(joiner.recent);
+    joiner.subscriber.push("reset", JSON.stringify({ _cursor: since }));
+    return { ...joiner, since, recentEnd: since === this.#head ? undefined : this.#head };
+  }
+
+  #cursorBefore(count: number): string | undefined {
+    if (count === 0) return this.#head;
+    let left = count;
+    for (const batch of [...this.#batches.values()].reverse()) {
+      const { length } = batch.messages;
+      if (this.#isExpired(batch)) return cursorOf(batch);
+      if (left < length) return cursorOf(batch, length - 1 - left);
+      left -= length;
     }
-    const last = this.#replay(subscriber, since);
-    if (last !== this.#head && this.#current.delete(subscriber))
-      this.#waiting.set(subscriber, { subscriber, since: last, firstRead: 0 });
+    return this.#base;
   }
 
   /** True if clients wait for a read, or for the rest of their replay. */
@@ -70,8 +106,8 @@ export class Mirror {
   /** Applies the result of a read after `head`. Reads are numbered from 1. */
   apply({ base, batches, continues, hasMore }: Page, read: number): void {
     if (!continues) {
-      for (const subscriber of this.#current)
-        this.#waiting.set(subscriber, { subscriber, since: this.#head, firstRead: read });
+      for (const [subscriber, joiner] of this.#current)
+        this.#waiting.set(subscriber, { ...joiner, since: this.#head, firstRead: read });
       this.#current.clear();
       this.#batches.clear();
       this.#base = base;
@@ -90,9 +126,9 @@ export class Mirror {
     this.#batches.set(batch.tag, batch);
     this.#head = cursorOf(batch);
     if (this.#current.size === 0) return;
-    const messages = batch.messages.map((message, index) => withCursor(message, cursorOf(batch, index)));
-    for (const subscriber of this.#current)
-      for (const [event, json] of messages) subscriber.push(event, json);
+    const messages = batch.messages.map((message, index) => toDelivery(message, cursorOf(batch, index)));
+    for (const { sender, subscriber } of this.#current.values())
+      for (const message of messages) deliver(subscriber, message, sender);
   }
 
   #trim(base: string): void {
@@ -111,23 +147,29 @@ export class Mirror {
     return batch?.messages[index] !== undefined && cursorOf(batch, index) === cursor;
   }
 
-  /** Sends the messages after `since`, until the client is congested. @returns the cursor of the last message that it has */
-  #replay(subscriber: Subscriber, since: string): string {
-    let sent = since;
-    if (since === this.#head) return sent;
+  /** Sends the messages after `since`, until the client is congested. @returns the client's new position */
+  #replay(joiner: Joiner): Joiner {
+    const { sender, since = "", subscriber } = joiner;
+    const rest = { ...joiner, firstRead: 0 };
+    if (since === this.#head) return rest;
     const [tag, last] = parseCursor(since);
     let isAfter = since === this.#base;
     for (const batch of this.#batches.values()) {
       if (!isAfter && batch.tag !== tag) continue;
       for (const [index, message] of batch.messages.entries()) {
         if (!(isAfter || index > last)) continue;
-        if (subscriber.isCongested === true) return sent;
-        sent = cursorOf(batch, index);
-        subscriber.push(...withCursor(message, sent));
+        if (subscriber.isCongested === true) return rest;
+        rest.since = cursorOf(batch, index);
+        deliver(
+          subscriber,
+          toDelivery(message, rest.since),
+          rest.recentEnd === undefined ? sender : undefined,
+        );
+        if (rest.since === rest.recentEnd) rest.recentEnd = undefined;
       }
       isAfter = true;
     }
-    return sent;
+    return rest;
   }
 }
 
@@ -136,7 +178,18 @@ function parseCursor(cursor: string): readonly [tag: string, index: number] {
   return [tag, Number(index)];
 }
 
-/** Adds the cursor as the last property, so that it overrides one of that name in the payload. */
-function withCursor([event, json]: Message, cursor: string): Message {
-  return [event, `${json.slice(0, -1)}${json === "{}" ? "" : ","}"_cursor":"${cursor}"}`];
+function toDelivery([event, stored]: Message, cursor: string): Delivery {
+  const [json, sender] = splitSender(stored);
+  return {
+    event,
+    json: `${json.slice(0, -1)}${json === "{}" ? "" : ","}"_cursor":"${cursor}"}`,
+    cursor,
+    sender,
+  };
+}
+
+/** A skipped message still advances the cursor. Otherwise a client that only talks would fall out of the log. */
+function deliver(subscriber: Subscriber, message: Delivery, skipped: string | undefined): void {
+  if (skipped === undefined || message.sender !== skipped) subscriber.push(message.event, message.json);
+  else subscriber.push("phx_cursor", `{"_cursor":"${message.cursor}"}`);
 }

@@ -28,16 +28,21 @@ async function start(seed: string, given: Partial<HistoryParts["limits"]> = {}) 
   exposeGauges(partsOf(node).core, (gauges) => history.readGauges(gauges));
   const say = (n: number, text = "") => history.append("room", "said", JSON.stringify({ n, text }));
   /** Joins the channel. Returns the message numbers or resets that arrive, and the last cursor. */
-  const visit = async (since?: unknown) => {
+  const visit = async (since?: unknown, options?: Parameters<History["subscribe"]>[3]) => {
     const got: unknown[] = [];
     let cursor = since;
-    const subscription = history.subscribe("room", since, {
-      push(event, json) {
-        const { _cursor, n } = JSON.parse(json);
-        got.push(n ?? event);
-        cursor = _cursor;
+    const subscription = history.subscribe(
+      "room",
+      since,
+      {
+        push(event, json) {
+          const { _cursor, n } = JSON.parse(json);
+          got.push(n ?? event);
+          cursor = _cursor;
+        },
       },
-    });
+      options,
+    );
     await shells.until(Promise.resolve(subscription.ready));
     subscription.start();
     subscription.leave();
@@ -157,4 +162,41 @@ test("a history replay pauses while its client is congested", async () => {
   room = 100;
   await shells.run(100);
   expect(got).toEqual([0, 1, 2, 3, 4]);
+});
+
+test("a reset is followed by the requested number of recent messages", async () => {
+  const { say, shells, visit } = await start("recent");
+  expect((await visit(undefined, { recent: 2 })).got).toEqual(["reset"]);
+  await shells.until(Promise.all([say(0), say(1)]));
+  await shells.until(say(2));
+  const { cursor } = await visit();
+  expect(await visit(undefined, { recent: 1 })).toEqual({ got: ["reset", 2], cursor });
+  expect(await visit("lost.0", { recent: 2 })).toEqual({ got: ["reset", 1, 2], cursor });
+  expect((await visit(undefined, { recent: 9 })).got).toEqual(["reset", 0, 1, 2]);
+  expect((await visit(cursor, { recent: 9 })).got).toEqual([]);
+});
+
+test("recent messages exclude those older than historyMs", async () => {
+  const { say, shells, visit } = await start("recent-age");
+  for (const n of [0, 1]) {
+    await shells.until(say(n));
+    await shells.run(3_000);
+  }
+  expect((await visit(undefined, { recent: 9 })).got).toEqual(["reset", 1]);
+});
+
+test("a history skips the sender of a message, except among recent messages", async () => {
+  const { history, shells, visit } = await start("sender");
+  const { cursor } = await visit();
+  const frames: string[] = [];
+  const push = (event: string, json: string) => frames.push(`${event} ${json.replace(/t\d+/, "t")}`);
+  for (const sender of ["ann", "bob"]) history.subscribe("room", cursor, { push }, { sender }).start();
+  await shells.run(100);
+  await shells.until(history.append("room", "said", "{}", "ann"));
+  await shells.run(100);
+  expect(frames).toEqual(['phx_cursor {"_cursor":"t.0"}', 'said {"_cursor":"t.0"}']);
+  await shells.until(history.append("room", "said", '{"n":1}', "bob"));
+  await shells.run(100);
+  expect((await visit(cursor, { sender: "ann" })).got).toEqual(["phx_cursor", 1]);
+  expect((await visit(undefined, { sender: "ann", recent: 2 })).got).toEqual(["reset", "said", 1]);
 });

@@ -1,4 +1,5 @@
 import { Builder } from "../../src/addons/channels/builder.ts";
+import { Clients } from "../../src/addons/channels/clients.ts";
 import { ClientConnection, type Transport } from "../../src/addons/channels/connection.ts";
 import type { Frame } from "../../src/addons/channels/messages.ts";
 import { parseOptions } from "../../src/addons/channels/options.ts";
@@ -54,15 +55,17 @@ export function serveWithoutSockets(node: ClusterNode, options: Partial<Channels
   const server = new ChannelServer(settings);
   const { services } = server;
   const app = addRooms(new Builder(server) as unknown as Channels<User, never>);
-  const connect = (user: User = { id: "ann" }) => {
+  const clients = new Clients(settings, services);
+  const connect = (user: User = { id: "ann" }, isCurrentClient = false) => {
     const transport = new RecordingTransport();
-    const connection = new ClientConnection(services, transport, user, { onClosed() {}, onEnded() {} });
+    const handshake = { request: { params: {}, headers: {}, address: "" }, isCurrentClient };
+    const connection = new ClientConnection(services, transport, user, clients, handshake);
     // The server does not track this connection, so the test must close it.
     pendingStops.push(async () => connection.closed());
     const send = (...frame: readonly unknown[]): void => connection.receive(JSON.stringify(frame));
     return { connection, send, transport };
   };
-  return { app, problems, connect, services, settings };
+  return { app, problems, clients, connect, services, settings };
 }
 
 export type Served = ReturnType<typeof serveWithoutSockets>;

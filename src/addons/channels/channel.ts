@@ -119,6 +119,12 @@ export class Channel {
     this.#release();
   }
 
+  /** Makes the client join again, so that `join` sees the renewed user. */
+  reauthorize(): void {
+    this.#hasCrashed = true;
+    this.stop();
+  }
+
   get isCongested(): boolean {
     return this.#owner.isCongested;
   }

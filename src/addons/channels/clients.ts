@@ -2,14 +2,20 @@ import type { IncomingMessage } from "node:http";
 import type { Gauges } from "../../kernel/gauges.ts";
 import { SetsByKey } from "../../kernel/sets-by-key.ts";
 import { isThenable } from "../../kernel/user-code.ts";
-import { ClientConnection, type ConnectionOwner, type Transport } from "./connection.ts";
+import {
+  ClientConnection,
+  type ConnectionOwner,
+  type Handshake,
+  type Login,
+  type Transport,
+} from "./connection.ts";
 import type { Settings } from "./options.ts";
 import { isRefusal } from "./reply.ts";
-import { connectRequest, headerOf, speaksVersion } from "./request.ts";
+import { connectRequest, headerOf, isCurrentClient, speaksVersion } from "./request.ts";
 import type { Services } from "./services.ts";
 import type { RefusalCause } from "./stats.ts";
 import { monotonicMs, wallMs, withinConnectMs } from "./system.ts";
-import type { User } from "./types.ts";
+import type { ConnectRequest, User } from "./types.ts";
 
 /** A lower `expiresMs` is in 1973 or before, and so is a duration or in seconds. */
 const MIN_EXPIRES_MS = 1e11;
@@ -17,8 +23,9 @@ const MIN_EXPIRES_MS = 1e11;
 export type Admission =
   /** Call exactly one of the two methods, once. */
   | { readonly kind: "admitted"; open(transport: Transport): void; cancel(): void }
-  | { readonly kind: "refused" }
-  /** The client should try again: there are too many sockets, or the server is draining. */
+  /** The login or the protocol version is refused, so the same request would be refused again. */
+  | { readonly kind: "refused"; readonly message?: string }
+  /** The client should try again: there are too many sockets, the server is draining, or `connect` failed. */
   | { readonly kind: "full" };
 
 /** Admits clients of both transports, and keeps their connections. */
@@ -95,28 +102,37 @@ export class Clients implements ConnectionOwner {
     query: URLSearchParams,
     authToken: string | undefined,
   ): Promise<Admission> {
-    const { limits, logger } = this.#services;
-    if (!speaksVersion(query)) return this.#refuse("version");
+    const { limits } = this.#services;
+    if (!speaksVersion(query)) return this.#refuse("version", { kind: "refused" });
     if (!this.#isAccepting || this.#open.size + this.#pending >= limits.sockets) return this.#refuse("full");
     const startedMs = monotonicMs();
     this.#pending += 1;
-    let user: User | undefined;
+    const asked = connectRequest(request, query, authToken);
+    const login = await this.logIn(asked);
+    const isValid = login.kind === "user" && !this.#isRevoked(login.user, startedMs);
+    if (isValid && this.#isAccepting)
+      return this.#admitted(login.user, startedMs, {
+        request: asked,
+        isCurrentClient: isCurrentClient(query),
+      });
+    this.#endPending();
+    return this.#refuse(isValid ? "full" : "connect", login.kind === "refused" ? login : undefined);
+  }
+
+  async logIn(request: ConnectRequest): Promise<Login> {
+    const { limits, logger } = this.#services;
     try {
       const { connect } = this.#settings;
-      const result = connect(connectRequest(request.headers, query, authToken));
-      user = checkUser(
+      const result = connect(request);
+      const user = checkUser(
         isThenable(result) ? await withinConnectMs("connect", limits.connectMs, result) : result,
       );
+      return user === undefined || hasExpired(user) ? { kind: "refused" } : { kind: "user", user };
     } catch (error) {
-      if (!isRefusal(error)) logger.error({ error }, "connect failed. The client was refused.");
+      if (isRefusal(error)) return { kind: "refused", message: String((error as Error).message) };
+      logger.error({ error }, "connect failed. The client will try again.");
+      return { kind: "failed" };
     }
-    if (user === undefined || this.#isRevoked(user, startedMs)) {
-      this.#endPending();
-      return this.#refuse("connect");
-    }
-    if (this.#isAccepting) return this.#admitted(user, startedMs);
-    this.#endPending();
-    return this.#refuse("full");
   }
 
   onClosed(connection: ClientConnection): void {
@@ -137,22 +153,22 @@ export class Clients implements ConnectionOwner {
     });
   }
 
-  #refuse(cause: RefusalCause): Admission {
+  #refuse(cause: RefusalCause, admission: Admission = { kind: "full" }): Admission {
     this.countRefusal(cause);
-    return { kind: cause === "full" ? "full" : "refused" };
+    return admission;
   }
 
-  #isRevoked({ expiresMs = Number.POSITIVE_INFINITY, id }: User, startedMs: number): boolean {
+  #isRevoked(user: User, startedMs: number): boolean {
     // After `connectMs`, a disconnect may have been forgotten.
     if (monotonicMs() - startedMs > this.#services.limits.connectMs) return true;
-    return expiresMs <= wallMs() || (this.#disconnectedAtMs.get(id) ?? -1) >= startedMs;
+    return hasExpired(user) || (this.#disconnectedAtMs.get(user.id) ?? -1) >= startedMs;
   }
 
-  #admitted(user: User, startedMs: number): Admission {
+  #admitted(user: User, startedMs: number, handshake: Handshake): Admission {
     const open = (transport: Transport): void => {
       const isRevoked = this.#isRevoked(user, startedMs);
       this.#endPending();
-      const connection = new ClientConnection(this.#services, transport, user, this);
+      const connection = new ClientConnection(this.#services, transport, user, this, handshake);
       this.#open.add(connection);
       this.#byUser.add(connection.userId, connection);
       transport.serve(connection);
@@ -173,6 +189,10 @@ export class Clients implements ConnectionOwner {
     for (const resolve of this.#onAllEnded) resolve();
     this.#onAllEnded = [];
   }
+}
+
+function hasExpired({ expiresMs = Number.POSITIVE_INFINITY }: User): boolean {
+  return expiresMs <= wallMs();
 }
 
 /** Its errors leave out the value, which may hold secrets. */

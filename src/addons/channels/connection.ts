@@ -4,14 +4,16 @@ import { exposeGauges } from "../../kernel/gauges.ts";
 import { realClock } from "../../kernel/real-clock.ts";
 import { TokenBucket } from "../web/token-bucket.ts";
 import { Channel, type ChannelOwner } from "./channel.ts";
+import { isPlainObject } from "./json.ts";
 import type { ClientMessage, Frame } from "./messages.ts";
-import { errorReply } from "./reply.ts";
+import { errorReply, type Reply } from "./reply.ts";
+import { withToken } from "./request.ts";
 import type { Services } from "./services.ts";
 import { ChannelSession, type SessionEffect, type SessionInput } from "./session.ts";
 import type { CloseCause } from "./stats.ts";
 import { monotonicMs, wallMs } from "./system.ts";
-import type { User } from "./types.ts";
-import { decodeBinaryHeader, decodeText, encode, MalformedFrameError } from "./wire.ts";
+import type { ConnectRequest, User } from "./types.ts";
+import { decodeBinaryHeader, decodeText, encode, HEARTBEAT_TOPIC, MalformedFrameError } from "./wire.ts";
 
 /** Carries the frames of one client. */
 export interface Transport {
@@ -29,7 +31,21 @@ export interface Transport {
   resume(): void;
 }
 
+/** The result of `connect`. */
+export type Login =
+  | { readonly kind: "user"; readonly user: User }
+  | { readonly kind: "refused"; readonly message?: string }
+  | { readonly kind: "failed" };
+
+/** How a client asked for its connection. */
+export interface Handshake {
+  readonly request: ConnectRequest;
+  readonly isCurrentClient: boolean;
+}
+
 export interface ConnectionOwner {
+  /** Runs `connect`. Never rejects. */
+  logIn(request: ConnectRequest): Promise<Login>;
   onClosed(connection: ClientConnection): void;
   /** The connection is closed and its channels have ended. */
   onEnded(connection: ClientConnection): void;
@@ -44,15 +60,24 @@ const JOIN_TOO_LARGE = JSON.stringify({
 });
 const BINARY_MESSAGE = "Binary frames are not supported. Send JSON.";
 const BINARY_REPLY = errorReply(new InvalidArgumentError("payload", "bytes", "JSON", BINARY_MESSAGE), "none");
+const NOT_RENEWED = errorReply(undefined, "none");
+const MAX_CLIENT_ID_CHARS = 64;
 
 /** One client, over either transport. It paces the client's frames, and carries out the effects of its session. */
 export class ClientConnection implements ChannelOwner {
-  readonly user: User;
+  /** Replaced by each renewal. */
+  user: User;
+  /** True if the client understands the frames of protocol version 2.1. */
+  readonly isCurrentClient: boolean;
+  /** What the client calls itself across its reconnects. Any user can claim any id. */
+  clientId: string | undefined;
   /** Copied from `user`, which the application may change. */
   readonly userId: string;
   /** True once the client has joined a history or a live object, whose frames it must get without a gap. */
   needsAllFrames = false;
-  readonly #expiresMs: number | undefined;
+  #expiresMs: number | undefined;
+  /** What a renewal passes to `connect`. Undefined while one is running, and if there is nothing to renew. */
+  #request: ConnectRequest | undefined;
   readonly #services: Services;
   readonly #transport: Transport;
   readonly #owner: ConnectionOwner;
@@ -73,17 +98,23 @@ export class ClientConnection implements ChannelOwner {
   /** Cancels the wait for a token, or the deadline of draining. */
   #cancelWait: Cancel | undefined;
 
-  constructor(services: Services, transport: Transport, user: User, owner: ConnectionOwner) {
+  constructor(
+    services: Services,
+    transport: Transport,
+    user: User,
+    owner: ConnectionOwner,
+    handshake?: Handshake,
+  ) {
     this.user = user;
     this.userId = user.id;
-    this.#expiresMs = user.expiresMs;
+    this.isCurrentClient = handshake?.isCurrentClient === true;
     this.#services = services;
     this.#transport = transport;
     this.#owner = owner;
     this.#session = new ChannelSession(services.rules);
     const { eventsPerSecond } = services.limits;
     this.#bucket = new TokenBucket(eventsPerSecond, eventsPerSecond, monotonicMs());
-    if (user.expiresMs !== undefined) this.#armExpiry(user.expiresMs);
+    this.#setUser(user, handshake?.request);
     exposeGauges(services, (gauges) =>
       gauges.releases({ joins: this.#channels.size, unanswered: this.#unanswered }),
     );
@@ -193,6 +224,50 @@ export class ClientConnection implements ChannelOwner {
     nextMicrotask(() => this.report({ kind: "closed" }));
   }
 
+  #setUser(user: User, request: ConnectRequest | undefined): void {
+    this.user = user;
+    this.#expiresMs = user.expiresMs;
+    this.#cancelExpiry?.();
+    if (user.expiresMs === undefined) return;
+    this.#armExpiry(user.expiresMs);
+    if (this.isCurrentClient) this.#request = request;
+  }
+
+  /** The client's clock may differ, so it is told a duration. */
+  get #expiresInMs(): number | undefined {
+    return this.#expiresMs === undefined ? undefined : Math.max(0, this.#expiresMs - wallMs());
+  }
+
+  #greet(message: ClientMessage, clientId: string): void {
+    this.clientId ??= clientId.length <= MAX_CLIENT_ID_CHARS ? clientId : undefined;
+    const { frameBytes, payloadDepth, joinBytes, channels, eventsPerSecond, bytesPerSecond } =
+      this.#services.limits;
+    const limits = { frameBytes, payloadDepth, joinBytes, channels, eventsPerSecond, bytesPerSecond };
+    const json = JSON.stringify({ limits, expiresInMs: this.#expiresInMs });
+    this.#reply({ ...message, joinRef: null }, { status: "ok", json });
+  }
+
+  async #renew(message: ClientMessage, token: unknown): Promise<void> {
+    const request = this.#request;
+    if (request === undefined) return this.#reply(message, NOT_RENEWED);
+    this.#request = undefined;
+    const login = await this.#owner.logIn(withToken(request, token));
+    // A `disconnect` or the expiry may have come first.
+    if (this.#phase === "closed" || this.#closeIfExpired()) return;
+    if (login.kind !== "user" || login.user.id !== this.userId) {
+      this.#request = request;
+      this.#services.counts.refused.connect += 1;
+      return this.#reply(message, NOT_RENEWED);
+    }
+    this.#setUser(login.user, request);
+    this.#reply(message, { status: "ok", json: JSON.stringify({ expiresInMs: this.#expiresInMs }) });
+    for (const channel of [...this.#channels.values()]) channel.reauthorize();
+  }
+
+  #reply({ joinRef, ref, topic }: Omit<ClientMessage, "payload">, reply: Reply): void {
+    this.send(encode({ kind: "reply", joinRef, ref, topic, ...reply }));
+  }
+
   #armExpiry(expiresMs: number): void {
     this.#cancelExpiry = realClock.after(expiresMs - wallMs(), () => {
       // Timers do not follow the wall clock.
@@ -238,9 +313,8 @@ export class ClientConnection implements ChannelOwner {
         this.#onMessage(decodeText(frame, limits.payloadDepth), Buffer.byteLength(frame));
         return;
       }
-      const { joinRef, ref, topic } = decodeBinaryHeader(frame);
+      this.#reply(decodeBinaryHeader(frame), BINARY_REPLY);
       counts.refused.event += 1;
-      this.send(encode({ kind: "reply", joinRef, ref, topic, ...BINARY_REPLY }));
     } catch (error) {
       if (!(error instanceof MalformedFrameError)) throw error;
       logger.info({ error }, "A client sent an invalid frame.");
@@ -251,10 +325,14 @@ export class ClientConnection implements ChannelOwner {
   /** Parsed JSON can take twenty times the memory of its text, so the size counts wherever a message is kept. */
   #onMessage(message: ClientMessage, bytes: number): void {
     const { counts, limits } = this.#services;
-    if (message.event === "phx_join" && bytes > limits.joinBytes) {
-      const { joinRef, ref, topic } = message;
+    const { event, payload, topic } = message;
+    const isControl = this.isCurrentClient && topic === HEARTBEAT_TOPIC && isPlainObject(payload);
+    if (isControl && event === "heartbeat" && typeof payload["hello"] === "string")
+      this.#greet(message, payload["hello"]);
+    else if (isControl && event === "renew") void this.#renew(message, payload["token"]);
+    else if (event === "phx_join" && bytes > limits.joinBytes) {
       counts.refused.join += 1;
-      this.send(encode({ kind: "reply", joinRef, ref, topic, status: "error", json: JOIN_TOO_LARGE }));
+      this.#reply(message, { status: "error", json: JOIN_TOO_LARGE });
     } else this.report({ kind: "received", message: { ...message, weight: 1 + Math.floor(bytes / 1_024) } });
   }
 

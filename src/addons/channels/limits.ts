@@ -16,6 +16,8 @@ export type ChannelLimits = {
   readonly channels: number;
   /** Frames per second from one connection, and the size of a burst. Reading from a faster client pauses. Default: 100. */
   readonly eventsPerSecond: number;
+  /** Bytes per second from one connection, and the size of a burst. Default: `eventsPerSecond` times `frameBytes`. */
+  readonly bytesPerSecond: number;
   /**
    * Unanswered events per connection, where each KiB of an event counts as one more. At the limit, reading pauses until half of
    * them are answered. Default: 1,000.
@@ -67,6 +69,7 @@ const DEFAULT_LIMITS: ChannelLimits = {
   sockets: 10_000,
   channels: 100,
   eventsPerSecond: 100,
+  bytesPerSecond: 100 * 256 * 1024,
   inboundMessages: 1_000,
   mailbox: 100_000,
   outboundBytes: 4 * 1024 * 1024,
@@ -109,5 +112,7 @@ export function checkLimits(given: Readonly<Record<string, number | undefined>> 
     checkWholeNumber(`limits.${limit}`, value, max, min);
     limits[limit as keyof ChannelLimits] = value;
   }
+  if (given["bytesPerSecond"] === undefined)
+    limits.bytesPerSecond = limits.eventsPerSecond * limits.frameBytes;
   return limits;
 }

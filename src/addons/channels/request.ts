@@ -1,4 +1,4 @@
-import type { IncomingHttpHeaders } from "node:http";
+import type { IncomingHttpHeaders, IncomingMessage } from "node:http";
 import type { ConnectRequest } from "./types.ts";
 
 const VERSION = /^2\.\d+\.\d+$/;
@@ -17,9 +17,14 @@ export function speaksVersion(query: URLSearchParams): boolean {
   return VERSION.test(query.getAll("vsn").at(-1) ?? "");
 }
 
+/** True from version 2.1 on, with which Rollcall's client asks for frames that other clients would not understand. */
+export function isCurrentClient(query: URLSearchParams): boolean {
+  return /^2\.0*[1-9]/.test(query.getAll("vsn").at(-1) ?? "");
+}
+
 /** Builds the argument of `connect`. Of two parameters with the same name, the last wins. */
 export function connectRequest(
-  headers: IncomingHttpHeaders,
+  { headers, socket }: Pick<IncomingMessage, "headers" | "socket">,
   query: URLSearchParams,
   authToken: string | undefined,
 ): ConnectRequest {
@@ -27,7 +32,18 @@ export function connectRequest(
   const params: Record<string, string> = Object.create(null);
   for (const [name, value] of [...query].slice(0, MAX_PARAMS)) if (name !== "vsn") params[name] = value;
   const token = authToken ?? params["token"];
-  return token === undefined ? { params, headers } : { token, params, headers };
+  // A socket that has closed has no address.
+  return { ...(token !== undefined && { token }), params, headers, address: socket.remoteAddress ?? "" };
+}
+
+/** The argument of `connect` for a renewal. The former token must not count any more, wherever it came from. */
+export function withToken({ token: former, ...request }: ConnectRequest, token: unknown): ConnectRequest {
+  const params: Record<string, string> = Object.assign(Object.create(null), request.params);
+  const wasInParams = params["token"] !== undefined && params["token"] === former;
+  if (wasInParams) delete params["token"];
+  if (typeof token !== "string") return { ...request, params };
+  if (wasInParams) params["token"] = token;
+  return { ...request, token, params };
 }
 
 /** Finds the `authToken` among the offered subprotocols. Browsers allow no other header on a WebSocket. */

@@ -47,6 +47,8 @@ export type ConnectRequest = {
   /** The query parameters. Nested ones keep their brackets, as in `a[b]`. */
   params: Record<string, string>;
   headers: IncomingHttpHeaders;
+  /** The remote address of the socket, which behind a proxy is the proxy's. It is never taken from a header. */
+  address: string;
 };
 
 /** One client's join of one topic. */

@@ -54,7 +54,7 @@ describe("a WebSocket", () => {
     tcp.destroy();
   });
 
-  test("a channel WebSocket is refused with 403 when connect() refuses, throws or times out", async () => {
+  test("a channel WebSocket is refused with 403 when connect() refuses, and with 503 when it fails", async () => {
     const { problems, app, url } = await fixture.start({
       limits: { connectMs: 20 },
       connect({ params }) {
@@ -63,13 +63,15 @@ describe("a WebSocket", () => {
         return params["as"] === "ann" ? { id: "ann" } : undefined;
       },
     });
-    for (const as of ["eve", "throwing", "hanging"])
-      await expect(RawSocket.openUrl(`${url}/websocket?vsn=2.0.0&as=${as}`)).rejects.toThrow("HTTP 403");
+    for (const [as, status] of Object.entries({ eve: 403, throwing: 503, hanging: 503 }))
+      await expect(RawSocket.openUrl(`${url}/websocket?vsn=2.0.0&as=${as}`)).rejects.toThrow(
+        `HTTP ${status}`,
+      );
     await (await RawSocket.openUrl(`${url}/websocket?vsn=2.0.0&as=ann`))[Symbol.asyncDispose]();
     expect(app.stats().refused.connect).toBe(3);
     expect(problems).toEqual([
-      "connect failed. The client was refused.: no database",
-      "connect failed. The client was refused.: connect timed out (limits.connectMs is 20).",
+      "connect failed. The client will try again.: no database",
+      "connect failed. The client will try again.: connect timed out (limits.connectMs is 20).",
     ]);
   });
 

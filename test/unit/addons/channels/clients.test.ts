@@ -16,7 +16,7 @@ beforeEach(async () => {
 });
 
 const admit = () =>
-  clients.admit({ headers: {} } as IncomingMessage, new URLSearchParams("vsn=2.0.0"), undefined);
+  clients.admit({ headers: {}, socket: {} } as IncomingMessage, new URLSearchParams("vsn=2.0.0"), undefined);
 
 test.each([
   ["a drain", () => clients.stopAccepting(), ["restart"]],
@@ -41,22 +41,34 @@ test("disconnecting a user also rejects their connection that is still being aut
   const earlier = admit();
   clients.disconnect("ann");
   const later = admit();
-  expect([(await earlier).kind, (await later).kind]).toEqual(["refused", "admitted"]);
+  expect([(await earlier).kind, (await later).kind]).toEqual(["full", "admitted"]);
 });
 
 test.each([
-  undefined,
-  null,
-  true,
-  {},
-  { id: 7 },
-  { id: "" },
-  { id: "a", expiresMs: 1 },
-  { id: "a", expiresMs: Number.NaN },
+  [undefined, "refused"],
+  [null, "refused"],
+  [{ id: "a", expiresMs: 1e12 }, "refused"],
+  [true, "full"],
+  [{}, "full"],
+  [{ id: 7 }, "full"],
+  [{ id: "" }, "full"],
+  [{ id: "a", expiresMs: 1 }, "full"],
+  [{ id: "a", expiresMs: Number.NaN }, "full"],
 ])(
-  "a WebSocket client is refused if the authentication callback returns the invalid result %j",
-  async (user) => {
+  "a WebSocket client is not admitted if the authentication callback returns %j (%s)",
+  async (user, kind) => {
     result = user;
-    expect((await admit()).kind).toBe("refused");
+    expect(await admit()).toEqual({ kind });
+  },
+);
+
+test.each([
+  ["REFUSED", { kind: "refused", message: "Banned." }],
+  ["ECONNRESET", { kind: "full" }],
+])(
+  "a client learns the message of an error in connect only if it is a refusal (%s)",
+  async (code, admission) => {
+    result = Promise.reject(Object.assign(new Error("Banned."), { code }));
+    expect(await admit()).toEqual(admission);
   },
 );

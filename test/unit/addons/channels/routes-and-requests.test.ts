@@ -1,3 +1,4 @@
+import { Socket } from "node:net";
 import { describe, expect, test } from "vitest";
 import { checkLimits } from "../../../../src/addons/channels/limits.ts";
 import { originCheck } from "../../../../src/addons/channels/origin.ts";
@@ -103,7 +104,7 @@ describe("origins", () => {
 
 describe("requests", () => {
   const request = (query: string, authToken?: string) =>
-    connectRequest({}, new URLSearchParams(query), authToken);
+    connectRequest({ headers: {}, socket: new Socket() }, new URLSearchParams(query), authToken);
 
   test("a client's query parameters are parsed into a plain map of strings without a prototype", () => {
     const { params } = request("a=1&b%5Bc%5D=2&vsn=2.0.0&a=4&empty=&__proto__=x");

@@ -1,0 +1,113 @@
+import type { IncomingMessage } from "node:http";
+import { afterEach, beforeEach, expect, test, vi } from "vitest";
+import type { ConnectRequest, User } from "../../../../src/channels.ts";
+import {
+  RecordingTransport,
+  type Served,
+  serveWithoutSockets,
+} from "../../../support/channels-connection.ts";
+import { fakeRealClock } from "../../../support/fake-real-clock.ts";
+import { Shells } from "../../../support/shells.ts";
+
+const LIFETIME_MS = 60_000;
+
+let served: Served;
+let requests: ConnectRequest[];
+let verify: (token: string | undefined) => User | undefined | Promise<User>;
+
+beforeEach(async () => {
+  const node = await new Shells("renewal").start("a");
+  vi.useFakeTimers({ toFake: ["setTimeout", "clearTimeout", "performance", "Date"] });
+  fakeRealClock();
+  requests = [];
+  verify = (token) =>
+    token ? { id: token.replace(/\d/, ""), expiresMs: Date.now() + LIFETIME_MS } : undefined;
+  const connect = (request: ConnectRequest) => {
+    requests.push(request);
+    return verify(request.token);
+  };
+  served = serveWithoutSockets(node, { connect, limits: { frameBytes: 1_000 } });
+});
+
+afterEach(() => {
+  for (const connection of served.clients.connections) connection.closed();
+  vi.useRealTimers();
+});
+
+async function open(version = "2.1.0") {
+  const headers = { "x-forwarded-for": "192.0.2.2" };
+  const request = { headers, socket: { remoteAddress: "192.0.2.1" } } as unknown as IncomingMessage;
+  const query = new URLSearchParams({ vsn: version, token: "ann1" });
+  const admission = await served.clients.admit(request, query, undefined);
+  const transport = new RecordingTransport();
+  if (admission.kind === "admitted") admission.open(transport);
+  const connection = served.clients.connections.at(-1);
+  const ask = async (event: string, payload: object): Promise<unknown> => {
+    connection?.receive(JSON.stringify([null, "1", "phoenix", event, payload]));
+    await vi.advanceTimersByTimeAsync(0);
+    return transport.take().at(-1)?.[4];
+  };
+  return { ask, connection, transport };
+}
+
+test("the reply to a client's first heartbeat has the server's limits and the time until expiry", async () => {
+  const { ask, connection } = await open();
+  vi.advanceTimersByTime(1_000);
+  const limits = {
+    frameBytes: 1_000,
+    payloadDepth: 100,
+    joinBytes: 8_192,
+    channels: 100,
+    eventsPerSecond: 100,
+  };
+  expect(await ask("heartbeat", { hello: "tab" })).toEqual({
+    status: "ok",
+    response: { limits: { ...limits, bytesPerSecond: 100_000 }, expiresInMs: LIFETIME_MS - 1_000 },
+  });
+  expect(connection?.clientId).toBe("tab");
+  expect(await (await open("2.0.0")).ask("heartbeat", { hello: "tab" })).toEqual({
+    status: "ok",
+    response: {},
+  });
+});
+
+test("a renewal runs connect with the new token and the socket's address, and moves the expiry", async () => {
+  const { ask, transport } = await open();
+  for (const token of ["ann2", "ann3"]) {
+    vi.advanceTimersByTime(LIFETIME_MS - 1);
+    expect(await ask("renew", { token })).toEqual({ status: "ok", response: { expiresInMs: LIFETIME_MS } });
+    expect(requests.at(-1)).toMatchObject({ token, params: { token }, address: "192.0.2.1" });
+  }
+  expect(transport.closes).toEqual([]);
+  vi.advanceTimersByTime(LIFETIME_MS);
+  expect(transport.closes).toEqual(["expired"]);
+});
+
+test.each([
+  ["another user's token", { token: "bob1" }],
+  ["a refused token", { token: "" }],
+  ["no token", {}],
+])("a renewal with %s fails, and the connection closes at its first expiry", async (_what, payload) => {
+  const { ask, connection, transport } = await open();
+  vi.advanceTimersByTime(LIFETIME_MS - 1);
+  expect(await ask("renew", payload)).toMatchObject({ status: "error" });
+  expect([connection?.user.id, transport.closes]).toEqual(["ann", []]);
+  vi.advanceTimersByTime(1);
+  expect(transport.closes).toEqual(["expired"]);
+});
+
+test("a connection runs one renewal at a time, and a disconnect during it wins", async () => {
+  const { ask, transport } = await open();
+  let finish = (_user: User): void => {};
+  verify = () =>
+    new Promise<User>((resolve) => {
+      finish = resolve;
+    });
+  await ask("renew", { token: "ann2" });
+  expect(await ask("renew", { token: "ann3" })).toMatchObject({ status: "error" });
+  served.clients.disconnect("ann");
+  finish({ id: "ann", expiresMs: Date.now() + 2 * LIFETIME_MS });
+  await vi.advanceTimersByTimeAsync(0);
+  expect([requests.length, transport.sent, transport.closes]).toEqual([2, [], ["disconnected"]]);
+  expect(vi.getTimerCount()).toBe(0);
+});

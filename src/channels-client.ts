@@ -2,6 +2,7 @@ export { ChannelError } from "./addons/channels/client/channel-error.ts";
 export { connect } from "./addons/channels/client/connect.ts";
 export type {
   Client,
+  ConnectionState,
   ConnectOptions,
   Live,
   Presences,

@@ -3,11 +3,10 @@ import type { RequestListener } from "node:http";
 
 const TYPES: Record<string, string> = { html: "text/html", css: "text/css", js: "text/javascript" };
 
-/** Serves the page, and the modules in its import map. With a bundler such as Vite you need none of this. */
+/** Serves the page, and the module in its import map. With a bundler such as Vite you need none of this. */
 export function serveFiles(ports: readonly number[]): RequestListener {
   async function read(path: string): Promise<string | Buffer> {
     if (path === "ports.js") return `export default ${JSON.stringify(ports)};`;
-    if (path === "phoenix.js") return readFile(new URL(import.meta.resolve("phoenix")));
     const [, module] = path.split(/^rollcall\//);
     if (module === undefined) return readFile(new URL(`./page/${path}`, import.meta.url));
     return readFile(new URL(`./${module}`, import.meta.resolve("rollcall/channels/client")));

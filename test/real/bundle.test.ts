@@ -48,7 +48,7 @@ test("the bundler drops no statement or call from the source modules", () => {
   expect(compiled.filter(([key, count]) => (bundled.get(key) ?? 0) < count)).toEqual([]);
 });
 
-test("the browser client is small, and imports only phoenix", () => {
+test("the browser client is small, and imports no package", () => {
   const files = new Set(["dist/channels-client.js"]);
   const packages = new Set<string>();
   let bytes = 0;
@@ -61,6 +61,6 @@ test("the browser client is small, and imports only phoenix", () => {
       else packages.add(value);
     }
   }
-  expect([...packages]).toEqual(["phoenix"]);
-  expect(bytes).toBeLessThan(25_000);
+  expect([...packages]).toEqual([]);
+  expect(bytes).toBeLessThan(60_000);
 });

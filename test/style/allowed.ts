@@ -47,9 +47,9 @@ export const ALLOWED: readonly Allowance[] = [
     "the browser client's clock and jitter: it cannot import the real clock, which needs Node.js",
   ),
   ...allow(
-    "src/addons/channels/client/live-topic.ts",
+    "src/addons/channels/client/random-id.ts",
     ["getRandomValues"],
-    "call ids that differ between pages",
+    "client and call ids that differ between pages",
   ),
   ...allow(
     "src/addons/channels/system.ts",

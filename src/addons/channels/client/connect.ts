@@ -7,7 +7,7 @@ import type { Client, ConnectOptions, UntypedApp } from "./types.ts";
 const SWEEP_SLACK = 64;
 
 /**
- * Creates a client of a `rollcall/channels` server. It connects when a handle gets its first user, and reconnects until `close()`.
+ * Creates a client of a `rollcall/channels` server. It stays connected while a handle has users, and until `close()`.
  *
  * @typeParam App `typeof app`, where `app` is the server's result of `createChannels`
  * @param url the socket's path, such as `/socket`, or its http(s) or ws(s) URL. Several URLs are tried in turn.
@@ -39,5 +39,11 @@ export function connect<App extends { routes: { topic: string } } = UntypedApp>(
       return topic.handle as never;
     };
 
-  return { channel: handleOf(RoomTopic), live: handleOf(LiveTopic), close: () => connection.close() };
+  return {
+    channel: handleOf(RoomTopic),
+    live: handleOf(LiveTopic),
+    connection: connection.store,
+    reconnect: () => connection.reconnect([...topics.values()].flatMap((entry) => entry.deref() ?? [])),
+    close: () => connection.close(),
+  };
 }

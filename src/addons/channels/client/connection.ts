@@ -1,61 +1,89 @@
-import { LongPoll, Socket } from "phoenix";
+import { Attempts } from "./attempts.ts";
+import { Listeners, notify } from "./listeners.ts";
+import { watchPage } from "./page.ts";
+import { randomId } from "./random-id.ts";
+import { type Frame, type LinkOwner, type ServerLimits, ServerLink } from "./server-link.ts";
 import {
   ATTEMPT_MS,
   backoffMs,
-  FIRST_ATTEMPT_MS,
-  HEARTBEAT_MS,
-  STABLE_MS,
+  CHECK_MS,
+  LINGER_MS,
+  REFUSED_MS,
+  slowBackoffMs,
   stopwatch,
   Timer,
+  TOKEN_MS,
+  UNUSED_MS,
+  UPGRADE_MS,
 } from "./timing.ts";
-import type { ConnectOptions } from "./types.ts";
+import type { WebSocketClass } from "./transports.ts";
+import type { ConnectionState, ConnectionStore, ConnectOptions } from "./types.ts";
 
-export interface Frame {
-  readonly join_ref: string | null;
-  readonly ref: string | null;
-  readonly topic: string;
-  readonly event: string;
-  readonly payload: Record<string, unknown>;
-}
+export type { Frame, ServerLimits };
 
 /** A topic that is in use, as the connection sees it. */
 export interface Member {
   opened(): void;
+  /** The connection is no longer `isHolding`. */
+  flush(): void;
   /** @param code the WebSocket close code, if there is one */
   disconnected(code?: number): void;
   receive(frame: Frame): void;
+  /** The server has refused the same token twice in a row. Called again at each further refusal. */
+  refused?(message: string): void;
+  /** `reconnect()` was called, so the user may change. Also called on topics that are not in use, and after `close`. */
+  reset?(cause: "user"): void;
   close(): void;
 }
 
-/** After a WebSocket has worked, an outage is far more likely than a new proxy that blocks it. So polling waits for this round. */
-const LATE_POLLING_ROUND = 3;
-/** `phoenix` puts the token in a subprotocol or a header. Only these characters are valid in both: `?` can encode as `/`. */
-const HEADER_SAFE = /^[!->@-~]+$/;
+/** The latest of the attempts in a row that the server has refused. */
+interface Refusal {
+  readonly token: string | undefined;
+  /** How many attempts before it had the same token. */
+  readonly repeats: number;
+  isRetryDue(): boolean;
+}
 
-/**
- * Keeps a `phoenix` socket connected. It makes attempts in rounds: a WebSocket to each URL, then long polling to each. The retries
- * and the fallback of `phoenix` are not used, because they cannot await a token, and never return from long polling.
- */
-export class Connection {
+const IDLE: ConnectionState = { status: "idle" };
+
+/** Keeps one working link to a server while there are topics. */
+export class Connection implements LinkOwner {
   /** By topic. */
   readonly members = new Map<string, Member>();
+  /** Set before `opened`. Undefined before the first connection, and with a server of version 0.2.0. */
+  limits: ServerLimits | undefined;
+  readonly store: ConnectionStore = {
+    get: () => this.#state,
+    initial: () => IDLE,
+    subscribe: (listener) => {
+      const remove = this.#subscribers.add(listener);
+      if (this.#state.status !== "idle") notify(listener, this.#state);
+      return () => void remove();
+    },
+  };
+  readonly #subscribers = new Listeners<ConnectionState>();
   readonly #urls: readonly string[];
   readonly #options: ConnectOptions;
+  /** The next attempt or, while polling, the next step towards a WebSocket. */
   readonly #timer = new Timer();
-  #socket: Socket | undefined;
-  #endpoints: readonly string[] = [];
-  #state: "idle" | "waiting" | "opening" | "open" | "closed" = "idle";
-  /** Counts attempts and failures, so that a late token is dropped. */
+  readonly #unusedTimer = new Timer();
+  #state = IDLE;
+  #id: string | undefined;
+  #endpoints: readonly URL[] = [];
+  #attempts: Attempts;
+  /** Undefined between attempts. */
+  #link: ServerLink | undefined;
+  /** The WebSocket that is to replace polling, and then the replaced link. */
+  #spare: ServerLink | undefined;
+  #isOpen = false;
+  /** True while a working spare waits for the replies that are due on the polling link. */
+  #isUpgrading = false;
+  #upgrades = 0;
+  #refusal: Refusal | undefined;
+  /** Counts dropped links, to notice that a listener has closed or reconnected the client. */
   #generation = 0;
-  #urlIndex = 0;
-  #round = 0;
-  /** Failed attempts in this round. */
-  #step = 0;
-  #isPolling = false;
-  #webSocketWorked = false;
-  /** True if the last WebSocket may have failed only because the server was down. */
-  #suspectsOutage = false;
-  #openMs = stopwatch();
+  /** Defined from `start` until the client is unused or closed. */
+  #unwatchPage: (() => void) | undefined;
 
   constructor(urls: readonly string[], options: ConnectOptions) {
     if (urls.length === 0) throw new TypeError("connect() needs at least one URL.");
@@ -64,31 +92,58 @@ export class Connection {
     for (const url of urls) endpointOf(url, "http://localhost");
     this.#urls = urls;
     this.#options = options;
+    this.#attempts = new Attempts(urls.length);
   }
 
   get isOpen(): boolean {
-    return this.#state === "open" && this.#socket?.isConnected() === true;
+    return this.#isOpen && this.#link?.isOpen === true;
+  }
+
+  /** True while the link may be about to end. Requests wait, because their outcome would then be unknown. */
+  get isHolding(): boolean {
+    return this.#isUpgrading || this.#link?.isChecking === true;
   }
 
   get isClosed(): boolean {
-    return this.#state === "closed";
+    return this.#state.status === "closed";
   }
 
-  /** Connects, unless that has begun already. Nothing happens before this, so that server-side rendering opens no socket. */
+  get #webSocket(): WebSocketClass | undefined {
+    return this.#options.transport ?? (globalThis as { WebSocket?: WebSocketClass }).WebSocket;
+  }
+
+  /**
+   * Connects, unless that has begun already. Nothing happens before this, so that server-side rendering opens no socket. A refused
+   * client tries again soon, so that the caller gets a verdict.
+   */
   start(): void {
-    if (this.#state !== "idle") return;
-    this.#state = "waiting";
+    if (this.#refusal !== undefined) this.#refusal.isRetryDue = () => true;
+    if (this.#unwatchPage !== undefined || this.isClosed) return;
     try {
       const base = (globalThis as { location?: { href: string } }).location?.href;
       this.#endpoints = this.#urls.map((url) => endpointOf(url, base));
-      this.#socket = this.#createSocket();
-      void this.#attempt();
     } catch (error) {
       console.error(
         `Cannot connect to ${this.#urls.join(", ")}. Outside a page, use an absolute URL.`,
         error,
       );
+      return;
     }
+    this.#unwatchPage = watchPage((type) => this.#onPageEvent(type));
+    this.#attempts = new Attempts(this.#urls.length);
+    // The state changes before the attempt, whose `token()` may already look at it.
+    if (this.#refusal === undefined && !this.#tell({ status: "connecting" })) return;
+    this.#attempt();
+  }
+
+  /** Disconnects soon, unless there is a member by then. A refusal stays visible, for the login form that has replaced the topics. */
+  release(): void {
+    if (this.#unwatchPage === undefined) return;
+    this.#unusedTimer.set(UNUSED_MS, () => {
+      if (this.members.size > 0) return;
+      this.#stop();
+      if (this.#refusal === undefined) this.#tell(IDLE);
+    });
   }
 
   /**
@@ -97,117 +152,187 @@ export class Connection {
    * @param joinRef undefined for a join, whose ref becomes the join ref
    */
   send(topic: string, event: string, payload: object, joinRef?: string): string {
-    const ref = this.#socket?.makeRef() ?? "";
-    this.#socket?.push({ topic, event, payload, ref, join_ref: joinRef ?? ref });
-    return ref;
+    return this.#link?.send(topic, event, payload, joinRef) ?? "";
+  }
+
+  /** @param topics all topics, because unused ones also keep values */
+  reconnect(topics: Iterable<Member>): void {
+    this.#stop();
+    this.#refusal = undefined;
+    this.#state = IDLE;
+    for (const topic of topics) topic.reset?.("user");
+    this.start();
+    this.release();
   }
 
   close(): void {
-    this.#stop("closed");
-    for (const member of [...this.members.values()]) member.close();
+    this.#stop();
+    this.#tell({ status: "closed" }, (member) => member.close());
   }
 
-  #createSocket(): Socket {
-    const socket = new Socket("", {
-      heartbeatIntervalMs: HEARTBEAT_MS,
-      reconnectAfterMs: () => 0,
-      // Never used. Without it `phoenix` reads the global one, which throws in a sandboxed frame.
-      sessionStorage: {} as never,
-    });
-    const lost = (code?: number) => {
-      if (this.#state === "opening" || this.#state === "open") this.#retry(code);
-    };
-    // `phoenix` calls this after a missed heartbeat and when the page wakes up.
-    socket.connect = () => lost();
-    // Otherwise a background tab would not reconnect after a missed heartbeat.
-    Object.defineProperty(socket, "pageHidden", { value: false });
-    socket.onClose((event: { code?: number } | undefined) => lost(event?.code));
-    // Not every WebSocket class emits `close` after a failed handshake.
-    socket.onError(() => {
-      if (this.#state === "opening") this.#retry();
-    });
-    socket.onOpen(() => this.#opened());
-    socket.onMessage((message) => {
-      const frame = message as Frame;
-      if (this.#state === "open") this.members.get(frame.topic)?.receive(frame);
-    });
-    return socket;
+  confirmed(link: ServerLink): void {
+    if (link === this.#spare) this.#timer.set(this.#attempts.trialMs, () => link.check());
+    else if (this.#attempts.accepts(link) || this.#webSocket === undefined) this.#open(link);
+    else this.#attempt();
   }
 
-  async #attempt(): Promise<void> {
-    const generation = ++this.#generation;
-    const retry = () => generation === this.#generation && this.#retry();
-    const timeoutMs = this.#round === 0 ? FIRST_ATTEMPT_MS : ATTEMPT_MS;
-    this.#timer.set(timeoutMs, retry);
-    try {
-      const token = (await this.#options.token?.()) ?? undefined;
-      if (generation !== this.#generation) return;
-      this.#state = "opening";
-      this.#timer.set(timeoutMs, retry);
-      const webSocket = this.#options.transport ?? (globalThis as { WebSocket?: unknown }).WebSocket;
-      this.#isPolling = webSocket === undefined || this.#step >= this.#endpoints.length;
-      if (webSocket === undefined) this.#suspectsOutage = false;
-      const inHeader = token === undefined || HEADER_SAFE.test(token);
-      const socket = this.#socket as Socket & { conn: object };
-      Object.assign(socket, {
-        endPoint: this.#endpoints[this.#urlIndex],
-        transport: this.#isPolling ? LongPoll : webSocket,
-        authToken: inHeader && token !== undefined ? () => token : undefined,
-        params: () => ({ ...this.#options.params, ...(inHeader ? {} : { token }) }),
-      });
-      Socket.prototype.connect.call(socket);
-      // A poll that gets an unexpected answer, as from a proxy, stops without closing. Only a heartbeat notices that.
-      Object.assign(socket.conn, { skipHeartbeat: false });
-    } catch (error) {
-      if (generation === this.#generation) console.error("A connection attempt failed. Retrying.", error);
-      retry();
+  checked(link: ServerLink): void {
+    if (link !== this.#spare) this.#flush();
+    else if (!link.isPolling) {
+      this.#isUpgrading = true;
+      this.#timer.set(CHECK_MS, () => this.#planUpgrade());
+      this.#upgradeIfQuiet();
     }
   }
 
-  #opened(): void {
-    if (this.#state !== "opening") return;
-    if (this.#isPolling && this.#suspectsOutage) {
-      // The server is back, perhaps only since the WebSocket failed. Poll only if that fails again.
-      this.#stop("waiting");
-      this.#suspectsOutage = this.#webSocketWorked = false;
-      this.#step = 0;
-      void this.#attempt();
-      return;
-    }
-    this.#timer.clear();
-    this.#state = "open";
-    this.#openMs = stopwatch();
-    this.#suspectsOutage = this.#webSocketWorked = !this.#isPolling;
-    for (const member of [...this.members.values()]) member.opened();
+  received(link: ServerLink, frame: Frame): void {
+    if (link !== this.#link) return;
+    this.members.get(frame.topic)?.receive(frame);
+    // Later, so that the rest of the poll's frames is not lost.
+    if (this.#isUpgrading) void Promise.resolve().then(() => this.#upgradeIfQuiet());
   }
 
-  #retry(code?: number): void {
-    const state = this.#state;
-    this.#stop("waiting");
-    if (state !== "waiting") this.#urlIndex = (this.#urlIndex + 1) % this.#endpoints.length;
-    if (state === "opening" && this.#isPolling) this.#suspectsOutage = true;
-    const polls = !this.#webSocketWorked || this.#round >= LATE_POLLING_ROUND;
-    const continuesRound = state === "opening" && ++this.#step < this.#endpoints.length * (polls ? 2 : 1);
-    if (!continuesRound) {
-      this.#step = 0;
-      this.#round = state === "open" && this.#openMs() >= STABLE_MS ? 0 : this.#round + 1;
+  ended(link: ServerLink, code?: number): void {
+    if (link !== this.#link) {
+      if (!link.isPolling) this.#planUpgrade();
+    } else if (link.refusal !== undefined) this.#refused(link.token, link.refusal);
+    else if (link.stage === "token" && this.#refusal !== undefined)
+      this.#retry(slowBackoffMs(1, TOKEN_MS), this.#state);
+    else {
+      const delayMs = this.#attempts.ended(link, code);
+      // A refusal stands until a whole round has failed without one.
+      if (delayMs > 0) this.#refusal = undefined;
+      this.#retry(delayMs, this.#refusal === undefined ? { status: "connecting" } : this.#state, code);
     }
-    this.#timer.set(continuesRound ? 0 : backoffMs(this.#round), () => this.#attempt());
-    if (state === "open") for (const member of [...this.members.values()]) member.disconnected(code);
   }
 
-  #stop(state: "waiting" | "closed"): void {
-    this.#state = state;
+  /** Goes on asking `token()` often, but the server seldom while the token stays the same. */
+  #refused(token: string | undefined, reason: string): void {
+    const former = this.#refusal;
+    const repeats = former !== undefined && former.token === token ? former.repeats + 1 : 0;
+    const waitMs = repeats === 0 ? 0 : slowBackoffMs(repeats, REFUSED_MS);
+    const elapsedMs = stopwatch();
+    this.#refusal = { token, repeats, isRetryDue: () => elapsedMs() >= waitMs };
+    this.#attempts.refused();
+    const delayMs = former === undefined ? backoffMs(0) : slowBackoffMs(1, TOKEN_MS);
+    if (this.#retry(delayMs, { status: "refused", reason }) && repeats > 0)
+      this.#tell(this.#state, (member) => member.refused?.(reason));
+  }
+
+  #attempt(): void {
+    this.#drop();
+    const { isPolling, timeoutMs, urlIndex } = this.#attempts;
+    const refusal = this.#refusal;
+    const link = new ServerLink(
+      this,
+      this.#options,
+      this.#endpoints[urlIndex] as URL,
+      isPolling ? undefined : this.#webSocket,
+    );
+    this.#link = link;
+    this.#id ??= randomId();
+    void link.open(
+      this.#id,
+      timeoutMs,
+      (token) => !refusal || token !== refusal.token || refusal.isRetryDue(),
+    );
+  }
+
+  #open(link: ServerLink): void {
+    this.#isOpen = true;
+    this.#refusal = undefined;
+    this.#upgrades = 0;
+    this.limits = link.limits;
+    if (link.isPolling) this.#planUpgrade();
+    const transport = link.isPolling ? "longpoll" : "websocket";
+    this.#tell({ status: "connected", transport }, (member) => member.opened());
+  }
+
+  /** Returns false if a listener has closed or reconnected the client. */
+  #retry(delayMs: number, state: ConnectionState, code?: number): boolean {
+    const wasOpen = this.#isOpen;
+    this.#drop();
+    this.#timer.set(delayMs, () => this.#attempt());
+    return this.#tell(state, (member) => wasOpen && member.disconnected(code));
+  }
+
+  /** Gives up the spare, and plans the next attempt to replace polling with a WebSocket. */
+  #planUpgrade(): void {
+    const webSocket = this.#webSocket;
+    const endpoint = this.#link?.endpoint;
+    if (webSocket === undefined || endpoint === undefined) return;
+    this.#spare?.close();
+    this.#timer.set(slowBackoffMs(++this.#upgrades, UPGRADE_MS), () => {
+      this.#spare = new ServerLink(this, this.#options, endpoint, webSocket);
+      void this.#spare.open(this.#id ?? "", ATTEMPT_MS);
+    });
+    this.#isUpgrading = false;
+    this.#flush();
+  }
+
+  #upgradeIfQuiet(): void {
+    const [polling, webSocket] = [this.#link, this.#spare];
+    if (!this.#isUpgrading || !polling?.isQuiet || webSocket === undefined) return;
+    [this.#link, this.#spare] = [webSocket, polling];
+    this.#isOpen = this.#isUpgrading = false;
+    this.#attempts.accepts(webSocket);
+    // The old joins end after the new ones have begun, so that others do not see the user leave.
+    const topics = [...this.members.keys()];
+    this.#timer.set(LINGER_MS, () => polling.close(topics));
+    if (this.#tell(this.#state, (member) => member.disconnected())) this.#open(webSocket);
+  }
+
+  #onPageEvent(type: string): void {
+    if (this.#refusal !== undefined) this.#refusal.isRetryDue = () => true;
+    // What was learned about WebSockets held for the former network.
+    if (type === "online") this.#attempts = new Attempts(this.#urls.length);
+    if (type === "pagehide") {
+      // An open connection would keep the page out of the back/forward cache. If the page returns, so do its timers.
+      this.#retry(backoffMs(0), this.#isOpen ? { status: "connecting" } : this.#state);
+    } else if (this.#isOpen) {
+      this.#link?.check();
+      if (type !== "online" || !this.#link?.isPolling) return;
+      this.#upgrades = 0;
+      this.#planUpgrade();
+    } else if (type === "online" || (type !== "offline" && this.#link === undefined)) this.#attempt();
+  }
+
+  #flush(): void {
+    if (this.#isOpen) this.#tell(this.#state, (member) => member.flush());
+  }
+
+  /** Shows the state, and then calls each member. Returns false if a listener has closed or reconnected the client. */
+  #tell(state: ConnectionState, call?: (member: Member) => void): boolean {
+    const generation = this.#generation;
+    const members = [...this.members.values()];
+    if (JSON.stringify(state) !== JSON.stringify(this.#state)) {
+      this.#state = state;
+      this.#subscribers.emit(state, () => this.#state === state);
+    }
+    for (const member of members) if (generation === this.#generation) call?.(member);
+    return generation === this.#generation;
+  }
+
+  #drop(): void {
     this.#generation++;
     this.#timer.clear();
-    this.#socket?.disconnect();
+    this.#link?.close(this.#isOpen ? this.members.keys() : []);
+    this.#spare?.close();
+    this.#link = this.#spare = undefined;
+    this.#isOpen = this.#isUpgrading = false;
+  }
+
+  #stop(): void {
+    this.#drop();
+    this.#unusedTimer.clear();
+    this.#unwatchPage?.();
+    this.#unwatchPage = undefined;
   }
 }
 
 /** @throws TypeError if the URL is invalid, or relative without a base */
-function endpointOf(url: string, base: string | undefined): string {
-  const { protocol, host, pathname, search } = new URL(url, base);
-  if (!/^(?:http|ws)s?:$/.test(protocol))
-    throw new TypeError(`The URL "${url}" must be relative, or start with http, https, ws or wss.`);
-  return `${protocol.replace("http", "ws")}//${host}${pathname.replace(/\/$/, "")}/websocket${search}`;
+function endpointOf(url: string, base: string | undefined): URL {
+  const endpoint = new URL(url, base);
+  if (/^(?:http|ws)s?:$/.test(endpoint.protocol)) return endpoint;
+  throw new TypeError(`The URL "${url}" must be relative, or start with http, https, ws or wss.`);
 }

@@ -1,5 +1,6 @@
 import type { Connection } from "./connection.ts";
 import { applyPatch, type Operation } from "./patch.ts";
+import { randomId } from "./random-id.ts";
 import { Requests } from "./requests.ts";
 import { HOLD_BACK_MS } from "./timing.ts";
 import { Topic } from "./topic.ts";
@@ -93,9 +94,4 @@ function isOlder(version: string, than: string): boolean {
   const [otherEpoch = "", otherSeq] = than.split(".");
   if (epoch === otherEpoch) return Number(seq) < Number(otherSeq);
   return /^\d+$/.test(epoch) && /^\d+$/.test(otherEpoch) && BigInt(epoch) < BigInt(otherEpoch);
-}
-
-/** Returns 128 random bits. `crypto.randomUUID` is missing on pages served without TLS. */
-function randomId(): string {
-  return Array.from(crypto.getRandomValues(new Uint32Array(4)), (part) => part.toString(36)).join("-");
 }

@@ -9,7 +9,25 @@ export const HOLD_BACK_MS = 1_000;
 export const STABLE_MS = 1_000;
 /** A connection that dies silently is noticed within twice this time. */
 export const HEARTBEAT_MS = 15_000;
-/** The wait for a token, and then for the transport, in the first round. It leaves a pending call time for the fallback. */
+/** How long the server may take to answer after the network has changed or the page has woken up. */
+export const CHECK_MS = 3_000;
+/** A WebSocket that is cut sooner than this may be a proxy's victim. */
+export const TRIAL_MS = 5_000;
+/** How long a client without topics keeps its connection, so that a change of view needs no new one. */
+export const UNUSED_MS = 5_000;
+/** The longest time between two attempts with a token that the server refuses. */
+export const REFUSED_MS = 15_000;
+/** The longest time between two calls of `token()` by a refused client. */
+export const TOKEN_MS = 1_500;
+/** The longest time between two attempts of a polling client to open a WebSocket. */
+export const UPGRADE_MS = 30_000;
+/** A renewal starts at most this long before the expiry. Timers of background tabs can be a minute late. */
+const RENEWAL_LEAD_MS = 90_000;
+/** A renewal this close to the expiry would hardly finish. */
+const MIN_RENEWAL_MS = 400;
+/** Longer timeouts fire at once. */
+const MAX_TIMER_MS = 2 ** 31 - 1;
+/** The wait for a token, for the transport, and for the first reply, each, in the first round. It leaves a pending call time for the fallback. */
 export const FIRST_ATTEMPT_MS = 4_000;
 /** The same wait in later rounds. It exceeds the server's default `connectMs`, so that a slow `connect` can finish. */
 export const ATTEMPT_MS = 12_000;
@@ -17,6 +35,17 @@ export const ATTEMPT_MS = 12_000;
 /** Returns a random delay of up to 0.5 s, 1 s, then 2 s, which spreads the clients of a killed server. */
 export function backoffMs(failures: number): number {
   return Math.random() * Math.min(500 * 2 ** failures, 2_000);
+}
+
+/** Returns a delay that doubles from 1 s up to `maxMs`, less a random part of up to half. */
+export function slowBackoffMs(failures: number, maxMs: number): number {
+  return (1 - Math.random() / 2) * Math.min(1_000 * 2 ** failures, maxMs);
+}
+
+/** Returns the time until the next renewal of a token, or undefined if there is none. */
+export function renewalMs(expiresInMs: number): number | undefined {
+  if (expiresInMs < MIN_RENEWAL_MS || !Number.isFinite(expiresInMs)) return undefined;
+  return Math.min(Math.max(expiresInMs / 2, expiresInMs - RENEWAL_LEAD_MS), MAX_TIMER_MS);
 }
 
 /** Returns a function that gives the milliseconds since this call. */

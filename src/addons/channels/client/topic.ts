@@ -83,7 +83,7 @@ export abstract class Topic<T> implements Member {
     if (this.#state === "refused") throw new ChannelError("none", "REFUSED", this.#refusal());
     const result = this.requests.add(event, encode(payload), () => this.#release());
     this.#retain();
-    this.#flush();
+    this.flush();
     return result;
   }
 
@@ -128,14 +128,14 @@ export abstract class Topic<T> implements Member {
       this.joinTimer.clear();
       this.#state = "joined";
       this.#joinedMs = stopwatch();
-      this.#flush();
+      this.flush();
       this.joined();
     } else if (response?.reason === "refused" || response?.reason === "unmatched topic") this.refuse();
     else this.rejoinLater();
   }
 
-  #flush(): void {
-    if (this.#state === "joined" && this.connection.isOpen)
+  flush(): void {
+    if (this.#state === "joined" && this.connection.isOpen && !this.connection.isHolding)
       this.requests.flush((event, payload) => this.connection.send(this.name, event, payload, this.#joinRef));
   }
 
@@ -158,6 +158,7 @@ export abstract class Topic<T> implements Member {
     this.#endJoin("unused");
     this.#leaveTimer.clear();
     this.connection.members.delete(this.name);
+    this.connection.release();
     this.requests.interrupt();
     this.left();
     if (this.seen.status === "live") this.showStale();

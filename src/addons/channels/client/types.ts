@@ -1,4 +1,4 @@
-// These declarations import nothing, so that a page compiles without the types of Node.js and of `phoenix`.
+// These declarations import nothing, so that a page compiles without the types of Node.js.
 
 /** The state of a handle. While it is `stale`, `value` is the last known value, if there is one. */
 export type Seen<T> = { status: "live"; value: T } | { status: "stale" | "refused"; value?: T };
@@ -43,13 +43,32 @@ export type Live<R> = R extends { value: infer V; calls: infer C }
   : never;
 
 export interface ConnectOptions {
-  /** Called before each connection attempt. If it throws or hangs, it is called again later. */
+  /** Called before each connection attempt, and before the login expires. If it throws or hangs, it is called again later. */
   token?(): string | undefined | Promise<string | undefined>;
   /** Sent in the URL. The server's `connect` gets them as `params`. */
   params?: Record<string, string> | undefined;
   /** The WebSocket class, such as that of `ws`. Default: the global one, or long polling if there is none. */
   transport?: (new (url: string, protocols?: string[]) => object) | undefined;
 }
+
+/** The state of a client's connection. It is `idle` while no handle is in use. */
+export interface ConnectionState {
+  readonly status: "idle" | "connecting" | "connected" | "refused" | "closed";
+  /** Set while `connected`. */
+  readonly transport?: "websocket" | "longpoll";
+  /** Set while `refused`: the message of the error that the server's `connect` threw, or a default text. */
+  readonly reason?: string;
+}
+
+/** Its functions are stable, work unbound, and fit React's `useSyncExternalStore`. None of them connects. */
+export type ConnectionStore = {
+  /** Returns the same object until the state changes. */
+  get(): ConnectionState;
+  /** Calls the listener at each change, and at once unless the state is `idle`. Returns a function that unsubscribes. */
+  subscribe(listener: (state: ConnectionState) => void): () => void;
+  /** Always returns the same `idle` state, for rendering on a server and hydration. */
+  initial(): ConnectionState;
+};
 
 /** One connection to a channels server, shared by all its handles. */
 export interface Client<App extends { routes: { topic: string } }> {
@@ -68,7 +87,13 @@ export interface Client<App extends { routes: { topic: string } }> {
     topic: T,
     params?: Record<string, unknown>,
   ): Live<Route<App["routes"], T>>;
-  /** Disconnects permanently. Handles turn `stale`, and pending pushes and calls reject. */
+  readonly connection: ConnectionStore;
+  /**
+   * Connects anew with a fresh `token()`, also after `close()`. Call it after a login or logout: handles forget their values, and
+   * pending pushes and calls reject.
+   */
+  reconnect(): void;
+  /** Disconnects until `reconnect()`. Handles turn `stale`, and pending pushes and calls reject. */
   close(): void;
 }
 

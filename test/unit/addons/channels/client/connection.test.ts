@@ -19,10 +19,10 @@ test("the browser client's bundle is at most 13 kB gzipped and imports nothing",
 });
 
 test.each([
-  ["/socket", "wss://localhost/socket/websocket?team=a&vsn=2.0.0"],
-  ["socket/", "wss://localhost/app/socket/websocket?team=a&vsn=2.0.0"],
-  ["http://127.0.0.1:81/s?b=1", "ws://127.0.0.1:81/s/websocket?b=1&team=a&vsn=2.0.0"],
-  ["wss://127.0.0.1", "wss://127.0.0.1/websocket?team=a&vsn=2.0.0"],
+  ["/socket", "wss://localhost/socket/websocket?team=a&vsn=2.1.0"],
+  ["socket/", "wss://localhost/app/socket/websocket?team=a&vsn=2.1.0"],
+  ["http://127.0.0.1:81/s?b=1", "ws://127.0.0.1:81/s/websocket?b=1&team=a&vsn=2.1.0"],
+  ["wss://127.0.0.1", "wss://127.0.0.1/websocket?team=a&vsn=2.1.0"],
 ])("the browser client resolves %s to a WebSocket URL", async (url, endpoint) => {
   const { client, attempt } = scripted({ params: { team: "a" } }, url);
   vi.stubGlobal("location", { href: "https://localhost/app/" });
@@ -82,7 +82,11 @@ test("client reconnects are spread over half a second, and over two seconds in a
     }
     return { max: Math.max(...found), distinct: new Set(found).size };
   };
-  const afterKill = await delays(async () => (await Promise.all([accept(), advance(1_100)]))[0]);
+  const afterKill = await delays(async () => {
+    const socket = await accept();
+    await advance(5_000);
+    return socket;
+  });
   expect(afterKill.max).toBeLessThanOrEqual(500);
   expect(afterKill.distinct).toBeGreaterThan(20);
   const inOutage = await delays(attempt);
@@ -115,26 +119,4 @@ test("the browser client marks a silent connection as stale and replaces it", as
   await accept();
   await advance(30_600);
   expect([room.get().status, sockets.length]).toEqual(["stale", 2]);
-});
-
-test("the browser client uses long polling only while WebSockets fail", async () => {
-  const { client, fetch, attempt } = scripted();
-  const serve = async (url: string) =>
-    url.includes("token=t") ? new Promise<never>(ignore) : { text: () => '{"status":410,"token":"t"}' };
-  const posts = () => fetch.mock.calls.filter((call) => JSON.stringify(call).includes("phx_join")).length;
-  client.live("a").subscribe(ignore);
-  (await attempt()).close();
-  await advance(1);
-  const duringOutage = await attempt();
-  fetch.mockImplementation(serve);
-  duringOutage.close();
-  const afterOutage = await attempt();
-  expect(posts()).toBe(0);
-  afterOutage.close();
-  await advance(10);
-  expect(posts()).toBe(1);
-  // The poll is never answered, so the session ends.
-  const afterRestart = await attempt();
-  afterRestart.open();
-  expect(afterRestart.sent("phx_join")).toHaveLength(1);
 });

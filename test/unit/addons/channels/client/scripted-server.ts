@@ -13,7 +13,10 @@ export interface Sent {
 /** A fake WebSocket whose server side is controlled by the test. */
 export class ScriptedSocket {
   readyState = 0;
+  /** The frames of topics. */
   readonly frames: Sent[] = [];
+  /** Heartbeats and renewals. */
+  readonly control: Sent[] = [];
   onopen = () => {};
   onerror = () => {};
   onclose = (_event: { code: number }) => {};
@@ -26,7 +29,7 @@ export class ScriptedSocket {
 
   send(text: string): void {
     const [joinRef, ref, topic, event, payload] = JSON.parse(text);
-    this.frames.push({ joinRef, ref, topic, event, payload });
+    (topic === "phoenix" ? this.control : this.frames).push({ joinRef, ref, topic, event, payload });
   }
 
   close(code = 1006): void {
@@ -34,9 +37,23 @@ export class ScriptedSocket {
     this.onclose({ code });
   }
 
-  open(): void {
+  /** Completes only the handshake. */
+  upgrade(): void {
     this.readyState = 1;
     this.onopen();
+  }
+
+  /** Completes the handshake and answers the hello, by default like a server of version 0.2.0. */
+  open(hello: Payload = {}): void {
+    this.upgrade();
+    this.reply(this.control[0], hello);
+  }
+
+  /** Completes the handshake and refuses the login. */
+  refuse(message?: string): void {
+    this.upgrade();
+    this.onmessage({ data: JSON.stringify([null, null, "phoenix", "refused", { message }]) });
+    this.close(1008);
   }
 
   sent(event: string): Sent[] {
@@ -67,7 +84,9 @@ export const failure = (request: Promise<unknown> | undefined) => request?.catch
 /** Creates a client on a virtual clock. Its long polls fail unless the test implements `fetch`. */
 export function scripted(options: ConnectOptions = {}, url: string | string[] = "http://127.0.0.1/socket") {
   vi.useFakeTimers();
-  const fetch = vi.fn<(url: string) => Promise<{ text(): string }>>(() => Promise.reject(new Error("down")));
+  const fetch = vi.fn<(url: string, init: RequestInit) => Promise<{ text(): string }>>(() =>
+    Promise.reject(new Error("down")),
+  );
   vi.stubGlobal("fetch", fetch);
   const logged = vi.spyOn(console, "error").mockImplementation(() => {});
   const sockets: ScriptedSocket[] = [];
@@ -95,9 +114,9 @@ export function scripted(options: ConnectOptions = {}, url: string | string[] = 
     throw new Error("The client does not connect.");
   };
   /** Accepts the next connection and its last join. */
-  const accept = async () => {
+  const accept = async (hello?: Payload) => {
     const socket = await attempt();
-    socket.open();
+    socket.open(hello);
     socket.admit();
     return socket;
   };

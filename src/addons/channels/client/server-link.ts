@@ -1,0 +1,256 @@
+import { CHECK_MS, HEARTBEAT_MS, renewalMs, stopwatch, Timer } from "./timing.ts";
+import {
+  LongPoll,
+  openWebSocket,
+  type Transport,
+  type TransportEvents,
+  type WebSocketClass,
+} from "./transports.ts";
+import type { ConnectOptions } from "./types.ts";
+
+export interface Frame {
+  readonly join_ref: string | null;
+  readonly ref: string | null;
+  readonly topic: string;
+  readonly event: string;
+  readonly payload: Record<string, unknown>;
+}
+
+/** What the server allows one connection. */
+export interface ServerLimits {
+  readonly frameBytes: number;
+  readonly payloadDepth: number;
+  readonly joinBytes: number;
+  readonly channels: number;
+  readonly eventsPerSecond: number;
+  readonly bytesPerSecond: number;
+}
+
+/** None of these is called after `ended` or `close`. */
+export interface LinkOwner {
+  /** The server has answered the hello. */
+  confirmed(link: ServerLink): void;
+  /** The server has answered a `check`. */
+  checked(link: ServerLink): void;
+  received(link: ServerLink, frame: Frame): void;
+  ended(link: ServerLink, code?: number): void;
+}
+
+interface Response {
+  readonly limits?: ServerLimits;
+  readonly expiresInMs?: number;
+}
+
+type OnReply = (response: Response, isOk: boolean) => void;
+
+const CONTROL_TOPIC = "phoenix";
+/** The token goes in a subprotocol or a header. Only these characters are valid in both: `?` can encode as `/`. */
+const HEADER_SAFE = /^[!->@-~]+$/;
+
+/** One WebSocket or polling session. It counts as working only while the server answers, and it renews its token. */
+export class ServerLink {
+  stage: "token" | "opening" | "greeting" | "confirmed" = "token";
+  token: string | undefined;
+  limits: ServerLimits | undefined;
+  /** The server's reason, if it has refused the login. */
+  refusal: string | undefined;
+  isChecking = false;
+  /** The time since the reply to the hello. */
+  ageMs = () => 0;
+  /** Its age at the last sign of the server. */
+  workedMs = 0;
+  readonly isPolling: boolean;
+  /** The callbacks of frames that await a reply, by ref. */
+  readonly #unanswered = new Map<string | null, OnReply | undefined>();
+  readonly #deadline = new Timer();
+  readonly #heartbeat = new Timer();
+  readonly #renewal = new Timer();
+  #transport: Transport | undefined;
+  #lastRef = 0;
+  #isClosed = false;
+
+  /** @param webSocket undefined for long polling */
+  constructor(
+    private readonly owner: LinkOwner,
+    private readonly options: ConnectOptions,
+    readonly endpoint: URL,
+    private readonly webSocket: WebSocketClass | undefined,
+  ) {
+    this.isPolling = webSocket === undefined;
+  }
+
+  get isOpen(): boolean {
+    return !this.#isClosed && this.#transport?.isOpen === true;
+  }
+
+  /** True if no reply is due. */
+  get isQuiet(): boolean {
+    return this.#unanswered.size === 0;
+  }
+
+  /**
+   * @param timeoutMs the wait for each of the token, the transport and the first reply
+   * @param isWorthTrying returns false to end the attempt without asking the server
+   */
+  async open(clientId: string, timeoutMs: number, isWorthTrying = (_token?: string) => true): Promise<void> {
+    const enter = (stage: ServerLink["stage"]): void => {
+      this.stage = stage;
+      this.#expect(timeoutMs);
+    };
+    try {
+      enter("token");
+      this.token = (await this.options.token?.()) ?? undefined;
+      if (this.#isClosed || !isWorthTrying(this.token)) return this.#end();
+      enter("opening");
+      this.#transport = this.#dial({
+        opened: () => {
+          if (this.#isClosed) return;
+          enter("greeting");
+          this.#ask("heartbeat", { hello: clientId }, (response) => this.#confirm(response));
+        },
+        received: (text) => this.#receive(text),
+        closed: (code) => {
+          this.workedMs = this.ageMs();
+          this.#end(code);
+        },
+      });
+    } catch (error) {
+      if (!this.#isClosed) console.error("A connection attempt failed. Retrying.", error);
+      this.#end();
+    }
+  }
+
+  /** @param joinRef undefined for a join, whose ref becomes the join ref */
+  send(topic: string, event: string, payload: object, joinRef?: string | null, onReply?: OnReply): string {
+    const ref = String(++this.#lastRef);
+    this.#unanswered.set(ref, onReply);
+    this.#transport?.send(
+      JSON.stringify([joinRef === undefined ? ref : joinRef, ref, topic, event, payload]),
+    );
+    return ref;
+  }
+
+  /** Ends the link unless the server answers within `CHECK_MS`, or keeps sending until it does. */
+  check(): void {
+    if (this.isChecking) return;
+    this.isChecking = true;
+    this.#expect(CHECK_MS);
+    this.#ask("heartbeat", {}, () => {
+      this.isChecking = false;
+      this.#deadline.clear();
+      this.owner.checked(this);
+    });
+  }
+
+  /** @param topics those that may be joined. Otherwise a polling client would stay present until its session expires. */
+  close(topics: Iterable<string> = []): void {
+    if (this.#isClosed) return;
+    this.#isClosed = true;
+    for (const timer of [this.#deadline, this.#heartbeat, this.#renewal]) timer.clear();
+    this.#transport?.close(
+      Array.from(topics, (topic) => JSON.stringify([null, null, topic, "phx_leave", {}])),
+    );
+  }
+
+  #dial(events: TransportEvents): Transport {
+    const { token, webSocket } = this;
+    const { protocol, host, pathname, search } = this.endpoint;
+    const inHeader = token === undefined || HEADER_SAFE.test(token);
+    const query = new URLSearchParams({
+      ...this.options.params,
+      ...(inHeader ? {} : { token }),
+      vsn: "2.1.0",
+    });
+    const url = (scheme: string, path: string) =>
+      `${protocol.replace(/http|ws/, scheme)}//${host}${pathname.replace(/\/$/, "")}/${path}${search}${search ? "&" : "?"}${query}`;
+    const headerToken = inHeader ? token : undefined;
+    return webSocket === undefined
+      ? new LongPoll(url("http", "longpoll"), headerToken, events)
+      : openWebSocket(webSocket, url("ws", "websocket"), headerToken, events);
+  }
+
+  #receive(text: string): void {
+    if (this.#isClosed) return;
+    const frame = decode(text);
+    if (frame === undefined) {
+      this.#end();
+      return;
+    }
+    const { ref, topic, event, payload } = frame;
+    this.workedMs = this.ageMs();
+    // Any frame is a sign of life, because on a slow network a heartbeat's reply waits behind large values.
+    if (this.isChecking) this.#expect(CHECK_MS);
+    else if (this.stage === "confirmed") this.#deadline.clear();
+    const onReply = this.#unanswered.get(ref);
+    this.#unanswered.delete(ref);
+    if (onReply !== undefined) onReply(payload["response"] ?? {}, payload["status"] === "ok");
+    else if (topic === CONTROL_TOPIC && event === "refused") {
+      this.refusal = String(payload["message"] ?? "The server refused the login.");
+      this.#end();
+    } else this.owner.received(this, frame);
+  }
+
+  #confirm({ limits, expiresInMs }: Response): void {
+    this.stage = "confirmed";
+    this.limits = limits;
+    this.ageMs = stopwatch();
+    this.#deadline.clear();
+    this.#planHeartbeat();
+    this.#planRenewal(expiresInMs);
+    this.owner.confirmed(this);
+  }
+
+  #planHeartbeat(): void {
+    const earlierRef = this.#lastRef;
+    this.#heartbeat.set(HEARTBEAT_MS, () => {
+      // The requests of a channel that has ended get no reply.
+      for (const [ref, onReply] of this.#unanswered)
+        if (onReply === undefined && Number(ref) <= earlierRef) this.#unanswered.delete(ref);
+      if (!this.isChecking) this.#expect(HEARTBEAT_MS);
+      this.#ask("heartbeat", {});
+      this.#planHeartbeat();
+    });
+  }
+
+  /** Tries again and again until the expiry, because `token()` may fail, or return its cached token until shortly before. */
+  #planRenewal(expiresInMs = Number.POSITIVE_INFINITY): void {
+    const elapsedMs = stopwatch();
+    const delayMs = renewalMs(expiresInMs);
+    if (delayMs === undefined) this.#renewal.clear();
+    else
+      this.#renewal.set(delayMs, () => {
+        this.#planRenewal(expiresInMs - elapsedMs());
+        this.#renew().catch((error) => console.error("token() failed during a renewal.", error));
+      });
+  }
+
+  async #renew(): Promise<void> {
+    const token = (await this.options.token?.()) ?? undefined;
+    if (this.isOpen)
+      this.#ask("renew", { token }, ({ expiresInMs }, isOk) => isOk && this.#planRenewal(expiresInMs));
+  }
+
+  #ask(event: string, payload: object, onReply?: OnReply): void {
+    this.send(CONTROL_TOPIC, event, payload, null, onReply);
+  }
+
+  #expect(timeoutMs: number): void {
+    this.#deadline.set(timeoutMs, () => this.#end());
+  }
+
+  #end(code?: number): void {
+    if (this.#isClosed) return;
+    this.close();
+    this.owner.ended(this, code);
+  }
+}
+
+/** Returns undefined for text that is not the server's, such as a proxy's. */
+function decode(text: string): Frame | undefined {
+  try {
+    const [joinRef, ref, topic, event, payload] = JSON.parse(text);
+    return { join_ref: joinRef, ref, topic, event, payload: payload ?? {} };
+  } catch {
+    return undefined;
+  }
+}

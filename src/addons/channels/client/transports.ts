@@ -1,0 +1,171 @@
+import { CHECK_MS } from "./timing.ts";
+import type { ConnectOptions } from "./types.ts";
+
+/** Carries text frames. After `close`, its events may still fire and must be ignored. */
+export interface Transport {
+  readonly isOpen: boolean;
+  send(text: string): void;
+  /** @param farewell frames that free the server's resources, for a transport whose end the server does not see */
+  close(farewell: readonly string[]): void;
+}
+
+export interface TransportEvents {
+  opened(): void;
+  received(text: string): void;
+  /** @param code the WebSocket close code, if there is one */
+  closed(code?: number): void;
+}
+
+export type WebSocketClass = NonNullable<ConnectOptions["transport"]>;
+
+interface PollAnswer {
+  readonly status: number;
+  readonly token?: string;
+  readonly messages?: readonly string[];
+  readonly reason?: string;
+  readonly message?: string;
+}
+
+/** The server ignores further frames in a request (its default `batchLines`). */
+const BATCH_FRAMES = 100;
+/** A request with several frames stays this short, so that it never exceeds a size limit that each frame meets. */
+const BATCH_CHARACTERS = 64 * 1024;
+/** The close codes that correspond to the statuses of a refused batch. */
+const CLOSE_CODES: Record<number, number> = { 400: 1007, 413: 1009 };
+
+export function openWebSocket(
+  Socket: WebSocketClass,
+  url: string,
+  token: string | undefined,
+  events: TransportEvents,
+): Transport {
+  // Browsers allow no other header on a WebSocket.
+  const protocols =
+    token === undefined ? undefined : ["phoenix", `base64url.bearer.phx.${btoa(token).replaceAll("=", "")}`];
+  let hasOpened = false;
+  const socket = new Socket(url, protocols) as {
+    readyState: number;
+    send(text: string): void;
+    close(): void;
+  };
+  Object.assign(socket, {
+    onopen: () => {
+      hasOpened = true;
+      events.opened();
+    },
+    onmessage: ({ data }: { data: string }) => events.received(data),
+    // Not every WebSocket class emits `close` after a failed handshake.
+    onerror: () => hasOpened || events.closed(),
+    onclose: (event?: { code?: number }) => events.closed(event?.code),
+  });
+  return {
+    get isOpen() {
+      return socket.readyState === 1;
+    },
+    send: (text) => socket.send(text),
+    close: () => socket.close(),
+  };
+}
+
+/** Phoenix's long polling: one GET at a time waits for frames, and one POST at a time sends them. */
+export class LongPoll implements Transport {
+  readonly isOpen = true;
+  readonly #url: string;
+  readonly #events: TransportEvents;
+  readonly #closing = new AbortController();
+  /** Bounded by the timeouts of requests and of the heartbeat. */
+  readonly #unsent: string[] = [];
+  #posting: Promise<void> | undefined;
+  #session: string | undefined;
+  #credentials: "include" | "same-origin" = "include";
+
+  constructor(url: string, token: string | undefined, events: TransportEvents) {
+    this.#url = url;
+    this.#events = events;
+    this.#poll(token).catch(() => events.closed());
+  }
+
+  send(text: string): void {
+    this.#unsent.push(text);
+    this.#posting ??= this.#post().catch(() => this.#events.closed());
+  }
+
+  close(farewell: readonly string[]): void {
+    this.#closing.abort();
+    if (farewell.length === 0) return;
+    // `keepalive` lets the request outlive the page. If it fails, the session expires.
+    const init = { keepalive: true, signal: AbortSignal.timeout?.(CHECK_MS) };
+    this.#request(farewell, {}, init).catch(() => {});
+  }
+
+  async #poll(token: string | undefined): Promise<void> {
+    await this.#chooseCredentials();
+    let answer = await this.#request(undefined, token === undefined ? {} : { "x-phoenix-authtoken": token });
+    if (answer.status === 410 && answer.token) {
+      this.#session = answer.token;
+      this.#events.opened();
+      do {
+        answer = await this.#request();
+        this.#session = answer.token ?? this.#session;
+        for (const text of answer.messages ?? []) this.#events.received(text);
+      } while (answer.status === 200 || answer.status === 204);
+    } else if (answer.reason === "refused")
+      this.#events.received(JSON.stringify([null, null, "phoenix", "refused", { message: answer.message }]));
+    // If a batch has ended the session, only its answer tells why.
+    await this.#posting;
+    this.#events.closed();
+  }
+
+  /**
+   * A WebSocket sends cookies to another origin, so polling does too. But a browser fails such requests unless the server allows
+   * credentials, which 0.2.0 does not. That looks like an outage, so cookies are left out only if a request without them succeeds
+   * between two failures.
+   */
+  async #chooseCredentials(): Promise<void> {
+    const { origin } = globalThis as { origin?: string };
+    if (origin === undefined || origin === new URL(this.#url).origin) return;
+    const probe = (credentials: "include" | "same-origin") =>
+      fetch(this.#url, { method: "OPTIONS", credentials, signal: this.#closing.signal });
+    await probe("include").catch(async () => {
+      await probe("same-origin");
+      await probe("include").catch(() => (this.#credentials = "same-origin"));
+    });
+  }
+
+  async #post(): Promise<void> {
+    // The frames of one task share a request.
+    await undefined;
+    while (this.#unsent.length > 0) {
+      let characters = 0;
+      const end = this.#unsent.findIndex((text, index) => {
+        characters += text.length;
+        return index === BATCH_FRAMES || (index > 0 && characters > BATCH_CHARACTERS);
+      });
+      const { status } = await this.#request(this.#unsent.splice(0, end < 0 ? BATCH_FRAMES : end));
+      if (status !== 200) return this.#events.closed(CLOSE_CODES[status]);
+    }
+    this.#posting = undefined;
+  }
+
+  async #request(
+    batch?: readonly string[],
+    headers: Record<string, string> = {},
+    init?: object,
+  ): Promise<PollAnswer> {
+    // In a header, because proxies log URLs.
+    if (this.#session !== undefined) headers["x-phoenix-longpoll-token"] = this.#session;
+    if (batch !== undefined) headers["content-type"] = "application/x-ndjson";
+    const response = await fetch(this.#url, {
+      headers,
+      credentials: this.#credentials,
+      signal: this.#closing.signal,
+      // Otherwise the browser's cache makes one tab's poll wait for another's with the same URL.
+      ...{ cache: "no-store" },
+      ...(batch && { method: "POST", body: batch.join("\n") }),
+      ...init,
+    });
+    const text = await response.text();
+    // The server's own status is in the body. A proxy's is not.
+    return response.status === 413 ? { status: 413 } : JSON.parse(text);
+  }
+}

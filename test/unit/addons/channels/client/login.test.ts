@@ -1,0 +1,109 @@
+import { expect, test, vi } from "vitest";
+import { advance, scripted } from "./scripted-server.ts";
+
+const ignore = () => {};
+
+test("a refused browser client shows the reason, retries seldom, and tries a new token within 2 s", async () => {
+  let token = "revoked";
+  const { client, attempt, fetch, sockets } = scripted({ token: () => token });
+  const states: object[] = [];
+  client.connection.subscribe((state) => states.push(state));
+  client.channel("a").subscribe(ignore);
+  let waitedMs = 0;
+  for (let count = 0; count < 8; count++) {
+    const startMs = Date.now();
+    (await attempt()).refuse("Your login has ended.");
+    waitedMs = Date.now() - startMs;
+  }
+  expect(waitedMs).toSatisfy((ms: number) => ms >= 7_500 && ms <= 16_500);
+  token = "fresh";
+  await advance(2_000);
+  sockets[8]?.open();
+  expect(states).toEqual([
+    { status: "connecting" },
+    { status: "refused", reason: "Your login has ended." },
+    { status: "connected", transport: "websocket" },
+  ]);
+  expect(fetch).not.toHaveBeenCalled();
+});
+
+test("a refusal stays visible while one of two servers is down, and ends when both are", async () => {
+  const { client, attempt } = scripted({}, ["ws://127.0.0.1:1", "ws://127.0.0.1:2"]);
+  client.channel("a").subscribe(ignore);
+  (await attempt()).refuse();
+  (await attempt()).close();
+  expect(client.connection.get()).toEqual({ status: "refused", reason: "The server refused the login." });
+  (await attempt()).close();
+  await attempt();
+  expect(client.connection.get()).toEqual({ status: "connecting" });
+});
+
+test("a refusal stays visible after the page has removed its listeners, until reconnect()", async () => {
+  const { client, attempt, sockets } = scripted();
+  const unsubscribe = client.channel("a").subscribe(ignore);
+  (await attempt()).refuse();
+  unsubscribe();
+  for (let step = 0; step < 70; step++) {
+    await advance(100);
+    sockets.find(({ readyState }) => readyState === 0)?.refuse();
+  }
+  expect([client.connection.get().status, vi.getTimerCount()]).toEqual(["refused", 0]);
+  client.reconnect();
+  expect(client.connection.get()).toEqual({ status: "connecting" });
+});
+
+test("reconnect() connects at once with a fresh token and the same client id, also after close()", async () => {
+  let token = "ann";
+  const { client, accept, sockets } = scripted({ token: () => token });
+  expect(client.connection.get()).toBe(client.connection.initial());
+  client.channel("a").subscribe(ignore);
+  const first = await accept();
+  client.close();
+  expect(client.connection.get()).toEqual({ status: "closed" });
+  token = "bob";
+  client.reconnect();
+  await advance(0);
+  sockets[1]?.open();
+  expect(sockets[1]?.protocols?.[1]).toBe(`base64url.bearer.phx.${btoa("bob")}`);
+  expect(first.control[0]?.payload).toEqual({ hello: expect.any(String) });
+  expect(sockets[1]?.control[0]?.payload).toEqual(first.control[0]?.payload);
+});
+
+test("a connection listener that closes the client stops it from joining", async () => {
+  const { client, attempt } = scripted();
+  client.connection.subscribe(({ status }) => status === "connected" && client.close());
+  client.channel("a").subscribe(ignore);
+  const socket = await attempt();
+  socket.open();
+  expect([socket.frames, socket.readyState, vi.getTimerCount()]).toEqual([[], 3, 0]);
+});
+
+test("the browser client renews its token before each expiry, even if token() fails or hangs first", async () => {
+  const token = vi
+    .fn<() => string | Promise<string>>(() => "third")
+    .mockReturnValueOnce("first")
+    .mockRejectedValueOnce(new Error("offline"))
+    .mockReturnValueOnce(new Promise(ignore))
+    .mockReturnValueOnce("second");
+  const { client, accept } = scripted({ token });
+  client.channel("a").subscribe(ignore);
+  const socket = await accept({ expiresInMs: 8_000 });
+  const renewals = () => socket.control.filter(({ event }) => event === "renew");
+  await advance(7_000);
+  socket.reply(renewals()[0], { expiresInMs: 4_000 });
+  await advance(1_999);
+  expect(renewals()).toHaveLength(1);
+  await advance(1);
+  socket.reply(renewals()[1], {});
+  await advance(5_000);
+  expect(renewals().map(({ payload }) => payload)).toEqual([{ token: "second" }, { token: "third" }]);
+});
+
+test("a token that lasts for months is not renewed at once", async () => {
+  const token = vi.fn(() => "ann");
+  const { client, accept } = scripted({ token });
+  client.channel("a").subscribe(ignore);
+  await accept({ expiresInMs: 90 * 86_400_000 });
+  await advance(10_000);
+  expect(token).toHaveBeenCalledTimes(1);
+});

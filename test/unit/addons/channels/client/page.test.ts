@@ -1,0 +1,105 @@
+import { getEventListeners } from "node:events";
+import { expect, test, vi } from "vitest";
+import { advance, failure, scripted } from "./scripted-server.ts";
+
+const ignore = () => {};
+
+function inPage() {
+  const fixture = scripted();
+  const page = { window: new EventTarget(), document: new EventTarget() };
+  vi.stubGlobal("window", page.window);
+  vi.stubGlobal("document", page.document);
+  const room = fixture.client.channel("a");
+  const fire = (target: keyof typeof page, type: string) => page[target].dispatchEvent(new Event(type));
+  const listeners = () =>
+    getEventListeners(page.window, "online").length + getEventListeners(page.document, "resume").length;
+  return { ...fixture, room, fire, listeners, unsubscribe: room.subscribe(ignore) };
+}
+
+const WAKE_UPS = [
+  ["window", "online"],
+  ["window", "pageshow"],
+  ["document", "visibilitychange"],
+  ["document", "resume"],
+] as const;
+
+test.each(WAKE_UPS)(
+  "after the %s event %s, the browser client replaces a dead connection and sends pushes on the new one",
+  async (target, type) => {
+    const { accept, fire, room, sockets } = inPage();
+    const dead = await accept();
+    fire(target, type);
+    void failure(room.push("say", {}));
+    await advance(3_500);
+    expect(sockets).toHaveLength(2);
+    expect([dead.sent("say").length, (await accept()).sent("say").length]).toEqual([0, 1]);
+  },
+);
+
+test.each(WAKE_UPS)(
+  "after the %s event %s, a waiting browser client connects at once",
+  async (target, type) => {
+    const { accept, fire, sockets } = inPage();
+    (await accept()).close();
+    fire(target, type);
+    await Promise.resolve();
+    expect(sockets).toHaveLength(2);
+  },
+);
+
+test("the browser client keeps a connection that answers after a network change, even slowly", async () => {
+  const { accept, fire, room, sockets } = inPage();
+  const socket = await accept();
+  fire("window", "online");
+  void failure(room.push("say", {}));
+  await advance(2_000);
+  socket.push("said");
+  await advance(2_000);
+  socket.reply(socket.control[1]);
+  await advance(5_000);
+  expect([sockets.length, room.get().status, socket.sent("say").length]).toEqual([1, "live", 1]);
+});
+
+test("a page that becomes visible does not abort an opening WebSocket", async () => {
+  const { attempt, fire, sockets } = inPage();
+  await attempt();
+  fire("document", "visibilitychange");
+  await advance(1);
+  expect(sockets.map(({ readyState }) => readyState)).toEqual([0]);
+});
+
+test("the browser client closes its connection when the page is left, and reconnects when it returns", async () => {
+  const { accept, fire, room } = inPage();
+  const socket = await accept();
+  fire("window", "pagehide");
+  expect([socket.readyState, room.get().status]).toEqual([3, "stale"]);
+  fire("window", "pageshow");
+  await accept();
+  expect(room.get().status).toBe("live");
+});
+
+test("a closed browser client leaves no listener on the page", async () => {
+  const { accept, client, listeners } = inPage();
+  await accept();
+  expect(listeners()).toBe(2);
+  client.close();
+  expect([listeners(), vi.getTimerCount()]).toEqual([0, 0]);
+});
+
+test("a browser client without topics releases its socket, timers and listeners until it is used again", async () => {
+  const { accept, client, listeners, room, unsubscribe } = inPage();
+  const statuses: string[] = [];
+  client.connection.subscribe(({ status }) => statuses.push(status));
+  const socket = await accept();
+  unsubscribe();
+  await advance(5_900);
+  const again = room.subscribe(ignore);
+  await advance(1_000);
+  expect(socket.readyState).toBe(1);
+  again();
+  await advance(6_000);
+  expect([socket.readyState, listeners(), vi.getTimerCount()]).toEqual([3, 0, 0]);
+  room.subscribe(ignore);
+  await accept();
+  expect(statuses).toEqual(["connecting", "connected", "idle", "connecting", "connected"]);
+});

@@ -1,0 +1,159 @@
+import { expect, test, vi } from "vitest";
+import { ScriptedPolling } from "./scripted-polling.ts";
+import { advance, failure, type ScriptedSocket, scripted } from "./scripted-server.ts";
+
+const ignore = () => {};
+const POLLING = { status: "connected", transport: "longpoll" };
+const WEBSOCKET = { status: "connected", transport: "websocket" };
+
+function start() {
+  const fixture = scripted();
+  const polling = new ScriptedPolling(fixture.fetch);
+  const room = fixture.client.channel("a");
+  room.subscribe(ignore);
+  return { ...fixture, polling, room, state: fixture.client.connection.get };
+}
+
+async function startPolling() {
+  const fixture = start();
+  (await fixture.attempt()).close();
+  await advance(1);
+  return fixture;
+}
+
+test.each<[string, (socket: ScriptedSocket) => unknown]>([
+  ["is cut", (socket) => socket.close()],
+  ["stays silent", () => advance(4_000)],
+  ["receives text that is not a frame", (socket) => socket.onmessage({ data: "<html>" })],
+])("the browser client polls if a WebSocket opens and then %s", async (_label, fail) => {
+  const { attempt, room, state } = start();
+  const socket = await attempt();
+  socket.upgrade();
+  expect(state()).toEqual({ status: "connecting" });
+  await fail(socket);
+  await advance(1);
+  expect([state(), room.get().status]).toEqual([POLLING, "live"]);
+});
+
+test("after three short-lived WebSockets the browser client polls, until one lasts 5 s", async () => {
+  const { accept, attempt, polling, state } = start();
+  for (let count = 0; count < 3; count++) (await accept()).close();
+  const shortLived = await attempt();
+  shortLived.open();
+  await advance(4_000);
+  shortLived.close();
+  expect([state(), polling.sent("phx_join").length]).toEqual([POLLING, 1]);
+  const lasting = await attempt();
+  lasting.open();
+  await advance(5_000);
+  lasting.reply(lasting.control[1]);
+  expect(state()).toEqual(WEBSOCKET);
+});
+
+test("WebSockets that the server itself closes do not make the browser client poll", async () => {
+  const { accept, fetch } = start();
+  for (let count = 0; count < 5; count++) (await accept()).close(1012);
+  expect(fetch).not.toHaveBeenCalled();
+});
+
+test("the browser client tries a WebSocket again if polling is the first to succeed after an outage", async () => {
+  const { attempt, fetch, polling, state } = start();
+  fetch.mockRejectedValueOnce(new Error("down"));
+  (await attempt()).close();
+  (await attempt()).close();
+  const afterOutage = await attempt();
+  expect([polling.sessions, polling.sent("phx_join")]).toEqual([1, []]);
+  afterOutage.close();
+  await advance(1);
+  expect(state()).toEqual(POLLING);
+});
+
+test("a polling client moves to a WebSocket once its pushes are answered, and fails none", async () => {
+  const { attempt, polling, room, state } = await startPolling();
+  (await attempt()).close();
+  const socket = await attempt();
+  const before = room.push("say", { text: "before" });
+  socket.open();
+  await advance(1);
+  socket.reply(socket.control[1]);
+  const during = room.push("say", { text: "during" });
+  await advance(100);
+  expect([state(), polling.sent("say").length]).toEqual([POLLING, 1]);
+  for (const frame of polling.sent("say")) polling.reply(frame, { value: 1 });
+  await advance(0);
+  socket.admit();
+  socket.reply(socket.sent("say")[0], { value: 2 });
+  expect([state(), await before, await during, polling.sent("phx_leave")]).toEqual([WEBSOCKET, 1, 2, []]);
+  await advance(1_000);
+  expect(polling.sent("phx_leave")).toHaveLength(1);
+});
+
+test("a slow push postpones the move to a WebSocket, and delays other pushes by at most 3 s", async () => {
+  const { attempt, polling, room, state } = await startPolling();
+  const socket = await attempt();
+  void failure(room.push("slow", {}));
+  socket.open();
+  await advance(1);
+  socket.reply(socket.control[1]);
+  void failure(room.push("say", {}));
+  await advance(3_000);
+  expect([state(), socket.readyState, polling.sent("say").length]).toEqual([POLLING, 3, 1]);
+});
+
+test("a polling client splits its requests by number of frames and by size", async () => {
+  const { polling, room } = await startPolling();
+  polling.batches.length = 0;
+  const texts = [...Array.from({ length: 101 }, () => "a"), "b".repeat(70_000), "c"];
+  for (const text of texts) void failure(room.push("say", { text }));
+  await advance(0);
+  expect(polling.batches.map((batch) => batch.length)).toEqual([100, 1, 1, 1]);
+});
+
+test("a polling client does not repeat a call that was answered with 413", async () => {
+  const { client, polling } = await startPolling();
+  const list = client.live("b");
+  list.subscribe(ignore);
+  await advance(0);
+  polling.postStatus = 413;
+  expect(await failure(list.calls["add"]?.("large"))).toMatchObject({
+    message: expect.stringMatching(/too large/),
+  });
+});
+
+test("a polling client keeps its session token out of URLs, and leaves its topics when it closes", async () => {
+  const { client, fetch, polling } = await startPolling();
+  client.close();
+  await advance(0);
+  expect([...new Set(fetch.mock.calls.map(([url]) => url))]).toEqual([
+    "http://127.0.0.1/socket/longpoll?vsn=2.1.0",
+  ]);
+  expect(polling.sent("phx_leave")).toEqual([[null, null, "a", "phx_leave", {}]]);
+});
+
+test.each([
+  ["with cookies if the server allows them", 0, "include"],
+  ["with cookies after a passing network error", 1, "include"],
+  ["without cookies if the server does not allow them", Number.POSITIVE_INFINITY, "same-origin"],
+])("a page of another origin polls %s", async (_label, failures, credentials) => {
+  const { attempt, fetch, polling, state } = start();
+  vi.stubGlobal("origin", "http://localhost");
+  let remaining = failures;
+  fetch.mockImplementation((_url, init) =>
+    init.credentials === "include" && remaining-- > 0 ? Promise.reject(new TypeError()) : polling.serve(init),
+  );
+  (await attempt()).close();
+  await advance(1);
+  const used = fetch.mock.calls.flatMap(([, init]) => (init.method === "OPTIONS" ? [] : [init.credentials]));
+  expect([state(), [...new Set(used)]]).toEqual([POLLING, [credentials]]);
+});
+
+test.each([
+  ["a refusal if it names one", { reason: "refused", message: "No." }, { status: "refused", reason: "No." }],
+  ["an outage otherwise", {}, { status: "connecting" }],
+])("a polling client treats status 403 as %s", async (_label, body, expected) => {
+  const { attempt, polling, state } = start();
+  polling.refusal = { status: 403, ...body };
+  (await attempt()).close();
+  await advance(1);
+  expect(state()).toEqual(expected);
+});

@@ -1,4 +1,4 @@
-import type { ServerLink } from "./server-link.ts";
+import type { SocketLink } from "./socket-link.ts";
 import { ATTEMPT_MS, backoffMs, FIRST_ATTEMPT_MS, STABLE_MS, TRIAL_MS } from "./timing.ts";
 
 /** After a WebSocket has worked, an outage is far more likely than a new proxy that blocks it. So polling waits for this round. */
@@ -35,7 +35,7 @@ export class Attempts {
   }
 
   /** Returns false for polling that found the server back, perhaps only since the WebSocket failed. That is then tried again. */
-  accepts({ isPolling }: ServerLink): boolean {
+  accepts({ isPolling }: SocketLink): boolean {
     const isPremature = isPolling && this.#suspectsOutage;
     this.#suspectsOutage = this.#webSocketWorked = !isPolling;
     if (isPremature) this.#step = 0;
@@ -49,7 +49,7 @@ export class Attempts {
   }
 
   /** Returns the delay before the next attempt, which is 0 within a round. */
-  ended({ isPolling, stage, workedMs, ageMs }: ServerLink, code: number | undefined): number {
+  ended({ isPolling, stage, workedMs, ageMs }: SocketLink, code: number | undefined): number {
     if (stage !== "token") this.urlIndex = (this.urlIndex + 1) % this.urls;
     const wasCut = !isPolling && !SERVER_CODES.has(code);
     if (stage === "confirmed" && !isPolling) this.#cuts = wasCut && workedMs < TRIAL_MS ? this.#cuts + 1 : 0;

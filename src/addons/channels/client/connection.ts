@@ -2,7 +2,7 @@ import { Attempts } from "./attempts.ts";
 import { Listeners, notify } from "./listeners.ts";
 import { watchPage } from "./page.ts";
 import { randomId } from "./random-id.ts";
-import { type Frame, type LinkOwner, type ServerLimits, ServerLink } from "./server-link.ts";
+import { type Frame, type LinkOwner, type ServerLimits, SocketLink } from "./socket-link.ts";
 import {
   ATTEMPT_MS,
   backoffMs,
@@ -72,9 +72,9 @@ export class Connection implements LinkOwner {
   #endpoints: readonly URL[] = [];
   #attempts: Attempts;
   /** Undefined between attempts. */
-  #link: ServerLink | undefined;
+  #link: SocketLink | undefined;
   /** The WebSocket that is to replace polling, and then the replaced link. */
-  #spare: ServerLink | undefined;
+  #spare: SocketLink | undefined;
   #isOpen = false;
   /** True while a working spare waits for the replies that are due on the polling link. */
   #isUpgrading = false;
@@ -170,13 +170,13 @@ export class Connection implements LinkOwner {
     this.#tell({ status: "closed" }, (member) => member.close());
   }
 
-  confirmed(link: ServerLink): void {
+  confirmed(link: SocketLink): void {
     if (link === this.#spare) this.#timer.set(this.#attempts.trialMs, () => link.check());
     else if (this.#attempts.accepts(link) || this.#webSocket === undefined) this.#open(link);
     else this.#attempt();
   }
 
-  checked(link: ServerLink): void {
+  checked(link: SocketLink): void {
     if (link !== this.#spare) this.#flush();
     else if (!link.isPolling) {
       this.#isUpgrading = true;
@@ -185,14 +185,14 @@ export class Connection implements LinkOwner {
     }
   }
 
-  received(link: ServerLink, frame: Frame): void {
+  received(link: SocketLink, frame: Frame): void {
     if (link !== this.#link) return;
     this.members.get(frame.topic)?.receive(frame);
     // Later, so that the rest of the poll's frames is not lost.
     if (this.#isUpgrading) void Promise.resolve().then(() => this.#upgradeIfQuiet());
   }
 
-  ended(link: ServerLink, code?: number): void {
+  ended(link: SocketLink, code?: number): void {
     if (link !== this.#link) {
       if (!link.isPolling) this.#planUpgrade();
     } else if (link.refusal !== undefined) this.#refused(link.token, link.refusal);
@@ -223,7 +223,7 @@ export class Connection implements LinkOwner {
     this.#drop();
     const { isPolling, timeoutMs, urlIndex } = this.#attempts;
     const refusal = this.#refusal;
-    const link = new ServerLink(
+    const link = new SocketLink(
       this,
       this.#options,
       this.#endpoints[urlIndex] as URL,
@@ -238,7 +238,7 @@ export class Connection implements LinkOwner {
     );
   }
 
-  #open(link: ServerLink): void {
+  #open(link: SocketLink): void {
     this.#isOpen = true;
     this.#refusal = undefined;
     this.#upgrades = 0;
@@ -263,7 +263,7 @@ export class Connection implements LinkOwner {
     if (webSocket === undefined || endpoint === undefined) return;
     this.#spare?.close();
     this.#timer.set(slowBackoffMs(++this.#upgrades, UPGRADE_MS), () => {
-      this.#spare = new ServerLink(this, this.#options, endpoint, webSocket);
+      this.#spare = new SocketLink(this, this.#options, endpoint, webSocket);
       void this.#spare.open(this.#id ?? "", ATTEMPT_MS);
     });
     this.#isUpgrading = false;

@@ -29,11 +29,11 @@ export interface ServerLimits {
 /** None of these is called after `ended` or `close`. */
 export interface LinkOwner {
   /** The server has answered the hello. */
-  confirmed(link: ServerLink): void;
+  confirmed(link: SocketLink): void;
   /** The server has answered a `check`. */
-  checked(link: ServerLink): void;
-  received(link: ServerLink, frame: Frame): void;
-  ended(link: ServerLink, code?: number): void;
+  checked(link: SocketLink): void;
+  received(link: SocketLink, frame: Frame): void;
+  ended(link: SocketLink, code?: number): void;
 }
 
 interface Response {
@@ -48,7 +48,7 @@ const CONTROL_TOPIC = "phoenix";
 const HEADER_SAFE = /^[!->@-~]+$/;
 
 /** One WebSocket or polling session. It counts as working only while the server answers, and it renews its token. */
-export class ServerLink {
+export class SocketLink {
   stage: "token" | "opening" | "greeting" | "confirmed" = "token";
   token: string | undefined;
   limits: ServerLimits | undefined;
@@ -93,7 +93,7 @@ export class ServerLink {
    * @param isWorthTrying returns false to end the attempt without asking the server
    */
   async open(clientId: string, timeoutMs: number, isWorthTrying = (_token?: string) => true): Promise<void> {
-    const enter = (stage: ServerLink["stage"]): void => {
+    const enter = (stage: SocketLink["stage"]): void => {
       this.stage = stage;
       this.#expect(timeoutMs);
     };

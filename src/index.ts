@@ -1,6 +1,7 @@
 export type { ClusterNode } from "./api/cluster-node.ts";
 export type { EnvironmentOptions } from "./api/environment.ts";
 export { optionsFromEnvironment } from "./api/environment.ts";
+export { PublicInvalidArgumentError as InvalidArgumentError } from "./api/invalid-argument.ts";
 export { startNode } from "./api/launch.ts";
 export type { NodeStats } from "./api/stats.ts";
 export type { EmbeddedBusOptions } from "./bus/embedded/bus.ts";
@@ -97,7 +98,6 @@ export {
   DuplicateNodeError,
   IncompatibleVersionError,
   IndeterminateError,
-  InvalidArgumentError,
   InvariantError,
   LeaseLostError,
   LimitExceededError,

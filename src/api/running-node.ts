@@ -34,7 +34,7 @@ import { describeValue } from "../kernel/describe.ts";
 import { InvalidArgumentError, NoSuchProcessError } from "../kernel/errors.ts";
 import { exposeGauges, type GaugeReader } from "../kernel/gauges.ts";
 import { checkNodeId, isPid, type NodeId, nameOfNode } from "../kernel/ids.ts";
-import { isInternal } from "../kernel/internal.ts";
+import { isInternal, WARN_IF_SLOW, type WarnIfSlow } from "../kernel/internal.ts";
 import { printAs } from "../kernel/print.ts";
 import { quote } from "../kernel/quote.ts";
 import { spanOf } from "../kernel/span-context.ts";
@@ -176,6 +176,9 @@ export class RunningNode implements ClusterNode {
       statsOf(this.#parts, this.#objects, this.#services),
     );
     attachFactory(this, PUBSUB_FACTORY, (options) => openPubSub(partsOf(this), options));
+    const warnIfSlow: WarnIfSlow = (promise, describe) =>
+      this.#parts.core.callbacks.watch({ describe }, promise);
+    Object.defineProperty(this, WARN_IF_SLOW, { value: warnIfSlow });
   }
 
   get closed(): Promise<NodeClosed> {

@@ -5,6 +5,15 @@ const INTERNAL = Symbol.for("rollcall.internal");
 const FILTER = Symbol.for("rollcall.filter");
 const ONE_WAY = Symbol.for("rollcall.oneWay");
 
+/** The key of a node's `WarnIfSlow`. */
+export const WARN_IF_SLOW = Symbol.for("rollcall.warnIfSlow");
+
+/** Makes a node report a callback that an add-on runs, if its promise is still pending after `limits.slowCallbackMs`. */
+export type WarnIfSlow = (
+  promise: Promise<unknown>,
+  describe: () => { readonly callback: string; readonly subject: string; readonly details: object },
+) => void;
+
 /** Each channel server joins the group of this prefix and its name, so that HTTP services know which topics belong to channels. */
 export const CHANNELS_GROUP_PREFIX = "rollcall.channels:";
 

@@ -62,5 +62,6 @@ export const ALLOWED: readonly Allowance[] = [
     ["@ts-expect-error"],
     "mistakes that must not compile",
   ),
+  ...allow("test/unit/addons/channels/types.test.ts", ["@ts-expect-error"], "mistakes that must not compile"),
   ...allow("tools/demo/main.ts", ["node:events"], "waits for a server of Node's own to listen and to close"),
 ];

@@ -2,7 +2,9 @@ import type { Server } from "node:net";
 import type { AnyObjectType, ClusterNode } from "../../index.ts";
 import { InvalidArgumentError } from "../../kernel/errors.ts";
 import { defineChannel, defineLive } from "./definitions.ts";
+import type { Target } from "./emitter.ts";
 import { parseOptions } from "./options.ts";
+import { reasonOf } from "./reply.ts";
 import { ChannelServer } from "./server.ts";
 import type { ChannelStats } from "./stats.ts";
 import type { Channels, ChannelsOptions, User } from "./types.ts";
@@ -46,12 +48,35 @@ export class Builder {
     return this;
   }
 
-  to(topic: string): { broadcast(event: string, payload: unknown): Promise<void> } {
-    const { emitter, routes } = this.#server.services;
+  to(topic: string) {
+    const { emitter, members, routes } = this.#server.services;
     const definition = routes.find(topic)?.route;
-    if (definition?.kind !== "channel")
+    if (definition === undefined)
+      throw new InvalidArgumentError(
+        "topic",
+        topic,
+        "a topic that matches a pattern given to channel() or live()",
+      );
+    const isPlain = definition.kind === "channel" && !definition.history;
+    const target = (): Target => {
+      if (definition.kind === "channel") return { topic, definition };
       throw new InvalidArgumentError("topic", topic, "a topic that matches a pattern given to channel()");
-    return { broadcast: (event, payload) => emitter.broadcast({ topic, definition }, event, payload) };
+    };
+    return {
+      broadcast: (event: string, payload: unknown) => emitter.broadcast(target(), event, payload),
+      send: (userId: string, event: string, payload: unknown) =>
+        emitter.emit(target(), event, payload, (json) =>
+          members.publish({ kind: "send", topic, userId: checkUserId(userId), event, json }, isPlain),
+        ),
+      remove: (userId: string, message?: string): void => {
+        if (message !== undefined && typeof message !== "string")
+          throw new InvalidArgumentError("message", message, "a string");
+        members.publish(
+          { kind: "remove", topic, userId: checkUserId(userId), message: reasonOf(message) },
+          isPlain,
+        );
+      },
+    };
   }
 
   attach(server: Server): this {
@@ -60,9 +85,7 @@ export class Builder {
   }
 
   disconnect(userId: string): void {
-    if (typeof userId !== "string")
-      throw new InvalidArgumentError("userId", userId, "the id of a user, as a string");
-    this.#server.disconnect(userId);
+    this.#server.disconnect(checkUserId(userId));
   }
 
   drain(): Promise<void> {
@@ -80,4 +103,9 @@ export class Builder {
   stats(): ChannelStats {
     return this.#server.stats();
   }
+}
+
+function checkUserId(userId: string): string {
+  if (typeof userId === "string") return userId;
+  throw new InvalidArgumentError("userId", userId, "the id of a user, as a string");
 }

@@ -129,7 +129,7 @@ export class Clients implements ConnectionOwner {
       );
       return user === undefined || hasExpired(user) ? { kind: "refused" } : { kind: "user", user };
     } catch (error) {
-      if (isRefusal(error)) return { kind: "refused", message: String((error as Error).message) };
+      if (isRefusal(error)) return { kind: "refused", message: String(error.message) };
       logger.error({ error }, "connect failed. The client will try again.");
       return { kind: "failed" };
     }

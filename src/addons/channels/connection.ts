@@ -3,7 +3,8 @@ import { InvalidArgumentError, invariant } from "../../kernel/errors.ts";
 import { exposeGauges } from "../../kernel/gauges.ts";
 import { realClock } from "../../kernel/real-clock.ts";
 import { TokenBucket } from "../web/token-bucket.ts";
-import { Channel, type ChannelOwner } from "./channel.ts";
+import { Channel } from "./channel.ts";
+import type { ChannelOwner } from "./channel-types.ts";
 import { isPlainObject } from "./json.ts";
 import type { ClientMessage, Frame } from "./messages.ts";
 import { errorReply, type Reply } from "./reply.ts";
@@ -122,6 +123,10 @@ export class ClientConnection implements ChannelOwner {
 
   get isCongested(): boolean {
     return this.#phase === "closed" || this.#transport.unreadBytes > this.#services.limits.outboundBytes / 2;
+  }
+
+  get unreadBytes(): number {
+    return this.#transport.unreadBytes;
   }
 
   /** How long reading has been paused for handlers of which none has finished. */

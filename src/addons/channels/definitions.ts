@@ -1,6 +1,6 @@
 import type { AnyObjectType, StandardSchema } from "../../index.ts";
 import { InvalidArgumentError } from "../../kernel/errors.ts";
-import { checkKeys } from "../../kernel/options.ts";
+import { checkKeys, checkWholeNumber } from "../../kernel/options.ts";
 import { quote } from "../../kernel/quote.ts";
 import { isSchema } from "../../kernel/schema.ts";
 import { isText } from "../../kernel/text.ts";
@@ -9,6 +9,10 @@ import type { Context, User, Visit } from "./types.ts";
 import { HEADER_BYTES } from "./wire.ts";
 
 export type AnyContext = Context<User, Record<string, unknown>>;
+
+export type AnyLiveVisit = Visit<User> & Pick<AnyContext, "track">;
+/** A schema describes the metadata. */
+export type PresenceOption = boolean | StandardSchema;
 
 export interface AcceptedEvent {
   readonly schema: StandardSchema;
@@ -22,33 +26,36 @@ export interface ChannelDefinition {
   readonly accepts: ReadonlyMap<string, AcceptedEvent>;
   readonly emits: ReadonlyMap<string, StandardSchema>;
   readonly history: boolean;
-  readonly presence: boolean;
+  /** The most messages that a client may get after a `reset`. */
+  readonly recent: number;
+  readonly presence: PresenceOption;
 }
 
 /** The validated options of `live()`. */
 export interface LiveDefinition {
   readonly kind: "live";
-  readonly join: (visit: Visit<User>) => unknown;
+  readonly join: (visit: AnyLiveVisit) => unknown;
   readonly type: AnyObjectType;
   /** A pattern without `*` stands for one object, whose key is the pattern. */
   readonly fixedKey: string | undefined;
   readonly read: string;
   readonly args: ((visit: Visit<User>) => unknown) | undefined;
   readonly calls: readonly string[];
+  readonly presence: PresenceOption;
 }
 
 export type Definition = ChannelDefinition | LiveDefinition;
 
 type Options = Readonly<Record<string, unknown>>;
 
-const CHANNEL_KEYS = new Set(["accepts", "emits", "history", "presence", "join", "on"]);
-const LIVE_KEYS = new Set(["join", "read", "args", "calls"]);
+const CHANNEL_KEYS = new Set(["accepts", "emits", "history", "recent", "presence", "join", "on"]);
+const LIVE_KEYS = new Set(["join", "read", "args", "calls", "presence"]);
 const RESERVED_EVENT = /^(?:phx_|presence_|reset$)/;
 
 /** @throws InvalidArgumentError */
 export function defineChannel(options: Options): ChannelDefinition {
   checkKeys(options, CHANNEL_KEYS, "channel()");
-  const { accepts, emits, history = false, join, on, presence = false } = options;
+  const { accepts, emits, history = false, join, on, presence, recent } = options;
   const schemas = schemasOf("accepts", accepts);
   const handlers = new Map(entriesOf("on", on));
   for (const [event, handler] of handlers) {
@@ -70,14 +77,15 @@ export function defineChannel(options: Options): ChannelDefinition {
     accepts: new Map(accepted),
     emits: schemasOf("emits", emits),
     history: checkBoolean("history", history),
-    presence: checkBoolean("presence", presence),
+    recent: checkRecent(recent, history),
+    presence: checkPresence(presence),
   };
 }
 
 /** @throws InvalidArgumentError */
 export function defineLive(pattern: string, type: AnyObjectType, options: Options): LiveDefinition {
   checkKeys(options, LIVE_KEYS, "live()");
-  const { args, calls = [], join, read } = options as Options & { read: string; calls?: string[] };
+  const { args, calls = [], join, presence, read } = options as Options & { read: string; calls?: string[] };
   checkLiveRoute(type, read, calls);
   return {
     kind: "live",
@@ -87,6 +95,7 @@ export function defineLive(pattern: string, type: AnyObjectType, options: Option
     read,
     args: args === undefined ? undefined : checkFunction("args", args, "returns the arguments of the read"),
     calls: [...calls],
+    presence: checkPresence(presence),
   };
 }
 
@@ -119,6 +128,18 @@ function checkJoin(join: unknown): (visit: unknown) => unknown {
 function checkFunction(path: string, value: unknown, purpose: string): (...args: unknown[]) => unknown {
   if (typeof value === "function") return value as (...args: unknown[]) => unknown;
   throw new InvalidArgumentError(path, value, `a function that ${purpose}`);
+}
+
+function checkRecent(recent: unknown, history: unknown): number {
+  if (recent === undefined) return 0;
+  if (history !== true)
+    throw new InvalidArgumentError("recent", recent, "left out", "recent needs history: true.");
+  return checkWholeNumber("recent", recent, Number.POSITIVE_INFINITY, 0);
+}
+
+function checkPresence(presence: unknown = false): PresenceOption {
+  if (typeof presence === "boolean" || isSchema(presence)) return presence;
+  throw new InvalidArgumentError("presence", presence, "true, false or a Standard Schema of the metadata");
 }
 
 function checkBoolean(path: string, value: unknown): boolean {

@@ -5,6 +5,7 @@ import type { ChannelDefinition } from "./definitions.ts";
 import { isPlainObject, toJson } from "./json.ts";
 import { andThen, validate } from "./schema.ts";
 import type { Counts } from "./stats.ts";
+import type { Receiver } from "./topics.ts";
 import { checkFrameSize } from "./wire.ts";
 
 interface EmitterParts {
@@ -12,15 +13,21 @@ interface EmitterParts {
   readonly logger: Logger;
   readonly counts: Counts;
   /** Sends to a topic without history. */
-  publish(topic: string, event: string, json: string): void;
+  publish(topic: string, event: string, json: string, except?: Receiver): void;
   /** Sends to a topic with history. */
-  append(topic: string, event: string, json: string): Promise<void>;
+  append(topic: string, event: string, json: string, sender?: string): Promise<void>;
 }
 
 /** A topic and the channel that it belongs to. */
 export interface Target {
   readonly topic: string;
   readonly definition: ChannelDefinition;
+}
+
+/** The client that a broadcast skips: its connection, and its name in histories. */
+interface Sender {
+  readonly receiver: Receiver;
+  readonly id: string;
 }
 
 interface Failure {
@@ -47,11 +54,11 @@ export class PushSender {
     this.#parts = parts;
   }
 
-  broadcast(target: Target, event: string, payload: unknown): Promise<void> {
+  broadcast(target: Target, event: string, payload: unknown, sender?: Sender): Promise<void> {
     const { definition, topic } = target;
     return this.emit(target, event, payload, (json) => {
-      if (!definition.history) return this.#parts.publish(topic, event, json);
-      return this.#parts.append(topic, event, json);
+      if (!definition.history) return this.#parts.publish(topic, event, json, sender?.receiver);
+      return this.#parts.append(topic, event, json, sender?.id);
     });
   }
 
@@ -125,7 +132,7 @@ export class PushSender {
         throw new InvalidArgumentError(
           "payload",
           value,
-          "an object without _cursor, because the channel has history",
+          "an object without _cursor, and not an array, because the channel has history",
         );
       checkFrameSize({ kind: "push", joinRef: null, topic, event, json }, this.#parts.outboundBytes);
       return json;

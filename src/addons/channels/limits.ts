@@ -32,6 +32,11 @@ export type ChannelLimits = {
   readonly outboundBytes: number;
   /** The time for `connect`, and for `join`. Default: 10,000. */
   readonly connectMs: number;
+  /**
+   * How long an event may wait behind earlier handlers; for Rollcall's client at most 9 s. If a handler that is older than this
+   * makes an event miss its turn, the channel is restarted. Default: 120,000.
+   */
+  readonly handlerMs: number;
   /** A WebSocket that is silent for this long is closed. Default: 60,000, which is two heartbeats of the client. */
   readonly idleMs: number;
   /** The time for running handlers when a channel ends, and for a client to confirm a close. Default: 5,000. */
@@ -74,6 +79,7 @@ const DEFAULT_LIMITS: ChannelLimits = {
   mailbox: 100_000,
   outboundBytes: 4 * 1024 * 1024,
   connectMs: 10_000,
+  handlerMs: 120_000,
   idleMs: 60_000,
   closeMs: 5_000,
   settleMs: 1_000,

@@ -12,12 +12,12 @@ export function andThen<T, R>(value: T | PromiseLike<T>, next: (value: T) => R |
 }
 
 /** The schema's output, or the error that describes its first issue. */
-type Validated = { readonly value: unknown } | { readonly error: InvalidArgumentError };
+export type Validated = { readonly value: unknown } | { readonly error: InvalidArgumentError };
 
-type Root = "input" | "payload";
+type Root = "input" | "payload" | "meta";
 
 /**
- * @param path the name of the value in the error: a client's `input`, or the `payload` of an emit
+ * @param path the name of the value in the error: a client's `input`, the `payload` of an emit, or the `meta` of a presence
  * @throws what the schema throws
  */
 export function validate(schema: StandardSchema, value: unknown, path: Root): Validated | Promise<Validated> {

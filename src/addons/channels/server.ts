@@ -2,7 +2,7 @@ import type { Server } from "node:net";
 import { createPresence, createPubSub, type Process, type PubSub, type Subscription } from "../../index.ts";
 import { pause, waitAtMost } from "../../kernel/clock.ts";
 import { announce, exposeGauges, type Gauges } from "../../kernel/gauges.ts";
-import { asInternal, CHANNELS_GROUP_PREFIX } from "../../kernel/internal.ts";
+import { asInternal, CHANNELS_GROUP_PREFIX, WARN_IF_SLOW } from "../../kernel/internal.ts";
 import { realClock } from "../../kernel/real-clock.ts";
 import { attach, type Endpoint } from "./attach.ts";
 import { Clients } from "./clients.ts";
@@ -11,6 +11,7 @@ import { PushSender } from "./emitter.ts";
 import { History } from "./history/history.ts";
 import { LiveObjects } from "./live/live-objects.ts";
 import { LongPollHttp } from "./longpoll-http.ts";
+import { Members } from "./members.ts";
 import type { Settings } from "./options.ts";
 import { PresenceFeeds } from "./presence-feeds.ts";
 import { Routes } from "./routes.ts";
@@ -21,8 +22,8 @@ import { Topics } from "./topics.ts";
 import { WebSocketHttp } from "./websocket-http.ts";
 import { HEARTBEAT_TOPIC } from "./wire.ts";
 
-/** Nodes broadcast the ids of disconnected users here. No channel can have this topic. */
-const DISCONNECT_TOPIC = HEARTBEAT_TOPIC;
+/** Nodes broadcast the ids of disconnected users here, and messages for one user. No channel can have this topic. */
+const USERS_TOPIC = HEARTBEAT_TOPIC;
 /** Draining closes a tenth of the connections every 50 ms, but at most 2,000 a second unless a deadline needs more. */
 const DRAIN_BATCHES = 10;
 const MAX_DRAIN_BATCH = 100;
@@ -35,7 +36,7 @@ export class ChannelServer {
   readonly services: Services;
   readonly #settings: Settings;
   readonly #pubsub: PubSub;
-  readonly #disconnects: Subscription;
+  readonly #users: Subscription;
   /** Receives the node's `draining` notice. */
   readonly #process: Process;
   readonly #clients: Clients;
@@ -68,10 +69,11 @@ export class ChannelServer {
       upgrade: (...upgrade) => void this.#webSockets.handle(...upgrade),
     };
     node.groups.join(CHANNELS_GROUP_PREFIX + name, this.#process);
-    const disconnect = (userId: unknown): void => {
-      if (typeof userId === "string") this.#clients.disconnect(userId);
+    const receive = (message: unknown): void => {
+      if (typeof message === "string") this.#clients.disconnect(message);
+      else this.services.members.receive(message);
     };
-    this.#disconnects = this.#pubsub.subscribe(DISCONNECT_TOPIC, disconnect, asInternal({}));
+    this.#users = this.#pubsub.subscribe(USERS_TOPIC, receive, asInternal({}));
     exposeGauges(this.services, (gauges) => this.#readGauges(gauges));
     void node.closed.then(() => this.close());
   }
@@ -84,7 +86,7 @@ export class ChannelServer {
 
   disconnect(userId: string): void {
     this.#clients.disconnect(userId);
-    this.#pubsub.broadcastFrom(this.#disconnects, DISCONNECT_TOPIC, userId);
+    this.#pubsub.broadcastFrom(this.#users, USERS_TOPIC, userId);
   }
 
   async drain(): Promise<void> {
@@ -115,8 +117,8 @@ export class ChannelServer {
   #readGauges(gauges: Gauges): void {
     const { channels, histories, liveValues, longPolls, topics, webSockets } = this.stats();
     gauges.releases({ channels, histories, liveValues, longPolls, topics, webSockets });
-    const { emitter, presenceFeeds } = this.services;
-    for (const part of [this.#clients, this.#longPolls, this.#history, emitter, presenceFeeds])
+    const { emitter, members, presenceFeeds } = this.services;
+    for (const part of [this.#clients, this.#longPolls, this.#history, emitter, members, presenceFeeds])
       part?.readGauges(gauges);
   }
 
@@ -125,7 +127,11 @@ export class ChannelServer {
     const counts = zeroCounts();
     const routes = new Routes<Definition>();
     const presence = createPresence(this.#pubsub);
-    const topics = new Topics({ node, pubsub: this.#pubsub, sender: this.#process, limits, logger });
+    const members: Members = new Members({
+      publishInTopic: (message) => topics.publish(message.topic, message),
+      publishToAll: (message) => this.#pubsub.broadcastFrom(this.#users, USERS_TOPIC, message),
+    });
+    const topics = new Topics({ node, pubsub: this.#pubsub, sender: this.#process, members, limits, logger });
     const history = (): History => {
       this.#history ??= new History({
         node,
@@ -149,13 +155,16 @@ export class ChannelServer {
         outboundBytes: limits.outboundBytes,
         logger,
         counts,
-        publish: (topic, event, json) => topics.broadcast(topic, event, json),
-        append: (topic, event, json) => history().append(topic, event, json),
+        publish: (...broadcast) => topics.broadcast(...broadcast),
+        append: (...broadcast) => history().append(...broadcast),
       }),
       topics,
+      members,
       presence,
       presenceFeeds: new PresenceFeeds(presence, logger, limits),
       liveObjects: new LiveObjects({ node, clock: realClock, logger, limits }),
+      // A node from an older copy of this package has none.
+      warnIfSlow: Reflect.get(node, WARN_IF_SLOW) ?? (() => {}),
       history,
     };
   }
@@ -191,7 +200,7 @@ export class ChannelServer {
     for (const connection of this.#clients.connections) connection.close("restart");
     await this.#clients.ended();
     await this.#flush();
-    this.#disconnects.unsubscribe();
+    this.#users.unsubscribe();
     this.#process.exit({ kind: "normal" });
     await this.#history?.close().catch((error: unknown) => {
       this.#settings.logger.warn({ error }, "Cannot stop hosting the histories.");

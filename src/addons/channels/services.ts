@@ -1,9 +1,11 @@
 import type { ClusterNode, Logger, Presence } from "../../index.ts";
+import type { WarnIfSlow } from "../../kernel/internal.ts";
 import type { Definition } from "./definitions.ts";
 import type { PushSender } from "./emitter.ts";
 import type { History } from "./history/history.ts";
 import type { ChannelLimits } from "./limits.ts";
 import type { LiveObjects } from "./live/live-objects.ts";
+import type { Members } from "./members.ts";
 import type { PresenceFeeds } from "./presence-feeds.ts";
 import type { Routes } from "./routes.ts";
 import type { SessionRules } from "./session.ts";
@@ -20,9 +22,11 @@ export interface Services {
   readonly rules: SessionRules;
   readonly emitter: PushSender;
   readonly topics: Topics;
+  readonly members: Members;
   readonly presence: Presence;
   readonly presenceFeeds: PresenceFeeds;
   readonly liveObjects: LiveObjects;
+  readonly warnIfSlow: WarnIfSlow;
   /** Created at first use, because it hosts an object type. */
   history(): History;
 }

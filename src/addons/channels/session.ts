@@ -9,7 +9,12 @@ import { HEARTBEAT_TOPIC } from "./wire.ts";
 export type SessionInput =
   | { readonly kind: "received"; readonly message: ClientMessage }
   | { readonly kind: "admitted"; readonly topic: string }
-  | { readonly kind: "refused"; readonly topic: string; readonly reason: string }
+  | {
+      readonly kind: "refused";
+      readonly topic: string;
+      readonly reason: string;
+      readonly message?: string | undefined;
+    }
   | { readonly kind: "replied"; readonly topic: string; readonly ref: Ref; readonly reply: Reply }
   | { readonly kind: "ended"; readonly topic: string; readonly crashed: boolean }
   /** The connection has closed. */
@@ -69,7 +74,9 @@ export class ChannelSession {
         join.phase = "joined";
         return [ok(join)];
       case "refused":
-        return join.phase === "joining" ? [error(join, input.reason)] : this.#ended(join, false);
+        return join.phase === "joining"
+          ? [error(join, input.reason, input.message)]
+          : this.#ended(join, false);
       case "replied":
         return [reply({ joinRef: join.joinRef, ref: input.ref, topic: join.topic }, input.reply)];
       case "ended":
@@ -171,8 +178,8 @@ function ok(header: Header): SessionEffect {
   return reply(header, { status: "ok", json: "{}" });
 }
 
-function error(header: Header, reason: string): SessionEffect {
-  return reply(header, { status: "error", json: JSON.stringify({ reason }) });
+function error(header: Header, reason: string, message?: string): SessionEffect {
+  return reply(header, { status: "error", json: JSON.stringify({ reason, message }) });
 }
 
 function unmatched(header: Header): readonly SessionEffect[] {

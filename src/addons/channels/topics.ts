@@ -3,11 +3,12 @@ import { TimeoutError } from "../../kernel/errors.ts";
 import { asInternal } from "../../kernel/internal.ts";
 import { type FeedSubscription, subscribeShared } from "./feed.ts";
 import type { ChannelLimits } from "./limits.ts";
+import type { Members } from "./members.ts";
 import type { Frame } from "./messages.ts";
 import { encodeBroadcast } from "./wire.ts";
 
 /** A client's connection, as a topic sees it. */
-interface Receiver {
+export interface Receiver {
   send(frame: Frame): void;
 }
 
@@ -25,6 +26,7 @@ interface TopicsParts {
   readonly pubsub: PubSub;
   /** A private process. HTTP sessions refuse its messages. */
   readonly sender: Process;
+  readonly members: Pick<Members, "receive">;
   readonly limits: Pick<ChannelLimits, "mailbox" | "outboundBytes" | "settleMs">;
   readonly logger: Logger;
 }
@@ -61,11 +63,15 @@ export class Topics {
    *
    * @throws what `PubSub.broadcast` throws. Then no client gets the message
    */
-  broadcast(name: string, event: string, json: string): void {
-    const topic = this.#topics.get(name);
+  broadcast(name: string, event: string, json: string, except?: Receiver): void {
+    this.publish(name, [event, json]);
+    this.#deliver(name, event, json, except);
+  }
+
+  /** Sends a message to the other nodes that have clients in the topic. @throws what `PubSub.broadcast` throws */
+  publish(name: string, message: unknown): void {
     const { pubsub, sender } = this.#parts;
-    pubsub.broadcastFrom(topic?.subscription ?? sender, name, [event, json]);
-    if (topic !== undefined) this.#deliver(name, event, json);
+    pubsub.broadcastFrom(this.#topics.get(name)?.subscription ?? sender, name, message);
   }
 
   #open(name: string): Topic {
@@ -110,15 +116,16 @@ export class Topics {
   }
 
   #received(topic: string, message: unknown, missed: number): void {
-    const { logger } = this.#parts;
+    const { logger, members } = this.#parts;
     if (missed > 0) logger.warn({ topic, missed }, "Broadcasts were dropped (see limits.mailbox).");
     // Other code can use a pub-sub with the same name.
     const [event, json]: readonly unknown[] = Array.isArray(message) ? message : [];
     if (typeof event === "string" && typeof json === "string") this.#deliver(topic, event, json);
-    else logger.warn({ topic }, "A message was dropped, because it was not sent by broadcast().");
+    else if (!members.receive(message))
+      logger.warn({ topic }, "A message was dropped, because it was not sent by broadcast().");
   }
 
-  #deliver(topic: string, event: string, json: string): void {
+  #deliver(topic: string, event: string, json: string, except?: Receiver): void {
     const receivers = this.#topics.get(topic)?.receivers;
     if (receivers === undefined || receivers.size === 0) return;
     const { limits, logger } = this.#parts;
@@ -126,6 +133,6 @@ export class Topics {
     // The sender checks the size too, but its limit may be higher.
     if (frame.length > limits.outboundBytes)
       logger.warn({ topic, event }, "A broadcast was too large and was dropped (see limits.outboundBytes).");
-    else for (const receiver of receivers) receiver.send(frame);
+    else for (const receiver of receivers) if (receiver !== except) receiver.send(frame);
   }
 }

@@ -27,6 +27,20 @@ type Side<S extends Schemas, W extends "input" | "output"> = {
 /** The topics that a pattern matches. */
 type Topic<P> = P extends `${infer Start}*` ? `${Start}${string}` : P;
 type Send<O> = <E extends keyof O>(event: E, payload: O[E]) => Promise<void>;
+type NoEvents = Record<never, never>;
+type Handlers<U, I extends Schemas, O extends Schemas, M> = {
+  [E in keyof I]: (
+    input: Side<I, "output">[E],
+    context: Context<U, Side<O, "input">, Meta<M, "input">>,
+  ) => unknown;
+};
+type PresenceOption = boolean | StandardSchema<object>;
+/** The metadata for an option `presence`: what `track` takes, or what clients get. */
+type Meta<M, W extends "input" | "output"> = M extends StandardSchema
+  ? NonNullable<M["~standard"]["types"]>[W]
+  : W extends "input"
+    ? object
+    : Record<string, unknown>;
 /** The calls that accept the user as their third argument. */
 type Safe<C, U> = {
   [K in keyof C]: C[K] extends (self: never, input: never, user: U) => unknown ? K : never;
@@ -36,7 +50,7 @@ type Safe<C, U> = {
 export type User = {
   /** Identifies the user for `disconnect` and for presence. Not empty. */
   id: string;
-  /** When the connection is closed, in milliseconds since 1970. The client then reconnects with a fresh token. */
+  /** When the connection is closed unless the client has renewed its token, in milliseconds since 1970. */
   expiresMs?: number;
 };
 
@@ -59,23 +73,54 @@ export type Visit<U> = {
   key: string;
   /** The client's join parameters. They are not validated. */
   params: Record<string, unknown>;
-  /** Aborted when the client leaves, is refused or loses its connection. */
+  /** Aborted when the client leaves, is refused or loses its connection. That of `join` also before `join` runs for a renewed token. */
   signal: AbortSignal;
 };
 
-/** The argument of a channel's `join`, and the second argument of its handlers. */
-export type Context<U, O> = Visit<U> & {
-  /** Sends an event to this client. During `join`, it is held until the client is admitted. Failures reject and are logged. */
-  push: Send<O>;
-  /** Sends an event to all clients in the topic, on all nodes. With `history`, it resolves when saved. Failures reject and are logged. */
-  broadcast: Send<O>;
+type Track<M> = {
   /**
    * Replaces the metadata of this client's presence.
    *
-   * @throws InvalidArgumentError if `meta` is not a plain JSON object or the channel has no `presence`; LimitExceededError
+   * @throws InvalidArgumentError if `meta` is not a plain JSON object that fits the schema, or the route has no `presence`;
+   * LimitExceededError
    */
-  track(meta: object): void;
+  track(meta: M): void;
 };
+
+/** The argument of a channel's `join`, and the second argument of its handlers. */
+export type Context<U, O, M = object> = Visit<U> &
+  Track<M> & {
+    /**
+     * Sends an event to this client, and resolves when the client has room for more. During `join`, it is held until the client is
+     * admitted. Failures reject and are logged.
+     */
+    push: Send<O>;
+    /** Sends an event to all clients in the topic, on all nodes. With `history`, it resolves when saved. Failures reject and are logged. */
+    broadcast: Send<O>;
+    /** Like `broadcast`, but it skips this client. The user's other clients get the event. */
+    broadcastFrom: Send<O>;
+  };
+
+type Removal = {
+  /**
+   * Ends this user's channels in the topic as refused, on all nodes, also while their `join` is running. Make `join` refuse the
+   * user first, or the client can return.
+   *
+   * @param message the reason that the clients get
+   */
+  remove(userId: string, message?: string): void;
+};
+
+/** What `to` returns for the route `R`. */
+type Audience<R> = [R] extends [never]
+  ? { broadcast: Send<unknown> }
+  : [R] extends [{ emits: infer O }]
+    ? Removal & {
+        broadcast: Send<O>;
+        /** Sends an event to this user's clients in the topic, on all nodes, at most once. It is not recorded in the history. */
+        send<E extends keyof O>(userId: string, event: E, payload: O[E]): Promise<void>;
+      }
+    : Removal;
 
 export interface ChannelsOptions<U> {
   /** Authenticates a client. Return undefined to refuse it. An error also refuses it, and is logged. */
@@ -111,28 +156,43 @@ export interface Channels<U, A> extends AsyncDisposable {
    */
   channel<
     P extends string,
-    I extends Schemas,
-    O extends Schemas,
-    H extends {
-      [E in keyof I]: (input: Side<I, "output">[E], context: Context<U, Side<O, "input">>) => unknown;
-    },
+    I extends Schemas = NoEvents,
+    O extends Schemas = NoEvents,
+    H = NoEvents,
+    M extends PresenceOption = boolean,
   >(
     pattern: P,
     options: {
       /** The events that clients may push, each with the schema of its input. */
-      accepts: I;
+      accepts?: I;
       /** The events that the server sends. Clients get the output of the schema. */
-      emits: O;
+      emits?: O;
       /** Keeps recent broadcasts, so that a client that reconnects gets those it missed, or a `reset`. */
       history?: boolean;
-      /** Tracks each client under `user.id`, and sends the topic's presences to all of them. */
-      presence?: boolean;
-      /** Runs at every join and rejoin. Only `true` admits the client. */
-      join(context: Context<U, Side<O, "input">>): Maybe<boolean>;
+      /** With `history`, a client may ask for up to this many of the last messages after each `reset`. Default: 0. */
+      recent?: number;
+      /**
+       * Tracks each client under `user.id`, and sends the topic's presences to all of them. A synchronous schema describes the
+       * metadata. If it refuses `{}`, a client is listed from its first `track`.
+       */
+      presence?: M;
+      /** Runs at every join, rejoin and renewal of the token. Only `true` admits the client. */
+      join(context: Context<U, Side<O, "input">, Meta<M, "input">>): Maybe<boolean>;
       /** A handler for each accepted event. Its result is the reply, and must be plain JSON. */
-      on: H;
-    },
-  ): Channels<U, A | { topic: Topic<P>; input: Side<I, "input">; emits: Side<O, "output">; on: H }>;
+      on?: H & NoInfer<Handlers<U, I, O, M>>;
+    } & ([keyof I] extends [never] ? unknown : { on: unknown }) &
+      ({ history: true } | { recent?: never }),
+  ): Channels<
+    U,
+    | A
+    | {
+        topic: Topic<P>;
+        input: Side<I, "input">;
+        emits: Side<O, "output">;
+        on: H;
+        presence: Meta<M, "output">;
+      }
+  >;
 
   /**
    * Shows clients the current value of an object's read. The object's key is what `*` matched, or the pattern if it has no `*`.
@@ -144,26 +204,33 @@ export interface Channels<U, A> extends AsyncDisposable {
     D extends AnyObjectType,
     R extends Read<D>,
     C extends Safe<D["definition"]["calls"], U> & keyof Remote<D> = never,
+    M extends PresenceOption = false,
   >(
     pattern: P,
     type: D,
     options: {
-      /** Runs at every join and rejoin. Only `true` admits the client. */
-      join(visit: Visit<U>): Maybe<boolean>;
+      /** Runs at every join, rejoin and renewal of the token. Only `true` admits the client. */
+      join(visit: Visit<U> & Track<M extends false ? never : Meta<M, "input">>): Maybe<boolean>;
       read: R;
       /** The arguments of the read. Each distinct list costs one watch per node. */
       args?(visit: Visit<U>): [...Args<Remote<D>[R]>];
       /** The calls that clients may make. They get `(self, input, user)`. */
       calls?: C[];
+      /** As for `channel`. */
+      presence?: M;
     },
-  ): Channels<U, A | { topic: Topic<P>; value: Result<Remote<D>[R]>; calls: Pick<Remote<D>, C> }>;
+  ): Channels<
+    U,
+    | A
+    | { topic: Topic<P>; value: Result<Remote<D>[R]>; calls: Pick<Remote<D>, C>; presence: Meta<M, "output"> }
+  >;
 
   /**
    * Addresses a topic from outside its handlers. This node needs no clients and no `attach`.
    *
-   * @throws InvalidArgumentError if no channel matches the topic
+   * @throws InvalidArgumentError if no route matches the topic
    */
-  to<T extends string>(topic: T): Route<A, T> extends { emits: infer O } ? { broadcast: Send<O> } : never;
+  to<T extends string>(topic: T): Audience<Route<A, T>>;
 
   /**
    * Serves `path` on a `node:http` or `node:https` server: Express's `listen()`, `fastify.server` or Hono's `serve()`. The

@@ -1,7 +1,8 @@
 import { createHash } from "node:crypto";
-import { type AnyObjectType, CallFailedError, InvalidArgumentError, RollcallError } from "../../../index.ts";
+import { type AnyObjectType, CallFailedError, RollcallError } from "../../../index.ts";
 import { CHECKED } from "../../../kernel/checked.ts";
 import { monotonicNow } from "../../../kernel/clock.ts";
+import { InvalidArgumentError } from "../../../kernel/errors.ts";
 import { Value } from "../../../kernel/value.ts";
 import { type FeedParts, type FeedSubscription, subscribeShared } from "../feed.ts";
 import { isPlainObject } from "../json.ts";
@@ -23,8 +24,8 @@ interface LiveTarget {
 }
 
 export interface LiveSubscription extends FeedSubscription {
-  /** Handles the event `call`. Calls run one at a time, in order. Never rejects. */
-  call(payload: unknown, user: { readonly id: string }): Promise<Reply>;
+  /** Handles the event `call`. Calls run one at a time, in order. Never rejects. @param waitedMs since it arrived */
+  call(payload: unknown, user: { readonly id: string }, waitedMs?: number): Promise<Reply>;
 }
 
 interface Call {
@@ -92,10 +93,10 @@ export class LiveObjects {
         },
         close: () => value.close(),
       }),
-      call: (payload, user) => {
+      call: (payload, user, waitedMs = 0) => {
         const call = parseCall(payload, target.calls);
         if (call instanceof Error) return Promise.resolve(errorReply(call, "none"));
-        const arrivedAtMs = monotonicNow(this.#parts.clock);
+        const arrivedAtMs = monotonicNow(this.#parts.clock) - waitedMs;
         const result = lastCall.then(() =>
           hasLeft ? notSent(call) : this.#call(target, call, user, arrivedAtMs),
         );
@@ -150,10 +151,11 @@ export class LiveObjects {
     } catch (error) {
       // Only what the object itself threw can be meant for the client.
       const thrown = error instanceof CallFailedError && error.outcome !== "none" ? error.cause : undefined;
-      if (!isForClient(thrown))
+      const shown = isForClient(thrown) ? thrown : undefined;
+      if (shown === undefined)
         logger.warn({ object: type.name, key, call: name, error }, "A client's call to an object failed.");
       const isKnown = !hasRun && ageMs === undefined && error instanceof RollcallError;
-      return errorReply(thrown, isKnown ? (error.outcome ?? "none") : "unknown");
+      return errorReply(shown, isKnown ? (error.outcome ?? "none") : "unknown");
     }
   }
 }

@@ -1,0 +1,81 @@
+import type { Process } from "../../index.ts";
+import { InvalidArgumentError } from "../../kernel/errors.ts";
+import { syncResult } from "../../kernel/user-code.ts";
+import type { ChannelView } from "./channel-types.ts";
+import type { PresenceOption } from "./definitions.ts";
+import type { FeedSubscription } from "./feed.ts";
+import { isPlainObject, toJson } from "./json.ts";
+import { type Validated, validate } from "./schema.ts";
+
+/** One client's presence in a topic, and its view of the others. */
+export class ChannelPresence {
+  readonly #channel: ChannelView;
+  readonly #feed: FeedSubscription;
+  /** Holds the presence. Undefined before the first `track`. */
+  #process: Process | undefined;
+  #hasLeft = false;
+
+  /** @throws LimitExceededError */
+  constructor(channel: ChannelView) {
+    this.#channel = channel;
+    this.#feed = channel.services.presenceFeeds.subscribe(channel.topic, {
+      state: (json) => channel.checkedPush("presence_state", json),
+      diff: (frame) => channel.owner.send(frame),
+    });
+  }
+
+  /** @throws LimitExceededError */
+  track(json: string): void {
+    if (this.#hasLeft) return;
+    const { owner, services, topic } = this.#channel;
+    const meta: object = JSON.parse(json);
+    if (this.#process !== undefined) {
+      services.presence.update(this.#process, topic, owner.userId, meta);
+      return;
+    }
+    const process = services.node.spawn();
+    try {
+      services.presence.track(process, topic, owner.userId, meta);
+    } catch (error) {
+      process.exit({ kind: "normal" });
+      throw error;
+    }
+    this.#process = process;
+    void process.exited.then(({ kind }) => {
+      // When the node stops, the server closes all connections.
+      if (!this.#hasLeft && kind !== "shutdown")
+        this.#channel.crash(new Error(`The process of a presence exited (${kind}).`));
+    });
+  }
+
+  start(): void {
+    this.#feed.start();
+  }
+
+  /** Idempotent. */
+  leave(): void {
+    this.#hasLeft = true;
+    this.#feed.leave();
+    this.#process?.exit({ kind: "normal" });
+  }
+}
+
+/** Returns the JSON of the argument of `track`. @throws InvalidArgumentError, and what the schema throws */
+export function encodeMeta(option: PresenceOption, meta: unknown): string {
+  if (option === false)
+    throw new InvalidArgumentError("presence", false, "true", "track() needs a channel with presence: true.");
+  const result = validateMeta(option, meta);
+  if ("error" in result) throw result.error;
+  if (!isPlainObject(result.value)) throw new InvalidArgumentError("meta", result.value, "a plain object");
+  return toJson(result.value, "meta");
+}
+
+/** The metadata of a client whose `join` did not call `track`. If the schema needs more, the client is listed from its first `track`. */
+export function defaultMeta(option: Exclude<PresenceOption, false>): string | undefined {
+  return "error" in validateMeta(option, {}) ? undefined : encodeMeta(option, {});
+}
+
+function validateMeta(option: Exclude<PresenceOption, false>, meta: unknown): Validated {
+  if (option === true) return { value: meta };
+  return syncResult("The schema in presence", validate(option, meta, "meta")) as Validated;
+}

@@ -1,0 +1,74 @@
+import type { Gauges } from "../../kernel/gauges.ts";
+import { SetsByKey } from "../../kernel/sets-by-key.ts";
+import { looseFields } from "../../kernel/unknown-fields.ts";
+
+/** A channel, as a message to its user sees it. */
+interface Member {
+  readonly topic: string;
+  checkedPush(event: string, json: string): void;
+  refuse(message?: string): void;
+}
+
+/** A message for one user's channels in a topic. It is an object, which nodes of 0.2.0 cannot mistake for a broadcast. */
+export type UserMessage = { readonly topic: string; readonly userId: string } & (
+  | { readonly kind: "send"; readonly event: string; readonly json: string }
+  | { readonly kind: "remove"; readonly message: string | undefined }
+);
+
+interface MembersParts {
+  /** Reaches the other nodes that have clients in a topic without history, in order with its broadcasts. */
+  publishInTopic(message: UserMessage): void;
+  /** Reaches all other nodes. */
+  publishToAll(message: UserMessage): void;
+}
+
+/** This node's channels by user, from the start of `join` until they have ended. */
+export class Members {
+  readonly #parts: MembersParts;
+  readonly #byUser = new SetsByKey<string, Member>();
+
+  constructor(parts: MembersParts) {
+    this.#parts = parts;
+  }
+
+  add(userId: string, member: Member): void {
+    this.#byUser.add(userId, member);
+  }
+
+  delete(userId: string, member: Member): void {
+    this.#byUser.delete(userId, member);
+  }
+
+  /**
+   * Delivers a message on all nodes.
+   *
+   * @param isPlain true for a topic without history
+   * @throws what `PubSub.broadcast` throws
+   */
+  publish(message: UserMessage, isPlain: boolean): void {
+    this.receive(message);
+    // A removal takes both ways: no later broadcast may overtake it, and a join that is still running has no subscription.
+    if (!isPlain || message.kind === "remove") this.#parts.publishToAll(message);
+    if (isPlain) this.#parts.publishInTopic(message);
+  }
+
+  /** @returns false if this is no `UserMessage` */
+  receive(received: unknown): boolean {
+    const { event, json, kind, message, topic, userId } = looseFields<
+      "event" | "json" | "kind" | "message" | "topic" | "userId"
+    >(received);
+    if (typeof userId !== "string") return false;
+    // A copy, because a channel that ends can start its successor.
+    for (const member of [...this.#byUser.get(userId)]) {
+      if (member.topic !== topic) continue;
+      if (kind === "remove") member.refuse(typeof message === "string" ? message : undefined);
+      else if (kind === "send" && typeof event === "string" && typeof json === "string")
+        member.checkedPush(event, json);
+    }
+    return true;
+  }
+
+  readGauges(gauges: Gauges): void {
+    gauges.releases({ members: this.#byUser.size });
+  }
+}

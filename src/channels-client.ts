@@ -7,6 +7,7 @@ export type {
   Live,
   Presences,
   Room,
+  RoomOptions,
   Route,
   Seen,
   Store,

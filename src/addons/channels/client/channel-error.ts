@@ -10,8 +10,8 @@ export class ChannelError extends Error {
      */
     readonly outcome: "none" | "unsaved" | "unknown",
     /**
-     * `REFUSED` or `INVALID_ARGUMENT` from the server, or `TIMEOUT`, `DISCONNECTED` or `CLOSED` from the client. Undefined for
-     * other server errors, whose details stay on the server.
+     * `REFUSED`, `INVALID_ARGUMENT`, `RATE_LIMITED`, `TIMEOUT`, `DISCONNECTED` or `CLOSED`. Undefined for other server errors,
+     * whose details stay on the server.
      */
     readonly code: string | undefined,
     message: string,

@@ -1,7 +1,8 @@
 import { Connection } from "./connection.ts";
+import { JoinQueue } from "./join-queue.ts";
 import { LiveTopic } from "./live-topic.ts";
 import { RoomTopic } from "./room-topic.ts";
-import type { Client, ConnectOptions, UntypedApp } from "./types.ts";
+import type { Client, ConnectOptions, RoomOptions, UntypedApp } from "./types.ts";
 
 /** Collected topics are removed from the table once it has doubled, plus this many entries. */
 const SWEEP_SLACK = 64;
@@ -18,20 +19,23 @@ export function connect<App extends { routes: { topic: string } } = UntypedApp>(
   options: ConnectOptions = {},
 ): Client<App> {
   const connection = new Connection([url].flat(), options);
+  const shared = { connection, joins: new JoinQueue(connection), largestBytes: 0 };
   // Weak, so that a page that visits many topics does not keep all their values. The connection holds the topics in use.
   const topics = new Map<string, WeakRef<RoomTopic | LiveTopic>>();
   let sweepAtSize = SWEEP_SLACK;
 
   const handleOf =
-    (Kind: typeof RoomTopic | typeof LiveTopic) => (name: string, params?: Record<string, unknown>) => {
+    (Kind: typeof RoomTopic | typeof LiveTopic) =>
+    (name: string, params?: Record<string, unknown>, asked?: RoomOptions) => {
       let topic = topics.get(name)?.deref();
       if (topic === undefined) {
-        topic = new Kind(connection, name);
+        topic = new Kind(shared, name);
         topics.set(name, new WeakRef(topic));
       }
       if (!(topic instanceof Kind))
         throw new TypeError(`The topic "${name}" is used with both channel() and live(). Use only one.`);
-      if (params !== undefined) topic.params = JSON.parse(JSON.stringify(params));
+      if (params !== undefined) topic.setParams(params);
+      if (asked?.recent !== undefined && topic instanceof RoomTopic) topic.askForRecent(asked.recent);
       if (topics.size >= sweepAtSize) {
         for (const [key, entry] of topics) if (entry.deref() === undefined) topics.delete(key);
         sweepAtSize = 2 * topics.size + SWEEP_SLACK;

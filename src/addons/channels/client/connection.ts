@@ -24,15 +24,17 @@ export type { Frame, ServerLimits };
 /** A topic that is in use, as the connection sees it. */
 export interface Member {
   opened(): void;
+  /** The server has accepted a new token, which may give other rights. */
+  renewed(): void;
   /** The connection is no longer `isHolding`. */
   flush(): void;
   /** @param code the WebSocket close code, if there is one */
   disconnected(code?: number): void;
   receive(frame: Frame): void;
   /** The server has refused the same token twice in a row. Called again at each further refusal. */
-  refused?(message: string): void;
+  refused(message: string): void;
   /** `reconnect()` was called, so the user may change. Also called on topics that are not in use, and after `close`. */
-  reset?(cause: "user"): void;
+  reset(cause: "user"): void;
   close(): void;
 }
 
@@ -160,7 +162,7 @@ export class Connection implements LinkOwner {
     this.#stop();
     this.#refusal = undefined;
     this.#state = IDLE;
-    for (const topic of topics) topic.reset?.("user");
+    for (const topic of topics) topic.reset("user");
     this.start();
     this.release();
   }
@@ -183,6 +185,10 @@ export class Connection implements LinkOwner {
       this.#timer.set(CHECK_MS, () => this.#planUpgrade());
       this.#upgradeIfQuiet();
     }
+  }
+
+  renewed(): void {
+    for (const member of this.members.values()) member.renewed();
   }
 
   received(link: SocketLink, frame: Frame): void {
@@ -216,7 +222,7 @@ export class Connection implements LinkOwner {
     this.#attempts.refused();
     const delayMs = former === undefined ? backoffMs(0) : slowBackoffMs(1, TOKEN_MS);
     if (this.#retry(delayMs, { status: "refused", reason }) && repeats > 0)
-      this.#tell(this.#state, (member) => member.refused?.(reason));
+      this.#tell(this.#state, (member) => member.refused(reason));
   }
 
   #attempt(): void {

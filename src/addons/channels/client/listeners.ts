@@ -2,6 +2,10 @@
 export class Listeners<T> {
   readonly #entries = new Set<{ readonly listener: (value: T) => void }>();
 
+  get isEmpty(): boolean {
+    return this.#entries.size === 0;
+  }
+
   /** Returns a function that removes the listener. It returns true the first time. */
   add(listener: (value: T) => void): () => boolean {
     const entry = { listener };

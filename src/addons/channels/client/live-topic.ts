@@ -1,14 +1,15 @@
-import type { Connection } from "./connection.ts";
 import { applyPatch, type Operation } from "./patch.ts";
 import { randomId } from "./random-id.ts";
-import { Requests } from "./requests.ts";
+import { State } from "./state.ts";
 import { HOLD_BACK_MS } from "./timing.ts";
-import { Topic } from "./topic.ts";
+import { type Shared, Topic } from "./topic.ts";
 
 /** The topic of a `live` route: a value that patches change, and the object's calls. */
-export class LiveTopic extends Topic<unknown> {
+export class LiveTopic extends Topic {
+  readonly #value = new State<unknown>(this.listen);
   readonly handle = {
-    ...this.store,
+    ...this.#value.store,
+    presence: this.presence.store,
     calls: new Proxy({} as Record<string | symbol, unknown>, {
       get: (calls, name) => {
         // `await` and `JSON.stringify` look for these two, and must not call the object.
@@ -24,12 +25,14 @@ export class LiveTopic extends Topic<unknown> {
   #version: string | undefined;
   #isHoldingBack = false;
 
-  constructor(connection: Connection, name: string) {
-    super(connection, name, new Requests(true));
+  constructor(shared: Shared, name: string) {
+    super(shared, name, true);
+    this.states.push(this.#value);
   }
 
   protected joinParams(): object {
-    return {};
+    // A server of 0.2.0, which tells no limits, would pass it on to `join`.
+    return this.#isHoldingBack && this.connection.limits !== undefined ? { _version: this.#version } : {};
   }
 
   protected joined(): void {
@@ -37,19 +40,28 @@ export class LiveTopic extends Topic<unknown> {
     this.#isHoldingBack = false;
   }
 
-  protected message(event: string, { value, ops, version }: Record<string, unknown>): void {
+  protected message(event: string, { value, ops, version, rewound }: Record<string, unknown>): void {
+    if (rewound === true) this.#version = undefined;
     if (event === "value") this.#accept(value, String(version));
     else if (event === "patch") this.#patch(ops as Operation[], String(version));
     else if (event === "stale") {
       this.#base = undefined;
-      this.showStale();
-    } else if (event === "refused") this.refuse();
+      this.#value.showStale();
+    } else return;
+    // Not at the join's reply, because the read may still refuse the client.
+    if (this.isJoined) this.presence.admitted();
+  }
+
+  protected forget(): void {
+    this.#base = this.#version = undefined;
+    this.#isHoldingBack = false;
   }
 
   #call(name: string, input: unknown): Promise<unknown> {
     const shown = this.#version;
     const result = this.request("call", { name, input, id: randomId() });
-    // The store has saved this call after the value that is shown. If its version is still lower, the store was emptied or restored.
+    // A server of 0.2.0 never says `rewound`. But the store has saved this call after the value that is shown, so if its version
+    // is still lower, the store was emptied or restored.
     const startOver = (): void => {
       if (!this.#isHoldingBack || this.#version !== shown || this.#base === undefined) return;
       this.#version = undefined;
@@ -78,13 +90,13 @@ export class LiveTopic extends Topic<unknown> {
       // A former owner answered. The new owner's value may be equal, and then no patch follows, so only a rejoin ends the wait.
       if (!this.#isHoldingBack) this.joinTimer.set(HOLD_BACK_MS, () => this.join());
       this.#isHoldingBack = true;
-      this.showStale();
+      this.#value.showStale();
       return;
     }
     this.joinTimer.clear();
     this.#isHoldingBack = false;
     this.#version = version;
-    this.show({ status: "live", value });
+    this.#value.show({ status: "live", value });
   }
 }
 

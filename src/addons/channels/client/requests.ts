@@ -9,6 +9,9 @@ export interface Reply {
   };
 }
 
+/** Sends a frame, or says why the server would not accept it. */
+type Send = (event: string, payload: object) => { ref: string; bytes: number } | { problem: string };
+
 interface Request {
   readonly event: string;
   /** Encoded at once, because the caller may change its input before it is sent. */
@@ -18,10 +21,10 @@ interface Request {
   /** The time since it was first sent. Undefined while it is unsent. */
   ageMs?: () => number;
   isRepeat?: boolean;
+  /** True if it was made with other parameters than the last join had. */
+  isForNextJoin: boolean;
+  frame?: { readonly ref: string; readonly bytes: number };
 }
-
-/** The WebSocket close code for a frame that is too large. */
-const TOO_LARGE = 1009;
 
 /** The pending pushes or calls of one topic. Their number is bounded by their timeout. */
 export class Requests {
@@ -29,58 +32,80 @@ export class Requests {
   readonly #pending = new Set<Request>();
   /** Requests to send, oldest first. */
   #unsent = new Set<Request>();
-  /** Requests sent since the last join, by ref. */
+  /** Requests that await their reply in this join, by ref. */
   readonly #sent = new Map<string | null, Request>();
 
-  /** @param repeats true for object calls, which have ids and are therefore safe to repeat */
-  constructor(readonly repeats: boolean) {}
+  /**
+   * @param repeats true for object calls, which have ids and are therefore safe to repeat
+   * @param refusal gives the reason why the topic is not joined, if the server has told one
+   */
+  constructor(
+    private readonly repeats: boolean,
+    private readonly refusal: () => string | undefined,
+  ) {}
+
+  get isReplyDue(): boolean {
+    return this.#sent.size > 0;
+  }
 
   /** Queues a request until `flush`. `settled` is called once, just before its promise settles. */
-  add(event: string, json: string, settled: () => void): Promise<unknown> {
+  add(event: string, json: string, isForNextJoin: boolean, settled: () => void): Promise<unknown> {
     return new Promise((resolve, reject) => {
       const timer = new Timer();
       const request: Request = {
         event,
         json,
+        isForNextJoin,
         elapsedMs: stopwatch(),
         settle: (error, value) => {
           if (!this.#pending.delete(request)) return;
           this.#unsent.delete(request);
+          if (request.frame !== undefined && this.#sent.get(request.frame.ref) === request)
+            this.#sent.delete(request.frame.ref);
           timer.clear();
           settled();
           if (error === undefined) resolve(value);
           else reject(error);
         },
       };
-      timer.set(REQUEST_MS, () => expire(request));
+      timer.set(REQUEST_MS, () => this.#expire(request));
       this.#pending.add(request);
       this.#unsent.add(request);
     });
   }
 
-  /** @param send returns the ref of the frame */
-  flush(send: (event: string, payload: object) => string): void {
+  joining(): void {
+    for (const request of this.#unsent) request.isForNextJoin = false;
+  }
+
+  /** @param isLastJoin true if no other join is to follow */
+  flush(isLastJoin: boolean, send: Send): void {
     for (const request of this.#unsent) {
+      if (request.isForNextJoin && !isLastJoin) return;
       this.#unsent.delete(request);
       // Timers are late in a background tab and after sleep.
       if (request.elapsedMs() >= REQUEST_MS) {
-        expire(request);
+        this.#expire(request);
         continue;
       }
       const payload = JSON.parse(request.json) as { ageMs?: number };
-      if (request.ageMs === undefined) request.ageMs = stopwatch();
-      else {
+      if (request.ageMs !== undefined) {
         request.isRepeat = true;
         payload.ageMs = request.ageMs();
       }
-      this.#sent.set(send(request.event, payload), request);
+      const frame = send(request.event, payload);
+      if ("problem" in frame) fail(request, "INVALID_ARGUMENT", frame.problem);
+      else {
+        request.ageMs ??= stopwatch();
+        request.frame = frame;
+        this.#sent.set(frame.ref, request);
+      }
     }
   }
 
   receive(ref: string | null, { status, response = {} }: Reply): void {
     const request = this.#sent.get(ref);
     if (request === undefined) return;
-    this.#sent.delete(ref);
     const { value, outcome = "unknown", code, message = "The request failed on the server." } = response;
     if (status === "ok") request.settle(undefined, value);
     // The server's outcome is that of the repeat. The first attempt may have taken effect.
@@ -88,29 +113,31 @@ export class Requests {
   }
 
   /** The join has ended, so no reply will come. Queues sent calls again, and rejects sent pushes. */
-  interrupt(closeCode?: number): void {
+  interrupt(): void {
     const sent = [...this.#sent.values()];
     this.#sent.clear();
     if (!this.repeats)
       for (const request of sent)
         fail(request, "DISCONNECTED", "The channel was disconnected before the reply.");
-    else if (closeCode === TOO_LARGE) {
-      // Repeating the call would close each new connection too.
-      const [largest] = sent.sort((a, b) => b.json.length - a.json.length);
-      if (largest !== undefined) fail(largest, "DISCONNECTED", "The call is too large for the server.");
-    }
     this.#unsent = new Set(this.#pending);
   }
 
-  rejectAll(code: string, message: string): void {
-    this.#sent.clear();
-    for (const request of this.#pending) fail(request, code, message);
+  rejectTooLarge(bytes: number): void {
+    for (const request of this.#sent.values())
+      if (request.frame?.bytes === bytes)
+        fail(request, "DISCONNECTED", "The input is too large for the server.");
   }
-}
 
-function expire(request: Request): void {
-  const problem = request.ageMs === undefined ? "The topic was not joined" : "The server did not reply";
-  fail(request, "TIMEOUT", `${problem} within 10 s.`);
+  rejectAll(code: string, message: string, sparesNextJoin = false): void {
+    for (const request of this.#pending)
+      if (!(sparesNextJoin && request.isForNextJoin)) fail(request, code, message);
+  }
+
+  #expire(request: Request): void {
+    const refusal = this.refusal();
+    const problem = request.ageMs === undefined ? "The topic was not joined" : "The server did not reply";
+    fail(request, refusal === undefined ? "TIMEOUT" : "REFUSED", refusal ?? `${problem} within 10 s.`);
+  }
 }
 
 function fail(request: Request, code: string, message: string): void {

@@ -1,57 +1,79 @@
-import type { Connection } from "./connection.ts";
+import { Damper } from "./damper.ts";
 import { Listeners } from "./listeners.ts";
-import { Requests } from "./requests.ts";
-import { Topic } from "./topic.ts";
-import type { Presences } from "./types.ts";
+import { type Shared, Topic } from "./topic.ts";
 
-type Diff = { joins: Presences; leaves: Presences };
+type Message = readonly [event: string, payload: object];
 
-/** The topic of a `channel` route: events, the history cursor and the presence list. */
-export class RoomTopic extends Topic<Presences> {
+/** The topic of a `channel` route: its events, and the position in its history. */
+export class RoomTopic extends Topic {
   readonly handle = {
-    ...this.store,
-    on: (event: string, listener: (payload: object) => void) => {
-      const listeners = this.#listeners.get(event) ?? new Listeners();
-      this.#listeners.set(event, listeners);
-      return this.listen(listeners, listener);
-    },
+    ...this.presence.store,
+    on: (event: string, listener: (payload: object) => void) => this.#on(event, listener),
     push: (event: string, input: unknown = {}) => this.request(event, input),
   };
-  readonly #listeners = new Map<string, Listeners<object>>();
+  readonly #listeners = new Listeners<Message>();
   #cursor: unknown;
   /** True if a history message arrived while the topic had no users. The cursor stays before that message. */
   #hasSkipped = false;
-  #hasPresence = false;
-  /** Diffs that arrived before this join's `presence_state`. Undefined after it. */
-  #earlyDiffs: Diff[] | undefined;
+  /** The most recent messages that any caller has asked for, and the number that the last join asked for. */
+  #recent = 0;
+  #joinedRecent = 0;
+  /** What a first join would bring now: the `reset`, and the recent messages. Empty before a `reset`. */
+  #opening: Message[] = [];
+  /** The listeners that came after the `reset`, until they have been given the opening. */
+  #late = new Listeners<Message>();
+  readonly #catchUps = new Damper(() => this.#catchUp());
 
-  constructor(connection: Connection, name: string) {
-    super(connection, name, new Requests(false));
+  constructor(shared: Shared, name: string) {
+    super(shared, name, false);
+  }
+
+  /** @throws TypeError */
+  askForRecent(count: number): void {
+    if (!Number.isSafeInteger(count) || count < 0)
+      throw new TypeError("recent must be a whole number from 0.");
+    this.#recent = Math.max(this.#recent, count);
+    this.review();
+  }
+
+  protected override get wantsMore(): boolean {
+    return this.#recent > this.#joinedRecent;
   }
 
   protected joinParams(): object {
-    return this.#cursor === undefined ? {} : { since: this.#cursor };
+    // The server sends recent messages only after a `reset`.
+    if (this.wantsMore) this.forget();
+    this.#joinedRecent = this.#recent;
+    return {
+      ...(this.#cursor !== undefined && { since: this.#cursor }),
+      ...(this.#recent > 0 && { _recent: this.#recent }),
+    };
   }
 
   protected joined(): void {
     this.#hasSkipped = false;
-    this.#earlyDiffs = [];
-    // An earlier join's presence list stays stale until the new one arrives.
-    if (!this.#hasPresence) this.show({ status: "live", value: this.seen.value ?? {} });
+    this.presence.admitted();
   }
 
   protected message(event: string, body: Record<string, unknown>): void {
-    if (event === "presence_state" || event === "presence_diff") {
-      this.#presence(event, body);
-      return;
-    }
-    const { _cursor: cursor, ...payload } = body;
+    const { _cursor: cursor, ...rest } = body;
+    const message: Message = [event, cursor === undefined ? body : rest];
+    if (event === "reset") this.#late = new Listeners();
+    else this.#catchUp();
+    if (!this.isJoined) return;
     if (cursor !== undefined) {
-      this.#hasSkipped ||= this.users === 0;
+      this.#hasSkipped ||= this.isIdle;
       if (this.#hasSkipped) return;
       this.#cursor = cursor;
+      if (event === "reset") this.#opening = [message];
+      else if (
+        event !== "phx_cursor" &&
+        this.#opening.length > 0 &&
+        this.#opening.push(message) > this.#recent + 1
+      )
+        this.#opening.splice(1, 1);
     }
-    this.#listeners.get(event)?.emit(payload, () => !this.connection.isClosed);
+    this.#emit(this.#listeners, [message]);
   }
 
   protected override resumed(): void {
@@ -60,30 +82,38 @@ export class RoomTopic extends Topic<Presences> {
 
   /** The next user starts with a `reset`, like the first. */
   protected override left(): void {
+    this.forget();
+  }
+
+  protected forget(): void {
     this.#cursor = undefined;
+    this.#opening = [];
+    this.#late = new Listeners();
+    this.#catchUps.cancel();
   }
 
-  #presence(event: string, payload: object): void {
-    if (event === "presence_state") {
-      const value = (this.#earlyDiffs ?? []).reduce(applyDiff, payload as Presences);
-      this.#hasPresence = true;
-      this.#earlyDiffs = undefined;
-      this.show({ status: "live", value });
-    } else if (this.#earlyDiffs !== undefined) this.#earlyDiffs.push(payload as Diff);
-    else this.show({ status: "live", value: applyDiff(this.seen.value ?? {}, payload as Diff) });
+  #on(event: string, listener: (payload: object) => void): () => void {
+    const onMessage = ([name, payload]: Message) => name === event && listener(payload);
+    const stop = this.listen(this.#listeners, onMessage);
+    if (!this.#opening.some(([name]) => name === event)) return stop;
+    const cancel = this.#late.add(onMessage);
+    this.#catchUps.ask();
+    return () => {
+      cancel();
+      stop();
+    };
   }
-}
 
-/** Like `Presence.syncDiff` of `phoenix`, but it changes no entry that the application may still hold. */
-function applyDiff(presences: Presences, { joins, leaves }: Diff): Presences {
-  const entries = new Map(Object.entries(presences));
-  for (const changes of [joins, leaves])
-    for (const [id, changed] of Object.entries(changes)) {
-      const refs = new Set(changed.metas.map((meta) => meta.phx_ref));
-      const kept = entries.get(id)?.metas.filter((meta) => !refs.has(meta.phx_ref)) ?? [];
-      const metas = changes === joins ? [...kept, ...changed.metas] : kept;
-      if (metas.length > 0) entries.set(id, { metas });
-      else entries.delete(id);
-    }
-  return Object.fromEntries(entries);
+  #catchUp(): void {
+    const late = this.#late;
+    if (late.isEmpty) return;
+    this.#late = new Listeners();
+    this.#emit(late, this.#opening);
+  }
+
+  #emit(listeners: Listeners<Message>, messages: readonly Message[]): void {
+    // A listener that closes or reconnects the client replaces the opening.
+    const opening = this.#opening;
+    for (const message of messages) listeners.emit(message, () => this.#opening === opening);
+  }
 }

@@ -32,6 +32,7 @@ export interface LinkOwner {
   confirmed(link: SocketLink): void;
   /** The server has answered a `check`. */
   checked(link: SocketLink): void;
+  renewed(): void;
   received(link: SocketLink, frame: Frame): void;
   ended(link: SocketLink, code?: number): void;
 }
@@ -226,8 +227,12 @@ export class SocketLink {
 
   async #renew(): Promise<void> {
     const token = (await this.options.token?.()) ?? undefined;
-    if (this.isOpen)
-      this.#ask("renew", { token }, ({ expiresInMs }, isOk) => isOk && this.#planRenewal(expiresInMs));
+    if (!this.isOpen) return;
+    this.#ask("renew", { token }, ({ expiresInMs }, isOk) => {
+      if (!isOk) return;
+      this.#planRenewal(expiresInMs);
+      this.owner.renewed();
+    });
   }
 
   #ask(event: string, payload: object, onReply?: OnReply): void {

@@ -1,198 +1,350 @@
 import { ChannelError } from "./channel-error.ts";
 import type { Connection, Frame, Member } from "./connection.ts";
-import { Listeners, notify } from "./listeners.ts";
-import type { Reply, Requests } from "./requests.ts";
+import { Damper } from "./damper.ts";
+import { frameBytes, frameProblem } from "./frame-check.ts";
+import type { Joiner, JoinQueue } from "./join-queue.ts";
+import { PresenceList } from "./presence.ts";
+import { type Reply, Requests } from "./requests.ts";
+import { INITIAL, type Listen, type State } from "./state.ts";
 import { backoffMs, JOIN_MS, LINGER_MS, STABLE_MS, stopwatch, Timer } from "./timing.ts";
-import type { Seen, Store } from "./types.ts";
 
 const CLOSED = "The client is closed.";
+const TOO_MANY = "Too many topics are joined (limits.channels). This one joins when another is left.";
+/** The WebSocket close code for a frame that is too large. */
+const TOO_LARGE = 1009;
 
-/** Keeps one topic joined while it has users: listeners, and pending pushes or calls. */
-export abstract class Topic<T> implements Member {
+/** What the topics of one client share. */
+export interface Shared {
+  readonly connection: Connection;
+  readonly joins: JoinQueue;
+  /** The size of the largest request since the connection opened. */
+  largestBytes: number;
+}
+
+/**
+ * Keeps one topic joined while it has users: listeners, and pending pushes or calls. A refusal stays on show while the topic asks
+ * again, because a page that saw `stale` in between would mount its components, and so ask again, for ever.
+ */
+export abstract class Topic implements Member, Joiner {
   /** What the application gets. */
   abstract readonly handle: object;
-  params: Record<string, unknown> = {};
+  protected readonly connection: Connection;
   /** The next join, or the timeout of the current one. */
   protected readonly joinTimer = new Timer();
-  protected users = 0;
-  protected seen: Seen<T> = { status: "stale" };
-  protected readonly store: Store<T> = {
-    get: () => this.seen,
-    subscribe: (listener) => {
-      const unsubscribe = this.listen(this.#subscribers, listener);
-      if (this.seen.status !== "stale") notify(listener, this.seen);
-      return unsubscribe;
-    },
-  };
-  readonly #subscribers = new Listeners<Seen<T>>();
-  readonly #leaveTimer = new Timer();
-  #state: "unused" | "waiting" | "joining" | "joined" | "refused" = "unused";
-  #joinRef: string | undefined;
-  #failures = 0;
-  #joinedMs = stopwatch();
-
-  constructor(
-    protected readonly connection: Connection,
-    private readonly name: string,
-    private readonly requests: Requests,
-  ) {}
-
-  opened(): void {
-    if (this.#state === "waiting") this.join();
-  }
-
-  disconnected(code?: number): void {
-    if (this.#state === "refused") return;
-    this.#failures = 0;
-    this.#interrupt(code);
-  }
-
-  receive({ join_ref: joinRef, ref, event, payload }: Frame): void {
-    if (event === "phx_reply") {
-      if (this.#state === "joining" && ref === this.#joinRef) this.#joinReplied(payload);
-      else this.requests.receive(ref, payload);
-    } else if (joinRef && joinRef !== this.#joinRef) return;
-    else if (event === "phx_error" || event === "phx_close") {
-      if (this.#joinRef !== undefined) this.rejoinLater();
-    } else if (this.#state === "joined") this.message(event, payload);
-  }
-
-  close(): void {
-    this.requests.rejectAll("CLOSED", CLOSED);
-    this.#leave();
-  }
-
-  protected abstract joinParams(): object;
-  protected abstract joined(): void;
-  protected abstract message(event: string, payload: Record<string, unknown>): void;
-  /** Called when the topic is left for lack of users. */
-  protected left(): void {}
-  /** Called when a topic that has no users, but has not been left yet, gets one. */
-  protected resumed(): void {}
-
-  protected listen<V>(listeners: Listeners<V>, listener: (value: V) => void): () => void {
+  protected readonly listen: Listen = (listeners, listener) => {
+    if (!this.#isJoinNew || this.#state === "refused") this.#mayHaveAccess = true;
     this.#retain();
     const remove = listeners.add(listener);
     return () => {
       if (remove()) this.#release();
     };
+  };
+  protected readonly presence = new PresenceList(this.listen);
+  /** Everything that the handle shows. */
+  protected readonly states: Pick<State<unknown>, "seen" | "show" | "showStale">[] = [this.presence];
+  readonly #shared: Shared;
+  readonly #name: string;
+  readonly #requests: Requests;
+  readonly #leaveTimer = new Timer();
+  readonly #reviews = new Damper(() => this.#joinIfInDoubt());
+  #state: "unused" | "waiting" | "joining" | "joined" | "refused" = "unused";
+  #users = 0;
+  /** The application's parameters as JSON, and those that the last join had. */
+  #params = "{}";
+  #joinedParams = "{}";
+  /** Defined while the server may have a channel for this topic. */
+  #joinRef: string | undefined;
+  /** True in the turn that sent the join, in which a component adds the rest of its listeners. */
+  #isJoinNew = false;
+  /** True if a listener or a token came after the last join was sent, which makes a refusal of that join doubtful. */
+  #mayHaveAccess = false;
+  /** The payload of the last event, if that was `refused`. */
+  #farewell: Frame["payload"] | undefined;
+  #failures = 0;
+  #joinedMs = stopwatch();
+
+  /** @param repeats true if requests are safe to repeat */
+  constructor(shared: Shared, name: string, repeats: boolean) {
+    this.connection = shared.connection;
+    this.#shared = shared;
+    this.#name = name;
+    this.#requests = new Requests(repeats, () =>
+      this.connection.isOpen ? this.presence.seen.reason : undefined,
+    );
   }
+
+  get isIdle(): boolean {
+    return this.#users === 0;
+  }
+
+  /** Called at every render of a page, so it shows nothing, and does nothing if they are the same. */
+  setParams(params: object): void {
+    this.#params = JSON.stringify(params);
+    this.review();
+  }
+
+  opened(): void {
+    this.#shared.largestBytes = 0;
+    if (this.#state === "waiting") this.join();
+  }
+
+  renewed(): void {
+    this.#mayHaveAccess = true;
+    this.review();
+  }
+
+  flush(): void {
+    if (this.#state !== "joined" || !this.connection.isOpen || this.connection.isHolding) return;
+    this.#requests.flush(!this.#hasChanged, (event, payload) => {
+      const bytes = frameBytes(this.#name, event, payload);
+      const problem = frameProblem(this.connection.limits, event, payload, bytes);
+      if (problem !== undefined) return { problem };
+      this.#shared.largestBytes = Math.max(this.#shared.largestBytes, bytes);
+      return { bytes, ref: this.connection.send(this.#name, event, payload, this.#joinRef) };
+    });
+  }
+
+  disconnected(code?: number): void {
+    if (this.#state === "unused") return;
+    // A proxy, or a server that tells no limits. Repeating that request would close each new connection too.
+    if (code === TOO_LARGE) this.#requests.rejectTooLarge(this.#shared.largestBytes);
+    this.#failures = 0;
+    this.#vacate("waiting");
+    this.#showInterrupted();
+  }
+
+  refused(message: string): void {
+    this.#requests.rejectAll("REFUSED", message);
+  }
+
+  reset(): void {
+    this.#requests.rejectAll("DISCONNECTED", "The client was told to reconnect.");
+    this.#suspend();
+    this.forget();
+    for (const state of this.states) state.show(INITIAL);
+  }
+
+  close(): void {
+    this.#requests.rejectAll("CLOSED", CLOSED);
+    this.#suspend();
+    this.#showInterrupted();
+  }
+
+  receive({ join_ref: joinRef, ref, event, payload }: Frame): void {
+    if (event === "phx_reply") {
+      if (this.#state === "joining" && ref === this.#joinRef) this.#joinReplied(payload);
+      else this.#requests.receive(ref, payload);
+      return;
+    }
+    if (this.#joinRef === undefined || (joinRef && joinRef !== this.#joinRef)) return;
+    // A room may have an event of its own with this name. Only the server's is followed by the close.
+    const farewell = this.#farewell;
+    this.#farewell = event === "refused" ? payload : undefined;
+    if (event === "phx_error" || event === "phx_close") {
+      this.#joinRef = undefined;
+      if (event === "phx_close" && farewell !== undefined && this.#state === "joined") {
+        this.#mayHaveAccess = false;
+        this.#refuse(farewell["message"]);
+      } else this.rejoinLater();
+    } else if (this.#state !== "joined") return;
+    else if (event === "presence_state" || event === "presence_diff") this.presence.receive(event, payload);
+    else this.message(event, payload);
+  }
+
+  sendJoin(): void {
+    this.#joinedParams = this.#params;
+    this.#mayHaveAccess = false;
+    this.#requests.joining();
+    const payload = { ...JSON.parse(this.#params), ...this.joinParams() };
+    const bytes = frameBytes(this.#name, "phx_join", payload);
+    const problem = frameProblem(this.connection.limits, "phx_join", payload, bytes);
+    if (problem !== undefined) {
+      this.#refuse(problem);
+      return;
+    }
+    this.#state = "joining";
+    this.#farewell = undefined;
+    this.#joinRef = this.connection.send(this.#name, "phx_join", payload);
+    this.joinTimer.set(JOIN_MS, () => this.rejoinLater());
+    this.#isJoinNew = true;
+    void Promise.resolve().then(() => {
+      this.#isJoinNew = false;
+    });
+  }
+
+  /** Requests keep waiting, since the other topics may be joined only for a request each. */
+  overflowed(): void {
+    this.#showRefused(TOO_MANY);
+  }
+
+  leave(): void {
+    this.#leaveTimer.clear();
+    this.#reviews.cancel();
+    this.connection.members.delete(this.#name);
+    this.connection.release();
+    this.left();
+    this.#vacate("unused");
+    this.#showInterrupted();
+  }
+
+  protected get isJoined(): boolean {
+    return this.#state === "joined";
+  }
+
+  /** True if the application asks for something that only another join can bring. */
+  protected get wantsMore(): boolean {
+    return false;
+  }
+
+  protected abstract joinParams(): object;
+  protected abstract joined(): void;
+  protected abstract message(event: string, payload: Record<string, unknown>): void;
+  /** Drops everything that the server has sent, because the user has lost access or may change. */
+  protected abstract forget(): void;
+  /** Called when the topic is left for lack of users, or the client is closed. */
+  protected left(): void {}
+  /** Called when a topic that has no users, but has not been left yet, gets one. */
+  protected resumed(): void {}
 
   protected async request(event: string, payload: unknown): Promise<unknown> {
     if (this.connection.isClosed) throw new ChannelError("none", "CLOSED", CLOSED);
-    if (this.#state === "refused") throw new ChannelError("none", "REFUSED", this.#refusal());
-    const result = this.requests.add(event, encode(payload), () => this.#release());
+    if (this.#state === "refused" && !this.#isInDoubt)
+      throw new ChannelError("none", "REFUSED", this.presence.seen.reason ?? "");
+    const result = this.#requests.add(event, encode(payload), this.#hasChanged, () => this.#release());
     this.#retain();
-    this.flush();
+    if (this.#state === "joined") this.#joinIfInDoubt();
     return result;
   }
 
-  protected show(seen: Seen<T>): void {
-    if (seen.status === this.seen.status && seen.value === this.seen.value) return;
-    this.seen = seen;
-    this.#subscribers.emit(seen, () => this.seen === seen);
-  }
-
-  protected showStale(): void {
-    this.show({ ...this.seen, status: "stale" });
-  }
-
-  /** Joins now if the connection is open, or else when it opens. The server ends an earlier join of the topic by itself. */
+  /** Joins when it is this topic's turn on an open connection. The server ends an earlier join of the topic by itself. */
   protected join(): void {
     this.#endJoin("waiting");
-    this.requests.interrupt();
-    if (this.connection.isOpen) {
-      this.#state = "joining";
-      this.#joinRef = this.connection.send(this.name, "phx_join", { ...this.params, ...this.joinParams() });
-      this.joinTimer.set(JOIN_MS, () => this.rejoinLater());
-    }
-    this.showStale();
+    if (this.connection.isOpen) this.#shared.joins.add(this);
+    this.#showInterrupted();
   }
 
   protected rejoinLater(): void {
     if (this.#state === "joined" && this.#joinedMs() >= STABLE_MS) this.#failures = 0;
     this.#sendLeave();
-    this.#interrupt();
-    if (this.#state === "waiting") this.joinTimer.set(backoffMs(this.#failures++), () => this.join());
+    this.#endJoin("waiting");
+    this.joinTimer.set(backoffMs(this.#failures++), () => this.join());
+    for (const state of this.states) state.showStale();
   }
 
-  /** Drops the value, and stops joining until all users have gone and a new one comes. */
-  protected refuse(): void {
-    this.#endJoin("refused");
-    this.requests.rejectAll("REFUSED", this.#refusal());
-    this.show({ status: "refused" });
+  /** Joins again soon, if there is a reason to. */
+  protected review(): void {
+    if (this.#isInDoubt) this.#reviews.ask();
   }
 
-  #joinReplied({ status, response }: Reply): void {
+  get #hasChanged(): boolean {
+    return this.#params !== this.#joinedParams || this.wantsMore;
+  }
+
+  /** True if the server might answer another join differently. */
+  get #isInDoubt(): boolean {
+    if (this.#state === "refused") return this.#hasChanged || this.#mayHaveAccess;
+    return this.#state === "joined" && this.#hasChanged;
+  }
+
+  /** A new join would lose the replies that are due. `#release` comes back after each. */
+  #joinIfInDoubt(): void {
+    this.flush();
+    if (this.#isInDoubt && this.#users > 0 && !this.#requests.isReplyDue) this.join();
+  }
+
+  #joinReplied({ status, response: { reason, message } = {} }: Reply): void {
     if (status === "ok") {
       this.joinTimer.clear();
       this.#state = "joined";
       this.#joinedMs = stopwatch();
+      this.review();
       this.flush();
+      this.presence.joined();
       this.joined();
-    } else if (response?.reason === "refused" || response?.reason === "unmatched topic") this.refuse();
+      return;
+    }
+    this.#joinRef = undefined;
+    if (reason === "too many channels joined") {
+      this.#endJoin("waiting");
+      this.#shared.joins.bounced(this);
+    } else if (reason === "refused") this.#refuse(message);
+    else if (reason === "unmatched topic")
+      this.#refuse(`The server has no route for the topic "${this.#name}".`);
     else this.rejoinLater();
   }
 
-  flush(): void {
-    if (this.#state === "joined" && this.connection.isOpen && !this.connection.isHolding)
-      this.requests.flush((event, payload) => this.connection.send(this.name, event, payload, this.#joinRef));
+  /** Drops the values, and stops joining until there is a doubt or a new connection. */
+  #refuse(message: unknown): void {
+    const reason = String(message ?? `The server refused the topic "${this.#name}".`);
+    this.#requests.rejectAll("REFUSED", reason, this.#hasChanged);
+    this.forget();
+    this.#vacate("refused");
+    this.review();
+    if (this.#state === "refused") this.#showRefused(reason);
   }
 
   #retain(): void {
-    if (this.users++ > 0 || this.connection.isClosed) return;
     this.#leaveTimer.clear();
+    const wasIdle = this.#users++ === 0;
     if (this.#state === "unused") {
-      this.connection.members.set(this.name, this);
-      this.connection.start();
+      this.connection.members.set(this.#name, this);
+      for (const state of this.states) state.showStale();
       this.join();
-    } else if (this.#state === "joined") this.resumed();
+    } else if (wasIdle && this.#state === "joined") this.resumed();
+    this.review();
+    this.connection.start();
   }
 
   #release(): void {
-    if (--this.users === 0 && !this.connection.isClosed) this.#leaveTimer.set(LINGER_MS, () => this.#leave());
+    if (--this.#users > 0) this.review();
+    else if (this.connection.isClosed) this.leave();
+    else this.#leaveTimer.set(LINGER_MS, () => this.leave());
   }
 
-  #leave(): void {
-    this.#sendLeave();
-    this.#endJoin("unused");
-    this.#leaveTimer.clear();
-    this.connection.members.delete(this.name);
-    this.connection.release();
-    this.requests.interrupt();
+  /** The connection was ended on purpose. A topic with listeners stays a member, in case of a `reconnect()`. */
+  #suspend(): void {
+    this.#reviews.cancel();
+    this.#failures = 0;
     this.left();
-    if (this.seen.status === "live") this.showStale();
+    if (this.#users > 0) this.#vacate("waiting");
+    else if (this.#state !== "unused") this.leave();
+  }
+
+  #vacate(state: "unused" | "waiting" | "refused"): void {
+    this.#sendLeave();
+    this.#endJoin(state);
+    this.#shared.joins.remove(this);
   }
 
   #sendLeave(): void {
-    if (this.#joinRef !== undefined && this.connection.isOpen)
-      this.connection.send(this.name, "phx_leave", {}, this.#joinRef);
-  }
-
-  #interrupt(closeCode?: number): void {
-    if (this.#state === "unused") return;
-    this.#endJoin("waiting");
-    this.requests.interrupt(closeCode);
-    this.showStale();
+    if (this.#joinRef !== undefined && this.connection.isOpen) {
+      this.#shared.joins.spend();
+      this.connection.send(this.#name, "phx_leave", {}, this.#joinRef);
+    }
+    this.#joinRef = undefined;
   }
 
   #endJoin(state: "unused" | "waiting" | "refused"): void {
     this.#state = state;
-    this.#joinRef = undefined;
     this.joinTimer.clear();
+    this.#requests.interrupt();
   }
 
-  #refusal(): string {
-    return `The server refused the topic "${this.name}".`;
+  #showInterrupted(): void {
+    for (const state of this.states) if (state.seen.status === "live") state.showStale();
+  }
+
+  #showRefused(reason: string): void {
+    for (const state of this.states) state.show({ status: "refused", reason });
   }
 }
 
-/** @throws ChannelError if the payload is not a JSON object */
+/** @throws ChannelError if the payload is not a JSON object or array */
 function encode(payload: unknown): string {
   let problem = "It is not an object.";
   try {
     const json: string | undefined = JSON.stringify(payload);
-    if (json?.startsWith("{")) return json;
+    if (/^[{[]/.test(json ?? "")) return json;
   } catch (error) {
     problem = String(error);
   }

@@ -1,17 +1,24 @@
 // These declarations import nothing, so that a page compiles without the types of Node.js.
 
-/** The state of a handle. While it is `stale`, `value` is the last known value, if there is one. */
-export type Seen<T> = { status: "live"; value: T } | { status: "stale" | "refused"; value?: T };
+/** The state of a handle. While `stale`, `value` is the last known value, if there is one. While `refused`, `reason` says why. */
+export type Seen<T> =
+  | { status: "live"; value: T; reason?: never }
+  | { status: "stale" | "refused"; value?: T; reason?: string };
 
 /** The users in a topic, by id. Each has one entry in `metas` per connection, with the metadata given to `track`. */
-export type Presences = Record<string, { metas: { phx_ref: string; [key: string]: unknown }[] }>;
+export type Presences<Meta = Record<string, unknown>> = Record<
+  string,
+  { metas: ({ phx_ref: string } & Meta)[] }
+>;
 
-/** A value that changes. Both functions are stable, work unbound, and fit React's `useSyncExternalStore`. */
+/** A value that changes. Its functions are stable, work unbound, and fit React's `useSyncExternalStore`. */
 export type Store<T> = {
   /** Returns the same object until the state changes. Does not join the topic. */
   get(): Seen<T>;
   /** Calls the listener at each change, and at once unless the state is `stale`. Returns a function that unsubscribes. */
   subscribe(listener: (seen: Seen<T>) => void): () => void;
+  /** Always returns the same `stale` state, for rendering on a server and hydration. */
+  initial(): Seen<T>;
 };
 
 /** The routes of the union `A` whose pattern matches the topic `T`. */
@@ -19,14 +26,15 @@ export type Route<A, T> = A extends { topic: infer P } ? (T extends P ? A : neve
 
 type Args<F> = F extends (...args: infer A) => unknown ? A : never;
 type Result<F> = F extends (...args: never) => infer R ? Awaited<R> : never;
+type PresencesOf<R> = R extends { presence: infer Meta extends object } ? Presences<Meta> : Presences;
 type Reset = { reset: Record<never, never> };
 
-/** The handle of a `channel` route. Its value is the presence list, which is empty without `presence: true`. */
+/** The handle of a `channel` route. Its value is the presence list, which is empty without `presence`. */
 export type Room<R> = R extends { input: infer I; emits: infer O; on: infer H }
-  ? Store<Presences> & {
+  ? Store<PresencesOf<R>> & {
       /**
        * Listens to an event, and returns a function that stops listening. With `history: true`, the event `reset` means that
-       * earlier messages are not available: load your data now.
+       * earlier messages are not available: load your data now. A listener that comes later gets a `reset` of its own.
        */
       on<E extends keyof O | "reset">(event: E, listener: (payload: (O & Reset)[E]) => void): () => void;
       /** Sends an event at most once. Resolves with the handler's result, or rejects with a `ChannelError`, within 10 s. */
@@ -37,10 +45,17 @@ export type Room<R> = R extends { input: infer I; emits: infer O; on: infer H }
 /** The handle of a `live` route. Its value is the result of the object's read. */
 export type Live<R> = R extends { value: infer V; calls: infer C }
   ? Store<V> & {
+      /** Who else shows this topic. The list is empty without `presence`. */
+      presence: Store<PresencesOf<R>>;
       /** The object's calls. Each takes effect at most once, and resolves or rejects with a `ChannelError` within 10 s. */
       calls: { [K in keyof C]: (input: Args<C[K]>[0]) => Promise<Result<C[K]>> };
     }
   : never;
+
+export interface RoomOptions {
+  /** How many of the last messages follow each `reset`, at most the route's `recent`. The largest number given for a topic holds. */
+  recent?: number | undefined;
+}
 
 export interface ConnectOptions {
   /** Called before each connection attempt, and before the login expires. If it throws or hangs, it is called again later. */
@@ -76,11 +91,12 @@ export interface Client<App extends { routes: { topic: string } }> {
    * Returns the handle of a topic, the same one each time. It joins with its first listener or push, and leaves a second after
    * the last.
    *
-   * @param params given to the server's `join`, from the next join on
+   * @param params given to the server's `join`. If they differ from the last ones, a handle that is in use joins again
    */
   channel<T extends App["routes"]["topic"]>(
     topic: T,
     params?: Record<string, unknown>,
+    options?: RoomOptions,
   ): Room<Route<App["routes"], T>>;
   /** Like `channel`, for a live object. */
   live<T extends App["routes"]["topic"]>(

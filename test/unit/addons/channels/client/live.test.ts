@@ -2,7 +2,7 @@ import fc from "fast-check";
 import jsonPatch from "fast-json-patch";
 import { expect, test, vi } from "vitest";
 import { applyPatch } from "../../../../../src/addons/channels/client/patch.ts";
-import { advance, failure, scripted } from "./scripted-server.ts";
+import { advance, failure, LIMITS, scripted } from "./scripted-server.ts";
 
 async function liveList() {
   const fixture = scripted();
@@ -122,7 +122,7 @@ test("the browser client does not resend a call that is too large", async () => 
   void add("small");
   const large = add("x".repeat(1_000));
   socket.close(1009);
-  expect(await large).toMatchObject({ message: "The call is too large for the server." });
+  expect(await large).toMatchObject({ message: "The input is too large for the server." });
   expect((await accept()).sent("call")).toMatchObject([{ payload: { input: "small" } }]);
 });
 
@@ -143,4 +143,35 @@ test("the browser client accepts a lower state version after the server's store 
   socket.reply(socket.sent("call")[0]);
   await added;
   expect(shown.at(-1)).toBe("live [2]");
+});
+
+test("the browser client names the version it holds back against, and accepts a value from a rewound store", async () => {
+  const { shown, socket, accept } = await liveList();
+  socket.close();
+  const next = await accept({ limits: LIMITS });
+  next.push("value", { value: [], version: "1.0" });
+  await advance(1_000);
+  next.admit();
+  next.push("value", { value: [], version: "1.0", rewound: true });
+  next.push("patch", { ops: [{ op: "add", path: "/0", value: 2 }], version: "1.1" });
+  await advance(5_000);
+  expect(next.sent("phx_join").map(({ payload }) => payload)).toEqual([{}, { _version: "9.9" }]);
+  expect(shown).toEqual(["live [1]", "stale [1]", "live []", "live [2]"]);
+});
+
+test("a live handle has a presence list, whose listeners keep the topic joined", async () => {
+  const { client, accept } = scripted();
+  const list = client.live("a");
+  list.presence.subscribe(() => {});
+  const socket = await accept();
+  socket.push("value", { value: 1, version: "1.1" });
+  const ann = { metas: [{ phx_ref: "1" }] };
+  socket.push("presence_state", {});
+  socket.push("presence_diff", { joins: { ann }, leaves: {} });
+  await advance(5_000);
+  expect([list.get().value, list.presence.get()]).toEqual([1, { status: "live", value: { ann } }]);
+  expect([list.initial(), list.presence.initial()]).toEqual([{ status: "stale" }, { status: "stale" }]);
+  expect(list.initial()).toBe(list.initial());
+  socket.close();
+  expect(list.presence.get()).toEqual({ status: "stale", value: { ann } });
 });

@@ -89,32 +89,6 @@ test("the browser client creates a new presence value on each change, without mu
   expect(room.get()).toEqual({ status: "live", value: {} });
 });
 
-test.each(["refused", "unmatched topic"])(
-  'the browser client does not retry a channel join that fails with the reason "%s"',
-  async (reason) => {
-    const { client, attempt, accept } = scripted();
-    const room = client.channel("a");
-    const stop = room.subscribe(ignore);
-    const pushed = failure(room.push("say", {}));
-    const socket = await attempt();
-    socket.open();
-    socket.admit({ reason: "join crashed" }, "error");
-    await advance(500);
-    socket.admit({ reason }, "error");
-    expect(await pushed).toMatchObject({ outcome: "none", code: "REFUSED" });
-    socket.close();
-    const next = await accept();
-    await advance(5_000);
-    const late = vi.fn();
-    room.subscribe(late)();
-    expect([late.mock.calls, next.frames]).toEqual([[[{ status: "refused" }]], []]);
-    stop();
-    await advance(1_000);
-    room.subscribe(ignore);
-    expect([room.get().status, next.frames.length]).toEqual(["stale", 1]);
-  },
-);
-
 test("the browser client never resends an event that it has pushed to a channel", async () => {
   const { client, accept } = scripted();
   const room = client.channel("a");
@@ -134,4 +108,88 @@ test("the browser client never resends an event that it has pushed to a channel"
     { outcome: "none", code: "INVALID_ARGUMENT" },
   ]);
   expect((await accept()).sent("say")).toEqual([]);
+});
+
+test("the browser client sends and receives array payloads as arrays", async () => {
+  const { client, accept } = scripted();
+  const room = client.channel("a");
+  const heard = vi.fn();
+  room.on("scores", heard);
+  const socket = await accept();
+  socket.push("scores", [1, 2] as never);
+  void failure(room.push("scores", [3]));
+  expect([heard.mock.calls, socket.sent("scores")[0]?.payload]).toEqual([[[[1, 2]]], [3]]);
+});
+
+/** Listens like a message list, and returns what it hears. */
+function mountList(room: { on(event: string, listener: (payload: object) => void): () => void }) {
+  const heard: unknown[] = [];
+  const stops = [
+    room.on("reset", () => heard.push("reset")),
+    room.on("said", (payload) => heard.push((payload as { n: number }).n)),
+  ];
+  const unmount = () => {
+    for (const stop of stops) stop();
+  };
+  return { heard, unmount };
+}
+
+test("a late listener of a history topic gets one reset of its own, before any later message", async () => {
+  const { client, accept } = scripted();
+  const room = client.channel("a");
+  const first = mountList(room);
+  const socket = await accept();
+  const early = mountList(room);
+  await advance(0);
+  socket.push("reset", { _cursor: "c0" });
+  socket.push("said", { n: 1, _cursor: "c1" });
+  const [removed, late] = [mountList(room), mountList(room)];
+  removed.unmount();
+  await advance(0);
+  expect(late.heard).toEqual(["reset"]);
+  const later = mountList(room);
+  socket.push("said", { n: 2, _cursor: "c2" });
+  await advance(5_000);
+  expect([first, early, removed, late, later].map(({ heard }) => heard.join())).toEqual([
+    "reset,1,2",
+    "reset,1,2",
+    "",
+    "reset,2",
+    "reset,2",
+  ]);
+  expect(socket.sent("phx_join")).toHaveLength(1);
+});
+
+test("a list that remounts at every reset is reset ever more seldom", async () => {
+  const { client, accept } = scripted();
+  const room = client.channel("a");
+  const remount = vi.fn(() => {
+    stop();
+    stop = room.on("reset", remount);
+  });
+  let stop = room.on("reset", remount);
+  (await accept()).push("reset", { _cursor: "c0" });
+  await advance(10_000);
+  expect(remount).toHaveBeenCalledTimes(9);
+});
+
+test("recent messages reach listeners that ask for them after the join, and late listeners", async () => {
+  const { client, accept } = scripted();
+  client.channel("a").subscribe(ignore);
+  const socket = await accept();
+  socket.push("reset", { _cursor: "c2" });
+  const room = client.channel("a", undefined, { recent: 2 });
+  const first = mountList(room);
+  await advance(0);
+  socket.admit();
+  socket.push("reset", { _cursor: "c0" });
+  for (const n of [1, 2, 3]) socket.push("said", { n, _cursor: `c${n}` });
+  socket.push("phx_cursor", { _cursor: "c4" });
+  const late = mountList(client.channel("a", undefined, { recent: 1 }));
+  await advance(5_000);
+  expect([first.heard.join(), late.heard.join()]).toEqual(["reset,1,2,3", "reset,2,3"]);
+  socket.close();
+  const joins = [socket, await accept()].flatMap((each) => each.sent("phx_join"));
+  expect(joins.map(({ payload }) => payload)).toEqual([{}, { _recent: 2 }, { since: "c4", _recent: 2 }]);
+  expect(() => client.channel("a", {}, { recent: -1 })).toThrow(/whole number/);
 });

@@ -76,6 +76,16 @@ export class ScriptedSocket {
   }
 }
 
+/** A server's limits, for its reply to the hello. */
+export const LIMITS = {
+  frameBytes: 1_000,
+  payloadDepth: 4,
+  joinBytes: 200,
+  channels: 100,
+  eventsPerSecond: 100,
+  bytesPerSecond: 1_000_000,
+};
+
 export const advance = (ms: number) => vi.advanceTimersByTimeAsync(ms);
 
 /** Resolves with the error, so that a rejection is handled before the test advances the clock. */

@@ -1,0 +1,220 @@
+import { expect, test, vi } from "vitest";
+import { advance, failure, type ScriptedSocket, scripted } from "./scripted-server.ts";
+
+const ignore = () => {};
+const BANNED = { status: "refused", reason: "Banned." };
+
+const refuse = (socket: ScriptedSocket) => socket.admit({ reason: "refused", message: "Banned." }, "error");
+
+async function refusedRoom(hello = {}) {
+  const fixture = scripted();
+  const room = fixture.client.channel("a", { code: 1 });
+  const statuses: string[] = [];
+  room.subscribe(({ status }) => statuses.push(status));
+  room.on("said", ignore);
+  const socket = await fixture.attempt();
+  socket.open(hello);
+  refuse(socket);
+  return { ...fixture, room, socket, statuses };
+}
+
+test.each([
+  { label: "the server's message", response: { reason: "refused", message: "Banned." }, reason: "Banned." },
+  { label: "a default text", response: { reason: "refused" }, reason: 'The server refused the topic "a".' },
+  {
+    label: "a missing route",
+    response: { reason: "unmatched topic" },
+    reason: 'The server has no route for the topic "a".',
+  },
+])("a refused join is not repeated, and its reason is $label", async ({ response, reason }) => {
+  const { client, attempt } = scripted();
+  const room = client.channel("a", { code: 1 });
+  room.subscribe(ignore);
+  const pushed = failure(room.push("say", {}));
+  const socket = await attempt();
+  socket.open();
+  for (const passing of ["join crashed", "rate limited"]) {
+    socket.admit({ reason: passing }, "error");
+    await advance(1_000);
+  }
+  socket.admit(response, "error");
+  client.channel("a", { code: 1 });
+  const error = { outcome: "none", code: "REFUSED", message: reason };
+  expect([await pushed, await failure(room.push("say", {}))]).toMatchObject([error, error]);
+  await advance(10_000);
+  expect([room.get(), socket.frames.length]).toEqual([{ status: "refused", reason }, 3]);
+});
+
+type Refused = Awaited<ReturnType<typeof refusedRoom>>;
+
+test.each<[string, (fixture: Refused) => unknown]>([
+  ["a new listener", ({ room }) => room.on("said", ignore)],
+  ["new parameters", ({ client }) => client.channel("a", { code: 2 })],
+  [
+    "a new connection",
+    async ({ socket, attempt }) => {
+      socket.close();
+      (await attempt()).open();
+    },
+  ],
+  [
+    "a renewed token",
+    async ({ socket }) => {
+      await advance(2_000);
+      socket.reply(socket.control.find(({ event }) => event === "renew"));
+    },
+  ],
+])("a refused handle joins again after %s, and shows the refusal until it is admitted", async (_, change) => {
+  const fixture = await refusedRoom({ expiresInMs: 4_000 });
+  await change(fixture);
+  const pushed = fixture.room.push("say", {});
+  await advance(0);
+  const socket = fixture.sockets.at(-1);
+  expect(fixture.room.get()).toEqual(BANNED);
+  socket?.admit();
+  socket?.reply(socket.sent("say")[0], { value: 1 });
+  expect([await pushed, fixture.statuses]).toEqual([1, ["refused", "live"]]);
+});
+
+test("a listener that comes during a join makes a refused handle ask once more", async () => {
+  const { client, socket } = await refusedRoom();
+  const room = client.channel("b");
+  const joins = () => socket.sent("phx_join").filter(({ topic }) => topic === "b").length;
+  room.on("said", ignore);
+  await advance(100);
+  room.on("said", ignore);
+  refuse(socket);
+  await advance(100);
+  refuse(socket);
+  await advance(10_000);
+  expect(joins()).toBe(2);
+});
+
+test.each<[string, (fixture: Refused, step: number) => unknown]>([
+  ["remounts", ({ room }) => room.subscribe(ignore)()],
+  ["changes its parameters", ({ client }, step) => client.channel("a", { step })],
+])("a refused page that %s every 10 ms causes 8 more joins in 10 s", async (_, render) => {
+  const fixture = await refusedRoom();
+  for (let step = 0; step < 1_000; step++) {
+    render(fixture, step);
+    await advance(10);
+    refuse(fixture.socket);
+  }
+  expect([fixture.socket.sent("phx_join").length, fixture.statuses]).toEqual([9, ["refused"]]);
+});
+
+test("a live handle whose read refuses it again shows no other status in between", async () => {
+  const { client, accept } = scripted();
+  const list = client.live("a");
+  const shown = vi.fn();
+  for (const store of [list, list.presence]) store.subscribe(shown);
+  const socket = await accept();
+  for (let round = 0; round < 2; round++) {
+    socket.push("refused", { message: "Banned." });
+    socket.push("phx_close");
+    list.subscribe(ignore);
+    await advance(1_000);
+    socket.admit();
+  }
+  expect([shown.mock.calls, socket.sent("phx_join").length]).toEqual([[[BANNED], [BANNED]], 3]);
+});
+
+test('a room is ended by the server\'s "refused" event, but not by an event of its own with that name', async () => {
+  const { client, accept } = scripted();
+  const room = client.channel("a");
+  const heard = vi.fn();
+  room.on("refused", heard);
+  const socket = await accept();
+  socket.push("reset", { _cursor: "c0" });
+  socket.push("refused", { order: 1 });
+  expect([room.get().status, heard.mock.calls]).toEqual(["live", [[{ order: 1 }]]]);
+  socket.push("refused", { message: "Banned." });
+  socket.push("phx_close");
+  await advance(5_000);
+  expect([room.get(), socket.frames.length]).toEqual([BANNED, 1]);
+  room.subscribe(ignore);
+  await advance(0);
+  // With its old cursor, the user would get what was said during the ban.
+  expect(socket.frames[1]?.payload).toEqual({});
+});
+
+test("a joined handle joins with new parameters after its replies, and later pushes go to the new join", async () => {
+  const { client, accept } = scripted();
+  const room = client.channel("a", { code: 1 });
+  const shown = vi.fn();
+  room.subscribe(shown);
+  const socket = await accept();
+  const before = room.push("say", {});
+  client.channel("a", { code: 2 });
+  void failure(room.push("say", {}));
+  await advance(1_000);
+  expect(shown).toHaveBeenCalledTimes(1);
+  socket.reply(socket.sent("say")[0], { value: 1 });
+  await advance(0);
+  client.channel("a", { code: 3 });
+  socket.admit();
+  const [first, second] = socket.sent("phx_join");
+  expect([await before, second?.payload]).toEqual([1, { code: 2 }]);
+  expect(socket.sent("say").map(({ joinRef }) => joinRef)).toEqual([first?.ref, second?.ref]);
+});
+
+test("two components that pass different parameters at each render cause no join", async () => {
+  const { client, accept } = scripted();
+  const render = () => [1, 2].map((code) => client.channel("a", { code }));
+  render()[0]?.subscribe(ignore);
+  const socket = await accept();
+  render();
+  await advance(5_000);
+  expect(socket.frames).toHaveLength(1);
+});
+
+test("after reconnect(), no value, presence, cursor or request of the former user remains", async () => {
+  const { client, accept, attempt } = scripted();
+  const unused = client.live("unused");
+  const stop = unused.subscribe(ignore);
+  const socket = await accept();
+  socket.push("value", { value: "secret", version: "1.1" });
+  stop();
+  await advance(1_000);
+  const [room, list] = [client.channel("room"), client.live("list")];
+  room.subscribe(ignore);
+  socket.admit();
+  socket.push("reset", { _cursor: "c0" });
+  socket.push("presence_state", { ann: { metas: [] } });
+  list.subscribe(ignore);
+  socket.admit();
+  socket.push("value", { value: "secret", version: "1.1" });
+  const sent = failure(list.calls["add"]?.(1));
+  const unsent = failure(client.channel("other").push("say", {}));
+  client.reconnect();
+  expect([unused, room, list, list.presence].map(({ get }) => get())).toEqual(
+    Array(4).fill({ status: "stale" }),
+  );
+  expect([await sent, await unsent]).toMatchObject([{ outcome: "unknown" }, { outcome: "none" }]);
+  const next = await attempt();
+  next.open();
+  next.admit();
+  expect(next.frames.map(({ topic, payload }) => [topic, payload])).toEqual([
+    ["room", {}],
+    ["list", {}],
+  ]);
+});
+
+test("handles with listeners join again when a closed client reconnects", async () => {
+  const { client, accept } = scripted();
+  const room = client.channel("a");
+  room.subscribe(ignore);
+  await accept();
+  client.close();
+  expect([room.get().status, vi.getTimerCount()]).toEqual(["stale", 0]);
+  client.reconnect();
+  await accept();
+  expect(room.get().status).toBe("live");
+});
+
+test("pending requests reject with the reason when the login is refused twice", async () => {
+  const { client, attempt } = scripted();
+  const pushed = failure(client.channel("a").push("say", {}));
+  for (let count = 0; count < 2; count++) (await attempt()).refuse("Log in.");
+  expect(await pushed).toMatchObject({ outcome: "none", code: "REFUSED", message: "Log in." });
+});

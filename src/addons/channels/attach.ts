@@ -1,8 +1,15 @@
 import type { IncomingMessage, ServerResponse } from "node:http";
+import {
+  Http2ServerRequest,
+  Http2ServerResponse,
+  type IncomingHttpHeaders,
+  type ServerHttp2Stream,
+} from "node:http2";
 import type { Server } from "node:net";
 import type { Duplex } from "node:stream";
 import { InvalidArgumentError } from "../../kernel/errors.ts";
 import { splitTarget } from "./request.ts";
+import { UpgradeListener } from "./upgrade-listener.ts";
 
 /** One application's transports. */
 export interface Endpoint {
@@ -11,7 +18,7 @@ export interface Endpoint {
   upgrade(request: IncomingMessage, socket: Duplex, head: Buffer, query: URLSearchParams): void;
 }
 
-/** Applications on one server share an interceptor. Otherwise each would leave it to the others to close an unknown upgrade. */
+/** Applications on one server share an interceptor, which knows the paths that are taken. */
 const interceptors = new WeakMap<Server, Interceptor>();
 
 /**
@@ -35,15 +42,22 @@ export function attach(server: Server, endpoint: Endpoint): () => void {
  * enough: the application's listeners may be added later and would answer too, and other WebSocket servers reject unknown paths.
  */
 class Interceptor {
-  readonly #server: Server;
   readonly #endpoints = new Map<string, Endpoint>();
+  readonly #upgrades: UpgradeListener;
 
   constructor(server: Server) {
-    this.#server = server;
+    this.#upgrades = new UpgradeListener(server, ({ headers, url }) => {
+      const found =
+        headers.upgrade?.toLowerCase() === "websocket" ? this.#find(url, "/websocket") : undefined;
+      return found && ((request, socket, head) => found.endpoint.upgrade(request, socket, head, found.query));
+    });
     const emit = server.emit as (event: string, ...args: unknown[]) => boolean;
     // Never unwrapped, because other libraries may wrap it in turn. Without endpoints it passes everything on.
-    server.emit = (event: string, ...args: unknown[]) =>
-      this.#take(event, args) || emit.call(server, event, ...args);
+    server.emit = (event: string, ...args: unknown[]) => {
+      if (this.#take(event, args)) return true;
+      if (event !== "upgrade") return emit.call(server, event, ...args);
+      return this.#upgrades.hidden(() => emit.call(server, event, ...args));
+    };
   }
 
   add(endpoint: Endpoint): void {
@@ -52,34 +66,49 @@ class Interceptor {
       const message = `Another application already serves ${path} on this server. Give one of them another path.`;
       throw new InvalidArgumentError("path", path, "a path that is free", message);
     }
-    if (this.#endpoints.size === 0) this.#server.on("upgrade", this.#onUpgrade);
+    if (this.#endpoints.size === 0) this.#upgrades.start();
     this.#endpoints.set(path, endpoint);
   }
 
   remove(endpoint: Endpoint): void {
     if (this.#endpoints.get(endpoint.path) === endpoint) this.#endpoints.delete(endpoint.path);
-    if (this.#endpoints.size === 0) this.#server.off("upgrade", this.#onUpgrade);
+    if (this.#endpoints.size === 0) this.#upgrades.stop();
   }
 
-  /** Node.js emits upgrades only if they have a listener, and then no longer closes them itself. */
-  readonly #onUpgrade = (request: IncomingMessage, socket: Duplex, head: Buffer): void => {
-    // Fastify forwards the upgrades of its second address for `localhost` to the `emit` that it found when it began to listen.
-    if (this.#take("upgrade", [request, socket, head])) return;
-    if (this.#server.listenerCount("upgrade") === 1) socket.destroy();
-  };
-
   #take(event: string, args: readonly unknown[]): boolean {
-    if (event !== "request" && event !== "upgrade") return false;
-    const request = args[0] as IncomingMessage;
-    const [path, query] = splitTarget(request.url);
-    const suffix = event === "request" ? "/longpoll" : "/websocket";
-    const endpoint = path.endsWith(suffix) ? this.#endpoints.get(path.slice(0, -suffix.length)) : undefined;
-    if (endpoint === undefined) return false;
-    // The application may have removed all listeners, to turn WebSockets off.
-    if (event === "upgrade" && !this.#server.listeners(event).includes(this.#onUpgrade)) return false;
-    const params = new URLSearchParams(query);
-    if (event === "request") endpoint.request(request, args[1] as ServerResponse, params);
-    else endpoint.upgrade(request, args[1] as Duplex, args[2] as Buffer, params);
+    switch (event) {
+      case "request":
+        return this.#takeRequest(...(args as [IncomingMessage, ServerResponse]));
+      case "stream":
+        return this.#takeStream(...(args as [ServerHttp2Stream, IncomingHttpHeaders]));
+      case "upgrade":
+        return this.#upgrades.take(...(args as [IncomingMessage, Duplex, Buffer]));
+      default:
+        return false;
+    }
+  }
+
+  #takeRequest(request: IncomingMessage, response: ServerResponse): boolean {
+    const found = this.#find(request.url, "/longpoll");
+    found?.endpoint.request(request, response, found.query);
+    return found !== undefined || this.#upgrades.takeRequest(request, response);
+  }
+
+  /** An HTTP/2 server emits `request` only if that has a listener, and its `stream` listeners would answer too. */
+  #takeStream(stream: ServerHttp2Stream, headers: IncomingHttpHeaders): boolean {
+    const found = this.#find(headers[":path"], "/longpoll");
+    if (found === undefined) return false;
+    // These classes imitate those of HTTP/1, except that HTTP/2 has `:authority` in place of `Host`.
+    const host = headers[":authority"] ?? headers.host;
+    const request: unknown = new Http2ServerRequest(stream, { ...headers, host }, {}, []);
+    const response: unknown = new Http2ServerResponse(stream);
+    found.endpoint.request(request as IncomingMessage, response as ServerResponse, found.query);
     return true;
+  }
+
+  #find(url: string | undefined, suffix: string): { endpoint: Endpoint; query: URLSearchParams } | undefined {
+    const [path, query] = splitTarget(url);
+    const endpoint = path.endsWith(suffix) ? this.#endpoints.get(path.slice(0, -suffix.length)) : undefined;
+    return endpoint && { endpoint, query: new URLSearchParams(query) };
   }
 }

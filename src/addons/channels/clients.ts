@@ -10,8 +10,9 @@ import {
   type Transport,
 } from "./connection.ts";
 import type { Settings } from "./options.ts";
+import { ORIGIN_WARNINGS, type OriginVerdict } from "./origin.ts";
 import { isRefusal } from "./reply.ts";
-import { connectRequest, headerOf, isCurrentClient, speaksVersion } from "./request.ts";
+import { connectRequest, isCurrentClient, speaksVersion } from "./request.ts";
 import type { Services } from "./services.ts";
 import type { RefusalCause } from "./stats.ts";
 import { monotonicMs, wallMs, withinConnectMs } from "./system.ts";
@@ -30,7 +31,7 @@ export type Admission =
 
 /** Admits clients of both transports, and keeps their connections. */
 export class Clients implements ConnectionOwner {
-  readonly #settings: Pick<Settings, "connect" | "isAllowedOrigin">;
+  readonly #settings: Pick<Settings, "connect" | "judgeOrigin">;
   readonly #services: Services;
   readonly #open = new Set<ClientConnection>();
   /** The open connections, and the closed ones whose handlers are still running. */
@@ -39,10 +40,11 @@ export class Clients implements ConnectionOwner {
   #pending = 0;
   /** When each user was last disconnected, oldest first. Kept only while an earlier `connect` may be running. */
   readonly #disconnectedAtMs = new Map<string, number>();
+  readonly #warned = new Set<OriginVerdict>();
   #onAllEnded: (() => void)[] = [];
   #isAccepting = true;
 
-  constructor(settings: Pick<Settings, "connect" | "isAllowedOrigin">, services: Services) {
+  constructor(settings: Pick<Settings, "connect" | "judgeOrigin">, services: Services) {
     this.#settings = settings;
     this.#services = services;
   }
@@ -83,17 +85,17 @@ export class Clients implements ConnectionOwner {
     this.#services.counts.refused[cause] += 1;
   }
 
-  checkOrigin({ headers }: IncomingMessage): boolean {
-    const isAllowed = this.#settings.isAllowedOrigin(headerOf(headers, "origin"), headers.host);
-    if (isAllowed) return true;
-    this.countRefusal("origin");
-    // Only the first, because anybody can cause these.
-    if (this.#services.counts.refused.origin === 1)
-      this.#services.logger.warn(
-        { origin: headers.origin, host: headers.host },
-        "A page of another origin was refused. To allow it, list it in `origins`.",
-      );
-    return false;
+  checkOrigin(request: IncomingMessage): OriginVerdict {
+    const verdict = this.#settings.judgeOrigin(request);
+    if (verdict === "refused") this.countRefusal("origin");
+    const { headers } = request;
+    const warning = headers.origin === undefined ? undefined : ORIGIN_WARNINGS[verdict];
+    // Only the first of each, because anybody can cause these.
+    if (warning !== undefined && !this.#warned.has(verdict)) {
+      this.#warned.add(verdict);
+      this.#services.logger.warn({ origin: headers.origin, host: headers.host }, warning);
+    }
+    return verdict;
   }
 
   /** Never rejects. */

@@ -1,4 +1,5 @@
 import type { IncomingMessage, ServerResponse } from "node:http";
+import { Http2ServerResponse } from "node:http2";
 import type { Gauges } from "../../kernel/gauges.ts";
 import { realClock } from "../../kernel/real-clock.ts";
 import type { Body } from "../web/body.ts";
@@ -43,15 +44,18 @@ export class LongPollHttp {
     // A client that closes its connection needs no response.
     response.on("error", () => {});
     request.on("error", () => {});
-    this.#limitTransfer(request, response);
-    if (!this.#clients.checkOrigin(request)) {
+    // In HTTP/2, a request is complete only when it has been read.
+    if (request.method !== "POST") request.resume();
+    this.#limitTransfer(request, request, () => request.complete);
+    const verdict = this.#clients.checkOrigin(request);
+    if (verdict === "refused") {
       this.#answer(response, { status: 403 });
       return;
     }
-    if (origin !== undefined) allowOrigin(response, origin);
+    if (origin !== undefined) allowOrigin(response, origin, verdict === "listed");
     switch (request.method) {
       case "OPTIONS":
-        response.writeHead(204).end();
+        this.#end(response.writeHead(204));
         break;
       case "GET":
         void this.#get(request, response, query);
@@ -61,7 +65,7 @@ export class LongPollHttp {
         break;
       default:
         this.#clients.countRefusal("request");
-        response.writeHead(405, { allow: "GET, POST, OPTIONS" }).end();
+        this.#end(response.writeHead(405, { allow: "GET, POST, OPTIONS" }));
     }
   }
 
@@ -71,31 +75,34 @@ export class LongPollHttp {
   }
 
   /** Otherwise a client that sends or reads very slowly would hold its connection and buffers forever. */
-  #limitTransfer(request: IncomingMessage, response: ServerResponse): void {
-    const { transferMs } = this.#limits;
-    const abort = (message: IncomingMessage | ServerResponse): void => {
+  #limitTransfer(
+    message: IncomingMessage | ServerResponse,
+    request: IncomingMessage,
+    isDone: () => boolean,
+  ): void {
+    const abort = (): void => {
+      if (isDone()) return;
       this.#clients.countRefusal("request");
-      message.destroy();
+      // In HTTP/2, this ends only the request's stream.
+      request.socket.destroy();
     };
-    request.once(
-      "close",
-      realClock.after(transferMs, () => request.complete || abort(request)),
-    );
-    response.once("prefinish", () =>
-      response.once(
-        "close",
-        realClock.after(transferMs, () => abort(response)),
-      ),
-    );
+    message.once("close", realClock.after(this.#limits.transferMs, abort));
   }
 
   #answer(response: ServerResponse, body: object): void {
-    if (response.destroyed || response.headersSent) return;
+    if (isGone(response) || response.headersSent) return;
     // A kept-alive connection would tie the client to this server, and keep `server.close()` from finishing.
-    if (!this.#clients.isAccepting) response.setHeader("connection", "close");
-    response
-      .writeHead(200, { "content-type": "application/json; charset=utf-8", "cache-control": "no-store" })
-      .end(JSON.stringify(body));
+    if (!this.#clients.isAccepting) closeAfter(response);
+    response.writeHead(200, {
+      "content-type": "application/json; charset=utf-8",
+      "cache-control": "no-store",
+    });
+    this.#end(response, JSON.stringify(body));
+  }
+
+  #end(response: ServerResponse, text = ""): void {
+    this.#limitTransfer(response, response.req, () => isGone(response));
+    response.end(text);
   }
 
   #refuse(response: ServerResponse, body: object): void {
@@ -151,8 +158,8 @@ export class LongPollHttp {
       this.#receive(session, request, body),
     );
     session.endBatch();
-    // Do not wait for the rest of a refused body.
-    if (!request.complete) response.setHeader("connection", "close");
+    // Do not wait for the rest of a refused body. In HTTP/2, it holds up no other request.
+    if (!request.complete && request.httpVersionMajor === 1) closeAfter(response);
     if (status === 408) this.#refuse(response, { status });
     else this.#answer(response, { status });
   }
@@ -197,8 +204,19 @@ function tokenOf(
   return [session, sequence];
 }
 
-function allowOrigin(response: ServerResponse, origin: string): void {
+function isGone(response: ServerResponse): boolean {
+  return response instanceof Http2ServerResponse ? response.stream.destroyed : response.destroyed;
+}
+
+/** Closes the connection once its running requests have their responses. */
+function closeAfter(response: ServerResponse): void {
+  if (response instanceof Http2ServerResponse) response.stream.session?.close();
+  else response.setHeader("connection", "close");
+}
+
+function allowOrigin(response: ServerResponse, origin: string, withCookies: boolean): void {
   response.setHeader("access-control-allow-origin", origin);
+  if (withCookies) response.setHeader("access-control-allow-credentials", "true");
   response.setHeader("vary", "origin");
   response.setHeader("access-control-allow-methods", "GET, POST, OPTIONS");
   response.setHeader("access-control-allow-headers", `content-type, ${AUTH_HEADER}, ${TOKEN_HEADER}`);

@@ -1,5 +1,5 @@
 /** The client's id for a join or a message. Replies echo it. */
-export type Ref = string | null;
+export type Ref = string | number | null;
 
 /** A message from a client, over either transport. */
 export interface ClientMessage {

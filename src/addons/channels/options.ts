@@ -14,7 +14,7 @@ export interface Settings {
   readonly store: ObjectStore | undefined;
   readonly path: string;
   readonly name: string;
-  readonly isAllowedOrigin: OriginCheck;
+  readonly judgeOrigin: OriginCheck;
   readonly limits: ChannelLimits;
   /** Never throws. */
   readonly logger: Logger;
@@ -50,7 +50,7 @@ export function parseOptions(node: ClusterNode, options: ChannelsOptions<unknown
     store,
     path,
     name: options.name ?? defaultName(path),
-    isAllowedOrigin: originCheck(options.origins),
+    judgeOrigin: originCheck(options.origins),
     limits: checkLimits(options.limits),
     logger: safeLogger(logger),
   };

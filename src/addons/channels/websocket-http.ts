@@ -27,7 +27,8 @@ export class WebSocketHttp {
     });
     this.#server.on("wsClientError", (_error, socket) => {
       clients.countRefusal("version");
-      this.#refuse(socket, "400 Bad Request");
+      // RFC 6455, section 4.4: the client may try again with a version that is named here.
+      this.#refuse(socket, "400 Bad Request\r\nsec-websocket-version: 13");
     });
   }
 
@@ -43,7 +44,7 @@ export class WebSocketHttp {
     query: URLSearchParams,
   ): Promise<void> {
     socket.on("error", ignore);
-    if (!this.#clients.checkOrigin(request)) return this.#refuse(socket, "403 Forbidden");
+    if (this.#clients.checkOrigin(request) === "refused") return this.#refuse(socket, "403 Forbidden");
     const authToken = tokenOfProtocols(headerOf(request.headers, "sec-websocket-protocol"));
     const admission = await this.#clients.admit(request, query, authToken);
     if (admission.kind !== "admitted")

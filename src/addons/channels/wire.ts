@@ -100,8 +100,10 @@ function parse(text: string): unknown {
 }
 
 function checkRef(ref: unknown): Ref {
-  if (ref === null) return null;
-  if (typeof ref !== "string") throw new MalformedFrameError("A reference must be a string or null.");
+  // Phoenix echoes any reference, and some clients count with numbers.
+  if (ref === null || (typeof ref === "number" && Number.isSafeInteger(ref))) return ref;
+  if (typeof ref !== "string")
+    throw new MalformedFrameError("A reference must be a string, an integer or null.");
   return checkHeader(ref);
 }
 

@@ -197,7 +197,7 @@ describe("a WebSocket", () => {
     ["not an array", "{}"],
     ["an array of four items", '["1","1","room:1","phx_join"]'],
     ["a non-string topic", '["1","1",7,"phx_join",{}]'],
-    ["a non-string reference", '[1,"1","room:1","phx_join",{}]'],
+    ["an object as a reference", '[{},"1","room:1","phx_join",{}]'],
     ["a reference that is too long", JSON.stringify(["1", "x".repeat(256), "room:1", "phx_join", {}])],
     ["a payload that nests too deep", `["1","1","room:1","phx_join",${"[".repeat(101)}${"]".repeat(101)}]`],
     [
@@ -339,33 +339,31 @@ describe("sockets", () => {
   test("the WebSocket channel server leaves other URL paths to the HTTP server's other handlers", async () => {
     const { port, server, app, url } = await fixture.start();
     expect(await (await fetch(`http://127.0.0.1:${port}/page`)).text()).toBe("not here");
-    await expect(RawSocket.openUrl(`ws://127.0.0.1:${port}/other?vsn=2.0.0`)).rejects.toThrow(
-      "socket hang up",
-    );
+    await expect(RawSocket.openUrl(`ws://127.0.0.1:${port}/other?vsn=2.0.0`)).rejects.toThrow("HTTP 404");
     await (await joined(url))[Symbol.asyncDispose]();
     await app.close();
     await app.close();
-    expect(server.listenerCount("upgrade")).toBe(0);
+    expect(server.listeners("upgrade")).toHaveLength(0);
     const answer = await fetch(`http://127.0.0.1:${port}/socket/longpoll?vsn=2.0.0`);
     expect(await answer.text()).toBe("not here");
   });
 
-  test("a WebSocket upgrade to an unknown path is closed, unless the HTTP server has another upgrade listener", async () => {
+  test("a WebSocket upgrade to an unknown path is served as a request, unless the HTTP server has another upgrade listener", async () => {
     const { node, port, server, app, url } = await fixture.start();
     const other = addRooms(createChannels(node, { path: "/other", connect: connectByName }));
     other.attach(server);
     const elsewhere = () => RawSocket.openUrl(`ws://127.0.0.1:${port}/nobody?vsn=2.0.0`);
     await (await joined(url))[Symbol.asyncDispose]();
     await (await joined(`ws://127.0.0.1:${port}/other`))[Symbol.asyncDispose]();
-    await expect(elsewhere()).rejects.toThrow("socket hang up");
+    await expect(elsewhere()).rejects.toThrow("HTTP 404");
     await app.close();
     await (await joined(`ws://127.0.0.1:${port}/other`))[Symbol.asyncDispose]();
-    await expect(RawSocket.open(url)).rejects.toThrow("socket hang up");
+    await expect(RawSocket.open(url)).rejects.toThrow("HTTP 404");
     server.on("upgrade", (request, tcp) => {
       if (request.url?.startsWith("/nobody") === true) tcp.end("HTTP/1.1 418 Teapot\r\n\r\n");
     });
     await expect(elsewhere()).rejects.toThrow("HTTP 418");
     await other.close();
-    expect(server.listenerCount("upgrade")).toBe(1);
+    expect(server.listeners("upgrade")).toHaveLength(1);
   });
 });

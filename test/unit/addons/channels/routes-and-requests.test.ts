@@ -1,3 +1,4 @@
+import type { IncomingHttpHeaders } from "node:http";
 import { Socket } from "node:net";
 import { describe, expect, test } from "vitest";
 import { checkLimits } from "../../../../src/addons/channels/limits.ts";
@@ -52,6 +53,8 @@ describe("routes", () => {
 
 describe("origins", () => {
   const HOST = "shop.example:8080";
+  const verdictOf = (origins: string[] | undefined, headers: IncomingHttpHeaders) =>
+    originCheck(origins)({ headers, socket: new Socket() });
 
   test.each<[string, string[] | undefined, string | undefined, boolean]>([
     ["accepts a request without an Origin header by default", undefined, undefined, true],
@@ -84,15 +87,21 @@ describe("origins", () => {
       true,
     ],
   ])("the WebSocket origin check %s", (_label, check, origin, isAllowed) => {
-    expect(originCheck(check)(origin, HOST)).toBe(isAllowed);
+    expect(verdictOf(check, { origin, host: HOST }) !== "refused").toBe(isAllowed);
   });
 
   test.each(["null", "", "file:///page", "http://shop.example"])(
     "the origin %j is rejected for a request without a Host header",
     (origin) => {
-      for (const host of [undefined, ""]) expect(originCheck()(origin, host)).toBe(false);
+      for (const host of [undefined, ""]) expect(verdictOf(undefined, { origin, host })).toBe("refused");
     },
   );
+
+  test("behind a TLS proxy, only a page without TLS is reported as insecure", () => {
+    const from = (origin: string) =>
+      verdictOf(undefined, { origin, host: HOST, "x-forwarded-proto": "https" });
+    expect([from(`https://${HOST}`), from(`http://${HOST}`)]).toEqual(["allowed", "insecure"]);
+  });
 
   test.each(["", "a.example", "https://", "https://a.example/path", "https://*", "https://a.*.b"])(
     "the malformed allowed-origin pattern %j is rejected",

@@ -16,7 +16,7 @@ describe("a refused WebSocket upgrade", () => {
     vi.useRealTimers();
   });
 
-  const clients = { checkOrigin: () => false } as unknown as Clients;
+  const clients = { checkOrigin: () => "refused" } as unknown as Clients;
   const request = { headers: {} } as IncomingMessage;
 
   function refuse(socket: Duplex): void {

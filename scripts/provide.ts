@@ -18,6 +18,7 @@ const DEBIAN_PACKAGES = new Map([
   ["python3", "python3"],
   ["curl", "curl"],
   ["jq", "jq"],
+  ["nginx", "nginx"],
   ["spin", "spin"],
   // With the headers of the C library, which the package gcc only recommends.
   ["gcc", "build-essential"],

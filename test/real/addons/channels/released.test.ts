@@ -1,0 +1,152 @@
+import { once } from "node:events";
+import { createServer } from "node:http";
+import type { AddressInfo } from "node:net";
+import { beforeAll, describe, expect, onTestFinished, test } from "vitest";
+import { WebSocket } from "ws";
+import { z } from "zod";
+import { createChannels } from "../../../../src/channels.ts";
+import { connect } from "../../../../src/channels-client.ts";
+import { checked, defineObject, embeddedBus, startNode } from "../../../../src/index.ts";
+import { loggerTo } from "../../../support/channels-fixture.ts";
+import { eventually } from "../../../support/eventually.ts";
+import { freePort } from "../../../support/free-port.ts";
+import { describeUnless } from "../../../support/optional.ts";
+import { buildRelease, whyNoRelease } from "../../../support/released-build.ts";
+import { TcpProxy } from "../../../support/tcp-proxy.ts";
+
+const current = { checked, connect, createChannels, defineObject, embeddedBus, startNode };
+type Version = typeof current;
+
+const SHORT_LOGIN_MS = 500;
+
+/** A token is a user's name. `revoked` is refused, and `short` is ann's for a short time. */
+async function serve(version: Version) {
+  const problems: string[] = [];
+  const tokens: unknown[] = [];
+  const logger = loggerTo(problems);
+  const bus = version.embeddedBus({ port: await freePort() });
+  const node = await version.startNode({
+    cluster: "released",
+    bus,
+    logger,
+    failureDetection: { discoveryMs: 50 },
+  });
+  const List = version.defineObject("list", {
+    state: () => ({ todos: [] as string[] }),
+    calls: { add: version.checked(z.string(), (self, text) => self.state.todos.push(text)) },
+    reads: { todos: (state) => state.todos },
+  });
+  node.host(List);
+  const Line = z.object({ text: z.string() });
+  const server = createServer((_request, response) => response.writeHead(404).end());
+  const app = version
+    .createChannels(node, {
+      logger,
+      connect({ token = "" }) {
+        tokens.push(token);
+        if (token === "short") return { id: "ann", token, expiresMs: Date.now() + SHORT_LOGIN_MS };
+        return token === "revoked" ? undefined : { id: token, token };
+      },
+    })
+    .channel("room:*", {
+      history: true,
+      presence: true,
+      join: () => true,
+      accepts: { say: Line, showToken: z.object({}) },
+      emits: { said: Line },
+      on: {
+        say: (line, { broadcast }) => broadcast("said", line),
+        showToken: (_input, { user }) => user.token,
+      },
+    })
+    .live("list:*", List, { join: () => true, read: "todos", calls: ["add"] })
+    .attach(server);
+  await once(server.listen(0, "127.0.0.1"), "listening");
+  const stop = async () => {
+    await app.close();
+    await node.stop();
+    server.close().closeAllConnections();
+  };
+  return { app, port: (server.address() as AddressInfo).port, problems, server, stop, tokens };
+}
+
+type Served = Awaited<ReturnType<typeof serve>>;
+
+describeUnless(whyNoRelease(), "release 0.2.0", () => {
+  const versions = { current, "0.2.0": current };
+
+  beforeAll(async () => {
+    const folder = await buildRelease();
+    const modules = ["index", "channels", "channels-client"].map((name) => import(`${folder}/${name}.js`));
+    versions["0.2.0"] = Object.assign({}, ...(await Promise.all(modules)));
+  });
+
+  describe.each([
+    ["0.2.0", "current", "WebSocket"],
+    ["0.2.0", "current", "long polling"],
+    ["current", "0.2.0", "WebSocket"],
+    ["current", "0.2.0", "long polling"],
+  ] as const)("the %s client with the %s server over %s", (clientVersion, serverVersion, transport) => {
+    const pair = `the ${clientVersion} client with the ${serverVersion} server over ${transport}`;
+    let served: Served;
+
+    beforeAll(async () => {
+      served = await serve(versions[serverVersion]);
+      if (transport === "long polling") served.server.removeAllListeners("upgrade");
+      return async () => {
+        await served.stop();
+        expect(served.problems).toEqual([]);
+      };
+    });
+
+    function open(token: () => string, port = served.port) {
+      const url = `http://127.0.0.1:${port}/socket`;
+      const client = versions[clientVersion].connect<Served["app"]>(url, { token, transport: WebSocket });
+      onTestFinished(() => client.close());
+      return client;
+    }
+
+    test(`${pair} chats, shows presence, and recovers missed messages`, async () => {
+      await using proxy = await TcpProxy.start(served.port);
+      const ann = open(() => "ann", proxy.port).channel("room:chat");
+      const bob = open(() => "bob").channel("room:chat");
+      const seen: string[] = [];
+      ann.on("reset", () => seen.push("reset"));
+      ann.on("said", ({ text }) => seen.push(text));
+      bob.subscribe(() => {});
+      await ann.push("say", { text: "one" });
+      const present = () => Object.keys(ann.get().value ?? {}).sort();
+      await eventually(() => seen.includes("one") && present().join() === "ann,bob");
+      expect(served.app.stats()[transport === "WebSocket" ? "longPolls" : "webSockets"]).toBe(0);
+      proxy.cut();
+      await eventually(() => ann.get().status === "stale");
+      for (const text of ["two", "three"]) await bob.push("say", { text });
+      proxy.heal();
+      await eventually(() => seen.includes("three"));
+      await bob.push("say", { text: "four" });
+      await eventually(() => seen.includes("four"));
+      expect(seen).toEqual(["reset", "one", "two", "three", "four"]);
+    });
+
+    test(`${pair} calls a live object`, async () => {
+      const list = open(() => "ann").live("list:home");
+      list.subscribe(() => {});
+      expect(await list.calls.add("milk")).toBe(1);
+      expect(await list.calls.add("tea")).toBe(2);
+      expect(list.get()).toEqual({ status: "live", value: ["milk", "tea"] });
+      await expect(list.calls.add(7 as never)).rejects.toMatchObject({ code: "INVALID_ARGUMENT" });
+    });
+
+    test.each([
+      ["an expiry", "short"],
+      ["a refused login", "revoked"],
+    ])(`${pair} continues with the next token after %s`, async (_label, first) => {
+      const room = open(() => (served.tokens.includes(first) ? "ann" : first)).channel(`room:${first}`);
+      served.tokens.length = 0;
+      room.subscribe(() => {});
+      await eventually(() => served.tokens.includes("ann") && room.get().status === "live");
+      expect(served.tokens[0]).toBe(first);
+      expect(await room.push("showToken", {})).toBe("ann");
+    });
+  });
+});

@@ -8,7 +8,7 @@ import type { Incoming } from "./connection.ts";
 import type { ChannelLimits } from "./limits.ts";
 import { type BatchStatus, LongPollTransport } from "./longpoll.ts";
 import { Bodies } from "./longpoll-body.ts";
-import { headerOf } from "./request.ts";
+import { headerOf, isCurrentClient } from "./request.ts";
 import { randomText } from "./system.ts";
 
 /** Distinguishes a session's token from an application's own `token` parameter. */
@@ -130,6 +130,10 @@ export class LongPollHttp {
 
   async #begin(request: IncomingMessage, response: ServerResponse, query: URLSearchParams): Promise<void> {
     const admission = await this.#clients.admit(request, query, headerOf(request.headers, AUTH_HEADER));
+    if (admission.kind === "refused" && isCurrentClient(query)) {
+      this.#answer(response, { status: 403, reason: "refused", message: admission.message });
+      return;
+    }
     if (admission.kind !== "admitted") {
       // The client retries after 500.
       this.#answer(response, { status: admission.kind === "full" ? 500 : 403 });

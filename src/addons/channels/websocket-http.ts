@@ -4,12 +4,14 @@ import { WebSocketServer } from "ws";
 import { realClock } from "../../kernel/real-clock.ts";
 import type { Clients } from "./clients.ts";
 import type { ChannelLimits } from "./limits.ts";
-import { headerOf, tokenOfProtocols } from "./request.ts";
+import { headerOf, isCurrentClient, tokenOfProtocols } from "./request.ts";
 import { WebSocketGroup, WebSocketTransport } from "./websocket.ts";
+import { encode, HEARTBEAT_TOPIC } from "./wire.ts";
 
 const PROTOCOL = "phoenix";
+const POLICY_VIOLATION = 1008;
 
-/** Performs WebSocket handshakes. A refused client gets an HTTP status. */
+/** Performs WebSocket handshakes. */
 export class WebSocketHttp {
   readonly #clients: Clients;
   readonly #group: WebSocketGroup;
@@ -47,6 +49,8 @@ export class WebSocketHttp {
     if (this.#clients.checkOrigin(request) === "refused") return this.#refuse(socket, "403 Forbidden");
     const authToken = tokenOfProtocols(headerOf(request.headers, "sec-websocket-protocol"));
     const admission = await this.#clients.admit(request, query, authToken);
+    if (admission.kind === "refused" && isCurrentClient(query))
+      return this.#refuseLogin(request, socket, head, admission.message);
     if (admission.kind !== "admitted")
       return this.#refuse(socket, admission.kind === "full" ? "503 Service Unavailable" : "403 Forbidden");
     if (socket.destroyed) return admission.cancel();
@@ -58,12 +62,27 @@ export class WebSocketHttp {
     });
   }
 
-  /** The HTTP server's timeouts do not apply after an upgrade request, so a client that never reads needs one here. */
+  /** Browsers hide the status of a failed handshake from the page, so this one succeeds, only to carry the reason. */
+  #refuseLogin(request: IncomingMessage, socket: Duplex, head: Buffer, message: string | undefined): void {
+    this.#server.handleUpgrade(request, socket, head, (webSocket) => {
+      this.#limitClosing(socket);
+      const json = JSON.stringify({ message });
+      webSocket.on("error", ignore);
+      webSocket.send(encode({ kind: "push", joinRef: null, topic: HEARTBEAT_TOPIC, event: "refused", json }));
+      webSocket.close(POLICY_VIOLATION, "refused");
+    });
+  }
+
   #refuse(socket: Duplex, status: string): void {
     if (socket.destroyed) return;
+    this.#limitClosing(socket);
+    socket.end(`HTTP/1.1 ${status}\r\nconnection: close\r\ncontent-length: 0\r\n\r\n`);
+  }
+
+  /** The HTTP server's timeouts do not apply after an upgrade request, so a client that never reads needs one here. */
+  #limitClosing(socket: Duplex): void {
     const destroy = (): void => void socket.destroy();
     socket.once("close", realClock.after(this.#group.limits.closeMs, destroy)).once("finish", destroy);
-    socket.end(`HTTP/1.1 ${status}\r\nconnection: close\r\ncontent-length: 0\r\n\r\n`);
   }
 }
 

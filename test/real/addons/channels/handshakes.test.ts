@@ -2,8 +2,16 @@ import { once } from "node:events";
 import { get, type IncomingMessage, type OutgoingHttpHeaders } from "node:http";
 import { json } from "node:stream/consumers";
 import { afterAll, beforeAll, expect, test } from "vitest";
-import { ChannelsFixture } from "../../../support/channels-fixture.ts";
+import { ChannelsFixture, connectionsOf } from "../../../support/channels-fixture.ts";
+import { eventually } from "../../../support/eventually.ts";
+import { RawPoller } from "../../../support/raw-poller.ts";
 import { RawSocket } from "../../../support/raw-socket.ts";
+
+const HANDSHAKE = {
+  connection: "upgrade",
+  upgrade: "websocket",
+  "sec-websocket-key": "AAAAAAAAAAAAAAAAAAAAAA==",
+};
 
 let fixture: ChannelsFixture;
 
@@ -49,9 +57,7 @@ test("an image or a link that points to the long-polling URL begins no session",
 test("a handshake with an unknown WebSocket version is told the supported one", async () => {
   const { http } = await fixture.start();
   const { headers, statusCode } = await send(`${http}/websocket?vsn=2.0.0`, {
-    connection: "upgrade",
-    upgrade: "websocket",
-    "sec-websocket-key": "AAAAAAAAAAAAAAAAAAAAAA==",
+    ...HANDSHAKE,
     "sec-websocket-version": "25",
   });
   expect([statusCode, headers["sec-websocket-version"]]).toEqual([400, "13"]);
@@ -66,4 +72,41 @@ test("a client that numbers its frames gets the numbers back", async () => {
     [0, 0, "room:1", "phx_reply", { status: "ok", response: {} }],
     [0, 1, "room:1", "phx_reply", { status: "ok", response: { value: {} } }],
   ]);
+});
+
+function refuseLogin(): never {
+  throw Object.assign(new Error("Your session has ended."), { code: "REFUSED" });
+}
+
+test.each([
+  ["returns no user", () => undefined, {}],
+  ["throws REFUSED", refuseLogin, { message: "Your session has ended." }],
+])("when connect() %s, only clients of version 2.1 are told so", async (_label, connect, details) => {
+  const { app, http, url } = await fixture.start({ connect });
+  await using client = await RawSocket.openUrl(`${url}/websocket?vsn=2.1.0`);
+  client.send(null, "1", "phoenix", "heartbeat", { hello: "a" });
+  expect(await client.whenClosed()).toEqual({ code: 1008, reason: "refused" });
+  expect(client.frames).toEqual([[null, null, "phoenix", "refused", details]]);
+  expect(await new RawPoller(http, "vsn=2.1.0").begin()).toEqual({
+    status: 403,
+    reason: "refused",
+    ...details,
+  });
+  await expect(RawSocket.open(url)).rejects.toThrow("HTTP 403");
+  expect(await new RawPoller(http).begin()).toEqual({ status: 403 });
+  expect(app.stats()).toMatchObject({ webSockets: 0, longPolls: 0, refused: { connect: 4 } });
+});
+
+test("a connect() that fails is not reported as a refused login", async () => {
+  const { http, url } = await fixture.start({ connect: () => Promise.reject(new Error("no database")) });
+  await expect(RawSocket.openUrl(`${url}/websocket?vsn=2.1.0`)).rejects.toThrow("HTTP 503");
+  expect(await new RawPoller(http, "vsn=2.1.0").begin()).toEqual({ status: 500 });
+});
+
+test("a refused WebSocket is closed even if its client never answers the close frame", async () => {
+  const { http, server } = await fixture.start({ connect: refuseLogin, limits: { closeMs: 50 } });
+  const headers = { ...HANDSHAKE, "sec-websocket-version": "13" };
+  const [, socket] = await once(get(`${http}/websocket?vsn=2.1.0`, { headers, agent: false }), "upgrade");
+  await eventually(async () => (await connectionsOf(server)) === 0);
+  socket.destroy();
 });

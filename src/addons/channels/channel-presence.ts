@@ -10,14 +10,20 @@ import { type Validated, validate } from "./schema.ts";
 /** One client's presence in a topic, and its view of the others. */
 export class ChannelPresence {
   readonly #channel: ChannelView;
-  readonly #feed: FeedSubscription;
+  #feed: FeedSubscription | undefined;
   /** Holds the presence. Undefined before the first `track`. */
   #process: Process | undefined;
   #hasLeft = false;
 
-  /** @throws LimitExceededError */
   constructor(channel: ChannelView) {
     this.#channel = channel;
+  }
+
+  /** @param json the client's metadata, if it is listed from the start. @throws LimitExceededError */
+  join(json: string | undefined): void {
+    const channel = this.#channel;
+    // Tracking comes first, so that the topic's first list has the client itself.
+    if (json !== undefined) this.track(json);
     this.#feed = channel.services.presenceFeeds.subscribe(channel.topic, {
       state: (json) => channel.checkedPush("presence_state", json),
       diff: (frame) => channel.owner.send(frame),
@@ -49,13 +55,13 @@ export class ChannelPresence {
   }
 
   start(): void {
-    this.#feed.start();
+    this.#feed?.start();
   }
 
   /** Idempotent. */
   leave(): void {
     this.#hasLeft = true;
-    this.#feed.leave();
+    this.#feed?.leave();
     this.#process?.exit({ kind: "normal" });
   }
 }

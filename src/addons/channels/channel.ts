@@ -238,8 +238,7 @@ export class Channel implements ChannelView {
     if (this.#phase !== "joining") return feed.leave();
     if (definition.presence !== false) {
       this.#presence = new ChannelPresence(this);
-      const meta = scope.meta ?? defaultMeta(definition.presence);
-      if (meta !== undefined) this.track(meta);
+      this.#presence.join(scope.meta ?? defaultMeta(definition.presence));
     }
     return andThen(feed.ready, () => {
       if (this.#phase !== "joining") return;

@@ -1,0 +1,180 @@
+import { describe, expect, test, vi } from "vitest";
+import { z } from "zod";
+import { defineObject } from "../../../../src/index.ts";
+import { failed, ok, refusal, twoServers } from "../../../support/channels-joins.ts";
+import { addSlow } from "../../../support/rooms.ts";
+
+const world = twoServers();
+const { join } = world;
+const Line = z.object({ line: z.string() });
+const Counter = defineObject("counter", {
+  state: () => ({ count: 0 }),
+  calls: {},
+  reads: { count: (state) => state.count },
+});
+const bob = { id: "bob" };
+const said = (line: string) => ["said", expect.objectContaining({ line })];
+const removed = [
+  ["refused", { message: "Goodbye." }],
+  ["phx_close", {}],
+];
+
+/** Adds the channel `chat:*` on both nodes, and returns the first node's app. */
+function addChat(options: { history: false } | { history: true; recent?: number }) {
+  const add = ({ app }: typeof world.here) =>
+    app.channel("chat:*", {
+      ...options,
+      accepts: { say: Line },
+      emits: { said: Line },
+      join: () => true,
+      on: { say: (input, { broadcastFrom }) => broadcastFrom("said", input) },
+    });
+  add(world.there);
+  return add(world.here);
+}
+
+describe.each([
+  ["a channel without history", { history: false }],
+  ["a channel with history", { history: true }],
+] as const)("in %s", (_label, options) => {
+  test("broadcastFrom skips the sender, but not the same user's other clients", async () => {
+    addChat(options);
+    const sender = await join("chat:1");
+    const others = [
+      await join("chat:1", { clientId: "other tab" }),
+      await join("chat:1", { clientId: null }),
+      await join("chat:1", { served: world.there, user: bob }),
+    ];
+    sender.push("say", { line: "hi" });
+    expect((await sender.take()).filter(([event]) => event !== "phx_cursor")).toEqual([ok()]);
+    for (const { take } of others) expect(await take()).toEqual([said("hi")]);
+  });
+
+  test("send reaches one user's clients in one topic, on all nodes", async () => {
+    const app = addChat(options);
+    const anns = [await join("chat:1"), await join("chat:1", { served: world.there })];
+    const others = [await join("chat:2"), await join("chat:1", { served: world.there, user: bob })];
+    await app.to("chat:1").send("ann", "said", { line: "psst" });
+    for (const { take } of anns) expect(await take()).toEqual([["said", { line: "psst" }]]);
+    for (const { take } of others) expect(await take()).toEqual([]);
+    await expect(app.to("chat:1").send("ann", "said", { line: 1 } as never)).rejects.toThrow("payload.line");
+  });
+
+  test("remove ends one user's channels on all nodes, before a later broadcast", async () => {
+    const app = addChat(options);
+    const anns = [await join("chat:1"), await join("chat:1", { served: world.there })];
+    const stays = await join("chat:1", { served: world.there, user: bob });
+    const elsewhere = await join("chat:2");
+    void app.to("chat:1").broadcast("said", { line: "before" });
+    app.to("chat:1").remove("ann", "Goodbye.");
+    void app.to("chat:1").broadcast("said", { line: "after" });
+    for (const { take } of anns) expect(await take()).toEqual([...(options.history ? [] : [said("before")]), ...removed]);
+    expect([await stays.take(), await elsewhere.take()]).toEqual([[said("before"), said("after")], []]);
+    expect([world.here.problems, world.there.problems]).toEqual([[], []]);
+  });
+});
+
+test("remove refuses a join that is still running on another node", async () => {
+  const aborted = vi.fn();
+  world.there.app.channel("gate", {
+    join: ({ signal }) => new Promise(() => signal.addEventListener("abort", aborted)),
+  });
+  const { take } = await join("gate", { served: world.there });
+  const app = world.here.app.channel("gate", { join: () => true });
+  app.to("gate").remove("ann", "Goodbye.");
+  expect(await take()).toEqual([failed({ reason: "refused", message: "Goodbye." })]);
+  expect(aborted).toHaveBeenCalledOnce();
+});
+
+test("a removed user's queued events do not run", async () => {
+  const running: (() => void)[] = [];
+  addSlow(world.here.app, running);
+  const { push, take } = await join("slow");
+  push("do");
+  push("do");
+  world.here.app.to("slow" as "lobby").remove("ann", "Goodbye.");
+  running.shift()?.();
+  expect(await take()).toEqual([failed({ outcome: "none", code: "REFUSED", message: "Goodbye." }), ok(), ...removed]);
+  expect(running).toEqual([]);
+});
+
+test("a join that throws REFUSED gives the client its message", async () => {
+  world.here.app.channel("club", { join: () => Promise.reject(refusal("Members only.")) });
+  expect((await join("club")).first).toEqual([failed({ reason: "refused", message: "Members only." })]);
+});
+
+test("a client that rejoins a history on another node does not get its own broadcastFrom", async () => {
+  addChat({ history: true });
+  const { connection, first, push, take } = await join("chat:1");
+  push("say", { line: "mine" });
+  await take();
+  connection.closed();
+  const params = { since: Object(first[1]?.[1])._cursor };
+  expect((await join("chat:1", { served: world.there, params })).first).not.toContainEqual(said("mine"));
+  expect((await join("chat:1", { user: bob, params })).first).toContainEqual(said("mine"));
+});
+
+test.each([
+  ["fewer than the route allows", { recent: 2 }, 1, ["3"]],
+  ["more than the route allows", { recent: 2 }, 9, ["2", "3"]],
+  ["an invalid number", { recent: 2 }, "2", []],
+  ["any from a route without the option", {}, 2, []],
+])("recent messages are limited when a client asks for %s", async (_label, route, asked, lines) => {
+  const app = addChat({ history: true, ...route });
+  for (const line of ["1", "2", "3"]) await world.shells.until(app.to("chat:1").broadcast("said", { line }));
+  const { first } = await join("chat:1", { params: { _recent: asked } });
+  expect(first.slice(2)).toEqual(lines.map(said));
+});
+
+test("join does not see the protocol's own parameters", async () => {
+  const seen: unknown[] = [];
+  world.here.app.channel("plain", { join: ({ params }) => seen.push(params) > 0 });
+  await join("plain", { params: { _recent: 1, _version: "1.1", as: "guest" } });
+  expect(seen).toEqual([{ as: "guest" }]);
+});
+
+test("an array is sent as an array, and refused where a history needs an object", async () => {
+  const route = { emits: { scores: z.array(z.number()) }, join: () => true };
+  const app = world.here.app.channel("game", route).channel("log", { ...route, history: true });
+  const { take } = await join("game");
+  await app.to("game").broadcast("scores", [1, 2]);
+  expect(await take()).toEqual([["scores", [1, 2]]]);
+  await expect(app.to("log").broadcast("scores", [1, 2])).rejects.toThrow("not an array");
+});
+
+describe("presence", () => {
+  const Status = z.object({ status: z.enum(["here", "away"]) });
+  const metasOf = (topic: string) => world.here.services.presence.getByKey(topic, "ann");
+
+  test("a live route lists its viewers, until they are removed", async () => {
+    world.a.host(Counter);
+    const app = world.here.app.live("counter:*", Counter, {
+      read: "count",
+      presence: Status,
+      join: ({ track }) => track({ status: "here" }) === undefined,
+    });
+    const { first, take } = await join("counter:1");
+    expect(Object.fromEntries(first)).toMatchObject({
+      value: { value: 0 },
+      presence_state: { ann: { metas: [{ status: "here" }] } },
+    });
+    app.to("counter:1").remove("ann", "Goodbye.");
+    expect([await take(), metasOf("counter:1")]).toEqual([removed, []]);
+  });
+
+  test("a presence has only metadata that fit its schema", async () => {
+    world.here.app.channel("desk", {
+      presence: Status,
+      accepts: { become: z.looseObject({}) },
+      join: () => true,
+      on: { become: (meta, { track }) => track(meta as never) },
+    });
+    const { push, take } = await join("desk");
+    push("become", { status: "asleep" });
+    expect([await take(), metasOf("desk")]).toEqual([[failed({ outcome: "unknown" })], []]);
+    expect(world.here.problems).toEqual([expect.stringContaining("meta.status is invalid")]);
+    push("become", { status: "away", secret: 1 });
+    await take();
+    expect(metasOf("desk")).toEqual([{ status: "away", phx_ref: expect.any(String) }]);
+  });
+});

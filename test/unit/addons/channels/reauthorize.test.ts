@@ -1,0 +1,137 @@
+import { expect, test, vi } from "vitest";
+import { z } from "zod";
+import type { Context, User } from "../../../../src/channels.ts";
+import { defineObject } from "../../../../src/index.ts";
+import { failed, ok, refusal, twoServers } from "../../../support/channels-joins.ts";
+
+const userWith = (role = "") => ({ id: "ann", role, expiresMs: Date.now() + 60_000 });
+const roleOf = (user: User): string => Object(user).role;
+const world = twoServers({ connect: ({ token }) => userWith(token) });
+const Any = z.looseObject({});
+
+async function join(topic: string) {
+  const client = await world.join(topic, { user: userWith("member") });
+  /** Returns the frames that follow the reply to the renewal. */
+  const renew = async (token: string) => {
+    client.send(null, "9", "phoenix", "renew", { token });
+    return (await client.take()).slice(1);
+  };
+  return { ...client, renew };
+}
+
+function addClub(onJoin: (context: Context<User, { hello: Record<string, unknown> }>) => boolean | Promise<boolean>) {
+  const signals: AbortSignal[] = [];
+  const app = world.here.app.channel("club", {
+    presence: true,
+    accepts: { role: Any, become: Any },
+    emits: { hello: Any },
+    join: onJoin,
+    on: {
+      role(_input, { signal, user }) {
+        signals.push(signal);
+        return roleOf(user);
+      },
+      become: (meta, { track }) => track(meta),
+    },
+  });
+  return { app, signals };
+}
+
+test("during a renewal's join, broadcasts continue and events wait for the new user", async () => {
+  let admit = (): void => {};
+  const { app } = addClub(({ push, user }) => {
+    void push("hello", { role: roleOf(user) });
+    if (roleOf(user) === "member") return true;
+    return new Promise((resolve) => {
+      admit = () => resolve(true);
+    });
+  });
+  const { push, renew, take } = await join("club");
+  expect(await renew("admin")).toEqual([]);
+  push("role");
+  await app.to("club").broadcast("hello", {});
+  expect(await take()).toEqual([["hello", {}]]);
+  admit();
+  expect(await take()).toEqual([["hello", { role: "admin" }], ok({ value: "admin" })]);
+});
+
+test("a renewal aborts the signal of the previous join first, but not that of handlers", async () => {
+  const steps: string[] = [];
+  const { signals } = addClub(({ signal }) => {
+    signal.addEventListener("abort", () => steps.push("abort"));
+    return steps.push("join") > 0;
+  });
+  const { connection, push, renew, take } = await join("club");
+  push("role");
+  await renew("member");
+  expect([steps, signals[0]?.aborted]).toEqual([["join", "abort", "join"], false]);
+  connection.closed();
+  await take();
+  expect([steps.at(-1), signals[0]?.aborted]).toEqual(["abort", true]);
+});
+
+test("a renewal changes a presence only if join tracks other metadata than before", async () => {
+  addClub(({ track, user }) => track({ role: roleOf(user) }) === undefined);
+  const { push, renew, take } = await join("club");
+  push("become", { away: true });
+  await take();
+  expect(await renew("member")).toEqual([]);
+  expect(await renew("admin")).toMatchObject([
+    ["presence_diff", { joins: { ann: { metas: [{ role: "admin" }] } } }],
+  ]);
+});
+
+test.each([
+  [
+    "refuses",
+    refusal("Banned."),
+    [failed({ outcome: "none", code: "REFUSED", message: "Banned." }), ["refused", { message: "Banned." }], ["phx_close", {}]],
+  ],
+  ["fails", new Error("no database"), [failed({ outcome: "none" }), ["phx_error", { reason: "crashed" }]]],
+])("a channel ends if join %s at a renewal, even when another renewal follows", async (_label, error, frames) => {
+  let fail = (): void => {};
+  const { signals } = addClub(({ push, user }) => {
+    if (roleOf(user) === "member") return true;
+    void push("hello", { secret: 1 });
+    return new Promise((_resolve, reject) => {
+      fail = () => reject(error);
+    });
+  });
+  const { push, renew, take } = await join("club");
+  await renew("banned");
+  const failFirst = fail;
+  await renew("banned");
+  push("role");
+  failFirst();
+  expect([await take(), signals, world.here.app.stats().channels]).toEqual([frames, [], 0]);
+});
+
+test("a renewal during the first join makes join run again for the new user", async () => {
+  let admit = (): void => {};
+  const onJoin = vi.fn(({ user }: { user: User }) =>
+    roleOf(user) === "member"
+      ? new Promise<boolean>((resolve) => {
+          admit = () => resolve(true);
+        })
+      : false,
+  );
+  addClub(onJoin);
+  const { renew, take } = await join("club");
+  await renew("banned");
+  admit();
+  expect((await take()).at(-2)).toEqual(["refused", {}]);
+});
+
+test("a live value follows new arguments after a renewal, and is not resent for equal ones", async () => {
+  const View = defineObject("view", {
+    state: () => ({}),
+    calls: {},
+    reads: { of: (_state, { role }: { role: string }) => role },
+  });
+  world.b.host(View);
+  world.here.app.live("view", View, { join: () => true, read: "of", args: ({ user }) => [{ role: roleOf(user) }] });
+  const { renew } = await join("view");
+  expect(await renew("member")).toEqual([]);
+  expect(await renew("admin")).toMatchObject([["value", { value: "admin" }]]);
+  expect(world.here.app.stats().liveValues).toBe(1);
+});

@@ -1,4 +1,5 @@
 import type { IncomingMessage } from "node:http";
+import { nextMicrotask } from "../../kernel/clock.ts";
 import type { Gauges } from "../../kernel/gauges.ts";
 import { SetsByKey } from "../../kernel/sets-by-key.ts";
 import { isThenable } from "../../kernel/user-code.ts";
@@ -40,6 +41,8 @@ export class Clients implements ConnectionOwner {
   #pending = 0;
   /** When each user was last disconnected, oldest first. Kept only while an earlier `connect` may be running. */
   readonly #disconnectedAtMs = new Map<string, number>();
+  /** The running calls of `connect`, by their HTTP request or, for a renewal, their connection. */
+  readonly #logins = new Map<object, AbortController>();
   readonly #warned = new Set<OriginVerdict>();
   #onAllEnded: (() => void)[] = [];
   #isAccepting = true;
@@ -67,6 +70,14 @@ export class Clients implements ConnectionOwner {
 
   stopAccepting(): void {
     this.#isAccepting = false;
+    for (const login of this.#logins.values()) login.abort();
+  }
+
+  /** Tells a running `connect` that its client has gone. */
+  abandon(client: IncomingMessage | ClientConnection): void {
+    const login = this.#logins.get(client);
+    // Later, because any `send` can close a connection, and must not run user code.
+    if (login !== undefined) nextMicrotask(() => login.abort());
   }
 
   disconnect(userId: string): void {
@@ -110,7 +121,7 @@ export class Clients implements ConnectionOwner {
     const startedMs = monotonicMs();
     this.#pending += 1;
     const asked = connectRequest(request, query, authToken);
-    const login = await this.logIn(asked);
+    const login = await this.logIn(asked, request);
     const isValid = login.kind === "user" && !this.#isRevoked(login.user, startedMs);
     if (isValid && this.#isAccepting)
       return this.#admitted(login.user, startedMs, {
@@ -121,24 +132,34 @@ export class Clients implements ConnectionOwner {
     return this.#refuse(isValid ? "full" : "connect", login.kind === "refused" ? login : undefined);
   }
 
-  async logIn(request: ConnectRequest): Promise<Login> {
+  async logIn(request: ConnectRequest, client: IncomingMessage | ClientConnection): Promise<Login> {
     const { limits, logger } = this.#services;
+    const login = new AbortController();
+    this.#logins.set(client, login);
     try {
       const { connect } = this.#settings;
-      const result = connect(request);
+      const result = connect({ ...request, signal: login.signal });
       const user = checkUser(
         isThenable(result) ? await withinConnectMs("connect", limits.connectMs, result) : result,
       );
       return user === undefined || hasExpired(user) ? { kind: "refused" } : { kind: "user", user };
     } catch (error) {
       if (isRefusal(error)) return { kind: "refused", message: String(error.message) };
-      logger.error({ error }, "connect failed. The client will try again.");
+      // An aborted signal is expected to make `connect` throw.
+      logger[login.signal.aborted ? "debug" : "error"](
+        { error },
+        "connect failed. The client will try again.",
+      );
+      login.abort();
       return { kind: "failed" };
+    } finally {
+      this.#logins.delete(client);
     }
   }
 
   onClosed(connection: ClientConnection): void {
     this.#open.delete(connection);
+    this.abandon(connection);
   }
 
   onEnded(connection: ClientConnection): void {

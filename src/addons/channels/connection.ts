@@ -46,7 +46,7 @@ export interface Handshake {
 
 export interface ConnectionOwner {
   /** Runs `connect`. Never rejects. */
-  logIn(request: ConnectRequest): Promise<Login>;
+  logIn(request: ConnectRequest, client: ClientConnection): Promise<Login>;
   onClosed(connection: ClientConnection): void;
   /** The connection is closed and its channels have ended. */
   onEnded(connection: ClientConnection): void;
@@ -256,7 +256,7 @@ export class ClientConnection implements ChannelOwner {
     const request = this.#request;
     if (request === undefined) return this.#reply(message, NOT_RENEWED);
     this.#request = undefined;
-    const login = await this.#owner.logIn(withToken(request, token));
+    const login = await this.#owner.logIn(withToken(request, token), this);
     // A `disconnect` or the expiry may have come first.
     if (this.#phase === "closed" || this.#closeIfExpired()) return;
     if (login.kind !== "user" || login.user.id !== this.userId) {

@@ -129,6 +129,7 @@ export class LongPollHttp {
   }
 
   async #begin(request: IncomingMessage, response: ServerResponse, query: URLSearchParams): Promise<void> {
+    response.once("close", () => this.#clients.abandon(request));
     const admission = await this.#clients.admit(request, query, headerOf(request.headers, AUTH_HEADER));
     if (admission.kind === "refused" && isCurrentClient(query)) {
       this.#answer(response, { status: 403, reason: "refused", message: admission.message });

@@ -5,12 +5,12 @@ import { safeLogger, warningsToStderr } from "../../kernel/logger.ts";
 import { checkKeys } from "../../kernel/options.ts";
 import { type ChannelLimits, checkLimits } from "./limits.ts";
 import { type OriginCheck, originCheck } from "./origin.ts";
-import type { ChannelsOptions, ConnectRequest } from "./types.ts";
+import type { ChannelsOptions } from "./types.ts";
 
 /** The validated options of `createChannels`, with defaults. */
 export interface Settings {
   readonly node: ClusterNode;
-  readonly connect: (request: ConnectRequest) => unknown;
+  readonly connect: ChannelsOptions<unknown>["connect"];
   readonly store: ObjectStore | undefined;
   readonly path: string;
   readonly name: string;

@@ -124,7 +124,12 @@ type Audience<R> = [R] extends [never]
 
 export interface ChannelsOptions<U> {
   /** Authenticates a client. Return undefined to refuse it. An error also refuses it, and is logged. */
-  connect(request: ConnectRequest): Maybe<U | undefined>;
+  connect(
+    request: ConnectRequest & {
+      /** Aborted if the result is no longer needed: the client has gone, `connectMs` has passed, or the server is draining. */
+      signal: AbortSignal;
+    },
+  ): Maybe<U | undefined>;
   /** Saves the messages of channels with `history`. Without a store, clients get a `reset` when a topic's owner is killed. */
   store?: ObjectStore | undefined;
   /** The path that clients connect to. Default: `/socket`. */

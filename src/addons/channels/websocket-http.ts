@@ -48,7 +48,10 @@ export class WebSocketHttp {
     socket.on("error", ignore);
     if (this.#clients.checkOrigin(request) === "refused") return this.#refuse(socket, "403 Forbidden");
     const authToken = tokenOfProtocols(headerOf(request.headers, "sec-websocket-protocol"));
+    const abandon = (): void => this.#clients.abandon(request);
+    socket.on("end", abandon).on("close", abandon);
     const admission = await this.#clients.admit(request, query, authToken);
+    socket.off("end", abandon).off("close", abandon);
     if (admission.kind === "refused" && isCurrentClient(query))
       return this.#refuseLogin(request, socket, head, admission.message);
     if (admission.kind !== "admitted")

@@ -68,7 +68,8 @@ describe.each([
     void app.to("chat:1").broadcast("said", { line: "before" });
     app.to("chat:1").remove("ann", "Goodbye.");
     void app.to("chat:1").broadcast("said", { line: "after" });
-    for (const { take } of anns) expect(await take()).toEqual([...(options.history ? [] : [said("before")]), ...removed]);
+    for (const { take } of anns)
+      expect(await take()).toEqual([...(options.history ? [] : [said("before")]), ...removed]);
     expect([await stays.take(), await elsewhere.take()]).toEqual([[said("before"), said("after")], []]);
     expect([world.here.problems, world.there.problems]).toEqual([[], []]);
   });
@@ -94,7 +95,11 @@ test("a removed user's queued events do not run", async () => {
   push("do");
   world.here.app.to("slow" as "lobby").remove("ann", "Goodbye.");
   running.shift()?.();
-  expect(await take()).toEqual([failed({ outcome: "none", code: "REFUSED", message: "Goodbye." }), ok(), ...removed]);
+  expect(await take()).toEqual([
+    failed({ outcome: "none", code: "REFUSED", message: "Goodbye." }),
+    ok(),
+    ...removed,
+  ]);
   expect(running).toEqual([]);
 });
 

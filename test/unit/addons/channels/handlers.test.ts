@@ -65,7 +65,8 @@ describe("back-pressure", () => {
   type Sender = Context<User, { chunk: Record<string, unknown> }>;
 
   async function stream({ push, signal }: Sender): Promise<void> {
-    for (let n = 0; n < CHUNKS && !signal.aborted; n += 1) await push("chunk", { n, text: "x".repeat(2_000) });
+    for (let n = 0; n < CHUNKS && !signal.aborted; n += 1)
+      await push("chunk", { n, text: "x".repeat(2_000) });
   }
 
   /** Starts a stream to a client that reads only when the test takes its frames. */
@@ -142,11 +143,17 @@ describe.each(["a handler", "an object's call"] as const)("in %s", (place) => {
 
   class TooLong extends InvalidArgumentError {}
   test.each([
-    ["a plain error with the code", Object.assign(new Error("answer is too long"), { code: "INVALID_ARGUMENT" })],
+    [
+      "a plain error with the code",
+      Object.assign(new Error("answer is too long"), { code: "INVALID_ARGUMENT" }),
+    ],
     ["an InvalidArgumentError", new InvalidArgumentError("answer", "", "shorter", "answer is too long")],
     ["a subclass", new TooLong("answer", "", "shorter", "answer is too long")],
   ])("the application's message about invalid input reaches the client as %s", async (_label, error) => {
-    expect(await responseTo(() => fail(error))).toMatchObject({ code: "INVALID_ARGUMENT", message: error.message });
+    expect(await responseTo(() => fail(error))).toMatchObject({
+      code: "INVALID_ARGUMENT",
+      message: error.message,
+    });
     expect([world.here.problems, world.here.app.stats().errors]).toEqual([[], 0]);
   });
 

@@ -19,7 +19,9 @@ async function join(topic: string) {
   return { ...client, renew };
 }
 
-function addClub(onJoin: (context: Context<User, { hello: Record<string, unknown> }>) => boolean | Promise<boolean>) {
+function addClub(
+  onJoin: (context: Context<User, { hello: Record<string, unknown> }>) => boolean | Promise<boolean>,
+) {
   const signals: AbortSignal[] = [];
   const app = world.here.app.channel("club", {
     presence: true,
@@ -85,26 +87,33 @@ test.each([
   [
     "refuses",
     refusal("Banned."),
-    [failed({ outcome: "none", code: "REFUSED", message: "Banned." }), ["refused", { message: "Banned." }], ["phx_close", {}]],
+    [
+      failed({ outcome: "none", code: "REFUSED", message: "Banned." }),
+      ["refused", { message: "Banned." }],
+      ["phx_close", {}],
+    ],
   ],
   ["fails", new Error("no database"), [failed({ outcome: "none" }), ["phx_error", { reason: "crashed" }]]],
-])("a channel ends if join %s at a renewal, even when another renewal follows", async (_label, error, frames) => {
-  let fail = (): void => {};
-  const { signals } = addClub(({ push, user }) => {
-    if (roleOf(user) === "member") return true;
-    void push("hello", { secret: 1 });
-    return new Promise((_resolve, reject) => {
-      fail = () => reject(error);
+])(
+  "a channel ends if join %s at a renewal, even when another renewal follows",
+  async (_label, error, frames) => {
+    let fail = (): void => {};
+    const { signals } = addClub(({ push, user }) => {
+      if (roleOf(user) === "member") return true;
+      void push("hello", { secret: 1 });
+      return new Promise((_resolve, reject) => {
+        fail = () => reject(error);
+      });
     });
-  });
-  const { push, renew, take } = await join("club");
-  await renew("banned");
-  const failFirst = fail;
-  await renew("banned");
-  push("role");
-  failFirst();
-  expect([await take(), signals, world.here.app.stats().channels]).toEqual([frames, [], 0]);
-});
+    const { push, renew, take } = await join("club");
+    await renew("banned");
+    const failFirst = fail;
+    await renew("banned");
+    push("role");
+    failFirst();
+    expect([await take(), signals, world.here.app.stats().channels]).toEqual([frames, [], 0]);
+  },
+);
 
 test("a renewal during the first join makes join run again for the new user", async () => {
   let admit = (): void => {};
@@ -129,7 +138,11 @@ test("a live value follows new arguments after a renewal, and is not resent for 
     reads: { of: (_state, { role }: { role: string }) => role },
   });
   world.b.host(View);
-  world.here.app.live("view", View, { join: () => true, read: "of", args: ({ user }) => [{ role: roleOf(user) }] });
+  world.here.app.live("view", View, {
+    join: () => true,
+    read: "of",
+    args: ({ user }) => [{ role: roleOf(user) }],
+  });
   const { renew } = await join("view");
   expect(await renew("member")).toEqual([]);
   expect(await renew("admin")).toMatchObject([["value", { value: "admin" }]]);

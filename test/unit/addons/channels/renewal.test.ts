@@ -12,7 +12,7 @@ import { Shells } from "../../../support/shells.ts";
 const LIFETIME_MS = 60_000;
 
 let served: Served;
-let requests: ConnectRequest[];
+let requests: (ConnectRequest & { signal: AbortSignal })[];
 let verify: (token: string | undefined) => User | undefined | Promise<User>;
 
 beforeEach(async () => {
@@ -22,7 +22,7 @@ beforeEach(async () => {
   requests = [];
   verify = (token) =>
     token ? { id: token.replace(/\d/, ""), expiresMs: Date.now() + LIFETIME_MS } : undefined;
-  const connect = (request: ConnectRequest) => {
+  const connect = (request: (typeof requests)[number]) => {
     requests.push(request);
     return verify(request.token);
   };
@@ -110,4 +110,13 @@ test("a connection runs one renewal at a time, and a disconnect during it wins",
   await vi.advanceTimersByTimeAsync(0);
   expect([requests.length, transport.sent, transport.closes]).toEqual([2, [], ["disconnected"]]);
   expect(vi.getTimerCount()).toBe(0);
+});
+
+test("the signal of a renewal's connect aborts when the connection closes", async () => {
+  const { ask, connection } = await open();
+  verify = () => new Promise(() => {});
+  await ask("renew", { token: "ann2" });
+  connection?.closed();
+  await vi.advanceTimersByTimeAsync(0);
+  expect(requests.map(({ signal }) => signal.aborted)).toEqual([false, true]);
 });

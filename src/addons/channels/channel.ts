@@ -103,6 +103,8 @@ export class Channel implements ChannelView {
     this.#join = new JoinScope(this);
     previous.abort();
     this.#runJoin((scope) => {
+      // What the previous `join` left running may be for rights that the user has lost.
+      previous.hasAgreed = false;
       if (this.isJoined) this.#refresh(scope, previous.meta);
       this.#proceed();
     });

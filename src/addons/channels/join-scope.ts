@@ -8,7 +8,7 @@ const RECHECK_MS = { first: 2, last: 250 } as const;
 
 /** What one run of `join` and the work that it starts have in common: a signal, and pushes that wait for the verdict and the client. */
 export class JoinScope {
-  /** True once `join` has returned true. */
+  /** True from when `join` returns true until a later run does. */
   hasAgreed = false;
   /** The JSON of the last `track` before the verdict. */
   meta: string | undefined;

@@ -148,3 +148,12 @@ test("a live value follows new arguments after a renewal, and is not resent for 
   expect(await renew("admin")).toMatchObject([["value", { value: "admin" }]]);
   expect(world.here.app.stats().liveValues).toBe(1);
 });
+
+test("after a renewal, work that the previous join started can no longer push", async () => {
+  const greeters: (() => Promise<void>)[] = [];
+  addClub(({ push, user }) => greeters.push(() => push("hello", { role: roleOf(user) })) > 0);
+  const { renew, take } = await join("club");
+  await renew("guest");
+  for (const greet of greeters) void greet();
+  expect(await take()).toEqual([["hello", { role: "guest" }]]);
+});

@@ -5,7 +5,8 @@ type Diff = { joins: Presences; leaves: Presences };
 
 /** The presence list of a topic. It is empty if the route has no `presence`. */
 export class PresenceList extends State<Presences> {
-  #isTracked = false;
+  /** True once the server has sent a list. */
+  isTracked = false;
   /** Diffs that arrived before this join's `presence_state`. Undefined after it. */
   #earlyDiffs: Diff[] | undefined;
 
@@ -15,13 +16,20 @@ export class PresenceList extends State<Presences> {
 
   /** The client may see the topic. An earlier join's list stays stale until the new one arrives. */
   admitted(): void {
-    if (!this.#isTracked) this.show({ status: "live", value: this.seen.value ?? {} });
+    if (!this.isTracked) this.show({ status: "live", value: this.seen.value ?? {} });
+  }
+
+  /** This join's list has not come, so the route has lost its `presence` in a deploy. */
+  overdue(): void {
+    if (this.#earlyDiffs === undefined) return;
+    this.isTracked = false;
+    this.show({ status: "live", value: {} });
   }
 
   receive(event: "presence_state" | "presence_diff", payload: object): void {
     if (event === "presence_state") {
       const value = (this.#earlyDiffs ?? []).reduce(applyDiff, payload as Presences);
-      this.#isTracked = true;
+      this.isTracked = true;
       this.#earlyDiffs = undefined;
       this.show({ status: "live", value });
     } else if (this.#earlyDiffs !== undefined) this.#earlyDiffs.push(payload as Diff);

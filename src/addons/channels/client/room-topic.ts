@@ -2,6 +2,9 @@ import { Damper } from "./damper.ts";
 import { Listeners } from "./listeners.ts";
 import { type Shared, Topic } from "./topic.ts";
 
+/** How long a room that had a presence list waits for the next one after a join. */
+const PRESENCE_MS = 3_000;
+
 type Message = readonly [event: string, payload: object];
 
 /** The topic of a `channel` route: its events, and the position in its history. */
@@ -52,6 +55,7 @@ export class RoomTopic extends Topic {
 
   protected joined(): void {
     this.#hasSkipped = false;
+    if (this.presence.isTracked) this.joinTimer.set(PRESENCE_MS, () => this.presence.overdue());
     this.presence.admitted();
   }
 

@@ -193,3 +193,15 @@ test("recent messages reach listeners that ask for them after the join, and late
   expect(joins.map(({ payload }) => payload)).toEqual([{}, { _recent: 2 }, { since: "c4", _recent: 2 }]);
   expect(() => client.channel("a", {}, { recent: -1 })).toThrow(/whole number/);
 });
+
+test("a room turns live again after a deploy that removes its presence", async () => {
+  const { client, accept } = scripted();
+  const room = client.channel("a");
+  room.subscribe(ignore);
+  const socket = await accept();
+  socket.push("presence_state", { ann: { metas: [] } });
+  socket.close();
+  await accept();
+  await advance(3_000);
+  expect(room.get()).toEqual({ status: "live", value: {} });
+});

@@ -8,6 +8,8 @@ export interface DueEntry {
 /** A binary heap of entries, earliest first. Adding or removing any entry costs O(log n). */
 export class DueHeap<T extends DueEntry> {
   readonly #heap: T[] = [];
+  /** The due time of each entry. Entries are of many classes, which makes reading their fields slow. */
+  readonly #times: number[] = [];
   readonly #winsTie: (entry: T, other: T) => boolean;
 
   /** @param winsTie orders entries that are due at the same time. Without it, they come in any order */
@@ -24,8 +26,10 @@ export class DueHeap<T extends DueEntry> {
   }
 
   add(due: T): void {
+    const { dueAtMs } = due;
     this.#heap.push(due);
-    this.#siftUp(due, this.#heap.length - 1);
+    this.#times.push(dueAtMs);
+    this.#put(due, dueAtMs, this.#siftUp(due, dueAtMs, this.#heap.length - 1));
   }
 
   /** Does nothing if the entry is not in the heap. */
@@ -34,51 +38,56 @@ export class DueHeap<T extends DueEntry> {
     if (index < 0) return;
     due.heapIndex = -1;
     const last = this.#heap.pop();
+    const lastMs = this.#times.pop() as number;
     if (last === undefined || last === due) return;
-    this.#siftUp(last, index);
-    this.#siftDown(last, last.heapIndex);
+    this.#put(last, lastMs, this.#siftDown(last, lastMs, this.#siftUp(last, lastMs, index)));
   }
 
   clear(): void {
     for (const due of this.#heap) due.heapIndex = -1;
     this.#heap.length = 0;
+    this.#times.length = 0;
   }
 
-  #isBefore(due: T, other: T): boolean {
-    const { dueAtMs } = due;
-    const otherMs = other.dueAtMs;
+  #isBefore(due: T, dueAtMs: number, other: T, otherMs: number): boolean {
     return dueAtMs === otherMs ? this.#winsTie(due, other) : dueAtMs < otherMs;
   }
 
-  #siftUp(due: T, start: number): void {
+  /** Moves later parents down, and returns the index that they leave free for the entry. */
+  #siftUp(due: T, dueAtMs: number, start: number): number {
     let index = start;
     while (index > 0) {
       const parentIndex = (index - 1) >> 1;
       const parent = this.#heap[parentIndex] as T;
-      if (!this.#isBefore(due, parent)) break;
-      this.#put(parent, index);
+      const parentMs = this.#times[parentIndex] as number;
+      if (!this.#isBefore(due, dueAtMs, parent, parentMs)) break;
+      this.#put(parent, parentMs, index);
       index = parentIndex;
     }
-    this.#put(due, index);
+    return index;
   }
 
-  #siftDown(due: T, start: number): void {
+  /** Moves earlier children up, and returns the index that they leave free for the entry. */
+  #siftDown(due: T, dueAtMs: number, start: number): number {
+    const heap = this.#heap;
+    const times = this.#times;
     let index = start;
-    for (;;) {
-      const left = this.#heap[index * 2 + 1];
-      if (left === undefined) break;
-      const right = this.#heap[index * 2 + 2];
-      const child = right !== undefined && this.#isBefore(right, left) ? right : left;
-      if (!this.#isBefore(child, due)) break;
-      const childIndex = child.heapIndex;
-      this.#put(child, index);
-      index = childIndex;
+    for (let left = 2 * index + 1; left < heap.length; left = 2 * index + 1) {
+      const right = left + 1;
+      const isRightFirst =
+        right < heap.length &&
+        this.#isBefore(heap[right] as T, times[right] as number, heap[left] as T, times[left] as number);
+      const child = isRightFirst ? right : left;
+      if (!this.#isBefore(heap[child] as T, times[child] as number, due, dueAtMs)) break;
+      this.#put(heap[child] as T, times[child] as number, index);
+      index = child;
     }
-    this.#put(due, index);
+    return index;
   }
 
-  #put(due: T, index: number): void {
+  #put(due: T, dueAtMs: number, index: number): void {
     this.#heap[index] = due;
+    this.#times[index] = dueAtMs;
     due.heapIndex = index;
   }
 }

@@ -216,9 +216,10 @@ export class Messaging {
   ): PendingCall {
     const { calls, machine, message, processes, self } = this.#core;
     const node = nodeOfPid(pid);
-    const process = processes.find(pid);
+    const serial = serialOfPid(pid);
+    const process = node === self ? processes.get(serial) : undefined;
     if (!machine.isUp(node)) throw markNotStarted(new NodeDownError(node));
-    if ((node === self && process === undefined) || hasInvalidSerial(pid))
+    if ((node === self && process === undefined) || !Number.isSafeInteger(serial))
       throw markNotStarted(new NoSuchProcessError(pid));
     const call = calls.begin(pid, wait, process === undefined ? value.bytes.length : 0);
     caller.onStop?.track(call.promise);
@@ -233,7 +234,7 @@ export class Messaging {
       return call;
     }
     try {
-      this.#sendRemoteCall(node, call, wait.timeoutMs, value, caller, holding);
+      this.#sendRemoteCall(node, serial, call, wait.timeoutMs, value, caller, holding);
     } catch (error) {
       call.reject(markNotStarted(error));
     }
@@ -242,6 +243,7 @@ export class Messaging {
 
   #sendRemoteCall(
     node: NodeId,
+    serial: number,
     call: PendingCall,
     timeoutMs: number,
     { bytes: payload }: Value,
@@ -252,7 +254,7 @@ export class Messaging {
     // The fields are listed explicitly, because spreading two objects costs more than the rest of this function.
     const encoded = userMessages.encode({
       kind: "call",
-      to: serialOfPid(call.callee),
+      to: serial,
       call: call.id,
       timeoutMs: Math.ceil(timeoutMs),
       payload,

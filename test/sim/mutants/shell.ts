@@ -173,9 +173,9 @@ export const SHELL: readonly Mutant[] = [
       {
         // Only for deadlines: the virtual clock uses the same heap, and must stay correct.
         file: "src/kernel/due-heap.ts",
-        find: "this.#siftUp(last, index);\n    this.#siftDown(last, last.heapIndex);",
+        find: "this.#siftDown(last, lastMs, this.#siftUp(last, lastMs, index))",
         replace:
-          'this.#siftUp(last, index);\n    if (!("expire" in last)) this.#siftDown(last, last.heapIndex);',
+          '"expire" in last ? this.#siftUp(last, lastMs, index) : this.#siftDown(last, lastMs, this.#siftUp(last, lastMs, index))',
       },
     ],
     detectedBy: ["a caller waits no longer than its timeout", "no request times out without faults"],
@@ -376,9 +376,8 @@ export const SHELL: readonly Mutant[] = [
       {
         // Only for deadlines: the virtual clock uses the same heap, and must stay correct.
         file: "src/kernel/due-heap.ts",
-        find: "    this.#siftUp(last, index);\n    this.#siftDown(last, last.heapIndex);",
-        replace:
-          '    if ("expire" in last) return this.#siftDown(last, index);\n    this.#siftUp(last, index);\n    this.#siftDown(last, last.heapIndex);',
+        find: "this.#siftUp(last, lastMs, index)",
+        replace: '"expire" in last ? index : this.#siftUp(last, lastMs, index)',
       },
     ],
     detectedBy: ["a caller waits no longer than its timeout"],

@@ -211,9 +211,12 @@ export class ServiceCall implements WaitingCall {
     return this.#mayRepeat && this.route.isRead && this.#runs < MAX_RUNS;
   }
 
-  readonly #isUntried = (instance: RemoteInstance): boolean =>
-    this.#refusedBy?.includes(instance) !== true &&
-    !this.#attempts.some(({ endpoint }) => endpoint.instance === instance);
+  #isUntried(instance: RemoteInstance): boolean {
+    return (
+      this.#refusedBy?.includes(instance) !== true &&
+      !this.#attempts.some(({ endpoint }) => endpoint.instance === instance)
+    );
+  }
 
   /** Sends the call to an instance with room, or puts it into the right queue. */
   #place(nowMs: number): void {
@@ -224,7 +227,7 @@ export class ServiceCall implements WaitingCall {
     // Latencies tell better than a key which instance is still alive for the last run.
     if (key === undefined || this.#runs === MAX_RUNS - 1) {
       const isFirst = this.#attempts.length === 0 && this.#refusedBy === undefined;
-      endpoint = route.pick(nowMs, isFirst ? undefined : this.#isUntried);
+      endpoint = route.pick(nowMs, isFirst ? undefined : (instance) => this.#isUntried(instance));
       // The shared queue would send the call back to an instance that has refused it.
       if (this.#refusedBy !== undefined) queue = this.#queueOfUntried() ?? queue;
     } else {
@@ -291,7 +294,8 @@ export class ServiceCall implements WaitingCall {
     }
     const attempt = new Attempt(this, endpoint, nowMs);
     this.#stopWaiting(nowMs);
-    this.#attempts.push(attempt);
+    // A push would allocate room for 17 attempts.
+    this.#attempts = this.#attempts.length === 0 ? [attempt] : [...this.#attempts, attempt];
     this.#runs += 1;
     this.#mayRepeat &&= this.route.isRead;
     instance.take();

@@ -4,9 +4,8 @@ import type { TracingLogger } from "../kernel/logger.ts";
 import type { TracePosition } from "../kernel/span-context.ts";
 import { isThenable } from "../kernel/user-code.ts";
 
-/** Capturing a stack costs about as much as a call, so at most this many are captured in advance in each window. */
-const CAPTURES_PER_WINDOW = 100;
-const WINDOW_MS = 500;
+/** Capturing a stack costs more than a call, so only this many are captured in advance: in a burst, and on average. */
+const CAPTURES = { burst: 100, perMs: 0.2 } as const;
 
 /** These errors are not about the callee, or already say which argument of which function is wrong. */
 const UNNAMED_CODES = new Set(["BUS_CLOSED", "INVALID_ARGUMENT"]);
@@ -27,8 +26,8 @@ export class Failures {
   readonly #logger: TracingLogger;
   /** Errors that several requests share are changed only once. */
   readonly #explained = new WeakSet<RollcallError>();
-  #windowEndMs = 0;
-  #captures = 0;
+  #capturesLeft: number = CAPTURES.burst;
+  #countedAtMs = 0;
 
   constructor(clock: Clock, logger: TracingLogger) {
     this.#clock = clock;
@@ -38,12 +37,11 @@ export class Failures {
   /** Captures the current stack. Returns undefined under load: `explain` then finds only callers that `await`. */
   capture(): CallSite | undefined {
     const nowMs = monotonicNow(this.#clock);
-    if (nowMs >= this.#windowEndMs) {
-      this.#windowEndMs = nowMs + WINDOW_MS;
-      this.#captures = 0;
-    }
-    if (this.#captures >= CAPTURES_PER_WINDOW) return undefined;
-    this.#captures += 1;
+    const earned = (nowMs - this.#countedAtMs) * CAPTURES.perMs;
+    this.#capturesLeft = Math.min(CAPTURES.burst, this.#capturesLeft + earned);
+    this.#countedAtMs = nowMs;
+    if (this.#capturesLeft < 1) return undefined;
+    this.#capturesLeft -= 1;
     return captureAbove(this.capture);
   }
 

@@ -18,7 +18,7 @@ test.each<[string, unknown, string]>([
   ["a class instance without methods", { reads: new Empty() }, "definition.reads"],
   ["a Map as a table", { reads: new Map([["quote", quote]]) }, "definition.reads"],
   ["an array as a table", { reads: [quote] }, "definition.reads"],
-  ["a class instance with a generator in reads", { reads: new Rows() }, "definition.reads.rows"],
+  ["a class instance with methods", { reads: new Rows() }, "definition.reads"],
   ["a method that is not a function", { streams: { quote: 1 } }, "definition.streams.quote"],
   ["a method without a name", { calls: { "": quote } }, "A name in definition.calls"],
   ["one method in two tables", { calls: { quote }, streams: { quote } }, "definition.streams.quote"],

@@ -1,0 +1,59 @@
+import { expect, onTestFinished, test } from "vitest";
+import { WebSocket } from "ws";
+import { type ConnectOptions, connect } from "../../../../src/channels-client.ts";
+import { ChannelsFixture } from "../../../support/channels-fixture.ts";
+import { eventually } from "../../../support/eventually.ts";
+
+/** Creates a client whose WebSockets fail until `unblock` is called. */
+function blockedClient(url: string, options: ConnectOptions = {}) {
+  let isBlocked = true;
+  class Transport extends WebSocket {
+    constructor(endpoint: string, protocols?: string[]) {
+      super(endpoint, protocols);
+      if (isBlocked) this.terminate();
+    }
+  }
+  const client = connect(url, { transport: Transport, ...options });
+  onTestFinished(client.close);
+  return { client, unblock: () => (isBlocked = false) };
+}
+
+test("the browser client moves from polling to a WebSocket without failing a push or leaving the presence list", async () => {
+  await using fixture = await ChannelsFixture.open();
+  const { app, url } = await fixture.start();
+  const watcher = connect(url, { transport: WebSocket, params: { user: "bob" } });
+  onTestFinished(watcher.close);
+  const connections: number[] = [];
+  watcher.channel("lobby", { as: "on" }).subscribe(({ value }) => {
+    if (value?.["ann"] !== undefined || connections.length > 0) connections.push(value?.["ann"]?.metas.length ?? 0);
+  });
+  const { client, unblock } = blockedClient(url);
+  client.channel("lobby", { as: "on" }).subscribe(() => {});
+  await eventually(() => connections.length > 0);
+  expect(client.connection.get().transport).toBe("longpoll");
+  unblock();
+  for (let n = 0; client.connection.get().transport !== "websocket"; n++)
+    await Promise.all([client.channel("room:1").push("echo", { n }), new Promise((done) => setImmediate(done))]);
+  await eventually(() => connections.length === 3);
+  expect([connections, app.stats().webSockets]).toEqual([[1, 2, 1], 2]);
+});
+
+test("a polling client gets the reason of a refused login, and reconnect() changes its user", async () => {
+  await using fixture = await ChannelsFixture.open();
+  const { url } = await fixture.start({
+    connect({ token }) {
+      if (token === undefined) throw Object.assign(new Error("Log in first."), { code: "REFUSED" });
+      return { id: token };
+    },
+  });
+  let token: string | undefined;
+  const { client } = blockedClient(url, { token: () => token });
+  const lobby = client.channel("lobby", { as: "on" });
+  lobby.subscribe(() => {});
+  await expect(lobby.push("become", {})).rejects.toMatchObject({ code: "REFUSED", outcome: "none" });
+  expect(client.connection.get()).toEqual({ status: "refused", reason: "Log in first." });
+  for (token of ["ann", "zoë"]) {
+    client.reconnect();
+    await eventually(() => String(Object.keys(lobby.get().value ?? {})) === token);
+  }
+});

@@ -1,5 +1,6 @@
 import { Attempts } from "./attempts.ts";
 import { Listeners, notify } from "./listeners.ts";
+import { Overlap } from "./overlap.ts";
 import { watchPage } from "./page.ts";
 import { randomId } from "./random-id.ts";
 import { type Frame, type LinkOwner, type ServerLimits, SocketLink } from "./socket-link.ts";
@@ -7,7 +8,6 @@ import {
   ATTEMPT_MS,
   backoffMs,
   CHECK_MS,
-  LINGER_MS,
   REFUSED_MS,
   slowBackoffMs,
   stopwatch,
@@ -80,6 +80,7 @@ export class Connection implements LinkOwner {
   #isOpen = false;
   /** True while a working spare waits for the replies that are due on the polling link. */
   #isUpgrading = false;
+  #overlap: Overlap | undefined;
   #upgrades = 0;
   #refusal: Refusal | undefined;
   /** Counts dropped links, to notice that a listener has closed or reconnected the client. */
@@ -179,8 +180,10 @@ export class Connection implements LinkOwner {
   }
 
   checked(link: SocketLink): void {
-    if (link !== this.#spare) this.#flush();
-    else if (!link.isPolling) {
+    if (this.#overlap !== undefined) {
+      if (this.#overlap.checked(link)) this.#endOverlap();
+    } else if (link !== this.#spare) this.#flush();
+    else {
       this.#isUpgrading = true;
       this.#timer.set(CHECK_MS, () => this.#planUpgrade());
       this.#upgradeIfQuiet();
@@ -192,8 +195,8 @@ export class Connection implements LinkOwner {
   }
 
   received(link: SocketLink, frame: Frame): void {
-    if (link !== this.#link) return;
-    this.members.get(frame.topic)?.receive(frame);
+    if (this.#overlap !== undefined) this.#overlap.received(link, frame);
+    else if (link === this.#link) this.members.get(frame.topic)?.receive(frame);
     // Later, so that the rest of the poll's frames is not lost.
     if (this.#isUpgrading) void Promise.resolve().then(() => this.#upgradeIfQuiet());
   }
@@ -282,10 +285,19 @@ export class Connection implements LinkOwner {
     [this.#link, this.#spare] = [webSocket, polling];
     this.#isOpen = this.#isUpgrading = false;
     this.#attempts.accepts(webSocket);
-    // The old joins end after the new ones have begun, so that others do not see the user leave.
-    const topics = [...this.members.keys()];
-    this.#timer.set(LINGER_MS, () => polling.close(topics));
+    this.#overlap = new Overlap(polling, webSocket);
+    this.#timer.set(CHECK_MS, () => this.#endOverlap());
     if (this.#tell(this.#state, (member) => member.disconnected())) this.#open(webSocket);
+  }
+
+  #endOverlap(): void {
+    const link = this.#link;
+    const frames = this.#overlap?.merge() ?? [];
+    this.#overlap = undefined;
+    this.#timer.clear();
+    // The old joins end after the new ones have begun, so that others do not see the user leave.
+    this.#spare?.close(this.members.keys());
+    for (const frame of frames) if (link !== undefined) this.received(link, frame);
   }
 
   #onPageEvent(type: string): void {
@@ -323,8 +335,8 @@ export class Connection implements LinkOwner {
     this.#generation++;
     this.#timer.clear();
     this.#link?.close(this.#isOpen ? this.members.keys() : []);
-    this.#spare?.close();
-    this.#link = this.#spare = undefined;
+    this.#spare?.close(this.#overlap && this.members.keys());
+    this.#link = this.#spare = this.#overlap = undefined;
     this.#isOpen = this.#isUpgrading = false;
   }
 

@@ -25,15 +25,15 @@ test("the browser client moves from polling to a WebSocket without failing a pus
   onTestFinished(watcher.close);
   const connections: number[] = [];
   watcher.channel("lobby", { as: "on" }).subscribe(({ value }) => {
-    if (value?.["ann"] !== undefined || connections.length > 0) connections.push(value?.["ann"]?.metas.length ?? 0);
+    if (value?.["ann"] !== undefined || connections.length > 0)
+      connections.push(value?.["ann"]?.metas.length ?? 0);
   });
   const { client, unblock } = blockedClient(url);
   client.channel("lobby", { as: "on" }).subscribe(() => {});
   await eventually(() => connections.length > 0);
   expect(client.connection.get().transport).toBe("longpoll");
   unblock();
-  for (let n = 0; client.connection.get().transport !== "websocket"; n++)
-    await Promise.all([client.channel("room:1").push("echo", { n }), new Promise((done) => setImmediate(done))]);
+  while (client.connection.get().transport !== "websocket") await client.channel("room:1").push("echo", {});
   await eventually(() => connections.length === 3);
   expect([connections, app.stats().webSockets]).toEqual([[1, 2, 1], 2]);
 });

@@ -32,6 +32,11 @@ export class ScriptedPolling {
     this.#wake();
   }
 
+  broadcast(topic: string, event: string, payload: object): void {
+    this.#unread.push(JSON.stringify([null, null, topic, event, payload]));
+    this.#wake();
+  }
+
   async #answer({ method, headers, body }: RequestInit): Promise<object> {
     if (method === "OPTIONS") return {};
     if (method === "POST") {

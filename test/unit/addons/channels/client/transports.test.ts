@@ -82,10 +82,37 @@ test("a polling client moves to a WebSocket once its pushes are answered, and fa
   for (const frame of polling.sent("say")) polling.reply(frame, { value: 1 });
   await advance(0);
   socket.admit();
+  await advance(0);
+  expect(polling.sent("phx_leave")).toEqual([]);
+  socket.reply(socket.control[2]);
   socket.reply(socket.sent("say")[0], { value: 2 });
-  expect([state(), await before, await during, polling.sent("phx_leave")]).toEqual([WEBSOCKET, 1, 2, []]);
-  await advance(1_000);
+  expect([state(), await before, await during]).toEqual([WEBSOCKET, 1, 2]);
   expect(polling.sent("phx_leave")).toHaveLength(1);
+});
+
+test.each([
+  ["loses and repeats no broadcast", true, ["a", "b", "b", "c", "d"]],
+  ["repeats no broadcast if the WebSocket lags", false, ["b", "c", "d"]],
+])("the move from polling to a WebSocket %s", async (_label, answers, expected) => {
+  const { attempt, polling, room } = await startPolling();
+  const heard: unknown[] = [];
+  room.on("said", ({ line }) => heard.push(line));
+  const socket = await attempt();
+  const say = (line: string) =>
+    socket.onmessage({ data: JSON.stringify([null, null, "a", "said", { line }]) });
+  socket.open();
+  await advance(1);
+  socket.reply(socket.control[1]);
+  for (const line of "abb") polling.broadcast("a", "said", { line });
+  socket.admit();
+  await advance(1_000);
+  polling.broadcast("a", "said", { line: "c" });
+  await advance(0);
+  for (const line of "bc") say(line);
+  if (answers) socket.reply(socket.control[2]);
+  await advance(2_000);
+  say("d");
+  expect(heard).toEqual(expected);
 });
 
 test("a slow push postpones the move to a WebSocket, and delays other pushes by at most 3 s", async () => {

@@ -34,7 +34,13 @@ import { describeValue } from "../kernel/describe.ts";
 import { InvalidArgumentError, NoSuchProcessError } from "../kernel/errors.ts";
 import { exposeGauges, type GaugeReader } from "../kernel/gauges.ts";
 import { checkNodeId, isPid, type NodeId, nameOfNode } from "../kernel/ids.ts";
-import { isInternal, WARN_IF_SLOW, type WarnIfSlow } from "../kernel/internal.ts";
+import {
+  CHECK_SHARE,
+  isInternal,
+  type ObjectShare,
+  WARN_IF_SLOW,
+  type WarnIfSlow,
+} from "../kernel/internal.ts";
 import { printAs } from "../kernel/print.ts";
 import { quote } from "../kernel/quote.ts";
 import { spanOf } from "../kernel/span-context.ts";
@@ -256,6 +262,10 @@ export class RunningNode implements ClusterNode {
   ): ObjectWatch<Result<Remote<D>[R]>> {
     this.#shell.checkOpen();
     return this.#objects.watch(type, key, read as string, options) as ObjectWatch<Result<Remote<D>[R]>>;
+  }
+
+  [CHECK_SHARE](type: string, share: ObjectShare, addedBytes: number): void {
+    this.#objects.checkShare(type, share, addedBytes);
   }
 
   states(type: AnyObjectType | string): States {

@@ -4,6 +4,11 @@ import type { Pid } from "./ids.ts";
 const INTERNAL = Symbol.for("rollcall.internal");
 const FILTER = Symbol.for("rollcall.filter");
 const ONE_WAY = Symbol.for("rollcall.oneWay");
+const SEQUENCE = Symbol.for("rollcall.sequence");
+/** A method of a watch: see `confirmWatch`. */
+export const CONFIRM = Symbol.for("rollcall.confirm");
+/** A method of a node: see `checkShare`. */
+export const CHECK_SHARE = Symbol.for("rollcall.checkShare");
 
 /** The key of a node's `WarnIfSlow`. */
 export const WARN_IF_SLOW = Symbol.for("rollcall.warnIfSlow");
@@ -48,6 +53,45 @@ export function asOneWay<const O extends object>(options: O): O {
 
 export function isOneWay(options: object | undefined): boolean {
   return options !== undefined && ONE_WAY in options;
+}
+
+/** Calls with an `id` that one client makes to an object in order, and repeats if it loses their replies. */
+export interface CallSequence {
+  /** Earlier calls that have failed. The object saves them with this one, so that a repeat of them cannot run after it. */
+  readonly failed: readonly (readonly [method: string, id: string])[];
+  /** Withdraws the call if it has not begun. Otherwise the call still gets its reply. */
+  readonly ended: AbortSignal;
+}
+
+/** Marks the options of a call as part of a sequence. The object then also remembers an error that the call throws. */
+export function inSequence<const O extends object>(options: O, sequence: CallSequence): O {
+  return { ...options, [SEQUENCE]: sequence };
+}
+
+export function sequenceOf(options: object | undefined): CallSequence | undefined {
+  return (options as { [SEQUENCE]?: CallSequence } | undefined)?.[SEQUENCE];
+}
+
+/** Resolves with true if the watch now has a value that the store has confirmed, and so none of a former owner. Never rejects. */
+export async function confirmWatch(watch: object): Promise<boolean> {
+  return (await (watch as { [CONFIRM]?: () => Promise<boolean> })[CONFIRM]?.()) === true;
+}
+
+/** The objects that one user has caused to run. */
+export interface ObjectShare {
+  objects: number;
+  bytes: number;
+}
+
+/**
+ * Keeps the last part of the node's room for objects and watches from a user who already has a large share.
+ *
+ * @param addedBytes what the user is about to add to an object of that type
+ * @throws LimitExceededError
+ */
+export function checkShare(node: object, type: string, share: ObjectShare, addedBytes: number): void {
+  type Check = (type: string, share: ObjectShare, addedBytes: number) => void;
+  (node as { [CHECK_SHARE]?: Check })[CHECK_SHARE]?.(type, share, addedBytes);
 }
 
 /**

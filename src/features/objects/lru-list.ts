@@ -11,6 +11,7 @@ export class LruList<T extends LruEntry<T>> {
   newest: T | undefined;
   /** The total size of the entries. An entry whose size changes must update it. */
   bytes = 0;
+  size = 0;
 
   /** Makes the entry the newest of this list, wherever it was. */
   push(entry: T): void {
@@ -22,6 +23,7 @@ export class LruList<T extends LruEntry<T>> {
     else this.newest.newer = entry;
     this.newest = entry;
     this.bytes += entry.bytes;
+    this.size += 1;
   }
 
   remove(entry: T): void {
@@ -34,5 +36,6 @@ export class LruList<T extends LruEntry<T>> {
     entry.newer = undefined;
     entry.list = undefined;
     this.bytes -= entry.bytes;
+    this.size -= 1;
   }
 }

@@ -5,6 +5,7 @@ import { type Gauges, sumOf } from "../../kernel/gauges.ts";
 import type { ObjectCounts } from "./counts.ts";
 import { type LruEntry, LruList } from "./lru-list.ts";
 import { FULL, type HostReply } from "./messages.ts";
+import { ViewedObjects } from "./viewed-objects.ts";
 
 /** Thresholds, as fractions of `limits.objectBytes`. */
 const SHARE = {
@@ -13,6 +14,11 @@ const SHARE = {
   /** Objects without a store cannot be evicted. New ones are refused first, so that existing ones can still grow. */
   storelessStart: 3 / 4,
   storelessGrowth: 7 / 8,
+  /** Before new ones are refused, those that were only viewed are evicted, and then large users are refused. */
+  storelessViewed: (3 / 4) * (13 / 16),
+  storelessReserve: (3 / 4) * (7 / 8),
+  /** Memory stays above this only while too few objects can be evicted. Large users are refused then. */
+  reserve: 15 / 16,
   /** A handed-over state is lost if it is refused, so this limit fits the states of two full nodes. */
   handover: 3 / 2,
 } as const;
@@ -44,10 +50,12 @@ const RETRY_MS = 50;
 /** If no waiting start has been woken for this long, the node has stalled. */
 const STALL_MS = 250;
 
-/** An object with a store. */
+/** An object with a store, or one that was only viewed. */
 export interface Evictable extends LruEntry<Evictable> {
   /** True if the object's process holds a name or is in a group. It loses those when it stops, and nothing starts it again. */
   readonly hasEntries: boolean;
+  /** On the monotonic clock. */
+  readonly usedAtMs: number;
   /** Starts to stop the object if it is idle. @returns true if the object is stopping */
   evict(): boolean;
 }
@@ -100,6 +108,7 @@ export class ObjectMemory {
   #reservedBytes = 0;
   /** The part of that for starts that wait for an async `state()` or `upgrade()`. */
   reservedForHooksBytes = 0;
+  readonly viewed: ViewedObjects;
   readonly #recent = new LruList<Evictable>();
   /** Objects that were due for eviction, but have names or groups. They go last. */
   readonly #spared = new LruList<Evictable>();
@@ -125,7 +134,8 @@ export class ObjectMemory {
 
   constructor(budget: ByteBudget, clock: Clock, counts: ObjectCounts) {
     this.#budget = budget;
-    budget.evictableBytes = () => this.#recent.bytes + this.#spared.bytes;
+    this.viewed = new ViewedObjects(clock, counts);
+    budget.evictableBytes = () => this.viewed.bytes + this.#recent.bytes + this.#spared.bytes;
     this.#clock = clock;
     this.#counts = counts;
   }
@@ -147,7 +157,7 @@ export class ObjectMemory {
     return this.#budget.bytes * FIXED_SHARE[use];
   }
 
-  fitsStoreless(use: "storelessStart" | "storelessGrowth" | "handover", bytes: number): boolean {
+  fitsStoreless(use: Exclude<keyof typeof SHARE, "evict" | "reserve">, bytes: number): boolean {
     const budget = this.#budget;
     const neededBytes = (this.storelessBytes + bytes) / SHARE[use];
     return neededBytes <= budget.guaranteed || neededBytes <= budget.allowedAt(budget.used + bytes);
@@ -161,6 +171,12 @@ export class ObjectMemory {
     );
   }
 
+  /** @throws LimitExceededError if the node would be nearly full with these bytes, and evictions do not help */
+  checkReserve(bytes: number, what: string): void {
+    const isFull = this.#exceeds(this.stoppingBytes - bytes, SHARE.reserve);
+    if (isFull || !this.fitsStoreless("storelessReserve", bytes)) throw this.#budget.error(what);
+  }
+
   /** @param bytes negative to release them */
   add(bytes: number): void {
     this.#budget.take(bytes);
@@ -169,6 +185,7 @@ export class ObjectMemory {
       this.#stallLoans.clear();
     }
     if (this.#waitingStarts.length > 0 || this.#paused.size > 0 || this.#mustEvict) this.#passSoon();
+    else if (this.#mustEvictViewed) this.#passSoon();
     else if (this.#hasGrown) this.#retryLater();
   }
 
@@ -217,6 +234,11 @@ export class ObjectMemory {
     this.#recent.push(entry);
   }
 
+  markViewed(type: string, entry: Evictable): void {
+    this.viewed.markUsed(type, entry);
+    if (this.#mustEvictViewed) this.#retryLater();
+  }
+
   readGauges(gauges: Gauges): void {
     const { stoppingBytes, storelessBytes, unsavedBytes, used } = this;
     gauges.releases({ objectBytes: used, stoppingBytes, storelessBytes, unsavedBytes });
@@ -225,7 +247,7 @@ export class ObjectMemory {
       reservedForHooksBytes: this.reservedForHooksBytes,
       waitingStops: this.#waitingStops.size,
     });
-    for (const list of [this.#recent, this.#spared]) {
+    for (const list of [this.#recent, this.#spared, ...this.viewed.byType.values()]) {
       gauges.counts({ evictableBytes: list.bytes });
       for (let entry = list.oldest; entry !== undefined; entry = entry.newer)
         gauges.holds({ evictableBytes: entry.bytes });
@@ -245,17 +267,22 @@ export class ObjectMemory {
   }
 
   get #mustEvict(): boolean {
-    return (
-      this.#exceeds(this.stoppingBytes - Math.min(this.#demandBytes, this.share("demand")), SHARE.evict) &&
-      (this.#recent.oldest ?? this.#spared.oldest) !== undefined
-    );
+    return this.#needsRoom && (this.#recent.oldest ?? this.#spared.oldest) !== undefined;
+  }
+
+  get #mustEvictViewed(): boolean {
+    return this.viewed.bytes > 0 && (this.#needsRoom || !this.fitsStoreless("storelessViewed", 0));
+  }
+
+  get #needsRoom(): boolean {
+    return this.#exceeds(this.stoppingBytes - Math.min(this.#demandBytes, this.share("demand")), SHARE.evict);
   }
 
   /** True if evicting all other objects would not be enough, or if they stay busy and a call would fail for it. */
   get #mustEvictSpared(): boolean {
     // A reservation is only an estimate, which is no reason to take names away.
-    if (this.#exceeds(this.stoppingBytes + this.#reservedBytes + this.#recent.bytes, SHARE.evict))
-      return true;
+    const othersBytes = this.viewed.bytes + this.#recent.bytes;
+    if (this.#exceeds(this.stoppingBytes + this.#reservedBytes + othersBytes, SHARE.evict)) return true;
     const wouldHelp = !this.#exceeds(this.stoppingBytes + this.#spared.bytes, 1);
     return this.#hasUrgentStart && wouldHelp && this.#exceeds(this.stoppingBytes, 1);
   }
@@ -270,7 +297,7 @@ export class ObjectMemory {
   }
 
   #pass(isRetry = false): void {
-    this.#evict(this.#recent, () => this.#mustEvict);
+    if (!this.#evictViewed()) this.#evict(this.#recent, () => this.#mustEvict);
     this.#evict(this.#spared, () => this.#mustEvictSpared);
     if (isRetry) this.#evictStartedInStall();
     // An object that pauses again is appended to the set, but `pausesCalls` then ends the loop.
@@ -281,7 +308,8 @@ export class ObjectMemory {
     }
     this.#lend(this.#wakeFitting(), isRetry);
     if (this.#waitingStarts.length === 0) this.#stall = undefined;
-    if (this.#mustEvict || this.#waitingStarts.length > 0 || this.#hasGrown) this.#retryLater();
+    if (this.#mustEvict || this.#mustEvictViewed || this.#waitingStarts.length > 0 || this.#hasGrown)
+      this.#retryLater();
   }
 
   /**
@@ -374,11 +402,20 @@ export class ObjectMemory {
 
   /** True if evictable objects exceed a default's share. Other code may then make memory short while no object changes. */
   get #hasGrown(): boolean {
-    return this.#budget.used > this.#budget.bytes && this.#recent.bytes + this.#spared.bytes > 0;
+    return this.#budget.used > this.#budget.bytes && this.#budget.evictableBytes() > 0;
   }
 
   #retryLater(): void {
     this.#cancelRetry ??= this.#clock.after(RETRY_MS, () => this.#retry());
+  }
+
+  /** @returns true if any object is stopping */
+  #evictViewed(): boolean {
+    let evicted = 0;
+    for (const type of this.viewed.byType.keys())
+      while (evicted < EVICTIONS_PER_PASS && this.#mustEvictViewed && this.viewed.evictOne(type))
+        evicted += 1;
+    return evicted > 0;
   }
 
   #evict(list: LruList<Evictable>, isNeeded: () => boolean): void {

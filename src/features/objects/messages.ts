@@ -1,5 +1,6 @@
 import type { Outcome } from "../../kernel/errors.ts";
 import type { Pid } from "../../kernel/ids.ts";
+import type { CallSequence } from "../../kernel/internal.ts";
 import { MalformedError } from "../../kernel/malformed.ts";
 import type { Key, ObjectRecord } from "./store.ts";
 import type { Version } from "./version.ts";
@@ -31,10 +32,20 @@ export type CallRequest = readonly [
   span?: string | undefined,
   /** True if an `onStop` waits for the reply. Unlike `chain`, it only affects memory, not the order of calls or cycles. */
   isForOnStop?: boolean | undefined,
+  /** Only for a `CallSequence`: a name under which `UNWATCH` withdraws the call, and the failed calls before it. */
+  sequence?: readonly [name: string, failed: CallSequence["failed"]] | undefined,
 ];
 
-/** Asks to run a read once the object's version differs from `known`. After `waitMs`, the reply has no value. */
-export type WatchRequest = readonly [id: string, known: Version | undefined, waitMs: number];
+/**
+ * Asks to run a read once the object's version differs from `known`. After `waitMs`, the reply has no value. `confirms` asks instead
+ * for a version that the store confirms from now on. Earlier releases ignore it.
+ */
+export type WatchRequest = readonly [
+  id: string,
+  known: Version | undefined,
+  waitMs: number,
+  confirms?: boolean,
+];
 
 /** A request to the host of an object type. Newer versions may append elements to each tuple. */
 export type HostRequest =
@@ -51,7 +62,7 @@ export type HostRequest =
   | readonly [kind: typeof REPORT, checksStore?: boolean]
   /** Continues a search for call cycles from an object. */
   | readonly [kind: typeof PROBE, key: Key, search: CycleSearch]
-  /** Releases the waiting read of a watch that has ended. */
+  /** Releases the waiting read of a watch that has ended, or withdraws a call of a sequence that has not begun. */
   | readonly [kind: typeof UNWATCH, key: Key, id: string]
   | StateChunk;
 
@@ -106,7 +117,7 @@ export type HostReply =
   /** The call threw after it had saved some of its changes. */
   | readonly [kind: typeof PARTLY_SAVED, cause: unknown]
   /** The reply to a watch: the read's encoded value, unless the version is the known one or older. */
-  | readonly [kind: typeof WATCHED, version: Version, value?: Uint8Array];
+  | readonly [kind: typeof WATCHED, version: Version, value?: Uint8Array | undefined, isConfirmed?: boolean];
 
 export const VALUE = 0;
 export const NOT_OWNER = 1;

@@ -1,7 +1,7 @@
-import { InvalidArgumentError, NoLeasesError } from "../../kernel/errors.ts";
+import { InvalidArgumentError, LimitExceededError, NoLeasesError } from "../../kernel/errors.ts";
 import type { Gauges } from "../../kernel/gauges.ts";
 import type { Pid } from "../../kernel/ids.ts";
-import { isInternal } from "../../kernel/internal.ts";
+import { isInternal, type ObjectShare, sequenceOf } from "../../kernel/internal.ts";
 import { plainView } from "../../kernel/msgpack.ts";
 import { checkWholeNumber } from "../../kernel/options.ts";
 import { spanOf } from "../../kernel/span-context.ts";
@@ -48,6 +48,8 @@ const CALL_OPTIONS = keysOf<ObjectCallOptions>({ timeoutMs: true, signal: true, 
 const WATCH_OPTIONS = keysOf<ObjectWatchOptions<unknown>>({ args: true, signal: true });
 /** Timeout for one probe of the deadlock detection. Its reply waits for the probes of the rest of the cycle. */
 const PROBE_TIMEOUT = { minMs: 2_000, roundTrips: MAX_CYCLE_LENGTH } as const;
+/** The part of a limit that is kept from large users, and the part from which a user counts as large. */
+const RESERVE = 1 / 8;
 
 /** The entry point for objects on one node. It hosts object types, and makes calls to objects on any node. */
 export class Objects {
@@ -143,6 +145,7 @@ export class Objects {
         signal,
         timeoutMs,
         isInternal: isInternal(options),
+        sequence: sequenceOf(options),
       };
       const waits = caller?.begin({ type: name, key });
       let answer: Promise<unknown> | undefined;
@@ -198,6 +201,22 @@ export class Objects {
     const routes = this.#routerFor(type);
     const span = settings.isInternal === true ? undefined : this.#spans?.start(settings, routes.hasHosts);
     return new ObjectCall(this.#cluster, routes, shard, settings, question, span).promise;
+  }
+
+  /** See `checkShare` in the kernel. @throws LimitExceededError */
+  checkShare(type: string, { bytes, objects }: ObjectShare, addedBytes: number): void {
+    const { maxWatches, memory } = this.#cluster;
+    const what = "The node is nearly full, and one user has caused much of that";
+    const checkCount = (limit: string, used: number, allowed: number): void => {
+      const reserve = Math.floor(allowed * RESERVE);
+      if (reserve > 0 && used >= allowed - reserve && objects > reserve)
+        throw new LimitExceededError(limit, allowed, what);
+    };
+    if (bytes > memory.used * RESERVE) memory.checkReserve(addedBytes, what);
+    checkCount("objectWatches", this.#watches.size, maxWatches);
+    const host = this.#hosts.get(type);
+    if (host !== undefined)
+      checkCount("maxObjects", host.table.size - memory.viewed.countOf(type), host.maxObjects);
   }
 
   /** @throws InvalidArgumentError */

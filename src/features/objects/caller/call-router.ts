@@ -3,7 +3,7 @@ import { CallFailedError, LimitExceededError } from "../../../kernel/errors.ts";
 import type { Pid } from "../../../kernel/ids.ts";
 import type { Cluster } from "../cluster.ts";
 import { groupOf, hostMetaOf, TOGETHER_DIFFERS } from "../host-meta.ts";
-import { CALL, type HostReply, type HostRequest, NOT_OWNER } from "../messages.ts";
+import { CALL, type CallRequest, type HostReply, type HostRequest, NOT_OWNER } from "../messages.ts";
 import { Placement } from "../placement.ts";
 import { hasRoom } from "../queue-capacity.ts";
 import type { Key } from "../store.ts";
@@ -34,7 +34,9 @@ export interface RoutedCall {
   ageMs?(): number | undefined;
   readonly signal: AbortSignal | undefined;
   /** Called when the call is sent. From then on it may have started. */
-  onSent(): void;
+  onSent(owner: Pid): void;
+  /** For the attempt that has just been sent. */
+  readonly sequence?: CallRequest[12];
   /** Called when the host sends the call back without starting it. The call is queued again. */
   onSentBack(): void;
   onReply(answer: HostReply, by: Pid): void;
@@ -216,13 +218,15 @@ export class CallRouter {
 
   #sendCall(call: RoutedCall, queue: ShardQueue, owner: Pid): void {
     queue.inFlight += 1;
-    call.onSent();
+    call.onSent(owner);
     const { request: question, shard } = call;
     const returned = Math.max(queue.returned, Math.min(queue.reported, queue.returned + queue.unanswered));
     const request: unknown[] =
       question[0] === CALL ? [...question.slice(0, 6), queue.id, returned] : [...question];
     const ageMs = call.ageMs?.();
-    if (call.isForOnStop === true) request.push(ageMs, undefined, call.span, true);
+    if (call.sequence !== undefined)
+      request.push(ageMs, undefined, call.span, call.isForOnStop, call.sequence);
+    else if (call.isForOnStop === true) request.push(ageMs, undefined, call.span, true);
     else if (call.span !== undefined) request.push(ageMs, undefined, call.span);
     else if (ageMs !== undefined) request.push(ageMs);
     const options = { timeoutMs: call.remainingMs(), signal: call.signal };

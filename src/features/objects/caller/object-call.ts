@@ -12,6 +12,7 @@ import {
   TimeoutError,
 } from "../../../kernel/errors.ts";
 import type { Pid } from "../../../kernel/ids.ts";
+import type { CallSequence } from "../../../kernel/internal.ts";
 import { quote } from "../../../kernel/quote.ts";
 import { Value } from "../../../kernel/value.ts";
 import { currentOnStopContext } from "../../../runtime/on-stop-context.ts";
@@ -21,6 +22,7 @@ import type { Cluster } from "../cluster.ts";
 import { TOGETHER_DIFFERS } from "../host-meta.ts";
 import {
   CALL,
+  type CallRequest,
   CYCLE,
   FULL,
   type HostReply,
@@ -31,6 +33,7 @@ import {
   PARTLY_SAVED,
   REPORT,
   RETURNED,
+  UNWATCH,
   VALUE,
 } from "../messages.ts";
 import type { Key } from "../store.ts";
@@ -50,6 +53,7 @@ export interface CallSettings {
   readonly ageMs?: number | undefined;
   /** True if Rollcall makes the call for itself. It gets no span. */
   readonly isInternal?: boolean;
+  readonly sequence?: CallSequence | undefined;
 }
 
 /** Estimated memory of a call besides its arguments: promises, closures and its queue entry. */
@@ -71,6 +75,8 @@ export class ObjectCall implements RoutedCall {
   shard: number;
   corrections = 0;
   request: HostRequest;
+  order = 0;
+  sequence: CallRequest[12];
   readonly isForOnStop: boolean;
   readonly promise: Promise<unknown>;
   readonly signal: AbortSignal | undefined;
@@ -96,6 +102,7 @@ export class ObjectCall implements RoutedCall {
   #mayBeSaved = false;
   #cancelTimer: Cancel | undefined;
   #stopListening: Cancel | undefined;
+  #stopWithdrawing: Cancel | undefined;
 
   constructor(
     cluster: Cluster,
@@ -147,9 +154,19 @@ export class ObjectCall implements RoutedCall {
     return (ageMs ?? 0) + monotonicNow(this.#cluster.clock) - (this.#endsAtMs - timeoutMs);
   }
 
-  onSent(): void {
+  onSent(owner: Pid): void {
     this.#wasSent = true;
     this.#stopWaiting();
+    const { key, sequence } = this.#settings;
+    if (sequence === undefined) return;
+    const name = `call ${this.#cluster.id} ${this.order}`;
+    this.sequence = [name, sequence.failed];
+    this.#stopWithdrawing = whenAborted(sequence.ended, () => {
+      // Only the owner knows whether the call has begun. It replies to the call in either case.
+      this.#cluster
+        .call(owner, [UNWATCH, key, name], { timeoutMs: this.remainingMs() })
+        .catch(() => undefined);
+    });
   }
 
   onSentBack(): void {
@@ -158,7 +175,7 @@ export class ObjectCall implements RoutedCall {
   }
 
   onReply(answer: HostReply, by: Pid): void {
-    const { id, key, type } = this.#settings;
+    const { id, key, sequence, type } = this.#settings;
     this.#traced?.confirm(methodsShownBy(answer, this.#settings.method));
     switch (answer[0]) {
       case VALUE:
@@ -192,7 +209,8 @@ export class ObjectCall implements RoutedCall {
         break;
       }
       case MOVED:
-        if (id === undefined || answer[2] === true)
+        if (answer[1] === "none" && sequence?.ended.aborted === true) this.fail(sequence.ended.reason);
+        else if (id === undefined || answer[2] === true)
           this.fail(new ObjectMovedError(type, key, answer[1]), answer[1]);
         else this.#resend(answer[1]);
         break;
@@ -274,7 +292,10 @@ export class ObjectCall implements RoutedCall {
     this.#bytes = memoryOf(this.request);
     this.#cluster.pending.take(this.#bytes);
     this.#stopListening = whenAborted(this.signal, this.#abort);
+    const ended = this.#settings.sequence?.ended;
+    this.#stopWithdrawing = ended && whenAborted(ended, () => this.fail(ended.reason));
     if (this.signal?.aborted === true) this.#abort();
+    else if (ended?.aborted === true) this.fail(ended.reason);
     else this.#cancelTimer = this.#cluster.clock.after(this.remainingMs(), () => this.#expire());
   }
 
@@ -284,6 +305,7 @@ export class ObjectCall implements RoutedCall {
     this.#cancelTimer?.();
     this.#cancelTimer = undefined;
     this.#stopListening?.();
+    this.#stopWithdrawing?.();
   }
 
   #end(): void {

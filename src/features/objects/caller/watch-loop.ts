@@ -16,6 +16,7 @@ import {
   UNWATCH,
   VALUE,
   WATCHED,
+  type WatchRequest,
 } from "../messages.ts";
 import type { Key } from "../store.ts";
 import { isOlder, type Version } from "../version.ts";
@@ -115,6 +116,23 @@ export class WatchLoop {
     if (turn > (this.#called?.[2] ?? -1n)) this.#called = [-1, 0, turn];
   }
 
+  /** Has the owner prove to the store that it is the latest. If it is, the watch ignores all others from now on. Never rejects. */
+  async confirm(): Promise<boolean> {
+    const owner = this.#parts.ownerOf(this.#shard);
+    if (owner === undefined) return false;
+    const message = this.#messageFor([`${this.#parts.id} confirm`, undefined, 0, true]);
+    const options = { timeoutMs: TIMEOUT_MS, signal: this.#closing.signal };
+    const reply = (await this.#parts.cluster.call(owner, message, options).catch(() => [])) as HostReply;
+    if (reply[0] !== WATCHED || reply[3] !== true) return false;
+    if (reply[1][2] !== undefined) this.onSaved(reply[1][2]);
+    return true;
+  }
+
+  #messageFor(watch: WatchRequest): HostRequest {
+    const { args, key, read } = this.target;
+    return [CALL, key, read, args, undefined, [], undefined, undefined, undefined, watch];
+  }
+
   get #newest(): Version | undefined {
     return this.version === undefined || isOlder(this.version, this.#called) ? this.#called : this.version;
   }
@@ -155,25 +173,12 @@ export class WatchLoop {
   /** @returns the delay before the next request */
   async #ask(): Promise<number> {
     const { cluster, id, ownerOf } = this.#parts;
-    const { args, key, read } = this.target;
     const owner = ownerOf(this.#shard);
     if (owner === undefined) return this.#retryAfterMove();
     const controller = new AbortController();
     const { signal } = controller;
     const isWaiting = this.#mayWait;
-    const watch = [id, this.#newest, isWaiting ? WAIT_MS : 0] as const;
-    const message: HostRequest = [
-      CALL,
-      key,
-      read,
-      args,
-      undefined,
-      [],
-      undefined,
-      undefined,
-      undefined,
-      watch,
-    ];
+    const message = this.#messageFor([id, this.#newest, isWaiting ? WAIT_MS : 0]);
     this.#request = { owner, controller, isWaiting, reconnects: cluster.reconnects() };
     for (const done of this.#queued.splice(0)) this.#asked.push(done);
     try {

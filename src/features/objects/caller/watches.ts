@@ -4,6 +4,7 @@ import { LimitExceededError } from "../../../kernel/errors.ts";
 import type { Gauges } from "../../../kernel/gauges.ts";
 import { getOrCreate } from "../../../kernel/get-or-create.ts";
 import type { Pid } from "../../../kernel/ids.ts";
+import { CONFIRM } from "../../../kernel/internal.ts";
 import { SetsByKey } from "../../../kernel/sets-by-key.ts";
 import { Value } from "../../../kernel/value.ts";
 import type { Cluster } from "../cluster.ts";
@@ -140,6 +141,10 @@ class Watcher implements ObjectWatch<unknown> {
 
   refresh(): Promise<Seen<unknown>> {
     return new Promise((resolve) => this.#loop.refresh(() => resolve(this.current)));
+  }
+
+  async [CONFIRM](): Promise<boolean> {
+    return (await this.#loop.confirm()) && (await this.refresh()).status === "live";
   }
 
   next(): Promise<IteratorResult<Seen<unknown>, undefined>> {

@@ -30,6 +30,7 @@ import { textOfKey } from "../shards.ts";
 import { isForOnStop, type Turn } from "../turn.ts";
 import type { AnyDefinition, Self } from "../types.ts";
 import type { Activation } from "./activation/activation.ts";
+import { failureOf } from "./activation/answers.ts";
 import { refusalOf, timeoutRefusal } from "./activation/turn-backlog.ts";
 import { WaitingReads } from "./activation/waiting-reads.ts";
 import { type PendingRequest, replyDeadline } from "./starting-object.ts";
@@ -67,6 +68,7 @@ export class IncomingCall implements PendingRequest, Turn {
   readonly #definition: AnyDefinition;
   readonly #context: HandlerContext;
   readonly #watch: WatchRequest | undefined;
+  readonly #sequence: CallRequest[12];
   #args: Uint8Array;
   #onSentBack: (() => void) | undefined;
   readonly #cluster: Cluster;
@@ -77,13 +79,13 @@ export class IncomingCall implements PendingRequest, Turn {
 
   constructor(
     { cluster, definition, observer }: CallHost,
-    [, key, method, args, id, chain, , , ageMs, watch, parent, isMarked]: CallRequest,
+    [, key, method, args, id, chain, , , ageMs, watch, parent, isMarked, sequence]: CallRequest,
     context: HandlerContext,
     type: string,
     onSentBack: () => void,
   ) {
-    // Include the method, because two steps of one job, such as `pay` and `refund`, may share an id.
-    this.id = id === undefined ? undefined : `${method} ${id}`;
+    this.id = id === undefined ? undefined : idOf([method, id]);
+    this.#sequence = sequence;
     this.firstSentMs = typeof ageMs === "number" ? cluster.clock.now().wallMs - ageMs : undefined;
     this.#watch = watch;
     this.chain = chain;
@@ -110,6 +112,12 @@ export class IncomingCall implements PendingRequest, Turn {
       this.#resolve = resolve;
       this.#reject = reject;
     });
+  }
+
+  /** Refuses the call of a sequence that has this name, if it still waits in the queue. */
+  static withdraw(queue: (Turn | PendingRequest)[], name: string): void {
+    const index = queue.findIndex((call) => #sequence in call && call.#sequence?.[0] === name);
+    if (index !== -1) queue.splice(index, 1)[0]?.refuse([MOVED, "none", true]);
   }
 
   get bytes(): number {
@@ -148,8 +156,10 @@ export class IncomingCall implements PendingRequest, Turn {
 
   #invoke(self: Self<unknown>): unknown {
     const args = readArguments(this.#args);
-    if (this.id !== undefined && this.#activation !== undefined)
+    if (this.id !== undefined && this.#activation !== undefined) {
       this.#activation.state.argumentsDigest = digestArguments(args);
+      this.#activation.state.failedIds = this.#sequence?.[1].map(idOf);
+    }
     return this.#definition.calls[this.name]?.(self, ...(args as never[]));
   }
 
@@ -170,6 +180,8 @@ export class IncomingCall implements PendingRequest, Turn {
   }
 
   fail(error: unknown, hasSaved: boolean): void {
+    if (this.#sequence !== undefined && this.id !== undefined && this.#phase === "running")
+      this.#activation?.state.saveFailure(failureOf(this.id, error, hasSaved));
     // Wait for pending saves, because the error may reveal changes made by earlier calls.
     this.#activation?.saver.whenSaved(
       () => {
@@ -319,6 +331,11 @@ export class IncomingCall implements PendingRequest, Turn {
       this.#failRead(error);
     }
   }
+}
+
+/** Includes the method, because two steps of one job, such as `pay` and `refund`, may share an id. */
+function idOf([method, id]: readonly [method: string, id: string]): string {
+  return `${method} ${id}`;
 }
 
 function hasOtherDigest(args: Uint8Array, digest: number): boolean {

@@ -133,6 +133,7 @@ export class ObjectTable {
   unwatch(id: ObjectId, watchId: string): void {
     const found = this.slotOf(id);
     if (found instanceof Activation) found.waitingReads?.release(watchId);
+    IncomingCall.withdraw(found?.turns ?? [], watchId);
   }
 
   /** Returns the objects whose last start failed recently. */
@@ -288,7 +289,7 @@ export class ObjectTable {
     // Freeze the key, because user callbacks receive it.
     Object.freeze(id.key);
     const backoff = this.#failures.activeBackoff(text);
-    if (backoff !== undefined || this.#size >= maxObjects) {
+    if (backoff !== undefined || (this.#size >= maxObjects && !cluster.memory.viewed.evictOne(id.type))) {
       cluster.counts.refusedStarts += 1;
       request.refuse(backoff === undefined ? [FULL, "maxObjects", maxObjects] : [NOT_STARTED, backoff.cause]);
       return;

@@ -118,6 +118,8 @@ test("a request waiting for an object to change is answered exactly once, whethe
     saver: { savedSeq: 1, turn: 1n } as Saver,
     isCurrent: true,
     usedAtMs: 0,
+    account: { markUsed: () => undefined },
+    state: { ensureSavedForRead: () => undefined },
     onSuperseded: () => undefined,
   };
   const cluster = { clock, mailbox: 1, random: new SeededRandom("1") } as unknown as Cluster;

@@ -16,9 +16,9 @@ import { blockedCallsOf, callbackName, hookTurn, type Turn } from "../../turn.ts
 import type { AnyObjectType, ObjectCallOptions, Remote, StopReason } from "../../types.ts";
 import type { TypeObserver } from "../type-observer.ts";
 import type { ActivationHost } from "./activation-host.ts";
-import { answerWhenSaved, runWhenSaved } from "./after-save.ts";
+import { answerAgain, answerWhenSaved, runWhenSaved } from "./after-save.ts";
 import { type AlarmOwner, ObjectAlarm } from "./alarm.ts";
-import { droppedAnswerError, STARTED_MARKER } from "./answers.ts";
+import { STARTED_MARKER } from "./answers.ts";
 import { alarmTurn, deferredStartTurn } from "./hook-turns.ts";
 import type { LoadedState } from "./load-state.ts";
 import { type AccountOwner, MemoryAccount } from "./memory-account.ts";
@@ -86,7 +86,7 @@ export class Activation implements SaverOwner, AlarmOwner, AccountOwner, WaitGra
     this.id = id;
     this.token = token;
     this.saver = new Saver(this, claimed);
-    this.account = new MemoryAccount(host.cluster.memory, this, id.key, host.store !== undefined);
+    this.account = new MemoryAccount(host.cluster.memory, this, id, host.store !== undefined);
     this.state = new ObjectState(host, this.saver, this.account, loaded);
     this.alarm = new ObjectAlarm(this, claimed.record?.alarmMs);
   }
@@ -376,10 +376,7 @@ export class Activation implements SaverOwner, AlarmOwner, AccountOwner, WaitGra
     }
     const known = turn.id === undefined ? undefined : this.state.answerTo(turn.id, turn.firstSentMs);
     if (known !== undefined) {
-      const [, bytes, isDropped] = known;
-      if (isDropped === true) turn.fail(droppedAnswerError(this.#host.cluster.answerBytes), true);
-      else if (bytes.length === 0) turn.reportUnsaved("unknown", true);
-      else answerWhenSaved(this, turn, Value.fromBytes(bytes));
+      answerAgain(this, turn, known, this.#host.cluster.answerBytes);
       return;
     }
     this.#touch();

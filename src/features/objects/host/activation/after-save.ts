@@ -1,8 +1,9 @@
 import { runCaught } from "../../../../kernel/user-code.ts";
-import type { Value } from "../../../../kernel/value.ts";
+import { Value } from "../../../../kernel/value.ts";
 import type { RunQueue } from "../../../../runtime/run-queue.ts";
 import type { Span } from "../../../../runtime/tracer.ts";
 import type { Turn } from "../../turn.ts";
+import { droppedAnswerError, type RememberedCall, readFailure } from "./answers.ts";
 import type { MemoryAccount } from "./memory-account.ts";
 import type { Saver } from "./saver.ts";
 import type { Snapshot } from "./snapshot.ts";
@@ -46,6 +47,19 @@ export function answerWhenSaved(owner: Owner, turn: Turn, answer: Value): void {
     () => (owner.deferredEffects === 0 ? send() : defer(owner, send)),
     (outcome) => turn.reportUnsaved(outcome),
   );
+}
+
+/** Replies to a repeated call with what the object remembers of it. */
+export function answerAgain(
+  owner: Owner,
+  turn: Turn,
+  [, bytes, isDropped]: RememberedCall,
+  maxBytes: number,
+): void {
+  if (isDropped === true && bytes.length > 0) turn.fail(...readFailure(bytes));
+  else if (isDropped === true) turn.fail(droppedAnswerError(maxBytes), true);
+  else if (bytes.length === 0) turn.reportUnsaved("unknown", true);
+  else answerWhenSaved(owner, turn, Value.fromBytes(bytes));
 }
 
 /** Runs the effects of `self.after` once all changes so far are saved. */

@@ -1,6 +1,8 @@
 import { LimitExceededError } from "../../../../kernel/errors.ts";
 import { MalformedError } from "../../../../kernel/malformed.ts";
 import { pack, unpack } from "../../../../kernel/msgpack.ts";
+import { thrownError } from "../../../../wire/reason.ts";
+import { attachTrace, trace, traceOf } from "../../../../wire/trace-wire.ts";
 
 /** An object remembers its calls with an `id` for `KEEP_MS`: at least the last `MIN_CALLS`, and at most `MAX_CALLS`. */
 const KEEP_MS = 15_000;
@@ -22,6 +24,7 @@ export const STARTED_MARKER = new Uint8Array(0);
 /**
  * A dropped answer is stored as `STARTED_MARKER` plus a flag. Releases that do not know the flag also refuse to run the call again.
  * `atMs` is the wall clock when it was answered. The oldest call also has that time of the newest forgotten one, or 0.
+ * The flag with other bytes marks a call that threw: see `failureOf`.
  * Calls that earlier releases remembered have no `argumentsDigest`.
  */
 export type RememberedCall = readonly [
@@ -72,12 +75,12 @@ export function withAnswer(
   argumentsDigest: number | undefined,
   maxBytes: number,
   nowMs: number,
-): Uint8Array | undefined {
+): Answers {
   if (added === undefined && (answers === undefined || answers.length <= maxBytes)) return answers;
   const newest: RememberedCall | undefined = added && [
     added[0],
     added[1],
-    false,
+    added[2] ?? false,
     nowMs,
     null,
     argumentsDigest,
@@ -98,7 +101,8 @@ export function withAnswer(
   const [[id, answer, isDropped, atMs, , digest], ...rest] = withinBytes(calls.slice(first), maxBytes) as [
     RememberedCall,
   ];
-  return pack([[id, answer, isDropped, atMs, forgottenMs, digest], ...rest]);
+  const packed = pack([[id, answer, isDropped, atMs, forgottenMs, digest], ...rest]);
+  return Buffer.from(packed.buffer, packed.byteOffset, packed.length);
 }
 
 /** Adds a call without decoding the others. Returns undefined if they have to be trimmed. */
@@ -122,6 +126,27 @@ function withinBytes(calls: RememberedCall[], maxBytes: number): RememberedCall[
     return call;
   });
   return newestFirst.reverse();
+}
+
+/** Returns what an object remembers of a call that threw. Earlier releases take it for a dropped answer, and do not run it again. */
+export function failureOf(id: string, error: unknown, hasSaved: boolean): RememberedCall {
+  // Every save includes it, so it has the error's fields, but neither its stack nor its causes.
+  const details = traceOf(error);
+  const fields = details && trace.write({ ...details, stack: undefined, causes: [] });
+  return [id, pack([hasSaved, thrownError.write(error), ...(fields === undefined ? [] : [fields])]), true];
+}
+
+/** The reverse of `failureOf`. */
+export function readFailure(bytes: Uint8Array): readonly [error: unknown, hasSaved: boolean] {
+  try {
+    const [hasSaved, error, fields] = unpack(bytes) as readonly [boolean, unknown, unknown?];
+    return [
+      attachTrace(thrownError.read(error), fields === undefined ? undefined : trace.read(fields)),
+      hasSaved,
+    ];
+  } catch (damage) {
+    return [damage, true];
+  }
 }
 
 export function droppedAnswerError(maxBytes: number): LimitExceededError {

@@ -1,13 +1,16 @@
 import type { LruList } from "../../lru-list.ts";
 import type { Evictable, ObjectMemory } from "../../memory.ts";
 import { textOfKey } from "../../shards.ts";
-import type { Key } from "../../store.ts";
+import type { ObjectId } from "../../store.ts";
 import { isForOnStop, type Turn } from "../../turn.ts";
 
 /** The memory of an idle object besides its key and state, as the benchmark `object-memory-1k` measures it. */
 export const OBJECT_BYTES = 1_536;
 
-export interface AccountOwner extends Pick<Evictable, "evict" | "hasEntries"> {
+export interface AccountOwner extends Pick<Evictable, "evict" | "hasEntries" | "usedAtMs"> {
+  /** Undefined if the object was never watched. */
+  readonly waitingReads: { readonly size: number } | undefined;
+  readonly state: { readonly isChanged: boolean; readonly isUntouched: boolean };
   /** Called when queued calls may run again. */
   resume(): void;
 }
@@ -19,6 +22,7 @@ export class MemoryAccount implements Evictable {
   list: LruList<Evictable> | undefined;
   readonly #memory: ObjectMemory;
   readonly #owner: AccountOwner;
+  readonly #type: string;
   readonly #isStored: boolean;
   readonly #fixedBytes: number;
   /** Total bytes, the part of them that saves will release, and the part of that held by waiting replies and effects. */
@@ -30,9 +34,10 @@ export class MemoryAccount implements Evictable {
   /** Callback that resumes the object's queue. Set while queued calls are paused until saves release memory. */
   #resume: (() => void) | undefined;
 
-  constructor(memory: ObjectMemory, owner: AccountOwner, key: Key, isStored: boolean) {
+  constructor(memory: ObjectMemory, owner: AccountOwner, { key, type }: ObjectId, isStored: boolean) {
     this.#memory = memory;
     this.#owner = owner;
+    this.#type = type;
     this.#isStored = isStored;
     this.#fixedBytes = OBJECT_BYTES + 2 * textOfKey(key).length;
     this.markUsed();
@@ -46,12 +51,26 @@ export class MemoryAccount implements Evictable {
     return this.#owner.hasEntries;
   }
 
+  get usedAtMs(): number {
+    return this.#owner.usedAtMs;
+  }
+
   get isPaused(): boolean {
     return this.#resume !== undefined;
   }
 
   markUsed(): void {
-    if (this.#isStored && this.#phase === "open") this.#memory.markUsed(this);
+    if (this.#phase !== "open") return;
+    if (this.#isOnlyViewed) this.#memory.markViewed(this.#type, this);
+    else if (this.#isStored) this.#memory.markUsed(this);
+    else this.list?.remove(this);
+  }
+
+  /** Without a store, an alarm or a remembered answer would be lost, so those count as changes. */
+  get #isOnlyViewed(): boolean {
+    const owner = this.#owner;
+    if (owner.waitingReads?.size !== 0) return false;
+    return (this.#isStored ? !owner.state.isChanged : owner.state.isUntouched) && !owner.hasEntries;
   }
 
   /** @param unsavedBytes earlier states, which are kept until the latest one is saved */
@@ -111,10 +130,10 @@ export class MemoryAccount implements Evictable {
   }
 
   markStopping(): void {
+    this.list?.remove(this);
     if (!this.#isStored || this.#phase !== "open") return;
     this.#phase = "stopping";
     this.#memory.stoppingBytes += this.#bytes;
-    this.list?.remove(this);
   }
 
   /** Records whether the running hook or call waits for a call of its own. It matters only while the object is stopping. */

@@ -1,4 +1,5 @@
 import type { Clock } from "../../../../kernel/clock.ts";
+import { LimitExceededError } from "../../../../kernel/errors.ts";
 import { inEmptyContext } from "../../../../kernel/user-code.ts";
 import type { Value } from "../../../../kernel/value.ts";
 import type { Key, ObjectRecord } from "../../store.ts";
@@ -43,6 +44,8 @@ export class ObjectState {
   readonly isNew: boolean;
   /** The digest of the running call's arguments, if it has an `id`. It is saved with the answer. */
   argumentsDigest: number | undefined;
+  /** The ids of the failed calls before the running one in its sequence. They are saved with its answer. */
+  failedIds: readonly string[] | undefined;
   /** False while the state is the one that `state()` returned. */
   isChanged: boolean;
   readonly #host: StateHost;
@@ -107,6 +110,11 @@ export class ObjectState {
     return this.isNew ? undefined : this.#schemaError;
   }
 
+  /** True if the object is new, and has had only reads and failed calls. */
+  get isUntouched(): boolean {
+    return this.isNew && this.#saver.latest === this.#savedForRead;
+  }
+
   /** True if the state was deleted from the store, or was deleted before it was ever saved. */
   get isDeleted(): boolean {
     return this.#isForgotten && this.#saver.saved === undefined;
@@ -116,6 +124,7 @@ export class ObjectState {
   release(): void {
     this.#value = NOT_DECODED;
     this.argumentsDigest = undefined;
+    this.failedIds = undefined;
   }
 
   /** Returns what the object remembers of a call. A repeat that it may have forgotten counts as started. */
@@ -145,6 +154,19 @@ export class ObjectState {
     if (encoded !== undefined) this.#schemaError = undefined;
     this.isChanged ||= changed !== undefined;
     return saves;
+  }
+
+  /** Saves that a call has failed. If that is impossible, the next call of its sequence saves it in `failedIds`. */
+  saveFailure(failure: RememberedCall): void {
+    if (this.#isForgotten || this.#schemaError !== undefined) return;
+    const { isUntouched } = this;
+    try {
+      this.#save(this.#saver.latest?.alarmMs, failure);
+    } catch (error) {
+      if (!(error instanceof LimitExceededError)) throw error;
+    }
+    // No call has succeeded that a repeat could follow, so the object may still be deleted as unused.
+    if (isUntouched) this.#savedForRead = this.#saver.latest;
   }
 
   /** Saves the state if a reload could give a different one. Used before a call reveals the state to others. */
@@ -219,16 +241,14 @@ export class ObjectState {
 
   #save(alarmMs: number | undefined, answer: RememberedCall | undefined, changed?: Value): void {
     const { cluster, definition } = this.#host;
-    const hasAnswers = answer !== undefined || this.#answers !== undefined;
-    const answers = hasAnswers
-      ? withAnswer(
-          this.#answers,
-          answer,
-          this.argumentsDigest,
-          cluster.answerBytes,
-          cluster.clock.now().wallMs,
-        )
-      : undefined;
+    let answers = this.#answers;
+    if (answer !== undefined || answers !== undefined) {
+      const { wallMs } = cluster.clock.now();
+      for (const id of this.failedIds ?? [])
+        if (findAnswer(answers, id) === undefined)
+          answers = withAnswer(answers, [id, STARTED_MARKER], undefined, cluster.answerBytes, wallMs);
+      answers = withAnswer(answers, answer, this.argumentsDigest, cluster.answerBytes, wallMs);
+    }
     const isSame = changed === undefined && answers === this.#answers && this.#extraBytes === 0;
     // If only the alarm has changed, the bytes are saved again without a copy.
     const state = (isSame ? this.#saver.latest?.state : undefined) ?? this.#pack(changed, answers);

@@ -5,6 +5,9 @@ import type { ObjectId } from "../../store.ts";
 import { isOlder, isSameVersion, type Version } from "../../version.ts";
 import type { Saver } from "./saver.ts";
 
+/** Confirmations are collected for this long and share one save, because any browser can cause them. */
+const CONFIRM_MS = 500;
+
 /** The request of a watch on another node, or on this one. */
 interface WatchingRead {
   /** Runs the read soon, and replies with its value. */
@@ -18,6 +21,8 @@ interface WatchedActivation {
   readonly saver: Saver;
   readonly isCurrent: boolean;
   usedAtMs: number;
+  readonly account: { markUsed(): void };
+  readonly state: { ensureSavedForRead(): void };
   /** Stops the activation, so that the next request loads the object again. */
   onSuperseded(): void;
 }
@@ -29,6 +34,7 @@ export class WaitingReads {
   readonly #tag: number;
   /** By the id of the watch, which has one request at a time. */
   readonly #waiting = new Map<string, { readonly read: WatchingRead; readonly cancelTimer: Cancel }>();
+  #confirming: { readonly reads: WatchingRead[]; readonly cancelTimer: Cancel } | undefined;
 
   constructor(cluster: Cluster, activation: WatchedActivation) {
     this.#cluster = cluster;
@@ -37,7 +43,7 @@ export class WaitingReads {
   }
 
   get size(): number {
-    return this.#waiting.size;
+    return this.#waiting.size + (this.#confirming?.reads.length ?? 0);
   }
 
   /** The version of the state that reads see now. */
@@ -46,12 +52,16 @@ export class WaitingReads {
     return [this.#tag, savedSeq, turn];
   }
 
-  add(read: WatchingRead, [id, known, waitMs]: WatchRequest): void {
+  add(read: WatchingRead, [id, known, waitMs, confirms]: WatchRequest): void {
     const { clock, mailbox } = this.#cluster;
     const { version } = this;
     this.release(id);
     if (!this.#activation.isCurrent) read.refuse([NOT_OWNER, this.#activation.id.shard]);
-    else if (isOlder(version, known)) {
+    else if (this.size >= mailbox && confirms === true) read.refuse([FULL, "mailbox", mailbox]);
+    else if (confirms === true) {
+      this.#confirming ??= { reads: [], cancelTimer: clock.after(CONFIRM_MS, () => this.#confirm()) };
+      this.#confirming.reads.push(read);
+    } else if (isOlder(version, known)) {
       // The watcher has seen a later owner, so this node's next save would be refused.
       read.refuse([WATCHED, version]);
       this.#activation.onSuperseded();
@@ -59,6 +69,7 @@ export class WaitingReads {
     else if (waitMs === 0) read.refuse([WATCHED, version]);
     else if (this.#waiting.size >= mailbox) read.refuse([FULL, "mailbox", mailbox]);
     else this.#waiting.set(id, { read, cancelTimer: clock.after(waitMs, () => this.release(id)) });
+    this.#activation.account.markUsed();
   }
 
   /** Replies to the waiting read of a watch that nothing has changed. */
@@ -72,8 +83,28 @@ export class WaitingReads {
 
   /** Sends the watchers on to the next activation. */
   close(): void {
+    this.#confirming?.cancelTimer();
+    for (const read of this.#confirming?.reads.splice(0) ?? [])
+      read.refuse([NOT_OWNER, this.#activation.id.shard]);
     for (const id of [...this.#waiting.keys()])
       this.#take(id)?.refuse([NOT_OWNER, this.#activation.id.shard]);
+  }
+
+  /** Saves the state once more. The store refuses that to a former owner, which then reloads the object. */
+  #confirm(): void {
+    const { account, id, isCurrent, saver, state } = this.#activation;
+    const reads = this.#confirming?.reads ?? [];
+    this.#confirming = undefined;
+    account.markUsed();
+    const reply = (answer: HostReply): void => {
+      for (const read of reads) read.refuse(answer);
+    };
+    const sendBack = (): void => reply([NOT_OWNER, id.shard]);
+    if (isCurrent && !saver.isClosed) {
+      state.ensureSavedForRead();
+      saver.change(saver.latest);
+      saver.whenSaved(() => reply([WATCHED, this.version, undefined, true]), sendBack);
+    } else sendBack();
   }
 
   #take(id: string): WatchingRead | undefined {
@@ -81,6 +112,7 @@ export class WaitingReads {
     this.#waiting.delete(id);
     waiting?.cancelTimer();
     this.#activation.usedAtMs = monotonicNow(this.#cluster.clock);
+    this.#activation.account.markUsed();
     return waiting?.read;
   }
 }

@@ -1,8 +1,19 @@
 import type { ClusterNode, Logger } from "../../index.ts";
 import type { Clock } from "../../kernel/clock.ts";
+import type { UserObjects } from "./user-objects.ts";
+
+/** A client's connection, as a feed sees it. */
+export interface FeedConnection {
+  readonly userId: string;
+  /** The size of the frames that the client has not read yet. */
+  readonly unreadBytes: number;
+  /** False for clients of 0.2.0, and for Phoenix's. */
+  readonly isCurrentClient?: boolean;
+}
 
 /** One client in one topic, as a feed sees it. */
 export interface Subscriber {
+  readonly owner: FeedConnection;
   /**
    * Sends an event with the `join_ref` of this join, so that the client drops it after a rejoin.
    *
@@ -59,4 +70,5 @@ export interface FeedParts {
   readonly node: ClusterNode;
   readonly clock: Clock;
   readonly logger: Logger;
+  readonly userObjects: UserObjects;
 }

@@ -19,6 +19,7 @@ import type { Services } from "./services.ts";
 import { type ChannelStats, zeroCounts } from "./stats.ts";
 import { monotonicMs, randomText } from "./system.ts";
 import { Topics } from "./topics.ts";
+import { UserObjects } from "./user-objects.ts";
 import { WebSocketHttp } from "./websocket-http.ts";
 import { HEARTBEAT_TOPIC } from "./wire.ts";
 
@@ -132,11 +133,13 @@ export class ChannelServer {
       publishToAll: (message) => this.#pubsub.broadcastFrom(this.#users, USERS_TOPIC, message),
     });
     const topics = new Topics({ node, pubsub: this.#pubsub, sender: this.#process, members, limits, logger });
+    const userObjects = new UserObjects(node, realClock, limits.historyMs);
     const history = (): History => {
       this.#history ??= new History({
         node,
         clock: realClock,
         logger,
+        userObjects,
         name,
         store,
         limits,
@@ -162,7 +165,7 @@ export class ChannelServer {
       members,
       presence,
       presenceFeeds: new PresenceFeeds(presence, logger, limits),
-      liveObjects: new LiveObjects({ node, clock: realClock, logger, limits }),
+      liveObjects: new LiveObjects({ node, clock: realClock, logger, userObjects, limits }),
       // A node from an older copy of this package has none.
       warnIfSlow: Reflect.get(node, WARN_IF_SLOW) ?? (() => {}),
       history,

@@ -125,7 +125,7 @@ export const CHANNELS: readonly Mutant[] = [
     [CALLERS_READ_THEIR_WRITES],
     30,
     CALLS,
-    "await value.refresh();",
+    "await value.refresh(subscriber);",
     "await undefined;",
   ),
   defineMutant(

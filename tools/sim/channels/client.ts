@@ -48,6 +48,7 @@ export class SimulatedBrowserClient {
   readonly #clientCalls: ClientCall[] = [];
   readonly #lastMessageByWriter = new Map<string | undefined, number>();
   #objectStateVersion = "";
+  #isHoldingBack = false;
 
   constructor(world: ChannelSimulation, name: string) {
     this.#simulation = world;
@@ -59,6 +60,8 @@ export class SimulatedBrowserClient {
     const { durableObjectUnderTest, key, coverage, nodes } = this.#simulation;
     const connection: ClientConnection = { server, atMs: nodes.nowMs };
     const subscriber = {
+      owner: { userId: this.name, unreadBytes: 0, isCurrentClient: true },
+      heldVersion: this.#isHoldingBack ? this.#objectStateVersion : undefined,
       push: (event: string, json: string) =>
         this.#isConnectionOpen(connection) && this.#onPushedEvent(connection, event, json),
       refuse: () => undefined,
@@ -164,7 +167,8 @@ export class SimulatedBrowserClient {
       connection.server.member.name,
       `${this.name} gets ${event} ${json.slice(-70)}`,
     );
-    const { _cursor, ops, text, value, version } = JSON.parse(json) as PushedEventPayload;
+    const { _cursor, ops, rewound, text, value, version } = JSON.parse(json) as PushedEventPayload;
+    if (rewound === true) this.#objectStateVersion = "";
     if (event === "stale") this.isLive = false;
     else if (event === "value") this.#onObjectStateUpdate(connection, value, version);
     else if (event === "patch") {
@@ -204,6 +208,7 @@ export class SimulatedBrowserClient {
     const world = this.#simulation;
     connection.entries = entries;
     this.isLive = !isOlderVersion(version, this.#objectStateVersion);
+    this.#isHoldingBack = !this.isLive;
     if (this.isLive) {
       // Without a store, versions from different activations of the object are not comparable.
       world.checkObjectState(this.name, entries, world.settings.isStored ? this.sharedListEntries : []);
@@ -225,6 +230,7 @@ interface PushedEventPayload {
   readonly value: readonly string[];
   readonly ops: Operation[];
   readonly version: string;
+  readonly rewound?: boolean;
 }
 
 function isOlderVersion(version: string, known: string): boolean {

@@ -2,6 +2,7 @@ import { z } from "zod";
 import { History } from "../../../src/addons/channels/history/history.ts";
 import { cursorOf, parseBatch } from "../../../src/addons/channels/history/log.ts";
 import { LiveObjects } from "../../../src/addons/channels/live/live-objects.ts";
+import { UserObjects } from "../../../src/addons/channels/user-objects.ts";
 import type { ClusterNode } from "../../../src/api/cluster-node.ts";
 import { checked, defineObject } from "../../../src/features/objects/define.ts";
 import { unpackState } from "../../../src/features/objects/host/activation/record.ts";
@@ -165,7 +166,13 @@ export class ChannelSimulation extends DurableObjectSimulation {
       return node.object(...args);
     };
     const counted = { host: node.host.bind(node), watch: node.watch.bind(node), object } as ClusterNode;
-    const parts = { node: counted, clock: member.clock, logger: this.nodes.loggerOf(member.name) };
+    const userObjects = new UserObjects(node, member.clock, 300_000);
+    const parts = {
+      node: counted,
+      clock: member.clock,
+      logger: this.nodes.loggerOf(member.name),
+      userObjects,
+    };
     const limits = { historyBytes: this.settings.historyBytes, historyMs: 300_000, historyQueueBytes: 1e6 };
     node.host(this.durableObjectUnderTest, { store });
     const history = new History({ ...parts, name: "sim", store, limits, random: () => randomId(random) });

@@ -3,6 +3,7 @@ import { randomId } from "./random-id.ts";
 import { State } from "./state.ts";
 import { HOLD_BACK_MS } from "./timing.ts";
 import { type Shared, Topic } from "./topic.ts";
+import { isOlder } from "./version.ts";
 
 /** The topic of a `live` route: a value that patches change, and the object's calls. */
 export class LiveTopic extends Topic {
@@ -98,12 +99,4 @@ export class LiveTopic extends Topic {
     this.#version = version;
     this.#value.show({ status: "live", value });
   }
-}
-
-/** Versions are `<epoch>.<seq>`. Numeric epochs are a store's turns. Other epochs are random, and have no order. */
-function isOlder(version: string, than: string): boolean {
-  const [epoch = "", seq] = version.split(".");
-  const [otherEpoch = "", otherSeq] = than.split(".");
-  if (epoch === otherEpoch) return Number(seq) < Number(otherSeq);
-  return /^\d+$/.test(epoch) && /^\d+$/.test(otherEpoch) && BigInt(epoch) < BigInt(otherEpoch);
 }

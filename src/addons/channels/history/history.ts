@@ -61,18 +61,26 @@ export class History {
    * @param json a JSON object without `_cursor`
    * @param sender the client to skip: a short text that needs no escaping in JSON
    */
-  append(topic: string, event: string, json: string, sender?: string): Promise<void> {
+  async append(topic: string, event: string, json: string, sender?: string): Promise<void> {
+    const { limits, userObjects } = this.#parts;
+    const growth = [this.#type.name, topic, json.length, limits.historyBytes] as const;
+    userObjects.checkGrowth(...growth);
+    userObjects.grow(...growth);
     return this.#appender.append(topic, [event, sender === undefined ? json : withSender(json, sender)]);
   }
 
-  /** @throws what `node.watch` throws */
+  /** @throws LimitExceededError, or what `node.watch` throws */
   subscribe(
     topic: string,
     since: unknown,
     subscriber: Subscriber,
     { recent = 0, sender }: SubscribeOptions = {},
   ): FeedSubscription {
+    const { userObjects } = this.#parts;
+    const visit = [this.#type.name, topic, subscriber.owner.userId] as const;
+    userObjects.checkJoin(...visit);
     const reader = this.#readers.get(topic) ?? new LogFollower(this.#parts, this.#type, topic);
+    const release = userObjects.join(...visit);
     const isCursor = typeof since === "string" && since.length <= MAX_CURSOR_LENGTH;
     const joiner = {
       subscriber,
@@ -84,7 +92,10 @@ export class History {
     return subscribeShared(this.#readers, topic, reader, {
       ready: reader.prepare(joiner),
       start: () => reader.add(joiner),
-      leave: () => reader.mirror.remove(subscriber),
+      leave: () => {
+        release();
+        reader.mirror.remove(subscriber);
+      },
       close: () => reader.close(),
     });
   }

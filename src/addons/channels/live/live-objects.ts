@@ -3,16 +3,27 @@ import { type AnyObjectType, CallFailedError, RollcallError } from "../../../ind
 import { CHECKED } from "../../../kernel/checked.ts";
 import { monotonicNow } from "../../../kernel/clock.ts";
 import { InvalidArgumentError } from "../../../kernel/errors.ts";
+import { evictOldest } from "../../../kernel/evict-oldest.ts";
+import { type CallSequence, inSequence } from "../../../kernel/internal.ts";
 import { Value } from "../../../kernel/value.ts";
-import { type FeedParts, type FeedSubscription, subscribeShared } from "../feed.ts";
+import { type FeedConnection, type FeedParts, type FeedSubscription, subscribeShared } from "../feed.ts";
 import { isPlainObject } from "../json.ts";
 import { errorReply, isForClient, okReply, type Reply } from "../reply.ts";
 import { type LiveSubscriber, LiveValue } from "./live-value.ts";
+import { SendQueue } from "./send-queue.ts";
 
 /** With the refresh that follows, which takes at most 2 s between nearby nodes, a call is answered within the client's 10 s. */
 const CALL_MS = 7_500;
 const MAX_ID_LENGTH = 128;
 const ARGS_LIMIT = { name: "args", bytes: 65_536 } as const;
+/** A call tells its object of at most this many failed calls before it. Those that the object threw are known there already. */
+const MAX_FAILED_CALLS = 256;
+/**
+ * A client of 0.2.0 does not say that it holds a value back, but it replaces its join a second later. So a join counts as such a
+ * repeat if the previous one lasted `afterMs` and ended within `withinMs`. A wrong guess only delays the first value.
+ */
+const HOLD_BACK = { afterMs: 900, withinMs: 2_000, topics: 100, version: `${2n ** 64n}.0` } as const;
+const VERSION = /^\d{1,20}\.\d{1,16}$/;
 
 /** The object, read and calls that one join gives access to. */
 interface LiveTarget {
@@ -33,6 +44,13 @@ interface Call {
   readonly input: unknown;
   readonly id: string | undefined;
   readonly ageMs: number | undefined;
+}
+
+/** The calls of one join. It is created by the first, to keep idle clients small. */
+interface Sequence {
+  /** The calls that have failed since the last successful one. */
+  failed: CallSequence["failed"];
+  readonly ending: AbortController;
 }
 
 /** @throws InvalidArgumentError unless the read exists and all calls validate their input */
@@ -59,37 +77,48 @@ export function checkLiveRoute(type: AnyObjectType, read: string, calls: readonl
 /** The live objects that clients of this node have joined. */
 export class LiveObjects {
   readonly #parts: FeedParts;
-  readonly #outboundBytes: number;
+  readonly #queue: SendQueue;
+  /** When the connections of older clients left each value. */
+  readonly #leftAtMs = new WeakMap<FeedConnection, Map<string, number>>();
   readonly #values = new Map<string, LiveValue>();
 
   constructor(parts: FeedParts & { readonly limits: { readonly outboundBytes: number } }) {
     this.#parts = parts;
-    this.#outboundBytes = parts.limits.outboundBytes;
+    this.#queue = new SendQueue(parts.clock, parts.limits.outboundBytes);
   }
 
   get size(): number {
     return this.#values.size;
   }
 
-  /** @throws what `node.watch` throws */
+  /** @throws LimitExceededError, or what `node.watch` throws */
   subscribe(target: LiveTarget, subscriber: LiveSubscriber): LiveSubscription {
     const { args, key, read, type } = target;
     // Not JSON, which would make some different arguments equal, and show one user's value to another.
     const name = Buffer.from(Value.encode([type.name, key, read, args], ARGS_LIMIT, "args").bytes).toString(
       "latin1",
     );
+    const { clock, userObjects } = this.#parts;
+    userObjects.checkJoin(type.name, key, subscriber.owner.userId);
     const known = this.#values.get(name);
     const value = known === undefined || known.isRefused ? this.#watch(target) : known;
+    const release = userObjects.join(type.name, key, subscriber.owner.userId);
+    const joinedAtMs = monotonicNow(clock);
     let hasLeft = false;
+    let sequence: Sequence | undefined;
     // One call at a time. A call that is lost or sent back would otherwise be repeated behind later ones.
     let lastCall: Promise<unknown> = Promise.resolve();
     return {
       ...subscribeShared(this.#values, name, value, {
         ready: undefined,
-        start: () => value.add(subscriber),
+        start: () => value.add(subscriber, this.#heldVersion(name, subscriber)),
         leave: () => {
           hasLeft = true;
+          sequence?.ending.abort();
           value.remove(subscriber);
+          release();
+          if (monotonicNow(clock) - joinedAtMs >= HOLD_BACK.afterMs)
+            this.#recordLeave(name, subscriber.owner);
         },
         close: () => value.close(),
       }),
@@ -97,41 +126,54 @@ export class LiveObjects {
         const call = parseCall(payload, target.calls);
         if (call instanceof Error) return Promise.resolve(errorReply(call, "none"));
         const arrivedAtMs = monotonicNow(this.#parts.clock) - waitedMs;
-        const result = lastCall.then(() =>
-          hasLeft ? notSent(call) : this.#call(target, call, user, arrivedAtMs),
-        );
+        const result = lastCall.then(() => {
+          if (hasLeft) return notSent(call);
+          sequence ??= { failed: [], ending: new AbortController() };
+          return this.#callInOrder(target, call, user, arrivedAtMs, sequence);
+        });
         lastCall = result;
         return result.then(async (reply) => {
-          if (!hasLeft) await value.refresh();
+          if (!hasLeft) await value.refresh(subscriber);
           return reply;
         });
       },
     };
   }
 
-  #watch({ args, key, read, type }: LiveTarget): LiveValue {
-    const { logger, node } = this.#parts;
-    const watch = node.watch(type, key, read as never, { args: args as never });
-    return new LiveValue(watch, this.#outboundBytes, (error) =>
-      logger.error(
-        { object: type.name, key, read, error },
-        "A live value cannot be sent. Clients see it as stale.",
-      ),
-    );
+  #heldVersion(name: string, { heldVersion, owner }: LiveSubscriber): string | undefined {
+    if (typeof heldVersion === "string" && VERSION.test(heldVersion)) return heldVersion;
+    const leftAtMs = this.#leftAtMs.get(owner)?.get(name) ?? Number.NEGATIVE_INFINITY;
+    return monotonicNow(this.#parts.clock) - leftAtMs < HOLD_BACK.withinMs ? HOLD_BACK.version : undefined;
   }
 
-  async #call(
-    { key, type }: LiveTarget,
+  #recordLeave(name: string, connection: FeedConnection): void {
+    if (connection.isCurrentClient) return;
+    const times = this.#leftAtMs.get(connection) ?? new Map<string, number>();
+    this.#leftAtMs.set(connection, times.set(name, monotonicNow(this.#parts.clock)));
+    evictOldest(times, HOLD_BACK.topics);
+  }
+
+  #watch({ args, key, read, type }: LiveTarget): LiveValue {
+    const { logger, node, userObjects } = this.#parts;
+    const watch = node.watch(type, key, read as never, { args: args as never });
+    return new LiveValue(watch, {
+      queue: this.#queue,
+      onSize: (bytes) => userObjects.grow(type.name, key, bytes, bytes),
+      onUnsendable: (error) =>
+        logger.error(
+          { object: type.name, key, read, error },
+          "A live value cannot be sent. Clients see it as stale.",
+        ),
+    });
+  }
+
+  async #callInOrder(
+    target: LiveTarget,
     call: Call,
     user: { readonly id: string },
     arrivedAtMs: number,
+    sequence: Sequence,
   ): Promise<Reply> {
-    const { clock, logger, node } = this.#parts;
-    const { input, name } = call;
-    // The time behind earlier calls counts. With too low an age, a repeat that the object has forgotten would run again.
-    const waitedMs = Math.floor(monotonicNow(clock) - arrivedAtMs);
-    if (waitedMs >= CALL_MS) return notSent(call);
-    const ageMs = call.ageMs === undefined ? undefined : call.ageMs + waitedMs;
     // With the user's id in it, a client cannot get the remembered answer of another user's call.
     const id =
       call.id &&
@@ -139,9 +181,37 @@ export class LiveObjects {
         .update(JSON.stringify([user.id, call.id]))
         .digest("base64url")
         .slice(0, 22);
+    const { ending, failed } = sequence;
+    const reply = await this.#call(target, { ...call, id }, user, arrivedAtMs, {
+      failed,
+      ended: ending.signal,
+    });
+    if (id !== undefined)
+      sequence.failed =
+        reply.status === "ok" ? [] : [...failed, [call.name, id] as const].slice(-MAX_FAILED_CALLS);
+    return reply;
+  }
+
+  async #call(
+    { key, type }: LiveTarget,
+    call: Call,
+    user: { readonly id: string },
+    arrivedAtMs: number,
+    sequence: CallSequence,
+  ): Promise<Reply> {
+    const { clock, logger, node } = this.#parts;
+    const { id, input, name } = call;
+    // The time behind earlier calls counts. With too low an age, a repeat that the object has forgotten would run again.
+    const waitedMs = Math.floor(monotonicNow(clock) - arrivedAtMs);
+    if (waitedMs >= CALL_MS) return notSent(call);
+    const ageMs = call.ageMs === undefined ? undefined : call.ageMs + waitedMs;
     let hasRun = false;
     try {
-      const object = node.object(type, key, { id, ageMs, timeoutMs: CALL_MS - waitedMs });
+      const object = node.object(
+        type,
+        key,
+        inSequence({ id, ageMs, timeoutMs: CALL_MS - waitedMs }, sequence),
+      );
       const result = await (object as Record<string, (...args: unknown[]) => Promise<unknown>>)[name]?.(
         input,
         user,
@@ -149,6 +219,7 @@ export class LiveObjects {
       hasRun = true;
       return okReply(result);
     } catch (error) {
+      if (error === sequence.ended.reason) return errorReply(undefined, "unknown");
       // Only what the object itself threw can be meant for the client.
       const thrown = error instanceof CallFailedError && error.outcome !== "none" ? error.cause : undefined;
       const shown = isForClient(thrown) ? thrown : undefined;

@@ -5,8 +5,8 @@ import { partsOf } from "../../../../src/api/running-node.ts";
 import { exposeGauges } from "../../../../src/kernel/gauges.ts";
 import { times } from "../../../support/distant-nodes.ts";
 import { Shells } from "../../../support/shells.ts";
+import { feedParts, owner } from "./feed-parts.ts";
 
-const logger = { debug() {}, info() {}, warn() {}, error() {} };
 const limits = { historyBytes: 262_144, historyMs: 600_000, historyQueueBytes: 16_777_216 };
 
 test("a full channel history is read over a 512 kbit/s link", async () => {
@@ -15,9 +15,7 @@ test("a full channel history is read over a 512 kbit/s link", async () => {
   const start = (name: string) => shells.start(name, { bus: shells.network.bus(name, { serverId: name }) });
   const open = (node: ClusterNode): History => {
     const history = new History({
-      node,
-      clock: shells.clock,
-      logger,
+      ...feedParts(node, shells.clock),
       name: "test",
       store: undefined,
       limits,
@@ -34,7 +32,10 @@ test("a full channel history is read over a 512 kbit/s link", async () => {
   await shells.run(30_000);
   const before = link.sentBytes;
   const events: string[] = [];
-  const subscription = reader.subscribe("room 0", "unknown", { push: (event) => void events.push(event) });
+  const subscription = reader.subscribe("room 0", "unknown", {
+    owner,
+    push: (event) => void events.push(event),
+  });
   await shells.until(Promise.resolve(subscription.ready));
   subscription.start();
   await shells.run(40_000);

@@ -4,9 +4,9 @@ import type { ClusterNode } from "../../../../src/api/cluster-node.ts";
 import { partsOf } from "../../../../src/api/running-node.ts";
 import { exposeGauges } from "../../../../src/kernel/gauges.ts";
 import { failureOf, startCluster } from "../../features/objects/cluster.ts";
+import { feedParts, owner } from "./feed-parts.ts";
 
 const HOUR_MS = 3_600_000;
-const logger = { debug() {}, info() {}, warn() {}, error() {} };
 
 async function start(seed: string, given: Partial<HistoryParts["limits"]> = {}) {
   const { nodes, shells, store } = await startCluster(seed, "a");
@@ -15,9 +15,7 @@ async function start(seed: string, given: Partial<HistoryParts["limits"]> = {}) 
   let tags = 0;
   const open = (node: ClusterNode) =>
     new History({
-      node,
-      clock: shells.clock,
-      logger,
+      ...feedParts(node, shells.clock),
       name: "test",
       store,
       limits,
@@ -35,6 +33,7 @@ async function start(seed: string, given: Partial<HistoryParts["limits"]> = {}) 
       "room",
       since,
       {
+        owner,
         push(event, json) {
           const { _cursor, n } = JSON.parse(json);
           got.push(n ?? event);
@@ -149,6 +148,7 @@ test("a history replay pauses while its client is congested", async () => {
   const got: number[] = [];
   let room = 2;
   const subscription = history.subscribe("room", cursor, {
+    owner,
     push: (_event, json) => got.push(JSON.parse(json).n),
     get isCongested() {
       return got.length >= room;
@@ -190,7 +190,7 @@ test("a history skips the sender of a message, except among recent messages", as
   const { cursor } = await visit();
   const frames: string[] = [];
   const push = (event: string, json: string) => frames.push(`${event} ${json.replace(/t\d+/, "t")}`);
-  for (const sender of ["ann", "bob"]) history.subscribe("room", cursor, { push }, { sender }).start();
+  for (const sender of ["ann", "bob"]) history.subscribe("room", cursor, { owner, push }, { sender }).start();
   await shells.run(100);
   await shells.until(history.append("room", "said", "{}", "ann"));
   await shells.run(100);

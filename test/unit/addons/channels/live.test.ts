@@ -5,8 +5,8 @@ import { LiveObjects } from "../../../../src/addons/channels/live/live-objects.t
 import { patchBetween } from "../../../../src/addons/channels/live/patch.ts";
 import { checked, defineObject } from "../../../../src/features/objects/define.ts";
 import { startCluster } from "../../features/objects/cluster.ts";
+import { feedParts, owner } from "./feed-parts.ts";
 
-const logger = { debug() {}, info() {}, warn() {}, error() {} };
 const TODOS = Array.from({ length: 1_000 }, (_, id) => ({ id, text: `todo ${id}`, done: false }));
 
 const Box = defineObject("box", {
@@ -30,11 +30,11 @@ async function start(seed: string) {
   const [node] = nodes;
   node.host(Box);
   const frames: [event: string, json?: string][] = [];
-  const live = new LiveObjects({ node, clock: shells.clock, logger, limits: { outboundBytes: 100_000 } });
+  const live = new LiveObjects({ ...feedParts(node, shells.clock), limits: { outboundBytes: 100_000 } });
   live
     .subscribe(
       { type: Box, key: "x", read: "value", args: [], calls: [] },
-      { push: (event, json) => frames.push([event, json]), refuse: () => frames.push(["refused"]) },
+      { owner, push: (event, json) => frames.push([event, json]), refuse: () => frames.push(["refused"]) },
     )
     .start();
   await shells.run(1_000);
@@ -81,13 +81,13 @@ test("browser clients still share one subscription to an object after a refused 
   const { nodes, shells } = await startCluster("shared", "a");
   const [node] = nodes;
   node.host(Box);
-  const live = new LiveObjects({ node, clock: shells.clock, logger, limits: { outboundBytes: 100_000 } });
+  const live = new LiveObjects({ ...feedParts(node, shells.clock), limits: { outboundBytes: 100_000 } });
   const join = async (value: unknown) => {
     await shells.until(node.object(Box, "x").set(value));
     const events: string[] = [];
     const subscription = live.subscribe(
       { type: Box, key: "x", read: "value", args: [], calls: [] },
-      { push: (event) => events.push(event), refuse: () => events.push("refused") },
+      { owner, push: (event) => events.push(event), refuse: () => events.push("refused") },
     );
     subscription.start();
     await shells.run(1_000);
@@ -112,10 +112,10 @@ test("a client's queued calls to an object do not run after the client leaves th
     reads: { all: (state) => state },
   });
   node.host(Notes);
-  const live = new LiveObjects({ node, clock: shells.clock, logger, limits: { outboundBytes: 100_000 } });
+  const live = new LiveObjects({ ...feedParts(node, shells.clock), limits: { outboundBytes: 100_000 } });
   const subscription = live.subscribe(
     { type: Notes, key: "x", read: "all", args: [], calls: ["add"] },
-    { push() {}, refuse() {} },
+    { owner, push() {}, refuse() {} },
   );
   subscription.start();
   await shells.run(1_000);

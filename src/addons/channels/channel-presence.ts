@@ -24,10 +24,12 @@ export class ChannelPresence {
     const channel = this.#channel;
     // Tracking comes first, so that the topic's first list has the client itself.
     if (json !== undefined) this.track(json);
-    this.#feed = channel.services.presenceFeeds.subscribe(channel.topic, {
-      state: (json) => channel.checkedPush("presence_state", json),
-      diff: (frame) => channel.owner.send(frame),
-    });
+    this.#feed = channel.owner.withPresenceWatch(() =>
+      channel.services.presenceFeeds.subscribe(channel.topic, {
+        state: (json) => channel.checkedPush("presence_state", json),
+        diff: (frame) => channel.owner.send(frame),
+      }),
+    );
   }
 
   /** @throws LimitExceededError */

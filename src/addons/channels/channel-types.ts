@@ -1,5 +1,5 @@
 import type { Definition } from "./definitions.ts";
-import type { Frame } from "./messages.ts";
+import type { ClientMessage, Frame } from "./messages.ts";
 import type { Services } from "./services.ts";
 import type { SessionInput } from "./session.ts";
 import type { User } from "./types.ts";
@@ -23,6 +23,10 @@ export interface ChannelOwner {
   report(input: SessionInput): void;
   /** Changes the number of unanswered events. */
   countEvents(change: number): void;
+  /** Charges an event whose input was refused. */
+  onInvalid(message: ClientMessage): void;
+  /** Opens a presence watch. If the node has no more, it takes one from a user who holds far more than this one. */
+  withPresenceWatch<T>(open: () => T): T;
 }
 
 /** A channel, as its parts see it. */

@@ -313,7 +313,7 @@ export class Channel implements ChannelView {
   }
 
   #dispatch(message: ClientMessage, waitedMs: number): Promise<void> | void {
-    const { event, payload } = message;
+    const { event } = message;
     const { definition } = this;
     const feed = this.#feed;
     const accepted = definition.kind === "channel" ? definition.accepts.get(event) : undefined;
@@ -326,7 +326,7 @@ export class Channel implements ChannelView {
     if (!this.mayStartHandler()) return this.#reply(message, NOT_STARTED);
     // The subscription keeps the calls in order, so the next need not wait here.
     this.#runningCalls += 1;
-    void feed.call(payload, this.owner.user, waitedMs).then((reply) => {
+    void feed.call(withAge(message), this.owner.user, waitedMs).then((reply) => {
       const { counts } = this.services;
       const code: unknown = reply.status === "error" ? JSON.parse(reply.json).code : null;
       if (code === "INVALID_ARGUMENT") counts.refused.event += 1;
@@ -340,7 +340,10 @@ export class Channel implements ChannelView {
     for (const message of this.#events?.take() ?? []) this.#reply(message, reply);
   }
 
-  #reply({ ref, weight = 1 }: ClientMessage, reply: Reply): void {
+  #reply(message: ClientMessage, reply: Reply): void {
+    const { ref, weight = 1 } = message;
+    if (reply.status === "error" && reply.json.includes('"code":"INVALID_ARGUMENT"'))
+      this.owner.onInvalid(message);
     if (this.#phase === "ended") return;
     const { topic } = this;
     let sendable = reply;
@@ -389,4 +392,10 @@ export class Channel implements ChannelView {
     this.#join.abort();
     this.#handlers.abort();
   }
+}
+
+/** Adds the time in the connection's frame queue to a repeated call. With too low an age, one that the object has forgotten would run again. */
+function withAge({ payload, queuedMs = 0 }: ClientMessage): unknown {
+  if (!isPlainObject(payload) || typeof payload["ageMs"] !== "number" || payload["ageMs"] < 0) return payload;
+  return { ...payload, ageMs: payload["ageMs"] + queuedMs };
 }

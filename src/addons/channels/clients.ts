@@ -1,8 +1,11 @@
 import type { IncomingMessage } from "node:http";
-import { nextMicrotask } from "../../kernel/clock.ts";
-import type { Gauges } from "../../kernel/gauges.ts";
+import { nextMicrotask, pause } from "../../kernel/clock.ts";
+import { type Gauges, sumOf } from "../../kernel/gauges.ts";
+import { realClock } from "../../kernel/real-clock.ts";
 import { SetsByKey } from "../../kernel/sets-by-key.ts";
 import { isThenable } from "../../kernel/user-code.ts";
+import { NodeBudget } from "./budgets.ts";
+import type { Channel } from "./channel.ts";
 import {
   ClientConnection,
   type ConnectionOwner,
@@ -21,6 +24,11 @@ import type { ConnectRequest, User } from "./types.ts";
 
 /** A lower `expiresMs` is in 1973 or before, and so is a duration or in seconds. */
 const MIN_EXPIRES_MS = 1e11;
+/** On a full node, a user who holds more than this part of the sockets or presence watches must give way to others. */
+const LARGE_SHARE = 0.01;
+const MIN_APPLICANTS = 100;
+/** A full node gets many attempts. It does not search its users for each, if it has just found none that must give way. */
+const SEARCH_PAUSE_MS = 100;
 
 export type Admission =
   /** Call exactly one of the two methods, once. */
@@ -32,6 +40,7 @@ export type Admission =
 
 /** Admits clients of both transports, and keeps their connections. */
 export class Clients implements ConnectionOwner {
+  readonly budget: NodeBudget;
   readonly #settings: Pick<Settings, "connect" | "judgeOrigin">;
   readonly #services: Services;
   readonly #open = new Set<ClientConnection>();
@@ -39,6 +48,9 @@ export class Clients implements ConnectionOwner {
   readonly #byUser = new SetsByKey<string, ClientConnection>();
   /** The number of clients between the start of `connect` and their connection. */
   #pending = 0;
+  /** Those of them that found the node full. Only `connect` can tell whether they get the place of another client. */
+  #applicants = 0;
+  #nextSearchAtMs = 0;
   /** When each user was last disconnected, oldest first. Kept only while an earlier `connect` may be running. */
   readonly #disconnectedAtMs = new Map<string, number>();
   /** The running calls of `connect`, by their HTTP request or, for a renewal, their connection. */
@@ -50,6 +62,19 @@ export class Clients implements ConnectionOwner {
   constructor(settings: Pick<Settings, "connect" | "judgeOrigin">, services: Services) {
     this.#settings = settings;
     this.#services = services;
+    this.budget = new NodeBudget(services.limits, this);
+  }
+
+  get connectionCount(): number {
+    return this.#open.size;
+  }
+
+  get userCount(): number {
+    return this.#byUser.size;
+  }
+
+  connectionCountOf(userId: string): number {
+    return this.#byUser.get(userId).size;
   }
 
   get connections(): ClientConnection[] {
@@ -115,21 +140,27 @@ export class Clients implements ConnectionOwner {
     query: URLSearchParams,
     authToken: string | undefined,
   ): Promise<Admission> {
-    const { limits } = this.#services;
     if (!speaksVersion(query)) return this.#refuse("version", { kind: "refused" });
-    if (!this.#isAccepting || this.#open.size + this.#pending >= limits.sockets) return this.#refuse("full");
+    const isApplicant = this.#isFull;
+    if (!this.#isAccepting || (isApplicant && !this.#takesApplicant())) return this.#refuse("full");
     const startedMs = monotonicMs();
     this.#pending += 1;
+    if (isApplicant) this.#applicants += 1;
     const asked = connectRequest(request, query, authToken);
     const login = await this.logIn(asked, request);
-    const isValid = login.kind === "user" && !this.#isRevoked(login.user, startedMs);
-    if (isValid && this.#isAccepting)
-      return this.#admitted(login.user, startedMs, {
-        request: asked,
-        isCurrentClient: isCurrentClient(query),
-      });
-    this.#endPending();
-    return this.#refuse(isValid ? "full" : "connect", login.kind === "refused" ? login : undefined);
+    const user = login.kind === "user" && !this.#isRevoked(login.user, startedMs) ? login.user : undefined;
+    const hasPlace = user !== undefined && this.#isAccepting && (!isApplicant || this.#findPlace(user.id));
+    if (isApplicant) this.#applicants -= 1;
+    if (!hasPlace) {
+      this.#endPending();
+      return this.#refuse(
+        user === undefined ? "connect" : "full",
+        login.kind === "refused" ? login : undefined,
+      );
+    }
+    const delayMs = this.budget.admissionDelayMs(user.id);
+    if (delayMs > 0) await pause(realClock, Math.min(delayMs, this.#services.limits.connectMs / 2));
+    return this.#admitted(user, startedMs, { request: asked, isCurrentClient: isCurrentClient(query) });
   }
 
   async logIn(request: ConnectRequest, client: IncomingMessage | ClientConnection): Promise<Login> {
@@ -157,6 +188,20 @@ export class Clients implements ConnectionOwner {
     }
   }
 
+  freePresenceWatch(userId: string): void {
+    const byTopic = new SetsByKey<string, Channel>();
+    for (const connection of this.#greediest(userId, (each) => presencesOf(each).length) ?? [])
+      for (const channel of presencesOf(connection)) byTopic.add(channel.topic, channel);
+    // The clients of a topic share its watch, so all of them must go.
+    let fewest: ReadonlySet<Channel> | undefined;
+    for (const [, channels] of byTopic.entries())
+      if (channels.size <= (fewest?.size ?? channels.size)) fewest = channels;
+    for (const channel of fewest ?? [])
+      channel.crash(
+        new Error("This user holds the most presence watches, and another needs one (see limits.watches)."),
+      );
+  }
+
   onClosed(connection: ClientConnection): void {
     this.#open.delete(connection);
     this.abandon(connection);
@@ -174,6 +219,42 @@ export class Clients implements ConnectionOwner {
       connecting: this.#pending,
       disconnectedUsers: this.#disconnectedAtMs.size,
     });
+  }
+
+  get #isFull(): boolean {
+    return this.#open.size + this.#pending - this.#applicants >= this.#services.limits.sockets;
+  }
+
+  #takesApplicant(): boolean {
+    if (this.#applicants >= Math.max(MIN_APPLICANTS, this.#services.limits.sockets / 10)) return false;
+    if (monotonicMs() < this.#nextSearchAtMs) return false;
+    if (this.#greediest(undefined, countOpen) !== undefined) return true;
+    this.#nextSearchAtMs = monotonicMs() + SEARCH_PAUSE_MS;
+    return false;
+  }
+
+  #findPlace(userId: string): boolean {
+    if (this.#isFull) this.#greediest(userId, countOpen)?.at(-1)?.close("displaced");
+    return !this.#isFull;
+  }
+
+  /**
+   * Returns the open connections, oldest first, of the user who must give way to this one. That user keeps at least as much as
+   * the other then has, so the two do not take turns.
+   */
+  #greediest(
+    userId: string | undefined,
+    sizeOf: (connection: ClientConnection) => number,
+  ): ClientConnection[] | undefined {
+    let [total, most, greediest] = [0, 0, ""];
+    for (const [id, connections] of this.#byUser.entries()) {
+      const size = sumOf(connections, sizeOf);
+      total += size;
+      if (size > most) [most, greediest] = [size, id];
+    }
+    const wanted = 1 + (userId === undefined ? 0 : sumOf(this.#byUser.get(userId), sizeOf));
+    if (most < 2 * wanted || most <= total * LARGE_SHARE) return undefined;
+    return [...this.#byUser.get(greediest)].filter(countOpen);
   }
 
   #refuse(cause: RefusalCause, admission: Admission = { kind: "full" }): Admission {
@@ -212,6 +293,16 @@ export class Clients implements ConnectionOwner {
     for (const resolve of this.#onAllEnded) resolve();
     this.#onAllEnded = [];
   }
+}
+
+function presencesOf({ channels }: ClientConnection): Channel[] {
+  return [...channels.values()].filter(
+    ({ definition, isJoined }) => isJoined && definition.presence !== false,
+  );
+}
+
+function countOpen({ isClosed }: ClientConnection): number {
+  return isClosed ? 0 : 1;
 }
 
 function hasExpired({ expiresMs = Number.POSITIVE_INFINITY }: User): boolean {

@@ -1,20 +1,22 @@
 import { type Cancel, nextMicrotask } from "../../kernel/clock.ts";
-import { InvalidArgumentError, invariant } from "../../kernel/errors.ts";
+import { InvalidArgumentError, invariant, LimitExceededError } from "../../kernel/errors.ts";
 import { exposeGauges } from "../../kernel/gauges.ts";
 import { realClock } from "../../kernel/real-clock.ts";
-import { TokenBucket } from "../web/token-bucket.ts";
+import { ConnectionBudget, type NodeBudget } from "./budgets.ts";
 import { Channel } from "./channel.ts";
 import type { ChannelOwner } from "./channel-types.ts";
+import { type Arrival, FrameQueue, type FrameQueueOwner } from "./frame-queue.ts";
+import type { Header, Incoming } from "./frame-scan.ts";
 import { isPlainObject } from "./json.ts";
 import type { ClientMessage, Frame } from "./messages.ts";
 import { errorReply, type Reply } from "./reply.ts";
 import { withToken } from "./request.ts";
 import type { Services } from "./services.ts";
 import { ChannelSession, type SessionEffect, type SessionInput } from "./session.ts";
-import type { CloseCause } from "./stats.ts";
+import type { CloseCause, RefusalCause } from "./stats.ts";
 import { monotonicMs, wallMs } from "./system.ts";
 import type { ConnectRequest, User } from "./types.ts";
-import { decodeBinaryHeader, decodeText, encode, HEARTBEAT_TOPIC, MalformedFrameError } from "./wire.ts";
+import { decodeText, encode, HEARTBEAT_TOPIC } from "./wire.ts";
 
 /** Carries the frames of one client. */
 export interface Transport {
@@ -45,15 +47,15 @@ export interface Handshake {
 }
 
 export interface ConnectionOwner {
+  readonly budget: NodeBudget;
   /** Runs `connect`. Never rejects. */
   logIn(request: ConnectRequest, client: ClientConnection): Promise<Login>;
+  /** Ends one topic with presence of a user who holds far more than this one, if there is such a user. */
+  freePresenceWatch(userId: string): void;
   onClosed(connection: ClientConnection): void;
   /** The connection is closed and its channels have ended. */
   onEnded(connection: ClientConnection): void;
 }
-
-/** A frame from a client: text, or binary. */
-export type Incoming = string | Uint8Array;
 
 const JOIN_TOO_LARGE = JSON.stringify({
   reason: "refused",
@@ -62,20 +64,32 @@ const JOIN_TOO_LARGE = JSON.stringify({
 const BINARY_MESSAGE = "Binary frames are not supported. Send JSON.";
 const BINARY_REPLY = errorReply(new InvalidArgumentError("payload", "bytes", "JSON", BINARY_MESSAGE), "none");
 const NOT_RENEWED = errorReply(undefined, "none");
+const TOO_FAST = "This client sends more than the server's limits allow. Try again later.";
+const RATE_LIMITED = JSON.stringify({ outcome: "none", code: "RATE_LIMITED", message: TOO_FAST });
+const JOIN_RATE_LIMITED = JSON.stringify({ reason: "rate limited", message: TOO_FAST });
+/** Each is logged only the first time, because any client can cause them. */
+const WARNINGS: Partial<Record<RefusalCause, string>> = {
+  channels: "A client tried to join too many topics (see limits.channels).",
+  rate: "A client sent too much and was refused (see limits.eventsPerSecond and limits.largeBytesPerSecond).",
+};
 const MAX_CLIENT_ID_CHARS = 64;
 
-/** One client, over either transport. It paces the client's frames, and carries out the effects of its session. */
-export class ClientConnection implements ChannelOwner {
+/** One client, over either transport. It passes the frames from its frame queue to its session, and carries out the effects. */
+export class ClientConnection implements ChannelOwner, FrameQueueOwner {
   /** Replaced by each renewal. */
   user: User;
   /** True if the client understands the frames of protocol version 2.1. */
   readonly isCurrentClient: boolean;
   /** What the client calls itself across its reconnects. Any user can claim any id. */
   clientId: string | undefined;
+  /** By topic. */
+  readonly channels = new Map<string, Channel>();
   /** Copied from `user`, which the application may change. */
   readonly userId: string;
   /** True once the client has joined a history or a live object, whose frames it must get without a gap. */
   needsAllFrames = false;
+  /** True from `inboundMessages` unanswered events until half of them are answered. */
+  isOverloaded = false;
   #expiresMs: number | undefined;
   /** What a renewal passes to `connect`. Undefined while one is running, and if there is nothing to renew. */
   #request: ConnectRequest | undefined;
@@ -83,21 +97,14 @@ export class ClientConnection implements ChannelOwner {
   readonly #transport: Transport;
   readonly #owner: ConnectionOwner;
   readonly #session: ChannelSession;
-  readonly #channels = new Map<string, Channel>();
-  readonly #bucket: TokenBucket;
-  /** Frames that wait while reading is paused, oldest first. Undefined if reading is not paused. */
-  #backlog: Incoming[] | undefined;
+  readonly #budget: ConnectionBudget;
+  readonly #frames: FrameQueue;
   #unanswered = 0;
-  /** True from `inboundMessages` unanswered events until half of them are answered. */
-  #isOverloaded = false;
-  /** When the number of unanswered events last changed while there were too many. */
-  #progressAtMs = 0;
   /** `draining`: new frames are ignored, and the connection closes once its events are answered. */
   #phase: "open" | "draining" | "closed" = "open";
   #cause: CloseCause | undefined;
   #cancelExpiry: Cancel | undefined;
-  /** Cancels the wait for a token, or the deadline of draining. */
-  #cancelWait: Cancel | undefined;
+  #cancelDrain: Cancel | undefined;
 
   constructor(
     services: Services,
@@ -113,11 +120,11 @@ export class ClientConnection implements ChannelOwner {
     this.#transport = transport;
     this.#owner = owner;
     this.#session = new ChannelSession(services.rules);
-    const { eventsPerSecond } = services.limits;
-    this.#bucket = new TokenBucket(eventsPerSecond, eventsPerSecond, monotonicMs());
+    this.#budget = new ConnectionBudget(owner.budget, user.id);
+    this.#frames = new FrameQueue(services, this, transport, this.#budget);
     this.#setUser(user, handshake?.request);
     exposeGauges(services, (gauges) =>
-      gauges.releases({ joins: this.#channels.size, unanswered: this.#unanswered }),
+      gauges.releases({ joins: this.channels.size, unanswered: this.#unanswered }),
     );
   }
 
@@ -129,13 +136,17 @@ export class ClientConnection implements ChannelOwner {
     return this.#transport.unreadBytes;
   }
 
-  /** How long reading has been paused for handlers of which none has finished. */
-  get stalledMs(): number {
-    return this.#isOverloaded ? monotonicMs() - this.#progressAtMs : 0;
+  get isClosed(): boolean {
+    return this.#phase === "closed";
+  }
+
+  /** True while frames wait only for the next turn of the event loop. */
+  get isYielding(): boolean {
+    return this.#frames.isRunning;
   }
 
   get isPaused(): boolean {
-    return this.#backlog !== undefined;
+    return this.#frames.isPaused;
   }
 
   /** Why the server closed the connection, if it did. */
@@ -144,53 +155,91 @@ export class ClientConnection implements ChannelOwner {
   }
 
   receive(frame: Incoming): void {
-    if (this.#phase !== "open") return;
-    if (this.#backlog !== undefined) this.#backlog.push(frame);
-    else if (this.#mayProcess()) this.#process(frame);
-    else {
-      this.#backlog = [frame];
-      this.#services.counts.pauses += 1;
-      this.#transport.pause();
+    this.#frames.receive(frame);
+  }
+
+  /** Counts what only the transport sees, such as pings. The unit is one small frame. */
+  countExcess(frames: number): void {
+    this.#frames.countExcess(frames);
+  }
+
+  process({ atMs, bytes, frame, header, isJoin, values }: Arrival): boolean {
+    if (this.#closeIfExpired()) return true;
+    const { limits } = this.#services;
+    if (typeof frame !== "string") {
+      this.#refuse(header, "event", BINARY_REPLY.json);
+      return false;
     }
+    const { event, joinRef, payload, ref, topic } = decodeText(frame, limits.payloadDepth);
+    if (isJoin && bytes > limits.joinBytes) {
+      this.#refuse(header, "join", JOIN_TOO_LARGE);
+      return false;
+    }
+    // Parsed JSON can take twenty times the memory of its text, so the size counts wherever a message is kept.
+    const weight = 1 + Math.floor(bytes / 1_024);
+    const queuedMs = Math.floor(monotonicMs() - atMs);
+    return this.#onMessage({ joinRef, ref, topic, event, payload, weight, values, queuedMs });
+  }
+
+  refuse(header: Header): void {
+    // A client does not repeat a leave, so its channel would stay.
+    if (header.event === "phx_leave") this.#onMessage({ ...header, payload: null });
+    else this.#refuse(header, "rate", header.event === "phx_join" ? JOIN_RATE_LIMITED : RATE_LIMITED);
   }
 
   send(frame: Frame): void {
-    if (this.#phase !== "closed" && !this.#closeIfExpired()) this.#transport.send(frame);
+    if (this.#phase === "closed" || this.#closeIfExpired()) return;
+    this.#budget.onSent(frame);
+    this.#transport.send(frame);
   }
 
   isRevoked(): boolean {
     return this.#cause === "disconnected" || this.#closeIfExpired();
   }
 
+  withPresenceWatch<T>(open: () => T): T {
+    try {
+      return open();
+    } catch (error) {
+      if (!(error instanceof LimitExceededError)) throw error;
+      this.#owner.freePresenceWatch(this.userId);
+      return open();
+    }
+  }
+
+  onInvalid({ values = 0 }: ClientMessage): void {
+    this.#budget.onInvalid(values);
+  }
+
   report(input: SessionInput): void {
     const isEnd = input.kind === "ended" || input.kind === "refused";
     if (isEnd) {
-      this.#channels.delete(input.topic);
+      this.channels.delete(input.topic);
       this.#services.counts.channels -= 1;
     }
     for (const effect of this.#session.step(input)) this.#carryOut(effect);
-    if (this.#phase === "closed" && this.#channels.size === 0) this.#owner.onEnded(this);
+    if (this.#phase === "closed" && this.channels.size === 0) this.#owner.onEnded(this);
   }
 
   countEvents(change: number): void {
     this.#unanswered += change;
     const { inboundMessages } = this.#services.limits;
-    if (this.#unanswered >= inboundMessages) this.#isOverloaded = true;
-    else if (this.#isOverloaded && this.#unanswered <= inboundMessages / 2) {
-      this.#isOverloaded = false;
+    if (this.#unanswered >= inboundMessages) this.isOverloaded = true;
+    else if (this.isOverloaded && this.#unanswered <= inboundMessages / 2) {
+      this.isOverloaded = false;
       // Not synchronously: the channel that called may be in the middle of a step.
-      nextMicrotask(() => this.#processBacklog());
+      nextMicrotask(() => this.#frames.proceed());
     }
-    if (this.#isOverloaded) this.#progressAtMs = monotonicMs();
     this.closeIfDrained();
   }
 
   /** Closes the connection when its events are answered and the replies are sent, or after `timeoutMs`. */
   drain(timeoutMs: number): void {
+    this.#frames.flush();
     if (this.#phase !== "open") return;
     this.#phase = "draining";
-    this.#cancelWait?.();
-    this.#cancelWait = realClock.after(timeoutMs, () => this.close("restart"));
+    this.#frames.close();
+    this.#cancelDrain = realClock.after(timeoutMs, () => this.close("restart"));
     this.closeIfDrained();
   }
 
@@ -219,11 +268,13 @@ export class ClientConnection implements ChannelOwner {
 
   /** The transport has closed. Idempotent. */
   closed(): void {
+    if (this.#cause === undefined) this.#frames.flush();
     if (this.#phase === "closed") return;
     this.#phase = "closed";
-    this.#backlog = undefined;
+    this.#frames.close();
+    this.#budget.onClosed(this.#cause === "flooding");
     this.#cancelExpiry?.();
-    this.#cancelWait?.();
+    this.#cancelDrain?.();
     this.#owner.onClosed(this);
     // Any `send` can close the connection. Stopping the channels later means that no sender has to expect it to run user code.
     nextMicrotask(() => this.report({ kind: "closed" }));
@@ -255,6 +306,7 @@ export class ClientConnection implements ChannelOwner {
   async #renew(message: ClientMessage, token: unknown): Promise<void> {
     const request = this.#request;
     if (request === undefined) return this.#reply(message, NOT_RENEWED);
+    if (!this.#budget.takeRenewal(this.channels.size)) return this.refuse(message);
     this.#request = undefined;
     const login = await this.#owner.logIn(withToken(request, token), this);
     // A `disconnect` or the expiry may have come first.
@@ -266,10 +318,22 @@ export class ClientConnection implements ChannelOwner {
     }
     this.#setUser(login.user, request);
     this.#reply(message, { status: "ok", json: JSON.stringify({ expiresInMs: this.#expiresInMs }) });
-    for (const channel of [...this.#channels.values()]) channel.reauthorize();
+    for (const channel of [...this.channels.values()]) channel.reauthorize();
   }
 
-  #reply({ joinRef, ref, topic }: Omit<ClientMessage, "payload">, reply: Reply): void {
+  #refuse(header: Header, cause: RefusalCause, json: string): void {
+    this.#count(cause);
+    this.#reply(header, { status: "error", json });
+  }
+
+  #count(cause: RefusalCause): void {
+    const { counts, logger } = this.#services;
+    counts.refused[cause] += 1;
+    const warning = WARNINGS[cause];
+    if (warning !== undefined && counts.refused[cause] === 1) logger.warn({}, warning);
+  }
+
+  #reply({ joinRef, ref, topic }: Header, reply: Reply): void {
     this.send(encode({ kind: "reply", joinRef, ref, topic, ...reply }));
   }
 
@@ -287,58 +351,19 @@ export class ClientConnection implements ChannelOwner {
     return true;
   }
 
-  /** Takes a token. If it returns false, `#processBacklog` will be called when there is a reason to try again. */
-  #mayProcess(): boolean {
-    if (this.#isOverloaded) return false;
-    const waitMs = this.#bucket.take(monotonicMs());
-    if (waitMs === 0) return true;
-    this.#cancelWait?.();
-    this.#cancelWait = realClock.after(waitMs, () => this.#processBacklog());
-    return false;
-  }
-
-  #processBacklog(): void {
-    while (this.#phase === "open" && this.#backlog !== undefined) {
-      const [frame] = this.#backlog;
-      if (frame === undefined) {
-        this.#backlog = undefined;
-        this.#transport.resume();
-      } else if (this.#mayProcess()) {
-        this.#backlog.shift();
-        this.#process(frame);
-      } else return;
-    }
-  }
-
-  #process(frame: Incoming): void {
-    if (this.#closeIfExpired()) return;
-    const { counts, limits, logger } = this.#services;
-    try {
-      if (typeof frame === "string") {
-        this.#onMessage(decodeText(frame, limits.payloadDepth), Buffer.byteLength(frame));
-        return;
-      }
-      this.#reply(decodeBinaryHeader(frame), BINARY_REPLY);
-      counts.refused.event += 1;
-    } catch (error) {
-      if (!(error instanceof MalformedFrameError)) throw error;
-      logger.info({ error }, "A client sent an invalid frame.");
-      this.close("malformed");
-    }
-  }
-
-  /** Parsed JSON can take twenty times the memory of its text, so the size counts wherever a message is kept. */
-  #onMessage(message: ClientMessage, bytes: number): void {
-    const { counts, limits } = this.#services;
+  /** Returns true if the message reached a channel. */
+  #onMessage(message: ClientMessage): boolean {
     const { event, payload, topic } = message;
     const isControl = this.isCurrentClient && topic === HEARTBEAT_TOPIC && isPlainObject(payload);
     if (isControl && event === "heartbeat" && typeof payload["hello"] === "string")
       this.#greet(message, payload["hello"]);
     else if (isControl && event === "renew") void this.#renew(message, payload["token"]);
-    else if (event === "phx_join" && bytes > limits.joinBytes) {
-      counts.refused.join += 1;
-      this.#reply(message, { status: "error", json: JOIN_TOO_LARGE });
-    } else this.report({ kind: "received", message: { ...message, weight: 1 + Math.floor(bytes / 1_024) } });
+    else {
+      const effects = this.#session.step({ kind: "received", message });
+      for (const effect of effects) this.#carryOut(effect);
+      return effects.some(({ kind }) => kind !== "send" && kind !== "count");
+    }
+    return false;
   }
 
   #carryOut(effect: SessionEffect): void {
@@ -347,16 +372,16 @@ export class ClientConnection implements ChannelOwner {
         this.send(encode(effect.message));
         break;
       case "count":
-        this.#services.counts.refused[effect.refusal] += 1;
+        this.#count(effect.refusal);
         break;
       case "start":
         this.#start(effect.message);
         break;
       case "handle":
-        this.#channels.get(effect.message.topic)?.handle(effect.message);
+        this.channels.get(effect.message.topic)?.handle(effect.message);
         break;
       case "stop":
-        this.#channels.get(effect.topic)?.stop();
+        this.channels.get(effect.topic)?.stop();
         break;
     }
   }
@@ -365,7 +390,7 @@ export class ClientConnection implements ChannelOwner {
     const match = this.#services.routes.find(join.topic);
     invariant(match !== undefined, "a session starts only topics that have a route");
     const channel = new Channel(this.#services, this, match, join);
-    this.#channels.set(join.topic, channel);
+    this.channels.set(join.topic, channel);
     this.needsAllFrames ||= match.route.kind === "live" || match.route.history;
     this.#services.counts.channels += 1;
     // Once closed, the channel is about to be stopped.

@@ -10,17 +10,29 @@ export type ChannelLimits = {
   readonly joinBytes: number;
   /** The nesting depth of a client's payload. Default: 100. */
   readonly payloadDepth: number;
-  /** Connections of both transports, including those whose `connect` is running. Default: 10,000. */
+  /**
+   * Connections of both transports, including those whose `connect` is running. At the limit, a user who holds over a hundredth of
+   * them loses one to each user who has at most half as many. Default: 10,000.
+   */
   readonly sockets: number;
   /** Joined topics per connection. Default: 100, as in Phoenix. */
   readonly channels: number;
-  /** Frames per second from one connection, and the size of a burst. Reading from a faster client pauses. Default: 100. */
+  /**
+   * Events and joins per second from one connection, and the size of a burst. Further ones wait, and are refused if they cannot
+   * start within 10 s. Default: 100.
+   */
   readonly eventsPerSecond: number;
   /** Bytes per second from one connection, and the size of a burst. Default: `eventsPerSecond` times `frameBytes`. */
   readonly bytesPerSecond: number;
   /**
-   * Unanswered events per connection, where each KiB of an event counts as one more. At the limit, reading pauses until half of
-   * them are answered. Default: 1,000.
+   * Bytes per second in large frames, divided among the active connections, of which each gets at least a hundredth. A burst may be
+   * ten times that. The first 16 KiB of a frame are free. Each JSON value counts as 32 more bytes, or 1,024 if the input is invalid.
+   * What joins make the server send is limited likewise. Default: 100 MiB.
+   */
+  readonly largeBytesPerSecond: number;
+  /**
+   * Unanswered events per connection, where each KiB of an event counts as one more. At the limit, further frames wait until half
+   * of them are answered. Default: 1,000.
    */
   readonly inboundMessages: number;
   /** Broadcasts from other nodes that are queued per topic without history. Further ones are dropped. Default: 100,000. */
@@ -75,6 +87,7 @@ const DEFAULT_LIMITS: ChannelLimits = {
   channels: 100,
   eventsPerSecond: 100,
   bytesPerSecond: 100 * 256 * 1024,
+  largeBytesPerSecond: 100 * 1024 * 1024,
   inboundMessages: 1_000,
   mailbox: 100_000,
   outboundBytes: 4 * 1024 * 1024,

@@ -4,7 +4,7 @@ import type { Gauges } from "../../kernel/gauges.ts";
 import { realClock } from "../../kernel/real-clock.ts";
 import type { Body } from "../web/body.ts";
 import type { Clients } from "./clients.ts";
-import type { Incoming } from "./connection.ts";
+import type { Incoming } from "./frame-scan.ts";
 import type { ChannelLimits } from "./limits.ts";
 import { type BatchStatus, LongPollTransport } from "./longpoll.ts";
 import { Bodies } from "./longpoll-body.ts";

@@ -1,7 +1,8 @@
 import type { Cancel } from "../../kernel/clock.ts";
 import type { Gauges } from "../../kernel/gauges.ts";
 import { realClock } from "../../kernel/real-clock.ts";
-import type { ClientConnection, Incoming, Transport } from "./connection.ts";
+import type { ClientConnection, Transport } from "./connection.ts";
+import type { Incoming } from "./frame-scan.ts";
 import type { ChannelLimits } from "./limits.ts";
 import type { Frame } from "./messages.ts";
 import { PollBox, type PollEffect, type PollId, type PollInput } from "./poll-box.ts";
@@ -105,6 +106,7 @@ export class LongPollTransport implements Transport {
       if (connection?.isPaused === true && !(await this.#resumed(deadlineMs - monotonicMs()))) return 408;
       if (connection === undefined || this.ended.aborted) return 410;
       connection.receive(frame);
+      while (connection.isYielding) await new Promise<void>((resolve) => realClock.endOfTurn(resolve));
       if (connection.closeCause === "malformed") return 400;
     }
     return 200;

@@ -11,6 +11,10 @@ export interface ClientMessage {
   readonly payload: unknown;
   /** How much it counts against `limits.inboundMessages`. Default: 1. */
   readonly weight?: number;
+  /** The number of JSON values in its frame. */
+  readonly values?: number;
+  /** How long it waited for the budget of its connection. */
+  readonly queuedMs?: number;
 }
 
 /** A message to a client. `json` is the encoded response or payload. */

@@ -1,5 +1,14 @@
 /** Why the server closes a connection. Each transport has its own way to tell the client. */
-export type CloseCause = "disconnected" | "expired" | "idle" | "malformed" | "restart" | "slow" | "tooLarge";
+export type CloseCause =
+  | "disconnected"
+  | "displaced"
+  | "expired"
+  | "flooding"
+  | "idle"
+  | "malformed"
+  | "restart"
+  | "slow"
+  | "tooLarge";
 
 /** Why the server refuses a connection, a join or an event. */
 export type RefusalCause =
@@ -19,6 +28,8 @@ export type RefusalCause =
   | "join"
   /** An unknown event, an invalid input or a binary frame. */
   | "event"
+  /** An event, a join or a renewal that was over the budget of its connection or user. */
+  | "rate"
   /** A long-polling request with an unknown session or method, or one that found no room or took too long. */
   | "request";
 
@@ -28,7 +39,7 @@ export interface Counts {
   readonly closed: Record<CloseCause, number>;
   /** Joins, handlers, pushes and broadcasts that failed on the server. The log has the causes. */
   errors: number;
-  /** How often reading from a client was paused by `eventsPerSecond` or `inboundMessages`. */
+  /** How often a client's frames began to wait for its budget, or for `inboundMessages`. */
   pauses: number;
   /** Current joins of all clients. */
   channels: number;
@@ -57,9 +68,20 @@ export function zeroCounts(): Counts {
       channels: 0,
       join: 0,
       event: 0,
+      rate: 0,
       request: 0,
     },
-    closed: { disconnected: 0, expired: 0, idle: 0, malformed: 0, restart: 0, slow: 0, tooLarge: 0 },
+    closed: {
+      disconnected: 0,
+      displaced: 0,
+      expired: 0,
+      flooding: 0,
+      idle: 0,
+      malformed: 0,
+      restart: 0,
+      slow: 0,
+      tooLarge: 0,
+    },
     errors: 0,
     pauses: 0,
     channels: 0,

@@ -11,7 +11,9 @@ import { monotonicMs } from "./system.ts";
 /** Clients reconnect after each of these. */
 const CLOSE_CODES: Readonly<Record<CloseCause, number>> = {
   disconnected: 1001,
+  displaced: 1013,
   expired: 1001,
+  flooding: 1008,
   idle: 1001,
   malformed: 1007,
   restart: 1012,
@@ -25,6 +27,10 @@ const TOO_LARGE_CODES = new Set<unknown>([
 const AS_TEXT = { binary: false };
 /** A corked socket is flushed early at this size. Larger writes save nothing, and would hold memory until the turn ends. */
 const MAX_CORKED_BYTES = 64 * 1024;
+/** The header of a client's frame has 6 to 14 bytes. */
+const FRAME_HEADER_BYTES = 8;
+/** A flooding client is no longer read, so its close frame cannot arrive. It gets this long to read the server's. */
+const FLOODING_CLOSE_MS = 1_000;
 const MIN_FLUSH_PAUSE_MS = 2;
 const MAX_FLUSH_PAUSE_MS = 100;
 
@@ -70,6 +76,8 @@ export class WebSocketTransport implements Transport {
   #isCorked = false;
   #corkedBytes = 0;
   #lastReadMs = monotonicMs();
+  /** What was read beyond the complete messages. */
+  #unexplainedBytes = 0;
   /** Cancels the idle timer or, once closing, the wait for the client's close frame. */
   #cancelTimer: Cancel | undefined;
 
@@ -96,11 +104,21 @@ export class WebSocketTransport implements Transport {
     const onControlFrame = (): void => {
       this.#lastReadMs = monotonicMs();
       // `ws` answers each ping, also to a client that does not read.
+      this.#cork();
       this.#closeIfSlow();
+      connection.countExcess(1);
     };
+    // `ws` reports nothing for the fragments of a message, and any number of them can be empty.
+    this.#socket.on("data", ({ length }: Buffer) => {
+      const { frameBytes } = this.#group.limits;
+      const bytes = this.#unexplainedBytes + length;
+      this.#unexplainedBytes = Math.max(0, Math.min(bytes, frameBytes));
+      if (bytes > frameBytes) connection.countExcess((bytes - frameBytes) / FRAME_HEADER_BYTES);
+    });
     this.#webSocket
       .on("message", (data: Buffer, isBinary: boolean) => {
         this.#lastReadMs = monotonicMs();
+        this.#unexplainedBytes -= data.length + FRAME_HEADER_BYTES;
         connection.receive(isBinary ? data : data.toString());
       })
       .on("ping", onControlFrame)
@@ -117,11 +135,7 @@ export class WebSocketTransport implements Transport {
   }
 
   send(frame: Frame): void {
-    if (!this.#isCorked) {
-      this.#isCorked = true;
-      this.#socket.cork();
-      this.#group.flushSoon(this);
-    }
+    this.#cork();
     this.#webSocket.send(frame, AS_TEXT);
     this.#corkedBytes += frame.length;
     if (this.#corkedBytes < MAX_CORKED_BYTES) return;
@@ -141,7 +155,9 @@ export class WebSocketTransport implements Transport {
 
   close(cause: CloseCause): void {
     this.#cancelTimer?.();
-    this.#cancelTimer = realClock.after(this.#group.limits.closeMs, () => this.#webSocket.terminate());
+    const { closeMs } = this.#group.limits;
+    const waitMs = cause === "flooding" ? Math.min(closeMs, FLOODING_CLOSE_MS) : closeMs;
+    this.#cancelTimer = realClock.after(waitMs, () => this.#webSocket.terminate());
     // The client's close frame must be read.
     this.#webSocket.resume();
     this.#webSocket.close(CLOSE_CODES[cause], cause);
@@ -157,6 +173,13 @@ export class WebSocketTransport implements Transport {
     this.#webSocket.resume();
   }
 
+  #cork(): void {
+    if (this.#isCorked) return;
+    this.#isCorked = true;
+    this.#socket.cork();
+    this.#group.flushSoon(this);
+  }
+
   #closeIfSlow(): void {
     if (this.#webSocket.bufferedAmount - this.#corkedBytes > this.#group.limits.outboundBytes)
       this.#connection?.close("slow");
@@ -164,9 +187,8 @@ export class WebSocketTransport implements Transport {
 
   #armIdle(delayMs: number): void {
     this.#cancelTimer = realClock.after(delayMs, () => {
-      // While reading is paused, the silence is not the client's. But its close would go unseen behind handlers that hang.
-      const silentMs =
-        this.#connection?.isPaused === true ? this.#connection.stalledMs : monotonicMs() - this.#lastReadMs;
+      // While reading is paused, the silence is not the client's.
+      const silentMs = this.#connection?.isPaused === true ? 0 : monotonicMs() - this.#lastReadMs;
       const { idleMs } = this.#group.limits;
       if (silentMs >= idleMs) this.#connection?.close("idle");
       else this.#armIdle(idleMs - silentMs);

@@ -243,7 +243,7 @@ describe("a WebSocket", () => {
     expect(problems).toEqual(["A client was too slow and was disconnected (see limits.outboundBytes)."]);
   });
 
-  test("the server stops reading from a WebSocket while its channel handlers are overloaded", async () => {
+  test("a WebSocket whose channel handlers are overloaded gets its heartbeat answered, and loses no events", async () => {
     const doing: (() => void)[] = [];
     const { app, url } = await fixture.start({ limits: { inboundMessages: 4 } });
     addSlow(app, doing);
@@ -252,17 +252,14 @@ describe("a WebSocket", () => {
     const long = { text: "x".repeat(60_000) };
     for (let at = 1; at <= 40; at += 1) client.send("1", `${at + 1}`, "slow", "do", long);
     client.send(null, "beat", "phoenix", "heartbeat", {});
+    expect(await client.take(1)).toMatchObject([{ 1: "beat" }]);
     for (let at = 1; at <= 40; at += 1) {
       await eventually(() => doing.length > 0);
       doing.shift()?.();
     }
-    const frames = await client.take(41);
+    const frames = await client.take(40);
     const answered = frames.map((frame) => (frame as readonly unknown[])[1]);
-    expect(answered.filter((ref) => ref !== "beat")).toEqual(
-      Array.from({ length: 40 }, (_, at) => `${at + 2}`),
-    );
-    // The heartbeat was read only after the backlog had shrunk.
-    expect(answered.indexOf("beat")).toBeGreaterThan(30);
+    expect(answered).toEqual(Array.from({ length: 40 }, (_, at) => `${at + 2}`));
   });
 
   test("a stopping node closes WebSockets with 1012, so that clients rejoin their channels elsewhere", async () => {

@@ -185,25 +185,19 @@ describe("long polling", () => {
     expect(other.status).toBe(405);
   });
 
-  test("long polling returns 408 for a batch while the queue is full, and then recovers", async () => {
+  test("long polling accepts a batch while the handlers are overloaded, and runs its events later", async () => {
     const doing: (() => void)[] = [];
-    const { app, http, server } = await fixture.start({
-      limits: { inboundMessages: 2, pollMs: 500, closeMs: 50 },
-    });
+    const { app, http } = await fixture.start({ limits: { inboundMessages: 2 } });
     addSlow(app, doing);
     const client = await RawPoller.open(http);
     await client.post(["1", "1", "slow", "phx_join", {}]);
-    const polling = client.poll();
-    const event = (ref: string) => ["1", ref, "slow", "do", {}];
-    await polling;
-    expect(await client.post(event("2"), event("3"), event("4"), event("4b"))).toEqual({ status: 408 });
-    const arrived = nextResponse(server);
-    const batch = client.post(event("5"));
-    await arrived;
-    // Only one batch may wait at a time.
-    expect(await client.post(event("6"))).toEqual({ status: 408 });
-    doing.shift()?.();
-    expect(await batch).toEqual({ status: 200 });
+    await client.poll();
+    const events = ["2", "3", "4", "5"].map((ref) => ["1", ref, "slow", "do", {}]);
+    expect(await client.post(...events)).toEqual({ status: 200 });
+    for (const _ of events) {
+      await eventually(() => doing.length > 0);
+      doing.shift()?.();
+    }
   });
 
   test.each([

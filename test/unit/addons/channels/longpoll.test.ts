@@ -70,6 +70,14 @@ describe("a long-polling session", () => {
     expect(received).toEqual(["a", "b"]);
   });
 
+  test("a long-polling session has one batch at a time, and gives it up if reading stays paused", async () => {
+    const transport = open({ ...idle, isPaused: true });
+    expect([transport.beginBatch(), transport.beginBatch()]).toEqual([true, false]);
+    const taken = transport.receive(["a"]);
+    vi.advanceTimersByTime(1_000);
+    expect(await taken).toBe(408);
+  });
+
   test("closing a long-polling session answers the client's pending send request at once", async () => {
     const received: unknown[] = [];
     const connection = {

@@ -12,6 +12,7 @@ class FakeWebSocket extends EventEmitter {
   /** The number of frames in each write. */
   readonly writes: number[] = [];
   readonly socket = new Duplex({
+    read() {},
     writev: (chunks, done) => {
       this.writes.push(chunks.length);
       done();
@@ -47,17 +48,31 @@ class FakeWebSocket extends EventEmitter {
 
 let webSocket: FakeWebSocket;
 let transport: WebSocketTransport;
-let connection: { isPaused: boolean; close(cause: string): void; closed(): void };
+let connection: {
+  isPaused: boolean;
+  close(cause: string): void;
+  closed(): void;
+  countExcess(frames: number): void;
+};
+let excess: number;
 let closes: string[];
 
 beforeEach(() => {
   vi.useFakeTimers({ toFake: ["setTimeout", "clearTimeout", "setImmediate", "performance"] });
   fakeRealClock();
   closes = [];
+  excess = 0;
   webSocket = new FakeWebSocket();
   const group = new WebSocketGroup(checkLimits({ idleMs: 1_000, closeMs: 100, outboundBytes: 8_192 }));
   transport = new WebSocketTransport(webSocket as unknown as WebSocket, webSocket.socket, group);
-  connection = { isPaused: false, close: (cause) => closes.push(cause), closed() {} };
+  connection = {
+    isPaused: false,
+    close: (cause) => closes.push(cause),
+    closed() {},
+    countExcess(frames) {
+      excess += frames;
+    },
+  };
   transport.serve(connection as ClientConnection);
 });
 
@@ -76,6 +91,15 @@ test("a WebSocket client that sends pings but never reads is disconnected as too
   webSocket.bufferedAmount = 8_193;
   webSocket.emit("ping");
   expect(closes).toEqual(["slow"]);
+});
+
+test("pings, and fragments that never complete a message, count against a WebSocket's budget", () => {
+  webSocket.emit("ping");
+  expect(excess).toBe(1);
+  webSocket.socket.emit("data", Buffer.alloc(256 * 1024));
+  expect(excess).toBe(1);
+  webSocket.socket.emit("data", Buffer.alloc(800));
+  expect(excess).toBe(101);
 });
 
 test("a WebSocket's idle timeout does not run while reading is paused", () => {

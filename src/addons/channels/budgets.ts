@@ -1,0 +1,272 @@
+import { getHeapStatistics } from "node:v8";
+import { evictOldest } from "../../kernel/evict-oldest.ts";
+import { oldGenerationLimit } from "../../kernel/process-memory.ts";
+import type { ChannelLimits } from "./limits.ts";
+import type { Frame } from "./messages.ts";
+import { monotonicMs } from "./system.ts";
+
+const SECOND_MS = 1_000;
+
+/** The sizes of `limits.largeBytesPerSecond`, in which 256 KiB take about 1 ms to read and validate. */
+const LARGE = {
+  freeBytes: 16 * 1024,
+  /** So few values are quick to validate, even if each of them is invalid. */
+  freeValues: 200,
+  valueBytes: 32,
+  /** A schema describes every issue, which takes far longer than to accept a value. */
+  invalidValueBytes: 1_024,
+  sentFrameBytes: 256,
+  /** A connection always gets at least one such part of the limit. */
+  parts: 100,
+  burstMs: 10_000,
+  /** A user is charged half, and has this as its burst. So one connection cannot use up the budget of a shared id. */
+  maxDebtMs: 40_000,
+} as const;
+
+/** The node is busy once frames take half of its time. Only then do connections wait for using more than their share. */
+const TIME = { nodeShare: 0.5, nodeBurstMs: 500, burstMs: 1_000, maxDebtMs: 5_000, retryMs: 50 } as const;
+
+/** Frames that start no work, and so never wait: refusals, heartbeats and pings. Only closing limits them. */
+const EXCESS = {
+  minPerSecond: 1_000,
+  burstMs: 10_000,
+  /** The burst of a user whose connections were repeatedly closed for it. */
+  shortBurstMs: 200,
+  frameMs: 0.02,
+  busyFactor: 20,
+} as const;
+
+/** A user's connections wait for their admission from the second flood in a short time. */
+const FLOODS = { eachMs: 20_000, burstMs: 30_000, maxDebtMs: 60_000, admissionMs: 1_000 } as const;
+const RENEWAL_BURST_MS = 3_000;
+const MAX_USER_ACCOUNTS = 10_000;
+/** V8 gives up from 80 % on. */
+const HEAP = { shortFraction: 0.7, readEveryMs: 100 } as const;
+
+/** The use of a rate, as the time that it takes to pay off. */
+class Debt {
+  #paidAtMs = 0;
+
+  ms(nowMs: number): number {
+    return Math.max(0, this.#paidAtMs - nowMs);
+  }
+
+  /** Returns by how much the debt has grown. */
+  add(ms: number, nowMs: number, maxMs = Number.POSITIVE_INFINITY): number {
+    const beforeMs = this.ms(nowMs);
+    const afterMs = Math.max(0, Math.min(beforeMs + ms, maxMs));
+    this.#paidAtMs = nowMs + afterMs;
+    return afterMs - beforeMs;
+  }
+}
+
+/** What reconnecting must not clear. */
+interface UserAccount {
+  readonly large: Debt;
+  readonly floods: Debt;
+}
+
+/** The open connections of a node. */
+interface Population {
+  readonly connectionCount: number;
+  readonly userCount: number;
+  connectionCountOf(userId: string): number;
+}
+
+/** What a frame is charged for. */
+export interface FrameSize {
+  readonly bytes: number;
+  /** The number of JSON values. */
+  readonly values: number;
+  readonly isJoin: boolean;
+}
+
+/** The part of the budgets that all connections of one application share. */
+export class NodeBudget {
+  readonly limits: ChannelLimits;
+  readonly population: Population;
+  readonly time = new Debt();
+  /** The size of the frames that wait in all frame queues. */
+  queuedBytes = 0;
+  /** Each connection counts itself in `served` once per round, when it is sent a frame. A round lasts at least a second. */
+  round = 0;
+  served = 0;
+  #servedBefore = 0;
+  #roundEndsAtMs = 0;
+  /** Only users that were charged, the most recent last. */
+  readonly #accounts = new Map<string, UserAccount>();
+  #heap = { isShort: false, readAtMs: Number.NEGATIVE_INFINITY };
+
+  constructor(limits: ChannelLimits, population: Population) {
+    this.limits = limits;
+    this.population = population;
+  }
+
+  /** The time in which one connection may send so many large bytes. Idle connections need no share. */
+  largeMs(bytes: number, nowMs: number): number {
+    if (nowMs >= this.#roundEndsAtMs) {
+      this.#servedBefore = Math.min(this.served, this.population.connectionCount);
+      this.served = 0;
+      this.round += 1;
+      this.#roundEndsAtMs = nowMs + SECOND_MS;
+    }
+    const parts = Math.min(LARGE.parts, Math.max(1, this.served, this.#servedBefore));
+    return (bytes * parts * SECOND_MS) / this.limits.largeBytesPerSecond;
+  }
+
+  debtMs(userId: string, kind: keyof UserAccount, nowMs: number): number {
+    return this.#accounts.get(userId)?.[kind].ms(nowMs) ?? 0;
+  }
+
+  charge(userId: string, kind: keyof UserAccount, ms: number, maxMs: number): void {
+    const account = this.#accounts.get(userId) ?? { large: new Debt(), floods: new Debt() };
+    account[kind].add(ms, monotonicMs(), maxMs);
+    this.#accounts.delete(userId);
+    this.#accounts.set(userId, account);
+    evictOldest(this.#accounts, MAX_USER_ACCOUNTS);
+  }
+
+  /** Slows down a loop of floods and reconnects. It refuses nobody, because all guests may have this id. */
+  admissionDelayMs(userId: string): number {
+    return this.debtMs(userId, "floods", monotonicMs()) > FLOODS.burstMs ? FLOODS.admissionMs : 0;
+  }
+
+  isMemoryShort(nowMs: number): boolean {
+    if (nowMs - this.#heap.readAtMs >= HEAP.readEveryMs) {
+      const { heap_size_limit: limitBytes, used_heap_size: usedBytes } = getHeapStatistics();
+      const isShort = usedBytes > HEAP.shortFraction * oldGenerationLimit(limitBytes);
+      this.#heap = { isShort, readAtMs: nowMs };
+    }
+    return this.#heap.isShort;
+  }
+}
+
+/** Decides when the frames of one connection may start. */
+export class ConnectionBudget {
+  readonly node: NodeBudget;
+  readonly #userId: string;
+  readonly #events = new Debt();
+  readonly #bytes = new Debt();
+  readonly #large = new Debt();
+  readonly #joins = new Debt();
+  readonly #time = new Debt();
+  readonly #excess = new Debt();
+  #renewals: Debt | undefined;
+  #round = -1;
+  /** What was sent to this client alone since its last join. */
+  #sentBytes = 0;
+  #joinedAtMs = 0;
+
+  constructor(node: NodeBudget, userId: string) {
+    this.node = node;
+    this.#userId = userId;
+  }
+
+  /** The wait of a frame behind so many others, by `eventsPerSecond` alone. */
+  turnMs(ahead: number, nowMs: number): number {
+    return this.#events.ms(nowMs) + (ahead + 1) * this.#eventMs - SECOND_MS;
+  }
+
+  /** Returns how long the frame must wait at least, or 0 if it may start. */
+  waitMs({ bytes, isJoin, values }: FrameSize, nowMs: number): number {
+    const isLarge = bytes > LARGE.freeBytes || values > LARGE.freeValues;
+    return Math.max(
+      0,
+      this.turnMs(0, nowMs),
+      this.#bytes.ms(nowMs) - SECOND_MS,
+      isLarge ? this.#large.ms(nowMs) - LARGE.burstMs : 0,
+      isLarge ? this.node.debtMs(this.#userId, "large", nowMs) - LARGE.maxDebtMs : 0,
+      isJoin ? this.#joins.ms(nowMs) - LARGE.burstMs : 0,
+      this.#takesOthersTime(nowMs) || ((isLarge || isJoin) && this.#takesOthersMemory(nowMs))
+        ? TIME.retryMs
+        : 0,
+    );
+  }
+
+  /** Charges a frame that starts. */
+  take({ bytes, isJoin, values }: FrameSize, nowMs: number): void {
+    this.#events.add(this.#eventMs, nowMs);
+    this.#bytes.add((bytes * SECOND_MS) / this.node.limits.bytesPerSecond, nowMs);
+    this.#addLarge(this.#large, bytes + values * LARGE.valueBytes - LARGE.freeBytes, nowMs);
+    if (!isJoin) return;
+    // A join costs what it makes the server send: presences, a replay or a value. That is known only at the next one.
+    this.#addLarge(this.#joins, this.#sentBytes / Math.max(1, (nowMs - this.#joinedAtMs) / SECOND_MS), nowMs);
+    this.#sentBytes = 0;
+    this.#joinedAtMs = nowMs;
+  }
+
+  /** Takes back the event of a frame that started no work, so that refused joins do not delay the topics that work. */
+  refund(nowMs: number): void {
+    this.#events.add(-this.#eventMs, nowMs);
+  }
+
+  /** Charges processor time. Users have equal shares, and so have the connections of one user. */
+  spend(ms: number, startMs: number): void {
+    const { population, time } = this.node;
+    const parts = Math.max(1, population.userCount * population.connectionCountOf(this.#userId));
+    this.#time.add(ms * parts, startMs, TIME.maxDebtMs);
+    time.add(ms / TIME.nodeShare, startMs, TIME.maxDebtMs);
+  }
+
+  /** Returns false if the client sends so much in vain that it must be closed. */
+  takeExcess(frames: number, nowMs: number): boolean {
+    const { eventsPerSecond } = this.node.limits;
+    const factor = this.#takesOthersTime(nowMs) ? EXCESS.busyFactor : 1;
+    this.spend(frames * EXCESS.frameMs, nowMs);
+    this.#excess.add((frames * factor * SECOND_MS) / Math.max(EXCESS.minPerSecond, eventsPerSecond), nowMs);
+    const debtMs = this.#excess.ms(nowMs);
+    if (debtMs <= EXCESS.shortBurstMs) return true;
+    return debtMs <= EXCESS.burstMs && this.node.admissionDelayMs(this.#userId) === 0;
+  }
+
+  /** A renewal runs `connect` and every `join`. It must not wait behind events, so it has a budget of its own. */
+  takeRenewal(channels: number): boolean {
+    const nowMs = monotonicMs();
+    this.#renewals ??= new Debt();
+    if (this.#renewals.ms(nowMs) > RENEWAL_BURST_MS) return false;
+    this.#renewals.add(Math.min(SECOND_MS, (1 + channels) * this.#eventMs), nowMs);
+    return true;
+  }
+
+  onSent(frame: Frame): void {
+    // A Buffer is a broadcast, which this client did not cause.
+    if (typeof frame === "string") this.#sentBytes += frame.length + LARGE.sentFrameBytes;
+    if (this.#round === this.node.round) return;
+    this.#round = this.node.round;
+    this.node.served += 1;
+  }
+
+  /** Counts values and not time, because the validation may have run later, or on another node. */
+  onInvalid(values: number): void {
+    const bytes = (values - LARGE.freeValues) * LARGE.invalidValueBytes;
+    this.#chargeUser(this.#addLarge(this.#large, bytes, monotonicMs()));
+  }
+
+  onClosed(wasFlooding: boolean): void {
+    this.#chargeUser(this.#large.ms(monotonicMs()));
+    if (wasFlooding) this.node.charge(this.#userId, "floods", FLOODS.eachMs, FLOODS.maxDebtMs);
+  }
+
+  get #eventMs(): number {
+    return SECOND_MS / this.node.limits.eventsPerSecond;
+  }
+
+  #addLarge(debt: Debt, bytes: number, nowMs: number): number {
+    return bytes > 0 ? debt.add(this.node.largeMs(bytes, nowMs), nowMs, LARGE.maxDebtMs) : 0;
+  }
+
+  #chargeUser(ms: number): void {
+    if (ms > 0) this.node.charge(this.#userId, "large", ms / 2, 2 * LARGE.maxDebtMs);
+  }
+
+  #takesOthersTime(nowMs: number): boolean {
+    return this.#time.ms(nowMs) > TIME.burstMs && this.node.time.ms(nowMs) > TIME.nodeBurstMs;
+  }
+
+  /** Joins and large events stay in memory, and parsed JSON can take twenty times the size of its text. */
+  #takesOthersMemory(nowMs: number): boolean {
+    const { population } = this.node;
+    const own = population.connectionCountOf(this.#userId);
+    return own > Math.max(10, population.connectionCount / 10) && this.node.isMemoryShort(nowMs);
+  }
+}

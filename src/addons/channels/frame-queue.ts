@@ -1,0 +1,282 @@
+import type { Cancel } from "../../kernel/clock.ts";
+import { realClock } from "../../kernel/real-clock.ts";
+import type { ConnectionBudget } from "./budgets.ts";
+import { countValues, decodeHeader, type Header, type Incoming } from "./frame-scan.ts";
+import type { Services } from "./services.ts";
+import { monotonicMs } from "./system.ts";
+import { HEARTBEAT_TOPIC, MalformedFrameError } from "./wire.ts";
+
+/** Clients give up after 10 s, and should have the refusal by then. */
+const MAX_WAIT_MS = 9_700;
+/** A queue may always hold `ownBytes`. It may grow to `maxBytes` while all frame queues together hold less than `nodeBytes`. */
+const QUEUE = {
+  ownBytes: 512 * 1024,
+  maxBytes: 16 * 2 ** 20,
+  nodeBytes: 64 * 2 ** 20,
+  entryBytes: 256,
+} as const;
+/** A pause hides the client's heartbeats and its close. */
+const MAX_PAUSE_MS = 1_000;
+/** After so much work for one client, the others get a turn. */
+const SLICE_MS = 1;
+/** Reading this much takes as long as refusing a small frame. */
+const EXCESS_BYTES = 4_096;
+/** A larger heartbeat or renewal waits like an event. A token fits, because Node.js limits a request's headers to this size. */
+const MAX_CONTROL = { bytes: 16 * 1024, values: 20 } as const;
+
+/** A frame that has arrived. */
+export interface Arrival {
+  readonly frame: Incoming;
+  readonly header: Header;
+  readonly bytes: number;
+  readonly isJoin: boolean;
+  readonly atMs: number;
+  /** Counted only when the frame is next, so that a refused one costs less. */
+  values: number;
+}
+
+/** A connection, as its frame queue sees it. */
+export interface FrameQueueOwner {
+  /** True while too many events are unanswered. Call `proceed` when that ends. */
+  readonly isOverloaded: boolean;
+  /**
+   * @returns false if the frame started no work
+   * @throws MalformedFrameError
+   */
+  process(arrival: Arrival): boolean;
+  /** Answers a frame that is over the budget. */
+  refuse(header: Header): void;
+  close(cause: "flooding" | "malformed"): void;
+}
+
+interface Reader {
+  pause(): void;
+  resume(): void;
+}
+
+const UNCOUNTED = -1;
+
+/** Starts the frames of one connection in order, as its budget allows, and refuses those that cannot start in time. */
+export class FrameQueue {
+  isPaused = false;
+  /** True while frames are being started, and until the next turn after a slice. */
+  isRunning = false;
+  readonly #services: Pick<Services, "counts" | "logger">;
+  readonly #owner: FrameQueueOwner;
+  readonly #reader: Reader;
+  readonly #budget: ConnectionBudget;
+  readonly #queue: Arrival[] = [];
+  #queuedBytes = 0;
+  /** How many frames have left the queue. */
+  #shifted = 0;
+  /** Heartbeats and renewals that arrived between two slices, each with the value of `#shifted` at which it is due. */
+  #controls: (readonly [due: number, arrival: Arrival])[] | undefined;
+  #isOpen = true;
+  #sliceMs = 0;
+  #sliceEndedAtMs = 0;
+  /** From then on a full queue refuses frames instead of pausing. Undefined until the present backlog first pauses. */
+  #pausesEndAtMs: number | undefined;
+  #cancelWait: Cancel | undefined;
+  #cancelPause: Cancel | undefined;
+
+  constructor(
+    services: Pick<Services, "counts" | "logger">,
+    owner: FrameQueueOwner,
+    reader: Reader,
+    budget: ConnectionBudget,
+  ) {
+    this.#services = services;
+    this.#owner = owner;
+    this.#reader = reader;
+    this.#budget = budget;
+  }
+
+  receive(frame: Incoming): void {
+    const bytes = Buffer.byteLength(frame);
+    if (!this.#isOpen) {
+      this.countExcess(1 + bytes / EXCESS_BYTES);
+      return;
+    }
+    try {
+      const header = decodeHeader(frame);
+      const isJoin = header.event === "phx_join";
+      this.#add({ frame, header, bytes, isJoin, atMs: monotonicMs(), values: UNCOUNTED });
+    } catch (error) {
+      this.#fail(error);
+    }
+  }
+
+  /** Counts what a client sent without starting any work, in small frames. */
+  countExcess(frames: number): void {
+    if (this.#budget.takeExcess(frames, monotonicMs())) return;
+    this.#owner.close("flooding");
+    // Otherwise the flood would be read until the client confirms the close.
+    this.#reader.pause();
+  }
+
+  /** Starts the frames that may start now. */
+  proceed(): void {
+    if (this.isRunning) return;
+    this.#cancelWait?.();
+    this.isRunning = true;
+    while (this.#queue.length > 0) {
+      if (this.#sliceMs >= SLICE_MS && monotonicMs() - this.#sliceEndedAtMs < SLICE_MS) {
+        realClock.endOfTurn(() => {
+          this.isRunning = false;
+          this.#sliceMs = 0;
+          this.proceed();
+        });
+        return;
+      }
+      if (!this.#step()) break;
+      this.#runControls(this.#shifted);
+    }
+    this.#runControls(Number.POSITIVE_INFINITY);
+    this.isRunning = false;
+  }
+
+  /** Starts the frames that wait only for the next turn. A client may close right after it has sent them. */
+  flush(): void {
+    while (this.#step());
+  }
+
+  /** Drops the waiting frames, and ignores further ones. */
+  close(): void {
+    this.#isOpen = false;
+    this.#controls = undefined;
+    this.#cancelWait?.();
+    while (this.#queue.length > 0) this.#shift();
+  }
+
+  get #isFull(): boolean {
+    const { node } = this.#budget;
+    return this.#queuedBytes >= (node.queuedBytes < QUEUE.nodeBytes ? QUEUE.maxBytes : QUEUE.ownBytes);
+  }
+
+  #add(arrival: Arrival): void {
+    const { atMs, bytes, header } = arrival;
+    const isControl = header.topic === HEARTBEAT_TOPIC && bytes <= MAX_CONTROL.bytes;
+    if (isControl && countIn(arrival) <= MAX_CONTROL.values) {
+      // It overtakes only frames that wait for the budget. Clients use a heartbeat to learn that their events have been read.
+      if (this.isRunning) {
+        this.#controls ??= [];
+        this.#controls.push([this.#shifted + this.#queue.length, arrival]);
+      } else this.#owner.process(arrival);
+      this.countExcess(1 + bytes / EXCESS_BYTES);
+      return;
+    }
+    const mayPause = atMs < (this.#pausesEndAtMs ?? Number.POSITIVE_INFINITY);
+    const fits = this.isPaused || mayPause || !this.#isFull;
+    if (!fits || this.#budget.turnMs(this.#queue.length, atMs) > MAX_WAIT_MS) {
+      const isLeave = header.event === "phx_leave";
+      if (!isLeave) this.#owner.refuse(header);
+      this.countExcess(1 + bytes / EXCESS_BYTES);
+      if (!isLeave || !this.#isOpen) return;
+    }
+    this.#queue.push(arrival);
+    this.#countQueued(bytes + QUEUE.entryBytes);
+    // Otherwise a timer or the next turn continues with the earlier frames.
+    if (this.#queue.length === 1) {
+      this.proceed();
+      if (this.#queue.length > 0 && !this.isRunning) this.#services.counts.pauses += 1;
+    }
+    if (mayPause && !this.isPaused && this.#isFull) this.#pause(atMs);
+  }
+
+  /** Starts or refuses the oldest frame. Returns false if there is none, or if it must wait. */
+  #step(): boolean {
+    const [next] = this.#queue;
+    if (next === undefined) return false;
+    const startMs = monotonicMs();
+    countIn(next);
+    const leftMs = next.atMs + MAX_WAIT_MS - startMs;
+    const budgetMs = this.#budget.waitMs(next, startMs);
+    // The end of an overload is not known in advance.
+    const waitMs = budgetMs === 0 && this.#owner.isOverloaded ? Math.max(leftMs, 1) : budgetMs;
+    if (waitMs > 0 && waitMs <= leftMs) {
+      this.#cancelWait?.();
+      this.#cancelWait = realClock.after(waitMs, () => this.proceed());
+      return false;
+    }
+    this.#shift();
+    try {
+      if (waitMs <= leftMs) this.#start(next, startMs);
+      else this.#refuse(next);
+    } catch (error) {
+      this.#fail(error);
+    }
+    const endMs = monotonicMs();
+    this.#budget.spend(endMs - startMs, startMs);
+    this.#sliceMs = (startMs - this.#sliceEndedAtMs < SLICE_MS ? this.#sliceMs : 0) + endMs - startMs;
+    this.#sliceEndedAtMs = endMs;
+    return true;
+  }
+
+  #start(arrival: Arrival, nowMs: number): void {
+    this.#budget.take(arrival, nowMs);
+    if (this.#owner.process(arrival)) return;
+    this.#budget.refund(nowMs);
+    this.countExcess(1);
+  }
+
+  #refuse({ bytes, header }: Arrival): void {
+    this.#owner.refuse(header);
+    this.countExcess(1 + bytes / EXCESS_BYTES);
+  }
+
+  #fail(error: unknown): void {
+    if (!(error instanceof MalformedFrameError)) throw error;
+    this.#services.logger.info({ error }, "A client sent an invalid frame.");
+    this.#owner.close("malformed");
+  }
+
+  #runControls(shifted: number): void {
+    try {
+      for (
+        let next = this.#controls?.[0];
+        next !== undefined && next[0] <= shifted;
+        next = this.#controls?.[0]
+      ) {
+        this.#controls?.shift();
+        this.#owner.process(next[1]);
+      }
+    } catch (error) {
+      this.#fail(error);
+    }
+  }
+
+  #shift(): void {
+    this.#shifted += 1;
+    this.#countQueued(-(this.#queue.shift()?.bytes ?? 0) - QUEUE.entryBytes);
+    if (this.#queue.length === 0) this.#pausesEndAtMs = undefined;
+    if (this.isPaused && !this.#isFull) this.#resume();
+  }
+
+  #countQueued(bytes: number): void {
+    this.#queuedBytes += bytes;
+    this.#budget.node.queuedBytes += bytes;
+  }
+
+  /** Lets an upload that is larger than the queue wait in the client, as long as it moves and can still be in time. */
+  #pause(nowMs: number): void {
+    this.isPaused = true;
+    this.#pausesEndAtMs ??= nowMs + MAX_WAIT_MS;
+    this.#cancelPause = realClock.after(MAX_PAUSE_MS, () => {
+      this.#pausesEndAtMs = 0;
+      this.#resume();
+    });
+    this.#reader.pause();
+  }
+
+  #resume(): void {
+    this.isPaused = false;
+    this.#cancelPause?.();
+    this.#reader.resume();
+  }
+}
+
+function countIn(arrival: Arrival): number {
+  if (arrival.values === UNCOUNTED)
+    arrival.values = typeof arrival.frame === "string" ? countValues(arrival.frame) : 0;
+  return arrival.values;
+}

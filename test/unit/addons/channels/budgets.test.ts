@@ -1,0 +1,367 @@
+import type { IncomingMessage } from "node:http";
+import { afterEach, beforeEach, describe, expect, test, vi } from "vitest";
+import { z } from "zod";
+import type { ClientConnection } from "../../../../src/addons/channels/connection.ts";
+import { countValues, decodeHeader } from "../../../../src/addons/channels/frame-scan.ts";
+import type { ChannelLimits } from "../../../../src/channels.ts";
+import { checked, defineObject } from "../../../../src/index.ts";
+import { realClock } from "../../../../src/kernel/real-clock.ts";
+import {
+  RecordingTransport,
+  type Served,
+  serveWithoutSockets,
+} from "../../../support/channels-connection.ts";
+import { fakeRealClock } from "../../../support/fake-real-clock.ts";
+import { Shells } from "../../../support/shells.ts";
+
+const Any = z.looseObject({});
+const Tags = z.object({ tags: z.array(z.unknown()) }).refine(({ tags }) => tags[0] !== 0);
+const Counter = defineObject("counter", {
+  state: () => ({ count: 0 }),
+  calls: { tag: checked(Tags, () => {}) },
+  reads: { count: ({ count }) => count },
+});
+const INVALID = { tags: Array(50_000).fill(0) };
+const DENSE = { tags: Array(50_000).fill(1) };
+const UPLOAD = { text: "x".repeat(250_000) };
+
+let shells: Shells;
+let served: Served;
+let held: (() => void)[];
+/** Synchronous work moves the clock, but fires no timer. */
+let workedMs: number;
+
+beforeEach(() => {
+  shells = new Shells("budgets");
+  held = [];
+  workedMs = 0;
+});
+
+afterEach(async () => {
+  for (const connection of served?.clients.connections ?? []) connection.close("restart");
+  if (vi.isFakeTimers()) await vi.advanceTimersByTimeAsync(5_000);
+  vi.useRealTimers();
+});
+
+async function serve(limits: Partial<ChannelLimits> = {}, nodeLimits = {}): Promise<void> {
+  const node = await shells.start("a", { limits: nodeLimits });
+  node.host(Counter);
+  vi.useFakeTimers({ toFake: ["setTimeout", "clearTimeout", "performance", "Date"] });
+  fakeRealClock();
+  vi.spyOn(realClock, "endOfTurn").mockImplementation((run) => void setTimeout(run, 0));
+  vi.spyOn(realClock as Required<typeof realClock>, "monotonicMs").mockImplementation(
+    () => performance.now() + workedMs,
+  );
+  served = serveWithoutSockets(node, { limits, connect: ({ token = "" }) => ({ id: token }) });
+  served.app
+    .channel("work:*", {
+      join: () => true,
+      accepts: { any: Any, tag: Tags, hold: Any, compute: Any },
+      on: {
+        any() {},
+        tag() {},
+        hold: () => new Promise<void>((resolve) => held.push(resolve)),
+        compute() {
+          workedMs += 20;
+        },
+      },
+    })
+    .channel("heavy:*", { emits: { state: Any }, join: ({ push }) => push("state", UPLOAD) !== undefined })
+    .channel("seen:*", { presence: true, join: () => true })
+    .live("counter:*", Counter, { join: () => true, read: "count", calls: ["tag"] });
+}
+
+function admit(user: string) {
+  const request = { headers: {}, socket: {} } as IncomingMessage;
+  return served.clients.admit(request, new URLSearchParams("vsn=2.0.0"), user);
+}
+
+async function open(user: string) {
+  const admission = await admit(user);
+  if (admission.kind !== "admitted") throw new Error(`${user} was not admitted: ${admission.kind}`);
+  const transport = new RecordingTransport();
+  admission.open(transport);
+  const connection = served.clients.connections.at(-1) as ClientConnection;
+  const send = (event: string, payload: object = {}, times = 1, topic = "work:1"): void => {
+    const frame = JSON.stringify(["1", "2", topic, event, payload]);
+    for (let sent = 0; sent < times && !connection.isClosed; sent += 1) connection.receive(frame);
+  };
+  /** Counts the replies since the last call, by their code, reason or status. */
+  const replies = (): Record<string, number> => {
+    const counts: Record<string, number> = {};
+    for (const [, , , event, payload] of transport.take()) {
+      const { response, status } = Object(payload);
+      const kind = response?.code ?? response?.reason ?? status;
+      if (event === "phx_reply") counts[kind] = (counts[kind] ?? 0) + 1;
+    }
+    return counts;
+  };
+  const join = async (...topics: string[]): Promise<Record<string, number>> => {
+    for (const topic of topics) send("phx_join", {}, 1, topic);
+    await shells.run(200);
+    return replies();
+  };
+  return { connection, join, replies, send, transport };
+}
+
+async function joined(user: string, topic = "work:1") {
+  const client = await open(user);
+  await client.join(topic);
+  await vi.advanceTimersByTimeAsync(10);
+  return client;
+}
+
+/** Adds 100 other clients that the server keeps answering. */
+async function addCrowd(): Promise<void> {
+  for (let index = 0; index < 100; index += 1) {
+    const { connection, send } = await open(`user-${index}`);
+    const beat = (): void => {
+      send("heartbeat", {}, 1, "phoenix");
+      if (!connection.isClosed) setTimeout(beat, 500);
+    };
+    beat();
+  }
+}
+
+const topics = (prefix: string, count: number): string[] =>
+  Array.from({ length: count }, (_, index) => `${prefix}${index}`);
+
+describe("bursts", () => {
+  test("events of a burst that cannot start within ten seconds are refused, and heartbeats do not wait", async () => {
+    await serve();
+    const { replies, send, transport } = await joined("ann");
+    send("any", {}, 2_000);
+    expect(replies()).toEqual({ ok: 100, RATE_LIMITED: 930 });
+    send("heartbeat", {}, 1, "phoenix");
+    send("phx_join", {}, 1, "work:2");
+    expect(replies()).toEqual({ ok: 1, "rate limited": 1 });
+    await vi.advanceTimersByTimeAsync(9_700);
+    expect([replies(), transport.closes, transport.isPaused]).toEqual([{ ok: 970 }, [], false]);
+    expect([served.app.stats().refused.rate, served.problems.length]).toEqual([931, 1]);
+  });
+
+  test("a leave behind a full queue is never refused", async () => {
+    await serve();
+    const { send } = await joined("ann");
+    send("any", {}, 2_000);
+    send("phx_leave");
+    await vi.advanceTimersByTimeAsync(9_800);
+    expect(served.app.stats().channels).toBe(0);
+  });
+
+  test("events behind overloaded handlers are refused before the client gives up", async () => {
+    await serve({ inboundMessages: 2 });
+    const { replies, send } = await joined("ann");
+    send("hold", {}, 5);
+    await vi.advanceTimersByTimeAsync(9_800);
+    expect([replies(), held.length]).toEqual([{ RATE_LIMITED: 3 }, 1]);
+  });
+
+  test("an upload that is larger than the queue pauses reading, and loses nothing", async () => {
+    await serve();
+    const { replies, send, transport } = await joined("ann");
+    let pauses = 0;
+    for (let sent = 0; sent < 200; sent += 1) {
+      send("any", UPLOAD);
+      for (; transport.isPaused; pauses += 1) await vi.advanceTimersByTimeAsync(10);
+    }
+    await vi.advanceTimersByTimeAsync(1_000);
+    expect([replies(), pauses > 0]).toEqual([{ ok: 200 }, true]);
+  });
+
+  test("reading resumes after a second if the queue does not move, and further frames are refused", async () => {
+    await serve();
+    const { replies, send, transport } = await joined("ann");
+    send("hold", UPLOAD, 73);
+    expect(transport.isPaused).toBe(true);
+    await vi.advanceTimersByTimeAsync(1_000);
+    send("hold", UPLOAD);
+    expect([transport.isPaused, replies()]).toEqual([false, { RATE_LIMITED: 1 }]);
+  });
+
+  test("bytesPerSecond paces a client's events", async () => {
+    await serve({ bytesPerSecond: 1_000 });
+    const { replies, send } = await joined("ann");
+    send("any", { text: "x".repeat(1_000) }, 20);
+    await vi.advanceTimersByTimeAsync(10_000);
+    expect(replies()).toEqual({ ok: 11, RATE_LIMITED: 9 });
+  });
+
+  test("joins over limits.channels do not use up the budget of the joined topics", async () => {
+    await serve({ channels: 1 });
+    const { join, replies, send } = await joined("ann");
+    expect(await join(...topics("work:x", 500))).toEqual({ "too many channels joined": 500 });
+    send("any");
+    expect([replies(), served.problems]).toEqual([{ ok: 1 }, [expect.stringContaining("limits.channels")]]);
+  });
+});
+
+describe("floods", () => {
+  test.each([
+    ["events", "any", "work:1"],
+    ["events for a topic that is not joined", "any", "work:2"],
+    ["heartbeats", "heartbeat", "phoenix"],
+  ])("a client that floods the server with %s is closed, and no longer read", async (_what, event, topic) => {
+    await serve();
+    const { send, transport } = await joined("ann");
+    send(event, {}, 12_000, topic);
+    expect([transport.closes, transport.isPaused]).toEqual([["flooding"], true]);
+  });
+
+  test("a user who floods again after reconnecting waits for admission, and is closed sooner", async () => {
+    await serve();
+    for (const _ of [1, 2]) (await open("ann")).connection.countExcess(20_000);
+    await open("bob");
+    const opening = open("ann");
+    await vi.advanceTimersByTimeAsync(999);
+    expect(served.clients.connections).toHaveLength(1);
+    await vi.advanceTimersByTimeAsync(1);
+    const { send, transport } = await opening;
+    send("heartbeat", {}, 300, "phoenix");
+    expect(transport.closes).toEqual(["flooding"]);
+  });
+});
+
+describe("large frames", () => {
+  test.each([
+    ["an event", "work:1", "tag", (input: object) => input],
+    ["a call to an object", "counter:1", "call", (input: object) => ({ name: "tag", input })],
+  ])(
+    "large invalid input in %s holds back only the sender's large frames",
+    async (_what, topic, event, wrap) => {
+      await serve();
+      await addCrowd();
+      const [sender, other] = [await joined("guest", topic), await joined("guest", topic)];
+      const ask = async ({ replies, send }: typeof sender, input: object) => {
+        send(event, wrap(input), 1, topic);
+        await shells.run(200);
+        return replies();
+      };
+      expect(await ask(sender, INVALID)).toEqual({ INVALID_ARGUMENT: 1 });
+      expect(await ask(sender, INVALID)).toEqual({ RATE_LIMITED: 1 });
+      expect(await ask(sender, { tags: [1] })).toEqual({ ok: 1 });
+      expect(await ask(other, DENSE)).toEqual({ ok: 1 });
+    },
+  );
+
+  test("further connections do not give a user more invalid input", async () => {
+    await serve();
+    await addCrowd();
+    for (let count = 0; count < 6; count += 1) (await joined("ann")).send("tag", INVALID);
+    expect(served.app.stats().refused.event).toBe(3);
+  });
+
+  test.each([
+    ["alone", false, { ok: 30 }],
+    ["among 100 active clients", true, { ok: 13, RATE_LIMITED: 17 }],
+  ])(
+    "a client's share of largeBytesPerSecond depends on the others: %s",
+    async (_what, isCrowded, expected) => {
+      await serve();
+      if (isCrowded) await addCrowd();
+      const { replies, send } = await joined("ann");
+      send("tag", DENSE, 30);
+      await vi.advanceTimersByTimeAsync(10_000);
+      expect(replies()).toEqual(expected);
+    },
+  );
+
+  test("a loop of joins is slowed down by what they make the server send", async () => {
+    await serve();
+    await addCrowd();
+    const { join } = await open("ann");
+    let admitted = 0;
+    for (let count = 0; count < 60; count += 1) admitted += (await join("heavy:1"))["ok"] ?? 0;
+    expect(admitted).toBe(43);
+  });
+});
+
+describe("a full node", () => {
+  test.each([
+    ["another user", "bob"],
+    ["the same user", "ann"],
+  ])("slow handlers of one client leave time for a client of %s", async (_what, user) => {
+    await serve();
+    const [busy, other] = [await joined("ann"), await joined(user)];
+    busy.send("compute", {}, 100);
+    other.send("any");
+    expect([busy.replies(), other.replies()]).toEqual([{ ok: 1 }, { ok: 1 }]);
+    await vi.advanceTimersByTimeAsync(200);
+    // Half a second at full speed, and then as long as it has waited.
+    expect(workedMs).toBeGreaterThan(1_000);
+    expect(workedMs).toBeLessThan(1_300);
+  });
+
+  test("a heartbeat does not overtake events that wait only for the next turn", async () => {
+    await serve();
+    const { send, transport } = await joined("ann");
+    send("compute", {}, 3);
+    send("heartbeat", {}, 1, "phoenix");
+    send("any");
+    await vi.advanceTimersByTimeAsync(10);
+    expect(transport.take().map((frame) => frame[2])).toEqual([
+      "work:1",
+      "work:1",
+      "work:1",
+      "phoenix",
+      "work:1",
+    ]);
+  });
+
+  test("events that a client sent just before it closed still run", async () => {
+    await serve();
+    const { connection, send } = await joined("ann");
+    send("compute");
+    send("hold");
+    connection.closed();
+    expect(held).toHaveLength(1);
+  });
+
+  test("a user who holds every socket gives way to others, down to an equal share", async () => {
+    await serve({ sockets: 6 });
+    for (let count = 0; count < 6; count += 1) await open("guest");
+    expect((await admit("guest")).kind).toBe("full");
+    for (const user of ["ann", "bob", "ann"]) await open(user);
+    expect((await admit("ann")).kind).toBe("full");
+    expect(served.clients.connectionCountOf("guest")).toBe(3);
+    expect(served.app.stats().closed.displaced).toBe(3);
+  });
+
+  test("a user who holds every presence watch gives one to another user", async () => {
+    await serve({}, { watches: 10 });
+    const greedy = await open("ann");
+    expect(await greedy.join(...topics("seen:", 11), "work:1")).toHaveProperty("join crashed");
+    expect(await (await open("bob")).join("seen:bob")).toEqual({ ok: 1 });
+    expect(greedy.transport.takeEvents()).toEqual(["phx_error"]);
+    expect(await greedy.join("seen:10")).toEqual({ "join crashed": 1 });
+  });
+
+  test("while memory is short, only a user with many connections cannot join further topics", async () => {
+    await serve();
+    for (let count = 0; count < 10; count += 1) await open("ann");
+    const [greedy, other] = [await joined("ann"), await open("bob")];
+    vi.spyOn(served.clients.budget, "isMemoryShort").mockReturnValue(true);
+    expect([await greedy.join("work:2"), await other.join("work:2")]).toEqual([{}, { ok: 1 }]);
+    await vi.advanceTimersByTimeAsync(9_800);
+    expect(greedy.replies()).toEqual({ "rate limited": 1 });
+  });
+});
+
+test.each([
+  ['{"a":[1,2,{}]}', 6],
+  ['["a,[{:"]', 1],
+  ['["\\",",","]', 2],
+  ['["\\\\",1,2]', 3],
+  ['["open,,', 1],
+])("the estimate of the values in a frame skips strings: %s", (text, values) => {
+  expect(countValues(text)).toBe(values);
+});
+
+test("the header of a frame is decoded without its payload", () => {
+  expect(decodeHeader(' [null, "a,\\"b" ,"t","phx_\\u006aoin",{broken')).toMatchObject({
+    joinRef: null,
+    ref: 'a,"b',
+    topic: "t",
+    event: "phx_join",
+  });
+});

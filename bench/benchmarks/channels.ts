@@ -4,6 +4,7 @@ import type { Benchmark, Contestant, Part, Place } from "../contest.ts";
 // The contestants are loaded late, because the workers of all other rows import this file too.
 
 const CLIENTS = { full: 1_000, quick: 4 } as const;
+const CHATTING = 100;
 const TODOS = 1_000;
 const BROADCAST_EVERY_MS = 100;
 
@@ -83,6 +84,28 @@ export const channelRows: readonly Benchmark[] = [
       does: `clients of rollcall/channels/client, all in one process, move to a second server, which loads the history from Redis and broadcasts every ${BROADCAST_EVERY_MS} ms per 1,000 clients. Requests are the calls and reads that the history's new owner runs`,
       open: async (place) =>
         (await import("../channels/recovery.ts")).recovery(place, "channel-recovery", BROADCAST_EVERY_MS),
+    },
+    references: [],
+  },
+  {
+    ...COMMON,
+    name: "channel-flood",
+    what: `the p99 of ${CHATTING} chatting clients while one other floods the server, in the worst of several ways. An item is a millisecond of each way`,
+    unit: "times the p99 without the flood",
+    better: "less",
+    wanted: { figure: 2 },
+    items: { full: 20_000, quick: 20 },
+    places: 3,
+    rounds: 1,
+    ours: {
+      name: "rollcall",
+      does: "default limits. Each client broadcasts five times a second to a room of ten with presence, and times the reply. The flooding client has a process of its own, is in one of the rooms, and reconnects when it is closed",
+      open: async (place) =>
+        (await import("../channels/flood.ts")).floodedChat(
+          place,
+          "channel-flood",
+          place.quick ? CLIENTS.quick : CHATTING,
+        ),
     },
     references: [],
   },

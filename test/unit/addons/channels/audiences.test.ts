@@ -75,6 +75,15 @@ describe.each([
   });
 });
 
+test("a broadcast does not overtake a removal that is queued behind many others", async () => {
+  const room = addChat({ history: false }).to("chat:1");
+  const { take } = await join("chat:1", { served: world.there });
+  for (let index = 0; index < 2_000; index += 1) room.remove(`guest ${index}`);
+  room.remove("ann", "Goodbye.");
+  await room.broadcast("said", { line: "after" });
+  expect(await take()).toEqual(removed);
+});
+
 test("remove refuses a join that is still running on another node", async () => {
   const aborted = vi.fn();
   world.there.app.channel("gate", {

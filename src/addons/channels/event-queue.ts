@@ -3,6 +3,9 @@ import { realClock } from "../../kernel/real-clock.ts";
 import type { ClientMessage } from "./messages.ts";
 import { monotonicMs } from "./system.ts";
 
+/** An event that its connection has only just let through still gets this long to start. */
+const MIN_WAIT_MS = 100;
+
 /** The channel that a queue works for. Its functions must not throw or reject. */
 interface Runner {
   /** While this is false, events wait. Call `resume` when it changes. */
@@ -13,7 +16,7 @@ interface Runner {
   expire(message: ClientMessage, runningMs: number): void;
 }
 
-/** Runs the events of one channel one at a time, in order. An event that cannot start within `waitMs` never does. */
+/** Runs the events of one channel one at a time, in order. An event that cannot start within `waitMs` of reaching the server never does. */
 export class EventQueue {
   readonly #runner: Runner;
   readonly #waitMs: number;
@@ -42,9 +45,10 @@ export class EventQueue {
     for (let next = this.#waiting[0]; next !== undefined; next = this.#waiting[0]) {
       const nowMs = monotonicMs();
       const waitedMs = nowMs - next.arrivedAtMs;
-      const isLate = waitedMs >= this.#waitMs;
+      const leftMs = Math.max(MIN_WAIT_MS, this.#waitMs - (next.message.queuedMs ?? 0)) - waitedMs;
+      const isLate = leftMs <= 0;
       if (!isLate && (this.#runningSinceMs !== undefined || !this.#runner.isReady())) {
-        this.#cancelTimer ??= realClock.after(this.#waitMs - waitedMs, () => {
+        this.#cancelTimer ??= realClock.after(leftMs, () => {
           this.#cancelTimer = undefined;
           this.resume();
         });

@@ -44,6 +44,17 @@ describe("slow handlers", () => {
     expect([await take(), running.length]).toEqual([[ok()], 0]);
   });
 
+  test("the time that an event waited for its connection's budget counts towards its deadline", async () => {
+    const { connection, running, take } = await behindSlowHandler("tab");
+    vi.advanceTimersByTime(9_000);
+    await take();
+    const message = { joinRef: "1", ref: "3", topic: "slow", event: "do", payload: {}, queuedMs: 8_000 };
+    connection.report({ kind: "received", message });
+    vi.advanceTimersByTime(1_000);
+    expect(await take()).toEqual([expired]);
+    running.shift()?.();
+  });
+
   test("the event of a client with an unknown timeout waits for a handler of a minute", async () => {
     const { running, take } = await behindSlowHandler(null);
     vi.advanceTimersByTime(60_000);

@@ -42,6 +42,8 @@ export class RandomPage {
   readonly #node: ClusterNode;
   readonly #presence;
   readonly #random: SeededRandom;
+  /** 0 for a page whose connection stays up. A new connection checks every refusal again, and so would hide a missed check. */
+  readonly #troubleWeight: number;
   readonly #topics: string[];
   readonly #server = createServer();
   readonly #sockets = new Set<Socket>();
@@ -61,6 +63,7 @@ export class RandomPage {
     const name = `seed-${seed}`;
     this.#presence = createPresence(createPubSub(node, { name }));
     this.#random = new SeededRandom(`page ${seed}`);
+    this.#troubleWeight = seed % 3 === 0 ? 0 : 1;
     this.#topics = [1, 2, 3].flatMap((index) => [`room:${seed}-${index}`, `counter:${seed}-${index}`]);
     this.#app = createChannels(node, {
       name,
@@ -137,6 +140,10 @@ export class RandomPage {
     return problems;
   }
 
+  liftBans(): void {
+    for (const topic of this.#topics) this.#unban(topic);
+  }
+
   unmountAll(): void {
     for (const mount of this.#mounts) mount.unmount();
   }
@@ -169,13 +176,12 @@ export class RandomPage {
       ["parameters", 12, () => this.#setCode(topic)],
       ["request", 12, () => this.#request(topic)],
       ["change", 12, () => this.#change(topic)],
-      ["ban", 4, () => this.#ban(topic)],
-      // A page cannot know that a ban has ended, until something mounts.
-      ["unban", 8, () => this.#banned.delete(topic) && this.#mount(topic)],
-      ["switch user", 2, () => this.#switchUser()],
-      ["short token", 2, () => this.#shortenToken()],
-      ...TROUBLES.map((kind) => [kind, 1, trouble(kind)] as const),
-      ["recover", 16, trouble(undefined)],
+      ["ban", 8, () => this.#ban(topic)],
+      ["unban", 16, () => this.#unban(topic)],
+      ["switch user", 2 * this.#troubleWeight, () => this.#switchUser()],
+      ["short token", 2 * this.#troubleWeight, () => this.#shortenToken()],
+      ...TROUBLES.map((kind) => [kind, this.#troubleWeight, trouble(kind)] as const),
+      ["recover", 16 * this.#troubleWeight, trouble(undefined)],
     ];
   }
 
@@ -260,8 +266,19 @@ export class RandomPage {
   }
 
   #ban(topic: string): void {
+    if (this.#showsBan(topic)) return;
     this.#banned.add(topic);
     for (const user of USERS) this.#app.to(topic as `room:${string}`).remove(user, "Banned.");
+  }
+
+  /** A page cannot know that a ban has ended, until something mounts after the refusal has reached it. */
+  #unban(topic: string): void {
+    if (this.#showsBan(topic) && this.#banned.delete(topic)) this.#mount(topic);
+  }
+
+  #showsBan(topic: string): boolean {
+    const { room, counter } = this.#handles(topic);
+    return (room ?? counter).get().reason === "Banned.";
   }
 
   #switchUser(): void {

@@ -35,6 +35,8 @@ test.each(batches)(
         );
       await page.run(STEPS);
       await untilNone(() => page.outdated());
+      page.liftBans();
+      await untilNone(() => page.outdated());
       page.unmountAll();
       await untilNone(() => page.kept());
       problems = page.faults.filter((fault) => !fault.endsWith("failed on purpose"));

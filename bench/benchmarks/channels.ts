@@ -6,6 +6,7 @@ import type { Benchmark, Contestant, Part, Place } from "../contest.ts";
 const CLIENTS = { full: 1_000, quick: 4 } as const;
 const CHATTING = 100;
 const TODOS = 1_000;
+const CLIENT_PROCESSES = 2;
 const BROADCAST_EVERY_MS = 100;
 
 const SERVERS: Readonly<Record<ServerKind, readonly [name: string, does: string]>> = {
@@ -77,13 +78,18 @@ export const channelRows: readonly Benchmark[] = [
     better: "less",
     wanted: { figure: 3_000, extras: { losses: 0, duplicates: 0, resets: 0 } },
     items: CLIENTS,
-    places: 2,
+    places: 1 + CLIENT_PROCESSES,
     rounds: 3,
     ours: {
       name: "rollcall",
-      does: `clients of rollcall/channels/client, all in one process, move to a second server, which loads the history from Redis and broadcasts every ${BROADCAST_EVERY_MS} ms per 1,000 clients. Requests are the calls and reads that the history's new owner runs`,
+      does: `clients of rollcall/channels/client, in ${CLIENT_PROCESSES} processes, move to a second server, which loads the history from Redis and broadcasts every ${BROADCAST_EVERY_MS} ms. Requests are the calls and reads that the history's new owner runs`,
       open: async (place) =>
-        (await import("../channels/recovery.ts")).recovery(place, "channel-recovery", BROADCAST_EVERY_MS),
+        (await import("../channels/recovery.ts")).recovery(
+          place,
+          "channel-recovery",
+          BROADCAST_EVERY_MS,
+          CLIENT_PROCESSES,
+        ),
     },
     references: [],
   },

@@ -29,9 +29,15 @@ interface Joining {
   readonly clients: number;
 }
 
-/** The first place is the surviving server, and broadcasts. The second has the clients. */
-export async function recovery(place: Place, row: string, everyMs: number): Promise<Part> {
-  if (place.index > 0) return openClients(place, row);
+/** The first place is the surviving server, and broadcasts. The others share the clients. */
+export async function recovery(place: Place, row: string, everyMs: number, crowds: number): Promise<Part> {
+  if (place.index > 0) return openClients(place, `${row}.${place.index}`);
+  const askAll = <T>(what: string, input: (index: number) => unknown): Promise<T[]> =>
+    Promise.all(
+      Array.from({ length: crowds }, (_, index) =>
+        ask<T>(place, `${row}.${index + 1}.${what}`, input(index)),
+      ),
+    );
   const { node, url, keep } = place;
   const [redisUrl = ""] = place.redisUrls;
   const requests = countRequests(node);
@@ -54,13 +60,16 @@ export async function recovery(place: Place, row: string, everyMs: number): Prom
       victim = fork(VICTIM, [row, url, redisUrl], { execArgv: [] });
       const [served] = (await once(victim, "message")) as [{ port: number; topic: Topic }];
       topic = served.topic;
-      await ask(place, `${row}.join`, {
-        ports: [served.port, port],
-        topic,
-        clients: items,
-      } satisfies Joining);
+      await askAll(
+        "join",
+        (index): Joining => ({
+          ports: [served.port, port],
+          topic,
+          clients: Math.floor((items + index) / crowds),
+        }),
+      );
     },
-    async send({ items }) {
+    async send() {
       const saved: Promise<void>[] = [];
       const broadcast = () => saved.push(app.to(topic).broadcast("message", messageOf(saved.length + 1)));
       while (saved.length < IN_FLIGHT) broadcast();
@@ -68,9 +77,9 @@ export async function recovery(place: Place, row: string, everyMs: number): Prom
       requests.count = 0;
       const killedMs = performance.now();
       victim?.kill("SIGKILL");
-      // All clients share one process, which would be busy parsing if the deliveries grew with their number.
-      const timer = setInterval(broadcast, everyMs * Math.max(1, items / 1_000));
-      await ask(place, `${row}.reach`, broadcast()).finally(() => clearInterval(timer));
+      const timer = setInterval(broadcast, everyMs);
+      const first = broadcast();
+      await askAll("reach", () => first).finally(() => clearInterval(timer));
       const figure = performance.now() - killedMs;
       const extras = {
         "requests to the owner": requests.count,
@@ -78,8 +87,13 @@ export async function recovery(place: Place, row: string, everyMs: number): Prom
       };
       broadcast();
       await Promise.all(saved);
-      await ask(place, `${row}.reach`, saved.length);
-      return { figure, extras: { ...(await ask<object>(place, `${row}.tally`, saved.length)), ...extras } };
+      await askAll("reach", () => saved.length);
+      const tallies = await askAll<Record<string, number>>("tally", () => saved.length);
+      const totals = Object.keys(tallies[0] ?? {}).map((name) => [
+        name,
+        tallies.reduce((sum, tally) => sum + (tally[name] ?? 0), 0),
+      ]);
+      return { figure, extras: { ...Object.fromEntries(totals), ...extras } };
     },
     async clear() {
       while (app.stats().webSockets + app.stats().longPolls > 0) await pause(POLL_MS);

@@ -20,7 +20,7 @@ const LARGE = {
   parts: 100,
   burstMs: 10_000,
   /** A user is charged half, and has this as its burst. So one connection cannot use up the budget of a shared id. */
-  maxDebtMs: 40_000,
+  maxDebtMs: 120_000,
 } as const;
 
 /** The node is busy once frames take half of its time. Only then do connections wait for using more than their share. */
@@ -243,7 +243,8 @@ export class ConnectionBudget {
   }
 
   onClosed(wasFlooding: boolean): void {
-    this.#chargeUser(this.#large.ms(monotonicMs()));
+    const unpaidMs = this.#large.ms(monotonicMs());
+    this.#chargeUser(wasFlooding && unpaidMs > 0 ? LARGE.maxDebtMs : unpaidMs);
     if (wasFlooding) this.node.charge(this.#userId, "floods", FLOODS.eachMs, FLOODS.maxDebtMs);
   }
 

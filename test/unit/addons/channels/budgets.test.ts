@@ -247,8 +247,26 @@ describe("large frames", () => {
   test("further connections do not give a user more invalid input", async () => {
     await serve();
     await addCrowd();
-    for (let count = 0; count < 6; count += 1) (await joined("ann")).send("tag", INVALID);
-    expect(served.app.stats().refused.event).toBe(3);
+    for (let count = 0; count < 8; count += 1) (await joined("ann")).send("tag", INVALID);
+    expect(served.app.stats().refused.event).toBe(5);
+  });
+
+  test("reconnecting does not give a flooding user more large frames", async () => {
+    await serve();
+    await addCrowd();
+    for (const _ of [1, 2, 3]) {
+      const opening = joined("ann");
+      await vi.advanceTimersByTimeAsync(1_000);
+      const { connection, send } = await opening;
+      send("any", UPLOAD);
+      connection.countExcess(20_000);
+    }
+    const opening = joined("ann");
+    await vi.advanceTimersByTimeAsync(1_000);
+    const { replies, send } = await opening;
+    send("any", UPLOAD);
+    send("any");
+    expect(replies()).toEqual({ RATE_LIMITED: 1, ok: 1 });
   });
 
   test.each([

@@ -15,7 +15,7 @@ const ROOMS = 10;
 const SAY_EVERY_MS = 200;
 /** The default of `limits.eventsPerSecond`. */
 const SEND_EVERY_MS = 10;
-const WARM_UP_MS = 500;
+const WARM_UP_MS = 2_000;
 const MIB = 2 ** 20;
 
 const frameOf = (event: string, payload: object, topic = "room:0"): string =>
@@ -97,17 +97,21 @@ async function serve(place: Place, row: string): Promise<Part> {
       const sampling = setInterval(() => {
         peakBytes = Math.max(peakBytes, process.memoryUsage.rss());
       }, 100);
-      const aloneMs = await ask<number>(place, `${row}.chat`, ms);
-      const extras: Record<string, number> = { "p99 without a flood, ms": aloneMs };
+      const extras: Record<string, number> = {};
+      const measure = async (label: string, name?: string): Promise<number> => {
+        const before = process.cpuUsage();
+        const flooding = name === undefined ? undefined : ask(place, `${row}.flood`, [name, ms]);
+        const [p99Ms] = await Promise.all([ask<number>(place, `${row}.chat`, ms), flooding]);
+        const { system, user } = process.cpuUsage(before);
+        extras[`p99 ${label}, ms`] = p99Ms;
+        extras[`server's CPU ${label}, %`] = (system + user) / ms / 10;
+        return p99Ms;
+      };
+      const aloneMs = await measure("without a flood");
       let worstMs = 0;
-      for (const name of Object.keys(FLOODS)) {
-        const [p99Ms] = await Promise.all([
-          ask<number>(place, `${row}.chat`, ms),
-          ask(place, `${row}.flood`, [name, ms]),
-        ]);
-        extras[`p99 with ${name}, ms`] = p99Ms;
-        worstMs = Math.max(worstMs, p99Ms);
-      }
+      // The warm-up has no floods, whose debts the users would take into the next round.
+      for (const name of number === 0 ? [] : Object.keys(FLOODS))
+        worstMs = Math.max(worstMs, await measure(`with ${name}`, name));
       clearInterval(sampling);
       extras["server's peak RSS, MiB"] = peakBytes / MIB;
       extras["server's growth, MiB"] = Math.max(0, heapBytes() - beforeBytes) / MIB;

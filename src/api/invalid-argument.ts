@@ -20,3 +20,4 @@ Object.defineProperty(PublicInvalidArgumentError, Symbol.hasInstance, {
     return InvalidArgumentError[Symbol.hasInstance].call(type, value);
   },
 });
+Object.defineProperty(InvalidArgumentError.prototype, "constructor", { value: PublicInvalidArgumentError });

@@ -225,6 +225,8 @@ export class IncomingCall implements PendingRequest, Turn {
    */
   #checkRepeat(): void {
     if (this.id === undefined || this.#phase !== "waiting" || this.#activation === undefined) return;
+    // A browser's call has its user as an argument, who has another expiry after a reconnect.
+    if (this.#sequence !== undefined) return;
     const { id, state } = this.#activation;
     const remembered = state.answerTo(this.id, undefined)?.[5];
     if (typeof remembered !== "number" || !hasOtherDigest(this.#args, remembered)) return;

@@ -72,3 +72,9 @@ test("closing the channel server leaks no process or subscription", async () => 
   await create().close();
   expect(node.stats()).toMatchObject({ processes, subscriptions });
 });
+
+test("Rollcall's own argument errors have the exported class as their constructor", () => {
+  expect(() => defineObject("", undefined as never)).toThrow(
+    expect.objectContaining({ constructor: InvalidArgumentError }),
+  );
+});

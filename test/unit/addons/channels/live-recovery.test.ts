@@ -61,8 +61,8 @@ async function start(seed: string) {
       refuse() {},
     });
     subscription.start();
-    const call = async (name: string, input: unknown, ageMs?: number) => {
-      const { json } = await subscription.call({ name, input, id: `${input}`, ageMs }, { id: "ann" });
+    const call = async (name: string, input: unknown, ageMs?: number, user = { id: "ann" }) => {
+      const { json } = await subscription.call({ name, input, id: `${input}`, ageMs }, user);
       return JSON.parse(json);
     };
     return { call, frames, leave: subscription.leave };
@@ -229,4 +229,12 @@ test("small values wait behind a large one on the same connection", async () => 
   large.leave();
   await shells.run(200);
   expect([large.frames.length, small.frames.length]).toEqual([0, 1]);
+});
+
+test("a call that is repeated after its user's token was renewed causes no warning", async () => {
+  const { join, shells } = await start("renewed");
+  const renewed = { id: "ann", expiresMs: 2e12 };
+  await shells.until(join().call("add", "milk"));
+  expect(await shells.until(join().call("add", "milk", 10, renewed))).toEqual({});
+  expect(shells.log.filter(({ message }) => message.includes("arguments differ"))).toEqual([]);
 });

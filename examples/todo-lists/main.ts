@@ -1,4 +1,5 @@
 import { type ChildProcess, fork } from "node:child_process";
+import { randomBytes } from "node:crypto";
 import { extname } from "node:path";
 import { fileURLToPath } from "node:url";
 
@@ -8,8 +9,12 @@ const SITE = fileURLToPath(new URL(`./site${extname(import.meta.url)}`, import.m
 
 const firstPort = Number(process.env["PORT"] || 4400);
 const ports = [firstPort, firstPort + 1].map(String);
-/** Without `NATS_URL` the nodes meet on this port of this machine. */
-const env = { ROLLCALL_BUS_PORT: "4229", ...process.env };
+const env = {
+  // Without `NATS_URL` the nodes meet on this port of this machine.
+  ROLLCALL_BUS_PORT: "4229",
+  TOKEN_SECRET: randomBytes(32).toString("hex"),
+  ...process.env,
+};
 const sites = new Set<ChildProcess>();
 let isEnding = false;
 

@@ -1,9 +1,10 @@
 import { createServer } from "node:http";
 import { optionsFromEnvironment, startNode } from "rollcall";
-import { createChannels } from "rollcall/channels";
 import { serveFiles } from "./files.ts";
+import { Logins, serveTokens } from "./login.ts";
+import { createApp } from "./routes.ts";
 import { openStore } from "./store.ts";
-import { Id, List, Name, Person } from "./todos.ts";
+import { List, Person } from "./todos.ts";
 
 /* One node with its web server, in a process of its own. Its parameters are its own port, and those of all nodes. */
 
@@ -14,24 +15,23 @@ const store = await openStore(process.env);
 node.host(Person, { store });
 node.host(List, { store });
 
-const server = createServer(serveFiles(ports));
-createChannels(node, {
-  // Put your login here: this example believes every name.
-  connect: ({ token }) => (token && Name.safeParse(token).data === token ? { id: token } : undefined),
-  // Other sites that are open in the browser must not reach the lists.
-  origins: ports.flatMap((each) => [`http://127.0.0.1:${each}`, `http://localhost:${each}`]),
-  // A page joins one topic per list.
+const { TOKEN_SECRET, TOKEN_SECONDS } = process.env;
+if (!TOKEN_SECRET) throw new Error("Set TOKEN_SECRET, to the same value on all nodes.");
+const logins = new Logins(TOKEN_SECRET, 1_000 * Number(TOKEN_SECONDS || 300));
+// Other sites that are open in the browser must not reach the lists.
+const origins = ports.flatMap((each) => [`http://127.0.0.1:${each}`, `http://localhost:${each}`]);
+
+const [files, tokens] = [serveFiles(ports), serveTokens(logins, origins)];
+const server = createServer((request, response) =>
+  (request.url?.startsWith("/token?") ? tokens : files)(request, response),
+);
+createApp(node, {
+  connect: (request) => logins.userOf(request),
+  origins,
+  store,
+  // A page joins two topics per list.
   limits: { channels: 1_000 },
-})
-  .live("person:*", Person, { join: ({ key, user }) => key === user.id, read: "lists" })
-  .live("list:*", List, {
-    // The read and the calls check membership.
-    join: ({ key }) => Id.safeParse(key).success,
-    read: "all",
-    args: ({ user }) => [user.id],
-    calls: ["create", "share", "add", "write", "tick"],
-  })
-  .attach(server);
+}).attach(server);
 server.listen(port, "127.0.0.1", () =>
   console.log(`http://127.0.0.1:${port}   kill it with: kill -9 ${process.pid}`),
 );

@@ -24,11 +24,14 @@ export const Person = defineObject("person", {
     take(self, list: string) {
       if (!self.state.lists.includes(list)) self.state.lists.push(list);
     },
+    drop({ state }, list: string) {
+      state.lists = state.lists.filter((each) => each !== list);
+    },
   },
   reads: { lists: ({ lists }) => lists },
 });
 
-/** A list. What browsers send comes here as it is, so every call checks its input. */
+/** A list. What browsers send comes here as it is, so each call that they may make checks its input. */
 export const List = defineObject("list", {
   state: (): TodoList => ({ title: "", members: [], todos: [] }),
   calls: {
@@ -42,6 +45,12 @@ export const List = defineObject("list", {
       checkMember(self.state, user.id);
       await admit(self, friend);
     }),
+    /** Only the server calls this, because it also ends the friend's chat. */
+    async unshare(self, friend: string, user: User) {
+      checkMember(self.state, user.id);
+      await self.object(Person, friend).drop(String(self.key));
+      self.state.members = self.state.members.filter((each) => each !== friend);
+    },
     add: checked(z.object({ todo: Id, text: Text.min(1) }), ({ state }, { todo, text }, user: User) => {
       checkMember(state, user.id);
       state.todos.push({ id: todo, text, done: false });
@@ -60,6 +69,7 @@ export const List = defineObject("list", {
     }),
   },
   reads: {
+    members: ({ members }) => members,
     /** Runs again after each change, so only current members see the list. Anyone can see an empty one, in order to create it. */
     all(state, user: string) {
       if (state.members.length > 0) checkMember(state, user);
@@ -81,6 +91,6 @@ function checkMember({ members }: TodoList, user: string): void {
 }
 
 /** Pages get the message of an error only if it has this `code`. */
-function refusal(message: string): Error {
+export function refusal(message: string): Error {
   return Object.assign(new Error(message), { code: "REFUSED" });
 }

@@ -3,18 +3,24 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import type { Browser, Page } from "playwright-core";
 import { afterAll, afterEach, beforeAll, expect, test } from "vitest";
-import { WebSocket } from "ws";
 import type { TodoList } from "../../examples/todo-lists/todos.ts";
-import { connect, type Seen } from "../../src/channels-client.ts";
-import { programOf } from "../programs/program.ts";
+import type { Seen } from "../../src/channels-client.ts";
 import { openBrowser } from "../support/chromium.ts";
 import { eventually } from "../support/eventually.ts";
 import { freePort } from "../support/free-port.ts";
-import { OsProcess } from "../support/os-process.ts";
-import { says, visit } from "../support/page-visit.ts";
+import { says } from "../support/page-visit.ts";
 import { PostgresServer } from "../support/postgres-server.ts";
-
-const MAIN = new URL("../../examples/todo-lists/main.ts", import.meta.url);
+import {
+  actOn,
+  clientOf,
+  createList,
+  logIn,
+  openPage,
+  pidOf,
+  pidsOf,
+  say,
+  startExample,
+} from "../support/todo-lists.ts";
 
 /** The users that the list is shared with during each kill. Each is an object that may run on either node. */
 const FRIENDS = ["carol", "dave", "erin", "frank", "grace", "heidi"];
@@ -45,22 +51,20 @@ test("the todo example with PostgreSQL loses and duplicates no edit when nodes a
   expect(await postgres.ask(saved)).toEqual([
     { type: "list", count: 1 },
     { type: "person", count: 2 + 2 * FRIENDS.length },
+    { type: "rollcall.history.channels", count: 1 },
   ]);
 });
 
 async function typeThroughKills(env: Readonly<Record<string, string>>): Promise<void> {
   const port = await freePort();
-  const { NATS_URL: _others, ...own } = process.env;
-  await using example = new OsProcess([programOf(MAIN)], {
-    env: { ...own, ...env, PORT: `${port}`, ROLLCALL_BUS_PORT: `${await freePort()}` },
-  });
-  const ann = await open(example, port, "ann");
-  const bob = await open(example, port + 1, "bob");
-  await ann.getByPlaceholder("Groceries").fill("Party");
-  await ann.getByText("New list").click();
-  await ann.getByPlaceholder("A friend's name").fill("bob");
-  await ann.getByText("Share", { exact: true }).click();
+  await using example = await startExample(port, env);
+  const ann = await logIn(await openPage(browser, example, port), "ann");
+  const bob = await logIn(await openPage(browser, example, port + 1), "bob");
+  await createList(ann, "Party");
+  await actOn(ann, "bob", "Share");
   await says(bob, "h2", "Party");
+  await say(ann, "Before");
+  await says(ann, ".chat", "Before");
 
   const wanted: string[] = [];
   const members = ["ann", "bob"];
@@ -92,32 +96,22 @@ async function typeThroughKills(env: Readonly<Record<string, string>>): Promise<
     await says(bob, ".members", members.join(", "));
     await eventually(() => pidsOf(example, killed).length === 2);
   }
+  await say(bob, "After");
+  for (const page of [ann, bob]) await says(page, ".chat", /^ann: Before bob: After$/);
   // A page shows a todo once even if the list has it twice.
   const topic = `list:${await ann.locator("section").getAttribute("id")}`;
   const { value } = await firstSeen(port, "bob", topic);
   expect((value as TodoList).todos.map(({ text }) => text)).toEqual(await todosOf(ann));
   for (const secret of [topic, "person:ann"])
-    expect(await firstSeen(port, "eve", secret)).toEqual({ status: "refused" });
+    expect(await firstSeen(port, "eve", secret)).toEqual({ status: "refused", reason: expect.any(String) });
   example.signal("SIGTERM");
   expect(await example.ended()).toBe(0);
   // A kill can interrupt `share` between its two saves. The server logs that, and the page calls again.
   expect(example.stderr.replace(/^.*call to an object failed.*"call":"share".*\n/gm, "")).toBe("");
 }
 
-async function open(example: OsProcess, port: number, user: string): Promise<Page> {
-  await pidOf(example, port);
-  const { page } = await visit(browser, `http://127.0.0.1:${port}/`);
-  await page.addInitScript(
-    "WebSocket = class extends WebSocket { constructor(...args) { super(...args); window.socket = this; } }",
-  );
-  await page.getByLabel("Who are you?").fill(user);
-  await page.getByText("Continue").click();
-  await says(page, "#status", "connected");
-  return page;
-}
-
 async function firstSeen(port: number, user: string, topic: string): Promise<Seen<unknown>> {
-  const client = connect(`http://127.0.0.1:${port}/socket`, { token: () => user, transport: WebSocket });
+  const client = clientOf(port, user);
   const seen = await new Promise<Seen<unknown>>((resolve) => client.live(topic).subscribe(resolve));
   client.close();
   return seen;
@@ -133,23 +127,9 @@ async function typeAll(page: Page, letters: string): Promise<void> {
 }
 
 async function shareWithAll(page: Page, friends: readonly string[]): Promise<void> {
-  for (const friend of friends) {
-    await page.getByPlaceholder("A friend's name").fill(friend);
-    await page.getByText("Share", { exact: true }).click();
-  }
+  for (const friend of friends) await actOn(page, friend, "Share");
 }
 
 function todosOf(page: Page): Promise<readonly string[]> {
   return page.locator("li span").allInnerTexts();
-}
-
-/** The pids of the current process on that port and of its killed predecessors. */
-function pidsOf(example: OsProcess, port: number): readonly number[] {
-  const lines = example.output.matchAll(new RegExp(`:${port} .* -9 (\\d+)`, "g"));
-  return [...lines].map(([, pid]) => Number(pid));
-}
-
-async function pidOf(example: OsProcess, port: number): Promise<number> {
-  await eventually(() => pidsOf(example, port).length > 0, { what: () => example.output });
-  return pidsOf(example, port).at(-1) ?? 0;
 }

@@ -39,11 +39,12 @@ test("only members can see or change a todo list", async () => {
     party.write(text, eve),
     party.tick({ todo: "1", done: true }, eve),
     party.share({ friend: "eve" }, eve),
+    party.unshare("ann", eve),
     party.create({ title: "Mine" }, eve),
     party.write({ todo: "1", text: "m".repeat(201) }, ann),
   ];
   expect(await shells.until(Promise.all(refused.map(failureOf)))).toMatchObject([
-    ...Array(5).fill({ cause: { code: "REFUSED", message: "eve does not have this list." } }),
+    ...Array(6).fill({ cause: { code: "REFUSED", message: "eve does not have this list." } }),
     { cause: { code: "REFUSED", message: "This list exists already." } },
     { cause: { code: "INVALID_ARGUMENT" } },
   ]);

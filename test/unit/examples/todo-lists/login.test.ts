@@ -1,0 +1,25 @@
+import { expect, test } from "vitest";
+import { Logins } from "../../../../examples/todo-lists/login.ts";
+
+const logins = new Logins("secret", 60_000);
+const address = "192.0.2.1";
+const token = logins.issue("ann", address);
+const [bobsClaims] = logins.issue("bob", address).split(".");
+const INVALID = "Your login is not valid.";
+
+test("a token of the todo example names its user and its expiry", () => {
+  expect(logins.userOf({ token, address })).toEqual({ id: "ann", expiresMs: expect.any(Number) });
+});
+
+test.each([
+  ["an empty token", "", INVALID],
+  ["a plain name", "ann", INVALID],
+  ["a token with changed claims", `${bobsClaims}.${token.split(".")[1]}`, INVALID],
+  ["a token for another address", logins.issue("ann", "192.0.2.2"), INVALID],
+  ["a token with another secret", new Logins("other", 60_000).issue("ann", address), INVALID],
+  ["a blank name", logins.issue(" ", address), "A name has 1 to 40 characters."],
+])("the todo example's login refuses %s", (_, token, message) => {
+  expect(() => logins.userOf({ token, address })).toThrow(
+    expect.objectContaining({ code: "REFUSED", message }),
+  );
+});

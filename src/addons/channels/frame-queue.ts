@@ -67,6 +67,8 @@ export class FrameQueue {
   readonly #budget: ConnectionBudget;
   readonly #queue: Arrival[] = [];
   #queuedBytes = 0;
+  /** The part of that in leaves. They keep their order, so they may wait in a full queue, up to `ownBytes`. */
+  #leaveBytes = 0;
   /** How many frames have left the queue. */
   #shifted = 0;
   /** Heartbeats and renewals that arrived between two slices, each with the value of `#shifted` at which it is due. */
@@ -168,13 +170,13 @@ export class FrameQueue {
     const mayPause = atMs < (this.#pausesEndAtMs ?? Number.POSITIVE_INFINITY);
     const fits = this.isPaused || mayPause || !this.#isFull;
     if (!fits || this.#budget.turnMs(this.#queue.length, atMs) > MAX_WAIT_MS) {
-      const isLeave = header.event === "phx_leave";
-      if (!isLeave) this.#owner.refuse(header);
+      const mayWait = header.event === "phx_leave" && this.#leaveBytes < QUEUE.ownBytes;
+      if (!mayWait) this.#owner.refuse(header);
       this.countExcess(1 + bytes / EXCESS_BYTES);
-      if (!isLeave || !this.#isOpen) return;
+      if (!mayWait || !this.#isOpen) return;
     }
     this.#queue.push(arrival);
-    this.#countQueued(bytes + QUEUE.entryBytes);
+    this.#countQueued(arrival, 1);
     // Otherwise a timer or the next turn continues with the earlier frames.
     if (this.#queue.length === 1) {
       this.proceed();
@@ -246,13 +248,17 @@ export class FrameQueue {
   }
 
   #shift(): void {
+    const arrival = this.#queue.shift();
+    if (arrival === undefined) return;
     this.#shifted += 1;
-    this.#countQueued(-(this.#queue.shift()?.bytes ?? 0) - QUEUE.entryBytes);
+    this.#countQueued(arrival, -1);
     if (this.#queue.length === 0) this.#pausesEndAtMs = undefined;
     if (this.isPaused && !this.#isFull) this.#resume();
   }
 
-  #countQueued(bytes: number): void {
+  #countQueued(arrival: Arrival, sign: 1 | -1): void {
+    const bytes = sign * (arrival.bytes + QUEUE.entryBytes);
+    if (arrival.header.event === "phx_leave") this.#leaveBytes += bytes;
     this.#queuedBytes += bytes;
     this.#budget.node.queuedBytes += bytes;
   }

@@ -7,16 +7,21 @@ import { decodeBinaryHeader, decodeText, MalformedFrameError } from "./wire.ts";
 export type Incoming = string | Uint8Array;
 export type Header = Omit<ClientMessage, "payload">;
 
-/** The text up to the fourth comma that is not in a string. Each character can match in only one way, so it never backtracks far. */
-const HEADER = /^(?:[^",]{0,1000}(?:"(?:[^"\\]|\\.)*"[^",]{0,1000})?,){4}/;
+/** The items before the payload. */
+const HEADER_ITEMS = 4;
 const [QUOTE, COMMA, COLON, BRACKET, BACKSLASH, BRACE] = Buffer.from('",:[\\{');
 
 /** @throws MalformedFrameError */
 export function decodeHeader(frame: Incoming): Header {
   if (typeof frame !== "string") return decodeBinaryHeader(frame);
-  const [start] = HEADER.exec(frame) ?? [];
-  if (start === undefined) throw new MalformedFrameError("A text frame must be a JSON array of five items.");
-  return decodeText(`${start}null]`, 0);
+  // Not a regular expression, which overflows the stack on a string of some megabytes.
+  for (let index = 0, items = 0; index < frame.length; index += 1) {
+    const code = frame.charCodeAt(index);
+    if (code === QUOTE) index = endOfString(frame, index);
+    else if (code === COMMA && ++items === HEADER_ITEMS)
+      return decodeText(`${frame.slice(0, index)},null]`, 0);
+  }
+  throw new MalformedFrameError("A text frame must be a JSON array of five items.");
 }
 
 /** Estimates the number of values and keys in a JSON text. The time to parse and validate it grows with them. */

@@ -149,6 +149,21 @@ describe("bursts", () => {
     expect(served.app.stats().channels).toBe(0);
   });
 
+  test("large leaves do not pile up behind a full queue", async () => {
+    await serve();
+    const { send } = await joined("ann");
+    send("any", {}, 1_100);
+    const { budget } = served.clients;
+    const before = budget.queuedBytes;
+    send("phx_leave", UPLOAD, 100, "work:2");
+    expect(budget.queuedBytes - before).toBeLessThan(2 ** 20);
+  });
+
+  test("a topic of many megabytes is refused where frameBytes allows it", async () => {
+    await serve({ frameBytes: 2 ** 25 });
+    expect(await (await open("ann")).join("x".repeat(2 ** 24))).toEqual({ refused: 1 });
+  });
+
   test("events behind overloaded handlers are refused before the client gives up", async () => {
     await serve({ inboundMessages: 2 });
     const { replies, send } = await joined("ann");

@@ -13,17 +13,23 @@ export class ChannelPresence {
   #feed: FeedSubscription | undefined;
   /** Holds the presence. Undefined before the first `track`. */
   #process: Process | undefined;
-  #hasLeft = false;
+  /** The metadata with which the client is listed when it joins. */
+  #firstMeta: string | undefined;
+  #phase: "new" | "joined" | "started" | "left" = "new";
 
-  constructor(channel: ChannelView) {
+  constructor(channel: ChannelView, json: string | undefined) {
     this.#channel = channel;
+    this.#firstMeta = json;
   }
 
-  /** @param json the client's metadata, if it is listed from the start. @throws LimitExceededError */
-  join(json: string | undefined): void {
+  /** Idempotent. @throws LimitExceededError */
+  join(): void {
+    if (this.#phase !== "new") return;
+    this.#phase = "joined";
     const channel = this.#channel;
     // Tracking comes first, so that the topic's first list has the client itself.
-    if (json !== undefined) this.track(json);
+    if (this.#firstMeta !== undefined) this.track(this.#firstMeta);
+    this.#firstMeta = undefined;
     this.#feed = channel.owner.withPresenceWatch(() =>
       channel.services.presenceFeeds.subscribe(channel.topic, {
         state: (json) => channel.checkedPush("presence_state", json),
@@ -34,7 +40,8 @@ export class ChannelPresence {
 
   /** @throws LimitExceededError */
   track(json: string): void {
-    if (this.#hasLeft) return;
+    if (this.#phase === "new") this.#firstMeta = json;
+    if (this.#phase === "new" || this.#phase === "left") return;
     const { owner, services, topic } = this.#channel;
     const meta: object = JSON.parse(json);
     if (this.#process !== undefined) {
@@ -51,18 +58,21 @@ export class ChannelPresence {
     this.#process = process;
     void process.exited.then(({ kind }) => {
       // When the node stops, the server closes all connections.
-      if (!this.#hasLeft && kind !== "shutdown")
+      if (this.#phase !== "left" && kind !== "shutdown")
         this.#channel.crash(new Error(`The process of a presence exited (${kind}).`));
     });
   }
 
+  /** Starts to send the list, if the client has joined. Idempotent. */
   start(): void {
+    if (this.#phase !== "joined") return;
+    this.#phase = "started";
     this.#feed?.start();
   }
 
   /** Idempotent. */
   leave(): void {
-    this.#hasLeft = true;
+    this.#phase = "left";
     this.#feed?.leave();
     this.#process?.exit({ kind: "normal" });
   }
@@ -79,8 +89,8 @@ export function encodeMeta(option: PresenceOption, meta: unknown): string {
 }
 
 /** The metadata of a client whose `join` did not call `track`. If the schema needs more, the client is listed from its first `track`. */
-export function defaultMeta(option: Exclude<PresenceOption, false>): string | undefined {
-  return "error" in validateMeta(option, {}) ? undefined : encodeMeta(option, {});
+export function defaultMeta(option: PresenceOption): string | undefined {
+  return option === false || "error" in validateMeta(option, {}) ? undefined : encodeMeta(option, {});
 }
 
 function validateMeta(option: Exclude<PresenceOption, false>, meta: unknown): Validated {

@@ -33,6 +33,8 @@ export interface ChannelOwner {
 export interface ChannelView {
   readonly services: Services;
   readonly owner: ChannelOwner;
+  /** The last user that `join` has admitted. After a renewal, the owner's may have rights that were never checked for this topic. */
+  readonly user: User;
   readonly definition: Definition;
   readonly topic: string;
   readonly key: string;

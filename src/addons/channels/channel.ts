@@ -19,6 +19,7 @@ import type { Match } from "./routes.ts";
 import { andThen } from "./schema.ts";
 import type { Services } from "./services.ts";
 import { withinConnectMs } from "./system.ts";
+import type { User } from "./types.ts";
 import { checkFrameSize, encodePush, framePrefix } from "./wire.ts";
 
 /** Rollcall's client gives up after 10 s. It is told in time that its event will not run. */
@@ -38,6 +39,7 @@ export class Channel implements ChannelView {
   readonly params: Record<string, unknown>;
   /** The version of a live value that the client holds. It is not validated. */
   readonly heldVersion: unknown;
+  user: User;
   readonly #recent: unknown;
   readonly #joinRef: Ref;
   /** `ending`: no new events are accepted, and the unanswered ones have `closeMs` to finish. */
@@ -65,6 +67,7 @@ export class Channel implements ChannelView {
     const { _recent, _version, ...params } = isPlainObject(join.payload) ? join.payload : {};
     this.services = services;
     this.owner = owner;
+    this.user = owner.user;
     this.definition = match.route;
     this.topic = join.topic;
     this.key = match.key;
@@ -153,6 +156,16 @@ export class Channel implements ChannelView {
     this.#presence?.track(json);
   }
 
+  /** A live object's read may refuse a client that `join` has admitted. So its presence begins only with its first value. */
+  onValue(): void {
+    try {
+      this.#presence?.join();
+      this.#presence?.start();
+    } catch (error) {
+      this.crash(error);
+    }
+  }
+
   /** Ends the channel because `join`, a live object's read or `remove` refused the client. No further handler starts. */
   refuse(reason?: string): void {
     if (this.#phase === "ended" || this.#refusal !== undefined) return;
@@ -203,11 +216,13 @@ export class Channel implements ChannelView {
   #runJoin(onAgreed: (scope: JoinScope) => Promise<void> | void): void {
     const { definition, services, topic } = this;
     const scope = this.#join;
+    const { user } = this.owner;
     const decide = (verdict: unknown): Promise<void> | void => {
       if (this.#phase === "ended") return;
       if (typeof verdict !== "boolean")
         services.logger.warn({ topic }, "join must return true or false. The client was refused.");
       if (verdict !== true || this.owner.isRevoked()) return this.refuse();
+      this.user = user;
       scope.hasAgreed = true;
       return onAgreed(scope);
     };
@@ -216,8 +231,8 @@ export class Channel implements ChannelView {
     try {
       const result =
         definition.kind === "live"
-          ? definition.join(visitOf(this, scope))
-          : definition.join(contextOf(this, definition, scope));
+          ? definition.join(visitOf(this, scope, user))
+          : definition.join(contextOf(this, definition, scope, user));
       const verdict = isThenable(result)
         ? withinConnectMs("join", services.limits.connectMs, result)
         : result;
@@ -238,10 +253,9 @@ export class Channel implements ChannelView {
     this.#feed = feed;
     // Subscribing can end the channel.
     if (this.#phase !== "joining") return feed.leave();
-    if (definition.presence !== false) {
-      this.#presence = new ChannelPresence(this);
-      this.#presence.join(scope.meta ?? defaultMeta(definition.presence));
-    }
+    if (definition.presence !== false)
+      this.#presence = new ChannelPresence(this, scope.meta ?? defaultMeta(definition.presence));
+    if (definition.kind === "channel") this.#presence?.join();
     return andThen(feed.ready, () => {
       if (this.#phase !== "joining") return;
       this.#phase = "joined";
@@ -259,7 +273,8 @@ export class Channel implements ChannelView {
     const args = definition.kind === "live" ? this.#argsOf(definition) : undefined;
     scope.open();
     // The same metadata again would undo a handler's `track`.
-    if (scope.meta !== undefined && scope.meta !== previousMeta) this.track(scope.meta);
+    const meta = scope.meta === previousMeta ? undefined : (scope.meta ?? defaultMeta(definition.presence));
+    if (meta !== undefined) this.track(meta);
     if (definition.kind !== "live" || args === undefined || isDeepStrictEqual(args, this.#args)) return;
     // Calls keep their order only within one subscription. The client repeats them after it has joined again.
     if (this.#runningCalls > 0) this.stop();
@@ -326,7 +341,7 @@ export class Channel implements ChannelView {
     if (!this.mayStartHandler()) return this.#reply(message, NOT_STARTED);
     // The subscription keeps the calls in order, so the next need not wait here.
     this.#runningCalls += 1;
-    void feed.call(withAge(message), this.owner.user, waitedMs).then((reply) => {
+    void feed.call(withAge(message), this.user, waitedMs).then((reply) => {
       const { counts } = this.services;
       const code: unknown = reply.status === "error" ? JSON.parse(reply.json).code : null;
       if (code === "INVALID_ARGUMENT") counts.refused.event += 1;

@@ -11,10 +11,10 @@ import { randomText } from "./system.ts";
 const SENDER_BYTES = 9;
 const senders = new WeakMap<ChannelOwner, string>();
 
-export function visitOf(channel: ChannelView, scope: JoinScope): AnyLiveVisit {
-  const { definition, key, owner, params, services, topic } = channel;
+export function visitOf(channel: ChannelView, scope: JoinScope, user = channel.user): AnyLiveVisit {
+  const { definition, key, params, services, topic } = channel;
   return {
-    user: owner.user,
+    user,
     key,
     params,
     get signal() {
@@ -33,11 +33,16 @@ export function visitOf(channel: ChannelView, scope: JoinScope): AnyLiveVisit {
   };
 }
 
-export function contextOf(channel: ChannelView, definition: ChannelDefinition, scope: JoinScope): AnyContext {
+export function contextOf(
+  channel: ChannelView,
+  definition: ChannelDefinition,
+  scope: JoinScope,
+  user = channel.user,
+): AnyContext {
   const { owner, services, topic } = channel;
   const { emitter } = services;
   const target = { topic, definition };
-  return Object.assign(visitOf(channel, scope), {
+  return Object.assign(visitOf(channel, scope, user), {
     push: (event: string, payload: unknown) =>
       emitter.emit(target, event, payload, (json) => scope.push(event, json)),
     broadcast: (event: string, payload: unknown) => emitter.broadcast(target, event, payload),

@@ -14,6 +14,8 @@ const NO_VERSION = "none.0";
 export interface LiveSubscriber extends Subscriber {
   /** The read has refused this client. Ends its channel. */
   refuse(): void;
+  /** Called after each whole value. */
+  onValue?(): void;
   /** The version that the client shows, if it has held back an older one. It comes from the browser, and may be anything. */
   readonly heldVersion?: unknown;
 }
@@ -181,5 +183,6 @@ export class LiveValue {
       subscriber.push("value", `{${value}"version":"${NO_VERSION}"}`);
       subscriber.push("patch", `{"ops":[],${version}}`);
     }
+    subscriber.onValue?.();
   }
 }

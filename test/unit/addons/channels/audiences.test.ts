@@ -176,6 +176,29 @@ describe("presence", () => {
     expect([await take(), metasOf("counter:1")]).toEqual([removed, []]);
   });
 
+  test("a client that a live route's read refuses neither sees the viewers nor is seen by them", async () => {
+    const Diary = defineObject("diary", {
+      state: () => ({}),
+      calls: {},
+      reads: {
+        text(_state, userId: string) {
+          if (userId !== "ann") throw refusal("Private.");
+          return "Dear diary";
+        },
+      },
+    });
+    world.b.host(Diary);
+    world.here.app.live("diary", Diary, {
+      read: "text",
+      args: ({ user }) => [user.id],
+      presence: true,
+      join: () => true,
+    });
+    const owner = await join("diary");
+    const { first } = await join("diary", { user: bob });
+    expect([first, await owner.take()]).toEqual([[ok(), ["refused", {}], ["phx_close", {}]], []]);
+  });
+
   test("a presence has only metadata that fit its schema", async () => {
     world.here.app.channel("desk", {
       presence: Status,

@@ -1,4 +1,4 @@
-import { expect, test, vi } from "vitest";
+import { describe, expect, test, vi } from "vitest";
 import { z } from "zod";
 import type { Context, User } from "../../../../src/channels.ts";
 import { defineObject } from "../../../../src/index.ts";
@@ -83,6 +83,14 @@ test("a renewal changes a presence only if join tracks other metadata than befor
   ]);
 });
 
+test("a renewal resets a presence if join no longer tracks metadata", async () => {
+  addClub(({ track, user }) => roleOf(user) !== "member" || track({ badge: "gold" }) === undefined);
+  await (await join("club")).renew("guest");
+  expect(world.here.services.presence.getByKey("club", "ann")).toEqual([
+    expect.not.objectContaining({ badge: "gold" }),
+  ]);
+});
+
 test.each([
   [
     "refuses",
@@ -156,4 +164,61 @@ test("after a renewal, work that the previous join started can no longer push", 
   await renew("guest");
   for (const greet of greeters) void greet();
   expect(await take()).toEqual([["hello", { role: "guest" }]]);
+});
+
+describe("a renewed user whom join has not admitted", () => {
+  let proceed = (): void => {};
+  const held = <T>(value: T) =>
+    new Promise<T>((resolve) => {
+      proceed = () => resolve(value);
+    });
+  const admitsMembers = ({ user }: { user: User }) =>
+    roleOf(user) === "member" || new Promise<never>(() => {});
+
+  async function joinOffice() {
+    const roles: string[] = [];
+    const record = (_input: unknown, { user }: { user: User }) => void roles.push(roleOf(user));
+    world.here.app.channel("office", {
+      join: admitsMembers,
+      accepts: { hold: Any, record: Any, recordChecked: Any.refine(() => held(true)) },
+      on: { hold: () => held(undefined), record, recordChecked: record },
+    });
+    return { ...(await join("office")), roles };
+  }
+
+  test("does not run the events that wait in a channel that was left", async () => {
+    const { push, renew, roles, take } = await joinOffice();
+    for (const event of ["hold", "record", "phx_leave"]) push(event);
+    await renew("admin");
+    proceed();
+    await take();
+    expect(roles).toEqual(["member"]);
+  });
+
+  test("does not run an event that waits for its schema", async () => {
+    const { push, renew, roles, take } = await joinOffice();
+    push("recordChecked");
+    await renew("admin");
+    proceed();
+    await take();
+    expect(roles).toEqual(["member"]);
+  });
+
+  test("does not choose the arguments of a live value", async () => {
+    const View = defineObject("view", {
+      state: () => ({}),
+      calls: {},
+      reads: { of: (_, role: string) => role },
+    });
+    world.b.host(View);
+    world.here.app.live("view", View, {
+      join: (visit) => (roleOf(visit.user) === "member" ? held(true) : admitsMembers(visit)),
+      read: "of",
+      args: ({ user }) => [roleOf(user)],
+    });
+    const { renew, take } = await join("view");
+    await renew("admin");
+    proceed();
+    expect(await take()).toMatchObject([ok(), ["value", { value: "member" }]]);
+  });
 });

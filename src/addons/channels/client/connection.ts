@@ -33,8 +33,12 @@ export interface Member {
   receive(frame: Frame): void;
   /** The server has refused the same token twice in a row. Called again at each further refusal. */
   refused(message: string): void;
-  /** `reconnect()` was called, so the user may change. Also called on topics that are not in use, and after `close`. */
-  reset(cause: "user"): void;
+  /**
+   * `reconnect()` was called, so the user may change. Also called on topics that are not in use, and after `close`.
+   *
+   * @returns functions that tell its listeners
+   */
+  reset(): (() => void)[];
   close(): void;
 }
 
@@ -159,11 +163,12 @@ export class Connection implements LinkOwner {
   }
 
   /** @param topics all topics, because unused ones also keep values */
-  reconnect(topics: Iterable<Member>): void {
+  reconnect(topics: readonly Member[]): void {
     this.#stop();
     this.#refusal = undefined;
     this.#state = IDLE;
-    for (const topic of topics) topic.reset("user");
+    // Listeners come last, because they may read or use any handle.
+    for (const tell of topics.flatMap((topic) => topic.reset())) tell();
     this.start();
     this.release();
   }

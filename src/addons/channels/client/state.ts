@@ -1,5 +1,5 @@
 import { Listeners, notify } from "./listeners.ts";
-import type { Seen, Store } from "./types.ts";
+import type { Handle, Seen } from "./types.ts";
 
 /** The state of every handle before its first join, and so what a server renders. */
 export const INITIAL: Seen<never> = Object.freeze({ status: "stale" });
@@ -10,7 +10,7 @@ export type Listen = <V>(listeners: Listeners<V>, listener: (value: V) => void) 
 /** What a handle shows, and its subscribers. */
 export class State<T> {
   seen: Seen<T> = INITIAL;
-  readonly store: Store<T>;
+  readonly store: Handle<T>;
   readonly #subscribers = new Listeners<Seen<T>>();
 
   constructor(listen: Listen) {
@@ -30,6 +30,13 @@ export class State<T> {
     if (seen.status === status && seen.value === value && seen.reason === reason) return;
     this.seen = seen;
     this.#subscribers.emit(seen, () => this.seen === seen);
+  }
+
+  /** Drops the value at once, and returns a function that tells the subscribers. */
+  clear(): () => void {
+    const hasChanged = this.seen !== INITIAL;
+    this.seen = INITIAL;
+    return () => this.#subscribers.emit(INITIAL, () => hasChanged && this.seen === INITIAL);
   }
 
   showStale(): void {

@@ -5,13 +5,15 @@ import { frameBytes, frameProblem } from "./frame-check.ts";
 import type { Joiner, JoinQueue } from "./join-queue.ts";
 import { PresenceList } from "./presence.ts";
 import { type Reply, Requests } from "./requests.ts";
-import { INITIAL, type Listen, type State } from "./state.ts";
+import type { Listen, State } from "./state.ts";
 import { backoffMs, JOIN_MS, LINGER_MS, STABLE_MS, stopwatch, Timer } from "./timing.ts";
 
 const CLOSED = "The client is closed.";
 const TOO_MANY = "Too many topics are joined (limits.channels). This one joins when another is left.";
 /** The WebSocket close code for a frame that is too large. */
 const TOO_LARGE = 1009;
+/** After so many joins in a row whose own render brought new parameters, such as the time, those wait for the next join. */
+const MAX_ECHOES = 2;
 
 /** What the topics of one client share. */
 export interface Shared {
@@ -41,17 +43,20 @@ export abstract class Topic implements Member, Joiner {
   };
   protected readonly presence = new PresenceList(this.listen);
   /** Everything that the handle shows. */
-  protected readonly states: Pick<State<unknown>, "seen" | "show" | "showStale">[] = [this.presence];
+  protected readonly states: Pick<State<unknown>, "seen" | "clear" | "show" | "showStale">[] = [
+    this.presence,
+  ];
   readonly #shared: Shared;
   readonly #name: string;
   readonly #requests: Requests;
   readonly #leaveTimer = new Timer();
-  readonly #reviews = new Damper(() => this.#joinIfInDoubt());
+  readonly #reviews = new Damper(() => this.#reviewNow());
   #state: "unused" | "waiting" | "joining" | "joined" | "refused" = "unused";
   #users = 0;
   /** The application's parameters as JSON, and those that the last join had. */
   #params = "{}";
   #joinedParams = "{}";
+  #echoes = 0;
   /** Defined while the server may have a channel for this topic. */
   #joinRef: string | undefined;
   /** True in the turn that sent the join, in which a component adds the rest of its listeners. */
@@ -79,8 +84,10 @@ export abstract class Topic implements Member, Joiner {
 
   /** Called at every render of a page, so it shows nothing, and does nothing if they are the same. */
   setParams(params: object): void {
+    const former = this.#params;
     this.#params = JSON.stringify(params);
-    this.review();
+    // Also if they are those of the join again, because requests may be waiting for another join.
+    if (this.#params !== former && (this.isJoined || this.#isInDoubt)) this.#reviews.ask();
   }
 
   opened(): void {
@@ -117,11 +124,11 @@ export abstract class Topic implements Member, Joiner {
     this.#requests.rejectAll("REFUSED", message);
   }
 
-  reset(): void {
+  reset(): (() => void)[] {
     this.#requests.rejectAll("DISCONNECTED", "The client was told to reconnect.");
     this.#suspend();
     this.forget();
-    for (const state of this.states) state.show(INITIAL);
+    return this.states.map((state) => state.clear());
   }
 
   close(): void {
@@ -237,13 +244,24 @@ export abstract class Topic implements Member, Joiner {
   }
 
   get #hasChanged(): boolean {
-    return this.#params !== this.#joinedParams || this.wantsMore;
+    const followsParams = this.#echoes < MAX_ECHOES || this.#state === "refused";
+    return (followsParams && this.#params !== this.#joinedParams) || this.wantsMore;
   }
 
   /** True if the server might answer another join differently. */
   get #isInDoubt(): boolean {
     if (this.#state === "refused") return this.#hasChanged || this.#mayHaveAccess;
     return this.#state === "joined" && this.#hasChanged;
+  }
+
+  #reviewNow(): void {
+    const [params, wasJoined] = [this.#params, this.isJoined];
+    this.#joinIfInDoubt();
+    if (!wasJoined || this.isJoined) return;
+    // The handle has turned `stale`, and the render that this causes comes before this microtask.
+    void Promise.resolve().then(() => {
+      this.#echoes = this.#params === params ? 0 : this.#echoes + 1;
+    });
   }
 
   /** A new join would lose the replies that are due. `#release` comes back after each. */

@@ -155,16 +155,24 @@ export class LongPoll implements Transport {
     // In a header, because proxies log URLs.
     if (this.#session !== undefined) headers["x-phoenix-longpoll-token"] = this.#session;
     if (batch !== undefined) headers["content-type"] = "application/x-ndjson";
+    // Each request has its own signal, because `fetch` in Node.js leaves a listener on it.
+    const request = new AbortController();
+    const abort = (): void => request.abort();
+    const { signal } = this.#closing;
+    if (signal.aborted) abort();
+    signal.addEventListener("abort", abort);
     const response = await fetch(this.#url, {
       headers,
       credentials: this.#credentials,
-      signal: this.#closing.signal,
+      signal: request.signal,
       // Otherwise the browser's cache makes one tab's poll wait for another's with the same URL.
       ...{ cache: "no-store" },
       ...(batch && { method: "POST", body: batch.join("\n") }),
       ...init,
     });
     const text = await response.text();
+    // A request that fails ends the session.
+    signal.removeEventListener("abort", abort);
     // The server's own status is in the body. A proxy's is not.
     return response.status === 413 ? { status: 413 } : JSON.parse(text);
   }

@@ -17,9 +17,11 @@ export type Store<T> = {
   get(): Seen<T>;
   /** Calls the listener at each change, and at once unless the state is `stale`. Returns a function that unsubscribes. */
   subscribe(listener: (seen: Seen<T>) => void): () => void;
-  /** Always returns the same `stale` state, for rendering on a server and hydration. */
-  initial(): Seen<T>;
+  /** Always returns the same `stale` state, for rendering on a server and hydration. Every handle has it. */
+  initial?(): Seen<T>;
 };
+
+export type Handle<T> = Required<Store<T>>;
 
 /** The routes of the union `A` whose pattern matches the topic `T`. */
 export type Route<A, T> = A extends { topic: infer P } ? (T extends P ? A : never) : never;
@@ -31,7 +33,7 @@ type Reset = { reset: Record<never, never> };
 
 /** The handle of a `channel` route. Its value is the presence list, which is empty without `presence`. */
 export type Room<R> = R extends { input: infer I; emits: infer O; on: infer H }
-  ? Store<PresencesOf<R>> & {
+  ? Handle<PresencesOf<R>> & {
       /**
        * Listens to an event, and returns a function that stops listening. With `history: true`, the event `reset` means that
        * earlier messages are not available: load your data now. A listener that comes later gets a `reset` of its own.
@@ -44,9 +46,9 @@ export type Room<R> = R extends { input: infer I; emits: infer O; on: infer H }
 
 /** The handle of a `live` route. Its value is the result of the object's read. */
 export type Live<R> = R extends { value: infer V; calls: infer C }
-  ? Store<V> & {
+  ? Handle<V> & {
       /** Who else shows this topic. The list is empty without `presence`. */
-      presence: Store<PresencesOf<R>>;
+      presence: Handle<PresencesOf<R>>;
       /** The object's calls. Each takes effect at most once, and resolves or rejects with a `ChannelError` within 10 s. */
       calls: { [K in keyof C]: (input: Args<C[K]>[0]) => Promise<Result<C[K]>> };
     }
@@ -91,7 +93,8 @@ export interface Client<App extends { routes: { topic: string } }> {
    * Returns the handle of a topic, the same one each time. It joins with its first listener or push, and leaves a second after
    * the last.
    *
-   * @param params given to the server's `join`. If they differ from the last ones, a handle that is in use joins again
+   * @param params given to the server's `join`. If they differ from the last ones, a handle that is in use joins again, unless
+   * they change at every render
    */
   channel<T extends App["routes"]["topic"]>(
     topic: T,

@@ -168,6 +168,76 @@ test("two components that pass different parameters at each render cause no join
   expect(socket.frames).toHaveLength(1);
 });
 
+test("a page that makes new parameters at every render does not keep its handle rejoining", async () => {
+  const { client, accept, attempt } = scripted();
+  let renders = 0;
+  const render = () => client.channel("a", { renders: ++renders });
+  const room = render();
+  room.subscribe(() => void Promise.resolve().then(render));
+  const socket = await accept();
+  for (let step = 0; step < 100; step++) {
+    await advance(100);
+    socket.admit();
+  }
+  void failure(room.push("say", {}));
+  expect([room.get().status, socket.sent("phx_join").length, socket.sent("say").length]).toEqual([
+    "live",
+    3,
+    1,
+  ]);
+  socket.close();
+  const next = await attempt();
+  next.open();
+  expect(next.frames[0]?.payload).toEqual({ renders });
+});
+
+test("a handle whose parameters change quickly for a while ends up joined with the last ones", async () => {
+  const { client, accept } = scripted();
+  let step = 0;
+  const render = () => client.channel("a", { step });
+  render().subscribe(() => void Promise.resolve().then(render));
+  const socket = await accept();
+  while (step < 500) {
+    step++;
+    render();
+    socket.admit();
+    await advance(10);
+  }
+  await advance(2_000);
+  expect(socket.sent("phx_join").at(-1)?.payload).toEqual({ step: 500 });
+});
+
+test("a push that waits for a join with new parameters is sent when the old ones return", async () => {
+  const { client, accept } = scripted();
+  const room = client.channel("a", { code: 1 });
+  void failure(room.push("slow", {}));
+  const socket = await accept();
+  void failure(client.channel("a", { code: 2 }).push("say", {}));
+  await advance(100);
+  client.channel("a", { code: 1 });
+  await advance(1_000);
+  expect(socket.frames.map(({ event }) => event)).toEqual(["phx_join", "slow", "say"]);
+});
+
+test("listeners that run during reconnect() see no value of the former user, and can push", async () => {
+  const { client, accept } = scripted();
+  const [room, list] = [client.channel("room"), client.live("list")];
+  list.subscribe(ignore);
+  const socket = await accept();
+  socket.push("value", { value: "secret", version: "1.1" });
+  const seen: unknown[] = [];
+  room.subscribe(({ status }) => {
+    if (status !== "stale" || seen.length > 0) return;
+    seen.push(list.get());
+    void failure(list.calls["add"]?.(1));
+  });
+  socket.admit();
+  client.reconnect();
+  const next = await accept();
+  next.reply(next.sent("phx_join").find(({ topic }) => topic === "list"));
+  expect([seen, next.sent("call").length]).toEqual([[{ status: "stale" }], 1]);
+});
+
 test("after reconnect(), no value, presence, cursor or request of the former user remains", async () => {
   const { client, accept, attempt } = scripted();
   const unused = client.live("unused");

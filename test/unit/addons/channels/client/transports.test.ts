@@ -1,3 +1,4 @@
+import { getEventListeners } from "node:events";
 import { expect, test, vi } from "vitest";
 import { ScriptedPolling } from "./scripted-polling.ts";
 import { advance, failure, type ScriptedSocket, scripted } from "./scripted-server.ts";
@@ -134,6 +135,23 @@ test("a polling client splits its requests by number of frames and by size", asy
   for (const text of texts) void failure(room.push("say", { text }));
   await advance(0);
   expect(polling.batches.map((batch) => batch.length)).toEqual([100, 1, 1, 1]);
+});
+
+test("a polling client's requests do not pile up listeners on one abort signal, and close() aborts the last", async () => {
+  const { client, fetch, polling } = await startPolling();
+  fetch.mockImplementation((_url, init) => {
+    // Like the `fetch` of Node.js, which removes its listener only after a garbage collection.
+    init.signal?.addEventListener("abort", ignore.bind(undefined));
+    return polling.serve(init);
+  });
+  for (let count = 0; count < 5; count++) {
+    polling.broadcast("a", "said", {});
+    await advance(0);
+  }
+  const signal = fetch.mock.lastCall?.[1].signal as AbortSignal;
+  expect(getEventListeners(signal, "abort")).toHaveLength(1);
+  client.close();
+  expect(signal.aborted).toBe(true);
 });
 
 test("a polling client does not repeat a call that was answered with 413", async () => {

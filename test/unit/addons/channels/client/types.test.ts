@@ -16,6 +16,10 @@ test("the browser client's presence lists have the type of the route's metadata"
   const client = connect<ReturnType<typeof addRoutes>>("/socket");
   expectTypeOf(client.channel("plain").get().value).toEqualTypeOf<Presences | undefined>();
   expectTypeOf(client.channel("typed").get().value).toEqualTypeOf<Presences<{ mood: string }> | undefined>();
-  expectTypeOf(client.live("sheet:1").presence).toEqualTypeOf<Store<Presences<{ row: number }>>>();
+  expectTypeOf(client.live("sheet:1").presence).toEqualTypeOf<Required<Store<Presences<{ row: number }>>>>();
   expectTypeOf(client.live("sheet:1").initial().reason).toEqualTypeOf<string | undefined>();
+});
+
+test("an application's own Store needs only get and subscribe", () => {
+  expectTypeOf<Pick<Store<number>, "get" | "subscribe">>().toExtend<Store<number>>();
 });

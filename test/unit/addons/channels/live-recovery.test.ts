@@ -1,4 +1,4 @@
-import { expect, test } from "vitest";
+import { expect, test, vi } from "vitest";
 import { z } from "zod";
 import type { FeedConnection } from "../../../../src/addons/channels/feed.ts";
 import { LiveObjects } from "../../../../src/addons/channels/live/live-objects.ts";
@@ -143,6 +143,22 @@ test("leaving withdraws a call that waits for a host", async () => {
   c.host(List, { store });
   await shells.run(2_000);
   expect(await shells.until(list.all())).toEqual([]);
+});
+
+test("the work for a call does not grow with the refused calls before it", async () => {
+  const { join, shells } = await start("many refusals");
+  const { call } = join();
+  const searchesFor = async (name: string, input: string): Promise<number> => {
+    // Remembered answers are searched as bytes, and decoded after each hit.
+    const search = vi.spyOn(Buffer.prototype, "includes");
+    await shells.until(call(name, input));
+    const { length } = search.mock.calls;
+    search.mockRestore();
+    return length;
+  };
+  for (let index = 0; index < 50; index += 1) await searchesFor("remove", `item ${index}`);
+  expect(await searchesFor("remove", "milk")).toBeLessThan(10);
+  expect(await searchesFor("add", "tea")).toBeLessThan(10);
 });
 
 test("a client that holds a newer version gets the value of a store that was emptied meanwhile", async () => {

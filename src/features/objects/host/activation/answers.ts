@@ -54,6 +54,13 @@ export function findAnswer(answers: Answers, id: string): RememberedCall | undef
   return decode(answers).findLast(([known]) => known === id);
 }
 
+/** Returns those of the ids that are not remembered. */
+export function unknownIds(answers: Answers, ids: readonly string[]): readonly string[] {
+  if (answers === undefined || ids.length === 0) return ids;
+  const known = new Set(decode(answers).map(([id]) => id));
+  return ids.filter((id) => !known.has(id));
+}
+
 /** True if a call that was first sent at that time may have run and been forgotten. */
 export function mayBeForgotten(answers: Answers, firstSentMs: number, nowMs: number): boolean {
   const forgottenMs = answers === undefined ? 0 : newestForgottenMs(decode(answers), nowMs);

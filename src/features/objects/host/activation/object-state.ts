@@ -10,6 +10,7 @@ import {
   mayBeForgotten,
   type RememberedCall,
   STARTED_MARKER,
+  unknownIds,
   withAnswer,
 } from "./answers.ts";
 import { applySchema, type LoadedState } from "./load-state.ts";
@@ -160,6 +161,8 @@ export class ObjectState {
   saveFailure(failure: RememberedCall): void {
     if (this.#isForgotten || this.#schemaError !== undefined) return;
     const { isUntouched } = this;
+    // Only a call that takes effect needs them. A client can send any number that fail.
+    this.failedIds = undefined;
     try {
       this.#save(this.#saver.latest?.alarmMs, failure);
     } catch (error) {
@@ -244,9 +247,8 @@ export class ObjectState {
     let answers = this.#answers;
     if (answer !== undefined || answers !== undefined) {
       const { wallMs } = cluster.clock.now();
-      for (const id of this.failedIds ?? [])
-        if (findAnswer(answers, id) === undefined)
-          answers = withAnswer(answers, [id, STARTED_MARKER], undefined, cluster.answerBytes, wallMs);
+      for (const id of unknownIds(answers, this.failedIds ?? []))
+        answers = withAnswer(answers, [id, STARTED_MARKER], undefined, cluster.answerBytes, wallMs);
       answers = withAnswer(answers, answer, this.argumentsDigest, cluster.answerBytes, wallMs);
     }
     const isSame = changed === undefined && answers === this.#answers && this.#extraBytes === 0;

@@ -48,9 +48,9 @@ export class LiveTopic extends Topic {
     else if (event === "stale") {
       this.#base = undefined;
       this.#value.showStale();
-    } else return;
-    // Not at the join's reply, because the read may still refuse the client.
-    if (this.isJoined) this.presence.admitted();
+    }
+    // Not before a value, because the read may still refuse the client.
+    if (event === "value" && this.isJoined) this.presence.admitted();
   }
 
   protected forget(): void {

@@ -175,3 +175,14 @@ test("a live handle has a presence list, whose listeners keep the topic joined",
   socket.close();
   expect(list.presence.get()).toEqual({ status: "stale", value: { ann } });
 });
+
+test("a live handle's presence list stays stale while the object cannot be reached", async () => {
+  const { client, accept } = scripted();
+  const { presence } = client.live("a");
+  presence.subscribe(() => {});
+  const socket = await accept();
+  socket.push("stale", {});
+  expect(presence.get()).toEqual({ status: "stale" });
+  socket.push("value", { value: 1, version: "1.1" });
+  expect(presence.get()).toEqual({ status: "live", value: {} });
+});

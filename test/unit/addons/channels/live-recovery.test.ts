@@ -254,3 +254,28 @@ test("a call that is repeated after its user's token was renewed causes no warni
   expect(await shells.until(join().call("add", "milk", 10, renewed))).toEqual({});
   expect(shells.log.filter(({ message }) => message.includes("arguments differ"))).toEqual([]);
 });
+
+test("a repeat of a call that saved and then threw does not report that nothing was saved", async () => {
+  const { a, shells } = await start("partly saved");
+  const Account = defineObject("account", {
+    state: () => ({ paid: 0 }),
+    calls: {
+      pay: checked(z.number(), async (self, amount) => {
+        self.state.paid += amount;
+        await self.save();
+        throw new Error("The receipt was not sent.");
+      }),
+    },
+    reads: { paid: (state) => state.paid },
+  });
+  a.host(Account, { store: memoryObjects() });
+  const live = new LiveObjects({ ...feedParts(a, shells.clock), limits: { outboundBytes: 100_000 } });
+  const target = { type: Account, key: "x", read: "paid", args: [], calls: ["pay"] };
+  const client = live.subscribe(target, { owner, push() {}, refuse() {} });
+  client.start();
+  for (const attempt of ["first", "repeat"]) {
+    const { json } = await shells.until(client.call({ name: "pay", input: 5, id: "1" }, { id: "ann" }));
+    expect(JSON.parse(json), attempt).toEqual({ outcome: "unknown" });
+  }
+  expect(await shells.until(a.object(Account, "x").paid())).toBe(5);
+});

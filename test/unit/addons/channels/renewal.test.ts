@@ -120,3 +120,18 @@ test("the signal of a renewal's connect aborts when the connection closes", asyn
   await vi.advanceTimersByTimeAsync(0);
   expect(requests.map(({ signal }) => signal.aborted)).toEqual([false, true]);
 });
+
+test.each<[string, typeof verify]>([
+  ["was refused", () => undefined],
+  ["failed", () => Promise.reject(new Error("The database is down."))],
+])("a connection can renew its token after a renewal that %s", async (_what, verifyOnce) => {
+  const { ask, transport } = await open();
+  const working = verify;
+  vi.advanceTimersByTime(LIFETIME_MS / 2);
+  verify = verifyOnce;
+  expect(await ask("renew", { token: "ann2" })).toMatchObject({ status: "error" });
+  verify = working;
+  expect(await ask("renew", { token: "ann3" })).toMatchObject({ status: "ok" });
+  vi.advanceTimersByTime(LIFETIME_MS - 1);
+  expect(transport.closes).toEqual([]);
+});

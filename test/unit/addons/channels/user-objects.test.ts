@@ -110,3 +110,41 @@ test("objects stop counting against a user some time after the user has left the
   await join("live", "d", "ann");
   expect(await add("d")).toBe(1);
 });
+
+test("the messages of expired histories stop counting against a user who stays in another topic", async () => {
+  const { join, say, shells } = await start("expired bytes", SMALL);
+  const sayAndLeave = async (topic: string, userId: string) => {
+    const subscription = await join("history", topic, userId);
+    await say(topic).finally(subscription.leave);
+  };
+  await join("history", "lobby", "ann");
+  for (let index = 0; index < 6; index += 1) await sayAndLeave(`old ${index}`, "ann");
+  await shells.run(301_000);
+  expect(await untilRefused((topic) => sayAndLeave(topic, "bob"))).toMatchObject({ limit: "objectBytes" });
+  expect(await failureOf(sayAndLeave("new", "ann"))).toEqual({ resolved: undefined });
+});
+
+test("a viewed object without a store is not evicted while it has an alarm", async () => {
+  const { node, shells } = await start("alarm", {});
+  let rings = 0;
+  const Bell = defineObject("bell", {
+    state: () => 0,
+    calls: { set: (self) => self.alarm(10_000) },
+    reads: { value: (state) => state },
+    onAlarm: () => {
+      rings += 1;
+    },
+  });
+  node.host(Bell, { maxObjects: 1 });
+  const live = new LiveObjects({ ...feedParts(node, shells.clock), limits: { outboundBytes: 1e6 } });
+  const target = { type: Bell, key: "first", read: "value", args: [], calls: [] };
+  const viewer = live.subscribe(target, { owner, push() {}, refuse() {} });
+  viewer.start();
+  await shells.run(100);
+  await shells.until(node.object(Bell, "first").set());
+  viewer.leave();
+  await shells.run(2_000);
+  const second = await shells.until(failureOf(node.object(Bell, "second").set()));
+  await shells.run(15_000);
+  expect([second, rings]).toMatchObject([{ limit: "maxObjects" }, 1]);
+});

@@ -202,3 +202,21 @@ test.each([
   await advance(1);
   expect(state()).toEqual(expected);
 });
+
+test("the move from polling to a WebSocket keeps a new broadcast that equals a polled one", async () => {
+  const { attempt, polling, room } = await startPolling();
+  const heard = vi.fn();
+  room.on("liked", heard);
+  const socket = await attempt();
+  socket.open();
+  await advance(1);
+  socket.reply(socket.control[1]);
+  polling.broadcast("a", "liked", {});
+  socket.admit();
+  await advance(1_000);
+  // The first is the copy of the polled broadcast.
+  for (const _ of [1, 2]) socket.onmessage({ data: JSON.stringify([null, null, "a", "liked", {}]) });
+  socket.reply(socket.control[2]);
+  await advance(0);
+  expect(heard).toHaveBeenCalledTimes(2);
+});

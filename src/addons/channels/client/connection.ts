@@ -1,3 +1,4 @@
+import { TokenBucket } from "../../web/token-bucket.ts";
 import { Attempts } from "./attempts.ts";
 import { Listeners, notify } from "./listeners.ts";
 import { Overlap } from "./overlap.ts";
@@ -50,6 +51,8 @@ interface Refusal {
   isRetryDue(): boolean;
 }
 
+/** Further calls of `reconnect()` wait, because a page may call it at every refusal. */
+const RECONNECTS = { perSecond: 0.5, burst: 5 } as const;
 const IDLE: ConnectionState = { status: "idle" };
 
 /** Keeps one working link to a server while there are topics. */
@@ -73,6 +76,8 @@ export class Connection implements LinkOwner {
   /** The next attempt or, while polling, the next step towards a WebSocket. */
   readonly #timer = new Timer();
   readonly #unusedTimer = new Timer();
+  readonly #nowMs = stopwatch();
+  readonly #reconnects = new TokenBucket(RECONNECTS.perSecond, RECONNECTS.burst, 0);
   #state = IDLE;
   #id: string | undefined;
   #endpoints: readonly URL[] = [];
@@ -123,7 +128,7 @@ export class Connection implements LinkOwner {
    * Connects, unless that has begun already. Nothing happens before this, so that server-side rendering opens no socket. A refused
    * client tries again soon, so that the caller gets a verdict.
    */
-  start(): void {
+  start(delayMs = 0): void {
     if (this.#refusal !== undefined) this.#refusal.isRetryDue = () => true;
     if (this.#unwatchPage !== undefined || this.isClosed) return;
     try {
@@ -140,7 +145,8 @@ export class Connection implements LinkOwner {
     this.#attempts = new Attempts(this.#urls.length);
     // The state changes before the attempt, whose `token()` may already look at it.
     if (this.#refusal === undefined && !this.#tell({ status: "connecting" })) return;
-    this.#attempt();
+    if (delayMs > 0) this.#timer.set(delayMs, () => this.#attempt());
+    else this.#attempt();
   }
 
   /** Disconnects soon, unless there is a member by then. A refusal stays visible, for the login form that has replaced the topics. */
@@ -166,10 +172,11 @@ export class Connection implements LinkOwner {
   reconnect(topics: readonly Member[]): void {
     this.#stop();
     this.#refusal = undefined;
-    this.#state = IDLE;
+    // A listener that calls this at `connecting` must not be told so again.
+    if (this.#state.status !== "connecting") this.#state = IDLE;
     // Listeners come last, because they may read or use any handle.
     for (const tell of topics.flatMap((topic) => topic.reset())) tell();
-    this.start();
+    this.start(this.#reconnects.take(this.#nowMs()));
     this.release();
   }
 

@@ -107,3 +107,25 @@ test("a token that lasts for months is not renewed at once", async () => {
   await advance(10_000);
   expect(token).toHaveBeenCalledTimes(1);
 });
+
+test("a page that calls reconnect() at every refusal makes about one attempt a second", async () => {
+  const { client, sockets } = scripted();
+  client.connection.subscribe(({ status }) => status === "refused" && client.reconnect());
+  client.channel("a").subscribe(ignore);
+  for (let step = 0; step < 400; step++) {
+    await advance(25);
+    sockets.find(({ readyState }) => readyState === 0)?.refuse();
+  }
+  expect(sockets.length).toSatisfy((count: number) => count >= 10 && count <= 20);
+});
+
+test("reconnect() does not report the status connecting again to a listener that calls it", async () => {
+  const { client, accept } = scripted();
+  const statuses: string[] = [];
+  client.connection.subscribe(({ status }) => {
+    if (statuses.push(status) < 9 && status !== "connected") client.reconnect();
+  });
+  client.channel("a").subscribe(ignore);
+  await accept();
+  expect(statuses).toEqual(["connecting", "connected"]);
+});

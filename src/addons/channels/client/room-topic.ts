@@ -69,12 +69,9 @@ export class RoomTopic extends Topic {
       this.#hasSkipped ||= this.isIdle;
       if (this.#hasSkipped) return;
       this.#cursor = cursor;
+      const kept = event === "phx_cursor" ? (body["skipped"] as Message | undefined) : message;
       if (event === "reset") this.#opening = [message];
-      else if (
-        event !== "phx_cursor" &&
-        this.#opening.length > 0 &&
-        this.#opening.push(message) > this.#recent + 1
-      )
+      else if (kept !== undefined && this.#opening.length > 0 && this.#opening.push(kept) > this.#recent + 1)
         this.#opening.splice(1, 1);
     }
     this.#emit(this.#listeners, [message]);

@@ -20,6 +20,8 @@ export interface Joiner {
 interface Delivery {
   readonly event: string;
   readonly json: string;
+  /** The same without `_cursor`. */
+  readonly payload: string;
   readonly cursor: string;
   readonly sender: string | undefined;
 }
@@ -127,8 +129,8 @@ export class Mirror {
     this.#head = cursorOf(batch);
     if (this.#current.size === 0) return;
     const messages = batch.messages.map((message, index) => toDelivery(message, cursorOf(batch, index)));
-    for (const { sender, subscriber } of this.#current.values())
-      for (const message of messages) deliver(subscriber, message, sender);
+    for (const joiner of this.#current.values())
+      for (const message of messages) deliver(joiner, message, joiner.sender);
   }
 
   #trim(base: string): void {
@@ -160,11 +162,7 @@ export class Mirror {
         if (!(isAfter || index > last)) continue;
         if (subscriber.isCongested === true) return rest;
         rest.since = cursorOf(batch, index);
-        deliver(
-          subscriber,
-          toDelivery(message, rest.since),
-          rest.recentEnd === undefined ? sender : undefined,
-        );
+        deliver(joiner, toDelivery(message, rest.since), rest.recentEnd === undefined ? sender : undefined);
         if (rest.since === rest.recentEnd) rest.recentEnd = undefined;
       }
       isAfter = true;
@@ -183,13 +181,21 @@ function toDelivery([event, stored]: Message, cursor: string): Delivery {
   return {
     event,
     json: `${json.slice(0, -1)}${json === "{}" ? "" : ","}"_cursor":"${cursor}"}`,
+    payload: json,
     cursor,
     sender,
   };
 }
 
-/** A skipped message still advances the cursor. Otherwise a client that only talks would fall out of the log. */
-function deliver(subscriber: Subscriber, message: Delivery, skipped: string | undefined): void {
-  if (skipped === undefined || message.sender !== skipped) subscriber.push(message.event, message.json);
-  else subscriber.push("phx_cursor", `{"_cursor":"${message.cursor}"}`);
+/**
+ * A skipped message still advances the cursor. Otherwise a client that only talks would fall out of the log. A client that keeps
+ * recent messages for its later listeners also needs the message.
+ */
+function deliver({ recent, subscriber }: Joiner, message: Delivery, skipped: string | undefined): void {
+  const { cursor, event, json, payload, sender } = message;
+  if (skipped === undefined || sender !== skipped) subscriber.push(event, json);
+  else {
+    const rest = recent > 0 ? `,"skipped":[${JSON.stringify(event)},${payload}]` : "";
+    subscriber.push("phx_cursor", `{"_cursor":"${cursor}"${rest}}`);
+  }
 }

@@ -200,3 +200,14 @@ test("a history skips the sender of a message, except among recent messages", as
   expect((await visit(cursor, { sender: "ann" })).got).toEqual(["phx_cursor", 1]);
   expect((await visit(undefined, { sender: "ann", recent: 2 })).got).toEqual(["reset", "said", 1]);
 });
+
+test("a sender that keeps recent messages gets its skipped message inside phx_cursor", async () => {
+  const { history, shells, visit } = await start("sender-recent");
+  const { cursor } = await visit();
+  const frames: unknown[] = [];
+  const push = (event: string, json: string) => frames.push([event, JSON.parse(json).skipped]);
+  history.subscribe("room", cursor, { owner, push }, { sender: "ann", recent: 1 }).start();
+  await shells.until(history.append("room", "said", '{"n":1}', "ann"));
+  await shells.run(100);
+  expect(frames).toEqual([["phx_cursor", ["said", { n: 1 }]]]);
+});

@@ -205,3 +205,16 @@ test("a room turns live again after a deploy that removes its presence", async (
   await advance(3_000);
   expect(room.get()).toEqual({ status: "live", value: {} });
 });
+
+test("a late listener's recent messages include the client's own, which skipped it", async () => {
+  const { client, accept } = scripted();
+  const room = client.channel("a", undefined, { recent: 2 });
+  const first = mountList(room);
+  const socket = await accept();
+  socket.push("reset", { _cursor: "c0" });
+  socket.push("said", { n: 1, _cursor: "c1" });
+  socket.push("phx_cursor", { _cursor: "c2", skipped: ["said", { n: 2 }] });
+  const late = mountList(room);
+  await advance(0);
+  expect([first.heard.join(), late.heard.join()]).toEqual(["reset,1", "reset,1,2"]);
+});

@@ -1,3 +1,4 @@
+import { isDeepStrictEqual } from "node:util";
 import { type Cancel, nextMicrotask } from "../../kernel/clock.ts";
 import { InvalidArgumentError, invariant, LimitExceededError } from "../../kernel/errors.ts";
 import { exposeGauges } from "../../kernel/gauges.ts";
@@ -10,7 +11,7 @@ import type { Header, Incoming } from "./frame-scan.ts";
 import { isPlainObject } from "./json.ts";
 import type { ClientMessage, Frame } from "./messages.ts";
 import { errorReply, type Reply } from "./reply.ts";
-import { withToken } from "./request.ts";
+import { canRenew, withToken } from "./request.ts";
 import type { Services } from "./services.ts";
 import { ChannelSession, type SessionEffect, type SessionInput } from "./session.ts";
 import type { CloseCause, RefusalCause } from "./stats.ts";
@@ -305,10 +306,11 @@ export class ClientConnection implements ChannelOwner, FrameQueueOwner {
 
   async #renew(message: ClientMessage, token: unknown): Promise<void> {
     const request = this.#request;
-    if (request === undefined) return this.#reply(message, NOT_RENEWED);
+    if (request === undefined || !canRenew(request, token)) return this.#reply(message, NOT_RENEWED);
     if (!this.#budget.takeRenewal(this.channels.size)) return this.refuse(message);
     this.#request = undefined;
-    const login = await this.#owner.logIn(withToken(request, token), this);
+    const renewal = withToken(request, token);
+    const login = await this.#owner.logIn(renewal, this);
     // A `disconnect` or the expiry may have come first.
     if (this.#phase === "closed" || this.#closeIfExpired()) return;
     if (login.kind !== "user" || login.user.id !== this.userId) {
@@ -316,9 +318,14 @@ export class ClientConnection implements ChannelOwner, FrameQueueOwner {
       this.#services.counts.refused.connect += 1;
       return this.#reply(message, NOT_RENEWED);
     }
-    this.#setUser(login.user, request);
+    // A client asks again and again while `token()` returns its cached token. `join` may announce the user each time it runs.
+    const isRepeat =
+      token === request.token &&
+      login.user.expiresMs === this.#expiresMs &&
+      isDeepStrictEqual(login.user, this.user);
+    this.#setUser(login.user, renewal);
     this.#reply(message, { status: "ok", json: JSON.stringify({ expiresInMs: this.#expiresInMs }) });
-    for (const channel of [...this.channels.values()]) channel.reauthorize();
+    if (!isRepeat) for (const channel of [...this.channels.values()]) channel.reauthorize();
   }
 
   #refuse(header: Header, cause: RefusalCause, json: string): void {

@@ -36,6 +36,11 @@ export function connectRequest(
   return { ...(token !== undefined && { token }), params, headers, address: socket.remoteAddress ?? "" };
 }
 
+/** False for a login by header. Only a new request shows whether the browser still has its cookie. */
+export function canRenew({ headers }: ConnectRequest, token: unknown): boolean {
+  return typeof token === "string" || (headers.cookie ?? headers.authorization) === undefined;
+}
+
 /** The argument of `connect` for a renewal. The former token must not count any more, wherever it came from. */
 export function withToken({ token: former, ...request }: ConnectRequest, token: unknown): ConnectRequest {
   const params: Record<string, string> = Object.assign(Object.create(null), request.params);

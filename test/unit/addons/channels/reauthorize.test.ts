@@ -4,7 +4,12 @@ import type { Context, User } from "../../../../src/channels.ts";
 import { defineObject } from "../../../../src/index.ts";
 import { failed, ok, refusal, twoServers } from "../../../support/channels-joins.ts";
 
-const userWith = (role = "") => ({ id: "ann", role, expiresMs: Date.now() + 60_000 });
+const CACHED_EXPIRES_MS = Date.now() + 3_600_000;
+const userWith = (role = "") => ({
+  id: "ann",
+  role,
+  expiresMs: role === "cached" ? CACHED_EXPIRES_MS : Date.now() + 60_000,
+});
 const roleOf = (user: User): string => Object(user).role;
 const world = twoServers({ connect: ({ token }) => userWith(token) });
 const Any = z.looseObject({});
@@ -221,4 +226,12 @@ describe("a renewed user whom join has not admitted", () => {
     proceed();
     expect(await take()).toMatchObject([ok(), ["value", { value: "member" }]]);
   });
+});
+
+test("a renewal with the same token and the same user does not run join again", async () => {
+  const onJoin = vi.fn(() => true);
+  addClub(onJoin);
+  const { renew } = await join("club");
+  for (let count = 0; count < 3; count++) await renew("cached");
+  expect(onJoin).toHaveBeenCalledTimes(2);
 });

@@ -34,8 +34,7 @@ afterEach(() => {
   vi.useRealTimers();
 });
 
-async function open(version = "2.1.0") {
-  const headers = { "x-forwarded-for": "192.0.2.2" };
+async function open(version = "2.1.0", headers: object = { "x-forwarded-for": "192.0.2.2" }) {
   const request = { headers, socket: { remoteAddress: "192.0.2.1" } } as unknown as IncomingMessage;
   const query = new URLSearchParams({ vsn: version, token: "ann1" });
   const admission = await served.clients.admit(request, query, undefined);
@@ -135,3 +134,15 @@ test.each<[string, typeof verify]>([
   vi.advanceTimersByTime(LIFETIME_MS - 1);
   expect(transport.closes).toEqual([]);
 });
+
+test.each(["cookie", "authorization"])(
+  "a renewal without a token does not extend a login with the handshake's %s header",
+  async (name) => {
+    verify = () => ({ id: "ann", expiresMs: Date.now() + LIFETIME_MS });
+    const { ask, transport } = await open("2.1.0", { [name]: "session" });
+    vi.advanceTimersByTime(LIFETIME_MS - 1);
+    expect(await ask("renew", {})).toMatchObject({ status: "error" });
+    vi.advanceTimersByTime(1);
+    expect([requests.length, transport.closes]).toEqual([1, ["expired"]]);
+  },
+);

@@ -4,6 +4,7 @@ export type {
   Client,
   ConnectionState,
   ConnectOptions,
+  HandleOptions,
   Live,
   Presences,
   Room,
@@ -11,4 +12,5 @@ export type {
   Route,
   Seen,
   Store,
+  UntypedApp,
 } from "./addons/channels/client/types.ts";

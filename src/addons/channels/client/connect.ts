@@ -34,6 +34,7 @@ export function connect<App extends { routes: { topic: string } } = UntypedApp>(
       }
       if (!(topic instanceof Kind))
         throw new TypeError(`The topic "${name}" is used with both channel() and live(). Use only one.`);
+      topic.rejoins = asked?.rejoin ?? topic.rejoins;
       if (params !== undefined) topic.setParams(params);
       if (asked?.recent !== undefined && topic instanceof RoomTopic) topic.askForRecent(asked.recent);
       if (topics.size >= sweepAtSize) {

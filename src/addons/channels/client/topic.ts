@@ -12,8 +12,6 @@ const CLOSED = "The client is closed.";
 const TOO_MANY = "Too many topics are joined (limits.channels). This one joins when another is left.";
 /** The WebSocket close code for a frame that is too large. */
 const TOO_LARGE = 1009;
-/** After so many joins in a row whose own render brought new parameters, such as the time, those wait for the next join. */
-const MAX_ECHOES = 2;
 
 /** What the topics of one client share. */
 export interface Shared {
@@ -30,6 +28,8 @@ export interface Shared {
 export abstract class Topic implements Member, Joiner {
   /** What the application gets. */
   abstract readonly handle: object;
+  /** True if new parameters replace a successful join. Otherwise pages that pass the time at each render would never stay joined. */
+  rejoins = false;
   protected readonly connection: Connection;
   /** The next join, or the timeout of the current one. */
   protected readonly joinTimer = new Timer();
@@ -50,13 +50,12 @@ export abstract class Topic implements Member, Joiner {
   readonly #name: string;
   readonly #requests: Requests;
   readonly #leaveTimer = new Timer();
-  readonly #reviews = new Damper(() => this.#reviewNow());
+  readonly #reviews = new Damper(() => this.#joinIfInDoubt());
   #state: "unused" | "waiting" | "joining" | "joined" | "refused" = "unused";
   #users = 0;
   /** The application's parameters as JSON, and those that the last join had. */
   #params = "{}";
   #joinedParams = "{}";
-  #echoes = 0;
   /** Defined while the server may have a channel for this topic. */
   #joinRef: string | undefined;
   /** True in the turn that sent the join, in which a component adds the rest of its listeners. */
@@ -244,7 +243,7 @@ export abstract class Topic implements Member, Joiner {
   }
 
   get #hasChanged(): boolean {
-    const followsParams = this.#echoes < MAX_ECHOES || this.#state === "refused";
+    const followsParams = this.rejoins || this.#state !== "joined";
     return (followsParams && this.#params !== this.#joinedParams) || this.wantsMore;
   }
 
@@ -252,16 +251,6 @@ export abstract class Topic implements Member, Joiner {
   get #isInDoubt(): boolean {
     if (this.#state === "refused") return this.#hasChanged || this.#mayHaveAccess;
     return this.#state === "joined" && this.#hasChanged;
-  }
-
-  #reviewNow(): void {
-    const [params, wasJoined] = [this.#params, this.isJoined];
-    this.#joinIfInDoubt();
-    if (!wasJoined || this.isJoined) return;
-    // The handle has turned `stale`, and the render that this causes comes before this microtask.
-    void Promise.resolve().then(() => {
-      this.#echoes = this.#params === params ? 0 : this.#echoes + 1;
-    });
   }
 
   /** A new join would lose the replies that are due. `#release` comes back after each. */

@@ -54,7 +54,12 @@ export type Live<R> = R extends { value: infer V; calls: infer C }
     }
   : never;
 
-export interface RoomOptions {
+export interface HandleOptions {
+  /** If true, a joined handle joins again when its parameters change. A room without history may miss broadcasts meanwhile. */
+  rejoin?: boolean | undefined;
+}
+
+export interface RoomOptions extends HandleOptions {
   /** How many of the last messages follow each `reset`, at most the route's `recent`. The largest number given for a topic holds. */
   recent?: number | undefined;
 }
@@ -93,8 +98,7 @@ export interface Client<App extends { routes: { topic: string } }> {
    * Returns the handle of a topic, the same one each time. It joins with its first listener or push, and leaves a second after
    * the last.
    *
-   * @param params given to the server's `join`. If they differ from the last ones, a handle that is in use joins again, unless
-   * they change at every render
+   * @param params given to the server's `join`, from the next join on. If they have changed, a refused handle asks again
    */
   channel<T extends App["routes"]["topic"]>(
     topic: T,
@@ -105,6 +109,7 @@ export interface Client<App extends { routes: { topic: string } }> {
   live<T extends App["routes"]["topic"]>(
     topic: T,
     params?: Record<string, unknown>,
+    options?: HandleOptions,
   ): Live<Route<App["routes"], T>>;
   readonly connection: ConnectionStore;
   /**

@@ -138,9 +138,9 @@ test('a room is ended by the server\'s "refused" event, but not by an event of i
   expect(socket.frames[1]?.payload).toEqual({});
 });
 
-test("a joined handle joins with new parameters after its replies, and later pushes go to the new join", async () => {
+test("with rejoin, a handle joins with new parameters after its replies, and later pushes go to the new join", async () => {
   const { client, accept } = scripted();
-  const room = client.channel("a", { code: 1 });
+  const room = client.channel("a", { code: 1 }, { rejoin: true });
   const shown = vi.fn();
   room.subscribe(shown);
   const socket = await accept();
@@ -160,7 +160,7 @@ test("a joined handle joins with new parameters after its replies, and later pus
 
 test("two components that pass different parameters at each render cause no join", async () => {
   const { client, accept } = scripted();
-  const render = () => [1, 2].map((code) => client.channel("a", { code }));
+  const render = () => [1, 2].map((code) => client.channel("a", { code }, { rejoin: true }));
   render()[0]?.subscribe(ignore);
   const socket = await accept();
   render();
@@ -168,7 +168,7 @@ test("two components that pass different parameters at each render cause no join
   expect(socket.frames).toHaveLength(1);
 });
 
-test("a page that makes new parameters at every render does not keep its handle rejoining", async () => {
+test("a page that makes new parameters at every render keeps its join, and uses them for the next", async () => {
   const { client, accept, attempt } = scripted();
   let renders = 0;
   const render = () => client.channel("a", { renders: ++renders });
@@ -182,7 +182,7 @@ test("a page that makes new parameters at every render does not keep its handle 
   void failure(room.push("say", {}));
   expect([room.get().status, socket.sent("phx_join").length, socket.sent("say").length]).toEqual([
     "live",
-    3,
+    1,
     1,
   ]);
   socket.close();
@@ -194,7 +194,7 @@ test("a page that makes new parameters at every render does not keep its handle 
 test("a handle whose parameters change quickly for a while ends up joined with the last ones", async () => {
   const { client, accept } = scripted();
   let step = 0;
-  const render = () => client.channel("a", { step });
+  const render = () => client.channel("a", { step }, { rejoin: true });
   render().subscribe(() => void Promise.resolve().then(render));
   const socket = await accept();
   while (step < 500) {
@@ -209,7 +209,7 @@ test("a handle whose parameters change quickly for a while ends up joined with t
 
 test("a push that waits for a join with new parameters is sent when the old ones return", async () => {
   const { client, accept } = scripted();
-  const room = client.channel("a", { code: 1 });
+  const room = client.channel("a", { code: 1 }, { rejoin: true });
   void failure(room.push("slow", {}));
   const socket = await accept();
   void failure(client.channel("a", { code: 2 }).push("say", {}));

@@ -48,11 +48,17 @@ interface Refusal {
   readonly token: string | undefined;
   /** How many attempts before it had the same token. */
   readonly repeats: number;
+  /** How many attempts in a row each had a new token. */
+  readonly changes: number;
   isRetryDue(): boolean;
 }
 
 /** Further calls of `reconnect()` wait, because a page may call it at every refusal. */
 const RECONNECTS = { perSecond: 0.5, burst: 5 } as const;
+
+/** After so many new tokens in a row were refused, `token()` is taken to sign one at each call, so a new one means nothing. */
+const MAX_TOKEN_CHANGES = 3;
+
 const IDLE: ConnectionState = { status: "idle" };
 
 /** Keeps one working link to a server while there are topics. */
@@ -230,10 +236,12 @@ export class Connection implements LinkOwner {
   /** Goes on asking `token()` often, but the server seldom while the token stays the same. */
   #refused(token: string | undefined, reason: string): void {
     const former = this.#refusal;
-    const repeats = former !== undefined && former.token === token ? former.repeats + 1 : 0;
+    const changes = former !== undefined && former.token !== token ? former.changes + 1 : 0;
+    const isRepeat = former !== undefined && (changes === 0 || changes >= MAX_TOKEN_CHANGES);
+    const repeats = isRepeat ? former.repeats + 1 : 0;
     const waitMs = repeats === 0 ? 0 : slowBackoffMs(repeats, REFUSED_MS);
     const elapsedMs = stopwatch();
-    this.#refusal = { token, repeats, isRetryDue: () => elapsedMs() >= waitMs };
+    this.#refusal = { token, repeats, changes, isRetryDue: () => elapsedMs() >= waitMs };
     this.#attempts.refused();
     const delayMs = former === undefined ? backoffMs(0) : slowBackoffMs(1, TOKEN_MS);
     if (this.#retry(delayMs, { status: "refused", reason }) && repeats > 0)
@@ -255,7 +263,8 @@ export class Connection implements LinkOwner {
     void link.open(
       this.#id,
       timeoutMs,
-      (token) => !refusal || token !== refusal.token || refusal.isRetryDue(),
+      (token) =>
+        !refusal || (token !== refusal.token && refusal.changes < MAX_TOKEN_CHANGES) || refusal.isRetryDue(),
     );
   }
 

@@ -1,5 +1,5 @@
 import { expect, test, vi } from "vitest";
-import { advance, scripted } from "./scripted-server.ts";
+import { advance, failure, scripted } from "./scripted-server.ts";
 
 const ignore = () => {};
 
@@ -25,6 +25,22 @@ test("a refused browser client shows the reason, retries seldom, and tries a new
     { status: "connected", transport: "websocket" },
   ]);
   expect(fetch).not.toHaveBeenCalled();
+});
+
+test("a refused browser client whose token is new at each call rejects pushes, and retries seldom", async () => {
+  let signed = 0;
+  const { client, attempt } = scripted({ token: () => `token-${++signed}` });
+  const room = client.channel("a");
+  room.subscribe(ignore);
+  const pushed = failure(room.push("say", {}));
+  let waitedMs = 0;
+  for (let count = 0; count < 10; count++) {
+    const startMs = Date.now();
+    (await attempt()).refuse("You are banned.");
+    waitedMs = Date.now() - startMs;
+  }
+  expect(await pushed).toMatchObject({ code: "REFUSED", message: "You are banned." });
+  expect(waitedMs).toBeGreaterThanOrEqual(7_500);
 });
 
 test("a refusal stays visible while one of two servers is down, and ends when both are", async () => {

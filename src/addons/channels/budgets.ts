@@ -9,6 +9,7 @@ const SECOND_MS = 1_000;
 
 /** The sizes of `limits.largeBytesPerSecond`, in which 256 KiB take about 1 ms to read and validate. */
 const LARGE = {
+  bytesPerMs: 256 * 1024,
   freeBytes: 16 * 1024,
   /** So few values are quick to validate, even if each of them is invalid. */
   freeValues: 200,
@@ -36,7 +37,7 @@ const EXCESS = {
   busyFactor: 20,
 } as const;
 
-/** A user's connections wait for their admission from the second flood in a short time. */
+/** From the second flood in a short time, a user's connections wait for their admission while that user keeps the node busy. */
 const FLOODS = { eachMs: 20_000, burstMs: 30_000, maxDebtMs: 60_000, admissionMs: 1_000 } as const;
 const RENEWAL_BURST_MS = 3_000;
 const MAX_USER_ACCOUNTS = 10_000;
@@ -60,10 +61,17 @@ class Debt {
   }
 }
 
-/** What reconnecting must not clear. */
+/** What reconnecting must not clear. All guests may share an account, so its debts count only while it keeps the node busy. */
 interface UserAccount {
   readonly large: Debt;
   readonly floods: Debt;
+  /** Like `NodeBudget.time`, for this account alone. */
+  readonly time: Debt;
+}
+
+/** Guests have one id, and clients behind a proxy have one address. Only those who share both share an account. */
+export function accountOf(userId: string, address = ""): string {
+  return `${address} ${userId}`;
 }
 
 /** The open connections of a node. */
@@ -114,21 +122,32 @@ export class NodeBudget {
     return (bytes * parts * SECOND_MS) / this.limits.largeBytesPerSecond;
   }
 
-  debtMs(userId: string, kind: keyof UserAccount, nowMs: number): number {
-    return this.#accounts.get(userId)?.[kind].ms(nowMs) ?? 0;
+  /** The time until an account's debt is within its burst, or the account no longer keeps the node busy. */
+  penaltyMs(name: string, kind: "large" | "floods", burstMs: number, nowMs: number): number {
+    const account = this.#accounts.get(name);
+    if (account === undefined) return 0;
+    return Math.max(
+      0,
+      Math.min(account[kind].ms(nowMs) - burstMs, account.time.ms(nowMs) - TIME.nodeBurstMs),
+    );
   }
 
-  charge(userId: string, kind: keyof UserAccount, ms: number, maxMs: number): void {
-    const account = this.#accounts.get(userId) ?? { large: new Debt(), floods: new Debt() };
+  /** Counts processor time, if the account was charged before. */
+  spend(name: string, ms: number, nowMs: number): void {
+    this.#accounts.get(name)?.time.add(ms / TIME.nodeShare, nowMs, LARGE.burstMs);
+  }
+
+  charge(name: string, kind: "large" | "floods", ms: number, maxMs: number): void {
+    const account = this.#accounts.get(name) ?? { large: new Debt(), floods: new Debt(), time: new Debt() };
     account[kind].add(ms, monotonicMs(), maxMs);
-    this.#accounts.delete(userId);
-    this.#accounts.set(userId, account);
+    this.#accounts.delete(name);
+    this.#accounts.set(name, account);
     evictOldest(this.#accounts, MAX_USER_ACCOUNTS);
   }
 
   /** Slows down a loop of floods and reconnects. It refuses nobody, because all guests may have this id. */
-  admissionDelayMs(userId: string): number {
-    return this.debtMs(userId, "floods", monotonicMs()) > FLOODS.burstMs ? FLOODS.admissionMs : 0;
+  admissionDelayMs(account: string): number {
+    return Math.min(FLOODS.admissionMs, this.penaltyMs(account, "floods", FLOODS.burstMs, monotonicMs()));
   }
 
   isMemoryShort(nowMs: number): boolean {
@@ -145,6 +164,7 @@ export class NodeBudget {
 export class ConnectionBudget {
   readonly node: NodeBudget;
   readonly #userId: string;
+  readonly #account: string;
   readonly #events = new Debt();
   readonly #bytes = new Debt();
   readonly #large = new Debt();
@@ -157,9 +177,10 @@ export class ConnectionBudget {
   #sentBytes = 0;
   #joinedAtMs = 0;
 
-  constructor(node: NodeBudget, userId: string) {
+  constructor(node: NodeBudget, userId: string, address?: string) {
     this.node = node;
     this.#userId = userId;
+    this.#account = accountOf(userId, address);
   }
 
   /** The wait of a frame behind so many others, by `eventsPerSecond` alone. */
@@ -175,7 +196,7 @@ export class ConnectionBudget {
       this.turnMs(0, nowMs),
       this.#bytes.ms(nowMs) - SECOND_MS,
       isLarge ? this.#large.ms(nowMs) - LARGE.burstMs : 0,
-      isLarge ? this.node.debtMs(this.#userId, "large", nowMs) - LARGE.maxDebtMs : 0,
+      isLarge ? this.node.penaltyMs(this.#account, "large", LARGE.maxDebtMs, nowMs) : 0,
       isJoin ? this.#joins.ms(nowMs) - LARGE.burstMs : 0,
       this.#takesOthersTime(nowMs) || ((isLarge || isJoin) && this.#takesOthersMemory(nowMs))
         ? TIME.retryMs
@@ -206,6 +227,7 @@ export class ConnectionBudget {
     const parts = Math.max(1, population.userCount * population.connectionCountOf(this.#userId));
     this.#time.add(ms * parts, startMs, TIME.maxDebtMs);
     time.add(ms / TIME.nodeShare, startMs, TIME.maxDebtMs);
+    this.node.spend(this.#account, ms, startMs);
   }
 
   /** Returns false if the client sends so much in vain that it must be closed. */
@@ -216,7 +238,7 @@ export class ConnectionBudget {
     this.#excess.add((frames * factor * SECOND_MS) / Math.max(EXCESS.minPerSecond, eventsPerSecond), nowMs);
     const debtMs = this.#excess.ms(nowMs);
     if (debtMs <= EXCESS.shortBurstMs) return true;
-    return debtMs <= EXCESS.burstMs && this.node.admissionDelayMs(this.#userId) === 0;
+    return debtMs <= EXCESS.burstMs && this.node.admissionDelayMs(this.#account) === 0;
   }
 
   /** A renewal runs `connect` and every `join`. It must not wait behind events, so it has a budget of its own. */
@@ -240,12 +262,13 @@ export class ConnectionBudget {
   onInvalid(values: number): void {
     const bytes = (values - LARGE.freeValues) * LARGE.invalidValueBytes;
     this.#chargeUser(this.#addLarge(this.#large, bytes, monotonicMs()));
+    if (bytes > 0) this.node.spend(this.#account, bytes / LARGE.bytesPerMs, monotonicMs());
   }
 
   onClosed(wasFlooding: boolean): void {
     const unpaidMs = this.#large.ms(monotonicMs());
     this.#chargeUser(wasFlooding && unpaidMs > 0 ? LARGE.maxDebtMs : unpaidMs);
-    if (wasFlooding) this.node.charge(this.#userId, "floods", FLOODS.eachMs, FLOODS.maxDebtMs);
+    if (wasFlooding) this.node.charge(this.#account, "floods", FLOODS.eachMs, FLOODS.maxDebtMs);
   }
 
   get #eventMs(): number {
@@ -257,7 +280,7 @@ export class ConnectionBudget {
   }
 
   #chargeUser(ms: number): void {
-    if (ms > 0) this.node.charge(this.#userId, "large", ms / 2, 2 * LARGE.maxDebtMs);
+    if (ms > 0) this.node.charge(this.#account, "large", ms / 2, 2 * LARGE.maxDebtMs);
   }
 
   #takesOthersTime(nowMs: number): boolean {

@@ -4,7 +4,7 @@ import { type Gauges, sumOf } from "../../kernel/gauges.ts";
 import { realClock } from "../../kernel/real-clock.ts";
 import { SetsByKey } from "../../kernel/sets-by-key.ts";
 import { isThenable } from "../../kernel/user-code.ts";
-import { NodeBudget } from "./budgets.ts";
+import { accountOf, NodeBudget } from "./budgets.ts";
 import type { Channel } from "./channel.ts";
 import {
   ClientConnection,
@@ -158,7 +158,7 @@ export class Clients implements ConnectionOwner {
         login.kind === "refused" ? login : undefined,
       );
     }
-    const delayMs = this.budget.admissionDelayMs(user.id);
+    const delayMs = this.budget.admissionDelayMs(accountOf(user.id, asked.address));
     if (delayMs > 0) await pause(realClock, Math.min(delayMs, this.#services.limits.connectMs / 2));
     return this.#admitted(user, startedMs, { request: asked, isCurrentClient: isCurrentClient(query) });
   }

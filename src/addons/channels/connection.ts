@@ -121,7 +121,7 @@ export class ClientConnection implements ChannelOwner, FrameQueueOwner {
     this.#transport = transport;
     this.#owner = owner;
     this.#session = new ChannelSession(services.rules);
-    this.#budget = new ConnectionBudget(owner.budget, user.id);
+    this.#budget = new ConnectionBudget(owner.budget, user.id, handshake?.request.address);
     this.#frames = new FrameQueue(services, this, transport, this.#budget);
     this.#setUser(user, handshake?.request);
     exposeGauges(services, (gauges) =>

@@ -71,13 +71,13 @@ async function serve(limits: Partial<ChannelLimits> = {}, nodeLimits = {}): Prom
     .live("counter:*", Counter, { join: () => true, read: "count", calls: ["tag"] });
 }
 
-function admit(user: string) {
-  const request = { headers: {}, socket: {} } as IncomingMessage;
+function admit(user: string, remoteAddress = "127.0.0.1") {
+  const request = { headers: {}, socket: { remoteAddress } } as IncomingMessage;
   return served.clients.admit(request, new URLSearchParams("vsn=2.0.0"), user);
 }
 
-async function open(user: string) {
-  const admission = await admit(user);
+async function open(user: string, address?: string) {
+  const admission = await admit(user, address);
   if (admission.kind !== "admitted") throw new Error(`${user} was not admitted: ${admission.kind}`);
   const transport = new RecordingTransport();
   admission.open(transport);
@@ -223,17 +223,43 @@ describe("floods", () => {
     expect([transport.closes, transport.isPaused]).toEqual([["flooding"], true]);
   });
 
-  test("a user who floods again after reconnecting waits for admission, and is closed sooner", async () => {
+  test("a user whose floods keep the node busy is closed sooner, and waits for admission at that address", async () => {
     await serve();
-    for (const _ of [1, 2]) (await open("ann")).connection.countExcess(20_000);
-    await open("bob");
-    const opening = open("ann");
+    const clients = [await open("guest"), await open("guest"), await open("guest")];
+    for (const { connection } of clients.slice(1)) connection.countExcess(50_000);
+    clients[0]?.send("heartbeat", {}, 300, "phoenix");
+    expect(clients[0]?.transport.closes).toEqual(["flooding"]);
+    for (const [user, address] of [
+      ["bob", "127.0.0.1"],
+      ["guest", "127.0.0.2"],
+      ["guest", "127.0.0.1"],
+    ] as const)
+      void open(user, address);
     await vi.advanceTimersByTimeAsync(999);
-    expect(served.clients.connections).toHaveLength(1);
+    expect(served.clients.connections).toHaveLength(2);
     await vi.advanceTimersByTimeAsync(1);
-    const { send, transport } = await opening;
+    expect(served.clients.connections).toHaveLength(3);
+  });
+
+  test("floods that leave the node idle do not affect other guests with the same id and address", async () => {
+    await serve();
+    await addCrowd();
+    for (const _ of [1, 2, 3, 4]) {
+      const opening = joined("guest");
+      await vi.advanceTimersByTimeAsync(1_000);
+      const { connection, send } = await opening;
+      send("any", UPLOAD);
+      connection.countExcess(11_000);
+    }
+    const opening = open("guest");
+    await vi.advanceTimersByTimeAsync(0);
+    expect(served.clients.connectionCountOf("guest")).toBe(1);
+    const { join, replies, send } = await opening;
+    await join("work:1");
+    send("any", UPLOAD);
     send("heartbeat", {}, 300, "phoenix");
-    expect(transport.closes).toEqual(["flooding"]);
+    await vi.advanceTimersByTimeAsync(10);
+    expect(replies()).toEqual({ ok: 301 });
   });
 });
 
@@ -266,22 +292,15 @@ describe("large frames", () => {
     expect(served.app.stats().refused.event).toBe(5);
   });
 
-  test("reconnecting does not give a flooding user more large frames", async () => {
+  test("a guest's large frame waits only while other guests' invalid input keeps the node busy", async () => {
     await serve();
     await addCrowd();
-    for (const _ of [1, 2, 3]) {
-      const opening = joined("ann");
-      await vi.advanceTimersByTimeAsync(1_000);
-      const { connection, send } = await opening;
-      send("any", UPLOAD);
-      connection.countExcess(20_000);
-    }
-    const opening = joined("ann");
-    await vi.advanceTimersByTimeAsync(1_000);
-    const { replies, send } = await opening;
+    for (const _ of [1, 2, 3]) (await joined("guest")).send("tag", { tags: Array(100_000).fill(0) });
+    const { replies, send } = await joined("guest");
     send("any", UPLOAD);
-    send("any");
-    expect(replies()).toEqual({ RATE_LIMITED: 1, ok: 1 });
+    expect(replies()).toEqual({});
+    await vi.advanceTimersByTimeAsync(2_000);
+    expect(replies()).toEqual({ ok: 1 });
   });
 
   test.each([

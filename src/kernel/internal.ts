@@ -7,6 +7,8 @@ const ONE_WAY = Symbol.for("rollcall.oneWay");
 const SEQUENCE = Symbol.for("rollcall.sequence");
 /** A method of a watch: see `confirmWatch`. */
 export const CONFIRM = Symbol.for("rollcall.confirm");
+/** A property of a watch: see `refusalOf`. */
+export const REFUSAL = Symbol.for("rollcall.refusal");
 /** A method of a node: see `checkShare`. */
 export const CHECK_SHARE = Symbol.for("rollcall.checkShare");
 
@@ -75,6 +77,11 @@ export function sequenceOf(options: object | undefined): CallSequence | undefine
 /** Resolves with true if the watch now has a value that the store has confirmed, and so none of a former owner. Never rejects. */
 export async function confirmWatch(watch: object): Promise<boolean> {
   return (await (watch as { [CONFIRM]?: () => Promise<boolean> })[CONFIRM]?.()) === true;
+}
+
+/** Returns the message of the error with which a read has refused the watch. */
+export function refusalOf(watch: object): string | undefined {
+  return (watch as { [REFUSAL]?: string })[REFUSAL];
 }
 
 /** The objects that one user has caused to run. */

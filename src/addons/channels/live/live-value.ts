@@ -1,5 +1,5 @@
 import { LimitExceededError, type ObjectWatch, type Seen } from "../../../index.ts";
-import { confirmWatch } from "../../../kernel/internal.ts";
+import { confirmWatch, refusalOf } from "../../../kernel/internal.ts";
 import { isOlder } from "../client/version.ts";
 import type { Subscriber } from "../feed.ts";
 import { toJson } from "../json.ts";
@@ -13,7 +13,7 @@ const NO_VERSION = "none.0";
 
 export interface LiveSubscriber extends Subscriber {
   /** The read has refused this client. Ends its channel. */
-  refuse(): void;
+  refuse(reason?: string): void;
   /** Called after each whole value. */
   onValue?(): void;
   /** The version that the client shows, if it has held back an older one. It comes from the browser, and may be anything. */
@@ -65,7 +65,7 @@ export class LiveValue {
     if (this.#seen !== undefined) this.#update();
     const viewer: Viewer = { subscriber, heldVersion, rewind: "unasked", waiting: undefined };
     this.#viewers.set(subscriber, viewer);
-    if (this.#seen?.status === "refused") subscriber.refuse();
+    if (this.#seen?.status === "refused") subscriber.refuse(refusalOf(this.#watch));
     else if (this.#shown !== undefined) this.#offer(viewer);
     else if (this.#seen !== undefined) subscriber.push("stale", "{}");
   }
@@ -101,7 +101,8 @@ export class LiveValue {
     if (seen.status === "live" && this.#show(seen.value)) return;
     const wasShown = this.#shown !== undefined || before === undefined;
     this.#shown = undefined;
-    if (seen.status === "refused") for (const subscriber of this.#viewers.keys()) subscriber.refuse();
+    if (seen.status === "refused")
+      for (const subscriber of this.#viewers.keys()) subscriber.refuse(refusalOf(this.#watch));
     else if (wasShown) for (const subscriber of this.#viewers.keys()) subscriber.push("stale", "{}");
   }
 

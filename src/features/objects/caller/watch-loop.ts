@@ -3,6 +3,7 @@ import { CallFailedError, messageOf } from "../../../kernel/errors.ts";
 import type { Pid } from "../../../kernel/ids.ts";
 import { quote } from "../../../kernel/quote.ts";
 import { exponentialBackoff } from "../../../kernel/random.ts";
+import { looseFields } from "../../../kernel/unknown-fields.ts";
 import { Value } from "../../../kernel/value.ts";
 import type { Cluster } from "../cluster.ts";
 import {
@@ -70,6 +71,8 @@ export class WatchLoop {
   state: WatchState = { status: "stale", bytes: undefined };
   /** The latest version that is known to have the value in `state`. */
   version: Version | undefined;
+  /** The message of the error that refused the watch. */
+  refusal: string | undefined;
   readonly #parts: WatchLoopParts;
   readonly target: WatchTarget;
   readonly #closing = new AbortController();
@@ -240,8 +243,9 @@ export class WatchLoop {
 
   #onError(error: unknown): number {
     if (!(error instanceof CallFailedError)) return this.#fail(undefined);
-    if ((error.cause as { readonly code?: unknown } | undefined)?.code !== "REFUSED")
-      return this.#fail(messageOf(error.cause));
+    const { code, message } = looseFields<"code" | "message">(error.cause);
+    if (code !== "REFUSED") return this.#fail(messageOf(error.cause));
+    if (typeof message === "string") this.refusal = message;
     this.version = undefined;
     this.#closing.abort();
     this.#set("refused", undefined);

@@ -4,7 +4,7 @@ import { LimitExceededError } from "../../../kernel/errors.ts";
 import type { Gauges } from "../../../kernel/gauges.ts";
 import { getOrCreate } from "../../../kernel/get-or-create.ts";
 import type { Pid } from "../../../kernel/ids.ts";
-import { CONFIRM } from "../../../kernel/internal.ts";
+import { CONFIRM, REFUSAL } from "../../../kernel/internal.ts";
 import { SetsByKey } from "../../../kernel/sets-by-key.ts";
 import { Value } from "../../../kernel/value.ts";
 import type { Cluster } from "../cluster.ts";
@@ -137,6 +137,10 @@ class Watcher implements ObjectWatch<unknown> {
 
   get version(): string | undefined {
     return this.#loop.version && formatVersion(this.#loop.version);
+  }
+
+  get [REFUSAL](): string | undefined {
+    return this.#loop.refusal;
   }
 
   refresh(): Promise<Seen<unknown>> {

@@ -124,6 +124,11 @@ export class Channel implements ChannelView {
     }
   }
 
+  /** Notes a call that was refused before it reached a live object. Other channels do not decode it. */
+  skipCall(decode: () => unknown): void {
+    if (this.#feed !== undefined && "skip" in this.#feed) this.#feed.skip(decode(), this.user);
+  }
+
   /** Stops sending to the client, and ends the channel once its events are answered, or after `closeMs`. */
   stop(): void {
     if (this.#hasStopped) return;
@@ -320,6 +325,7 @@ export class Channel implements ChannelView {
       run: (message, waitedMs) => this.#dispatch(message, waitedMs),
       expire: (message, runningMs) => {
         counts.refused.event += 1;
+        if (message.event === "call") this.skipCall(() => message.payload);
         this.#reply(message, EXPIRED);
         if (runningMs >= limits.handlerMs)
           this.crash(new Error(`A handler blocks later events (limits.handlerMs is ${limits.handlerMs}).`));

@@ -7,7 +7,7 @@ import { ConnectionBudget, type NodeBudget } from "./budgets.ts";
 import { Channel } from "./channel.ts";
 import type { ChannelOwner } from "./channel-types.ts";
 import { type Arrival, FrameQueue, type FrameQueueOwner } from "./frame-queue.ts";
-import type { Header, Incoming } from "./frame-scan.ts";
+import { decodeOutline, type Header, type Incoming } from "./frame-scan.ts";
 import { isPlainObject } from "./json.ts";
 import type { ClientMessage, Frame } from "./messages.ts";
 import { errorReply, type Reply } from "./reply.ts";
@@ -182,7 +182,9 @@ export class ClientConnection implements ChannelOwner, FrameQueueOwner {
     return this.#onMessage({ joinRef, ref, topic, event, payload, weight, values, queuedMs });
   }
 
-  refuse(header: Header): void {
+  refuse(header: Header, frame?: Incoming): void {
+    if (header.event === "call" && typeof frame === "string")
+      this.channels.get(header.topic)?.skipCall(() => decodeOutline(frame));
     // A client does not repeat a leave, so its channel would stay.
     if (header.event === "phx_leave") this.#onMessage({ ...header, payload: null });
     else this.#refuse(header, "rate", header.event === "phx_join" ? JOIN_RATE_LIMITED : RATE_LIMITED);

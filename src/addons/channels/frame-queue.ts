@@ -45,7 +45,7 @@ export interface FrameQueueOwner {
    */
   process(arrival: Arrival): boolean;
   /** Answers a frame that is over the budget. */
-  refuse(header: Header): void;
+  refuse(header: Header, frame: Incoming): void;
   close(cause: "flooding" | "malformed"): void;
 }
 
@@ -171,7 +171,7 @@ export class FrameQueue {
     const fits = this.isPaused || mayPause || !this.#isFull;
     if (!fits || this.#budget.turnMs(this.#queue.length, atMs) > MAX_WAIT_MS) {
       const mayWait = header.event === "phx_leave" && this.#leaveBytes < QUEUE.ownBytes;
-      if (!mayWait) this.#owner.refuse(header);
+      if (!mayWait) this.#owner.refuse(header, arrival.frame);
       this.countExcess(1 + bytes / EXCESS_BYTES);
       if (!mayWait || !this.#isOpen) return;
     }
@@ -221,8 +221,8 @@ export class FrameQueue {
     this.countExcess(1);
   }
 
-  #refuse({ bytes, header }: Arrival): void {
-    this.#owner.refuse(header);
+  #refuse({ bytes, frame, header }: Arrival): void {
+    this.#owner.refuse(header, frame);
     this.countExcess(1 + bytes / EXCESS_BYTES);
   }
 

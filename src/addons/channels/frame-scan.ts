@@ -9,7 +9,9 @@ export type Header = Omit<ClientMessage, "payload">;
 
 /** The items before the payload. */
 const HEADER_ITEMS = 4;
-const [QUOTE, COMMA, COLON, BRACKET, BACKSLASH, BRACE] = Buffer.from('",:[\\{');
+const [QUOTE, COMMA, COLON, BRACKET, BACKSLASH, BRACE, END_BRACKET, END_BRACE] = Buffer.from('",:[\\{]}');
+/** The depth of the fields of a payload, and more items and nested values than a call has down to there. */
+const OUTLINE = { depth: 2, parts: 16 } as const;
 
 /** @throws MalformedFrameError */
 export function decodeHeader(frame: Incoming): Header {
@@ -33,6 +35,28 @@ export function countValues(text: string): number {
     else if (code === COMMA || code === COLON || code === BRACKET || code === BRACE) values += 1;
   }
   return values;
+}
+
+/** Decodes a payload with null in place of its nested values. Returns undefined if it is malformed or has many fields. */
+export function decodeOutline(text: string): unknown {
+  let [outline, from, depth, parts] = ["", 0, 0, 0];
+  for (let index = 0; index < text.length; index += 1) {
+    const code = text.charCodeAt(index);
+    if (code === QUOTE) index = endOfString(text, index);
+    else if (code === BRACKET || code === BRACE) {
+      if (depth++ !== OUTLINE.depth) continue;
+      outline += `${text.slice(from, index)}null`;
+      parts += 1;
+    } else if (code === END_BRACKET || code === END_BRACE) {
+      if (--depth === OUTLINE.depth) from = index + 1;
+    } else if (code === COMMA && depth <= OUTLINE.depth) parts += 1;
+    if (parts > OUTLINE.parts) return undefined;
+  }
+  try {
+    return depth === 0 ? JSON.parse(outline + text.slice(from))[HEADER_ITEMS] : undefined;
+  } catch {
+    return undefined;
+  }
 }
 
 function endOfString(text: string, start: number): number {

@@ -37,6 +37,8 @@ interface LiveTarget {
 export interface LiveSubscription extends FeedSubscription {
   /** Handles the event `call`. Calls run one at a time, in order. Never rejects. @param waitedMs since it arrived */
   call(payload: unknown, user: { readonly id: string }, waitedMs?: number): Promise<Reply>;
+  /** Counts a call as failed. Otherwise, if its refusal is lost, its repeat would run after later calls. */
+  skip(payload: unknown, user: { readonly id: string }): void;
 }
 
 interface Call {
@@ -44,13 +46,6 @@ interface Call {
   readonly input: unknown;
   readonly id: string | undefined;
   readonly ageMs: number | undefined;
-}
-
-/** The calls of one join. It is created by the first, to keep idle clients small. */
-interface Sequence {
-  /** The calls that have failed since the last successful one. */
-  failed: CallSequence["failed"];
-  readonly ending: AbortController;
 }
 
 /** @throws InvalidArgumentError unless the read exists and all calls validate their input */
@@ -80,6 +75,8 @@ export class LiveObjects {
   readonly #queue: SendQueue;
   /** When the connections of older clients left each value. */
   readonly #leftAtMs = new WeakMap<FeedConnection, Map<string, number>>();
+  /** The failed calls of each join that no successful call has saved yet. A renewal may replace the join's subscription. */
+  readonly #failed = new WeakMap<LiveSubscriber, CallSequence["failed"]>();
   readonly #values = new Map<string, LiveValue>();
 
   constructor(parts: FeedParts & { readonly limits: { readonly outboundBytes: number } }) {
@@ -105,7 +102,8 @@ export class LiveObjects {
     const release = userObjects.join(type.name, key, subscriber.owner.userId);
     const joinedAtMs = monotonicNow(clock);
     let hasLeft = false;
-    let sequence: Sequence | undefined;
+    // Created by the first call, to keep idle clients small.
+    let ending: AbortController | undefined;
     // One call at a time. A call that is lost or sent back would otherwise be repeated behind later ones.
     let lastCall: Promise<unknown> = Promise.resolve();
     return {
@@ -114,7 +112,7 @@ export class LiveObjects {
         start: () => value.add(subscriber, this.#heldVersion(name, subscriber)),
         leave: () => {
           hasLeft = true;
-          sequence?.ending.abort();
+          ending?.abort();
           value.remove(subscriber);
           release();
           if (monotonicNow(clock) - joinedAtMs >= HOLD_BACK.afterMs)
@@ -122,14 +120,18 @@ export class LiveObjects {
         },
         close: () => value.close(),
       }),
+      skip: (payload, user) => {
+        const call = parseCall(payload, target.calls);
+        if (!(call instanceof Error)) this.#addFailed(subscriber, call.name, idOf(call, user));
+      },
       call: (payload, user, waitedMs = 0) => {
         const call = parseCall(payload, target.calls);
         if (call instanceof Error) return Promise.resolve(errorReply(call, "none"));
         const arrivedAtMs = monotonicNow(this.#parts.clock) - waitedMs;
         const result = lastCall.then(() => {
           if (hasLeft) return notSent(call);
-          sequence ??= { failed: [], ending: new AbortController() };
-          return this.#callInOrder(target, call, user, arrivedAtMs, sequence);
+          ending ??= new AbortController();
+          return this.#callInOrder(target, call, user, arrivedAtMs, subscriber, ending.signal);
         });
         lastCall = result;
         return result.then(async (reply) => {
@@ -172,24 +174,25 @@ export class LiveObjects {
     call: Call,
     user: { readonly id: string },
     arrivedAtMs: number,
-    sequence: Sequence,
+    subscriber: LiveSubscriber,
+    ended: AbortSignal,
   ): Promise<Reply> {
-    // With the user's id in it, a client cannot get the remembered answer of another user's call.
-    const id =
-      call.id &&
-      createHash("sha256")
-        .update(JSON.stringify([user.id, call.id]))
-        .digest("base64url")
-        .slice(0, 22);
-    const { ending, failed } = sequence;
-    const reply = await this.#call(target, { ...call, id }, user, arrivedAtMs, {
-      failed,
-      ended: ending.signal,
-    });
-    if (id !== undefined)
-      sequence.failed =
-        reply.status === "ok" ? [] : [...failed, [call.name, id] as const].slice(-MAX_FAILED_CALLS);
+    const id = idOf(call, user);
+    const failed = this.#failed.get(subscriber) ?? [];
+    const reply = await this.#call(target, { ...call, id }, user, arrivedAtMs, { failed, ended });
+    if (reply.status !== "ok") this.#addFailed(subscriber, call.name, id);
+    else if (id !== undefined && failed.length > 0) {
+      // Further calls may have been skipped meanwhile.
+      const saved = new Set(failed);
+      this.#failed.set(subscriber, this.#failed.get(subscriber)?.filter((each) => !saved.has(each)) ?? []);
+    }
     return reply;
+  }
+
+  #addFailed(subscriber: LiveSubscriber, name: string, id: string | undefined): void {
+    if (id === undefined) return;
+    const failed = this.#failed.get(subscriber) ?? [];
+    this.#failed.set(subscriber, [...failed, [name, id] as const].slice(-MAX_FAILED_CALLS));
   }
 
   async #call(
@@ -229,6 +232,17 @@ export class LiveObjects {
       return errorReply(shown, isKnown ? (error.outcome ?? "none") : "unknown");
     }
   }
+}
+
+/** With the user's id in it, a client cannot get the remembered answer of another user's call. */
+function idOf({ id }: Call, user: { readonly id: string }): string | undefined {
+  return (
+    id &&
+    createHash("sha256")
+      .update(JSON.stringify([user.id, id]))
+      .digest("base64url")
+      .slice(0, 22)
+  );
 }
 
 function notSent({ ageMs }: Call): Reply {

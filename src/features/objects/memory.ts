@@ -14,8 +14,7 @@ const SHARE = {
   /** Objects without a store cannot be evicted. New ones are refused first, so that existing ones can still grow. */
   storelessStart: 3 / 4,
   storelessGrowth: 7 / 8,
-  /** Before new ones are refused, those that were only viewed are evicted, and then large users are refused. */
-  storelessViewed: (3 / 4) * (13 / 16),
+  /** Before new ones are refused, large users are. */
   storelessReserve: (3 / 4) * (7 / 8),
   /** Memory stays above this only while too few objects can be evicted. Large users are refused then. */
   reserve: 15 / 16,
@@ -119,6 +118,8 @@ export class ObjectMemory {
   /** Expected memory of the starts that still waited for stops at the last retry. Slow stops must overlap to keep up with them. */
   #demandBytes = 0;
   #hasUrgentStart = false;
+  /** The threshold that an admission has passed, relying on the eviction of viewed objects without a store. */
+  #overdrawn: "storelessStart" | "storelessGrowth" | undefined;
   #waitingStarts: WaitingStart[] = [];
   /** When a waiting start was last woken, or the first one began to wait. */
   #progressAtMs = 0;
@@ -135,7 +136,7 @@ export class ObjectMemory {
   constructor(budget: ByteBudget, clock: Clock, counts: ObjectCounts) {
     this.#budget = budget;
     this.viewed = new ViewedObjects(clock, counts);
-    budget.evictableBytes = () => this.viewed.bytes + this.#recent.bytes + this.#spared.bytes;
+    budget.evictableBytes = () => this.viewed.storedBytes + this.#recent.bytes + this.#spared.bytes;
     this.#clock = clock;
     this.#counts = counts;
   }
@@ -163,9 +164,19 @@ export class ObjectMemory {
     return neededBytes <= budget.guaranteed || neededBytes <= budget.allowedAt(budget.used + bytes);
   }
 
+  /** Like `fitsStoreless`, but viewed objects are evicted if that makes the bytes fit. */
+  admitsStoreless(use: "storelessStart" | "storelessGrowth", bytes: number): boolean {
+    if (this.fitsStoreless(use, bytes)) return true;
+    if (!this.fitsStoreless(use, bytes - this.viewed.storelessBytes)) return false;
+    if (this.#overdrawn !== "storelessStart") this.#overdrawn = use;
+    this.#passSoon();
+    // Evictions may be slow, and the node must not grow without bound meanwhile.
+    return this.fitsStoreless("handover", bytes);
+  }
+
   /** @throws LimitExceededError */
   checkGrowth(bytes: number): void {
-    if (this.fitsStoreless("storelessGrowth", bytes)) return;
+    if (this.admitsStoreless("storelessGrowth", bytes)) return;
     throw this.#budget.error(
       "The state cannot grow, because objects without a store take too much memory on this node",
     );
@@ -173,8 +184,9 @@ export class ObjectMemory {
 
   /** @throws LimitExceededError if the node would be nearly full with these bytes, and evictions do not help */
   checkReserve(bytes: number, what: string): void {
-    const isFull = this.#exceeds(this.stoppingBytes - bytes, SHARE.reserve);
-    if (isFull || !this.fitsStoreless("storelessReserve", bytes)) throw this.#budget.error(what);
+    const netBytes = bytes - this.viewed.storelessBytes;
+    const isFull = this.#exceeds(this.stoppingBytes - netBytes, SHARE.reserve);
+    if (isFull || !this.fitsStoreless("storelessReserve", netBytes)) throw this.#budget.error(what);
   }
 
   /** @param bytes negative to release them */
@@ -234,8 +246,8 @@ export class ObjectMemory {
     this.#recent.push(entry);
   }
 
-  markViewed(type: string, entry: Evictable): void {
-    this.viewed.markUsed(type, entry);
+  markViewed(type: string, entry: Evictable, isStored: boolean): void {
+    this.viewed.markUsed(type, entry, isStored);
     if (this.#mustEvictViewed) this.#retryLater();
   }
 
@@ -247,7 +259,7 @@ export class ObjectMemory {
       reservedForHooksBytes: this.reservedForHooksBytes,
       waitingStops: this.#waitingStops.size,
     });
-    for (const list of [this.#recent, this.#spared, ...this.viewed.byType.values()]) {
+    for (const list of [this.#recent, this.#spared, ...this.viewed.lists]) {
       gauges.counts({ evictableBytes: list.bytes });
       for (let entry = list.oldest; entry !== undefined; entry = entry.newer)
         gauges.holds({ evictableBytes: entry.bytes });
@@ -271,7 +283,13 @@ export class ObjectMemory {
   }
 
   get #mustEvictViewed(): boolean {
-    return this.viewed.bytes > 0 && (this.#needsRoom || !this.fitsStoreless("storelessViewed", 0));
+    return this.viewed.storedBytes > 0 && this.#needsRoom;
+  }
+
+  get #mustEvictStoreless(): boolean {
+    const { bytes } = this.viewed.stopping;
+    if (this.#overdrawn !== undefined && !this.fitsStoreless(this.#overdrawn, -bytes)) return true;
+    return this.#hasUrgentStart && this.#exceeds(this.stoppingBytes + bytes, 1);
   }
 
   get #needsRoom(): boolean {
@@ -281,7 +299,7 @@ export class ObjectMemory {
   /** True if evicting all other objects would not be enough, or if they stay busy and a call would fail for it. */
   get #mustEvictSpared(): boolean {
     // A reservation is only an estimate, which is no reason to take names away.
-    const othersBytes = this.viewed.bytes + this.#recent.bytes;
+    const othersBytes = this.viewed.storedBytes + this.#recent.bytes;
     if (this.#exceeds(this.stoppingBytes + this.#reservedBytes + othersBytes, SHARE.evict)) return true;
     const wouldHelp = !this.#exceeds(this.stoppingBytes + this.#spared.bytes, 1);
     return this.#hasUrgentStart && wouldHelp && this.#exceeds(this.stoppingBytes, 1);
@@ -297,7 +315,12 @@ export class ObjectMemory {
   }
 
   #pass(isRetry = false): void {
-    if (!this.#evictViewed()) this.#evict(this.#recent, () => this.#mustEvict);
+    const { viewed } = this;
+    if (!viewed.evict("stored", EVICTIONS_PER_PASS, () => this.#mustEvictViewed))
+      this.#evict(this.#recent, () => this.#mustEvict);
+    viewed.evict("storeless", EVICTIONS_PER_PASS, () => this.#mustEvictStoreless);
+    if (!this.#mustEvictStoreless || viewed.storelessBytes === 0) this.#overdrawn = undefined;
+    if (this.#overdrawn !== undefined) this.#retryLater();
     this.#evict(this.#spared, () => this.#mustEvictSpared);
     if (isRetry) this.#evictStartedInStall();
     // An object that pauses again is appended to the set, but `pausesCalls` then ends the loop.
@@ -407,15 +430,6 @@ export class ObjectMemory {
 
   #retryLater(): void {
     this.#cancelRetry ??= this.#clock.after(RETRY_MS, () => this.#retry());
-  }
-
-  /** @returns true if any object is stopping */
-  #evictViewed(): boolean {
-    let evicted = 0;
-    for (const type of this.viewed.byType.keys())
-      while (evicted < EVICTIONS_PER_PASS && this.#mustEvictViewed && this.viewed.evictOne(type))
-        evicted += 1;
-    return evicted > 0;
   }
 
   #evict(list: LruList<Evictable>, isNeeded: () => boolean): void {

@@ -10,10 +10,15 @@ const UNUSED_MS = 1_000;
 
 /**
  * The objects that were watched but never changed, and have no watch now. Browsers can start any number of them, so they make room
- * for all others, even if they have no store.
+ * for all others. One without a store loses its initial state, which may be random, so it goes only to prevent a refusal.
  */
 export class ViewedObjects {
-  readonly byType = new Map<string, LruList<Evictable>>();
+  /** Handed-over states whose objects have not started here. */
+  readonly handed = new LruList<Evictable>();
+  /** Evicted objects without a store that have not stopped yet. */
+  readonly stopping = new LruList<Evictable>();
+  readonly #stored = new Map<string, LruList<Evictable>>();
+  readonly #storeless = new Map<string, LruList<Evictable>>();
   readonly #clock: Clock;
   readonly #counts: ObjectCounts;
 
@@ -22,21 +27,41 @@ export class ViewedObjects {
     this.#counts = counts;
   }
 
-  get bytes(): number {
-    return this.byType.size === 0 ? 0 : sumOf(this.byType.values(), ({ bytes }) => bytes);
+  get lists(): readonly LruList<Evictable>[] {
+    return [...this.#stored.values(), ...this.#storeless.values(), this.handed, this.stopping];
+  }
+
+  get storedBytes(): number {
+    return this.#stored.size === 0 ? 0 : sumOf(this.#stored.values(), ({ bytes }) => bytes);
+  }
+
+  get storelessBytes(): number {
+    return sumOf(this.#storeless.values(), ({ bytes }) => bytes) + this.handed.bytes + this.stopping.bytes;
   }
 
   countOf(type: string): number {
-    return this.byType.get(type)?.size ?? 0;
+    return (this.#stored.get(type)?.size ?? 0) + (this.#storeless.get(type)?.size ?? 0);
   }
 
-  markUsed(type: string, entry: Evictable): void {
-    getOrCreate(this.byType, type, () => new LruList()).push(entry);
+  markUsed(type: string, entry: Evictable, isStored: boolean): void {
+    getOrCreate(isStored ? this.#stored : this.#storeless, type, () => new LruList()).push(entry);
   }
 
   /** Starts to stop the type's least recently used object. @returns true if it is stopping */
   evictOne(type: string): boolean {
-    const list = this.byType.get(type);
+    return this.#evictOldest(this.#stored.get(type)) || this.#evictOldest(this.#storeless.get(type));
+  }
+
+  /** Evicts up to `max` objects, while that is needed. @returns true if any is stopping */
+  evict(kind: "stored" | "storeless", max: number, isNeeded: () => boolean): boolean {
+    if (!isNeeded()) return false;
+    let evicted = 0;
+    for (const list of kind === "stored" ? this.#stored.values() : [this.handed, ...this.#storeless.values()])
+      while (evicted < max && isNeeded() && this.#evictOldest(list)) evicted += 1;
+    return evicted > 0;
+  }
+
+  #evictOldest(list: LruList<Evictable> | undefined): boolean {
     const entry = list?.oldest;
     if (entry === undefined || entry.usedAtMs > monotonicNow(this.#clock) - UNUSED_MS) return false;
     const isStopping = entry.evict();

@@ -1,5 +1,6 @@
-import type { ObjectMemory } from "../memory.ts";
+import type { Evictable, ObjectMemory } from "../memory.ts";
 import type { ObjectRecord } from "../store.ts";
+import { isViewed } from "./activation/record.ts";
 
 /** Estimated memory of one entry besides its key and state bytes. */
 const ENTRY_BYTES = 512;
@@ -12,6 +13,8 @@ interface HandoverEntry {
   readonly records: readonly ObjectRecord[];
   readonly atMs: number;
   readonly bytes: number;
+  /** Only if the object was only viewed. */
+  readonly evictable: Evictable | undefined;
 }
 
 /**
@@ -45,8 +48,11 @@ export class HandoverStates {
   set(shard: number, text: string, records: readonly ObjectRecord[], atMs: number): void {
     const shardStates = this.#shards.get(shard) ?? new Map<string, HandoverEntry>();
     const bytes = records.reduce((sum, { state }) => sum + ENTRY_BYTES + state.length, text.length);
-    this.#count(bytes - (shardStates.get(text)?.bytes ?? 0));
-    shardStates.set(text, { records, atMs, bytes });
+    const previous = shardStates.get(text);
+    previous?.evictable?.list?.remove(previous.evictable);
+    this.#count(bytes - (previous?.bytes ?? 0));
+    const evictable = records.every(isViewed) ? this.#markViewed(shard, text, bytes, atMs) : undefined;
+    shardStates.set(text, { records, atMs, bytes, evictable });
     this.#shards.set(shard, shardStates);
   }
 
@@ -54,6 +60,7 @@ export class HandoverStates {
     const shardStates = this.#shards.get(shard);
     const entry = shardStates?.get(text);
     if (shardStates === undefined || entry === undefined) return;
+    entry.evictable?.list?.remove(entry.evictable);
     this.#count(-entry.bytes);
     shardStates.delete(text);
     if (shardStates.size === 0) this.#shards.delete(shard);
@@ -82,6 +89,24 @@ export class HandoverStates {
 
   clear(): void {
     this.expire(Number.POSITIVE_INFINITY, () => false);
+  }
+
+  #markViewed(shard: number, text: string, bytes: number, usedAtMs: number): Evictable {
+    const evict = (): boolean => {
+      this.delete(shard, text);
+      return true;
+    };
+    const entry = {
+      older: undefined,
+      newer: undefined,
+      list: undefined,
+      bytes,
+      usedAtMs,
+      hasEntries: false,
+      evict,
+    };
+    this.#memory.viewed.handed.push(entry);
+    return entry;
   }
 
   #count(bytes: number): void {

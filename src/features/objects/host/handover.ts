@@ -8,7 +8,7 @@ import { keyOfText } from "../shards.ts";
 import type { ObjectRecord } from "../store.ts";
 import type { StoreClient } from "../stores/client/store-client.ts";
 import type { AnyDefinition } from "../types.ts";
-import { ownCopy } from "./activation/record.ts";
+import { asViewed, isViewed, ownCopy } from "./activation/record.ts";
 import type { HandoverRecords } from "./handover-states.ts";
 import type { ObjectTable } from "./object-table.ts";
 import type { Ownership } from "./ownership.ts";
@@ -102,7 +102,7 @@ export class Handover {
           continue;
         }
         const id = { type: settings.type, key: keyOfText(text), shard };
-        table.receiveState(id, ownCopy(record));
+        table.receiveState(id, isViewed(record) ? asViewed(ownCopy(record)) : ownCopy(record));
         if (record.alarmMs !== undefined) table.wake(id);
       }
       if (dropped > 0) cluster.logger.warn({ object: settings.type, objects: dropped }, NO_ROOM);

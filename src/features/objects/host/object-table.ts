@@ -15,7 +15,7 @@ import { isNear } from "./activation/alarm.ts";
 import { type LoadedState, loadState, type RunHook } from "./activation/load-state.ts";
 import { Loader } from "./activation/loader.ts";
 import { OBJECT_BYTES } from "./activation/memory-account.ts";
-import { ownCopy } from "./activation/record.ts";
+import { asViewed, ownCopy } from "./activation/record.ts";
 import { timeoutRefusal } from "./activation/turn-backlog.ts";
 import { AlarmStarts } from "./alarm-starts.ts";
 import { FailedStarts } from "./failed-starts.ts";
@@ -178,7 +178,8 @@ export class ObjectTable {
     const retained = store === undefined ? (isMoving && saver.latest) || undefined : saver.saved;
     this.#loader?.noteSize(retained?.state.length ?? 0);
     // Keep the state for the shard's next owner, or for the next activation on this node.
-    if (store === undefined && retained !== undefined) this.receiveState(id, retained);
+    if (store === undefined && retained !== undefined)
+      this.receiveState(id, activation.account.isOnlyViewed ? asViewed(retained) : retained);
     // Skip entries that are not awaited, such as an alarm's. The object would not start for them, and would refuse the calls
     // behind.
     for (const turn of activation.turns.splice(0)) {
@@ -478,7 +479,7 @@ export class ObjectTable {
   /** True if there is memory to start the object. A handed-over state is already counted, so it is never refused. */
   #fits(claimed: Claimed, loaded: LoadedState): boolean {
     if (this.#host.store !== undefined || claimed.record !== undefined) return true;
-    return this.#host.cluster.memory.fitsStoreless("storelessStart", OBJECT_BYTES + loaded.state.length);
+    return this.#host.cluster.memory.admitsStoreless("storelessStart", OBJECT_BYTES + loaded.state.length);
   }
 }
 

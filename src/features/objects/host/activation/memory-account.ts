@@ -10,7 +10,7 @@ export const OBJECT_BYTES = 1_536;
 export interface AccountOwner extends Pick<Evictable, "evict" | "hasEntries" | "usedAtMs"> {
   /** Undefined if the object was never watched. */
   readonly waitingReads: { readonly size: number } | undefined;
-  readonly state: { readonly isChanged: boolean; readonly isUntouched: boolean };
+  readonly state: { readonly isChanged: boolean; readonly isUntouched: boolean; readonly wasViewed: boolean };
   /** Called when queued calls may run again. */
   resume(): void;
 }
@@ -29,7 +29,7 @@ export class MemoryAccount implements Evictable {
   #bytes = 0;
   #unsavedBytes = 0;
   #backlogBytes = 0;
-  #phase: "open" | "stopping" | "closed" = "open";
+  #phase: "open" | "stopping" | "evicted" | "closed" = "open";
   #hasAdmittedCall = false;
   /** Callback that resumes the object's queue. Set while queued calls are paused until saves release memory. */
   #resume: (() => void) | undefined;
@@ -40,7 +40,7 @@ export class MemoryAccount implements Evictable {
     this.#type = type;
     this.#isStored = isStored;
     this.#fixedBytes = OBJECT_BYTES + 2 * textOfKey(key).length;
-    this.markUsed();
+    if (isStored) memory.markUsed(this);
   }
 
   get bytes(): number {
@@ -61,15 +61,16 @@ export class MemoryAccount implements Evictable {
 
   markUsed(): void {
     if (this.#phase !== "open") return;
-    if (this.#isOnlyViewed) this.#memory.markViewed(this.#type, this);
+    if (!this.#owner.waitingReads?.size && this.isOnlyViewed)
+      this.#memory.markViewed(this.#type, this, this.#isStored);
     else if (this.#isStored) this.#memory.markUsed(this);
     else this.list?.remove(this);
   }
 
   /** Without a store, an alarm or a remembered answer would be lost, so those count as changes. */
-  get #isOnlyViewed(): boolean {
+  get isOnlyViewed(): boolean {
     const owner = this.#owner;
-    if (owner.waitingReads?.size !== 0) return false;
+    if (owner.waitingReads === undefined && !owner.state.wasViewed) return false;
     return (this.#isStored ? !owner.state.isChanged : owner.state.isUntouched) && !owner.hasEntries;
   }
 
@@ -101,7 +102,7 @@ export class MemoryAccount implements Evictable {
    * it.
    */
   admitsFirstCall(): boolean {
-    this.#hasAdmittedCall ||= this.#isStored || this.#memory.fitsStoreless("storelessStart", 0);
+    this.#hasAdmittedCall ||= this.#isStored || this.#memory.admitsStoreless("storelessStart", 0);
     return this.#hasAdmittedCall;
   }
 
@@ -126,12 +127,17 @@ export class MemoryAccount implements Evictable {
   }
 
   evict(): boolean {
-    return this.#owner.evict();
+    if (!this.#owner.evict()) return false;
+    if (this.#isStored || this.#phase !== "open") return true;
+    this.#phase = "evicted";
+    this.#memory.viewed.stopping.push(this);
+    return true;
   }
 
   markStopping(): void {
+    if (this.#phase !== "open") return;
     this.list?.remove(this);
-    if (!this.#isStored || this.#phase !== "open") return;
+    if (!this.#isStored) return;
     this.#phase = "stopping";
     this.#memory.stoppingBytes += this.#bytes;
   }

@@ -15,7 +15,7 @@ import {
 } from "./answers.ts";
 import { applySchema, type LoadedState } from "./load-state.ts";
 import type { MemoryAccount } from "./memory-account.ts";
-import { encodeState, isSameState, packState, unpackState } from "./record.ts";
+import { encodeState, isSameState, isViewed, packState, unpackState } from "./record.ts";
 import type { Saver } from "./saver.ts";
 import { Snapshot } from "./snapshot.ts";
 
@@ -43,6 +43,8 @@ interface ReadView {
 export class ObjectState {
   /** True if the store had no state when the activation started. */
   readonly isNew: boolean;
+  /** True if the state was handed over by a host on which the object was only viewed. */
+  readonly wasViewed: boolean;
   /** The digest of the running call's arguments, if it has an `id`. It is saved with the answer. */
   argumentsDigest: number | undefined;
   /** The ids of the failed calls before the running one in its sequence. They are saved with its answer. */
@@ -70,6 +72,7 @@ export class ObjectState {
     const { answers, isUnsaved, schemaError, state } = loaded;
     this.isNew = saver.saved === undefined;
     this.isChanged = !this.isNew;
+    this.wasViewed = isViewed(saver.saved);
     this.#host = host;
     this.#saver = saver;
     this.#committed = new Snapshot(state);
@@ -113,7 +116,8 @@ export class ObjectState {
 
   /** True if the object is new, and has had only reads and failed calls. */
   get isUntouched(): boolean {
-    return this.isNew && this.#saver.latest === this.#savedForRead;
+    const { latest } = this.#saver;
+    return isViewed(latest) || ((this.isNew || this.wasViewed) && latest === this.#savedForRead);
   }
 
   /** True if the state was deleted from the store, or was deleted before it was ever saved. */

@@ -59,6 +59,15 @@ export function ownCopy(record: ObjectRecord): ObjectRecord {
   return { version: record.version, alarmMs: record.alarmMs, state };
 }
 
+/** Marks the record of an object without a store that was only viewed, so that its next host may evict it. Earlier releases drop the mark. */
+export function asViewed(record: ObjectRecord): ObjectRecord & { readonly isViewed: true } {
+  return { ...record, isViewed: true };
+}
+
+export function isViewed(record: ObjectRecord | undefined): boolean {
+  return record !== undefined && "isViewed" in record;
+}
+
 export function isSameState(a: Pick<Value, "bytes">, b: Pick<Value, "bytes">): boolean {
   return a === b || Buffer.compare(a.bytes, b.bytes) === 0;
 }

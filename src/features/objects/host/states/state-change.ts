@@ -139,7 +139,7 @@ export class StateChange implements PendingRequest, Turn {
     );
     if (result !== "changed") return result;
     if (record === undefined) handed.delete(shard, text);
-    else if (memory.fitsStoreless("storelessStart", record.state.length))
+    else if (memory.admitsStoreless("storelessStart", record.state.length))
       handed.set(shard, text, [record], monotonicNow(clock));
     else throw new Error("Objects without a store take too much memory on their node (limits.objectBytes).");
     return result;

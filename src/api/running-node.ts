@@ -36,6 +36,7 @@ import { exposeGauges, type GaugeReader } from "../kernel/gauges.ts";
 import { checkNodeId, isPid, type NodeId, nameOfNode } from "../kernel/ids.ts";
 import {
   CHECK_SHARE,
+  type FullLimit,
   isInternal,
   type ObjectShare,
   WARN_IF_SLOW,
@@ -264,8 +265,8 @@ export class RunningNode implements ClusterNode {
     return this.#objects.watch(type, key, read as string, options) as ObjectWatch<Result<Remote<D>[R]>>;
   }
 
-  [CHECK_SHARE](type: string, share: ObjectShare, addedBytes: number): void {
-    this.#objects.checkShare(type, share, addedBytes);
+  [CHECK_SHARE](type: string, share: ObjectShare, addedBytes: number): FullLimit | undefined {
+    return this.#objects.checkShare(type, share, addedBytes);
   }
 
   states(type: AnyObjectType | string): States {

@@ -86,19 +86,34 @@ export function refusalOf(watch: object): string | undefined {
 
 /** The objects that one user has caused to run. */
 export interface ObjectShare {
-  objects: number;
-  bytes: number;
+  readonly objects: number;
+  readonly bytes: number;
+  /** True if another user has just needed this user's objects or watches. */
+  readonly isYielding: boolean;
+}
+
+/** A limit on objects or watches that is used up. */
+export interface FullLimit {
+  readonly limit: string;
+  readonly allowed: number;
+  /** A user with more objects than this has a large share. */
+  readonly largeObjects: number;
 }
 
 /**
- * Keeps the last part of the node's room for objects and watches from a user who already has a large share.
+ * Keeps the last part of the node's memory from a user with a large share, and of its objects and watches from one who is yielding.
  *
  * @param addedBytes what the user is about to add to an object of that type
  * @throws LimitExceededError
  */
-export function checkShare(node: object, type: string, share: ObjectShare, addedBytes: number): void {
-  type Check = (type: string, share: ObjectShare, addedBytes: number) => void;
-  (node as { [CHECK_SHARE]?: Check })[CHECK_SHARE]?.(type, share, addedBytes);
+export function checkShare(
+  node: object,
+  type: string,
+  share: ObjectShare,
+  addedBytes: number,
+): FullLimit | undefined {
+  type Check = (type: string, share: ObjectShare, addedBytes: number) => FullLimit | undefined;
+  return (node as { [CHECK_SHARE]?: Check })[CHECK_SHARE]?.(type, share, addedBytes);
 }
 
 /**

@@ -20,10 +20,15 @@ import { andThen } from "./schema.ts";
 import type { Services } from "./services.ts";
 import { withinConnectMs } from "./system.ts";
 import type { User } from "./types.ts";
+import { ShareExceededError } from "./user-objects.ts";
 import { checkFrameSize, encodePush, framePrefix } from "./wire.ts";
 
 /** Rollcall's client gives up after 10 s. It is told in time that its event will not run. */
 const CLIENT_WAIT_MS = 9_000;
+const NO_ROOM = {
+  reason: "rate limited",
+  message: "The server is nearly full, and this user has too many topics.",
+};
 const EXPIRED = errorReply(
   { code: "TIMEOUT", message: "The event did not start in time, because earlier work is still running." },
   "none",
@@ -231,8 +236,13 @@ export class Channel implements ChannelView {
       scope.hasAgreed = true;
       return onAgreed(scope);
     };
-    const fail = (error: unknown): void =>
-      isRefusal(error) ? this.refuse(String(error.message ?? "")) : this.crash(error);
+    const fail = (error: unknown): void => {
+      if (isRefusal(error)) this.refuse(String(error.message ?? ""));
+      else if (error instanceof ShareExceededError && this.#phase === "joining") {
+        services.counts.refused.join += 1;
+        this.#end(NO_ROOM);
+      } else this.crash(error);
+    };
     try {
       const result =
         definition.kind === "live"

@@ -1,23 +1,42 @@
 import { type Clock, monotonicNow } from "../../kernel/clock.ts";
-import { checkShare, type ObjectShare } from "../../kernel/internal.ts";
+import { LimitExceededError } from "../../kernel/errors.ts";
+import { checkShare, type FullLimit } from "../../kernel/internal.ts";
+import type { Subscriber } from "./feed.ts";
 
 /** Estimated memory of an object without its state. */
 const OBJECT_BYTES = 2_048;
 /** Beyond this many objects without clients, the oldest no longer count. */
 const MAX_LEFT = 50_000;
+/** How long a user who gave up an object is kept from taking the room back. The other user's watch starts within that time. */
+const YIELD_MS = 15_000;
+const NO_SHARE = { objects: 0, bytes: 0, isYielding: false };
+const TOO_LARGE = "The node is nearly full, and one user has caused much of that";
+
+/** A join was refused for the size of its user's share. */
+export class ShareExceededError extends LimitExceededError {}
+
+interface Share {
+  objects: number;
+  bytes: number;
+  yieldsUntilMs: number;
+  /** The charges that have clients, and only this user's. */
+  readonly open: Set<Charge>;
+}
 
 interface Charge {
+  readonly type: string;
   readonly userId: string;
-  readonly share: ObjectShare;
+  readonly share: Share;
   stateBytes: number;
-  clients: number;
+  readonly clients: Set<Pick<Subscriber, "crash">>;
   /** True once another user has joined too. */
   isShared: boolean;
 }
 
 /**
  * Charges each history and live object to the user who opened it on this node, until some time after its last client has left.
- * Many applications give all guests one id, so a user is refused only when the node is nearly full.
+ * Many applications give all guests one id, so a user may take all objects and watches, and gives one up when another user needs it.
+ * Memory cannot be taken back, so its last part is kept from a large user.
  */
 export class UserObjects {
   readonly #node: object;
@@ -26,7 +45,7 @@ export class UserObjects {
   readonly #charges = new Map<string, Charge>();
   /** When the charges without clients expire, earliest first. */
   readonly #left = new Map<string, number>();
-  readonly #shares = new Map<string, ObjectShare>();
+  readonly #shares = new Map<string, Share>();
 
   constructor(node: object, clock: Clock, keepMs: number) {
     this.#node = node;
@@ -34,19 +53,27 @@ export class UserObjects {
     this.#keepMs = keepMs;
   }
 
-  /** Call it before a client joins. @throws LimitExceededError if the user may not open another object */
+  /** Call it before a client joins. @throws ShareExceededError if the user may not open another object */
   checkJoin(type: string, key: string, userId: string): void {
     this.#expire();
     const share = this.#shares.get(userId);
-    if (share !== undefined && (this.#charges.get(nameOf(type, key))?.clients ?? 0) === 0)
-      checkShare(this.#node, type, share, 0);
+    if (this.#charges.get(nameOf(type, key))?.clients.size) return;
+    const isYielding = share !== undefined && share.yieldsUntilMs > monotonicNow(this.#clock);
+    try {
+      const full = checkShare(this.#node, type, { ...NO_SHARE, ...share, isYielding }, 0);
+      if (full !== undefined) this.#displace(type, share?.open.size ?? 0, full);
+    } catch (error) {
+      throw error instanceof LimitExceededError
+        ? new ShareExceededError(error.limit, error.allowed, TOO_LARGE)
+        : error;
+    }
   }
 
   /** @throws LimitExceededError if the object's only user may not enlarge it */
   checkGrowth(type: string, key: string, bytes: number, maxBytes: number): void {
     const charge = this.#charges.get(nameOf(type, key));
-    if (charge !== undefined && charge.clients > 0 && !charge.isShared && charge.stateBytes < maxBytes)
-      checkShare(this.#node, type, charge.share, bytes);
+    if (charge?.share.open.has(charge) && charge.stateBytes < maxBytes)
+      checkShare(this.#node, type, { ...charge.share, isYielding: false }, bytes);
   }
 
   /** Counts more bytes for an object, up to a total of `maxBytes`. */
@@ -59,24 +86,43 @@ export class UserObjects {
   }
 
   /** @returns the function to call, once, when the client leaves */
-  join(type: string, key: string, userId: string): () => void {
+  join(type: string, key: string, subscriber: Subscriber): () => void {
+    const { userId } = subscriber.owner;
     const name = nameOf(type, key);
-    const charge = this.#charges.get(name) ?? this.#charge(name, userId);
-    charge.clients += 1;
+    const charge = this.#charges.get(name) ?? this.#charge(type, name, userId);
+    // A channel whose arguments change joins a second time before it leaves.
+    const client = { crash: (error: unknown) => subscriber.crash?.(error) };
+    charge.clients.add(client);
     charge.isShared ||= charge.userId !== userId;
+    if (charge.isShared) charge.share.open.delete(charge);
+    else charge.share.open.add(charge);
     this.#left.delete(name);
     return () => {
-      charge.clients -= 1;
-      if (charge.clients === 0) this.#left.set(name, monotonicNow(this.#clock) + this.#keepMs);
+      charge.clients.delete(client);
+      if (charge.clients.size > 0) return;
+      charge.share.open.delete(charge);
+      this.#left.set(name, monotonicNow(this.#clock) + this.#keepMs);
     };
   }
 
-  #charge(name: string, userId: string): Charge {
-    const share = this.#shares.get(userId) ?? { objects: 0, bytes: 0 };
+  /** Ends the channels of one object of the largest user, if that user keeps more than the one who needs the room. */
+  #displace(type: string, ownObjects: number, { allowed, largeObjects, limit }: FullLimit): void {
+    let largest: Share | undefined;
+    for (const share of this.#shares.values())
+      if (share.open.size > (largest?.open.size ?? Math.max(largeObjects, ownObjects + 1))) largest = share;
+    if (largest === undefined) return;
+    const charge = [...largest.open].findLast((open) => limit !== "maxObjects" || open.type === type);
+    if (charge === undefined) return;
+    largest.yieldsUntilMs = monotonicNow(this.#clock) + YIELD_MS;
+    for (const client of charge.clients) client.crash?.(new LimitExceededError(limit, allowed, TOO_LARGE));
+  }
+
+  #charge(type: string, name: string, userId: string): Charge {
+    const share = this.#shares.get(userId) ?? { objects: 0, bytes: 0, yieldsUntilMs: 0, open: new Set() };
     share.objects += 1;
     share.bytes += OBJECT_BYTES;
     this.#shares.set(userId, share);
-    const charge = { userId, share, stateBytes: 0, clients: 0, isShared: false };
+    const charge: Charge = { type, userId, share, stateBytes: 0, clients: new Set(), isShared: false };
     this.#charges.set(name, charge);
     return charge;
   }

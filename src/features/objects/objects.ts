@@ -1,7 +1,7 @@
 import { InvalidArgumentError, LimitExceededError, NoLeasesError } from "../../kernel/errors.ts";
 import type { Gauges } from "../../kernel/gauges.ts";
 import type { Pid } from "../../kernel/ids.ts";
-import { isInternal, type ObjectShare, sequenceOf } from "../../kernel/internal.ts";
+import { type FullLimit, isInternal, type ObjectShare, sequenceOf } from "../../kernel/internal.ts";
 import { plainView } from "../../kernel/msgpack.ts";
 import { checkWholeNumber } from "../../kernel/options.ts";
 import { spanOf } from "../../kernel/span-context.ts";
@@ -204,19 +204,25 @@ export class Objects {
   }
 
   /** See `checkShare` in the kernel. @throws LimitExceededError */
-  checkShare(type: string, { bytes, objects }: ObjectShare, addedBytes: number): void {
+  checkShare(
+    type: string,
+    { bytes, isYielding, objects }: ObjectShare,
+    addedBytes: number,
+  ): FullLimit | undefined {
     const { maxWatches, memory } = this.#cluster;
     const what = "The node is nearly full, and one user has caused much of that";
-    const checkCount = (limit: string, used: number, allowed: number): void => {
+    const checkCount = (limit: string, used: number, allowed: number): FullLimit | undefined => {
       const reserve = Math.floor(allowed * RESERVE);
-      if (reserve > 0 && used >= allowed - reserve && objects > reserve)
+      if (isYielding && used >= allowed - reserve && objects > reserve)
         throw new LimitExceededError(limit, allowed, what);
+      return used >= allowed ? { limit, allowed, largeObjects: reserve } : undefined;
     };
     if (bytes > memory.used * RESERVE) memory.checkReserve(addedBytes, what);
-    checkCount("objectWatches", this.#watches.size, maxWatches);
+    const fullWatches = checkCount("objectWatches", this.#watches.size, maxWatches);
     const host = this.#hosts.get(type);
-    if (host !== undefined)
-      checkCount("maxObjects", host.table.size - memory.viewed.countOf(type), host.maxObjects);
+    const fullObjects =
+      host && checkCount("maxObjects", host.table.size - memory.viewed.countOf(type), host.maxObjects);
+    return fullObjects ?? fullWatches;
   }
 
   /** @throws InvalidArgumentError */

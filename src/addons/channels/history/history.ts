@@ -77,10 +77,9 @@ export class History {
     { recent = 0, sender }: SubscribeOptions = {},
   ): FeedSubscription {
     const { userObjects } = this.#parts;
-    const visit = [this.#type.name, topic, subscriber.owner.userId] as const;
-    userObjects.checkJoin(...visit);
+    userObjects.checkJoin(this.#type.name, topic, subscriber.owner.userId);
     const reader = this.#readers.get(topic) ?? new LogFollower(this.#parts, this.#type, topic);
-    const release = userObjects.join(...visit);
+    const release = userObjects.join(this.#type.name, topic, subscriber);
     const isCursor = typeof since === "string" && since.length <= MAX_CURSOR_LENGTH;
     const joiner = {
       subscriber,

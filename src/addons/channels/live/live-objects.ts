@@ -99,7 +99,7 @@ export class LiveObjects {
     userObjects.checkJoin(type.name, key, subscriber.owner.userId);
     const known = this.#values.get(name);
     const value = known === undefined || known.isRefused ? this.#watch(target) : known;
-    const release = userObjects.join(type.name, key, subscriber.owner.userId);
+    const release = userObjects.join(type.name, key, subscriber);
     const joinedAtMs = monotonicNow(clock);
     let hasLeft = false;
     // Created by the first call, to keep idle clients small.

@@ -388,6 +388,17 @@ describe("a full node", () => {
     expect(await greedy.join("seen:10")).toEqual({ "join crashed": 1 });
   });
 
+  test("a join beyond a user's share of objectWatches is answered with rate limited", async () => {
+    await serve({}, { objectWatches: 8 });
+    const greedy = await open("ann");
+    expect(await greedy.join(...topics("counter:", 8))).toEqual({ ok: 8 });
+    expect(await (await open("bob")).join("counter:bob")).toEqual({ ok: 1 });
+    expect(greedy.transport.takeEvents()).toEqual(["phx_error"]);
+    const { errors } = served.app.stats();
+    expect(await greedy.join("counter:more")).toEqual({ "rate limited": 1 });
+    expect(served.app.stats().errors).toBe(errors);
+  });
+
   test("while memory is short, only a user with many connections cannot join further topics", async () => {
     await serve();
     for (let count = 0; count < 10; count += 1) await open("ann");

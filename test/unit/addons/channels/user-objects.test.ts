@@ -28,8 +28,15 @@ async function start(seed: string, limits: NodeOptions["limits"], hostOptions?: 
   };
   const history = new History({ ...parts, name: "test", store: undefined, random: () => `t${tags++}` });
   const live = new LiveObjects(parts);
+  const crashed: string[] = [];
+  const served = new Set<string>();
   const join = async (kind: "history" | "live", key: string, userId: string) => {
-    const subscriber = { owner: { ...owner, userId }, push() {}, refuse() {} };
+    const crash = (): void => {
+      crashed.push(key);
+      subscription.leave();
+    };
+    const push = (event: string): void => void (event === "stale" || served.add(key));
+    const subscriber = { owner: { ...owner, userId }, push, refuse() {}, crash };
     const subscription =
       kind === "history"
         ? history.subscribe(key, undefined, subscriber)
@@ -41,7 +48,7 @@ async function start(seed: string, limits: NodeOptions["limits"], hostOptions?: 
   const say = (topic: string) =>
     shells.until(history.append(topic, "said", `{"text":"${"x".repeat(3_000)}"}`));
   const add = (key: string) => shells.until(node.object(Cart, key).add("milk"));
-  return { add, join, node, say, shells };
+  return { add, crashed, join, node, say, served, shells };
 }
 
 /** Repeats a step until it fails. Returns the error. */
@@ -90,25 +97,84 @@ test("a nearly full node refuses the user whose left histories fill it, and serv
   expect(await add("new")).toBe(1);
 });
 
-test.each([
-  ["objectBytes", SMALL, {}],
-  ["objectWatches", { objectWatches: 16 }, {}],
-  ["maxObjects", {}, { maxObjects: 16 }],
-])("one user's open live objects cannot use up %s", async (limit, limits, hostOptions) => {
-  const { add, join } = await start("open", limits, hostOptions);
-  expect(await untilRefused((key) => join("live", key, "ann"))).toMatchObject({ limit });
+test("one user's open live objects cannot use up objectBytes", async () => {
+  const { add, join } = await start("open", SMALL);
+  expect(await untilRefused((key) => join("live", key, "ann"))).toMatchObject({ limit: "objectBytes" });
   await join("live", "other", "bob");
   expect(await add("other")).toBe(1);
 });
 
-test("objects stop counting against a user some time after the user has left them", async () => {
-  const { add, join, shells } = await start("expiry", { objectWatches: 16 });
-  for (const key of ["a", "b", "c"]) (await join("live", key, "ann")).leave();
-  for (let index = 0; index < 14; index += 1) await join("live", `key ${index}`, `user ${index}`);
-  expect(await failureOf(join("live", "d", "ann"))).toMatchObject({ limit: "objectWatches" });
-  await shells.run(300_000);
-  await join("live", "d", "ann");
-  expect(await add("d")).toBe(1);
+test.each([
+  ["objectWatches", { objectWatches: 16 }, {}],
+  ["maxObjects", {}, { maxObjects: 16 }],
+])("one user may use all of %s, and gives way when another user needs it", async (limit, limits, options) => {
+  const { crashed, join, served, shells } = await start("guest", limits, options);
+  await join("live", "first", "ann");
+  for (let index = 0; index < 15; index += 1) await join("live", `key ${index}`, "guest");
+  expect([served.size, crashed]).toEqual([16, []]);
+  await join("live", "other", "bob");
+  expect(crashed).toEqual(["key 14"]);
+  expect(await failureOf(join("live", "key 14", "guest"))).toMatchObject({ limit });
+  await shells.run(10_000);
+  expect(served).toContain("other");
+});
+
+test("a user who gave way may use the whole limit again later", async () => {
+  const { join, shells } = await start("again", { objectWatches: 16 });
+  for (let index = 0; index < 16; index += 1) await join("history", `key ${index}`, "guest");
+  (await join("live", "other", "bob")).leave();
+  await shells.run(15_000);
+  expect(await failureOf(join("live", "last", "guest"))).not.toHaveProperty("limit");
+});
+
+test("viewed objects without a store stay until a start needs their memory", async () => {
+  const { add, join, node, shells } = await start("kept", SMALL);
+  for (let index = 0; index < 45; index += 1) (await join("live", `key ${index}`, "guest")).leave();
+  await shells.run(5_000);
+  expect(node.stats().objects.active).toBe(45);
+  for (let index = 0; index < 10; index += 1) await add(`cart ${index}`);
+  await shells.run(1_000);
+  const { active, bytes } = node.stats().objects;
+  expect(active).toBeLessThan(55);
+  expect(bytes).toBeGreaterThan(73_000);
+  expect(bytes).toBeLessThanOrEqual(75_000);
+});
+
+test.each([
+  ["that have not started again", false],
+  ["that were read again", true],
+])("a node evicts handed-over viewed objects %s, and keeps changed ones", async (_, isRead) => {
+  const shells = new Shells("handover");
+  let draws = 0;
+  const Deck = defineObject("deck", {
+    state: () => ({ draw: draws++, cards: "x".repeat(5_000) }),
+    idleMs: Number.POSITIVE_INFINITY,
+    calls: { mark: (self) => (self.state.draw = -1) },
+    reads: { draw: (state) => state.draw },
+  });
+  const first = await shells.start("a", { limits: SMALL });
+  const host = first.host(Deck);
+  const live = new LiveObjects({ ...feedParts(first, shells.clock), limits: { outboundBytes: 1e6 } });
+  const keys = Array.from({ length: 9 }, (_, index) => `key ${index}`);
+  for (const key of keys) {
+    const target = { type: Deck, key, read: "draw", args: [], calls: [] };
+    const viewer = live.subscribe(target, { owner, push() {}, refuse() {} });
+    viewer.start();
+    await shells.run(100);
+    viewer.leave();
+  }
+  await shells.until(first.object(Deck, "key 0").mark());
+  const second = await shells.start("b", { limits: SMALL });
+  second.host(Deck);
+  await shells.run(2_000);
+  await shells.until(host.close());
+  const read = (key: string) => shells.until(second.object(Deck, key).draw());
+  expect(await read("key 1")).toBe(1);
+  await shells.until(second.object(Deck, "key 1").mark());
+  if (isRead) for (const key of keys) await read(key);
+  await shells.run(2_000);
+  for (let index = 0; index < 9; index += 1) await shells.until(second.object(Deck, `new ${index}`).mark());
+  expect([await read("key 0"), await read("key 1")]).toEqual([-1, -1]);
 });
 
 test("the messages of expired histories stop counting against a user who stays in another topic", async () => {

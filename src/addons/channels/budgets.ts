@@ -20,7 +20,6 @@ const LARGE = {
   /** A connection always gets at least one such part of the limit. */
   parts: 100,
   burstMs: 10_000,
-  /** A user is charged half, and has this as its burst. So one connection cannot use up the budget of a shared id. */
   maxDebtMs: 120_000,
 } as const;
 
@@ -52,18 +51,13 @@ class Debt {
     return Math.max(0, this.#paidAtMs - nowMs);
   }
 
-  /** Returns by how much the debt has grown. */
-  add(ms: number, nowMs: number, maxMs = Number.POSITIVE_INFINITY): number {
-    const beforeMs = this.ms(nowMs);
-    const afterMs = Math.max(0, Math.min(beforeMs + ms, maxMs));
-    this.#paidAtMs = nowMs + afterMs;
-    return afterMs - beforeMs;
+  add(ms: number, nowMs: number, maxMs = Number.POSITIVE_INFINITY): void {
+    this.#paidAtMs = nowMs + Math.max(0, Math.min(this.ms(nowMs) + ms, maxMs));
   }
 }
 
 /** What reconnecting must not clear. All guests may share an account, so its debts count only while it keeps the node busy. */
 interface UserAccount {
-  readonly large: Debt;
   readonly floods: Debt;
   /** Like `NodeBudget.time`, for this account alone. */
   readonly time: Debt;
@@ -101,7 +95,7 @@ export class NodeBudget {
   served = 0;
   #servedBefore = 0;
   #roundEndsAtMs = 0;
-  /** Only users that were charged, the most recent last. */
+  /** Only users that have flooded or sent large frames, the most recent last. */
   readonly #accounts = new Map<string, UserAccount>();
   #heap = { isShort: false, readAtMs: Number.NEGATIVE_INFINITY };
 
@@ -122,32 +116,29 @@ export class NodeBudget {
     return (bytes * parts * SECOND_MS) / this.limits.largeBytesPerSecond;
   }
 
-  /** The time until an account's debt is within its burst, or the account no longer keeps the node busy. */
-  penaltyMs(name: string, kind: "large" | "floods", burstMs: number, nowMs: number): number {
-    const account = this.#accounts.get(name);
-    if (account === undefined) return 0;
-    return Math.max(
-      0,
-      Math.min(account[kind].ms(nowMs) - burstMs, account.time.ms(nowMs) - TIME.nodeBurstMs),
-    );
+  /** The time until an account no longer keeps the node busy. */
+  busyMs(name: string, nowMs: number): number {
+    return Math.max(0, (this.#accounts.get(name)?.time.ms(nowMs) ?? 0) - TIME.nodeBurstMs);
   }
 
-  /** Counts processor time, if the account was charged before. */
+  /** Counts processor time, if the account is open. */
   spend(name: string, ms: number, nowMs: number): void {
     this.#accounts.get(name)?.time.add(ms / TIME.nodeShare, nowMs, LARGE.burstMs);
   }
 
-  charge(name: string, kind: "large" | "floods", ms: number, maxMs: number): void {
-    const account = this.#accounts.get(name) ?? { large: new Debt(), floods: new Debt(), time: new Debt() };
-    account[kind].add(ms, monotonicMs(), maxMs);
+  open(name: string): UserAccount {
+    const account = this.#accounts.get(name) ?? { floods: new Debt(), time: new Debt() };
     this.#accounts.delete(name);
     this.#accounts.set(name, account);
     evictOldest(this.#accounts, MAX_USER_ACCOUNTS);
+    return account;
   }
 
   /** Slows down a loop of floods and reconnects. It refuses nobody, because all guests may have this id. */
   admissionDelayMs(account: string): number {
-    return Math.min(FLOODS.admissionMs, this.penaltyMs(account, "floods", FLOODS.burstMs, monotonicMs()));
+    const nowMs = monotonicMs();
+    const hasFlooded = (this.#accounts.get(account)?.floods.ms(nowMs) ?? 0) > FLOODS.burstMs;
+    return hasFlooded ? Math.min(FLOODS.admissionMs, this.busyMs(account, nowMs)) : 0;
   }
 
   isMemoryShort(nowMs: number): boolean {
@@ -196,7 +187,7 @@ export class ConnectionBudget {
       this.turnMs(0, nowMs),
       this.#bytes.ms(nowMs) - SECOND_MS,
       isLarge ? this.#large.ms(nowMs) - LARGE.burstMs : 0,
-      isLarge ? this.node.penaltyMs(this.#account, "large", LARGE.maxDebtMs, nowMs) : 0,
+      isLarge ? this.node.busyMs(this.#account, nowMs) : 0,
       isJoin ? this.#joins.ms(nowMs) - LARGE.burstMs : 0,
       this.#takesOthersTime(nowMs) || ((isLarge || isJoin) && this.#takesOthersMemory(nowMs))
         ? TIME.retryMs
@@ -261,26 +252,25 @@ export class ConnectionBudget {
   /** Counts values and not time, because the validation may have run later, or on another node. */
   onInvalid(values: number): void {
     const bytes = (values - LARGE.freeValues) * LARGE.invalidValueBytes;
-    this.#chargeUser(this.#addLarge(this.#large, bytes, monotonicMs()));
-    if (bytes > 0) this.node.spend(this.#account, bytes / LARGE.bytesPerMs, monotonicMs());
+    if (bytes <= 0) return;
+    const nowMs = monotonicMs();
+    this.#addLarge(this.#large, bytes, nowMs);
+    this.node.open(this.#account);
+    this.node.spend(this.#account, bytes / LARGE.bytesPerMs, nowMs);
   }
 
   onClosed(wasFlooding: boolean): void {
-    const unpaidMs = this.#large.ms(monotonicMs());
-    this.#chargeUser(wasFlooding && unpaidMs > 0 ? LARGE.maxDebtMs : unpaidMs);
-    if (wasFlooding) this.node.charge(this.#account, "floods", FLOODS.eachMs, FLOODS.maxDebtMs);
+    const nowMs = monotonicMs();
+    if (wasFlooding) this.node.open(this.#account).floods.add(FLOODS.eachMs, nowMs, FLOODS.maxDebtMs);
+    else if (this.#large.ms(nowMs) > 0) this.node.open(this.#account);
   }
 
   get #eventMs(): number {
     return SECOND_MS / this.node.limits.eventsPerSecond;
   }
 
-  #addLarge(debt: Debt, bytes: number, nowMs: number): number {
-    return bytes > 0 ? debt.add(this.node.largeMs(bytes, nowMs), nowMs, LARGE.maxDebtMs) : 0;
-  }
-
-  #chargeUser(ms: number): void {
-    if (ms > 0) this.node.charge(this.#account, "large", ms / 2, 2 * LARGE.maxDebtMs);
+  #addLarge(debt: Debt, bytes: number, nowMs: number): void {
+    if (bytes > 0) debt.add(this.node.largeMs(bytes, nowMs), nowMs, LARGE.maxDebtMs);
   }
 
   #takesOthersTime(nowMs: number): boolean {

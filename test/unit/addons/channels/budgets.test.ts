@@ -287,15 +287,13 @@ describe("large frames", () => {
 
   test("further connections do not give a user more invalid input", async () => {
     await serve();
-    await addCrowd();
     for (let count = 0; count < 8; count += 1) (await joined("ann")).send("tag", INVALID);
-    expect(served.app.stats().refused.event).toBe(5);
+    expect(served.app.stats().refused.event).toBe(2);
   });
 
   test("a guest's large frame waits only while other guests' invalid input keeps the node busy", async () => {
     await serve();
-    await addCrowd();
-    for (const _ of [1, 2, 3]) (await joined("guest")).send("tag", { tags: Array(100_000).fill(0) });
+    for (const _ of [1, 2]) (await joined("guest")).send("tag", INVALID);
     const { replies, send } = await joined("guest");
     send("any", UPLOAD);
     expect(replies()).toEqual({});

@@ -1,9 +1,16 @@
 import { Damper } from "./damper.ts";
 import { Listeners } from "./listeners.ts";
+import { stopwatch } from "./timing.ts";
 import { type Shared, Topic } from "./topic.ts";
 
 /** How long a room that had a presence list waits for the next one after a join. */
 const PRESENCE_MS = 3_000;
+
+/**
+ * A listener that replaces another in the same turn is a new component, or an effect that runs at every render. Each `reset` would
+ * make the latter render again, so only `count` replacements get one, until there has been none for `quietMs`.
+ */
+const REPLACEMENTS = { count: 2, quietMs: 5_000 } as const;
 
 type Message = readonly [event: string, payload: object];
 
@@ -26,6 +33,13 @@ export class RoomTopic extends Topic {
   /** The listeners that came after the `reset`, until they have been given the opening. */
   #late = new Listeners<Message>();
   readonly #catchUps = new Damper(() => this.#catchUp());
+
+  /** The events that have lost a listener in this turn which had been given the opening. */
+  readonly #removed = new Set<string>();
+  #hasReplaced = false;
+  /** The recent turns in which a listener was replaced. */
+  #replacements = 0;
+  #sinceReplacementMs = stopwatch();
 
   constructor(shared: Shared, name: string) {
     super(shared, name, false);
@@ -96,13 +110,35 @@ export class RoomTopic extends Topic {
   #on(event: string, listener: (payload: object) => void): () => void {
     const onMessage = ([name, payload]: Message) => name === event && listener(payload);
     const stop = this.listen(this.#listeners, onMessage);
-    if (!this.#opening.some(([name]) => name === event)) return stop;
-    const cancel = this.#late.add(onMessage);
-    this.#catchUps.ask();
+    const isLate = this.#opening.some(([name]) => name === event) && !this.#isRepeatedEffect(event);
+    const late = this.#late;
+    const cancel = isLate ? late.add(onMessage) : undefined;
+    if (isLate) this.#catchUps.ask();
     return () => {
-      cancel();
+      const wasWaiting = cancel?.() === true && late === this.#late;
+      if (!wasWaiting && this.#opening.length > 0) this.#noteRemoved(event);
       stop();
     };
+  }
+
+  #noteRemoved(event: string): void {
+    const isFirst = this.#removed.size === 0;
+    this.#removed.add(event);
+    if (!isFirst) return;
+    void Promise.resolve().then(() => {
+      this.#removed.clear();
+      if (!this.#hasReplaced) return;
+      this.#hasReplaced = false;
+      this.#replacements += 1;
+    });
+  }
+
+  #isRepeatedEffect(event: string): boolean {
+    if (!this.#removed.has(event)) return false;
+    if (this.#sinceReplacementMs() > REPLACEMENTS.quietMs) this.#replacements = 0;
+    this.#sinceReplacementMs = stopwatch();
+    this.#hasReplaced = true;
+    return this.#replacements >= REPLACEMENTS.count;
   }
 
   #catchUp(): void {

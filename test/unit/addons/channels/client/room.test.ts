@@ -160,7 +160,7 @@ test("a late listener of a history topic gets one reset of its own, before any l
   expect(socket.sent("phx_join")).toHaveLength(1);
 });
 
-test("a list that remounts at every reset is reset ever more seldom", async () => {
+test("a listener that is replaced at every reset gets two more, and a later remount gets one again", async () => {
   const { client, accept } = scripted();
   const room = client.channel("a");
   const remount = vi.fn(() => {
@@ -170,7 +170,13 @@ test("a list that remounts at every reset is reset ever more seldom", async () =
   let stop = room.on("reset", remount);
   (await accept()).push("reset", { _cursor: "c0" });
   await advance(10_000);
-  expect(remount).toHaveBeenCalledTimes(9);
+  expect(remount).toHaveBeenCalledTimes(3);
+  stop();
+  // StrictMode mounts a component twice.
+  mountList(room).unmount();
+  const list = mountList(room);
+  await advance(2_000);
+  expect(list.heard).toEqual(["reset"]);
 });
 
 test("recent messages reach listeners that ask for them after the join, and late listeners", async () => {

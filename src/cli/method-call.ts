@@ -1,5 +1,5 @@
 import { type Command, Option } from "commander";
-import { groupOf, instancesOf } from "../api/inside.ts";
+import { groupOf } from "../api/inside.ts";
 import type { CallOptions, ClusterNode, Key, ObjectAddress } from "../index.ts";
 import { TimeoutError } from "../kernel/errors.ts";
 import { CommandError, describeError, EXIT } from "./exit-codes.ts";
@@ -60,6 +60,7 @@ export async function callMethod(
   try {
     return await node.call({ service: name, key }, message, options);
   } catch (error) {
+    const { instancesOf } = await import("../api/inside.ts");
     // The call has waited for an instance, because one may be restarting.
     if (error instanceof TimeoutError && error.outcome === "none" && instancesOf(node, name).length === 0)
       throw new CommandError(EXIT.noTarget, describeError(error), { cause: error });
@@ -68,7 +69,9 @@ export async function callMethod(
 }
 
 /** For a name that no process holds: returns a sentence to append if a service has that name, and otherwise "". */
-export function serviceHint(node: ClusterNode, name: string, isStrict: boolean): string {
+export async function serviceHint(node: ClusterNode, name: string, isStrict: boolean): Promise<string> {
+  // Loaded late, so that `--help` does not load the library.
+  const { instancesOf } = await import("../api/inside.ts");
   if (instancesOf(node, name).length === 0) return "";
   return ` A service has this name. To reach it, ${isStrict ? "replace --strict with" : "add"} --service.`;
 }

@@ -46,8 +46,8 @@ export const addCall: AddCommand = (program, done) => {
         const ofName = strict ? { strictName: name, scope: flags.scope } : { name, scope: flags.scope };
         const answer = await (isForMethod(flags)
           ? callMethod(node, flags, name, message, { timeoutMs, signal })
-          : node.call(ofName, message, { timeoutMs, signal }).catch((error: unknown) => {
-              if (error instanceof NoSuchNameError) error.message += serviceHint(node, name, strict);
+          : node.call(ofName, message, { timeoutMs, signal }).catch(async (error: unknown) => {
+              if (error instanceof NoSuchNameError) error.message += await serviceHint(node, name, strict);
               throw error;
             }));
         if (json) output.document(answer ?? null);

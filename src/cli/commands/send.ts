@@ -53,7 +53,7 @@ export const addSend: AddCommand = (program, done) => {
         const holder = strict ? await scope.strictNames.lookup(name, { signal }) : scope.names.whereis(name);
         if (holder === undefined) {
           output.notice(
-            `No process holds the name ${JSON.stringify(name)}.${serviceHint(node, name, strict)}`,
+            `No process holds the name ${JSON.stringify(name)}.${await serviceHint(node, name, strict)}`,
           );
           return EXIT.noTarget;
         }

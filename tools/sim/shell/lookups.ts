@@ -1,5 +1,5 @@
 import { TimeoutError } from "../../../src/kernel/errors.ts";
-import type { Pid } from "../../../src/kernel/ids.ts";
+import type { NodeId, Pid } from "../../../src/kernel/ids.ts";
 import type { PickStrategy } from "../../../src/node/types.ts";
 import type { Operation } from "../plan.ts";
 import type { SimulatedProgram } from "./simulated-program.ts";
@@ -57,7 +57,11 @@ export class NameAndGroupLookupChecker {
     this.#checkPickedMember(program, group, "nearest", here.length > 0 ? here : pids);
     this.#checkPickedMember(program, group, "random", pids);
     const roundRobinPicks = pids.map(() => this.#checkPickedMember(program, group, "roundRobin", pids));
-    if (new Set(roundRobinPicks).size !== pids.length)
+    // Members on suspect or draining nodes are picked only if there are no others.
+    const up = new Set(program.node.nodes().flatMap((view) => (view.state === "up" ? [view.id] : [])));
+    const isAvailable = (node: NodeId): boolean =>
+      up.has(node) && this.#simulationRecord.members.get(node)?.state === "running";
+    if (members.some(({ node, pid }) => isAvailable(node) && !roundRobinPicks.includes(pid)))
       this.#simulationRecord.fail(
         "round robin picks every member",
         `${roundRobinPicks.join()} of ${pids.join()}`,

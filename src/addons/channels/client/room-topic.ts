@@ -8,9 +8,10 @@ const PRESENCE_MS = 3_000;
 
 /**
  * A listener that replaces another in the same turn is a new component, or an effect that runs at every render. Each `reset` would
- * make the latter render again, so only `count` replacements get one, until there has been none for `quietMs`.
+ * make the latter render again, so only this many replacements get one, until there has been none for `QUIET_MS`.
  */
-const REPLACEMENTS = { count: 2, quietMs: 5_000 } as const;
+const MAX_SWAPS = 2;
+const QUIET_MS = 5_000;
 
 type Message = readonly [event: string, payload: object];
 
@@ -36,10 +37,10 @@ export class RoomTopic extends Topic {
 
   /** The events that have lost a listener in this turn which had been given the opening. */
   readonly #removed = new Set<string>();
-  #hasReplaced = false;
+  #isCounted = false;
   /** The recent turns in which a listener was replaced. */
-  #replacements = 0;
-  #sinceReplacementMs = stopwatch();
+  #swaps = 0;
+  #quietMs = stopwatch();
 
   constructor(shared: Shared, name: string) {
     super(shared, name, false);
@@ -111,34 +112,31 @@ export class RoomTopic extends Topic {
     const onMessage = ([name, payload]: Message) => name === event && listener(payload);
     const stop = this.listen(this.#listeners, onMessage);
     const isLate = this.#opening.some(([name]) => name === event) && !this.#isRepeatedEffect(event);
+    const cancel = isLate ? this.#late.add(onMessage) : undefined;
     const late = this.#late;
-    const cancel = isLate ? late.add(onMessage) : undefined;
     if (isLate) this.#catchUps.ask();
     return () => {
-      const wasWaiting = cancel?.() === true && late === this.#late;
-      if (!wasWaiting && this.#opening.length > 0) this.#noteRemoved(event);
+      // A listener that is still waiting passes its turn on to its replacement.
+      if (!cancel?.() || late !== this.#late) this.#noteRemoved(event);
       stop();
     };
   }
 
   #noteRemoved(event: string): void {
-    const isFirst = this.#removed.size === 0;
     this.#removed.add(event);
-    if (!isFirst) return;
     void Promise.resolve().then(() => {
       this.#removed.clear();
-      if (!this.#hasReplaced) return;
-      this.#hasReplaced = false;
-      this.#replacements += 1;
+      this.#isCounted = false;
     });
   }
 
   #isRepeatedEffect(event: string): boolean {
     if (!this.#removed.has(event)) return false;
-    if (this.#sinceReplacementMs() > REPLACEMENTS.quietMs) this.#replacements = 0;
-    this.#sinceReplacementMs = stopwatch();
-    this.#hasReplaced = true;
-    return this.#replacements >= REPLACEMENTS.count;
+    if (this.#quietMs() > QUIET_MS) this.#swaps = 0;
+    if (!this.#isCounted) this.#swaps++;
+    this.#isCounted = true;
+    this.#quietMs = stopwatch();
+    return this.#swaps > MAX_SWAPS;
   }
 
   #catchUp(): void {

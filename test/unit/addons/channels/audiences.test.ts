@@ -196,7 +196,10 @@ describe("presence", () => {
     });
     const owner = await join("diary");
     const { first } = await join("diary", { user: bob });
-    expect([first, await owner.take()]).toEqual([[ok(), ["refused", {}], ["phx_close", {}]], []]);
+    expect([first, await owner.take()]).toEqual([
+      [ok(), ["refused", { message: "Private." }], ["phx_close", {}]],
+      [],
+    ]);
   });
 
   test("a presence has only metadata that fit its schema", async () => {

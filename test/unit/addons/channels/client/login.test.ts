@@ -139,7 +139,7 @@ test("reconnect() does not report the status connecting again to a listener that
   const { client, accept } = scripted();
   const statuses: string[] = [];
   client.connection.subscribe(({ status }) => {
-    if (statuses.push(status) < 9 && status !== "connected") client.reconnect();
+    if (statuses.push(status) < 9 && status === "connecting") client.reconnect();
   });
   client.channel("a").subscribe(ignore);
   await accept();

@@ -137,9 +137,9 @@ export class Effects {
     if (event.kind === "down") {
       core.calls.nodeDown(event.node.id);
       core.outbox.forget(event.node.id);
-      if (event.reason.kind === "nodeDown" && event.reason.cause === "silent")
-        core.outbox.flow.silentNodes.add(event.node.id);
-      inbox.nodeDown(event.node.id);
+      const cause = event.reason.kind === "nodeDown" ? event.reason.cause : undefined;
+      if (cause === "silent") core.outbox.flow.silentNodes.add(event.node.id);
+      inbox.nodeDown(event.node.id, cause === "left");
       this.#options.onDown(event.node.id);
     }
     core.lostNodes.record(event);

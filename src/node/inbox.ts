@@ -26,6 +26,7 @@ import type { Messages } from "../wire/schema.ts";
 import { attachTrace } from "../wire/trace-wire.ts";
 import { NODE_SERIAL, type Reporter } from "./addressing.ts";
 import type { NodeCore } from "./core.ts";
+import { ReceivedCalls } from "./received-calls.ts";
 import type { Scopes } from "./scopes.ts";
 import { keyOf, type ScopedName } from "./strict/key.ts";
 
@@ -53,6 +54,7 @@ export class Inbox {
   reporter: Reporter | undefined;
   readonly #options: InboxOptions;
   readonly #clocks = new PeerClocks();
+  readonly #received = new ReceivedCalls();
   /** Incoming calls that have no reply yet, by calling node and call id. */
   readonly #pendingReplies = new Map<NodeId, HashTable<number, RemoteReply>>();
   /** Snapshot entries since the last yield. Starts at the limit, because before JIT compilation a single part takes that long. */
@@ -88,11 +90,28 @@ export class Inbox {
   }
 
   /** Drops the state kept for a node, including messages that were buffered because it never came up. */
-  nodeDown(node: NodeId): void {
+  nodeDown(node: NodeId, hasLeft: boolean): void {
+    if (hasLeft) this.#received.forget(node);
     this.#clocks.forget(node);
     for (const reply of this.#pendingReplies.get(node)?.values() ?? []) reply.abandon("callerDown");
     this.#pendingReplies.delete(node);
     this.#options.core.counts.messages.tooEarly += this.#options.early.take(node).length;
+  }
+
+  /**
+   * Called once this node handles no more frames. Stalled nodes have not seen it leave, and may go on calling it when they resume.
+   * They are told which calls arrived, so that they can safely send the others elsewhere.
+   *
+   * @param lagging the nodes that have not confirmed the handover
+   */
+  reportLastCalls(lagging: readonly NodeId[]): void {
+    const { machine, outbox } = this.#options.core;
+    const suspects = machine.nodes().flatMap(({ id, state }) => (state === "suspect" ? [id] : []));
+    for (const node of new Set([...lagging, ...suspects, ...outbox.flow.silentNodes.ids]))
+      outbox.sendCallNotice(
+        node,
+        userMessages.encode({ kind: "lastReceived", call: this.#received.lastIdOf(node) }),
+      );
   }
 
   readGauges(gauges: Gauges): void {
@@ -210,6 +229,9 @@ export class Inbox {
           if (call !== undefined) call.blocker = message.by;
           return;
         }
+        case "lastReceived":
+          this.#options.core.calls.nodeStopped(node, message.call);
+          return;
         case "clockStood":
           this.#clocks.forget(node);
           return;
@@ -226,6 +248,7 @@ export class Inbox {
     const { call, chain, from, isImpatient, holding, payload, sentAtMs, timeoutMs, to } = message;
     if (isSpoofedSender(node, from))
       throw new MalformedError(`a call of ${node} that claims to be from ${from}`);
+    this.#received.record(node, call);
     const atMs = monotonicNow(clock);
     const lateMs = sentAtMs === undefined ? 0 : this.#clocks.observe(node, sentAtMs, atMs);
     const content =

@@ -4,6 +4,7 @@ import {
   BusClosedError,
   DuplicateNodeError,
   type RollcallError,
+  TimeoutError,
   UnauthorizedError,
 } from "../kernel/errors.ts";
 import type { ExitReason } from "../kernel/exit-reason.ts";
@@ -340,11 +341,20 @@ export class Shell {
     void this.close(kind, error);
   }
 
-  /** Hands over this node's work as an arbiter. The next arbiter must know every name that this node has just granted. */
-  async #handOver(): Promise<void> {
+  /**
+   * Hands over this node's work as an arbiter. The next arbiter must know every name that this node has just granted.
+   *
+   * @returns the nodes that did not confirm it in time
+   */
+  async #handOver(): Promise<readonly NodeId[]> {
     const timeoutMs = HAND_OVER_MS + HAND_OVER_ROUND_TRIPS * this.parts.core.roundTrips.longestMs;
     const wait = { operation: "stop", timeoutMs };
-    await this.parts.core.requests.submit(wait, (request) => ({ kind: "retire", request })).catch(() => {});
+    try {
+      await this.parts.core.requests.submit(wait, (request) => ({ kind: "retire", request }));
+      return [];
+    } catch (error) {
+      return error instanceof TimeoutError ? error.lagging : [];
+    }
   }
 
   #endProcesses(): readonly LocalProcess[] {
@@ -367,7 +377,7 @@ export class Shell {
   }
 
   async #close(kind: NodeClosed["kind"], error: RollcallError | undefined): Promise<void> {
-    const { core, deadlines, leases, monitors, nodes, scopes, turn } = this.parts;
+    const { core, deadlines, inbox, leases, monitors, nodes, scopes, turn } = this.parts;
     announce({ kind: "stopping", owner: core });
     const isKnown = this.#isJoined;
     if (error !== undefined) {
@@ -385,11 +395,14 @@ export class Shell {
     const released = leases?.releaseAll(this.#closedError);
     core.calls.close(this.#closedError);
     await this.#reportExits(processes);
-    if (handsOver) await this.#handOver();
+    const lagging = handsOver ? await this.#handOver() : [];
     // Wait for the lease releases now, because nodes that wait for those names are notified over the bus.
     await released;
     this.#phase = "stopped";
-    if (isKnown) core.pump.feed({ kind: "goodbye" });
+    if (isKnown) {
+      inbox.reportLastCalls(lagging);
+      core.pump.feed({ kind: "goodbye" });
+    }
     core.pump.close();
     core.outbox.flush();
     this.#claim?.abandon(this.#closedError());

@@ -84,6 +84,8 @@ export class Calls {
   readonly history = new AbortHistory();
   readonly #waits: Waits;
   readonly #byId = new HashTable<number, PendingCall>();
+  /** For nodes that have stopped and are not down yet: the id of the last call that reached them. */
+  readonly #lastReceived = new Map<NodeId, number>();
   #lastId = 0;
 
   constructor(deadlines: Deadlines, aborts: AbortListeners, pendingCalls: number, budget: ByteBudget) {
@@ -117,12 +119,20 @@ export class Calls {
     return call !== undefined && isPidOnNode(call.callee, from) ? call : undefined;
   }
 
+  /** Records that a node has stopped, and that no call after this one had reached it. */
+  nodeStopped(node: NodeId, lastReceived: number): void {
+    this.#lastReceived.set(node, lastReceived);
+  }
+
   /** Rejects all calls to a node. Also cancels them, so that the node does not start them if it is in fact still alive. */
   nodeDown(node: NodeId): void {
+    const lastReceived = this.#lastReceived.get(node) ?? Number.POSITIVE_INFINITY;
+    this.#lastReceived.delete(node);
     for (const call of this.#byId.values()) {
       if (!isPidOnNode(call.callee, node)) continue;
       call.remote?.cancel();
-      call.reject(new NodeDownError(node));
+      const error = new NodeDownError(node);
+      call.reject(call.id > lastReceived ? markNotStarted(error) : error);
     }
   }
 

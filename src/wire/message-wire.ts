@@ -88,6 +88,8 @@ export const USER_MESSAGES = {
   clockStood: [97, {}],
   /** The call is about to time out behind this slow callback. Nodes that do not know the message count it as unknown. */
   blocked: [98, { call: nat, by: text }],
+  /** The sender has stopped, and no call with a higher id had reached it. Nodes that do not know the message count it as unknown. */
+  lastReceived: [99, { call: nat }],
 } as const;
 
 export type UserMessage = UnionOf<typeof USER_MESSAGES>;

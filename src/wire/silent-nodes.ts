@@ -30,6 +30,10 @@ export class SilentNodes {
     this.#probe = probe;
   }
 
+  get ids(): Iterable<NodeId> {
+    return this.#nodes.keys();
+  }
+
   add(node: NodeId): void {
     this.#nodes.set(node, { bytes: 0, pausedAtMs: undefined, probedAtMs: Number.NEGATIVE_INFINITY });
     evictOldest(this.#nodes, MAX_NODES);

@@ -50,8 +50,8 @@ export const SERVICES: readonly Mutant[] = [
     [CALLS_BEGIN_AT_MOST_ONCE, OUTCOME_NONE_NEVER_BEGINS],
     300,
     "src/runtime/calls.ts",
-    "call.reject(new NodeDownError(node));",
-    "call.reject(markNotStarted(new NodeDownError(node)));",
+    "call.reject(call.id > lastReceived ? markNotStarted(error) : error);",
+    "call.reject(markNotStarted(error));",
   ),
   defineMutant(
     "the refusal of a closing instance does not say that the call has not begun",

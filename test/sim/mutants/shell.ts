@@ -159,8 +159,8 @@ export const SHELL: readonly Mutant[] = [
     edits: [
       {
         file: "src/runtime/calls.ts",
-        find: "call.reject(new NodeDownError(node));",
-        replace: "call.reject(new NodeDownError(node));\n      return;",
+        find: "call.reject(call.id > lastReceived ? markNotStarted(error) : error);",
+        replace: "call.reject(call.id > lastReceived ? markNotStarted(error) : error);\n      return;",
       },
     ],
     detectedBy: ["calls fail when the callee's node goes down"],

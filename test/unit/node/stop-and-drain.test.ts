@@ -5,9 +5,39 @@ import {
   NodeDownError,
   NoSuchProcessError,
 } from "../../../src/kernel/errors.ts";
+import { ProcessClock } from "../../../src/testing/process-clock.ts";
 import { Shells } from "../../support/shells.ts";
 
 describe("stopping a node", () => {
+  test("a stalled caller learns which of its calls never reached a node that has stopped", async () => {
+    const shells = new Shells("stalled caller");
+    const clock = new ProcessClock(shells.clock, () => 0);
+    const caller = await shells.start("caller", {}, clock);
+    const callee = await shells.start("callee");
+    const handled: unknown[] = [];
+    const { pid } = callee.spawn((message) => handled.push(message));
+    const call = (message: string) =>
+      caller.call(pid, message, { timeoutMs: 60_000 }).catch((error) => error);
+    const heal = shells.network.deafen("callee", "caller");
+    const replyLost = call("before");
+    await shells.run(100);
+    heal();
+    clock.pause();
+    shells.network.pause("caller");
+    await shells.until(callee.drain());
+    let neverArrived = Promise.resolve<unknown>(undefined);
+    clock.resume(() => {
+      neverArrived = call("after");
+      shells.network.resume("caller");
+    });
+    await shells.run(0);
+    expect(await shells.until(Promise.all([replyLost, neverArrived]))).toMatchObject([
+      { name: "NodeDownError", outcome: "unknown" },
+      { name: "NodeDownError", outcome: "none" },
+    ]);
+    expect(handled).toEqual(["before"]);
+  });
+
   test("stop() ends all pending operations and leaves no timer", async () => {
     const shells = new Shells("stop");
     const a = await shells.start("a");

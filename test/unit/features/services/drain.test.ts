@@ -1,5 +1,6 @@
 import { expect, test } from "vitest";
 import { type ClusterNode, defineObject, defineService } from "../../../../src/index.ts";
+import { ProcessClock } from "../../../../src/testing/process-clock.ts";
 import { ServiceCluster } from "./cluster.ts";
 
 const Echo = defineService("echo", { calls: { echo: (_, value: number) => value } });
@@ -19,6 +20,35 @@ test.each(["drain", "close"])("V2: %s() fails no call of a node that is suspect 
   expect(await cluster.until(answers)).toEqual([1, 2, 3, 4]);
   await cluster.until(left);
 });
+
+test.each([
+  ["drain", "has called it", true],
+  ["drain", "has never called it", false],
+  ["close", "has called it", true],
+  ["close", "has never called it", false],
+])(
+  "V2: %s() fails no call of a node that %s, and resumes after it has stopped",
+  async (how, _, hasCalled) => {
+    const cluster = new ServiceCluster("stalled caller");
+    const clock = new ProcessClock(cluster.clock, () => 0);
+    const caller = await cluster.start("caller", {}, clock);
+    for (const name of "ab") await cluster.add(name, Echo);
+    const callBoth = () => Promise.all([1, 2, 3, 4].map((value) => caller.service(Echo).echo(value)));
+    if (hasCalled) await cluster.until(callBoth());
+    const { instance, node } = cluster.server("a");
+    clock.pause();
+    cluster.network.pause("caller");
+    await cluster.until(how === "drain" ? node.drain() : instance.close().then(() => node.stop()));
+    await cluster.run(5_000);
+    let answers = Promise.resolve<number[]>([]);
+    clock.resume(() => {
+      answers = callBoth();
+      cluster.network.resume("caller");
+    });
+    await cluster.run(0);
+    expect(await cluster.until(answers)).toEqual([1, 2, 3, 4]);
+  },
+);
 
 test.each([
   ["drain", "has called it", true, 5_100],

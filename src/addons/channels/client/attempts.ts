@@ -52,8 +52,9 @@ export class Attempts {
   ended({ isPolling, stage, workedMs, ageMs }: SocketLink, code: number | undefined): number {
     if (stage !== "token") this.urlIndex = (this.urlIndex + 1) % this.urls;
     const wasCut = !isPolling && !SERVER_CODES.has(code);
-    if (stage === "confirmed" && !isPolling) this.#cuts = wasCut && workedMs < TRIAL_MS ? this.#cuts + 1 : 0;
-    const isCutOften = stage === "confirmed" && !isPolling && this.#cuts >= MAX_CUTS;
+    const wasWebSocket = stage === "confirmed" && !isPolling;
+    if (wasWebSocket) this.#cuts = wasCut && workedMs < TRIAL_MS ? this.#cuts + 1 : 0;
+    const isCutOften = wasWebSocket && this.#cuts >= MAX_CUTS;
     // The handshake has reached a server, so this is no outage.
     if (isCutOften || (wasCut && stage === "greeting")) this.#suspectsOutage = this.#webSocketWorked = false;
     if (stage === "opening" || stage === "greeting") {

@@ -1,5 +1,4 @@
 import { Connection } from "./connection.ts";
-import { JoinQueue } from "./join-queue.ts";
 import { LiveTopic } from "./live-topic.ts";
 import { RoomTopic } from "./room-topic.ts";
 import type { Client, ConnectOptions, RoomOptions, UntypedApp } from "./types.ts";
@@ -18,18 +17,19 @@ export function connect<App extends { routes: { topic: string } } = UntypedApp>(
   url: string | readonly string[],
   options: ConnectOptions = {},
 ): Client<App> {
-  const connection = new Connection([url].flat(), options);
-  const shared = { connection, joins: new JoinQueue(connection), largestBytes: 0 };
   // Weak, so that a page that visits many topics does not keep all their values. The connection holds the topics in use.
   const topics = new Map<string, WeakRef<RoomTopic | LiveTopic>>();
   let sweepAtSize = SWEEP_SLACK;
+  const connection = new Connection([url].flat(), options, () =>
+    [...topics.values()].flatMap((entry) => entry.deref() ?? []),
+  );
 
   const handleOf =
     (Kind: typeof RoomTopic | typeof LiveTopic) =>
     (name: string, params?: Record<string, unknown>, asked?: RoomOptions) => {
       let topic = topics.get(name)?.deref();
       if (topic === undefined) {
-        topic = new Kind(shared, name);
+        topic = new Kind(connection, name);
         topics.set(name, new WeakRef(topic));
       }
       if (!(topic instanceof Kind))
@@ -47,8 +47,8 @@ export function connect<App extends { routes: { topic: string } } = UntypedApp>(
   return {
     channel: handleOf(RoomTopic),
     live: handleOf(LiveTopic),
-    connection: connection.store,
-    reconnect: () => connection.reconnect([...topics.values()].flatMap((entry) => entry.deref() ?? [])),
+    connection: connection.state.store,
+    reconnect: () => connection.reconnect(),
     close: () => connection.close(),
   };
 }

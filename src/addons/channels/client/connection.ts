@@ -1,10 +1,11 @@
 import { TokenBucket } from "../../web/token-bucket.ts";
 import { Attempts } from "./attempts.ts";
-import { Listeners, notify } from "./listeners.ts";
+import { JoinQueue } from "./join-queue.ts";
 import { Overlap } from "./overlap.ts";
 import { watchPage } from "./page.ts";
 import { randomId } from "./random-id.ts";
 import { type Frame, type LinkOwner, type ServerLimits, SocketLink } from "./socket-link.ts";
+import { Observable } from "./state.ts";
 import {
   ATTEMPT_MS,
   backoffMs,
@@ -18,9 +19,9 @@ import {
   UPGRADE_MS,
 } from "./timing.ts";
 import type { WebSocketClass } from "./transports.ts";
-import type { ConnectionState, ConnectionStore, ConnectOptions } from "./types.ts";
+import type { ConnectionState, ConnectOptions } from "./types.ts";
 
-export type { Frame, ServerLimits };
+export type { Frame };
 
 /** A topic that is in use, as the connection sees it. */
 export interface Member {
@@ -29,8 +30,8 @@ export interface Member {
   renewed(): void;
   /** The connection is no longer `isHolding`. */
   flush(): void;
-  /** @param code the WebSocket close code, if there is one */
-  disconnected(code?: number): void;
+  /** @param tooLargeBytes the size of the frame, if one that was too large has ended the connection */
+  disconnected(tooLargeBytes?: number): void;
   receive(frame: Frame): void;
   /** The server has refused the same token twice in a row. Called again at each further refusal. */
   refused(message: string): void;
@@ -50,7 +51,8 @@ interface Refusal {
   readonly repeats: number;
   /** How many attempts in a row each had a new token. */
   readonly changes: number;
-  isRetryDue(): boolean;
+  /** When the same token is tried again, by `#nowMs`. */
+  retryAtMs: number;
 }
 
 /** Further calls of `reconnect()` wait, because a page may call it at every refusal. */
@@ -59,24 +61,23 @@ const RECONNECTS = { perSecond: 0.5, burst: 5 } as const;
 /** After so many new tokens in a row were refused, `token()` is taken to sign one at each call, so a new one means nothing. */
 const MAX_TOKEN_CHANGES = 3;
 
+/** The WebSocket close code for a frame that is too large. */
+const TOO_LARGE = 1009;
+
 const IDLE: ConnectionState = { status: "idle" };
+const CONNECTING: ConnectionState = { status: "connecting" };
 
 /** Keeps one working link to a server while there are topics. */
 export class Connection implements LinkOwner {
   /** By topic. */
   readonly members = new Map<string, Member>();
-  /** Set before `opened`. Undefined before the first connection, and with a server of version 0.2.0. */
-  limits: ServerLimits | undefined;
-  readonly store: ConnectionStore = {
-    get: () => this.#state,
-    initial: () => IDLE,
-    subscribe: (listener) => {
-      const remove = this.#subscribers.add(listener);
-      if (this.#state.status !== "idle") notify(listener, this.#state);
-      return () => void remove();
-    },
-  };
-  readonly #subscribers = new Listeners<ConnectionState>();
+  readonly joins = new JoinQueue(this);
+  readonly state = new Observable<ConnectionState>((listeners, listener) => {
+    const remove = listeners.add(listener);
+    return () => void remove();
+  }, IDLE);
+  /** All topics, because unused ones also keep values. */
+  readonly #topics: () => Member[];
   readonly #urls: readonly string[];
   readonly #options: ConnectOptions;
   /** The next attempt or, while polling, the next step towards a WebSocket. */
@@ -84,7 +85,6 @@ export class Connection implements LinkOwner {
   readonly #unusedTimer = new Timer();
   readonly #nowMs = stopwatch();
   readonly #reconnects = new TokenBucket(RECONNECTS.perSecond, RECONNECTS.burst, 0);
-  #state = IDLE;
   #id: string | undefined;
   #endpoints: readonly URL[] = [];
   #attempts: Attempts;
@@ -103,18 +103,29 @@ export class Connection implements LinkOwner {
   /** Defined from `start` until the client is unused or closed. */
   #unwatchPage: (() => void) | undefined;
 
-  constructor(urls: readonly string[], options: ConnectOptions) {
+  constructor(urls: readonly string[], options: ConnectOptions, topics: () => Member[]) {
     if (urls.length === 0) throw new TypeError("connect() needs at least one URL.");
     if (typeof (options.token ?? Object) !== "function")
       throw new TypeError("token must be a function that returns the token.");
     for (const url of urls) endpointOf(url, "http://localhost");
     this.#urls = urls;
     this.#options = options;
+    this.#topics = topics;
     this.#attempts = new Attempts(urls.length);
   }
 
   get isOpen(): boolean {
     return this.#isOpen && this.#link?.isOpen === true;
+  }
+
+  /** Use it only while `isOpen`. */
+  get link(): SocketLink {
+    return this.#link as SocketLink;
+  }
+
+  /** Undefined without a connection, and with a server of version 0.2.0. */
+  get limits(): ServerLimits | undefined {
+    return this.#link?.limits;
   }
 
   /** True while the link may be about to end. Requests wait, because their outcome would then be unknown. */
@@ -123,7 +134,7 @@ export class Connection implements LinkOwner {
   }
 
   get isClosed(): boolean {
-    return this.#state.status === "closed";
+    return this.state.seen.status === "closed";
   }
 
   get #webSocket(): WebSocketClass | undefined {
@@ -135,7 +146,7 @@ export class Connection implements LinkOwner {
    * client tries again soon, so that the caller gets a verdict.
    */
   start(delayMs = 0): void {
-    if (this.#refusal !== undefined) this.#refusal.isRetryDue = () => true;
+    if (this.#refusal !== undefined) this.#refusal.retryAtMs = 0;
     if (this.#unwatchPage !== undefined || this.isClosed) return;
     try {
       const base = (globalThis as { location?: { href: string } }).location?.href;
@@ -150,7 +161,7 @@ export class Connection implements LinkOwner {
     this.#unwatchPage = watchPage((type) => this.#onPageEvent(type));
     this.#attempts = new Attempts(this.#urls.length);
     // The state changes before the attempt, whose `token()` may already look at it.
-    if (this.#refusal === undefined && !this.#tell({ status: "connecting" })) return;
+    if (this.#refusal === undefined && !this.#tell(CONNECTING)) return;
     if (delayMs > 0) this.#timer.set(delayMs, () => this.#attempt());
     else this.#attempt();
   }
@@ -165,23 +176,13 @@ export class Connection implements LinkOwner {
     });
   }
 
-  /**
-   * Sends a frame and returns its ref. Call it only while `isOpen`.
-   *
-   * @param joinRef undefined for a join, whose ref becomes the join ref
-   */
-  send(topic: string, event: string, payload: object, joinRef?: string): string {
-    return this.#link?.send(topic, event, payload, joinRef) ?? "";
-  }
-
-  /** @param topics all topics, because unused ones also keep values */
-  reconnect(topics: readonly Member[]): void {
+  reconnect(): void {
     this.#stop();
     this.#refusal = undefined;
     // A listener that calls this at `connecting` must not be told so again.
-    if (this.#state.status !== "connecting") this.#state = IDLE;
+    if (this.state.seen !== CONNECTING) this.state.seen = IDLE;
     // Listeners come last, because they may read or use any handle.
-    for (const tell of topics.flatMap((topic) => topic.reset())) tell();
+    for (const tell of this.#topics().flatMap((topic) => topic.reset())) tell();
     this.start(this.#reconnects.take(this.#nowMs()));
     this.release();
   }
@@ -209,7 +210,7 @@ export class Connection implements LinkOwner {
   }
 
   renewed(): void {
-    for (const member of this.members.values()) member.renewed();
+    this.#tellMembers((member) => member.renewed());
   }
 
   received(link: SocketLink, frame: Frame): void {
@@ -224,12 +225,16 @@ export class Connection implements LinkOwner {
       if (!link.isPolling) this.#planUpgrade();
     } else if (link.refusal !== undefined) this.#refused(link.token, link.refusal);
     else if (link.stage === "token" && this.#refusal !== undefined)
-      this.#retry(slowBackoffMs(1, TOKEN_MS), this.#state);
+      this.#retry(slowBackoffMs(1, TOKEN_MS), this.state.seen);
     else {
       const delayMs = this.#attempts.ended(link, code);
       // A refusal stands until a whole round has failed without one.
       if (delayMs > 0) this.#refusal = undefined;
-      this.#retry(delayMs, this.#refusal === undefined ? { status: "connecting" } : this.#state, code);
+      this.#retry(
+        delayMs,
+        this.#refusal === undefined ? CONNECTING : this.state.seen,
+        code === TOO_LARGE ? link.largestBytes : undefined,
+      );
     }
   }
 
@@ -239,13 +244,12 @@ export class Connection implements LinkOwner {
     const changes = former !== undefined && former.token !== token ? former.changes + 1 : 0;
     const isRepeat = former !== undefined && (changes === 0 || changes >= MAX_TOKEN_CHANGES);
     const repeats = isRepeat ? former.repeats + 1 : 0;
-    const waitMs = repeats === 0 ? 0 : slowBackoffMs(repeats, REFUSED_MS);
-    const elapsedMs = stopwatch();
-    this.#refusal = { token, repeats, changes, isRetryDue: () => elapsedMs() >= waitMs };
+    const retryAtMs = repeats === 0 ? 0 : this.#nowMs() + slowBackoffMs(repeats, REFUSED_MS);
+    this.#refusal = { token, repeats, changes, retryAtMs };
     this.#attempts.refused();
     const delayMs = former === undefined ? backoffMs(0) : slowBackoffMs(1, TOKEN_MS);
     if (this.#retry(delayMs, { status: "refused", reason }) && repeats > 0)
-      this.#tell(this.#state, (member) => member.refused(reason));
+      this.#tellMembers((member) => member.refused(reason));
   }
 
   #attempt(): void {
@@ -264,7 +268,9 @@ export class Connection implements LinkOwner {
       this.#id,
       timeoutMs,
       (token) =>
-        !refusal || (token !== refusal.token && refusal.changes < MAX_TOKEN_CHANGES) || refusal.isRetryDue(),
+        !refusal ||
+        (token !== refusal.token && refusal.changes < MAX_TOKEN_CHANGES) ||
+        this.#nowMs() >= refusal.retryAtMs,
     );
   }
 
@@ -272,28 +278,26 @@ export class Connection implements LinkOwner {
     this.#isOpen = true;
     this.#refusal = undefined;
     this.#upgrades = 0;
-    this.limits = link.limits;
     if (link.isPolling) this.#planUpgrade();
     const transport = link.isPolling ? "longpoll" : "websocket";
     this.#tell({ status: "connected", transport }, (member) => member.opened());
   }
 
   /** Returns false if a listener has closed or reconnected the client. */
-  #retry(delayMs: number, state: ConnectionState, code?: number): boolean {
+  #retry(delayMs: number, state: ConnectionState, tooLargeBytes?: number): boolean {
     const wasOpen = this.#isOpen;
     this.#drop();
     this.#timer.set(delayMs, () => this.#attempt());
-    return this.#tell(state, (member) => wasOpen && member.disconnected(code));
+    return this.#tell(state, (member) => wasOpen && member.disconnected(tooLargeBytes));
   }
 
   /** Gives up the spare, and plans the next attempt to replace polling with a WebSocket. */
   #planUpgrade(): void {
     const webSocket = this.#webSocket;
-    const endpoint = this.#link?.endpoint;
-    if (webSocket === undefined || endpoint === undefined) return;
+    if (webSocket === undefined) return;
     this.#spare?.close();
     this.#timer.set(slowBackoffMs(++this.#upgrades, UPGRADE_MS), () => {
-      this.#spare = new SocketLink(this, this.#options, endpoint, webSocket);
+      this.#spare = new SocketLink(this, this.#options, this.link.endpoint, webSocket);
       void this.#spare.open(this.#id ?? "", ATTEMPT_MS);
     });
     this.#isUpgrading = false;
@@ -308,26 +312,26 @@ export class Connection implements LinkOwner {
     this.#attempts.accepts(webSocket);
     this.#overlap = new Overlap(polling, webSocket);
     this.#timer.set(CHECK_MS, () => this.#endOverlap());
-    if (this.#tell(this.#state, (member) => member.disconnected())) this.#open(webSocket);
+    if (this.#tellMembers((member) => member.disconnected())) this.#open(webSocket);
   }
 
   #endOverlap(): void {
-    const link = this.#link;
+    const { link } = this;
     const frames = this.#overlap?.merge() ?? [];
     this.#overlap = undefined;
     this.#timer.clear();
     // The old joins end after the new ones have begun, so that others do not see the user leave.
     this.#spare?.close(this.members.keys());
-    for (const frame of frames) if (link !== undefined) this.received(link, frame);
+    for (const frame of frames) this.received(link, frame);
   }
 
   #onPageEvent(type: string): void {
-    if (this.#refusal !== undefined) this.#refusal.isRetryDue = () => true;
+    if (this.#refusal !== undefined) this.#refusal.retryAtMs = 0;
     // What was learned about WebSockets held for the former network.
     if (type === "online") this.#attempts = new Attempts(this.#urls.length);
     if (type === "pagehide") {
       // An open connection would keep the page out of the back/forward cache. If the page returns, so do its timers.
-      this.#retry(backoffMs(0), this.#isOpen ? { status: "connecting" } : this.#state);
+      this.#retry(backoffMs(0), this.#isOpen ? CONNECTING : this.state.seen);
     } else if (this.#isOpen) {
       this.#link?.check();
       if (type !== "online" || !this.#link?.isPolling) return;
@@ -337,17 +341,18 @@ export class Connection implements LinkOwner {
   }
 
   #flush(): void {
-    if (this.#isOpen) this.#tell(this.#state, (member) => member.flush());
+    if (this.#isOpen) this.#tellMembers((member) => member.flush());
+  }
+
+  #tellMembers(call: (member: Member) => void): boolean {
+    return this.#tell(this.state.seen, call);
   }
 
   /** Shows the state, and then calls each member. Returns false if a listener has closed or reconnected the client. */
   #tell(state: ConnectionState, call?: (member: Member) => void): boolean {
     const generation = this.#generation;
     const members = [...this.members.values()];
-    if (JSON.stringify(state) !== JSON.stringify(this.#state)) {
-      this.#state = state;
-      this.#subscribers.emit(state, () => this.#state === state);
-    }
+    this.state.show(state);
     for (const member of members) if (generation === this.#generation) call?.(member);
     return generation === this.#generation;
   }

@@ -1,13 +1,7 @@
-/** Room for the two references of a frame, which are not known before it is sent. */
-const REF = "0".repeat(9);
 /** The server closes a connection that sends a longer event name. */
 const EVENT_BYTES = 255;
 
-const bytesOf = (text: string): number => new TextEncoder().encode(text).length;
-
-export function frameBytes(topic: string, event: string, payload: object): number {
-  return bytesOf(JSON.stringify([REF, REF, topic, event, payload]));
-}
+export const bytesOf = (text: string): number => new TextEncoder().encode(text).length;
 
 /** Returns why the server would not accept a frame of this size, or undefined if it would. */
 export function frameProblem(

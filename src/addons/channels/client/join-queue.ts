@@ -1,5 +1,5 @@
 import { TokenBucket } from "../../web/token-bucket.ts";
-import type { Connection } from "./connection.ts";
+import type { ServerLimits } from "./socket-link.ts";
 import { stopwatch, Timer } from "./timing.ts";
 
 /** The part of `eventsPerSecond` that joins and leaves may use. The rest keeps pushes and calls prompt. */
@@ -15,6 +15,11 @@ export interface Joiner {
   /** It has to wait until another topic is left. */
   overflowed(): void;
   leave(): void;
+}
+
+interface Connection {
+  readonly isOpen: boolean;
+  readonly limits: ServerLimits | undefined;
 }
 
 /** Sends the joins of one client, as many and as fast as the server's limits allow. */

@@ -1,8 +1,9 @@
+import type { Connection } from "./connection.ts";
 import { applyPatch, type Operation } from "./patch.ts";
 import { randomId } from "./random-id.ts";
 import { State } from "./state.ts";
 import { HOLD_BACK_MS } from "./timing.ts";
-import { type Shared, Topic } from "./topic.ts";
+import { Topic } from "./topic.ts";
 import { isOlder } from "./version.ts";
 
 /** The topic of a `live` route: a value that patches change, and the object's calls. */
@@ -26,8 +27,8 @@ export class LiveTopic extends Topic {
   #version: string | undefined;
   #isHoldingBack = false;
 
-  constructor(shared: Shared, name: string) {
-    super(shared, name, true);
+  constructor(connection: Connection, name: string) {
+    super(connection, name, true);
     this.states.push(this.#value);
   }
 
@@ -58,20 +59,16 @@ export class LiveTopic extends Topic {
     this.#isHoldingBack = false;
   }
 
-  #call(name: string, input: unknown): Promise<unknown> {
+  async #call(name: string, input: unknown): Promise<unknown> {
     const shown = this.#version;
-    const result = this.request("call", { name, input, id: randomId() });
+    const result = await this.request("call", { name, input, id: randomId() });
     // A server of 0.2.0 never says `rewound`. But the store has saved this call after the value that is shown, so if its version
     // is still lower, the store was emptied or restored.
-    const startOver = (): void => {
-      if (!this.#isHoldingBack || this.#version !== shown || this.#base === undefined) return;
+    if (this.#isHoldingBack && this.#version === shown && this.#base !== undefined) {
       this.#version = undefined;
       this.#accept(this.#base.value, this.#base.version);
-    };
-    return result.then((value) => {
-      startOver();
-      return value;
-    });
+    }
+    return result;
   }
 
   #patch(operations: Operation[], version: string): void {

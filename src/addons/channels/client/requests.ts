@@ -1,4 +1,5 @@
 import { ChannelError } from "./channel-error.ts";
+import type { Sent } from "./socket-link.ts";
 import { REQUEST_MS, stopwatch, Timer } from "./timing.ts";
 
 export interface Reply {
@@ -8,9 +9,6 @@ export interface Reply {
     readonly reason?: string;
   };
 }
-
-/** Sends a frame, or says why the server would not accept it. */
-type Send = (event: string, payload: object) => { ref: string; bytes: number } | { problem: string };
 
 interface Request {
   readonly event: string;
@@ -23,7 +21,8 @@ interface Request {
   isRepeat?: boolean;
   /** True if it was made with other parameters than the last join had. */
   isForNextJoin: boolean;
-  frame?: { readonly ref: string; readonly bytes: number };
+  /** Set while it awaits its reply in this join. */
+  frame?: { readonly ref: string; readonly bytes: number } | undefined;
 }
 
 /** The pending pushes or calls of one topic. Their number is bounded by their timeout. */
@@ -60,8 +59,7 @@ export class Requests {
         settle: (error, value) => {
           if (!this.#pending.delete(request)) return;
           this.#unsent.delete(request);
-          if (request.frame !== undefined && this.#sent.get(request.frame.ref) === request)
-            this.#sent.delete(request.frame.ref);
+          if (request.frame !== undefined) this.#sent.delete(request.frame.ref);
           timer.clear();
           settled();
           if (error === undefined) resolve(value);
@@ -79,7 +77,7 @@ export class Requests {
   }
 
   /** @param isLastJoin true if no other join is to follow */
-  flush(isLastJoin: boolean, send: Send): void {
+  flush(isLastJoin: boolean, send: (event: string, payload: object) => Sent): void {
     for (const request of this.#unsent) {
       if (request.isForNextJoin && !isLastJoin) return;
       this.#unsent.delete(request);
@@ -94,7 +92,7 @@ export class Requests {
         payload.ageMs = request.ageMs();
       }
       const frame = send(request.event, payload);
-      if ("problem" in frame) fail(request, "INVALID_ARGUMENT", frame.problem);
+      if ("problem" in frame) fail(request, frame.code, frame.problem);
       else {
         request.ageMs ??= stopwatch();
         request.frame = frame;
@@ -114,15 +112,15 @@ export class Requests {
 
   /** The join has ended, so no reply will come. Queues sent calls again, and rejects sent pushes. */
   interrupt(): void {
-    const sent = [...this.#sent.values()];
+    for (const request of this.#sent.values()) {
+      request.frame = undefined;
+      if (!this.repeats) fail(request, "DISCONNECTED", "The channel was disconnected before the reply.");
+    }
     this.#sent.clear();
-    if (!this.repeats)
-      for (const request of sent)
-        fail(request, "DISCONNECTED", "The channel was disconnected before the reply.");
     this.#unsent = new Set(this.#pending);
   }
 
-  rejectTooLarge(bytes: number): void {
+  rejectTooLarge(bytes: number | undefined): void {
     for (const request of this.#sent.values())
       if (request.frame?.bytes === bytes)
         fail(request, "DISCONNECTED", "The input is too large for the server.");

@@ -1,7 +1,8 @@
+import type { Connection } from "./connection.ts";
 import { Damper } from "./damper.ts";
 import { Listeners } from "./listeners.ts";
 import { stopwatch } from "./timing.ts";
-import { type Shared, Topic } from "./topic.ts";
+import { Topic } from "./topic.ts";
 
 /** How long a room that had a presence list waits for the next one after a join. */
 const PRESENCE_MS = 3_000;
@@ -42,8 +43,8 @@ export class RoomTopic extends Topic {
   #swaps = 0;
   #quietMs = stopwatch();
 
-  constructor(shared: Shared, name: string) {
-    super(shared, name, false);
+  constructor(connection: Connection, name: string) {
+    super(connection, name, false);
   }
 
   /** @throws TypeError */

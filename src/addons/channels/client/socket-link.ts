@@ -1,4 +1,5 @@
-import { CHECK_MS, HEARTBEAT_MS, renewalMs, stopwatch, Timer } from "./timing.ts";
+import { bytesOf, frameProblem } from "./frame-check.ts";
+import { CHECK_MS, HEARTBEAT_MS, MIN_RENEWAL_MS, renewalMs, stopwatch, Timer } from "./timing.ts";
 import {
   LongPoll,
   openWebSocket,
@@ -25,6 +26,11 @@ export interface ServerLimits {
   readonly eventsPerSecond: number;
   readonly bytesPerSecond: number;
 }
+
+/** A frame that was sent, or why the server would not accept it. */
+export type Sent =
+  | { readonly ref: string; readonly bytes: number }
+  | { readonly code: string; readonly problem: string };
 
 /** None of these is called after `ended` or `close`. */
 export interface LinkOwner {
@@ -60,6 +66,8 @@ export class SocketLink {
   ageMs = () => 0;
   /** Its age at the last sign of the server. */
   workedMs = 0;
+  /** The size of the largest frame that it has sent. */
+  largestBytes = 0;
   readonly isPolling: boolean;
   /** The callbacks of frames that await a reply, by ref. */
   readonly #unanswered = new Map<string | null, OnReply | undefined>();
@@ -122,13 +130,16 @@ export class SocketLink {
   }
 
   /** @param joinRef undefined for a join, whose ref becomes the join ref */
-  send(topic: string, event: string, payload: object, joinRef?: string | null, onReply?: OnReply): string {
+  send(topic: string, event: string, payload: object, joinRef?: string | null, onReply?: OnReply): Sent {
     const ref = String(++this.#lastRef);
+    const text = JSON.stringify([joinRef === undefined ? ref : joinRef, ref, topic, event, payload]);
+    const bytes = bytesOf(text);
+    const problem = frameProblem(this.limits, event, payload, bytes);
+    if (problem !== undefined) return { code: "INVALID_ARGUMENT", problem };
+    this.largestBytes = Math.max(this.largestBytes, bytes);
     this.#unanswered.set(ref, onReply);
-    this.#transport?.send(
-      JSON.stringify([joinRef === undefined ? ref : joinRef, ref, topic, event, payload]),
-    );
-    return ref;
+    this.#transport?.send(text);
+    return { ref, bytes };
   }
 
   /** Ends the link unless the server answers within `CHECK_MS`, or keeps sending until it does. */
@@ -214,15 +225,14 @@ export class SocketLink {
   }
 
   /** Tries again and again until the expiry, because `token()` may fail, or return its cached token until shortly before. */
-  #planRenewal(expiresInMs = Number.POSITIVE_INFINITY): void {
+  #planRenewal(expiresInMs = 0): void {
     const elapsedMs = stopwatch();
-    const delayMs = renewalMs(expiresInMs);
-    if (delayMs === undefined) this.#renewal.clear();
-    else
-      this.#renewal.set(delayMs, () => {
-        this.#planRenewal(expiresInMs - elapsedMs());
-        this.#renew().catch((error) => console.error("token() failed during a renewal.", error));
-      });
+    this.#renewal.clear();
+    if (expiresInMs < MIN_RENEWAL_MS) return;
+    this.#renewal.set(renewalMs(expiresInMs), () => {
+      this.#planRenewal(expiresInMs - elapsedMs());
+      this.#renew().catch((error) => console.error("token() failed during a renewal.", error));
+    });
   }
 
   async #renew(): Promise<void> {

@@ -1,42 +1,50 @@
 import { Listeners, notify } from "./listeners.ts";
-import type { Handle, Seen } from "./types.ts";
+import type { Seen } from "./types.ts";
 
 /** The state of every handle before its first join, and so what a server renders. */
-export const INITIAL: Seen<never> = Object.freeze({ status: "stale" });
+const INITIAL: Seen<never> = Object.freeze({ status: "stale" });
 
-/** Adds a listener as a user of a topic, and returns a function that removes it. */
+/** Adds a listener as a user of a topic or of the connection, and returns a function that removes it. */
 export type Listen = <V>(listeners: Listeners<V>, listener: (value: V) => void) => () => void;
 
-/** What a handle shows, and its subscribers. */
-export class State<T> {
-  seen: Seen<T> = INITIAL;
-  readonly store: Handle<T>;
-  readonly #subscribers = new Listeners<Seen<T>>();
+/** What a page can read and subscribe to. */
+export class Observable<S extends { readonly status: string }> {
+  seen: S;
+  readonly store;
+  readonly subscribers = new Listeners<S>();
 
-  constructor(listen: Listen) {
+  constructor(listen: Listen, initial: S) {
+    this.seen = initial;
     this.store = {
       get: () => this.seen,
-      initial: () => INITIAL,
-      subscribe: (listener) => {
-        const unsubscribe = listen(this.#subscribers, listener);
-        if (this.seen.status !== "stale") notify(listener, this.seen);
+      initial: () => initial,
+      subscribe: (listener: (seen: S) => void) => {
+        const unsubscribe = listen(this.subscribers, listener);
+        if (this.seen.status !== initial.status) notify(listener, this.seen);
         return unsubscribe;
       },
     };
   }
 
-  show(seen: Seen<T>): void {
-    const { status, value, reason } = this.seen;
-    if (seen.status === status && seen.value === value && seen.reason === reason) return;
+  show(seen: S): void {
+    const keys = Object.keys({ ...this.seen, ...seen }) as (keyof S)[];
+    if (keys.every((key) => seen[key] === this.seen[key])) return;
     this.seen = seen;
-    this.#subscribers.emit(seen, () => this.seen === seen);
+    this.subscribers.emit(seen, () => this.seen === seen);
+  }
+}
+
+/** What a handle shows. */
+export class State<T> extends Observable<Seen<T>> {
+  constructor(listen: Listen) {
+    super(listen, INITIAL);
   }
 
   /** Drops the value at once, and returns a function that tells the subscribers. */
   clear(): () => void {
     const hasChanged = this.seen !== INITIAL;
     this.seen = INITIAL;
-    return () => this.#subscribers.emit(INITIAL, () => hasChanged && this.seen === INITIAL);
+    return () => this.subscribers.emit(INITIAL, () => hasChanged && this.seen === INITIAL);
   }
 
   showStale(): void {

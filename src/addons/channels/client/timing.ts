@@ -24,7 +24,7 @@ export const UPGRADE_MS = 30_000;
 /** A renewal starts at most this long before the expiry. Timers of background tabs can be a minute late. */
 const RENEWAL_LEAD_MS = 90_000;
 /** A renewal this close to the expiry would hardly finish. */
-const MIN_RENEWAL_MS = 400;
+export const MIN_RENEWAL_MS = 400;
 /** Longer timeouts fire at once. */
 const MAX_TIMER_MS = 2 ** 31 - 1;
 /** The wait for a token, for the transport, and for the first reply, each, in the first round. It leaves a pending call time for the fallback. */
@@ -42,9 +42,8 @@ export function slowBackoffMs(failures: number, maxMs: number): number {
   return (1 - Math.random() / 2) * Math.min(1_000 * 2 ** failures, maxMs);
 }
 
-/** Returns the time until the next renewal of a token, or undefined if there is none. */
-export function renewalMs(expiresInMs: number): number | undefined {
-  if (expiresInMs < MIN_RENEWAL_MS || !Number.isFinite(expiresInMs)) return undefined;
+/** Returns the time until the next renewal of a token. */
+export function renewalMs(expiresInMs: number): number {
   return Math.min(Math.max(expiresInMs / 2, expiresInMs - RENEWAL_LEAD_MS), MAX_TIMER_MS);
 }
 

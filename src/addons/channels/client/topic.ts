@@ -1,8 +1,7 @@
 import { ChannelError } from "./channel-error.ts";
 import type { Connection, Frame, Member } from "./connection.ts";
 import { Damper } from "./damper.ts";
-import { frameBytes, frameProblem } from "./frame-check.ts";
-import type { Joiner, JoinQueue } from "./join-queue.ts";
+import type { Joiner } from "./join-queue.ts";
 import { PresenceList } from "./presence.ts";
 import { type Reply, Requests } from "./requests.ts";
 import type { Listen, State } from "./state.ts";
@@ -10,16 +9,6 @@ import { backoffMs, JOIN_MS, LINGER_MS, STABLE_MS, stopwatch, Timer } from "./ti
 
 const CLOSED = "The client is closed.";
 const TOO_MANY = "Too many topics are joined (limits.channels). This one joins when another is left.";
-/** The WebSocket close code for a frame that is too large. */
-const TOO_LARGE = 1009;
-
-/** What the topics of one client share. */
-export interface Shared {
-  readonly connection: Connection;
-  readonly joins: JoinQueue;
-  /** The size of the largest request since the connection opened. */
-  largestBytes: number;
-}
 
 /**
  * Keeps one topic joined while it has users: listeners, and pending pushes or calls. A refusal stays on show while the topic asks
@@ -46,7 +35,6 @@ export abstract class Topic implements Member, Joiner {
   protected readonly states: Pick<State<unknown>, "seen" | "clear" | "show" | "showStale">[] = [
     this.presence,
   ];
-  readonly #shared: Shared;
   readonly #name: string;
   readonly #requests: Requests;
   readonly #leaveTimer = new Timer();
@@ -68,9 +56,8 @@ export abstract class Topic implements Member, Joiner {
   #joinedMs = stopwatch();
 
   /** @param repeats true if requests are safe to repeat */
-  constructor(shared: Shared, name: string, repeats: boolean) {
-    this.connection = shared.connection;
-    this.#shared = shared;
+  constructor(connection: Connection, name: string, repeats: boolean) {
+    this.connection = connection;
     this.#name = name;
     this.#requests = new Requests(repeats, () =>
       this.connection.isOpen ? this.presence.seen.reason : undefined,
@@ -90,7 +77,6 @@ export abstract class Topic implements Member, Joiner {
   }
 
   opened(): void {
-    this.#shared.largestBytes = 0;
     if (this.#state === "waiting") this.join();
   }
 
@@ -101,19 +87,15 @@ export abstract class Topic implements Member, Joiner {
 
   flush(): void {
     if (this.#state !== "joined" || !this.connection.isOpen || this.connection.isHolding) return;
-    this.#requests.flush(!this.#hasChanged, (event, payload) => {
-      const bytes = frameBytes(this.#name, event, payload);
-      const problem = frameProblem(this.connection.limits, event, payload, bytes);
-      if (problem !== undefined) return { problem };
-      this.#shared.largestBytes = Math.max(this.#shared.largestBytes, bytes);
-      return { bytes, ref: this.connection.send(this.#name, event, payload, this.#joinRef) };
-    });
+    this.#requests.flush(!this.#hasChanged, (event, payload) =>
+      this.connection.link.send(this.#name, event, payload, this.#joinRef),
+    );
   }
 
-  disconnected(code?: number): void {
+  disconnected(tooLargeBytes?: number): void {
     if (this.#state === "unused") return;
     // A proxy, or a server that tells no limits. Repeating that request would close each new connection too.
-    if (code === TOO_LARGE) this.#requests.rejectTooLarge(this.#shared.largestBytes);
+    this.#requests.rejectTooLarge(tooLargeBytes);
     this.#failures = 0;
     this.#vacate("waiting");
     this.#showInterrupted();
@@ -162,15 +144,14 @@ export abstract class Topic implements Member, Joiner {
     this.#mayHaveAccess = false;
     this.#requests.joining();
     const payload = { ...JSON.parse(this.#params), ...this.joinParams() };
-    const bytes = frameBytes(this.#name, "phx_join", payload);
-    const problem = frameProblem(this.connection.limits, "phx_join", payload, bytes);
-    if (problem !== undefined) {
-      this.#refuse(problem);
+    const sent = this.connection.link.send(this.#name, "phx_join", payload);
+    if ("problem" in sent) {
+      this.#refuse(sent.problem);
       return;
     }
     this.#state = "joining";
     this.#farewell = undefined;
-    this.#joinRef = this.connection.send(this.#name, "phx_join", payload);
+    this.#joinRef = sent.ref;
     this.joinTimer.set(JOIN_MS, () => this.rejoinLater());
     this.#isJoinNew = true;
     void Promise.resolve().then(() => {
@@ -225,7 +206,7 @@ export abstract class Topic implements Member, Joiner {
   /** Joins when it is this topic's turn on an open connection. The server ends an earlier join of the topic by itself. */
   protected join(): void {
     this.#endJoin("waiting");
-    if (this.connection.isOpen) this.#shared.joins.add(this);
+    if (this.connection.isOpen) this.connection.joins.add(this);
     this.#showInterrupted();
   }
 
@@ -273,7 +254,7 @@ export abstract class Topic implements Member, Joiner {
     this.#joinRef = undefined;
     if (reason === "too many channels joined") {
       this.#endJoin("waiting");
-      this.#shared.joins.bounced(this);
+      this.connection.joins.bounced(this);
     } else if (reason === "refused") this.#refuse(message);
     else if (reason === "unmatched topic")
       this.#refuse(`The server has no route for the topic "${this.#name}".`);
@@ -320,13 +301,13 @@ export abstract class Topic implements Member, Joiner {
   #vacate(state: "unused" | "waiting" | "refused"): void {
     this.#sendLeave();
     this.#endJoin(state);
-    this.#shared.joins.remove(this);
+    this.connection.joins.remove(this);
   }
 
   #sendLeave(): void {
     if (this.#joinRef !== undefined && this.connection.isOpen) {
-      this.#shared.joins.spend();
-      this.connection.send(this.#name, "phx_leave", {}, this.#joinRef);
+      this.connection.joins.spend();
+      this.connection.link.send(this.#name, "phx_leave", {}, this.#joinRef);
     }
     this.#joinRef = undefined;
   }

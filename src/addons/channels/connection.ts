@@ -11,7 +11,7 @@ import { decodeOutline, type Header, type Incoming } from "./frame-scan.ts";
 import { isPlainObject } from "./json.ts";
 import type { ClientMessage, Frame } from "./messages.ts";
 import { errorReply, type Reply } from "./reply.ts";
-import { canRenew, withToken } from "./request.ts";
+import { canRenew, loginDigests, withToken } from "./request.ts";
 import type { Services } from "./services.ts";
 import { ChannelSession, type SessionEffect, type SessionInput } from "./session.ts";
 import type { CloseCause, RefusalCause } from "./stats.ts";
@@ -94,6 +94,8 @@ export class ClientConnection implements ChannelOwner, FrameQueueOwner {
   #expiresMs: number | undefined;
   /** What a renewal passes to `connect`. Undefined while one is running, and if there is nothing to renew. */
   #request: ConnectRequest | undefined;
+  /** For the reply to the hello. */
+  readonly #login: string | undefined;
   readonly #services: Services;
   readonly #transport: Transport;
   readonly #owner: ConnectionOwner;
@@ -117,6 +119,7 @@ export class ClientConnection implements ChannelOwner, FrameQueueOwner {
     this.user = user;
     this.userId = user.id;
     this.isCurrentClient = handshake?.isCurrentClient === true;
+    this.#login = handshake?.isCurrentClient ? loginDigests(user.id, handshake.request) : undefined;
     this.#services = services;
     this.#transport = transport;
     this.#owner = owner;
@@ -302,7 +305,7 @@ export class ClientConnection implements ChannelOwner, FrameQueueOwner {
     const { frameBytes, payloadDepth, joinBytes, channels, eventsPerSecond, bytesPerSecond } =
       this.#services.limits;
     const limits = { frameBytes, payloadDepth, joinBytes, channels, eventsPerSecond, bytesPerSecond };
-    const json = JSON.stringify({ limits, expiresInMs: this.#expiresInMs });
+    const json = JSON.stringify({ limits, expiresInMs: this.#expiresInMs, login: this.#login });
     this.#reply({ ...message, joinRef: null }, { status: "ok", json });
   }
 

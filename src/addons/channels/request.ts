@@ -1,3 +1,4 @@
+import { createHash } from "node:crypto";
 import type { IncomingHttpHeaders, IncomingMessage } from "node:http";
 import type { ConnectRequest } from "./types.ts";
 
@@ -34,6 +35,16 @@ export function connectRequest(
   const token = authToken ?? params["token"];
   // A socket that has closed has no address.
   return { ...(token !== undefined && { token }), params, headers, address: socket.remoteAddress ?? "" };
+}
+
+/**
+ * Digests of a user's id and of the credentials, which are the same on every node. If both change, a client has another user: a
+ * renewed token keeps the id, and a guest may get a new id at each connection. The second is too short to identify a cookie.
+ */
+export function loginDigests(userId: string, { headers, params, token }: ConnectRequest): string {
+  const digest = (value: unknown, length: number): string =>
+    createHash("sha256").update(JSON.stringify(value)).digest("base64url").slice(0, length);
+  return `${digest(userId, 11)}.${digest([token, params, headers.cookie], 5)}`;
 }
 
 /** False for a login by header. Only a new request shows whether the browser still has its cookie. */

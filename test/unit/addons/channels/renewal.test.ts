@@ -61,7 +61,11 @@ test("the reply to a client's first heartbeat has the server's limits and the ti
   };
   expect(await ask("heartbeat", { hello: "tab" })).toEqual({
     status: "ok",
-    response: { limits: { ...limits, bytesPerSecond: 100_000 }, expiresInMs: LIFETIME_MS - 1_000 },
+    response: {
+      limits: { ...limits, bytesPerSecond: 100_000 },
+      expiresInMs: LIFETIME_MS - 1_000,
+      login: expect.any(String),
+    },
   });
   expect(connection?.clientId).toBe("tab");
   expect(await (await open("2.0.0")).ask("heartbeat", { hello: "tab" })).toEqual({

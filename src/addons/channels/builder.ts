@@ -49,7 +49,7 @@ export class Builder {
   }
 
   to(topic: string) {
-    const { emitter, members, routes } = this.#server.services;
+    const { emitter, history, members, routes } = this.#server.services;
     const definition = routes.find(topic)?.route;
     if (definition === undefined)
       throw new InvalidArgumentError(
@@ -71,10 +71,10 @@ export class Builder {
       remove: (userId: string, message?: string): void => {
         if (message !== undefined && typeof message !== "string")
           throw new InvalidArgumentError("message", message, "a string");
-        members.publish(
-          { kind: "remove", topic, userId: checkUserId(userId), message: reasonOf(message) },
-          isPlain,
-        );
+        const after =
+          definition.kind === "channel" && definition.history ? history().lastSaved(topic) : undefined;
+        const removal = { message: reasonOf(message), after, isEarly: false };
+        members.publish({ kind: "remove", topic, userId: checkUserId(userId), ...removal }, isPlain);
       },
     };
   }

@@ -1,3 +1,4 @@
+import { isDeepStrictEqual } from "node:util";
 import type { Process } from "../../index.ts";
 import { InvalidArgumentError } from "../../kernel/errors.ts";
 import { syncResult } from "../../kernel/user-code.ts";
@@ -11,15 +12,16 @@ import { type Validated, validate } from "./schema.ts";
 export class ChannelPresence {
   readonly #channel: ChannelView;
   #feed: FeedSubscription | undefined;
-  /** Holds the presence. Undefined before the first `track`. */
+  /** Holds the presence. Undefined while the client is not listed. */
   #process: Process | undefined;
-  /** The metadata with which the client is listed when it joins. */
-  #firstMeta: string | undefined;
+  /** The JSON of the last `track`. */
+  #meta: string | undefined;
+  #isHidden = false;
   #phase: "new" | "joined" | "started" | "left" = "new";
 
   constructor(channel: ChannelView, json: string | undefined) {
     this.#channel = channel;
-    this.#firstMeta = json;
+    this.#meta = json;
   }
 
   /** Idempotent. @throws LimitExceededError */
@@ -28,8 +30,7 @@ export class ChannelPresence {
     this.#phase = "joined";
     const channel = this.#channel;
     // Tracking comes first, so that the topic's first list has the client itself.
-    if (this.#firstMeta !== undefined) this.track(this.#firstMeta);
-    this.#firstMeta = undefined;
+    if (this.#meta !== undefined) this.#publish(this.#meta);
     this.#feed = channel.owner.withPresenceWatch(() =>
       channel.services.presenceFeeds.subscribe(channel.topic, {
         state: (json) => channel.checkedPush("presence_state", json),
@@ -40,8 +41,46 @@ export class ChannelPresence {
 
   /** @throws LimitExceededError */
   track(json: string): void {
-    if (this.#phase === "new") this.#firstMeta = json;
-    if (this.#phase === "new" || this.#phase === "left") return;
+    this.#publish(json);
+    this.#meta = json;
+  }
+
+  /** Takes the client off the list until `renew`. @returns false if it was not listed */
+  hide(): boolean {
+    if (this.#process === undefined) return false;
+    this.#isHidden = true;
+    this.#unlist();
+    return true;
+  }
+
+  /**
+   * Applies the difference between the metadata of two runs of `join`, and lists a hidden client again.
+   *
+   * @throws LimitExceededError
+   */
+  renew(before: string | undefined, after: string | undefined): void {
+    const meta = after === undefined ? this.#meta : mergeMeta(before, after, this.#meta);
+    const isChanged = this.#isHidden || meta !== this.#meta;
+    this.#isHidden = false;
+    if (isChanged && meta !== undefined) this.track(meta);
+  }
+
+  /** Starts to send the list, if the client has joined. Idempotent. */
+  start(): void {
+    if (this.#phase !== "joined") return;
+    this.#phase = "started";
+    this.#feed?.start();
+  }
+
+  /** Idempotent. */
+  leave(): void {
+    this.#phase = "left";
+    this.#feed?.leave();
+    this.#unlist();
+  }
+
+  #publish(json: string): void {
+    if (this.#phase === "new" || this.#phase === "left" || this.#isHidden) return;
     const { owner, services, topic } = this.#channel;
     const meta: object = JSON.parse(json);
     if (this.#process !== undefined) {
@@ -58,24 +97,26 @@ export class ChannelPresence {
     this.#process = process;
     void process.exited.then(({ kind }) => {
       // When the node stops, the server closes all connections.
-      if (this.#phase !== "left" && kind !== "shutdown")
+      if (this.#process === process && kind !== "shutdown")
         this.#channel.crash(new Error(`The process of a presence exited (${kind}).`));
     });
   }
 
-  /** Starts to send the list, if the client has joined. Idempotent. */
-  start(): void {
-    if (this.#phase !== "joined") return;
-    this.#phase = "started";
-    this.#feed?.start();
+  #unlist(): void {
+    const process = this.#process;
+    this.#process = undefined;
+    process?.exit({ kind: "normal" });
   }
+}
 
-  /** Idempotent. */
-  leave(): void {
-    this.#phase = "left";
-    this.#feed?.leave();
-    this.#process?.exit({ kind: "normal" });
-  }
+/** Returns `after`, except for the fields that a `track` has changed or removed since `before`. */
+function mergeMeta(before: string | undefined, after: string, current: string | undefined): string {
+  if (current === undefined || current === before) return after;
+  const fieldsOf = (json = "{}") => new Map<string, unknown>(Object.entries(JSON.parse(json)));
+  const [old, next, merged] = [fieldsOf(before), fieldsOf(after), fieldsOf(current)];
+  for (const name of new Set([...old.keys(), ...next.keys()]))
+    if (isDeepStrictEqual(merged.get(name), old.get(name))) merged.set(name, next.get(name));
+  return JSON.stringify(Object.fromEntries(merged));
 }
 
 /** Returns the JSON of the argument of `track`. @throws InvalidArgumentError, and what the schema throws */

@@ -13,8 +13,9 @@ import { refuseUnknown, runHandler } from "./handlers.ts";
 import { JoinScope } from "./join-scope.ts";
 import { isPlainObject } from "./json.ts";
 import type { LiveSubscription } from "./live/live-objects.ts";
+import type { Removal } from "./members.ts";
 import type { ClientMessage, Ref } from "./messages.ts";
-import { errorReply, FAILED, isRefusal, NOT_STARTED, type Reply, reasonOf } from "./reply.ts";
+import { errorReply, FAILED, NOT_STARTED, type Reply, reasonOf, refusalIn } from "./reply.ts";
 import type { Match } from "./routes.ts";
 import { andThen } from "./schema.ts";
 import type { Services } from "./services.ts";
@@ -108,20 +109,25 @@ export class Channel implements ChannelView {
     if (this.#isJoinOutdated) return;
     const previous = this.#join;
     if (this.#handlers === previous) this.#separateHandlers();
-    this.#join = new JoinScope(this);
-    previous.abort();
-    this.#runJoin((scope) => {
+    const onAgreed = (scope: JoinScope): void => {
       // What the previous `join` left running may be for rights that the user has lost.
       previous.hasAgreed = false;
       if (this.isJoined) this.#refresh(scope, previous.meta);
       this.#proceed();
-    });
+    };
+    const run = (onRefused?: (reason?: string) => void): void => {
+      const outdated = this.#join;
+      this.#join = new JoinScope(this);
+      outdated.abort();
+      this.#runJoin(onAgreed, onRefused);
+    };
+    // A `join` that limits the seats has counted this client too. So it is asked again, as after a reconnect.
+    run((reason) => (this.#presence?.hide() === true ? run() : this.refuse(reason)));
   }
 
   handle(message: ClientMessage): void {
     const { weight = 1 } = message;
-    this.#unanswered += weight;
-    this.owner.countEvents(weight);
+    this.#countUnanswered(weight);
     if (this.#hasStopped) this.#reply(message, NOT_STARTED);
     else {
       this.#events ??= this.#createQueue();
@@ -142,6 +148,7 @@ export class Channel implements ChannelView {
       return;
     }
     this.#phase = "ending";
+    this.#cancelTimer?.();
     this.#cancelTimer = realClock.after(this.services.limits.closeMs, () => this.#end());
     this.#release();
   }
@@ -194,6 +201,25 @@ export class Channel implements ChannelView {
     this.stop();
   }
 
+  /** Refuses the client, but lets it have the broadcasts that came before the removal. */
+  remove({ after, isEarly, message }: Removal): void {
+    const { history, limits } = this.services;
+    if (this.isJoined && isEarly) {
+      this.#cancelTimer ??= realClock.after(limits.settleMs, () => this.refuse(message));
+      return;
+    }
+    const hasHistory = this.isJoined && this.definition.kind === "channel" && this.definition.history;
+    if (hasHistory && after !== undefined) {
+      // The channel stays in the phase `ending` for these, as for a reply.
+      const sent = history().catchUp(this.topic, this, after, (event, json) => {
+        if (this.#phase !== "ended") this.#send(event, json);
+      });
+      if (sent !== undefined) this.#countUnanswered(1);
+      void sent?.then(() => this.#countUnanswered(-1));
+    }
+    this.refuse(message);
+  }
+
   /** Ends the channel because of a failure on the server. The client then joins again. */
   crash(error: unknown): void {
     const { emitter, logger } = this.services;
@@ -203,10 +229,17 @@ export class Channel implements ChannelView {
       return;
     }
     emitter.report(details, this.#phase === "joining" ? "A join failed." : "A channel failed.");
-    this.#hasCrashed = true;
-    if (this.#phase === "joining") this.#end({ reason: "join crashed" });
-    this.#dropEvents(NOT_STARTED);
-    this.stop();
+    this.#restart();
+  }
+
+  /** Ends the channel because another user needs its share of a limit of the node. The client then tries to join again. */
+  displace(limit: string): void {
+    if (this.#hasStopped) return;
+    this.services.logger.warn(
+      { topic: this.topic, limit },
+      `A client lost a topic to make room for another user, because its own user holds the most (see ${limit}).`,
+    );
+    this.#restart();
   }
 
   mayStartHandler(): boolean {
@@ -217,13 +250,23 @@ export class Channel implements ChannelView {
     return this.#phase === "ending" || this.#phase === "ended";
   }
 
+  #restart(): void {
+    this.#hasCrashed = true;
+    if (this.#phase === "joining") this.#end({ reason: "join crashed" });
+    this.#dropEvents(NOT_STARTED);
+    this.stop();
+  }
+
   #separateHandlers(): void {
     this.#handlers = new JoinScope(this);
     this.#handlers.hasAgreed = true;
     this.#handlers.open();
   }
 
-  #runJoin(onAgreed: (scope: JoinScope) => Promise<void> | void): void {
+  #runJoin(
+    onAgreed: (scope: JoinScope) => Promise<void> | void,
+    onRefused = (reason?: string): void => this.refuse(reason),
+  ): void {
     const { definition, services, topic } = this;
     const scope = this.#join;
     const { user } = this.owner;
@@ -231,13 +274,15 @@ export class Channel implements ChannelView {
       if (this.#phase === "ended") return;
       if (typeof verdict !== "boolean")
         services.logger.warn({ topic }, "join must return true or false. The client was refused.");
-      if (verdict !== true || this.owner.isRevoked()) return this.refuse();
+      if (this.owner.isRevoked()) return this.refuse();
+      if (verdict !== true) return onRefused();
       this.user = user;
       scope.hasAgreed = true;
       return onAgreed(scope);
     };
     const fail = (error: unknown): void => {
-      if (isRefusal(error)) this.refuse(String(error.message ?? ""));
+      const refusal = refusalIn(error);
+      if (refusal !== undefined) onRefused(String(refusal.message ?? ""));
       else if (error instanceof ShareExceededError && this.#phase === "joining") {
         services.counts.refused.join += 1;
         this.#end(NO_ROOM);
@@ -287,9 +332,8 @@ export class Channel implements ChannelView {
     const { definition } = this;
     const args = definition.kind === "live" ? this.#argsOf(definition) : undefined;
     scope.open();
-    // The same metadata again would undo a handler's `track`.
-    const meta = scope.meta === previousMeta ? undefined : (scope.meta ?? defaultMeta(definition.presence));
-    if (meta !== undefined) this.track(meta);
+    const { presence } = definition;
+    this.#presence?.renew(previousMeta ?? defaultMeta(presence), scope.meta ?? defaultMeta(presence));
     if (definition.kind !== "live" || args === undefined || isDeepStrictEqual(args, this.#args)) return;
     // Calls keep their order only within one subscription. The client repeats them after it has joined again.
     if (this.#runningCalls > 0) this.stop();
@@ -388,9 +432,14 @@ export class Channel implements ChannelView {
       sendable = FAILED;
     }
     this.owner.report({ kind: "replied", topic, ref, reply: sendable });
-    this.#unanswered -= weight;
+    this.#countUnanswered(-weight);
+  }
+
+  #countUnanswered(change: number): void {
+    if (this.#phase === "ended") return;
+    this.#unanswered += change;
     if (this.#phase === "ending" && this.#unanswered === 0) this.#end();
-    this.owner.countEvents(-weight);
+    this.owner.countEvents(change);
   }
 
   #send(event: string, json: string): void {

@@ -15,7 +15,7 @@ import {
 } from "./connection.ts";
 import type { Settings } from "./options.ts";
 import { ORIGIN_WARNINGS, type OriginVerdict } from "./origin.ts";
-import { isRefusal } from "./reply.ts";
+import { refusalIn } from "./reply.ts";
 import { connectRequest, isCurrentClient, speaksVersion } from "./request.ts";
 import type { Services } from "./services.ts";
 import type { RefusalCause } from "./stats.ts";
@@ -175,7 +175,8 @@ export class Clients implements ConnectionOwner {
       );
       return user === undefined || hasExpired(user) ? { kind: "refused" } : { kind: "user", user };
     } catch (error) {
-      if (isRefusal(error)) return { kind: "refused", message: String(error.message) };
+      const refusal = refusalIn(error);
+      if (refusal !== undefined) return { kind: "refused", message: String(refusal.message) };
       // An aborted signal is expected to make `connect` throw.
       logger[login.signal.aborted ? "debug" : "error"](
         { error },
@@ -196,10 +197,7 @@ export class Clients implements ConnectionOwner {
     let fewest: ReadonlySet<Channel> | undefined;
     for (const [, channels] of byTopic.entries())
       if (channels.size <= (fewest?.size ?? channels.size)) fewest = channels;
-    for (const channel of fewest ?? [])
-      channel.crash(
-        new Error("This user holds the most presence watches, and another needs one (see limits.watches)."),
-      );
+    for (const channel of fewest ?? []) channel.displace("watches");
   }
 
   onClosed(connection: ClientConnection): void {

@@ -13,8 +13,8 @@ export interface FeedConnection {
 
 /** One client in one topic, as a feed sees it. */
 export interface Subscriber {
-  /** Ends the subscriber's channel, whose client then joins again. */
-  crash?(error: unknown): void;
+  /** Ends the subscriber's channel, because another user needs its share of this limit. */
+  displace?(limit: string): void;
   readonly owner: FeedConnection;
   /**
    * Sends an event with the `join_ref` of this join, so that the client drops it after a rejoin.

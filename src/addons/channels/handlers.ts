@@ -4,7 +4,7 @@ import { isThenable } from "../../kernel/user-code.ts";
 import type { ChannelView } from "./channel-types.ts";
 import type { AcceptedEvent, AnyContext } from "./definitions.ts";
 import type { ClientMessage } from "./messages.ts";
-import { errorReply, FAILED, isForClient, NOT_STARTED, okReply, type Reply } from "./reply.ts";
+import { errorReply, FAILED, isForClient, NOT_STARTED, okReply, type Reply, refusalIn } from "./reply.ts";
 import { validate } from "./schema.ts";
 
 /** Validates an event and runs its handler. Never throws or rejects. */
@@ -32,10 +32,12 @@ export function runHandler(
     attempt(
       () => handler(input, context()),
       encode,
-      (error) =>
-        isForClient(error) && !services.emitter.isOwn(error)
-          ? errorReply(error, "unknown")
-          : failed(error, "A handler threw an error.", FAILED),
+      (error) => {
+        const shown = isForClient(error) ? error : refusalIn(error);
+        return shown !== undefined && !services.emitter.isOwn(error)
+          ? errorReply(shown, "unknown")
+          : failed(error, "A handler threw an error.", FAILED);
+      },
     );
   const reply = attempt(
     () => validate(schema, payload, "input"),

@@ -6,6 +6,7 @@ import type { Incoming } from "./frame-scan.ts";
 import type { ChannelLimits } from "./limits.ts";
 import type { Frame } from "./messages.ts";
 import { PollBox, type PollEffect, type PollId, type PollInput } from "./poll-box.ts";
+import type { CloseCause } from "./stats.ts";
 import { monotonicMs } from "./system.ts";
 
 interface PollAnswer {
@@ -61,6 +62,8 @@ export class LongPollTransport implements Transport {
   /** Ends the session, because the client has not received the last response. It then rejoins and recovers. */
   onResponseLost(): void {
     this.#connection?.close("idle");
+    // A session that `disconnect` has closed may still hold later messages.
+    this.#step({ kind: "end" });
   }
 
   serve(connection: ClientConnection): void {
@@ -121,8 +124,11 @@ export class LongPollTransport implements Transport {
     this.#step({ kind: "message", text: frame.toString() });
   }
 
-  close(): void {
-    this.#step({ kind: "end" });
+  close(cause?: CloseCause): void {
+    // The application may have told the user why. A WebSocket also delivers what was sent before its close.
+    this.#step(
+      cause === "disconnected" ? { kind: "finish", withinMs: this.#limits.closeMs } : { kind: "end" },
+    );
   }
 
   pause(): void {}

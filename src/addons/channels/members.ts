@@ -2,17 +2,26 @@ import type { Gauges } from "../../kernel/gauges.ts";
 import { SetsByKey } from "../../kernel/sets-by-key.ts";
 import { looseFields } from "../../kernel/unknown-fields.ts";
 
+/** What `remove` tells a user's channels. */
+export interface Removal {
+  readonly message: string | undefined;
+  /** In a topic with history, the cursor of the last broadcast that the removing node has saved. */
+  readonly after: string | undefined;
+  /** True if this may have overtaken broadcasts. A copy then follows them in the topic, unless it is dropped. */
+  readonly isEarly: boolean;
+}
+
 /** A channel, as a message to its user sees it. */
 interface Member {
   readonly topic: string;
   checkedPush(event: string, json: string): void;
-  refuse(message?: string): void;
+  remove(removal: Removal): void;
 }
 
 /** A message for one user's channels in a topic. It is an object, which nodes of 0.2.0 cannot mistake for a broadcast. */
 export type UserMessage = { readonly topic: string; readonly userId: string } & (
   | { readonly kind: "send"; readonly event: string; readonly json: string }
-  | { readonly kind: "remove"; readonly message: string | undefined }
+  | ({ readonly kind: "remove" } & Removal)
 );
 
 interface MembersParts {
@@ -48,20 +57,22 @@ export class Members {
   publish(message: UserMessage, isPlain: boolean): void {
     this.receive(message);
     // A removal takes both ways: no later broadcast may overtake it, and a join that is still running has no subscription.
-    if (!isPlain || message.kind === "remove") this.#parts.publishToAll(message);
+    if (!isPlain) this.#parts.publishToAll(message);
+    else if (message.kind === "remove") this.#parts.publishToAll({ ...message, isEarly: true });
     if (isPlain) this.#parts.publishInTopic(message);
   }
 
   /** @returns false if this is no `UserMessage` */
   receive(received: unknown): boolean {
-    const { event, json, kind, message, topic, userId } = looseFields<
-      "event" | "json" | "kind" | "message" | "topic" | "userId"
+    const { after, event, isEarly, json, kind, message, topic, userId } = looseFields<
+      "after" | "event" | "isEarly" | "json" | "kind" | "message" | "topic" | "userId"
     >(received);
     if (typeof userId !== "string") return false;
     // A copy, because a channel that ends can start its successor.
     for (const member of [...this.#byUser.get(userId)]) {
       if (member.topic !== topic) continue;
-      if (kind === "remove") member.refuse(typeof message === "string" ? message : undefined);
+      if (kind === "remove")
+        member.remove({ message: textOf(message), after: textOf(after), isEarly: isEarly === true });
       else if (kind === "send" && typeof event === "string" && typeof json === "string")
         member.checkedPush(event, json);
     }
@@ -71,4 +82,8 @@ export class Members {
   readGauges(gauges: Gauges): void {
     gauges.releases({ members: this.#byUser.size });
   }
+}
+
+function textOf(value: unknown): string | undefined {
+  return typeof value === "string" ? value : undefined;
 }

@@ -14,6 +14,8 @@ export type PollInput =
   | { readonly kind: "request" }
   /** The deadline may have passed. */
   | { readonly kind: "tick" }
+  /** Ends the session when the client has fetched the queued messages, or after `withinMs`. */
+  | { readonly kind: "finish"; readonly withinMs: number }
   | { readonly kind: "end" };
 
 /** The status of an answer is 200 with messages, 204 without, and 410 when the session has ended. */
@@ -44,6 +46,7 @@ export class PollBox {
   #bytes = 0;
   #waiting: PollId | undefined;
   #isFlushDue = false;
+  #isFinishing = false;
   #hasEnded = false;
   #deadlineMs: number;
 
@@ -81,11 +84,16 @@ export class PollBox {
         this.#awaitPoll(nowMs);
         return [];
       case "request":
-        if (this.#waiting === undefined) this.#awaitPoll(nowMs);
+        if (this.#waiting === undefined && !this.#isFinishing) this.#awaitPoll(nowMs);
         return [];
       case "tick":
         if (nowMs < this.#deadlineMs) return [];
         return this.#waiting === undefined ? this.#end("silent") : this.#answer(204, nowMs);
+      case "finish":
+        if (this.#messages.length === 0) return this.#end("ended");
+        this.#isFinishing = true;
+        this.#deadlineMs = nowMs + input.withinMs;
+        return this.#answer(200, nowMs);
       case "end":
         return this.#end("ended");
     }
@@ -126,7 +134,7 @@ export class PollBox {
     }
     this.#waiting = undefined;
     this.#awaitPoll(nowMs);
-    return [{ kind: "answer", poll, status, messages }];
+    return [{ kind: "answer", poll, status, messages }, ...(this.#isFinishing ? this.#end("ended") : [])];
   }
 
   #awaitPoll(nowMs: number): void {

@@ -28,7 +28,7 @@ interface Charge {
   readonly userId: string;
   readonly share: Share;
   stateBytes: number;
-  readonly clients: Set<Pick<Subscriber, "crash">>;
+  readonly clients: Set<Pick<Subscriber, "displace">>;
   /** True once another user has joined too. */
   isShared: boolean;
 }
@@ -91,7 +91,7 @@ export class UserObjects {
     const name = nameOf(type, key);
     const charge = this.#charges.get(name) ?? this.#charge(type, name, userId);
     // A channel whose arguments change joins a second time before it leaves.
-    const client = { crash: (error: unknown) => subscriber.crash?.(error) };
+    const client = { displace: (limit: string) => subscriber.displace?.(limit) };
     charge.clients.add(client);
     charge.isShared ||= charge.userId !== userId;
     if (charge.isShared) charge.share.open.delete(charge);
@@ -106,7 +106,7 @@ export class UserObjects {
   }
 
   /** Ends the channels of one object of the largest user, if that user keeps more than the one who needs the room. */
-  #displace(type: string, ownObjects: number, { allowed, largeObjects, limit }: FullLimit): void {
+  #displace(type: string, ownObjects: number, { largeObjects, limit }: FullLimit): void {
     let largest: Share | undefined;
     for (const share of this.#shares.values())
       if (share.open.size > (largest?.open.size ?? Math.max(largeObjects, ownObjects + 1))) largest = share;
@@ -114,7 +114,7 @@ export class UserObjects {
     const charge = [...largest.open].findLast((open) => limit !== "maxObjects" || open.type === type);
     if (charge === undefined) return;
     largest.yieldsUntilMs = monotonicNow(this.#clock) + YIELD_MS;
-    for (const client of charge.clients) client.crash?.(new LimitExceededError(limit, allowed, TOO_LARGE));
+    for (const client of charge.clients) client.displace?.(limit);
   }
 
   #charge(type: string, name: string, userId: string): Charge {

@@ -45,7 +45,7 @@ export const CHANNELS: readonly Mutant[] = [
     [BROADCASTS_KEEP_ORDER],
     600,
     LOG,
-    "if (number <= (state.writers.get(writer)?.[0] ?? 0)) return;",
+    "if (number <= (state.writers.get(writer)?.[0] ?? 0)) return headOf(state);",
     "",
   ),
   defineMutant(

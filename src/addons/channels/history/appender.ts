@@ -1,5 +1,6 @@
 import { BusClosedError, LimitExceededError, TimeoutError } from "../../../index.ts";
 import { monotonicNow, pause } from "../../../kernel/clock.ts";
+import { evictOldest } from "../../../kernel/evict-oldest.ts";
 import type { Gauges } from "../../../kernel/gauges.ts";
 import { asInternal } from "../../../kernel/internal.ts";
 import { exponentialBackoff } from "../../../kernel/random.ts";
@@ -14,6 +15,8 @@ const ATTEMPT_MS = 3_000;
 const RETRY_MS = { first: 25, last: 500 } as const;
 /** Estimated memory of a queued broadcast besides its text. */
 const ENTRY_BYTES = 256;
+/** A cursor is needed only for the moment in which other nodes may lack its message. */
+const MAX_SAVED_CURSORS = 1_000;
 
 export interface AppendLimits {
   readonly historyBytes: number;
@@ -35,6 +38,8 @@ export class Appender {
   readonly #limits: AppendLimits;
   readonly #writer: string;
   readonly #topics = new Map<string, { readonly queue: Entry[]; readonly done: Promise<void> }>();
+  /** By topic, the most recent last. */
+  readonly #savedCursors = new Map<string, string>();
   #batches = 0;
   #bytes = 0;
 
@@ -77,6 +82,11 @@ export class Appender {
     });
   }
 
+  /** Returns the end of the log as of this node's last append, if that was recent. */
+  lastSaved(topic: string): string | undefined {
+    return this.#savedCursors.get(topic);
+  }
+
   async flushed(): Promise<void> {
     await Promise.all([...this.#topics.values()].map(({ done }) => done));
   }
@@ -117,9 +127,12 @@ export class Appender {
         Math.min(ATTEMPT_MS, Math.ceil(batch[0].expiresAtMs - monotonicNow(clock))),
       );
       try {
-        await node
+        const cursor = await node
           .object(this.#type, topic, asInternal({ timeoutMs }))
           .append(this.#writer, number, messages);
+        this.#savedCursors.delete(topic);
+        if (cursor !== undefined) this.#savedCursors.set(topic, cursor);
+        evictOldest(this.#savedCursors, MAX_SAVED_CURSORS);
         for (const entry of this.#take(batch, batch.length)) entry.resolve();
       } catch (cause) {
         if (isFinal(cause)) for (const entry of this.#take(batch, batch.length)) entry.reject(cause);

@@ -99,6 +99,38 @@ export class History {
     });
   }
 
+  lastSaved(topic: string): string | undefined {
+    return this.#appender.lastSaved(topic);
+  }
+
+  /**
+   * Passes to `push` what a subscriber lacks up to the cursor `end`, and nothing later. The subscriber must leave right after this call.
+   *
+   * @returns a promise, which never rejects, if the messages have to be read first
+   */
+  catchUp(
+    topic: string,
+    subscriber: Subscriber,
+    end: string,
+    push: Subscriber["push"],
+  ): Promise<void> | undefined {
+    const reader = this.#readers.get(topic);
+    const position = reader?.mirror.remove(subscriber);
+    if (reader === undefined || position === undefined) return undefined;
+    const { leave, ready } = subscribeShared(this.#readers, topic, reader, {
+      ready: reader.prepare({ ...position, since: end, firstRead: reader.reads + 1 }),
+      start() {},
+      leave() {},
+      close: () => reader.close(),
+    });
+    const replay = (): void => {
+      reader.mirror.replayUntil({ ...position, subscriber: { owner: subscriber.owner, push } }, end);
+      leave();
+    };
+    if (ready === undefined) replay();
+    return ready?.then(replay);
+  }
+
   /** Resolves when all broadcasts so far are saved or have failed. */
   flushed(): Promise<void> {
     return this.#appender.flushed();

@@ -104,24 +104,31 @@ export function defineLog(settings: LogSettings) {
       if (why === "idle" && isExpired) self.end({ forget: true });
     },
     calls: {
-      append({ nowMs, state }, writer: string, number: number, messages: readonly Message[]): void {
+      /** Returns the log's last cursor. A host of 0.2.0 returns nothing. */
+      append(
+        { nowMs, state },
+        writer: string,
+        number: number,
+        messages: readonly Message[],
+      ): string | undefined {
         // A repeat, or a batch that its writer has given up and that must not follow a later one.
-        if (number <= (state.writers.get(writer)?.[0] ?? 0)) return;
+        if (number <= (state.writers.get(writer)?.[0] ?? 0)) return headOf(state);
         state.writers.set(writer, [number, nowMs]);
-        const batch = formatBatch({ tag: random(), atMs: Math.round(nowMs), messages });
-        state.batches.push(batch);
-        state.bytes += Buffer.byteLength(batch);
+        const batch = { tag: random(), atMs: Math.round(nowMs), messages };
+        const text = formatBatch(batch);
+        state.batches.push(text);
+        state.bytes += Buffer.byteLength(text);
         trim(state, nowMs, settings);
+        return cursorOf(batch);
       },
     },
-    reads: {
-      head: ({ base, batches }): string => {
-        const last = batches.at(-1);
-        return last === undefined ? base : cursorOf(parseBatch(last));
-      },
-      after: pageAfter,
-    },
+    reads: { head: headOf, after: pageAfter },
   });
+}
+
+function headOf({ base, batches }: Readonly<Log>): string {
+  const last = batches.at(-1);
+  return last === undefined ? base : cursorOf(parseBatch(last));
 }
 
 function trim(log: Log, nowMs: number, { historyBytes, historyMs }: LogSettings): void {

@@ -100,9 +100,22 @@ export class Mirror {
       if (this.#waiting.has(joiner.subscriber)) this.add(joiner);
   }
 
-  remove(subscriber: Subscriber): void {
+  /** @returns the client's position, if it was here */
+  remove(subscriber: Subscriber): Joiner | undefined {
+    const current = this.#current.get(subscriber);
+    const waiting = this.#waiting.get(subscriber);
     this.#current.delete(subscriber);
     this.#waiting.delete(subscriber);
+    return current === undefined ? waiting : { ...current, since: this.#head };
+  }
+
+  /** Sends the messages after `since` up to the end of a batch, or nothing if this copy has no such run. */
+  replayUntil(joiner: Joiner, end: string): void {
+    const { since } = joiner;
+    if (since === undefined || since === end || !this.#has(since) || !this.#has(end)) return;
+    const tags = [...this.#batches.keys()];
+    const placeOf = (cursor: string): number => tags.indexOf(parseCursor(cursor)[0]);
+    if (placeOf(since) <= placeOf(end)) this.#replay(joiner, end);
   }
 
   /** Applies the result of a read after `head`. Reads are numbered from 1. */
@@ -149,8 +162,8 @@ export class Mirror {
     return batch?.messages[index] !== undefined && cursorOf(batch, index) === cursor;
   }
 
-  /** Sends the messages after `since`, until the client is congested. @returns the client's new position */
-  #replay(joiner: Joiner): Joiner {
+  /** Sends the messages after `since`, until `end` or until the client is congested. @returns the client's new position */
+  #replay(joiner: Joiner, end?: string): Joiner {
     const { sender, since = "", subscriber } = joiner;
     const rest = { ...joiner, firstRead: 0 };
     if (since === this.#head) return rest;
@@ -160,7 +173,7 @@ export class Mirror {
       if (!isAfter && batch.tag !== tag) continue;
       for (const [index, message] of batch.messages.entries()) {
         if (!(isAfter || index > last)) continue;
-        if (subscriber.isCongested === true) return rest;
+        if (subscriber.isCongested === true || rest.since === end) return rest;
         rest.since = cursorOf(batch, index);
         deliver(joiner, toDelivery(message, rest.since), rest.recentEnd === undefined ? sender : undefined);
         if (rest.since === rest.recentEnd) rest.recentEnd = undefined;

@@ -1,4 +1,4 @@
-import { describe, expect, test, vi } from "vitest";
+import { beforeEach, describe, expect, test, vi } from "vitest";
 import { z } from "zod";
 import { defineObject } from "../../../../src/index.ts";
 import { failed, ok, refusal, twoServers } from "../../../support/channels-joins.ts";
@@ -72,6 +72,97 @@ describe.each([
       expect(await take()).toEqual([...(options.history ? [] : [said("before")]), ...removed]);
     expect([await stays.take(), await elsewhere.take()]).toEqual([[said("before"), said("after")], []]);
     expect([world.here.problems, world.there.problems]).toEqual([[], []]);
+  });
+
+  test.each([1, 500])(
+    "a removed user gets the %i broadcasts that were awaited before, and no later one",
+    async (count) => {
+      const room = addChat(options).to("chat:1");
+      const anns = [await join("chat:1"), await join("chat:1", { served: world.there })];
+      const lines = Array.from({ length: count }, (_, index) => String(index));
+      const kick = async (): Promise<void> => {
+        await Promise.all(lines.map((line) => room.broadcast("said", { line })));
+        room.remove("ann", "Goodbye.");
+        await Promise.all([
+          room.send("ann", "said", { line: "after" }),
+          room.broadcast("said", { line: "after" }),
+        ]);
+      };
+      await world.shells.until(kick());
+      for (const { take } of anns) expect(await take()).toEqual([...lines.map(said), ...removed]);
+      expect(world.there.app.stats()).toMatchObject({ channels: 0, histories: 0 });
+    },
+  );
+});
+
+test("a removed user gets no message again that came after the removing node's last broadcast", async () => {
+  const room = addChat({ history: true }).to("chat:1");
+  const { push, take } = await join("chat:1", { served: world.there });
+  await world.shells.until(room.broadcast("said", { line: "old" }));
+  push("say", { line: "newer" });
+  await take();
+  room.remove("ann", "Goodbye.");
+  expect(await take()).toEqual(removed);
+});
+
+test("a removal does not overtake the queued broadcasts of a topic without history", async () => {
+  const room = addChat({ history: false }).to("chat:1");
+  const { take } = await join("chat:1", { served: world.there });
+  const { topics } = world.here.services;
+  const publish = vi.spyOn(topics, "publish").mockImplementation(() => {});
+  await room.broadcast("said", { line: "before" });
+  room.remove("ann", "Goodbye.");
+  await world.shells.run(200);
+  const queued = [...publish.mock.calls];
+  publish.mockRestore();
+  for (const message of queued) topics.publish(...message);
+  expect(await take()).toEqual([said("before"), ...removed]);
+});
+
+test("a removal takes effect even if its copy among the topic's broadcasts is lost", async () => {
+  addChat({ history: false });
+  const { take } = await join("chat:1", { served: world.there });
+  vi.spyOn(world.here.services.topics, "publish").mockImplementation(() => {});
+  world.here.app.to("chat:1" as "lobby").remove("ann", "Goodbye.");
+  await world.shells.run(200);
+  vi.advanceTimersByTime(world.there.settings.limits.settleMs);
+  expect(await take()).toEqual(removed);
+});
+
+describe("a REFUSED error of an object", () => {
+  const Door = defineObject("door", {
+    state: () => ({}),
+    calls: { open: (_self, code: string) => Promise.reject(Object.assign(new Error("Locked."), { code })) },
+  });
+  const Porter = defineObject("porter", {
+    state: () => ({}),
+    calls: { open: (_self, code: string): Promise<never> => world.b.object(Door, "1").open(code) },
+  });
+  const open = (code: string) => world.a.object(Door, "1").open(code);
+  beforeEach(() => {
+    world.b.host(Door);
+    world.b.host(Porter);
+  });
+
+  test("reaches the client from a handler, also through another object, unlike other errors", async () => {
+    const Code = z.object({ code: z.string() });
+    world.here.app.channel("hall", {
+      join: () => true,
+      accepts: { open: Code, ask: Code },
+      on: { open: ({ code }) => open(code), ask: ({ code }) => world.a.object(Porter, "1").open(code) },
+    });
+    const { push, take } = await join("hall");
+    for (const code of ["REFUSED", "INVALID_ARGUMENT"])
+      for (const event of ["open", "ask"]) push(event, { code });
+    const [shown, hidden] = [{ code: "REFUSED", message: "Locked." }, {}].map((fields) =>
+      failed({ outcome: "unknown", ...fields }),
+    );
+    expect(await take()).toEqual([shown, shown, hidden, hidden]);
+  });
+
+  test("refuses a join with its message", async () => {
+    world.here.app.channel("hall", { join: () => open("REFUSED") });
+    expect((await join("hall")).first).toEqual([failed({ reason: "refused", message: "Locked." })]);
   });
 });
 

@@ -43,6 +43,32 @@ describe("a long-polling session", () => {
     expect(await transport.receive(["[]"])).toBe(410);
   });
 
+  test.each(["before", "after"])(
+    "a poll that arrives %s a disconnect gets the earlier messages",
+    async (when) => {
+      const transport = open(idle);
+      const early = when === "before" ? transport.poll(never()) : undefined;
+      transport.send("bye");
+      transport.close("disconnected");
+      expect(await (early ?? transport.poll(never()))).toEqual({ status: 200, messages: ["bye"] });
+      expect([await transport.poll(never()), ended]).toEqual([
+        { status: 410, messages: [] },
+        ["ended", "closed"],
+      ]);
+    },
+  );
+
+  test("a disconnected long-polling session keeps its messages for closeMs, whatever its client sends", async () => {
+    const transport = open(idle);
+    transport.send("bye");
+    transport.close("disconnected");
+    vi.advanceTimersByTime(checkLimits().closeMs - 1);
+    await transport.receive([]);
+    expect(ended).toEqual([]);
+    vi.advanceTimersByTime(1);
+    expect(await transport.poll(never())).toEqual({ status: 410, messages: [] });
+  });
+
   test("a long-polling session stays open while its client polls, even without messages", async () => {
     const transport = open(idle);
     for (let polls = 0; polls < 5; polls += 1) {

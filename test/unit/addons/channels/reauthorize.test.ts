@@ -80,11 +80,39 @@ test("a renewal aborts the signal of the previous join first, but not that of ha
 test("a renewal changes a presence only if join tracks other metadata than before", async () => {
   addClub(({ track, user }) => track({ role: roleOf(user) }) === undefined);
   const { push, renew, take } = await join("club");
-  push("become", { away: true });
+  push("become", { role: "member", away: true });
   await take();
   expect(await renew("member")).toEqual([]);
   expect(await renew("admin")).toMatchObject([
-    ["presence_diff", { joins: { ann: { metas: [{ role: "admin" }] } } }],
+    ["presence_diff", { joins: { ann: { metas: [{ role: "admin", away: true }] } } }],
+  ]);
+});
+
+test("a renewal keeps the presence fields that a handler has changed or removed", async () => {
+  let joins = 0;
+  addClub(({ track }) => track({ status: "online", since: ++joins }) === undefined);
+  const { push, renew } = await join("club");
+  push("become", { status: "away" });
+  for (const token of ["first", "second"]) await renew(token);
+  const [{ phx_ref: _ref, phx_ref_prev: _previous, ...meta } = { phx_ref: "" }] =
+    world.here.services.presence.getByKey("club", "ann");
+  expect([joins, meta]).toEqual([3, { status: "away" }]);
+});
+
+test.each<[string, (hasSeat: boolean) => boolean | Promise<boolean>]>([
+  ["returns false", (hasSeat) => hasSeat],
+  ["rejects", async (hasSeat) => hasSeat || Promise.reject(refusal("Full."))],
+])("a client keeps its seat at a renewal, although join %s for a full topic", async (_label, answer) => {
+  const { presence } = world.here.services;
+  addClub(() => answer(Object.keys(presence.list("club")).length < 1));
+  const { push, renew, take } = await join("club");
+  push("become", { away: true });
+  await renew("admin");
+  push("role");
+  expect(await take()).toEqual([ok({ value: "admin" })]);
+  expect(presence.getByKey("club", "ann")).toMatchObject([{ away: true }]);
+  expect((await world.join("club", { user: { id: "bob" } })).first).toMatchObject([
+    failed({ reason: "refused" }),
   ]);
 });
 
@@ -124,7 +152,11 @@ test.each([
     await renew("banned");
     push("role");
     failFirst();
-    expect([await take(), signals, world.here.app.stats().channels]).toEqual([frames, [], 0]);
+    // After a refusal, join is asked once more, without the client's presence.
+    const before = await take();
+    fail();
+    const received = [...before, ...(await take())].filter(([event]) => event !== "presence_diff");
+    expect([received, signals, world.here.app.stats().channels]).toEqual([frames, [], 0]);
   },
 );
 

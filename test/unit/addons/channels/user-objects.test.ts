@@ -4,6 +4,7 @@ import { LiveObjects } from "../../../../src/addons/channels/live/live-objects.t
 import { defineObject } from "../../../../src/features/objects/define.ts";
 import type { HostOptions } from "../../../../src/features/objects/types.ts";
 import type { NodeOptions } from "../../../../src/node/options.ts";
+import { serveWithoutSockets } from "../../../support/channels-connection.ts";
 import { Shells } from "../../../support/shells.ts";
 import { failureOf } from "../../features/objects/cluster.ts";
 import { feedParts, owner } from "./feed-parts.ts";
@@ -28,15 +29,15 @@ async function start(seed: string, limits: NodeOptions["limits"], hostOptions?: 
   };
   const history = new History({ ...parts, name: "test", store: undefined, random: () => `t${tags++}` });
   const live = new LiveObjects(parts);
-  const crashed: string[] = [];
+  const displaced: string[] = [];
   const served = new Set<string>();
   const join = async (kind: "history" | "live", key: string, userId: string) => {
-    const crash = (): void => {
-      crashed.push(key);
+    const displace = (): void => {
+      displaced.push(key);
       subscription.leave();
     };
     const push = (event: string): void => void (event === "stale" || served.add(key));
-    const subscriber = { owner: { ...owner, userId }, push, refuse() {}, crash };
+    const subscriber = { owner: { ...owner, userId }, push, refuse() {}, displace };
     const subscription =
       kind === "history"
         ? history.subscribe(key, undefined, subscriber)
@@ -48,7 +49,7 @@ async function start(seed: string, limits: NodeOptions["limits"], hostOptions?: 
   const say = (topic: string) =>
     shells.until(history.append(topic, "said", `{"text":"${"x".repeat(3_000)}"}`));
   const add = (key: string) => shells.until(node.object(Cart, key).add("milk"));
-  return { add, crashed, join, node, say, served, shells };
+  return { add, displaced, join, node, say, served, shells };
 }
 
 /** Repeats a step until it fails. Returns the error. */
@@ -108,15 +109,30 @@ test.each([
   ["objectWatches", { objectWatches: 16 }, {}],
   ["maxObjects", {}, { maxObjects: 16 }],
 ])("one user may use all of %s, and gives way when another user needs it", async (limit, limits, options) => {
-  const { crashed, join, served, shells } = await start("guest", limits, options);
+  const { displaced, join, served, shells } = await start("guest", limits, options);
   await join("live", "first", "ann");
   for (let index = 0; index < 15; index += 1) await join("live", `key ${index}`, "guest");
-  expect([served.size, crashed]).toEqual([16, []]);
+  expect([served.size, displaced]).toEqual([16, []]);
   await join("live", "other", "bob");
-  expect(crashed).toEqual(["key 14"]);
+  expect(displaced).toEqual(["key 14"]);
   expect(await failureOf(join("live", "key 14", "guest"))).toMatchObject({ limit });
   await shells.run(10_000);
   expect(served).toContain("other");
+});
+
+test("a channel that gives way to another user is logged as that, and not as a failure", async () => {
+  const { node, shells } = await start("logged", { objectWatches: 16 });
+  const { app, connect, problems } = serveWithoutSockets(node);
+  app.live("cart:*", Cart, { join: () => true, read: "items" });
+  const [guest, bob] = [connect({ id: "guest" }), connect({ id: "bob" })];
+  for (let index = 0; index <= 16; index += 1) {
+    (index < 16 ? guest : bob).send("1", "1", `cart:${index}`, "phx_join", {});
+    // The frame queue yields to the real event loop.
+    await new Promise(setImmediate);
+    await shells.run(100);
+  }
+  expect(guest.transport.takeEvents().at(-1)).toBe("phx_error");
+  expect([problems, app.stats().errors]).toEqual([[expect.stringMatching(/another user.*objectWatches/)], 0]);
 });
 
 test("a user who gave way may use the whole limit again later", async () => {

@@ -1,3 +1,4 @@
+import { validateUntilIssues } from "./bounded-issues.ts";
 import { showKey } from "./describe.ts";
 import { InvalidArgumentError } from "./errors.ts";
 import { redact } from "./redact.ts";
@@ -149,7 +150,7 @@ export function isSchema(value: unknown): value is StandardSchema {
 function validate(schema: StandardSchema, message: unknown, path: string): ValidationResult {
   let result: unknown;
   try {
-    result = schema["~standard"].validate(message);
+    result = validateUntilIssues(schema, message);
   } catch (error) {
     const message = `${path} threw an error. It must return a list of issues instead.`;
     const schemaError = new InvalidArgumentError(path, error, EXPECTED_RESULT, message);

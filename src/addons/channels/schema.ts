@@ -1,4 +1,5 @@
 import type { SchemaIssue, SchemaResult, StandardSchema } from "../../index.ts";
+import { validateUntilIssues } from "../../kernel/bounded-issues.ts";
 import { InvalidArgumentError } from "../../kernel/errors.ts";
 import { formatPath, readIssue, showPath } from "../../kernel/schema.ts";
 import { isThenable } from "../../kernel/user-code.ts";
@@ -21,7 +22,8 @@ type Root = "input" | "payload" | "meta";
  * @throws what the schema throws
  */
 export function validate(schema: StandardSchema, value: unknown, path: Root): Validated | Promise<Validated> {
-  return andThen<SchemaResult<unknown>, Validated>(schema["~standard"].validate(value), (result) =>
+  const judged = path === "input" ? validateUntilIssues(schema, value) : schema["~standard"].validate(value);
+  return andThen<SchemaResult<unknown>, Validated>(judged, (result) =>
     result.issues === undefined ? { value: result.value } : { error: errorOf(result.issues[0], value, path) },
   );
 }

@@ -1,0 +1,90 @@
+import { expect, test, vi } from "vitest";
+import { z } from "zod";
+import { validate } from "../../../src/addons/channels/schema.ts";
+import { checked } from "../../../src/index.ts";
+import { validateUntilIssues } from "../../../src/kernel/bounded-issues.ts";
+
+const COUNT = 1_000;
+const many = <T>(item: T): T[] => Array(COUNT).fill(item);
+const keyed = (item: unknown) => Object.fromEntries(many(item).map((each, index) => [`k${index}`, each]));
+const Tags = z.array(z.string());
+const Tree = z.object({
+  get children() {
+    return z.array(Tree);
+  },
+});
+const Nested: z.ZodType = z.lazy(() => z.array(Nested));
+
+test.each<[string, z.ZodType, unknown]>([
+  ["an array", z.object({ tags: Tags.max(10).optional() }), { tags: many(0) }],
+  ["an array with checks", z.array(z.number().min(1)), many(0)],
+  ["nested short arrays", z.array(z.array(Tags)), Array(15).fill(Array(15).fill(Array(15).fill(0)))],
+  ["a record's values", z.record(z.string(), z.string()), keyed(0)],
+  ["a record's keys", z.record(z.uuid(), z.number()), keyed(0)],
+  ["further fields", z.object({}).catchall(z.string()), keyed(0)],
+  ["a tuple's rest", z.tuple([z.string()], z.string()), many(0)],
+  ["strict objects", z.array(z.strictObject({})), many({ extra: 1 })],
+  ["a pipe", z.unknown().pipe(Tags), many(0)],
+  ["an intersection", Tags.and(z.unknown()), many(0)],
+  ["a recursive object", Tree, { children: [{ children: many(0) }] }],
+  ["a lazy schema", Nested, [many(0)]],
+  ["an asynchronous schema", z.tuple([z.any().refine(async () => true), Tags]), [1, many(0)]],
+])("validation with zod stops early in %s, with the same first issue", async (_label, schema, input) => {
+  const all = await schema["~standard"].validate(input);
+  const { issues } = await validateUntilIssues(schema, input);
+  expect(issues?.length).toBeLessThan(50);
+  expect(issues?.[0]).toEqual(all.issues?.[0]);
+});
+
+test.each<[string, z.ZodType, unknown]>([
+  ["transforms", z.array(z.string().transform((text) => text.length)), many("abc")],
+  ["a later option of a union", z.union([Tags, z.array(z.number())]), many(0)],
+  ["a fallback", z.object({ tags: Tags.catch([]) }), { tags: many(0) }],
+  [
+    "a discriminated union",
+    z.array(z.discriminatedUnion("is", [z.object({ is: z.literal(1) })])),
+    many({ is: 1 }),
+  ],
+  [
+    "a partial record",
+    z.array(z.partialRecord(z.literal("a").or(z.literal("b")), z.number())),
+    many({ a: 1 }),
+  ],
+  ["a loose record", z.looseRecord(z.uuid(), z.string()), keyed(0)],
+  [
+    "strict sides",
+    z.array(z.strictObject({ a: z.number() })).and(z.array(z.strictObject({ b: z.number() }))),
+    many({ a: 1, b: 2 }),
+  ],
+  ["JSON", z.json(), many({ a: [null] })],
+])("a large valid input with %s has the schema's own result", async (_label, schema, input) => {
+  expect(await validateUntilIssues(schema, input)).toEqual({ value: schema.parse(input) });
+});
+
+test("each item of a large input gets its own default value", async () => {
+  let next = 0;
+  const schema = z.array(z.object({ id: z.number().default(() => next++) }));
+  const result = await validateUntilIssues(schema, many({}));
+  expect(new Set("value" in result ? result.value.map(({ id }) => id) : []).size).toBe(COUNT);
+});
+
+test("a refinement does not see the items that validation has skipped", async () => {
+  const refine = vi.fn(() => true);
+  const schema = z.object({ tags: z.array(z.string().min(1)) }).refine(refine);
+  await validateUntilIssues(schema, { tags: [...many(""), null] });
+  expect(refine).not.toHaveBeenCalled();
+});
+
+test("valibot is asked to abort early for a large input", () => {
+  const run = vi.fn();
+  validateUntilIssues({ "~standard": { vendor: "valibot", validate() {} }, "~run": run }, many(0));
+  expect(run).toHaveBeenCalledWith({ value: many(0) }, { abortEarly: true });
+});
+
+test("channel events and checked calls do not validate all items of an invalid input", () => {
+  const check = vi.fn(() => false);
+  const schema = z.array(z.number().refine(check));
+  expect(validate(schema, many(0), "input")).toMatchObject({ error: { path: "input[0]" } });
+  expect(() => checked(schema, () => {})(undefined as never, many(0))).toThrow("input[0]");
+  expect(check.mock.calls.length).toBeLessThan(50);
+});

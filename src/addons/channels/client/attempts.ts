@@ -10,7 +10,7 @@ const SERVER_CODES = new Set<unknown>([1001, 1007, 1008, 1009, 1012]);
 
 /** Chooses the URL and transport of each attempt. Attempts come in rounds: a WebSocket to each URL, then long polling to each. */
 export class Attempts {
-  urlIndex = 0;
+  #index = 0;
   #round = 0;
   /** Failed attempts in this round. */
   #step = 0;
@@ -19,10 +19,14 @@ export class Attempts {
   /** True if the last WebSocket may have failed only because the server was down. */
   #suspectsOutage = false;
 
-  constructor(private readonly urls: number) {}
+  constructor(readonly endpoints: readonly URL[]) {}
+
+  get endpoint(): URL {
+    return this.endpoints[this.#index % this.endpoints.length] as URL;
+  }
 
   get isPolling(): boolean {
-    return this.#step >= this.urls;
+    return this.#step >= this.endpoints.length;
   }
 
   get timeoutMs(): number {
@@ -44,13 +48,13 @@ export class Attempts {
 
   /** A refusal says nothing against the transport. */
   refused(): void {
-    this.urlIndex = (this.urlIndex + 1) % this.urls;
-    this.#step = this.isPolling ? this.urls : 0;
+    this.#index++;
+    this.#step = this.isPolling ? this.endpoints.length : 0;
   }
 
   /** Returns the delay before the next attempt, which is 0 within a round. */
   ended({ isPolling, stage, workedMs, ageMs }: SocketLink, code: number | undefined): number {
-    if (stage !== "token") this.urlIndex = (this.urlIndex + 1) % this.urls;
+    if (stage !== "token") this.#index++;
     const wasCut = !isPolling && !SERVER_CODES.has(code);
     const wasWebSocket = stage === "confirmed" && !isPolling;
     if (wasWebSocket) this.#cuts = wasCut && workedMs < TRIAL_MS ? this.#cuts + 1 : 0;
@@ -60,9 +64,9 @@ export class Attempts {
     if (stage === "opening" || stage === "greeting") {
       this.#suspectsOutage ||= isPolling;
       const polls = !this.#webSocketWorked || this.#round >= LATE_POLLING_ROUND;
-      if (++this.#step < this.urls * (polls ? 2 : 1)) return 0;
+      if (++this.#step < this.endpoints.length * (polls ? 2 : 1)) return 0;
     }
-    this.#step = isCutOften ? this.urls : 0;
+    this.#step = isCutOften ? this.endpoints.length : 0;
     this.#round = stage === "confirmed" && ageMs() >= STABLE_MS ? 0 : this.#round + 1;
     return backoffMs(this.#round);
   }

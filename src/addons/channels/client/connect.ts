@@ -7,7 +7,7 @@ import type { Client, ConnectOptions, RoomOptions, UntypedApp } from "./types.ts
 const SWEEP_SLACK = 64;
 
 /**
- * Creates a client of a `rollcall/channels` server. It stays connected while a handle has users, and until `close()`.
+ * Creates a client of a `rollcall/channels` server. It stays connected while a handle or `connection` has users, and until `close()`.
  *
  * @typeParam App `typeof app`, where `app` is the server's result of `createChannels`
  * @param url the socket's path, such as `/socket`, or its http(s) or ws(s) URL. Several URLs are tried in turn.
@@ -28,7 +28,7 @@ export function connect<App extends { routes: { topic: string } } = UntypedApp>(
     (Kind: typeof RoomTopic | typeof LiveTopic) =>
     (name: string, params?: Record<string, unknown>, asked?: RoomOptions) => {
       let topic = topics.get(name)?.deref();
-      if (topic === undefined) {
+      if (!topic) {
         topic = new Kind(connection, name);
         topics.set(name, new WeakRef(topic));
       }
@@ -38,7 +38,7 @@ export function connect<App extends { routes: { topic: string } } = UntypedApp>(
       if (params !== undefined) topic.setParams(params);
       if (asked?.recent !== undefined && topic instanceof RoomTopic) topic.askForRecent(asked.recent);
       if (topics.size >= sweepAtSize) {
-        for (const [key, entry] of topics) if (entry.deref() === undefined) topics.delete(key);
+        for (const [key, entry] of topics) if (!entry.deref()) topics.delete(key);
         sweepAtSize = 2 * topics.size + SWEEP_SLACK;
       }
       return topic.handle as never;

@@ -1,13 +1,13 @@
-import { TokenBucket } from "../../web/token-bucket.ts";
 import { Attempts } from "./attempts.ts";
 import { JoinQueue } from "./join-queue.ts";
 import { Overlap } from "./overlap.ts";
 import { watchPage } from "./page.ts";
 import { randomId } from "./random-id.ts";
-import { type Frame, type LinkOwner, type ServerLimits, SocketLink } from "./socket-link.ts";
+import { type Frame, type LinkOwner, SocketLink } from "./socket-link.ts";
 import { Observable } from "./state.ts";
 import {
   ATTEMPT_MS,
+  Budget,
   backoffMs,
   CHECK_MS,
   REFUSED_MS,
@@ -36,11 +36,11 @@ export interface Member {
   /** The server has refused the same token twice in a row. Called again at each further refusal. */
   refused(message: string): void;
   /**
-   * `reconnect()` was called, so the user may change. Also called on topics that are not in use, and after `close`.
+   * The user has changed, or may change. Also called on topics that are not in use, and after `close`.
    *
    * @returns functions that tell its listeners
    */
-  reset(): (() => void)[];
+  reset(keepsRequests: boolean): (() => void)[];
   close(): void;
 }
 
@@ -56,7 +56,7 @@ interface Refusal {
 }
 
 /** Further calls of `reconnect()` wait, because a page may call it at every refusal. */
-const RECONNECTS = { perSecond: 0.5, burst: 5 } as const;
+const RECONNECTS = { eachMs: 2_000, burstMs: 10_000 } as const;
 
 /** After so many new tokens in a row were refused, `token()` is taken to sign one at each call, so a new one means nothing. */
 const MAX_TOKEN_CHANGES = 3;
@@ -67,14 +67,14 @@ const TOO_LARGE = 1009;
 const IDLE: ConnectionState = { status: "idle" };
 const CONNECTING: ConnectionState = { status: "connecting" };
 
-/** Keeps one working link to a server while there are topics. */
+/** Keeps one working link to a server while there are topics, or listeners of its state. */
 export class Connection implements LinkOwner {
   /** By topic. */
   readonly members = new Map<string, Member>();
   readonly joins = new JoinQueue(this);
-  readonly state = new Observable<ConnectionState>((listeners, listener) => {
-    const remove = listeners.add(listener);
-    return () => void remove();
+  readonly state = new Observable<ConnectionState>(() => {
+    this.start();
+    return () => this.release();
   }, IDLE);
   /** All topics, because unused ones also keep values. */
   readonly #topics: () => Member[];
@@ -84,10 +84,9 @@ export class Connection implements LinkOwner {
   readonly #timer = new Timer();
   readonly #unusedTimer = new Timer();
   readonly #nowMs = stopwatch();
-  readonly #reconnects = new TokenBucket(RECONNECTS.perSecond, RECONNECTS.burst, 0);
+  readonly #reconnects = new Budget();
   #id: string | undefined;
-  #endpoints: readonly URL[] = [];
-  #attempts: Attempts;
+  #attempts = new Attempts([]);
   /** Undefined between attempts. */
   #link: SocketLink | undefined;
   /** The WebSocket that is to replace polling, and then the replaced link. */
@@ -97,6 +96,10 @@ export class Connection implements LinkOwner {
   #isUpgrading = false;
   #overlap: Overlap | undefined;
   #upgrades = 0;
+  /** That of the last connection that had one, since `reconnect()`. */
+  #login: readonly string[] | undefined;
+  /** The attempts since `start`. */
+  #attemptCount = 0;
   #refusal: Refusal | undefined;
   /** Counts dropped links, to notice that a listener has closed or reconnected the client. */
   #generation = 0;
@@ -111,7 +114,6 @@ export class Connection implements LinkOwner {
     this.#urls = urls;
     this.#options = options;
     this.#topics = topics;
-    this.#attempts = new Attempts(urls.length);
   }
 
   get isOpen(): boolean {
@@ -121,11 +123,6 @@ export class Connection implements LinkOwner {
   /** Use it only while `isOpen`. */
   get link(): SocketLink {
     return this.#link as SocketLink;
-  }
-
-  /** Undefined without a connection, and with a server of version 0.2.0. */
-  get limits(): ServerLimits | undefined {
-    return this.#link?.limits;
   }
 
   /** True while the link may be about to end. Requests wait, because their outcome would then be unknown. */
@@ -146,11 +143,11 @@ export class Connection implements LinkOwner {
    * client tries again soon, so that the caller gets a verdict.
    */
   start(delayMs = 0): void {
-    if (this.#refusal !== undefined) this.#refusal.retryAtMs = 0;
-    if (this.#unwatchPage !== undefined || this.isClosed) return;
+    if (this.#refusal) this.#refusal.retryAtMs = 0;
+    if (this.#unwatchPage || this.isClosed) return;
     try {
       const base = (globalThis as { location?: { href: string } }).location?.href;
-      this.#endpoints = this.#urls.map((url) => endpointOf(url, base));
+      this.#attempts = new Attempts(this.#urls.map((url) => endpointOf(url, base)));
     } catch (error) {
       console.error(
         `Cannot connect to ${this.#urls.join(", ")}. Outside a page, use an absolute URL.`,
@@ -159,31 +156,30 @@ export class Connection implements LinkOwner {
       return;
     }
     this.#unwatchPage = watchPage((type) => this.#onPageEvent(type));
-    this.#attempts = new Attempts(this.#urls.length);
+    this.#attemptCount = 0;
     // The state changes before the attempt, whose `token()` may already look at it.
-    if (this.#refusal === undefined && !this.#tell(CONNECTING)) return;
+    if (!this.#refusal && !this.#tell(CONNECTING)) return;
     if (delayMs > 0) this.#timer.set(delayMs, () => this.#attempt());
     else this.#attempt();
   }
 
-  /** Disconnects soon, unless there is a member by then. A refusal stays visible, for the login form that has replaced the topics. */
+  /** Disconnects soon, unless it is in use by then. A refusal stays visible, for the login form that has replaced the topics. */
   release(): void {
-    if (this.#unwatchPage === undefined) return;
+    if (!this.#unwatchPage) return;
     this.#unusedTimer.set(UNUSED_MS, () => {
-      if (this.members.size > 0) return;
+      if (this.members.size > 0 || !this.state.subscribers.isEmpty) return;
       this.#stop();
-      if (this.#refusal === undefined) this.#tell(IDLE);
+      if (!this.#refusal) this.#tell(IDLE);
     });
   }
 
   reconnect(): void {
     this.#stop();
-    this.#refusal = undefined;
+    this.#refusal = this.#login = undefined;
     // A listener that calls this at `connecting` must not be told so again.
     if (this.state.seen !== CONNECTING) this.state.seen = IDLE;
-    // Listeners come last, because they may read or use any handle.
-    for (const tell of this.#topics().flatMap((topic) => topic.reset())) tell();
-    this.start(this.#reconnects.take(this.#nowMs()));
+    this.#forgetUser(false);
+    this.start(this.#reconnects.take(RECONNECTS.eachMs, RECONNECTS.burstMs));
     this.release();
   }
 
@@ -193,13 +189,16 @@ export class Connection implements LinkOwner {
   }
 
   confirmed(link: SocketLink): void {
-    if (link === this.#spare) this.#timer.set(this.#attempts.trialMs, () => link.check());
-    else if (this.#attempts.accepts(link) || this.#webSocket === undefined) this.#open(link);
+    if (link === this.#spare) {
+      // Moving would mix the frames of both users.
+      if (this.#isOtherUser(link)) this.#retry(0, CONNECTING);
+      else this.#timer.set(this.#attempts.trialMs, () => link.check());
+    } else if (this.#attempts.accepts(link) || !this.#webSocket) this.#open(link);
     else this.#attempt();
   }
 
   checked(link: SocketLink): void {
-    if (this.#overlap !== undefined) {
+    if (this.#overlap) {
       if (this.#overlap.checked(link)) this.#endOverlap();
     } else if (link !== this.#spare) this.#flush();
     else {
@@ -214,7 +213,7 @@ export class Connection implements LinkOwner {
   }
 
   received(link: SocketLink, frame: Frame): void {
-    if (this.#overlap !== undefined) this.#overlap.received(link, frame);
+    if (this.#overlap) this.#overlap.received(link, frame);
     else if (link === this.#link) this.members.get(frame.topic)?.receive(frame);
     // Later, so that the rest of the poll's frames is not lost.
     if (this.#isUpgrading) void Promise.resolve().then(() => this.#upgradeIfQuiet());
@@ -224,7 +223,7 @@ export class Connection implements LinkOwner {
     if (link !== this.#link) {
       if (!link.isPolling) this.#planUpgrade();
     } else if (link.refusal !== undefined) this.#refused(link.token, link.refusal);
-    else if (link.stage === "token" && this.#refusal !== undefined)
+    else if (link.stage === "token" && this.#refusal)
       this.#retry(slowBackoffMs(1, TOKEN_MS), this.state.seen);
     else {
       const delayMs = this.#attempts.ended(link, code);
@@ -232,7 +231,7 @@ export class Connection implements LinkOwner {
       if (delayMs > 0) this.#refusal = undefined;
       this.#retry(
         delayMs,
-        this.#refusal === undefined ? CONNECTING : this.state.seen,
+        this.#refusal ? this.state.seen : CONNECTING,
         code === TOO_LARGE ? link.largestBytes : undefined,
       );
     }
@@ -241,28 +240,24 @@ export class Connection implements LinkOwner {
   /** Goes on asking `token()` often, but the server seldom while the token stays the same. */
   #refused(token: string | undefined, reason: string): void {
     const former = this.#refusal;
-    const changes = former !== undefined && former.token !== token ? former.changes + 1 : 0;
-    const isRepeat = former !== undefined && (changes === 0 || changes >= MAX_TOKEN_CHANGES);
+    const changes = former && former.token !== token ? former.changes + 1 : 0;
+    const isRepeat = former && (changes === 0 || changes >= MAX_TOKEN_CHANGES);
     const repeats = isRepeat ? former.repeats + 1 : 0;
     const retryAtMs = repeats === 0 ? 0 : this.#nowMs() + slowBackoffMs(repeats, REFUSED_MS);
     this.#refusal = { token, repeats, changes, retryAtMs };
     this.#attempts.refused();
-    const delayMs = former === undefined ? backoffMs(0) : slowBackoffMs(1, TOKEN_MS);
+    const delayMs = former ? slowBackoffMs(1, TOKEN_MS) : backoffMs(0);
     if (this.#retry(delayMs, { status: "refused", reason }) && repeats > 0)
       this.#tellMembers((member) => member.refused(reason));
   }
 
   #attempt(): void {
     this.#drop();
-    const { isPolling, timeoutMs, urlIndex } = this.#attempts;
+    const { isPolling, timeoutMs, endpoint } = this.#attempts;
     const refusal = this.#refusal;
-    const link = new SocketLink(
-      this,
-      this.#options,
-      this.#endpoints[urlIndex] as URL,
-      isPolling ? undefined : this.#webSocket,
-    );
+    const link = new SocketLink(this, this.#options, endpoint, isPolling ? undefined : this.#webSocket);
     this.#link = link;
+    this.#attemptCount++;
     this.#id ??= randomId();
     void link.open(
       this.#id,
@@ -274,7 +269,20 @@ export class Connection implements LinkOwner {
     );
   }
 
+  #isOtherUser({ login }: SocketLink): boolean {
+    return login?.every((digest, index) => digest !== (this.#login ?? login)[index]) === true;
+  }
+
+  #forgetUser(keepsRequests: boolean): void {
+    // Listeners come last, because they may read or use any handle.
+    for (const tell of this.#topics().flatMap((topic) => topic.reset(keepsRequests))) tell();
+  }
+
   #open(link: SocketLink): void {
+    // An idle client has no requests, so those of its first attempt were made when `token()` already returned this user's.
+    if (this.#isOtherUser(link)) this.#forgetUser(this.#attemptCount === 1);
+    if (link !== this.#link) return;
+    this.#login = link.login ?? this.#login;
     this.#isOpen = true;
     this.#refusal = undefined;
     this.#upgrades = 0;
@@ -294,7 +302,7 @@ export class Connection implements LinkOwner {
   /** Gives up the spare, and plans the next attempt to replace polling with a WebSocket. */
   #planUpgrade(): void {
     const webSocket = this.#webSocket;
-    if (webSocket === undefined) return;
+    if (!webSocket) return;
     this.#spare?.close();
     this.#timer.set(slowBackoffMs(++this.#upgrades, UPGRADE_MS), () => {
       this.#spare = new SocketLink(this, this.#options, this.link.endpoint, webSocket);
@@ -306,7 +314,7 @@ export class Connection implements LinkOwner {
 
   #upgradeIfQuiet(): void {
     const [polling, webSocket] = [this.#link, this.#spare];
-    if (!this.#isUpgrading || !polling?.isQuiet || webSocket === undefined) return;
+    if (!this.#isUpgrading || !polling?.isQuiet || !webSocket) return;
     [this.#link, this.#spare] = [webSocket, polling];
     this.#isOpen = this.#isUpgrading = false;
     this.#attempts.accepts(webSocket);
@@ -326,9 +334,9 @@ export class Connection implements LinkOwner {
   }
 
   #onPageEvent(type: string): void {
-    if (this.#refusal !== undefined) this.#refusal.retryAtMs = 0;
+    if (this.#refusal) this.#refusal.retryAtMs = 0;
     // What was learned about WebSockets held for the former network.
-    if (type === "online") this.#attempts = new Attempts(this.#urls.length);
+    if (type === "online") this.#attempts = new Attempts(this.#attempts.endpoints);
     if (type === "pagehide") {
       // An open connection would keep the page out of the back/forward cache. If the page returns, so do its timers.
       this.#retry(backoffMs(0), this.#isOpen ? CONNECTING : this.state.seen);
@@ -337,7 +345,7 @@ export class Connection implements LinkOwner {
       if (type !== "online" || !this.#link?.isPolling) return;
       this.#upgrades = 0;
       this.#planUpgrade();
-    } else if (type === "online" || (type !== "offline" && this.#link === undefined)) this.#attempt();
+    } else if (type === "online" || (type !== "offline" && !this.#link)) this.#attempt();
   }
 
   #flush(): void {

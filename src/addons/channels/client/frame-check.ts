@@ -12,7 +12,7 @@ export function frameProblem(
 ): string | undefined {
   if (typeof event !== "string" || bytesOf(event) > EVENT_BYTES)
     return `The event must be a string of at most ${EVENT_BYTES} bytes.`;
-  if (limits === undefined) return undefined;
+  if (!limits) return undefined;
   const what = event === "phx_join" ? "join" : "input";
   const limit = what === "join" && limits.joinBytes <= limits.frameBytes ? "joinBytes" : "frameBytes";
   if (bytes > limits[limit])

@@ -1,6 +1,5 @@
-import { TokenBucket } from "../../web/token-bucket.ts";
-import type { ServerLimits } from "./socket-link.ts";
-import { stopwatch, Timer } from "./timing.ts";
+import type { SocketLink } from "./socket-link.ts";
+import { Timer } from "./timing.ts";
 
 /** The part of `eventsPerSecond` that joins and leaves may use. The rest keeps pushes and calls prompt. */
 const JOIN_SHARE = 0.8;
@@ -19,7 +18,7 @@ export interface Joiner {
 
 interface Connection {
   readonly isOpen: boolean;
-  readonly limits: ServerLimits | undefined;
+  readonly link: SocketLink;
 }
 
 /** Sends the joins of one client, as many and as fast as the server's limits allow. */
@@ -32,10 +31,8 @@ export class JoinQueue {
   readonly #overflow = new Set<Joiner>();
   readonly #turnTimer = new Timer();
   readonly #probeTimer = new Timer();
-  readonly #nowMs = stopwatch();
   /** The places that the server really had. A server of 0.2.0 tells no limits, and a channel that is ending keeps its place. */
   #foundPlaces = Number.POSITIVE_INFINITY;
-  #budget: { readonly limits: object; readonly bucket: TokenBucket } | undefined;
   #isRunning = false;
 
   constructor(connection: Connection) {
@@ -68,13 +65,8 @@ export class JoinQueue {
 
   /** Counts a join or a leave. Returns 0 if the budget allows it, or else the milliseconds until it does. */
   spend(): number {
-    const { limits } = this.#connection;
-    if (limits === undefined) return 0;
-    if (this.#budget?.limits !== limits) {
-      const rate = limits.eventsPerSecond * JOIN_SHARE;
-      this.#budget = { limits, bucket: new TokenBucket(rate, Math.ceil(rate), this.#nowMs()) };
-    }
-    return this.#budget.bucket.take(this.#nowMs());
+    const { joinBudget, eventMs } = this.#connection.link;
+    return joinBudget.take(eventMs / JOIN_SHARE);
   }
 
   #probe(places: number): void {
@@ -97,13 +89,13 @@ export class JoinQueue {
   /** @returns false if nothing more can be done now */
   #step(): boolean {
     const isFull =
-      this.#places.size >= Math.min(this.#foundPlaces, this.#connection.limits?.channels ?? Infinity);
+      this.#places.size >= Math.min(this.#foundPlaces, this.#connection.link.limits?.channels ?? Infinity);
     const queue = isFull || this.#overflow.size === 0 ? this.#waiting : this.#overflow;
     const [next] = queue;
-    if (next === undefined) return false;
+    if (!next) return false;
     if (isFull && !this.#places.has(next)) {
       const idle = [...this.#places].find(({ isIdle }) => isIdle);
-      if (idle !== undefined) idle.leave();
+      if (idle) idle.leave();
       else {
         queue.delete(next);
         this.#overflow.add(next);

@@ -6,9 +6,14 @@ import { HOLD_BACK_MS } from "./timing.ts";
 import { Topic } from "./topic.ts";
 import { isOlder } from "./version.ts";
 
+interface Versioned {
+  readonly value: unknown;
+  readonly version: string;
+}
+
 /** The topic of a `live` route: a value that patches change, and the object's calls. */
 export class LiveTopic extends Topic {
-  readonly #value = new State<unknown>(this.listen);
+  readonly #value = new State<unknown>(this.use);
   readonly handle = {
     ...this.#value.store,
     presence: this.presence.store,
@@ -22,7 +27,7 @@ export class LiveTopic extends Topic {
     }),
   };
   /** The server's last value in this join, to which its next patch applies. It may be held back. */
-  #base: { readonly value: unknown; readonly version: string } | undefined;
+  #base: Versioned | undefined;
   /** The version of the last value shown. */
   #version: string | undefined;
   #isHoldingBack = false;
@@ -34,7 +39,7 @@ export class LiveTopic extends Topic {
 
   protected joinParams(): object {
     // A server of 0.2.0, which tells no limits, would pass it on to `join`.
-    return this.#isHoldingBack && this.connection.limits !== undefined ? { _version: this.#version } : {};
+    return this.#isHoldingBack && this.connection.link.limits ? { _version: this.#version } : {};
   }
 
   protected joined(): void {
@@ -64,7 +69,7 @@ export class LiveTopic extends Topic {
     const result = await this.request("call", { name, input, id: randomId() });
     // A server of 0.2.0 never says `rewound`. But the store has saved this call after the value that is shown, so if its version
     // is still lower, the store was emptied or restored.
-    if (this.#isHoldingBack && this.#version === shown && this.#base !== undefined) {
+    if (this.#isHoldingBack && this.#version === shown && this.#base) {
       this.#version = undefined;
       this.#accept(this.#base.value, this.#base.version);
     }
@@ -72,14 +77,15 @@ export class LiveTopic extends Topic {
   }
 
   #patch(operations: Operation[], version: string): void {
-    let patched: { value: unknown } | undefined;
+    let value: unknown;
     try {
-      patched = this.#base && { value: applyPatch(this.#base.value, operations) };
+      value = applyPatch((this.#base as Versioned).value, operations);
     } catch {
-      // The rejoin brings the whole value.
+      // There is no base, or the patch does not fit it. The rejoin brings the whole value.
+      this.rejoinLater();
+      return;
     }
-    if (patched === undefined) this.rejoinLater();
-    else this.#accept(patched.value, version);
+    this.#accept(value, version);
   }
 
   #accept(value: unknown, version: string): void {

@@ -24,7 +24,7 @@ export class Overlap {
       if (this.#step !== "joining" || !link.isQuiet) return;
       this.#step = "polling";
       this.polling.check();
-    } else if (this.#step !== "websocket" && frame.join_ref === null && frame.event !== "presence_diff")
+    } else if (this.#step !== "websocket" && frame.joinRef === null && frame.event !== "presence_diff")
       this.#polled.push(frame);
   }
 
@@ -44,9 +44,9 @@ export class Overlap {
     const texts = this.#polled.map((frame) => JSON.stringify(frame));
     const unjoined = new Set(this.#polled.map(({ topic }) => topic));
     return this.#frames.flatMap((frame) => {
-      if (frame.event === "phx_reply" && frame.ref === frame.join_ref && unjoined.delete(frame.topic))
+      if (frame.event === "phx_reply" && frame.ref === frame.joinRef && unjoined.delete(frame.topic))
         return [frame, ...this.#polled.filter(({ topic }) => topic === frame.topic)];
-      const index = frame.join_ref === null ? texts.indexOf(JSON.stringify(frame)) : -1;
+      const index = frame.joinRef === null ? texts.indexOf(JSON.stringify(frame)) : -1;
       if (index < 0) return frame;
       texts.splice(index, 1);
       return [];

@@ -21,7 +21,7 @@ export class PresenceList extends State<Presences> {
 
   /** This join's list has not come, so the route has lost its `presence` in a deploy. */
   overdue(): void {
-    if (this.#earlyDiffs === undefined) return;
+    if (!this.#earlyDiffs) return;
     this.isTracked = false;
     this.show({ status: "live", value: {} });
   }
@@ -32,7 +32,7 @@ export class PresenceList extends State<Presences> {
       this.isTracked = true;
       this.#earlyDiffs = undefined;
       this.show({ status: "live", value });
-    } else if (this.#earlyDiffs !== undefined) this.#earlyDiffs.push(payload as Diff);
+    } else if (this.#earlyDiffs) this.#earlyDiffs.push(payload as Diff);
     else this.show({ status: "live", value: applyDiff(this.seen.value ?? {}, payload as Diff) });
   }
 }

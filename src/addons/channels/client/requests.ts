@@ -1,6 +1,6 @@
 import { ChannelError } from "./channel-error.ts";
 import type { Sent } from "./socket-link.ts";
-import { REQUEST_MS, stopwatch, Timer } from "./timing.ts";
+import { LATEST_START_MS, REQUEST_MS, stopwatch, Timer } from "./timing.ts";
 
 export interface Reply {
   readonly status?: string;
@@ -59,11 +59,11 @@ export class Requests {
         settle: (error, value) => {
           if (!this.#pending.delete(request)) return;
           this.#unsent.delete(request);
-          if (request.frame !== undefined) this.#sent.delete(request.frame.ref);
+          if (request.frame) this.#sent.delete(request.frame.ref);
           timer.clear();
           settled();
-          if (error === undefined) resolve(value);
-          else reject(error);
+          if (error) reject(error);
+          else resolve(value);
         },
       };
       timer.set(REQUEST_MS, () => this.#expire(request));
@@ -77,7 +77,11 @@ export class Requests {
   }
 
   /** @param isLastJoin true if no other join is to follow */
-  flush(isLastJoin: boolean, send: (event: string, payload: object) => Sent): void {
+  flush(
+    isLastJoin: boolean,
+    link: { readonly backlogMs: number },
+    send: (event: string, payload: object) => Sent,
+  ): void {
     for (const request of this.#unsent) {
       if (request.isForNextJoin && !isLastJoin) return;
       this.#unsent.delete(request);
@@ -86,13 +90,17 @@ export class Requests {
         this.#expire(request);
         continue;
       }
+      if (link.backlogMs > Math.max(0, LATEST_START_MS - request.elapsedMs())) {
+        fail(request, "RATE_LIMITED", "Too much was sent at once. Try again later.");
+        continue;
+      }
       const payload = JSON.parse(request.json) as { ageMs?: number };
-      if (request.ageMs !== undefined) {
+      if (request.ageMs) {
         request.isRepeat = true;
         payload.ageMs = request.ageMs();
       }
       const frame = send(request.event, payload);
-      if ("problem" in frame) fail(request, frame.code, frame.problem);
+      if ("problem" in frame) fail(request, "INVALID_ARGUMENT", frame.problem);
       else {
         request.ageMs ??= stopwatch();
         request.frame = frame;
@@ -103,7 +111,7 @@ export class Requests {
 
   receive(ref: string | null, { status, response = {} }: Reply): void {
     const request = this.#sent.get(ref);
-    if (request === undefined) return;
+    if (!request) return;
     const { value, outcome = "unknown", code, message = "The request failed on the server." } = response;
     if (status === "ok") request.settle(undefined, value);
     // The server's outcome is that of the repeat. The first attempt may have taken effect.
@@ -133,11 +141,11 @@ export class Requests {
 
   #expire(request: Request): void {
     const refusal = this.refusal();
-    const problem = request.ageMs === undefined ? "The topic was not joined" : "The server did not reply";
+    const problem = request.ageMs ? "The server did not reply" : "The topic was not joined";
     fail(request, refusal === undefined ? "TIMEOUT" : "REFUSED", refusal ?? `${problem} within 10 s.`);
   }
 }
 
 function fail(request: Request, code: string, message: string): void {
-  request.settle(new ChannelError(request.ageMs === undefined ? "none" : "unknown", code, message));
+  request.settle(new ChannelError(request.ageMs ? "unknown" : "none", code, message));
 }

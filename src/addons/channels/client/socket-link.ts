@@ -1,5 +1,5 @@
 import { bytesOf, frameProblem } from "./frame-check.ts";
-import { CHECK_MS, HEARTBEAT_MS, MIN_RENEWAL_MS, renewalMs, stopwatch, Timer } from "./timing.ts";
+import { Budget, CHECK_MS, HEARTBEAT_MS, MIN_RENEWAL_MS, renewalMs, stopwatch, Timer } from "./timing.ts";
 import {
   LongPoll,
   openWebSocket,
@@ -10,7 +10,7 @@ import {
 import type { ConnectOptions } from "./types.ts";
 
 export interface Frame {
-  readonly join_ref: string | null;
+  readonly joinRef: string | null;
   readonly ref: string | null;
   readonly topic: string;
   readonly event: string;
@@ -28,9 +28,7 @@ export interface ServerLimits {
 }
 
 /** A frame that was sent, or why the server would not accept it. */
-export type Sent =
-  | { readonly ref: string; readonly bytes: number }
-  | { readonly code: string; readonly problem: string };
+export type Sent = { readonly ref: string; readonly bytes: number } | { readonly problem: string };
 
 /** None of these is called after `ended` or `close`. */
 export interface LinkOwner {
@@ -46,6 +44,7 @@ export interface LinkOwner {
 interface Response {
   readonly limits?: ServerLimits;
   readonly expiresInMs?: number;
+  readonly login?: string;
 }
 
 type OnReply = (response: Response, isOk: boolean) => void;
@@ -59,6 +58,10 @@ export class SocketLink {
   stage: "token" | "opening" | "greeting" | "confirmed" = "token";
   token: string | undefined;
   limits: ServerLimits | undefined;
+  /** What an event costs of the server's `eventsPerSecond`. 0 if that is unknown. */
+  eventMs = 0;
+  /** The server's digests of the user's id and of the credentials. A server of 0.2.0 tells none. */
+  login: string[] | undefined;
   /** The server's reason, if it has refused the login. */
   refusal: string | undefined;
   isChecking = false;
@@ -69,8 +72,11 @@ export class SocketLink {
   /** The size of the largest frame that it has sent. */
   largestBytes = 0;
   readonly isPolling: boolean;
+  /** The part of the server's budget that joins and leaves may use. */
+  readonly joinBudget = new Budget();
   /** The callbacks of frames that await a reply, by ref. */
   readonly #unanswered = new Map<string | null, OnReply | undefined>();
+  readonly #budget = new Budget();
   readonly #deadline = new Timer();
   readonly #heartbeat = new Timer();
   readonly #renewal = new Timer();
@@ -85,11 +91,16 @@ export class SocketLink {
     readonly endpoint: URL,
     private readonly webSocket: WebSocketClass | undefined,
   ) {
-    this.isPolling = webSocket === undefined;
+    this.isPolling = !webSocket;
   }
 
   get isOpen(): boolean {
     return !this.#isClosed && this.#transport?.isOpen === true;
+  }
+
+  /** How long the server would keep the next event waiting. */
+  get backlogMs(): number {
+    return this.#budget.waitMs(this.eventMs);
   }
 
   /** True if no reply is due. */
@@ -135,8 +146,10 @@ export class SocketLink {
     const text = JSON.stringify([joinRef === undefined ? ref : joinRef, ref, topic, event, payload]);
     const bytes = bytesOf(text);
     const problem = frameProblem(this.limits, event, payload, bytes);
-    if (problem !== undefined) return { code: "INVALID_ARGUMENT", problem };
+    if (problem !== undefined) return { problem };
     this.largestBytes = Math.max(this.largestBytes, bytes);
+    if (this.limits && topic !== CONTROL_TOPIC)
+      this.#budget.spend(Math.max(this.eventMs, (bytes * 1_000) / this.limits.bytesPerSecond));
     this.#unanswered.set(ref, onReply);
     this.#transport?.send(text);
     return { ref, bytes };
@@ -176,15 +189,19 @@ export class SocketLink {
     const url = (scheme: string, path: string) =>
       `${protocol.replace(/http|ws/, scheme)}//${host}${pathname.replace(/\/$/, "")}/${path}${search}${search ? "&" : "?"}${query}`;
     const headerToken = inHeader ? token : undefined;
-    return webSocket === undefined
-      ? new LongPoll(url("http", "longpoll"), headerToken, events)
-      : openWebSocket(webSocket, url("ws", "websocket"), headerToken, events);
+    return webSocket
+      ? openWebSocket(webSocket, url("ws", "websocket"), headerToken, events)
+      : new LongPoll(url("http", "longpoll"), headerToken, events);
   }
 
   #receive(text: string): void {
     if (this.#isClosed) return;
-    const frame = decode(text);
-    if (frame === undefined) {
+    let frame: Frame;
+    try {
+      const [joinRef, ref, topic, event, payload] = JSON.parse(text);
+      frame = { joinRef, ref, topic, event, payload: payload ?? {} };
+    } catch {
+      // The text is not the server's, but a proxy's, for example.
       this.#end();
       return;
     }
@@ -195,16 +212,18 @@ export class SocketLink {
     else if (this.stage === "confirmed") this.#deadline.clear();
     const onReply = this.#unanswered.get(ref);
     this.#unanswered.delete(ref);
-    if (onReply !== undefined) onReply(payload["response"] ?? {}, payload["status"] === "ok");
+    if (onReply) onReply(payload["response"] ?? {}, payload["status"] === "ok");
     else if (topic === CONTROL_TOPIC && event === "refused") {
       this.refusal = String(payload["message"] ?? "The server refused the login.");
       this.#end();
     } else this.owner.received(this, frame);
   }
 
-  #confirm({ limits, expiresInMs }: Response): void {
+  #confirm({ limits, expiresInMs, login }: Response): void {
     this.stage = "confirmed";
     this.limits = limits;
+    if (limits) this.eventMs = 1_000 / limits.eventsPerSecond;
+    this.login = login?.split(".");
     this.ageMs = stopwatch();
     this.#deadline.clear();
     this.#planHeartbeat();
@@ -217,7 +236,7 @@ export class SocketLink {
     this.#heartbeat.set(HEARTBEAT_MS, () => {
       // The requests of a channel that has ended get no reply.
       for (const [ref, onReply] of this.#unanswered)
-        if (onReply === undefined && Number(ref) <= earlierRef) this.#unanswered.delete(ref);
+        if (!onReply && Number(ref) <= earlierRef) this.#unanswered.delete(ref);
       if (!this.isChecking) this.#expect(HEARTBEAT_MS);
       this.#ask("heartbeat", {});
       this.#planHeartbeat();
@@ -257,15 +276,5 @@ export class SocketLink {
     if (this.#isClosed) return;
     this.close();
     this.owner.ended(this, code);
-  }
-}
-
-/** Returns undefined for text that is not the server's, such as a proxy's. */
-function decode(text: string): Frame | undefined {
-  try {
-    const [joinRef, ref, topic, event, payload] = JSON.parse(text);
-    return { join_ref: joinRef, ref, topic, event, payload: payload ?? {} };
-  } catch {
-    return undefined;
   }
 }

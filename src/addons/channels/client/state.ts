@@ -4,8 +4,8 @@ import type { Seen } from "./types.ts";
 /** The state of every handle before its first join, and so what a server renders. */
 const INITIAL: Seen<never> = Object.freeze({ status: "stale" });
 
-/** Adds a listener as a user of a topic or of the connection, and returns a function that removes it. */
-export type Listen = <V>(listeners: Listeners<V>, listener: (value: V) => void) => () => void;
+/** Counts a listener as a user of a topic or of the connection, and returns a function that ends this. Call that once. */
+export type Use = () => () => void;
 
 /** What a page can read and subscribe to. */
 export class Observable<S extends { readonly status: string }> {
@@ -13,15 +13,18 @@ export class Observable<S extends { readonly status: string }> {
   readonly store;
   readonly subscribers = new Listeners<S>();
 
-  constructor(listen: Listen, initial: S) {
+  constructor(use: Use, initial: S) {
     this.seen = initial;
     this.store = {
       get: () => this.seen,
       initial: () => initial,
       subscribe: (listener: (seen: S) => void) => {
-        const unsubscribe = listen(this.subscribers, listener);
+        const release = use();
+        const remove = this.subscribers.add(listener);
         if (this.seen.status !== initial.status) notify(listener, this.seen);
-        return unsubscribe;
+        return () => {
+          if (remove()) release();
+        };
       },
     };
   }
@@ -36,8 +39,8 @@ export class Observable<S extends { readonly status: string }> {
 
 /** What a handle shows. */
 export class State<T> extends Observable<Seen<T>> {
-  constructor(listen: Listen) {
-    super(listen, INITIAL);
+  constructor(use: Use) {
+    super(use, INITIAL);
   }
 
   /** Drops the value at once, and returns a function that tells the subscribers. */

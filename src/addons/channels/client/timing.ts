@@ -1,5 +1,7 @@
 /** Pushes and calls settle within 10 s. The margin is for late timers. */
 export const REQUEST_MS = 9_900;
+/** A request that the server's rate limit would delay beyond this age is not sent, since its reply would hardly be in time. */
+export const LATEST_START_MS = 9_200;
 export const JOIN_MS = 10_000;
 /** How long a handle stays joined after its last user, so that a component that remounts causes no second join. */
 export const LINGER_MS = 1_000;
@@ -66,5 +68,26 @@ export class Timer {
 
   clear(): void {
     clearTimeout(this.#timeout);
+  }
+}
+
+/** The use of a rate limit, as the time that it takes to pay off. The server counts in the same way. */
+export class Budget {
+  #paidAtMs = 0;
+
+  /** How long something of this cost must wait. */
+  waitMs(costMs: number, burstMs = 1_000): number {
+    return Math.max(0, this.#paidAtMs - performance.now() - Math.max(0, burstMs - costMs));
+  }
+
+  spend(costMs: number): void {
+    this.#paidAtMs = Math.max(this.#paidAtMs, performance.now()) + costMs;
+  }
+
+  /** Spends and returns 0, or else returns the wait. */
+  take(costMs: number, burstMs?: number): number {
+    const waitMs = this.waitMs(costMs, burstMs);
+    if (waitMs === 0) this.spend(costMs);
+    return Math.ceil(waitMs);
   }
 }

@@ -4,7 +4,7 @@ import { Damper } from "./damper.ts";
 import type { Joiner } from "./join-queue.ts";
 import { PresenceList } from "./presence.ts";
 import { type Reply, Requests } from "./requests.ts";
-import type { Listen, State } from "./state.ts";
+import type { State, Use } from "./state.ts";
 import { backoffMs, JOIN_MS, LINGER_MS, STABLE_MS, stopwatch, Timer } from "./timing.ts";
 
 const CLOSED = "The client is closed.";
@@ -22,15 +22,12 @@ export abstract class Topic implements Member, Joiner {
   protected readonly connection: Connection;
   /** The next join, or the timeout of the current one. */
   protected readonly joinTimer = new Timer();
-  protected readonly listen: Listen = (listeners, listener) => {
+  protected readonly use: Use = () => {
     if (!this.#isJoinNew || this.#state === "refused") this.#mayHaveAccess = true;
     this.#retain();
-    const remove = listeners.add(listener);
-    return () => {
-      if (remove()) this.#release();
-    };
+    return () => this.#release();
   };
-  protected readonly presence = new PresenceList(this.listen);
+  protected readonly presence = new PresenceList(this.use);
   /** Everything that the handle shows. */
   protected readonly states: Pick<State<unknown>, "seen" | "clear" | "show" | "showStale">[] = [
     this.presence,
@@ -87,8 +84,9 @@ export abstract class Topic implements Member, Joiner {
 
   flush(): void {
     if (this.#state !== "joined" || !this.connection.isOpen || this.connection.isHolding) return;
-    this.#requests.flush(!this.#hasChanged, (event, payload) =>
-      this.connection.link.send(this.#name, event, payload, this.#joinRef),
+    const { link } = this.connection;
+    this.#requests.flush(!this.#hasChanged, link, (event, payload) =>
+      link.send(this.#name, event, payload, this.#joinRef),
     );
   }
 
@@ -105,8 +103,8 @@ export abstract class Topic implements Member, Joiner {
     this.#requests.rejectAll("REFUSED", message);
   }
 
-  reset(): (() => void)[] {
-    this.#requests.rejectAll("DISCONNECTED", "The client was told to reconnect.");
+  reset(keepsRequests: boolean): (() => void)[] {
+    if (!keepsRequests) this.#requests.rejectAll("DISCONNECTED", "The user may have changed.");
     this.#suspend();
     this.forget();
     return this.states.map((state) => state.clear());
@@ -118,19 +116,19 @@ export abstract class Topic implements Member, Joiner {
     this.#showInterrupted();
   }
 
-  receive({ join_ref: joinRef, ref, event, payload }: Frame): void {
+  receive({ joinRef, ref, event, payload }: Frame): void {
     if (event === "phx_reply") {
       if (this.#state === "joining" && ref === this.#joinRef) this.#joinReplied(payload);
       else this.#requests.receive(ref, payload);
       return;
     }
-    if (this.#joinRef === undefined || (joinRef && joinRef !== this.#joinRef)) return;
+    if (!this.#joinRef || (joinRef && joinRef !== this.#joinRef)) return;
     // A room may have an event of its own with this name. Only the server's is followed by the close.
     const farewell = this.#farewell;
     this.#farewell = event === "refused" ? payload : undefined;
     if (event === "phx_error" || event === "phx_close") {
       this.#joinRef = undefined;
-      if (event === "phx_close" && farewell !== undefined && this.#state === "joined") {
+      if (event === "phx_close" && farewell && this.#state === "joined") {
         this.#mayHaveAccess = false;
         this.#refuse(farewell["message"]);
       } else this.rejoinLater();
@@ -305,7 +303,7 @@ export abstract class Topic implements Member, Joiner {
   }
 
   #sendLeave(): void {
-    if (this.#joinRef !== undefined && this.connection.isOpen) {
+    if (this.#joinRef && this.connection.isOpen) {
       this.connection.joins.spend();
       this.connection.link.send(this.#name, "phx_leave", {}, this.#joinRef);
     }

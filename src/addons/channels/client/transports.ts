@@ -30,6 +30,8 @@ interface PollAnswer {
 const BATCH_FRAMES = 100;
 /** A request with several frames stays this short, so that it never exceeds a size limit that each frame meets. */
 const BATCH_CHARACTERS = 64 * 1024;
+/** Browsers refuse `keepalive` for more than 64 KiB, and a character takes up to three bytes. */
+const KEEPALIVE_CHARACTERS = 20_000;
 /** The close codes that correspond to the statuses of a refused batch. */
 const CLOSE_CODES: Record<number, number> = { 400: 1007, 413: 1009 };
 
@@ -72,7 +74,8 @@ export class LongPoll implements Transport {
   readonly isOpen = true;
   readonly #url: string;
   readonly #events: TransportEvents;
-  readonly #closing = new AbortController();
+  readonly #polls = new AbortController();
+  readonly #posts = new AbortController();
   /** Bounded by the timeouts of requests and of the heartbeat. */
   readonly #unsent: string[] = [];
   #posting: Promise<void> | undefined;
@@ -91,11 +94,12 @@ export class LongPoll implements Transport {
   }
 
   close(farewell: readonly string[]): void {
-    this.#closing.abort();
-    if (farewell.length === 0) return;
-    // `keepalive` lets the request outlive the page. If it fails, the session expires.
-    const init = { keepalive: true, signal: AbortSignal.timeout?.(CHECK_MS) };
-    this.#request(farewell, {}, init).catch(() => {});
+    for (const text of farewell) this.send(text);
+    this.#polls.abort();
+    // Like a WebSocket, it still delivers what was sent. If that fails, the session expires.
+    if (farewell.length > 0)
+      AbortSignal.timeout?.(CHECK_MS).addEventListener("abort", () => this.#posts.abort());
+    else this.#posts.abort();
   }
 
   async #poll(token: string | undefined): Promise<void> {
@@ -125,7 +129,7 @@ export class LongPoll implements Transport {
     const { origin } = globalThis as { origin?: string };
     if (origin === undefined || origin === new URL(this.#url).origin) return;
     const probe = (credentials: "include" | "same-origin") =>
-      fetch(this.#url, { method: "OPTIONS", credentials, signal: this.#closing.signal });
+      fetch(this.#url, { method: "OPTIONS", credentials, signal: this.#polls.signal });
     await probe("include").catch(async () => {
       await probe("same-origin");
       await probe("include").catch(() => (this.#credentials = "same-origin"));
@@ -147,18 +151,15 @@ export class LongPoll implements Transport {
     this.#posting = undefined;
   }
 
-  async #request(
-    batch?: readonly string[],
-    headers: Record<string, string> = {},
-    init?: object,
-  ): Promise<PollAnswer> {
+  async #request(batch?: readonly string[], headers: Record<string, string> = {}): Promise<PollAnswer> {
     // In a header, because proxies log URLs.
-    if (this.#session !== undefined) headers["x-phoenix-longpoll-token"] = this.#session;
-    if (batch !== undefined) headers["content-type"] = "application/x-ndjson";
+    if (this.#session) headers["x-phoenix-longpoll-token"] = this.#session;
+    if (batch) headers["content-type"] = "application/x-ndjson";
     // Each request has its own signal, because `fetch` in Node.js leaves a listener on it.
     const request = new AbortController();
     const abort = (): void => request.abort();
-    const { signal } = this.#closing;
+    const { signal } = batch ? this.#posts : this.#polls;
+    const body = batch?.join("\n");
     if (signal.aborted) abort();
     signal.addEventListener("abort", abort);
     const response = await fetch(this.#url, {
@@ -167,8 +168,12 @@ export class LongPoll implements Transport {
       signal: request.signal,
       // Otherwise the browser's cache makes one tab's poll wait for another's with the same URL.
       ...{ cache: "no-store" },
-      ...(batch && { method: "POST", body: batch.join("\n") }),
-      ...init,
+      // `keepalive` lets the last requests outlive the page.
+      ...(body && {
+        method: "POST",
+        body,
+        keepalive: this.#polls.signal.aborted && body.length < KEEPALIVE_CHARACTERS,
+      }),
     });
     const text = await response.text();
     // A request that fails ends the session.

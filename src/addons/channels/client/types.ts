@@ -73,7 +73,7 @@ export interface ConnectOptions {
   transport?: (new (url: string, protocols?: string[]) => object) | undefined;
 }
 
-/** The state of a client's connection. It is `idle` while no handle is in use. */
+/** The state of a client's connection. It is `idle` while neither it nor a handle is in use. */
 export interface ConnectionState {
   readonly status: "idle" | "connecting" | "connected" | "refused" | "closed";
   /** Set while `connected`. */
@@ -82,11 +82,11 @@ export interface ConnectionState {
   readonly reason?: string;
 }
 
-/** Its functions are stable, work unbound, and fit React's `useSyncExternalStore`. None of them connects. */
+/** Its functions are stable, work unbound, and fit React's `useSyncExternalStore`. */
 export type ConnectionStore = {
-  /** Returns the same object until the state changes. */
+  /** Returns the same object until the state changes. Does not connect. */
   get(): ConnectionState;
-  /** Calls the listener at each change, and at once unless the state is `idle`. Returns a function that unsubscribes. */
+  /** Connects, and calls the listener at once and at each change. Returns a function that unsubscribes. */
   subscribe(listener: (state: ConnectionState) => void): () => void;
   /** Always returns the same `idle` state, for rendering on a server and hydration. */
   initial(): ConnectionState;

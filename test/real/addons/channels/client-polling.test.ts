@@ -1,6 +1,7 @@
 import { expect, onTestFinished, test } from "vitest";
 import { WebSocket } from "ws";
 import { type ConnectOptions, connect } from "../../../../src/channels-client.ts";
+import { deferred } from "../../../../src/runtime/waits.ts";
 import { ChannelsFixture } from "../../../support/channels-fixture.ts";
 import { eventually } from "../../../support/eventually.ts";
 
@@ -56,4 +57,27 @@ test("a polling client gets the reason of a refused login, and reconnect() chang
     client.reconnect();
     await eventually(() => String(Object.keys(lobby.get().value ?? {})) === token);
   }
+});
+
+test("a push that waits for a connection runs after a token's renewal, but not as another user", async () => {
+  await using fixture = await ChannelsFixture.open();
+  const { app, url } = await fixture.start({ connect: ({ token = "" }) => ({ id: token.slice(0, 3) }) });
+  let token = "ann1";
+  const client = connect(url, { transport: WebSocket, token: () => token });
+  onTestFinished(client.close);
+  const room = client.channel("room:1");
+  const pushAcross = async (next: string) => {
+    await room.push("echo", {});
+    const { promise, resolve } = deferred<unknown>();
+    const unsubscribe = room.subscribe(({ status }) => {
+      if (status !== "stale") return;
+      unsubscribe();
+      resolve(room.push("echo", { n: 1 }).catch((error) => error));
+      token = next;
+    });
+    app.disconnect("ann");
+    return promise;
+  };
+  expect(await pushAcross("ann2")).toEqual({ n: 1 });
+  expect(await pushAcross("bob1")).toMatchObject({ code: "DISCONNECTED", outcome: "none" });
 });

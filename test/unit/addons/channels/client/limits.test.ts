@@ -141,3 +141,27 @@ test("the browser client joins many topics within eventsPerSecond, and sends pus
   await serve(2_050);
   expect(rows.every((row) => row.get().status === "live")).toBe(true);
 });
+
+test.each([
+  { label: "events", limits: { eventsPerSecond: 10 }, text: "", joinMs: 0, sent: 101 },
+  { label: "events after a slow join", limits: { eventsPerSecond: 10 }, text: "", joinMs: 3_000, sent: 72 },
+  { label: "bytes", limits: { bytesPerSecond: 1_000 }, text: "x".repeat(900), joinMs: 0, sent: 11 },
+])(
+  "the browser client refuses the part of a burst of $label that the server could not start in time",
+  async ({ limits, text, joinMs, sent }) => {
+    const { client, attempt } = scripted();
+    const room = client.channel("a");
+    const results = Array.from({ length: 300 }, () => failure(room.push("say", { text })));
+    const socket = await attempt();
+    socket.open({ limits: { ...LIMITS, ...limits } });
+    await advance(joinMs);
+    socket.admit();
+    expect(socket.sent("say")).toHaveLength(sent);
+    expect(await Promise.all(results.slice(sent))).toMatchObject(
+      Array(300 - sent).fill({ code: "RATE_LIMITED", outcome: "none" }),
+    );
+    await advance(1_000);
+    void failure(room.push("say", {}));
+    expect(socket.sent("say")).toHaveLength(sent + 1);
+  },
+);

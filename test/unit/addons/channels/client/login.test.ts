@@ -145,3 +145,74 @@ test("reconnect() does not report the status connecting again to a listener that
   await accept();
   expect(statuses).toEqual(["connecting", "connected"]);
 });
+
+test("a listener of the connection's state connects the client, and keeps it connected", async () => {
+  const { client, sockets } = scripted();
+  const unsubscribe = client.connection.subscribe(ignore);
+  await advance(0);
+  sockets[0]?.open();
+  client.channel("a").subscribe(ignore)();
+  await advance(10_000);
+  expect(client.connection.get().status).toBe("connected");
+  unsubscribe();
+  await advance(5_000);
+  expect([client.connection.get().status, vi.getTimerCount()]).toEqual(["idle", 0]);
+});
+
+test("a client that connects as another user drops the requests, values and cursors of the former", async () => {
+  const { client, accept, attempt } = scripted();
+  const [room, list, unused] = [client.channel("a"), client.live("b"), client.live("c")];
+  const stops = [room, list, unused].map((handle) => handle.subscribe(ignore));
+  const first = await accept({ login: "ann.1" });
+  const joins = first.sent("phx_join");
+  for (const join of joins) first.reply(join);
+  first.push("reset", { _cursor: "c0" }, joins[0]);
+  first.push("presence_state", { ann: { metas: [] } }, joins[0]);
+  for (const join of joins.slice(1)) first.push("value", { value: "secret", version: "1.1" }, join);
+  stops[2]?.();
+  await advance(1_000);
+  const called = failure(list.calls["add"]?.(1));
+  first.close();
+  const pushed = failure(room.push("say", {}));
+  const second = await attempt();
+  second.open({ login: "bob.2" });
+  expect([room, list, unused].map((handle) => handle.get())).toEqual(Array(3).fill({ status: "stale" }));
+  for (const join of second.sent("phx_join")) second.reply(join);
+  expect(second.frames.map(({ event, payload }) => [event, payload])).toEqual(
+    Array(2).fill(["phx_join", {}]),
+  );
+  expect([await called, await pushed]).toMatchObject([
+    { code: "DISCONNECTED", outcome: "unknown" },
+    { code: "DISCONNECTED", outcome: "none" },
+  ]);
+});
+
+test.each([
+  { label: "a renewed token", login: "ann.2" },
+  { label: "a guest who gets a new id at each connection", login: "guest.1" },
+  { label: "a server that does not name the user", login: undefined },
+])("a queued push is sent after a reconnect with $label", async ({ login }) => {
+  const { client, accept } = scripted();
+  const room = client.channel("a");
+  room.subscribe(ignore);
+  (await accept({ login: "ann.1" })).close();
+  void failure(room.push("say", {}));
+  expect((await accept({ login })).sent("say")).toHaveLength(1);
+});
+
+test.each([
+  { label: "after reconnect()", callsReconnect: true, failures: 1, sent: 1 },
+  { label: "if it woke an idle client", callsReconnect: false, failures: 0, sent: 1 },
+  { label: "only if it has not waited for a later token", callsReconnect: false, failures: 1, sent: 0 },
+])("a push is sent as the next user $label", async ({ callsReconnect, failures, sent }) => {
+  const { client, accept, attempt } = scripted();
+  const room = client.channel("a");
+  const unsubscribe = room.subscribe(ignore);
+  await accept({ login: "ann.1" });
+  unsubscribe();
+  await advance(6_000);
+  if (callsReconnect) client.reconnect();
+  void failure(room.push("say", {}));
+  if (failures > 0) (await attempt()).close();
+  expect((await accept({ login: "bob.2" })).sent("say")).toHaveLength(sent);
+});

@@ -88,8 +88,6 @@ test("a closed browser client leaves no listener on the page", async () => {
 
 test("a browser client without topics releases its socket, timers and listeners until it is used again", async () => {
   const { accept, client, listeners, room, unsubscribe } = inPage();
-  const statuses: string[] = [];
-  client.connection.subscribe(({ status }) => statuses.push(status));
   const socket = await accept();
   unsubscribe();
   await advance(5_900);
@@ -99,7 +97,8 @@ test("a browser client without topics releases its socket, timers and listeners 
   again();
   await advance(6_000);
   expect([socket.readyState, listeners(), vi.getTimerCount()]).toEqual([3, 0, 0]);
+  expect(client.connection.get().status).toBe("idle");
   room.subscribe(ignore);
   await accept();
-  expect(statuses).toEqual(["connecting", "connected", "idle", "connecting", "connected"]);
+  expect(client.connection.get().status).toBe("connected");
 });

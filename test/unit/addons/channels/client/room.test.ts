@@ -160,23 +160,84 @@ test("a late listener of a history topic gets one reset of its own, before any l
   expect(socket.sent("phx_join")).toHaveLength(1);
 });
 
-test("a listener that is replaced at every reset gets two more, and a later remount gets one again", async () => {
+/** A room whose listeners have been given a `reset` and one recent message. */
+async function openedRoom(mount: (room: Parameters<typeof mountList>[0]) => void) {
   const { client, accept } = scripted();
-  const room = client.channel("a");
-  const remount = vi.fn(() => {
-    stop();
-    stop = room.on("reset", remount);
+  const room = client.channel("a", {}, { recent: 5 });
+  mount(room);
+  const socket = await accept();
+  socket.push("reset", { _cursor: "c0" });
+  socket.push("said", { n: 1, _cursor: "c1" });
+  return { room, socket };
+}
+
+test.each([
+  { label: "a new message listener", events: ["said"], isStable: false },
+  { label: "a new reset listener", events: ["reset"], isStable: false },
+  { label: "the same listeners", events: ["reset", "said"], isStable: true },
+])("an effect that adds $label at every render hears nothing twice", async ({ events, isStable }) => {
+  const heard: unknown[] = [];
+  const hear = (payload: object) => heard.push((payload as { n?: number }).n ?? "reset");
+  let render = ignore;
+  const { socket } = await openedRoom((room) => {
+    for (const event of ["reset", "said"]) if (!events.includes(event)) room.on(event, hear);
+    let stops: (() => void)[] = [];
+    render = () => {
+      for (const stop of stops) stop();
+      stops = events.map((event) => room.on(event, isStable ? hear : (payload) => hear(payload)));
+    };
+    render();
   });
-  let stop = room.on("reset", remount);
-  (await accept()).push("reset", { _cursor: "c0" });
-  await advance(10_000);
-  expect(remount).toHaveBeenCalledTimes(3);
-  stop();
-  // StrictMode mounts a component twice.
-  mountList(room).unmount();
-  const list = mountList(room);
-  await advance(2_000);
-  expect(list.heard).toEqual(["reset"]);
+  for (const pauseMs of [0, 20, 6_000, 3_000]) {
+    render();
+    await advance(pauseMs);
+  }
+  socket.push("said", { n: 2, _cursor: "c2" });
+  expect(heard).toEqual(["reset", 1, 2]);
+});
+
+test("a list that is mounted again gets a reset and the recent messages, also in StrictMode", async () => {
+  let list = { heard: [] as unknown[], unmount: ignore };
+  const { room } = await openedRoom((handle) => (list = mountList(handle)));
+  for (const pauseMs of [1_000, 6_000, 1_000]) {
+    list.unmount();
+    mountList(room).unmount();
+    list = mountList(room);
+    await advance(pauseMs);
+    expect(list.heard).toEqual(["reset", 1]);
+  }
+});
+
+test.each([
+  { label: "at once", loadMs: 10, resets: 2 },
+  { label: "after a slow load", loadMs: 1_500, resets: 3 },
+])(
+  "a list that replaces all its listeners $label at each reset does not loop",
+  async ({ loadMs, resets }) => {
+    const load = vi.fn(() => void setTimeout(render, loadMs));
+    let render = ignore;
+    await openedRoom((room) => {
+      let stops: (() => void)[] = [];
+      render = () => {
+        for (const stop of stops) stop();
+        stops = [room.on("reset", () => load()), room.on("said", () => {})];
+      };
+      render();
+    });
+    await advance(10_000);
+    expect(load).toHaveBeenCalledTimes(resets);
+  },
+);
+
+test("a list that keeps replacing all its listeners is not reset after each quiet time", async () => {
+  const lists: ReturnType<typeof mountList>[] = [];
+  const { room } = await openedRoom((handle) => lists.push(mountList(handle)));
+  for (const pauseMs of [10, 10, 6_000, 6_000]) {
+    lists.at(-1)?.unmount();
+    lists.push(mountList(room));
+    await advance(pauseMs);
+  }
+  expect(lists.map(({ heard }) => heard.join())).toEqual(["reset,1", "reset,1", "", "", ""]);
 });
 
 test("recent messages reach listeners that ask for them after the join, and late listeners", async () => {

@@ -42,7 +42,9 @@ export class ScriptedPolling {
     if (method === "POST") {
       const batch: Frame[] = JSON.parse(`[${String(body).replaceAll("\n", ",")}]`);
       this.batches.push(batch);
-      for (const frame of batch) if (frame[3] === "heartbeat" || frame[3] === "phx_join") this.reply(frame);
+      for (const frame of batch)
+        if (frame[3] === "heartbeat" || frame[3] === "phx_join")
+          this.reply(frame, "hello" in frame[4] ? { login: "ann.1" } : {});
       return { status: this.postStatus };
     }
     if (!new Headers(headers).has("x-phoenix-longpoll-token")) {

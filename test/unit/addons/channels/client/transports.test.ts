@@ -175,6 +175,28 @@ test("a polling client keeps its session token out of URLs, and leaves its topic
   expect(polling.sent("phx_leave")).toEqual([[null, null, "a", "phx_leave", {}]]);
 });
 
+test("a polling client that closes still sends its earlier pushes, in order and before it leaves", async () => {
+  const { client, polling, room } = await startPolling();
+  void failure(room.push("say", { n: 1 }));
+  await Promise.resolve();
+  void failure(room.push("say", { n: 2 }));
+  client.close();
+  await advance(0);
+  const frames = polling.batches.slice(-2).map((batch) => batch.map(([, , , event]) => event));
+  expect(frames).toEqual([["say"], ["say", "phx_leave"]]);
+});
+
+test("a polling client does not move its topics to a WebSocket of another user", async () => {
+  const { attempt, polling, room } = await startPolling();
+  const socket = await attempt();
+  const heard = vi.fn();
+  room.on("said", heard);
+  socket.open({ login: "bob.2" });
+  polling.broadcast("a", "said", {});
+  await advance(1);
+  expect([socket.readyState, heard.mock.calls]).toEqual([3, []]);
+});
+
 test.each([
   ["with cookies if the server allows them", 0, "include"],
   ["with cookies after a passing network error", 1, "include"],

@@ -101,7 +101,7 @@ export interface FullLimit {
 }
 
 /**
- * Keeps the last part of the node's memory from a user with a large share, and of its objects and watches from one who is yielding.
+ * Keeps a reserve of memory from a user with a large share, and the last objects and watches from one who is yielding.
  *
  * @param addedBytes what the user is about to add to an object of that type
  * @throws LimitExceededError

@@ -1,23 +1,25 @@
 import type { ByteBudget } from "../../kernel/byte-budget.ts";
-import { type Cancel, type Clock, monotonicNow } from "../../kernel/clock.ts";
-import { evictOldest } from "../../kernel/evict-oldest.ts";
-import { type Gauges, sumOf } from "../../kernel/gauges.ts";
+import type { Cancel, Clock } from "../../kernel/clock.ts";
+import type { Gauges } from "../../kernel/gauges.ts";
 import type { ObjectCounts } from "./counts.ts";
 import { type LruEntry, LruList } from "./lru-list.ts";
 import { FULL, type HostReply } from "./messages.ts";
+import { StopWindow } from "./stop-window.ts";
 import { ViewedObjects } from "./viewed-objects.ts";
+import { type ObjectStart, WaitingStarts } from "./waiting-starts.ts";
 
 /** Thresholds, as fractions of `limits.objectBytes`. */
 const SHARE = {
   /** Above this, idle objects are evicted. The remainder lets new objects start while the evicted ones stop. */
   evict: 7 / 8,
+  /** Above this, the calls that an object makes outside its turns count as calls of its `onStop`. */
+  nearEviction: 3 / 4,
   /** Objects without a store cannot be evicted. New ones are refused first, so that existing ones can still grow. */
   storelessStart: 3 / 4,
   storelessGrowth: 7 / 8,
-  /** Before new ones are refused, large users are. */
-  storelessReserve: (3 / 4) * (7 / 8),
-  /** Memory stays above this only while too few objects can be evicted. Large users are refused then. */
-  reserve: 15 / 16,
+  /** If a large user is active above this, the others may start objects up to `storelessReserve`. That user may not. */
+  storelessCrowded: 21 / 32,
+  storelessReserve: 27 / 32,
   /** A handed-over state is lost if it is refused, so this limit fits the states of two full nodes. */
   handover: 3 / 2,
 } as const;
@@ -30,68 +32,22 @@ const FIXED_SHARE = {
   loads: 1 / 4,
   /** Limit for what is evicted in advance for waiting starts, so that the objects in frequent use stay. */
   demand: 1 / 2,
-  /** How much a stalled node may grow for a start. The likelier it is to end the stall, the more, so others cannot use that up. */
-  behindOwnTypeLoan: 1 / 24,
-  loan: 1 / 12,
-  nestedLoan: 1 / 8,
 } as const;
-
-/** In a stall, this many starts of each type may borrow whatever their size, which serves calls that are two levels deep. */
-const MIN_STALL_LOANS = 2;
-const MAX_REMEMBERED_BORROWERS = 64;
-/** The part of the memory freed in a stall that is lent again. Less than all, so that the node returns to its limit. */
-const RELENT_SHARE = 3 / 4;
 
 /** Each eviction runs an `onStop`, so one turn of the event loop looks at only this many objects. */
 const EVICTIONS_PER_PASS = 128;
 /** While objects have to be evicted or starts are waiting, a pass comes at least this often. */
 const RETRY_MS = 50;
-/** If no waiting start has been woken for this long, the node has stalled. */
-const STALL_MS = 250;
 
 /** An object with a store, or one that was only viewed. */
 export interface Evictable extends LruEntry<Evictable> {
   /** True if the object's process holds a name or is in a group. It loses those when it stops, and nothing starts it again. */
   readonly hasEntries: boolean;
+  readonly hasOnStop: boolean;
   /** On the monotonic clock. */
   readonly usedAtMs: number;
   /** Starts to stop the object if it is idle. @returns true if the object is stopping */
   evict(): boolean;
-}
-
-/** The start of an object with a store. */
-export interface ObjectStart {
-  readonly type: string;
-  /** Tells the object from others of the node. */
-  name(): string;
-  isAwaited(): boolean;
-  /** When the latest request for the object arrived, on the monotonic clock. */
-  requestedAtMs(): number;
-  /** The memory that the object will probably take. */
-  expectedBytes(): number;
-  /** True if an `onStop` waits for the start. */
-  isForOnStop(): boolean;
-  /** True if objects of the same type are stopping slowly. */
-  isBehindOwnType(): boolean;
-  /** True if another object waits for the start. */
-  isNested(): boolean;
-  /** True if a caller is about to be refused. */
-  isUrgent(): boolean;
-}
-
-interface WaitingStart {
-  readonly start: ObjectStart;
-  readonly resolve: (hasRoom: boolean) => void;
-}
-
-/** Busy or stopping objects have filled the node, and may be waiting for starts that have no room. */
-interface Stall {
-  /** The used and reserved bytes after the last round of loans, plus freed ones that it did not use. 0 if the node has had room since. */
-  takenBytes: number;
-  /** The latest objects that borrowed. One that many others call is evicted between their calls, and borrows again at once. */
-  readonly borrowers: Set<string>;
-  /** Objects that have started in the stall and stop quickly. They return their memory without waiting for slow stops to make room. */
-  readonly started: Set<Evictable>;
 }
 
 /** Counts the memory of all objects of a node against `limits.objectBytes`, and makes room by evicting idle ones. */
@@ -108,27 +64,18 @@ export class ObjectMemory {
   /** The part of that for starts that wait for an async `state()` or `upgrade()`. */
   reservedForHooksBytes = 0;
   readonly viewed: ViewedObjects;
+  readonly starts: WaitingStarts;
+  readonly #window: StopWindow;
   readonly #recent = new LruList<Evictable>();
+  /** Objects that were due for eviction while the window had no room for their `onStop`. They go first when it has. */
+  readonly #deferred = new LruList<Evictable>();
+  /** Running objects that started with a loan. */
+  readonly #borrowers = new Set<Evictable>();
   /** Objects that were due for eviction, but have names or groups. They go last. */
   readonly #spared = new LruList<Evictable>();
-  /** Stopping objects whose `onStop` waits for a call. */
-  readonly #waitingStops = new Set<Evictable>();
-  /** The used and reserved bytes at the first loan since the node was last within its limit. A burst may have taken it far beyond that. */
-  #loanBaseBytes: number | undefined;
-  /** Expected memory of the starts that still waited for stops at the last retry. Slow stops must overlap to keep up with them. */
-  #demandBytes = 0;
-  #hasUrgentStart = false;
   /** The threshold that an admission has passed, relying on the eviction of viewed objects without a store. */
   #overdrawn: "storelessStart" | "storelessGrowth" | undefined;
-  #waitingStarts: WaitingStart[] = [];
-  /** When a waiting start was last woken, or the first one began to wait. */
-  #progressAtMs = 0;
-  /** Lasts until no start is waiting, because the rest of a burst would stall in the same way. */
-  #stall: Stall | undefined;
-  /** The number of loans in stalls by type, since the node was last within its limit. */
-  readonly #stallLoans = new Map<string, number>();
-  /** Starts that were woken with a loan in a stall. */
-  readonly #stallBorrowers = new WeakSet<ObjectStart>();
+  #isReserveOpen = false;
   readonly #paused = new Set<() => void>();
   #isPassDue = false;
   #cancelRetry: Cancel | undefined;
@@ -136,13 +83,35 @@ export class ObjectMemory {
   constructor(budget: ByteBudget, clock: Clock, counts: ObjectCounts) {
     this.#budget = budget;
     this.viewed = new ViewedObjects(clock, counts);
-    budget.evictableBytes = () => this.viewed.storedBytes + this.#recent.bytes + this.#spared.bytes;
+    this.starts = new WaitingStarts(this, budget.bytes, clock);
+    this.#window = new StopWindow(clock, budget.bytes);
+    budget.evictableBytes = () => this.#unsparedBytes + this.#spared.bytes;
     this.#clock = clock;
     this.#counts = counts;
   }
 
   get used(): number {
     return this.#budget.used;
+  }
+
+  /** The used and reserved bytes. */
+  get takenBytes(): number {
+    return this.#budget.used + this.#reservedBytes;
+  }
+
+  /** The part of that which may go without any start: saves release memory, and loads may bring objects that can be evicted. */
+  get transientBytes(): number {
+    return this.unsavedBytes + this.#reservedBytes - this.reservedForHooksBytes;
+  }
+
+  /** True if the used and reserved bytes, with these added, are above the limit. */
+  isFull(addedBytes = 0): boolean {
+    return this.#exceeds(-addedBytes, 1);
+  }
+
+  /** True if objects are being evicted, or may be before a call returns. */
+  get isNearEviction(): boolean {
+    return this.#exceeds(0, SHARE.nearEviction);
   }
 
   /** True if calls that could add unsaved changes must wait until saves have released memory. */
@@ -158,7 +127,7 @@ export class ObjectMemory {
     return this.#budget.bytes * FIXED_SHARE[use];
   }
 
-  fitsStoreless(use: Exclude<keyof typeof SHARE, "evict" | "reserve">, bytes: number): boolean {
+  fitsStoreless(use: Exclude<keyof typeof SHARE, "evict" | "nearEviction">, bytes: number): boolean {
     const budget = this.#budget;
     const neededBytes = (this.storelessBytes + bytes) / SHARE[use];
     return neededBytes <= budget.guaranteed || neededBytes <= budget.allowedAt(budget.used + bytes);
@@ -166,8 +135,10 @@ export class ObjectMemory {
 
   /** Like `fitsStoreless`, but viewed objects are evicted if that makes the bytes fit. */
   admitsStoreless(use: "storelessStart" | "storelessGrowth", bytes: number): boolean {
+    this.#isReserveOpen &&= !this.fitsStoreless("storelessCrowded", -this.viewed.storelessBytes);
     if (this.fitsStoreless(use, bytes)) return true;
-    if (!this.fitsStoreless(use, bytes - this.viewed.storelessBytes)) return false;
+    const mostUse = use === "storelessStart" && this.#isReserveOpen ? "storelessReserve" : use;
+    if (!this.fitsStoreless(mostUse, bytes - this.viewed.storelessBytes)) return false;
     if (this.#overdrawn !== "storelessStart") this.#overdrawn = use;
     this.#passSoon();
     // Evictions may be slow, and the node must not grow without bound meanwhile.
@@ -182,21 +153,27 @@ export class ObjectMemory {
     );
   }
 
-  /** @throws LimitExceededError if the node would be nearly full with these bytes, and evictions do not help */
-  checkReserve(bytes: number, what: string): void {
+  /**
+   * Checks a user who holds much of the memory. That may be all guests together, so it gets as much as any caller would without it.
+   * The reserve for the others lies above that.
+   *
+   * @throws LimitExceededError if the node would be full with these bytes, and evictions do not help
+   */
+  checkLargeUser(bytes: number, what: string): void {
     const netBytes = bytes - this.viewed.storelessBytes;
-    const isFull = this.#exceeds(this.stoppingBytes - netBytes, SHARE.reserve);
-    if (isFull || !this.fitsStoreless("storelessReserve", netBytes)) throw this.#budget.error(what);
+    this.#isReserveOpen ||= !this.fitsStoreless("storelessCrowded", netBytes);
+    if (
+      this.isFull(netBytes - this.stoppingBytes - this.#deferred.bytes) ||
+      !this.fitsStoreless("storelessStart", netBytes)
+    )
+      throw this.#budget.error(what);
   }
 
   /** @param bytes negative to release them */
   add(bytes: number): void {
     this.#budget.take(bytes);
-    if (this.#loanBaseBytes !== undefined && !this.#exceeds(0, 1)) {
-      this.#loanBaseBytes = undefined;
-      this.#stallLoans.clear();
-    }
-    if (this.#waitingStarts.length > 0 || this.#paused.size > 0 || this.#mustEvict) this.#passSoon();
+    this.starts.settleLoans();
+    if (!this.starts.isEmpty || this.#paused.size > 0 || this.#mustEvict) this.#passSoon();
     else if (this.#mustEvictViewed) this.#passSoon();
     else if (this.#hasGrown) this.#retryLater();
   }
@@ -207,25 +184,10 @@ export class ObjectMemory {
     this.add(0);
   }
 
-  /** @param promisedBytes for starts that have just been woken, and have not reserved their memory yet */
-  hasRoomFor(start: ObjectStart, promisedBytes = 0): boolean {
-    if (!this.#exceeds(-promisedBytes, 1) || this.#stallBorrowers.has(start)) return true;
-    if (this.stoppingBytes === 0 || !start.isForOnStop()) return false;
-    // A stopping object keeps its memory until its call returns. With any smaller loan, slow calls would time out in line for it.
-    return !this.#exceeds(Math.min(this.stoppingBytes, this.#budget.bytes) - promisedBytes, 1);
-  }
-
-  /** Records whether the `onStop` of an object waits for a call. */
-  markWaiting(entry: Evictable, isWaiting: boolean): void {
-    if (isWaiting) this.#waitingStops.add(entry);
-    else this.#waitingStops.delete(entry);
-  }
-
   /** Resolves to true when there is room for the start, and to false once it is no longer awaited. */
   waitForRoom(start: ObjectStart): Promise<boolean> {
     this.#passSoon();
-    if (this.#waitingStarts.length === 0) this.#progressAtMs = monotonicNow(this.#clock);
-    return new Promise((resolve) => this.#waitingStarts.push({ start, resolve }));
+    return this.starts.add(start);
   }
 
   /** Calls `resume` once, when `pausesCalls` becomes false. */
@@ -237,9 +199,14 @@ export class ObjectMemory {
     this.#paused.delete(resume);
   }
 
-  /** Records a new object whose type is not known to stop slowly. */
-  markStarted(entry: Evictable): void {
-    this.#stall?.started.add(entry);
+  markStarted(entry: Evictable, start: ObjectStart): void {
+    const { isStalled } = this.starts;
+    const isLent = start.isForOnStop() && (isStalled || this.isFull());
+    if (isLent || (isStalled && !start.isBehindOwnType())) this.#borrowers.add(entry);
+  }
+
+  markStopped(entry: Evictable): void {
+    this.#borrowers.delete(entry);
   }
 
   markUsed(entry: Evictable): void {
@@ -257,9 +224,10 @@ export class ObjectMemory {
     gauges.releases({
       reservedBytes: this.#reservedBytes,
       reservedForHooksBytes: this.reservedForHooksBytes,
-      waitingStops: this.#waitingStops.size,
+      waitingStops: this.starts.waitingStops.size,
+      borrowers: this.#borrowers.size,
     });
-    for (const list of [this.#recent, this.#spared, ...this.viewed.lists]) {
+    for (const list of [this.#recent, this.#deferred, this.#spared, ...this.viewed.lists]) {
       gauges.counts({ evictableBytes: list.bytes });
       for (let entry = list.oldest; entry !== undefined; entry = entry.newer)
         gauges.holds({ evictableBytes: entry.bytes });
@@ -270,7 +238,7 @@ export class ObjectMemory {
   /** True if the used and reserved bytes, less `exceptBytes`, are above a share of the limit. */
   #exceeds(exceptBytes: number, share: number): boolean {
     const budget = this.#budget;
-    const takenBytes = budget.used + this.#reservedBytes;
+    const { takenBytes } = this;
     const usedBytes = takenBytes - exceptBytes;
     if (usedBytes <= budget.guaranteed * share) return false;
     const allowed = budget.allowedAt(Math.max(takenBytes, usedBytes));
@@ -278,8 +246,12 @@ export class ObjectMemory {
     return usedBytes - Math.max(0, this.storelessBytes - allowed * SHARE.storelessStart) > allowed * share;
   }
 
+  get #unsparedBytes(): number {
+    return this.viewed.storedBytes + this.#recent.bytes + this.#deferred.bytes;
+  }
+
   get #mustEvict(): boolean {
-    return this.#needsRoom && (this.#recent.oldest ?? this.#spared.oldest) !== undefined;
+    return this.#needsRoom && this.#recent.size + this.#deferred.size + this.#spared.size > 0;
   }
 
   get #mustEvictViewed(): boolean {
@@ -289,20 +261,27 @@ export class ObjectMemory {
   get #mustEvictStoreless(): boolean {
     const { bytes } = this.viewed.stopping;
     if (this.#overdrawn !== undefined && !this.fitsStoreless(this.#overdrawn, -bytes)) return true;
-    return this.#hasUrgentStart && this.#exceeds(this.stoppingBytes + bytes, 1);
+    return this.starts.hasUrgent && this.#exceeds(this.stoppingBytes + bytes, 1);
   }
 
   get #needsRoom(): boolean {
-    return this.#exceeds(this.stoppingBytes - Math.min(this.#demandBytes, this.share("demand")), SHARE.evict);
+    const demandBytes = Math.min(this.starts.demandBytes, this.share("demand"));
+    return this.#exceeds(this.stoppingBytes - demandBytes, SHARE.evict);
+  }
+
+  /** True if another `onStop` may begin. While those that run have used up their loan, more of them would only need more. */
+  get #mayRunOnStop(): boolean {
+    if (this.stoppingBytes > 0 && this.starts.isCongested) return false;
+    return this.#window.admits(this.stoppingBytes);
   }
 
   /** True if evicting all other objects would not be enough, or if they stay busy and a call would fail for it. */
   get #mustEvictSpared(): boolean {
     // A reservation is only an estimate, which is no reason to take names away.
-    const othersBytes = this.viewed.storedBytes + this.#recent.bytes;
-    if (this.#exceeds(this.stoppingBytes + this.#reservedBytes + othersBytes, SHARE.evict)) return true;
-    const wouldHelp = !this.#exceeds(this.stoppingBytes + this.#spared.bytes, 1);
-    return this.#hasUrgentStart && wouldHelp && this.#exceeds(this.stoppingBytes, 1);
+    if (this.#exceeds(this.stoppingBytes + this.#reservedBytes + this.#unsparedBytes, SHARE.evict))
+      return true;
+    const wouldHelp = this.#deferred.size === 0 && !this.#exceeds(this.stoppingBytes + this.#spared.bytes, 1);
+    return this.starts.hasUrgent && wouldHelp && this.#exceeds(this.stoppingBytes, 1);
   }
 
   #passSoon(): void {
@@ -315,112 +294,24 @@ export class ObjectMemory {
   }
 
   #pass(isRetry = false): void {
-    const { viewed } = this;
-    if (!viewed.evict("stored", EVICTIONS_PER_PASS, () => this.#mustEvictViewed))
-      this.#evict(this.#recent, () => this.#mustEvict);
+    const { starts, viewed } = this;
+    if (isRetry || starts.isCongested) this.#evictBorrowers();
+    const mayStop = (entry: Evictable): boolean => !entry.hasOnStop || this.#mayRunOnStop;
+    if (!viewed.evict("stored", EVICTIONS_PER_PASS, () => this.#mustEvictViewed, mayStop))
+      for (const list of [this.#deferred, this.#recent]) this.#evict(list, () => this.#mustEvict);
     viewed.evict("storeless", EVICTIONS_PER_PASS, () => this.#mustEvictStoreless);
     if (!this.#mustEvictStoreless || viewed.storelessBytes === 0) this.#overdrawn = undefined;
     if (this.#overdrawn !== undefined) this.#retryLater();
     this.#evict(this.#spared, () => this.#mustEvictSpared);
-    if (isRetry) this.#evictStartedInStall();
     // An object that pauses again is appended to the set, but `pausesCalls` then ends the loop.
     for (const resume of this.#paused) {
       if (this.pausesCalls) break;
       this.#paused.delete(resume);
       resume();
     }
-    this.#lend(this.#wakeFitting(), isRetry);
-    if (this.#waitingStarts.length === 0) this.#stall = undefined;
-    if (this.#mustEvict || this.#mustEvictViewed || this.#waitingStarts.length > 0 || this.#hasGrown)
-      this.#retryLater();
-  }
-
-  /**
-   * Wakes as many waiting starts as fit within the limit: the oldest, but in a stall the newest.
-   *
-   * @returns the memory that they are expected to take
-   */
-  #wakeFitting(): number {
-    let promisedBytes = 0;
-    let woken = 0;
-    const stall = this.#stall;
-    while (!this.#exceeds(-promisedBytes, 1)) {
-      const waiting = this.#waitingStarts.at(stall === undefined ? woken : -1 - woken);
-      if (waiting === undefined) break;
-      const { resolve, start } = waiting;
-      this.#hasUrgentStart = false;
-      const isAwaited = start.isAwaited();
-      if (isAwaited) promisedBytes += start.expectedBytes();
-      resolve(isAwaited);
-      woken += 1;
-    }
-    this.#waitingStarts.splice(stall === undefined ? 0 : -woken, woken);
-    if (woken > 0) {
-      this.#progressAtMs = monotonicNow(this.#clock);
-      if (stall !== undefined) stall.takenBytes = 0;
-    }
-    this.#demandBytes = this.#waitingStarts.length === 0 ? 0 : Math.max(0, this.#demandBytes - promisedBytes);
-    return promisedBytes;
-  }
-
-  /**
-   * The objects that fill the node may be waiting for starts, in a call or in any hook. Through a timer or `node.object()`, nothing
-   * shows that. So in a stall the likeliest start borrows, one at a time: a further one that it needs is then the newest.
-   */
-  #lend(alreadyPromisedBytes: number, isRetry: boolean): void {
-    if (this.#waitingStarts.length === 0) return;
-    const nowMs = monotonicNow(this.#clock);
-    const isStuck = isRetry && nowMs - this.#progressAtMs >= STALL_MS;
-    // Saves will make room, and loads may bring objects that can be evicted.
-    const isBlocked = this.#exceeds(this.unsavedBytes + this.#reservedBytes - this.reservedForHooksBytes, 1);
-    if (isStuck && isBlocked) this.#stall ??= { takenBytes: 0, borrowers: new Set(), started: new Set() };
-    const stall = isBlocked ? this.#stall : undefined;
-    const takenBytes = this.used + this.#reservedBytes;
-    const relentBytes = ((stall?.takenBytes ?? 0) - takenBytes) * RELENT_SHARE;
-    let promisedBytes = alreadyPromisedBytes;
-    // Thousands of starts may be waiting, so only a retry looks at all of them.
-    const candidates = this.#waitingStarts.splice(isRetry ? 0 : -1);
-    if (stall !== undefined) candidates.sort(byLikelihood);
-    const next =
-      stall &&
-      candidates.findLast(({ start }) => {
-        const isNew = isRetry
-          ? start.requestedAtMs() >= this.#progressAtMs
-          : stall.borrowers.has(start.name());
-        return (isStuck || isNew) && this.#mayBorrow(start, promisedBytes);
-      });
-    if (stall !== undefined && next !== undefined) {
-      this.#stallLoans.set(next.start.type, (this.#stallLoans.get(next.start.type) ?? 0) + 1);
-      evictOldest(stall.borrowers.add(next.start.name()), MAX_REMEMBERED_BORROWERS);
-    }
-    const remaining: WaitingStart[] = [];
-    for (const waiting of candidates.reverse()) {
-      const { start } = waiting;
-      if (waiting === next || (isRetry && promisedBytes + start.expectedBytes() <= relentBytes)) {
-        this.#progressAtMs = nowMs;
-        this.#stallBorrowers.add(start);
-      }
-      if (this.hasRoomFor(start, promisedBytes)) {
-        promisedBytes += start.expectedBytes();
-        waiting.resolve(true);
-      } else remaining.push(waiting);
-    }
-    for (const waiting of remaining.reverse()) this.#waitingStarts.push(waiting);
-    if (stall === undefined || !isRetry) return;
-    // What is too little for one more object counts in the next round. Otherwise rounds of one object would never grow.
-    stall.takenBytes = takenBytes + promisedBytes + Math.max(0, relentBytes - promisedBytes) / RELENT_SHARE;
-  }
-
-  #mayBorrow(start: ObjectStart, promisedBytes: number): boolean {
-    const takenBytes = this.used + this.#reservedBytes + promisedBytes;
-    this.#loanBaseBytes ??= takenBytes;
-    const lentBytes = takenBytes - this.#loanBaseBytes;
-    const isNested = start.isNested();
-    // The usual reason is a slow `onStop` that needs no start. The limit then stays exact.
-    if (!isNested && start.isBehindOwnType())
-      return this.#waitingStops.size > 0 && lentBytes < this.share("behindOwnTypeLoan");
-    const loans = this.#stallLoans.get(start.type) ?? 0;
-    return loans < MIN_STALL_LOANS || lentBytes < this.share(isNested ? "nestedLoan" : "loan");
+    starts.wake(isRetry);
+    if (starts.isEmpty && this.#borrowers.size > 0 && !this.isFull()) this.#borrowers.clear();
+    if (this.#mustEvict || this.#mustEvictViewed || !starts.isEmpty || this.#hasGrown) this.#retryLater();
   }
 
   /** True if evictable objects exceed a default's share. Other code may then make memory short while no object changes. */
@@ -440,42 +331,38 @@ export class ObjectMemory {
       scanned += 1
     ) {
       const entry = list.oldest;
-      if (list === this.#recent && entry.hasEntries) {
+      if (list !== this.#spared && entry.hasEntries) {
         this.#spared.push(entry);
+        this.#passSoon();
+      } else if (entry.hasOnStop && !this.#mayRunOnStop) {
+        // Objects without the hook may be in frequent use, so they go out of turn only for a waiting start.
+        if (list !== this.#recent || this.starts.isEmpty) return;
+        this.#deferred.push(entry);
         this.#passSoon();
       } else if (entry.evict()) this.#counts.evictions += 1;
       // The object is busy, which counts as a use.
-      else list.push(entry);
+      else (list === this.#deferred ? this.#recent : list).push(entry);
       if (entry === last) break;
     }
   }
 
-  #evictStartedInStall(): void {
-    const started = this.#stall?.started;
-    if (started === undefined) return;
-    for (const entry of started) {
-      if (entry.list === undefined) started.delete(entry);
-      else if (!entry.hasEntries && this.#exceeds(0, 1) && entry.evict()) this.#counts.evictions += 1;
+  /** Objects that started above the limit return their memory first, without waiting for slow stops to make room. */
+  #evictBorrowers(): void {
+    let unscanned = Math.min(EVICTIONS_PER_PASS, this.#borrowers.size);
+    for (const entry of this.#borrowers) {
+      if (unscanned === 0 || (this.starts.isEmpty && !this.starts.isCongested)) return;
+      unscanned -= 1;
+      this.#borrowers.delete(entry);
+      if (entry.hasEntries) continue;
+      if (entry.evict()) this.#counts.evictions += 1;
+      else this.#borrowers.add(entry);
     }
   }
 
   #retry(): void {
     this.#cancelRetry = undefined;
-    // Only here, and not in every pass, because thousands of starts may be waiting.
-    for (const waiting of this.#waitingStarts.splice(0)) {
-      if (waiting.start.isAwaited()) this.#waitingStarts.push(waiting);
-      else waiting.resolve(false);
-    }
-    this.#hasUrgentStart = this.#waitingStarts.some(({ start }) => start.isUrgent());
-    const isBehindStops = this.stoppingBytes > 0;
-    this.#demandBytes = isBehindStops ? sumOf(this.#waitingStarts, ({ start }) => start.expectedBytes()) : 0;
+    this.starts.review();
+    this.#window.adjust(this.stoppingBytes, this.starts.isCongested);
     this.#pass(true);
   }
-}
-
-/** Sorts the starts that a busy object most likely waits for to the end. */
-function byLikelihood({ start: first }: WaitingStart, { start: second }: WaitingStart): number {
-  const nesting = Number(first.isNested()) - Number(second.isNested());
-  const kinship = Number(second.isBehindOwnType()) - Number(first.isBehindOwnType());
-  return nesting || kinship || first.requestedAtMs() - second.requestedAtMs();
 }

@@ -135,6 +135,7 @@ export class Objects {
       const site = this.#cluster.failures.capture();
       await caller?.ready();
       const shard = shardOfObject(name, definition as Partial<AnyDefinition>, key);
+      const waits = caller?.begin({ type: name, key });
       const settings = {
         type: name,
         key,
@@ -146,8 +147,8 @@ export class Objects {
         timeoutMs,
         isInternal: isInternal(options),
         sequence: sequenceOf(options),
+        isForOnStop: waits?.isForOnStop,
       };
-      const waits = caller?.begin({ type: name, key });
       let answer: Promise<unknown> | undefined;
       try {
         answer = this.call(settings, encodedArgs, shard, waits?.chain);
@@ -217,7 +218,7 @@ export class Objects {
         throw new LimitExceededError(limit, allowed, what);
       return used >= allowed ? { limit, allowed, largeObjects: reserve } : undefined;
     };
-    if (bytes > memory.used * RESERVE) memory.checkReserve(addedBytes, what);
+    if (bytes > memory.used * RESERVE) memory.checkLargeUser(addedBytes, what);
     const fullWatches = checkCount("objectWatches", this.#watches.size, maxWatches);
     const host = this.#hosts.get(type);
     const fullObjects =

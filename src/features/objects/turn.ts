@@ -50,7 +50,14 @@ export interface Caller {
   /** Resolves when the call may be sent. */
   ready(): Promise<void>;
   /** Registers the outgoing call, and returns its call chain. @throws ObjectMovedError if it could never be answered */
-  begin(callee: Pick<ObjectId, "key" | "type">): { readonly chain: readonly CallLink[]; end(): void };
+  begin(callee: Pick<ObjectId, "key" | "type">): OutgoingCall;
+}
+
+interface OutgoingCall {
+  readonly chain: readonly CallLink[];
+  /** True if the caller's `onStop` may come to wait for the call. */
+  readonly isForOnStop?: boolean;
+  end(): void;
 }
 
 const noop = (): void => undefined;

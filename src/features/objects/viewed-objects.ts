@@ -8,6 +8,8 @@ import type { Evictable } from "./memory.ts";
 /** An object is also unwatched between two requests of a watch, so it must have been unused for this long. */
 const UNUSED_MS = 1_000;
 
+const ALWAYS = (_entry: Evictable): boolean => true;
+
 /**
  * The objects that were watched but never changed, and have no watch now. Browsers can start any number of them, so they make room
  * for all others. One without a store loses its initial state, which may be random, so it goes only to prevent a refusal.
@@ -53,17 +55,18 @@ export class ViewedObjects {
   }
 
   /** Evicts up to `max` objects, while that is needed. @returns true if any is stopping */
-  evict(kind: "stored" | "storeless", max: number, isNeeded: () => boolean): boolean {
+  evict(kind: "stored" | "storeless", max: number, isNeeded: () => boolean, mayStop = ALWAYS): boolean {
     if (!isNeeded()) return false;
     let evicted = 0;
     for (const list of kind === "stored" ? this.#stored.values() : [this.handed, ...this.#storeless.values()])
-      while (evicted < max && isNeeded() && this.#evictOldest(list)) evicted += 1;
+      while (evicted < max && isNeeded() && this.#evictOldest(list, mayStop)) evicted += 1;
     return evicted > 0;
   }
 
-  #evictOldest(list: LruList<Evictable> | undefined): boolean {
+  #evictOldest(list: LruList<Evictable> | undefined, mayStop = ALWAYS): boolean {
     const entry = list?.oldest;
     if (entry === undefined || entry.usedAtMs > monotonicNow(this.#clock) - UNUSED_MS) return false;
+    if (!mayStop(entry)) return false;
     const isStopping = entry.evict();
     if (isStopping) this.#counts.evictions += 1;
     else list?.push(entry);

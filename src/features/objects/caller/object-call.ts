@@ -54,6 +54,8 @@ export interface CallSettings {
   /** True if Rollcall makes the call for itself. It gets no span. */
   readonly isInternal?: boolean;
   readonly sequence?: CallSequence | undefined;
+  /** True if an `onStop` may wait for the call, although it is made outside that hook's context. */
+  readonly isForOnStop?: boolean | undefined;
 }
 
 /** Estimated memory of a call besides its arguments: promises, closures and its queue entry. */
@@ -126,7 +128,7 @@ export class ObjectCall implements RoutedCall {
     });
     const onStop = currentOnStopContext();
     onStop?.track(this.promise);
-    this.isForOnStop = onStop !== undefined;
+    this.isForOnStop = onStop !== undefined || settings.isForOnStop === true;
     this.#traced = traced;
     this.span = traced?.span.context;
     traced?.span.endWith(this.promise);

@@ -103,6 +103,7 @@ export class HandoverStates {
       bytes,
       usedAtMs,
       hasEntries: false,
+      hasOnStop: false,
       evict,
     };
     this.#memory.viewed.handed.push(entry);

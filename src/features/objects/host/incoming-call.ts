@@ -54,7 +54,7 @@ export class IncomingCall implements PendingRequest, Turn {
   readonly id: string | undefined;
   readonly firstSentMs: number | undefined;
   readonly chain: readonly CallLink[];
-  readonly isForOnStop: boolean;
+  isForOnStop: boolean;
   readonly isAwaited: () => boolean;
   readonly answerByMs: number | undefined;
   /** Resolves with the reply, or rejects with the error that the call threw. */

@@ -1,7 +1,6 @@
 import { monotonicNow } from "../../../kernel/clock.ts";
 import type { Pid } from "../../../kernel/ids.ts";
 import type { FailingObject } from "../host-report.ts";
-import type { ObjectStart } from "../memory.ts";
 import { type CallLink, FULL, type HostReply, NOT_OWNER, NOT_STARTED } from "../messages.ts";
 import { hasRoom } from "../queue-capacity.ts";
 import { SHARDS, textOfKey } from "../shards.ts";
@@ -9,6 +8,7 @@ import type { Claimed, ObjectId, ObjectRecord } from "../store.ts";
 import { STORE_MS } from "../stores/client/send-to-store.ts";
 import { callbackName, type Turn } from "../turn.ts";
 import type { StopReason } from "../types.ts";
+import type { ObjectStart } from "../waiting-starts.ts";
 import { Activation } from "./activation/activation.ts";
 import type { ActivationHost } from "./activation/activation-host.ts";
 import { isNear } from "./activation/alarm.ts";
@@ -341,7 +341,7 @@ export class ObjectTable {
     try {
       const token = this.#host.tokenOf(id.shard);
       const isWanted = (): boolean => this.#shards[id.shard]?.get(text) === starting;
-      const start = starting.asStart(this.#loader, () => this.#stoppingSinceMs);
+      const start = starting.asStart(this.#host.definition, this.#loader, () => this.#stoppingSinceMs);
       const { claimed, loaded } = await starting.obtainState(start, async () => {
         const claimed = await this.#claim(id, text, token, starting, start);
         return {
@@ -360,7 +360,7 @@ export class ObjectTable {
         starting.reserve(0);
         activation = new Activation(this.#host, id, token, claimed, loaded);
         starting.activation = activation;
-        if (!start.isBehindOwnType()) this.#host.cluster.memory.markStarted(activation.account);
+        if (this.#loader !== undefined) this.#host.cluster.memory.markStarted(activation.account, start);
         starting.enterHook("onStart");
         await activation.start(starting.isForOnStop);
         this.#failures.succeeded(text);

@@ -8,11 +8,13 @@ import {
   type QueuedCall,
   type WaitGraphNode,
 } from "../deadlock-detector.ts";
-import type { ObjectMemory, ObjectStart } from "../memory.ts";
+import type { ObjectMemory } from "../memory.ts";
 import { type HostReply, NOT_STARTED } from "../messages.ts";
 import { textOfKey } from "../shards.ts";
 import type { Claimed, ObjectId } from "../store.ts";
 import { callbackName, isForOnStop } from "../turn.ts";
+import type { AnyDefinition } from "../types.ts";
+import type { ObjectStart } from "../waiting-starts.ts";
 import type { Activation } from "./activation/activation.ts";
 import type { LoadedState } from "./activation/load-state.ts";
 import type { Loader } from "./activation/loader.ts";
@@ -56,7 +58,7 @@ export interface PendingRequest extends QueuedCall {
   /** The latest time to reply before the caller times out, on the monotonic clock. */
   readonly answerByMs?: number | undefined;
   readonly span?: Span | undefined;
-  readonly isForOnStop?: boolean;
+  isForOnStop?: boolean;
   /** True if the request is still needed. */
   isAwaited(): boolean;
   perform(activation: Activation): void;
@@ -121,15 +123,24 @@ export class StartingObject implements WaitGraphNode {
   }
 
   /** Describes the start to the node's memory. */
-  asStart(loader: Loader | undefined, stoppingSinceMs: () => number | undefined): ObjectStart {
+  asStart(
+    { onStop }: AnyDefinition,
+    loader: Loader | undefined,
+    stoppingSinceMs: () => number | undefined,
+  ): ObjectStart {
     return {
       type: this.id.type,
+      hasOnStop: onStop !== undefined,
       name: () => `${this.id.type} ${textOfKey(this.id.key)}`,
       isAwaited: () => this.turns.some((request) => request.isAwaited()),
       requestedAtMs: () => this.#requestedAtMs,
       expectedBytes: () => Math.max(this.#knownBytes, loader?.expectedBytes ?? 0),
       isForOnStop: () => this.isForOnStop,
+      markForOnStop: () => {
+        for (const request of this.turns) request.isForOnStop = true;
+      },
       isBehindOwnType: () => this.#nowMs - (stoppingSinceMs() ?? this.#nowMs) >= SLOW_STOP_MS,
+      isNewerThanStops: () => this.#requestedAtMs > (stoppingSinceMs() ?? 0),
       isNested: () => this.turns.some(({ chain }) => chain.length > 0),
       isUrgent: () => this.#isUrgent,
     };
@@ -169,7 +180,7 @@ export class StartingObject implements WaitGraphNode {
     const bytes = OBJECT_BYTES + loaded.state.length;
     if (bytes <= (this.#reservedBytes + (claimed?.record?.state.length ?? 0)) * SIZE_TOLERANCE) return false;
     this.reserve(0);
-    if (this.#memory.hasRoomFor(start)) {
+    if (this.#memory.starts.hasRoomFor(start)) {
       this.reserve(bytes);
       return false;
     }

@@ -98,6 +98,13 @@ test("a nearly full node refuses the user whose left histories fill it, and serv
   expect(await add("new")).toBe(1);
 });
 
+test("a sole user may view live objects up to three quarters of objectBytes", async () => {
+  const { join, node } = await start("sole", SMALL);
+  await untilRefused((key) => join("live", key, "guest"));
+  expect(node.stats().objects.bytes).toBeGreaterThan(74_000);
+  expect(node.stats().objects.bytes).toBeLessThan(77_000);
+});
+
 test("one user's open live objects cannot use up objectBytes", async () => {
   const { add, join } = await start("open", SMALL);
   expect(await untilRefused((key) => join("live", key, "ann"))).toMatchObject({ limit: "objectBytes" });

@@ -86,7 +86,7 @@ export class Activation implements SaverOwner, AlarmOwner, AccountOwner, WaitGra
     this.id = id;
     this.token = token;
     this.saver = new Saver(this, claimed);
-    this.account = new MemoryAccount(host.cluster.memory, this, id, host.store !== undefined);
+    this.account = new MemoryAccount(host, this, id);
     this.state = new ObjectState(host, this.saver, this.account, loaded);
     this.alarm = new ObjectAlarm(this, claimed.record?.alarmMs);
   }

@@ -2,13 +2,13 @@ import { InvalidArgumentError, messageOf } from "../../../../kernel/errors.ts";
 import { evictOldest } from "../../../../kernel/evict-oldest.ts";
 import type { Span } from "../../../../runtime/tracer.ts";
 import type { Cluster } from "../../cluster.ts";
-import type { ObjectStart } from "../../memory.ts";
 import { textOfKey } from "../../shards.ts";
 import type { Claimed, ObjectId } from "../../store.ts";
 import { LateReply } from "../../stores/client/late-reply.ts";
 import { readClaim } from "../../stores/client/replies.ts";
 import { readTimeoutMs, sendInSpan } from "../../stores/client/send-to-store.ts";
 import type { StoreClient } from "../../stores/client/store-client.ts";
+import type { ObjectStart } from "../../waiting-starts.ts";
 import { OBJECT_BYTES } from "./memory-account.ts";
 
 /** Assumed size of a state before any has been loaded, and the factor by which that guess shrinks with each load. */
@@ -86,7 +86,7 @@ export class Loader {
     let sent = 0;
     let failures = 0;
     while (isAwaited()) {
-      if (!memory.hasRoomFor(start)) {
+      if (!memory.starts.hasRoomFor(start)) {
         onFull?.(true);
         if (!(await memory.waitForRoom(start))) continue;
       }
@@ -95,7 +95,7 @@ export class Loader {
       const pending = client.loads.submit({
         isRetry: failures > 0 || timeouts > 0,
         // The object may have moved while the load was queued. Sending the claim then would take it from its new owner.
-        isWanted: () => late.reply === undefined && memory.hasRoomFor(start) && isAwaited(),
+        isWanted: () => late.reply === undefined && memory.starts.hasRoomFor(start) && isAwaited(),
         bytes: () => Math.ceil(Math.max(this.#estimateBytes, this.#guessBytes)),
         timeoutMs: () => readTimeoutMs(timeouts),
         send: (request) => {
@@ -138,12 +138,15 @@ export class Loader {
     const no = (): boolean => false;
     return {
       type,
+      hasOnStop: false,
       name: () => `${type} ${textOfKey(key)}`,
       isAwaited,
       expectedBytes: () => this.expectedBytes,
       requestedAtMs: () => 0,
       isForOnStop: no,
+      markForOnStop: no,
       isBehindOwnType: no,
+      isNewerThanStops: no,
       isNested: no,
       isUrgent: no,
     };

@@ -3,9 +3,12 @@ import type { Evictable, ObjectMemory } from "../../memory.ts";
 import { textOfKey } from "../../shards.ts";
 import type { ObjectId } from "../../store.ts";
 import { isForOnStop, type Turn } from "../../turn.ts";
+import type { ActivationHost } from "./activation-host.ts";
 
 /** The memory of an idle object besides its key and state, as the benchmark `object-memory-1k` measures it. */
 export const OBJECT_BYTES = 1_536;
+
+type AccountHost = Pick<ActivationHost<unknown>, "cluster" | "definition" | "store">;
 
 export interface AccountOwner extends Pick<Evictable, "evict" | "hasEntries" | "usedAtMs"> {
   /** Undefined if the object was never watched. */
@@ -20,6 +23,7 @@ export class MemoryAccount implements Evictable {
   older: Evictable | undefined;
   newer: Evictable | undefined;
   list: LruList<Evictable> | undefined;
+  readonly hasOnStop: boolean;
   readonly #memory: ObjectMemory;
   readonly #owner: AccountOwner;
   readonly #type: string;
@@ -34,7 +38,10 @@ export class MemoryAccount implements Evictable {
   /** Callback that resumes the object's queue. Set while queued calls are paused until saves release memory. */
   #resume: (() => void) | undefined;
 
-  constructor(memory: ObjectMemory, owner: AccountOwner, { key, type }: ObjectId, isStored: boolean) {
+  constructor(host: AccountHost, owner: AccountOwner, { key, type }: ObjectId) {
+    const { memory } = host.cluster;
+    const isStored = host.store !== undefined;
+    this.hasOnStop = host.definition.onStop !== undefined;
     this.#memory = memory;
     this.#owner = owner;
     this.#type = type;
@@ -53,6 +60,10 @@ export class MemoryAccount implements Evictable {
 
   get usedAtMs(): number {
     return this.#owner.usedAtMs;
+  }
+
+  get mayRunOnStopSoon(): boolean {
+    return this.hasOnStop && this.#isStored && this.#phase !== "closed" && this.#memory.isNearEviction;
   }
 
   get isPaused(): boolean {
@@ -144,12 +155,15 @@ export class MemoryAccount implements Evictable {
 
   /** Records whether the running hook or call waits for a call of its own. It matters only while the object is stopping. */
   markWaiting(isWaiting: boolean): void {
-    this.#memory.markWaiting(this, isWaiting && this.#phase === "stopping");
+    const { waitingStops } = this.#memory.starts;
+    if (isWaiting && this.#phase === "stopping") waitingStops.add(this);
+    else waitingStops.delete(this);
   }
 
   close(): void {
     if (this.#resume !== undefined) this.#memory.unpause(this.#resume);
     this.list?.remove(this);
+    this.#memory.markStopped(this);
     this.#add(-this.#bytes, -this.#unsavedBytes);
     this.#phase = "closed";
   }

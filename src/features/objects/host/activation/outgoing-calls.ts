@@ -7,13 +7,12 @@ import type { ActivationHost } from "./activation-host.ts";
 import type { ObjectState } from "./object-state.ts";
 import type { Saver } from "./saver.ts";
 
-const DETACHED_CALL = { chain: [], end: () => undefined } as const;
-
 interface CallingObject {
   readonly id: ObjectId;
   readonly pid: Pid;
   readonly state: ObjectState;
   readonly saver: Saver;
+  readonly account: { readonly mayRunOnStopSoon: boolean };
   /** The call or hook that is running. */
   readonly turn: Turn | undefined;
   /** Outgoing calls to other objects that the running call is waiting for. */
@@ -36,7 +35,9 @@ export function callerFor(
       return saver.allSaved();
     },
     begin: (callee) => {
-      if (turn === undefined || object.turn !== turn) return DETACHED_CALL;
+      // An `onStop` often waits for the work of a timer, which may have begun before the eviction.
+      if (turn === undefined || object.turn !== turn)
+        return { chain: [], isForOnStop: object.account.mayRunOnStopSoon, end: () => undefined };
       host.checkReachable(id, callee);
       object.callsMade += 1;
       const isStopping = turn.caller === undefined && turn.name === "onStop";

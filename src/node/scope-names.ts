@@ -167,19 +167,22 @@ export class ScopeNames implements Names {
     return watch as WatchIterator<NameEvent<Meta>>;
   }
 
-  #register(
+  /** Does the steps of `runWaiting` itself, because its closures slow down this hot path. */
+  async #register(
     method: "register" | "reregister",
     name: string,
     pid: PidLike,
     options: ResolvedRegisterOptions | undefined,
   ): Promise<Registration> {
-    return this.#run(
-      method,
-      name,
-      options,
-      (wait) => this.#claim(name, pid, options, wait),
-      expectRegistration,
-    );
+    const { failures, limits } = this.#core;
+    const site = failures.capture();
+    try {
+      this.#core.checkOpen();
+      const wait = toWaitOptions(method, checkOptions(options, method), limits.registerMs, name);
+      return expectRegistration(await this.#claim(checkText(name, "name"), pid, options, wait));
+    } catch (error) {
+      throw failures.explain(error, site, options);
+    }
   }
 
   /** One attempt to register. */

@@ -16,8 +16,11 @@ import { SendQueue } from "./send-queue.ts";
 const CALL_MS = 7_500;
 const MAX_ID_LENGTH = 128;
 const ARGS_LIMIT = { name: "args", bytes: 65_536 } as const;
-/** A call tells its object of at most this many failed calls before it. Those that the object threw are known there already. */
-const MAX_FAILED_CALLS = 256;
+/**
+ * A call tells its object of at most this many failed calls before it. That is more ids than an object remembers, so it refuses the
+ * repeats of any earlier ones as calls that it may have forgotten.
+ */
+const MAX_FAILED_CALLS = 1_025;
 /**
  * A client of 0.2.0 does not say that it holds a value back, but it replaces its join a second later. So a join counts as such a
  * repeat if the previous one lasted `afterMs` and ended within `withinMs`. A wrong guess only delays the first value.

@@ -65,7 +65,8 @@ async function start(seed: string) {
       const { json } = await subscription.call({ name, input, id: `${input}`, ageMs }, user);
       return JSON.parse(json);
     };
-    return { call, frames, leave: subscription.leave };
+    const skip = (name: string, id: string) => subscription.skip({ name, id }, { id: "ann" });
+    return { call, skip, frames, leave: subscription.leave };
   };
   await shells.run(500);
   return { a, c, host, join, List, list: b.object(List, "x"), ran, shells, store, stored };
@@ -99,6 +100,18 @@ test("a call that timed out before it began does not run when repeated after a l
   expect(await shells.until(join().call("remove", "milk", 9_000))).toEqual({ outcome: "unknown" });
   expect([ran, await shells.until(list.all())]).toEqual([[], ["milk"]]);
 });
+
+test.each([300, 1_000, 3_000])(
+  "the first of %i refused calls does not run when repeated after a later call",
+  async (count) => {
+    const { join, list, shells } = await start("many refusals");
+    const first = join();
+    for (let index = 0; index < count; index += 1) first.skip("add", `item ${index}`);
+    await shells.until(first.call("add", "milk"));
+    expect(await shells.until(join().call("add", "item 0", 1_000))).toEqual({ outcome: "unknown" });
+    expect(await shells.until(list.all())).toEqual(["milk"]);
+  },
+);
 
 test("a program's call with an id runs again after it has thrown", async () => {
   const { a, List, list, shells } = await start("program");

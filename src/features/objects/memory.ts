@@ -76,6 +76,8 @@ export class ObjectMemory {
   /** The threshold that an admission has passed, relying on the eviction of viewed objects without a store. */
   #overdrawn: "storelessStart" | "storelessGrowth" | undefined;
   #isReserveOpen = false;
+  /** True if a start for an `onStop` has borrowed since the waiting starts began to wait. */
+  #hasLent = false;
   readonly #paused = new Set<() => void>();
   #isPassDue = false;
   #cancelRetry: Cancel | undefined;
@@ -202,6 +204,7 @@ export class ObjectMemory {
   markStarted(entry: Evictable, start: ObjectStart): void {
     const { isStalled } = this.starts;
     const isLent = start.isForOnStop() && (isStalled || this.isFull());
+    this.#hasLent ||= isLent && this.starts.waitingStops.size > 0;
     if (isLent || (isStalled && !start.isBehindOwnType())) this.#borrowers.add(entry);
   }
 
@@ -265,12 +268,16 @@ export class ObjectMemory {
   }
 
   get #needsRoom(): boolean {
-    const demandBytes = Math.min(this.starts.demandBytes, this.share("demand"));
+    const { starts } = this;
+    // Hooks that had to borrow have lost time, so a second round of them would be too late.
+    const mostBytes = starts.hasOverdue && this.#hasLent ? this.#budget.bytes : this.share("demand");
+    const demandBytes = Math.min(starts.demandBytes, mostBytes) + starts.headroomBytes;
     return this.#exceeds(this.stoppingBytes - demandBytes, SHARE.evict);
   }
 
-  /** True if another `onStop` may begin. While those that run have used up their loan, more of them would only need more. */
+  /** True if another `onStop` may begin. While those that run have used up their loan, more go only for an overdue start. */
   get #mayRunOnStop(): boolean {
+    if (this.starts.needsMoreStops) return true;
     if (this.stoppingBytes > 0 && this.starts.isCongested) return false;
     return this.#window.admits(this.stoppingBytes);
   }
@@ -310,6 +317,7 @@ export class ObjectMemory {
       resume();
     }
     starts.wake(isRetry);
+    if (starts.isEmpty) this.#hasLent = false;
     if (starts.isEmpty && this.#borrowers.size > 0 && !this.isFull()) this.#borrowers.clear();
     if (this.#mustEvict || this.#mustEvictViewed || !starts.isEmpty || this.#hasGrown) this.#retryLater();
   }

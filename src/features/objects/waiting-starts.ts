@@ -2,8 +2,8 @@ import { type Clock, monotonicNow } from "../../kernel/clock.ts";
 import { evictOldest } from "../../kernel/evict-oldest.ts";
 import { sumOf } from "../../kernel/gauges.ts";
 
-/** What starts for an `onStop` may take above the limit, as fractions of it. The loan grows by steps while they wait too long. */
-const ON_STOP_LOAN = { first: 1 / 8, step: 1 / 32, last: 7 / 8 } as const;
+/** What starts for an `onStop` may take above the limit, as fractions of it. It grows by steps while they wait, and may jump from `slow`. */
+const ON_STOP_LOAN = { first: 1 / 8, step: 1 / 32, slow: 5 / 16, last: 7 / 8 } as const;
 /** They wait too long if, at the present rate, they need more than this many reviews. */
 const MAX_BACKLOG_REVIEWS = 10;
 
@@ -40,6 +40,8 @@ export interface ObjectStart {
   isNewerThanStops(): boolean;
   /** True if another object waits for the start. */
   isNested(): boolean;
+  /** True if a caller has used up so much of its time that evictions must not be held back. */
+  isOverdue(): boolean;
   /** True if a caller is about to be refused. */
   isUrgent(): boolean;
 }
@@ -71,6 +73,7 @@ export class WaitingStarts {
   /** Expected memory of the starts that still waited for stops at the last review. Slow stops must overlap to keep up with them. */
   demandBytes = 0;
   hasUrgent = false;
+  hasOverdue = false;
   readonly #memory: NodeMemory;
   readonly #limitBytes: number;
   readonly #clock: Clock;
@@ -80,6 +83,8 @@ export class WaitingStarts {
   #onStopLoan: number = ON_STOP_LOAN.first;
   /** How many of them were woken by freed memory since the last review. */
   #wokenForOnStop = 0;
+  /** True if any waited at the last review. */
+  #hadBacklog = false;
   /** When a start in the queue was last woken, or the first one began to wait. */
   #progressAtMs = 0;
   /** Lasts until the queue is empty, because the rest of a burst would stall in the same way. */
@@ -90,6 +95,8 @@ export class WaitingStarts {
   readonly #stallLoans = new Map<string, number>();
   /** Starts that were woken with a loan in a stall. */
   readonly #stallBorrowers = new WeakSet<ObjectStart>();
+  /** Starts that may take the headroom, because no `onStop` needed it or they would be refused. */
+  readonly #headroomUsers = new WeakSet<ObjectStart>();
 
   constructor(memory: NodeMemory, limitBytes: number, clock: Clock) {
     this.#memory = memory;
@@ -105,6 +112,11 @@ export class WaitingStarts {
     return this.#stall !== undefined;
   }
 
+  /** True if a caller needs more stops at once, and the calls of the running hooks have all found room. */
+  get needsMoreStops(): boolean {
+    return this.hasOverdue && this.#forOnStop.length === 0 && !this.#hadBacklog;
+  }
+
   /** True if calls that an `onStop` waits for have used up their first loan. */
   get isCongested(): boolean {
     if (this.#forOnStop.length > 0) return true;
@@ -117,6 +129,7 @@ export class WaitingStarts {
     const memory = this.#memory;
     if (!memory.isFull(promisedBytes + this.#headroomOf(start)) || this.#stallBorrowers.has(start))
       return true;
+    if (memory.stoppingBytes === 0) return false;
     return start.isForOnStop() && !memory.isFull(promisedBytes - this.#limitBytes * this.#onStopLoan);
   }
 
@@ -137,16 +150,24 @@ export class WaitingStarts {
   /** Looks at all starts. Thousands may be waiting, so this is done at regular intervals, and not whenever memory is freed. */
   review(): void {
     // The state that an `onStop` passes on would be lost, which is worse than exceeding the limit for a while.
-    if (this.#forOnStop.length > this.#wokenForOnStop * MAX_BACKLOG_REVIEWS)
+    if (this.#mayLoanGrow && this.#forOnStop.length > this.#wokenForOnStop * MAX_BACKLOG_REVIEWS)
       this.#onStopLoan = Math.min(ON_STOP_LOAN.last, this.#onStopLoan + ON_STOP_LOAN.step);
-    this.#wokenForOnStop = 0;
     if (this.#queue.length === 0) this.#progressAtMs = monotonicNow(this.#clock);
     for (const waiting of [...this.#forOnStop.splice(0), ...this.#queue.splice(0)]) {
       if (waiting.start.isAwaited()) this.#listOf(waiting.start).push(waiting);
       else waiting.resolve(false);
     }
     this.hasUrgent = this.#queue.some(({ start }) => start.isUrgent());
+    this.hasOverdue = this.#queue.some(({ start }) => start.isOverdue());
+    // Hooks that wait in line would end too late for the callers who wait for their memory.
+    const isStuck = this.#wokenForOnStop === 0 && this.#forOnStop.length > 0;
+    if (this.hasOverdue && isStuck && this.#onStopLoan > ON_STOP_LOAN.slow)
+      this.#onStopLoan = ON_STOP_LOAN.last;
+    this.#hadBacklog = this.#forOnStop.length > 0 || this.#queue.some(({ start }) => start.isForOnStop());
+    this.#wokenForOnStop = 0;
     const isBehindStops = this.#memory.stoppingBytes > 0;
+    for (const { start } of this.#queue)
+      if (start.hasOnStop && (!isBehindStops || start.isUrgent())) this.#headroomUsers.add(start);
     this.demandBytes = isBehindStops ? sumOf(this.#queue, ({ start }) => start.expectedBytes()) : 0;
   }
 
@@ -160,16 +181,29 @@ export class WaitingStarts {
       next.resolve(true);
     }
     this.#lend(this.#wakeFitting(promisedBytes), isReviewed);
-    if (this.#queue.length === 0) this.#stall = undefined;
+    if (this.#queue.length > 0) return;
+    this.#stall = undefined;
+    this.hasOverdue = false;
+  }
+
+  /** The calls of timers are marked on a guess, which is no reason for more than the first loan. */
+  get #mayLoanGrow(): boolean {
+    return this.waitingStops.size > 0 && this.#onStopLoan < ON_STOP_LOAN.last;
+  }
+
+  /** What the oldest start leaves free. It is evicted in addition, or each round of slow stops would serve fewer starts. */
+  get headroomBytes(): number {
+    const oldest = this.#queue[0];
+    return oldest === undefined ? 0 : this.#headroomOf(oldest.start);
   }
 
   /** Once the loan cannot grow, only a stall can serve a start for an `onStop`. */
   #listOf(start: ObjectStart): WaitingStart[] {
-    return this.#onStopLoan < ON_STOP_LOAN.last && start.isForOnStop() ? this.#forOnStop : this.#queue;
+    return this.#mayLoanGrow && start.isForOnStop() ? this.#forOnStop : this.#queue;
   }
 
   #headroomOf(start: ObjectStart): number {
-    if (!start.hasOnStop) return 0;
+    if (!start.hasOnStop || this.#headroomUsers.has(start)) return 0;
     return Math.min(HEADROOM.objects * start.expectedBytes(), this.#limitBytes * HEADROOM.share);
   }
 

@@ -34,6 +34,8 @@ const DISTANT_MARGIN = { roundTrips: 1.25, share: 0.5 } as const;
 
 /** The time that a start needs after it has found room. It counts as at most a quarter of the time that the start can wait. */
 const URGENT_MS = 500;
+/** A start is overdue after this part of the time that its callers can wait for memory. The rest is for slow stops. */
+const OVERDUE_SHARE = 1 / 16;
 /** Stops that take less than this hold up no start. */
 const SLOW_STOP_MS = 100;
 /** A state may be this many times as large as expected before its start must find room again. */
@@ -142,6 +144,7 @@ export class StartingObject implements WaitGraphNode {
       isBehindOwnType: () => this.#nowMs - (stoppingSinceMs() ?? this.#nowMs) >= SLOW_STOP_MS,
       isNewerThanStops: () => this.#requestedAtMs > (stoppingSinceMs() ?? 0),
       isNested: () => this.turns.some(({ chain }) => chain.length > 0),
+      isOverdue: () => this.#isOverdue,
       isUrgent: () => this.#isUrgent,
     };
   }
@@ -187,6 +190,11 @@ export class StartingObject implements WaitGraphNode {
     this.#knownBytes = bytes;
     this.#hook = undefined;
     return true;
+  }
+
+  get #isOverdue(): boolean {
+    const sinceMs = Math.min(this.#requestedAtMs, this.#fullSinceMs ?? this.#nowMs);
+    return this.#nowMs - sinceMs > (this.#nextExpiryMs - sinceMs) * OVERDUE_SHARE;
   }
 
   /** True if a waiting call is about to be refused. */

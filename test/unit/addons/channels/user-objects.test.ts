@@ -3,6 +3,7 @@ import { History } from "../../../../src/addons/channels/history/history.ts";
 import { LiveObjects } from "../../../../src/addons/channels/live/live-objects.ts";
 import { defineObject } from "../../../../src/features/objects/define.ts";
 import type { HostOptions } from "../../../../src/features/objects/types.ts";
+import { memoryObjects } from "../../../../src/index.ts";
 import type { NodeOptions } from "../../../../src/node/options.ts";
 import { serveWithoutSockets } from "../../../support/channels-connection.ts";
 import { Shells } from "../../../support/shells.ts";
@@ -103,6 +104,13 @@ test("a sole user may view live objects up to three quarters of objectBytes", as
   await untilRefused((key) => join("live", key, "guest"));
   expect(node.stats().objects.bytes).toBeGreaterThan(74_000);
   expect(node.stats().objects.bytes).toBeLessThan(77_000);
+});
+
+test("with a store, a sole user's live objects are refused only at the full objectBytes", async () => {
+  const { join, node } = await start("sole stored", SMALL, { store: memoryObjects() });
+  expect(await untilRefused((key) => join("live", key, "guest"))).toMatchObject({ limit: "objectBytes" });
+  expect(node.stats().objects.bytes).toBeGreaterThan(97_000);
+  expect(node.stats().objects.bytes).toBeLessThan(102_000);
 });
 
 test("one user's open live objects cannot use up objectBytes", async () => {

@@ -148,6 +148,7 @@ export class Loader {
       isBehindOwnType: no,
       isNewerThanStops: no,
       isNested: no,
+      isOverdue: no,
       isUrgent: no,
     };
   }

@@ -1,0 +1,82 @@
+import { expect, test } from "vitest";
+import { defineObject, memoryObjects } from "../../../../src/index.ts";
+import { pause } from "../../../../src/kernel/clock.ts";
+import { Shells } from "../../../support/shells.ts";
+
+/** Room for 43 objects. */
+const LIMIT = 500_000;
+
+interface Workload {
+  /** Sessions that are opened one by one, before the burst. */
+  readonly idle?: number;
+  readonly burst: number;
+  readonly timeoutMs?: number;
+  readonly callMs?: number;
+  readonly stopMs?: number;
+  /** What calls a session's archive, and how long that call takes. */
+  readonly archive?: readonly [from: "onStop" | "timer", ms: number];
+}
+
+async function openSessions({
+  archive,
+  burst,
+  callMs = 0,
+  idle = 0,
+  stopMs = 0,
+  timeoutMs = 5_000,
+}: Workload) {
+  const shells = new Shells("eviction throughput");
+  const node = await shells.start("a", { limits: { objectBytes: LIMIT } });
+  const seen = { peak: 0, outcomes: new Set<string>() };
+  const record = (call: Promise<unknown>): Promise<void> =>
+    call.then(() => "answered", String).then((outcome) => void seen.outcomes.add(outcome));
+  const state = (): string => "x".repeat(10_000);
+  const Archive = defineObject("archive", {
+    state,
+    calls: {
+      async add(): Promise<void> {
+        seen.peak = Math.max(seen.peak, node.stats().objects.bytes / LIMIT);
+        await pause(shells.clock, archive?.[1] ?? 0);
+      },
+    },
+  });
+  const Session = defineObject("session", {
+    state,
+    onStart(self): void {
+      if (archive?.[0] === "timer")
+        shells.clock.after(300, () => record(self.object(Archive, self.key).add()));
+    },
+    calls: { open: () => pause(shells.clock, callMs) },
+    async onStop(self, why): Promise<void> {
+      if (why !== "idle") return;
+      if (archive?.[0] === "onStop") await record(self.object(Archive, self.key).add());
+      await pause(shells.clock, stopMs);
+    },
+  });
+  const store = memoryObjects();
+  node.host(Archive, { store });
+  node.host(Session, { store });
+  for (let index = 0; index < idle; index += 1)
+    await shells.until(node.object(Session, `idle ${index}`).open());
+  const open = (index: number) => record(node.object(Session, `new ${index}`, { timeoutMs }).open());
+  await shells.until(Promise.all(Array.from({ length: burst }, (_, index) => open(index))));
+  await shells.run(6_000);
+  return structuredClone(seen);
+}
+
+test.each<[string, Workload]>([
+  ["slow stop hooks", { burst: 150, stopMs: 1_000 }],
+  ["quick stop hooks and a short timeout", { idle: 40, burst: 30, stopMs: 100, timeoutMs: 200 }],
+  ["time for one round of stop hooks", { idle: 37, burst: 25, stopMs: 1_000, timeoutMs: 1_500 }],
+  ["slow calls that just fit", { burst: 43, callMs: 1_000, timeoutMs: 1_200 }],
+  ["slow stop hooks that call an object", { burst: 80, stopMs: 3_500, archive: ["onStop", 0] }],
+  ["slow stop hooks that call a slow object", { burst: 80, stopMs: 2_000, archive: ["onStop", 1_000] }],
+])("a burst of new objects at the memory limit is served whole, with %s", async (_what, workload) => {
+  expect((await openSessions(workload)).outcomes).toEqual(new Set(["answered"]));
+});
+
+test("slow calls from timers do not grow the memory loan of stop hooks that wait for no call", async () => {
+  const { outcomes, peak } = await openSessions({ burst: 36, stopMs: 2_000, archive: ["timer", 1_000] });
+  expect(outcomes).toEqual(new Set(["answered"]));
+  expect(peak).toBeLessThan(1.25);
+});

@@ -69,7 +69,7 @@ test.each<[string, Workload]>([
   ["quick stop hooks and a short timeout", { idle: 40, burst: 30, stopMs: 100, timeoutMs: 200 }],
   ["time for one round of stop hooks", { idle: 37, burst: 25, stopMs: 1_000, timeoutMs: 1_500 }],
   ["slow calls that just fit", { burst: 43, callMs: 1_000, timeoutMs: 1_200 }],
-  ["slow stop hooks that call an object", { burst: 80, stopMs: 3_500, archive: ["onStop", 0] }],
+  ["slow stop hooks that call an object", { burst: 87, stopMs: 3_000, archive: ["onStop", 0] }],
   ["slow stop hooks that call a slow object", { burst: 80, stopMs: 2_000, archive: ["onStop", 1_000] }],
 ])("a burst of new objects at the memory limit is served whole, with %s", async (_what, workload) => {
   expect((await openSessions(workload)).outcomes).toEqual(new Set(["answered"]));

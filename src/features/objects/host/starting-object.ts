@@ -168,7 +168,7 @@ export class StartingObject implements WaitGraphNode {
   }
 
   /**
-   * The size of a state from an async hook is unknown until a whole burst has begun. If it is larger than expected and has no
+   * The size of a state from a hook may be unknown until a whole burst has begun. If it is larger than expected and has no
    * room, it is dropped, and the start is repeated with the right size. That happens only once, so that every start ends.
    */
   async obtainState(start: ObjectStart, attempt: () => Promise<Attempt>): Promise<Attempt> {
@@ -179,7 +179,7 @@ export class StartingObject implements WaitGraphNode {
   }
 
   #mustRepeat(start: ObjectStart, { claimed, loaded }: Attempt): boolean {
-    if (loaded === undefined || this.#knownBytes > 0 || this.#reservedForHookBytes === 0) return false;
+    if (loaded === undefined || this.#knownBytes > 0 || this.#reservedBytes === 0) return false;
     const bytes = OBJECT_BYTES + loaded.state.length;
     if (bytes <= (this.#reservedBytes + (claimed?.record?.state.length ?? 0)) * SIZE_TOLERANCE) return false;
     this.reserve(0);

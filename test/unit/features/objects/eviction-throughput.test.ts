@@ -80,3 +80,21 @@ test("slow calls from timers do not grow the memory loan of stop hooks that wait
   expect(outcomes).toEqual(new Set(["answered"]));
   expect(peak).toBeLessThan(1.25);
 });
+
+test.each([
+  [LIMIT, 120_000, 12],
+  [20_000_000, 400_000, 120],
+])(
+  "a first burst of large objects exceeds a limit of %i bytes by at most one",
+  async (limit, size, count) => {
+    const shells = new Shells("first burst");
+    const node = await shells.start("a", { limits: { objectBytes: limit } });
+    const Large = defineObject("large", {
+      state: () => "x".repeat(size),
+      calls: { usedBytes: () => node.stats().objects.bytes },
+    });
+    node.host(Large, { store: memoryObjects() });
+    const calls = Array.from({ length: count }, (_, index) => node.object(Large, `key ${index}`).usedBytes());
+    expect(Math.max(...(await shells.until(Promise.all(calls))))).toBeLessThan(limit + size);
+  },
+);

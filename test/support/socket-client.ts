@@ -57,8 +57,11 @@ export class SocketClient implements Disposable {
     const id = this.#lastId;
     this.send({ id, op, ...words });
     const isAnswer = (one: Received) => one.id === id;
-    await eventually(() => this.received.some(isAnswer));
-    return this.received.find(isAnswer) as Received;
+    // Otherwise a request that a test abandons would go on polling during later tests.
+    await eventually(() => this.received.some(isAnswer) || this.#socket.readyState === WebSocket.CLOSED);
+    const answer = this.received.find(isAnswer);
+    if (answer === undefined) throw new Error(`The socket closed before the answer to ${op}.`);
+    return answer;
   }
 
   /** Calls the listener with the raw text of each message. */

@@ -30,7 +30,7 @@ test("a name registered on one of four nodes can be looked up and listed on all"
   }
 });
 
-test("a taken name is refused to other processes on every node, and keeps its holder", async () => {
+test("registering a name that another process holds fails on every node, and the holder keeps the name", async () => {
   const pid = await a.node.spawn();
   await a.node.register("taken", pid);
   for (const worker of all) {

@@ -120,7 +120,7 @@ test.each([
   expect(stdout).toBe("function\n");
 });
 
-test("the main entry point needs no socket.io-adapter", async () => {
+test("the package's main entry point loads without socket.io-adapter installed", async () => {
   const bare = await archive.install(Object.keys(manifest.dependencies));
   const source = `const { startNode } = await import("rollcall");
 const missing = await import("rollcall/socket.io").catch((error) => error.message);
@@ -279,7 +279,7 @@ export const whole = (node: Parameters<typeof createPubSub>[0]): ClusterNode => 
     expect(stdout).toBe("");
   });
 
-  test("a library can emit declarations for values whose types come from a node", async () => {
+  test("a dependent library can emit .d.ts files for values whose types are inferred from ClusterNode", async () => {
     const source = `import { type ClusterNode, defineService } from "rollcall";
 export const Prices = defineService("prices", { reads: { quote: (_, sku: string) => 1, echo: <T,>(_: unknown, x: T) => x } });
 export const callsGenericMethod = (node: ClusterNode) => node.service(Prices).echo("hello");
@@ -428,12 +428,12 @@ describe.concurrent("programs that use the installed package", () => {
     ["files", () => join(program, "states")],
     ["redis", () => redis.url],
     ["postgres", () => postgres.url],
-  ])("the installed package saves, moves and reads an object with the %s store", async (kind, address) => {
+  ])("the installed package saves an object, moves it to another node and reads it with the %s store", async (kind, address) => {
     expect(await node("stores.mjs", nats.url, kind, address())).toEqual(STORED);
   });
 
   describeWith("weed", "with SeaweedFS", () => {
-    test("the installed package saves, moves and reads an object with the S3 store", async () => {
+    test("the installed package saves an object, moves it to another node and reads it with the S3 store", async () => {
       const address = JSON.stringify({ ...weed?.clientSettings, bucket: weed?.bucket });
       expect(await node("stores.mjs", nats.url, "s3", address)).toEqual(STORED);
     });
@@ -462,7 +462,7 @@ describe.concurrent("programs that use the installed package", () => {
     expect(await node("socket-io.mjs", nats.url)).toEqual({ answers: [42], servers: 1 });
   });
 
-  test("rollcall/otel works without an SDK", async () => {
+  test("rollcall/otel works without an OpenTelemetry SDK", async () => {
     expect(await node("otel.mjs", nats.url)).toEqual({ answer: 42 });
   });
 
@@ -483,7 +483,7 @@ describe.concurrent("programs that use the installed package", () => {
     ["deno", "run", "--allow-all", "--cached-only", "--node-modules-dir=manual"],
   ] as const)
     describeWith(runtime, runtime, (command) => {
-      test.each(["embedded", "NATS"])("a node calls a process and an object on the %s bus", async (bus) => {
+      test.each(["embedded", "NATS"])("under Bun or Deno, a node calls a process and an object over the %s bus", async (bus) => {
         const address = bus === "NATS" ? nats.url : `${await freePort()}`;
         const result = await resultOf(
           command,

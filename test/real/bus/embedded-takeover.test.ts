@@ -152,9 +152,9 @@ test("nodes in one OS process share an embedded broker, and can close their conn
 describe("an embedded bus port that is in use", () => {
   test.each([
     ["is silent", {}, /did not answer within 2000 ms/],
-    ["is another program", { greeting: "220 mail ready\r\n" }, /Another program is listening there/],
+    ["speaks another protocol", { greeting: "220 mail ready\r\n" }, /Another program is listening there/],
   ])(
-    "the embedded bus error names the port and its option if the program on that port %s",
+    "the embedded bus's connect error names the port and the option to change it if the port's listener %s",
     async (_, options, message) => {
       const other = await SilentServer.start(options);
       disposables.push(other);
@@ -202,7 +202,7 @@ describe("an embedded bus port that is in use", () => {
   });
 });
 
-test("when the node running the embedded broker closes, exactly one successor receives its service state", async () => {
+test("when the embedded broker's host closes, exactly one successor gets the state of the broker's built-in service", async () => {
   const port = await freePort();
   const legacies: (string | undefined)[] = [];
   const serving = embeddedBusWithLimits(port, {}, (legacy) => {

@@ -280,7 +280,7 @@ describe("MemoryNetwork one-way loss, delay and duplication", () => {
     expect(b.texts).toEqual(["again"]);
   });
 
-  test("a flush on a dropped connection rejects once the drop is detected", async () => {
+  test("a flush on a dropped simulated connection rejects once the drop is detected", async () => {
     const a = connect("a");
     network.disconnectUnnoticed("a");
     const flushed = a.connection.flush();

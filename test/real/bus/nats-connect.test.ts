@@ -78,12 +78,12 @@ describe("the first connect", () => {
     await expect(failure).rejects.not.toThrow(/hush/);
   });
 
-  test("the connect error names an unreachable host name and the reason", async () => {
+  test("the NATS connect error names an unreachable host name and the reason", async () => {
     const failure = BusPeer.connect(natsBus({ servers: `localhost:${await freePort()}` }), "a");
     await expect(failure).rejects.toThrow(/localhost:\d+ \(.*ECONNREFUSED/);
   });
 
-  test("connecting to a silent listener times out and leaks no socket", async () => {
+  test("a NATS connect to a port that never answers times out and leaks no socket", async () => {
     const silent = await SilentServer.start();
     disposables.push(silent);
     const failure = BusPeer.connect(
@@ -151,7 +151,7 @@ describe("the first connect", () => {
     await eventually(() => slow.open === 0);
   });
 
-  test("a NATS server that was down at the first connect is used later", async () => {
+  test("a client can fail over to a NATS server that was down when the client first connected", async () => {
     const port = await freePort();
     const up = await startServer();
     const servers = [`127.0.0.1:${port}`, `127.0.0.1:${await freePort()}`, up.url];
@@ -226,7 +226,7 @@ describe("TLS", () => {
 });
 
 describe("a user-supplied NATS connection", () => {
-  test("close() leaves a user-supplied NATS connection open, and removes our subscriptions", async () => {
+  test("close() leaves a user-supplied NATS connection open, and removes the bus's subscriptions", async () => {
     const server = await startServer();
     const connection = await connect({ servers: server.url });
     try {

@@ -42,7 +42,7 @@ describe("wall clock set back by an hour", () => {
   test.each<[string, (servers: string) => Promise<Bus>]>([
     ["given server URLs", async (servers) => natsBus({ servers })],
     [
-      "given a nats 2 connection",
+      "given a connection from version 2 of the nats client",
       async (servers) => {
         const connection = await connectV2({ servers, ...userOptions });
         keep({ [Symbol.asyncDispose]: () => connection.close() });
@@ -50,7 +50,7 @@ describe("wall clock set back by an hour", () => {
       },
     ],
     [
-      "given a nats 3 connection",
+      "given a connection from version 3 of the nats client",
       async (servers) => {
         const connection = await connectV3({ servers, ...userOptions });
         keep({ [Symbol.asyncDispose]: () => connection.close() });

@@ -296,9 +296,9 @@ describe("nodes on a server in lame duck mode", () => {
   );
 
   test.each([
-    ["the stopping server, is declared down at once", 0],
-    ["a third server, does not hold up the move", 2],
-  ])("while a client switches NATS servers, a peer that dies on %s", async (_, victimAt) => {
+    ["the stopping server is declared down at once", 0],
+    ["a third server does not delay the switch", 2],
+  ])("while a client switches NATS servers, a dead peer that was connected to %s", async (_, victimAt) => {
     const cluster = keep(await startNatsCluster({ size: 3, config }));
     const [first = expect.unreachable(), second = expect.unreachable()] = cluster.servers;
     await untilRouted(cluster.servers);

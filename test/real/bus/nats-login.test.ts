@@ -78,7 +78,7 @@ describe("temporary authentication failures", () => {
     expect(peer.warnings).toEqual([expect.stringContaining("the vault is sealed")]);
   });
 
-  test("a minute of continuous authentication failures closes the connection as unauthorized", async () => {
+  test("a minute of continuous authentication failures closes the NATS connection as unauthorized", async () => {
     const server = await startServer(PASSWORD);
     const peer = await connectPeer({ servers: server.url, user: "u", pass: "right" }, new FastClock());
     await server.configure("authorization { user: u, password: changed }");
@@ -108,7 +108,7 @@ describe("temporary authentication failures", () => {
 });
 
 describe("credentials files", () => {
-  test("a reconnect uses cached credentials if the file is missing or half written", async () => {
+  test("a NATS reconnect uses cached credentials if the credentials file is missing or half written", async () => {
     const setup = makeOperatorSetup();
     const server = await startServer(setup.serverConfig);
     const file = join(server.directory, "user.creds");
@@ -127,7 +127,7 @@ describe("credentials files", () => {
     expect(peer.warnings[0]).toMatch(/Cannot read .*user\.creds .*ENOENT/);
   });
 
-  test("a reconnect tolerates a briefly missing file that a custom authenticator reads", async () => {
+  test("a NATS reconnect tolerates a briefly missing file that a custom authenticator reads", async () => {
     const setup = makeOperatorSetup();
     const server = await startServer(setup.serverConfig);
     let isAway = false;

@@ -35,7 +35,7 @@ const login = { user: "u", pass: "p" };
 
 describe("a node that NATS isolates at startup", () => {
   test.each([1, 2, 3, 4, 5])(
-    "node startup fails with the NATS error if only %i subscriptions are allowed",
+    "node startup fails with the NATS error if the server's subscription limit is only %i",
     async (limit) => {
       const server = keep(await NatsServer.start({ config: `max_subscriptions: ${limit}` }));
       const starting = join(server, "a");
@@ -56,14 +56,14 @@ describe("a node that NATS isolates at startup", () => {
       /Subscription to "rc\..*\.all/,
     ],
     [
-      "to subscribe to a scope",
+      "to subscribe to a namespace's subjects",
       'subscribe: { allow: [">"], deny: ["rc.*.scope.>"] }',
       /Subscription to "rc\..*\.scope/,
     ],
     ["to publish anything", 'publish: ["_INBOX_rc.>"]', /Publish to/],
     ["to publish broadcasts", 'publish: { allow: [">"], deny: ["rc.*.all.*"] }', /Publish to "rc\..*\.all/],
     [
-      "to publish in a scope",
+      "to publish to a namespace's subjects",
       'publish: { allow: [">"], deny: ["rc.*.scope.>"] }',
       /Publish to "rc\..*\.scope/,
     ],

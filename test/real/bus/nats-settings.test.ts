@@ -209,7 +209,7 @@ describe.concurrent("a NATS server discovered through the cluster", () => {
     ]);
   });
 
-  test("the configured TLS host name is also used for NATS servers that are discovered indirectly", () => {
+  test("the configured TLS host name also applies to NATS servers discovered through other discovered servers", () => {
     const list = new ServerList(checkNatsOptions({ servers: "nats.example." }).servers);
     for (const urls of [["10.0.0.1:4222"], ["10.0.0.2:4222"]]) {
       const [next] = list.inOrder();

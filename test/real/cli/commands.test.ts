@@ -229,9 +229,9 @@ test.each<[string, readonly string[], Record<string, string>, number, RegExp]>([
     2,
     /--timeout-ms is "soon"\. It must be/,
   ],
-  ["an unexpected key", ["watch", "nodes", "x"], {}, 2, /`watch nodes` accepts no key/],
+  ["an extra argument to `watch nodes`", ["watch", "nodes", "x"], {}, 2, /`watch nodes` accepts no key/],
   ["an invalid name", ["whereis", ""], {}, 2, /^rollcall: name is ""/],
-  ["a missing command to run", ["register", "x"], {}, 2, /missing required argument 'command'/],
+  ["`register` without a command to run", ["register", "x"], {}, 2, /missing required argument 'command'/],
 ])(
   "the command line reports %s as a one-line error with advice",
   async (_what, words, variables, code, says) => {

@@ -37,16 +37,16 @@ async function piped(input: string | Buffer) {
 test.each<[string, string | Buffer, string]>([
   ["JSON", '{"name":\n"café"}\n', '{\n  "name": "café"\n}\n'],
   ["text with a trailing newline", "hello\r\n", '"hello"\n'],
-  ["JSON as PowerShell writes it", Buffer.from('\ufeff["é"]\r\n', "utf16le"), '[\n  "é"\n]\n'],
+  ["PowerShell's UTF-16 JSON", Buffer.from('\ufeff["é"]\r\n', "utf16le"), '[\n  "é"\n]\n'],
 ])("the command line accepts %s on standard input", async (_what, input, said) => {
   expect(await piped(input)).toEqual({ code: 0, said });
 });
 
 test.each<[string, string | Buffer, RegExp]>([
   ["that is empty", "", /Standard input is empty/],
-  ["in another encoding", Buffer.from('"café"', "latin1"), /must be UTF-8 or UTF-16/],
+  ["that is neither UTF-8 nor UTF-16", Buffer.from('"café"', "latin1"), /must be UTF-8 or UTF-16/],
   [
-    "that cannot be parsed losslessly",
+    "with a JSON number that would lose digits",
     '{"id":1234567890123456789}',
     /message\.id is a number that loses digits/,
   ],

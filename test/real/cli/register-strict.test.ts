@@ -45,7 +45,7 @@ test("when a CLI instance holding a lease is paused, its job is killed before an
   expect(journal.overlaps).toStrictEqual([]);
 });
 
-test("with --again, the CLI reruns its job after losing its lease during a pause", async () => {
+test("`register --again` reruns its job after losing its lease while its process was paused", async () => {
   await using fixture = await RunnerFixture.start(TTL_MS);
   const { journal } = fixture;
   fixture.run("one", { flags: ["--strict", "--again"] });

@@ -78,7 +78,7 @@ test.each<[string, readonly string[], number, string]>([
   ["exits with 127 if its command is not found", ["no-such-command-here"], 127, "not found"],
   ["exits with 126 if its command is not executable", ["/etc/passwd"], 126, "denied"],
   [
-    "passes the name, but no token, to its command",
+    "passes the registered name, but no fencing token, to its command",
     ["sh", "-c", 'echo "$ROLLCALL_NAME/$ROLLCALL_FENCING_TOKEN"'],
     0,
     "a b/\n",

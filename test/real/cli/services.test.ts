@@ -31,12 +31,12 @@ const run = (...words: readonly string[]) => rollcallInProcess(words, shop.varia
 test.each([
   ["no arguments", ["echo"], "[]\n"],
   ["separate arguments", ["echo", "apple", "-5", '{"a":1}'], '["apple",-5,{"a":1}]\n'],
-  ["a whole message", ['{"call":"echo","args":["pear"]}'], '["pear"]\n'],
+  ["method name and arguments given as one JSON message", ['{"call":"echo","args":["pear"]}'], '["pear"]\n'],
 ])("`call --service` calls a method with %s", async (_, words, stdout) => {
   expect(await run("call", "pricing", ...words, "--service")).toStrictEqual({ code: 0, stdout, stderr: "" });
 });
 
-test("`call --service --key` chooses the same instance as a program does", async () => {
+test("`call --service --key` routes a key to the same service instance as the library API does", async () => {
   const define = (answer: number) => defineService("cache", { calls: { which: () => answer } });
   const instances = Array.from({ length: 8 }, (_, index) => shop.node.serve(define(index)));
   for (const key of ["a", "b", "c"]) {
@@ -47,13 +47,13 @@ test("`call --service --key` chooses the same instance as a program does", async
 });
 
 test.each([
-  ["a thrown error", "call pricing fail", 1, /sold out.* \(outcome: unknown\)\n$/],
-  ["a stream", "call pricing history", 2, /is a stream.* \(outcome: none\)\n$/],
-  ["a message to a stream", "send pricing history", 2, /is a stream.* \(outcome: none\)\n$/],
+  ["a method that throws", "call pricing fail", 1, /sold out.* \(outcome: unknown\)\n$/],
+  ["a call to a streaming method", "call pricing history", 2, /is a stream.* \(outcome: none\)\n$/],
+  ["a message to a streaming method", "send pricing history", 2, /is a stream.* \(outcome: none\)\n$/],
   ["an unknown method", "call pricing lost --timeout-ms 50", 4, /lost.* \(outcome: none\)\n$/],
   ["an unknown service", "call lost echo --timeout-ms 50", 3, /lost.* \(outcome: none\)\n$/],
   ["a message to an unknown service", "send lost echo --timeout-ms 50", 3, /lost.* \(outcome: none\)\n$/],
-])("the command line reports %s with its exit code and outcome", async (_, line, code, stderr) => {
+])("the CLI's error for %s has the right exit code, and says if the service method may have run", async (_, line, code, stderr) => {
   expect(await run(...line.split(" "), "--service")).toStrictEqual({
     code,
     stdout: "",
@@ -65,15 +65,15 @@ test.each([
   ["--key without --service", "call pricing echo --key a", "--key needs --service"],
   ["--service with --object", "call pricing echo --service --object list", "cannot be used with"],
   ["--service with --strict", "send pricing echo --service --strict", "cannot be used with"],
-  ["arguments for a name", "send printer hello world", "too many arguments"],
-  ["arguments after a whole message", 'call pricing {"call":"echo"} 1 --service', "too many arguments"],
+  ["extra arguments in a message to a registered name", "send printer hello world", "too many arguments"],
+  ["extra arguments after a complete JSON message to a service", 'call pricing {"call":"echo"} 1 --service', "too many arguments"],
 ])("the command line refuses %s", async (_, line, text) => {
   expect(await run(...line.split(" "))).toMatchObject({ code: 2, stderr: expect.stringContaining(text) });
 });
 
 test.each([
-  ["a text code", "SOLD_OUT"],
-  ["a numeric code", "14"],
+  ["the string code", "SOLD_OUT"],
+  ["the numeric code", "14"],
 ])("`call --service` prints %s of a thrown error, also with --json", async (_, code) => {
   for (const flags of [[], ["--json"]])
     expect(await run("call", "pricing", "refuse", code, "--service", ...flags)).toStrictEqual({
@@ -84,7 +84,7 @@ test.each([
 });
 
 test.each(["call", "send"])(
-  "`%s` suggests --service only if a service has the missing name",
+  "`rollcall %s` to an unregistered name suggests --service only if a service has that name",
   async (command) => {
     expect(await run(command, "pricing", "echo")).toMatchObject({
       code: 3,
@@ -107,7 +107,7 @@ test("`send --service` exits once the method has started, and does not abort it"
   expect(jobs.map(({ aborted }) => aborted)).toEqual([false]);
 });
 
-test("the `services` command lists instances, and the kinds and calls of methods", async () => {
+test("the `services` command lists service instances, and each method's kind and call count", async () => {
   shop.node.serve(defineService("two\nlines", {}));
   const { code, stdout } = await run("services");
   expect(code).toBe(0);

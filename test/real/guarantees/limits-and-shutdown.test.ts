@@ -37,7 +37,7 @@ describe("with small limits", () => {
 
   const over = (limit: keyof typeof LIMITS) => ({ code: "LIMIT_EXCEEDED", limit, allowed: LIMITS[limit] });
 
-  test("X2: metadataBytes bounds the metadata of names and members", async () => {
+  test("X2: the metadataBytes limit bounds the metadata of registered names and group members", async () => {
     const pid = await a.node.spawn();
     const meta = "m".repeat(LIMITS.metadataBytes);
     await expect(a.node.register("heavy", pid, { meta })).rejects.toMatchObject(over("metadataBytes"));
@@ -138,7 +138,7 @@ describe("with small limits", () => {
     await b.node.exit(pid);
   });
 
-  test("X2: processes, monitors, watches and scopes of a node are bounded", async () => {
+  test("X2: a node limits its number of processes, monitors, watches and namespaces", async () => {
     const pids: Pid[] = [];
     await expect(spawnUntilRefused(pids)).rejects.toMatchObject(over("processes"));
     expect((await a.node.stats()).processes).toBe(LIMITS.processes);

@@ -92,7 +92,7 @@ describe("with short timeouts and a proxy for each worker", () => {
   });
 
   test.each(["watcher", "watched"] as const)(
-    "M1: an exit while the %s node is disconnected is reported with its real reason after the reconnect",
+    "M1: if a process exits while the %s node is disconnected, its monitor gets the real reason after the reconnect",
     async (who) => {
       const cut = who === "watcher" ? a : c;
       const [dies, lives] = await c.node.spawnMany(2);
@@ -149,7 +149,7 @@ describe("with short timeouts and a proxy for each worker", () => {
     await cluster.allUp();
   });
 
-  test("M2: a killed node is detected by its broken connection, its entries are purged, and monitors fire", async () => {
+  test("M2: a killed node is detected by its broken connection, its registrations are purged, and monitors fire", async () => {
     const d = await cluster.add("d");
     const pid = await d.node.spawn();
     await d.node.register("of d", pid);
@@ -179,7 +179,7 @@ describe("with short timeouts and a proxy for each worker", () => {
   });
 
   test.each(["hung", "cut off"] as const)(
-    "M2: a node that is %s is suspected, then declared down, and later rejoins with all its entries",
+    "M2: a node that is %s is suspected, then declared down, and later rejoins with all its names and groups",
     async (how) => {
       const id = cluster.id(c);
       const pid = await c.node.spawn("echo");

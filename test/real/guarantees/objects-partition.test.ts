@@ -90,7 +90,7 @@ function violationsIn(entries: readonly string[], attempts: readonly Attempt[]):
 }
 
 test.concurrent.for(["plain", "strict"])(
-  "O1, O2, O3: %s objects neither lose nor repeat an acknowledged change across a partition",
+  "O1, O2, O3: persistent objects in %s mode neither lose nor repeat an acknowledged change across a partition",
   async (kind, { expect }) => {
     await using cluster = await SplitCluster.start(`ledgers-${kind}`, redis);
     const nodes = [await cluster.startNode("a", "left"), await cluster.startNode("b", "right")] as const;
@@ -126,7 +126,7 @@ test.concurrent.for(["plain", "strict"])(
 );
 
 test.concurrent.for(["drains", "closes its host", "stops and restarts"])(
-  "O4: after a partition heals, reading an object shows the other side's changes, even if the node there %s",
+  "O4: after a partition heals, an object read shows the other side's changes, even if the node that made them %s",
   async (ending, { expect }) => {
     const name = ending.replaceAll(" ", "-");
     await using cluster = await SplitCluster.start(name, redis);
@@ -162,7 +162,7 @@ test.concurrent.for(["drains", "closes its host", "stops and restarts"])(
 );
 
 test.concurrent.for(["plain", "strict"])(
-  "O5: alarms of %s objects fire even if the partition side that set them is gone",
+  "O5: alarms of objects in %s mode fire even if the node that set them during a partition has shut down",
   async (kind, { expect }) => {
     await using cluster = await SplitCluster.start(`alarms-${kind}`, redis);
     const [a, b] = [await cluster.startNode("a", "left"), await cluster.startNode("b", "right")];

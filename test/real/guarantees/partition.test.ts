@@ -121,7 +121,7 @@ describe("a partition into two nodes and one, and its heal", () => {
     expect(await c.node.count()).toBe(MANY + 4);
   });
 
-  test("A3: the resolver runs once per name conflict in the cluster, with both contenders, oldest first", () => {
+  test("A3: the conflict resolver runs once cluster-wide per duplicate name, and gets both holders, oldest first", () => {
     const runs = [a, b, c].flatMap((worker) => worker.seen("resolving"));
     for (const scope of SCOPE_NAMES) {
       const { first, second } = contenders(scope);

@@ -19,7 +19,7 @@ import { type Job, SERVICE } from "../../support/services/jobs.ts";
 
 const newCluster = sharedJobHosts();
 
-test.concurrent("V10: a stream delivers every value once and in order across a restart of nats-server", async () => {
+test.concurrent("V10: a service's stream delivers every value once and in order across a restart of nats-server", async () => {
   await using server = await NatsServer.start();
   // The two nodes reconnect at different times, which must not count as the death of the later one.
   await using cluster = newCluster({ server, failureDetection: { disconnectGraceMs: NEVER_MS } });
@@ -45,7 +45,7 @@ test.concurrent("V10: a stream delivers every value once and in order across a r
   expect(await cluster.runs()).toStrictEqual(["call", "stream"]);
 });
 
-test.concurrent("V1: a call on a killed instance is not repeated, and one with outcome none never begins", async () => {
+test.concurrent("V1: a call to a killed service instance is not retried, and a call reported as not run never runs", async () => {
   await using cluster = newCluster();
   const caller = await cluster.caller();
   const a = await cluster.serveAlone("a", { concurrency: 1 });
@@ -61,7 +61,7 @@ test.concurrent("V1: a call on a killed instance is not repeated, and one with o
   expect(await cluster.runs()).toStrictEqual(["later", "running", "waiting"]);
 });
 
-test.concurrent("V2: replacing instances by SIGTERM and close() under load fails no call, read or stream", async () => {
+test.concurrent("V2: no call, read or stream fails when service instances are replaced under load by SIGTERM or close()", async () => {
   await using cluster = newCluster();
   const jobs = jobsOf(await cluster.caller());
   const a = await cluster.serveAlone("a");
@@ -102,7 +102,7 @@ test.concurrent("V2: replacing instances by SIGTERM and close() under load fails
   expect(await stopLoad()).toStrictEqual([]);
 });
 
-test.concurrent("V2: a stream that is still open at the deadline of a drain throws", async () => {
+test.concurrent("V2: a service's stream throws if it is still open when its node's drain deadline passes", async () => {
   await using cluster = newCluster({ limits: { drainMs: 100 } });
   const jobs = jobsOf(await cluster.caller());
   const a = await cluster.serveAlone("a");
@@ -112,9 +112,9 @@ test.concurrent("V2: a stream that is still open at the deadline of a drain thro
 
 test.concurrent.each([
   ["down after SIGKILL", "SIGKILL", {}],
-  ["suspect after SIGSTOP", "SIGSTOP", { heartbeatMs: 300, suspectAfterMs: 1_200 }],
+  ["suspected of failure after SIGSTOP", "SIGSTOP", { heartbeatMs: 300, suspectAfterMs: 1_200 }],
 ] as const)(
-  "V3: all reads on a node that is %s are repeated, and no call is",
+  "V3: when a service's node is %s, its pending reads are retried elsewhere, but other calls are not",
   async (_, signal, failureDetection) => {
     await using cluster = newCluster({ failureDetection });
     const jobs = jobsOf(await cluster.caller());
@@ -138,7 +138,7 @@ test.concurrent.each([
   },
 );
 
-test.concurrent("V3: a read that crashes its process takes down three of four instances", async () => {
+test.concurrent("V3: a service read that crashes each instance it reaches is tried on only three of four instances", async () => {
   await using cluster = newCluster();
   const jobs = jobsOf(await cluster.caller());
   const instances = await Promise.all(["a", "b", "c", "d"].map((name) => cluster.serveAlone(name)));
@@ -150,7 +150,7 @@ test.concurrent("V3: a read that crashes its process takes down three of four in
   ]);
 });
 
-test.concurrent("V4: an instance gets few calls after SIGSTOP, and its share again after SIGCONT", async () => {
+test.concurrent("V4: a service instance gets few calls after SIGSTOP, and its normal share again after SIGCONT", async () => {
   await using cluster = newCluster();
   const jobs = jobsOf(await cluster.caller());
   const [a] = await Promise.all([cluster.serveAlone("a"), cluster.serve("b")]);
@@ -169,7 +169,7 @@ test.concurrent("V4: an instance gets few calls after SIGSTOP, and its share aga
   await eventually(hasItsShare);
 });
 
-test.concurrent("V6: a key has one instance for all callers, also after a restart, and few keys move to a new one", async () => {
+test.concurrent("V6: all callers route a key to one service instance, even across restarts, and adding one moves few keys", async () => {
   await using cluster = newCluster();
   const [first, second] = await Promise.all([cluster.caller(), cluster.caller()]);
   const [a] = await Promise.all([cluster.serveAlone("a"), cluster.serve("b"), cluster.serve("c")]);
@@ -193,7 +193,7 @@ test.concurrent("V6: a key has one instance for all callers, also after a restar
   expect(Math.abs(moved.length / keys.length - 1 / 4)).toBeLessThan(1 / 8);
 });
 
-test.concurrent("V9: the signals of a call and a stream abort when the caller's process is killed", async () => {
+test.concurrent("V9: the AbortSignals of a running service call and stream fire when the caller's process is killed", async () => {
   await using cluster = newCluster();
   const [a, caller] = await Promise.all([cluster.serve("a"), cluster.node("caller")]);
   await caller.run("callAndStream", untilAborted("call"), untilAborted("stream"));
@@ -204,7 +204,7 @@ test.concurrent("V9: the signals of a call and a stream abort when the caller's 
   await a.saw("ended", "call", "stream");
 });
 
-test.concurrent("V10: a stream throws when its instance is killed, and does not start again elsewhere", async () => {
+test.concurrent("V10: a stream throws when its service instance is killed, and is not restarted on another instance", async () => {
   await using cluster = newCluster();
   const jobs = jobsOf(await cluster.caller());
   const a = await cluster.serveAlone("a");
@@ -219,7 +219,7 @@ test.concurrent("V10: a stream throws when its instance is killed, and does not 
   expect(await cluster.runs()).toStrictEqual(["stream"]);
 });
 
-test.concurrent("V12: nothing is left on either node after calls and streams have ended in every way", async () => {
+test.concurrent("V12: service calls and streams leak nothing on the calling or serving node, however they end", async () => {
   await using cluster = newCluster();
   const caller = await cluster.caller();
   const { signal } = new AbortController();

@@ -21,8 +21,8 @@ test.each<[string, typeof openPolling, End, number, number]>([
   ["a WebSocket client gives up", openWebSocket, (giveUp) => giveUp(), 600_000, 0],
   ["a polling client gives up", openPolling, (giveUp) => giveUp(), 600_000, 0],
   ["the server drains", openWebSocket, (_giveUp, { app }) => app.drain(), 600_000, 0],
-  ["connectMs has passed", openWebSocket, () => {}, 20, 1],
-])("the signal of a running connect aborts when %s", async (_label, open, end, connectMs, logged) => {
+  ["the connectMs timeout expires", openWebSocket, () => {}, 20, 1],
+])("the AbortSignal of a channel server's pending connect() callback fires when %s", async (_label, open, end, connectMs, logged) => {
   await using fixture = await ChannelsFixture.open();
   let onStarted = (_signal: AbortSignal): void => {};
   const started = new Promise<AbortSignal>((resolve) => {

@@ -39,7 +39,7 @@ test("the browser client moves from polling to a WebSocket without failing a pus
   expect([connections, app.stats().webSockets]).toEqual([[1, 2, 1], 2]);
 });
 
-test("a polling client gets the reason of a refused login, and reconnect() changes its user", async () => {
+test("a long-polling client is told why its login was refused, and reconnect() logs in with a new token", async () => {
   await using fixture = await ChannelsFixture.open();
   const { url } = await fixture.start({
     connect({ token }) {
@@ -59,7 +59,7 @@ test("a polling client gets the reason of a refused login, and reconnect() chang
   }
 });
 
-test("a push that waits for a connection runs after a token's renewal, but not as another user", async () => {
+test("a channel event queued while offline is sent after a token renewal, but fails if the user changed", async () => {
   await using fixture = await ChannelsFixture.open();
   const { app, url } = await fixture.start({ connect: ({ token = "" }) => ({ id: token.slice(0, 3) }) });
   let token = "ann1";

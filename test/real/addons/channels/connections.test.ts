@@ -99,7 +99,7 @@ describe("a WebSocket", () => {
     expect(visits).toEqual([{ key: "a:b", params: { n: 1 }, user: { id: "ann" } }]);
   });
 
-  test("a channel WebSocket over the socket limit is refused with 503, counting pending connects", async () => {
+  test("a channel WebSocket over the socket limit gets 503, and sockets still authenticating count too", async () => {
     const deciding: ((user: User) => void)[] = [];
     const { app, url } = await fixture.start({
       limits: { sockets: 2 },
@@ -162,7 +162,7 @@ describe("a WebSocket", () => {
     });
   });
 
-  test("a WebSocket whose connect() finishes during a node drain is refused with 503", async () => {
+  test("a WebSocket is refused with 503 if its connect() callback finishes while the node drains", async () => {
     const deciding: ((user: User) => void)[] = [];
     const { app, url } = await fixture.start({
       connect: () => new Promise<User>((resolve) => deciding.push(resolve)),
@@ -197,8 +197,8 @@ describe("a WebSocket", () => {
     ["not an array", "{}"],
     ["an array of four items", '["1","1","room:1","phx_join"]'],
     ["a non-string topic", '["1","1",7,"phx_join",{}]'],
-    ["an object as a reference", '[{},"1","room:1","phx_join",{}]'],
-    ["a reference that is too long", JSON.stringify(["1", "x".repeat(256), "room:1", "phx_join", {}])],
+    ["an object as the message reference", '[{},"1","room:1","phx_join",{}]'],
+    ["a message reference that is too long", JSON.stringify(["1", "x".repeat(256), "room:1", "phx_join", {}])],
     ["a payload that nests too deep", `["1","1","room:1","phx_join",${"[".repeat(101)}${"]".repeat(101)}]`],
     [
       "a payload that nests very deep",
@@ -206,7 +206,7 @@ describe("a WebSocket", () => {
     ],
     ["a binary frame without a type", Uint8Array.of()],
     ["a binary frame of the wrong type", Uint8Array.of(1, 0, 0, 0, 0)],
-    ["a binary frame truncated in its lengths", Uint8Array.of(0, 1, 1)],
+    ["a binary frame truncated in its length fields", Uint8Array.of(0, 1, 1)],
     ["a binary frame truncated in its header", Uint8Array.of(0, 1, 1, 9, 9, 65)],
     ["a header that is not UTF-8", Uint8Array.of(0, 0, 0, 1, 0, 255)],
   ])("a channel WebSocket is closed on an invalid frame: %s", async (_what, frame) => {

@@ -54,7 +54,7 @@ test("an image or a link that points to the long-polling URL begins no session",
   expect(await begin("cors")).toMatchObject({ status: 410 });
 });
 
-test("a handshake with an unknown WebSocket version is told the supported one", async () => {
+test("the response to a handshake with an unknown WebSocket version names the supported version", async () => {
   const { http } = await fixture.start();
   const { headers, statusCode } = await send(`${http}/websocket?vsn=2.0.0`, {
     ...HANDSHAKE,
@@ -63,7 +63,7 @@ test("a handshake with an unknown WebSocket version is told the supported one", 
   expect([statusCode, headers["sec-websocket-version"]]).toEqual([400, "13"]);
 });
 
-test("a client that numbers its frames gets the numbers back", async () => {
+test("a channel client that sends numeric message references gets the same numbers in the replies", async () => {
   const { url } = await fixture.start();
   await using client = await RawSocket.open(url);
   client.send(0, 0, "room:1", "phx_join", {});
@@ -81,7 +81,7 @@ function refuseLogin(): never {
 test.each([
   ["returns no user", () => undefined, {}],
   ["throws REFUSED", refuseLogin, { message: "Your session has ended." }],
-])("when connect() %s, only clients of version 2.1 are told so", async (_label, connect, details) => {
+])("when the connect() callback %s, only clients of channel protocol 2.1 get the refusal reason", async (_label, connect, details) => {
   const { app, http, url } = await fixture.start({ connect });
   await using client = await RawSocket.openUrl(`${url}/websocket?vsn=2.1.0`);
   client.send(null, "1", "phoenix", "heartbeat", { hello: "a" });
@@ -97,7 +97,7 @@ test.each([
   expect(app.stats()).toMatchObject({ webSockets: 0, longPolls: 0, refused: { connect: 4 } });
 });
 
-test("a connect() that fails is not reported as a refused login", async () => {
+test("an unexpected error in a channel server's connect() callback is not reported as a refused login", async () => {
   const { http, url } = await fixture.start({ connect: () => Promise.reject(new Error("no database")) });
   await expect(RawSocket.openUrl(`${url}/websocket?vsn=2.1.0`)).rejects.toThrow("HTTP 503");
   expect(await new RawPoller(http, "vsn=2.1.0").begin()).toEqual({ status: 500 });

@@ -89,7 +89,7 @@ test.each<[string, () => Http2SecureServer]>([
   if (label !== "no listener") expect(await text(session.request({ ":path": "/" }))).toBe("page");
 });
 
-test("over HTTP/2, an unfinished POST times out alone, and a waiting poll does not", async () => {
+test("over HTTP/2, an unfinished long-polling POST times out without affecting a waiting poll", async () => {
   const { app, request } = await open(createSecureServer(tls), { limits: { transferMs: 300 } });
   const poll = answerOf(request("GET"));
   const unfinished = request("POST").resume();
@@ -100,7 +100,7 @@ test("over HTTP/2, an unfinished POST times out alone, and a waiting poll does n
   expect(app.stats().refused.request).toBe(1);
 });
 
-test("over HTTP/2, a response that the client does not read times out", async () => {
+test("over HTTP/2, a long-polling response that the client does not read times out", async () => {
   const { app, request } = await open(createSecureServer(tls), { limits: { transferMs: 300 } });
   await answerOf(request("POST").end(JOIN));
   await answerOf(request("GET"));
@@ -132,7 +132,7 @@ test("a draining server answers a poll over HTTP/2, and then closes the connecti
   await closed;
 });
 
-test("a page without TLS is served by a server with TLS, with one warning", async () => {
+test("an HTTPS channel server accepts requests from its own host's http:// origin, and warns once", async () => {
   const { host, problems, request } = await open(createSecureServer(tls));
   expect(problems).toEqual([]);
   for (const _ of [1, 2])

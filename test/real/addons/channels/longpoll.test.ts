@@ -46,7 +46,7 @@ describe("long polling", () => {
     ]);
   });
 
-  test("repeating a poll with the same token ends the long-polling session if its channel replays message history", async () => {
+  test("reusing a poll token ends a long-polling session that has joined a channel with message history", async () => {
     const { app, http } = await fixture.start();
     app.channel("log", { accepts: {}, emits: {}, on: {}, history: true, join: () => true });
     const client = await RawPoller.open(http);

@@ -54,7 +54,7 @@ afterAll(async () => {
   await fixture[Symbol.asyncDispose]();
 });
 
-test("the nginx recipe passes a page's WebSocket, and refuses another origin's", async () => {
+test("behind the documented nginx config, a same-origin WebSocket connects and a cross-origin one is refused", async () => {
   const open = (origin: string) =>
     RawSocket.open(`ws://127.0.0.1:${nginx.port}/socket`, { headers: { origin } });
   await using client = await open(origin);
@@ -63,7 +63,7 @@ test("the nginx recipe passes a page's WebSocket, and refuses another origin's",
   await expect(open("http://evil.example")).rejects.toThrow("HTTP 403");
 });
 
-test("the nginx recipe keeps a long-polling client on one server, and passes a batch of 2 MB", async () => {
+test("the documented nginx config keeps a long-polling client on one server, and forwards a 2 MB batch", async () => {
   const client = new RawPoller(`${origin}/socket`);
   expect(await client.begin({ headers: { origin } })).toMatchObject({ status: 410 });
   const heartbeat = JSON.stringify([null, "1", "phoenix", "heartbeat", {}]);
@@ -73,7 +73,7 @@ test("the nginx recipe keeps a long-polling client on one server, and passes a b
   }
 });
 
-test("the nginx recipe keeps tokens out of the access log", async () => {
+test("the documented nginx config keeps tokens out of the access log", async () => {
   const client = new RawPoller(`${origin}/socket`, "vsn=2.0.0&token=s3cret&");
   await client.begin();
   await fetch(`${origin}/socket/longpoll?token=${client.token}`, { method: "OPTIONS" });

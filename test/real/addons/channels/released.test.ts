@@ -128,7 +128,7 @@ describeUnless(whyNoRelease(), "release 0.2.0", () => {
       expect(seen).toEqual(["reset", "one", "two", "three", "four"]);
     });
 
-    test(`${pair} calls a live object`, async () => {
+    test(`${pair} calls an object's methods and sees its updated state`, async () => {
       const list = open(() => "ann").live("list:home");
       list.subscribe(() => {});
       expect(await list.calls.add("milk")).toBe(1);
@@ -138,9 +138,9 @@ describeUnless(whyNoRelease(), "release 0.2.0", () => {
     });
 
     test.each([
-      ["an expiry", "short"],
+      ["its token expires", "short"],
       ["a refused login", "revoked"],
-    ])(`${pair} continues with the next token after %s`, async (_label, first) => {
+    ])(`${pair} reconnects with a new auth token after %s`, async (_label, first) => {
       const room = open(() => (served.tokens.includes(first) ? "ann" : first)).channel(`room:${first}`);
       served.tokens.length = 0;
       room.subscribe(() => {});

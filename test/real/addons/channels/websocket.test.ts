@@ -177,7 +177,7 @@ describe("a channel, by WebSocket", () => {
     expect([await client.quiet(), await other.quiet()]).toEqual([[], []]);
   });
 
-  test("a foreign message on the WebSocket server's internal pub-sub topic is dropped and logged", async () => {
+  test("a message on a channel's internal pub-sub topic is dropped and logged unless broadcast() sent it", async () => {
     await join("room:1", "1");
     createPubSub(server.node, { name: "channels" }).broadcast("room:1", "no event");
     expect(await client.quiet()).toEqual([]);

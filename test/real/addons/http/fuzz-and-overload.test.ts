@@ -293,7 +293,7 @@ describe("slow or excessive clients", () => {
   test.each([
     ["sessions", { sessions: 2 }],
     ["holdings", { holdings: 3 }],
-  ])("an HTTP request over the %s limit is refused, and the error names the limit", async (limit, limits) => {
+  ])("an HTTP request that exceeds the limits.%s setting is refused, and the error names the limit", async (limit, limits) => {
     const { client } = await fixture.serve({ limits });
     const first = await client.openSession();
     const answers = [
@@ -327,7 +327,7 @@ describe("slow or excessive clients", () => {
     });
   });
 
-  test("an HTTP watch client that does not read is disconnected", async () => {
+  test("an HTTP client that watches cluster changes is disconnected if it does not read them", async () => {
     const { node, service } = await fixture.serve({ limits: { stallMs: 500 } });
     const process = node.spawn();
     const meta = "x".repeat(8_000);

@@ -219,7 +219,7 @@ test("an HTTP client is removed from a process group once the library starts usi
 });
 
 test.each(["here", "there"])(
-  "an HTTP client that joined a group before the library began using it gets no internal broadcasts (%s)",
+  "an HTTP client that joined a group before channels began using it gets no channel broadcasts (sending node: %s)",
   async (name) => {
     const { node } = name === "here" ? here : there;
     const session = await here.client.openSession();

@@ -43,15 +43,15 @@ async function postPadded(bytes: number): Promise<Answer> {
 }
 
 test.each<[string, number, (size: number) => Promise<Answer>]>([
-  ["a name", 512, (size) => put("names", text(size))],
-  ["a group", 512, (size) => put("groups", text(size))],
-  ["a key", 512, (size) => touch(text(size))],
-  ["a key as a list", 512, (size) => touch(["a", text(size - 1)])],
-  ["a call's id", 512, (size) => touch("x", text(size))],
+  ["the length of a registered name", 512, (size) => put("names", text(size))],
+  ["the length of a group name", 512, (size) => put("groups", text(size))],
+  ["the length of an object key", 512, (size) => touch(text(size))],
+  ["the total length of an object's array key", 512, (size) => touch(["a", text(size - 1)])],
+  ["the length of an object call's id", 512, (size) => touch("x", text(size))],
   // An encoded string of this size has a header of 3 or 5 bytes.
-  ["metadata", 8_192, (size) => put("names", `meta ${size}`, { meta: text(size - 3) })],
-  ["a message", 524_288, (size) => call({ name: "sink" }, text(size - 5))],
-  ["a body", 1_048_576, postPadded],
+  ["the bytes of a name's metadata", 8_192, (size) => put("names", `meta ${size}`, { meta: text(size - 3) })],
+  ["the bytes of a message", 524_288, (size) => call({ name: "sink" }, text(size - 5))],
+  ["the bytes of a request body", 1_048_576, postPadded],
   ["a session's ttlMs", 3_600_000, (ttlMs) => served.client.ask("POST", "/v1/sessions", { ttlMs })],
 ])("the HTTP service limits %s to exactly %d, and its error names the limit", async (_what, limit, ask) => {
   expect((await ask(limit)).status).toBeLessThan(300);

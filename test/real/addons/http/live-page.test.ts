@@ -301,7 +301,7 @@ describe("the rows of the live page", () => {
     await page.locator("#service-card").waitFor({ state: "hidden" });
   });
 
-  test("a group row on the live dashboard opens by keyboard, and keeps focus when it moves", async () => {
+  test("a group's row on the live dashboard expands by keyboard, and keeps focus when rows are reordered", async () => {
     for (const group of ["large", "large", HTML_NAME])
       worker.groups.join(group, worker.spawn(), { meta: "<b>tea</b>" });
     await says(page, "#group-rows", /^large 2 .*<img/);

@@ -60,13 +60,13 @@ test.each([
   ["an unknown service", { service: "lost" }, { call: "quote" }, 50, [504, "TIMEOUT", "none"]],
   ["a message without a method", PRICING, "quote", 50, [400, "INVALID_ARGUMENT", "none"]],
   [
-    "a name that is too long",
+    "a service name that is too long",
     { service: "x".repeat(600) },
     { call: "quote" },
     50,
     [400, "INVALID_ARGUMENT", "none"],
   ],
-])("the HTTP error for a service call has an outcome: %s", async (_, to, message, timeoutMs, expected) => {
+])("the HTTP error for a service call says whether the method may have run, given %s", async (_, to, message, timeoutMs, expected) => {
   const { body, status } = await post("call", to, message, { timeoutMs });
   expect([status, body["code"], body["outcome"]]).toEqual(expected);
   expect(body["cause"]).toEqual(status === 502 ? { name: "Error", code: "SOLD_OUT" } : undefined);
@@ -76,17 +76,17 @@ const ANY_FORM = /^to: .*one of { pid }, { name, scope\? }, .*{ object, key }, {
 
 test.each<[string, unknown, RegExp]>([
   ["a number as a service's key", { ...PRICING, key: 7 }, /^to\.key: .*expected string, received number/],
-  ["a number as a service", { service: 7, key: "a" }, /^to\.service: .*expected string/],
-  ["a scope for a service", { ...PRICING, scope: "a" }, /^to: Unrecognized key: "scope"/],
+  ["a number as a service name", { service: 7, key: "a" }, /^to\.service: .*expected string/],
+  ["a service with a scope field", { ...PRICING, scope: "a" }, /^to: Unrecognized key: "scope"/],
   ["a number as a pid", { pid: 7 }, /^to\.pid: .*expected string/],
   ["null as a name", { name: null }, /^to\.name: .*expected string/],
   ["a number as a scope", { strictName: "a", scope: 7 }, /^to\.scope: .*expected string/],
-  ["an object without a key", { object: "list" }, /^to\.key: .*a string or an array of strings/],
+  ["an object type without a key", { object: "list" }, /^to\.key: .*a string or an array of strings/],
   ["a number in an object's key", { object: "list", key: ["a", 7] }, /^to\.key: .*an array of strings/],
-  ["two forms at once", { ...PRICING, name: "a" }, ANY_FORM],
-  ["a misspelled form", { servce: "pricing" }, ANY_FORM],
-  ["a string", "pricing", ANY_FORM],
-])("the HTTP error for a bad address says what is expected: %s", async (_, to, detail) => {
+  ["both a service and a registered name", { ...PRICING, name: "a" }, ANY_FORM],
+  ["a misspelled field name", { servce: "pricing" }, ANY_FORM],
+  ["a bare string", "pricing", ANY_FORM],
+])("the HTTP error for an invalid recipient says what is expected, given %s", async (_, to, detail) => {
   const request = { to, message: { call: "quote" } };
   const problem = { status: 400, detail: expect.stringMatching(detail) };
   for (const path of ["/v1/call", "/v1/send"])
@@ -95,7 +95,7 @@ test.each<[string, unknown, RegExp]>([
   expect((await socket.ask("call", request)).error).toMatchObject(problem);
 });
 
-test("the HTTP errors for a monitor's target and a reply name the wrong field", async () => {
+test("the HTTP error for an invalid monitor target or call reply says which field is invalid", async () => {
   const session = await here.client.openSession();
   const monitored = await session.ask("POST", "/monitors", { target: { node: 7 } });
   expect(monitored.body["detail"]).toMatch(/^target\.node: .*expected string/);
@@ -103,14 +103,14 @@ test("the HTTP errors for a monitor's target and a reply name the wrong field", 
   expect(replied.body["detail"]).toMatch(/^error: .*expected string/);
 });
 
-test.each(["call", "send"])("/v1/%s refuses a service's stream", async (path) => {
+test.each(["call", "send"])("POST /v1/%s refuses to invoke a service's streaming method", async (path) => {
   expect(await post(path, PRICING, { call: "history" })).toMatchObject({
     status: 400,
     body: { outcome: "none", detail: expect.stringContaining("pricing.history() is a stream") },
   });
 });
 
-test("an HTTP client that disconnects aborts the service's method", async () => {
+test("a running service method is aborted when its HTTP caller disconnects", async () => {
   const client = new AbortController();
   const response = fetch(`${here.service.url}/v1/call`, {
     method: "POST",
@@ -124,7 +124,7 @@ test("an HTTP client that disconnects aborts the service's method", async () => 
   await eventually(() => waiting[0]?.aborted === true);
 });
 
-test("a WebSocket that closes aborts the service's method, and no error is logged", async () => {
+test("a running service method is aborted when its caller's WebSocket closes, and no error is logged", async () => {
   const errors: string[] = [];
   const ignore = () => undefined;
   const logger = {
@@ -144,7 +144,7 @@ test("a WebSocket that closes aborts the service's method, and no error is logge
   expect(errors).toEqual([]);
 });
 
-test("an HTTP call over the limit of waiting requests has the outcome none", async () => {
+test("an HTTP call over the limit on waiting requests fails with an error saying that it had no effect", async () => {
   const { client, service } = await fixture.serve({ limits: { waits: 1 } });
   using socket = await SocketClient.connect(service.url);
   const before = waiting.length;
@@ -154,7 +154,7 @@ test("an HTTP call over the limit of waiting requests has the outcome none", asy
   expect(body).toMatchObject({ limit: "waits", outcome: "none" });
 });
 
-test("a read token lists services, and calling them needs a write token", async () => {
+test("listing services over HTTP needs only a read token, but calling them needs a write token", async () => {
   const tokens = (["read", "write"] as const).map((scope) => ({
     scope,
     token: `${scope}-token-of-the-test`,
@@ -172,7 +172,7 @@ test("a read token lists services, and calling them needs a write token", async 
   expect(statuses).toEqual([200, 403, 200, 200]);
 });
 
-test("HTTP clients cannot reach an instance by its pids or its group, nor use its metadata", async () => {
+test("HTTP clients cannot reach a service instance by pid or process group, or join a group posing as one", async () => {
   const [member] = here.node.groups.members<{ control: string }>("services:pricing");
   const session = await here.client.openSession();
   const answers = [
@@ -185,7 +185,7 @@ test("HTTP clients cannot reach an instance by its pids or its group, nor use it
   expect(answers.map(({ status }) => status)).toEqual([403, 403, 403, 403, 403]);
 });
 
-test("a session that joined a service's group before its first instance gets none of its calls", async () => {
+test("an HTTP session that joined a service's process group before the service started gets no service calls", async () => {
   const session = await here.client.openSession();
   expect((await session.ask("PUT", "/groups/services:later")).status).toBe(201);
   expect((await here.client.get("/v1/services/later")).status).toBe(404);

@@ -229,7 +229,7 @@ describe("messages", () => {
     await session.ask("DELETE", "");
   });
 
-  test("a second event stream of a session replaces the first", async () => {
+  test("a second event stream of an HTTP session replaces the first", async () => {
     const session = await here.openSession();
     using one = session.events();
     await eventually(async () => (await session.ask("GET", "")).body["expiresInMs"] === null);
@@ -247,7 +247,7 @@ describe("messages", () => {
     await two.saw(({ event }) => event === "ended");
   });
 
-  test("concurrent polls of one session are all answered, and do not cancel each other", async () => {
+  test("concurrent polls of one HTTP session are all answered, and do not cancel each other", async () => {
     const session = await here.openSession();
     const isAnswered = [false, false];
     const polls = isAnswered.map(async (_, index) => {

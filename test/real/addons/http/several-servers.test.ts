@@ -31,7 +31,7 @@ async function openedAt(served: Served, asked = other): Promise<{ at: HttpSessio
 }
 
 describe("a session owned by another server", () => {
-  test("all session operations work through a server that does not own the session", async () => {
+  test("all HTTP session operations work through a server that does not own the session", async () => {
     const { away } = await openedAt(home);
     expect(await away.ask("GET", "")).toMatchObject({
       status: 200,
@@ -84,7 +84,7 @@ describe("a session owned by another server", () => {
     ]);
   });
 
-  test("a session's event stream resumes at the right position on any server", async () => {
+  test("an HTTP session's event stream resumes at the right position on any server", async () => {
     const { at, away } = await openedAt(home);
     const say = (message: unknown) => home.node.send(at.pid as Pid, message);
     using stream = away.events();

@@ -220,7 +220,7 @@ describe("behind a proxy", () => {
     expect((await fetch(`${service.url}/livez`)).headers.get("keep-alive")).toBe("timeout=5");
   });
 
-  test("an HTTP service on another local address accepts requests for its own URL", async () => {
+  test("an HTTP service that listens on 127.0.0.2 accepts requests for its own URL", async () => {
     const { service } = await fixture.serve({ host: "127.0.0.2" });
     expect((await fetch(`${service.url}/v1/nodes`)).status).toBe(200);
   });

@@ -82,7 +82,7 @@ class Watcher {
 
 describe("many sessions and watchers", () => {
   test(
-    `${WATCHERS} watchers of ${SESSIONS} sessions converge without leaks, despite dropped connections and killed nodes`,
+    `${WATCHERS} clients watching ${SESSIONS} HTTP sessions converge without leaks, despite dropped connections and killed nodes`,
     async () => {
       await using nats = await NatsServer.start();
       const env = { NATS_URL: nats.url, ROLLCALL_CLUSTER: "watching" };

@@ -79,9 +79,9 @@ test.each(["call", "send"] as const)(
 
 test.each([
   ["is read to its end", Pricing, 5, ["close cursor", "last row"]],
-  ["is read without its definition", Named, 5, ["close cursor", "last row"]],
-  ["is left early", Pricing, 1_000, ["close cursor"]],
-])("a stream that %s has one span on each side", async (_label, type, rows, inner) => {
+  ["is read by service name only", Named, 5, ["close cursor", "last row"]],
+  ["the reader abandons early", Pricing, 1_000, ["close cursor"]],
+])("a service's stream that %s has one client span and one server span", async (_label, type, rows, inner) => {
   const { a, shells } = await start();
   const read = async () => {
     let count = 0;
@@ -96,7 +96,7 @@ test.each([
   );
 });
 
-test("an error of a service's method fails both spans, and is counted in the metrics", async () => {
+test("an error in a service method marks the client and server spans as failed, and is counted in metrics", async () => {
   const { a, shells } = await start();
   await expect(shells.until(a.service(Pricing).refund())).rejects.toThrow("too late");
   expect(exporter.getFinishedSpans()).toMatchObject([
@@ -121,7 +121,7 @@ test("an error of a service's method fails both spans, and is counted in the met
 test.each([
   ["method", "pricing", "pricing/_OTHER"],
   ["service", "made-up", "_OTHER/_OTHER"],
-])("an unknown %s appears in a span's attributes, but not in its name", async (_label, service, name) => {
+])("an unknown RPC %s is recorded in the trace span's attributes, but not in the span name", async (_label, service, name) => {
   const { a, shells } = await start();
   a.send({ service }, { call: "guess" });
   await expect(shells.until(a.call({ service }, { call: "guess" }))).rejects.toThrow("guess");
@@ -138,7 +138,7 @@ test.each([
 });
 
 test.each(["call", "send"] as const)(
-  "%s() that waits for the first instance of a service gets its span name from it",
+  "the span of a %s() made before the service has any instance is still named after the service and method",
   async (how) => {
     const { a, b, shells } = await start();
     void a[how]({ service: "late" }, { call: "run" });
@@ -151,7 +151,7 @@ test.each(["call", "send"] as const)(
   },
 );
 
-test("warnings about a failed one-way message and a slow method are logged in their trace", async () => {
+test("warnings about a failed one-way message or a slow service method are logged in the request's trace", async () => {
   const traceIds: unknown[] = [];
   const ignore = () => undefined;
   const warn = () => void traceIds.push(trace.getActiveSpan()?.spanContext().traceId);

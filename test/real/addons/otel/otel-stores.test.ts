@@ -42,7 +42,7 @@ async function start(before: (method: string) => unknown = () => undefined) {
   return { spans, shells, node, cart: node.object(Cart, "ann") };
 }
 
-test("store requests and their retries run in the span of their load or save", async () => {
+test("object store requests and their retries are traced under the span of the state load or save", async () => {
   const failed = new Set<string>();
   const transaction = new AsyncLocalStorage<string>();
   const transactions = new Set<string | undefined>();
@@ -57,7 +57,7 @@ test("store requests and their retries run in the span of their load or save", a
   expect([...transactions]).toEqual([undefined]);
 });
 
-test("store queries of an unsampled call are not exported as spans", async () => {
+test("object store queries of an unsampled call are not exported as spans", async () => {
   const { cart, shells, spans } = await start();
   await shells.until(spans.unsampled(() => cart.add()));
   expect(spans.all).toEqual([]);

@@ -198,7 +198,7 @@ test.each<[string, Telemetry]>([
     { attach: () => ({ ...hook, startSpan: () => ({ context: "x", enter: broken, end: broken }) }) },
   ],
   ["there is no SDK", openTelemetry()],
-])("calls still work with OpenTelemetry if %s", async (what, telemetry) => {
+])("calls still work with telemetry enabled if %s", async (what, telemetry) => {
   for (const api of [trace, context, metrics]) api.disable();
   const { shells, a, buy } = await start(telemetry);
   await buy();

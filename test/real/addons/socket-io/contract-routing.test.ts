@@ -84,7 +84,7 @@ describe.concurrent("routing", () => {
   });
 
   test.for(["both servers", "the receiver"])(
-    "Socket.IO emits reach rooms that are excluded from replication (option set on %s)",
+    "Socket.IO emits reach rooms that the announce option hides from other servers (option set on %s)",
     async (where) => {
       const partial = { adapter: { announce: (room: string) => room.startsWith("chat:") } };
       const [a, b] = await fixture().pair(where === "both servers" ? partial : {}, partial);

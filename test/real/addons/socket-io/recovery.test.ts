@@ -148,7 +148,7 @@ describe.concurrent("Socket.IO connection state recovery", () => {
     await fixture.expectComplete(client);
   });
 
-  test("a Socket.IO client recovers in a dynamic namespace that gets cleaned up", async () => {
+  test("a Socket.IO client recovers its session in a dynamic namespace that gets cleaned up", async () => {
     await using fixture = new RecoveryFixture(nats.url, { server: { cleanupEmptyChildNamespaces: true } });
     const [a, b] = await fixture.pair();
     const [parent] = [a, b].map(({ io }) => io.of(/^\/team-/).on("connection", welcome));

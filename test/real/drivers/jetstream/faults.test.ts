@@ -183,7 +183,7 @@ test.concurrent("leases are granted while a JetStream follower is paused, and af
 // made there may be answered from those messages until a node reads another replica, which takes at most ttlMs. Then
 // all sessions close, and the log restarts in a consistent state.
 test.concurrent.each(["reset", "stall"] as const)(
-  "JetStream leases are still granted while the stream's leader is partitioned (%s)",
+  "JetStream leases are still granted while the stream's leader is partitioned (connections %s)",
   async (how) => {
     const cluster = await threeServers();
     const contest = await contend(cluster);

@@ -156,9 +156,9 @@ describe("a Redis server that may have lost leases suspends grants for a guard p
   test.each([
     ["its clock went back", ["HINCRBY", STATE_KEY, "seen", "60000"]],
     ["the server stalled again", ["HSET", STATE_KEY, "seen", "1"]],
-    ["an older version began another suspension", ["HSET", STATE_KEY, "guard", "theirs"]],
+    ["an older library version suspended it again", ["HSET", STATE_KEY, "guard", "theirs"]],
   ] as const)(
-    "a lease renewal does not end a Redis server's safety pause in granting leases if %s",
+    "a Redis server that has suspended lease grants stays suspended after a lease renewal if %s",
     async (_, [command, ...args]) => {
       const server = await fixture.server();
       const member = await fixture.member(redisLeases(server.url, { ttlMs: TTL_MS }));

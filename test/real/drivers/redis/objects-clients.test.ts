@@ -111,7 +111,7 @@ test.each([
 );
 
 test.each(["URL", "client"])(
-  "the Redis object store with a %s resumes saves after its connection goes silent",
+  "the Redis object store created from a %s resumes saves after its connection goes silent",
   async (kind) => {
     const proxy = await newProxy();
     const store = open(kind === "URL" ? `redis://127.0.0.1:${proxy.port}` : newClient(proxy.port));
@@ -155,7 +155,7 @@ test("a large Redis save keeps its connection when a small request behind it tim
   expect(proxy.connections).toBe(1);
 });
 
-test("the object store detects a changed Redis eviction policy, immediately after a reconnect", async () => {
+test("the object store detects a changed Redis eviction policy, and does so at once after a reconnect", async () => {
   const client = newClient(server.port);
   const [own, given] = [open(server.url), open(client)];
   await Promise.all([take(own, ID), take(given, ID)]);

@@ -160,7 +160,7 @@ describe("deadlines", () => {
     ["due", "silent"],
     ["dueShards", "stalled"],
   ] as const)(
-    "the S3 store's %s() request fails and closes its connection when the server is %s",
+    "the S3 object store's %s() method fails and closes its connection when the server is %s",
     async (method, fault) => {
       const { turn } = await take(store, ID);
       let isAsked = false;
@@ -212,7 +212,7 @@ describe("deadlines", () => {
 
 describe("unexpected replies", () => {
   test.each(["proxy page", "proxy 404"] as const)(
-    "every S3 store method treats a %s as an error",
+    "every S3 store method fails if it gets a proxy's HTML page instead of an S3 response (%s)",
     async (fault) => {
       const { turn } = await take(store, ID);
       server.fault = () => fault;
@@ -256,11 +256,11 @@ describe("unexpected replies", () => {
 
   test.each<[string, (text: string) => string]>([
     ["is empty", () => ""],
-    ["has other JSON", () => "{}\n"],
-    ["has lost its version", (text) => text.replace('"version":1,', "")],
+    ["contains unrelated JSON", () => "{}\n"],
+    ["lacks its version field", (text) => text.replace('"version":1,', "")],
     ["has a numeric fencing token", (text) => text.replace(/"turn":"\d+"/, '"turn":1')],
     ["belongs to another object", (text) => text.replace("home", "Home")],
-  ])("an S3 file that %s fails only its own object, and is left unchanged", async (_what, damage) => {
+  ])("an S3 state file that %s causes errors only for its own object, and is left unchanged", async (_what, damage) => {
     const [{ turn }, other] = [await take(store, ID), await take(store, idOf("other"))];
     await store.save(ID, turn, 1, recordOf("x", 5));
     await store.save(idOf("other"), other.turn, 1, recordOf("x", 6));

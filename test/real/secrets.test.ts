@@ -185,7 +185,7 @@ test.each([
   ..."SECRET BUS_PORT NODE PROBE_PORT LEASES LEASE_TTL_MS LEASE_NAMESPACE"
     .split(" ")
     .map((name) => `ROLLCALL_${name}`),
-])("the error for an invalid variable %s does not reveal a secret", (name) =>
+])("the error for an invalid environment variable %s does not reveal a secret", (name) =>
   expectNoLeak((value) => {
     const variables = { NATS_URL: "127.0.0.1:1", [name]: value };
     readEnvironment(variables);
@@ -224,7 +224,7 @@ test.each<Place>([
     (value) => rollcall.createPubSub(served.node, { messages: echoing }).broadcast("t", value),
   ],
   ["a channel's schema", async (value) => Promise.reject(await validate(echoing, value, "payload"))],
-])("the error for %s does not reveal the rejected data", (_, use) =>
+])("the validation error for %s does not reveal the rejected data", (_, use) =>
   expectNoLeak(use, [...VALUES.filter((value) => !/Login|URL/.test(inspect(value))), PIN]),
 );
 
@@ -265,13 +265,13 @@ test.each<Place>([
 });
 
 test.each<Place>([
-  ["a repeated key", (key) => readJson(`{"${key}":1,"${key}":2}`)],
-  ["an inexact number", (key) => readJson(`{"${key}":1e999}`)],
-  ["an import's repeated key", (key) => importLine(`{"key":"a","state":{"${key}":1,"${key}":2}}`)],
-  ["an import's tag", (key) => importLine(`{"key":"a","state":{"${key}":{"$date":1}}}`)],
-  ["an import's unknown field", (key) => importLine(`{"${key}":1}`)],
+  ["a repeated key in JSON input", (key) => readJson(`{"${key}":1,"${key}":2}`)],
+  ["a JSON number that JavaScript cannot represent", (key) => readJson(`{"${key}":1e999}`)],
+  ["a repeated key in a state import", (key) => importLine(`{"key":"a","state":{"${key}":1,"${key}":2}}`)],
+  ["an invalid type tag in a state import", (key) => importLine(`{"key":"a","state":{"${key}":{"$date":1}}}`)],
+  ["an unknown field in a state import", (key) => importLine(`{"${key}":1}`)],
   [
-    "a schema's unknown key",
+    "a key that a schema does not allow",
     (key) =>
       rollcall
         .createPubSub(served.node, { messages: z.strictObject({}) })

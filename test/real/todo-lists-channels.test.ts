@@ -76,7 +76,7 @@ test("the next user of a todo page gets neither the lists nor the identity of th
   expect(await textOf(computer, ".members")).toBe("dan");
 });
 
-test("a todo list shows its viewers with their devices, but not to strangers", async () => {
+test("a todo list shows who is viewing it and on which device, but not to users without access", async () => {
   await shareList("emma", "finn");
   await says(computer, ".viewers", "Here now: emma (computer), finn (phone)");
   const key = await computer.locator("section").getAttribute("id");
@@ -90,7 +90,7 @@ test("a todo list shows its viewers with their devices, but not to strangers", a
   await says(computer, ".viewers", /^Here now: emma \(computer\)$/);
 });
 
-test("a list's chat shows each message once, and the recent ones after the next login", async () => {
+test("the todo example's chat shows each message once, and the recent messages after the next login", async () => {
   await shareList("gina", "hugo");
   await say(computer, "Cake?");
   await says(phone, ".chat", "gina: Cake?");
@@ -104,7 +104,7 @@ test("a list's chat shows each message once, and the recent ones after the next 
   expect(await textOf(computer, ".chat")).toBe("gina: Cake? hugo: Yes");
 });
 
-test("a nudge reaches only the chosen member, on another node", async () => {
+test("in the todo example, a reminder reaches only the chosen list member, on another node", async () => {
   await shareList("ida", "jon");
   await actOn(computer, "jon", "Nudge");
   await says(phone, "#notice", "ida asks you to look at Party.");
@@ -113,7 +113,7 @@ test("a nudge reaches only the chosen member, on another node", async () => {
   await says(computer, "#notice", "eve does not have this list.");
 });
 
-test("a removed member loses the list and its chat with a reason, until it is shared again", async () => {
+test("a user removed from a shared todo list is told why, and loses it and its chat until it is shared again", async () => {
   await shareList("kim", "leo");
   await actOn(phone, "kim", "Unshare");
   await says(phone, "#notice", "kim created this list, and keeps it.");
@@ -126,7 +126,7 @@ test("a removed member loses the list and its chat with a reason, until it is sh
   await says(phone, "section", /^Party Here now: .* kim: A surprise$/);
 });
 
-test("the todo page outlives its first token on one connection, without joining again", async () => {
+test("the todo page stays connected after its first auth token expires, without rejoining its channels", async () => {
   const ownPort = await freePort();
   await using own = await startExample(ownPort, {
     DATA: join(folder, "renewal"),

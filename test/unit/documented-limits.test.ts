@@ -156,12 +156,12 @@ const stillWaiting = ({ sim }: Fixture, calls: Promise<unknown>) => Promise.race
 const ROWS: readonly Row[] = [
   ["a cluster name", 512, (size) => parseOptions({ cluster: text(size) })],
   ["a node name", 128, (size, { sim }) => sim.start(letters(size))],
-  ["a name", 512, (size, fixture) => register(fixture, text(size))],
-  ["a strict name", 512, (size, fixture) => registerStrictly(fixture, text(size), undefined, text(512))],
-  ["a scope", 512, (size, fixture) => registerStrictly(fixture, "x", undefined, text(size))],
-  ["a group", 512, (size, fixture) => publish(fixture, text(size), "hello")],
+  ["a registered name", 512, (size, fixture) => register(fixture, text(size))],
+  ["a lease-backed name", 512, (size, fixture) => registerStrictly(fixture, text(size), undefined, text(512))],
+  ["a namespace's name", 512, (size, fixture) => registerStrictly(fixture, "x", undefined, text(size))],
+  ["a process group's name", 512, (size, fixture) => publish(fixture, text(size), "hello")],
   ["a singleton's name", 512, (size, fixture) => handOver(fixture, text(size), "x")],
-  ["a strict singleton's name", 512, (size, fixture) => handOver(fixture, text(size), "x", true)],
+  ["a lease-backed singleton's name", 512, (size, fixture) => handOver(fixture, text(size), "x", true)],
   ["a pub-sub's name", 64, (size, fixture) => broadcast(fixture, letters(size), text(400), "hello")],
   ["a topic", 400, (size, fixture) => broadcast(fixture, letters(64), text(size), "hello")],
   ["a presence topic", 400, (size, fixture) => track(fixture, text(size), "x")],
@@ -195,8 +195,8 @@ const ROWS: readonly Row[] = [
   ],
   ["a call's id", 512, (size, fixture) => saveAndMove(fixture, Box, "x", text(size))],
   ["a name's metadata", METADATA, (size, fixture) => register(fixture, text(512), encodedIn(size))],
-  ["a strict name's metadata", METADATA, (size, fixture) => registerStrictly(fixture, "x", encodedIn(size))],
-  ["a member's metadata", METADATA, (size, fixture) => publish(fixture, "x", "hello", encodedIn(size))],
+  ["a lease-backed name's metadata", METADATA, (size, fixture) => registerStrictly(fixture, "x", encodedIn(size))],
+  ["a group member's metadata", METADATA, (size, fixture) => publish(fixture, "x", "hello", encodedIn(size))],
   ["a published message", MESSAGE, (size, fixture) => publish(fixture, text(512), encodedIn(size))],
   ["a broadcast message", MESSAGE, (size, fixture) => broadcast(fixture, "x", text(400), encodedIn(size))],
   ["a call's message", MESSAGE, (size, { a, b }) => b.call(a.spawn(() => 1).pid, encodedIn(size))],
@@ -218,7 +218,7 @@ const ROWS: readonly Row[] = [
     },
   ],
   [
-    "the answer of a read",
+    "the result of an object's read method",
     MESSAGE,
     (size, { a, b }) => {
       a.host(Box);
@@ -260,7 +260,7 @@ const ROWS: readonly Row[] = [
   ["ttlMs on Redis", 600_000, (size) => redisLeases("localhost", { ttlMs: size })],
   ["a JetStream bucket", 64, (size) => jetstreamLeases({ bucket: letters(size) })],
   ["ttlMs on JetStream", 600_000, (size) => jetstreamLeases({ ttlMs: size })],
-  ["open scopes", 256, (size, { a }) => times(size - 1, (index) => a.scope(`scope ${index}`))],
+  ["open namespaces", 256, (size, { a }) => times(size - 1, (index) => a.scope(`scope ${index}`))],
   ["processes", 3, (size, { a }) => times(size, () => a.spawn()), { processes: 3 }],
   [
     "namesPerNode",
@@ -316,7 +316,7 @@ const ROWS: readonly Row[] = [
     { pendingRequests: 3 },
   ],
   [
-    "a mailbox",
+    "the messages in a mailbox",
     3,
     async (size, fixture) => {
       const busy = fixture.a.spawn(never);

@@ -97,8 +97,8 @@ describe("the command watchdog", () => {
   });
 
   test.each<[string, GuardInput["kind"], number]>([
-    ["the deadline", "tick", 8_000],
-    ["a lost name", "lost", 1],
+    ["the lease deadline", "tick", 8_000],
+    ["the loss of its registered name", "lost", 1],
   ])(
     "the CLI's job watchdog reports a lost lease if %s ended the job, whatever its exit code",
     (_what, input, ms) => {

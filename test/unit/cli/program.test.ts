@@ -26,13 +26,13 @@ test("the CLI has exactly the commands that its reference documents", () => {
 });
 
 describe.each(commands.map((command) => [command.name(), command] as const))("%s", (name, command) => {
-  test("the CLI command has a description, and examples in its help", () => {
+  test("each CLI command has a description, and examples in its help", () => {
     const help = helpOf(command);
     expect(command.description()).not.toBe("");
     expect(help).toMatch(new RegExp(`Examples:\n  \\$ rollcall ${name}`));
   });
 
-  test("every option of the CLI command is documented in the reference", () => {
+  test("every option of each CLI command is documented in the reference", () => {
     // A command's entry in the reference ends at the next command or heading.
     const entry = new RegExp(`\n(?:- )?\`rollcall ${name}\\b([\\s\\S]*?)(?=\n(?:##|- \`rollcall ))`);
     const [, section = ""] = entry.exec(REFERENCE) ?? [];

@@ -50,7 +50,7 @@ describe.each([
     for (const { take } of others) expect(await take()).toEqual([said("hi")]);
   });
 
-  test("send reaches one user's clients in one topic, on all nodes", async () => {
+  test("a channel's send() reaches one user's clients in one topic, on all nodes", async () => {
     const app = addChat(options);
     const anns = [await join("chat:1"), await join("chat:1", { served: world.there })];
     const others = [await join("chat:2"), await join("chat:1", { served: world.there, user: bob })];
@@ -60,7 +60,7 @@ describe.each([
     await expect(app.to("chat:1").send("ann", "said", { line: 1 } as never)).rejects.toThrow("payload.line");
   });
 
-  test("remove ends one user's channels on all nodes, before a later broadcast", async () => {
+  test("removing a user from a topic closes that user's channels on all nodes, before a later broadcast", async () => {
     const app = addChat(options);
     const anns = [await join("chat:1"), await join("chat:1", { served: world.there })];
     const stays = await join("chat:1", { served: world.there, user: bob });
@@ -75,7 +75,7 @@ describe.each([
   });
 
   test.each([1, 500])(
-    "a removed user gets the %i broadcasts that were awaited before, and no later one",
+    "a user removed from a topic gets the %i broadcasts awaited before the removal, and no later one",
     async (count) => {
       const room = addChat(options).to("chat:1");
       const anns = [await join("chat:1"), await join("chat:1", { served: world.there })];
@@ -95,7 +95,7 @@ describe.each([
   );
 });
 
-test("a removed user gets no message again that came after the removing node's last broadcast", async () => {
+test("removing a user from a topic does not resend messages newer than the removing node's last broadcast", async () => {
   const room = addChat({ history: true }).to("chat:1");
   const { push, take } = await join("chat:1", { served: world.there });
   await world.shells.until(room.broadcast("said", { line: "old" }));
@@ -105,7 +105,7 @@ test("a removed user gets no message again that came after the removing node's l
   expect(await take()).toEqual(removed);
 });
 
-test("a removal does not overtake the queued broadcasts of a topic without history", async () => {
+test("removing a user does not overtake the queued broadcasts of a topic without message history", async () => {
   const room = addChat({ history: false }).to("chat:1");
   const { take } = await join("chat:1", { served: world.there });
   const { topics } = world.here.services;
@@ -119,7 +119,7 @@ test("a removal does not overtake the queued broadcasts of a topic without histo
   expect(await take()).toEqual([said("before"), ...removed]);
 });
 
-test("a removal takes effect even if its copy among the topic's broadcasts is lost", async () => {
+test("a user is removed from a topic even if the removal notice sent with the topic's broadcasts is lost", async () => {
   addChat({ history: false });
   const { take } = await join("chat:1", { served: world.there });
   vi.spyOn(world.here.services.topics, "publish").mockImplementation(() => {});
@@ -144,7 +144,7 @@ describe("a REFUSED error of an object", () => {
     world.b.host(Porter);
   });
 
-  test("reaches the client from a handler, also through another object, unlike other errors", async () => {
+  test("only an object's REFUSED error reaches the client through a channel handler, even via a second object", async () => {
     const Code = z.object({ code: z.string() });
     world.here.app.channel("hall", {
       join: () => true,
@@ -160,13 +160,13 @@ describe("a REFUSED error of an object", () => {
     expect(await take()).toEqual([shown, shown, hidden, hidden]);
   });
 
-  test("refuses a join with its message", async () => {
+  test("an object's REFUSED error in a join callback refuses the channel join with the error's message", async () => {
     world.here.app.channel("hall", { join: () => open("REFUSED") });
     expect((await join("hall")).first).toEqual([failed({ reason: "refused", message: "Locked." })]);
   });
 });
 
-test("a broadcast does not overtake a removal that is queued behind many others", async () => {
+test("a broadcast does not overtake a user's removal from a topic that is queued behind many other removals", async () => {
   const room = addChat({ history: false }).to("chat:1");
   const { take } = await join("chat:1", { served: world.there });
   for (let index = 0; index < 2_000; index += 1) room.remove(`guest ${index}`);
@@ -175,7 +175,7 @@ test("a broadcast does not overtake a removal that is queued behind many others"
   expect(await take()).toEqual(removed);
 });
 
-test("remove refuses a join that is still running on another node", async () => {
+test("removing a user from a topic refuses that user's join that is still running on another node", async () => {
   const aborted = vi.fn();
   world.there.app.channel("gate", {
     join: ({ signal }) => new Promise(() => signal.addEventListener("abort", aborted)),
@@ -187,7 +187,7 @@ test("remove refuses a join that is still running on another node", async () => 
   expect(aborted).toHaveBeenCalledOnce();
 });
 
-test("a removed user's queued events do not run", async () => {
+test("a channel does not handle the queued events of a user who was removed from its topic", async () => {
   const running: (() => void)[] = [];
   addSlow(world.here.app, running);
   const { push, take } = await join("slow");
@@ -203,12 +203,12 @@ test("a removed user's queued events do not run", async () => {
   expect(running).toEqual([]);
 });
 
-test("a join that throws REFUSED gives the client its message", async () => {
+test("a client gets the message of a REFUSED error that a channel's join callback throws", async () => {
   world.here.app.channel("club", { join: () => Promise.reject(refusal("Members only.")) });
   expect((await join("club")).first).toEqual([failed({ reason: "refused", message: "Members only." })]);
 });
 
-test("a client that rejoins a history on another node does not get its own broadcastFrom", async () => {
+test("a client that rejoins on another node is not replayed the message that it sent with broadcastFrom", async () => {
   addChat({ history: true });
   const { connection, first, push, take } = await join("chat:1");
   push("say", { line: "mine" });
@@ -223,22 +223,22 @@ test.each([
   ["fewer than the route allows", { recent: 2 }, 1, ["3"]],
   ["more than the route allows", { recent: 2 }, 9, ["2", "3"]],
   ["an invalid number", { recent: 2 }, "2", []],
-  ["any from a route without the option", {}, 2, []],
-])("recent messages are limited when a client asks for %s", async (_label, route, asked, lines) => {
+  ["some, but the route allows none", {}, 2, []],
+])("a channel limits the recent messages it replays if a client asks for %s", async (_label, route, asked, lines) => {
   const app = addChat({ history: true, ...route });
   for (const line of ["1", "2", "3"]) await world.shells.until(app.to("chat:1").broadcast("said", { line }));
   const { first } = await join("chat:1", { params: { _recent: asked } });
   expect(first.slice(2)).toEqual(lines.map(said));
 });
 
-test("join does not see the protocol's own parameters", async () => {
+test("a channel's join callback does not see the protocol's internal parameters", async () => {
   const seen: unknown[] = [];
   world.here.app.channel("plain", { join: ({ params }) => seen.push(params) > 0 });
   await join("plain", { params: { _recent: 1, _version: "1.1", as: "guest" } });
   expect(seen).toEqual([{ as: "guest" }]);
 });
 
-test("an array is sent as an array, and refused where a history needs an object", async () => {
+test("an array is broadcast as an array, but refused by a channel with message history", async () => {
   const route = { emits: { scores: z.array(z.number()) }, join: () => true };
   const app = world.here.app.channel("game", route).channel("log", { ...route, history: true });
   const { take } = await join("game");
@@ -251,7 +251,7 @@ describe("presence", () => {
   const Status = z.object({ status: z.enum(["here", "away"]) });
   const metasOf = (topic: string) => world.here.services.presence.getByKey(topic, "ann");
 
-  test("a live route lists its viewers, until they are removed", async () => {
+  test("a channel that syncs an object lists its viewers in presence, until they are removed from the topic", async () => {
     world.a.host(Counter);
     const app = world.here.app.live("counter:*", Counter, {
       read: "count",
@@ -267,7 +267,7 @@ describe("presence", () => {
     expect([await take(), metasOf("counter:1")]).toEqual([removed, []]);
   });
 
-  test("a client that a live route's read refuses neither sees the viewers nor is seen by them", async () => {
+  test("a client refused by a synced object's read method neither sees the other viewers nor is seen by them", async () => {
     const Diary = defineObject("diary", {
       state: () => ({}),
       calls: {},
@@ -293,7 +293,7 @@ describe("presence", () => {
     ]);
   });
 
-  test("a presence has only metadata that fit its schema", async () => {
+  test("a channel stores only presence metadata that matches its presence schema", async () => {
     world.here.app.channel("desk", {
       presence: Status,
       accepts: { become: z.looseObject({}) },

@@ -127,7 +127,7 @@ const topics = (prefix: string, count: number): string[] =>
   Array.from({ length: count }, (_, index) => `${prefix}${index}`);
 
 describe("bursts", () => {
-  test("events of a burst that cannot start within ten seconds are refused, and heartbeats do not wait", async () => {
+  test("the channel server refuses a burst's events that cannot start within 10 s, and does not delay heartbeats", async () => {
     await serve();
     const { replies, send, transport } = await joined("ann");
     send("any", {}, 2_000);
@@ -140,7 +140,7 @@ describe("bursts", () => {
     expect([served.app.stats().refused.rate, served.problems.length]).toEqual([931, 1]);
   });
 
-  test("a leave behind a full queue is never refused", async () => {
+  test("a request to leave a channel is never refused, even if the client's event queue is full", async () => {
     await serve();
     const { send } = await joined("ann");
     send("any", {}, 2_000);
@@ -149,7 +149,7 @@ describe("bursts", () => {
     expect(served.app.stats().channels).toBe(0);
   });
 
-  test("large leaves do not pile up behind a full queue", async () => {
+  test("channel leave requests with large payloads do not pile up in memory when the client's event queue is full", async () => {
     await serve();
     const { send } = await joined("ann");
     send("any", {}, 1_100);
@@ -159,12 +159,12 @@ describe("bursts", () => {
     expect(budget.queuedBytes - before).toBeLessThan(2 ** 20);
   });
 
-  test("a topic of many megabytes is refused where frameBytes allows it", async () => {
+  test("a join with a topic name of many megabytes is refused even if the frame size limit allows it", async () => {
     await serve({ frameBytes: 2 ** 25 });
     expect(await (await open("ann")).join("x".repeat(2 ** 24))).toEqual({ refused: 1 });
   });
 
-  test("events behind overloaded handlers are refused before the client gives up", async () => {
+  test("client events queued behind overloaded channel handlers are refused before the client times out", async () => {
     await serve({ inboundMessages: 2 });
     const { replies, send } = await joined("ann");
     send("hold", {}, 5);
@@ -172,7 +172,7 @@ describe("bursts", () => {
     expect([replies(), held.length]).toEqual([{ RATE_LIMITED: 3 }, 1]);
   });
 
-  test("an upload that is larger than the queue pauses reading, and loses nothing", async () => {
+  test("an upload larger than the channel server's queue pauses reading from the socket, and loses nothing", async () => {
     await serve();
     const { replies, send, transport } = await joined("ann");
     let pauses = 0;
@@ -184,7 +184,7 @@ describe("bursts", () => {
     expect([replies(), pauses > 0]).toEqual([{ ok: 200 }, true]);
   });
 
-  test("reading resumes after a second if the queue does not move, and further frames are refused", async () => {
+  test("a paused socket is read again after a second if its event queue is stuck, and further frames are refused", async () => {
     await serve();
     const { replies, send, transport } = await joined("ann");
     send("hold", UPLOAD, 73);
@@ -194,7 +194,7 @@ describe("bursts", () => {
     expect([transport.isPaused, replies()]).toEqual([false, { RATE_LIMITED: 1 }]);
   });
 
-  test("bytesPerSecond paces a client's events", async () => {
+  test("the bytesPerSecond limit throttles a channel client's events", async () => {
     await serve({ bytesPerSecond: 1_000 });
     const { replies, send } = await joined("ann");
     send("any", { text: "x".repeat(1_000) }, 20);
@@ -202,7 +202,7 @@ describe("bursts", () => {
     expect(replies()).toEqual({ ok: 11, RATE_LIMITED: 9 });
   });
 
-  test("joins over limits.channels do not use up the budget of the joined topics", async () => {
+  test("joins beyond a connection's channel limit do not use up the rate limit for topics already joined", async () => {
     await serve({ channels: 1 });
     const { join, replies, send } = await joined("ann");
     expect(await join(...topics("work:x", 500))).toEqual({ "too many channels joined": 500 });
@@ -223,7 +223,7 @@ describe("floods", () => {
     expect([transport.closes, transport.isPaused]).toEqual([["flooding"], true]);
   });
 
-  test("a user whose floods keep the node busy is closed sooner, and waits for admission at that address", async () => {
+  test("a user whose flooding keeps the node busy is disconnected sooner, and must wait to reconnect from that IP", async () => {
     await serve();
     const clients = [await open("guest"), await open("guest"), await open("guest")];
     for (const { connection } of clients.slice(1)) connection.countExcess(50_000);
@@ -241,7 +241,7 @@ describe("floods", () => {
     expect(served.clients.connections).toHaveLength(3);
   });
 
-  test("floods that leave the node idle do not affect other guests with the same id and address", async () => {
+  test("a client's flooding does not affect clients with the same user id and address if the node stays idle", async () => {
     await serve();
     await addCrowd();
     for (const _ of [1, 2, 3, 4]) {
@@ -268,7 +268,7 @@ describe("large frames", () => {
     ["an event", "work:1", "tag", (input: object) => input],
     ["a call to an object", "counter:1", "call", (input: object) => ({ name: "tag", input })],
   ])(
-    "large invalid input in %s holds back only the sender's large frames",
+    "large invalid input in %s throttles only the large frames of the client that sent it",
     async (_what, topic, event, wrap) => {
       await serve();
       await addCrowd();
@@ -285,13 +285,13 @@ describe("large frames", () => {
     },
   );
 
-  test("further connections do not give a user more invalid input", async () => {
+  test("opening more connections does not raise a user's rate limit for invalid input", async () => {
     await serve();
     for (let count = 0; count < 8; count += 1) (await joined("ann")).send("tag", INVALID);
     expect(served.app.stats().refused.event).toBe(2);
   });
 
-  test("a guest's large frame waits only while other guests' invalid input keeps the node busy", async () => {
+  test("a client's large frame waits only while invalid input from clients with its user id keeps the node busy", async () => {
     await serve();
     for (const _ of [1, 2]) (await joined("guest")).send("tag", INVALID);
     const { replies, send } = await joined("guest");
@@ -302,10 +302,10 @@ describe("large frames", () => {
   });
 
   test.each([
-    ["alone", false, { ok: 30 }],
+    ["no other client", false, { ok: 30 }],
     ["among 100 active clients", true, { ok: 13, RATE_LIMITED: 17 }],
   ])(
-    "a client's share of largeBytesPerSecond depends on the others: %s",
+    "a client's share of the largeBytesPerSecond limit depends on how many clients are active: %s",
     async (_what, isCrowded, expected) => {
       await serve();
       if (isCrowded) await addCrowd();
@@ -316,7 +316,7 @@ describe("large frames", () => {
     },
   );
 
-  test("a loop of joins is slowed down by what they make the server send", async () => {
+  test("a client's repeated channel joins are rate-limited by how much data they make the server send", async () => {
     await serve();
     await addCrowd();
     const { join } = await open("ann");
@@ -342,7 +342,7 @@ describe("a full node", () => {
     expect(workedMs).toBeLessThan(1_300);
   });
 
-  test("a heartbeat does not overtake events that wait only for the next turn", async () => {
+  test("a client's heartbeat does not overtake its events that wait only for the next event loop turn", async () => {
     await serve();
     const { send, transport } = await joined("ann");
     send("compute", {}, 3);
@@ -367,7 +367,7 @@ describe("a full node", () => {
     expect(held).toHaveLength(1);
   });
 
-  test("a user who holds every socket gives way to others, down to an equal share", async () => {
+  test("a user who holds every allowed socket loses sockets to other users, down to an equal share", async () => {
     await serve({ sockets: 6 });
     for (let count = 0; count < 6; count += 1) await open("guest");
     expect((await admit("guest")).kind).toBe("full");
@@ -377,7 +377,7 @@ describe("a full node", () => {
     expect(served.app.stats().closed.displaced).toBe(3);
   });
 
-  test("a user who holds every presence watch gives one to another user", async () => {
+  test("a user who has used up the limit on presence watches loses one when another user needs it", async () => {
     await serve({}, { watches: 10 });
     const greedy = await open("ann");
     expect(await greedy.join(...topics("seen:", 11), "work:1")).toHaveProperty("join crashed");
@@ -386,7 +386,7 @@ describe("a full node", () => {
     expect(await greedy.join("seen:10")).toEqual({ "join crashed": 1 });
   });
 
-  test("a join beyond a user's share of objectWatches is answered with rate limited", async () => {
+  test("a channel join beyond a user's share of the objectWatches limit is refused as rate limited", async () => {
     await serve({}, { objectWatches: 8 });
     const greedy = await open("ann");
     expect(await greedy.join(...topics("counter:", 8))).toEqual({ ok: 8 });
@@ -414,7 +414,7 @@ test.each([
   ['["\\",",","]', 2],
   ['["\\\\",1,2]', 3],
   ['["open,,', 1],
-])("the estimate of the values in a frame skips strings: %s", (text, values) => {
+])("estimating the number of JSON values in a frame ignores string contents: %s", (text, values) => {
   expect(countValues(text)).toBe(values);
 });
 

@@ -19,11 +19,11 @@ const admit = () =>
   clients.admit({ headers: {}, socket: {} } as IncomingMessage, new URLSearchParams("vsn=2.0.0"), undefined);
 
 test.each([
-  ["a drain", () => clients.stopAccepting(), ["restart"]],
-  ["a disconnect", () => clients.disconnect("ann"), ["disconnected"]],
-  ["another user's disconnect", () => clients.disconnect("bob"), []],
+  ["draining the server", () => clients.stopAccepting(), ["restart"]],
+  ["disconnecting its user", () => clients.disconnect("ann"), ["disconnected"]],
+  ["disconnecting another user", () => clients.disconnect("bob"), []],
 ])(
-  "%s while a client is being authenticated closes its socket only if that client is affected",
+  "while a client is being authenticated, %s closes its socket only if that client is affected",
   async (_what, intervene, closes) => {
     const admission = await admit();
     intervene();
@@ -66,7 +66,7 @@ test.each([
   ["REFUSED", { kind: "refused", message: "Banned." }],
   ["ECONNRESET", { kind: "full" }],
 ])(
-  "a client learns the message of an error in connect only if it is a refusal (%s)",
+  "a client sees the message of an error from the authentication callback only if it is a refusal (%s)",
   async (code, admission) => {
     result = Promise.reject(Object.assign(new Error("Banned."), { code }));
     expect(await admit()).toEqual(admission);

@@ -201,7 +201,7 @@ describe("events", () => {
     ["a broadcast that its schema rejects", ({ broadcast }) => broadcast("said", 7 as never)],
     ["a broadcast of an unknown event", ({ broadcast }) => broadcast("other" as never, {} as never)],
     ["a push over outboundBytes", ({ push }) => push("said", { text: "x".repeat(8_192) })],
-    ["track without presence", ({ track }) => track({})],
+    ["a track() call on a channel without presence", ({ track }) => track({})],
   ])("a WebSocket channel logs the error for %s once, and hides it from the client", async (_what, run) => {
     here.app.channel("own", {
       accepts: { run: Any },

@@ -7,7 +7,7 @@ cycle["self"] = cycle;
 
 test.each([
   ["a bigint", 5n],
-  ["a cycle", cycle],
+  ["a circular object", cycle],
 ])("the default logger of channels writes a line when a handler throws %s", async (_what, thrown) => {
   const shells = new Shells("logger");
   const { app, connect } = serveWithoutSockets(await shells.start("a"), { logger: undefined });

@@ -32,7 +32,7 @@ describe("slow handlers", () => {
     running.shift()?.();
   });
 
-  test("a handler of a minute replies, but an event that the client has given up never runs", async () => {
+  test("a channel handler that runs for a minute still replies, but a queued event that timed out never runs", async () => {
     const { push, running, take } = await behindSlowHandler("tab");
     vi.advanceTimersByTime(9_000);
     expect(await take()).toEqual([expired]);
@@ -44,7 +44,7 @@ describe("slow handlers", () => {
     expect([await take(), running.length]).toEqual([[ok()], 0]);
   });
 
-  test("the time that an event waited for its connection's budget counts towards its deadline", async () => {
+  test("the time that a client's event waits for the connection's rate limit counts towards its deadline", async () => {
     const { connection, running, take } = await behindSlowHandler("tab");
     vi.advanceTimersByTime(9_000);
     await take();
@@ -55,7 +55,7 @@ describe("slow handlers", () => {
     running.shift()?.();
   });
 
-  test("the event of a client with an unknown timeout waits for a handler of a minute", async () => {
+  test("an event from a client whose timeout is unknown stays queued behind a handler that runs for a minute", async () => {
     const { running, take } = await behindSlowHandler(null);
     vi.advanceTimersByTime(60_000);
     running.shift()?.();
@@ -63,7 +63,7 @@ describe("slow handlers", () => {
     running.shift()?.();
   });
 
-  test("a channel restarts when a handler older than handlerMs blocks an event", async () => {
+  test("a channel restarts when a handler that has run longer than handlerMs blocks another event", async () => {
     const { take } = await behindSlowHandler(null);
     vi.advanceTimersByTime(125_000);
     expect(await take()).toEqual([expired, ["phx_error", { reason: "crashed" }]]);
@@ -100,7 +100,7 @@ describe("back-pressure", () => {
     return { connection, done, transport };
   }
 
-  test.each(["handler", "join"] as const)("a loop of pushes from a %s waits for its client", async (from) => {
+  test.each(["handler", "join"] as const)("a %s callback that pushes in a loop waits for the client to read", async (from) => {
     const { done, transport } = await start(from);
     const chunks: unknown[] = [];
     for (let round = 0; round < CHUNKS; round += 1) {
@@ -111,7 +111,7 @@ describe("back-pressure", () => {
     expect([chunks, transport.closes, done.mock.calls.length]).toEqual([[...Array(CHUNKS).keys()], [], 1]);
   });
 
-  test("a push stops waiting when its client has read nothing for idleMs", async () => {
+  test("a server push stops waiting for a client that has read nothing for idleMs", async () => {
     const { done, transport } = await start("handler");
     await vi.advanceTimersByTimeAsync(59_000);
     expect([transport.closes, done.mock.calls.length]).toEqual([[], 0]);
@@ -147,7 +147,7 @@ describe.each(["a handler", "an object's call"] as const)("in %s", (place) => {
     ["an unknown topic", () => world.here.app.to("internal" as "lobby")],
     ["an invalid option", () => world.b.spawn(undefined, { mailbox: -1 })],
     ["an invalid name", () => world.b.call("" as never, {})],
-  ])("Rollcall's error about %s is logged and counted, and not sent", async (_label, mistake) => {
+  ])("a library error about %s is logged and counted, but hidden from the client", async (_label, mistake) => {
     expect(await responseTo(mistake)).toEqual({ outcome: expect.any(String) });
     expect([world.here.problems.length, world.here.app.stats().errors]).toEqual([1, 1]);
   });
@@ -155,12 +155,12 @@ describe.each(["a handler", "an object's call"] as const)("in %s", (place) => {
   class TooLong extends InvalidArgumentError {}
   test.each([
     [
-      "a plain error with the code",
+      "a plain error with the code INVALID_ARGUMENT",
       Object.assign(new Error("answer is too long"), { code: "INVALID_ARGUMENT" }),
     ],
     ["an InvalidArgumentError", new InvalidArgumentError("answer", "", "shorter", "answer is too long")],
-    ["a subclass", new TooLong("answer", "", "shorter", "answer is too long")],
-  ])("the application's message about invalid input reaches the client as %s", async (_label, error) => {
+    ["a subclass of InvalidArgumentError", new TooLong("answer", "", "shorter", "answer is too long")],
+  ])("an application's invalid-input message reaches the client if thrown as %s", async (_label, error) => {
     expect(await responseTo(() => fail(error))).toMatchObject({
       code: "INVALID_ARGUMENT",
       message: error.message,

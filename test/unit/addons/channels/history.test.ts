@@ -164,7 +164,7 @@ test("a history replay pauses while its client is congested", async () => {
   expect(got).toEqual([0, 1, 2, 3, 4]);
 });
 
-test("a reset is followed by the requested number of recent messages", async () => {
+test("a channel history sends the requested number of recent messages after its reset event", async () => {
   const { say, shells, visit } = await start("recent");
   expect((await visit(undefined, { recent: 2 })).got).toEqual(["reset"]);
   await shells.until(Promise.all([say(0), say(1)]));
@@ -176,7 +176,7 @@ test("a reset is followed by the requested number of recent messages", async () 
   expect((await visit(cursor, { recent: 9 })).got).toEqual([]);
 });
 
-test("recent messages exclude those older than historyMs", async () => {
+test("the recent messages that a channel replays exclude those older than historyMs", async () => {
   const { say, shells, visit } = await start("recent-age");
   for (const n of [0, 1]) {
     await shells.until(say(n));
@@ -185,7 +185,7 @@ test("recent messages exclude those older than historyMs", async () => {
   expect((await visit(undefined, { recent: 9 })).got).toEqual(["reset", 1]);
 });
 
-test("a history skips the sender of a message, except among recent messages", async () => {
+test("a channel history does not send a message to its sender, unless the sender asks for recent messages", async () => {
   const { history, shells, visit } = await start("sender");
   const { cursor } = await visit();
   const frames: string[] = [];
@@ -201,7 +201,7 @@ test("a history skips the sender of a message, except among recent messages", as
   expect((await visit(undefined, { sender: "ann", recent: 2 })).got).toEqual(["reset", "said", 1]);
 });
 
-test("a sender that keeps recent messages gets its skipped message inside phx_cursor", async () => {
+test("a client that asked for recent messages gets its own message inside the replay position update", async () => {
   const { history, shells, visit } = await start("sender-recent");
   const { cursor } = await visit();
   const frames: unknown[] = [];

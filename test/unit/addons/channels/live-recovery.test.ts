@@ -72,7 +72,7 @@ async function start(seed: string) {
   return { a, c, host, join, List, list: b.object(List, "x"), ran, shells, store, stored };
 }
 
-test("a repeated call gets its first refusal through another node, after the object has moved", async () => {
+test("a refused call that is retried via another node gets the same refusal, even after the object has moved", async () => {
   const { c, host, join, List, list, ran, shells, store } = await start("refusal");
   const first = join();
   await shells.until(Promise.all([first.call("remove", "milk"), first.call("add", "milk")]));
@@ -86,13 +86,13 @@ test("a repeated call gets its first refusal through another node, after the obj
   expect([ran, await shells.until(list.all())]).toEqual([["remove milk"], ["milk"]]);
 });
 
-test("a repeated call reveals no more of a server's mistake than its first attempt", async () => {
+test("a client's retried call reveals no more about a server-side error than its first attempt did", async () => {
   const { join, shells } = await start("mistake");
   const { call } = join();
   for (const _ of [1, 2]) expect(await shells.until(call("mistake", "x"))).toEqual({ outcome: "unsaved" });
 });
 
-test("a call that timed out before it began does not run when repeated after a later call", async () => {
+test("a client's call that timed out before it started does not run when it is retried after a later call", async () => {
   const { join, list, ran, shells } = await start("timeout");
   const first = join();
   await shells.until(Promise.all([first.call("slow", 8_000), first.call("remove", "milk")]));
@@ -102,7 +102,7 @@ test("a call that timed out before it began does not run when repeated after a l
 });
 
 test.each([300, 1_000, 3_000])(
-  "the first of %i refused calls does not run when repeated after a later call",
+  "the first of a client's %i refused calls does not run when it is retried after a later call",
   async (count) => {
     const { join, list, shells } = await start("many refusals");
     const first = join();
@@ -113,7 +113,7 @@ test.each([300, 1_000, 3_000])(
   },
 );
 
-test("a program's call with an id runs again after it has thrown", async () => {
+test("a server-side call to an object runs again when it is retried with the same id after throwing", async () => {
   const { a, List, list, shells } = await start("program");
   const remove = () => shells.until(failureOf(a.object(List, "x", { id: "1" }).remove("milk")));
   expect(await remove()).toMatchObject({ cause: { code: "REFUSED" } });
@@ -121,7 +121,7 @@ test("a program's call with an id runs again after it has thrown", async () => {
   expect(await remove()).toEqual({ resolved: undefined });
 });
 
-test("an object that had only viewers and refused calls leaves the store when it stops", async () => {
+test("an object that was only viewed, and refused every call, is deleted from the store when it stops", async () => {
   const { join, shells, stored } = await start("unused");
   const client = join({ heldVersion: "99.0" });
   await shells.until(client.call("remove", "milk"));
@@ -132,7 +132,7 @@ test("an object that had only viewers and refused calls leaves the store when it
   expect(await stored.now.read?.(ID)).toBeUndefined();
 });
 
-test("leaving withdraws a call that is queued at the object, and still answers a running one", async () => {
+test("leaving a channel cancels the client's call that is queued at the object, but a running call is answered", async () => {
   const { join, list, shells } = await start("withdraw");
   const [running, queued] = [join(), join()];
   const slow = running.call("slow", 2_000);
@@ -146,7 +146,7 @@ test("leaving withdraws a call that is queued at the object, and still answers a
   expect(await shells.until(list.all())).toEqual([]);
 });
 
-test("leaving withdraws a call that waits for a host", async () => {
+test("leaving a channel cancels the client's call that is waiting for a node to host the object", async () => {
   const { c, host, join, List, list, shells, store } = await start("no host");
   await shells.until(host.close());
   const client = join();
@@ -158,7 +158,7 @@ test("leaving withdraws a call that waits for a host", async () => {
   expect(await shells.until(list.all())).toEqual([]);
 });
 
-test("the work for a call does not grow with the refused calls before it", async () => {
+test("the cost of a client's call to an object does not grow with the number of earlier refused calls", async () => {
   const { join, shells } = await start("many refusals");
   const { call } = join();
   const searchesFor = async (name: string, input: string): Promise<number> => {
@@ -174,7 +174,7 @@ test("the work for a call does not grow with the refused calls before it", async
   expect(await searchesFor("add", "tea")).toBeLessThan(10);
 });
 
-test("a client that holds a newer version gets the value of a store that was emptied meanwhile", async () => {
+test("a client that has a newer version of an object gets the current value after the store was emptied", async () => {
   const { join, list, shells, stored } = await start("emptied");
   await shells.until(list.add("old"));
   const first = join();
@@ -190,7 +190,7 @@ test("a client that holds a newer version gets the value of a store that was emp
   }
 });
 
-test("the value of a former owner is never sent as rewound", async () => {
+test("a value from a node that no longer owns the object is never sent to clients as a confirmed rollback", async () => {
   const { join, list, shells, stored } = await start("former");
   await shells.until(list.add("old"));
   await stored.now.claim(ID, undefined);
@@ -199,7 +199,7 @@ test("the value of a former owner is never sent as rewound", async () => {
   expect(frames.map(([event, { rewound }]) => [event, rewound])).toEqual([["value", undefined]]);
 });
 
-test("clients that claim newer versions share one save, and malformed versions cause none", async () => {
+test("clients that report a newer version of an object cause one save in total, and malformed versions none", async () => {
   const { join, list, shells, stored } = await start("claims");
   await shells.until(list.add("milk"));
   stored.saves = 0;
@@ -213,7 +213,7 @@ test("clients that claim newer versions share one save, and malformed versions c
     expect(frames).toEqual([["value", { value: ["milk"], version: "1.2", rewound: true }]]);
 });
 
-test("a client of 0.2.0 that replaces its join gets a confirmed value without an order", async () => {
+test("a version 0.2.0 client that rejoins gets an object's value without a comparable version, then the version", async () => {
   const { join, shells } = await start("older client");
   const older = { userId: "ann", unreadBytes: 0 };
   const first = join({ owner: older });
@@ -227,7 +227,7 @@ test("a client of 0.2.0 that replaces its join gets a confirmed value without an
   ]);
 });
 
-test("a full connection skips changes, and gets the latest value when it has room", async () => {
+test("a congested connection skips an object's updates, and gets the latest value once it has drained", async () => {
   const { join, list, shells } = await start("full");
   const connection = { ...owner, unreadBytes: 50_000 };
   const { call, frames } = join({ owner: connection });
@@ -246,7 +246,7 @@ test("a full connection skips changes, and gets the latest value when it has roo
   expect(await eventsAfter(0)).toEqual([4]);
 });
 
-test("small values wait behind a large one on the same connection", async () => {
+test("a small synced value waits behind a large one that is queued for the same client connection", async () => {
   const { join, list, shells } = await start("turns");
   await shells.until(list.add("x".repeat(90_000)));
   const connection = { ...owner, unreadBytes: 10_000 };
@@ -268,7 +268,7 @@ test("a call that is repeated after its user's token was renewed causes no warni
   expect(shells.log.filter(({ message }) => message.includes("arguments differ"))).toEqual([]);
 });
 
-test("a repeat of a call that saved and then threw does not report that nothing was saved", async () => {
+test("retrying a call that saved its state and then threw does not report that nothing was saved", async () => {
   const { a, shells } = await start("partly saved");
   const Account = defineObject("account", {
     state: () => ({ paid: 0 }),

@@ -44,7 +44,7 @@ describe("a long-polling session", () => {
   });
 
   test.each(["before", "after"])(
-    "a poll that arrives %s a disconnect gets the earlier messages",
+    "a long poll that arrives %s the server disconnects the client gets the messages sent earlier",
     async (when) => {
       const transport = open(idle);
       const early = when === "before" ? transport.poll(never()) : undefined;
@@ -96,7 +96,7 @@ describe("a long-polling session", () => {
     expect(received).toEqual(["a", "b"]);
   });
 
-  test("a long-polling session has one batch at a time, and gives it up if reading stays paused", async () => {
+  test("a long-polling session accepts one batch of client messages at a time, and times it out if reads stay paused", async () => {
     const transport = open({ ...idle, isPaused: true });
     expect([transport.beginBatch(), transport.beginBatch()]).toEqual([true, false]);
     const taken = transport.receive(["a"]);

@@ -44,7 +44,7 @@ function addClub(
   return { app, signals };
 }
 
-test("during a renewal's join, broadcasts continue and events wait for the new user", async () => {
+test("while a token renewal reruns the join callback, broadcasts continue and client events wait for its result", async () => {
   let admit = (): void => {};
   const { app } = addClub(({ push, user }) => {
     void push("hello", { role: roleOf(user) });
@@ -62,7 +62,7 @@ test("during a renewal's join, broadcasts continue and events wait for the new u
   expect(await take()).toEqual([["hello", { role: "admin" }], ok({ value: "admin" })]);
 });
 
-test("a renewal aborts the signal of the previous join first, but not that of handlers", async () => {
+test("a token renewal first aborts the previous join callback's signal, but not the signal of event handlers", async () => {
   const steps: string[] = [];
   const { signals } = addClub(({ signal }) => {
     signal.addEventListener("abort", () => steps.push("abort"));
@@ -77,7 +77,7 @@ test("a renewal aborts the signal of the previous join first, but not that of ha
   expect([steps.at(-1), signals[0]?.aborted]).toEqual(["abort", true]);
 });
 
-test("a renewal changes a presence only if join tracks other metadata than before", async () => {
+test("a token renewal changes a client's presence only if the join callback tracks different metadata", async () => {
   addClub(({ track, user }) => track({ role: roleOf(user) }) === undefined);
   const { push, renew, take } = await join("club");
   push("become", { role: "member", away: true });
@@ -88,7 +88,7 @@ test("a renewal changes a presence only if join tracks other metadata than befor
   ]);
 });
 
-test("a renewal keeps the presence fields that a handler has changed or removed", async () => {
+test("a token renewal keeps a handler's changes to, and removals of, presence fields", async () => {
   let joins = 0;
   addClub(({ track }) => track({ status: "online", since: ++joins }) === undefined);
   const { push, renew } = await join("club");
@@ -102,7 +102,7 @@ test("a renewal keeps the presence fields that a handler has changed or removed"
 test.each<[string, (hasSeat: boolean) => boolean | Promise<boolean>]>([
   ["returns false", (hasSeat) => hasSeat],
   ["rejects", async (hasSeat) => hasSeat || Promise.reject(refusal("Full."))],
-])("a client keeps its seat at a renewal, although join %s for a full topic", async (_label, answer) => {
+])("a token renewal keeps a client in a full topic whose join callback %s when full", async (_label, answer) => {
   const { presence } = world.here.services;
   addClub(() => answer(Object.keys(presence.list("club")).length < 1));
   const { push, renew, take } = await join("club");
@@ -116,7 +116,7 @@ test.each<[string, (hasSeat: boolean) => boolean | Promise<boolean>]>([
   ]);
 });
 
-test("a renewal resets a presence if join no longer tracks metadata", async () => {
+test("a token renewal clears a client's presence metadata if the join callback no longer tracks any", async () => {
   addClub(({ track, user }) => roleOf(user) !== "member" || track({ badge: "gold" }) === undefined);
   await (await join("club")).renew("guest");
   expect(world.here.services.presence.getByKey("club", "ann")).toEqual([
@@ -136,7 +136,7 @@ test.each([
   ],
   ["fails", new Error("no database"), [failed({ outcome: "none" }), ["phx_error", { reason: "crashed" }]]],
 ])(
-  "a channel ends if join %s at a renewal, even when another renewal follows",
+  "a channel closes if its join callback %s during a token renewal, even when another renewal follows",
   async (_label, error, frames) => {
     let fail = (): void => {};
     const { signals } = addClub(({ push, user }) => {
@@ -160,7 +160,7 @@ test.each([
   },
 );
 
-test("a renewal during the first join makes join run again for the new user", async () => {
+test("a token renewal during a channel's first join reruns the join callback with the updated user", async () => {
   let admit = (): void => {};
   const onJoin = vi.fn(({ user }: { user: User }) =>
     roleOf(user) === "member"
@@ -176,7 +176,7 @@ test("a renewal during the first join makes join run again for the new user", as
   expect((await take()).at(-2)).toEqual(["refused", {}]);
 });
 
-test("a live value follows new arguments after a renewal, and is not resent for equal ones", async () => {
+test("after a token renewal, a synced value is resent only if the arguments of its read method changed", async () => {
   const View = defineObject("view", {
     state: () => ({}),
     calls: {},
@@ -194,7 +194,7 @@ test("a live value follows new arguments after a renewal, and is not resent for 
   expect(world.here.app.stats().liveValues).toBe(1);
 });
 
-test("after a renewal, work that the previous join started can no longer push", async () => {
+test("after a token renewal, work that the previous join callback started can no longer push to the client", async () => {
   const greeters: (() => Promise<void>)[] = [];
   addClub(({ push, user }) => greeters.push(() => push("hello", { role: roleOf(user) })) > 0);
   const { renew, take } = await join("club");
@@ -223,7 +223,7 @@ describe("a renewed user whom join has not admitted", () => {
     return { ...(await join("office")), roles };
   }
 
-  test("does not run the events that wait in a channel that was left", async () => {
+  test("events queued in a channel that the client left do not run with a renewed login that is not yet authorized", async () => {
     const { push, renew, roles, take } = await joinOffice();
     for (const event of ["hold", "record", "phx_leave"]) push(event);
     await renew("admin");
@@ -232,7 +232,7 @@ describe("a renewed user whom join has not admitted", () => {
     expect(roles).toEqual(["member"]);
   });
 
-  test("does not run an event that waits for its schema", async () => {
+  test("an event awaiting schema validation does not run with a renewed login that is not yet authorized", async () => {
     const { push, renew, roles, take } = await joinOffice();
     push("recordChecked");
     await renew("admin");
@@ -241,7 +241,7 @@ describe("a renewed user whom join has not admitted", () => {
     expect(roles).toEqual(["member"]);
   });
 
-  test("does not choose the arguments of a live value", async () => {
+  test("a synced value is not read with the arguments of a renewed login that is not yet authorized", async () => {
     const View = defineObject("view", {
       state: () => ({}),
       calls: {},
@@ -260,7 +260,7 @@ describe("a renewed user whom join has not admitted", () => {
   });
 });
 
-test("a renewal with the same token and the same user does not run join again", async () => {
+test("a token renewal with the same token and the same user does not rerun the join callback", async () => {
   const onJoin = vi.fn(() => true);
   addClub(onJoin);
   const { renew } = await join("club");

@@ -74,7 +74,7 @@ test("the reply to a client's first heartbeat has the server's limits and the ti
   });
 });
 
-test("a renewal runs connect with the new token and the socket's address, and moves the expiry", async () => {
+test("a token renewal authenticates with the new token and the socket's address, and extends the connection", async () => {
   const { ask, transport } = await open();
   for (const token of ["ann2", "ann3"]) {
     vi.advanceTimersByTime(LIFETIME_MS - 1);
@@ -90,7 +90,7 @@ test.each([
   ["another user's token", { token: "bob1" }],
   ["a refused token", { token: "" }],
   ["no token", {}],
-])("a renewal with %s fails, and the connection closes at its first expiry", async (_what, payload) => {
+])("a login renewal with %s fails, and the connection expires as first set", async (_what, payload) => {
   const { ask, connection, transport } = await open();
   vi.advanceTimersByTime(LIFETIME_MS - 1);
   expect(await ask("renew", payload)).toMatchObject({ status: "error" });
@@ -99,7 +99,7 @@ test.each([
   expect(transport.closes).toEqual(["expired"]);
 });
 
-test("a connection runs one renewal at a time, and a disconnect during it wins", async () => {
+test("a connection runs one token renewal at a time, and closes if its user is disconnected meanwhile", async () => {
   const { ask, transport } = await open();
   let finish = (_user: User): void => {};
   verify = () =>
@@ -115,7 +115,7 @@ test("a connection runs one renewal at a time, and a disconnect during it wins",
   expect(vi.getTimerCount()).toBe(0);
 });
 
-test("the signal of a renewal's connect aborts when the connection closes", async () => {
+test("closing a connection aborts the signal passed to the authentication callback during a token renewal", async () => {
   const { ask, connection } = await open();
   verify = () => new Promise(() => {});
   await ask("renew", { token: "ann2" });
@@ -140,7 +140,7 @@ test.each<[string, typeof verify]>([
 });
 
 test.each(["cookie", "authorization"])(
-  "a renewal without a token does not extend a login with the handshake's %s header",
+  "a login renewal without a token cannot reuse the WebSocket handshake's %s header to extend the login",
   async (name) => {
     verify = () => ({ id: "ann", expiresMs: Date.now() + LIFETIME_MS });
     const { ask, transport } = await open("2.1.0", { [name]: "session" });

@@ -97,7 +97,7 @@ describe("origins", () => {
     },
   );
 
-  test("behind a TLS proxy, only a page without TLS is reported as insecure", () => {
+  test("behind a TLS proxy, the WebSocket origin check reports an http origin as insecure, and allows https", () => {
     const from = (origin: string) =>
       verdictOf(undefined, { origin, host: HOST, "x-forwarded-proto": "https" });
     expect([from(`https://${HOST}`), from(`http://${HOST}`)]).toEqual(["allowed", "insecure"]);

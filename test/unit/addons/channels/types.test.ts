@@ -57,7 +57,7 @@ function define(channels: Channels<User, never>) {
 
 type App = ReturnType<typeof define>;
 
-test("a route's type has its presence metadata, its handlers' results, and no undeclared events", () => {
+test("a channel route's type includes its presence metadata and handler results, and no undeclared events", () => {
   type Meta = { status: "here" | "away"; since: number };
   expectTypeOf<Route<App["routes"], "room:1">["presence"]>().toEqualTypeOf<Meta>();
   expectTypeOf<Route<App["routes"], "counter:1">["presence"]>().toEqualTypeOf<Meta>();
@@ -65,7 +65,7 @@ test("a route's type has its presence metadata, its handlers' results, and no un
   expectTypeOf<keyof Route<App["routes"], "bare">["input" | "emits"]>().toBeNever();
 });
 
-test("misuses of a route's options do not compile", () => {
+test("misuses of a channel route's options do not compile", () => {
   expectTypeOf((app: App) => {
     // @ts-expect-error
     app.channel("a", { join, accepts: { say: Line } });
@@ -85,7 +85,7 @@ test("misuses of a route's options do not compile", () => {
   }).toBeFunction();
 });
 
-test("misuses of send and remove do not compile", () => {
+test("misuses of a channel's send() and remove() do not compile", () => {
   expectTypeOf((app: App) => {
     void app.to("room:1").send("ann", "said", { line: "hi" });
     app.to("room:1").remove("ann");

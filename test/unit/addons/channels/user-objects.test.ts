@@ -62,9 +62,9 @@ async function untilRefused(step: (key: string) => Promise<unknown>): Promise<un
 }
 
 test.each([
-  ["empty histories at objectBytes", "history", SMALL, {}],
-  ["viewed objects at objectBytes", "live", SMALL, {}],
-  ["viewed objects at maxObjects", "live", {}, { maxObjects: 40 }],
+  ["empty channel histories at the objectBytes limit", "history", SMALL, {}],
+  ["objects that were only read, at the objectBytes limit", "live", SMALL, {}],
+  ["objects that were only read, at the maxObjects limit", "live", {}, { maxObjects: 40 }],
 ] as const)("a node makes room for new objects by evicting %s", async (_, kind, limits, hostOptions) => {
   const { add, join, node, say, shells } = await start("viewed", limits, hostOptions);
   await add("changed");
@@ -79,14 +79,14 @@ test.each([
   expect(node.stats().objects.refusedStarts).toBe(0);
 });
 
-test("viewed objects stay while the node has room", async () => {
+test("an object that clients only read stays in memory while its node has room", async () => {
   const { join, node, shells } = await start("room", SMALL);
   (await join("live", "viewed", "ann")).leave();
   await shells.run(10_000);
   expect(node.stats().objects.active).toBe(1);
 });
 
-test("a nearly full node refuses the user whose left histories fill it, and serves others", async () => {
+test("a node nearly filled by the histories of topics that one user has left refuses that user, and serves others", async () => {
   const { add, join, say } = await start("left", SMALL);
   const error = await untilRefused(async (topic) => {
     const subscription = await join("history", topic, "ann");
@@ -99,21 +99,21 @@ test("a nearly full node refuses the user whose left histories fill it, and serv
   expect(await add("new")).toBe(1);
 });
 
-test("a sole user may view live objects up to three quarters of objectBytes", async () => {
+test("a node's only user may subscribe to in-memory objects up to three quarters of the objectBytes limit", async () => {
   const { join, node } = await start("sole", SMALL);
   await untilRefused((key) => join("live", key, "guest"));
   expect(node.stats().objects.bytes).toBeGreaterThan(74_000);
   expect(node.stats().objects.bytes).toBeLessThan(77_000);
 });
 
-test("with a store, a sole user's live objects are refused only at the full objectBytes", async () => {
+test("a node's only user may subscribe to persisted objects up to the full objectBytes limit", async () => {
   const { join, node } = await start("sole stored", SMALL, { store: memoryObjects() });
   expect(await untilRefused((key) => join("live", key, "guest"))).toMatchObject({ limit: "objectBytes" });
   expect(node.stats().objects.bytes).toBeGreaterThan(97_000);
   expect(node.stats().objects.bytes).toBeLessThan(102_000);
 });
 
-test("one user's open live objects cannot use up objectBytes", async () => {
+test("the objects that one user subscribes to cannot use up a node's objectBytes limit", async () => {
   const { add, join } = await start("open", SMALL);
   expect(await untilRefused((key) => join("live", key, "ann"))).toMatchObject({ limit: "objectBytes" });
   await join("live", "other", "bob");
@@ -123,7 +123,7 @@ test("one user's open live objects cannot use up objectBytes", async () => {
 test.each([
   ["objectWatches", { objectWatches: 16 }, {}],
   ["maxObjects", {}, { maxObjects: 16 }],
-])("one user may use all of %s, and gives way when another user needs it", async (limit, limits, options) => {
+])("one user may use up %s, but loses a slot when another user needs it", async (limit, limits, options) => {
   const { displaced, join, served, shells } = await start("guest", limits, options);
   await join("live", "first", "ann");
   for (let index = 0; index < 15; index += 1) await join("live", `key ${index}`, "guest");
@@ -135,7 +135,7 @@ test.each([
   expect(served).toContain("other");
 });
 
-test("a channel that gives way to another user is logged as that, and not as a failure", async () => {
+test("a channel closed to make room for another user is logged with that reason, and not as a failure", async () => {
   const { node, shells } = await start("logged", { objectWatches: 16 });
   const { app, connect, problems } = serveWithoutSockets(node);
   app.live("cart:*", Cart, { join: () => true, read: "items" });
@@ -150,7 +150,7 @@ test("a channel that gives way to another user is logged as that, and not as a f
   expect([problems, app.stats().errors]).toEqual([[expect.stringMatching(/another user.*objectWatches/)], 0]);
 });
 
-test("a user who gave way may use the whole limit again later", async () => {
+test("a user who lost a subscription to make room for another user may use the whole limit again later", async () => {
   const { join, shells } = await start("again", { objectWatches: 16 });
   for (let index = 0; index < 16; index += 1) await join("history", `key ${index}`, "guest");
   (await join("live", "other", "bob")).leave();
@@ -158,7 +158,7 @@ test("a user who gave way may use the whole limit again later", async () => {
   expect(await failureOf(join("live", "last", "guest"))).not.toHaveProperty("limit");
 });
 
-test("viewed objects without a store stay until a start needs their memory", async () => {
+test("in-memory objects that clients only read are kept until a new object needs their memory", async () => {
   const { add, join, node, shells } = await start("kept", SMALL);
   for (let index = 0; index < 45; index += 1) (await join("live", `key ${index}`, "guest")).leave();
   await shells.run(5_000);
@@ -174,7 +174,7 @@ test("viewed objects without a store stay until a start needs their memory", asy
 test.each([
   ["that have not started again", false],
   ["that were read again", true],
-])("a node evicts handed-over viewed objects %s, and keeps changed ones", async (_, isRead) => {
+])("after a handover, a node evicts unchanged objects %s, and keeps changed ones", async (_, isRead) => {
   const shells = new Shells("handover");
   let draws = 0;
   const Deck = defineObject("deck", {
@@ -208,7 +208,7 @@ test.each([
   expect([await read("key 0"), await read("key 1")]).toEqual([-1, -1]);
 });
 
-test("the messages of expired histories stop counting against a user who stays in another topic", async () => {
+test("expired channel histories stop counting against the memory quota of a user who stays in another topic", async () => {
   const { join, say, shells } = await start("expired bytes", SMALL);
   const sayAndLeave = async (topic: string, userId: string) => {
     const subscription = await join("history", topic, userId);
@@ -221,7 +221,7 @@ test("the messages of expired histories stop counting against a user who stays i
   expect(await failureOf(sayAndLeave("new", "ann"))).toEqual({ resolved: undefined });
 });
 
-test("a viewed object without a store is not evicted while it has an alarm", async () => {
+test("an in-memory object that clients only read is not evicted while it has an alarm scheduled", async () => {
   const { node, shells } = await start("alarm", {});
   let rings = 0;
   const Bell = defineObject("bell", {

@@ -93,7 +93,7 @@ test("a WebSocket client that sends pings but never reads is disconnected as too
   expect(closes).toEqual(["slow"]);
 });
 
-test("pings, and fragments that never complete a message, count against a WebSocket's budget", () => {
+test("pings, and fragments that never complete a message, count against a WebSocket's rate limit", () => {
   webSocket.emit("ping");
   expect(excess).toBe(1);
   webSocket.socket.emit("data", Buffer.alloc(256 * 1024));

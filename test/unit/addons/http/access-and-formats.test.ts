@@ -245,15 +245,15 @@ describe("toJson", () => {
   };
 
   test.each<[string, unknown]>([
-    ["parts", doubled(18, ["x"])],
-    ["texts", doubled(6, ["x".repeat(100_000)])],
-    ["bytes", doubled(6, new Uint8Array(100_000))],
+    ["references to one nested array", doubled(18, ["x"])],
+    ["references to one long string", doubled(6, ["x".repeat(100_000)])],
+    ["references to one byte array", doubled(6, new Uint8Array(100_000))],
     ["views of one buffer", viewsOf(new ArrayBuffer(100_000), 60)],
-    ["messages of errors", doubled(6, new Error("x".repeat(100_000)))],
-    ["keys", doubled(6, { ["x".repeat(100_000)]: 1 })],
-    ["holes", new Array(1_000_000)],
+    ["references to one error with a long message", doubled(6, new Error("x".repeat(100_000)))],
+    ["references to one object with a long key", doubled(6, { ["x".repeat(100_000)]: 1 })],
+    ["empty array slots", new Array(1_000_000)],
   ])(
-    "converting a value to JSON has bounded output when it refers many times to the same %s",
+    "converting a value to JSON has bounded output when it has many %s",
     (_what, value) => {
       const said = JSON.stringify(toJson(value));
       expect(said).toContain('{"$large":true}');

@@ -44,12 +44,12 @@ function setUp(differences: Partial<typeof DEFAULTS> = {}) {
 
 test.each<[string, Partial<typeof DEFAULTS>, unknown[]]>([
   ["is purged up to its snapshot", { snapshotAt: 40 }, ["purge before 40", "part"]],
-  ["without a snapshot is replaced by a snapshot", {}, [`purge before ${LAST}`, "part"]],
+  ["and has no snapshot yet is replaced by one", {}, [`purge before ${LAST}`, "part"]],
   ["is kept while other nodes may still be reading it", { isHanging: false }, []],
   ["is kept if the snapshot would not fit", { maxStreamBytes: 50 }, []],
   ["is kept if the stream has no size limit of its own", { maxStreamBytes: Number.POSITIVE_INFINITY }, []],
   ["is kept if this node's copy is not trusted", { snapshotAt: 40, isTrusted: false }, []],
-  ["that cannot be purged is reported", { fails: true }, [expect.stringContaining("no leader")]],
+  ["and cannot be purged causes a problem report", { fails: true }, [expect.stringContaining("no leader")]],
 ])("a lease log that fills its JetStream stream %s", async (_what, differences, expected) => {
   const { done, makeRoom } = setUp(differences);
   await makeRoom();

@@ -67,18 +67,18 @@ test.each<[string, Partial<LogEntry>]>([
     { configuration: "d", request: { kind: "lost", epoch: 9, maxToken: 1 } },
   ],
   [
-    "a loss report at the maximum epoch",
+    "a data loss report at the maximum epoch",
     { request: { kind: "lost", epoch: Number.MAX_SAFE_INTEGER, maxToken: 1 } },
   ],
   [
-    "a loss report whose epoch jumps too far",
+    "a data loss report whose epoch jumps too far",
     { request: { kind: "lost", epoch: MAX_EPOCH_JUMP + 1, maxToken: 1 } },
   ],
   [
-    "a loss report whose token jumps too far",
+    "a data loss report whose fencing token jumps too far",
     { request: { kind: "lost", epoch: 9, maxToken: MAX_PLAUSIBLE_TOKEN + 1 } },
   ],
-  ["a loss report at the maximum token", { request: { kind: "lost", epoch: 9, maxToken: MAX_TOKEN } }],
+  ["a data loss report at the maximum fencing token", { request: { kind: "lost", epoch: 9, maxToken: MAX_TOKEN } }],
 ])(
   "no lease is lost when another program writes an entry with %s into the shared lease log",
   (_what, entry) => {

@@ -43,7 +43,7 @@ test.each([
   },
 );
 
-test("a call is repeated when another topic's large push closes the connection of a server that tells no limits", async () => {
+test("a call is resent after another topic's oversized push makes a server with unannounced limits disconnect", async () => {
   const { client, accept } = scripted();
   void failure(client.live("list").calls["add"]?.("small"));
   const socket = await accept();
@@ -84,10 +84,10 @@ async function table(count: number, places: number, limits?: Partial<typeof LIMI
 }
 
 test.each([
-  { label: "tells its limits", limits: { channels: 2 }, joins: 2 },
-  { label: "tells no limits", limits: undefined, joins: 6 },
+  { label: "announces its limits", limits: { channels: 2 }, joins: 2 },
+  { label: "announces no limits", limits: undefined, joins: 6 },
 ])(
-  "a topic over the limit of a server that $label shows why, and joins when a place is free",
+  "a topic over the channel limit of a server that $label shows why, and joins when a slot is free",
   async ({ limits, joins }) => {
     const { rows, stops, socket, serve, statuses } = await table(4, 2, limits);
     await serve(5_000);
@@ -99,7 +99,7 @@ test.each([
   },
 );
 
-test("topics that the server had no place for join when it has places again", async () => {
+test("the browser client joins topics refused at the server's channel limit once slots are free again", async () => {
   const { server, serve, statuses } = await table(4, 1, {});
   await serve(100);
   server.places = 4;
@@ -107,7 +107,7 @@ test("topics that the server had no place for join when it has places again", as
   expect(statuses()).toBe("live,live,live,live");
 });
 
-test("a topic without listeners gives its place to a new topic at once", async () => {
+test("at the channel limit, the browser client at once gives the slot of a topic without listeners to a new one", async () => {
   const { client, stops, serve } = await table(2, 2, { channels: 2 });
   await serve(10);
   stops[1]?.();
@@ -117,7 +117,7 @@ test("a topic without listeners gives its place to a new topic at once", async (
   expect(shown).toEqual(["live"]);
 });
 
-test("a push to a topic over the limit waits for a place, and rejects with the reason if none comes", async () => {
+test("a push to a topic over the channel limit waits for a free slot, and rejects with the reason if none comes", async () => {
   const { client, stops, serve } = await table(1, 1, { channels: 1 });
   const unlucky = failure(client.channel("a").push("say", {}));
   await serve(11_000);
@@ -147,7 +147,7 @@ test.each([
   { label: "events after a slow join", limits: { eventsPerSecond: 10 }, text: "", joinMs: 3_000, sent: 72 },
   { label: "bytes", limits: { bytesPerSecond: 1_000 }, text: "x".repeat(900), joinMs: 0, sent: 11 },
 ])(
-  "the browser client refuses the part of a burst of $label that the server could not start in time",
+  "in a burst of $label, the browser client rejects the pushes that the server's rate limit would delay too long",
   async ({ limits, text, joinMs, sent }) => {
     const { client, attempt } = scripted();
     const room = client.channel("a");

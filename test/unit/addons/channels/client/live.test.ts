@@ -145,7 +145,7 @@ test("the browser client accepts a lower state version after the server's store 
   expect(shown.at(-1)).toBe("live [2]");
 });
 
-test("the browser client names the version it holds back against, and accepts a value from a rewound store", async () => {
+test("the browser client rejoins with its version after getting an older one, and accepts a confirmed rollback", async () => {
   const { shown, socket, accept } = await liveList();
   socket.close();
   const next = await accept({ limits: LIMITS });
@@ -159,7 +159,7 @@ test("the browser client names the version it holds back against, and accepts a 
   expect(shown).toEqual(["live [1]", "stale [1]", "live []", "live [2]"]);
 });
 
-test("a live handle has a presence list, whose listeners keep the topic joined", async () => {
+test("the browser client's synced object has a presence list, whose listeners keep the topic joined", async () => {
   const { client, accept } = scripted();
   const list = client.live("a");
   list.presence.subscribe(() => {});
@@ -176,7 +176,7 @@ test("a live handle has a presence list, whose listeners keep the topic joined",
   expect(list.presence.get()).toEqual({ status: "stale", value: { ann } });
 });
 
-test("a live handle's presence list stays stale while the object cannot be reached", async () => {
+test("a synced object's presence list stays marked as stale in the browser while the object is unreachable", async () => {
   const { client, accept } = scripted();
   const { presence } = client.live("a");
   presence.subscribe(() => {});

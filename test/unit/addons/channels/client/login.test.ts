@@ -3,7 +3,7 @@ import { advance, failure, scripted } from "./scripted-server.ts";
 
 const ignore = () => {};
 
-test("a refused browser client shows the reason, retries seldom, and tries a new token within 2 s", async () => {
+test("after a refused login, the browser client shows the reason, backs off, and tries a new token within 2 s", async () => {
   let token = "revoked";
   const { client, attempt, fetch, sockets } = scripted({ token: () => token });
   const states: object[] = [];
@@ -27,7 +27,7 @@ test("a refused browser client shows the reason, retries seldom, and tries a new
   expect(fetch).not.toHaveBeenCalled();
 });
 
-test("a refused browser client whose token is new at each call rejects pushes, and retries seldom", async () => {
+test("after a refused login, the browser client rejects pushes and backs off even if its token keeps changing", async () => {
   let signed = 0;
   const { client, attempt } = scripted({ token: () => `token-${++signed}` });
   const room = client.channel("a");
@@ -43,7 +43,7 @@ test("a refused browser client whose token is new at each call rejects pushes, a
   expect(waitedMs).toBeGreaterThanOrEqual(7_500);
 });
 
-test("a refusal stays visible while one of two servers is down, and ends when both are", async () => {
+test("the browser client still shows a refused login while one of two servers is down, but not when both are", async () => {
   const { client, attempt } = scripted({}, ["ws://127.0.0.1:1", "ws://127.0.0.1:2"]);
   client.channel("a").subscribe(ignore);
   (await attempt()).refuse();
@@ -54,7 +54,7 @@ test("a refusal stays visible while one of two servers is down, and ends when bo
   expect(client.connection.get()).toEqual({ status: "connecting" });
 });
 
-test("a refusal stays visible after the page has removed its listeners, until reconnect()", async () => {
+test("the browser client still shows a refused login after its listeners are removed, until reconnect()", async () => {
   const { client, attempt, sockets } = scripted();
   const unsubscribe = client.channel("a").subscribe(ignore);
   (await attempt()).refuse();
@@ -115,7 +115,7 @@ test("the browser client renews its token before each expiry, even if token() fa
   expect(renewals().map(({ payload }) => payload)).toEqual([{ token: "second" }, { token: "third" }]);
 });
 
-test("a token that lasts for months is not renewed at once", async () => {
+test("the browser client does not immediately renew an auth token that lasts for months", async () => {
   const token = vi.fn(() => "ann");
   const { client, accept } = scripted({ token });
   client.channel("a").subscribe(ignore);
@@ -124,7 +124,7 @@ test("a token that lasts for months is not renewed at once", async () => {
   expect(token).toHaveBeenCalledTimes(1);
 });
 
-test("a page that calls reconnect() at every refusal makes about one attempt a second", async () => {
+test("a page that calls reconnect() after every refused login makes about one connection attempt a second", async () => {
   const { client, sockets } = scripted();
   client.connection.subscribe(({ status }) => status === "refused" && client.reconnect());
   client.channel("a").subscribe(ignore);
@@ -135,7 +135,7 @@ test("a page that calls reconnect() at every refusal makes about one attempt a s
   expect(sockets.length).toSatisfy((count: number) => count >= 10 && count <= 20);
 });
 
-test("reconnect() does not report the status connecting again to a listener that calls it", async () => {
+test("a status listener that calls reconnect() is not notified of the status 'connecting' again", async () => {
   const { client, accept } = scripted();
   const statuses: string[] = [];
   client.connection.subscribe(({ status }) => {
@@ -146,7 +146,7 @@ test("reconnect() does not report the status connecting again to a listener that
   expect(statuses).toEqual(["connecting", "connected"]);
 });
 
-test("a listener of the connection's state connects the client, and keeps it connected", async () => {
+test("subscribing to the browser client's connection state opens the connection, and keeps it open", async () => {
   const { client, sockets } = scripted();
   const unsubscribe = client.connection.subscribe(ignore);
   await advance(0);
@@ -159,7 +159,7 @@ test("a listener of the connection's state connects the client, and keeps it con
   expect([client.connection.get().status, vi.getTimerCount()]).toEqual(["idle", 0]);
 });
 
-test("a client that connects as another user drops the requests, values and cursors of the former", async () => {
+test("a client that connects as another user drops the previous user's requests, values and replay positions", async () => {
   const { client, accept, attempt } = scripted();
   const [room, list, unused] = [client.channel("a"), client.live("b"), client.live("c")];
   const stops = [room, list, unused].map((handle) => handle.subscribe(ignore));
@@ -203,8 +203,8 @@ test.each([
 test.each([
   { label: "after reconnect()", callsReconnect: true, failures: 1, sent: 1 },
   { label: "if it woke an idle client", callsReconnect: false, failures: 0, sent: 1 },
-  { label: "only if it has not waited for a later token", callsReconnect: false, failures: 1, sent: 0 },
-])("a push is sent as the next user $label", async ({ callsReconnect, failures, sent }) => {
+  { label: "but not after an automatic retry", callsReconnect: false, failures: 1, sent: 0 },
+])("a queued push is sent under a different user's login $label", async ({ callsReconnect, failures, sent }) => {
   const { client, accept, attempt } = scripted();
   const room = client.channel("a");
   const unsubscribe = room.subscribe(ignore);

@@ -22,11 +22,11 @@ test.each([
   { label: "the server's message", response: { reason: "refused", message: "Banned." }, reason: "Banned." },
   { label: "a default text", response: { reason: "refused" }, reason: 'The server refused the topic "a".' },
   {
-    label: "a missing route",
+    label: "that no route matches",
     response: { reason: "unmatched topic" },
     reason: 'The server has no route for the topic "a".',
   },
-])("a refused join is not repeated, and its reason is $label", async ({ response, reason }) => {
+])("a refused channel join is not retried, and the reason shown is $label", async ({ response, reason }) => {
   const { client, attempt } = scripted();
   const room = client.channel("a", { code: 1 });
   room.subscribe(ignore);
@@ -64,7 +64,7 @@ test.each<[string, (fixture: Refused) => unknown]>([
       socket.reply(socket.control.find(({ event }) => event === "renew"));
     },
   ],
-])("a refused handle joins again after %s, and shows the refusal until it is admitted", async (_, change) => {
+])("a refused client retries its join after %s, and shows the refusal until admitted", async (_, change) => {
   const fixture = await refusedRoom({ expiresInMs: 4_000 });
   await change(fixture);
   const pushed = fixture.room.push("say", {});
@@ -76,7 +76,7 @@ test.each<[string, (fixture: Refused) => unknown]>([
   expect([await pushed, fixture.statuses]).toEqual([1, ["refused", "live"]]);
 });
 
-test("a listener that comes during a join makes a refused handle ask once more", async () => {
+test("the browser client retries a refused channel join once if a listener was added during that join", async () => {
   const { client, socket } = await refusedRoom();
   const room = client.channel("b");
   const joins = () => socket.sent("phx_join").filter(({ topic }) => topic === "b").length;
@@ -93,7 +93,7 @@ test("a listener that comes during a join makes a refused handle ask once more",
 test.each<[string, (fixture: Refused, step: number) => unknown]>([
   ["remounts", ({ room }) => room.subscribe(ignore)()],
   ["changes its parameters", ({ client }, step) => client.channel("a", { step })],
-])("a refused page that %s every 10 ms causes 8 more joins in 10 s", async (_, render) => {
+])("a page that %s every 10 ms retries a refused join 8 times in 10 s", async (_, render) => {
   const fixture = await refusedRoom();
   for (let step = 0; step < 1_000; step++) {
     render(fixture, step);
@@ -103,7 +103,7 @@ test.each<[string, (fixture: Refused, step: number) => unknown]>([
   expect([fixture.socket.sent("phx_join").length, fixture.statuses]).toEqual([9, ["refused"]]);
 });
 
-test("a live handle whose read refuses it again shows no other status in between", async () => {
+test("a synced object shows no other status in the browser between two refusals by its read method", async () => {
   const { client, accept } = scripted();
   const list = client.live("a");
   const shown = vi.fn();
@@ -119,7 +119,7 @@ test("a live handle whose read refuses it again shows no other status in between
   expect([shown.mock.calls, socket.sent("phx_join").length]).toEqual([[[BANNED], [BANNED]], 3]);
 });
 
-test('a room is ended by the server\'s "refused" event, but not by an event of its own with that name', async () => {
+test("the server's 'refused' event closes a client's channel, but an application event with that name does not", async () => {
   const { client, accept } = scripted();
   const room = client.channel("a");
   const heard = vi.fn();
@@ -138,7 +138,7 @@ test('a room is ended by the server\'s "refused" event, but not by an event of i
   expect(socket.frames[1]?.payload).toEqual({});
 });
 
-test("with rejoin, a handle joins with new parameters after its replies, and later pushes go to the new join", async () => {
+test("with the rejoin option, new parameters cause a new join after pending replies, and later pushes use it", async () => {
   const { client, accept } = scripted();
   const room = client.channel("a", { code: 1 }, { rejoin: true });
   const shown = vi.fn();
@@ -158,7 +158,7 @@ test("with rejoin, a handle joins with new parameters after its replies, and lat
   expect(socket.sent("say").map(({ joinRef }) => joinRef)).toEqual([first?.ref, second?.ref]);
 });
 
-test("two components that pass different parameters at each render cause no join", async () => {
+test("two UI components that pass different channel parameters at each render cause no rejoin", async () => {
   const { client, accept } = scripted();
   const render = () => [1, 2].map((code) => client.channel("a", { code }, { rejoin: true }));
   render()[0]?.subscribe(ignore);
@@ -168,7 +168,7 @@ test("two components that pass different parameters at each render cause no join
   expect(socket.frames).toHaveLength(1);
 });
 
-test("a page that makes new parameters at every render keeps its join, and uses them for the next", async () => {
+test("a page that creates new channel parameters at every render stays joined, and uses them for the next join", async () => {
   const { client, accept, attempt } = scripted();
   let renders = 0;
   const render = () => client.channel("a", { renders: ++renders });
@@ -191,7 +191,7 @@ test("a page that makes new parameters at every render keeps its join, and uses 
   expect(next.frames[0]?.payload).toEqual({ renders });
 });
 
-test("a handle whose parameters change quickly for a while ends up joined with the last ones", async () => {
+test("a client's channel whose parameters change quickly for a while ends up joined with the last ones", async () => {
   const { client, accept } = scripted();
   let step = 0;
   const render = () => client.channel("a", { step }, { rejoin: true });
@@ -207,7 +207,7 @@ test("a handle whose parameters change quickly for a while ends up joined with t
   expect(socket.sent("phx_join").at(-1)?.payload).toEqual({ step: 500 });
 });
 
-test("a push that waits for a join with new parameters is sent when the old ones return", async () => {
+test("a push that waits for a rejoin with new channel parameters is sent if the parameters change back", async () => {
   const { client, accept } = scripted();
   const room = client.channel("a", { code: 1 }, { rejoin: true });
   void failure(room.push("slow", {}));
@@ -219,7 +219,7 @@ test("a push that waits for a join with new parameters is sent when the old ones
   expect(socket.frames.map(({ event }) => event)).toEqual(["phx_join", "slow", "say"]);
 });
 
-test("listeners that run during reconnect() see no value of the former user, and can push", async () => {
+test("listeners that run during reconnect() see none of the previous user's data, and can push events", async () => {
   const { client, accept } = scripted();
   const [room, list] = [client.channel("room"), client.live("list")];
   list.subscribe(ignore);
@@ -238,7 +238,7 @@ test("listeners that run during reconnect() see no value of the former user, and
   expect([seen, next.sent("call").length]).toEqual([[{ status: "stale" }], 1]);
 });
 
-test("after reconnect(), no value, presence, cursor or request of the former user remains", async () => {
+test("after reconnect(), the client keeps no value, presence, replay position or request of the previous user", async () => {
   const { client, accept, attempt } = scripted();
   const unused = client.live("unused");
   const stop = unused.subscribe(ignore);
@@ -270,7 +270,7 @@ test("after reconnect(), no value, presence, cursor or request of the former use
   ]);
 });
 
-test("handles with listeners join again when a closed client reconnects", async () => {
+test("channels that have listeners are joined again when a closed browser client reconnects", async () => {
   const { client, accept } = scripted();
   const room = client.channel("a");
   room.subscribe(ignore);

@@ -134,7 +134,7 @@ function mountList(room: { on(event: string, listener: (payload: object) => void
   return { heard, unmount };
 }
 
-test("a late listener of a history topic gets one reset of its own, before any later message", async () => {
+test("a listener added late to a channel with history gets its own reset event, before any later message", async () => {
   const { client, accept } = scripted();
   const room = client.channel("a");
   const first = mountList(room);
@@ -175,7 +175,7 @@ test.each([
   { label: "a new message listener", events: ["said"], isStable: false },
   { label: "a new reset listener", events: ["reset"], isStable: false },
   { label: "the same listeners", events: ["reset", "said"], isStable: true },
-])("an effect that adds $label at every render hears nothing twice", async ({ events, isStable }) => {
+])("a UI effect that adds $label at every render gets no event twice", async ({ events, isStable }) => {
   const heard: unknown[] = [];
   const hear = (payload: object) => heard.push((payload as { n?: number }).n ?? "reset");
   let render = ignore;
@@ -196,7 +196,7 @@ test.each([
   expect(heard).toEqual(["reset", 1, 2]);
 });
 
-test("a list that is mounted again gets a reset and the recent messages, also in StrictMode", async () => {
+test("a remounted UI component gets a reset event and the channel's recent messages, also in React StrictMode", async () => {
   let list = { heard: [] as unknown[], unmount: ignore };
   const { room } = await openedRoom((handle) => (list = mountList(handle)));
   for (const pauseMs of [1_000, 6_000, 1_000]) {
@@ -212,7 +212,7 @@ test.each([
   { label: "at once", loadMs: 10, resets: 2 },
   { label: "after a slow load", loadMs: 1_500, resets: 3 },
 ])(
-  "a list that replaces all its listeners $label at each reset does not loop",
+  "a UI component that replaces its channel listeners $label on each reset event does not loop forever",
   async ({ loadMs, resets }) => {
     const load = vi.fn(() => void setTimeout(render, loadMs));
     let render = ignore;
@@ -229,7 +229,7 @@ test.each([
   },
 );
 
-test("a list that keeps replacing all its listeners is not reset after each quiet time", async () => {
+test("a UI component that keeps replacing its channel listeners gets no new reset event after each pause", async () => {
   const lists: ReturnType<typeof mountList>[] = [];
   const { room } = await openedRoom((handle) => lists.push(mountList(handle)));
   for (const pauseMs of [10, 10, 6_000, 6_000]) {
@@ -240,7 +240,7 @@ test("a list that keeps replacing all its listeners is not reset after each quie
   expect(lists.map(({ heard }) => heard.join())).toEqual(["reset,1", "reset,1", "", "", ""]);
 });
 
-test("recent messages reach listeners that ask for them after the join, and late listeners", async () => {
+test("a channel's recent messages reach listeners that request them after the join, and listeners added later", async () => {
   const { client, accept } = scripted();
   client.channel("a").subscribe(ignore);
   const socket = await accept();
@@ -261,7 +261,7 @@ test("recent messages reach listeners that ask for them after the join, and late
   expect(() => client.channel("a", {}, { recent: -1 })).toThrow(/whole number/);
 });
 
-test("a room turns live again after a deploy that removes its presence", async () => {
+test("a client's channel becomes live again after a deploy that turns off presence for that channel", async () => {
   const { client, accept } = scripted();
   const room = client.channel("a");
   room.subscribe(ignore);
@@ -273,7 +273,7 @@ test("a room turns live again after a deploy that removes its presence", async (
   expect(room.get()).toEqual({ status: "live", value: {} });
 });
 
-test("a late listener's recent messages include the client's own, which skipped it", async () => {
+test("recent messages replayed to a late listener include those that the client itself sent to the others", async () => {
   const { client, accept } = scripted();
   const room = client.channel("a", undefined, { recent: 2 });
   const first = mountList(room);

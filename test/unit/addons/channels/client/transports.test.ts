@@ -57,7 +57,7 @@ test("WebSockets that the server itself closes do not make the browser client po
   expect(fetch).not.toHaveBeenCalled();
 });
 
-test("the browser client tries a WebSocket again if polling is the first to succeed after an outage", async () => {
+test("the browser client retries a WebSocket if long polling is the first transport to connect after an outage", async () => {
   const { attempt, fetch, polling, state } = start();
   fetch.mockRejectedValueOnce(new Error("down"));
   (await attempt()).close();
@@ -69,7 +69,7 @@ test("the browser client tries a WebSocket again if polling is the first to succ
   expect(state()).toEqual(POLLING);
 });
 
-test("a polling client moves to a WebSocket once its pushes are answered, and fails none", async () => {
+test("a long-polling client switches to a WebSocket once its pushes are answered, and no push fails", async () => {
   const { attempt, polling, room, state } = await startPolling();
   (await attempt()).close();
   const socket = await attempt();
@@ -186,7 +186,7 @@ test("a polling client that closes still sends its earlier pushes, in order and 
   expect(frames).toEqual([["say"], ["say", "phx_leave"]]);
 });
 
-test("a polling client does not move its topics to a WebSocket of another user", async () => {
+test("a long-polling client does not move its topics to a WebSocket that is logged in as another user", async () => {
   const { attempt, polling, room } = await startPolling();
   const socket = await attempt();
   const heard = vi.fn();
@@ -201,7 +201,7 @@ test.each([
   ["with cookies if the server allows them", 0, "include"],
   ["with cookies after a passing network error", 1, "include"],
   ["without cookies if the server does not allow them", Number.POSITIVE_INFINITY, "same-origin"],
-])("a page of another origin polls %s", async (_label, failures, credentials) => {
+])("a cross-origin page sends long-polling requests %s", async (_label, failures, credentials) => {
   const { attempt, fetch, polling, state } = start();
   vi.stubGlobal("origin", "http://localhost");
   let remaining = failures;
@@ -215,9 +215,9 @@ test.each([
 });
 
 test.each([
-  ["a refusal if it names one", { reason: "refused", message: "No." }, { status: "refused", reason: "No." }],
-  ["an outage otherwise", {}, { status: "connecting" }],
-])("a polling client treats status 403 as %s", async (_label, body, expected) => {
+  ["a refused login if the response body says so", { reason: "refused", message: "No." }, { status: "refused", reason: "No." }],
+  ["an outage if the response body gives no reason", {}, { status: "connecting" }],
+])("a long-polling client treats HTTP status 403 as %s", async (_label, body, expected) => {
   const { attempt, polling, state } = start();
   polling.refusal = { status: 403, ...body };
   (await attempt()).close();
@@ -225,7 +225,7 @@ test.each([
   expect(state()).toEqual(expected);
 });
 
-test("the move from polling to a WebSocket keeps a new broadcast that equals a polled one", async () => {
+test("switching from long polling to a WebSocket does not drop a new broadcast identical to an earlier one", async () => {
   const { attempt, polling, room } = await startPolling();
   const heard = vi.fn();
   room.on("liked", heard);

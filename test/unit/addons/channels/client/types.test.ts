@@ -20,6 +20,6 @@ test("the browser client's presence lists have the type of the route's metadata"
   expectTypeOf(client.live("sheet:1").initial().reason).toEqualTypeOf<string | undefined>();
 });
 
-test("an application's own Store needs only get and subscribe", () => {
+test("a custom implementation of the browser client's Store type needs only get and subscribe", () => {
   expectTypeOf<Pick<Store<number>, "get" | "subscribe">>().toExtend<Store<number>>();
 });

@@ -129,7 +129,7 @@ test("a name request that arrives after its cancellation is not executed", () =>
 });
 
 test.each(["abandoned", "failed"])(
-  "a name registration on another node is undone when a partition heals (request %s)",
+  "a name registered on another node by a request that ended as %s is released when the partition heals",
   (how) => {
     using cluster = new NameCluster();
     const { a, b } = cluster;

@@ -186,7 +186,7 @@ describe("arbiter membership during joins and leaves", () => {
     expect(membership.left).toBe(true);
   });
 
-  test("peers do not rely on a leaving node alone to approve name registrations", () => {
+  test("a leaving node is never the only node that must approve a name registration", () => {
     meet(a);
     meet(b);
     oldestOpenView = membership.view;

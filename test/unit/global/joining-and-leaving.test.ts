@@ -97,7 +97,7 @@ test("a leaving node waits for the pending name requests that only it can decide
 });
 
 test.each(["the unmet node", "the peer"])(
-  "a joining node stops waiting for a member that it has not met when %s goes down",
+  "a joining node stops waiting for an unmet node that it heard of from a peer when %s goes down",
   (which) => {
     using cluster = new NameCluster();
     const { a, b, c } = cluster;

@@ -141,7 +141,7 @@ test.each([
   { claimers: 1, lists: Array.from({ length: 9 }, () => 1) },
   { claimers: 8, lists: [] },
 ])(
-  "a leaving node's announcement lists the peers that requested names from it only if they are few ($claimers)",
+  "a leaving node's announcement lists the peers that requested names from it only if they are few (peers: $claimers)",
   ({ claimers, lists }) => {
     const { mesh, leaver } = beforeLeave(claimers);
     leaver.membership.leave(400);

@@ -55,12 +55,12 @@ test("a conflict resolver set for one name takes priority over the namespace's r
 });
 
 test.each<[string, (cluster: NameCluster) => unknown]>([
-  ["a release", ({ a }) => a.unregister("x")],
-  ["an exit", ({ a }) => a.exit(a.holder("x") ?? a.spawn())],
-  ["a local takeover", ({ a }) => a.hold("x", { takeover: true })],
-  ["a remote takeover", ({ b }) => b.hold("x", { takeover: true })],
-  ["a local transfer", ({ a }) => a.transfer("x", a.spawn())],
-  ["a remote transfer", ({ a, b }) => a.transfer("x", b.spawn())],
+  ["the name is released", ({ a }) => a.unregister("x")],
+  ["the holder exits", ({ a }) => a.exit(a.holder("x") ?? a.spawn())],
+  ["a takeover on the same node", ({ a }) => a.hold("x", { takeover: true })],
+  ["a takeover by another node", ({ b }) => b.hold("x", { takeover: true })],
+  ["a transfer within the node", ({ a }) => a.transfer("x", a.spawn())],
+  ["a transfer to another node", ({ a, b }) => a.transfer("x", b.spawn())],
 ])("a name's conflict resolver is removed with its registration after %s", (_how, end) => {
   using cluster = new NameCluster();
   cluster.a.hold("x", { resolver: OWN });

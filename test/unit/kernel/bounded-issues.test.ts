@@ -21,15 +21,15 @@ test.each<[string, z.ZodType, unknown]>([
   ["nested short arrays", z.array(z.array(Tags)), Array(15).fill(Array(15).fill(Array(15).fill(0)))],
   ["a record's values", z.record(z.string(), z.string()), keyed(0)],
   ["a record's keys", z.record(z.uuid(), z.number()), keyed(0)],
-  ["further fields", z.object({}).catchall(z.string()), keyed(0)],
-  ["a tuple's rest", z.tuple([z.string()], z.string()), many(0)],
+  ["an object's catchall fields", z.object({}).catchall(z.string()), keyed(0)],
+  ["a tuple's rest elements", z.tuple([z.string()], z.string()), many(0)],
   ["strict objects", z.array(z.strictObject({})), many({ extra: 1 })],
   ["a pipe", z.unknown().pipe(Tags), many(0)],
   ["an intersection", Tags.and(z.unknown()), many(0)],
   ["a recursive object", Tree, { children: [{ children: many(0) }] }],
   ["a lazy schema", Nested, [many(0)]],
   ["an asynchronous schema", z.tuple([z.any().refine(async () => true), Tags]), [1, many(0)]],
-])("validation with zod stops early in %s, with the same first issue", async (_label, schema, input) => {
+])("zod validation stops early on many errors in %s, and reports the same first error", async (_label, schema, input) => {
   const all = await schema["~standard"].validate(input);
   const { issues } = await validateUntilIssues(schema, input);
   expect(issues?.length).toBeLessThan(50);
@@ -37,9 +37,9 @@ test.each<[string, z.ZodType, unknown]>([
 });
 
 test.each<[string, z.ZodType, unknown]>([
-  ["transforms", z.array(z.string().transform((text) => text.length)), many("abc")],
-  ["a later option of a union", z.union([Tags, z.array(z.number())]), many(0)],
-  ["a fallback", z.object({ tags: Tags.catch([]) }), { tags: many(0) }],
+  ["a schema with transforms", z.array(z.string().transform((text) => text.length)), many("abc")],
+  ["a union whose second option matches", z.union([Tags, z.array(z.number())]), many(0)],
+  ["a schema with a catch() fallback", z.object({ tags: Tags.catch([]) }), { tags: many(0) }],
   [
     "a discriminated union",
     z.array(z.discriminatedUnion("is", [z.object({ is: z.literal(1) })])),
@@ -52,36 +52,36 @@ test.each<[string, z.ZodType, unknown]>([
   ],
   ["a loose record", z.looseRecord(z.uuid(), z.string()), keyed(0)],
   [
-    "strict sides",
+    "an intersection of strict object schemas",
     z.array(z.strictObject({ a: z.number() })).and(z.array(z.strictObject({ b: z.number() }))),
     many({ a: 1, b: 2 }),
   ],
-  ["JSON", z.json(), many({ a: [null] })],
-])("a large valid input with %s has the schema's own result", async (_label, schema, input) => {
+  ["the z.json() schema", z.json(), many({ a: [null] })],
+])("early-exit validation of a large valid input matches zod's parse() for %s", async (_label, schema, input) => {
   expect(await validateUntilIssues(schema, input)).toEqual({ value: schema.parse(input) });
 });
 
-test("each item of a large input gets its own default value", async () => {
+test("schema validation computes a separate default value for each item of a large array", async () => {
   let next = 0;
   const schema = z.array(z.object({ id: z.number().default(() => next++) }));
   const result = await validateUntilIssues(schema, many({}));
   expect(new Set("value" in result ? result.value.map(({ id }) => id) : []).size).toBe(COUNT);
 });
 
-test("a refinement does not see the items that validation has skipped", async () => {
+test("a zod refinement is not run on input whose validation stopped early", async () => {
   const refine = vi.fn(() => true);
   const schema = z.object({ tags: z.array(z.string().min(1)) }).refine(refine);
   await validateUntilIssues(schema, { tags: [...many(""), null] });
   expect(refine).not.toHaveBeenCalled();
 });
 
-test("valibot is asked to abort early for a large input", () => {
+test("a large input is validated with valibot's abortEarly option", () => {
   const run = vi.fn();
   validateUntilIssues({ "~standard": { vendor: "valibot", validate() {} }, "~run": run }, many(0));
   expect(run).toHaveBeenCalledWith({ value: many(0) }, { abortEarly: true });
 });
 
-test("channel events and checked calls do not validate all items of an invalid input", () => {
+test("validation of channel events and method arguments stops early on a large invalid array", () => {
   const check = vi.fn(() => false);
   const schema = z.array(z.number().refine(check));
   expect(validate(schema, many(0), "input")).toMatchObject({ error: { path: "input[0]" } });

@@ -37,7 +37,7 @@ test("tuple reader decodes arbitrary bytes or refuses them as malformed", () => 
   expect(new Set(outcomes)).toEqual(new Set([Array, MalformedError]));
 });
 
-test("small values decode like the MessagePack library decodes them, also with a byte changed", () => {
+test("the decoder for small values agrees with the MessagePack library, even when one byte is corrupted", () => {
   const outcome = (read: typeof unpack, bytes: Uint8Array): unknown => {
     try {
       return read(bytes);

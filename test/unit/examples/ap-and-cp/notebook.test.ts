@@ -7,7 +7,7 @@ function setUp() {
   return { clock, notebook: new Notebook("strict", () => clock.ms), round: AVAILABLE };
 }
 
-test("the example's recorder keeps the time at which each event happened", () => {
+test("the AP/CP example's event recorder keeps the time at which each event happened", () => {
   const { clock, notebook, round } = setUp();
   const a = notebook.started("a", 7n);
   notebook.ticked("a", 1);

@@ -41,7 +41,7 @@ test.each([
   },
 );
 
-test("every file that the page and its scripts reference is served locally", async () => {
+test("the pub-sub example itself serves every file that its web page and scripts reference", async () => {
   const { body } = await sendRequest(server, "/");
   const parts = [...body.matchAll(/(?:src|href)="([^":]+)"/g)].map(([, part = ""]) => `/${part}`);
   expect(parts.sort()).toEqual(["/style.css", "/talk.js"]);

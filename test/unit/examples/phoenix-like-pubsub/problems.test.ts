@@ -51,7 +51,7 @@ test("an invalid NATS address is reported as an error in NATS_URL", () => {
   expect(problemOf(new InvalidArgumentError("servers", "x y", "addresses"), ON_NATS)).toMatch(/^NATS_URL: /);
 });
 
-test("a startup error that no option can fix is passed on unchanged", () => {
+test("the pub-sub example gives no advice for a startup error that no option can fix", () => {
   for (const error of [new TypeError("x"), failed("EMFILE"), undefined, "text"])
     expect(problemOf(error, PLAN)).toBeUndefined();
 });

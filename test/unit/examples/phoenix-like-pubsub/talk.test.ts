@@ -41,7 +41,7 @@ async function join(params: unknown = ANN, id = "visitor1") {
   return { countAccepted, push, reply, transport, welcome };
 }
 
-test("a visitor's name and rating are the metadata of their presence", async () => {
+test("the demo app stores a visitor's name and rating in their presence metadata", async () => {
   const { push, welcome } = await join({ name: " Ann ", rating: null });
   expect([welcome, metas()]).toMatchObject([{ name: "Ann" }, [{ ...ANN, node: "talk-1", revision: 1 }]]);
   await push("rate", { rating: 7.5 });
@@ -87,14 +87,14 @@ test.each<[string, unknown]>([
   expect(metas()).toMatchObject([{ revision: 1 }]);
 });
 
-test("emoji are broadcast to the other visitors", async () => {
+test("the demo app broadcasts a visitor's emoji to the other visitors", async () => {
   const [ann, bob] = [await join(), await join(ANN, "visitor2")];
   await ann.push("emoji", { emoji: EMOJI[0] });
   expect(bob.transport.take()).toEqual([[null, null, TALK, "emoji", { emoji: EMOJI[0], from: "visitor1" }]]);
 });
 
 test.each(ACTIONS)(
-  "the event %s has its own rate limit, which a rejoin does not reset",
+  "the demo app rate-limits '%s' events separately, and rejoining the channel does not reset the limit",
   async (event, input) => {
     const { burst, refillMs } = ALLOWANCES[event];
     expect(await (await join()).countAccepted(event, input)).toBe(burst);
@@ -109,7 +109,7 @@ test.each(ACTIONS)(
   },
 );
 
-test("joins are rate-limited per visitor", async () => {
+test("the demo app rate-limits channel joins per visitor", async () => {
   const { burst, refillMs } = ALLOWANCES.join;
   for (let count = 0; count <= burst; count += 1) await join();
   expect(metas()).toHaveLength(burst);

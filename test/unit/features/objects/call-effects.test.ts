@@ -112,7 +112,7 @@ test("an object's context rejects invalid arguments, and any change after the ca
   }
 });
 
-test("an object that has deleted its state cannot bring it back while it is stopping", async () => {
+test("an object's stop hook cannot save a new state after the object has deleted its state", async () => {
   const reasons: string[] = [];
   const { run, shells, stored } = await setUp("forget", {
     onStop(self, why) {

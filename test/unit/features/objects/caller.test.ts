@@ -47,7 +47,7 @@ test("each kind of failure reply to an object call maps to the right error code,
   });
 });
 
-test("a retried object call includes its age if the first attempt may have been saved", async () => {
+test("a retried object call reports the time elapsed since an earlier attempt that may have been saved", async () => {
   const { caller, host, reply } = await startScripted("age");
   const answer = caller.object(Thing, "x", { id: "1" }).run();
   for (const outcome of ["unsaved", "unknown", "unsaved"] as const) await reply([MOVED, outcome], 980);

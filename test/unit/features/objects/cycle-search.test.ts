@@ -31,10 +31,10 @@ test("a reported deadlock cycle lists only queued calls", async () => {
 });
 
 test.each([
-  ["rejects the highest-ranked call of a cycle", "a", "", 1, 1],
-  ["does not reject a lower-ranked call", "c", "", 0, 1],
-  ["does not reject a call that began during the search", "a", "begin", 0, 1],
-  ["does not search again after a stop", "c", "stop", 0, 0],
+  ["rejects the call that ranks highest in a cycle's tie-break order", "a", "", 1, 1],
+  ["does not reject a call that ranks lower in a cycle's tie-break order", "c", "", 0, 1],
+  ["does not reject a call that began running during the search for a cycle", "a", "begin", 0, 1],
+  ["schedules no further search once it is stopped", "c", "stop", 0, 0],
 ])("the deadlock detector %s", async (_, other, event, refusals, timers) => {
   const clock = new VirtualClock();
   const replies: unknown[] = [];

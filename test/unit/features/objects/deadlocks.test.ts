@@ -51,7 +51,7 @@ test.each([
   ["x", "y"],
   ["y", "x"],
 ])(
-  "a deadlock is detected when object %s closes the call cycle long after the first check",
+  "a deadlock is detected when the call that completes the cycle comes long after the first check (from object %s)",
   async (late, early) => {
     const { failuresOf, visit } = await setUp("late");
     const failures = await failuresOf(visit(late, 2_000, [early]), visit(early, 100, [late]));

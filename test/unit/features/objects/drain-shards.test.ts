@@ -166,7 +166,7 @@ test("an object's stop hook can call objects of another type while the only node
 });
 
 test.each(["call", "handler", "onNotice", "singleton"])(
-  "user code (%s) can still call objects while the only node drains",
+  "a running user callback (kind: %s) can still call objects while the cluster's only node drains",
   async (from) => {
     const { nodes, shells, store } = await startCluster(from, "a");
     const [a] = nodes;

@@ -117,7 +117,7 @@ test.each([
   { from: "the leaving node", stopMs: 500, rounds: 1 },
   { from: "the leaving node", stopMs: 1_500, rounds: 3 },
 ])(
-  "a drain ends despite continuous calls from $from, within $rounds run(s) of a $stopMs ms stop hook",
+  "continuous object calls from $from do not prolong a drain beyond $rounds round(s) of $stopMs ms stop hooks",
   async ({ from, rounds, stopMs }) => {
     const { shells, start } = setUp("steady calls");
     const [host, other] = [await start("host"), await start("other")];

@@ -273,7 +273,7 @@ test("a cancelled call that is then redirected does not block later calls to its
 });
 
 test.each([["a"], ["b"], ["a and b"]])(
-  "an object's states from both sides of a partition are merged if nodes (%s) drain while it heals",
+  "an object's states from both sides of a partition are merged if a drain overlaps the healing (draining: node %s)",
   async (leaving) => {
     const { nodes, shells } = await startCluster("merged late", "a", "b", "c");
     const [a, b, c] = nodes;

@@ -69,15 +69,15 @@ function randomWorkload(seed: number): [string, Workload] {
     depth: 1 + (random.u32() % 3),
     calleeBytes: random.u32() % 10_000,
   };
-  return [`calls from seed ${seed}`, workload];
+  return [`a random call chain (seed ${seed})`, workload];
 }
 
 test.each<[string, Workload]>([
-  ["chains of three objects", { via: "node", isOwnType: false, depth: 3, calleeBytes: 10_000 }],
-  ["its own type from an older timer", { via: "own timer", isOwnType: true, depth: 1, calleeBytes: 10_000 }],
-  ["two levels from a shared timer", { via: "shared timer", isOwnType: true, depth: 2, calleeBytes: 10_000 }],
+  ["a chain of three nested calls", { via: "node", isOwnType: false, depth: 3, calleeBytes: 10_000 }],
+  ["a call from an earlier timer", { via: "own timer", isOwnType: true, depth: 1, calleeBytes: 10_000 }],
+  ["nested calls from a shared timer", { via: "shared timer", isOwnType: true, depth: 2, calleeBytes: 10_000 }],
   ...[1, 2, 3, 4].map(randomWorkload),
-])("an evicted object's onStop is served near the memory limit: %s", async (_what, workload) => {
+])("near the memory limit, calls that an evicted object's stop hook awaits succeed: %s", async (_what, workload) => {
   const { outcomes, peak, stops } = await evictSessions(workload);
   expect(outcomes).toEqual(new Set(["answered"]));
   expect(stops).toBeGreaterThan(35);

@@ -67,15 +67,15 @@ async function openSessions({
 test.each<[string, Workload]>([
   ["slow stop hooks", { burst: 150, stopMs: 1_000 }],
   ["quick stop hooks and a short timeout", { idle: 40, burst: 30, stopMs: 100, timeoutMs: 200 }],
-  ["time for one round of stop hooks", { idle: 37, burst: 25, stopMs: 1_000, timeoutMs: 1_500 }],
-  ["slow calls that just fit", { burst: 43, callMs: 1_000, timeoutMs: 1_200 }],
+  ["a timeout that allows only one round of evictions", { idle: 37, burst: 25, stopMs: 1_000, timeoutMs: 1_500 }],
+  ["slow calls whose objects just fit in memory", { burst: 43, callMs: 1_000, timeoutMs: 1_200 }],
   ["slow stop hooks that call an object", { burst: 87, stopMs: 3_000, archive: ["onStop", 0] }],
   ["slow stop hooks that call a slow object", { burst: 80, stopMs: 2_000, archive: ["onStop", 1_000] }],
-])("a burst of new objects at the memory limit is served whole, with %s", async (_what, workload) => {
+])("at the memory limit, every call in a burst to new objects succeeds with %s", async (_what, workload) => {
   expect((await openSessions(workload)).outcomes).toEqual(new Set(["answered"]));
 });
 
-test("slow calls from timers do not grow the memory loan of stop hooks that wait for no call", async () => {
+test("slow object calls from timers keep memory under 125% of the limit while unrelated stop hooks run", async () => {
   const { outcomes, peak } = await openSessions({ burst: 36, stopMs: 2_000, archive: ["timer", 1_000] });
   expect(outcomes).toEqual(new Set(["answered"]));
   expect(peak).toBeLessThan(1.25);
@@ -85,7 +85,7 @@ test.each([
   [LIMIT, 120_000, 12],
   [20_000_000, 400_000, 120],
 ])(
-  "a first burst of large objects exceeds a limit of %i bytes by at most one",
+  "a node's first burst of large objects exceeds a memory limit of %i bytes by less than one object's size",
   async (limit, size, count) => {
     const shells = new Shells("first burst");
     const node = await shells.start("a", { limits: { objectBytes: limit } });

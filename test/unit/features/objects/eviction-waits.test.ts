@@ -117,7 +117,7 @@ describe.each([1, 2])("onStop calls its own object type on %d hosts at their mem
   test.each<[string, (scene: Scene) => Promise<unknown>, (context: StopContext) => PromiseLike<unknown>]>([
     ["a call that uses self.object()", ({ folder }) => folder("busy").work("self"), behindCall],
     ["a call that uses node.object()", ({ folder }) => folder("busy").work("node"), behindCall],
-    ["an onStart", ({ folder }) => folder("eager").add(), ({ folder }) => folder("eager").add()],
+    ["its onStart hook", ({ folder }) => folder("eager").add(), ({ folder }) => folder("eager").add()],
     [
       "the handler of a process",
       ({ first, relay }) => first.call(relay, "slow"),

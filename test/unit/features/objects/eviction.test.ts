@@ -40,14 +40,14 @@ describe("eviction of objects with names or groups", () => {
   const join = (node: ClusterNode, pid: Pid) => node.groups.join("rooms", pid);
 
   test.each([
-    ["a group", join],
-    ["a name", (node: ClusterNode, pid: Pid, key: string) => node.names.register(key, pid)],
-    ["a strict name", (node: ClusterNode, pid: Pid, key: string) => node.strictNames.register(key, pid)],
+    ["a group membership", join],
+    ["a registered name", (node: ClusterNode, pid: Pid, key: string) => node.names.register(key, pid)],
+    ["a lease-backed name", (node: ClusterNode, pid: Pid, key: string) => node.strictNames.register(key, pid)],
     [
-      "a group of another scope",
+      "a group membership in another namespace",
       async (node: ClusterNode, pid: Pid) => (await node.scope("other")).groups.join("g", pid),
     ],
-  ])("an object with %s is not evicted while other objects can be", async (_what, hold) => {
+  ])("an object that holds %s is not evicted while other objects can be", async (_what, hold) => {
     const { Doc, node, open, shells, stopped } = await setUp(hold);
     for (const key of upTo(5)) await open(key);
     await shells.until(Promise.all(upTo(60).map((key) => node.object(Doc, key).edit())));
@@ -135,8 +135,8 @@ describe("calls from onStop during eviction", () => {
   test.each<[string, number, (means: Means) => PromiseLike<number>]>([
     ["through self.object()", 1, ({ viaSelf }) => viaSelf().add()],
     ["through node.object()", 1, viaNode],
-    ["after awaits", 1, afterAwaits],
-    ["on other full hosts", 3, afterAwaits],
+    ["after several awaits", 1, afterAwaits],
+    ["on other nodes at their memory limit", 3, afterAwaits],
     ["through a call that uses node.object()", 3, ({ parent }) => parent("parent").forward()],
     ["through an onStart that uses node.object()", 3, ({ parent }) => parent("eager parent").add()],
   ])(

@@ -53,7 +53,7 @@ test("object states are handed over in batches of half the maximum message size"
 
 test.each([
   ["every node that also owned it is notified", false, ["other:", "winner:"]],
-  ["only a conflict's winner is notified if the shard is leased", true, ["winner:"]],
+  ["only the winner of an ownership conflict is notified if the shard is leased", true, ["winner:"]],
 ])("when a shard without objects moves, %s", async (_label, strict, expected) => {
   const { handover, sent, world } = setUp(strict);
   await handover.handOver(1, [], undefined);
@@ -69,7 +69,7 @@ test.each([
   ),
   ["messageBytes", 1] as const,
 ])(
-  "sending a shard's states to another node is tried up to the retry limit when it exceeds %s (attempts: %i)",
+  "a shard handover that keeps exceeding the %s limit is given up after %i attempt(s)",
   async (limit, times) => {
     const { clock, events, handover, sent, world } = setUp();
     world.error = new LimitExceededError(limit, 1, "Full");

@@ -126,7 +126,7 @@ const idsOf = (prefix: string, count: number) => Array.from({ length: count }, (
 test.each([
   [14_999, 128],
   [15_000, 64],
-])("after %i ms, an object's deduplication table holds %i of 128 call ids", (laterMs, count) => {
+])("when two batches of 64 call ids arrive %i ms apart, an object's deduplication table keeps the newest %i", (laterMs, count) => {
   const [early, late] = [idsOf("early", 64), idsOf("late", 64)];
   const answers = remember(remember(undefined, early, 1_000), late, 1_000 + laterMs);
   const all = [...early, ...late];

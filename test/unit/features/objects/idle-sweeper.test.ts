@@ -6,14 +6,14 @@ import { VirtualClock } from "../../../../src/testing/virtual-clock.ts";
 const alarm = (isNear: boolean) => ({ hasOnAlarm: true, alarm: { atMs: 1, isNear } });
 
 test.each<[string, object, boolean, boolean]>([
-  ["that is unused", {}, false, true],
-  ["that is busy", { isIdle: false }, true, false],
-  ["with a near alarm", alarm(true), true, false],
-  ["with a far alarm and a store", alarm(false), true, true],
-  ["with a far alarm and no store", alarm(false), false, false],
-  ["with an alarm but no onAlarm", { ...alarm(true), hasOnAlarm: false }, true, true],
+  ["unloads an unused object", {}, false, true],
+  ["keeps a busy object", { isIdle: false }, true, false],
+  ["keeps an object whose alarm is due soon", alarm(true), true, false],
+  ["unloads a persistent object whose alarm is not due soon", alarm(false), true, true],
+  ["keeps an in-memory object whose alarm is not due soon", alarm(false), false, false],
+  ["unloads an object that has an alarm but no alarm handler", { ...alarm(true), hasOnAlarm: false }, true, true],
 ])(
-  "idle cleanup unloads an object only if it is no longer needed: an object %s",
+  "the periodic cleanup of idle objects %s",
   (_, parts, isStored, isStopped) => {
     const clock = new VirtualClock();
     const usedAtMs = clock.now().monotonicMs;

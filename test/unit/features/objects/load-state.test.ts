@@ -23,7 +23,7 @@ test.each<[string, unknown, unknown, unknown, boolean]>([
   ["a default in a Map", z.map(z.string(), counter), inMap({}), inMap({ n: 0 }), true],
   ["a default in a later element", z.array(counter), [{ n: 1 }, {}], [{ n: 1 }, { n: 0 }], true],
   ["a dropped field", counter, { n: 1, newer: 2 }, { n: 1 }, false],
-  ["a transform that would repeat", z.string().transform((text) => `${text}!`), "a", "a", false],
+  ["a non-idempotent transform", z.string().transform((text) => `${text}!`), "a", "a", false],
   ["a transform to another type", z.string().transform(Number), "1", "1", false],
 ])(
   "a loaded object state is saved again only if schema validation added values (schema with %s)",

@@ -113,8 +113,8 @@ test.each([
 );
 
 test.each([
-  ["once if the burst fits", 30, 1],
-  ["at most twice if it does not", 120, 2],
+  ["once if the objects fit in memory", 30, 1],
+  ["at most twice if the objects do not fit in memory", 120, 2],
 ])("in a burst of new objects, an async state initializer runs %s", async (_how, count, mostRuns) => {
   const { node, shells, sleep, store } = await start(0);
   const runs = new Map<unknown, number>();

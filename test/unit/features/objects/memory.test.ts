@@ -89,7 +89,7 @@ test("the least recently used objects are evicted, and start again with their st
   expect(stats().bytes).toBe(0);
 });
 
-test("the number of concurrent loads grows quickly when objects are small", async () => {
+test("a node quickly raises the number of objects that it loads at once when their states are small", async () => {
   const { loads, shells, stored } = await start();
   await shells.until(Promise.all(upTo(40).map((key) => stored(key).size())));
   expect(loads.most).toBeGreaterThan(10);
@@ -104,9 +104,9 @@ test("a burst of large objects is loaded a few at a time, and all are served", a
 });
 
 test.each([
-  ["near", 35_000],
-  ["far", 100_000],
-])("%s alarms of evicted objects fire on time, with at most two extra loads each", async (_, alarmMs) => {
+  ["35 s", 35_000],
+  ["100 s", 100_000],
+])("evicted objects' alarms set %s ahead fire on time, with at most two extra loads each", async (_, alarmMs) => {
   const { seen, shells, stats, stored } = await start();
   for (const key of upTo(40)) {
     await shells.until(stored(key).fill(50_000, alarmMs));
@@ -126,7 +126,7 @@ test("all alarms fire when more are due than can load at once", async () => {
   expect(seen.rings).toHaveLength(500);
 });
 
-test("a full node refuses new objects instead of evicting objects that have no store", async () => {
+test("a node at its memory limit refuses new objects instead of evicting objects that have no store", async () => {
   const { shells, stats, stored, storeless } = await start();
   for (const key of upTo(15)) await shells.until(storeless(key).fill(50_000));
   expect(await shells.until(failureOf(storeless(15).fill(1)))).toMatchObject({ ...REFUSAL, outcome: "none" });
@@ -215,7 +215,7 @@ test("calls and object starts pause while unsaved changes fill the node's memory
   expect(stats().refusedStarts).toBe(1);
 });
 
-test("an idle object that was changed and read takes at most twice its state plus 2 KiB", async () => {
+test("after a write and a read, an idle object's memory use is at most twice its state's size plus 2 KiB", async () => {
   const { node, shells } = await start(1e9);
   const Cart = defineObject("cart", {
     state: () => ({ rows: [] as unknown[] }),

@@ -63,7 +63,7 @@ test.each([
   ["refuses", 1],
   ["hangs", 1],
 ] as const)(
-  "a node whose object store %s is assigned no shards until the store answers (variant %d)",
+  "a node whose object store %s is assigned no shards until the store answers (deployment number %d)",
   async (fault, deployment) => {
     const { added, addToAll, broken, link, old, shells, store } = await setUp(fault);
     old.host(Counter, { store });
@@ -106,13 +106,13 @@ test("a state export switches to another hosting node when the first node's stor
 });
 
 test.each([
-  ["after a working host", 100, {}],
-  ["with a working host", 0, {}],
-  ["before a working host", -100, {}],
-  ["with a list() that hangs", 100, { list: FAULTS.hangs }],
-  ["with a stub list()", 100, { list: async () => ({ keys: [] }) }],
+  ["started after a healthy node", 100, {}],
+  ["started together with a healthy node", 0, {}],
+  ["started before a healthy node", -100, {}],
+  ["the store's list() hangs too", 100, { list: FAULTS.hangs }],
+  ["the store's list() returns no keys", 100, { list: async () => ({ keys: [] }) }],
 ])(
-  "a node whose object store hangs on all but alarm queries is assigned no shards if it starts %s",
+  "a node gets no shards if its object store hangs on loads and saves but answers alarm queries (%s)",
   async (_, afterMs, methods) => {
     const { added, addToAll, broken, link, old, shells, store } = await setUp("hangs");
     shells.clock.after(100, () => old.host(Counter, { store }));
@@ -217,8 +217,8 @@ test("a node with a hanging store gives up its shards once a peer's store passes
 });
 
 test.each([
-  ["loses its trial shards when a load times out", {}, 5_900],
-  ["gets no trial shards if its list() hangs too", { list: FAULTS.hangs }, 500],
+  ["loses its provisionally assigned shards when a load times out", {}, 5_900],
+  ["is not even assigned shards provisionally if listing keys hangs too", { list: FAULTS.hangs }, 500],
 ])(
   "when no object store passes a health check, a node whose store hangs %s",
   async (_, methods, timeoutMs) => {
@@ -264,9 +264,9 @@ test("a node is assigned no shards if its custom object store fails every kind o
 });
 
 test.each([
-  ["Rollcall's", (store: ObjectStore) => store],
+  ["built-in", (store: ObjectStore) => store],
   [
-    "a user's",
+    "custom",
     (store: ObjectStore): ObjectStore => ({
       claim: (...given) => store.claim(...given),
       save: (...given) => store.save(...given),
@@ -274,7 +274,7 @@ test.each([
     }),
   ],
 ])(
-  "a node with a broken object store is assigned no shards while a peer's store (%s) works",
+  "a node with a broken object store is assigned no shards while a peer's %s store works",
   async (_, wrap) => {
     const { added, addToAll, broken, old, shells, store } = await setUp();
     old.host(Counter, { store: wrap(store) });
@@ -386,10 +386,10 @@ test("the doctor command and the readiness check report a store that has never a
 });
 
 test.each([
-  ["with it", 0, 200],
+  ["at the same time", 0, 200],
   ["later", 1_500, 2_500],
 ])(
-  "calls that wait for a hanging store go to a working hosting node that starts %s",
+  "object calls that wait on a node with a hanging store move to a healthy node that starts %s",
   async (_, afterMs, timeoutMs) => {
     const { added, broken, old, shells, store } = await setUp("hangs");
     added.host(Counter, { store: broken });

@@ -59,7 +59,7 @@ function setUp({ closeMs = 0, isBusy = false } = {}) {
 }
 
 test.each([
-  ["its store", false, 1_000, 32],
+  ["the object store", false, 1_000, 32],
   ["user code", true, 100, 48],
 ])(
   "at most 16 shards move between nodes at once, not counting moves that wait for %s",
@@ -144,7 +144,7 @@ function detectSplits() {
   return { change, clock, host, node, splits };
 }
 
-test("a partition is suspected when a node that ran objects returns, or a new one has already served calls", () => {
+test("a past partition is suspected when a lost hosting node returns, or a newly seen one has already served calls", () => {
   const { host, node, splits } = detectSplits();
   const views = [
     [host("a1")],

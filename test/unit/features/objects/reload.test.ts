@@ -159,7 +159,7 @@ describe.each(["get", "look"])("state returned by %s is saved", (method) => {
 
   test.each([
     ["an upgraded state", { version: 2, upgrade: invent }],
-    ["a default of the schema", { schema: z.object({ code: z.number().default(() => invent().code) }) }],
+    ["a default value added by its schema", { schema: z.object({ code: z.number().default(() => invent().code) }) }],
   ])("an object saves %s before it returns that data to a caller", async (_, parts) => {
     const { call, deploy } = await setUp("upgraded");
     await deploy({});
@@ -231,10 +231,10 @@ describe("state schema", () => {
   });
 
   test.each([
-    ["escapes it", (text: string) => text.replaceAll("&", "&amp;")],
-    ["converts it", (text: string) => text.length],
+    ["HTML-escapes it", (text: string) => text.replaceAll("&", "&amp;")],
+    ["converts it to another type", (text: string) => text.length],
   ])(
-    "a stored field stays unchanged if the schema's transform %s",
+    "a field of an object's stored state stays unchanged even if the schema's transform %s",
     async (_, transform: (text: string) => unknown) => {
       const { call, deploy } = await setUp("transform");
       const parts = {

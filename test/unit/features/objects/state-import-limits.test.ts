@@ -74,8 +74,8 @@ test("an import of object states limits the total number of holes in sparse arra
 
 test.each([
   ["a Set", '{"$set":[', "]}"],
-  ["a Map around its values", '{"$map":[[1,', "]]}"],
-  ["a Map around its keys", '{"$map":[[', ",1]]}"],
+  ["a Map with a nested value", '{"$map":[[1,', "]]}"],
+  ["a Map with a nested key", '{"$map":[[', ",1]]}"],
 ])("importing an object state counts %s as one level of nesting", async (_label, open, close) => {
   const nested = (depth: number) => `${"[".repeat(depth - 2)}${open}[]${close}${"]".repeat(depth - 2)}`;
   await expect(importState(nested(200))).resolves.toBeDefined();

@@ -258,7 +258,7 @@ test.each([
   },
 );
 
-test("importing the wrong kind of file gives an error that names the kind", async () => {
+test("importing object states from a gzip, zip or tar file gives an error that names the file format", async () => {
   await expect(read(gzipSync("{}"))).rejects.toThrow("It is a gzip file");
   await expect(read("PK\x03\x04\x14\0")).rejects.toThrow("It is a zip file");
   await expect(read(`${"a.jsonl".padEnd(257, "\0")}ustar  \0`)).rejects.toThrow("It is a tar archive");

@@ -97,7 +97,7 @@ test("a listing of in-memory objects continues on any node after a node has drai
   for (const node of [reader, a]) expect(await restOf(node, next)).toEqual({ resolved: KEYS - 5 });
 });
 
-test("a listing accepts a cursor in the 0.2.0 format, and rejects a damaged cursor", async () => {
+test("listing object states accepts a pagination cursor from release 0.2.0, and rejects a damaged cursor", async () => {
   const { firstPage, reader, restOf } = await setUp();
   const { next = "" } = await firstPage(reader);
   const asReadByOldNode = Buffer.from(next, "base64url").toString("base64url");

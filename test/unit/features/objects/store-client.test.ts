@@ -185,8 +185,8 @@ test("store request deadlines double after each timeout, up to a limit", () => {
 
 test.each<[string, () => boolean, number]>([
   ["goes on for ever", () => true, 600_000],
-  ["has stopped", () => false, 1_000],
-  ["cannot be measured", () => JSON.parse(""), 1_000],
+  ["makes no progress", () => false, 1_000],
+  ["throws when asked for its progress", () => JSON.parse(""), 1_000],
 ])("a data transfer to the object store that %s is eventually aborted", (_, isProgressing, afterMs) => {
   const clock = new VirtualClock();
   const errors: Error[] = [];

@@ -278,7 +278,7 @@ test("a drain writes the saves that are still queued", async () => {
 test.each([
   ["5 saves a second", 5, "save", 1],
   ["20 saves a second on 4 connections", 20, "save", 4],
-  ["20 saves a second, and rejections", 20, "reject", 10],
+  ["20 saves a second (the store rejects the excess)", 20, "reject", 10],
   ["10 loads a second", 10, "claim", 1],
   ["20 loads and saves a second", 10, "both", 1],
 ] as const)(

@@ -151,7 +151,7 @@ test("a call is admitted only if the expected wait for the store fits within its
   expect(client.saves.rate.isOverloaded).toBe(false);
 });
 
-test.each(["idle", "silent"])("a store that is %s no longer counts as saturated", async (kind) => {
+test.each(["idle", "silent"])("an object store stops counting as overloaded once it is %s", async (kind) => {
   const { client, run, sent, submit } = setUp(2);
   submit(1, {}, client.loads);
   saturate(client.loads.rate);

@@ -38,7 +38,7 @@ test.each([
   ["claim", [5_000, 10_000, 20_000, 40_000]],
   ["save", [5_000, 10_000, 20_000, 20_000]],
 ] as const)(
-  "a hanging %s request to the store is aborted, and retried with a longer deadline",
+  "a hanging %s() call to the object store is aborted, and retried with a longer deadline",
   async (method, timeouts) => {
     const requests: StoreRequest[] = [];
     const { counter, shells } = await start((inner) => ({

@@ -46,7 +46,7 @@ test("an object type can be built from any definition with the same state type",
   expect([copy, types[0]].map((type) => type?.definition.state("home").todos)).toEqual([[], []]);
 });
 
-test("the type of TLS options allows reading fields without a check for false", () => {
+test("TypeScript allows reading fields of the NATS tls option without first checking that it is not false", () => {
   const options: readonly NatsBusOptions[] = [{ tls: false }, { tls: { caFile: "ca.pem" } }];
   expect(options.map(({ tls }) => tls?.caFile)).toEqual([undefined, "ca.pem"]);
 });

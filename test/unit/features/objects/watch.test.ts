@@ -128,7 +128,7 @@ test("refreshing an object watch shows the effect of every call that has already
   expect(watch.version).toMatch(/^\d+\.2$/);
 });
 
-test("a watcher of an object starts over when the store has lost its data", async () => {
+test("a watcher of an object shows the initial state again after the store has lost its data", async () => {
   const { a, c, host, shells, store } = await start("lost");
   for (let claims = 0; claims < 50; claims += 1)
     await shells.until(store.claim({ type: "doc", key: "y", shard: 0 }, undefined));

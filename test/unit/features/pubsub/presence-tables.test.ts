@@ -41,7 +41,7 @@ function listed(presences: Presences): string[] {
 }
 
 describe("presence keys", () => {
-  test("the cost of getByKey() does not depend on the number of other keys", async () => {
+  test("the cost of looking up a presence by key does not depend on the number of other keys", async () => {
     const { shells, a, b, onA, onB } = await setUp("cost of a key");
     const work: number[] = [];
     let count = 0;
@@ -55,7 +55,7 @@ describe("presence keys", () => {
     expect(work[1]).toBe(work[0]);
   });
 
-  test("getByKey() costs no more after the key was updated", async () => {
+  test("the cost of looking up a presence by key does not grow after that presence is updated", async () => {
     const { a, onA } = await setUp("cost of a change");
     const processes = Array.from({ length: 2_000 }, () => a.spawn());
     for (const [index, process] of processes.entries()) onA.track(process, "room", `k${index}`);
@@ -67,7 +67,7 @@ describe("presence keys", () => {
     expect(onA.getByKey("room", "k1")).toMatchObject([{ later: true }]);
   });
 
-  test("the cost of getByKey() does not grow with presences that have left", async () => {
+  test("the cost of looking up a presence by key does not grow with presences that have left", async () => {
     const { a, onA } = await setUp("cost of the past");
     onA.track(a.spawn(), "room", "bob");
     onA.list("room");
@@ -106,7 +106,7 @@ describe("presence keys", () => {
 });
 
 describe("untrack", () => {
-  test("the cost of untrack() does not depend on the number of other topics", async () => {
+  test("the cost of untracking a presence does not depend on the number of other topics", async () => {
     const { a, onA } = await setUp("cost of untrack");
     const [one, other, stranger] = [a.spawn(), a.spawn(), a.spawn()];
     for (let topic = 0; topic < 2_000; topic += 1) onA.track(other, `t${topic}`, "other");
@@ -250,7 +250,7 @@ describe("during a state machine step", () => {
     return events;
   }
 
-  test("a presence watcher that starts in the middle of an event still sees the process exits caused by that event", async () => {
+  test("a presence watcher started during a state machine step still sees the process exits caused by that step", async () => {
     const { shells, a, onA } = await setUp("watched in the middle");
     const [ann, bob, cid] = [a.spawn(), a.spawn(), a.spawn()];
     onA.track(ann, "room", "ann");
@@ -279,7 +279,7 @@ describe("during a state machine step", () => {
     expect(onA.getByKey("room", "bob")).toMatchObject([{ later: true }]);
   });
 
-  test("a presence watcher that starts and stops within one event leaves no stale cache entry", async () => {
+  test("a presence watcher that starts and stops within one state machine step leaves no stale cache entry", async () => {
     const { shells, a, onA } = await setUp("in and out");
     const [ann, bob] = [a.spawn(), a.spawn()];
     for (const topic of ["room", "hall"]) onA.track(ann, topic, "ann");
@@ -295,7 +295,7 @@ describe("during a state machine step", () => {
     ]);
   });
 
-  test("a presence watcher ends if its node stops within the same event that started the watcher", async () => {
+  test("a presence watcher ends if its node stops within the state machine step that started the watcher", async () => {
     const { shells, a, b, onA, onB } = await setUp("stopped in the middle");
     // A remote presence keeps the table alive. With only local presences, stopping the node would drop the table.
     onB.track(b.spawn(), "room", "bob");
@@ -318,7 +318,7 @@ describe("during a state machine step", () => {
     expect(areOthersDone).toBe(true);
   });
 
-  test("a presence snapshot resent in the middle of an event is followed only by later changes", async () => {
+  test("a presence snapshot resent during a state machine step is followed only by later changes", async () => {
     const shells = new Shells("resync");
     const a = await shells.start("a", { limits: { watchQueue: 2 } });
     const onA = createPresence(createPubSub(a));
@@ -362,7 +362,7 @@ describe("cached presence tables", () => {
     expect(Object.keys(onB.list("room"))).toEqual(["bob"]);
   });
 
-  test("reading a presence list in the middle of an event leaves no stale cache entry", async () => {
+  test("reading a presence list during a state machine step leaves no stale cache entry", async () => {
     const { shells, a, onA } = await setUp("in the middle");
     const [process, holder] = [a.spawn(), a.spawn()];
     onA.track(process, "room", "ann");

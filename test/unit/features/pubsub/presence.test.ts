@@ -306,7 +306,7 @@ describe("watching", () => {
     expect(core.pump.steps).toBe(steps);
   });
 
-  test("a refused presence watch leaks nothing", async () => {
+  test("a presence watch that is refused by the limit on watches leaves no watcher registered", async () => {
     const shells = new Shells("refused watches");
     const a = await shells.start("a", { limits: { watches: 1 } });
     const presence = createPresence(createPubSub(a));

@@ -86,7 +86,7 @@ describe("a faulty schema", () => {
       },
       "validate(message)",
     ],
-  ])("broadcast() throws an error with the schema's path if the schema %s", async (_what, validate, path) => {
+  ])("broadcast()'s error points to the faulty validation schema if that schema %s", async (_what, validate, path) => {
     const a = await new Shells("misbehaving").start("a");
     const schema = schemaBy(validate);
     const forms = [

@@ -25,7 +25,7 @@ async function open(names: string, delays: Record<string, number> = {}, concurre
 }
 
 test.each([1, 30])(
-  "equal instances of a service get equal shares of the calls, with %i under way",
+  "equally fast instances of a service get equal shares of the calls (%i in flight)",
   async (workers) => {
     const { cluster, work } = await open("abc");
     const names = await cluster.load(workers, 500, () => work.call());
@@ -34,7 +34,7 @@ test.each([1, 30])(
 );
 
 test.each([1, 16])(
-  "V4: a slow instance gets few calls, and its share after it recovers, with %i under way",
+  "V4: a slow service instance gets few calls, and regains its share once it recovers (%i in flight)",
   async (workers) => {
     const delays = { a: 200 };
     const { cluster, work } = await open("abc", delays);
@@ -48,7 +48,7 @@ test.each([1, 16])(
   },
 );
 
-test("an instance that throws at once does not attract the calls", async () => {
+test("load balancing does not favour a service instance that fails every call instantly", async () => {
   const { cluster, work } = await open("ab", { a: 20, b: 20 });
   const call = () => {
     throw new Error("no database");
@@ -59,7 +59,7 @@ test("an instance that throws at once does not attract the calls", async () => {
 });
 
 test.each([1, 3])(
-  "V5: workers run one job at a time, and a slow one gets fewer, with %i calling nodes",
+  "V5: service instances with concurrency 1 run one call at a time, and a slow one gets fewer (calling nodes: %i)",
   async (callers) => {
     const { cluster, peaks, starts, Work } = await open("ab", { a: 50, b: 200 }, 1);
     const nodes = [cluster.caller];
@@ -76,7 +76,7 @@ test.each([1, 3])(
   },
 );
 
-test("V5: a method keeps its place after its caller has timed out", async () => {
+test("V5: a running service method keeps its concurrency slot after its caller has timed out", async () => {
   const { cluster, peaks, Work, work } = await open("a", { a: 1_000 }, 1);
   const impatient = cluster.caller.service(Work, { timeoutMs: 100 });
   expect(await cluster.failure(impatient.call())).toMatchObject({ outcome: "unknown" });
@@ -87,7 +87,7 @@ test("V5: a method keeps its place after its caller has timed out", async () => 
   expect(peaks).toEqual({ a: 1 });
 });
 
-test("a worker pool at three times its capacity still answers most of what it can in time", async () => {
+test("a service loaded to three times its capacity still answers calls in time at over 80% of that capacity", async () => {
   const { cluster, Work } = await open("ab", { a: 20, b: 20 }, 1);
   const calls: Promise<unknown>[] = [];
   for (let step = 0; step < 1_500; step += 1) {
@@ -102,7 +102,7 @@ test("a worker pool at three times its capacity still answers most of what it ca
   expect(countOf(await cluster.until(Promise.all(calls)), "answered")).toBeGreaterThan(0.8 * 470);
 });
 
-test("V6: a key has one instance for all callers, also after a restart, and a new instance takes only its share", async () => {
+test("V6: a routing key maps to one service instance across callers and restarts, and a new one takes only its share", async () => {
   const { cluster, define, Work } = await open("abc");
   const keys = Array.from({ length: 200 }, (_, index) => `user${index}`);
   const owners = (node = cluster.caller) =>
@@ -118,14 +118,14 @@ test("V6: a key has one instance for all callers, also after a restart, and a ne
   expect(moved.length / keys.length).toBeCloseTo(0.25, 0.8);
 });
 
-test("V6: calls with a key wait for their full instance", async () => {
+test("V6: calls with a routing key wait for that key's service instance when it is at its concurrency limit", async () => {
   const { cluster, Work } = await open("abc", {}, 1);
   const keyed = cluster.caller.service(Work, { key: "ann" });
   expect(new Set(await cluster.load(10, 200, () => keyed.call())).size).toBe(1);
 });
 
 test.each(["drain", "close"])(
-  "V2: replacing all instances by %s() fails no call, and takes as long as the calls",
+  "V2: replacing each service instance in turn with %s() fails no call, and waits only for running calls",
   async (how) => {
     const { cluster, define, work } = await open("abc", { a: 100, b: 100, c: 100 });
     const load = cluster.load(8, 2_500, () => Promise.all([work.call(), work.read()]));
@@ -139,7 +139,7 @@ test.each(["drain", "close"])(
 );
 
 test.each(["kill", "partition"])(
-  "V3: after a %s of one instance, only the calls sent to it fail",
+  "V3: after a %s of one service instance, only the non-retryable calls sent to it fail",
   async (fault) => {
     const { cluster, work } = await open("abc");
     let longestMs = 0;
@@ -161,14 +161,14 @@ test.each(["kill", "partition"])(
   },
 );
 
-test("V3: reads on a suspect node are repeated even when the budget for slow reads is used up", async () => {
+test("V3: service reads sent to a suspected node are retried even when the budget for hedging slow reads is used up", async () => {
   const { cluster, work } = await open("ab", { a: 300, b: 300 });
   const reads = Array.from({ length: 200 }, () => work.read());
   cluster.network.partition([["a"], ["b", "caller"]], { blackHole: true });
   expect(new Set(await cluster.until(Promise.all(reads)))).toEqual(new Set("b"));
 });
 
-test("V3: a read that kills its instances begins three times at most", async () => {
+test("V3: a service read that crashes every instance that runs it is attempted at most three times", async () => {
   const cluster = new ServiceCluster("poison");
   const killed: string[] = [];
   const define = (name: string) => {
@@ -184,7 +184,7 @@ test("V3: a read that kills its instances begins three times at most", async () 
   expect(killed).toHaveLength(3);
 });
 
-test("V11: repeats of slow reads add at most a tenth to the load, plus 20", async () => {
+test("V11: hedging slow service reads adds at most 10% more requests, plus a burst of 20", async () => {
   const delays = { a: 5, b: 5, c: 5 };
   const { cluster, starts, work } = await open("abc", delays);
   await cluster.load(10, 500, () => work.read());
@@ -195,13 +195,13 @@ test("V11: repeats of slow reads add at most a tenth to the load, plus 20", asyn
   expect(starts.length).toBeLessThanOrEqual(350);
 });
 
-test("V4: a hanging instance gets few calls from a caller that waits for each timeout", async () => {
+test("V4: a hanging service instance gets few calls from a caller that sends one call at a time", async () => {
   const { cluster, work } = await open("abc", { a: 1e6, b: 100, c: 100 });
   const names = await cluster.load(1, 30_000, () => work.call().catch(() => "a"));
   expect(countOf(names, "a") / names.length).toBeLessThan(0.05);
 });
 
-test("V4: a recovered instance gets its share while calls from its hang are still open", async () => {
+test("V4: a service instance that recovers from a hang regains its share of calls while the hung calls are pending", async () => {
   const delays = { a: 1e6, b: 50, c: 50 };
   const { cluster, Work } = await open("abc", delays);
   const patient = cluster.caller.service(Work, { timeoutMs: 60_000 });
@@ -213,7 +213,7 @@ test("V4: a recovered instance gets its share while calls from its hang are stil
   expect(countOf(names, "a") / names.length).toBeGreaterThan(0.28);
 });
 
-test("a hanging read is repeated once the other instance has room again", async () => {
+test("a hanging service read is retried on a second instance once that instance has a free concurrency slot", async () => {
   const delays = { a: 1e6, b: 1_500 };
   const { cluster, Work, work } = await open("ab", delays, 1);
   const other = await cluster.start("other");
@@ -227,7 +227,7 @@ test("a hanging read is repeated once the other instance has room again", async 
   expect(await cluster.until(Promise.all([work.read(), busy]))).toEqual(["b", "b"]);
 });
 
-test("V3: reads succeed on the last instance when the three others are killed at once", async () => {
+test("V3: a service read succeeds on the last instance when the three others are killed at once", async () => {
   const { cluster, work } = await open("abcd");
   await cluster.load(1, 200, () => work.read());
   // Instances take turns, so the one that has just answered is tried last.
@@ -236,7 +236,7 @@ test("V3: reads succeed on the last instance when the three others are killed at
   expect(await cluster.until(work.read())).toBe(survivor);
 });
 
-test("V2: a program that exits as soon as close() has resolved fails no call", async () => {
+test("V2: no call fails if a program exits as soon as its service instance's close() has resolved", async () => {
   const { cluster, work } = await open("ab", { a: 0, b: 0 });
   const load = cluster.load(16, 100, () => work.call());
   await cluster.sleep(20);
@@ -245,7 +245,7 @@ test("V2: a program that exits as soon as close() has resolved fails no call", a
   expect(await load).toContain("a");
 });
 
-test("a read reaches the third instance when its method hangs on the first two", async () => {
+test("a service read is retried on a third instance when it hangs on the first two", async () => {
   const delays = { a: 5, b: 5, c: 5 };
   const { cluster, work } = await open("abc", delays);
   await cluster.load(1, 200, () => work.read());
@@ -254,7 +254,7 @@ test("a read reaches the third instance when its method hangs on the first two",
   expect(await cluster.until(work.read())).toBe(survivor);
 });
 
-test("V4: a recovered instance keeps its share when the calls from its hang time out", async () => {
+test("V4: a service instance that recovered from a hang keeps its share of calls when the hung calls time out", async () => {
   const delays = { a: 1e6, b: 50, c: 50 };
   const { cluster, Work } = await open("abc", delays);
   const patient = cluster.caller.service(Work, { timeoutMs: 8_000 });
@@ -269,7 +269,7 @@ test("V4: a recovered instance keeps its share when the calls from its hang time
   expect(countOf(names, "a") / names.length).toBeGreaterThan(0.28);
 });
 
-test("V2: a loop of calls on the draining node does not hold the drain of the only instance", async () => {
+test("V2: a node that keeps calling its own service, as the only instance, still drains promptly", async () => {
   const { cluster, Work } = await open("a", { a: 20 });
   const { node } = cluster.server("a");
   const loop = async () => {
@@ -281,7 +281,7 @@ test("V2: a loop of calls on the draining node does not hold the drain of the on
   expect(await Promise.all(ends)).toEqual(["none", "none", "none", "none"]);
 });
 
-test("a draining node runs the one-way messages that wait for its own worker", async () => {
+test("a draining node handles the one-way messages that it has queued for its own service instance", async () => {
   const { cluster, starts } = await open("a", { a: 20 }, 1);
   const { node } = cluster.server("a");
   for (let job = 0; job < 5; job += 1) node.send({ service: "work" }, { call: "call" });
@@ -289,7 +289,7 @@ test("a draining node runs the one-way messages that wait for its own worker", a
   expect(starts).toHaveLength(5);
 });
 
-test("a worker that throws at once does not use up the backlog of a worker pool", async () => {
+test("a service instance that fails every call instantly gets few of the calls queued for a worker pool", async () => {
   const { cluster, Work } = await open("ab", { a: 200, b: 200 }, 1);
   await cluster.add(
     "c",
@@ -303,7 +303,7 @@ test("a worker that throws at once does not use up the backlog of a worker pool"
   expect(countOf(names, "c")).toBeLessThan(15);
 });
 
-test("errors that all instances throw equally often do not unbalance the calls", async () => {
+test("calls stay evenly balanced when all instances of a service throw errors equally often", async () => {
   const cluster = new ServiceCluster("errors");
   const runs: string[] = [];
   const define = (name: string) => {
@@ -326,7 +326,7 @@ test("errors that all instances throw equally often do not unbalance the calls",
   for (const name of "abc") expect(countOf(runs, name) / runs.length).toBeCloseTo(1 / 3, 1);
 });
 
-test("a series of bad inputs does not stall the only free worker of a pool", async () => {
+test("a series of calls that fail on bad input does not stall the only free instance of a service", async () => {
   const cluster = new ServiceCluster("bad inputs");
   const run = async (_: ServiceContext, ms: number) => {
     if (ms < 0) throw new Error("bad input");

@@ -66,7 +66,7 @@ test("a service handle has its method types, prints its name, and has its addres
   expect(inspect(caller.service(Pricing))).toBe("ServiceHandle pricing");
 });
 
-test("V11: an error that a read throws reaches the caller, and the read is not repeated", async () => {
+test("V11: an error thrown by a read-only service method reaches the caller, and the method is not retried", async () => {
   const cluster = await open("ab");
   const error = await cluster.failure(cluster.caller.service(Pricing).fail());
   expect(error).toMatchObject({ code: "CALL_FAILED", outcome: "unknown", cause: { code: "SOLD_OUT" } });
@@ -78,7 +78,7 @@ test("V11: an error that a read throws reaches the caller, and the read is not r
   expect(stats).toMatchObject([{ calls: 1, failures: { SOLD_OUT: 1 } }]);
 });
 
-test("V7: a call waits for the first instance of a service, and its timeout names the service", async () => {
+test("V7: a call waits until a service has an instance, and its timeout error names the service", async () => {
   const cluster = await open("");
   const error = await cluster.failure(cluster.caller.service(Pricing, { timeoutMs: 300 }).quote("a"));
   expect(error).toMatchObject({ code: "TIMEOUT", outcome: "none", timeoutMs: 300 });
@@ -92,7 +92,7 @@ test("V7: a call waits for the first instance of a service, and its timeout name
   expect(await cluster.until(collect(stream))).toEqual(["x"]);
 });
 
-test("V8: a call goes only to instances that have its method", async () => {
+test("V8: a service call goes only to instances that implement the called method", async () => {
   const cluster = await open("ab");
   const Newer = defineService("pricing", { reads: { discount: () => "new" } });
   const error = await cluster.failure(cluster.caller.service(Newer).discount());
@@ -103,7 +103,7 @@ test("V8: a call goes only to instances that have its method", async () => {
   expect(countOf(answers, "new")).toBe(answers.length);
 });
 
-test("call() and send() reach a service by its address, and refuse a stream", async () => {
+test("call() and send() reach a service by its address, but refuse its streaming methods", async () => {
   const cluster = await open();
   const to = { service: "pricing" };
   expect(await cluster.until(cluster.caller.call(to, { call: "quote", args: ["fig"] }))).toBe(3);
@@ -119,7 +119,7 @@ test("call() and send() reach a service by its address, and refuse a stream", as
   );
 });
 
-test("a one-way message to a service runs to its end, even if its sender drains at once", async () => {
+test("a service finishes handling a one-way message even if the sending node drains at once", async () => {
   const cluster = new ServiceCluster("send");
   const ends: boolean[] = [];
   const work = async ({ signal }: ServiceContext) => {
@@ -141,7 +141,7 @@ const ENDINGS: Record<string, (cluster: ServiceCluster, abort: AbortController) 
 };
 
 test.each(Object.keys(ENDINGS))(
-  "V9: the signals of a method and its nested call abort when the caller %s",
+  "V9: the abort signals of a service method and of its nested call fire when the caller %s",
   async (how) => {
     const cluster = new ServiceCluster("abort");
     const aborted: string[] = [];
@@ -177,7 +177,7 @@ test.each(Object.keys(ENDINGS))(
   },
 );
 
-test("a method that returns because its instance has closed does not look successful", async () => {
+test("a service call fails if its method returns early only because closing the instance aborted it", async () => {
   const cluster = new ServiceCluster("deadline");
   const work = ({ signal }: ServiceContext) => cluster.sleep(60_000, signal);
   const Jobs = await cluster.open("a", () => defineService("jobs", { calls: { work } }));
@@ -191,7 +191,7 @@ test("a method that returns because its instance has closed does not look succes
   expect(cluster.server("a").node.stats().processes).toBe(0);
 });
 
-test("V1: a nested call that did not begin does not get the outer call repeated", async () => {
+test("V1: a service call is not retried when it fails because a nested call never started", async () => {
   const cluster = new ServiceCluster("nested");
   let runs = 0;
   const outer = ({ service }: ServiceContext) => {
@@ -222,7 +222,7 @@ test("a method that runs during a drain can call a service that only its own nod
   await cluster.until(drained, 100);
 });
 
-test("a copy of a method's context made by spreading has all of its members", async () => {
+test("spreading a service method's context object copies all of its properties", async () => {
   const cluster = new ServiceCluster("spread");
   const members = (context: ServiceContext) =>
     Object.entries({ ...new Proxy(context, {}) }).map(([key, value]) => `${key}: ${typeof value}`);
@@ -231,7 +231,7 @@ test("a copy of a method's context made by spreading has all of its members", as
   expect(found.sort()).toEqual(["remainingMs: function", "service: function", "signal: object"]);
 });
 
-test("a stream of a service known only by name can be awaited before its loop", async () => {
+test("a caller without the service's definition can await a streaming method's result and then iterate it", async () => {
   const cluster = await open();
   const pricing = cluster.caller.service(serviceNamed("pricing"));
   const read = async () => collect((await pricing["history"]?.(["x"])) as AsyncIterable<string>);
@@ -240,7 +240,7 @@ test("a stream of a service known only by name can be awaited before its loop", 
   expect(notStream.message).toContain("pricing.quote() is not a stream");
 });
 
-test("a drain ends soon and fails no running method while local loops call nested services", async () => {
+test("a node that keeps making nested calls to its own services drains promptly, and fails no running method", async () => {
   const cluster = new ServiceCluster("nested drain");
   const outer = async ({ service }: ServiceContext, ms: number) => {
     await cluster.sleep(ms);
@@ -267,7 +267,7 @@ test("a drain waits for the calls that its node has already made to a service", 
   expect(await cluster.until(Promise.all([answer, cluster.caller.drain()]))).toEqual(["done", undefined]);
 });
 
-test("a call cycle through a service and an object times out with a hint", async () => {
+test("a call cycle through a service and an object times out with an error that names the blocking call", async () => {
   const cluster = new ServiceCluster("cycle");
   const node = await cluster.start("a");
   const total = (): Promise<unknown> => node.object(Cart, "ann").count();

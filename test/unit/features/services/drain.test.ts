@@ -6,7 +6,7 @@ import { ServiceCluster } from "./cluster.ts";
 const Echo = defineService("echo", { calls: { echo: (_, value: number) => value } });
 const Counter = defineObject("counter", { state: () => ({}), calls: { next: () => 1 } });
 
-test.each(["drain", "close"])("V2: %s() fails no call of a node that is suspect for a while", async (how) => {
+test.each(["drain", "close"])("V2: %s() on a service's node fails no call from a briefly suspected peer", async (how) => {
   const cluster = new ServiceCluster("slow caller");
   await cluster.open("ab", () => Echo);
   const echo = cluster.caller.service(Echo, { timeoutMs: 20_000 });
@@ -22,12 +22,12 @@ test.each(["drain", "close"])("V2: %s() fails no call of a node that is suspect 
 });
 
 test.each([
-  ["drain", "has called it", true],
-  ["drain", "has never called it", false],
-  ["close", "has called it", true],
-  ["close", "has never called it", false],
+  ["drain", "has used the service before", true],
+  ["drain", "is new to the service", false],
+  ["close", "has used the service before", true],
+  ["close", "is new to the service", false],
 ])(
-  "V2: %s() fails no call of a node that %s, and resumes after it has stopped",
+  "V2: a paused caller's service calls succeed if it resumes after one instance's %s() (the caller %s)",
   async (how, _, hasCalled) => {
     const cluster = new ServiceCluster("stalled caller");
     const clock = new ProcessClock(cluster.clock, () => 0);
@@ -54,7 +54,7 @@ test.each([
   ["drain", "has called it", true, 5_100],
   ["close", "has called it", true, 5_100],
   ["close", "has never called it", false, 1_100],
-])("%s() waits only briefly for a hanging node that %s", async (how, _, hasCalled, withinMs) => {
+])("a service instance's %s() waits only briefly for a hanging node that %s", async (how, _, hasCalled, withinMs) => {
   const cluster = new ServiceCluster("hanging caller");
   await cluster.open("a", () => Echo);
   if (hasCalled) await cluster.until(cluster.caller.service(Echo).echo(1));
@@ -86,11 +86,11 @@ async function withWorker(use: (node: ClusterNode) => Promise<unknown>) {
 
 const DEPENDENCIES: [string, (node: ClusterNode) => Promise<unknown>][] = [
   ["singleton", (node) => node.call({ name: "ids" }, "next")],
-  ["object host", (node) => node.object(Counter, "key").next()],
+  ["objects", (node) => node.object(Counter, "key").next()],
   ["instance of another service", (node) => node.service(Echo).echo(1)],
 ];
 
-test.each(DEPENDENCIES)("running and queued methods can call the only %s in a drain", async (_, use) => {
+test.each(DEPENDENCIES)("a draining node's running and queued service methods can call its own %s", async (_, use) => {
   const { cluster, jobs, node, results } = await withWorker(use);
   const answer = jobs.run();
   node.send({ service: "jobs" }, { call: "run" });
@@ -98,7 +98,7 @@ test.each(DEPENDENCIES)("running and queued methods can call the only %s in a dr
   expect(results).toEqual([1, 1]);
 });
 
-test("a method that never returns leaves the only singleton time to stop in a drain", async () => {
+test("a drain leaves a singleton time to stop even if a service method on its node never returns", async () => {
   const { cluster, jobs, node } = await withWorker(() => new Promise(() => undefined));
   let hasStopped = false;
   node.singleton("slow", () => async () => {
@@ -111,7 +111,7 @@ test("a method that never returns leaves the only singleton time to stop in a dr
   expect(hasStopped).toBe(true);
 });
 
-test("a singleton that has a successor moves although a method still runs", async () => {
+test("a draining node hands its singleton to another node without waiting for a running service method", async () => {
   const { cluster, jobs, node } = await withWorker(() => cluster.sleep(2_000));
   const successor = (await cluster.start("b")).singleton("ids", () => undefined);
   await cluster.run(100);
@@ -121,7 +121,7 @@ test("a singleton that has a successor moves although a method still runs", asyn
   await cluster.until(done);
 });
 
-test("a singleton's stop can call a service that only its draining node serves", async () => {
+test("a singleton's cleanup function can call a service that runs only on its own draining node", async () => {
   const { cluster, node } = await withWorker(async () => undefined);
   let answer: unknown;
   node.singleton("flush", () => async () => {
@@ -142,7 +142,7 @@ test("a running object call can use a service that only its draining node serves
   expect(await cluster.until(Promise.all([answer, node.drain()]))).toEqual([1, undefined]);
 });
 
-test("a draining worker runs the follow-up job that its last method has sent", async () => {
+test("a draining node handles a follow-up message that its last running service method sends to the same service", async () => {
   const { cluster, node, results } = await withWorker(async (self) => {
     if (results.length === 0) self.send({ service: "jobs" }, { call: "run" });
   });
@@ -151,7 +151,7 @@ test("a draining worker runs the follow-up job that its last method has sent", a
   expect(results).toHaveLength(2);
 });
 
-test("steady one-way messages do not hold the drain of the only instance", async () => {
+test("a steady stream of one-way messages does not delay draining the only instance of a service", async () => {
   const { cluster, jobs, node } = await withWorker(async () => undefined);
   const answer = jobs.run();
   const drained = node.drain();
@@ -165,7 +165,7 @@ test("steady one-way messages do not hold the drain of the only instance", async
   await expect(cluster.until(Promise.all([answer, drained]), 1_500)).resolves.toBeDefined();
 });
 
-test("a new call that times out in the drain of the only instance names the drain", async () => {
+test("a service call's timeout error says so if the only node that serves the service is draining", async () => {
   const { cluster, node } = await withWorker(async () => undefined);
   await cluster.start("b");
   const heal = cluster.network.deafen("b", "a");

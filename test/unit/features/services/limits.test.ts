@@ -20,7 +20,7 @@ async function openBusyWorker() {
   return { cluster, first, Jobs, node };
 }
 
-test("a place reserved for a caller that hangs is freed after 250 ms", async () => {
+test("a service instance frees a concurrency slot reserved for a hanging caller after 250 ms", async () => {
   const { cluster, first, Jobs, node } = await openBusyWorker();
   const waiting = cluster.caller.service(Jobs).work(0);
   await cluster.run(50);
@@ -33,7 +33,7 @@ test("a place reserved for a caller that hangs is freed after 250 ms", async () 
   expect(await cluster.until(waiting)).toBe("a");
 });
 
-test("a caller gives back a reserved place at once if its call has timed out", async () => {
+test("a caller releases its reserved concurrency slot on a service instance at once if its call has timed out", async () => {
   const { cluster, first, Jobs, node } = await openBusyWorker();
   await cluster.failure(cluster.caller.service(Jobs, { timeoutMs: 50 }).work(0));
   await cluster.until(first);
@@ -43,7 +43,7 @@ test("a caller gives back a reserved place at once if its call has timed out", a
 test.each<[string, NodeOptions["limits"], number]>([
   ["pendingRequests", { pendingRequests: 3 }, 0],
   ["pendingBytes", { pendingBytes: 100_000 }, 30_000],
-])("a call that would wait for an instance fails above limits.%s", async (limit, limits, bytes) => {
+])("a call is refused if queueing it for a service instance would exceed limits.%s", async (limit, limits, bytes) => {
   const cluster = new ServiceCluster("waiting");
   const Jobs = define(cluster, "a");
   const node = await cluster.start("a", { limits });
@@ -73,7 +73,7 @@ async function openOverloaded(names: string) {
 
 const REFUSED = { code: "LIMIT_EXCEEDED", limit: "inboundBytes", outcome: "none" };
 
-test("a call that an overloaded node refuses goes to another instance, unless it has a key", async () => {
+test("a service call that an overloaded node refuses goes to another instance, unless it has a routing key", async () => {
   const { call, cluster } = await openOverloaded("ab");
   const Jobs = define(cluster, "a");
   const owner = await cluster.until(call(0, "ann"));
@@ -86,7 +86,7 @@ test("a call that an overloaded node refuses goes to another instance, unless it
   await cluster.until(running);
 });
 
-test("a call that an overloaded node refuses waits for another instance that is only full", async () => {
+test("a service call that an overloaded node refuses waits for a free concurrency slot on another instance", async () => {
   const { call, cluster } = await openOverloaded("a");
   const running = call(5_000);
   await cluster.add("b", define(cluster, "b"), { concurrency: 1 });
@@ -99,7 +99,7 @@ test("a call that an overloaded node refuses waits for another instance that is 
 test.each([
   ["both instances have", "ab", 2],
   ["three of four instances have", "abcd", 3],
-])("a call fails once %s refused it for overload", async (_, names, refusals) => {
+])("a service call fails once %s refused it because of overload", async (_, names, refusals) => {
   const { call, cluster } = await openOverloaded(names);
   const running = Promise.all([...names].map(() => call(1_000)));
   expect(await cluster.failure(call(0))).toMatchObject(REFUSED);
@@ -109,9 +109,9 @@ test.each([
 });
 
 test.each<[string, object, number]>([
-  ["its parent's remaining time if it has only a key", { key: "ann" }, 20_000],
+  ["the outer call's remaining time if it sets only a routing key", { key: "ann" }, 20_000],
   ["its own timeoutMs", { timeoutMs: 300 }, 300],
-])("a nested call times out after %s", async (_, options, expectedMs) => {
+])("a nested service call times out after %s", async (_, options, expectedMs) => {
   const cluster = new ServiceCluster("nested");
   const node = await cluster.start("a");
   const Inner = defineService("inner", { calls: { left: ({ remainingMs }) => remainingMs() } });

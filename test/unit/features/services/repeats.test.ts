@@ -25,19 +25,19 @@ async function open(kinds: Record<string, Kind>, firstMs: number, laterMs = 5) {
 }
 
 test.each<[string, Kind, Record<string, Kind>, number]>([
-  ["is repeated if all versions define it as a read", "reads", { a: "reads", b: "reads" }, 2],
-  ["runs once if one instance defines it as a call", "reads", { a: "reads", b: "calls" }, 1],
-  ["runs once if the caller defines it as a call", "calls", { a: "reads", b: "reads" }, 1],
-])("a slow method %s", async (_, kind, kinds, runs) => {
+  ["is retried if the caller and all instances define it as read-only", "reads", { a: "reads", b: "reads" }, 2],
+  ["runs only once if one instance defines it as mutating", "reads", { a: "reads", b: "calls" }, 1],
+  ["runs only once if the caller defines it as mutating", "calls", { a: "reads", b: "reads" }, 1],
+])("a slow service method %s", async (_, kind, kinds, runs) => {
   const { cluster, jobs, starts } = await open(kinds, 1_500);
   await cluster.until(jobs(kind).work());
   expect(starts).toHaveLength(runs);
 });
 
 test.each<[string, Kind, Kind]>([
-  ["a call is not repeated on a newer instance that defines it as a read", "calls", "reads"],
-  ["a read is not repeated on a newer instance that defines it as a call", "reads", "calls"],
-])("after its instance is killed, %s", async (_, older, newer) => {
+  ["a mutating method is not retried on an instance that defines it as read-only", "calls", "reads"],
+  ["a read-only method is not retried on an instance that defines it as mutating", "reads", "calls"],
+])("after a service instance is killed, %s", async (_, older, newer) => {
   const { cluster, define, jobs, starts } = await open({ a: older }, 4_000);
   const outcome = jobs("reads")
     .work()
@@ -48,7 +48,7 @@ test.each<[string, Kind, Kind]>([
   expect(starts).toEqual(["a"]);
 });
 
-test("a method that is a stream in one version and a read in another reaches the matching instance", async () => {
+test("if a service method streams in only one of two versions, each caller reaches an instance of its own version", async () => {
   const cluster = new ServiceCluster("kinds");
   const Older = defineService("rows", { reads: { list: () => "whole" } });
   const Newer = defineService("rows", { streams: { list: () => ["streamed"] } });
@@ -59,7 +59,7 @@ test("a method that is a stream in one version and a read in another reaches the
   }
 });
 
-test("a keyed read stays with its instance through a short delay, and is repeated after a long one", async () => {
+test("a service read with a routing key is retried on another instance after a long delay, but not a short one", async () => {
   const { cluster, delays, jobs, starts } = await open({ a: "reads", b: "reads" }, 5);
   const keyed = jobs("reads", "ann");
   const owner = await cluster.until(keyed.work());
@@ -71,7 +71,7 @@ test("a keyed read stays with its instance through a short delay, and is repeate
   expect(await cluster.until(keyed.work())).toBe(owner);
 });
 
-test("a keyed read avoids its suspect instance, and a keyed call waits for it", async () => {
+test("when a routing key's service instance is suspected of failure, reads go elsewhere and mutating calls wait", async () => {
   const { cluster, jobs, starts } = await open({ a: "reads", b: "reads" }, 5);
   const owner = await cluster.until(jobs("reads", "ann").work());
   cluster.network.pause(owner);

@@ -29,7 +29,7 @@ test("service stats count running and refused calls, and keep their totals after
   expect(stats()).toMatchObject({ instances: 1, ...totals });
 });
 
-test("a method that exceeds limits.slowCallbackMs causes one warning, and an open stream none", async () => {
+test("a service method that exceeds limits.slowCallbackMs logs one warning, but a long-lived stream logs none", async () => {
   const cluster = new ServiceCluster("slow");
   const node = await cluster.start("a", { limits: { slowCallbackMs: 300 } });
   const Jobs = define(cluster);
@@ -41,7 +41,7 @@ test("a method that exceeds limits.slowCallbackMs causes one warning, and an ope
   ]);
 });
 
-test("the timeout of a call to a service names the method that is still running", async () => {
+test("the timeout error of a service call names the method that is still running", async () => {
   const cluster = new ServiceCluster("explain");
   const Jobs = await cluster.open("a", () => define(cluster));
   const error = await cluster.failure(cluster.caller.service(Jobs, { timeoutMs: 1_000 }).work(2_000));

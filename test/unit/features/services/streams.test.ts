@@ -41,7 +41,7 @@ const indexesUpTo = (total: number) => Array.from({ length: total }, (_, index) 
 test.each([
   [10_000, 0],
   [12, 500_000],
-])("V10: a stream delivers copies of its %i values of %i bytes in order", async (total, bytes) => {
+])("V10: a service stream delivers %i values of %i bytes in order, each as a copy", async (total, bytes) => {
   const { cluster, feed } = await open();
   const rows = await cluster.until(collect(feed.count(total, { bytes })));
   expect(rows.map(({ index }) => index)).toEqual(indexesUpTo(total));
@@ -49,14 +49,14 @@ test.each([
   expect(cluster.leftovers()).toBe(0);
 });
 
-test("V10: a value over the message limit fails the stream, and ends the generator", async () => {
+test("V10: a value over the message size limit fails a service stream, and ends its generator", async () => {
   const { cluster, feed, seen } = await open();
   const error = await cluster.failure(collect(feed.count(2, { bytes: 2_000_000 })));
   expect(error).toMatchObject({ outcome: "unknown", cause: { code: "LIMIT_EXCEEDED" } });
   expect(seen.finished).toBe(1);
 });
 
-test("V10: a slow reader holds the generator back, and the stream stays open", async () => {
+test("V10: a slow reader applies backpressure to a service stream's generator, and the stream stays open", async () => {
   const { cluster, feed, seen } = await open();
   const rows = feed.count(1_000, { bytes: 10_000 });
   await cluster.until(rows[Symbol.asyncIterator]().next());
@@ -65,7 +65,7 @@ test("V10: a slow reader holds the generator back, and the stream stays open", a
   expect(await cluster.until(collect(rows))).toHaveLength(999);
 });
 
-test("V10: a value arrives without waiting for the next, and timeoutMs does not limit the stream", async () => {
+test("V10: a service stream delivers each value without waiting for the next, and may outlast timeoutMs", async () => {
   const { cluster, Feed } = await open();
   const rows: unknown[] = [];
   const done = collect(cluster.caller.service(Feed, { timeoutMs: 100 }).count(2, { pauseMs: 9_000 }), rows);
@@ -74,7 +74,7 @@ test("V10: a value arrives without waiting for the next, and timeoutMs does not 
   expect(await cluster.until(done)).toHaveLength(2);
 });
 
-test("a stream delivers the values before its generator's error, then throws", async () => {
+test("a service stream delivers the values yielded before its generator threw, then throws", async () => {
   const { cluster, feed } = await open();
   const values: number[] = [];
   expect(await cluster.failure(collect(feed.broken(), values))).toMatchObject({
@@ -84,7 +84,7 @@ test("a stream delivers the values before its generator's error, then throws", a
 });
 
 test.each(["caller", "a"])(
-  "V10: a stream loses and repeats no value when the bus of node %s reconnects",
+  "V10: a service stream neither loses nor repeats values when node '%s' reconnects to the message bus",
   async (name) => {
     const { cluster, feed } = await open();
     const done = collect(feed.count(300, { pauseMs: 3 }));
@@ -99,7 +99,7 @@ test.each(["caller", "a"])(
 );
 
 test.each(["is killed", "closes at its deadline", "drains until its deadline"])(
-  "V10: a stream throws when its instance %s",
+  "V10: reading a service stream throws when the serving instance %s",
   async (how) => {
     const { cluster, feed, seen } = await open("ab");
     const failure = collect(feed.count(1_000, { pauseMs: 100 })).catch((error) => error);
@@ -116,7 +116,7 @@ test.each(["is killed", "closes at its deadline", "drains until its deadline"])(
   },
 );
 
-test("V2: a drain waits for a stream that ends before the deadline", async () => {
+test("V2: a drain waits for a service stream that ends before the drain's deadline", async () => {
   const { cluster, feed } = await open();
   const done = collect(feed.count(10, { pauseMs: 100 }));
   await cluster.run(50);
@@ -125,7 +125,7 @@ test("V2: a drain waits for a stream that ends before the deadline", async () =>
 });
 
 test.each(["leaves the loop", "aborts without reading on", "dies"])(
-  "V9: a generator's finally runs when the reader %s",
+  "V9: the finally block of a service stream's generator runs when the reader %s",
   async (how) => {
     const { cluster, Feed, seen } = await open();
     const abort = new AbortController();
@@ -141,7 +141,7 @@ test.each(["leaves the loop", "aborts without reading on", "dies"])(
   },
 );
 
-test("return() ends a stream of events that is waiting for its next value, on both sides", async () => {
+test("the iterator's return() ends an idle service stream on both the calling and the serving node", async () => {
   const { cluster, feed, seen } = await open();
   const events = feed.events()[Symbol.asyncIterator]();
   const next = events.next();
@@ -158,7 +158,7 @@ test.each([
   ["an idle Node.js stream", 0, "node"],
   ["an idle web stream", 0, "web"],
   ["a Node.js stream that the method returns after the reader has left", 200, "node"],
-])("leaving a service's stream releases %s", async (_, delayMs, kind) => {
+])("a reader that stops iterating a service stream closes its source: %s", async (_, delayMs, kind) => {
   const cluster = new ServiceCluster("sources");
   let released = 0;
   const release = () => {
@@ -182,7 +182,7 @@ test.each([
   expect(cluster.leftovers()).toBe(0);
 });
 
-test("V10: streams wait when their instance's outbound queue is full", async () => {
+test("V10: service streams wait instead of failing when the serving node's outbound queue is full", async () => {
   const { cluster, Feed, feed } = await open("");
   const node = await cluster.start("small", { limits: { outboundBytes: 1024 * 1024 } });
   node.serve(Feed);
@@ -190,7 +190,7 @@ test("V10: streams wait when their instance's outbound queue is full", async () 
   expect((await cluster.until(Promise.all(streams))).flat()).toHaveLength(16);
 });
 
-test("a stream that is aborted at its last value throws the reason", async () => {
+test("a service stream that is aborted while its last value is handled throws the abort reason", async () => {
   const { cluster, Feed } = await open();
   const abort = new AbortController();
   const read = async () => {
@@ -202,7 +202,7 @@ test("a stream that is aborted at its last value throws the reason", async () =>
   expect(await cluster.failure(read())).toBe("enough");
 });
 
-test("a stream of a service known only by name fails in its loop, however late that begins", async () => {
+test("a stream opened without the service's definition throws its timeout error even if iteration starts later", async () => {
   const { cluster, Feed } = await open("");
   const rows = cluster.caller.service(serviceNamed<typeof Feed>("feed"), { timeoutMs: 50 }).count(1);
   await cluster.run(100);

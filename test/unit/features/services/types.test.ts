@@ -40,7 +40,7 @@ function rows(): unknown {
   return [];
 }
 
-test("a service whose tables are typed by interfaces keeps its method types", async () => {
+test("a service keeps its method types when its methods are declared through TypeScript interfaces", async () => {
   const reads: Reads = { quote: (_, sku) => sku.length };
   const streams: Streams = { history: (_, sku) => [sku] };
   const Pricing = defineService("pricing", {
@@ -113,7 +113,7 @@ test("a service handle keeps methods that return never, void or parsed JSON", ()
   expectTypeOf<Handle["parse"]>().parameters.toEqualTypeOf<[string]>();
 });
 
-test("a table with a wrong method does not compile", () => {
+test("a service definition with a wrongly typed method does not compile", () => {
   expectTypeOf((reads: Reads, withoutContext: URLSearchParams) => {
     // @ts-expect-error The first parameter must be the context.
     defineService("a", { calls: withoutContext });

@@ -13,17 +13,17 @@ class Rows {
 
 test.each<[string, unknown, string]>([
   ["null", null, "definition"],
-  ["a misspelled table", { read: { quote } }, "definition.read"],
-  ["a function as a table", { calls: quote }, "definition.calls"],
+  ["the misspelled key 'read'", { read: { quote } }, "definition.read"],
+  ["a function in place of an object of methods", { calls: quote }, "definition.calls"],
   ["a class instance without methods", { reads: new Empty() }, "definition.reads"],
-  ["a Map as a table", { reads: new Map([["quote", quote]]) }, "definition.reads"],
-  ["an array as a table", { reads: [quote] }, "definition.reads"],
+  ["a Map in place of an object of methods", { reads: new Map([["quote", quote]]) }, "definition.reads"],
+  ["an array in place of an object of methods", { reads: [quote] }, "definition.reads"],
   ["a class instance with methods", { reads: new Rows() }, "definition.reads"],
   ["a method that is not a function", { streams: { quote: 1 } }, "definition.streams.quote"],
   ["a method without a name", { calls: { "": quote } }, "A name in definition.calls"],
-  ["one method in two tables", { calls: { quote }, streams: { quote } }, "definition.streams.quote"],
-  ["a generator in calls", { calls: { *rows() {} } }, "definition.calls.rows"],
-  ["an async generator in reads", { reads: { async *rows() {} } }, "definition.reads.rows"],
+  ["a method listed in both 'calls' and 'streams'", { calls: { quote }, streams: { quote } }, "definition.streams.quote"],
+  ["a generator listed under 'calls'", { calls: { *rows() {} } }, "definition.calls.rows"],
+  ["an async generator listed under 'reads'", { reads: { async *rows() {} } }, "definition.reads.rows"],
 ])("defineService rejects %s", (_, definition, path) => {
   expect(() => defineService("pricing", definition as never)).toThrow(
     expect.objectContaining({ name: "InvalidArgumentError", path }),
@@ -42,14 +42,14 @@ test.each<[string, (name: string) => { readonly name: string }]>([
 const to = { service: "pricing" };
 
 test.each<[string, (node: ClusterNode) => unknown, string]>([
-  ["serve() of a name without a definition", (node) => node.serve(serviceNamed("pricing")), "type"],
+  ["serving a service that has a name but no definition", (node) => node.serve(serviceNamed("pricing")), "type"],
   ["serve() with a concurrency of 0", (node) => node.serve(Pricing, { concurrency: 0 }), "concurrency"],
   ["serve() with an unknown option", (node) => node.serve(Pricing, { workers: 1 } as never), "workers"],
   ["service() with a string as its type", (node) => node.service("pricing" as never), "type"],
   ["service() with a number as its key", (node) => node.service(Pricing, { key: 7 as never }), "key"],
   ["service() with an unknown option", (node) => node.service(Pricing, { keys: "a" } as never), "keys"],
-  ["close() with a negative deadline", (node) => node.serve(Pricing).close({ deadlineMs: -1 }), "deadlineMs"],
-  ["close() with an unknown option", (node) => node.serve(Pricing).close({ ms: 1 } as never), "ms"],
+  ["closing a service with a negative deadline", (node) => node.serve(Pricing).close({ deadlineMs: -1 }), "deadlineMs"],
+  ["closing a service with an unknown option", (node) => node.serve(Pricing).close({ ms: 1 } as never), "ms"],
 ])("%s throws an InvalidArgumentError", async (_, act, path) => {
   const cluster = new ServiceCluster("options");
   const node = await cluster.start("a");
@@ -61,10 +61,10 @@ test.each<[string, (node: ClusterNode) => unknown, string]>([
 
 test.each<[string, object, object, string]>([
   ["an empty service name", { service: "" }, { call: "quote" }, "to.service"],
-  ["an empty key", { ...to, key: "" }, { call: "quote" }, "to.key"],
+  ["an empty routing key", { ...to, key: "" }, { call: "quote" }, "to.key"],
   ["an unknown field in the address", { ...to, keys: "a" }, { call: "quote" }, "to.keys"],
-  ["an id, which only objects support", to, { call: "quote", id: "1" }, "message.id"],
-])("a call to a service's address fails without beginning for %s", async (_, address, message, path) => {
+  ["an idempotency id, which only objects support", to, { call: "quote", id: "1" }, "message.id"],
+])("a service call is rejected before it starts if it has %s", async (_, address, message, path) => {
   const cluster = new ServiceCluster("address");
   const node = await cluster.start("a");
   const error = await cluster.failure(node.call(address as never, message));

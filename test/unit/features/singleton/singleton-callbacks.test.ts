@@ -129,14 +129,14 @@ async function withStandby(start: (shells: Shells) => Started<number>, limits = 
   return { a, b, first, shells, starts };
 }
 
-test("a singleton whose start() hangs keeps its name and warns once", async () => {
+test("a singleton whose start() hangs does not fail over to another node, and logs one warning", async () => {
   const { shells, starts } = await withStandby(never);
   await shells.run(130_000);
   expect(starts).toEqual(["a"]);
   expect(shells.log).toMatchObject([{ details: { callback: "start", singleton: "job" } }]);
 });
 
-test("a singleton's hanging start() is abandoned 30 s after leave()", async () => {
+test("a node abandons a singleton's hanging start() 30 s after singleton.leave() is called", async () => {
   const { first, shells, starts } = await withStandby(never);
   await shells.run(20_000);
   const left = first.leave();
@@ -155,7 +155,7 @@ test("a singleton's hanging start() is abandoned before a drain ends", async () 
   await shells.eventually(() => starts.length === 2, 1_000);
 });
 
-test("with singletonMs: Infinity, leave() waits for a hanging start()", async () => {
+test("a singleton's leave() waits for its hanging start() if limits.singletonMs is Infinity", async () => {
   const { first, shells, starts } = await withStandby(never, { singletonMs: Number.POSITIVE_INFINITY });
   void first.leave();
   await shells.run(65_000);
@@ -210,7 +210,7 @@ test("a drain stops waiting for a singleton's hanging handler in time to hand ov
   expect(handed).toEqual([7]);
 });
 
-test("a lease-backed singleton keeps its name while its stop() hangs", async () => {
+test("a lease-backed singleton does not start on another node while its stop() hangs", async () => {
   const { shells, start } = setUp("strict stop");
   const [a, b] = [await start("a"), await start("b")];
   const first = a.singleton("job", () => ({ stop: never }), { strict: true });

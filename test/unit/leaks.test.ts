@@ -16,7 +16,7 @@ async function setUp() {
   return { node, shells, core: partsOf(node).core, leaks: () => check.leaks([], 0) };
 }
 
-test("the leak check reports a byte counter that differs from a recount", async () => {
+test("the memory leak check reports a node whose tracked byte count differs from a fresh count", async () => {
   const { core, leaks, node, shells } = await setUp();
   await shells.until(node.names.register("name", node.spawn()));
   expect(await leaks()).toEqual([]);
@@ -38,7 +38,7 @@ test("the leak check reports bytes that a stopped node has not released", async 
   expect(found).toEqual([`node ${node.id}: inboundBytes is 7 after the stop`]);
 });
 
-test("the leak check detects a wrong counter even if stopping the node resets it", async () => {
+test("the memory leak check detects a wrong byte count even if stopping the node resets that count", async () => {
   const check = new LeakCheck();
   const owner = { counted: 1 };
   check.onEvent({ kind: "started", owner, name: "app" });
@@ -50,7 +50,7 @@ test("the leak check detects a wrong counter even if stopping the node resets it
   expect(await check.leaks([], 0)).toEqual(["app: items is 1, but a recount gives 0"]);
 });
 
-test("a stopping node aborts an object that is still in onStart", async () => {
+test("a stopping node aborts a durable object that is still running its onStart hook", async () => {
   const { node, shells } = await setUp();
   const signals: AbortSignal[] = [];
   const Slow = defineObject("slow", {

@@ -69,12 +69,12 @@ describe("lease history checker", () => {
       /11 was granted twice/,
     ],
     [
-      "an abort of a lease that is still held",
+      "a lease signal that aborts while the lease is still held",
       [[2, { kind: "aborted", token: 11, isHeld: true, atMs: 11 }]],
       /11 was aborted while it was held/,
     ],
     [
-      "a refusal of the current holder",
+      "a fencing token that is refused while its lease is still held",
       [[2, { kind: "refused", token: 11, isHeld: true, atMs: 11 }]],
       /11 was refused while it was held/,
     ],

@@ -37,7 +37,7 @@ function byteArraysIn(value: unknown, seen = new Set<unknown>()): Uint8Array[] {
 }
 
 test.each(Object.entries(SHAPES))(
-  "decoded byte arrays keep their class and get their own memory: %s",
+  "a decoded Buffer or Uint8Array keeps its class and gets its own memory (position in the value: %s)",
   (_, shape) => {
     for (const bytes of LENGTHS.flatMap((length) => [bufferOf(length), new Uint8Array(bufferOf(length))])) {
       const sent = shape(bytes);

@@ -177,7 +177,7 @@ describe("values are copied when encoded and read-only when decoded", () => {
     }
   });
 
-  test("a value is decoded once, however often it is read", () => {
+  test("an encoded value is decoded only once, however often it is read", () => {
     const value = encode({ a: 1 });
     expect(value.get()).toBe(value.get());
   });
@@ -214,7 +214,7 @@ describe("unsupported values", () => {
     ["a subclass of Map", [new (class Table extends Map {})()], "message[0]"],
     ["a subclass of Array", { a: new (class List extends Array {})() }, "message.a"],
     ["a subclass of Uint8Array", { a: new (class Block extends Uint8Array {})(1) }, "message.a"],
-    ["an object with another prototype", { a: Object.create({ b: 1 }) }, "message.a"],
+    ["an object with a custom prototype", { a: Object.create({ b: 1 }) }, "message.a"],
     ["a WeakMap", { a: new WeakMap() }, "message.a"],
     ["a promise", { a: Promise.resolve() }, "message.a"],
     ["a SharedArrayBuffer", { a: new SharedArrayBuffer(1) }, "message.a"],
@@ -223,10 +223,10 @@ describe("unsupported values", () => {
     ["a function in a Map", { map: new Map([["k", () => 1]]) }, "message.map entry 0"],
     ["a function as a key of a Map", { map: new Map([[() => 1, 1]]) }, "message.map key 0"],
     ["a function in a Set", { set: new Set([1, () => 1]) }, "message.set item 1"],
-    ["a function as a cause", new Error("e", { cause: () => 1 }), "message.cause"],
+    ["a function as an error's cause", new Error("e", { cause: () => 1 }), "message.cause"],
     ["a lone surrogate", { text: "a\udc00" }, "message.text"],
     ["a lone surrogate in a key", { "\ud800": 1 }, 'message["\\ud800"]'],
-    ["a lone surrogate beside a Map", [new Map(), "a\udc00"], "message[1]"],
+    ["a lone surrogate in a value that also has a Map", [new Map(), "a\udc00"], "message[1]"],
     [
       "a lone surrogate in a regular expression",
       [/\ud800/, new RegExp(String.fromCharCode(0xd800))],
@@ -303,7 +303,7 @@ describe("value equality", () => {
     expect(Value.undefined.get()).toBeUndefined();
   });
 
-  test("malformed values are compared byte by byte", () => {
+  test("encoded values that cannot be decoded are compared byte by byte", () => {
     const junk = Value.fromBytes(Uint8Array.of(0xc1, 0xff));
     expect(junk.equals(encode(1))).toBe(false);
     expect(junk.equals(Value.fromBytes(Uint8Array.of(0xc1, 0xff)))).toBe(true);

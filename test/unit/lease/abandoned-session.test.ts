@@ -99,7 +99,7 @@ test.each<[string, LeaseReply, boolean]>([
   expect(script.effectsOf("released")).toMatchObject([{ confirmed }]);
 });
 
-test("a client keeps its session despite unanswered lease releases if another of its leases needs that session", () => {
+test("a client keeps its lease session open despite too many unanswered releases if it still holds another lease", () => {
   const script = new ScriptedQuorum(1);
   const inputs = Array.from({ length: MAX_PENDING_RELEASES + 3 }, (_, command) => {
     return {

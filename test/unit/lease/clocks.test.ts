@@ -140,7 +140,7 @@ describe("clocks", () => {
     },
   );
 
-  test("a server clock step within the tolerance has no effect on leases", () => {
+  test("a jump of a lease server's clock within the allowed tolerance has no effect on leases", () => {
     const world = new LeaseScenario();
     const [a, b] = [world.node(0), world.node(1)];
     const grant = world.take(a, "x");

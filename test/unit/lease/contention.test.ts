@@ -82,7 +82,7 @@ describe("contention for one name", () => {
     }
   });
 
-  test("a crashed waiter does not block the waiters behind it", () => {
+  test("a node that crashes while waiting for a lease does not block the nodes queued behind it", () => {
     const world = new LeaseScenario({ nodes: 3 });
     const grant = world.take(world.node(0), "x");
     world.acquire(world.node(1), "x", { wait: true, timeoutMs: 60_000 });
@@ -96,7 +96,7 @@ describe("contention for one name", () => {
     expect(second.endedMs - releasedMs).toBeLessThan(2_000);
   });
 
-  test("the next waiter gets the name by polling if the release notification is lost", () => {
+  test("the next node waiting for a lease gets it by polling if the release notification is lost", () => {
     const world = new LeaseScenario();
     const [a, b] = [world.node(0), world.node(1)];
     const grant = world.take(a, "x");
@@ -109,7 +109,7 @@ describe("contention for one name", () => {
     expect(asked.endedMs - releasedMs).toBeLessThan(600);
   });
 
-  test("the next waiter gets a released name within a few round trips", () => {
+  test("the next node waiting for a lease gets it within a few round trips of its release", () => {
     const world = new LeaseScenario();
     const [a, b] = [world.node(0), world.node(1)];
     const grant = world.take(a, "x");

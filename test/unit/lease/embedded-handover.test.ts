@@ -80,7 +80,7 @@ test("an embedded lease server stops answering after it has handed over its leas
   expect(lookUp(former)).toBeUndefined();
 });
 
-test("a lease handover is ignored if another host may have granted leases since", () => {
+test("a new embedded lease server ignores handover data so old that another server may have granted leases since", () => {
   const estate = former.end() ?? new Uint8Array();
   expect(lookUp(host({ estate, ageMs: SETTINGS.ttlMs / 2 }))).toMatchObject({ kind: "guarded" });
 });

@@ -83,7 +83,7 @@ test("a node stops asking the remaining servers to grant a lease that it no long
   ]);
 });
 
-test("a lease server's late grant counts only for the same acquisition attempt in the current session", () => {
+test("a lease server's late grant counts only if it answers the current acquisition attempt and session", () => {
   const { core, held, links } = setUp();
   const third = links[2] ?? expect.unreachable();
   const isRedundant = () => !links.some((link) => held.dependsOn(link));

@@ -67,7 +67,7 @@ describe("holder lookup", () => {
     }
   });
 
-  test("a lookup does not report a held lease as free while the set of servers that back it changes", () => {
+  test("a lookup does not report a held lease as free when one server gains the lease record while another loses it", () => {
     const world = new LeaseScenario();
     const [a, b] = [world.node(0), world.node(1)];
     world.cutLink(a, 2);
@@ -92,7 +92,7 @@ describe("holder lookup", () => {
     expect(world.outcome(asked)).toMatchObject({ kind: "found", holder: { token: grant.token } });
   });
 
-  test("a lookup returns a crashed holder until its session expires", () => {
+  test("a lease lookup still returns a crashed holder until that holder's session expires", () => {
     const world = new LeaseScenario();
     const [a, b] = [world.node(0), world.node(1)];
     world.take(a, "x");

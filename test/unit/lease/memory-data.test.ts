@@ -34,7 +34,7 @@ test("handing a lease server's data to its successor preserves every field", () 
   expect(decodeLeaseHandover(encodeLeaseHandover({ upMs: 12, clusters }))).toEqual({ upMs: 12, clusters });
 });
 
-test("restored lease data keeps its remaining times on the new clock", () => {
+test("lease data restored on a server with a different clock keeps its remaining time to expiry", () => {
   const data = new ServerData();
   data.load(busyServer().dump(), 5_000);
   expect([data.leftMs(A), data.session(B)?.connection, data.floor, data.maxToken]).toEqual([900, 2, 50, 70]);
@@ -73,13 +73,13 @@ test("a lease server deletes expired sessions, and never reuses their fencing to
   });
 });
 
-test("a name's wait queue is deleted with its last waiter", () => {
+test("a lease server deletes a lease's wait queue when the last waiting client leaves", () => {
   const data = busyServer();
   for (const session of [B, C]) release(data, session, { name: "free", claim: 3, leave: true });
   expect(data.dump().queues).toEqual([]);
 });
 
-test("a full wait queue accepts no new waiter until one has expired", () => {
+test("a lease's full wait queue accepts no new client until a queued one has expired", () => {
   const live = new Set([A, B, C]);
   const queue = new WaiterQueue((session) => live.has(session));
   const waiters = Array.from({ length: WAITERS_PER_NAME - 1 }, (_, claim) => ({

@@ -46,7 +46,7 @@ test("setting a lease server's clock back does not revive an expired session", (
   expect(ask({ kind: "renew", ...inSession }).kind).toBe("guarded");
 });
 
-test("a lease server keeps its full recovery delay after a second clock jump, despite session renewals", () => {
+test("after a second clock jump, session renewals do not shorten a lease server's pause in granting leases", () => {
   const { ask, statusAfter } = setUp();
   const inSession = { session: makeSessionId("a", 1), connection: 1 };
   ask({ kind: "open", ...inSession, session: makeSessionId("expires early", 1) });

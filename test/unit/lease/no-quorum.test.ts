@@ -86,7 +86,7 @@ test.each(STORES)(
   },
 );
 
-test("contenders still get a lease when one of three servers returns errors", () => {
+test("nodes competing for a lease still get it when one of three lease servers returns errors", () => {
   const world = new LeaseScenario({ nodes: 2, settings: { ttlMs: TTL_MS }, delayMs: [0.1, 20] });
   fail(world, [0]);
   for (let name = 0; name < 40; name += 1) {

@@ -95,11 +95,11 @@ describe("a held name", () => {
 
   test.each([
     [
-      "once a majority of servers names the same one",
+      "once a majority of servers agrees on who is next",
       { next: ["p", "p", "p"], notified: [[], ["p"], ["p"]] },
     ],
     [
-      "only after all servers reply, if they name different ones",
+      "only after all servers reply, if they disagree on who is next",
       { next: ["p", "q", "p"], notified: [[], [], ["p", "q"]] },
     ],
   ])("releasing a lease wakes the next waiter %s", (_label, { next, notified }) => {
@@ -129,7 +129,7 @@ describe("inconclusive votes", () => {
     ["itself as the holder", {}, 1],
     ["its own record with an old fencing token", { token: 49 }, 0],
     ["its own record from another acquisition", { claim: 999 }, 0],
-  ])("a node that looks up a lease and finds %s messages no other node", (_label, difference, found) => {
+  ])("a node sends no query to other nodes when its lease lookup finds %s", (_label, difference, found) => {
     const { script, claim } = holding();
     lookUp(script, { ...RIVAL, session: makeSessionId("n1", 1), claim, token: 50, ...difference });
     expect([script.effectsOf("ask").length, script.effectsOf("found").length]).toEqual([0, found]);
@@ -229,7 +229,7 @@ describe("a waiter", () => {
     expect(script.open(0, "acquire")).toEqual([]);
   });
 
-  test("a client waiting for a lease does not poll more slowly because of waiters that have already finished", () => {
+  test("a client's polling for a lease is not slowed down by its earlier waits that have already finished", () => {
     const script = new ScriptedQuorum(1);
     for (let command = 2; command < 2 * POLL_MS.next; command += 1)
       script.step({ kind: "together", inputs: [acquire(command, "y", true), { kind: "cancel", command }] });
@@ -266,7 +266,7 @@ test("a proposed fencing token exceeds every token seen, but never the maximum",
   ]);
 });
 
-test("a server with different settings is reported once, and named in the error", () => {
+test("a lease server whose settings differ from the client's is reported once, and named in the error", () => {
   const script = new ScriptedQuorum(1);
   script.step(acquire(1, "x", false, 2 * SOON_MS));
   for (let attempt = 0; attempt < 2; attempt += 1) {
@@ -295,7 +295,7 @@ test("a lease server's reply from before a disconnect is ignored", () => {
   expect(script.effectsOf("granted")).toEqual([]);
 });
 
-test("a closed lease state machine ends its sessions and does nothing more", () => {
+test("a closed lease client ends its server sessions and does nothing more", () => {
   const { script } = holding();
   script.effects.length = 0;
   script.step({ kind: "close" });
@@ -335,7 +335,7 @@ test.each<[string, (script: ScriptedQuorum, token: number) => void]>([
 });
 
 test.each(["sleeping", "queued for a ballot"])(
-  "a client waiting for a lease (%s) is served first once that lease becomes free",
+  "a client retries a lease that has become free ahead of its other queued lease requests (the request was %s)",
   (state) => {
     const script = new ScriptedQuorum(1);
     const others = Array.from({ length: MAX_CONCURRENT_BALLOTS + 1 }, (_, index) =>
@@ -364,7 +364,7 @@ test("a server's late vote for a released lease does not count for the next acqu
   expect(script.effectsOf("lost")).toMatchObject([{ token: 51 }]);
 });
 
-test("a lease server is no longer treated as never used once its connection has dropped", () => {
+test("a client discards a lease server's report of being brand new once the connection to that server drops", () => {
   const script = new ScriptedQuorum(3, false);
   const unused = {
     kind: "guarded",

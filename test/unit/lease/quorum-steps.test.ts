@@ -28,7 +28,7 @@ describe("the quorum state machine with scripted servers", () => {
     expect(script.effectsOf("granted")).toEqual([]);
   });
 
-  test("a server stops backing a held lease when the client's session there ends, even if a new session is open", () => {
+  test("a server stops counting toward a held lease's majority when its session ends, even if a new session is open", () => {
     const script = new ScriptedQuorum();
     script.acquire("x");
     script.grant(0, 50);
@@ -128,7 +128,7 @@ describe("the quorum state machine with scripted servers", () => {
     expect(asked()).toEqual([0, 1, 2].filter((server) => server !== first));
   });
 
-  test("a failed attempt to acquire a lease does not also time out while the current holder is being queried", () => {
+  test("an attempt to acquire a lease that has already failed does not also time out while the client queries the holder", () => {
     const script = new ScriptedQuorum();
     const vote = { session: makeSessionId("n2", 1), claim: 1, token: 9, value: new Uint8Array() };
     script.acquire("x");
@@ -147,7 +147,7 @@ describe("the quorum state machine with scripted servers", () => {
     expect([0, 1, 2].reduce((sum, server) => sum + script.open(server, "acquire").length, 0)).toBe(1);
   });
 
-  test("a client never treats a lease server that it has used as freshly installed, whatever uptime it reports", () => {
+  test("a client never mistakes a previously used lease server for a brand-new one, whatever uptime the server reports", () => {
     const script = new ScriptedQuorum();
     script.advance(3_400);
     for (const server of [0, 1, 2]) {

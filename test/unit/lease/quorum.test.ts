@@ -42,7 +42,7 @@ describe("a name held on a majority of lease servers", () => {
     expect(world.holds(world.node(0), grant)).toBe(true);
   });
 
-  test("a released name can be acquired again, with a higher fencing token", () => {
+  test("a released lease can be acquired again, with a higher fencing token", () => {
     const world = new LeaseScenario();
     const [a, b] = [world.node(0), world.node(1)];
     const first = world.take(a, "x");
@@ -55,7 +55,7 @@ describe("a name held on a majority of lease servers", () => {
     expect(world.holds(b, second)).toBe(true);
   });
 
-  test("a node releases many names with one request per server", () => {
+  test("a node releases many leases with one request per lease server", () => {
     const world = new LeaseScenario();
     const [a, b] = [world.node(0), world.node(1)];
     const grants = Array.from({ length: 200 }, (_, index) => world.take(a, `x${index}`));
@@ -212,7 +212,7 @@ describe("an unreachable majority", () => {
     expect(asked.map(({ endedMs }) => Math.round((endedMs - beganMs) / 100))).toEqual([33, 33, 5, 70]);
   });
 
-  test("a node that has just started waits for a majority to become reachable", () => {
+  test("a node that has just started waits for a majority of lease servers to become reachable", () => {
     const world = new LeaseScenario();
     const asked = world.acquire(world.start(), "x");
     expect(world.granted(asked).token).toBeGreaterThan(0);

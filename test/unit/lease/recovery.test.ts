@@ -27,7 +27,7 @@ describe("recovery from server data loss", () => {
   });
 
   test.each(["kept", "older", "lost"] as const)(
-    "a restarted lease server (data: %s) never grants a held lease to another node",
+    "a restarted lease server never grants a held lease to another node (its data after the restart: %s)",
     (data) => {
       const world = new LeaseScenario();
       const [a, b] = [world.node(0), world.node(1)];
@@ -91,7 +91,7 @@ describe("recovery from server data loss", () => {
     expect(world.holds(a, grant)).toBe(true);
   });
 
-  test("a slow rolling restart of the lease servers loses no name", () => {
+  test("no lease is lost during a slow rolling restart of the lease servers", () => {
     const world = new LeaseScenario();
     const a = world.node(0);
     const grant = world.take(a, "x");
@@ -126,7 +126,7 @@ describe("recovery from server data loss", () => {
     },
   );
 
-  test("a server whose data is wiped while it runs is detected like a restarted one", () => {
+  test("a lease server whose data is wiped while it runs is detected like a restarted one", () => {
     const world = new LeaseScenario();
     const [a, b] = [world.node(0), world.node(1)];
     world.cutLink(a, 2);
@@ -140,7 +140,7 @@ describe("recovery from server data loss", () => {
     expect(world.take(b, "y")).toBeDefined();
   });
 
-  test("a server that stalled for two TTLs executes none of its queued requests", () => {
+  test("a lease server that stalled for two lease TTLs executes none of its queued requests", () => {
     const world = new LeaseScenario();
     const [a, b] = [world.node(0), world.node(1)];
     world.cutLink(a, 2);
@@ -197,7 +197,7 @@ describe("recovery from server data loss", () => {
     expect(askedMs.length).toBeLessThan(10);
   });
 
-  test("a restarted lease server finishes recovering even if every node is short-lived", () => {
+  test("a restarted lease server finishes recovering even if each of its client nodes runs only briefly", () => {
     const world = new LeaseScenario({ nodes: 1 });
     world.take(world.node(0), "x");
     world.restartServer(0, "kept");
@@ -233,7 +233,7 @@ describe("recovery from server data loss", () => {
     },
   );
 
-  test("tokens keep increasing across repeated server restarts", () => {
+  test("fencing tokens keep increasing across repeated restarts of the lease servers", () => {
     const world = new LeaseScenario();
     const [a, b] = [world.node(0), world.node(1)];
     const tokens: number[] = [];
@@ -252,7 +252,7 @@ describe("recovery from server data loss", () => {
   });
 
   test.each(["kept", "lost"] as const)(
-    "a single restarted lease server (data: %s) grants higher fencing tokens after its recovery delay",
+    "a sole lease server grants higher fencing tokens once it has recovered from a restart (its data was %s)",
     (data) => {
       const world = new LeaseScenario({ servers: 1 });
       const [a, b] = [world.node(0), world.node(1)];

@@ -153,7 +153,7 @@ describe("releases", () => {
     expect(gone).toBe(MAX_PENDING_RELEASES + 2);
   });
 
-  test("a client sends no new lease requests while too many releases are unanswered and its session must stay open", () => {
+  test("a lease client that cannot close its session sends no new requests while too many releases are unanswered", () => {
     const fixture = setUp({ isNeeded: true });
     const { link, pass, sent } = fixture;
     const { session } = link;

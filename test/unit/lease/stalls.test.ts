@@ -22,7 +22,7 @@ test.each([
   { servers: 1, nodes: 3 },
   { servers: 3, nodes: 1 },
   { servers: 3, nodes: 3 },
-])("a network stall shorter than the lease loses no name: $servers servers, $nodes nodes", (size) => {
+])("no lease is lost in a network stall shorter than the lease TTL: $servers servers, $nodes nodes", (size) => {
   for (const phaseMs of [0, 1_100, 2_200, 3_100]) {
     for (const share of [0.3, 0.6, 0.99]) {
       const world = new LeaseScenario(size);

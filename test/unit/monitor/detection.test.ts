@@ -83,7 +83,7 @@ describe("a closed connection", () => {
     expect(cluster.of("probe", at(nodes, 0))[0]?.effect.node).toBe(at(nodes, 1).id);
   });
 
-  test("nodes that probe each other and die together are detected together", () => {
+  test("nodes that check each other's liveness and die together are declared down together", () => {
     const { cluster, nodes } = settled(6);
     mark(cluster);
     for (const index of [2, 3, 4]) cluster.kill(at(nodes, index));
@@ -221,7 +221,7 @@ describe("missing heartbeats", () => {
     expect(new Set(cluster.of("rejoined", frozen).map(({ effect }) => effect.node)).size).toBe(3);
   });
 
-  test("a stall shorter than suspectAfterMs does not make a node suspected", () => {
+  test("a node that stalls for less than suspectAfterMs is not suspected of failure", () => {
     const { cluster, nodes } = settled(4);
     for (let time = 0; time < 5; time += 1) {
       cluster.freeze(at(nodes, 1));
@@ -331,7 +331,7 @@ describe("missing heartbeats", () => {
 });
 
 describe("bus outages", () => {
-  test("a disconnected node keeps its peers up for busGraceMs, then declares them down", () => {
+  test("a node cut off from the message bus treats its peers as up for a grace period, then declares them down", () => {
     const { cluster, nodes } = settled(3);
     const cut = at(nodes, 0);
     mark(cluster);
@@ -361,7 +361,7 @@ describe("bus outages", () => {
     expect(cluster.disagreements()).toEqual([]);
   });
 
-  test("a peer that does not reconnect after a bus restart is down after busGraceMs", () => {
+  test("a peer that does not reconnect after a message bus restart is declared down after the grace period", () => {
     const { cluster, nodes } = settled(4);
     for (const node of nodes) cluster.disconnect(node);
     cluster.run(1_000);

@@ -52,7 +52,7 @@ describe("a node that restarts", () => {
     expect(seen.map(({ effect }) => effect.kind)).toEqual(["down", "up"]);
   });
 
-  test("a restarted node that skipped the check for duplicate node names does not displace its predecessor early", () => {
+  test("a restarted node that skipped the duplicate-name check does not replace its old incarnation prematurely", () => {
     const { cluster, other, old } = startTwoNodes();
     cluster.freeze(old);
     cluster.run(5_000);
@@ -112,7 +112,7 @@ describe("two live nodes with the same name", () => {
     expect(cluster.disagreements()).toEqual([]);
   });
 
-  test("a briefly disconnected node is marked up again once another node that took its name shuts down", () => {
+  test("a briefly disconnected node counts as up again once the node that took over its node name shuts down", () => {
     for (let seed = 0; seed < 30; seed += 1) {
       const cluster = new Cluster(`gone for a moment ${seed}`);
       cluster.link = { delayMs: [1, 20], loss: 0 };

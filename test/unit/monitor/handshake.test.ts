@@ -280,7 +280,7 @@ describe("reconnecting after a partition", () => {
     expect(cluster.of("rejoined", second).length).toBeGreaterThanOrEqual(1);
   });
 
-  test('two nodes that declared each other down each emit only a "node up" event when they reconnect', () => {
+  test('when two nodes that declared each other down reconnect, each emits only a "node up" event', () => {
     const cluster = new Cluster();
     const [first, second] = [cluster.start("first"), cluster.start("second")];
     cluster.run(1_000);

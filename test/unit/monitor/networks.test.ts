@@ -36,7 +36,7 @@ describe("discovery", () => {
     expect(discovered(cluster, node)).toMatchObject({ atMs: 300, effect: { alone: true } });
   });
 
-  test.each([200, 1_000])("a starting node waits for a peer that is %i ms away", (delayMs) => {
+  test.each([200, 1_000])("a starting node waits for a peer with a network delay of %i ms", (delayMs) => {
     const { cluster } = onServers({ near: 1 }, delayMs);
     const far = cluster.start("far", { server: "far" });
     cluster.run(5_000);
@@ -222,7 +222,7 @@ describe("links between bus servers", () => {
   });
 
   test.each([8_300, 9_000, 9_900])(
-    "after a %i ms outage, hearing from one peer does not shorten the other peers' time to reconnect",
+    "after a %i ms link outage, the first peer's return does not cut short the other peers' grace period",
     (ms) => {
       const { cluster } = onServers({ a: 2, b: 4 }, 75);
       cluster.reportsCuts = false;
@@ -311,7 +311,7 @@ describe("a congested link between bus servers", () => {
     return world;
   }
 
-  test("nodes behind a congested link do not declare the senders down", () => {
+  test("nodes that receive data over a congested link do not declare the sending nodes down", () => {
     const { cluster } = congest();
     cluster.run(40_000);
     expect(cluster.of("down")).toEqual([]);
@@ -340,7 +340,7 @@ describe("a congested link between bus servers", () => {
   });
 
   test.each([0, 1_000])(
-    "a hung node %i ms away is declared down after the heartbeat timeout if no link is congested",
+    "a hung node behind an uncongested link with a %i ms delay is declared down after the heartbeat timeout",
     (delayMs) => {
       const { cluster, node } = onServers({ a: 2, b: 2, c: 1 }, delayMs);
       for (const server of ["b", "c"]) cluster.freeze(node(server));

@@ -52,7 +52,7 @@ test("a node drops a peer's old monitors when that peer rejoins", () => {
   expect(there.monitors.gauges().watchesHeld).toBe(0);
 });
 
-test("comparing two nodes' summaries of their process monitors detects a wrong count, hash or number of exits", () => {
+test("comparing two nodes' checksums of their process monitors detects a wrong count, hash or number of exits", () => {
   const record = new WatcherRecord({ nowMs: () => 0, roundTripMs: () => 0 });
   record.add(1);
   const digest = addToDigest(0, 1);
@@ -79,7 +79,7 @@ test("a node resends all its process monitors if it missed more exit notificatio
   expect([MAX_EXITS_IN_FLIGHT, MAX_EXITS_IN_FLIGHT + 1].map(checkMissing)).toEqual(["behind", "different"]);
 });
 
-test("only running local processes are reported alive, even right after a lookup", () => {
+test("the local liveness check is false for a remote or exited process, even right after a check that was true", () => {
   const { network, here, there } = setUp();
   const pid = network.spawn(here);
   expect([pid, makePid(there.id, 1), pid].map((each) => here.local.isAlive(each))).toEqual([

@@ -120,7 +120,7 @@ describe("monitors recover from lost messages", () => {
     expect(there.monitors.counts.repairs).toBe(1);
   });
 
-  test("a node resyncs its process monitors if the peer has the right number of them but the wrong ones", () => {
+  test("a node resends its process monitors if the peer's list has the right length but the wrong entries", () => {
     const { network, here, there } = setUp();
     const [former, next] = [network.spawn(there), network.spawn(there)];
     const monitor = network.watch(here, former);
@@ -135,7 +135,7 @@ describe("monitors recover from lost messages", () => {
     expect(here.fired.map(({ down }) => down.pid)).toEqual([next]);
   });
 
-  test("all monitors fire even if some exit messages are lost", () => {
+  test("all process monitors fire even if some exit notifications are lost", () => {
     const { network, here, there } = setUp();
     const pids = Array.from({ length: 20 }, () => network.spawn(there));
     for (const pid of pids) network.watch(here, pid);
@@ -355,7 +355,7 @@ test("many process exits are reported in messages of bounded size", () => {
   expect(here.fired.length).toBe(SERIALS_PER_MESSAGE);
 });
 
-test("a node frees remote monitors when the process exits or the watcher goes down", () => {
+test("a node frees a peer's process monitors when the monitored process exits or that peer goes down", () => {
   const { network, here, there } = setUp();
   const pids = [network.spawn(there), network.spawn(there), network.spawn(there)] as const;
   for (const pid of pids) network.watch(here, pid);

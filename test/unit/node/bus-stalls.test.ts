@@ -52,7 +52,7 @@ test.each([
   [9_900, 0],
   [12_500, 1],
 ])(
-  "the length of a bus server stall decides whether peers are declared down (%i ms: %i down)",
+  "peers are declared down only if the message bus server stalls long enough (%i ms: %i down)",
   async (stallMs, expected) => {
     const { downs, shells } = await onStallingServer();
     const resumes = ["a", "b"].map((name) => shells.network.stall(name));

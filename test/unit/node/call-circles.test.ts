@@ -101,7 +101,7 @@ describe("calls that are not deadlocks", () => {
     expect(await shells.until(a.call(free, [free.pid]))).toBe("the end");
   });
 
-  test("a call made on behalf of a busy process is not reported as a deadlock", async () => {
+  test("a call back to a process that is busy with an unrelated message is not reported as a call cycle", async () => {
     const shells = new Shells("others");
     const [a, b] = await shells.startAll("a", "b");
     const busy = a.spawn(async (message) => {

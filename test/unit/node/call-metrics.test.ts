@@ -78,7 +78,7 @@ test("metrics report the bytes of queued calls and the limit behind each refused
   });
 });
 
-test("metrics do not count a watch that waits for a change as a slow call", async () => {
+test("metrics do not report a slow call when a watcher is only waiting for a change", async () => {
   const { shells, cart, Cart, client, stats } = await start("watch");
   client.watch(Cart, "ann", "items");
   await shells.run(3_000);

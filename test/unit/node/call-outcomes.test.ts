@@ -42,7 +42,7 @@ describe.each<[string, Call]>([
       [by, "local"],
       [by, "remote"],
     ]),
-  )("by %s of a %s process is none only if the handler never began", async (by, place) => {
+  )("a failed call by %s to a %s process reports no side effects only if the handler never began", async (by, place) => {
     const { a, b, shells } = await start();
     const callee = place === "local" ? a : b;
     const begun: unknown[] = [];
@@ -76,7 +76,7 @@ describe.each<[string, Call]>([
     expect(begun).toEqual(["throws", "runs"]);
   });
 
-  test("is none for bad input and on a stopped node, but unknown if the node stops meanwhile", async () => {
+  test("a call has no side effects on bad input or a stopped node, but an unknown outcome if the node stops mid-call", async () => {
     const { a, b, shells } = await start();
     const { pid } = b.spawn(never);
     const failures = [
@@ -100,7 +100,7 @@ describe.each<[string, Call]>([
     ]);
   });
 
-  test("is unknown if the callee's node dies, and none once it is down", async () => {
+  test("a call's outcome is unknown if the callee's node dies mid-call, but later calls report no side effects", async () => {
     const { a, b, shells } = await start();
     const { pid } = b.spawn(never);
     const running = failureOf(call(a, pid, 1, { timeoutMs: 60_000 }));
@@ -110,7 +110,7 @@ describe.each<[string, Call]>([
     expect(await failureOf(call(a, pid, 1))).toBe("NODE_DOWN none");
   });
 
-  test("is unknown if it is aborted with the error of a call that never began", async () => {
+  test("a running call's outcome is unknown even if its abort reason is the error of a call that never began", async () => {
     const { a, b, shells } = await start();
     const controller = new AbortController();
     const running = failureOf(call(a, b.spawn(never).pid, 1, { signal: controller.signal }));
@@ -121,18 +121,18 @@ describe.each<[string, Call]>([
 });
 
 describe("the outcome of a failed call()", () => {
-  test("is none if it forms a cycle", async () => {
+  test("a call that fails because it forms a call cycle reports no side effects", async () => {
     const { a, shells } = await start();
     const process = a.spawn((_, { self }) => failureOf(a.call(self, 1, { from: self })));
     expect(await shells.until(a.call(process, 1))).toBe("CALL_CIRCLE none");
   });
 
-  test("is not none if an earlier release reports an ended process", async () => {
+  test("a call's error does not rule out side effects if a node on an older version reports that the process ended", async () => {
     const { a } = await start();
     expect(callError(a.spawn().pid, { cause: "noSuchProcess", isNotBegun: false }).outcome).toBeUndefined();
   });
 
-  test("is none if a stopping singleton never passed it to its handler", async () => {
+  test("a call that a stopping singleton never passed to its handler reports no side effects", async () => {
     const { a, b, shells } = await start();
     const stop = () => new Promise<void>((resolve) => shells.clock.after(500, resolve));
     const singleton = b.singleton("job", () => ({ stop, handle: () => "handled" }));
@@ -141,7 +141,7 @@ describe("the outcome of a failed call()", () => {
     expect(await shells.until(failureOf(a.call({ name: "job" }, 1)))).toBe("NO_SUCH_PROCESS none");
   });
 
-  test("is unknown if a singleton's node stops while its handler runs", async () => {
+  test("a call's outcome is unknown if the called singleton's node stops while the handler runs", async () => {
     const { a, b, shells } = await start();
     b.singleton("job", () => ({ handle: never }));
     await shells.run(500);

@@ -34,10 +34,10 @@ describe.each(["local", "remote"])("callSignal of a %s call", (place) => {
   test.each<[string, (call: RunningCall) => unknown]>([
     ["the caller aborts", ({ controller }) => controller.abort()],
     ["the caller times out", ({ shells, timeoutMs }) => shells.run(timeoutMs)],
-    ["the process exits", ({ process }) => process.exit()],
+    ["the called process exits", ({ process }) => process.exit()],
     ["the caller's node stops", ({ caller }) => void caller.stop()],
     ["the callee's node stops", ({ callee }) => void callee.stop()],
-  ])("aborts when %s", async (_label, end) => {
+  ])("a call handler's abort signal fires when %s", async (_label, end) => {
     const call = await startCall(place);
     const { callSignal } = call.context;
     expect(callSignal.aborted).toBe(false);
@@ -46,14 +46,14 @@ describe.each(["local", "remote"])("callSignal of a %s call", (place) => {
     expect(callSignal.reason).toMatchObject({ name: "AbortError" });
   });
 
-  test("is aborted if it is first read after the caller has aborted", async () => {
+  test("a call handler's abort signal is already aborted if it is first read after the caller cancelled", async () => {
     const { context, controller, shells } = await startCall(place);
     controller.abort();
     await shells.run(50);
     expect([context.callSignal.aborted, context.signal.aborted]).toEqual([true, false]);
   });
 
-  test("comes with the time until the caller's timeout", async () => {
+  test("a call handler can read the time remaining until the caller's timeout", async () => {
     const { context, shells, timeoutMs } = await startCall(place);
     const { remainingMs } = context;
     expect(remainingMs()).toBeCloseTo(timeoutMs - 100, -2);
@@ -61,7 +61,7 @@ describe.each(["local", "remote"])("callSignal of a %s call", (place) => {
     expect(remainingMs()).toBe(0);
   });
 
-  test("never aborts after the handler has returned or thrown", async () => {
+  test("a call handler's abort signal never fires after the handler has returned or thrown", async () => {
     const { callee, caller, controller, shells } = await startCall(place);
     const signals: AbortSignal[] = [];
     const process = callee.spawn(async (shouldThrow, { callSignal }) => {
@@ -77,9 +77,9 @@ describe.each(["local", "remote"])("callSignal of a %s call", (place) => {
   });
 
   test.each<[string, (signal: AbortSignal) => Promise<unknown>]>([
-    ["its reason", (signal) => once(signal, "abort").then(() => signal.throwIfAborted())],
-    ["the AbortError of Node.js", (signal) => once(new EventTarget(), "never", { signal })],
-  ])('does not end a process with onError "exit" that throws %s', async (_label, work) => {
+    ["the abort reason", (signal) => once(signal, "abort").then(() => signal.throwIfAborted())],
+    ["a Node.js AbortError", (signal) => once(new EventTarget(), "never", { signal })],
+  ])('a process set to exit on errors keeps running when the handler of a timed-out call throws %s', async (_label, work) => {
     const { callee, caller, shells } = await startCall(place);
     const process = callee.spawn((_, { callSignal }) => work(callSignal), { onError: "exit" });
     await expect(shells.until(caller.call(process, 1, { timeoutMs: 100 }))).rejects.toThrow("100 ms");
@@ -89,7 +89,7 @@ describe.each(["local", "remote"])("callSignal of a %s call", (place) => {
 });
 
 describe("callSignal", () => {
-  test("aborts when the caller's node dies", async () => {
+  test("a call handler's abort signal fires when the caller's node dies", async () => {
     const { callee, context, shells } = await startCall("remote");
     const { callSignal } = context;
     shells.network.kill("caller");
@@ -97,7 +97,7 @@ describe("callSignal", () => {
     expect(callSignal.reason).toMatchObject({ message: "The node of the caller is down." });
   });
 
-  test("aborts at the timeout if the cancellation is lost", async () => {
+  test("a call handler's abort signal fires at the call's timeout even if the caller's cancellation message is lost", async () => {
     const { context, shells, timeoutMs } = await startCall("remote");
     const { callSignal } = context;
     await shells.run(timeoutMs - 200);
@@ -107,7 +107,7 @@ describe("callSignal", () => {
     expect(callSignal.aborted).toBe(true);
   });
 
-  test("fails the call of a handler that returns after it has aborted", async () => {
+  test("a call fails if its handler returns a result after the call's abort signal has fired", async () => {
     const { callee, caller, shells } = await startCall("remote");
     const finish = new AbortController();
     const process = callee.spawn(async (_, { callSignal }) => {
@@ -125,7 +125,7 @@ describe("callSignal", () => {
     expect(await shells.until(answer)).toMatchObject({ code: "CALL_FAILED", outcome: "unknown" });
   });
 
-  test("is the process's signal for a one-way message, which has no deadline", async () => {
+  test("the handler of a one-way message gets its process's abort signal and no deadline", async () => {
     const { callee, shells } = await startCall("local");
     const seen: unknown[] = [];
     callee.send(
@@ -136,7 +136,7 @@ describe("callSignal", () => {
     expect(seen).toEqual([true, Number.POSITIVE_INFINITY]);
   });
 
-  test("frees a singleton's handler for the next call", async () => {
+  test("a singleton handles the next call once a timeout has aborted its current handler", async () => {
     const { callee, caller, shells } = await startCall("remote");
     callee.singleton("job", () => ({
       handle: (waits, { callSignal }: ProcessContext) => (waits ? once(callSignal, "abort") : "free"),
@@ -146,7 +146,7 @@ describe("callSignal", () => {
     expect(await shells.until(caller.call({ name: "job" }, false))).toBe("free");
   });
 
-  test("may be missing from a HandlerContext that a test builds", async () => {
+  test("a handler can be called with a hand-built HandlerContext that has no callSignal", async () => {
     const self = (await new Shells("own context").start("a")).spawn();
     const context: HandlerContext = {
       self,
@@ -165,16 +165,16 @@ describe("a refusal mentions concurrency", () => {
     node.names.register("x", node.spawn(handler, options));
 
   test.each<[string, boolean, (node: ClusterNode) => unknown]>([
-    ["behind an async handler", true, spawned(async () => never())],
-    ["behind a handler that returns a promise", true, spawned(never, { concurrency: 2 })],
-    ["not behind a synchronous handler", false, spawned(() => 1)],
-    ["not while the handler may run more at once", false, spawned(never, { concurrency: 100 })],
+    ["suggests the concurrency option if the handler is async", true, spawned(async () => never())],
+    ["suggests the concurrency option if the handler returns a promise", true, spawned(never, { concurrency: 2 })],
+    ["does not suggest the concurrency option if the handler is synchronous", false, spawned(() => 1)],
+    ["does not suggest the concurrency option if its limit is not reached", false, spawned(never, { concurrency: 100 })],
     [
-      "not behind a singleton, which has no such option",
+      "does not suggest the concurrency option for a singleton, which has no such option",
       false,
       (node) => node.singleton("x", () => ({ handle: never })),
     ],
-  ])("%s", async (_label, hasHint, prepare) => {
+  ])("the error for a full mailbox %s", async (_label, hasHint, prepare) => {
     const shells = new Shells("hint");
     const [caller, callee] = [await shells.start("a"), await shells.start("b", { limits: { mailbox: 4 } })];
     prepare(callee);
@@ -188,7 +188,7 @@ describe("a refusal mentions concurrency", () => {
       expect(texts.findLast((text) => text.includes("is full"))?.includes("`concurrency`")).toBe(hasHint);
   });
 
-  test("when calls would be too late behind an async handler", async () => {
+  test("the error for a call that an overloaded async handler cannot answer in time suggests the concurrency option", async () => {
     const shells = new Shells("late hint");
     const [caller, callee] = await shells.startAll("a", "b");
     const { pid } = callee.spawn(() => new Promise<void>((resolve) => shells.clock.after(50, resolve)));

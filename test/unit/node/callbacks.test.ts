@@ -352,7 +352,7 @@ describe.each(["a", "b"] as const)(
       await expect(fixture.shells.until(read)).rejects.toThrow('box.look (key "k") is still running');
     });
 
-    test("a timeout error names a blocking onStart hook or singleton start", async () => {
+    test("a timeout error names the onStart hook or singleton start function that blocked the call", async () => {
       const fixture = await setUp("behind a start");
       const { type } = host(fixture, { onStart: never });
       fixture.a.singleton("job", never);

@@ -51,7 +51,7 @@ describe("MemoryGauge", () => {
     return { budget, gauge, memory };
   }
 
-  test("memory gauge reports full at 75% of the heap or of system memory", () => {
+  test("a node considers itself low on memory at 75% of the heap limit or of system memory", () => {
     const { gauge, memory } = setUp();
     memory.collect(0.74, 0.74);
     expect(gauge.pressure).toBeLessThan(1);
@@ -61,7 +61,7 @@ describe("MemoryGauge", () => {
     expect(gauge.pressure).toBeGreaterThan(1);
   });
 
-  test("memory gauge does not count uncollected garbage as live data", () => {
+  test("a node's memory usage estimate does not count uncollected garbage as live data", () => {
     const { gauge, memory } = setUp();
     memory.collect(0.55);
     memory.use(0.77);
@@ -80,7 +80,7 @@ describe("MemoryGauge", () => {
     expect(gauge.pressure).toBeLessThan(0.6);
   });
 
-  test("memory gauge treats a drop in usage as a garbage collection", () => {
+  test("a node's memory usage estimate treats a drop in usage as a garbage collection", () => {
     const { gauge, memory } = setUp();
     memory.use(0.8);
     expect(gauge.pressure).toBeLessThan(1);
@@ -95,14 +95,14 @@ test.each([
   ["--max-semi-space-size=64", 1_216, 1_024],
   ["", 1_000, 900],
   ["--max-old-space-size-percentage=1", 433, 241],
-])("with flags %j and a heap limit of %i MiB, V8's old generation is %i MiB", (flags, heapMib, oldMib) => {
+])("with Node.js flags %j and a %i MiB heap limit, V8's old-generation limit is computed as %i MiB", (flags, heapMib, oldMib) => {
   expect(oldGenerationLimit(heapMib * MIB, flags)).toBe(oldMib * MIB);
 });
 
 test.each([
   ["anon 900\nshmem 100\nfile 9000\ninactive_anon 5\n", 1_000],
   ["cache 9000\nrss 7\ntotal_rss 2000\ntotal_rss_huge 0\n", 2_000],
-])("a container's memory usage is read from %j, excluding the file cache", (text, bytes) => {
+])("a container's memory usage excludes the file cache (cgroup memory.stat: %j)", (text, bytes) => {
   const folder = mkdtempSync(join(tmpdir(), "cgroup-"));
   onTestFinished(() => rmSync(folder, { recursive: true }));
   const files = [join(folder, "missing"), join(folder, "memory.stat")] as const;

@@ -2,7 +2,7 @@ import { expect, test } from "vitest";
 import { simulate } from "../../../src/testing.ts";
 import { Shells } from "../../support/shells.ts";
 
-test("a starting node waits for its only peer, which is stalled, and gets its names", async () => {
+test("a starting node waits for its only peer, which is stalled, and receives that peer's registered names", async () => {
   const shells = new Shells("stalled peer");
   const first = await shells.start("first");
   await shells.until(first.names.register("billing", first.spawn()));
@@ -48,8 +48,8 @@ test("a starting node waits for a peer that others suspect of failure, and recei
 });
 
 test.each([
-  ["until it is down", 60_000, 8],
-  ["for half of startMs", 7_000, 4],
+  ["until that peer is declared down", 60_000, 8],
+  ["for at most half of the startup timeout", 7_000, 4],
 ])("a starting node waits for a hung peer %s", async (_, startMs, seconds) => {
   const shells = await withSilentHolder();
   const beganMs = shells.clock.now().monotonicMs;

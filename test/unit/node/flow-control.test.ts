@@ -61,7 +61,7 @@ describe("a slow link", () => {
     expect(suspicions()).toEqual([0, 0, 0]);
   });
 
-  test("a broadcast is sent only once over a slow uplink", async () => {
+  test("a broadcast crosses the sender's slow uplink only once", async () => {
     const { a, next, onB, onC, shells, suspicions } = await setUp({ a: { up: MB } });
     for (const _ of upTo(200)) a.groups.publish("g", next());
     await shells.run(6_600);

@@ -424,7 +424,7 @@ describe.each([
     expect(() => a.groups.sharedMembers("")).toThrow(InvalidArgumentError);
   });
 
-  test("listing or picking group members returns copies that the caller owns", async () => {
+  test("listing or picking group members returns copies that the caller may modify", async () => {
     const [a] = await new Shells("own members").startAll("a");
     a.groups.join("g", a.spawn(), { meta });
     const read = () => [...a.groups.members("g"), ...a.groups.localMembers("g"), a.groups.pick("g")];

@@ -19,7 +19,7 @@ function membersOf(value: object): string[] {
   return [...names].sort();
 }
 
-test("public handles expose no internal members", async () => {
+test("the handle objects that the public API returns expose no internal properties", async () => {
   const { host, lease, process } = await handles();
   expect(membersOf(host)).toEqual(["close"]);
   expect(membersOf(process)).toEqual(["exit", "exited", "pid", "signal"]);
@@ -31,7 +31,7 @@ test("a handler gets the same process handle that spawn returned", async () => {
   expect(await shells.until(node.call(process, undefined))).toBe(true);
 });
 
-test("inspecting a handle prints only a few fields", async () => {
+test("inspecting a handle object from the public API prints only a few fields", async () => {
   const { host, lease, node, process } = await handles();
   const print = (value: unknown) => inspect(value, { breakLength: Number.POSITIVE_INFINITY });
   const pubsub = createPubSub(node);

@@ -148,7 +148,7 @@ describe.each([
 
   test.each([
     ["early", 8, 20],
-    ["late, but rarely", 4, 300],
+    ["late, as long as that is rare", 4, 300],
   ])("load shedding refuses no calls when callers cancel them %s", async (_when, count, afterMs) => {
     const { ended, send, shells } = await setUp(callee, () => 20);
     const { signal } = new AbortController();
@@ -168,11 +168,11 @@ describe.each([
   });
 
   test.each([
-    ["no signal", () => undefined, false],
-    ["a shutdown signal", () => shutdown, false],
-    ["a new signal from another node", () => new AbortController().signal, true],
+    ["no abort signal", () => undefined, false],
+    ["an abort signal that never fires", () => shutdown, false],
+    ["their own abort signal, sent from another node,", () => new AbortController().signal, true],
   ])(
-    "under overload, calls with %s are all answered while other callers keep cancelling theirs",
+    "under overload, calls with %s are all answered while other calls keep being cancelled",
     async (_what, signalOf, isElsewhere) => {
       const { ended, send, shells } = await setUp(callee, () => 40);
       const isPatient = (number: number) => number % 25 === 0;
@@ -268,7 +268,7 @@ describe.each([
 
   test.each([
     ["one job that outlasts the timeout", [5_100, 0], 700],
-    ["many jobs, of which the last are late", Array(25).fill(260), 500],
+    ["many jobs, the last of which time out", Array(25).fill(260), 500],
     ["a few long jobs", Array(5).fill(1_700), 900],
   ])(
     "load shedding does not refuse quick lookups queued behind %s",
@@ -303,7 +303,7 @@ describe.each([
     ["one slow call in front of fast ones", (number: number) => (number === 0 ? 4_000 : 1)],
     ["some slow calls in front of fast ones", (number: number) => (number < 20 ? 100 : 1)],
     ["calls that use 90 % of their timeout", () => 9],
-  ])("load shedding refuses nothing with %s", async (_what, costMs) => {
+  ])("load shedding refuses no call in a workload of %s", async (_what, costMs) => {
     const { ended, send, shells } = await setUp(callee, costMs);
     const caller = async () => {
       for (let round = 0; round < 2; round += 1) await send(1, 5_000);
@@ -330,7 +330,7 @@ describe.each([
     expect(ended.filter(({ error, number }) => number >= 40 && error !== undefined)).toEqual([]);
   });
 
-  test("load shedding accepts a call with a long timeout while refusing short ones", async () => {
+  test("load shedding accepts a call with a long timeout while refusing calls with short timeouts", async () => {
     const { ended, send, shells } = await setUp(callee, () => 40);
     for (let tick = 0; tick < 75; tick += 1) {
       void send(5, 1_000);

@@ -99,7 +99,7 @@ test.each(["a process", "an object without a host"])(
   },
 );
 
-test("in-memory object states are still handed over to a node that is briefly full", async () => {
+test("in-memory object states are still handed over to a node that is briefly at its inbound byte limit", async () => {
   const { a, b, shells } = await setUp({ inboundBytes: 5_000 });
   const Counter = defineObject("counter", { state: () => 0, calls: { up: (self) => (self.state += 1) } });
   const first = a.host(Counter);
@@ -119,7 +119,7 @@ const Notes = defineObject("notes", {
   reads: { count: (state) => state },
 });
 
-test("calls waiting for a node to serve their object count only once against the byte limit for pending requests", async () => {
+test("calls to an object that no node hosts yet count only once against the byte limit for pending requests", async () => {
   const { a, b, shells } = await setUp({ pendingBytes: 60_000 });
   const calls = Promise.all(Array.from({ length: 5 }, () => b.object(Notes, "x").add(KB_10)));
   await shells.run(100);

@@ -27,7 +27,7 @@ describe("names", () => {
     expect(b.names.namesOf(holder)).toEqual(["svc"]);
   });
 
-  test("names.update runs its function again after a concurrent write", async () => {
+  test("updating a name's metadata reruns the update function after a concurrent write", async () => {
     const shells = new Shells("update");
     const [a, b] = await shells.startAll("a", "b");
     await shells.until(a.names.register("n", a.spawn(), { meta: 0 }));
@@ -68,7 +68,7 @@ describe("names", () => {
     expect(await shells.until(b.names.unregister("n"))).toBe(true);
   });
 
-  test("register with the wait option gets the name when its holder is gone", async () => {
+  test("registering a taken name with the wait option succeeds once the current holder is gone", async () => {
     const shells = new Shells("wait for a name");
     const [a, b] = await shells.startAll("a", "b");
     const [first, second, third] = [a.spawn(), b.spawn(), b.spawn()];
@@ -107,7 +107,7 @@ describe("names", () => {
     await expect(a.call({ name: "svc" }, 1)).rejects.toThrow(/^No process holds the name "svc"\.$/);
   });
 
-  test("waitFor resolves when the name has a holder, or times out", async () => {
+  test("waiting for a name resolves once a process has registered it, or times out", async () => {
     const shells = new Shells("waitFor");
     const [a, b] = await shells.startAll("a", "b");
     const waiting = b.names.waitFor("svc");

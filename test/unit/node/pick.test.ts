@@ -41,9 +41,9 @@ async function start(scope?: string) {
 
 describe("pick()", () => {
   test.each([
-    ["the default scope", undefined],
-    ["another scope", "jobs"],
-  ])("avoids draining and suspect nodes in %s", async (_label, scope) => {
+    ["the default namespace", undefined],
+    ["a custom namespace", "jobs"],
+  ])("picking a group member in %s avoids nodes that are draining or suspected of failure", async (_label, scope) => {
     const { a, drain, groups, shells, suspect } = await start(scope);
     await drain(a);
     expect(STRATEGIES.map((strategy) => picked(groups, strategy))).toEqual(["bc", "bc", "bc"]);
@@ -54,14 +54,14 @@ describe("pick()", () => {
     await shells.eventually(() => picked(groups, "random") === "bc");
   });
 
-  test("falls back to draining nodes before suspect ones", async () => {
+  test("picking a group member prefers draining nodes to nodes suspected of failure if no healthy node is left", async () => {
     const { a, b, drain, groups, suspect } = await start();
     await drain(a, b);
     await suspect("c");
     expect(STRATEGIES.map((strategy) => picked(groups, strategy))).toEqual(["ab", "ab", "ab"]);
   });
 
-  test("leaves its own draining node, unless all other nodes drain too", async () => {
+  test("a draining node picks group members on other nodes, unless all of those are draining too", async () => {
     const { a, b, c, drain } = await start();
     await drain(a);
     expect(STRATEGIES.map((strategy) => picked(a.groups, strategy))).toEqual(["bc", "bc", "bc"]);
@@ -69,7 +69,7 @@ describe("pick()", () => {
     expect(STRATEGIES.map((strategy) => picked(a.groups, strategy))).toEqual(["a", "abc", "abc"]);
   });
 
-  test("by hash stays with a draining node", async () => {
+  test("picking a group member by hash returns the same member while that member's node drains", async () => {
     const { a, drain, groups } = await start();
     const byKey = () =>
       Array.from({ length: 30 }, (_, key) => groups.pick("workers", { hash: `${key}` })?.node);
@@ -79,7 +79,7 @@ describe("pick()", () => {
     expect(byKey()).toEqual(before);
   });
 
-  test("on a node that joins during a drain avoids the draining node", async () => {
+  test("a node that joins while a peer is draining does not pick group members on that peer", async () => {
     const { a, drain, shells } = await start();
     a.host(Counter);
     await drain(a);
@@ -89,9 +89,9 @@ describe("pick()", () => {
 
 test.each<[string, (node: ClusterNode) => unknown]>([
   ["only processes", () => undefined],
-  ["the last host of an object type", (node) => node.host(Counter)],
+  ["the only host of a durable object type", (node) => node.host(Counter)],
   ["a singleton", (node) => node.singleton("job", () => () => undefined)],
-])("a drain under steady calls is short and fails none, on a node with %s", async (_label, prepare) => {
+])("a node that runs %s drains quickly under steady load, and no call fails", async (_label, prepare) => {
   const shells = new Shells("drain under load");
   const [caller, leaving, staying] = await shells.startAll("caller", "leaving", "staying");
   const work = () => new Promise<void>((resolve) => shells.clock.after(100, resolve));
@@ -108,7 +108,7 @@ test.each<[string, (node: ClusterNode) => unknown]>([
   await shells.until(Promise.all(calls));
 });
 
-test("a drain answers a call that was sent before its caller heard of the drain", async () => {
+test("a draining node answers a call that was sent before the caller learned of the drain", async () => {
   const shells = new Shells("late call");
   const [caller, leaving] = await shells.startAll("caller", "leaving");
   const { pid } = leaving.spawn(

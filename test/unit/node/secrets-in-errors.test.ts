@@ -7,16 +7,16 @@ import { Shells } from "../../support/shells.ts";
 const SERVER = "nats://user:hunter2@127.0.0.1:1";
 
 test.each<[string, () => unknown]>([
-  ["a URL as the options", () => startNode(SERVER as never)],
-  ["a URL as the bus", () => startNode({ cluster: "c", bus: SERVER as never })],
-  ["bus options as the bus", () => startNode({ cluster: "c", bus: { servers: SERVER } as never })],
-  ["a URL object as the server", () => natsBus({ servers: new URL(SERVER) as never })],
-  ["a misspelled secret", () => startNode({ cluster: "c", secert: "hunter2" } as never)],
+  ["a URL passed instead of the options object", () => startNode(SERVER as never)],
+  ["a URL passed instead of a message bus", () => startNode({ cluster: "c", bus: SERVER as never })],
+  ["connection options passed instead of a message bus", () => startNode({ cluster: "c", bus: { servers: SERVER } as never })],
+  ["a URL object passed instead of a server address string", () => natsBus({ servers: new URL(SERVER) as never })],
+  ["a misspelled name of the secret option", () => startNode({ cluster: "c", secert: "hunter2" } as never)],
   [
-    "a misspelled token",
+    "a misspelled name of the token option",
     async () => startService(await new Shells("secrets").start("a"), { token: "hunter2" } as never),
   ],
-  ["options as the node", () => startService({ port: 0 } as never)],
+  ["options passed to startService instead of a node", () => startService({ port: 0 } as never)],
 ])("the error for invalid options does not show a password: %s", async (_name, run) => {
   const error = await Promise.resolve()
     .then(run)

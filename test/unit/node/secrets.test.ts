@@ -12,7 +12,7 @@ function trusts(receiver: readonly string[], sender: readonly string[]): boolean
   );
 }
 
-test("a secret ignores a trailing newline, but not spaces", () => {
+test("a trailing newline in a secret is ignored, but spaces are not", () => {
   const spellings = ["the secret", "the secret\n", "the secret\r\n"];
   for (const receiver of spellings) {
     for (const sender of spellings) expect(trusts([receiver], [sender])).toBe(true);

@@ -57,7 +57,7 @@ describe("distant lease servers with the default ttlMs", () => {
 });
 
 test.each([250, 1_000, 1_250])(
-  "a node %d ms from its bus reports ready until the bus stalls",
+  "a node with a %d ms delay to its message bus reports itself as ready until the bus stalls",
   async (delayMs) => {
     const shells = new Shells("distant bus");
     const node = await shells.start("node");
@@ -87,7 +87,7 @@ test.each([250, 1_000, 1_250])(
 );
 
 test.each([250, 500, 1_000])(
-  "the timeout error of a caller %d ms away says that the called object has not started yet",
+  "with a network delay of %d ms, a call's timeout error says that the called object has not started yet",
   async (delayMs) => {
     const { east, shells, west } = await startApart({ delayMs });
     const Slow = defineObject("slow", {

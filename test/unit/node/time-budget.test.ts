@@ -42,7 +42,7 @@ const CASES: Record<string, (fixture: Fixture) => unknown> = {
     const of = hosted(fixture, { calls: { touch }, onAlarm: fixture.work });
     return all((key) => of(key).touch());
   },
-  "the after-save callbacks of one save": (fixture) => {
+  "callbacks that run after an object's state is saved": (fixture) => {
     const touch = (self: { state: { n: number }; after(effect: () => void): void }) => {
       self.state.n += 1;
       self.after(fixture.work);
@@ -50,26 +50,26 @@ const CASES: Record<string, (fixture: Fixture) => unknown> = {
     const of = hosted(fixture, { calls: { touch } });
     return all(() => of("x").touch());
   },
-  "initial-state callbacks": (fixture) => {
+  "functions that create an object's initial state": (fixture) => {
     const of = hosted(fixture, { state: () => [fixture.work()] });
     return all((key) => of(key).touch());
   },
-  onStart: (fixture) => {
+  "the onStart hooks of objects": (fixture) => {
     const of = hosted(fixture, { onStart: fixture.work });
     return all((key) => of(key).touch());
   },
-  onStop: async (fixture) => {
+  "the onStop hooks of objects": async (fixture) => {
     const of = hosted(fixture, { onStop: fixture.work, together: () => "one shard" });
     await all((key) => of(key).touch());
     await fixture.node.drain();
   },
-  "queued events of a watch": async ({ node, work }) => {
+  "a loop over a watcher's queued events": async ({ node, work }) => {
     const [watch, member] = [node.groups.watch(), node.spawn()];
     await all((index) => node.groups.join(`${index}`, member));
     for (let read = 0; read < COUNT; read += 1) await watch.next().then(work);
   },
-  "starts of singletons": ({ node, work }) => all((index) => node.singleton(`job ${index}`, work)),
-  onNotice: async ({ node, work }) => {
+  "the start functions of singletons": ({ node, work }) => all((index) => node.singleton(`job ${index}`, work)),
+  "the onNotice callbacks of processes on a draining node": async ({ node, work }) => {
     await all(() => node.spawn(undefined, { onNotice: work }));
     await node.drain();
   },

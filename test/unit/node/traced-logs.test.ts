@@ -74,7 +74,7 @@ test.each<[label: string, line: string, span: string, Act]>([
   ],
   ["a failed object call", "A call failed", "cart/fail", (...args) => cartOf(...args).fail()],
   [
-    "a failed call addressed by type and key",
+    "a failed call addressed by object type and key",
     "A call failed",
     "cart/fail",
     (node, slowly) => cartOf(node, slowly) && node.call({ object: "cart", key: "ann" }, { call: "fail" }),

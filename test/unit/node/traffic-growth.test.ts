@@ -77,9 +77,9 @@ const killOfHostWithStates: Scenario = async (simulation, staying, last) => {
 };
 
 test.each([
-  { event: "a drain during writes", scenario: drainDuringWrites, size: 8 },
-  { event: "a host that joins and drains", scenario: joinAndDrainOfHost, size: 4 },
-  { event: "the kill of a host with states", scenario: killOfHostWithStates, size: 8 },
+  { event: "a node drains while others join groups", scenario: drainDuringWrites, size: 8 },
+  { event: "a node starts hosting objects, then drains", scenario: joinAndDrainOfHost, size: 4 },
+  { event: "a node with in-memory objects is killed", scenario: killOfHostWithStates, size: 8 },
 ])(
   "the traffic per node does not grow when the cluster doubles (scenario: $event)",
   async ({ scenario, size }) => {

@@ -19,7 +19,7 @@ test.each<[string, unknown]>([
   ["a Buffer", Buffer.from("hi")],
   ["a large Buffer", Buffer.alloc(70_000, 1)],
   ["a Uint8Array", Uint8Array.of(1)],
-  ["both in an object", { file: Buffer.from("hi"), bits: Uint8Array.of(1) }],
+  ["an object with a Buffer and a Uint8Array", { file: Buffer.from("hi"), bits: Uint8Array.of(1) }],
 ])("%s is preserved in messages, replies, metadata and object states", async (_, value) => {
   const shells = new Shells("values");
   const limits = { metadataBytes: 100_000 };
@@ -56,7 +56,7 @@ test.each<[string, unknown]>([
 
 test.each([
   ["plain data", () => [{ tags: ["x"] }]],
-  ["data in the graph encoding", () => [{ tags: ["x"], at: new Date(0) }]],
+  ["data that contains a Date", () => [{ tags: ["x"], at: new Date(0) }]],
 ])("each caller gets its own mutable copy of a reply: %s", async (_, make) => {
   const shells = new Shells("own answers");
   const [a, b] = await shells.startAll("a", "b");

@@ -162,7 +162,7 @@ test("nodes, watches and subscriptions share one listener on a common abort sign
   expect(getEventListeners(signal, "abort")).toEqual([]);
 });
 
-test("every failure in the result of a multicall has the caller's stack", async () => {
+test("every error in the result of a call to multiple targets includes the caller's stack trace", async () => {
   const { node, resume, shells } = await startStalled();
   const throwing = node.spawn(() => Promise.reject(new Error("broken")));
   const usersFunction = () =>
@@ -175,7 +175,7 @@ test("every failure in the result of a multicall has the caller's stack", async 
   );
 });
 
-test("drain on a stopped node rejects with its caller's stack", async () => {
+test("drain() on a stopped node rejects with an error that includes the caller's stack trace", async () => {
   const shells = new Shells("stopped");
   const node = await shells.start("a");
   await shells.until(node.stop());
@@ -200,10 +200,10 @@ test.each(Object.entries(METHODS))(
 );
 
 test.each<[string, (error: Error, frames: NodeJS.CallSite[]) => unknown]>([
-  ["reads the message", (error, frames) => [error.message.trim(), ...frames].join("\n")],
-  ["writes one line", (error, frames) => [error, ...frames].join(" < ")],
-  ["returns the frames", (_error, frames) => frames],
-])("a timeout has its caller's stack if Error.prepareStackTrace %s", async (_what, prepare) => {
+  ["reads the error message", (error, frames) => [error.message.trim(), ...frames].join("\n")],
+  ["returns a single line", (error, frames) => [error, ...frames].join(" < ")],
+  ["returns the raw stack frames", (_error, frames) => frames],
+])("a timeout error includes the caller's stack trace if a custom Error.prepareStackTrace %s", async (_what, prepare) => {
   const shells = new Shells("formatter");
   const node = await shells.start("a");
   const original = Error.prepareStackTrace;
@@ -232,7 +232,7 @@ test("an object call that is aborted while it runs has an unknown outcome, whate
   expect(reason).toHaveProperty("outcome", "unknown");
 });
 
-test("an object call aborted with another call's error does not inherit that error's report of side effects", async () => {
+test("a running object call has an unknown outcome even if its abort reason is the error of a call that never began", async () => {
   const shells = new Shells("aborted");
   const node = await shells.start("a");
   const controller = new AbortController();

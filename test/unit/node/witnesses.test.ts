@@ -19,7 +19,7 @@ async function withPeers(...names: string[]) {
   return { hang, ping, shells };
 }
 
-test("a node moving to another NATS server pings a different peer if the first one hangs", async () => {
+test("a node that is switching NATS servers pings a second peer if the first peer that it pinged hangs", async () => {
   const { hang, ping } = await withPeers("a", "b");
   const [witness = "", ...others] = (await ping()) ?? [];
   expect(others).toEqual([]);

@@ -23,13 +23,13 @@ describe("built-in conflict resolvers", () => {
     ["keepNewest", keepNewest, { keep: third, losers: "exit" }],
     ["notifyAll", notifyAll, { keep: "none", notify: true }],
     [
-      "keepBy the highest score",
+      "keepBy, with one highest score",
       keepBy(({ meta }) => (meta === "b" ? 2 : 1)),
       { keep: second, losers: "exit" },
     ],
-    ["keepBy equal scores", keepBy(() => 7), { keep: first, losers: "exit" }],
+    ["keepBy, with equal scores", keepBy(() => 7), { keep: first, losers: "exit" }],
     [
-      "keepBy infinite scores",
+      "keepBy, with infinite scores",
       keepBy(({ meta }) => (meta === "c" ? Infinity : -Infinity)),
       { keep: third, losers: "exit" },
     ],
@@ -37,7 +37,7 @@ describe("built-in conflict resolvers", () => {
     expect(resolver(three)).toStrictEqual(verdict);
   });
 
-  test("the two built-in random conflict resolvers pick the same winner", () => {
+  test("the name conflict resolvers randomExit and randomNotify pick the same winner", () => {
     expect(randomExit(three)).toMatchObject({ losers: "exit" });
     expect(randomNotify(three)).toMatchObject({ losers: "notify" });
     expect(keptBy(randomExit, three)).toBe(keptBy(randomNotify, three));
@@ -45,20 +45,20 @@ describe("built-in conflict resolvers", () => {
 });
 
 describe("random conflict resolvers", () => {
-  test("random conflict resolvers pick the same winner for the same conflict on any node", () => {
+  test("resolving a name conflict by random choice picks the same winner on every node", () => {
     for (const { clash } of clashes(50)) {
       expect(keptBy(randomExit, structuredClone(clash))).toBe(keptBy(randomExit, clash));
     }
   });
 
-  test("random conflict resolvers do not depend on the order of the contenders", () => {
+  test("resolving a name conflict by random choice picks the same winner in any order of the competing processes", () => {
     for (const { clash } of clashes(50)) {
       const reversed = { ...clash, contenders: clash.contenders.toReversed() };
       expect(keptBy(randomExit, reversed)).toBe(keptBy(randomExit, clash));
     }
   });
 
-  test("random conflict resolvers are fair: each of three contenders wins about a third", () => {
+  test("resolving name conflicts by random choice lets each of three competing processes win about a third of the time", () => {
     const wins = [0, 0, 0];
     for (const { clash } of clashes(3_000)) {
       const winner = clash.contenders.findIndex(({ pid }) => pid === keptBy(randomExit, clash));

@@ -14,8 +14,8 @@ describe("valid resolver results", () => {
     ["keep one process with new metadata", { keep: older, meta: { merged: true }, losers: "exit" }],
     ["keep one process with the metadata 0", { keep: older, meta: 0, losers: "exit" }],
     ["keep one process with the metadata null", { keep: older, meta: null, losers: "exit" }],
-    ["keep no process and notify all", { keep: "none", notify: true }],
-    ["keep no process and notify none", { keep: "none", notify: false }],
+    ["give the name to no process and notify all of them", { keep: "none", notify: true }],
+    ["give the name to no process and notify none of them", { keep: "none", notify: false }],
   ])("a name conflict resolver may decide to %s", (_title, verdict) => {
     expect(checkVerdict(verdict, clash)).toStrictEqual(verdict);
   });

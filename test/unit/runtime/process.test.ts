@@ -343,7 +343,7 @@ describe("process exit", () => {
     expect(ends).toEqual([{ kind: "error", error }]);
   });
 
-  test("an onNotice callback that throws or rejects is reported", async () => {
+  test("an error is reported when a process's notification callback (onNotice) throws or rejects", async () => {
     const { counts, spawn } = setUp();
     const notice = { kind: "draining", deadlineMs: 1 } as const;
     spawn(undefined, {

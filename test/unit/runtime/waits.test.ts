@@ -34,7 +34,7 @@ class Entry implements DeadlineEntry {
 }
 
 describe("deadlines", () => {
-  test("other deadlines still fire on time when one deadline's callback throws", () => {
+  test("when one deadline's callback throws, the other scheduled deadlines still fire on time", () => {
     const clock = new VirtualClock();
     const deadlines = new Deadlines(clock);
     const expired: string[] = [];

@@ -119,7 +119,7 @@ describe("scripted lease scenarios", () => {
     ],
     ["a slow final reply", slowLastQuorumReplyScenario, ["granted", "lost"]],
   ])(
-    "the simulator's lease scenario with %s reaches the code that it targets, for any seed",
+    "the simulated lease scenario with %s reaches its intended code paths for every seed tried",
     (_what, scenario, coveragePoints) => {
       const draw = new RandomPicker(new SeededRandom("stories"));
       for (let count = 0; count < repeated(8); count += 1) {
@@ -205,7 +205,7 @@ describe("fault statistics of the lease simulation", () => {
 describe("parsing lease plans", () => {
   test.each<[what: string, plan: object, message: RegExp]>([
     [
-      "a cluster plan",
+      "a plan for the cluster simulation",
       generateClusterTestPlan("of the cluster"),
       /it was written for --workload cluster, and this is --workload leases/,
     ],

@@ -64,14 +64,14 @@ describe("linearizable histories", () => {
         at(63, 64, found(2)),
       ],
     ],
-    ["a refusal that names no holder while the name is held", [at(0, 1, registered(1)), at(2, 3, taken())]],
-    ["a refusal of a free name caused by a short-lived competing claim", [at(2, 3, taken(2, 0))]],
+    ["a refused registration of a held name that does not identify the holder", [at(0, 1, registered(1)), at(2, 3, taken())]],
+    ["a refused registration of a free name, caused by a brief competing attempt", [at(2, 3, taken(2, 0))]],
     [
-      "a refusal that lists the holder among two candidates",
+      "a refused registration that lists two possible holders, including the real one",
       [at(0, 1, registered(1)), at(2, 3, taken(2, 1))],
     ],
     [
-      "a refusal concurrent with the holder's release",
+      "a refused registration that is concurrent with the holder's release",
       [at(0, 1, registered(1)), at(2, 4, released(1)), at(3, 5, taken(1)), at(6, 7, free)],
     ],
   ])("linearizability checker accepts %s", (_what, history) => {
@@ -111,14 +111,14 @@ describe("non-linearizable histories", () => {
       "a lookup that returns a holder after its release",
       [at(0, 1, registered(1)), at(2, 3, released(1)), at(4, 5, found(1))],
     ],
-    ["a refusal of a free name", [at(0, 1, registered(1)), at(2, 3, released(1)), at(4, 5, taken())]],
-    ["a refusal that names the wrong holder", [at(0, 1, registered(1)), at(2, 3, taken(2))]],
+    ["a refused registration of a free name", [at(0, 1, registered(1)), at(2, 3, released(1)), at(4, 5, taken())]],
+    ["a refused registration that names the wrong holder", [at(0, 1, registered(1)), at(2, 3, taken(2))]],
     [
-      "a refusal that blames a short-lived claim while the name is held",
+      "a refused registration that blames a brief competing attempt instead of the holder",
       [at(0, 1, registered(1)), at(2, 3, taken(0))],
     ],
     [
-      "a refusal that lists two candidates but not the holder",
+      "a refused registration that lists two possible holders, but not the real one",
       [at(0, 1, registered(1)), at(2, 3, taken(2, 3))],
     ],
     [

@@ -67,7 +67,7 @@ describe("full-node simulation", () => {
       expect(reached.get(point), point).toBeGreaterThanOrEqual(SEEDS / 6);
   });
 
-  test("for one seed, the full-node simulation includes all operations and faults of the protocol-only simulation", () => {
+  test("given the same seed, simulating complete nodes includes all operations and faults of simulating only the protocol", () => {
     for (let seed = 1; seed <= repeated(12); seed += 1) {
       const [plan, more] = [
         generateClusterTestPlan(`calm ${seed}`),
@@ -92,7 +92,7 @@ describe("full-node simulation", () => {
     }
   });
 
-  test("simulating complete nodes exercises takeover, conditional unregister, update and bulk join", async () => {
+  test("simulating complete nodes covers name takeover, conditional unregister, name update and bulk group join", async () => {
     const operations: TestPlan["operations"] = [
       { kind: "register", atMs: 3_000, node: 0, name: "x", owner: 0, process: 0 },
       { kind: "takeover", atMs: 3_100, node: 1, name: "x", owner: 1, process: 0 },

@@ -27,7 +27,7 @@ describe("error stacks in simulations of whole nodes", () => {
   test.each([
     ["objects", "s72"],
     ["shell", "s3"],
-  ] as const)("a seed of the %s tier has the same fingerprint in any folder", async (tier, seed) => {
+  ] as const)('a seeded "%s" simulation runs identically in any source directory', async (tier, seed) => {
     const fingerprint = async (): Promise<string> => {
       const { events, hash } = await withSimulationTier(tier, async ({ generate, run }) =>
         run(generate(seed)),
@@ -66,7 +66,7 @@ describe("error stacks in simulations of whole nodes", () => {
     expect(violation?.seen).toMatch(/^Error: refused\n +caught\n +at runObjectSimulation /);
   });
 
-  test("object simulation reports a read of the real clock, with the stack of the reader", async () => {
+  test("object simulation reports a read of the real clock, with the stack trace of the code that read it", async () => {
     const violation = await violationOf(async function readsClock() {
       Date.now();
     });

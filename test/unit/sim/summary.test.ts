@@ -56,7 +56,7 @@ test("a batch of simulations runs no seeds when its abort signal has already fir
 });
 
 test.each(Object.values(SIMULATION_TIERS))(
-  "the $name simulation lists each of its coverage targets only once",
+  "a simulation's list of code paths that it must cover has no duplicates (simulation type: $name)",
   ({ expectedCoveragePoints, name }) => {
     // The network tier runs the shell tier's plans, and lists only the coverage points that it adds.
     if (name === "network") expect(expectedCoveragePoints).toHaveLength(2);

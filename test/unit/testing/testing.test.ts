@@ -19,7 +19,7 @@ async function failureOf(run: Promise<unknown>): Promise<SimulationFailedError> 
 }
 
 describe("the resolver-under-test example", () => {
-  test("the simulator finds that keeping only the newest shopping cart loses items", async () => {
+  test("the simulator finds that a conflict resolver that keeps only the newest shopping cart loses items", async () => {
     const failure = await failureOf(shopThroughPartitions(keepTheNewest, 20));
     expect(failure.message).toMatch(/got lost: n\d has/);
     expect(failure.message).toContain(`{ seed: "${failure.seed}" }`);
@@ -30,7 +30,7 @@ describe("the resolver-under-test example", () => {
     expect(failure.log.some(({ what }) => /^the verdict on .*"losers"/.test(what))).toBe(true);
   });
 
-  test("the example resolver that merges shopping carts passes the simulation", async () => {
+  test("the example conflict resolver that merges shopping carts passes the simulation", async () => {
     await expect(shopThroughPartitions(mergeCarts, 10)).resolves.toMatchObject({ seeds: 10 });
   });
 });
@@ -321,7 +321,7 @@ describe("simulate", () => {
     });
   });
 
-  test("a node started during a simulated partition joins its assigned side, or by default the unassigned nodes", async () => {
+  test("a node started during a simulated partition joins the side that lists it, or else the unlisted nodes", async () => {
     await simulate({
       seed: "newcomers",
       async workload(simulation) {

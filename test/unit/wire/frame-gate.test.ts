@@ -208,7 +208,7 @@ describe("invalid frames", () => {
 });
 
 describe("replay protection state per sender", () => {
-  test("traffic from unknown senders never evicts the state that protects a live peer against replay attacks", () => {
+  test("traffic from unknown senders never evicts a live peer's entry from the table that detects replayed messages", () => {
     const up = new Set([other]);
     const { admit, drops, gate } = makeGate({ up, maxSenders: 10 });
     const sender = new Sender();
@@ -238,7 +238,7 @@ describe("replay protection state per sender", () => {
     expect([ofA?.(), ofC?.(), ofB?.()]).toEqual([false, false, true]);
   });
 
-  test("replay protection tracks all live peers, even beyond its sender limit", () => {
+  test("the table that detects replayed messages tracks all live peers, even beyond its size limit", () => {
     const senders = Array.from({ length: 30 }, (_, index) => node(`n${index}`));
     const { admit, gate } = makeGate({ maxSenders: 10, up: new Set(senders) });
     for (const id of senders) admit(new Sender(id).frame());

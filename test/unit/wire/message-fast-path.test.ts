@@ -19,18 +19,18 @@ test.each<[string, UserMessage]>([
   ["a plain call", call],
   ["a call without a send time", { ...call, sentAtMs: undefined }],
   ["a call with a sender", { ...call, from: pid }],
-  ["a call to a strict name", { ...call, holding: { scope: "default", name: "billing" } }],
-  ["a call with a chain", { ...call, chain: { callers: [{ pid, message: 1 }], isCertain: true } }],
+  ["a call to a lease-backed name", { ...call, holding: { scope: "default", name: "billing" } }],
+  ["a call that lists its chain of callers", { ...call, chain: { callers: [{ pid, message: 1 }], isCertain: true } }],
   ["a traced call", { ...call, span: `00-${"a".repeat(32)}-${"b".repeat(16)}-01` }],
   ["a call that may be aborted", { ...call, isImpatient: true }],
-  ["a call from a stop hook", { ...call, isForOnStop: true }],
-])("%s has the same bytes with and without the fast path, and decodes to itself", (_, message) => {
+  ["a call from an onStop hook", { ...call, isForOnStop: true }],
+])("the optimised and generic encoders produce the same bytes for %s, which decodes unchanged", (_, message) => {
   const bytes = userMessages.encode(message);
   expect(bytes).toEqual(withoutFastPath.encode(message));
   expect(userMessages.decodeAll(bytes)).toEqual([message]);
 });
 
-test("the fast path for calls and replies refuses a wrong value in any field", () => {
+test("the optimised decoder for calls and replies refuses a wrong value in any field", () => {
   for (const wire of [
     [91, 7, 8, 9, payload, null, null, 1.5, null],
     [92, 8, payload],

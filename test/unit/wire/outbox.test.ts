@@ -420,7 +420,7 @@ describe("limits.outboundBytes", () => {
     expect([counts.stateDropped, connection.published.length]).toEqual([0, 1]);
   });
 
-  test("outbox.confirm resolves when the bus has received everything, and rejects while disconnected", async () => {
+  test("the send queue's confirm() resolves once the bus has received everything, and rejects while disconnected", async () => {
     const { connection, outbox } = setUp();
     outbox.sendTo(b, USER, bytes("1"));
     const confirmed = outbox.confirm();

@@ -121,7 +121,7 @@ describe("message codec", () => {
     }
   });
 
-  test("a message schema cannot reuse a code, or name a field like the type tag", () => {
+  test("a message schema cannot reuse a message code, or give a field the same name as the type tag", () => {
     expect(() => defineMessages({ one: [1, {}], two: [1, {}] })).toThrow(InvariantError);
     expect(() => defineMessages({ one: [1, { kind: nat }] })).toThrow(InvariantError);
     expect(() => tuple({ 1: nat })).toThrow(InvariantError);
@@ -186,7 +186,7 @@ describe("fields", () => {
     expect(through(operation, { kind: "del", name: "n" })).toEqual({ kind: "del", name: "n" });
   });
 
-  test("a decoded record is a plain object", () => {
+  test("message codec decodes a record as a plain object", () => {
     const record = through(entry, { serial: 2, name: "n", meta: undefined });
     expect(Object.getPrototypeOf(record)).toBe(Object.prototype);
     expect(Object.keys(record)).toEqual(["serial", "name", "meta"]);
@@ -242,16 +242,16 @@ describe("malicious frames", () => {
   });
 
   test.each([
-    ["a record extension, which would compile a reader", [0xd4, 0x72, 0x40, 0x91, 0xa1, 0x61, 0x01]],
+    ["a record extension, which would make the decoder generate code", [0xd4, 0x72, 0x40, 0x91, 0xa1, 0x61, 0x01]],
     ["a two-byte record extension", [0xd5, 0x72, 0x40, 0x00, 0x91, 0xa1, 0x61, 0x01]],
-    ["a string bundle, which can point anywhere", [0xd6, 0x62, 0xff, 0xff, 0xff, 0xff]],
-    ["a reference", [0xd6, 0x70, 0x00, 0x00, 0x00, 0x01]],
+    ["a string bundle extension, which can point to any offset", [0xd6, 0x62, 0xff, 0xff, 0xff, 0xff]],
+    ["an object reference extension", [0xd6, 0x70, 0x00, 0x00, 0x00, 0x01]],
     ["a date", [0xd6, 0xff, 0x00, 0x00, 0x00, 0x01]],
     ["a date in nanoseconds", [0xd7, 0xff, 0, 0, 0, 0, 0, 0, 0, 1]],
     ["an extension of 16 bytes", [0xd8, 0x01, ...new Array<number>(16).fill(0)]],
     ["a typed array", [0xc7, 0x03, 0x74, 0x01, 0x01, 0x02]],
-    ["a long extension", [0xc8, 0x00, 0x01, 0x74, 0x01]],
-    ["a longer extension", [0xc9, 0x00, 0x00, 0x00, 0x01, 0x74, 0x01]],
+    ["an extension with a 16-bit length", [0xc8, 0x00, 0x01, 0x74, 0x01]],
+    ["an extension with a 32-bit length", [0xc9, 0x00, 0x00, 0x00, 0x01, 0x74, 0x01]],
     ["the reserved type byte", [0xc1]],
   ])("unsupported MessagePack data is refused before it is decoded: %s", (_what, body) => {
     expect(() => readTuples(Uint8Array.from(body))).toThrow(/^malformed: a value of an unsupported type/);

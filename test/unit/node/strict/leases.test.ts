@@ -155,7 +155,7 @@ describe("a lease", () => {
   });
 
   test.each(["signal", "isHeld"])(
-    "a lease that expired during a process stall shows as lost (via %s) before the next message is handled",
+    "a lease that expired during a process stall shows as lost before the next message is handled (lease.%s)",
     async (what) => {
       const { shells, start } = setUp(`stall ${what}`);
       const [a, b] = [await start("a"), await start("b")];
@@ -257,7 +257,7 @@ describe("a lease", () => {
   });
 
   test.each(["exit", "drain"])(
-    "queued lease requests are dropped without reaching the servers on %s",
+    "queued lease requests never reach the servers once their process or node ends (by calling %s)",
     async (end) => {
       const { shells, start } = setUp(`many at ${end}`);
       const a = await start("a");
@@ -295,7 +295,7 @@ describe("a lease", () => {
     expect(lease.isHeld()).toBe(true);
   });
 
-  test("1,000 leases need no more renewal requests than one", async () => {
+  test("renewing 1,000 leases takes no more requests than renewing a single lease", async () => {
     const { shells, start } = setUp("renewals");
     const [a, b] = [await start("a"), await start("b")];
     await shells.until(a.strictNames.register("one", a.spawn()));

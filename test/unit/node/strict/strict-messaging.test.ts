@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { setUp } from "./fixture.ts";
 
-test("messages that are dropped after their recipient was looked up, because the send queue is full, are counted and freed", async () => {
+test("messages to a lease-backed name are counted and freed if a full send queue drops them after the lookup", async () => {
   const { shells, start } = setUp("no room");
   const a = await start("a");
   const b = await start("b", { limits: { outboundBytes: 10_000 } });

@@ -1,4 +1,4 @@
-import { findLinearizabilityViolation, type NameOperation } from "../../tools/sim/linearizability-checker.ts";
+import { findLinearizabilityViolation, type TimedNameRegistryAction } from "../../tools/sim/linearizability-checker.ts";
 import type { Note, Span } from "./worker/fenced-resource-client.ts";
 
 /** A granted registration, as reported by the process that requested it. */
@@ -130,8 +130,8 @@ class NameRecord {
     seen.lastBy = by;
   }
 
-  #history(): readonly NameOperation[] {
-    const operations: NameOperation[] = [];
+  #history(): readonly TimedNameRegistryAction[] {
+    const operations: TimedNameRegistryAction[] = [];
     for (const { beganMs, endedMs, token } of this.holdings) {
       operations.push({ kind: "registered", token, beganMs, endedMs });
       const release = this.releases.get(token);
@@ -164,7 +164,7 @@ const UNKNOWN = 0;
  */
 class Attempts {
   /** History entries for attempts that may have held the name briefly. */
-  readonly operations: NameOperation[] = [];
+  readonly operations: TimedNameRegistryAction[] = [];
   readonly #granted: ReadonlyMap<string, Holding>;
   readonly #unsure: ReadonlyMap<string, Asked>;
   readonly #tokens = new Set<number>();
@@ -252,7 +252,7 @@ export class NameHistory {
   }
 }
 
-function written(operation: NameOperation): string {
+function written(operation: TimedNameRegistryAction): string {
   const token = "token" in operation ? ` ${operation.token}` : "";
   const tokens = "tokens" in operation ? ` ${operation.tokens?.join(" or ")}` : "";
   return `${operation.kind}${token}${tokens} (${operation.beganMs.toFixed(1)} to ${operation.endedMs.toFixed(1)})`;

@@ -5,7 +5,7 @@ import type { TestPlan } from "./plan.ts";
 const LIFECYCLE_EVENT_KINDS = ["fault", "ended", "nodeEvent"];
 const LIFECYCLE_INPUT_KINDS = ["start", "busDisconnected", "busConnected"];
 /** Messages that repeat constantly while a node is unreachable. Diagrams leave them out. */
-const PROBE_MESSAGES = ["noResponders", "rumour"];
+const LIVENESS_PROBE_MESSAGE_KINDS = ["noResponders", "rumour"];
 
 /** The diagram layout for cluster plans: one lane per node. */
 export const CLUSTER_DIAGRAM_LEGEND: DiagramLegend<TestPlan> = {
@@ -14,5 +14,5 @@ export const CLUSTER_DIAGRAM_LEGEND: DiagramLegend<TestPlan> = {
   isLifecycleEvent: ({ kind, text }) =>
     LIFECYCLE_EVENT_KINDS.includes(kind) ||
     (kind === "input" && LIFECYCLE_INPUT_KINDS.some((input) => text.startsWith(input))),
-  isNoise: ({ text }) => PROBE_MESSAGES.some((probe) => text.startsWith(probe)),
+  isNoise: ({ text }) => LIVENESS_PROBE_MESSAGE_KINDS.some((probe) => text.startsWith(probe)),
 };

@@ -27,16 +27,16 @@ export class CoverageRecorder implements Invariant {
         for (const message of input.messages) this.#onMessageReceived(message);
         break;
       case "start":
-        if (this.#hasPendingRequest()) world.recordCoverage("a node joins while name requests are pending");
+        if (this.#hasUnansweredRegistryRequest()) world.recordCoverage("a node joins while name requests are pending");
         break;
       case "abandon":
         world.recordCoverage("a caller cancels a request");
         break;
       case "retire":
-        if (this.#hasPendingRequest()) world.recordCoverage("a node leaves while name requests are pending");
+        if (this.#hasUnansweredRegistryRequest()) world.recordCoverage("a node leaves while name requests are pending");
         break;
       case "busDisconnected":
-        if (this.#hasPendingRequest(node))
+        if (this.#hasUnansweredRegistryRequest(node))
           world.recordCoverage("the bus disconnects while a request is pending");
         break;
       case "noResponders":
@@ -111,7 +111,7 @@ export class CoverageRecorder implements Invariant {
     if (first === undefined) this.#firstCoordinatorByName.set(key, to);
     else if (
       first !== to &&
-      this.#hasPendingRequest(node) &&
+      this.#hasUnansweredRegistryRequest(node) &&
       this.#cluster.nodeOf(first as SimNode["id"])?.isPaused === true
     )
       this.#cluster.recordCoverage("a paused arbiter is skipped");
@@ -147,7 +147,7 @@ export class CoverageRecorder implements Invariant {
     }
   }
 
-  #hasPendingRequest(node?: SimNode): boolean {
+  #hasUnansweredRegistryRequest(node?: SimNode): boolean {
     return this.#cluster.requests.some(
       (tracked) =>
         tracked.answer === undefined && tracked.node.isAlive && (node === undefined || tracked.node === node),

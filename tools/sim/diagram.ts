@@ -48,7 +48,7 @@ export function drawDiagram<P>(
 ): Diagram {
   const { diagramLaneTitle, lanesOf } = legend;
   const short = createIdShortener(lines);
-  const subjects = findRelevantIds(lines, violation.seen);
+  const subjects = findIdsMentionedInViolation(lines, violation.seen);
   const chosen = lines.filter((line) => isRelevantTraceLine(line, subjects, legend));
   const rows = mergeRepeatedRows(chosen.map((line) => toDiagramRow(line, short, diagramLaneTitle)));
   const shown = rows.slice(-MAX_DIAGRAM_ROWS);
@@ -114,7 +114,7 @@ function drawTextDiagramRow(
 }
 
 /** Returns the names, groups and processes that the violation mentions. If there are none, the violation is about nodes. */
-function findRelevantIds(lines: readonly TraceLine[], seen: string): ReadonlySet<string> {
+function findIdsMentionedInViolation(lines: readonly TraceLine[], seen: string): ReadonlySet<string> {
   const known = new Set(lines.flatMap(({ about }) => about));
   const words = new Set(seen.split(/[\s:,;"'{}[\]()]+/));
   // Ignore bare node ids: they occur in nearly every trace line.

@@ -109,7 +109,7 @@ export function generateClusterTestPlan(seed: string, generateReplacementFaults?
       ...generateUnregisterRace(picker("disputes"), nodes, common.processes, restAtMs),
       ...(briefLosses?.operations ?? []),
       ...generateRegistrationRaces(picker("bursts"), faults, timed),
-      ...generateMessages(picker("messages"), workload),
+      ...generateSendOperations(picker("messages"), workload),
     ].sort(compareByTime),
     faults: [
       ...faults,
@@ -384,7 +384,7 @@ function generateOperation(
   return { kind: "monitorNode", atMs, node, watched: owner };
 }
 
-function generateMessages(
+function generateSendOperations(
   picker: RandomPicker,
   { nodes, processes, restAtMs }: WorkloadDimensions,
 ): Operation[] {

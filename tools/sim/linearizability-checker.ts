@@ -4,7 +4,7 @@
  */
 
 /** A registration, release or lookup of a name. All operations are timed with the same clock. */
-export type NameOperation = TimeSpan & NameAction;
+export type TimedNameRegistryAction = TimeSpan & NameRegistryAction;
 
 interface TimeSpan {
   readonly beganMs: number;
@@ -12,7 +12,7 @@ interface TimeSpan {
   readonly endedMs: number;
 }
 
-export type NameAction =
+export type NameRegistryAction =
   /**
    * The name was registered with this token. A failed registration that may still have taken effect has `endedMs`
    * Infinity.
@@ -33,9 +33,9 @@ export type NameAction =
 /** Describes a history that has no valid sequential order. */
 export interface NonLinearizableHistory {
   /** The longest valid sequence that the search found. */
-  readonly linearizedPrefix: readonly NameOperation[];
+  readonly linearizedPrefix: readonly TimedNameRegistryAction[];
   /** The operations whose timing allows them to come next, but whose results do not. */
-  readonly stuckAt: readonly NameOperation[];
+  readonly stuckAt: readonly TimedNameRegistryAction[];
 }
 
 /** The search aborts after visiting this many states. */
@@ -51,7 +51,7 @@ export class SearchLimitError extends Error {}
  * @throws SearchLimitError if the search visits too many states
  */
 export function findLinearizabilityViolation(
-  history: readonly NameOperation[],
+  history: readonly TimedNameRegistryAction[],
 ): NonLinearizableHistory | undefined {
   const operations = [...history].sort((left, right) => left.beganMs - right.beganMs);
   const search = new LinearizationSearch(operations);
@@ -62,15 +62,15 @@ export function findLinearizabilityViolation(
 type NameRegistryModelState = number;
 
 class LinearizationSearch {
-  readonly #operations: readonly NameOperation[];
+  readonly #operations: readonly TimedNameRegistryAction[];
   readonly #isOperationOrdered: boolean[];
   readonly #visitedStates = new Set<string>();
-  readonly #currentOrder: NameOperation[] = [];
+  readonly #currentOrder: TimedNameRegistryAction[] = [];
   /** How many completed operations are not ordered yet. Operations that never completed may be left out. */
   #remainingOperationCount: number;
   longestPrefix: NonLinearizableHistory = { linearizedPrefix: [], stuckAt: [] };
 
-  constructor(operations: readonly NameOperation[]) {
+  constructor(operations: readonly TimedNameRegistryAction[]) {
     this.#operations = operations;
     this.#isOperationOrdered = operations.map(() => false);
     this.#remainingOperationCount = operations.filter(
@@ -150,7 +150,7 @@ class LinearizationSearch {
 /** Returns the state after the operation, or undefined if its result is impossible in this state. */
 function applyOperation(
   state: NameRegistryModelState,
-  operation: NameOperation,
+  operation: TimedNameRegistryAction,
 ): NameRegistryModelState | undefined {
   switch (operation.kind) {
     case "registered":

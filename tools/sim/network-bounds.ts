@@ -12,7 +12,7 @@ export function isLinkFault(fault: Fault): fault is LinkFault {
   return fault.kind === "stall" || fault.kind === "break";
 }
 
-export function serverOfNode({ network }: TestPlan, nodeIndex: number): number {
+export function busServerIndexOfNode({ network }: TestPlan, nodeIndex: number): number {
   return nodeIndex % (network?.servers ?? 1);
 }
 
@@ -34,11 +34,11 @@ export function networkDelayMs(plan: TestPlan): number {
   const secondsPerByte = 1 / slowestLink + 2 / (network.nodeBytesPerSecond ?? Number.POSITIVE_INFINITY);
   // Each node that starts fetches the tables.
   const copies = plan.nodes + plan.faults.filter(({ kind }) => kind === "restart").length;
-  const bytes = operations.reduce((sum, operation) => sum + estimateBytes(operation), 0);
+  const bytes = operations.reduce((sum, operation) => sum + estimateOperationTrafficBytes(operation), 0);
   return linkDelayMs(plan) + 1_000 * copies * bytes * secondsPerByte;
 }
 
-function estimateBytes(operation: Operation): number {
+function estimateOperationTrafficBytes(operation: Operation): number {
   if (operation.kind === "bulk") return BYTES_PER_OPERATION + operation.bytes;
   if (operation.kind === "crowd") return BYTES_PER_OPERATION * operation.groups;
   const times = "times" in operation ? operation.times : 1;
@@ -46,7 +46,7 @@ function estimateBytes(operation: Operation): number {
 }
 
 /** The longest fault of a link that must not take a node down. After it, a heartbeat still has to be sent and to arrive. */
-export function maxSurvivableFaultMs(kind: LinkFault["kind"], plan: TestPlan): number {
+export function maxLinkFaultMsWithoutNodeDown(kind: LinkFault["kind"], plan: TestPlan): number {
   const { busGraceMs, deadAfterMs, heartbeatMs } = DEFAULT_TIMES;
   // A stall looks like silence, which may have begun with the heartbeat before it.
   const limitMs = kind === "break" ? busGraceMs : deadAfterMs - heartbeatMs;
@@ -54,14 +54,14 @@ export function maxSurvivableFaultMs(kind: LinkFault["kind"], plan: TestPlan): n
 }
 
 /** True if the fault is short enough, and far enough from other faults of links, that it must not take a node down. */
-export function isSurvivableFault(fault: LinkFault, plan: TestPlan): boolean {
+export function isLinkFaultTooShortForNodeDown(fault: LinkFault, plan: TestPlan): boolean {
   const recoveryMs = DEFAULT_TIMES.suspectAfterMs + 2 * linkDelayMs(plan);
   const isCloseInTime = (other: LinkFault): boolean =>
     other !== fault &&
     other.atMs < fault.atMs + fault.forMs + recoveryMs &&
     fault.atMs < other.atMs + other.forMs + recoveryMs;
   return (
-    fault.forMs <= maxSurvivableFaultMs(fault.kind, plan) &&
+    fault.forMs <= maxLinkFaultMsWithoutNodeDown(fault.kind, plan) &&
     !plan.faults.filter(isLinkFault).some(isCloseInTime)
   );
 }

@@ -50,7 +50,7 @@ function remapNodeIndexes(plan: TestPlan, move: (nodeIndex: number) => number): 
 }
 
 /** Removes nodes that never start from the sides of partitions. */
-export function withoutAbsentNodes(plan: TestPlan): TestPlan | undefined {
+export function withoutUnstartedNodesInPartitions(plan: TestPlan): TestPlan | undefined {
   const used = nodeIndexesUsedBy(plan);
   const exists = (nodeIndex: number): boolean => nodeIndex < plan.nodes || used.has(nodeIndex);
   const all = plan.faults.flatMap((fault) => (fault.kind === "cut" ? fault.sides.flat() : []));

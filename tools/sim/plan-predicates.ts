@@ -1,6 +1,6 @@
 import { LOSSLESS_FAULTS } from "./generate.ts";
 import type { TestPlan } from "./plan.ts";
-import { MAX_BRIEF_MESSAGE_LOSS_MS } from "./scenarios.ts";
+import { MAX_TOLERATED_MESSAGE_LOSS_DURATION_MS } from "./scenarios.ts";
 
 /** True if the plan never partitions, pauses or crashes nodes, and loses no messages. Names never clash in such a plan. */
 export function isLosslessPlan(plan: TestPlan): boolean {
@@ -16,7 +16,7 @@ export function isLosslessPlan(plan: TestPlan): boolean {
     // A new node that finds no peer within `discoveryMs` starts alone, as if it were partitioned.
     if (fault.kind === "clog") return fault.byMs <= (hasNewNodes ? 90 : 500);
     // Adding a node is harmless, but replacing one that may still be running is a crash.
-    return fault.kind !== "restart" || isNodeIndexVacant(fault.node, index, plan);
+    return fault.kind !== "restart" || isNodeAbsentWhenFaultOccurs(fault.node, index, plan);
   });
 }
 
@@ -31,20 +31,20 @@ export function isPartitionFreePlan(plan: TestPlan): boolean {
     return (
       plan.nodes === 1 &&
       plan.faults.every(
-        (fault, index) => fault.kind === "restart" && isNodeIndexVacant(fault.node, index, plan),
+        (fault, index) => fault.kind === "restart" && isNodeAbsentWhenFaultOccurs(fault.node, index, plan),
       )
     );
   const others = plan.faults.filter(({ kind }) => kind !== "deaf");
   if (others.some(({ kind }) => kind === "restart" || kind === "depart")) return false;
   const lostMs = plan.faults.reduce((sum, fault) => sum + (fault.kind === "deaf" ? fault.forMs : 0), 0);
-  return lostMs <= MAX_BRIEF_MESSAGE_LOSS_MS && isLosslessPlan({ ...plan, faults: others });
+  return lostMs <= MAX_TOLERATED_MESSAGE_LOSS_DURATION_MS && isLosslessPlan({ ...plan, faults: others });
 }
 
 /** The longest time that a graceful shutdown takes, plus a margin. */
 const MAX_SHUTDOWN_DURATION_MS = 1_100;
 
 /** True if no node runs at `nodeIndex` when the fault at `index` occurs. */
-function isNodeIndexVacant(nodeIndex: number, index: number, { faults, nodes }: TestPlan): boolean {
+function isNodeAbsentWhenFaultOccurs(nodeIndex: number, index: number, { faults, nodes }: TestPlan): boolean {
   for (let earlier = index - 1; earlier >= 0; earlier -= 1) {
     const fault = faults[earlier];
     if ((fault?.kind !== "restart" && fault?.kind !== "depart") || fault.node !== nodeIndex) continue;

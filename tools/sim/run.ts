@@ -14,7 +14,7 @@ import { InvariantViolation } from "./violation.ts";
 export const QUIESCENCE_WAIT_MS = 25_000;
 
 /** The invariant name under which unexpected exceptions are reported. */
-export const NO_EXCEPTION_INVARIANT = "no machine throws";
+export const INVARIANT_STATE_MACHINES_NEVER_THROW = "no machine throws";
 
 /** How many stack frames to capture for an unexpected exception. */
 const MAX_STACK_FRAMES = 10;
@@ -53,7 +53,7 @@ export function runSeed(seed: string | TestPlan, options: RunOptions = {}): RunR
   // Run without stack traces first, and rerun with them only after an exception. A traced run must not be repeated.
   if (options.tracer === undefined) {
     const result = withDeterminismGuard(() => withStackTraceLimit(0, () => runStateMachines(plan, options)));
-    if (result.violation?.invariant !== NO_EXCEPTION_INVARIANT) return result;
+    if (result.violation?.invariant !== INVARIANT_STATE_MACHINES_NEVER_THROW) return result;
   }
   return withDeterminismGuard(() =>
     withStackTraceLimit(MAX_STACK_FRAMES, () => runStateMachines(plan, options)),
@@ -122,7 +122,7 @@ function runAndCatchViolation(world: SimulatedCluster): ViolationData | undefine
       const { invariant, seen, atMs } = error;
       return { invariant, seen, atMs };
     }
-    return { invariant: NO_EXCEPTION_INVARIANT, seen: describeError(error), atMs: world.nowMs };
+    return { invariant: INVARIANT_STATE_MACHINES_NEVER_THROW, seen: describeError(error), atMs: world.nowMs };
   }
 }
 

@@ -241,7 +241,7 @@ export function generateBriefMessageLosses(
 }
 
 /** The longest total message loss that neither gets a node declared down nor makes an arbiter time out. */
-export const MAX_BRIEF_MESSAGE_LOSS_MS = 2_000;
+export const MAX_TOLERATED_MESSAGE_LOSS_DURATION_MS = 2_000;
 
 /**
  * A node is granted names, but its broadcast of the registrations is lost. Other nodes then request the same names,
@@ -253,7 +253,7 @@ export function generateLostRegistrations(
   { nodes, processes, restAtMs, slowestMs }: ClusterSizeAndDuration & { readonly slowestMs: number },
 ): { readonly operations: Operation[]; readonly faults: Fault[] } {
   const lostMs = briefLosses.reduce((sum, fault) => sum + (fault.kind === "deaf" ? fault.forMs : 0), 0);
-  const forMs = Math.min(200, Math.floor((MAX_BRIEF_MESSAGE_LOSS_MS - lostMs) / (nodes - 1)));
+  const forMs = Math.min(200, Math.floor((MAX_TOLERATED_MESSAGE_LOSS_DURATION_MS - lostMs) / (nodes - 1)));
   if (briefLosses.length === 0 || nodes < 3 || forMs < 50) return { operations: [], faults: [] };
   const from = picker.between(0, nodes - 1);
   const others = Array.from({ length: nodes - 1 }, (_, index) => (from + index + 1) % nodes);

@@ -1,4 +1,4 @@
-import { NODE_INDEX_FIELDS, variantsWithLowerNodeIndexes, withoutAbsentNodes } from "./node-indexes.ts";
+import { NODE_INDEX_FIELDS, variantsWithLowerNodeIndexes, withoutUnstartedNodesInPartitions } from "./node-indexes.ts";
 import type { Fault, Operation, TestPlan } from "./plan.ts";
 import {
   lastActionEndMs,
@@ -12,7 +12,7 @@ import {
 const PLAN_SHRINK_STEPS: readonly ShrinkStep<TestPlan>[] = [
   (plan) => (plan.nodes > 1 ? withNodeCount(plan, Math.ceil(plan.nodes / 2)) : undefined),
   (plan) => (plan.nodes > 1 ? withNodeCount(plan, plan.nodes - 1) : undefined),
-  withoutAbsentNodes,
+  withoutUnstartedNodesInPartitions,
   (plan) => (plan.processes > 1 ? { ...plan, processes: 1 } : undefined),
   (plan) => (plan.processes > 1 ? { ...plan, processes: plan.processes - 1 } : undefined),
   ({ busServers, ...plan }) => (busServers === undefined ? undefined : plan),

@@ -1,20 +1,20 @@
 import {
-  ACKNOWLEDGED_WRITES_PERSIST,
-  AT_MOST_ONE_LEASE_HOLDER,
-  DRAIN_MEETS_DEADLINE,
-  EVERY_OBJECT_IS_CALLABLE,
-  EXACTLY_ONE_SINGLETON_RUNS,
-  FENCING_TOKENS_INCREASE,
-  GRACEFUL_RESTARTS_FAIL_NO_CALL,
-  HANGING_CALLBACK_IS_REPORTED,
-  HANGING_SINGLETON_FAILS_OVER,
-  LEASED_NAMES_ARE_ACQUIRABLE,
-  LONG_CALL_BLOCKS_ONLY_ITS_OBJECT,
-  ON_STOP_CALLS_ARE_SERVED,
-  READS_INCLUDE_ACKNOWLEDGED_WRITES,
-  READS_RETURN_SAVED_STATE,
-  SAVED_ALARMS_FIRE,
-  SINGLETON_STATE_IS_HANDED_OVER,
+  INVARIANT_ACKNOWLEDGED_WRITES_PERSIST,
+  INVARIANT_AT_MOST_ONE_LEASE_HOLDER,
+  INVARIANT_NODE_DRAIN_MEETS_DEADLINE,
+  INVARIANT_EVERY_ACTOR_IS_REACHABLE,
+  INVARIANT_EXACTLY_ONE_SINGLETON_INSTANCE_RUNS,
+  INVARIANT_FENCING_TOKENS_INCREASE,
+  INVARIANT_NO_CALL_FAILS_DURING_GRACEFUL_RESTART,
+  INVARIANT_HANGING_USER_CALLBACK_IS_REPORTED,
+  INVARIANT_HANGING_SINGLETON_FAILS_OVER,
+  INVARIANT_EVERY_NAME_LEASE_CAN_BE_ACQUIRED,
+  INVARIANT_SLOW_CALL_BLOCKS_ONLY_ITS_ACTOR,
+  INVARIANT_CALLS_FROM_ACTOR_STOP_HOOK_ARE_SERVED,
+  INVARIANT_READS_INCLUDE_ACKNOWLEDGED_WRITES,
+  INVARIANT_ACTOR_READS_RETURN_SAVED_STATE,
+  INVARIANT_PERSISTED_ACTOR_ALARMS_FIRE,
+  INVARIANT_SINGLETON_STATE_REACHES_SUCCESSOR,
 } from "../../../tools/sim/objects/invariants.ts";
 import type { Mutant } from "./mutant.ts";
 
@@ -36,7 +36,7 @@ function defineMutant(
 export const CALLBACKS: readonly Mutant[] = [
   defineMutant(
     "callbacks: a call that throws after end({ forget }) deletes the state",
-    [ACKNOWLEDGED_WRITES_PERSIST, READS_RETURN_SAVED_STATE, READS_INCLUDE_ACKNOWLEDGED_WRITES],
+    [INVARIANT_ACKNOWLEDGED_WRITES_PERSIST, INVARIANT_ACTOR_READS_RETURN_SAVED_STATE, INVARIANT_READS_INCLUDE_ACKNOWLEDGED_WRITES],
     80,
     "src/features/objects/host/activation/activation.ts",
     "    this.#ending = undefined;\n",
@@ -44,7 +44,7 @@ export const CALLBACKS: readonly Mutant[] = [
   ),
   defineMutant(
     "callbacks: save() in onAlarm clears the alarm",
-    [SAVED_ALARMS_FIRE],
+    [INVARIANT_PERSISTED_ACTOR_ALARMS_FIRE],
     90,
     "src/features/objects/host/activation/alarm.ts",
     "return this.atMs ?? this.#firingMs;",
@@ -52,7 +52,7 @@ export const CALLBACKS: readonly Mutant[] = [
   ),
   defineMutant(
     "callbacks: a hanging callback is not reported",
-    [HANGING_CALLBACK_IS_REPORTED],
+    [INVARIANT_HANGING_USER_CALLBACK_IS_REPORTED],
     130,
     "src/runtime/callbacks.ts",
     "      if (!isReported) this.#warn(pending, nowMs);\n",
@@ -60,7 +60,7 @@ export const CALLBACKS: readonly Mutant[] = [
   ),
   defineMutant(
     "callbacks: a long call blocks its whole shard during a drain",
-    [LONG_CALL_BLOCKS_ONLY_ITS_OBJECT],
+    [INVARIANT_SLOW_CALL_BLOCKS_ONLY_ITS_ACTOR],
     1_150,
     "src/features/objects/host/shard-closer.ts",
     'if (serves) setGate("open");',
@@ -68,7 +68,7 @@ export const CALLBACKS: readonly Mutant[] = [
   ),
   defineMutant(
     "callbacks: inner waits ignore the deadline of a drain",
-    [ACKNOWLEDGED_WRITES_PERSIST, READS_RETURN_SAVED_STATE, GRACEFUL_RESTARTS_FAIL_NO_CALL],
+    [INVARIANT_ACKNOWLEDGED_WRITES_PERSIST, INVARIANT_ACTOR_READS_RETURN_SAVED_STATE, INVARIANT_NO_CALL_FAILS_DURING_GRACEFUL_RESTART],
     2_500,
     "src/node/drain.ts",
     "core.drainDeadline.set(deadlineMs, core.roundTrips);",
@@ -76,7 +76,7 @@ export const CALLBACKS: readonly Mutant[] = [
   ),
   defineMutant(
     "callbacks: a drain ignores its deadlineMs option",
-    [DRAIN_MEETS_DEADLINE],
+    [INVARIANT_NODE_DRAIN_MEETS_DEADLINE],
     650,
     "src/api/running-node.ts",
     'checkOptions(options, "drain")?.deadlineMs ?? ',
@@ -84,7 +84,7 @@ export const CALLBACKS: readonly Mutant[] = [
   ),
   defineMutant(
     "callbacks: the last host refuses calls from onStop",
-    [ON_STOP_CALLS_ARE_SERVED, GRACEFUL_RESTARTS_FAIL_NO_CALL],
+    [INVARIANT_CALLS_FROM_ACTOR_STOP_HOOK_ARE_SERVED, INVARIANT_NO_CALL_FAILS_DURING_GRACEFUL_RESTART],
     530,
     "src/features/objects/host/shard-closer.ts",
     "return chain.length > 0;",
@@ -92,7 +92,7 @@ export const CALLBACKS: readonly Mutant[] = [
   ),
   defineMutant(
     "callbacks: a store request has no deadline",
-    [EVERY_OBJECT_IS_CALLABLE, SAVED_ALARMS_FIRE],
+    [INVARIANT_EVERY_ACTOR_IS_REACHABLE, INVARIANT_PERSISTED_ACTOR_ALARMS_FIRE],
     510,
     "src/features/objects/stores/client/send-to-store.ts",
     "resolve({ failure, late });",
@@ -100,7 +100,7 @@ export const CALLBACKS: readonly Mutant[] = [
   ),
   defineMutant(
     "singletons: isHeld does not check the lease",
-    [AT_MOST_ONE_LEASE_HOLDER],
+    [INVARIANT_AT_MOST_ONE_LEASE_HOLDER],
     3_500,
     SINGLETON,
     "lease?.isHeld() !== false && !signal.aborted",
@@ -108,7 +108,7 @@ export const CALLBACKS: readonly Mutant[] = [
   ),
   defineMutant(
     "singletons: a strict singleton fails over while its callback hangs",
-    [AT_MOST_ONE_LEASE_HOLDER],
+    [INVARIANT_AT_MOST_ONE_LEASE_HOLDER],
     650,
     SINGLETON,
     FAILOVER_CONDITION,
@@ -116,7 +116,7 @@ export const CALLBACKS: readonly Mutant[] = [
   ),
   defineMutant(
     "singletons: an available singleton waits forever for a hanging callback",
-    [HANGING_SINGLETON_FAILS_OVER],
+    [INVARIANT_HANGING_SINGLETON_FAILS_OVER],
     680,
     SINGLETON,
     FAILOVER_CONDITION,
@@ -124,7 +124,7 @@ export const CALLBACKS: readonly Mutant[] = [
   ),
   defineMutant(
     "singletons: the state is not handed over to the next instance",
-    [SINGLETON_STATE_IS_HANDED_OVER],
+    [INVARIANT_SINGLETON_STATE_REACHES_SUCCESSOR],
     140,
     SINGLETON,
     "this.#updateStatus({ hands: true, stateBytes: state.bytes.length });",
@@ -132,7 +132,7 @@ export const CALLBACKS: readonly Mutant[] = [
   ),
   defineMutant(
     "singletons: stop does not wait for the handler",
-    [SINGLETON_STATE_IS_HANDED_OVER],
+    [INVARIANT_SINGLETON_STATE_REACHES_SUCCESSOR],
     480,
     SINGLETON,
     "HANDLER_GRACE_MS, role.idle)",
@@ -140,7 +140,7 @@ export const CALLBACKS: readonly Mutant[] = [
   ),
   defineMutant(
     "singletons: the handed-over state is frozen",
-    [EXACTLY_ONE_SINGLETON_RUNS, SINGLETON_STATE_IS_HANDED_OVER],
+    [INVARIANT_EXACTLY_ONE_SINGLETON_INSTANCE_RUNS, INVARIANT_SINGLETON_STATE_REACHES_SUCCESSOR],
     60,
     SINGLETON,
     "state?.mutableCopy()",
@@ -153,12 +153,12 @@ export const CALLBACKS: readonly Mutant[] = [
       { file: SINGLETON, find: "process.onEnd(end);", replace: "" },
       { file: SINGLETON, find: "[hold.lost, this.#leaving.signal]", replace: "[this.#leaving.signal]" },
     ],
-    detectedBy: [EXACTLY_ONE_SINGLETON_RUNS],
+    detectedBy: [INVARIANT_EXACTLY_ONE_SINGLETON_INSTANCE_RUNS],
     seeds: 570,
   },
   defineMutant(
     "strict names: a process keeps its name after it exits",
-    [LEASED_NAMES_ARE_ACQUIRABLE],
+    [INVARIANT_EVERY_NAME_LEASE_CAN_BE_ACQUIRED],
     60,
     "src/node/strict/leases.ts",
     "if (leases.size > 0) void this.#release(",
@@ -166,7 +166,7 @@ export const CALLBACKS: readonly Mutant[] = [
   ),
   defineMutant(
     "strict names: a lease uses the node's local counter as its fencing token",
-    [FENCING_TOKENS_INCREASE],
+    [INVARIANT_FENCING_TOKENS_INCREASE],
     880,
     "src/node/strict/leases.ts",
     "token: BigInt(token), onLost",

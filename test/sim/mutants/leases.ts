@@ -1,7 +1,7 @@
 import {
-  AT_MOST_ONE_LEASE_HOLDER,
-  FENCING_TOKENS_INCREASE,
-  HISTORY_IS_LINEARIZABLE,
+  INVARIANT_AT_MOST_ONE_LEASE_HOLDER,
+  INVARIANT_FENCING_TOKENS_INCREASE,
+  INVARIANT_LEASE_HISTORY_IS_LINEARIZABLE,
 } from "../../../tools/sim/leases/invariants.ts";
 import type { Mutant } from "./mutant.ts";
 
@@ -40,7 +40,7 @@ export const LEASES: readonly Mutant[] = [
         replace: "link.leftMs >= leftMs",
       },
     ],
-    detectedBy: [AT_MOST_ONE_LEASE_HOLDER],
+    detectedBy: [INVARIANT_AT_MOST_ONE_LEASE_HOLDER],
     seeds: 1_000,
   },
   {
@@ -50,7 +50,7 @@ export const LEASES: readonly Mutant[] = [
     edits: [
       { file: `${QUORUM}/held-names.ts`, find: "this.#setMask(entry, mask & ~link.bit);", replace: "" },
     ],
-    detectedBy: [AT_MOST_ONE_LEASE_HOLDER],
+    detectedBy: [INVARIANT_AT_MOST_ONE_LEASE_HOLDER],
     seeds: 1_000,
   },
   {
@@ -63,7 +63,7 @@ export const LEASES: readonly Mutant[] = [
         replace: "if (session !== undefined) mask",
       },
     ],
-    detectedBy: [AT_MOST_ONE_LEASE_HOLDER],
+    detectedBy: [INVARIANT_AT_MOST_ONE_LEASE_HOLDER],
     seeds: 400,
   },
   {
@@ -77,7 +77,7 @@ export const LEASES: readonly Mutant[] = [
         replace: "data.guardUntilMs = nowMs;",
       },
     ],
-    detectedBy: [AT_MOST_ONE_LEASE_HOLDER],
+    detectedBy: [INVARIANT_AT_MOST_ONE_LEASE_HOLDER],
     seeds: 1_000,
   },
   {
@@ -91,7 +91,7 @@ export const LEASES: readonly Mutant[] = [
         replace: "if (same.length >= 0) this.#win(granted);",
       },
     ],
-    detectedBy: [FENCING_TOKENS_INCREASE, HISTORY_IS_LINEARIZABLE],
+    detectedBy: [INVARIANT_FENCING_TOKENS_INCREASE, INVARIANT_LEASE_HISTORY_IS_LINEARIZABLE],
     seeds: 3_000,
   },
   {
@@ -105,7 +105,7 @@ export const LEASES: readonly Mutant[] = [
         replace: "this.#recover(link, guard, 1, false);",
       },
     ],
-    detectedBy: [FENCING_TOKENS_INCREASE],
+    detectedBy: [INVARIANT_FENCING_TOKENS_INCREASE],
     seeds: 3_000,
   },
   {
@@ -118,7 +118,7 @@ export const LEASES: readonly Mutant[] = [
         replace: "this.#core.elapsedMs + lifeMs",
       },
     ],
-    detectedBy: [AT_MOST_ONE_LEASE_HOLDER],
+    detectedBy: [INVARIANT_AT_MOST_ONE_LEASE_HOLDER],
     seeds: 1_720,
   },
   {
@@ -131,7 +131,7 @@ export const LEASES: readonly Mutant[] = [
         replace: "",
       },
     ],
-    detectedBy: [AT_MOST_ONE_LEASE_HOLDER],
+    detectedBy: [INVARIANT_AT_MOST_ONE_LEASE_HOLDER],
     seeds: 1_000,
   },
   {
@@ -144,7 +144,7 @@ export const LEASES: readonly Mutant[] = [
         replace: "return Math.floor(servers / 2);",
       },
     ],
-    detectedBy: [AT_MOST_ONE_LEASE_HOLDER, FENCING_TOKENS_INCREASE],
+    detectedBy: [INVARIANT_AT_MOST_ONE_LEASE_HOLDER, INVARIANT_FENCING_TOKENS_INCREASE],
     seeds: 100,
   },
   {
@@ -174,7 +174,7 @@ export const LEASES: readonly Mutant[] = [
       },
     ],
     plan: "leases/fencing-token-in-flight-during-server-recovery.json",
-    detectedBy: [FENCING_TOKENS_INCREASE],
+    detectedBy: [INVARIANT_FENCING_TOKENS_INCREASE],
     seeds: 1_000,
   },
   {
@@ -188,7 +188,7 @@ export const LEASES: readonly Mutant[] = [
       },
     ],
     plan: "leases/late-release-from-an-earlier-connection.json",
-    detectedBy: [AT_MOST_ONE_LEASE_HOLDER, FENCING_TOKENS_INCREASE, HISTORY_IS_LINEARIZABLE],
+    detectedBy: [INVARIANT_AT_MOST_ONE_LEASE_HOLDER, INVARIANT_FENCING_TOKENS_INCREASE, INVARIANT_LEASE_HISTORY_IS_LINEARIZABLE],
     seeds: 320,
   },
 ];

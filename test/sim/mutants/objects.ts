@@ -1,17 +1,17 @@
 import {
-  ACKNOWLEDGED_WRITES_PERSIST,
-  ALARMS_FIRE_ON_TIME,
-  CALL_CYCLES_ARE_REJECTED,
-  CALLS_KEEP_ORDER,
-  EVERY_OBJECT_IS_CALLABLE,
-  GRACEFUL_RESTARTS_FAIL_NO_CALL,
-  IDLE_OBJECTS_DO_NOT_LEAK,
-  NO_CALL_ON_STALE_OWNER,
-  NO_DUPLICATE_EXECUTION,
-  READS_INCLUDE_ACKNOWLEDGED_WRITES,
-  READS_RETURN_SAVED_STATE,
-  REJECTED_CALLS_HAVE_NO_EFFECT,
-  SAVED_ALARMS_FIRE,
+  INVARIANT_ACKNOWLEDGED_WRITES_PERSIST,
+  INVARIANT_ACTOR_ALARMS_FIRE_ON_TIME,
+  INVARIANT_DEADLOCKING_ACTOR_CALLS_ARE_REJECTED,
+  INVARIANT_ACTOR_CALLS_KEEP_ORDER,
+  INVARIANT_EVERY_ACTOR_IS_REACHABLE,
+  INVARIANT_NO_CALL_FAILS_DURING_GRACEFUL_RESTART,
+  INVARIANT_IDLE_ACTORS_DO_NOT_LEAK,
+  INVARIANT_NO_ACTOR_CALL_RUNS_ON_STALE_OWNER,
+  INVARIANT_NO_ACTOR_CALL_OR_ALARM_RUNS_TWICE,
+  INVARIANT_READS_INCLUDE_ACKNOWLEDGED_WRITES,
+  INVARIANT_ACTOR_READS_RETURN_SAVED_STATE,
+  INVARIANT_REJECTED_ACTOR_CALLS_HAVE_NO_EFFECT,
+  INVARIANT_PERSISTED_ACTOR_ALARMS_FIRE,
 } from "../../../tools/sim/objects/invariants.ts";
 import type { Mutant } from "./mutant.ts";
 
@@ -33,7 +33,7 @@ function defineMutant(
 export const OBJECTS: readonly Mutant[] = [
   defineMutant(
     "changes made during a save are never saved",
-    [EVERY_OBJECT_IS_CALLABLE, GRACEFUL_RESTARTS_FAIL_NO_CALL],
+    [INVARIANT_EVERY_ACTOR_IS_REACHABLE, INVARIANT_NO_CALL_FAILS_DURING_GRACEFUL_RESTART],
     600,
     "host/activation/save-tracker.ts",
     "this.#savedVersion = version;",
@@ -41,7 +41,7 @@ export const OBJECTS: readonly Mutant[] = [
   ),
   defineMutant(
     "a reply is sent before the state is saved",
-    [ACKNOWLEDGED_WRITES_PERSIST],
+    [INVARIANT_ACKNOWLEDGED_WRITES_PERSIST],
     600,
     "host/activation/after-save.ts",
     "  if (saver.isSaved && owner.deferredEffects === 0) {",
@@ -49,7 +49,7 @@ export const OBJECTS: readonly Mutant[] = [
   ),
   defineMutant(
     "a retried save counts as the first attempt",
-    [REJECTED_CALLS_HAVE_NO_EFFECT],
+    [INVARIANT_REJECTED_ACTOR_CALLS_HAVE_NO_EFFECT],
     1_700,
     "host/activation/save-tracker.ts",
     "this.#inFlight.tries += 1;",
@@ -57,7 +57,7 @@ export const OBJECTS: readonly Mutant[] = [
   ),
   defineMutant(
     "callers waiting for the next save are released by the current one",
-    [ACKNOWLEDGED_WRITES_PERSIST, READS_INCLUDE_ACKNOWLEDGED_WRITES],
+    [INVARIANT_ACKNOWLEDGED_WRITES_PERSIST, INVARIANT_READS_INCLUDE_ACKNOWLEDGED_WRITES],
     3_000,
     "host/activation/save-tracker.ts",
     "waiting.version > version",
@@ -65,7 +65,7 @@ export const OBJECTS: readonly Mutant[] = [
   ),
   defineMutant(
     "reads return unsaved state",
-    [READS_RETURN_SAVED_STATE],
+    [INVARIANT_ACTOR_READS_RETURN_SAVED_STATE],
     1_300,
     "host/activation/object-state.ts",
     "const { latest, saved } = this.#saver;",
@@ -73,7 +73,7 @@ export const OBJECTS: readonly Mutant[] = [
   ),
   defineMutant(
     "the store accepts a late save from an earlier attempt",
-    [ACKNOWLEDGED_WRITES_PERSIST, READS_RETURN_SAVED_STATE],
+    [INVARIANT_ACKNOWLEDGED_WRITES_PERSIST, INVARIANT_ACTOR_READS_RETURN_SAVED_STATE],
     600,
     "stores/memory.ts",
     "former?.turn !== turn || seq < former.seq",
@@ -81,7 +81,7 @@ export const OBJECTS: readonly Mutant[] = [
   ),
   defineMutant(
     "the store accepts saves from previous owners",
-    [ACKNOWLEDGED_WRITES_PERSIST, READS_RETURN_SAVED_STATE],
+    [INVARIANT_ACKNOWLEDGED_WRITES_PERSIST, INVARIANT_ACTOR_READS_RETURN_SAVED_STATE],
     600,
     "stores/memory.ts",
     "former?.turn !== turn || seq < former.seq",
@@ -89,7 +89,7 @@ export const OBJECTS: readonly Mutant[] = [
   ),
   defineMutant(
     "only the latest reply is kept for deduplicating calls",
-    [NO_DUPLICATE_EXECUTION],
+    [INVARIANT_NO_ACTOR_CALL_OR_ALARM_RUNS_TWICE],
     600,
     "host/activation/answers.ts",
     "const MIN_CALLS = 64;\nconst MAX_CALLS = 1_024;",
@@ -97,7 +97,7 @@ export const OBJECTS: readonly Mutant[] = [
   ),
   defineMutant(
     "a call that throws does not roll back its changes",
-    [REJECTED_CALLS_HAVE_NO_EFFECT],
+    [INVARIANT_REJECTED_ACTOR_CALLS_HAVE_NO_EFFECT],
     600,
     "host/activation/activation.ts",
     "    this.state.release();\n",
@@ -105,7 +105,7 @@ export const OBJECTS: readonly Mutant[] = [
   ),
   defineMutant(
     "an object's process keeps running after deactivation",
-    [IDLE_OBJECTS_DO_NOT_LEAK],
+    [INVARIANT_IDLE_ACTORS_DO_NOT_LEAK],
     600,
     "host/activation/activation.ts",
     "    this.#process?.exit();\n",
@@ -113,7 +113,7 @@ export const OBJECTS: readonly Mutant[] = [
   ),
   defineMutant(
     "calls overtake each other when an object moves",
-    [CALLS_KEEP_ORDER],
+    [INVARIANT_ACTOR_CALLS_KEEP_ORDER],
     3_000,
     "caller/call-router.ts",
     "const isReady = queue.inFlight === 0 || queue.owner === owner?.pid;",
@@ -121,7 +121,7 @@ export const OBJECTS: readonly Mutant[] = [
   ),
   defineMutant(
     "call cycles of more than two objects are not detected",
-    [CALL_CYCLES_ARE_REJECTED],
+    [INVARIANT_DEADLOCKING_ACTOR_CALLS_ARE_REJECTED],
     600,
     "deadlock-detector.ts",
     "const MAX_CYCLE_LENGTH = 16;",
@@ -129,7 +129,7 @@ export const OBJECTS: readonly Mutant[] = [
   ),
   defineMutant(
     "the deadlock detector runs only once",
-    [CALL_CYCLES_ARE_REJECTED],
+    [INVARIANT_DEADLOCKING_ACTOR_CALLS_ARE_REJECTED],
     600,
     "deadlock-detector.ts",
     "    if (!this.#isStopped) this.watch();\n",
@@ -137,7 +137,7 @@ export const OBJECTS: readonly Mutant[] = [
   ),
   defineMutant(
     "calls that arrive during deactivation are dropped",
-    [GRACEFUL_RESTARTS_FAIL_NO_CALL, EVERY_OBJECT_IS_CALLABLE],
+    [INVARIANT_NO_CALL_FAILS_DURING_GRACEFUL_RESTART, INVARIANT_EVERY_ACTOR_IS_REACHABLE],
     600,
     "host/object-table.ts",
     "this.deliver(id, requestOf(turn));",
@@ -145,7 +145,7 @@ export const OBJECTS: readonly Mutant[] = [
   ),
   defineMutant(
     "a shard is handed over before its objects have stopped",
-    [GRACEFUL_RESTARTS_FAIL_NO_CALL],
+    [INVARIANT_NO_CALL_FAILS_DURING_GRACEFUL_RESTART],
     600,
     "host/ownership.ts",
     "    await this.#options.close(shard, this.#stopReason, isVoluntary, winner);",
@@ -153,7 +153,7 @@ export const OBJECTS: readonly Mutant[] = [
   ),
   defineMutant(
     "received states that were never used are left out of the next handover",
-    [ACKNOWLEDGED_WRITES_PERSIST],
+    [INVARIANT_ACKNOWLEDGED_WRITES_PERSIST],
     600,
     "host/object-table.ts",
     "    this.refuseQueued(shard);\n",
@@ -161,7 +161,7 @@ export const OBJECTS: readonly Mutant[] = [
   ),
   defineMutant(
     "a node keeps serving strict objects after its lease expires",
-    [NO_CALL_ON_STALE_OWNER, READS_INCLUDE_ACKNOWLEDGED_WRITES],
+    [INVARIANT_NO_ACTOR_CALL_RUNS_ON_STALE_OWNER, INVARIANT_READS_INCLUDE_ACKNOWLEDGED_WRITES],
     2_200,
     "host/ownership.ts",
     " && held.lease?.isHeld() !== false",
@@ -169,7 +169,7 @@ export const OBJECTS: readonly Mutant[] = [
   ),
   defineMutant(
     "queued calls start after the lease expires",
-    [NO_CALL_ON_STALE_OWNER],
+    [INVARIANT_NO_ACTOR_CALL_RUNS_ON_STALE_OWNER],
     2_200,
     "host/activation/activation.ts",
     "if (this.#ending !== undefined || !this.#host.owns(this)) {",
@@ -177,7 +177,7 @@ export const OBJECTS: readonly Mutant[] = [
   ),
   defineMutant(
     "redirected calls are queued behind later calls",
-    [CALLS_KEEP_ORDER],
+    [INVARIANT_ACTOR_CALLS_KEEP_ORDER],
     1_400,
     "caller/call-router.ts",
     "if (calls.length > 1) calls.sort(",
@@ -185,7 +185,7 @@ export const OBJECTS: readonly Mutant[] = [
   ),
   defineMutant(
     "the alarms of a newly acquired shard are loaded late",
-    [ALARMS_FIRE_ON_TIME],
+    [INVARIANT_ACTOR_ALARMS_FIRE_ON_TIME],
     1_700,
     "host/alarm-search.ts",
     "seen.owner === owner && ",
@@ -193,7 +193,7 @@ export const OBJECTS: readonly Mutant[] = [
   ),
   defineMutant(
     "an alarm is lost when its object is deactivated",
-    [ALARMS_FIRE_ON_TIME, SAVED_ALARMS_FIRE],
+    [INVARIANT_ACTOR_ALARMS_FIRE_ON_TIME, INVARIANT_PERSISTED_ACTOR_ALARMS_FIRE],
     1_200,
     "host/object-table.ts",
     "const alarmMs = activation.hasOnAlarm ?",
@@ -201,7 +201,7 @@ export const OBJECTS: readonly Mutant[] = [
   ),
   defineMutant(
     "a queued alarm fires in place of the next alarm",
-    [NO_DUPLICATE_EXECUTION, ALARMS_FIRE_ON_TIME],
+    [INVARIANT_NO_ACTOR_CALL_OR_ALARM_RUNS_TWICE, INVARIANT_ACTOR_ALARMS_FIRE_ON_TIME],
     600,
     "host/activation/alarm.ts",
     "const { atMs, isDue } = this;",
@@ -209,7 +209,7 @@ export const OBJECTS: readonly Mutant[] = [
   ),
   defineMutant(
     "a leaving node drops its queued calls without a reply",
-    [GRACEFUL_RESTARTS_FAIL_NO_CALL, EVERY_OBJECT_IS_CALLABLE],
+    [INVARIANT_NO_CALL_FAILS_DURING_GRACEFUL_RESTART, INVARIANT_EVERY_ACTOR_IS_REACHABLE],
     3_700,
     "host/object-table.ts",
     "else turn.refuse([NOT_OWNER, shard]);",

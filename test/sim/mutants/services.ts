@@ -1,13 +1,13 @@
 import {
-  ANSWERS_ARE_COMPLETE,
-  CALLS_BEGIN_AT_MOST_ONCE,
-  CONCURRENCY_IS_LIMITED,
-  DRAINS_ARE_SHORT,
-  GRACEFUL_REPLACEMENTS_FAIL_NOTHING,
-  OUTCOME_NONE_NEVER_BEGINS,
-  READS_SURVIVE_CRASHES,
-  SIGNALS_FOLLOW_CALLERS,
-  STREAM_VALUES_KEEP_ORDER,
+  INVARIANT_SERVICE_RESPONSES_ARE_NEVER_PARTIAL,
+  INVARIANT_SERVICE_CALLS_EXECUTE_AT_MOST_ONCE,
+  INVARIANT_SERVICE_RESPECTS_CONCURRENCY_LIMIT,
+  INVARIANT_SERVICE_DRAIN_WAITS_ONLY_FOR_RUNNING_CALLS,
+  INVARIANT_NO_REQUEST_FAILS_DURING_GRACEFUL_RESTART,
+  INVARIANT_REQUEST_REPORTED_AS_NOT_EXECUTED_NEVER_RUNS,
+  INVARIANT_SERVICE_READS_SURVIVE_INSTANCE_CRASHES,
+  INVARIANT_CALLER_CANCELLATION_ABORTS_SERVICE_METHOD,
+  INVARIANT_SERVICE_STREAM_VALUES_KEEP_ORDER,
 } from "../../../tools/sim/services/invariants.ts";
 import type { Mutant } from "./mutant.ts";
 
@@ -31,7 +31,7 @@ function defineMutant(
 export const SERVICES: readonly Mutant[] = [
   defineMutant(
     "a call is repeated like a read",
-    [CALLS_BEGIN_AT_MOST_ONCE],
+    [INVARIANT_SERVICE_CALLS_EXECUTE_AT_MOST_ONCE],
     300,
     CALL,
     "this.#mayRepeat && this.route.isRead && this.#runs < MAX_RUNS",
@@ -39,7 +39,7 @@ export const SERVICES: readonly Mutant[] = [
   ),
   defineMutant(
     "a call that times out has the outcome none",
-    [OUTCOME_NONE_NEVER_BEGINS],
+    [INVARIANT_REQUEST_REPORTED_AS_NOT_EXECUTED_NEVER_RUNS],
     300,
     CALL,
     "const isUnknown = this.#hasBegun ||",
@@ -47,7 +47,7 @@ export const SERVICES: readonly Mutant[] = [
   ),
   defineMutant(
     "calls to a node that goes down count as not begun",
-    [CALLS_BEGIN_AT_MOST_ONCE, OUTCOME_NONE_NEVER_BEGINS],
+    [INVARIANT_SERVICE_CALLS_EXECUTE_AT_MOST_ONCE, INVARIANT_REQUEST_REPORTED_AS_NOT_EXECUTED_NEVER_RUNS],
     300,
     "src/runtime/calls.ts",
     "call.reject(call.id > lastReceived ? markNotStarted(error) : error);",
@@ -55,7 +55,7 @@ export const SERVICES: readonly Mutant[] = [
   ),
   defineMutant(
     "the refusal of a closing instance does not say that the call has not begun",
-    [GRACEFUL_REPLACEMENTS_FAIL_NOTHING],
+    [INVARIANT_NO_REQUEST_FAILS_DURING_GRACEFUL_RESTART],
     300,
     "src/runtime/reply.ts",
     '{ cause: "noSuchProcess", isNotBegun: true }',
@@ -63,7 +63,7 @@ export const SERVICES: readonly Mutant[] = [
   ),
   defineMutant(
     "a closing instance does not wait for its methods",
-    [GRACEFUL_REPLACEMENTS_FAIL_NOTHING],
+    [INVARIANT_NO_REQUEST_FAILS_DURING_GRACEFUL_RESTART],
     300,
     INSTANCE,
     'void this.#leave("closing")',
@@ -71,7 +71,7 @@ export const SERVICES: readonly Mutant[] = [
   ),
   defineMutant(
     "a closing instance waits for its deadline",
-    [DRAINS_ARE_SHORT],
+    [INVARIANT_SERVICE_DRAIN_WAITS_ONLY_FOR_RUNNING_CALLS],
     300,
     INSTANCE,
     'if (this.#phase !== "open" && this.places.running === 0) this.#idle.resolve();',
@@ -79,7 +79,7 @@ export const SERVICES: readonly Mutant[] = [
   ),
   defineMutant(
     "a drain does not wait until the callers have heard of it",
-    [GRACEFUL_REPLACEMENTS_FAIL_NOTHING],
+    [INVARIANT_NO_REQUEST_FAILS_DURING_GRACEFUL_RESTART],
     300,
     "src/node/drain.ts",
     "Promise.all([retired, finish()])",
@@ -87,7 +87,7 @@ export const SERVICES: readonly Mutant[] = [
   ),
   defineMutant(
     "a read is never repeated",
-    [READS_SURVIVE_CRASHES],
+    [INVARIANT_SERVICE_READS_SURVIVE_INSTANCE_CRASHES],
     1_500,
     CALL,
     "const MAX_RUNS = 3;",
@@ -95,7 +95,7 @@ export const SERVICES: readonly Mutant[] = [
   ),
   defineMutant(
     "a full instance takes more calls",
-    [CONCURRENCY_IS_LIMITED],
+    [INVARIANT_SERVICE_RESPECTS_CONCURRENCY_LIMIT],
     300,
     "src/features/services/instance/places.ts",
     "if (this.#free === 0) return false;",
@@ -103,7 +103,7 @@ export const SERVICES: readonly Mutant[] = [
   ),
   defineMutant(
     "a broken stream ends as if it were complete",
-    [ANSWERS_ARE_COMPLETE],
+    [INVARIANT_SERVICE_RESPONSES_ARE_NEVER_PARTIAL],
     300,
     READER,
     'throw setOutcome(error, "unknown");',
@@ -111,7 +111,7 @@ export const SERVICES: readonly Mutant[] = [
   ),
   defineMutant(
     "the value that overflows a batch is sent twice",
-    [STREAM_VALUES_KEEP_ORDER],
+    [INVARIANT_SERVICE_STREAM_VALUES_KEEP_ORDER],
     300,
     WRITER,
     "values.splice(-1)",
@@ -119,7 +119,7 @@ export const SERVICES: readonly Mutant[] = [
   ),
   defineMutant(
     "a closed stream does not abort its generator",
-    [SIGNALS_FOLLOW_CALLERS],
+    [INVARIANT_CALLER_CANCELLATION_ABORTS_SERVICE_METHOD],
     300,
     WRITER,
     "abortInEmptyContext(this.#controller, error);",

@@ -1,4 +1,4 @@
-import { NO_EXCEPTION_INVARIANT } from "../../../tools/sim/run.ts";
+import { INVARIANT_STATE_MACHINES_NEVER_THROW } from "../../../tools/sim/run.ts";
 import { type SimulationTierName, withSimulationTier } from "../../../tools/sim/tiers.ts";
 
 export interface Failure {
@@ -8,7 +8,7 @@ export interface Failure {
 }
 
 /** The invariant that is reported for any exception other than an invariant violation. */
-export const THROWN_ERROR_RULE = NO_EXCEPTION_INVARIANT;
+export const THROWN_ERROR_RULE = INVARIANT_STATE_MACHINES_NEVER_THROW;
 
 /** Runs one seed. Returns undefined if no invariant is violated. */
 export async function trySeed(

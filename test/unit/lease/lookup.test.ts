@@ -80,7 +80,7 @@ describe("holder lookup", () => {
     world.cutLink(a, 0, 100_000);
     while (a.stateMachine.remainingMs("x", grant.claim, a.now()) > 300) world.run(50);
     world.linkBetween(b, 1).isDroppingReplies = true;
-    const letGo = world.holdRequests(b, 0);
+    const letGo = world.delayRequestsToServer(b, 0);
     const asked = world.lookup(b, "x", 8_000);
     world.run(10);
     world.healLink(a, 2);
@@ -105,7 +105,7 @@ describe("holder lookup", () => {
   test("looking up a lease does not recreate the server records of a cancelled acquisition", () => {
     const world = new LeaseScenario({ nodes: 3 });
     const [a, b, c] = [world.node(0), world.node(1), world.node(2)];
-    const letGo = [1, 2].map((server) => world.holdRequests(a, server));
+    const letGo = [1, 2].map((server) => world.delayRequestsToServer(a, server));
     const asked = world.acquire(a, "x", { timeoutMs: 2_000 });
     world.run(100);
     expect(world.holder(b, "x")).toBeUndefined();

@@ -11,7 +11,7 @@ const TTL_MS = 10_000;
 /** Delays all requests for this long, as TCP does during packet loss. */
 function stall(world: LeaseScenario, ms: number): void {
   const resumes = world.nodes.flatMap((node) =>
-    world.servers.map((_, server) => world.holdRequests(node, server)),
+    world.servers.map((_, server) => world.delayRequestsToServer(node, server)),
   );
   world.run(ms);
   for (const resume of resumes) resume();

@@ -68,7 +68,7 @@ describe("votes and renewals", () => {
   test("a lease server refuses acquire requests that arrive late from an earlier connection", () => {
     const world = new LeaseScenario();
     const [a, b] = [world.node(0), world.node(1)];
-    const letGo = [0, 1, 2].map((server) => world.holdRequests(a, server));
+    const letGo = [0, 1, 2].map((server) => world.delayRequestsToServer(a, server));
     const asked = world.acquire(a, "x", { timeoutMs: 100 });
     world.refused(asked);
     for (const server of [0, 1, 2]) {
@@ -87,7 +87,7 @@ describe("late messages", () => {
     const world = new LeaseScenario();
     const [a, b] = [world.node(0), world.node(1)];
     const first = world.take(a, "x");
-    const letGo = [0, 1].map((server) => world.holdRequests(a, server));
+    const letGo = [0, 1].map((server) => world.delayRequestsToServer(a, server));
     world.outcome(world.release(a, first));
     for (const server of [0, 1]) {
       world.linkBetween(a, server).heldRequests = undefined;
@@ -111,7 +111,7 @@ describe("late messages", () => {
     let letGo: (() => void)[] = [];
     world.requestFilter = (node, _server, { request }) => {
       if (node === a && request.kind === "confirm" && letGo.length === 0) {
-        letGo = [0, 1, 2].map((server) => world.holdRequests(a, server));
+        letGo = [0, 1, 2].map((server) => world.delayRequestsToServer(a, server));
       }
       return true;
     };

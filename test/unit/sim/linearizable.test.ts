@@ -2,13 +2,13 @@ import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import {
   findLinearizabilityViolation,
-  type NameAction,
-  type NameOperation,
+  type NameRegistryAction,
+  type TimedNameRegistryAction,
   SearchLimitError,
 } from "../../../tools/sim/linearizability-checker.ts";
 
 const NEVER = Number.POSITIVE_INFINITY;
-const at = (beganMs: number, endedMs: number, action: NameAction): NameOperation => ({
+const at = (beganMs: number, endedMs: number, action: NameRegistryAction): TimedNameRegistryAction => ({
   beganMs,
   endedMs,
   ...action,
@@ -21,7 +21,7 @@ const taken = (...tokens: readonly number[]) =>
 const free = { kind: "free" } as const;
 
 describe("linearizable histories", () => {
-  test.each<[string, readonly NameOperation[]]>([
+  test.each<[string, readonly TimedNameRegistryAction[]]>([
     ["an empty history", []],
     [
       "sequential operations",
@@ -81,7 +81,7 @@ describe("linearizable histories", () => {
 });
 
 describe("non-linearizable histories", () => {
-  test.each<[string, readonly NameOperation[]]>([
+  test.each<[string, readonly TimedNameRegistryAction[]]>([
     ["a second registration of a held name", [at(0, 1, registered(1)), at(2, 3, registered(2))]],
     ["two concurrent registrations that both succeed", [at(0, 3, registered(1)), at(0, 3, registered(2))]],
     [
@@ -160,9 +160,9 @@ describe("random histories", () => {
     .map((steps) => {
       let holder = 0;
       let last = 0;
-      return steps.map(([choice, before, after], index): NameOperation => {
+      return steps.map(([choice, before, after], index): TimedNameRegistryAction => {
         const moment = index * 4 + 10;
-        let action: NameAction = holder === 0 ? free : found(holder);
+        let action: NameRegistryAction = holder === 0 ? free : found(holder);
         if (choice === 0 && holder === 0) {
           last += 1;
           holder = last;
@@ -215,7 +215,7 @@ describe("random histories", () => {
 });
 
 /** Brute-force reference implementation: tries every order of the operations. */
-function isLinearizableByBruteForce(open: readonly NameOperation[], holder: number): boolean {
+function isLinearizableByBruteForce(open: readonly TimedNameRegistryAction[], holder: number): boolean {
   if (open.every(({ endedMs }) => endedMs === NEVER)) return true;
   return open.some((next) => {
     if (open.some((other) => other !== next && other.endedMs < next.beganMs)) return false;
@@ -225,7 +225,7 @@ function isLinearizableByBruteForce(open: readonly NameOperation[], holder: numb
   });
 }
 
-function stateAfter(holder: number, operation: NameOperation): number | undefined {
+function stateAfter(holder: number, operation: TimedNameRegistryAction): number | undefined {
   if (operation.kind === "registered") return holder === 0 ? operation.token : undefined;
   if (operation.kind === "free") return holder === 0 ? 0 : undefined;
   if (operation.kind === "taken") return operation.tokens?.includes(holder) === true ? holder : undefined;

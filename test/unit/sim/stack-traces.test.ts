@@ -2,7 +2,7 @@ import { describe, expect, test } from "vitest";
 import { generateObjectTestPlan } from "../../../tools/sim/objects/generate.ts";
 import { runObjectSimulation } from "../../../tools/sim/objects/run.ts";
 import { DurableObjectSimulation } from "../../../tools/sim/objects/world.ts";
-import { NO_EXCEPTION_INVARIANT } from "../../../tools/sim/run.ts";
+import { INVARIANT_STATE_MACHINES_NEVER_THROW } from "../../../tools/sim/run.ts";
 import { withSimulationTier } from "../../../tools/sim/tiers.ts";
 
 /** Calls `run` while error stacks name files in `folder`, as they do in a checkout there. */
@@ -53,7 +53,7 @@ describe("error stacks in simulations of whole nodes", () => {
     const violation = await violationOf(async function faultyStep() {
       throw new TypeError("unexpected");
     });
-    expect(violation?.invariant).toBe(NO_EXCEPTION_INVARIANT);
+    expect(violation?.invariant).toBe(INVARIANT_STATE_MACHINES_NEVER_THROW);
     expect(violation?.seen).toMatch(/^TypeError: unexpected\n +at faultyStep .*stack-traces\.test/);
   });
 

@@ -2,19 +2,19 @@ import { applyPatch, type Operation } from "../../../src/addons/channels/client/
 import type { FeedSubscription } from "../../../src/addons/channels/feed.ts";
 import type { LiveSubscription } from "../../../src/addons/channels/live/live-objects.ts";
 import {
-  BROADCASTS_KEEP_ORDER,
-  CALLERS_READ_THEIR_WRITES,
-  CALLS_APPLY_AT_MOST_ONCE,
-  CLIENT_CALLS_KEEP_ORDER,
-  VALID_CURSOR_RESUMES_STREAM,
+  INVARIANT_CHANNEL_BROADCASTS_KEEP_ORDER,
+  INVARIANT_CLIENTS_READ_THEIR_OWN_WRITES,
+  INVARIANT_CLIENT_CALLS_APPLY_AT_MOST_ONCE,
+  INVARIANT_CLIENT_CALLS_KEEP_ORDER,
+  INVARIANT_VALID_CURSOR_RESUMES_MESSAGE_STREAM,
 } from "./invariants.ts";
-import { LARGE_HISTORY_BYTES } from "./plan.ts";
+import { LARGE_MESSAGE_HISTORY_LIMIT_BYTES } from "./plan.ts";
 import type { ChannelSimulation, SimulatedChannelServer } from "./world.ts";
 
 /** A client stops retrying a call after this long. */
 const CALL_RETRY_DEADLINE_MS = 10_000;
 
-const STALE_VALUE_RECONNECT_DELAY_MS = 1_000;
+const RECONNECT_DELAY_AFTER_STALE_STATE_MS = 1_000;
 
 interface ClientConnection {
   readonly server: SimulatedChannelServer;
@@ -42,13 +42,13 @@ export class SimulatedBrowserClient {
   readonly messages = new Set<string>();
   lastStreamResetAtMs = 0;
   sharedListEntries: readonly string[] = [];
-  isLive = false;
+  hasCurrentActorState = false;
   readonly name: string;
   readonly #simulation: ChannelSimulation;
   readonly #clientCalls: ClientCall[] = [];
   readonly #lastMessageByWriter = new Map<string | undefined, number>();
   #objectStateVersion = "";
-  #isHoldingBack = false;
+  #isAheadOfServerState = false;
 
   constructor(world: ChannelSimulation, name: string) {
     this.#simulation = world;
@@ -61,7 +61,7 @@ export class SimulatedBrowserClient {
     const connection: ClientConnection = { server, atMs: nodes.nowMs };
     const subscriber = {
       owner: { userId: this.name, unreadBytes: 0, isCurrentClient: true },
-      heldVersion: this.#isHoldingBack ? this.#objectStateVersion : undefined,
+      heldVersion: this.#isAheadOfServerState ? this.#objectStateVersion : undefined,
       push: (event: string, json: string) =>
         this.#isConnectionOpen(connection) && this.#onPushedEvent(connection, event, json),
       refuse: () => undefined,
@@ -86,7 +86,7 @@ export class SimulatedBrowserClient {
   disconnect(): void {
     const { connection } = this;
     this.connection = undefined;
-    this.isLive = false;
+    this.hasCurrentActorState = false;
     if (connection === undefined) return;
     this.#sendToServer(connection, () => {
       connection.feed?.leave();
@@ -100,23 +100,23 @@ export class SimulatedBrowserClient {
     this.#sendCall(call);
   }
 
-  repeatCall(): void {
+  resendCompletedCall(): void {
     const call = this.#clientCalls.find(({ outcome }) => outcome === "done");
     if (call !== undefined) this.#sendCall(call);
   }
 
   /** Checks the outcomes of this client's calls against the final state of the shared list. */
-  checkCalls(): void {
+  checkCallOutcomes(): void {
     const { sharedListEntries: entries, name } = this;
     let last = -1;
     for (const { outcome = "unknown", text } of this.#clientCalls) {
       const index = entries.indexOf(text);
-      const isWrong = outcome === "done" ? index === -1 && this.#simulation.isDurable : index !== -1;
+      const isWrong = outcome === "done" ? index === -1 && this.#simulation.stateSurvivesAllFaults : index !== -1;
       if (outcome !== "unknown" && isWrong)
-        this.#simulation.fail(CALLS_APPLY_AT_MOST_ONCE, `${text}: ${outcome}, [${entries}]`);
-      if (outcome !== "done" || !this.#simulation.isDurable) continue;
+        this.#simulation.fail(INVARIANT_CLIENT_CALLS_APPLY_AT_MOST_ONCE, `${text}: ${outcome}, [${entries}]`);
+      if (outcome !== "done" || !this.#simulation.stateSurvivesAllFaults) continue;
       if (index < last)
-        this.#simulation.fail(CLIENT_CALLS_KEEP_ORDER, `${text} is out of order, ${name} has [${entries}]`);
+        this.#simulation.fail(INVARIANT_CLIENT_CALLS_KEEP_ORDER, `${text} is out of order, ${name} has [${entries}]`);
       last = index;
     }
   }
@@ -157,8 +157,8 @@ export class SimulatedBrowserClient {
       }
       if (ageMs !== undefined) world.coverage.add("a retried call succeeds");
       world.calls.push({ text, sentMs, atMs: world.nodes.nowMs });
-      if (world.isDurable && this.isLive && !this.sharedListEntries.includes(text))
-        world.fail(CALLERS_READ_THEIR_WRITES, `${text} is not in [${this.sharedListEntries}]`);
+      if (world.stateSurvivesAllFaults && this.hasCurrentActorState && !this.sharedListEntries.includes(text))
+        world.fail(INVARIANT_CLIENTS_READ_THEIR_OWN_WRITES, `${text} is not in [${this.sharedListEntries}]`);
     });
   }
 
@@ -169,7 +169,7 @@ export class SimulatedBrowserClient {
     );
     const { _cursor, ops, rewound, text, value, version } = JSON.parse(json) as PushedEventPayload;
     if (rewound === true) this.#objectStateVersion = "";
-    if (event === "stale") this.isLive = false;
+    if (event === "stale") this.hasCurrentActorState = false;
     else if (event === "value") this.#onObjectStateUpdate(connection, value, version);
     else if (event === "patch") {
       this.#simulation.coverage.add("a client receives a patch");
@@ -182,7 +182,7 @@ export class SimulatedBrowserClient {
   }
 
   #onStreamReset(): void {
-    const { isDurable, mayPartition, coverage, nodes, settings, storedMessageCursors } = this.#simulation;
+    const { stateSurvivesAllFaults, mayHaveSplitBrain, coverage, nodes, settings, storedMessageCursors } = this.#simulation;
     this.messages.clear();
     this.#lastMessageByWriter.clear();
     this.lastStreamResetAtMs = nodes.nowMs;
@@ -190,16 +190,16 @@ export class SimulatedBrowserClient {
     coverage.add("a client is reset again");
     const isKept = settings.isStored
       ? storedMessageCursors.has(this.cursor)
-      : settings.historyBytes >= LARGE_HISTORY_BYTES;
-    if (isKept && isDurable && !mayPartition)
-      this.#simulation.fail(VALID_CURSOR_RESUMES_STREAM, `${this.name} was at ${this.cursor}`);
+      : settings.historyBytes >= LARGE_MESSAGE_HISTORY_LIMIT_BYTES;
+    if (isKept && stateSurvivesAllFaults && !mayHaveSplitBrain)
+      this.#simulation.fail(INVARIANT_VALID_CURSOR_RESUMES_MESSAGE_STREAM, `${this.name} was at ${this.cursor}`);
   }
 
   #onMessage(cursor: string, text: string): void {
     const [writer, number] = text.split("#");
     this.#simulation.checkMessage(this.cursor, cursor, text);
     if (Number(number) <= (this.#lastMessageByWriter.get(writer) ?? 0))
-      this.#simulation.fail(BROADCASTS_KEEP_ORDER, `${this.name} gets ${text} after ${[...this.messages]}`);
+      this.#simulation.fail(INVARIANT_CHANNEL_BROADCASTS_KEEP_ORDER, `${this.name} gets ${text} after ${[...this.messages]}`);
     this.#lastMessageByWriter.set(writer, Number(number));
     this.messages.add(text);
   }
@@ -207,9 +207,9 @@ export class SimulatedBrowserClient {
   #onObjectStateUpdate(connection: ClientConnection, entries: readonly string[], version: string): void {
     const world = this.#simulation;
     connection.entries = entries;
-    this.isLive = !isOlderVersion(version, this.#objectStateVersion);
-    this.#isHoldingBack = !this.isLive;
-    if (this.isLive) {
+    this.hasCurrentActorState = !isOlderVersion(version, this.#objectStateVersion);
+    this.#isAheadOfServerState = !this.hasCurrentActorState;
+    if (this.hasCurrentActorState) {
       // Without a store, versions from different activations of the object are not comparable.
       world.checkObjectState(this.name, entries, world.settings.isStored ? this.sharedListEntries : []);
       this.sharedListEntries = entries;
@@ -217,8 +217,8 @@ export class SimulatedBrowserClient {
       return;
     }
     world.coverage.add("a client ignores an older value");
-    world.nodes.clock.after(STALE_VALUE_RECONNECT_DELAY_MS, () => {
-      if (this.#isConnectionOpen(connection) && !this.isLive) this.connect(connection.server);
+    world.nodes.clock.after(RECONNECT_DELAY_AFTER_STALE_STATE_MS, () => {
+      if (this.#isConnectionOpen(connection) && !this.hasCurrentActorState) this.connect(connection.server);
     });
   }
 }

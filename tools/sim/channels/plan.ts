@@ -8,7 +8,7 @@ import { lastActionEndMs, type ShrinkSteps, withEarlierEndTime, withShorterDurat
 export const NODE_COUNT = 3;
 export const CLIENT_COUNT = 4;
 /** A `historyBytes` limit large enough that no test plan reaches it. */
-export const LARGE_HISTORY_BYTES = 262_144;
+export const LARGE_MESSAGE_HISTORY_LIMIT_BYTES = 262_144;
 /** Operations start at this time, when the nodes have discovered each other. */
 const FIRST_OPERATION_AT_MS = 1_000;
 
@@ -121,7 +121,7 @@ export function generateChannelTestPlan(seed: string): ChannelTestPlan {
     workload: CHANNELS_WORKLOAD,
     seed,
     isStored,
-    historyBytes: picker.pick([400, LARGE_HISTORY_BYTES, LARGE_HISTORY_BYTES]),
+    historyBytes: picker.pick([400, LARGE_MESSAGE_HISTORY_LIMIT_BYTES, LARGE_MESSAGE_HISTORY_LIMIT_BYTES]),
     delayMs: [0.2, maxDelayMs],
     restAtMs,
     operations: allOperations.sort((one, other) => one.atMs - other.atMs),

@@ -15,12 +15,12 @@ import { OBJECTS_WORKLOAD } from "../any-plan.ts";
 import type { Tracer } from "../machine/trace-lines.ts";
 import { DurableObjectSimulation } from "../objects/world.ts";
 import {
-  BROADCASTS_KEEP_ORDER,
-  CALLS_APPLY_AT_MOST_ONCE,
-  CALLS_FINISH_IN_TIME,
-  CLIENTS_NEVER_SEE_OLDER_STATE,
-  MESSAGES_ARE_CONTIGUOUS,
-  ONLY_SAVED_DATA_IS_VISIBLE,
+  INVARIANT_CHANNEL_BROADCASTS_KEEP_ORDER,
+  INVARIANT_CLIENT_CALLS_APPLY_AT_MOST_ONCE,
+  INVARIANT_CLIENT_CALLS_SETTLE_BY_DEADLINE,
+  INVARIANT_CLIENTS_SEE_MONOTONIC_OBJECT_STATE,
+  INVARIANT_CHANNEL_MESSAGES_HAVE_NO_GAPS,
+  INVARIANT_CLIENTS_SEE_ONLY_PERSISTED_DATA,
 } from "./invariants.ts";
 import { type ChannelTestPlan, NODE_COUNT } from "./plan.ts";
 
@@ -50,9 +50,9 @@ export class ChannelSimulation extends DurableObjectSimulation {
   /** The topic name and the object key. It varies by seed, so that different nodes own them. */
   readonly key: string;
   /** True if two nodes may own an object at the same time. */
-  readonly mayPartition: boolean;
+  readonly mayHaveSplitBrain: boolean;
   /** True if none of the plan's faults can lose state. */
-  readonly isDurable: boolean;
+  readonly stateSurvivesAllFaults: boolean;
   readonly broadcasts: AcknowledgedWrite[] = [];
   readonly calls: AcknowledgedWrite[] = [];
   /** The cursors of the messages in the stored history log. */
@@ -76,8 +76,8 @@ export class ChannelSimulation extends DurableObjectSimulation {
   /** Maps each cursor to its message and the previous cursor. */
   readonly #historyEntriesByCursor = new Map<string, string>();
   readonly #storedMessageTexts = new Set<string>();
-  readonly #storedListStates = new Set([""]);
-  #storedListVersion = 0n;
+  readonly #persistedActorStates = new Set([""]);
+  #persistedActorStateVersion = 0n;
   #messageCount = 0;
 
   constructor(plan: ChannelTestPlan, tracer: Tracer | undefined) {
@@ -86,8 +86,8 @@ export class ChannelSimulation extends DurableObjectSimulation {
     super({ ...plan, ...fixed, workload: OBJECTS_WORKLOAD, variant, operations: [] }, tracer);
     this.settings = plan;
     this.key = plan.seed;
-    this.mayPartition = plan.faults.some(({ kind }) => !["crash", "drain", "store"].includes(kind));
-    this.isDurable = plan.isStored || plan.faults.every(({ kind }) => kind === "drain");
+    this.mayHaveSplitBrain = plan.faults.some(({ kind }) => !["crash", "drain", "store"].includes(kind));
+    this.stateSurvivesAllFaults = plan.isStored || plan.faults.every(({ kind }) => kind === "drain");
     if (!plan.isStored)
       this.durableObjectUnderTest = defineObject("board", {
         ...this.durableObjectUnderTest.definition,
@@ -117,7 +117,7 @@ export class ChannelSimulation extends DurableObjectSimulation {
         history.append(this.key, "said", JSON.stringify({ text })),
       );
       if (this.settings.isStored && !this.#storedMessageTexts.has(text))
-        this.fail(ONLY_SAVED_DATA_IS_VISIBLE, `${text} has resolved`);
+        this.fail(INVARIANT_CLIENTS_SEE_ONLY_PERSISTED_DATA, `${text} has resolved`);
       this.broadcasts.push({ text, sentMs, atMs: this.nodes.nowMs });
     } catch (error) {
       this.coverage.add("a broadcast fails");
@@ -129,33 +129,33 @@ export class ChannelSimulation extends DurableObjectSimulation {
     if (this.plan.faults.some(({ kind }) => kind === "pause")) return promise;
     return promise.finally(
       member.clock.after(PROMISE_SETTLE_DEADLINE_MS, () =>
-        this.fail(CALLS_FINISH_IN_TIME, `${text} is still pending`),
+        this.fail(INVARIANT_CLIENT_CALLS_SETTLE_BY_DEADLINE, `${text} is still pending`),
       ),
     );
   }
 
   onFailure(member: NodeInstance, seen: string): void {
     this.recordEvent(member.name, seen);
-    if (this.hasOnlyGracefulFaults && member.state === "running") this.fail(CALLS_FINISH_IN_TIME, seen);
+    if (this.hasOnlyGracefulFaults && member.state === "running") this.fail(INVARIANT_CLIENT_CALLS_SETTLE_BY_DEADLINE, seen);
   }
 
   /** Checks a received message against the store or, without a store, against what other clients received. */
   checkMessage(before: string | undefined, cursor: string, text: string): void {
     const link = `${text} after ${before}`;
     if (this.settings.isStored && !this.#historyEntriesByCursor.has(cursor))
-      this.fail(ONLY_SAVED_DATA_IS_VISIBLE, link);
+      this.fail(INVARIANT_CLIENTS_SEE_ONLY_PERSISTED_DATA, link);
     const known = this.#historyEntriesByCursor.get(cursor) ?? link;
-    if (known !== link) this.fail(MESSAGES_ARE_CONTIGUOUS, `${cursor} is ${known}, but came as ${link}`);
+    if (known !== link) this.fail(INVARIANT_CHANNEL_MESSAGES_HAVE_NO_GAPS, `${cursor} is ${known}, but came as ${link}`);
     this.#historyEntriesByCursor.set(cursor, link);
   }
 
   checkObjectState(source: string, entries: readonly string[], before: readonly string[]): void {
     const seen = `${source} has [${entries}]`;
-    if (new Set(entries).size < entries.length) this.fail(CALLS_APPLY_AT_MOST_ONCE, seen);
-    if (this.settings.isStored && !this.#storedListStates.has(entries.join()))
-      this.fail(ONLY_SAVED_DATA_IS_VISIBLE, seen);
-    if (this.isDurable && entries.length < before.length)
-      this.fail(CLIENTS_NEVER_SEE_OLDER_STATE, `${seen} after [${before}]`);
+    if (new Set(entries).size < entries.length) this.fail(INVARIANT_CLIENT_CALLS_APPLY_AT_MOST_ONCE, seen);
+    if (this.settings.isStored && !this.#persistedActorStates.has(entries.join()))
+      this.fail(INVARIANT_CLIENTS_SEE_ONLY_PERSISTED_DATA, seen);
+    if (this.stateSurvivesAllFaults && entries.length < before.length)
+      this.fail(INVARIANT_CLIENTS_SEE_MONOTONIC_OBJECT_STATE, `${seen} after [${before}]`);
   }
 
   protected override host(member: NodeInstance, node: ClusterNode): void {
@@ -220,7 +220,7 @@ export class ChannelSimulation extends DurableObjectSimulation {
     if (record === undefined) return;
     const state = Value.fromBytes(unpackState(record.state).state).mutableCopy();
     if (type === this.durableObjectUnderTest.name) {
-      this.#storedListStates.add((state as { entries: string[] }).entries.join());
+      this.#persistedActorStates.add((state as { entries: string[] }).entries.join());
       return;
     }
     const { base, batches } = state as { base: string; batches: string[] };
@@ -229,13 +229,13 @@ export class ChannelSimulation extends DurableObjectSimulation {
       for (const [index, [, json]] of batch.messages.entries()) {
         const [cursor, { text }] = [cursorOf(batch, index), JSON.parse(json) as { text: string }];
         if (!this.#historyEntriesByCursor.has(cursor) && this.#storedMessageTexts.has(text))
-          this.fail(BROADCASTS_KEEP_ORDER, `${text} twice`);
+          this.fail(INVARIANT_CHANNEL_BROADCASTS_KEEP_ORDER, `${text} twice`);
         this.#storedMessageTexts.add(text);
         this.#historyEntriesByCursor.set(cursor, `${text} after ${cursors.at(-1)}`);
         cursors.push(cursor);
       }
-    if (turn < this.#storedListVersion) return;
-    this.#storedListVersion = turn;
+    if (turn < this.#persistedActorStateVersion) return;
+    this.#persistedActorStateVersion = turn;
     this.storedMessageCursors = new Set(cursors);
   }
 }

@@ -4,7 +4,7 @@ import type { SimulatorDescription } from "../tier.ts";
 
 /** How many failing seeds the text summary prints. The JSON summary lists more. */
 const MAX_SEEDS_SHOWN = 10;
-const MAX_DETAIL_LENGTH = 160;
+const MAX_VIOLATION_DETAIL_LENGTH = 160;
 
 /** Formats the progress line that is shown while seeds run. */
 export function formatProgressLine(summary: SimulationSummary, seeds: number): string {
@@ -65,7 +65,7 @@ function formatViolations(summary: SimulationSummary, tier: SimulatorDescription
     ...summary.violations
       .slice(0, MAX_SEEDS_SHOWN)
       .flatMap(({ seed, invariant, seen }) => [
-        `  ${invariant}: ${seen.slice(0, MAX_DETAIL_LENGTH)}`,
+        `  ${invariant}: ${seen.slice(0, MAX_VIOLATION_DETAIL_LENGTH)}`,
         `    ${replayCommand(tier, seed)}`,
       ]),
   ];

@@ -7,7 +7,7 @@ import { isLosslessPlan } from "../plan-predicates.ts";
  * arrived.
  */
 const NAME_COORDINATOR_REPLY_DEADLINE_MS = 100;
-const DELIVERY_DEADLINE_MS = 1_100;
+const NAME_LOCK_RELEASE_DEADLINE_MS = 1_100;
 
 /** When no messages are lost, arbiters drop the state of finished claims promptly, without needing a timeout. */
 export class NameLockLeakChecker implements Invariant {
@@ -33,7 +33,7 @@ export class NameLockLeakChecker implements Invariant {
       [...node.requests.values()].every(({ answer }) => answer !== undefined),
     );
     if (isAnswered)
-      this.#cluster.clock.after(DELIVERY_DEADLINE_MS - NAME_COORDINATOR_REPLY_DEADLINE_MS, () =>
+      this.#cluster.clock.after(NAME_LOCK_RELEASE_DEADLINE_MS - NAME_COORDINATOR_REPLY_DEADLINE_MS, () =>
         this.#checkNoLocksRemain(),
       );
   }

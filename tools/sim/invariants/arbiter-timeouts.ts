@@ -6,7 +6,7 @@ import type { SimNode } from "../machine/node.ts";
 import { NAME_COORDINATOR_TIMEOUT_MS, type SimulatedCluster } from "../machine/world.ts";
 
 /** With clock drift, a timeout on the fastest clock expires after this fraction of its nominal time. */
-const FASTEST_CLOCK_FACTOR = 0.9;
+const MIN_TIMEOUT_FRACTION_UNDER_CLOCK_DRIFT = 0.9;
 
 type NameLockRequestMessage = Extract<ClusterMessage, { kind: "claim" }>;
 
@@ -68,7 +68,7 @@ export class NameCoordinatorTimeoutChecker implements Invariant {
     // While an arbiter joins or leaves, a claim goes to several, and is withdrawn from all if one refuses.
     if (withdrawn === undefined || withdrawn.arbiterCount > 1 || withdrawn.from === to) return;
     const waitedMs = this.#cluster.nowMs - withdrawn.askedAtMs;
-    if (waitedMs < NAME_COORDINATOR_TIMEOUT_MS * FASTEST_CLOCK_FACTOR)
+    if (waitedMs < NAME_COORDINATOR_TIMEOUT_MS * MIN_TIMEOUT_FRACTION_UNDER_CLOCK_DRIFT)
       this.#cluster.failInvariant(
         "no arbiter is skipped before its timeout",
         `${name}: ${withdrawn.from} by ${node.id}, after ${waitedMs.toFixed(1)} ms`,

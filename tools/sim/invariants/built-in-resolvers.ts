@@ -15,7 +15,7 @@ import type { Invariant } from "../invariant.ts";
 import type { SimNode } from "../machine/node.ts";
 import type { SimulatedCluster } from "../machine/world.ts";
 
-const INVARIANT_NAME = "built-in resolvers pick the documented winner";
+const INVARIANT_CONFLICT_RESOLVERS_PICK_DOCUMENTED_WINNER = "built-in resolvers pick the documented winner";
 
 /**
  * The built-in clash resolvers behave as documented. Whichever resolver the plan uses, all of them are run on every
@@ -32,12 +32,12 @@ export class BuiltInConflictResolverChecker implements Invariant {
     for (const effect of effects) {
       if (effect.kind !== "resolve") continue;
       this.#checkResolvers(effect.details);
-      this.#checkResolvers(withDoubledConflictCandidates(effect.details));
+      this.#checkResolvers(withExtraYoungerConflictCandidates(effect.details));
     }
   }
 
   #checkResolvers(clash: Clash): void {
-    const byAge = sortByAge(clash.contenders);
+    const byAge = sortConflictCandidatesByAge(clash.contenders);
     const pids = byAge.map(({ pid }) => pid);
     const [oldest, second] = pids;
     const newest = pids.at(-1);
@@ -65,7 +65,7 @@ export class BuiltInConflictResolverChecker implements Invariant {
   #checkRandomResolvers(clash: Clash, pids: readonly Pid[]): void {
     const { keep } = randomExit(clash);
     if (keep === "none" || !pids.includes(keep))
-      this.#cluster.failInvariant(INVARIANT_NAME, `randomExit: ${keep}`);
+      this.#cluster.failInvariant(INVARIANT_CONFLICT_RESOLVERS_PICK_DOCUMENTED_WINNER, `randomExit: ${keep}`);
     const { contenders } = clash;
     const others = contenders
       .filter(({ pid }) => pid !== keep)
@@ -91,14 +91,14 @@ export class BuiltInConflictResolverChecker implements Invariant {
     for (const verdict of [resolver(clash), checkVerdict(resolver(clash), clash)]) {
       if (formatConflictDecision(verdict) !== formatConflictDecision(expected))
         this.#cluster.failInvariant(
-          INVARIANT_NAME,
+          INVARIANT_CONFLICT_RESOLVERS_PICK_DOCUMENTED_WINNER,
           `${name}: ${formatConflictDecision(verdict)}, not ${formatConflictDecision(expected)}`,
         );
     }
   }
 }
 
-function sortByAge(contenders: readonly Contender[]): readonly Contender[] {
+function sortConflictCandidatesByAge(contenders: readonly Contender[]): readonly Contender[] {
   return [...contenders].sort(
     (left, right) =>
       compareText(left.registeredAt, right.registeredAt) ||
@@ -107,13 +107,13 @@ function sortByAge(contenders: readonly Contender[]): readonly Contender[] {
 }
 
 /** Doubles the contenders of a clash by adding a slightly younger process for each. */
-function withDoubledConflictCandidates({ contenders, ...clash }: Clash): Clash {
+function withExtraYoungerConflictCandidates({ contenders, ...clash }: Clash): Clash {
   const later = contenders.map((contender) => ({
     ...contender,
     pid: makePid(contender.node, serialOfPid(contender.pid) + 1_000),
     registeredAt: `${contender.registeredAt}~`,
   }));
-  return { ...clash, contenders: sortByAge([...contenders, ...later]) };
+  return { ...clash, contenders: sortConflictCandidatesByAge([...contenders, ...later]) };
 }
 
 function formatConflictDecision(verdict: Verdict | undefined): string {

@@ -8,7 +8,7 @@ import type { FaultPeriod, SimulatedCluster } from "../machine/world.ts";
 import { MAX_FAULT_DETECTION_TIME_MS, rediscoveryDeadlineMs } from "../time-bounds.ts";
 
 /** How far a node's estimate of its own downtime may be off. */
-const DOWNTIME_TOLERANCE_MS = 1_000;
+const MAX_DOWNTIME_ESTIMATE_ERROR_MS = 1_000;
 
 /**
  * If two nodes have the same name, the older one stays. The exception is an older node that was unreachable long enough
@@ -54,13 +54,13 @@ export class DuplicateNodeNameChecker implements Invariant {
     const outageMs = outage === undefined ? 0 : outage.untilMs - outage.fromMs;
     const seen = `${node.id} for ${other.id}, after ${outageMs} ms`;
     if (isEarlier) {
-      if (outageMs < DEFAULT_TIMES.deadAfterMs - DOWNTIME_TOLERANCE_MS)
+      if (outageMs < DEFAULT_TIMES.deadAfterMs - MAX_DOWNTIME_ESTIMATE_ERROR_MS)
         this.#cluster.failInvariant("a briefly absent node keeps its node name", seen);
       if (outage !== undefined && (other.endedAtMs ?? Number.POSITIVE_INFINITY) < outage.untilMs)
         this.#cluster.failInvariant("no node yields to a dead replacement", seen);
       this.#cluster.recordCoverage("a long-absent node yields to its replacement");
     } else {
-      if (outageMs > DEFAULT_TIMES.deadAfterMs + DOWNTIME_TOLERANCE_MS)
+      if (outageMs > DEFAULT_TIMES.deadAfterMs + MAX_DOWNTIME_ESTIMATE_ERROR_MS)
         this.#cluster.failInvariant("a long-absent node yields to its replacement", seen);
       this.#cluster.recordCoverage("a replacement node shuts down when the original returns");
       this.#expectPeersToRediscoverNode(other);

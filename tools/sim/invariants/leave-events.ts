@@ -10,7 +10,7 @@ import type { SimulatedCluster } from "../machine/world.ts";
 type GroupLeftEvent = Extract<GroupEvent, { kind: "left" }>;
 type UnregisteredEvent = Extract<NameEvent, { kind: "unregistered" }>;
 
-const INVARIANT_NAME = "no false leave or release is reported";
+const INVARIANT_NO_FALSE_LEAVE_OR_UNREGISTER_EVENTS = "no false leave or release is reported";
 
 /**
  * No node reports more leaves than a member really made, or the release of a name that is still held. This also holds
@@ -46,7 +46,7 @@ export class FalseLeaveEventChecker implements Invariant {
     if (reason.kind !== "released") return;
     const times = this.#countReportedLeave(node, key);
     if (times > actualLeaves)
-      this.#cluster.failInvariant(INVARIANT_NAME, `${key}, on ${node.id}: ${times}, not ${actualLeaves}`);
+      this.#cluster.failInvariant(INVARIANT_NO_FALSE_LEAVE_OR_UNREGISTER_EVENTS, `${key}, on ${node.id}: ${times}, not ${actualLeaves}`);
   }
 
   #onNameEvent(node: SimNode, event: NameEvent): void {
@@ -77,7 +77,7 @@ export class FalseLeaveEventChecker implements Invariant {
     );
     if (hasClashed || this.#wasNameReleasedByOtherNode(name, pid, sinceMs)) return;
     if (this.#countReportedLeave(node, key) > (this.#actualLeaveCounts.get(key) ?? 0))
-      this.#cluster.failInvariant(INVARIANT_NAME, `${name} of ${pid}, on ${node.id}`);
+      this.#cluster.failInvariant(INVARIANT_NO_FALSE_LEAVE_OR_UNREGISTER_EVENTS, `${name} of ${pid}, on ${node.id}`);
   }
 
   /**

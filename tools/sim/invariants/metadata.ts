@@ -10,9 +10,9 @@ export class NameMetadataChecker implements Invariant {
   /** All metadata values that registrations and updates supplied, keyed by name. */
   readonly #suppliedMetadata = new Map<string, Set<unknown>>();
   /** The revision of the name that each unregister request saw when it started. */
-  readonly #revisionsSeenByUnregister = new Map<string, string>();
+  readonly #revisionAtStartOfUnregisterRequest = new Map<string, string>();
   /** Revisions that a successful update has replaced. */
-  readonly #updatedRevisions = new Set<string>();
+  readonly #supersededRevisions = new Set<string>();
   /** The metadata of each revision. */
   readonly #metadataByRevision = new Map<string, unknown>();
 
@@ -54,18 +54,18 @@ export class NameMetadataChecker implements Invariant {
         command?.kind === "updateName" &&
         command.meta.get() !== this.#metadataByRevision.get(command.revision);
       if (isWritten && command.revision !== revision) {
-        if (this.#updatedRevisions.has(command.revision))
+        if (this.#supersededRevisions.has(command.revision))
           this.#cluster.failInvariant(
             "only one update per revision succeeds",
             `${name}, ${command.revision}`,
           );
-        this.#updatedRevisions.add(command.revision);
+        this.#supersededRevisions.add(command.revision);
       }
     } else if (answer.kind === "flag" && answer.value && command?.kind === "unregister") {
       const shown = node.stateMachine.names(DEFAULT_SCOPE)?.whereis(command.name);
       if (
         shown !== undefined &&
-        shown.revision === this.#revisionsSeenByUnregister.get(`${node.id} ${request}`)
+        shown.revision === this.#revisionAtStartOfUnregisterRequest.get(`${node.id} ${request}`)
       )
         this.#cluster.failInvariant(
           "an unregistered name is gone for its caller",
@@ -77,7 +77,7 @@ export class NameMetadataChecker implements Invariant {
   /** Called after the step's replies were checked, so a request that was answered immediately is not compared. */
   #recordRevision(node: SimNode, request: number, name: string): void {
     const shown = node.stateMachine.names(DEFAULT_SCOPE)?.whereis(name);
-    if (shown !== undefined) this.#revisionsSeenByUnregister.set(`${node.id} ${request}`, shown.revision);
+    if (shown !== undefined) this.#revisionAtStartOfUnregisterRequest.set(`${node.id} ${request}`, shown.revision);
   }
 
   #recordSuppliedMeta(name: string, meta: unknown): void {

@@ -6,7 +6,7 @@ import type { SimulatedCluster } from "../machine/world.ts";
 import { isLosslessPlan } from "../plan-predicates.ts";
 
 /** From this long after the last fault, a node may need to resync once more with each watcher that was silent for long. */
-const RESYNC_DEADLINE_MS = 10_000;
+const MONITOR_RESYNC_DEADLINE_MS = 10_000;
 
 /**
  * A node keeps only monitors that have neither fired nor been cancelled, and only the remote watches that those
@@ -19,13 +19,13 @@ export class ProcessMonitorLeakChecker implements Invariant {
   readonly #openMonitors = new Map<SimNode, Map<number, Pid | undefined>>();
 
   /** How often each node had requested a watcher's full watch list, sampled well after the last fault. */
-  readonly #resyncCounts = new Map<SimNode, number>();
+  readonly #monitorResyncCountsByNode = new Map<SimNode, number>();
 
   constructor(world: SimulatedCluster) {
     this.#cluster = world;
     this.#isNetworkLossless = isLosslessPlan(world.plan);
-    world.clock.after(world.plan.restAtMs + RESYNC_DEADLINE_MS, () => {
-      for (const node of world.runningNodes) this.#resyncCounts.set(node, countMonitorResyncs(node));
+    world.clock.after(world.plan.restAtMs + MONITOR_RESYNC_DEADLINE_MS, () => {
+      for (const node of world.runningNodes) this.#monitorResyncCountsByNode.set(node, countMonitorResyncs(node));
     });
   }
 
@@ -38,7 +38,7 @@ export class ProcessMonitorLeakChecker implements Invariant {
   }
 
   checkAtEndOfRun(): void {
-    for (const [node, repairs] of this.#resyncCounts) {
+    for (const [node, repairs] of this.#monitorResyncCountsByNode) {
       if (countMonitorResyncs(node) > repairs + this.#cluster.runningNodes.length)
         this.#cluster.failInvariant(
           "watch lists stop needing repairs",

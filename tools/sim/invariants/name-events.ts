@@ -67,7 +67,7 @@ export class NameRegistryEventChecker implements Invariant {
     if (
       this.#isNetworkLossless &&
       sequence <= (seen.unregisteredRevisions.get(key) ?? 0) &&
-      !this.#hasNodeJustExited()
+      !this.#hasAnyNodeExitedRecently()
     )
       this.#cluster.failInvariant(
         "an ended registration does not reappear",
@@ -88,7 +88,7 @@ export class NameRegistryEventChecker implements Invariant {
     // A local registration may lose a clash in the same step. A registration on a node that is down has already ended.
     if (owner === node.id || !node.stateMachine.isUp(owner)) return;
     // The name may have been released or handed over before the registration replicated to this node.
-    if (!this.#isRegisterTheOnlyOperation(name)) return;
+    if (!this.#nameHadOnlyRegisterRequests(name)) return;
     // The registration may have lost a clash on another node before it replicated to this node.
     if (this.#cluster.conflictResolverCalls.some(({ clash }) => clash.name === name)) return;
     const shown = node.stateMachine.names(DEFAULT_SCOPE)?.whereis(name)?.pid;
@@ -100,7 +100,7 @@ export class NameRegistryEventChecker implements Invariant {
       this.#cluster.failInvariant("a caller finds what it registered", `${name} of ${pid}, on ${node.id}`);
   }
 
-  #isRegisterTheOnlyOperation(name: string): boolean {
+  #nameHadOnlyRegisterRequests(name: string): boolean {
     return this.#cluster.requests.every(
       ({ command }) =>
         !("name" in command) || command.name !== name || (command.kind === "register" && !command.takeover),
@@ -111,7 +111,7 @@ export class NameRegistryEventChecker implements Invariant {
    * When a node that took over a name leaves, its record of the takeover goes with it. A node that lags behind the
    * former holder then shows that holder again until it catches up.
    */
-  #hasNodeJustExited(): boolean {
+  #hasAnyNodeExitedRecently(): boolean {
     const sinceMs = this.#cluster.nowMs - MAX_REPLICATION_LAG_MS;
     return this.#cluster.allNodes.some(({ endedAtMs }) => endedAtMs !== undefined && endedAtMs >= sinceMs);
   }

@@ -16,7 +16,7 @@ export class NameRegistrationChecker implements Invariant {
   readonly #isNetworkLossless: boolean;
   /** True for names that the plan never takes over or transfers. */
   readonly #isNameNeverTransferred: (name: string) => boolean;
-  readonly #releaseRequests = new Map<string, Set<string>>();
+  readonly #releaseRequestKindsByName = new Map<string, Set<string>>();
 
   constructor(world: SimulatedCluster) {
     this.#cluster = world;
@@ -35,7 +35,7 @@ export class NameRegistrationChecker implements Invariant {
       input.kind === "transfer" ||
       (input.kind === "register" && input.takeover)
     )
-      this.#recordRequest(input.name, input.kind);
+      this.#recordNameReleaseRequest(input.name, input.kind);
     let before: NameEvent | undefined;
     for (const effect of effects) {
       if (effect.kind === "nameEvent") {
@@ -60,9 +60,9 @@ export class NameRegistrationChecker implements Invariant {
     switch (event.reason.kind) {
       case "released":
         // A takeover looks like a release if the new holder exits before the former holder learns of it.
-        if (this.#releaseRequests.get(name) === undefined && !this.#hasFailedRegistration(name))
+        if (this.#releaseRequestKindsByName.get(name) === undefined && !this.#hasFailedRegistration(name))
           world.failInvariant("no name is released without a request", `${name} of ${pid}`);
-        if (this.#releaseRequests.get(name) === undefined && this.#wasAcknowledged(name, pid))
+        if (this.#releaseRequestKindsByName.get(name) === undefined && this.#wasRegistrationAcknowledged(name, pid))
           world.failInvariant(
             "no name is released without a request",
             `${name} of ${pid}, whose registration was acknowledged`,
@@ -115,7 +115,7 @@ export class NameRegistrationChecker implements Invariant {
    * True if a caller got a success reply for this registration. Names with a clash are excluded, because the reply may
    * be for an earlier registration.
    */
-  #wasAcknowledged(name: string, pid: Pid): boolean {
+  #wasRegistrationAcknowledged(name: string, pid: Pid): boolean {
     const { requests, conflictResolverCalls } = this.#cluster;
     const isAnswered = requests.some(
       ({ node, command, answer }) =>
@@ -134,9 +134,9 @@ export class NameRegistrationChecker implements Invariant {
     return reason.kind === "takenOver" && this.#cluster.allNodes.some((node) => node.isRunning(reason.by));
   }
 
-  #recordRequest(name: string, kind: string): void {
-    const kinds = this.#releaseRequests.get(name);
-    if (kinds === undefined) this.#releaseRequests.set(name, new Set([kind]));
+  #recordNameReleaseRequest(name: string, kind: string): void {
+    const kinds = this.#releaseRequestKindsByName.get(name);
+    if (kinds === undefined) this.#releaseRequestKindsByName.set(name, new Set([kind]));
     else kinds.add(kind);
   }
 }

@@ -24,8 +24,8 @@ export class NameTakeoverNotificationChecker implements Invariant {
       if (registration.node !== node.id || !node.isRunning(pid)) continue;
       const mustBeNotified =
         reason.kind === "takenOver"
-          ? this.#isNetworkLossless && reason.by !== pid && this.#isHeldBy(node, name, reason.by)
-          : reason.kind === "released" && input.kind === "frame" && !this.#wasReleasedOrCancelled(name);
+          ? this.#isNetworkLossless && reason.by !== pid && this.#isNameHeldByProcess(node, name, reason.by)
+          : reason.kind === "released" && input.kind === "frame" && !this.#wasNameReleasedOrRegistrationCancelled(name);
       const isNotified = effects.some(
         (other) =>
           other.kind === "notify" &&
@@ -45,12 +45,12 @@ export class NameTakeoverNotificationChecker implements Invariant {
    * After a partition heals, the new holder may have exited or released the name before the former holder learns of the
    * takeover.
    */
-  #isHeldBy(node: SimNode, name: string, pid: Pid): boolean {
+  #isNameHeldByProcess(node: SimNode, name: string, pid: Pid): boolean {
     return node.stateMachine.names(DEFAULT_SCOPE)?.whereis(name)?.pid === pid;
   }
 
   /** True if a caller unregistered the name, or a registration of it failed or was cancelled. */
-  #wasReleasedOrCancelled(name: string): boolean {
+  #wasNameReleasedOrRegistrationCancelled(name: string): boolean {
     return this.#cluster.allNodes
       .flatMap((one) => [...one.requests.values()])
       .some(

@@ -6,7 +6,7 @@ import type { SimNode } from "../machine/node.ts";
 import type { SimulatedCluster } from "../machine/world.ts";
 
 /** With clock drift, a timeout on the fastest clock expires after this fraction of its nominal time. */
-const FASTEST_CLOCK_FACTOR = 0.9;
+const MIN_TIMEOUT_FRACTION_UNDER_CLOCK_DRIFT = 0.9;
 
 interface PeerState {
   heardAtMs: number;
@@ -55,7 +55,7 @@ export class NodeDownTimeoutChecker implements Invariant {
           ? DEFAULT_TIMES.disconnectGraceMs
           : 0;
     const silentMs = this.#cluster.nowMs - known.heardAtMs;
-    if (silentMs < timeoutMs * FASTEST_CLOCK_FACTOR) {
+    if (silentMs < timeoutMs * MIN_TIMEOUT_FRACTION_UNDER_CLOCK_DRIFT) {
       const detail = `${event.node.id} by ${node.id}: ${cause} for ${silentMs.toFixed(1)} ms`;
       this.#cluster.failInvariant("a node is declared down only after its timeout", detail);
     }

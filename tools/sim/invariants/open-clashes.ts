@@ -11,7 +11,7 @@ import type { ConflictResolverCall, SimulatedCluster } from "../machine/world.ts
 /** Enough time for a clash to replicate to all connected nodes, even if one message is lost. Some resolvers take longer. */
 const MAX_REPLICATION_DELAY_MS = 1_500;
 
-const INVARIANT_NAME = "while a clash is open all show the same holder";
+const INVARIANT_NODES_AGREE_ON_OWNER_DURING_NAME_CONFLICT = "while a clash is open all show the same holder";
 
 /**
  * While a clash is unresolved, nodes that know the same contenders show the same holder: the oldest, with ties broken
@@ -54,7 +54,7 @@ export class UnresolvedNameConflictChecker implements Invariant {
     this.#reportedNameOwners.set(known, first);
     if (pid !== first)
       this.#cluster.failInvariant(
-        INVARIANT_NAME,
+        INVARIANT_NODES_AGREE_ON_OWNER_DURING_NAME_CONFLICT,
         `${name}: ${pid} on ${node.id}, and ${first} before, of ${known}`,
       );
   }
@@ -105,7 +105,7 @@ export class UnresolvedNameConflictChecker implements Invariant {
     const other = shown.find(({ pid }) => pid !== shown[0]?.pid);
     if (other !== undefined)
       world.failInvariant(
-        INVARIANT_NAME,
+        INVARIANT_NODES_AGREE_ON_OWNER_DURING_NAME_CONFLICT,
         `${clash.name}: ${shown[0]?.pid} on ${shown[0]?.node.id}, ${other.pid} on ${other.node.id}`,
       );
   }

@@ -30,7 +30,7 @@ export class ReadApiConsistencyChecker implements Invariant {
       if (effect.kind !== "nodeEvent" || effect.event.kind !== "down") continue;
       this.#downEventCount += 1;
       isDue ||= this.#downEventCount % NODE_DOWN_EVENTS_PER_CONSISTENCY_CHECK === 1;
-      this.#checkEntriesRemoved(effect.event.node.id, node);
+      this.#checkDownNodeEntriesRemoved(effect.event.node.id, node);
     }
     if (isDue) this.#checkReads(node);
   }
@@ -101,7 +101,7 @@ export class ReadApiConsistencyChecker implements Invariant {
       }
       if (members.length > LARGE_GROUP_SIZE) this.#cluster.recordCoverage("a large group");
       if (members.length === 0) this.#reportMismatch(node, "list()", group, "no group without members");
-      this.#checkCounts(node, reader, group, members.length, perNode);
+      this.#checkGroupMemberCounts(node, reader, group, members.length, perNode);
     }
     for (const [pid, count] of perProcess) {
       const found = reader.groupsOf(pid);
@@ -110,7 +110,7 @@ export class ReadApiConsistencyChecker implements Invariant {
     return total;
   }
 
-  #checkCounts(
+  #checkGroupMemberCounts(
     node: SimNode,
     reader: GroupReader,
     group: string,
@@ -136,7 +136,7 @@ export class ReadApiConsistencyChecker implements Invariant {
     if (here !== expected) this.#reportMismatch(node, `localMembers(${group})`, here, expected);
   }
 
-  #checkEntriesRemoved(gone: NodeId, node: SimNode): void {
+  #checkDownNodeEntriesRemoved(gone: NodeId, node: SimNode): void {
     if (node.stateMachine.isUp(gone)) return;
     const groups = node.stateMachine.groups(DEFAULT_SCOPE);
     const names = node.stateMachine.names(DEFAULT_SCOPE)?.count(gone) ?? 0;

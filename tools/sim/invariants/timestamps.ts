@@ -4,7 +4,7 @@ import type { Invariant } from "../invariant.ts";
 import type { SimNode } from "../machine/node.ts";
 import type { SimulatedCluster } from "../machine/world.ts";
 
-const WALL_CLOCK_DIGITS = 9;
+const TIMESTAMP_WALL_CLOCK_PREFIX_LENGTH = 9;
 
 /** A node's timestamps exceed all that it sent or accepted before, even if its wall clock jumps. */
 export class CausalTimestampChecker implements Invariant {
@@ -17,7 +17,7 @@ export class CausalTimestampChecker implements Invariant {
 
   afterStateTransition(node: SimNode, input: NodeInput, _effects: readonly NodeEffect[]): void {
     if (input.kind !== "frame") return;
-    const wallMs = Number.parseInt(input.stamp.slice(0, WALL_CLOCK_DIGITS), 36);
+    const wallMs = Number.parseInt(input.stamp.slice(0, TIMESTAMP_WALL_CLOCK_PREFIX_LENGTH), 36);
     if (wallMs <= node.clock.now().wallMs + MAX_AHEAD_MS) this.#recordTimestamp(node, input.stamp);
   }
 

@@ -7,7 +7,7 @@ import type { Invariant } from "../invariant.ts";
 import type { SimNode } from "../machine/node.ts";
 import type { SimulatedCluster } from "../machine/world.ts";
 
-const INVARIANT_NAME = "watch events match the tables";
+const INVARIANT_WATCH_EVENTS_MATCH_REGISTRY_STATE = "watch events match the tables";
 
 /** The state that a watcher builds from its events. */
 interface StateBuiltFromEvents {
@@ -57,9 +57,9 @@ export class WatchEventReplayChecker implements Invariant {
     const before = names.get(name)?.pid;
     const expected = event.kind === "registered" ? undefined : pid;
     if (before !== expected)
-      this.#cluster.failInvariant(INVARIANT_NAME, `${name} ${event.kind} on ${node.id}: it was ${before}'s`);
+      this.#cluster.failInvariant(INVARIANT_WATCH_EVENTS_MATCH_REGISTRY_STATE, `${name} ${event.kind} on ${node.id}: it was ${before}'s`);
     if (event.kind === "updated" && names.get(name)?.meta === event.registration.meta)
-      this.#cluster.failInvariant(INVARIANT_NAME, `${name} updated on ${node.id}: nothing of it has changed`);
+      this.#cluster.failInvariant(INVARIANT_WATCH_EVENTS_MATCH_REGISTRY_STATE, `${name} updated on ${node.id}: nothing of it has changed`);
     if (event.kind === "unregistered") names.delete(name);
     else names.set(name, event.registration);
   }
@@ -69,12 +69,12 @@ export class WatchEventReplayChecker implements Invariant {
     const key = `${event.group} ${event.member.pid}`;
     if (members.has(key) === (event.kind === "joined"))
       this.#cluster.failInvariant(
-        INVARIANT_NAME,
+        INVARIANT_WATCH_EVENTS_MATCH_REGISTRY_STATE,
         `${key} ${event.kind} on ${node.id}: a duplicate event, or one for an unknown member`,
       );
     const known = members.get(key);
     if (event.kind === "updated" && known?.joins === event.member.joins && known.meta === event.member.meta)
-      this.#cluster.failInvariant(INVARIANT_NAME, `${key} updated on ${node.id}: nothing of it has changed`);
+      this.#cluster.failInvariant(INVARIANT_WATCH_EVENTS_MATCH_REGISTRY_STATE, `${key} updated on ${node.id}: nothing of it has changed`);
     if (event.kind === "left") members.delete(key);
     else members.set(key, event.member);
   }
@@ -88,12 +88,12 @@ export class WatchEventReplayChecker implements Invariant {
       const reported = view.names.get(name);
       if (reported?.pid !== pid || reported.meta !== meta)
         world.failInvariant(
-          INVARIANT_NAME,
+          INVARIANT_WATCH_EVENTS_MATCH_REGISTRY_STATE,
           `${name} is ${pid} with ${meta} on ${node.id}, but events give ${reported?.pid} with ${reported?.meta}`,
         );
     }
     if (shown !== view.names.size)
-      world.failInvariant(INVARIANT_NAME, `${shown} names on ${node.id}, but events give ${view.names.size}`);
+      world.failInvariant(INVARIANT_WATCH_EVENTS_MATCH_REGISTRY_STATE, `${shown} names on ${node.id}, but events give ${view.names.size}`);
     const groups = node.stateMachine.groups(DEFAULT_SCOPE);
     shown = 0;
     for (const group of groups?.list() ?? []) {
@@ -102,14 +102,14 @@ export class WatchEventReplayChecker implements Invariant {
         const reported = view.members.get(`${group} ${pid}`);
         if (reported?.joins !== joins || reported.meta !== meta)
           world.failInvariant(
-            INVARIANT_NAME,
+            INVARIANT_WATCH_EVENTS_MATCH_REGISTRY_STATE,
             `${pid} in ${group}: ${joins}, ${meta} on ${node.id}, but events give ${reported?.joins}, ${reported?.meta}`,
           );
       }
     }
     if (shown !== view.members.size)
       world.failInvariant(
-        INVARIANT_NAME,
+        INVARIANT_WATCH_EVENTS_MATCH_REGISTRY_STATE,
         `${shown} members on ${node.id}, but events give ${view.members.size}`,
       );
   }

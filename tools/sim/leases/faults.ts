@@ -69,7 +69,7 @@ export class LeaseFaultInjector {
     if (server === undefined) return;
     switch (fault.kind) {
       case "restart":
-        if (!this.#mayAnotherServerLoseData()) return;
+        if (!this.#canTolerateAnotherServerDataLoss()) return;
         world.faultsThatHadEffect.add(fault.kind);
         this.#options.recordCoverage(`server data after a fault: ${fault.data}`);
         if (fault.data === "wiped") server.wipe();
@@ -87,7 +87,7 @@ export class LeaseFaultInjector {
   }
 
   /** Leases tolerate data loss on a minority of servers. Another server may lose data only after those have recovered. */
-  #mayAnotherServerLoseData(): boolean {
+  #canTolerateAnotherServerDataLoss(): boolean {
     const { servers } = this.#cluster;
     const recovering = servers.filter(({ isReady }) => !isReady).length;
     return recovering + 1 <= (servers.length - 1) / 2;
@@ -109,7 +109,7 @@ export class LeaseFaultInjector {
         });
         return;
       case "late": {
-        const deliverHeld = world.holdRequests(node, server);
+        const deliverHeld = world.delayRequestsToServer(node, server);
         world.clock.after(forMs / 2, () => {
           link.heldRequests = undefined;
           world.breakConnection(node, server);

@@ -9,17 +9,17 @@ import { type ClusterSizeAndDuration, LEASE_SCENARIOS, type OperationsAndFaults 
 const LEASE_SETTINGS: LeaseSettings = { ttlMs: 1_000, clockRateBound: 0.02, serverStepMs: 40 };
 const LEASE_NAMES = ["x", "y", "z"];
 /** Time between data losses on lease servers. Longer than the guard period, so that one recovers before the next fails. */
-const DATA_LOSS_INTERVAL_MS = 2_600;
+const TIME_BETWEEN_SERVER_DATA_LOSSES_MS = 2_600;
 
 /** The share of plans that consist of one scripted scenario and few other events. */
-const SCENARIO_PROBABILITY = 0.2;
+const SCRIPTED_SCENARIO_PROBABILITY = 0.2;
 
 export function generateLeaseTestPlan(seed: string): LeaseTestPlan {
   const random = new SeededRandom(`leases ${seed}`);
   const shape = new RandomPicker(random.fork("shape"));
   const servers = shape.pick([3, 3, 3, 5]);
   const nodes = shape.between(2, 4);
-  const isScenario = shape.withProbability(SCENARIO_PROBABILITY);
+  const isScenario = shape.withProbability(SCRIPTED_SCENARIO_PROBABILITY);
   const areClocksSound = isScenario || shape.withProbability(0.8);
   const restAtMs = shape.between(4_000, 12_000);
   const common = { servers, nodes, restAtMs };
@@ -48,10 +48,10 @@ function generateRandomActions(
     generateFault(picker, kinds, common, areClocksSound),
   );
   const losses = shape.withProbability(0.5)
-    ? generateDataLosses(new RandomPicker(random.fork("losses")), common)
+    ? generateServerDataLossFaults(new RandomPicker(random.fork("losses")), common)
     : [];
   const names = LEASE_NAMES.slice(0, shape.between(1, LEASE_NAMES.length));
-  const race = generateDataLossRace(new RandomPicker(random.fork("race")), losses, names, common);
+  const race = generateAcquireDuringServerDataLoss(new RandomPicker(random.fork("race")), losses, names, common);
   const slow = areClocksSound
     ? []
     : generateLeaseHolderWithSlowClock(new RandomPicker(random.fork("clock")), names, common);
@@ -163,7 +163,7 @@ function generateFault(
 }
 
 /** Generates server restarts and wipes, hitting at most a minority of the servers per guard period. */
-function generateDataLosses(
+function generateServerDataLossFaults(
   picker: RandomPicker,
   { restAtMs, servers }: ClusterSizeAndDuration,
 ): LeaseFault[] {
@@ -172,7 +172,7 @@ function generateDataLosses(
   for (
     let atMs = picker.between(0, 2_000);
     atMs < restAtMs;
-    atMs += DATA_LOSS_INTERVAL_MS + picker.between(0, 1_500)
+    atMs += TIME_BETWEEN_SERVER_DATA_LOSSES_MS + picker.between(0, 1_500)
   ) {
     const first = picker.between(0, servers - 1);
     for (let index = 0; index < picker.between(1, minority); index += 1) {
@@ -214,7 +214,7 @@ function isFault(each: LeaseOperation | LeaseFault): each is LeaseFault {
  * Acquires a name just before one server loses its data, while a second server receives the request late and is later
  * unreachable. Random plans rarely hit this race, and it is what tests that fencing tokens survive data loss.
  */
-function generateDataLossRace(
+function generateAcquireDuringServerDataLoss(
   picker: RandomPicker,
   losses: readonly LeaseFault[],
   names: readonly string[],

@@ -1,6 +1,6 @@
 import {
   findLinearizabilityViolation,
-  type NameOperation,
+  type TimedNameRegistryAction,
   SearchLimitError,
 } from "../linearizability-checker.ts";
 
@@ -12,14 +12,14 @@ interface GrantedLeaseRecord {
 
 /** Records all nodes' operations on each name, for the linearizability check. */
 export class LeaseHistory {
-  readonly #operationsByName = new Map<string, NameOperation[]>();
+  readonly #operationsByName = new Map<string, TimedNameRegistryAction[]>();
   readonly #grantedLeases = new Map<string, GrantedLeaseRecord[]>();
   readonly #releasedLeases = new Map<
     string,
     Map<number, { readonly beganMs: number; readonly endedMs: number }>
   >();
 
-  recordOperation(name: string, operation: NameOperation): void {
+  recordOperation(name: string, operation: TimedNameRegistryAction): void {
     this.#getOrCreateList(this.#operationsByName, name).push(operation);
   }
 
@@ -61,7 +61,7 @@ export class LeaseHistory {
     }
   }
 
-  #completedOperations(name: string): readonly NameOperation[] {
+  #completedOperations(name: string): readonly TimedNameRegistryAction[] {
     const operations = [...this.#getOrCreateList(this.#operationsByName, name)];
     const granted = new Set(this.#getOrCreateList(this.#grantedLeases, name).map(({ token }) => token));
     const known = new Set<number>();
@@ -87,12 +87,12 @@ export class LeaseHistory {
   }
 }
 
-function fencingTokensOf(operation: NameOperation): readonly number[] {
+function fencingTokensOf(operation: TimedNameRegistryAction): readonly number[] {
   if (operation.kind === "taken") return operation.tokens ?? [];
   return "token" in operation ? [operation.token] : [];
 }
 
-function formatOperation(operation: NameOperation): string {
+function formatOperation(operation: TimedNameRegistryAction): string {
   const { beganMs, endedMs, kind } = operation;
   const tokens = fencingTokensOf(operation).map((token) => ` ${token}`);
   return `${kind}${tokens.join()} (${beganMs.toFixed(1)} to ${endedMs.toFixed(1)})`;

@@ -1,17 +1,17 @@
 import type { LeaseEffect } from "../../../src/lease/quorum/types.ts";
 import { withDeterminismGuard } from "../determinism-guard.ts";
 import type { Tracer } from "../machine/trace-lines.ts";
-import { NO_EXCEPTION_INVARIANT, type RunResult, type ViolationData } from "../run.ts";
+import { INVARIANT_STATE_MACHINES_NEVER_THROW, type RunResult, type ViolationData } from "../run.ts";
 import { TraceHash } from "../trace-hash.ts";
 import { InvariantViolation } from "../violation.ts";
 import { LeaseFaultInjector } from "./faults.ts";
 import { LeaseHistory } from "./history.ts";
 import {
-  AT_MOST_ONE_LEASE_HOLDER,
-  EVERY_COMMAND_COMPLETES,
-  FENCING_TOKENS_INCREASE,
-  FREE_LEASE_CAN_BE_ACQUIRED,
-  HISTORY_IS_LINEARIZABLE,
+  INVARIANT_AT_MOST_ONE_LEASE_HOLDER,
+  INVARIANT_EVERY_LEASE_COMMAND_COMPLETES,
+  INVARIANT_FENCING_TOKENS_INCREASE,
+  INVARIANT_FREE_LEASE_CAN_BE_ACQUIRED,
+  INVARIANT_LEASE_HISTORY_IS_LINEARIZABLE,
 } from "./invariants.ts";
 import type { SimLeaseNode } from "./node.ts";
 import type { LeaseFault, LeaseOperation, LeaseTestPlan } from "./plan.ts";
@@ -56,7 +56,7 @@ function runAndCatchViolation(run: LeaseSimulationRun): ViolationData | undefine
     const atMs = run.elapsedMs;
     if (error instanceof InvariantViolation) return { invariant: error.invariant, seen: error.seen, atMs };
     const seen = error instanceof Error ? (error.stack ?? error.message) : String(error);
-    return { invariant: NO_EXCEPTION_INVARIANT, seen, atMs };
+    return { invariant: INVARIANT_STATE_MACHINES_NEVER_THROW, seen, atMs };
   }
 }
 
@@ -130,11 +130,11 @@ class LeaseSimulationRun {
     this.#releaseAllLeases();
     world.run(STABILIZATION_PERIOD_MS);
     if (this.#pendingCommands.size > 0)
-      this.#failInvariant(EVERY_COMMAND_COMPLETES, [...this.#pendingCommands.keys()].join());
+      this.#failInvariant(INVARIANT_EVERY_LEASE_COMMAND_COMPLETES, [...this.#pendingCommands.keys()].join());
     this.#checkNamesAreAcquirable();
     if (!this.#testPlan.areClocksSound) return;
     for (const [name, unexplained] of this.#leaseHistory.linearizabilityViolations())
-      this.#failInvariant(HISTORY_IS_LINEARIZABLE, `${name}: ${unexplained}`);
+      this.#failInvariant(INVARIANT_LEASE_HISTORY_IS_LINEARIZABLE, `${name}: ${unexplained}`);
   }
 
   #failInvariant(invariant: string, seen: string): never {
@@ -215,7 +215,7 @@ class LeaseSimulationRun {
       this.#testPlan.areClocksSound,
     );
     if (broken !== undefined)
-      this.#failInvariant(FENCING_TOKENS_INCREASE, `${name}: ${node.owner} is granted ${token}: ${broken}`);
+      this.#failInvariant(INVARIANT_FENCING_TOKENS_INCREASE, `${name}: ${node.owner} is granted ${token}: ${broken}`);
     const holdings = this.#heldLeases.get(name) ?? new Set<HeldLease>();
     this.#heldLeases.set(name, holdings);
     holdings.add({ node, name, claim, token, lastHeldMs: this.elapsedMs });
@@ -282,7 +282,7 @@ class LeaseSimulationRun {
       this.coveragePoints.add("two nodes hold one name");
       if (this.#testPlan.areClocksSound)
         this.#failInvariant(
-          AT_MOST_ONE_LEASE_HOLDER,
+          INVARIANT_AT_MOST_ONE_LEASE_HOLDER,
           `${name}: ${holding.map(({ node, token }) => `${node.owner} with ${token}`).join(" and ")}`,
         );
     }
@@ -341,7 +341,7 @@ class LeaseSimulationRun {
       this.#cluster.run(STABILIZATION_PERIOD_MS, () => !this.#pendingCommands.has(commandKey(node, command)));
       const holdings = [...(this.#heldLeases.get(name) ?? [])];
       if (!holdings.some((holding) => holding.node === node))
-        this.#failInvariant(FREE_LEASE_CAN_BE_ACQUIRED, `${name} is not granted to ${node.owner}`);
+        this.#failInvariant(INVARIANT_FREE_LEASE_CAN_BE_ACQUIRED, `${name} is not granted to ${node.owner}`);
     }
   }
 }

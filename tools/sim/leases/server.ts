@@ -7,7 +7,7 @@ import { SkewedClock } from "../../../src/testing/skewed-clock.ts";
 import type { LeaseFault } from "./plan.ts";
 
 /** The uptime of the lease servers at the start of a simulation. */
-const INITIAL_UPTIME_MS = 86_400_000;
+const INITIAL_LEASE_SERVER_UPTIME_MS = 86_400_000;
 
 export interface SimLeaseServerOptions {
   readonly index: number;
@@ -32,7 +32,7 @@ export class SimLeaseServer {
     this.clock = new SkewedClock(clock);
     this.#onFaultTookEffect = onFaultEffect;
     const now = (): number => this.clock.now().wallMs;
-    this.#leaseServer = new MemoryLeaseServer({ settings, now, startedMs: now() - INITIAL_UPTIME_MS });
+    this.#leaseServer = new MemoryLeaseServer({ settings, now, startedMs: now() - INITIAL_LEASE_SERVER_UPTIME_MS });
   }
 
   /** Executes the request, or queues it while the server is paused. */

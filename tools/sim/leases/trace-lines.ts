@@ -70,7 +70,7 @@ export class LeaseTraceWriter {
       node.nodeIndex,
       diagramLaneOfServer(server),
       text,
-      namesInRequest(request),
+      leaseNamesInRequest(request),
       how !== "lost",
     );
   }
@@ -87,7 +87,7 @@ export class LeaseTraceWriter {
       diagramLaneOfServer(server),
       node.nodeIndex,
       text,
-      namesInRequest(request),
+      leaseNamesInRequest(request),
       how !== "lost",
     );
   }
@@ -120,7 +120,7 @@ export class LeaseTraceWriter {
   }
 }
 
-function namesInRequest(request: LeaseRequest): readonly string[] {
+function leaseNamesInRequest(request: LeaseRequest): readonly string[] {
   if (request.kind === "read") return request.names;
   return "items" in request ? request.items.map(({ name }) => name) : [];
 }
@@ -152,7 +152,7 @@ function describeReply(request: LeaseRequest, reply: LeaseReply): string {
     case "confirmed":
     case "released":
     case "read":
-      return namesInRequest(request)
+      return leaseNamesInRequest(request)
         .map((name, index) => `${name}: ${describeReplyItem(reply.items[index])}`)
         .join(", ");
     default:
@@ -160,9 +160,9 @@ function describeReply(request: LeaseRequest, reply: LeaseReply): string {
   }
 }
 
-type ReplyItem = Extract<LeaseReply, { readonly items: readonly unknown[] }>["items"][number];
+type LeaseReplyItem = Extract<LeaseReply, { readonly items: readonly unknown[] }>["items"][number];
 
-function describeReplyItem(item: ReplyItem | undefined): string {
+function describeReplyItem(item: LeaseReplyItem | undefined): string {
   if (item === undefined) return "no answer";
   if ("next" in item && item.next !== undefined) return `next is ${ownerOf(item.next)}`;
   if (!("kind" in item)) return "released";

@@ -22,7 +22,7 @@ interface ServerLink {
   isUp: boolean;
   /** All packets are dropped. Neither side is notified until it detects the failure. */
   isCut: boolean;
-  /** Requests held back by `holdRequests`. They arrive when released, even if the connection has closed since. */
+  /** Requests held back by `delayRequestsToServer`. They arrive when released, even if the connection has closed since. */
   heldRequests: (() => void)[] | undefined;
   /** The server's replies are dropped, but the connection stays open. */
   isDroppingReplies: boolean;
@@ -162,7 +162,7 @@ export class SimulatedLeaseCluster {
   }
 
   /** Holds back the node's requests to the server from now on. @returns a function that delivers them */
-  holdRequests(node: SimLeaseNode, server: number): () => void {
+  delayRequestsToServer(node: SimLeaseNode, server: number): () => void {
     const heldRequests: (() => void)[] = [];
     const link = this.linkBetween(node, server);
     link.heldRequests = heldRequests;

@@ -121,12 +121,12 @@ export class SimulatedNetwork {
     nodeIndex: number,
     absent: () => void,
   ): void {
-    if (!this.serverSeesNodeConnected(from, to, nodeIndex))
-      this.deliverServerReply(from, absent, this.#linkBetween(nodeIndex, from.nodeIndex).lastDeliveryAtMs);
+    if (!this.busServerSeesNodeConnected(from, to, nodeIndex))
+      this.deliverBusServerReply(from, absent, this.#linkBetween(nodeIndex, from.nodeIndex).lastDeliveryAtMs);
   }
 
   /** True if the server of `from` believes that `to` is connected. */
-  serverSeesNodeConnected(
+  busServerSeesNodeConnected(
     from: NetworkEndpoint,
     to: NetworkEndpoint | undefined,
     nodeIndex: number,
@@ -137,7 +137,7 @@ export class SimulatedNetwork {
   }
 
   /** Delivers a reply of the node's own server. */
-  deliverServerReply(to: NetworkEndpoint, arrive: () => void, notBeforeMs = 0): void {
+  deliverBusServerReply(to: NetworkEndpoint, arrive: () => void, notBeforeMs = 0): void {
     if (!to.isConnected) return;
     const { disconnectCount: drops } = to;
     this.#deliverLater(this.#linkBetween(-1, to.nodeIndex), notBeforeMs, () => {

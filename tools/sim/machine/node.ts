@@ -27,7 +27,7 @@ export interface TrackedRequest {
 const REQUEST_TIMEOUT_MS = 10_000;
 
 /** Tolerance for rounding: a drifting clock can read slightly early when a timer fires. */
-const ROUNDING_TOLERANCE_MS = 1e-6;
+const TIMER_ROUNDING_TOLERANCE_MS = 1e-6;
 
 /** The environment that a simulated node runs in. `SimulatedCluster` implements it. */
 export interface SimNodeEnvironment {
@@ -415,7 +415,7 @@ export class SimNode implements NetworkEndpoint {
     this.#nextTickAtMs = undefined;
     const dueMs = this.stateMachine.deadlineMs;
     if (!this.isAlive || dueMs === undefined) return;
-    if (this.clock.now().monotonicMs + ROUNDING_TOLERANCE_MS < dueMs) {
+    if (this.clock.now().monotonicMs + TIMER_ROUNDING_TOLERANCE_MS < dueMs) {
       this.#scheduleTick();
       return;
     }

@@ -113,12 +113,12 @@ function describeSideEffect(node: SimNode, effect: NodeEffect): TraceDescription
 }
 
 /** More ids would not fit on one diagram row. */
-const MAX_IDS_SHOWN = 5;
+const MAX_IDS_PER_TRACE_LINE = 5;
 
 function describeForTrace(kind: string, subject: unknown, why = ""): TraceDescription {
   const about = new Set<string>();
   collectIds(subject, about);
-  const shown = [...about].slice(0, MAX_IDS_SHOWN);
+  const shown = [...about].slice(0, MAX_IDS_PER_TRACE_LINE);
   const more = about.size > shown.length ? ["…"] : [];
   return {
     text: [kind, ...shown, ...more, ...(why === "" ? [] : [`(${why})`])].join(" "),

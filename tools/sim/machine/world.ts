@@ -24,8 +24,8 @@ const LIVELOCK_EVENT_LIMIT = 200_000;
 export const NAME_COORDINATOR_TIMEOUT_MS = 3_000;
 
 /** Inputs and effects that an application cannot observe. */
-const INPUTS_HIDDEN_FROM_USERS: ReadonlySet<NodeInput["kind"]> = new Set(["tick", "frame", "flush"]);
-const SIDE_EFFECTS_HIDDEN_FROM_USERS: ReadonlySet<NodeEffect["kind"]> = new Set([
+const INTERNAL_STATE_MACHINE_INPUT_KINDS: ReadonlySet<NodeInput["kind"]> = new Set(["tick", "frame", "flush"]);
+const INTERNAL_SIDE_EFFECT_KINDS: ReadonlySet<NodeEffect["kind"]> = new Set([
   "send",
   "broadcast",
   "probe",
@@ -163,10 +163,10 @@ export class SimulatedCluster {
     trace.add(Math.round(this.nowMs * 1_000));
     trace.add(node.nodeIndex * 64 + effects.length);
     trace.add(input.kind.length * 256 + input.kind.charCodeAt(0));
-    let isVisible = !INPUTS_HIDDEN_FROM_USERS.has(input.kind);
+    let isVisible = !INTERNAL_STATE_MACHINE_INPUT_KINDS.has(input.kind);
     for (const effect of effects) {
       trace.add(effect.kind.length * 256 + effect.kind.charCodeAt(2));
-      isVisible ||= !SIDE_EFFECTS_HIDDEN_FROM_USERS.has(effect.kind);
+      isVisible ||= !INTERNAL_SIDE_EFFECT_KINDS.has(effect.kind);
     }
     // Trace before checking, so that the trace includes the step that violates an invariant.
     if (this.#tracer !== undefined) traceStateTransition(this, this.#tracer, node, input, effects);
@@ -227,17 +227,17 @@ export class SimulatedCluster {
   }
 
   probeBroadcastSubscribers(from: SimNode): void {
-    if (!this.#hasSubscribers(from))
-      this.network.deliverServerReply(from, () => from.feedInput({ kind: "noSubscribers" }));
-    this.network.deliverServerReply(from, () => from.feedInput({ kind: "noResponders", node: from.id }));
+    if (!this.#hasReachableBroadcastSubscribers(from))
+      this.network.deliverBusServerReply(from, () => from.feedInput({ kind: "noSubscribers" }));
+    this.network.deliverBusServerReply(from, () => from.feedInput({ kind: "noResponders", node: from.id }));
   }
 
-  #hasSubscribers(from: SimNode): boolean {
+  #hasReachableBroadcastSubscribers(from: SimNode): boolean {
     return [...this.#runningNodes.values()].some(
       (other) =>
         other !== from &&
         other.isSubscribed &&
-        this.network.serverSeesNodeConnected(from, other, other.nodeIndex),
+        this.network.busServerSeesNodeConnected(from, other, other.nodeIndex),
     );
   }
 
@@ -310,7 +310,7 @@ export class SimulatedCluster {
       kind: "start",
       serverId: node.serverId,
       replaces: true,
-      hasSubscribers: this.#hasSubscribers(node),
+      hasSubscribers: this.#hasReachableBroadcastSubscribers(node),
     });
     return node;
   }

@@ -1,7 +1,7 @@
 import { pause } from "../../../src/kernel/clock.ts";
 import type { Logger } from "../../../src/kernel/logger.ts";
 import type { NodeInstance } from "../../../src/testing/simulated-cluster.ts";
-import { HANGING_CALLBACK_IS_REPORTED } from "./invariants.ts";
+import { INVARIANT_HANGING_USER_CALLBACK_IS_REPORTED } from "./invariants.ts";
 import type { CallbackName } from "./plan.ts";
 import type { ObjectRunContext } from "./run-context.ts";
 
@@ -52,7 +52,7 @@ export class CallbackHangInjector {
       .then(() => {
         if (member.state === "running" && this.#unreportedHangs.has(unreported))
           this.#simulationContext.fail(
-            HANGING_CALLBACK_IS_REPORTED,
+            INVARIANT_HANGING_USER_CALLBACK_IS_REPORTED,
             `${callback} of ${subject} on ${member.name}`,
           );
       });

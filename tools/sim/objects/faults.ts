@@ -1,11 +1,11 @@
 import type { NodeInstance } from "../../../src/testing/simulated-cluster.ts";
-import { DRAIN_MEETS_DEADLINE } from "./invariants.ts";
+import { INVARIANT_NODE_DRAIN_MEETS_DEADLINE } from "./invariants.ts";
 import type { ObjectFault } from "./plan.ts";
 import { isStoreNetworkFault } from "./unreliable-store.ts";
 import type { DurableObjectSimulation } from "./world.ts";
 
 /** Time until all nodes know that a node hosts objects, even over a slow link. */
-const MAX_HOST_DISCOVERY_TIME_MS = 2_000;
+const MAX_ACTOR_HOST_DISCOVERY_TIME_MS = 2_000;
 const DEFAULT_DRAIN_DEADLINE_MS = 30_000;
 /** Time for a node to stop after its drain deadline: it hands over its role in granting names, and notifies its peers. */
 const STOP_AFTER_DRAIN_TIMEOUT_MS = 2_500;
@@ -97,7 +97,7 @@ export class ClusterFaultInjector {
     const cancel = member.clock.after(deadlineMs + STOP_AFTER_DRAIN_TIMEOUT_MS, () => {
       if (!canBeLate)
         this.#simulation.fail(
-          DRAIN_MEETS_DEADLINE,
+          INVARIANT_NODE_DRAIN_MEETS_DEADLINE,
           `${member.name} still drains, with a deadline of ${deadlineMs} ms`,
         );
     });
@@ -122,7 +122,7 @@ export class ClusterFaultInjector {
     const isSettled = (other: NodeInstance): boolean =>
       other !== member &&
       other.state === "running" &&
-      this.#simulation.hasHostedObjectsFor(other, MAX_HOST_DISCOVERY_TIME_MS);
+      this.#simulation.hasHostedObjectsFor(other, MAX_ACTOR_HOST_DISCOVERY_TIME_MS);
     return this.#simulation.plan.variant !== "memory" || this.#simulation.nodes.present.some(isSettled);
   }
 }

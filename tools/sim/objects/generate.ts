@@ -3,7 +3,7 @@ import { OBJECTS_WORKLOAD } from "../any-plan.ts";
 import { RandomPicker } from "../random-picker.ts";
 import { withOptionalFeatures } from "./optional-features.ts";
 import {
-  MAX_HARMLESS_DELAY_MS,
+  MAX_TOLERATED_LINK_DELAY_MS,
   type ObjectFault,
   type ObjectOperation,
   type ObjectTestPlan,
@@ -30,12 +30,12 @@ const FAULT_KINDS = [
 ] as const;
 
 /** The share of plans that get a scripted scenario in addition to their random operations. */
-const SCENARIO_PROBABILITY = 0.3;
+const SCRIPTED_SCENARIO_PROBABILITY = 0.3;
 /** The share of plans with strict objects that get a rare scenario. These take longer to run. */
 const RARE_SCENARIO_PROBABILITY = 0.15;
 
 /** How long after the last fault an alarm may be due. */
-const MAX_ALARM_AFTER_FAULTS_MS = 20_000;
+const MAX_ALARM_DUE_TIME_AFTER_LAST_FAULT_MS = 20_000;
 
 /** Generates a random plan, typically with many calls to a few objects while their owner nodes join and leave. */
 export function generateObjectTestPlan(seed: string): ObjectTestPlan {
@@ -55,7 +55,7 @@ export function generateObjectTestPlan(seed: string): ObjectTestPlan {
     generateFault(faultPicker, nodes, variant, restAtMs),
   );
   const scenarioPicker = new RandomPicker(random.fork("scenes"));
-  const hasScenario = variant !== "memory" && scenarioPicker.withProbability(SCENARIO_PROBABILITY);
+  const hasScenario = variant !== "memory" && scenarioPicker.withProbability(SCRIPTED_SCENARIO_PROBABILITY);
   const key = OBJECT_KEYS[keys.length] ?? scenarioPicker.pick(keys);
   const isStrict = variant === "strict";
   const scenarios = hasScenario ? [generateScenario(scenarioPicker, { nodes, key, isStrict, restAtMs })] : [];
@@ -95,7 +95,7 @@ function generateOperation(
   if (roll < 0.15) return [{ kind: "read", ...asked }];
   if (roll < 0.22) {
     // Some alarms are due much later, so that the next owner has to find the alarm of a deactivated object.
-    const longest = picker.withProbability(0.8) ? 8_000 : restAtMs - asked.atMs + MAX_ALARM_AFTER_FAULTS_MS;
+    const longest = picker.withProbability(0.8) ? 8_000 : restAtMs - asked.atMs + MAX_ALARM_DUE_TIME_AFTER_LAST_FAULT_MS;
     return [{ kind: "alarm", ...asked, afterMs: picker.between(0, longest) }];
   }
   if (roll < 0.32) {
@@ -141,7 +141,7 @@ function generateFault(
         ...timing,
         node,
         to: (node + picker.between(1, nodes - 1)) % nodes,
-        byMs: picker.between(5, variant === "memory" ? MAX_HARMLESS_DELAY_MS : 500),
+        byMs: picker.between(5, variant === "memory" ? MAX_TOLERATED_LINK_DELAY_MS : 500),
       };
     case "cut":
       return { kind, ...timing, node, leases: picker.withProbability(0.7) };

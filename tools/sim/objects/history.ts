@@ -1,14 +1,14 @@
 import type { Outcome } from "../../../src/kernel/errors.ts";
 import type { InvariantViolation } from "../violation.ts";
 import {
-  ACKNOWLEDGED_WRITES_PERSIST,
-  CALLS_KEEP_ORDER,
-  NO_CALL_ON_STALE_OWNER,
-  NO_DUPLICATE_EXECUTION,
-  READS_INCLUDE_ACKNOWLEDGED_WRITES,
-  READS_RETURN_SAVED_STATE,
-  REJECTED_CALLS_HAVE_NO_EFFECT,
-  SAVED_ALARMS_FIRE,
+  INVARIANT_ACKNOWLEDGED_WRITES_PERSIST,
+  INVARIANT_ACTOR_CALLS_KEEP_ORDER,
+  INVARIANT_NO_ACTOR_CALL_RUNS_ON_STALE_OWNER,
+  INVARIANT_NO_ACTOR_CALL_OR_ALARM_RUNS_TWICE,
+  INVARIANT_READS_INCLUDE_ACKNOWLEDGED_WRITES,
+  INVARIANT_ACTOR_READS_RETURN_SAVED_STATE,
+  INVARIANT_REJECTED_ACTOR_CALLS_HAVE_NO_EFFECT,
+  INVARIANT_PERSISTED_ACTOR_ALARMS_FIRE,
 } from "./invariants.ts";
 
 /** One entry that a caller asked a list object to append. */
@@ -63,17 +63,17 @@ export class ObjectCallHistory {
   }
 
   /** Records that a call started to add this entry. @returns how many times it has started */
-  recordStart(text: string, token: bigint | undefined): number {
+  recordCallExecutionStart(text: string, token: bigint | undefined): number {
     const entry = this.#listEntries.get(text);
     if (entry === undefined) return 0;
     entry.startCount += 1;
     if (entry.startCount > 1 && !entry.named && !entry.isAlarm)
-      this.#reportViolation(NO_DUPLICATE_EXECUTION, `${text} began ${entry.startCount} times`);
+      this.#reportViolation(INVARIANT_NO_ACTOR_CALL_OR_ALARM_RUNS_TWICE, `${text} began ${entry.startCount} times`);
     if (token === undefined || !this.#isStronglyConsistent) return entry.startCount;
     const highest = this.#fencingTokens.get(entry.key) ?? 0n;
     if (token < highest)
       this.#reportViolation(
-        NO_CALL_ON_STALE_OWNER,
+        INVARIANT_NO_ACTOR_CALL_RUNS_ON_STALE_OWNER,
         `${text} began with token ${token}, after one with ${highest}`,
       );
     this.#fencingTokens.set(entry.key, token);
@@ -94,7 +94,7 @@ export class ObjectCallHistory {
     const missing = known.find((text) => !entries.includes(text));
     if (missing !== undefined)
       this.#reportViolation(
-        READS_INCLUDE_ACKNOWLEDGED_WRITES,
+        INVARIANT_READS_INCLUDE_ACKNOWLEDGED_WRITES,
         `${missing} is not in ${key}: ${entries.join(" ")}`,
       );
     const read = this.#observedReads.get(key) ?? new Set();
@@ -107,7 +107,7 @@ export class ObjectCallHistory {
     const positions = new Map(finalEntries.map((text, position) => [text, position] as const));
     const list = `${key}: ${finalEntries.join(" ")}`;
     if (positions.size < finalEntries.length)
-      this.#reportViolation(NO_DUPLICATE_EXECUTION, `an entry is twice in ${list}`);
+      this.#reportViolation(INVARIANT_NO_ACTOR_CALL_OR_ALARM_RUNS_TWICE, `an entry is twice in ${list}`);
     const last = new Map<string, { readonly text: string; readonly position: number }>();
     for (const entry of this.#listEntries.values()) {
       if (entry.key !== key) continue;
@@ -115,21 +115,21 @@ export class ObjectCallHistory {
       const position = positions.get(text);
       if (outcomes.has("done") && position === undefined)
         this.#reportViolation(
-          isAlarm ? SAVED_ALARMS_FIRE : ACKNOWLEDGED_WRITES_PERSIST,
+          isAlarm ? INVARIANT_PERSISTED_ACTOR_ALARMS_FIRE : INVARIANT_ACKNOWLEDGED_WRITES_PERSIST,
           `${text} is not in ${list}`,
         );
       const isRefused = pendingCalls === 0 && !outcomes.has("done") && !outcomes.has("unknown");
       if (isRefused && position !== undefined)
-        this.#reportViolation(REJECTED_CALLS_HAVE_NO_EFFECT, `${text} (${[...outcomes]}) is in ${list}`);
+        this.#reportViolation(INVARIANT_REJECTED_ACTOR_CALLS_HAVE_NO_EFFECT, `${text} (${[...outcomes]}) is in ${list}`);
       // Only acknowledged direct calls have a guaranteed order: a cancelled call may still start late.
       if (isAlarm || isNested || named || position === undefined || !outcomes.has("done")) continue;
       const before = last.get(caller);
       if (before !== undefined && before.position > position)
-        this.#reportViolation(CALLS_KEEP_ORDER, `${text} precedes ${before.text} in ${list}`);
+        this.#reportViolation(INVARIANT_ACTOR_CALLS_KEEP_ORDER, `${text} precedes ${before.text} in ${list}`);
       last.set(caller, { text, position });
     }
     const gone = [...(this.#observedReads.get(key) ?? [])].find((text) => !positions.has(text));
     if (gone !== undefined)
-      this.#reportViolation(READS_RETURN_SAVED_STATE, `${gone} was read, and is not in ${list}`);
+      this.#reportViolation(INVARIANT_ACTOR_READS_RETURN_SAVED_STATE, `${gone} was read, and is not in ${list}`);
   }
 }

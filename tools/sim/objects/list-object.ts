@@ -7,10 +7,10 @@ import type { CallbackName, ObjectOperation } from "./plan.ts";
 export const TEST_DURABLE_OBJECT_TYPE_NAME = "list";
 
 /** The key of the object that other objects call from their `onStop`. */
-const OBJECT_KEY_CALLED_ON_STOP = "z";
+const ACTOR_KEY_CALLED_FROM_STOP_HOOKS = "z";
 
-type FinalActionOfCall = Extract<ObjectOperation, { kind: "add" }>["last"];
-type FailureAfterSave = Extract<ObjectOperation, { kind: "alarm" }>["afterSave"];
+type ActorCallEndBehaviour = Extract<ObjectOperation, { kind: "add" }>["last"];
+type AlarmFailureAfterStateSave = Extract<ObjectOperation, { kind: "alarm" }>["afterSave"];
 
 interface ListActorState {
   entries: string[];
@@ -19,7 +19,7 @@ interface ListActorState {
     | {
         readonly text: string;
         readonly atMs: number;
-        readonly afterSave: FailureAfterSave;
+        readonly afterSave: AlarmFailureAfterStateSave;
         hasFailed?: boolean;
       }
     | undefined;
@@ -64,7 +64,7 @@ export function defineListActor(name: string, settings: ListActorSettings) {
     strict,
     idleMs,
     calls: {
-      async add(self, text: string, workMs: number, last: FinalActionOfCall): Promise<void> {
+      async add(self, text: string, workMs: number, last: ActorCallEndBehaviour): Promise<void> {
         onBegin(text, self.token);
         const hanging = maybeHang("call", self.key);
         if (hanging !== undefined) await hanging;
@@ -78,7 +78,7 @@ export function defineListActor(name: string, settings: ListActorSettings) {
         if (last === "throw" || last === "forgetAndThrow") throw new Error("as planned");
         if (last === "end") self.end();
       },
-      ring(self, text: string, afterMs: number, afterSave: FailureAfterSave): void {
+      ring(self, text: string, afterMs: number, afterSave: AlarmFailureAfterStateSave): void {
         // Do not replace a pending alarm.
         if (self.state.next !== undefined) throw new Error("it has an alarm");
         self.alarm(afterMs);
@@ -112,8 +112,8 @@ export function defineListActor(name: string, settings: ListActorSettings) {
     async onStop(self, why) {
       recordCoverage(`an object stops: ${why}`);
       await maybeHang("onStop", self.key);
-      if (self.key !== OBJECT_KEY_CALLED_ON_STOP)
-        await onStop?.(self.object(objectNamed<ListActorProxy>(name), OBJECT_KEY_CALLED_ON_STOP));
+      if (self.key !== ACTOR_KEY_CALLED_FROM_STOP_HOOKS)
+        await onStop?.(self.object(objectNamed<ListActorProxy>(name), ACTOR_KEY_CALLED_FROM_STOP_HOOKS));
     },
   });
 }

@@ -5,11 +5,11 @@ import { CallCircleError, CallFailedError, type Outcome, RollcallError } from ".
 import { stackTraceOf } from "../fixed-stack-traces.ts";
 import type { ListEntry } from "./history.ts";
 import {
-  CALL_CYCLES_ARE_REJECTED,
-  GRACEFUL_RESTARTS_FAIL_NO_CALL,
-  LONG_CALL_BLOCKS_ONLY_ITS_OBJECT,
-  NO_UNEXPECTED_ERRORS,
-  SLOW_STORE_IS_TOLERATED,
+  INVARIANT_DEADLOCKING_ACTOR_CALLS_ARE_REJECTED,
+  INVARIANT_NO_CALL_FAILS_DURING_GRACEFUL_RESTART,
+  INVARIANT_SLOW_CALL_BLOCKS_ONLY_ITS_ACTOR,
+  INVARIANT_NO_UNEXPECTED_ACTOR_CALL_ERRORS,
+  INVARIANT_ACTORS_TOLERATE_SLOW_STORAGE,
 } from "./invariants.ts";
 import { type ListActorType, TEST_DURABLE_OBJECT_TYPE_NAME } from "./list-object.ts";
 import { hasOnlyGracefulFaults, type ObjectOperation, objectKeysOf } from "./plan.ts";
@@ -18,7 +18,7 @@ import type { DurableObjectSimulation } from "./world.ts";
 
 export const CALL_TIMEOUT_MS = 20_000;
 /** An idle object must answer within this time, even while it moves to another node. */
-const MAX_IDLE_RESPONSE_TIME_MS = 3_000;
+const MAX_IDLE_ACTOR_RESPONSE_TIME_MS = 3_000;
 
 type AddListEntryOperation = Extract<ObjectOperation, { kind: "add" }>;
 
@@ -44,7 +44,7 @@ export class ObjectOperationRunner {
     const node = this.#nodeAt(operation.node);
     if (member === undefined || node === undefined) return;
     if (operation.kind === "lock") return void acquireAndHoldLeasedName(this.#simulation, member, operation);
-    if (operation.kind === "resign") return this.#simulation.singletonChecker?.leaveAndJoin(member);
+    if (operation.kind === "resign") return this.#simulation.singletonChecker?.leaveAndRejoinElection(member);
     if (operation.kind === "note")
       return void this.#simulation.singletonChecker?.call(member, `at ${operation.atMs}`);
     const { key } = operation;
@@ -131,13 +131,13 @@ export class ObjectOperationRunner {
     const beganMs = nodes.nowMs;
     try {
       await call;
-      if (hasOnlyGracefulFaults && !isBusy && nodes.nowMs - beganMs > MAX_IDLE_RESPONSE_TIME_MS)
+      if (hasOnlyGracefulFaults && !isBusy && nodes.nowMs - beganMs > MAX_IDLE_ACTOR_RESPONSE_TIME_MS)
         this.#simulation.fail(
-          LONG_CALL_BLOCKS_ONLY_ITS_OBJECT,
+          INVARIANT_SLOW_CALL_BLOCKS_ONLY_ITS_ACTOR,
           `${text} took ${Math.round(nodes.nowMs - beganMs)} ms`,
         );
       if (isCycle)
-        this.#simulation.fail(CALL_CYCLES_ARE_REJECTED, `${text} formed a call cycle, but was answered`);
+        this.#simulation.fail(INVARIANT_DEADLOCKING_ACTOR_CALLS_ARE_REJECTED, `${text} formed a call cycle, but was answered`);
       if (entry.outcomes.has("done")) coverage.add("a call with an id is answered again");
       history.recordOutcome(entry, "done");
       this.#simulation.recordEvent(node.name, `is told that ${text} is done`);
@@ -149,14 +149,14 @@ export class ObjectOperationRunner {
       if (error instanceof RollcallError) coverage.add(`${error.code}, ${error.outcome}`);
       const isExpected = error instanceof RollcallError && error.outcome !== undefined;
       if (!isExpected && !isBusClosedError(error))
-        this.#simulation.fail(NO_UNEXPECTED_ERRORS, `${text}: ${stackTraceOf(error)}`);
+        this.#simulation.fail(INVARIANT_NO_UNEXPECTED_ACTOR_CALL_ERRORS, `${text}: ${stackTraceOf(error)}`);
       if (
         hasOnlyGracefulFaults &&
         !(isBusy && this.#drainMayAbortCalls) &&
         !(error instanceof CallFailedError) &&
         !isBusClosedError(error)
       )
-        this.#simulation.fail(GRACEFUL_RESTARTS_FAIL_NO_CALL, `${text}: ${stackTraceOf(error)}`);
+        this.#simulation.fail(INVARIANT_NO_CALL_FAILS_DURING_GRACEFUL_RESTART, `${text}: ${stackTraceOf(error)}`);
       if (isCycle && isCallCycleError(error)) coverage.add("a call cycle is rejected");
     }
   }
@@ -166,7 +166,7 @@ export class ObjectOperationRunner {
       if (await createListActorProxy(node, key).postpone(afterMs))
         this.#simulation.coverage.add("an alarm is postponed");
     } catch (error) {
-      if (!(error instanceof RollcallError)) this.#simulation.fail(NO_UNEXPECTED_ERRORS, stackTraceOf(error));
+      if (!(error instanceof RollcallError)) this.#simulation.fail(INVARIANT_NO_UNEXPECTED_ACTOR_CALL_ERRORS, stackTraceOf(error));
     }
   }
 
@@ -180,7 +180,7 @@ export class ObjectOperationRunner {
       await createListActorProxy(node, key).entries();
       this.#simulation.coverage.add("a slow store answers");
     } catch (error) {
-      if (isOnlySlow) this.#simulation.fail(SLOW_STORE_IS_TOLERATED, `${key}: ${String(error)}`);
+      if (isOnlySlow) this.#simulation.fail(INVARIANT_ACTORS_TOLERATE_SLOW_STORAGE, `${key}: ${String(error)}`);
     }
   }
 
@@ -193,7 +193,7 @@ export class ObjectOperationRunner {
       history.checkRead(key, entries, known);
       this.#simulation.coverage.add("a read succeeds");
     } catch (error) {
-      if (!(error instanceof RollcallError)) this.#simulation.fail(NO_UNEXPECTED_ERRORS, stackTraceOf(error));
+      if (!(error instanceof RollcallError)) this.#simulation.fail(INVARIANT_NO_UNEXPECTED_ACTOR_CALL_ERRORS, stackTraceOf(error));
     }
   }
 }

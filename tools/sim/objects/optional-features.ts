@@ -22,16 +22,16 @@ const SAME_SHARD_KEYS: readonly string[] = Array.from({ length: 10_000 }, (_, in
   .slice(0, 3);
 
 /** The optional plan features, each with its probability. The key names the feature's own random stream. */
-const OPTIONAL_FEATURES: Readonly<Record<string, readonly [probability: number, add: OptionalTestFeature]>> =
+const OPTIONAL_TEST_PLAN_FEATURES: Readonly<Record<string, readonly [probability: number, add: OptionalTestFeature]>> =
   {
-    singleton: [0.3, addSingleton],
+    singleton: [0.3, addSingletonOperations],
     locks: [0.15, addLeasedNameOperations],
     absence: [0.25, addLongNodeOutage],
     failures: [0.25, addFailingCallbacks],
     longCall: [0.15, addLongCallDuringDrain],
     hang: [0.2, addHangingCallback],
     slowStore: [0.1, addSlowStore],
-    endBeforeAlarm: [0.06, addNodeStopBeforeAlarm],
+    endBeforeAlarm: [0.06, addActorStopWithPendingAlarm],
     onStopCalls: [0.1, (_draw, plan) => ({ ...plan, onStopCalls: true })],
     listsShards: [0.7, (_draw, plan) => ({ ...plan, listsShards: true })],
   };
@@ -39,7 +39,7 @@ const OPTIONAL_FEATURES: Readonly<Record<string, readonly [probability: number, 
 /** Randomly adds singletons, strict names, and callbacks and stores that fail, are slow or hang. */
 export function withOptionalFeatures(random: Random, basePlan: ObjectTestPlan): ObjectTestPlan {
   let plan = basePlan;
-  for (const [name, [probability, add]] of Object.entries(OPTIONAL_FEATURES)) {
+  for (const [name, [probability, add]] of Object.entries(OPTIONAL_TEST_PLAN_FEATURES)) {
     const picker = new RandomPicker(random.fork(name));
     if (picker.withProbability(probability)) plan = add(picker, plan);
   }
@@ -69,7 +69,7 @@ function pickTimeAndNode(
   return { atMs: picker.between(0, restAtMs), node: picker.between(0, nodes - 1) };
 }
 
-function addSingleton(picker: RandomPicker, plan: ObjectTestPlan): ObjectTestPlan {
+function addSingletonOperations(picker: RandomPicker, plan: ObjectTestPlan): ObjectTestPlan {
   const operations = Array.from({ length: picker.between(5, 40) }, () => ({
     kind: picker.withProbability(0.3) ? ("resign" as const) : ("note" as const),
     ...pickTimeAndNode(picker, plan),
@@ -165,7 +165,7 @@ function addHangingCallback(picker: RandomPicker, plan: ObjectTestPlan): ObjectT
 }
 
 /** An object stops itself while its alarm is set, and is never called again. */
-function addNodeStopBeforeAlarm(picker: RandomPicker, plan: ObjectTestPlan): ObjectTestPlan {
+function addActorStopWithPendingAlarm(picker: RandomPicker, plan: ObjectTestPlan): ObjectTestPlan {
   if (plan.variant === "memory") return plan;
   const { atMs, node } = pickTimeAndNode(picker, plan);
   const alarm = { kind: "alarm", atMs, node, key: "j", afterMs: picker.between(3_000, 8_000) } as const;

@@ -166,7 +166,7 @@ export function nodeIndexesUsedBy(each: ObjectOperation | ObjectFault): readonly
  * The longest link delay that counts as harmless. With more, a starting node may believe it is alone, and without a
  * store one side's state is then lost.
  */
-export const MAX_HARMLESS_DELAY_MS = 90;
+export const MAX_TOLERATED_LINK_DELAY_MS = 90;
 
 /** Whether the plan's only faults are graceful shutdowns and slightly slow links. */
 export function hasOnlyGracefulFaults({
@@ -175,7 +175,7 @@ export function hasOnlyGracefulFaults({
 }: Pick<ObjectTestPlan, "faults" | "operations">): boolean {
   const isGraceful = (each: ObjectFault): boolean =>
     each.kind === "clog"
-      ? each.byMs <= MAX_HARMLESS_DELAY_MS
+      ? each.byMs <= MAX_TOLERATED_LINK_DELAY_MS
       : each.kind === "drain" || each.kind === "deploy";
   return (
     faults.every(isGraceful) && !operations.some((each) => "afterSave" in each && each.afterSave === "crash")

@@ -3,10 +3,10 @@ import { groupOf, hostMetaOf } from "../../../src/features/objects/host-meta.ts"
 import { hasBit, SHARDS } from "../../../src/features/objects/shards.ts";
 import { stackTraceOf } from "../fixed-stack-traces.ts";
 import {
-  ACKNOWLEDGED_WRITES_PERSIST,
-  EVERY_OBJECT_IS_CALLABLE,
-  IDLE_OBJECTS_DO_NOT_LEAK,
-  ONE_OWNER_PER_SHARD,
+  INVARIANT_ACKNOWLEDGED_WRITES_PERSIST,
+  INVARIANT_EVERY_ACTOR_IS_REACHABLE,
+  INVARIANT_IDLE_ACTORS_DO_NOT_LEAK,
+  INVARIANT_ONE_OWNER_PER_SHARD,
 } from "./invariants.ts";
 import { TEST_DURABLE_OBJECT_TYPE_NAME } from "./list-object.ts";
 import { CALL_TIMEOUT_MS, createListActorProxy } from "./operations.ts";
@@ -17,13 +17,13 @@ import type { DurableObjectSimulation } from "./world.ts";
 
 /** Time for the cluster to settle: leases expire, dead nodes are detected, and retries complete. */
 export const STABILIZATION_PERIOD_MS = 45_000;
-const CHECK_TIMEOUT_MS = 60_000;
+const END_OF_RUN_CHECK_TIMEOUT_MS = 60_000;
 /** The check waits for idle objects to be deactivated only if their `idleMs` is at most this. */
-const MAX_AWAITED_IDLE_TIMEOUT_MS = 5_000;
+const MAX_IDLE_TIMEOUT_FOR_DEACTIVATION_CHECK_MS = 5_000;
 /** Time until the periodic sweeps have removed idle objects and abandoned calls. */
-const IDLE_SWEEP_WAIT_MS = 12_000;
+const IDLE_ACTOR_CLEANUP_WAIT_MS = 12_000;
 /** The most timers that an idle node may have: heartbeats, probes, lease renewal and alarm polling. */
-const MAX_IDLE_TIMERS = 8;
+const MAX_TIMERS_PER_IDLE_NODE = 8;
 /** How long a search of all shards for alarms may take. */
 const ALARM_SEARCH_TIMEOUT_MS = 1_000;
 
@@ -34,8 +34,8 @@ const ALARM_SEARCH_TIMEOUT_MS = 1_000;
 export async function checkAtQuiescence(world: DurableObjectSimulation): Promise<void> {
   const keys = [...new Set(world.plan.operations.flatMap(objectKeysOf))];
   if (world.singletonChecker !== undefined)
-    await awaitWithTimeout(world, world.singletonChecker.checkAtQuiescence(), CHECK_TIMEOUT_MS);
-  await awaitWithTimeout(world, checkLeasedNamesAcquirable(world), CHECK_TIMEOUT_MS);
+    await awaitWithTimeout(world, world.singletonChecker.checkAtQuiescence(), END_OF_RUN_CHECK_TIMEOUT_MS);
+  await awaitWithTimeout(world, checkLeasedNamesAcquirable(world), END_OF_RUN_CHECK_TIMEOUT_MS);
   const finalEntries = new Map<string, readonly string[]>();
   await awaitWithTimeout(world, checkObjectStates(world, keys, finalEntries), 2 * CALL_TIMEOUT_MS);
   checkShardOwners(world);
@@ -45,15 +45,15 @@ export async function checkAtQuiescence(world: DurableObjectSimulation): Promise
     if (sentOn > 0) world.coverage.add("a call is forwarded");
   }
   const { idleMs, variant } = world.plan;
-  if (variant !== "memory" && idleMs <= MAX_AWAITED_IDLE_TIMEOUT_MS) {
-    await world.nodes.runFor(2 * idleMs + IDLE_SWEEP_WAIT_MS);
+  if (variant !== "memory" && idleMs <= MAX_IDLE_TIMEOUT_FOR_DEACTIVATION_CHECK_MS) {
+    await world.nodes.runFor(2 * idleMs + IDLE_ACTOR_CLEANUP_WAIT_MS);
     // A running alarm search has one timer per store request, so wait for it to finish.
     for (let waitedMs = 0; waitedMs < ALARM_SEARCH_TIMEOUT_MS && hasExcessTimers(world); waitedMs += 100)
       await world.nodes.runFor(100);
     for (const node of runningNodesOf(world)) checkNoLeaks(world, node);
-    await awaitWithTimeout(world, checkReloadedStates(world, finalEntries), CALL_TIMEOUT_MS);
+    await awaitWithTimeout(world, checkActorStateSurvivesReactivation(world, finalEntries), CALL_TIMEOUT_MS);
   }
-  await awaitWithTimeout(world, stopAllNodes(world), CHECK_TIMEOUT_MS);
+  await awaitWithTimeout(world, stopAllNodes(world), END_OF_RUN_CHECK_TIMEOUT_MS);
 }
 
 function runningNodesOf({ nodes }: DurableObjectSimulation): readonly ClusterNode[] {
@@ -68,7 +68,7 @@ async function awaitWithTimeout(
 ): Promise<void> {
   promise.catch(() => undefined);
   if (!(await world.nodes.runUntilSettled(promise, withinMs)))
-    throw world.fail(EVERY_OBJECT_IS_CALLABLE, `still pending after ${withinMs} ms`);
+    throw world.fail(INVARIANT_EVERY_ACTOR_IS_REACHABLE, `still pending after ${withinMs} ms`);
   await promise;
 }
 
@@ -92,7 +92,7 @@ async function checkObjectStates(
         finalEntries.set(key, entries);
         history.checkFinalState(key, entries);
       } catch (error) {
-        world.fail(EVERY_OBJECT_IS_CALLABLE, `${node.name} cannot call ${key}: ${stackTraceOf(error)}`);
+        world.fail(INVARIANT_EVERY_ACTOR_IS_REACHABLE, `${node.name} cannot call ${key}: ${stackTraceOf(error)}`);
       }
     }
 }
@@ -106,7 +106,7 @@ function checkShardOwners(world: DurableObjectSimulation): void {
       const owners = hosts.filter(({ meta }) => meta !== undefined && hasBit(meta.shards, shard));
       if (owners.length > 1)
         world.fail(
-          ONE_OWNER_PER_SHARD,
+          INVARIANT_ONE_OWNER_PER_SHARD,
           `${node.name} sees ${shard} at ${owners.map(({ host }) => host.node).join(" and ")}`,
         );
     }
@@ -114,7 +114,7 @@ function checkShardOwners(world: DurableObjectSimulation): void {
 }
 
 function hasExcessTimers({ nodes }: DurableObjectSimulation): boolean {
-  return nodes.clock.pending > MAX_IDLE_TIMERS * nodes.present.length;
+  return nodes.clock.pending > MAX_TIMERS_PER_IDLE_NODE * nodes.present.length;
 }
 
 function checkNoLeaks(world: DurableObjectSimulation, node: ClusterNode): void {
@@ -129,11 +129,11 @@ function checkNoLeaks(world: DurableObjectSimulation, node: ClusterNode): void {
     timers: hasExcessTimers(world) ? world.nodes.clock.pending : 0,
   }).filter(([, count]) => count > 0);
   if (leaked.length > 0)
-    world.fail(IDLE_OBJECTS_DO_NOT_LEAK, `${node.name} has ${leaked.map(String).join("; ")}`);
+    world.fail(INVARIANT_IDLE_ACTORS_DO_NOT_LEAK, `${node.name} has ${leaked.map(String).join("; ")}`);
 }
 
 /** Checks that deactivated objects still have their entries when they are loaded again. */
-async function checkReloadedStates(
+async function checkActorStateSurvivesReactivation(
   world: DurableObjectSimulation,
   finalEntries: ReadonlyMap<string, readonly string[]>,
 ): Promise<void> {
@@ -142,7 +142,7 @@ async function checkReloadedStates(
   for (const [key, before] of finalEntries) {
     const entries = await createListActorProxy(node, key).entries();
     if (entries.join(" ") !== before.join(" "))
-      world.fail(ACKNOWLEDGED_WRITES_PERSIST, `${key} was ${before.join(" ")}, and is ${entries.join(" ")}`);
+      world.fail(INVARIANT_ACKNOWLEDGED_WRITES_PERSIST, `${key} was ${before.join(" ")}, and is ${entries.join(" ")}`);
   }
 }
 
@@ -151,5 +151,5 @@ async function stopAllNodes(world: DurableObjectSimulation): Promise<void> {
   for (const member of nodes.present) if (member.node !== undefined) await nodes.stop(member, true);
   // No subscription that a node made for its objects may outlive the node.
   const { subscriptions } = nodes.network;
-  if (subscriptions > 0) world.fail(IDLE_OBJECTS_DO_NOT_LEAK, `${subscriptions} subscriptions`);
+  if (subscriptions > 0) world.fail(INVARIANT_IDLE_ACTORS_DO_NOT_LEAK, `${subscriptions} subscriptions`);
 }

@@ -1,7 +1,7 @@
 import { DeterminismGuard } from "../../../src/testing/guard.ts";
 import { stackTraceOf, useFixedStackTraces } from "../fixed-stack-traces.ts";
 import type { Tracer } from "../machine/trace-lines.ts";
-import { NO_EXCEPTION_INVARIANT, type RunResult } from "../run.ts";
+import { INVARIANT_STATE_MACHINES_NEVER_THROW, type RunResult } from "../run.ts";
 import { InvariantViolation } from "../violation.ts";
 import { ClusterFaultInjector } from "./faults.ts";
 import { ObjectOperationRunner } from "./operations.ts";
@@ -24,14 +24,14 @@ export async function runObjectSimulation<W extends DurableObjectSimulation>(
 ): Promise<RunResult> {
   const faults = new ClusterFaultInjector(world);
   const guard = new DeterminismGuard((problem, cause) =>
-    world.fail(NO_EXCEPTION_INVARIANT, `${problem}: ${stackTraceOf(cause)}`),
+    world.fail(INVARIANT_STATE_MACHINES_NEVER_THROW, `${problem}: ${stackTraceOf(cause)}`),
   );
   const restoreStacks = useFixedStackTraces();
   guard.install();
   try {
     await executeTestPlan(world, faults);
   } catch (error) {
-    if (!(error instanceof InvariantViolation)) world.fail(NO_EXCEPTION_INVARIANT, stackTraceOf(error));
+    if (!(error instanceof InvariantViolation)) world.fail(INVARIANT_STATE_MACHINES_NEVER_THROW, stackTraceOf(error));
   } finally {
     guard.remove();
     restoreStacks();

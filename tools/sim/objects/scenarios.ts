@@ -18,7 +18,7 @@ interface ScenarioOptions {
 }
 
 /** Time until an isolated node has released its strict objects, so that a call it then makes times out. */
-const CALL_DELAY_AFTER_ISOLATION_MS = [12_000, 16_000] as const;
+const NODE_ISOLATION_TO_CALL_DELAY_RANGE_MS = [12_000, 16_000] as const;
 const OUTAGE_DURATION_MS = 38_000;
 
 /** Roughly the duration of a lease. The pauses below last longer than that. */
@@ -42,8 +42,8 @@ export function generateScenario(picker: RandomPicker, options: ScenarioOptions)
     generateCallBurstDuringDrain,
     generateIdleObjectAlarm,
     generatePostponedAlarm,
-    generateAlarmBeforeHandover,
-    ...(options.isStrict ? [generatePauseBeyondLease, generatePauseBeyondLease] : []),
+    generateAlarmBeforeActorMigration,
+    ...(options.isStrict ? [generateNodePauseLongerThanLease, generateNodePauseLongerThanLease] : []),
   ];
   return picker.pick(scenarios)(picker, options);
 }
@@ -87,7 +87,7 @@ function generateIdleObjectAlarm(
 }
 
 /** An object sets its alarm just before it is handed over to a restarted node. */
-function generateAlarmBeforeHandover(
+function generateAlarmBeforeActorMigration(
   picker: RandomPicker,
   { key, nodes, restAtMs }: ScenarioOptions,
 ): ObjectScenario {
@@ -128,7 +128,7 @@ function generatePostponedAlarm(
 }
 
 /** A node with queued calls is paused for longer than its leases last, while other nodes keep calling the same object. */
-function generatePauseBeyondLease(
+function generateNodePauseLongerThanLease(
   picker: RandomPicker,
   { key, nodes, restAtMs }: ScenarioOptions,
 ): ObjectScenario {
@@ -183,7 +183,7 @@ function generateLongNodeIsolation(
   const atMs = picker.between(1_000, restAtMs);
   const node = picker.between(0, nodes - 1);
   const operations = [
-    createAddListEntryOperation(key, node, atMs + picker.between(...CALL_DELAY_AFTER_ISOLATION_MS)),
+    createAddListEntryOperation(key, node, atMs + picker.between(...NODE_ISOLATION_TO_CALL_DELAY_RANGE_MS)),
   ];
   const alone = { atMs, forMs: OUTAGE_DURATION_MS, node };
   const fault = picker.withProbability(0.5)

@@ -1,9 +1,9 @@
 import type { NodeInstance } from "../../../src/testing/simulated-cluster.ts";
-import { AT_MOST_ONE_LEASE_HOLDER, FENCING_TOKENS_INCREASE } from "./invariants.ts";
+import { INVARIANT_AT_MOST_ONE_LEASE_HOLDER, INVARIANT_FENCING_TOKENS_INCREASE } from "./invariants.ts";
 import type { ObjectRunContext } from "./run-context.ts";
 
 /** A short interval, so that this timer is the first to fire after a process pause. */
-const WRITE_INTERVAL_MS = 25;
+const LEASE_HOLDER_CHECK_INTERVAL_MS = 25;
 
 /** A lease on a strict name, or a singleton's role. */
 interface NameOwnership {
@@ -31,7 +31,7 @@ export class MutualExclusionChecker {
       const [before, token] = [last.hold.token, hold.token];
       if (before !== undefined && (token === undefined || token <= before))
         this.#simulationContext.fail(
-          FENCING_TOKENS_INCREASE,
+          INVARIANT_FENCING_TOKENS_INCREASE,
           `${name} has token ${token} on ${member.name}, after ${before}`,
         );
       // Querying a paused node would wake it, so its next simulated write does the check instead.
@@ -40,7 +40,7 @@ export class MutualExclusionChecker {
     const write = (): void => {
       this.#checkSingleHolder(member, name, hold);
       const { nodes, plan } = this.#simulationContext;
-      if (!hold.signal.aborted && nodes.nowMs < plan.restAtMs) member.clock.after(WRITE_INTERVAL_MS, write);
+      if (!hold.signal.aborted && nodes.nowMs < plan.restAtMs) member.clock.after(LEASE_HOLDER_CHECK_INTERVAL_MS, write);
     };
     write();
   }
@@ -49,7 +49,7 @@ export class MutualExclusionChecker {
     const last = this.#lastOwnerByName.get(name);
     if (last?.hold !== hold && member.state !== "gone" && hold.isHeld())
       this.#simulationContext.fail(
-        AT_MOST_ONE_LEASE_HOLDER,
+        INVARIANT_AT_MOST_ONE_LEASE_HOLDER,
         `${member.name} still holds ${name}, after ${last?.member.name} got it`,
       );
   }

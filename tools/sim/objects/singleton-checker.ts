@@ -5,11 +5,11 @@ import type { NodeInstance } from "../../../src/testing/simulated-cluster.ts";
 import { stackTraceOf } from "../fixed-stack-traces.ts";
 import type { CallbackHangInjector } from "./callback-hangs.ts";
 import {
-  AT_MOST_ONE_LEASE_HOLDER,
-  EXACTLY_ONE_SINGLETON_RUNS,
-  HANGING_SINGLETON_FAILS_OVER,
-  NO_UNEXPECTED_ERRORS,
-  SINGLETON_STATE_IS_HANDED_OVER,
+  INVARIANT_AT_MOST_ONE_LEASE_HOLDER,
+  INVARIANT_EXACTLY_ONE_SINGLETON_INSTANCE_RUNS,
+  INVARIANT_HANGING_SINGLETON_FAILS_OVER,
+  INVARIANT_NO_UNEXPECTED_ACTOR_CALL_ERRORS,
+  INVARIANT_SINGLETON_STATE_REACHES_SUCCESSOR,
 } from "./invariants.ts";
 import { hasOnlyGracefulFaults, type ObjectTestPlan } from "./plan.ts";
 import type { ObjectRunContext } from "./run-context.ts";
@@ -17,7 +17,7 @@ import type { MutualExclusionChecker } from "./single-holder-checker.ts";
 
 const SINGLETON_NAME = "journal";
 /** Time until all nodes know about a new candidate for the singleton. */
-const MAX_CANDIDATE_DISCOVERY_TIME_MS = 2_000;
+const MAX_SINGLETON_CANDIDATE_DISCOVERY_TIME_MS = 2_000;
 /** If the `start` or `stop` of a non-strict singleton hangs, another node must run the singleton within this time. */
 export const SINGLETON_FAILOVER_DEADLINE_MS = 35_000;
 
@@ -83,7 +83,7 @@ export class ClusterSingletonChecker {
     });
   }
 
-  async leaveAndJoin(member: NodeInstance): Promise<void> {
+  async leaveAndRejoinElection(member: NodeInstance): Promise<void> {
     const candidate = this.#candidatesByNode.get(member);
     if (candidate === undefined || candidate.isLeaving) return;
     candidate.isLeaving = true;
@@ -102,26 +102,26 @@ export class ClusterSingletonChecker {
       return true;
     } catch (error) {
       if (!(error instanceof RollcallError))
-        this.#simulationContext.fail(NO_UNEXPECTED_ERRORS, stackTraceOf(error));
+        this.#simulationContext.fail(INVARIANT_NO_UNEXPECTED_ACTOR_CALL_ERRORS, stackTraceOf(error));
       return false;
     }
   }
 
   /** Checks that exactly one singleton instance runs and that all nodes can call it. Then all candidates leave. */
   async checkAtQuiescence(): Promise<void> {
-    const candidates = [...this.#candidatesByNode.values()].filter(isActiveCandidate);
+    const candidates = [...this.#candidatesByNode.values()].filter(isActiveSingletonCandidate);
     const running = this.#singletonInstances.filter(
       ({ member, signal }) => member.state !== "gone" && !signal.aborted,
     );
     const claimingToRun = candidates.filter(({ singleton }) => singleton.runsHere);
     if (running.length !== 1 || claimingToRun.length !== 1)
       this.#simulationContext.fail(
-        EXACTLY_ONE_SINGLETON_RUNS,
+        INVARIANT_EXACTLY_ONE_SINGLETON_INSTANCE_RUNS,
         `${running.length} are running, ${claimingToRun.length} report running`,
       );
     for (const { member } of candidates)
       if (!(await this.call(member, "last")))
-        this.#simulationContext.fail(EXACTLY_ONE_SINGLETON_RUNS, `${member.name} cannot call it`);
+        this.#simulationContext.fail(INVARIANT_EXACTLY_ONE_SINGLETON_INSTANCE_RUNS, `${member.name} cannot call it`);
     for (const candidate of candidates) candidate.isLeaving = true;
     await Promise.all(candidates.map(({ singleton }) => singleton.leave()));
   }
@@ -136,7 +136,7 @@ export class ClusterSingletonChecker {
       world.mutualExclusionChecker.trackOwnership(member, SINGLETON_NAME, role);
     if (strict && this.#areHangsTheOnlyFaults && this.#runningCallback !== undefined)
       world.fail(
-        AT_MOST_ONE_LEASE_HOLDER,
+        INVARIANT_AT_MOST_ONE_LEASE_HOLDER,
         `${member.name} starts ${SINGLETON_NAME} during ${this.#runningCallback}`,
       );
     this.#checkHandedOverState(member, role.handed);
@@ -156,7 +156,7 @@ export class ClusterSingletonChecker {
         await this.#runCallback(member, "stop");
         const lost = this.#acknowledgedWrites.find((entry) => !state.includes(entry));
         if (world.hasOnlyGracefulFaults && lost !== undefined)
-          world.fail(SINGLETON_STATE_IS_HANDED_OVER, `${lost} came after stop() began`);
+          world.fail(INVARIANT_SINGLETON_STATE_REACHES_SUCCESSOR, `${lost} came after stop() began`);
         this.#lastStateHandover = { entries: state.join(), successors: this.#failoverCandidatesFor(member) };
         return state;
       },
@@ -168,14 +168,14 @@ export class ClusterSingletonChecker {
     this.#lastStateHandover = undefined;
     if (handed === undefined) this.#acknowledgedWrites = [];
     else this.#simulationContext.coverage.add("a singleton's state is handed over");
-    const expectsState = handed !== undefined || lastHandover?.successors.some(isActiveCandidate) === true;
+    const expectsState = handed !== undefined || lastHandover?.successors.some(isActiveSingletonCandidate) === true;
     if (
       this.#simulationContext.hasOnlyGracefulFaults &&
       expectsState &&
       handed?.join() !== lastHandover?.entries
     )
       this.#simulationContext.fail(
-        SINGLETON_STATE_IS_HANDED_OVER,
+        INVARIANT_SINGLETON_STATE_REACHES_SUCCESSOR,
         `${member.name} got ${handed}, and not ${lastHandover?.entries}`,
       );
   }
@@ -192,7 +192,7 @@ export class ClusterSingletonChecker {
         this.#simulationContext.coverage.add("a singleton fails over after a hang");
         if (this.#singletonInstances.length === started)
           this.#simulationContext.fail(
-            HANGING_SINGLETON_FAILS_OVER,
+            INVARIANT_HANGING_SINGLETON_FAILS_OVER,
             `${callback} has hung on ${member.name} for ${SINGLETON_FAILOVER_DEADLINE_MS} ms`,
           );
       });
@@ -203,13 +203,13 @@ export class ClusterSingletonChecker {
   }
 
   #failoverCandidatesFor(member: NodeInstance): readonly SingletonCandidate[] {
-    const knownMs = this.#simulationContext.nodes.nowMs - MAX_CANDIDATE_DISCOVERY_TIME_MS;
+    const knownMs = this.#simulationContext.nodes.nowMs - MAX_SINGLETON_CANDIDATE_DISCOVERY_TIME_MS;
     return [...this.#candidatesByNode.values()].filter(
       (each) => each.member !== member && each.sinceMs < knownMs,
     );
   }
 }
 
-function isActiveCandidate({ isLeaving, member }: SingletonCandidate): boolean {
+function isActiveSingletonCandidate({ isLeaving, member }: SingletonCandidate): boolean {
   return !isLeaving && member.state === "running";
 }

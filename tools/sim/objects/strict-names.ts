@@ -2,7 +2,7 @@ import { pause } from "../../../src/kernel/clock.ts";
 import { RollcallError } from "../../../src/kernel/errors.ts";
 import type { NodeInstance } from "../../../src/testing/simulated-cluster.ts";
 import { stackTraceOf } from "../fixed-stack-traces.ts";
-import { AT_MOST_ONE_LEASE_HOLDER, LEASED_NAMES_ARE_ACQUIRABLE, NO_UNEXPECTED_ERRORS } from "./invariants.ts";
+import { INVARIANT_AT_MOST_ONE_LEASE_HOLDER, INVARIANT_EVERY_NAME_LEASE_CAN_BE_ACQUIRED, INVARIANT_NO_UNEXPECTED_ACTOR_CALL_ERRORS } from "./invariants.ts";
 import type { ObjectOperation } from "./plan.ts";
 import type { DurableObjectSimulation } from "./world.ts";
 
@@ -33,12 +33,12 @@ export async function acquireAndHoldLeasedName(
       lease.isHeld() &&
       found?.token !== lease.token
     )
-      world.fail(AT_MOST_ONE_LEASE_HOLDER, `${member.name} holds ${name}, and looks up ${found?.pid}`);
+      world.fail(INVARIANT_AT_MOST_ONE_LEASE_HOLDER, `${member.name} holds ${name}, and looks up ${found?.pid}`);
     if (by === "release") await lease.release();
     return true;
   } catch (error) {
     world.recordEvent(member.name, `does not hold ${name}: ${String(error)}`);
-    if (!(error instanceof RollcallError)) world.fail(NO_UNEXPECTED_ERRORS, stackTraceOf(error));
+    if (!(error instanceof RollcallError)) world.fail(INVARIANT_NO_UNEXPECTED_ACTOR_CALL_ERRORS, stackTraceOf(error));
     return false;
   } finally {
     process.exit();
@@ -51,5 +51,5 @@ export async function checkLeasedNamesAcquirable(world: DurableObjectSimulation)
   for (const name of names)
     for (const member of world.nodes.present)
       if (!(await acquireAndHoldLeasedName(world, member, { name, wait: true, holdMs: 0, by: "exit" })))
-        world.fail(LEASED_NAMES_ARE_ACQUIRABLE, `${member.name} cannot get ${name}`);
+        world.fail(INVARIANT_EVERY_NAME_LEASE_CAN_BE_ACQUIRED, `${member.name} cannot get ${name}`);
 }

@@ -8,7 +8,7 @@ import { SimulatedObjects } from "../../../src/testing/memory-objects.ts";
 const MAX_REQUEST_DELAY_MS = 8_000;
 
 /** The maximum time between a save and the simulated takeover by another owner. */
-const MAX_TAKEOVER_DELAY_MS = 100;
+const MAX_OWNERSHIP_TAKEOVER_DELAY_MS = 100;
 
 /** Longer than the timeout of a store request's first attempt, and shorter than that of the second. */
 const SLOW_REQUEST_DELAY_MS = STORE_TIMEOUT_MS + 1_000;
@@ -58,7 +58,7 @@ export class UnreliableObjectStore implements ObjectStore {
     return this.#deliverRequest(async () => {
       const answer = await this.#reportIfOwnershipLost("save", this.store.save(...args));
       if (this.#activeFaults.has("rob") && fraction(this.#randomSource) < 0.3) {
-        void pause(this.#clock, MAX_TAKEOVER_DELAY_MS * fraction(this.#randomSource) ** 3).then(() =>
+        void pause(this.#clock, MAX_OWNERSHIP_TAKEOVER_DELAY_MS * fraction(this.#randomSource) ** 3).then(() =>
           this.#simulateTakeoverByOtherOwner(args[0]),
         );
         if (fraction(this.#randomSource) < 0.5) throw new Error("The answer was lost.");

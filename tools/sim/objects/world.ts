@@ -4,17 +4,17 @@ import { DEFAULT_LEASE_SETTINGS } from "../../../src/lease/settings.ts";
 import { CuttableLeases } from "../../../src/testing/memory-leases.ts";
 import { type NodeInstance, SimulatedCluster } from "../../../src/testing/simulated-cluster.ts";
 import type { Tracer } from "../machine/trace-lines.ts";
-import { NO_EXCEPTION_INVARIANT } from "../run.ts";
+import { INVARIANT_STATE_MACHINES_NEVER_THROW } from "../run.ts";
 import { TraceHash } from "../trace-hash.ts";
 import { InvariantViolation } from "../violation.ts";
 import { CallbackHangInjector } from "./callback-hangs.ts";
 import { ObjectCallHistory } from "./history.ts";
 import {
-  ALARMS_FIRE_ON_TIME,
-  CALL_CYCLES_ARE_REJECTED,
-  GRACEFUL_RESTARTS_FAIL_NO_CALL,
-  NO_DUPLICATE_EXECUTION,
-  ON_STOP_CALLS_ARE_SERVED,
+  INVARIANT_ACTOR_ALARMS_FIRE_ON_TIME,
+  INVARIANT_DEADLOCKING_ACTOR_CALLS_ARE_REJECTED,
+  INVARIANT_NO_CALL_FAILS_DURING_GRACEFUL_RESTART,
+  INVARIANT_NO_ACTOR_CALL_OR_ALARM_RUNS_TWICE,
+  INVARIANT_CALLS_FROM_ACTOR_STOP_HOOK_ARE_SERVED,
 } from "./invariants.ts";
 import { defineListActor, type ListActorType, TEST_DURABLE_OBJECT_TYPE_NAME } from "./list-object.ts";
 import { hasOnlyGracefulFaults, type ObjectTestPlan, objectKeysOf } from "./plan.ts";
@@ -31,11 +31,11 @@ const MAX_EVENTS_PER_RUN = 1_500_000;
 /** Time until newly started nodes know each other, and time until the leases of dead nodes have expired. */
 const STARTUP_PERIOD_MS = 3_000;
 const FAULT_RECOVERY_PERIOD_MS = 20_000;
-const CYCLE_DETECTION_DEADLINE_MS = 1_000;
+const DEADLOCK_DETECTION_DEADLINE_MS = 1_000;
 /** How late an alarm may fire, in addition to the time taken by calls queued before it. */
 const MAX_ALARM_DELAY_MS = 3_000;
 /** How long the last host may take for a call from `onStop`. A call that it refuses at first is served after a second. */
-const MAX_ON_STOP_CALL_MS = 500;
+const MAX_STOP_HOOK_CALL_DURATION_MS = 500;
 
 /**
  * The simulated cluster of one object plan: its nodes, their shared store and lease servers, and the recorded
@@ -56,7 +56,7 @@ export class DurableObjectSimulation implements ObjectRunContext {
   readonly isClockDriftWithinBound: boolean;
   violation: InvariantViolation | undefined;
   readonly #waitForGraph = new WaitForGraph();
-  readonly #deploymentsByNode = new Map<number, number>();
+  readonly #deployedVersionByNode = new Map<number, number>();
   readonly #hostingStartTimesMs = new Map<NodeInstance, number>();
   readonly #hasExactClocks: boolean;
   #activeFaultCount = 0;
@@ -121,7 +121,7 @@ export class DurableObjectSimulation implements ObjectRunContext {
     try {
       const node = await member.started;
       if (member.state !== "running") return;
-      this.host(member, node, this.#deploymentsByNode.get(nodeIndex) ?? 0);
+      this.host(member, node, this.#deployedVersionByNode.get(nodeIndex) ?? 0);
       this.#hostingStartTimesMs.set(member, this.nodes.nowMs);
       this.singletonChecker?.join(member);
     } catch (error) {
@@ -147,7 +147,7 @@ export class DurableObjectSimulation implements ObjectRunContext {
 
   /** Gives the next node started at this index a higher deployment number than all others. */
   deployNewVersionToNode(nodeIndex: number): void {
-    this.#deploymentsByNode.set(nodeIndex, Math.max(0, ...this.#deploymentsByNode.values()) + 1);
+    this.#deployedVersionByNode.set(nodeIndex, Math.max(0, ...this.#deployedVersionByNode.values()) + 1);
   }
 
   /** Whether the node has hosted objects for longer than `forMs`. */
@@ -181,7 +181,7 @@ export class DurableObjectSimulation implements ObjectRunContext {
   #abortIfFailed(): void {
     if (this.violation !== undefined) throw this.violation;
     if (this.nodes.events > MAX_EVENTS_PER_RUN)
-      throw this.fail(NO_EXCEPTION_INVARIANT, "the run never becomes idle");
+      throw this.fail(INVARIANT_STATE_MACHINES_NEVER_THROW, "the run never becomes idle");
   }
 
   /** Crashes the node and restarts it immediately. */
@@ -204,13 +204,13 @@ export class DurableObjectSimulation implements ObjectRunContext {
         isLastHost &&
         this.hasOnlyGracefulFaults &&
         this.#isFaultFreeSince(beganMs) &&
-        tookMs > MAX_ON_STOP_CALL_MS
+        tookMs > MAX_STOP_HOOK_CALL_DURATION_MS
       )
-        this.fail(ON_STOP_CALLS_ARE_SERVED, `a call from onStop on ${member.name} took ${tookMs} ms`);
+        this.fail(INVARIANT_CALLS_FROM_ACTOR_STOP_HOOK_ARE_SERVED, `a call from onStop on ${member.name} took ${tookMs} ms`);
       this.coverage.add("onStop calls another object");
     } catch (error) {
       if (this.hasOnlyGracefulFaults)
-        this.fail(GRACEFUL_RESTARTS_FAIL_NO_CALL, `a call from onStop on ${member.name}: ${String(error)}`);
+        this.fail(INVARIANT_NO_CALL_FAILS_DURING_GRACEFUL_RESTART, `a call from onStop on ${member.name}: ${String(error)}`);
     }
   }
 
@@ -227,28 +227,28 @@ export class DurableObjectSimulation implements ObjectRunContext {
       onBegin: (text, token) => {
         if (member.state === "gone") return;
         this.recordEvent(member.name, `begins ${text}`);
-        if (this.history.recordStart(text, token) > 1) this.coverage.add("a call with an id restarts");
+        if (this.history.recordCallExecutionStart(text, token) > 1) this.coverage.add("a call with an id restarts");
       },
       onNestedCall: (caller, callee) => {
         const { end, wait } = this.#waitForGraph.recordWait(caller, callee, this.nodes.nowMs);
         // A cycle within a single call chain has been rejected by then, so this one is formed by two chains.
-        this.nodes.clock.after(CYCLE_DETECTION_DEADLINE_MS / 5, () => {
+        this.nodes.clock.after(DEADLOCK_DETECTION_DEADLINE_MS / 5, () => {
           if (this.#waitForGraph.cycleOf(wait) !== undefined)
             this.coverage.add("two call chains form a cycle");
         });
-        this.nodes.clock.after(CYCLE_DETECTION_DEADLINE_MS, () => {
+        this.nodes.clock.after(DEADLOCK_DETECTION_DEADLINE_MS, () => {
           const cycle = this.#waitForGraph.cycleOf(wait) ?? [];
           const isOld = cycle.every(({ sinceMs }) => sinceMs <= wait.sinceMs);
           if (cycle.length > 0 && isOld && this.#isFaultFreeSince(wait.sinceMs))
             this.fail(
-              CALL_CYCLES_ARE_REJECTED,
-              `after ${CYCLE_DETECTION_DEADLINE_MS} ms these still wait: ${cycle.map(({ caller }) => caller).join(", ")}`,
+              INVARIANT_DEADLOCKING_ACTOR_CALLS_ARE_REJECTED,
+              `after ${DEADLOCK_DETECTION_DEADLINE_MS} ms these still wait: ${cycle.map(({ caller }) => caller).join(", ")}`,
             );
         });
         return end;
       },
       onAlarm: (text, lateMs, isRetry) => {
-        if (text === undefined) this.fail(NO_DUPLICATE_EXECUTION, "an alarm fired that was never set");
+        if (text === undefined) this.fail(INVARIANT_NO_ACTOR_CALL_OR_ALARM_RUNS_TWICE, "an alarm fired that was never set");
         this.coverage.add("an alarm fires");
         this.recordEvent(member.name, `is woken for ${text}, ${lateMs} ms late`);
         const isLate =
@@ -256,7 +256,7 @@ export class DurableObjectSimulation implements ObjectRunContext {
           lateMs > this.#allowedAlarmDelayMs(text) &&
           this.#isFaultFreeSince(this.nodes.nowMs - lateMs);
         if (this.#hasExactClocks && (lateMs < 0 || isLate))
-          this.fail(ALARMS_FIRE_ON_TIME, `${text} fired ${lateMs} ms late`);
+          this.fail(INVARIANT_ACTOR_ALARMS_FIRE_ON_TIME, `${text} fired ${lateMs} ms late`);
       },
       onStop:
         onStopCalls === true ? (other) => this.#trackCallFromStopHook(member, other.postpone(0)) : undefined,

@@ -2,9 +2,9 @@ import { SeededRandom } from "../../../src/kernel/random.ts";
 import { SERVICES_WORKLOAD } from "../any-plan.ts";
 import { RandomPicker } from "../random-picker.ts";
 import {
-  MAX_HARMLESS_DELAY_MS,
+  MAX_TOLERATED_LINK_DELAY_MS,
   NODE_COUNT,
-  type RequestOperation,
+  type ServiceRequestOperation,
   type ServiceFault,
   type ServiceTestPlan,
 } from "./plan.ts";
@@ -12,18 +12,18 @@ import {
 /** Operations start at this time, when the nodes have discovered each other. */
 const FIRST_OPERATION_AT_MS = 2_000;
 /** The most that the requests of one operation work and send together, so that none has to wait for its long timeout. */
-const OPERATION_BUDGET = { ms: 2_000, bytes: 400_000 } as const;
+const MAX_TIME_AND_BYTES_PER_OPERATION = { ms: 2_000, bytes: 400_000 } as const;
 
-const GRACEFUL_FAULTS = ["drain", "drain", "drain", "close", "clog"] as const;
-const ALL_FAULTS = ["drain", "close", "clog", "crash", "cut", "pause", "disconnect", "deaf"] as const;
+const GRACEFUL_FAULT_KINDS = ["drain", "drain", "drain", "close", "clog"] as const;
+const ALL_FAULT_KINDS = ["drain", "close", "clog", "crash", "cut", "pause", "disconnect", "deaf"] as const;
 
 export function generateServiceTestPlan(seed: string): ServiceTestPlan {
   const picker = new RandomPicker(new SeededRandom(seed).fork("plan"));
-  const kinds = picker.pick([GRACEFUL_FAULTS, GRACEFUL_FAULTS, ["crash"], ALL_FAULTS, ALL_FAULTS] as const);
+  const kinds = picker.pick([GRACEFUL_FAULT_KINDS, GRACEFUL_FAULT_KINDS, ["crash"], ALL_FAULT_KINDS, ALL_FAULT_KINDS] as const);
   // A paused node is declared down only after 8 s.
-  const restAtMs = picker.between(4_000, kinds === ALL_FAULTS ? 18_000 : 7_000);
+  const restAtMs = picker.between(4_000, kinds === ALL_FAULT_KINDS ? 18_000 : 7_000);
   const faults = Array.from({ length: picker.pick([1, 2, 2, 3, 5]) }, () =>
-    generateFault(picker, picker.pick(kinds), restAtMs, kinds !== ALL_FAULTS),
+    generateFault(picker, picker.pick(kinds), restAtMs, kinds !== ALL_FAULT_KINDS),
   );
   // Most requests are under way when a fault starts or ends.
   const edges = faults.flatMap(({ atMs, forMs }) => [atMs, atMs, atMs + forMs]);
@@ -32,7 +32,7 @@ export function generateServiceTestPlan(seed: string): ServiceTestPlan {
     return generateRequest(picker, Math.max(FIRST_OPERATION_AT_MS, Math.min(restAtMs, atMs)));
   });
   const maxDelayMs = picker.pick([1, 5, 20, 80]);
-  operations.push(...faults.map((fault) => generateLoadAround(picker, fault.atMs, maxDelayMs)));
+  operations.push(...faults.map((fault) => generateRequestsAroundFault(picker, fault.atMs, maxDelayMs)));
   const limits = picker.pick([[1], [1, 2, 4], [1_000], [1_000]]);
   return {
     format: 1,
@@ -50,7 +50,7 @@ export function generateServiceTestPlan(seed: string): ServiceTestPlan {
 }
 
 /** Steady requests from shortly before a fault until the other nodes have heard of it, so that some are on their way. */
-function generateLoadAround(picker: RandomPicker, atMs: number, maxDelayMs: number): RequestOperation {
+function generateRequestsAroundFault(picker: RandomPicker, atMs: number, maxDelayMs: number): ServiceRequestOperation {
   const kind = picker.pick(["call", "call", "read", "send", "stream"] as const);
   const workMs = picker.pick([0, 0, 20]);
   const node = picker.between(0, NODE_COUNT - 1);
@@ -58,24 +58,24 @@ function generateLoadAround(picker: RandomPicker, atMs: number, maxDelayMs: numb
   return { kind, node, bytes: 0, ...timing, ...(kind === "stream" && { values: 4 }) };
 }
 
-function generateRequest(picker: RandomPicker, atMs: number): RequestOperation {
+function generateRequest(picker: RandomPicker, atMs: number): ServiceRequestOperation {
   const kind = picker.pick(["call", "call", "read", "read", "send", "stream", "stream"] as const);
   const count = picker.pick(kind === "stream" ? [1, 1, 3] : [1, 3, 10, 30]);
   const values = kind === "stream" ? picker.pick([0, 1, 5, 40]) : 1;
   const steps = count * Math.max(1, values);
-  const maxStepMs = OPERATION_BUDGET.ms / steps;
+  const maxStepMs = MAX_TIME_AND_BYTES_PER_OPERATION.ms / steps;
   const pickTimeMs = (): number => picker.between(0, picker.pick([0, 5, maxStepMs, maxStepMs]));
-  const sometimes = (fields: Partial<RequestOperation>): Partial<RequestOperation> =>
+  const sometimes = (fields: Partial<ServiceRequestOperation>): Partial<ServiceRequestOperation> =>
     picker.withProbability(0.15) ? fields : {};
-  const patienceMs = picker.between(1, picker.pick([30, OPERATION_BUDGET.ms / count]));
-  const request: RequestOperation = {
+  const patienceMs = picker.between(1, picker.pick([30, MAX_TIME_AND_BYTES_PER_OPERATION.ms / count]));
+  const request: ServiceRequestOperation = {
     kind,
     atMs,
     node: picker.between(0, NODE_COUNT - 1),
     count,
     everyMs: picker.pick([0, 1, 10, 50]),
     workMs: pickTimeMs(),
-    bytes: picker.pick([0, 0, Math.floor(Math.min(100_000, OPERATION_BUDGET.bytes / steps))]),
+    bytes: picker.pick([0, 0, Math.floor(Math.min(100_000, MAX_TIME_AND_BYTES_PER_OPERATION.bytes / steps))]),
     ...sometimes({ key: picker.pick(["a", "b", "c"]) }),
     ...sometimes({ ignoresSignal: true }),
     ...sometimes({ isUntyped: true }),
@@ -98,7 +98,7 @@ function generateRequest(picker: RandomPicker, atMs: number): RequestOperation {
 /** @param isMild spares node 0, sets no deadlines, and keeps delays harmless */
 function generateFault(
   picker: RandomPicker,
-  kind: (typeof ALL_FAULTS)[number],
+  kind: (typeof ALL_FAULT_KINDS)[number],
   restAtMs: number,
   isMild: boolean,
 ): ServiceFault {
@@ -109,7 +109,7 @@ function generateFault(
   if (kind === "cut") return { kind, ...common, leases: false };
   if (kind === "deaf") return { kind, ...common, to, share: picker.pick([0.3, 1]) };
   if (kind === "clog")
-    return { kind, ...common, to, byMs: picker.between(5, isMild ? MAX_HARMLESS_DELAY_MS : 3_000) };
+    return { kind, ...common, to, byMs: picker.between(5, isMild ? MAX_TOLERATED_LINK_DELAY_MS : 3_000) };
   if ((kind === "drain" || kind === "close") && !isMild && picker.withProbability(0.5))
     return { kind, ...common, deadlineMs: picker.between(0, 300) };
   return { kind, ...common };

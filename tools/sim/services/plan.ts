@@ -5,9 +5,9 @@ import { lastActionEndMs, type ShrinkSteps, withEarlierEndTime, withShorterDurat
 
 export const NODE_COUNT = 4;
 /** The default timeout of a request. All the work of a generated plan fits into it, even on one worker. */
-export const LONG_TIMEOUT_MS = 60_000;
+export const DEFAULT_REQUEST_TIMEOUT_MS = 60_000;
 /** A link may be this much slower without a node being declared down. */
-export const MAX_HARMLESS_DELAY_MS = 600;
+export const MAX_TOLERATED_LINK_DELAY_MS = 600;
 
 const millisecondsSchema = z.number().min(0);
 const nodeIndexSchema = z.int().min(0).lt(NODE_COUNT);
@@ -36,17 +36,17 @@ const requestSchema = z.object({
   readMs: millisecondsSchema.optional(),
   leaveAfter: z.int().min(1).optional(),
 });
-export type RequestOperation = z.infer<typeof requestSchema>;
+export type ServiceRequestOperation = z.infer<typeof requestSchema>;
 
 /** The node closes its instance, and starts another after `forMs`, even if the first is still closing. */
-const closeSchema = z.object({
+const closeInstanceFaultSchema = z.object({
   kind: z.literal("close"),
   atMs: millisecondsSchema,
   forMs: millisecondsSchema,
   node: nodeIndexSchema,
   deadlineMs: millisecondsSchema.optional(),
 });
-export type CloseFault = z.infer<typeof closeSchema>;
+export type CloseServiceInstanceFault = z.infer<typeof closeInstanceFaultSchema>;
 
 const testPlanSchema = z.object({
   format: z.literal(1),
@@ -58,7 +58,7 @@ const testPlanSchema = z.object({
   bytesPerSecond: z.int().min(1).optional(),
   restAtMs: millisecondsSchema,
   operations: z.array(requestSchema),
-  faults: z.array(z.union([faultSchema, closeSchema])),
+  faults: z.array(z.union([faultSchema, closeInstanceFaultSchema])),
 });
 export type ServiceTestPlan = z.infer<typeof testPlanSchema>;
 export type ServiceFault = ServiceTestPlan["faults"][number];
@@ -69,8 +69,8 @@ export function parseServiceTestPlan(text: string): ServiceTestPlan {
 }
 
 /** True if the fault may fail no request. Node 0 has to stay, because draining nodes need an instance for their nested calls. */
-export function isGraceful(fault: ServiceFault): boolean {
-  if (fault.kind === "clog") return fault.byMs <= MAX_HARMLESS_DELAY_MS;
+export function isGracefulFault(fault: ServiceFault): boolean {
+  if (fault.kind === "clog") return fault.byMs <= MAX_TOLERATED_LINK_DELAY_MS;
   if (fault.kind === "close") return fault.deadlineMs === undefined;
   return fault.kind === "drain" && fault.deadlineMs === undefined && fault.node !== 0;
 }

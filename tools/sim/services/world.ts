@@ -9,36 +9,36 @@ import { OBJECTS_WORKLOAD } from "../any-plan.ts";
 import type { Tracer } from "../machine/trace-lines.ts";
 import { DurableObjectSimulation } from "../objects/world.ts";
 import {
-  CALLS_BEGIN_AT_MOST_ONCE,
-  CONCURRENCY_IS_LIMITED,
-  DRAINS_ARE_SHORT,
-  OUTCOME_NONE_NEVER_BEGINS,
-  READS_BEGIN_AT_MOST_THREE_TIMES,
-  SIGNALS_FOLLOW_CALLERS,
-  SLOW_READERS_HOLD_STREAMS_BACK,
+  INVARIANT_SERVICE_CALLS_EXECUTE_AT_MOST_ONCE,
+  INVARIANT_SERVICE_RESPECTS_CONCURRENCY_LIMIT,
+  INVARIANT_SERVICE_DRAIN_WAITS_ONLY_FOR_RUNNING_CALLS,
+  INVARIANT_REQUEST_REPORTED_AS_NOT_EXECUTED_NEVER_RUNS,
+  INVARIANT_SERVICE_READ_RETRIES_ARE_LIMITED,
+  INVARIANT_CALLER_CANCELLATION_ABORTS_SERVICE_METHOD,
+  INVARIANT_SERVICE_STREAMS_APPLY_BACKPRESSURE,
 } from "./invariants.ts";
 import {
-  type CloseFault,
-  isGraceful,
+  type CloseServiceInstanceFault,
+  isGracefulFault,
   NODE_COUNT,
-  type RequestOperation,
+  type ServiceRequestOperation,
   type ServiceTestPlan,
 } from "./plan.ts";
 
 /** The batch that is being read, the one that was fetched ahead, and the instance's buffer. Each may exceed this by one value. */
-const STREAM_BUFFERS = { count: 3, bytes: 64 * 1024 } as const;
+const STREAM_BUFFER_LIMITS = { count: 3, bytes: 64 * 1024 } as const;
 const ONE_HOUR_MS = 3_600_000;
 
 /** The service that methods call. Every node serves it. */
-const NESTED_SERVICE = defineService("nested", { calls: { ping: () => true } });
+const DOWNSTREAM_SERVICE = defineService("nested", { calls: { ping: () => true } });
 
 /** One call, read, stream or one-way message, and what has become of it. */
 export interface SimulatedRequest {
   readonly id: number;
-  readonly operation: RequestOperation;
+  readonly operation: ServiceRequestOperation;
   readonly caller: NodeInstance;
   readonly sentAtMs: number;
-  readonly runs: MethodRun[];
+  readonly runs: ServiceMethodExecution[];
   receivedValues: number;
   /** When the caller got its result or error. */
   endedAtMs?: number;
@@ -47,23 +47,23 @@ export interface SimulatedRequest {
 }
 
 /** One execution of a method. */
-export interface MethodRun {
+export interface ServiceMethodExecution {
   readonly request: SimulatedRequest;
-  readonly instance: SimulatedInstance;
+  readonly instance: SimulatedServiceInstance;
   /** Undefined if the method does not look at it, since a signal is created only on demand. */
   readonly signal: AbortSignal | undefined;
   endedAtMs?: number;
 }
 
-export interface SimulatedInstance {
+export interface SimulatedServiceInstance {
   readonly member: NodeInstance;
   readonly concurrency: number;
-  readonly running: Set<MethodRun>;
+  readonly running: Set<ServiceMethodExecution>;
   state: "open" | "closing" | "closed";
 }
 
 /** The answer of a call or read, and each value of a stream. */
-export interface Answer {
+export interface ServiceResponse {
   readonly id: number;
   /** The position in a stream. */
   readonly index?: number;
@@ -71,9 +71,9 @@ export interface Answer {
   readonly padding: Uint8Array;
 }
 
-export function defineWorkService(
-  answer: (context: ServiceContext, id: number, padding: Uint8Array) => Promise<Answer>,
-  stream: (context: ServiceContext, id: number) => AsyncIterable<Answer>,
+export function defineServiceUnderTest(
+  answer: (context: ServiceContext, id: number, padding: Uint8Array) => Promise<ServiceResponse>,
+  stream: (context: ServiceContext, id: number) => AsyncIterable<ServiceResponse>,
 ) {
   return defineService("work", { calls: { call: answer }, reads: { read: answer }, streams: { stream } });
 }
@@ -85,23 +85,23 @@ export class ServiceSimulation extends DurableObjectSimulation {
   readonly isGraceful: boolean;
   /** Indexed by their ids. */
   readonly requests: SimulatedRequest[] = [];
-  readonly instances: SimulatedInstance[] = [];
-  readonly #openInstances = new Map<NodeInstance, { instance: SimulatedInstance; handle: ServiceInstance }>();
+  readonly instances: SimulatedServiceInstance[] = [];
+  readonly #openInstances = new Map<NodeInstance, { instance: SimulatedServiceInstance; handle: ServiceInstance }>();
 
   constructor(plan: ServiceTestPlan, tracer: Tracer | undefined) {
     const faults = plan.faults.filter((fault) => fault.kind !== "close");
     const fixed = { workload: OBJECTS_WORKLOAD, nodes: NODE_COUNT, variant: "available", idleMs: 1 } as const;
     super({ ...plan, ...fixed, faults, operations: [] }, tracer, plan.bytesPerSecond);
     this.settings = plan;
-    this.isGraceful = plan.faults.every(isGraceful);
+    this.isGraceful = plan.faults.every(isGracefulFault);
   }
 
   /** The methods that run on nodes whose OS process has not ended. */
-  get runningMethods(): readonly MethodRun[] {
+  get runningMethods(): readonly ServiceMethodExecution[] {
     return this.instances.flatMap(({ member, running }) => (member.state === "gone" ? [] : [...running]));
   }
 
-  close({ deadlineMs, forMs, node }: CloseFault): void {
+  closeServiceInstance({ deadlineMs, forMs, node }: CloseServiceInstanceFault): void {
     const member = this.nodes.at(`n${node}`);
     member?.clock.after(0, async () => {
       const open = this.#openInstances.get(member);
@@ -109,7 +109,7 @@ export class ServiceSimulation extends DurableObjectSimulation {
       this.#openInstances.delete(member);
       this.recordEvent(member.name, "closes its instance", "fault");
       member.clock.after(Math.min(forMs, this.settings.restAtMs - this.nodes.nowMs), () =>
-        this.#serve(member),
+        this.#startServiceInstance(member),
       );
       open.instance.state = "closing";
       await open.handle.close({ deadlineMs });
@@ -118,60 +118,60 @@ export class ServiceSimulation extends DurableObjectSimulation {
   }
 
   /** Checks how often the request has begun. Called when it begins, and when it fails. */
-  checkRuns({ id, operation: { kind }, outcome, runs }: SimulatedRequest): void {
+  checkRequestExecutionCount({ id, operation: { kind }, outcome, runs }: SimulatedRequest): void {
     const seen = `${kind} ${id} began on [${runs.map(({ instance }) => instance.member.name)}]`;
-    if (outcome === "none" && runs.length > 0) this.fail(OUTCOME_NONE_NEVER_BEGINS, seen);
-    if (kind !== "read" && runs.length > 1) this.fail(CALLS_BEGIN_AT_MOST_ONCE, seen);
-    if (runs.length > 3) this.fail(READS_BEGIN_AT_MOST_THREE_TIMES, seen);
+    if (outcome === "none" && runs.length > 0) this.fail(INVARIANT_REQUEST_REPORTED_AS_NOT_EXECUTED_NEVER_RUNS, seen);
+    if (kind !== "read" && runs.length > 1) this.fail(INVARIANT_SERVICE_CALLS_EXECUTE_AT_MOST_ONCE, seen);
+    if (runs.length > 3) this.fail(INVARIANT_SERVICE_READ_RETRIES_ARE_LIMITED, seen);
     if (runs.length === 3) this.coverage.add("a read begins three times");
   }
 
   protected override host(member: NodeInstance, node: ClusterNode): void {
-    node.serve(NESTED_SERVICE);
-    this.#serve(member);
+    node.serve(DOWNSTREAM_SERVICE);
+    this.#startServiceInstance(member);
   }
 
-  #serve(member: NodeInstance): void {
+  #startServiceInstance(member: NodeInstance): void {
     const concurrency = this.settings.concurrency[Number(member.name.slice(1))] ?? 0;
     if (concurrency === 0 || member.state !== "running" || member.node === undefined) return;
-    const instance: SimulatedInstance = { member, concurrency, running: new Set(), state: "open" };
-    const service = defineWorkService(
-      (context, id) => this.#answer(this.#begin(instance, context, id), context),
-      (context, id) => this.#stream(instance, context, id),
+    const instance: SimulatedServiceInstance = { member, concurrency, running: new Set(), state: "open" };
+    const service = defineServiceUnderTest(
+      (context, id) => this.#executeUnaryMethod(this.#recordMethodStart(instance, context, id), context),
+      (context, id) => this.#executeStreamingMethod(instance, context, id),
     );
     const handle = member.node.serve(service, { concurrency });
     this.instances.push(instance);
     this.#openInstances.set(member, { instance, handle });
   }
 
-  #begin(instance: SimulatedInstance, context: ServiceContext, id: number): MethodRun {
+  #recordMethodStart(instance: SimulatedServiceInstance, context: ServiceContext, id: number): ServiceMethodExecution {
     const { concurrency, member, running } = instance;
     const request = this.requests[id] as SimulatedRequest;
     const { ending, ignoresSignal, kind } = request.operation;
     const signal = ignoresSignal === true && ending !== "waitsForAbort" ? undefined : context.signal;
-    const run: MethodRun = { request, instance, signal };
+    const run: ServiceMethodExecution = { request, instance, signal };
     this.recordEvent(member.name, `begins ${kind} ${id}`);
     request.runs.push(run);
     running.add(run);
-    this.checkRuns(request);
+    this.checkRequestExecutionCount(request);
     if (running.size === concurrency) this.coverage.add("an instance is full");
-    if (running.size > concurrency) this.fail(CONCURRENCY_IS_LIMITED, `${member.name} runs ${running.size}`);
+    if (running.size > concurrency) this.fail(INVARIANT_SERVICE_RESPECTS_CONCURRENCY_LIMIT, `${member.name} runs ${running.size}`);
     // A stream that was opened earlier starts its generator only at the first read.
     // A draining node still serves its own unfinished work. The check of the drain's duration limits that.
     const isDrainingForOthers = member.state !== "running" && request.caller !== member;
     if (kind !== "stream" && (instance.state !== "open" || isDrainingForOthers))
-      this.fail(DRAINS_ARE_SHORT, `${kind} ${id} began on the closing instance of ${member.name}`);
+      this.fail(INVARIANT_SERVICE_DRAIN_WAITS_ONLY_FOR_RUNNING_CALLS, `${kind} ${id} began on the closing instance of ${member.name}`);
     signal?.addEventListener("abort", () => {
       this.recordEvent(member.name, `aborts ${kind} ${id}`);
       this.coverage.add("a method is aborted");
       // A node learns that a method has ended some promise callbacks later, at the same virtual time.
       if ((run.endedAtMs ?? Number.POSITIVE_INFINITY) < this.nodes.nowMs)
-        this.fail(SIGNALS_FOLLOW_CALLERS, `${kind} ${id} was aborted after it had returned`);
+        this.fail(INVARIANT_CALLER_CANCELLATION_ABORTS_SERVICE_METHOD, `${kind} ${id} was aborted after it had returned`);
     });
     return run;
   }
 
-  #end(run: MethodRun): void {
+  #recordMethodEnd(run: ServiceMethodExecution): void {
     const { instance, request } = run;
     instance.running.delete(run);
     run.endedAtMs = this.nodes.nowMs;
@@ -179,46 +179,46 @@ export class ServiceSimulation extends DurableObjectSimulation {
     if (instance.state === "closing") this.coverage.add("a method ends on a closing instance");
   }
 
-  async #work({ instance, request, signal }: MethodRun): Promise<void> {
+  async #simulateMethodWork({ instance, request, signal }: ServiceMethodExecution): Promise<void> {
     const { workMs } = request.operation;
     if (workMs > 0) await pause(instance.member.clock, workMs, signal);
   }
 
-  async #finish({ instance, request, signal }: MethodRun, context: ServiceContext): Promise<void> {
+  async #performPlannedMethodEnding({ instance, request, signal }: ServiceMethodExecution, context: ServiceContext): Promise<void> {
     const { clock, node } = instance.member;
     const { ending } = request.operation;
     if (ending === "waitsForAbort") await pause(clock, ONE_HOUR_MS, signal);
-    if (ending === "callsAnotherService") await context.service(NESTED_SERVICE).ping();
+    if (ending === "callsAnotherService") await context.service(DOWNSTREAM_SERVICE).ping();
     // The error of a nested call that may be repeated must not get this method repeated.
     if (ending === "throws" && node !== undefined) throw markNotStarted(new NodeDownError(node.id));
   }
 
-  async #answer(run: MethodRun, context: ServiceContext): Promise<Answer> {
+  async #executeUnaryMethod(run: ServiceMethodExecution, context: ServiceContext): Promise<ServiceResponse> {
     const { id, operation } = run.request;
     try {
-      await this.#work(run);
-      await this.#finish(run, context);
+      await this.#simulateMethodWork(run);
+      await this.#performPlannedMethodEnding(run, context);
       return { id, wasAborted: run.signal?.aborted === true, padding: new Uint8Array(operation.bytes) };
     } finally {
-      this.#end(run);
+      this.#recordMethodEnd(run);
     }
   }
 
-  async *#stream(instance: SimulatedInstance, context: ServiceContext, id: number): AsyncIterable<Answer> {
-    const run = this.#begin(instance, context, id);
+  async *#executeStreamingMethod(instance: SimulatedServiceInstance, context: ServiceContext, id: number): AsyncIterable<ServiceResponse> {
+    const run = this.#recordMethodStart(instance, context, id);
     const { bytes, values = 0 } = run.request.operation;
     try {
       for (let index = 0; index < values; index += 1) {
-        await this.#work(run);
+        await this.#simulateMethodWork(run);
         if (run.signal?.aborted === true) return;
         const aheadBytes = (index - run.request.receivedValues) * bytes;
-        if (aheadBytes > STREAM_BUFFERS.count * (STREAM_BUFFERS.bytes + bytes))
-          this.fail(SLOW_READERS_HOLD_STREAMS_BACK, `stream ${id} is ${aheadBytes} bytes ahead`);
+        if (aheadBytes > STREAM_BUFFER_LIMITS.count * (STREAM_BUFFER_LIMITS.bytes + bytes))
+          this.fail(INVARIANT_SERVICE_STREAMS_APPLY_BACKPRESSURE, `stream ${id} is ${aheadBytes} bytes ahead`);
         yield { id, index, padding: new Uint8Array(bytes) };
       }
-      await this.#finish(run, context);
+      await this.#performPlannedMethodEnding(run, context);
     } finally {
-      this.#end(run);
+      this.#recordMethodEnd(run);
     }
   }
 }

@@ -47,7 +47,7 @@ export class MultipleWatchersChecker {
       // Close one watch directly first. The signal must still abort the others.
       if (by === "signal") views.closeWatches(1);
       if (by === "signal") member.clock.after(1, () => cancellation.abort());
-      else this.#closeAndCheckListeners(program, views, cancellation);
+      else this.#closeAndCheckAbortListenersRemoved(program, views, cancellation);
       this.#simulationRecord.recordCoverage(`a temporary watch is closed by ${by}`);
     };
     // After a pause, all overdue timers fire before any promise runs: the watcher has not yet read what earlier ones changed.
@@ -55,7 +55,7 @@ export class MultipleWatchersChecker {
   }
 
   /** Closes the watches, and checks that they remove their listeners from the signal, which may be long-lived. */
-  #closeAndCheckListeners(
+  #closeAndCheckAbortListenersRemoved(
     { member }: SimulatedProgram,
     views: RegistryViewFromWatchEvents,
     cancellation: ListenerCountingSignal,

@@ -1,7 +1,7 @@
 import { fraction } from "../../../src/kernel/random.ts";
 import type { NodeInstance } from "../../../src/testing/simulated-cluster.ts";
 import { describeFault } from "../machine/trace-lines.ts";
-import { isSurvivableFault } from "../network-bounds.ts";
+import { isLinkFaultTooShortForNodeDown } from "../network-bounds.ts";
 import type { Fault } from "../plan.ts";
 import type { SimulatedApplications } from "./simulated-programs.ts";
 import { nodeNameAt, type SimulationRecord } from "./simulation-record.ts";
@@ -58,7 +58,7 @@ export class FaultInjector {
       case "break": {
         const link = record.links[fault.link];
         if (link === undefined) return;
-        record.recordLinkFault(fault.forMs, isSurvivableFault(fault, record.plan));
+        record.recordLinkFault(fault.forMs, isLinkFaultTooShortForNodeDown(fault, record.plan));
         this.#scheduleFaultEnd(fault.forMs, link[fault.kind]());
         return;
       }
@@ -141,7 +141,7 @@ export class FaultInjector {
   #noticeDisconnect(name: string): void {
     const { world } = this.#simulationRecord;
     const member = world.at(name);
-    if (member !== undefined && this.#simulatedApplications.promiseTracker.hasPendingRequest(member))
+    if (member !== undefined && this.#simulatedApplications.promiseTracker.hasUnsettledRegistryRequest(member))
       this.#simulationRecord.recordCoverage("the bus disconnects while a request is pending");
     world.network.noticeDrop(name);
   }

@@ -16,7 +16,7 @@ interface EventLog {
   isBehind: boolean;
 }
 
-interface EventLogPair {
+interface FilteredAndUnfilteredEventLogs {
   readonly subject: string;
   readonly unfiltered: EventLog;
   readonly filtered: EventLog;
@@ -32,7 +32,7 @@ const WATCHED_GROUPS = ["g", "h", "workers"];
 export class FilteredWatchChecker {
   readonly #simulationRecord: SimulationRecord;
   readonly #nodeInstance: NodeInstance;
-  readonly #eventLogPairs: EventLogPair[] = [];
+  readonly #eventLogPairs: FilteredAndUnfilteredEventLogs[] = [];
   #watchCount = 0;
 
   constructor(record: SimulationRecord, member: NodeInstance) {

@@ -1,6 +1,6 @@
 import { SeededRandom } from "../../../src/kernel/random.ts";
 import { compareByTime } from "../generate.ts";
-import { maxSurvivableFaultMs } from "../network-bounds.ts";
+import { maxLinkFaultMsWithoutNodeDown } from "../network-bounds.ts";
 import type { Fault, Operation, TestPlan } from "../plan.ts";
 import { RandomPicker } from "../random-picker.ts";
 import { generateFullNodeTestPlan } from "./generate.ts";
@@ -14,7 +14,7 @@ const LINK_BANDWIDTH_CHOICES = [500_000, 2_500_000, undefined] as const;
 const WARM_UP_PERIOD_MS = 8_000;
 /** The time after the operations, in which links fail and a node joins. */
 const LINK_FAULT_PERIOD_MS = 12_000;
-const TABLE_ENTRY_BYTES = 5_000;
+const LARGE_REGISTRY_ENTRY_BYTES = 5_000;
 /** Larger replies would need such a long allowance for queueing that the timing checks could never fail. */
 const MAX_CALL_REPLY_BYTES = 3_000;
 
@@ -47,7 +47,7 @@ export function generateNetworkTestPlan(seed: string): TestPlan {
       ...starts,
       ...others.map(afterWarmUp),
       ...generateLinkFaults(picker("link faults"), plan),
-      ...generateLateJoiner(picker("newcomer"), plan),
+      ...generateLateJoiningNode(picker("newcomer"), plan),
     ].sort(compareByTime),
   };
 }
@@ -85,7 +85,7 @@ function generateLargeRegistry(picker: RandomPicker): Operation[] {
     process: 0,
     as: "member",
     of: `table ${index}`,
-    bytes: TABLE_ENTRY_BYTES,
+    bytes: LARGE_REGISTRY_ENTRY_BYTES,
   }));
 }
 
@@ -96,7 +96,7 @@ function generateLinkFaults(
   const { links } = plan.network;
   return Array.from({ length: links.length === 0 ? 0 : picker.pick([0, 1, 1, 2]) }, () => {
     const kind = picker.pick(["stall", "break"] as const);
-    const longestMs = Math.floor(maxSurvivableFaultMs(kind, plan));
+    const longestMs = Math.floor(maxLinkFaultMsWithoutNodeDown(kind, plan));
     const forMs = picker.pick([
       picker.between(10, 1_000),
       picker.between(1_000, longestMs),
@@ -109,7 +109,7 @@ function generateLinkFaults(
 }
 
 /** Starts one more node after the name and group tables have been filled. */
-function generateLateJoiner(picker: RandomPicker, { nodes, restAtMs }: TestPlan): Fault[] {
+function generateLateJoiningNode(picker: RandomPicker, { nodes, restAtMs }: TestPlan): Fault[] {
   const atMs = picker.between(WARM_UP_PERIOD_MS + 1_000, restAtMs);
   // Lower node indexes are reserved for the nodes that other faults start.
   return [{ kind: "restart", atMs, node: nodes + picker.between(3, 5) }];

@@ -10,7 +10,7 @@ export const UNWATCHED_TOPIC = "yard";
 export const MAX_NODE_DISCOVERY_TIME_MS = 2_100;
 
 /** Generates operations that exercise rarely used options. Each workload has its own random stream. */
-export function generateRareOptionOperations(random: Random, plan: TestPlan): Operation[] {
+export function generateOperationsForRarelyUsedOptions(random: Random, plan: TestPlan): Operation[] {
   return [
     ...generateOverloadedWorkers(new RandomPicker(random.fork("workers")), plan),
     ...generatePresenceWithoutWatchers(new RandomPicker(random.fork("unwatched")), plan),

@@ -10,7 +10,7 @@ import {
   generateCallsWithMixedDeadlines,
   generateCallsWithTimeouts,
 } from "./generate-calls.ts";
-import { generateRareOptionOperations } from "./generate-rare-options.ts";
+import { generateOperationsForRarelyUsedOptions } from "./generate-rare-options.ts";
 import { generateNameTransferByThirdParty, generateReregistrations, generateScenario } from "./scenarios.ts";
 
 /** The topics used for presence and pub/sub. Every node watches the presences of all of them. */
@@ -20,13 +20,13 @@ export const PUBSUB_TOPICS = ["room", "hall"] as const;
 export const NAME_FOR_METADATA_UPDATES = "tally";
 
 /** Small maximum frame sizes that an operator might configure on the bus. */
-const SMALL_FRAME_LIMITS = [4_096, 16_384, 65_536] as const;
+const SMALL_MAX_FRAME_SIZES_BYTES = [4_096, 16_384, 65_536] as const;
 
 /**
  * The longest gap between two changes of a name's holder. Chosen so that some requests overlap and others complete
  * first.
  */
-const MAX_TIME_BETWEEN_OWNER_CHANGES_MS = 300;
+const MAX_TIME_BETWEEN_NAME_OWNER_CHANGES_MS = 300;
 
 /**
  * Generates a plan for real nodes. It extends the machine tier's plan for the same seed. This tier runs a hundred times
@@ -54,7 +54,7 @@ export function generateFullNodeTestPlan(seed: string): TestPlan {
   const updateRace = generateConcurrentUpdates(pickerFor("tally"), plan);
   const secondNamespaceOperations = generateSecondNamespaceOperations(pickerFor("asides"), plan);
   const lossyWrites = generateWritesOnLossyLink(pickerFor("unheard"), plan);
-  const joinThenSend = generateJoinThenSend(pickerFor("news"), plan);
+  const joinThenSend = generateGroupJoinThenSend(pickerFor("news"), plan);
   const outage = generateBusOutage(pickerFor("outage"), plan);
   const thirdPartyTransfer = generateNameTransferByThirdParty(pickerFor("third hand"), plan);
   const scenario = generateScenario(pickerFor("stories"), plan);
@@ -81,7 +81,7 @@ export function generateFullNodeTestPlan(seed: string): TestPlan {
       ...thirdPartyTransfer,
       ...busyCalls,
       ...scenario.operations,
-      ...generateRareOptionOperations(random, plan),
+      ...generateOperationsForRarelyUsedOptions(random, plan),
     ],
   ];
   const watchPicker = pickerFor("looks");
@@ -105,7 +105,7 @@ export function generateFullNodeTestPlan(seed: string): TestPlan {
 }
 
 /** A process joins a group and sends a message in the same turn. The receiver must already see the join. */
-function generateJoinThenSend(picker: RandomPicker, { nodes, processes, restAtMs }: TestPlan): Operation[] {
+function generateGroupJoinThenSend(picker: RandomPicker, { nodes, processes, restAtMs }: TestPlan): Operation[] {
   return Array.from({ length: picker.between(0, 4) }, (_, index): Operation[] => {
     const common = {
       atMs: picker.between(600, restAtMs),
@@ -259,7 +259,7 @@ function generateExtraWatchers(picker: RandomPicker, { nodes, restAtMs }: TestPl
   }));
 }
 
-const RARE_OPERATIONS = [
+const RARE_OPERATION_KINDS = [
   "askAll",
   "await",
   "aside",
@@ -276,7 +276,7 @@ function generateRareOperations(picker: RandomPicker, { nodes, processes, restAt
   return Array.from({ length: picker.between(0, 24) }, (): Operation => {
     const common = { atMs: picker.between(400, restAtMs), node: picker.between(0, nodes - 1) };
     const process = picker.between(0, processes - 1);
-    const kind = picker.pick(RARE_OPERATIONS);
+    const kind = picker.pick(RARE_OPERATION_KINDS);
     if (kind === "askAll") return { kind, ...common, process, group: picker.pick(["g", "h"]) };
     if (kind === "await") return { kind, ...common, what: picker.pick(["settled", "settled", "flushed"]) };
     if (kind === "monitorHolder") return { kind, ...common, name: picker.pick(GLOBAL_NAMES) };
@@ -313,7 +313,7 @@ function generateLargeMetadataWrites(
     };
   });
   const atMs = picker.between(400, restAtMs);
-  const bytes = picker.pick(SMALL_FRAME_LIMITS);
+  const bytes = picker.pick(SMALL_MAX_FRAME_SIZES_BYTES);
   if (picker.withProbability(0.5)) return { frameBytes: bytes, operations, faults: [] };
   return { operations, faults: [{ kind: "narrow", atMs, bytes }] };
 }
@@ -399,7 +399,7 @@ function generateNameHolderChanges(
   return Array.from({ length: picker.between(1, 3) }, (_, index) => {
     const at =
       faults.length > 0 && picker.withProbability(0.5)
-        ? picker.pick(faults).atMs - MAX_TIME_BETWEEN_OWNER_CHANGES_MS
+        ? picker.pick(faults).atMs - MAX_TIME_BETWEEN_NAME_OWNER_CHANGES_MS
         : undefined;
     const fromMs = at ?? picker.between(400, plan.restAtMs - 1_200);
     return generateSuccessiveNameHolders(picker, plan, `relay ${index}`, Math.max(400, fromMs));
@@ -425,14 +425,14 @@ function generateSuccessiveNameHolders(
     const sender = holder();
     operations.push({
       kind: "say",
-      atMs: atMs + picker.between(0, MAX_TIME_BETWEEN_OWNER_CHANGES_MS),
+      atMs: atMs + picker.between(0, MAX_TIME_BETWEEN_NAME_OWNER_CHANGES_MS),
       node: sender.owner,
       process: sender.process,
       how,
       to: { name },
       times: picker.between(1, 4),
     });
-    atMs += picker.between(0, MAX_TIME_BETWEEN_OWNER_CHANGES_MS);
+    atMs += picker.between(0, MAX_TIME_BETWEEN_NAME_OWNER_CHANGES_MS);
   }
   return operations.filter((operation) => operation.atMs <= restAtMs);
 }

@@ -18,7 +18,7 @@ const FAULT_RECOVERY_PERIOD_MS = 8_000;
 /** Checks that each process runs at most `concurrency` handlers, and that no message waits while a handler slot is free. */
 export class HandlerConcurrencyChecker {
   readonly #simulationRecord: SimulationRecord;
-  readonly #slotsByPid = new Map<Pid, HandlerConcurrencyState>();
+  readonly #concurrencyStateByPid = new Map<Pid, HandlerConcurrencyState>();
 
   constructor(record: SimulationRecord) {
     this.#simulationRecord = record;
@@ -26,7 +26,7 @@ export class HandlerConcurrencyChecker {
 
   /** Records a new process and its concurrency limit. */
   addProcess(pid: Pid, limit: number): void {
-    this.#slotsByPid.set(pid, {
+    this.#concurrencyStateByPid.set(pid, {
       limit,
       runningHandlerCount: 0,
       freeSinceMs: this.#simulationRecord.world.nowMs,
@@ -35,15 +35,15 @@ export class HandlerConcurrencyChecker {
 
   /** The number of handlers that the process is running. */
   runningHandlerCount(pid: Pid): number {
-    return this.#slotsByPid.get(pid)?.runningHandlerCount ?? 0;
+    return this.#concurrencyStateByPid.get(pid)?.runningHandlerCount ?? 0;
   }
 
   concurrencyLimitOf(pid: Pid): number {
-    return this.#slotsByPid.get(pid)?.limit ?? 1;
+    return this.#concurrencyStateByPid.get(pid)?.limit ?? 1;
   }
 
   recordHandlerStart(pid: Pid): void {
-    const slots = this.#slotsByPid.get(pid);
+    const slots = this.#concurrencyStateByPid.get(pid);
     if (slots === undefined) return;
     slots.runningHandlerCount += 1;
     const { runningHandlerCount, limit } = slots;
@@ -58,17 +58,17 @@ export class HandlerConcurrencyChecker {
   }
 
   recordHandlerEnd(pid: Pid): void {
-    const slots = this.#slotsByPid.get(pid);
+    const slots = this.#concurrencyStateByPid.get(pid);
     if (slots === undefined) return;
     if (slots.runningHandlerCount >= slots.limit) slots.freeSinceMs = this.#simulationRecord.world.nowMs;
     slots.runningHandlerCount -= 1;
   }
 
   /** Checks that a message was delayed only by the network and by waiting for a free handler slot. */
-  checkNotDelayed(pid: Pid, what: string, from: NodeInstance, sentAtMs: number): void {
+  checkMessageWasHandledPromptly(pid: Pid, what: string, from: NodeInstance, sentAtMs: number): void {
     const record = this.#simulationRecord;
     const to = record.members.get(nodeOfPid(pid));
-    const slots = this.#slotsByPid.get(pid);
+    const slots = this.#concurrencyStateByPid.get(pid);
     if (to === undefined || slots === undefined) return;
     const { plan, world } = record;
     const maxDeliveryMs = from === to ? 2 * plan.turnMs[1] + 1 : record.maxDeliveryMs;

@@ -26,7 +26,7 @@ export class MessageDeliveryChecker {
   readonly #simulationRecord: SimulationRecord;
   readonly #isProcessRunning: (pid: Pid) => boolean;
   readonly #lastSentSequenceNumbers = new Map<Pid, number>();
-  readonly #lastReceived = new Map<string, number>();
+  readonly #lastReceivedSequenceNumbers = new Map<string, number>();
   readonly #deliveredMessages = new Set<string>();
   readonly #forbiddenDeliveries = new Set<string>();
   /** When each process last left each group. */
@@ -89,7 +89,7 @@ export class MessageDeliveryChecker {
   }
 
   /** Records that a member left a group. Group messages in flight to it may be dropped. */
-  recordLeave(group: string, pid: Pid): void {
+  recordGroupLeave(group: string, pid: Pid): void {
     this.#groupLeaveTimesMs.set(`${group} ${pid}`, this.#simulationRecord.world.nowMs);
   }
 
@@ -117,13 +117,13 @@ export class MessageDeliveryChecker {
    */
   checkOrder({ from, number }: NumberedMessage, to: string, mayRepeat: boolean): void {
     const pair = `${from} ${to}`;
-    const lastReceived = this.#lastReceived.get(pair) ?? 0;
+    const lastReceived = this.#lastReceivedSequenceNumbers.get(pair) ?? 0;
     if (number < lastReceived || (number === lastReceived && !mayRepeat))
       this.#simulationRecord.fail(
         "messages from one sender arrive in order, once",
         `${number} after ${lastReceived}, ${pair}`,
       );
-    this.#lastReceived.set(pair, number);
+    this.#lastReceivedSequenceNumbers.set(pair, number);
   }
 
   /**
@@ -136,7 +136,7 @@ export class MessageDeliveryChecker {
     if (sender === undefined || receiver === undefined) return true;
     return (
       sender.state !== "running" ||
-      record.busFailsSoonAfter(atMs) ||
+      record.busFailsWhileMessageIsInFlight(atMs) ||
       atMs < sender.startedAtMs + MESSAGE_LOSS_WINDOW_MS ||
       atMs < receiver.startedAtMs + MESSAGE_LOSS_WINDOW_MS ||
       record.wasAffectedByFault(

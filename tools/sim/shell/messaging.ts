@@ -2,7 +2,7 @@ import { TimeoutError } from "../../../src/kernel/errors.ts";
 import { nodeOfPid, type Pid } from "../../../src/kernel/ids.ts";
 import type { Operation } from "../plan.ts";
 import type { NumberedMessage } from "./numbered-message.ts";
-import { handlerThrowsOn, type SimulatedProgram } from "./simulated-program.ts";
+import { shouldHandlerThrowOnMessage, type SimulatedProgram } from "./simulated-program.ts";
 import type { SimulatedApplications } from "./simulated-programs.ts";
 import type { SimulationRecord } from "./simulation-record.ts";
 
@@ -43,7 +43,7 @@ export class MessagingOperations {
       node.call(address, numbered, { from }),
       {
         result: (value) => {
-          if (value !== numbered.number || handlerThrowsOn(numbered.number))
+          if (value !== numbered.number || shouldHandlerThrowOnMessage(numbered.number))
             this.#simulationRecord.fail(
               "a call returns its handler's result",
               `${numbered.number}: ${value}`,
@@ -51,7 +51,7 @@ export class MessagingOperations {
           this.#simulationRecord.recordCoverage("a call is answered");
         },
         error: ({ code, message }) => {
-          if (code === "CALL_FAILED" && !handlerThrowsOn(numbered.number))
+          if (code === "CALL_FAILED" && !shouldHandlerThrowOnMessage(numbered.number))
             this.#simulationRecord.fail(
               "a call fails only if its handler throws",
               `${numbered.number}: ${message}`,
@@ -114,7 +114,7 @@ export class MessagingOperations {
               "a multicall has an outcome per target",
               `${outcomes.join()} of ${members.join()}`,
             );
-          if (replies.some(({ value }) => value !== numbered.number || handlerThrowsOn(numbered.number)))
+          if (replies.some(({ value }) => value !== numbered.number || shouldHandlerThrowOnMessage(numbered.number)))
             this.#simulationRecord.fail(
               "a call returns its handler's result",
               `${numbered.number} in ${group}`,
@@ -164,8 +164,8 @@ export class MessagingOperations {
             const timeout = failures.find((failure) => failure.to === pid)?.error;
             const mayFail =
               (timeout instanceof TimeoutError &&
-                this.#simulatedApplications.timedCalls.wasCalleeBusy(pid, nowMs, timeout.timeoutMs)) ||
-              handlerThrowsOn(numbered.number) ||
+                this.#simulatedApplications.callTimeoutChecker.wasCalleeBusy(pid, nowMs, timeout.timeoutMs)) ||
+              shouldHandlerThrowOnMessage(numbered.number) ||
               !this.#simulatedApplications.isRunning(pid) ||
               delivery.mayHaveBeenLost(node.id, nodeOfPid(pid), nowMs) ||
               // A reply is lost while the caller is disconnected.

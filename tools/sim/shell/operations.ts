@@ -11,7 +11,7 @@ import { ProcessMonitorChecker } from "./monitors.ts";
 import { NameLockChecker } from "./name-claims.ts";
 import { OverloadedWorkerChecker } from "./overloaded-workers.ts";
 import { PresenceChecker } from "./presences.ts";
-import { exhaustLimits } from "./rejected-operations.ts";
+import { exhaustNodeResourceLimits } from "./rejected-operations.ts";
 import { SecondNamespaceOperations } from "./second-scope.ts";
 import type { SimulatedProgram } from "./simulated-program.ts";
 import type { SimulatedApplications } from "./simulated-programs.ts";
@@ -92,7 +92,7 @@ export class OperationRunner {
         this.#messagingOperations.sendOrCall(program, operation);
         return;
       case "ask":
-        this.#simulatedApplications.timedCalls.call(program, operation);
+        this.#simulatedApplications.callTimeoutChecker.call(program, operation);
         return;
       case "askAll":
         this.#messagingOperations.callGroup(program, operation);
@@ -125,12 +125,12 @@ export class OperationRunner {
         this.#messagingOperations.publish(program, operation);
         return;
       default:
-        this.#runOperationWithRareOption(program, operation);
+        this.#runOperationForRarelyUsedOption(program, operation);
     }
   }
 
   /** Runs the operations that exercise rarely used options. */
-  #runOperationWithRareOption(
+  #runOperationForRarelyUsedOption(
     program: SimulatedProgram,
     operation: OperationOfKind<"namesake" | "useUp" | "work" | "claim" | "askThese">,
   ): void {
@@ -140,7 +140,7 @@ export class OperationRunner {
         return;
       case "useUp":
         // Only odd-numbered nodes have limits low enough to exhaust.
-        if (nodeIndexOf(program.member.name) % 2 === 1) exhaustLimits(this.#simulationRecord, program);
+        if (nodeIndexOf(program.member.name) % 2 === 1) exhaustNodeResourceLimits(this.#simulationRecord, program);
         return;
       case "work":
         this.#workerChecker.startWorker(program, operation);
@@ -204,7 +204,7 @@ export class OperationRunner {
       const { of } = operation;
       const only = of && this.#simulatedApplications.programAt(of.owner)?.processes[of.process]?.pid;
       if (of !== undefined && only === undefined) return;
-      const released = this.#writeVisibilityChecker.recordRelease(member, names.whereis(name));
+      const released = this.#writeVisibilityChecker.recordNameRelease(member, names.whereis(name));
       const isDone = names.unregister(name, { pid: only });
       promises.trackPromise(member, only === undefined ? what : `${what} of ${only}`, isDone, {
         result: released,
@@ -240,7 +240,7 @@ export class OperationRunner {
       const seen = names.whereis(name)?.pid;
       if (
         this.#simulationRecord.isLossless &&
-        this.#wasRegisterTheOnlyRequest(name) &&
+        this.#nameHadOnlyRegisterRequests(name) &&
         seen !== undefined &&
         seen !== pid
       )
@@ -270,7 +270,7 @@ export class OperationRunner {
     if (operation.kind === "join") node.groups.join(group, all, { meta: operation.meta });
     else {
       node.groups.leave(group, all);
-      for (const each of all) this.#simulatedApplications.deliveryChecker.recordLeave(group, each.pid);
+      for (const each of all) this.#simulatedApplications.deliveryChecker.recordGroupLeave(group, each.pid);
     }
     const expected = operation.kind === "join" ? before + times : Math.max(0, before - times);
     this.#simulationRecord.recordObservation(member.name, `${operation.kind} ${group}: ${expected}`);
@@ -322,7 +322,7 @@ export class OperationRunner {
     else kinds.add(kind);
   }
 
-  #wasRegisterTheOnlyRequest(name: string): boolean {
+  #nameHadOnlyRegisterRequests(name: string): boolean {
     return [...(this.#requestKindsByName.get(name) ?? [])].every((kind) => kind === "register");
   }
 }

@@ -13,8 +13,8 @@ import type { SimulatedProgram } from "./simulated-program.ts";
 import type { SimulatedApplications } from "./simulated-programs.ts";
 import type { SimulationRecord } from "./simulation-record.ts";
 
-type WorkOperation = Extract<Operation, { kind: "work" }>;
-type WorkerTask = WorkOperation["tasks"][number] & { readonly atMs: number };
+type OverloadWorkerOperation = Extract<Operation, { kind: "work" }>;
+type WorkerTask = OverloadWorkerOperation["tasks"][number] & { readonly atMs: number };
 
 /** The duration of a slow task. */
 const SLOW_TASK_DURATION_MS = 20;
@@ -22,7 +22,7 @@ const SLOW_TASK_DURATION_MS = 20;
 const SLOW_CONCURRENT_TASK_DURATION_MS = 150;
 
 interface OverloadedWorker {
-  readonly work: WorkOperation;
+  readonly work: OverloadWorkerOperation;
   readonly process: Process;
   readonly client: SimulatedProgram;
   readonly atMs: number;
@@ -56,7 +56,7 @@ export class OverloadedWorkerChecker {
     this.#monitorChecker = monitors;
   }
 
-  startWorker(client: SimulatedProgram, work: WorkOperation): void {
+  startWorker(client: SimulatedProgram, work: OverloadWorkerOperation): void {
     const host = this.#simulatedApplications.programAt(work.owner);
     if (host === undefined || host.member.clock.isPaused || client.processes[work.process] === undefined)
       return;
@@ -98,7 +98,7 @@ export class OverloadedWorkerChecker {
     }
   }
 
-  #sendTask(index: number, planned: WorkOperation["tasks"][number]): void {
+  #sendTask(index: number, planned: OverloadWorkerOperation["tasks"][number]): void {
     const worker = this.#overloadedWorkers[index];
     const from = worker?.client.processes[worker.work.process];
     if (worker === undefined || from === undefined || worker.client.member.state !== "running") return;
@@ -164,13 +164,13 @@ export class OverloadedWorkerChecker {
     )
       this.#simulationRecord.fail("an exited process starts no handler", `${id}: ${number}`);
     if (missed > 0) this.#simulationRecord.recordCoverage("a process gets a missed count");
-    if (!this.#mayHaveBeenLost(worker) && missed !== number - lastStarted - 1)
+    if (!this.#mayTaskHaveBeenLost(worker) && missed !== number - lastStarted - 1)
       this.#simulationRecord.fail(
         "dropped messages are reported at the position of the gap",
         `${id}: ${missed} between ${lastStarted} and ${number}`,
       );
     worker.lastStarted = number;
-    this.#simulatedApplications.concurrencyChecker.checkNotDelayed(
+    this.#simulatedApplications.concurrencyChecker.checkMessageWasHandledPromptly(
       process.pid,
       `${number} of ${id}`,
       worker.client.member,
@@ -178,7 +178,7 @@ export class OverloadedWorkerChecker {
     );
     if (
       isCall !== (task.how === "call") ||
-      (context.isAwaited() !== isCall && !this.#mayHaveBeenLost(worker))
+      (context.isAwaited() !== isCall && !this.#mayTaskHaveBeenLost(worker))
     )
       this.#reportWrongTaskOutcome(
         worker,
@@ -220,12 +220,12 @@ export class OverloadedWorkerChecker {
       if (error.limit !== "mailbox" || error.allowed !== work.mailbox || tasks.length <= work.mailbox)
         this.#reportWrongTaskOutcome(worker, number, error.message);
     } else if (error instanceof NoSuchProcessError) {
-      if (!isExiting && !this.#mayHaveBeenLost(worker))
+      if (!isExiting && !this.#mayTaskHaveBeenLost(worker))
         this.#reportWrongTaskOutcome(worker, number, error.message);
     } else {
       const sinceMs = tasks[number - 1]?.atMs;
       const isLate = error instanceof TimeoutError && this.#wasClientAffectedByFault(worker, sinceMs);
-      if (!isLate && !this.#mayHaveBeenLost(worker, sinceMs))
+      if (!isLate && !this.#mayTaskHaveBeenLost(worker, sinceMs))
         this.#reportWrongTaskOutcome(worker, number, error.message);
     }
   }
@@ -245,7 +245,7 @@ export class OverloadedWorkerChecker {
   }
 
   /** True if a fault could have lost or delayed a task since `sinceMs`, by default since the worker was spawned. */
-  #mayHaveBeenLost({ client, atMs, process }: OverloadedWorker, sinceMs = atMs): boolean {
+  #mayTaskHaveBeenLost({ client, atMs, process }: OverloadedWorker, sinceMs = atMs): boolean {
     const [here, there] = [client.node.id, nodeOfPid(process.pid)];
     if (here !== there)
       return this.#simulatedApplications.deliveryChecker.mayHaveBeenLost(here, there, sinceMs);

@@ -102,7 +102,7 @@ export class PresenceChecker {
   ): void {
     const group = `presence:default:${topic}`;
     if (!node.groups.groupsOf(pid).includes(group))
-      this.#simulatedApplications.deliveryChecker.recordLeave(group, pid);
+      this.#simulatedApplications.deliveryChecker.recordGroupLeave(group, pid);
     const expected = [...tracked].map(([key, { meta, ref }]): [string, string] => [ref, `${key} ${meta}`]);
     const found = presencesFromGroupMembers(node, topic, pid).map(([, entry]): [string, string] => {
       const [, key, ...json] = entry.split(" ");

@@ -57,7 +57,7 @@ export class PromiseTracker {
   }
 
   /** True if a request is pending on the given node, or on any node. Plain calls do not count. */
-  hasPendingRequest(on?: NodeInstance): boolean {
+  hasUnsettledRegistryRequest(on?: NodeInstance): boolean {
     return this.#trackedPromises.some(
       ({ description: what, member, isSettled }) =>
         !isSettled &&
@@ -75,7 +75,7 @@ export class PromiseTracker {
     );
   }
 
-  recordStop(member: NodeInstance): void {
+  recordNodeStopped(member: NodeInstance): void {
     this.#stoppedNodes.add(member);
   }
 

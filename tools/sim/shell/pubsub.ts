@@ -5,7 +5,7 @@ import type { Operation } from "../plan.ts";
 import { PUBSUB_TOPICS } from "./generate.ts";
 import type { MessageDeliveryChecker } from "./message-delivery.ts";
 import type { NumberedMessage } from "./numbered-message.ts";
-import { handlerThrowsOn, type SimulatedProgram } from "./simulated-program.ts";
+import { shouldHandlerThrowOnMessage, type SimulatedProgram } from "./simulated-program.ts";
 import type { SimulationRecord } from "./simulation-record.ts";
 
 type OperationOfKind<K extends Operation["kind"]> = Extract<Operation, { kind: K }>;
@@ -194,7 +194,7 @@ export class PubSubChecker {
   }
 
   /** Sends a final broadcast to each topic, because missed messages are reported only with the next message. */
-  flushMissedMessageCounts(program: SimulatedProgram): void {
+  broadcastToRevealMissedMessages(program: SimulatedProgram): void {
     for (const topic of PUBSUB_TOPICS) {
       const closing = {
         kind: "broadcast",
@@ -216,10 +216,10 @@ export class PubSubChecker {
     context: { readonly from?: Pid | undefined; readonly missed: number },
   ): void {
     const subscriber = this.#subscribersByPid.get(pid);
-    if (subscriber !== undefined) this.#checkReceived(subscriber, message, context);
+    if (subscriber !== undefined) this.#checkReceivedBroadcast(subscriber, message, context);
     else
       this.#simulationRecord.fail(
-        ONLY_SUBSCRIBERS_RECEIVE,
+        INVARIANT_ONLY_SUBSCRIBERS_RECEIVE_TOPIC_MESSAGES,
         `${pid}: ${broadcastKeyOf(message)} of ${message.topic}`,
       );
   }
@@ -254,13 +254,13 @@ export class PubSubChecker {
       );
       return;
     }
-    this.#checkReceived(subscriber, message, context);
+    this.#checkReceivedBroadcast(subscriber, message, context);
     if (isSlow)
       await new Promise<void>((resolve) => subscriber.member.clock.after(SLOW_LISTENER_DELAY_MS, resolve));
-    if (handlerThrowsOn(message.number)) throw new Error("a listener that throws");
+    if (shouldHandlerThrowOnMessage(message.number)) throw new Error("a listener that throws");
   }
 
-  #checkReceived(
+  #checkReceivedBroadcast(
     subscriber: Subscriber,
     sent: TopicMessage,
     { from, missed }: { readonly from?: Pid | undefined; readonly missed: number },
@@ -271,14 +271,14 @@ export class PubSubChecker {
     const what = `${key} in ${sent.topic}, to ${subscriber.id}`;
     record.recordObservation(subscriber.id, `hears ${key} in ${sent.topic}`);
     subscriber.missedCount += missed;
-    if (missed > 0) this.#checkOnlyOlderMessagesReportedLost(subscriber, sent);
+    if (missed > 0) this.#checkLossReportCountsOnlyEarlierMessages(subscriber, sent);
     const times = (subscriber.receiveCounts.get(key) ?? 0) + 1;
     subscriber.receiveCounts.set(key, times);
     const sentAtMs = this.#sentBroadcasts.get(key)?.atMs ?? nowMs;
     const allowed = subscriber.subscriptionPeriods.filter(
       ({ topic, untilMs }) => topic === sent.topic && (untilMs ?? nowMs) >= sentAtMs,
     ).length;
-    if (allowed === 0) record.fail(ONLY_SUBSCRIBERS_RECEIVE, what);
+    if (allowed === 0) record.fail(INVARIANT_ONLY_SUBSCRIBERS_RECEIVE_TOPIC_MESSAGES, what);
     else if (times > allowed) record.fail("a broadcast arrives once per subscription", what);
     if (times > 1) record.recordCoverage("two subscriptions each get a message");
     this.#deliveryChecker.checkOrder(sent, subscriber.id, times > 1);
@@ -293,7 +293,7 @@ export class PubSubChecker {
    * Checks that only earlier messages are reported as missed. This works only for local senders, because remote
    * messages can be delayed.
    */
-  #checkOnlyOlderMessagesReportedLost(subscriber: Subscriber, current: TopicMessage): void {
+  #checkLossReportCountsOnlyEarlierMessages(subscriber: Subscriber, current: TopicMessage): void {
     if (nodeOfPid(current.from) !== subscriber.node) return;
     let notReceived = 0;
     for (const [key, { sent }] of this.#sentBroadcasts) {
@@ -423,7 +423,7 @@ export class PubSubChecker {
   }
 }
 
-const ONLY_SUBSCRIBERS_RECEIVE = "only a topic's subscribers receive its messages";
+const INVARIANT_ONLY_SUBSCRIBERS_RECEIVE_TOPIC_MESSAGES = "only a topic's subscribers receive its messages";
 
 function isExcludedFromBroadcast({ id, pid }: Subscriber, { from, how, spared }: TopicMessage): boolean {
   return spared === undefined ? how === "others" && pid === from : id === spared;

@@ -58,7 +58,7 @@ function checkSecondNamespace(record: SimulationRecord, programs: SimulatedAppli
   );
   const [first, ...others] = open;
   if (first === undefined) return;
-  const expected = snapshotTables(first.scope);
+  const expected = snapshotNamesAndGroups(first.scope);
   for (const { program, scope } of others)
     checkEqual(
       record,
@@ -66,7 +66,7 @@ function checkSecondNamespace(record: SimulationRecord, programs: SimulatedAppli
       first.program,
       expected,
       program,
-      snapshotTables(scope),
+      snapshotNamesAndGroups(scope),
     );
   for (const { name, pid } of first.scope.names.list())
     if (!programs.isRunning(pid))
@@ -169,7 +169,7 @@ function snapshotNames({ node }: SimulatedProgram): ReadonlyMap<string, string> 
   );
 }
 
-function snapshotTables({ names, groups }: Scope): ReadonlyMap<string, string> {
+function snapshotNamesAndGroups({ names, groups }: Scope): ReadonlyMap<string, string> {
   return new Map([
     ...[...names.list()].map(({ name, pid }): [string, string] => [`name ${name}`, pid]),
     ...groups.list().flatMap((group) => groups.members(group).map((one) => toGroupEntry(group, one))),

@@ -11,7 +11,7 @@ export const LOW_RESOURCE_LIMITS = {
 } as const;
 
 /** Exhausts each resource limit of a node, checks that the error names that limit, and frees the resources again. */
-export function exhaustLimits(record: SimulationRecord, { member, node, topics }: SimulatedProgram): void {
+export function exhaustNodeResourceLimits(record: SimulationRecord, { member, node, topics }: SimulatedProgram): void {
   const allocate: Readonly<Record<keyof typeof LOW_RESOURCE_LIMITS, () => () => void>> = {
     monitors: () => {
       const { cancel } = node.monitor({ node: node.id });
@@ -64,7 +64,7 @@ export function exhaustLimits(record: SimulationRecord, { member, node, topics }
 }
 
 /** Checks that a stopped node rejects every API call with `BusClosedError`. */
-export function checkRejectsAfterStop(
+export function checkStoppedNodeRejectsApiCalls(
   record: SimulationRecord,
   { secondScope, member, node, presence, processes, topics }: SimulatedProgram,
 ): void {

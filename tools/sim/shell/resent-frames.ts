@@ -3,9 +3,9 @@ import { readFrame } from "../../../src/wire/frame.ts";
 import type { SimulationRecord } from "./simulation-record.ts";
 
 /** On a healthy connection, the bus confirms a frame within this time. */
-const BUS_CONFIRM_DEADLINE_MS = 1_500;
+const BUS_FRAME_ACK_DEADLINE_MS = 1_500;
 
-interface FirstTransmission {
+interface FirstFrameTransmission {
   readonly epoch: number;
   readonly atMs: number;
 }
@@ -14,7 +14,7 @@ interface FirstTransmission {
 export class ResentFrameChecker {
   readonly #simulationRecord: SimulationRecord;
   /** When each frame was first seen, by sender and sequence number. */
-  readonly #firstTransmissions = new Map<string, FirstTransmission>();
+  readonly #firstTransmissions = new Map<string, FirstFrameTransmission>();
 
   constructor(record: SimulationRecord) {
     this.#simulationRecord = record;
@@ -35,8 +35,8 @@ export class ResentFrameChecker {
     this.#simulationRecord.recordCoverage("a frame is sent again");
     if (
       !this.#simulationRecord.wasAffectedByFault(
-        first.atMs - BUS_CONFIRM_DEADLINE_MS,
-        first.atMs + BUS_CONFIRM_DEADLINE_MS,
+        first.atMs - BUS_FRAME_ACK_DEADLINE_MS,
+        first.atMs + BUS_FRAME_ACK_DEADLINE_MS,
         [from],
       )
     )

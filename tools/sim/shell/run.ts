@@ -17,7 +17,7 @@ export const FULL_NODE_QUIESCENCE_WAIT_MS = 25_000;
 /** How many sequential frames the repairs need. Each adds one network delay to the wait for quiescence. */
 const NETWORK_HOPS_PER_RESYNC = 8;
 /** Time for the final broadcasts to arrive, and how often the outbound queues are polled during that time. */
-const FINAL_DELIVERY_WAIT_MS = 500;
+const FINAL_BROADCAST_DELIVERY_WAIT_MS = 500;
 const OUTBOUND_QUEUE_POLL_COUNT = 20;
 /** Time for `stop()` to finish and for the frames in flight to arrive. */
 const STOP_DEADLINE_MS = 5_000;
@@ -79,13 +79,13 @@ async function runPlan(record: SimulationRecord, programs: SimulatedApplications
   await world.runFor(plan.restAtMs);
   faults.endAll();
   await world.runFor(FULL_NODE_QUIESCENCE_WAIT_MS + NETWORK_HOPS_PER_RESYNC * record.networkDelayMs);
-  await record.traffic?.checkIdle();
-  for (const program of programs.allPrograms) programs.pubSubChecker.flushMissedMessageCounts(program);
+  await record.traffic?.checkIdleClusterTraffic();
+  for (const program of programs.allPrograms) programs.pubSubChecker.broadcastToRevealMissedMessages(program);
   await checkOutboundQueues(record, programs);
   checkQuiescentState(record, programs);
   programs.promiseTracker.checkAtEndOfRun();
   programs.deliveryChecker.checkAtEndOfRun();
-  programs.timedCalls.checkAtEndOfRun();
+  programs.callTimeoutChecker.checkAtEndOfRun();
   programs.pubSubChecker.checkAtEndOfRun(programs.allPrograms);
   operations.checkAtEndOfRun();
   record.throwIfFailed();
@@ -100,7 +100,7 @@ async function runPlan(record: SimulationRecord, programs: SimulatedApplications
 async function checkOutboundQueues(record: SimulationRecord, programs: SimulatedApplications): Promise<void> {
   const waiting = new Set(programs.allPrograms);
   for (let poll = 0; poll < OUTBOUND_QUEUE_POLL_COUNT; poll += 1) {
-    await record.world.runFor(FINAL_DELIVERY_WAIT_MS / OUTBOUND_QUEUE_POLL_COUNT);
+    await record.world.runFor(FINAL_BROADCAST_DELIVERY_WAIT_MS / OUTBOUND_QUEUE_POLL_COUNT);
     for (const program of waiting)
       if (program.node.stats().outbound.queuedBytes === 0) waiting.delete(program);
   }

@@ -12,10 +12,10 @@ interface ScenarioActions {
 const EMPTY_SCENARIO: ScenarioActions = { operations: [], faults: [] };
 
 /** The longest extra link delay that still counts as fault-free, even while nodes join. */
-const MAX_HARMLESS_LINK_DELAY_MS = 90;
+const MAX_TOLERATED_LINK_DELAY_MS = 90;
 
 /** The index of the process that handles messages concurrently, on nodes with enough processes. */
-const INDEX_OF_PROCESS_WITH_CONCURRENCY = 2;
+const CONCURRENT_HANDLER_PROCESS_INDEX = 2;
 
 /** Picks one scenario for a plan. Most scenarios need a fault-free plan, because their operations could otherwise fail. */
 export function generateScenario(picker: RandomPicker, plan: TestPlan): ScenarioActions {
@@ -36,9 +36,9 @@ function generateConcurrentCallsWithoutCycle(
   picker: RandomPicker,
   { nodes, processes, restAtMs }: TestPlan,
 ): ScenarioActions {
-  if (processes <= INDEX_OF_PROCESS_WITH_CONCURRENCY) return EMPTY_SCENARIO;
+  if (processes <= CONCURRENT_HANDLER_PROCESS_INDEX) return EMPTY_SCENARIO;
   const waiting = { owner: picker.between(0, nodes - 1), process: 0 };
-  const busy = { owner: (waiting.owner + 1) % nodes, process: INDEX_OF_PROCESS_WITH_CONCURRENCY };
+  const busy = { owner: (waiting.owner + 1) % nodes, process: CONCURRENT_HANDLER_PROCESS_INDEX };
   const other = { owner: busy.owner, process: 1 };
   const atMs = picker.between(400, restAtMs - 400);
   const ask = (from: typeof busy, to: typeof busy, afterMs: number, holdMs: number): Operation => ({
@@ -76,7 +76,7 @@ function generateSlowNameRelease(picker: RandomPicker, { nodes, restAtMs }: Test
         forMs: 300,
         from: owner,
         to: third,
-        byMs: MAX_HARMLESS_LINK_DELAY_MS,
+        byMs: MAX_TOLERATED_LINK_DELAY_MS,
       },
     ],
   };

@@ -1,6 +1,6 @@
 import type { Operation } from "../plan.ts";
 import type { ProcessMonitorChecker } from "./monitors.ts";
-import { handlerThrowsOn, type SimulatedProgram } from "./simulated-program.ts";
+import { shouldHandlerThrowOnMessage, type SimulatedProgram } from "./simulated-program.ts";
 import type { SimulatedApplications } from "./simulated-programs.ts";
 import type { SimulationRecord } from "./simulation-record.ts";
 
@@ -67,7 +67,7 @@ export class SecondNamespaceOperations {
                 "a multicall has an outcome per target",
                 `${outcomes.join()} of ${members.join()}, in a scope`,
               );
-            if (handlerThrowsOn(numbered.number) && replies.length > 0)
+            if (shouldHandlerThrowOnMessage(numbered.number) && replies.length > 0)
               record.fail("a call returns its handler's result", `${numbered.number} in a scope`);
           },
         });

@@ -23,6 +23,6 @@ export interface SimulatedProgram {
 }
 
 /** True if the simulated handlers throw on the message with this number. */
-export function handlerThrowsOn(number: number): boolean {
+export function shouldHandlerThrowOnMessage(number: number): boolean {
   return number % 11 === 5;
 }

@@ -16,8 +16,8 @@ import { MessageDeliveryChecker } from "./message-delivery.ts";
 import { checkNewNodeDiscoveredPeer } from "./node-start.ts";
 import { PromiseTracker } from "./promise-tracker.ts";
 import { isTopicMessage, PubSubChecker } from "./pubsub.ts";
-import { checkRejectsAfterStop, LOW_RESOURCE_LIMITS } from "./rejected-operations.ts";
-import { handlerThrowsOn, type SimulatedProgram } from "./simulated-program.ts";
+import { checkStoppedNodeRejectsApiCalls, LOW_RESOURCE_LIMITS } from "./rejected-operations.ts";
+import { shouldHandlerThrowOnMessage, type SimulatedProgram } from "./simulated-program.ts";
 import { nodeIndexOf, nodeNameAt, type SimulationRecord } from "./simulation-record.ts";
 import { CallTimeoutChecker, isCallWithTimeoutRequest } from "./timed-calls.ts";
 import { RegistryViewFromWatchEvents } from "./watched-state-mirror.ts";
@@ -32,7 +32,7 @@ const DRAIN_TIMEOUT_MS = 30_000;
  * How long processes take to clean up during a drain. The times differ, so that a node's processes do not finish
  * together.
  */
-const CLEANUP_DURATIONS_MS = [20, 600, 300] as const;
+const PROCESS_DRAIN_CLEANUP_DURATIONS_MS = [20, 600, 300] as const;
 
 /** Starts and stops the simulated application on each node, with its processes, message handlers and watchers. */
 export class SimulatedApplications {
@@ -40,7 +40,7 @@ export class SimulatedApplications {
   readonly deliveryChecker: MessageDeliveryChecker;
   readonly pubSubChecker: PubSubChecker;
   readonly conflictResolverChecker: ConflictResolverChecker;
-  readonly timedCalls: CallTimeoutChecker;
+  readonly callTimeoutChecker: CallTimeoutChecker;
   readonly exitReasons: ExitReasonChecker;
   readonly concurrencyChecker: HandlerConcurrencyChecker;
   readonly #simulationRecord: SimulationRecord;
@@ -62,7 +62,7 @@ export class SimulatedApplications {
     this.concurrencyChecker = new HandlerConcurrencyChecker(record);
     this.deliveryChecker = new MessageDeliveryChecker(record, (pid) => this.isRunning(pid));
     this.pubSubChecker = new PubSubChecker(record, this.deliveryChecker, (pid) => this.isRunning(pid));
-    this.timedCalls = new CallTimeoutChecker(record, this);
+    this.callTimeoutChecker = new CallTimeoutChecker(record, this);
     this.conflictResolverChecker = new ConflictResolverChecker(record, (pid) => this.isRunning(pid));
   }
 
@@ -97,7 +97,7 @@ export class SimulatedApplications {
   start(nodeIndex: number): NodeInstance {
     const record = this.#simulationRecord;
     const { plan, world } = record;
-    if (this.promiseTracker.hasPendingRequest())
+    if (this.promiseTracker.hasUnsettledRegistryRequest())
       record.recordCoverage("a node joins while name requests are pending");
     const resolve = this.conflictResolverChecker.createResolver(() => member);
     const member: NodeInstance = world.start(nodeNameAt(nodeIndex), {
@@ -171,7 +171,7 @@ export class SimulatedApplications {
     } catch (error) {
       if (!(error instanceof BusClosedError)) throw error;
     }
-    const forMs = CLEANUP_DURATIONS_MS[(index + nodeIndexOf(member.name)) % CLEANUP_DURATIONS_MS.length];
+    const forMs = PROCESS_DRAIN_CLEANUP_DURATIONS_MS[(index + nodeIndexOf(member.name)) % PROCESS_DRAIN_CLEANUP_DURATIONS_MS.length];
     await new Promise<void>((resolve) => member.clock.after(forMs ?? 0, resolve));
     this.#processesCleaningUp.delete(process.pid);
     if (index % 2 === 1) throw new Error("an onNotice that throws in the end");
@@ -195,13 +195,13 @@ export class SimulatedApplications {
   async stop(member: NodeInstance, drains = false): Promise<void> {
     const record = this.#simulationRecord;
     const begunMs = record.world.nowMs;
-    if (this.promiseTracker.hasPendingRequest())
+    if (this.promiseTracker.hasUnsettledRegistryRequest())
       record.recordCoverage("a node leaves while name requests are pending");
     if (drains) record.recordCoverage("a node drains");
     await record.world.stop(member, drains);
-    this.promiseTracker.recordStop(member);
+    this.promiseTracker.recordNodeStopped(member);
     const program = this.#runningPrograms.get(member);
-    if (program !== undefined) checkRejectsAfterStop(record, program);
+    if (program !== undefined) checkStoppedNodeRejectsApiCalls(record, program);
     const endedMs = record.world.nowMs;
     if (drains && endedMs - begunMs < DRAIN_TIMEOUT_MS) {
       this.#drainPeriods.set(member, { begunMs, endedMs });
@@ -299,7 +299,7 @@ export class SimulatedApplications {
 
   async #dispatchMessage(member: NodeInstance, message: unknown, context: HandlerContext): Promise<unknown> {
     const { self, from } = context;
-    if (isCallWithTimeoutRequest(message)) return this.timedCalls.handleCall(self.pid, message);
+    if (isCallWithTimeoutRequest(message)) return this.callTimeoutChecker.handleCall(self.pid, message);
     if (isTopicMessage(message)) {
       this.pubSubChecker.recordDelivery(self.pid, message, context);
       return undefined;
@@ -308,14 +308,14 @@ export class SimulatedApplications {
     if (numbered === undefined) return undefined;
     if (member.node !== undefined) this.deliveryChecker.checkCausalOrder(member.node, numbered);
     if (numbered.number % 7 === 3) await new Promise<void>((resolve) => member.clock.after(3, resolve));
-    if (handlerThrowsOn(numbered.number)) throw new Error("a handler that throws");
+    if (shouldHandlerThrowOnMessage(numbered.number)) throw new Error("a handler that throws");
     return numbered.number;
   }
 
   #onNodeEvent(member: NodeInstance, event: NodeEvent): void {
     if (event.kind !== "down") return;
     const record = this.#simulationRecord;
-    this.timedCalls.recordNodeDown(member, event.node.id);
+    this.callTimeoutChecker.recordNodeDown(member, event.node.id);
     const names = this.#runningPrograms.get(member)?.node.names;
     if ((names?.count({ node: event.node.id }) ?? 0) > 0)
       record.fail(

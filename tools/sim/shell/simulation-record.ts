@@ -2,7 +2,7 @@ import type { NodeId } from "../../../src/kernel/ids.ts";
 import type { ServerLink } from "../../../src/testing/memory-bus/servers.ts";
 import { type NodeInstance, SimulatedCluster } from "../../../src/testing/simulated-cluster.ts";
 import type { Tracer } from "../machine/trace-lines.ts";
-import { networkDelayMs, serverOfNode } from "../network-bounds.ts";
+import { networkDelayMs, busServerIndexOfNode } from "../network-bounds.ts";
 import type { Fault, TestPlan } from "../plan.ts";
 import { isLosslessPlan } from "../plan-predicates.ts";
 import { TraceHash } from "../trace-hash.ts";
@@ -71,7 +71,7 @@ export class SimulationRecord {
       turnMs: plan.turnMs,
       frameBytes: plan.frameBytes,
       bytesPerSecond: network?.nodeBytesPerSecond,
-      serverOf: network && ((name) => nameOfServer(serverOfNode(plan, nodeIndexOf(name)))),
+      serverOf: network && ((name) => busServerName(busServerIndexOfNode(plan, nodeIndexOf(name)))),
       onLog: tracer && ((source, what, kind) => tracer.traceLine(source, what, kind)),
       onFrame: (frame) => {
         tracer?.traceFrame(frame);
@@ -81,7 +81,7 @@ export class SimulationRecord {
       afterEvent: () => this.throwIfFailed(),
     });
     this.links = (network?.links ?? []).map(({ between: [left, right], ...shape }) =>
-      this.world.network.linkServers(nameOfServer(left), nameOfServer(right), shape),
+      this.world.network.linkServers(busServerName(left), busServerName(right), shape),
     );
   }
 
@@ -188,7 +188,7 @@ export class SimulationRecord {
    * True if the whole bus fails while a message sent at `atMs` is in flight. The bus may then accept it but never
    * deliver it.
    */
-  busFailsSoonAfter(atMs: number): boolean {
+  busFailsWhileMessageIsInFlight(atMs: number): boolean {
     return this.#faultPeriods.some(
       ({ fromMs, isOutage, names }) =>
         isOutage &&
@@ -210,7 +210,7 @@ export function nodeIndexOf(name: string): number {
   return Number(name.slice(1));
 }
 
-function nameOfServer(server: number): string {
+function busServerName(server: number): string {
   return `server ${server}`;
 }
 

@@ -59,7 +59,7 @@ const LOSSY_FAULTS: ReadonlySet<Fault["kind"]> = new Set([
   "busRestart",
   "slowConsumer",
 ]);
-const CANCEL_DELIVERY_DEADLINE_MS = 3_000;
+const CALL_CANCELLATION_DELIVERY_DEADLINE_MS = 3_000;
 /** The longest heartbeat interval of any simulated node. */
 const MAX_HEARTBEAT_INTERVAL_MS = 1_500;
 
@@ -159,7 +159,7 @@ export class CallTimeoutChecker {
         "an expired or cancelled call is not started",
         `ask ${index} was over at ${call.settledAtMs.toFixed(1)} ms; ${callee} begins at ${nowMs.toFixed(1)}`,
       );
-    this.#simulatedApplications.concurrencyChecker.checkNotDelayed(
+    this.#simulatedApplications.concurrencyChecker.checkMessageWasHandledPromptly(
       callee,
       `ask ${index}`,
       call.caller,
@@ -191,7 +191,7 @@ export class CallTimeoutChecker {
     const record = this.#simulationRecord;
     for (const [index, call] of this.#trackedCalls.entries()) {
       this.#checkCallFailsWhenCalleeExits(index, call);
-      this.#checkAnsweredBeforeDrain(index, call);
+      this.#checkDrainingNodeAnsweredCall(index, call);
       const { operation, atMs, callee, caller, hasStarted, isCancelled } = call;
       if (
         !isCancelled ||
@@ -255,7 +255,7 @@ export class CallTimeoutChecker {
   }
 
   /** Checks that a draining node answers the calls it has already received before it stops. */
-  #checkAnsweredBeforeDrain(index: number, { atMs, callee, caller, failure }: CallWithTimeout): void {
+  #checkDrainingNodeAnsweredCall(index: number, { atMs, callee, caller, failure }: CallWithTimeout): void {
     const record = this.#simulationRecord;
     const member = record.members.get(nodeOfPid(callee));
     const drain = member && this.#simulatedApplications.drainPeriodOf(member);
@@ -330,8 +330,8 @@ export class CallTimeoutChecker {
     if (operation.by === "time" && settledAtMs >= atMs + operation.withinMs)
       return isLostBetween(atMs - MAX_HEARTBEAT_INTERVAL_MS, settledAtMs);
     return isLostBetween(
-      settledAtMs - CANCEL_DELIVERY_DEADLINE_MS,
-      settledAtMs + CANCEL_DELIVERY_DEADLINE_MS,
+      settledAtMs - CALL_CANCELLATION_DELIVERY_DEADLINE_MS,
+      settledAtMs + CALL_CANCELLATION_DELIVERY_DEADLINE_MS,
     );
   }
 

@@ -5,18 +5,18 @@ import { readFrame, readSegments, STATE_FAMILY } from "../../../src/wire/frame.t
 import { MAX_FAULT_DETECTION_TIME_MS } from "../time-bounds.ts";
 
 /** How long the traffic of the idle cluster is counted. */
-export const IDLE_MEASUREMENT_PERIOD_MS = 5_000;
+export const IDLE_TRAFFIC_MEASUREMENT_PERIOD_MS = 5_000;
 
 /**
- * The most that an idle node may send to one peer in `IDLE_MEASUREMENT_PERIOD_MS`: heartbeats, and a few checksums and round-trip
+ * The most that an idle node may send to one peer in `IDLE_TRAFFIC_MEASUREMENT_PERIOD_MS`: heartbeats, and a few checksums and round-trip
  * measurements.
  */
-const MAX_IDLE_TRAFFIC = { frames: 14, bytes: 4_000 } as const;
+const MAX_IDLE_TRAFFIC_PER_PEER = { frames: 14, bytes: 4_000 } as const;
 
 /** Snapshots may deliver each entry this many times on average, because one retry can cross a reply. */
-const MAX_TRANSMISSIONS_PER_ENTRY = 2;
+const MAX_TRANSMISSIONS_PER_REGISTRY_ENTRY = 2;
 /** Repeating a table with fewer entries than this costs too little to matter. */
-const SMALL_TABLE_ENTRIES = 10;
+const SMALL_REGISTRY_ENTRY_COUNT = 10;
 
 /** The part of `SimulationRecord` that the traffic checks need. */
 interface TrafficCheckerContext {
@@ -26,7 +26,7 @@ interface TrafficCheckerContext {
   fail(invariant: string, details: string): void;
 }
 
-interface SnapshotEntryCounts {
+interface RegistrySnapshotEntryCounts {
   readonly distinctEntries: Set<number>;
   entries: number;
 }
@@ -35,7 +35,7 @@ interface SnapshotEntryCounts {
 export class TrafficChecker {
   readonly #simulationRecord: TrafficCheckerContext;
   /** The entries that arrived in snapshots, by sender, receiver and scope. */
-  readonly #fetchedSnapshots = new Map<string, SnapshotEntryCounts>();
+  readonly #receivedRegistryEntryCounts = new Map<string, RegistrySnapshotEntryCounts>();
   /** The traffic by sender and receiver. Undefined until the cluster is idle. */
   #idleTraffic: Map<string, { frames: number; bytes: number }> | undefined;
 
@@ -45,28 +45,28 @@ export class TrafficChecker {
 
   recordFrame(observed: ObservedFrame): void {
     if (observed.isLost) return;
-    this.#countSnapshots(observed);
+    this.#countRegistrySnapshotEntries(observed);
     if (this.#idleTraffic === undefined) return;
     const pair = `${observed.from} to ${observed.to}`;
     const { frames, bytes } = this.#idleTraffic.get(pair) ?? { frames: 0, bytes: 0 };
     this.#idleTraffic.set(pair, { frames: frames + 1, bytes: bytes + observed.data.length });
   }
 
-  /** Runs the quiescent cluster for `IDLE_MEASUREMENT_PERIOD_MS`, and checks that it sends little traffic. */
-  async checkIdle(): Promise<void> {
+  /** Runs the quiescent cluster for `IDLE_TRAFFIC_MEASUREMENT_PERIOD_MS`, and checks that it sends little traffic. */
+  async checkIdleClusterTraffic(): Promise<void> {
     this.#idleTraffic = new Map();
-    await this.#simulationRecord.world.runFor(IDLE_MEASUREMENT_PERIOD_MS);
+    await this.#simulationRecord.world.runFor(IDLE_TRAFFIC_MEASUREMENT_PERIOD_MS);
     for (const [pair, { frames, bytes }] of this.#idleTraffic) {
-      if (frames > MAX_IDLE_TRAFFIC.frames || bytes > MAX_IDLE_TRAFFIC.bytes)
+      if (frames > MAX_IDLE_TRAFFIC_PER_PEER.frames || bytes > MAX_IDLE_TRAFFIC_PER_PEER.bytes)
         this.#simulationRecord.fail(
           "an idle cluster goes quiet",
-          `${pair}: ${frames} frames, ${bytes} bytes in ${IDLE_MEASUREMENT_PERIOD_MS} ms`,
+          `${pair}: ${frames} frames, ${bytes} bytes in ${IDLE_TRAFFIC_MEASUREMENT_PERIOD_MS} ms`,
         );
     }
     this.#idleTraffic = undefined;
   }
 
-  #countSnapshots({ from, to, data }: ObservedFrame): void {
+  #countRegistrySnapshotEntries({ from, to, data }: ObservedFrame): void {
     const frame = readFrame(data);
     if (typeof frame === "string") return;
     const record = this.#simulationRecord;
@@ -80,13 +80,13 @@ export class TrafficChecker {
         )
           continue;
         const key = `scope ${message.scope} of ${frame.sender}, for ${to} of ${record.world.at(to)?.startedAtMs} ms`;
-        const fetched = this.#fetchedSnapshots.get(key) ?? { distinctEntries: new Set(), entries: 0 };
-        this.#fetchedSnapshots.set(key, fetched);
+        const fetched = this.#receivedRegistryEntryCounts.get(key) ?? { distinctEntries: new Set(), entries: 0 };
+        this.#receivedRegistryEntryCounts.set(key, fetched);
         fetched.entries += message.entries.length;
         for (const { sequence } of message.entries) fetched.distinctEntries.add(sequence);
         const { distinctEntries: distinct, entries } = fetched;
-        if (distinct.size > SMALL_TABLE_ENTRIES) record.recordCoverage("a large table is fetched");
-        if (entries > MAX_TRANSMISSIONS_PER_ENTRY * distinct.size + SMALL_TABLE_ENTRIES)
+        if (distinct.size > SMALL_REGISTRY_ENTRY_COUNT) record.recordCoverage("a large table is fetched");
+        if (entries > MAX_TRANSMISSIONS_PER_REGISTRY_ENTRY * distinct.size + SMALL_REGISTRY_ENTRY_COUNT)
           record.fail(
             "a table is sent over a link about once",
             `${key}: ${entries} entries for ${distinct.size}`,

@@ -11,10 +11,10 @@ import type { SimulatedApplications } from "./simulated-programs.ts";
 import type { SimulationRecord } from "./simulation-record.ts";
 
 /** Without faults, a name moves from one node to another within this time. */
-const NAME_MOVE_DEADLINE_MS = 1_000;
+const NAME_TRANSFER_DEADLINE_MS = 1_000;
 
 /** The timeout of the `settled()` and `flushed()` calls that are meant to expire early. */
-const SHORT_TIMEOUT_MS = 40;
+const SHORT_WRITE_VISIBILITY_TIMEOUT_MS = 40;
 
 type NameAndGroupTables = Pick<Scope, "names" | "groups">;
 
@@ -31,7 +31,7 @@ export class WriteVisibilityChecker {
   /** The registrations that each node made for processes on other nodes. */
   readonly #remoteRegistrations = new Map<NodeInstance, Registration[]>();
   readonly #nameReleasesByNode = new Map<NodeInstance, NameRelease[]>();
-  #waitCount = 0;
+  #visibilityWaitCount = 0;
 
   constructor(record: SimulationRecord, programs: SimulatedApplications) {
     this.#simulationRecord = record;
@@ -50,7 +50,7 @@ export class WriteVisibilityChecker {
    *
    * @returns a callback for the result of the request
    */
-  recordRelease(
+  recordNameRelease(
     member: NodeInstance,
     seenRegistration: Registration | undefined,
   ): (isReleased: boolean) => void {
@@ -71,8 +71,8 @@ export class WriteVisibilityChecker {
       what === "settled"
         ? this.#prepareReplicationCheck(program)
         : this.#prepareDeliveryCheck(program, thenDies === true);
-    this.#waitCount += 1;
-    if (thenDies === true || this.#waitCount % 4 !== 3)
+    this.#visibilityWaitCount += 1;
+    if (thenDies === true || this.#visibilityWaitCount % 4 !== 3)
       this.#simulatedApplications.promiseTracker.trackPromise(member, `await ${what}`, node[what](), {
         result,
       });
@@ -87,7 +87,7 @@ export class WriteVisibilityChecker {
   ): void {
     const record = this.#simulationRecord;
     const atMs = record.world.nowMs;
-    const outcome = node[what]({ timeoutMs: SHORT_TIMEOUT_MS }).then(
+    const outcome = node[what]({ timeoutMs: SHORT_WRITE_VISIBILITY_TIMEOUT_MS }).then(
       () => true,
       (error: unknown) => {
         if (!(error instanceof TimeoutError)) throw error;
@@ -100,7 +100,7 @@ export class WriteVisibilityChecker {
         const tookMs = record.world.nowMs - atMs;
         // Allow for clocks that run up to 10% slow. A bus outage must not delay the timeout.
         if (
-          tookMs > SHORT_TIMEOUT_MS * 1.25 + 1 &&
+          tookMs > SHORT_WRITE_VISIBILITY_TIMEOUT_MS * 1.25 + 1 &&
           !record.wasAffectedByFault(atMs, record.world.nowMs, [member.name], member.name)
         )
           record.fail("a caller waits no longer than its timeout", `${what} on ${member.name}: ${tookMs} ms`);
@@ -213,7 +213,7 @@ export class WriteVisibilityChecker {
       (each) =>
         (each.kind === "transfer" || each.kind === "takeover" || each.kind === "unregister") &&
         each.name === name &&
-        each.atMs >= sinceMs - NAME_MOVE_DEADLINE_MS &&
+        each.atMs >= sinceMs - NAME_TRANSFER_DEADLINE_MS &&
         each.atMs <= world.nowMs,
     );
   }

@@ -268,7 +268,10 @@ test.each<Place>([
   ["a repeated key in JSON input", (key) => readJson(`{"${key}":1,"${key}":2}`)],
   ["a JSON number that JavaScript cannot represent", (key) => readJson(`{"${key}":1e999}`)],
   ["a repeated key in a state import", (key) => importLine(`{"key":"a","state":{"${key}":1,"${key}":2}}`)],
-  ["an invalid type tag in a state import", (key) => importLine(`{"key":"a","state":{"${key}":{"$date":1}}}`)],
+  [
+    "an invalid type tag in a state import",
+    (key) => importLine(`{"key":"a","state":{"${key}":{"$date":1}}}`),
+  ],
   ["an unknown field in a state import", (key) => importLine(`{"${key}":1}`)],
   [
     "a key that a schema does not allow",

@@ -1,4 +1,7 @@
-import { findLinearizabilityViolation, type TimedNameRegistryAction } from "../../tools/sim/linearizability-checker.ts";
+import {
+  findLinearizabilityViolation,
+  type TimedNameRegistryAction,
+} from "../../tools/sim/linearizability-checker.ts";
 import type { Note, Span } from "./worker/fenced-resource-client.ts";
 
 /** A granted registration, as reported by the process that requested it. */

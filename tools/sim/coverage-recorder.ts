@@ -27,13 +27,15 @@ export class CoverageRecorder implements Invariant {
         for (const message of input.messages) this.#onMessageReceived(message);
         break;
       case "start":
-        if (this.#hasUnansweredRegistryRequest()) world.recordCoverage("a node joins while name requests are pending");
+        if (this.#hasUnansweredRegistryRequest())
+          world.recordCoverage("a node joins while name requests are pending");
         break;
       case "abandon":
         world.recordCoverage("a caller cancels a request");
         break;
       case "retire":
-        if (this.#hasUnansweredRegistryRequest()) world.recordCoverage("a node leaves while name requests are pending");
+        if (this.#hasUnansweredRegistryRequest())
+          world.recordCoverage("a node leaves while name requests are pending");
         break;
       case "busDisconnected":
         if (this.#hasUnansweredRegistryRequest(node))

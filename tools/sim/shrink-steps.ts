@@ -1,4 +1,8 @@
-import { NODE_INDEX_FIELDS, variantsWithLowerNodeIndexes, withoutUnstartedNodesInPartitions } from "./node-indexes.ts";
+import {
+  NODE_INDEX_FIELDS,
+  variantsWithLowerNodeIndexes,
+  withoutUnstartedNodesInPartitions,
+} from "./node-indexes.ts";
 import type { Fault, Operation, TestPlan } from "./plan.ts";
 import {
   lastActionEndMs,

@@ -53,20 +53,27 @@ test.each([
   ["an unknown method", "call pricing lost --timeout-ms 50", 4, /lost.* \(outcome: none\)\n$/],
   ["an unknown service", "call lost echo --timeout-ms 50", 3, /lost.* \(outcome: none\)\n$/],
   ["a message to an unknown service", "send lost echo --timeout-ms 50", 3, /lost.* \(outcome: none\)\n$/],
-])("the CLI's error for %s has the right exit code, and says if the service method may have run", async (_, line, code, stderr) => {
-  expect(await run(...line.split(" "), "--service")).toStrictEqual({
-    code,
-    stdout: "",
-    stderr: expect.stringMatching(stderr),
-  });
-});
+])(
+  "the CLI's error for %s has the right exit code, and says if the service method may have run",
+  async (_, line, code, stderr) => {
+    expect(await run(...line.split(" "), "--service")).toStrictEqual({
+      code,
+      stdout: "",
+      stderr: expect.stringMatching(stderr),
+    });
+  },
+);
 
 test.each([
   ["--key without --service", "call pricing echo --key a", "--key needs --service"],
   ["--service with --object", "call pricing echo --service --object list", "cannot be used with"],
   ["--service with --strict", "send pricing echo --service --strict", "cannot be used with"],
   ["extra arguments in a message to a registered name", "send printer hello world", "too many arguments"],
-  ["extra arguments after a complete JSON message to a service", 'call pricing {"call":"echo"} 1 --service', "too many arguments"],
+  [
+    "extra arguments after a complete JSON message to a service",
+    'call pricing {"call":"echo"} 1 --service',
+    "too many arguments",
+  ],
 ])("the command line refuses %s", async (_, line, text) => {
   expect(await run(...line.split(" "))).toMatchObject({ code: 2, stderr: expect.stringContaining(text) });
 });

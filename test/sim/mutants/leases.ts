@@ -188,7 +188,11 @@ export const LEASES: readonly Mutant[] = [
       },
     ],
     plan: "leases/late-release-from-an-earlier-connection.json",
-    detectedBy: [INVARIANT_AT_MOST_ONE_LEASE_HOLDER, INVARIANT_FENCING_TOKENS_INCREASE, INVARIANT_LEASE_HISTORY_IS_LINEARIZABLE],
+    detectedBy: [
+      INVARIANT_AT_MOST_ONE_LEASE_HOLDER,
+      INVARIANT_FENCING_TOKENS_INCREASE,
+      INVARIANT_LEASE_HISTORY_IS_LINEARIZABLE,
+    ],
     seeds: 320,
   },
 ];

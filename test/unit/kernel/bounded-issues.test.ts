@@ -29,12 +29,15 @@ test.each<[string, z.ZodType, unknown]>([
   ["a recursive object", Tree, { children: [{ children: many(0) }] }],
   ["a lazy schema", Nested, [many(0)]],
   ["an asynchronous schema", z.tuple([z.any().refine(async () => true), Tags]), [1, many(0)]],
-])("zod validation stops early on many errors in %s, and reports the same first error", async (_label, schema, input) => {
-  const all = await schema["~standard"].validate(input);
-  const { issues } = await validateUntilIssues(schema, input);
-  expect(issues?.length).toBeLessThan(50);
-  expect(issues?.[0]).toEqual(all.issues?.[0]);
-});
+])(
+  "zod validation stops early on many errors in %s, and reports the same first error",
+  async (_label, schema, input) => {
+    const all = await schema["~standard"].validate(input);
+    const { issues } = await validateUntilIssues(schema, input);
+    expect(issues?.length).toBeLessThan(50);
+    expect(issues?.[0]).toEqual(all.issues?.[0]);
+  },
+);
 
 test.each<[string, z.ZodType, unknown]>([
   ["a schema with transforms", z.array(z.string().transform((text) => text.length)), many("abc")],
@@ -57,9 +60,12 @@ test.each<[string, z.ZodType, unknown]>([
     many({ a: 1, b: 2 }),
   ],
   ["the z.json() schema", z.json(), many({ a: [null] })],
-])("early-exit validation of a large valid input matches zod's parse() for %s", async (_label, schema, input) => {
-  expect(await validateUntilIssues(schema, input)).toEqual({ value: schema.parse(input) });
-});
+])(
+  "early-exit validation of a large valid input matches zod's parse() for %s",
+  async (_label, schema, input) => {
+    expect(await validateUntilIssues(schema, input)).toEqual({ value: schema.parse(input) });
+  },
+);
 
 test("schema validation computes a separate default value for each item of a large array", async () => {
   let next = 0;

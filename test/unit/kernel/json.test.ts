@@ -43,9 +43,12 @@ describe("readJson", () => {
     ['{"a":{"b":1,"c":2,"b":3}}', "a.b appears twice"],
     ['{"a":1,"\\u0061":1}', "a appears twice"],
     ['{"__proto__":1,"__proto__":2}', "__proto__ appears twice"],
-  ])("the strict JSON parser refuses a lossy number or duplicate key and says where (case %#)", (text, why) => {
-    expect(() => readJson(text)).toThrow(why);
-  });
+  ])(
+    "the strict JSON parser refuses a lossy number or duplicate key and says where (case %#)",
+    (text, why) => {
+      expect(() => readJson(text)).toThrow(why);
+    },
+  );
 
   test.each([
     ["-0", -0],

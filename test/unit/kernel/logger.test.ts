@@ -34,7 +34,10 @@ test.each([
   ],
   ["a symbol", Symbol("the clue")],
   ["an error from another realm", runInNewContext("new Error('the clue')")],
-  ["the code of an error's cause", new Error("", { cause: Object.assign(new Error(), { code: "the clue" }) })],
+  [
+    "the code of an error's cause",
+    new Error("", { cause: Object.assign(new Error(), { code: "the clue" }) }),
+  ],
   ["an error that is its own cause", ownCause],
 ])("the default logger prints %s and keeps the other fields", (_what, error) => {
   const line = JSON.parse(lineOf(error));
@@ -51,7 +54,10 @@ test.each([
     "a field of an error with an unreadable cause",
     Object.defineProperty(Object.assign(new Error(), { password: "hunter2" }), "cause", { get: fail }),
   ],
-  ["the message of an error's cause", new Error("bad token", { cause: new SyntaxError("cannot parse hunter2") })],
+  [
+    "the message of an error's cause",
+    new Error("bad token", { cause: new SyntaxError("cannot parse hunter2") }),
+  ],
   ["a cause's message that looks like a stack", new Error("", { cause: new Error("in:\n    at hunter2") })],
   ["the original message of a redacted cause", new Error("", { cause: redacted })],
   [

@@ -22,22 +22,25 @@ test.each([
   { servers: 1, nodes: 3 },
   { servers: 3, nodes: 1 },
   { servers: 3, nodes: 3 },
-])("no lease is lost in a network stall shorter than the lease TTL: $servers servers, $nodes nodes", (size) => {
-  for (const phaseMs of [0, 1_100, 2_200, 3_100]) {
-    for (const share of [0.3, 0.6, 0.99]) {
-      const world = new LeaseScenario(size);
-      const held = world.nodes.map((node) => ({ node, ...world.take(node, node.owner) }));
-      world.run(phaseMs);
-      const leftMs = held.map(({ node, name, claim }) =>
-        node.stateMachine.remainingMs(name, claim, node.now()),
-      );
-      stall(world, share * Math.min(...leftMs));
-      world.take(world.node(0), "new", { timeoutMs: TTL_MS / 4 });
-      world.run(2 * TTL_MS);
-      expect(world.nodes.flatMap((node) => world.lost(node))).toEqual([]);
+])(
+  "no lease is lost in a network stall shorter than the lease TTL: $servers servers, $nodes nodes",
+  (size) => {
+    for (const phaseMs of [0, 1_100, 2_200, 3_100]) {
+      for (const share of [0.3, 0.6, 0.99]) {
+        const world = new LeaseScenario(size);
+        const held = world.nodes.map((node) => ({ node, ...world.take(node, node.owner) }));
+        world.run(phaseMs);
+        const leftMs = held.map(({ node, name, claim }) =>
+          node.stateMachine.remainingMs(name, claim, node.now()),
+        );
+        stall(world, share * Math.min(...leftMs));
+        world.take(world.node(0), "new", { timeoutMs: TTL_MS / 4 });
+        world.run(2 * TTL_MS);
+        expect(world.nodes.flatMap((node) => world.lost(node))).toEqual([]);
+      }
     }
-  }
-});
+  },
+);
 
 test("a refused lease request does not postpone the next renewal", () => {
   const script = new ScriptedQuorum(1);

@@ -42,39 +42,44 @@ describe.each<[string, Call]>([
       [by, "local"],
       [by, "remote"],
     ]),
-  )("a failed call by %s to a %s process reports no side effects only if the handler never began", async (by, place) => {
-    const { a, b, shells } = await start();
-    const callee = place === "local" ? a : b;
-    const begun: unknown[] = [];
-    const handler = (message: unknown) => {
-      begun.push(message);
-      if (message === "throws") throw markNotStarted(new NoSuchNameError("nested"));
-      return never();
-    };
-    const process = callee.spawn(handler, { mailbox: 2 });
-    await shells.until(callee.names.register("x", process));
-    await shells.until(callee.strictNames.register("x", process));
-    await shells.run(100);
-    const to = by === "pid" ? process.pid : by === "name" ? { name: "x" } : { strictName: "x" };
-    const failures: Promise<string>[] = [];
-    for (const message of ["throws", "runs", "times out", "waits", "overflows"]) {
-      failures.push(failureOf(call(a, to, message, { timeoutMs: message === "times out" ? 1_000 : 60_000 })));
-      await shells.run(50);
-    }
-    await shells.run(1_000);
-    process.exit();
-    await shells.run(100);
-    failures.push(failureOf(call(a, to, "after the exit")));
-    expect(await shells.until(Promise.all(failures))).toEqual([
-      "CALL_FAILED unknown",
-      "NO_SUCH_PROCESS unknown",
-      "TIMEOUT unknown",
-      by === "strict name" ? "NO_SUCH_NAME none" : "NO_SUCH_PROCESS none",
-      "LIMIT_EXCEEDED none",
-      by === "pid" ? "NO_SUCH_PROCESS none" : "NO_SUCH_NAME none",
-    ]);
-    expect(begun).toEqual(["throws", "runs"]);
-  });
+  )(
+    "a failed call by %s to a %s process reports no side effects only if the handler never began",
+    async (by, place) => {
+      const { a, b, shells } = await start();
+      const callee = place === "local" ? a : b;
+      const begun: unknown[] = [];
+      const handler = (message: unknown) => {
+        begun.push(message);
+        if (message === "throws") throw markNotStarted(new NoSuchNameError("nested"));
+        return never();
+      };
+      const process = callee.spawn(handler, { mailbox: 2 });
+      await shells.until(callee.names.register("x", process));
+      await shells.until(callee.strictNames.register("x", process));
+      await shells.run(100);
+      const to = by === "pid" ? process.pid : by === "name" ? { name: "x" } : { strictName: "x" };
+      const failures: Promise<string>[] = [];
+      for (const message of ["throws", "runs", "times out", "waits", "overflows"]) {
+        failures.push(
+          failureOf(call(a, to, message, { timeoutMs: message === "times out" ? 1_000 : 60_000 })),
+        );
+        await shells.run(50);
+      }
+      await shells.run(1_000);
+      process.exit();
+      await shells.run(100);
+      failures.push(failureOf(call(a, to, "after the exit")));
+      expect(await shells.until(Promise.all(failures))).toEqual([
+        "CALL_FAILED unknown",
+        "NO_SUCH_PROCESS unknown",
+        "TIMEOUT unknown",
+        by === "strict name" ? "NO_SUCH_NAME none" : "NO_SUCH_PROCESS none",
+        "LIMIT_EXCEEDED none",
+        by === "pid" ? "NO_SUCH_PROCESS none" : "NO_SUCH_NAME none",
+      ]);
+      expect(begun).toEqual(["throws", "runs"]);
+    },
+  );
 
   test("a call has no side effects on bad input or a stopped node, but an unknown outcome if the node stops mid-call", async () => {
     const { a, b, shells } = await start();

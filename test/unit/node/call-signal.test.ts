@@ -79,13 +79,16 @@ describe.each(["local", "remote"])("callSignal of a %s call", (place) => {
   test.each<[string, (signal: AbortSignal) => Promise<unknown>]>([
     ["the abort reason", (signal) => once(signal, "abort").then(() => signal.throwIfAborted())],
     ["a Node.js AbortError", (signal) => once(new EventTarget(), "never", { signal })],
-  ])('a process set to exit on errors keeps running when the handler of a timed-out call throws %s', async (_label, work) => {
-    const { callee, caller, shells } = await startCall(place);
-    const process = callee.spawn((_, { callSignal }) => work(callSignal), { onError: "exit" });
-    await expect(shells.until(caller.call(process, 1, { timeoutMs: 100 }))).rejects.toThrow("100 ms");
-    await shells.run(50);
-    expect(process.signal.aborted).toBe(false);
-  });
+  ])(
+    "a process set to exit on errors keeps running when the handler of a timed-out call throws %s",
+    async (_label, work) => {
+      const { callee, caller, shells } = await startCall(place);
+      const process = callee.spawn((_, { callSignal }) => work(callSignal), { onError: "exit" });
+      await expect(shells.until(caller.call(process, 1, { timeoutMs: 100 }))).rejects.toThrow("100 ms");
+      await shells.run(50);
+      expect(process.signal.aborted).toBe(false);
+    },
+  );
 });
 
 describe("callSignal", () => {
@@ -166,9 +169,17 @@ describe("a refusal mentions concurrency", () => {
 
   test.each<[string, boolean, (node: ClusterNode) => unknown]>([
     ["suggests the concurrency option if the handler is async", true, spawned(async () => never())],
-    ["suggests the concurrency option if the handler returns a promise", true, spawned(never, { concurrency: 2 })],
+    [
+      "suggests the concurrency option if the handler returns a promise",
+      true,
+      spawned(never, { concurrency: 2 }),
+    ],
     ["does not suggest the concurrency option if the handler is synchronous", false, spawned(() => 1)],
-    ["does not suggest the concurrency option if its limit is not reached", false, spawned(never, { concurrency: 100 })],
+    [
+      "does not suggest the concurrency option if its limit is not reached",
+      false,
+      spawned(never, { concurrency: 100 }),
+    ],
     [
       "does not suggest the concurrency option for a singleton, which has no such option",
       false,

@@ -95,9 +95,12 @@ test.each([
   ["--max-semi-space-size=64", 1_216, 1_024],
   ["", 1_000, 900],
   ["--max-old-space-size-percentage=1", 433, 241],
-])("with Node.js flags %j and a %i MiB heap limit, V8's old-generation limit is computed as %i MiB", (flags, heapMib, oldMib) => {
-  expect(oldGenerationLimit(heapMib * MIB, flags)).toBe(oldMib * MIB);
-});
+])(
+  "with Node.js flags %j and a %i MiB heap limit, V8's old-generation limit is computed as %i MiB",
+  (flags, heapMib, oldMib) => {
+    expect(oldGenerationLimit(heapMib * MIB, flags)).toBe(oldMib * MIB);
+  },
+);
 
 test.each([
   ["anon 900\nshmem 100\nfile 9000\ninactive_anon 5\n", 1_000],

@@ -43,16 +43,19 @@ describe("pick()", () => {
   test.each([
     ["the default namespace", undefined],
     ["a custom namespace", "jobs"],
-  ])("picking a group member in %s avoids nodes that are draining or suspected of failure", async (_label, scope) => {
-    const { a, drain, groups, shells, suspect } = await start(scope);
-    await drain(a);
-    expect(STRATEGIES.map((strategy) => picked(groups, strategy))).toEqual(["bc", "bc", "bc"]);
-    expect(picks(groups, "roundRobin").filter((name) => name === "b")).toHaveLength(30);
-    const restore = await suspect("b");
-    expect(STRATEGIES.map((strategy) => picked(groups, strategy))).toEqual(["c", "c", "c"]);
-    restore();
-    await shells.eventually(() => picked(groups, "random") === "bc");
-  });
+  ])(
+    "picking a group member in %s avoids nodes that are draining or suspected of failure",
+    async (_label, scope) => {
+      const { a, drain, groups, shells, suspect } = await start(scope);
+      await drain(a);
+      expect(STRATEGIES.map((strategy) => picked(groups, strategy))).toEqual(["bc", "bc", "bc"]);
+      expect(picks(groups, "roundRobin").filter((name) => name === "b")).toHaveLength(30);
+      const restore = await suspect("b");
+      expect(STRATEGIES.map((strategy) => picked(groups, strategy))).toEqual(["c", "c", "c"]);
+      restore();
+      await shells.eventually(() => picked(groups, "random") === "bc");
+    },
+  );
 
   test("picking a group member prefers draining nodes to nodes suspected of failure if no healthy node is left", async () => {
     const { a, b, drain, groups, suspect } = await start();

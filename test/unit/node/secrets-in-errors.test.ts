@@ -9,8 +9,14 @@ const SERVER = "nats://user:hunter2@127.0.0.1:1";
 test.each<[string, () => unknown]>([
   ["a URL passed instead of the options object", () => startNode(SERVER as never)],
   ["a URL passed instead of a message bus", () => startNode({ cluster: "c", bus: SERVER as never })],
-  ["connection options passed instead of a message bus", () => startNode({ cluster: "c", bus: { servers: SERVER } as never })],
-  ["a URL object passed instead of a server address string", () => natsBus({ servers: new URL(SERVER) as never })],
+  [
+    "connection options passed instead of a message bus",
+    () => startNode({ cluster: "c", bus: { servers: SERVER } as never }),
+  ],
+  [
+    "a URL object passed instead of a server address string",
+    () => natsBus({ servers: new URL(SERVER) as never }),
+  ],
   ["a misspelled name of the secret option", () => startNode({ cluster: "c", secert: "hunter2" } as never)],
   [
     "a misspelled name of the token option",

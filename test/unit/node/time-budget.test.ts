@@ -68,7 +68,8 @@ const CASES: Record<string, (fixture: Fixture) => unknown> = {
     await all((index) => node.groups.join(`${index}`, member));
     for (let read = 0; read < COUNT; read += 1) await watch.next().then(work);
   },
-  "the start functions of singletons": ({ node, work }) => all((index) => node.singleton(`job ${index}`, work)),
+  "the start functions of singletons": ({ node, work }) =>
+    all((index) => node.singleton(`job ${index}`, work)),
   "the onNotice callbacks of processes on a draining node": async ({ node, work }) => {
     await all(() => node.spawn(undefined, { onNotice: work }));
     await node.drain();

@@ -203,19 +203,22 @@ test.each<[string, (error: Error, frames: NodeJS.CallSite[]) => unknown]>([
   ["reads the error message", (error, frames) => [error.message.trim(), ...frames].join("\n")],
   ["returns a single line", (error, frames) => [error, ...frames].join(" < ")],
   ["returns the raw stack frames", (_error, frames) => frames],
-])("a timeout error includes the caller's stack trace if a custom Error.prepareStackTrace %s", async (_what, prepare) => {
-  const shells = new Shells("formatter");
-  const node = await shells.start("a");
-  const original = Error.prepareStackTrace;
-  onTestFinished(() => {
-    Error.prepareStackTrace = original;
-  });
-  Error.prepareStackTrace = prepare;
-  const usersFunction = () => node.names.waitFor("free", { timeoutMs: 50 });
-  const error = await shells.until(usersFunction().catch((thrown) => thrown));
-  expect(error.code).toBe("TIMEOUT");
-  expect(String(error.stack)).toContain("usersFunction");
-});
+])(
+  "a timeout error includes the caller's stack trace if a custom Error.prepareStackTrace %s",
+  async (_what, prepare) => {
+    const shells = new Shells("formatter");
+    const node = await shells.start("a");
+    const original = Error.prepareStackTrace;
+    onTestFinished(() => {
+      Error.prepareStackTrace = original;
+    });
+    Error.prepareStackTrace = prepare;
+    const usersFunction = () => node.names.waitFor("free", { timeoutMs: 50 });
+    const error = await shells.until(usersFunction().catch((thrown) => thrown));
+    expect(error.code).toBe("TIMEOUT");
+    expect(String(error.stack)).toContain("usersFunction");
+  },
+);
 
 test("an object call that is aborted while it runs has an unknown outcome, whatever the abort reason", async () => {
   const shells = new Shells("aborted");

@@ -3,8 +3,8 @@ import { describe, expect, test } from "vitest";
 import {
   findLinearizabilityViolation,
   type NameRegistryAction,
-  type TimedNameRegistryAction,
   SearchLimitError,
+  type TimedNameRegistryAction,
 } from "../../../tools/sim/linearizability-checker.ts";
 
 const NEVER = Number.POSITIVE_INFINITY;
@@ -64,7 +64,10 @@ describe("linearizable histories", () => {
         at(63, 64, found(2)),
       ],
     ],
-    ["a refused registration of a held name that does not identify the holder", [at(0, 1, registered(1)), at(2, 3, taken())]],
+    [
+      "a refused registration of a held name that does not identify the holder",
+      [at(0, 1, registered(1)), at(2, 3, taken())],
+    ],
     ["a refused registration of a free name, caused by a brief competing attempt", [at(2, 3, taken(2, 0))]],
     [
       "a refused registration that lists two possible holders, including the real one",
@@ -111,7 +114,10 @@ describe("non-linearizable histories", () => {
       "a lookup that returns a holder after its release",
       [at(0, 1, registered(1)), at(2, 3, released(1)), at(4, 5, found(1))],
     ],
-    ["a refused registration of a free name", [at(0, 1, registered(1)), at(2, 3, released(1)), at(4, 5, taken())]],
+    [
+      "a refused registration of a free name",
+      [at(0, 1, registered(1)), at(2, 3, released(1)), at(4, 5, taken())],
+    ],
     ["a refused registration that names the wrong holder", [at(0, 1, registered(1)), at(2, 3, taken(2))]],
     [
       "a refused registration that blames a brief competing attempt instead of the holder",

@@ -20,15 +20,21 @@ test.each<[string, UserMessage]>([
   ["a call without a send time", { ...call, sentAtMs: undefined }],
   ["a call with a sender", { ...call, from: pid }],
   ["a call to a lease-backed name", { ...call, holding: { scope: "default", name: "billing" } }],
-  ["a call that lists its chain of callers", { ...call, chain: { callers: [{ pid, message: 1 }], isCertain: true } }],
+  [
+    "a call that lists its chain of callers",
+    { ...call, chain: { callers: [{ pid, message: 1 }], isCertain: true } },
+  ],
   ["a traced call", { ...call, span: `00-${"a".repeat(32)}-${"b".repeat(16)}-01` }],
   ["a call that may be aborted", { ...call, isImpatient: true }],
   ["a call from an onStop hook", { ...call, isForOnStop: true }],
-])("the optimised and generic encoders produce the same bytes for %s, which decodes unchanged", (_, message) => {
-  const bytes = userMessages.encode(message);
-  expect(bytes).toEqual(withoutFastPath.encode(message));
-  expect(userMessages.decodeAll(bytes)).toEqual([message]);
-});
+])(
+  "the optimised and generic encoders produce the same bytes for %s, which decodes unchanged",
+  (_, message) => {
+    const bytes = userMessages.encode(message);
+    expect(bytes).toEqual(withoutFastPath.encode(message));
+    expect(userMessages.decodeAll(bytes)).toEqual([message]);
+  },
+);
 
 test("the optimised decoder for calls and replies refuses a wrong value in any field", () => {
   for (const wire of [

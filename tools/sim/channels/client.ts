@@ -3,9 +3,9 @@ import type { FeedSubscription } from "../../../src/addons/channels/feed.ts";
 import type { LiveSubscription } from "../../../src/addons/channels/live/live-objects.ts";
 import {
   INVARIANT_CHANNEL_BROADCASTS_KEEP_ORDER,
-  INVARIANT_CLIENTS_READ_THEIR_OWN_WRITES,
   INVARIANT_CLIENT_CALLS_APPLY_AT_MOST_ONCE,
   INVARIANT_CLIENT_CALLS_KEEP_ORDER,
+  INVARIANT_CLIENTS_READ_THEIR_OWN_WRITES,
   INVARIANT_VALID_CURSOR_RESUMES_MESSAGE_STREAM,
 } from "./invariants.ts";
 import { LARGE_MESSAGE_HISTORY_LIMIT_BYTES } from "./plan.ts";
@@ -111,12 +111,16 @@ export class SimulatedBrowserClient {
     let last = -1;
     for (const { outcome = "unknown", text } of this.#clientCalls) {
       const index = entries.indexOf(text);
-      const isWrong = outcome === "done" ? index === -1 && this.#simulation.stateSurvivesAllFaults : index !== -1;
+      const isWrong =
+        outcome === "done" ? index === -1 && this.#simulation.stateSurvivesAllFaults : index !== -1;
       if (outcome !== "unknown" && isWrong)
         this.#simulation.fail(INVARIANT_CLIENT_CALLS_APPLY_AT_MOST_ONCE, `${text}: ${outcome}, [${entries}]`);
       if (outcome !== "done" || !this.#simulation.stateSurvivesAllFaults) continue;
       if (index < last)
-        this.#simulation.fail(INVARIANT_CLIENT_CALLS_KEEP_ORDER, `${text} is out of order, ${name} has [${entries}]`);
+        this.#simulation.fail(
+          INVARIANT_CLIENT_CALLS_KEEP_ORDER,
+          `${text} is out of order, ${name} has [${entries}]`,
+        );
       last = index;
     }
   }
@@ -182,7 +186,8 @@ export class SimulatedBrowserClient {
   }
 
   #onStreamReset(): void {
-    const { stateSurvivesAllFaults, mayHaveSplitBrain, coverage, nodes, settings, storedMessageCursors } = this.#simulation;
+    const { stateSurvivesAllFaults, mayHaveSplitBrain, coverage, nodes, settings, storedMessageCursors } =
+      this.#simulation;
     this.messages.clear();
     this.#lastMessageByWriter.clear();
     this.lastStreamResetAtMs = nodes.nowMs;
@@ -192,14 +197,20 @@ export class SimulatedBrowserClient {
       ? storedMessageCursors.has(this.cursor)
       : settings.historyBytes >= LARGE_MESSAGE_HISTORY_LIMIT_BYTES;
     if (isKept && stateSurvivesAllFaults && !mayHaveSplitBrain)
-      this.#simulation.fail(INVARIANT_VALID_CURSOR_RESUMES_MESSAGE_STREAM, `${this.name} was at ${this.cursor}`);
+      this.#simulation.fail(
+        INVARIANT_VALID_CURSOR_RESUMES_MESSAGE_STREAM,
+        `${this.name} was at ${this.cursor}`,
+      );
   }
 
   #onMessage(cursor: string, text: string): void {
     const [writer, number] = text.split("#");
     this.#simulation.checkMessage(this.cursor, cursor, text);
     if (Number(number) <= (this.#lastMessageByWriter.get(writer) ?? 0))
-      this.#simulation.fail(INVARIANT_CHANNEL_BROADCASTS_KEEP_ORDER, `${this.name} gets ${text} after ${[...this.messages]}`);
+      this.#simulation.fail(
+        INVARIANT_CHANNEL_BROADCASTS_KEEP_ORDER,
+        `${this.name} gets ${text} after ${[...this.messages]}`,
+      );
     this.#lastMessageByWriter.set(writer, Number(number));
     this.messages.add(text);
   }

@@ -5,9 +5,9 @@ import { runObjectSimulation } from "../objects/run.ts";
 import type { RunResult } from "../run.ts";
 import { SimulatedBrowserClient } from "./client.ts";
 import {
+  INVARIANT_ACTOR_LOAD_IS_INDEPENDENT_OF_CLIENT_COUNT,
   INVARIANT_CHANNEL_CLIENT_LAG_IS_BOUNDED,
   INVARIANT_NO_LEAKS_AFTER_CLIENTS_DISCONNECT,
-  INVARIANT_ACTOR_LOAD_IS_INDEPENDENT_OF_CLIENT_COUNT,
 } from "./invariants.ts";
 import { type ChannelOperation, type ChannelTestPlan, CLIENT_COUNT, NODE_COUNT } from "./plan.ts";
 import { ChannelSimulation, OBJECT_IDLE_TIMEOUT_MS } from "./world.ts";
@@ -131,7 +131,9 @@ class ChannelSimulationRun {
     // If the other side of a partition stops before the partition heals, the former owner is never notified.
     if (isLeaving && mayHaveSplitBrain) return true;
     if (isLeaving) return fault.kind === "crash" && sinceMs < MAX_CRASH_DETECTION_TIME_MS;
-    return sinceMs < Math.min(fault.forMs, settings.restAtMs - fault.atMs) + MAX_MESSAGE_LOSS_DETECTION_TIME_MS;
+    return (
+      sinceMs < Math.min(fault.forMs, settings.restAtMs - fault.atMs) + MAX_MESSAGE_LOSS_DETECTION_TIME_MS
+    );
   }
 
   #checkClientsAreCurrent(): void {
@@ -139,30 +141,42 @@ class ChannelSimulationRun {
     const { stateSurvivesAllFaults, mayHaveSplitBrain, nodes } = world;
     const dueMs = nodes.nowMs - MAX_CLIENT_LAG_MS;
     // Without a store, the losing side of a partition loses its messages, and a crash loses the shared list.
-    const [callsFromMs, messagesFromMs] = [stateSurvivesAllFaults, stateSurvivesAllFaults || !mayHaveSplitBrain].map((isKept) =>
-      isKept ? 0 : this.#quiescentAtMs,
-    ) as [number, number];
+    const [callsFromMs, messagesFromMs] = [
+      stateSurvivesAllFaults,
+      stateSurvivesAllFaults || !mayHaveSplitBrain,
+    ].map((isKept) => (isKept ? 0 : this.#quiescentAtMs)) as [number, number];
     const checkBoard = (source: string, hasCurrentActorState: boolean, entries: readonly string[]): void => {
       const shown = new Set(entries);
       const missing = world.calls.find(
         ({ atMs, sentMs, text }) => sentMs >= callsFromMs && atMs < dueMs && !shown.has(text),
       );
       if (!hasCurrentActorState || missing)
-        world.fail(INVARIANT_CHANNEL_CLIENT_LAG_IS_BOUNDED, `${source} ${hasCurrentActorState ? `lacks ${missing?.text}` : "is stale"}`);
+        world.fail(
+          INVARIANT_CHANNEL_CLIENT_LAG_IS_BOUNDED,
+          `${source} ${hasCurrentActorState ? `lacks ${missing?.text}` : "is stale"}`,
+        );
     };
     for (const { member, watch } of world.servers) {
       const { status, value = [] } = watch.current;
       if (member.startedAtMs < dueMs) checkBoard(`the watch of ${member.name}`, status === "live", value);
     }
     for (const client of this.#simulatedClients) {
-      const { connection, sharedListEntries: entries, hasCurrentActorState, messages, name, lastStreamResetAtMs } = client;
+      const {
+        connection,
+        sharedListEntries: entries,
+        hasCurrentActorState,
+        messages,
+        name,
+        lastStreamResetAtMs,
+      } = client;
       if (connection === undefined || connection.atMs > dueMs) continue;
       checkBoard(name, hasCurrentActorState, entries);
       const missing = world.broadcasts.find(
         ({ atMs, sentMs, text }) =>
           sentMs > Math.max(lastStreamResetAtMs, messagesFromMs) && atMs < dueMs && !messages.has(text),
       );
-      if (missing !== undefined) world.fail(INVARIANT_CHANNEL_CLIENT_LAG_IS_BOUNDED, `${name} lacks ${missing.text}`);
+      if (missing !== undefined)
+        world.fail(INVARIANT_CHANNEL_CLIENT_LAG_IS_BOUNDED, `${name} lacks ${missing.text}`);
     }
   }
 

@@ -16,10 +16,10 @@ import type { Tracer } from "../machine/trace-lines.ts";
 import { DurableObjectSimulation } from "../objects/world.ts";
 import {
   INVARIANT_CHANNEL_BROADCASTS_KEEP_ORDER,
+  INVARIANT_CHANNEL_MESSAGES_HAVE_NO_GAPS,
   INVARIANT_CLIENT_CALLS_APPLY_AT_MOST_ONCE,
   INVARIANT_CLIENT_CALLS_SETTLE_BY_DEADLINE,
   INVARIANT_CLIENTS_SEE_MONOTONIC_OBJECT_STATE,
-  INVARIANT_CHANNEL_MESSAGES_HAVE_NO_GAPS,
   INVARIANT_CLIENTS_SEE_ONLY_PERSISTED_DATA,
 } from "./invariants.ts";
 import { type ChannelTestPlan, NODE_COUNT } from "./plan.ts";
@@ -136,7 +136,8 @@ export class ChannelSimulation extends DurableObjectSimulation {
 
   onFailure(member: NodeInstance, seen: string): void {
     this.recordEvent(member.name, seen);
-    if (this.hasOnlyGracefulFaults && member.state === "running") this.fail(INVARIANT_CLIENT_CALLS_SETTLE_BY_DEADLINE, seen);
+    if (this.hasOnlyGracefulFaults && member.state === "running")
+      this.fail(INVARIANT_CLIENT_CALLS_SETTLE_BY_DEADLINE, seen);
   }
 
   /** Checks a received message against the store or, without a store, against what other clients received. */
@@ -145,7 +146,8 @@ export class ChannelSimulation extends DurableObjectSimulation {
     if (this.settings.isStored && !this.#historyEntriesByCursor.has(cursor))
       this.fail(INVARIANT_CLIENTS_SEE_ONLY_PERSISTED_DATA, link);
     const known = this.#historyEntriesByCursor.get(cursor) ?? link;
-    if (known !== link) this.fail(INVARIANT_CHANNEL_MESSAGES_HAVE_NO_GAPS, `${cursor} is ${known}, but came as ${link}`);
+    if (known !== link)
+      this.fail(INVARIANT_CHANNEL_MESSAGES_HAVE_NO_GAPS, `${cursor} is ${known}, but came as ${link}`);
     this.#historyEntriesByCursor.set(cursor, link);
   }
 

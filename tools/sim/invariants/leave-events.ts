@@ -46,7 +46,10 @@ export class FalseLeaveEventChecker implements Invariant {
     if (reason.kind !== "released") return;
     const times = this.#countReportedLeave(node, key);
     if (times > actualLeaves)
-      this.#cluster.failInvariant(INVARIANT_NO_FALSE_LEAVE_OR_UNREGISTER_EVENTS, `${key}, on ${node.id}: ${times}, not ${actualLeaves}`);
+      this.#cluster.failInvariant(
+        INVARIANT_NO_FALSE_LEAVE_OR_UNREGISTER_EVENTS,
+        `${key}, on ${node.id}: ${times}, not ${actualLeaves}`,
+      );
   }
 
   #onNameEvent(node: SimNode, event: NameEvent): void {
@@ -77,7 +80,10 @@ export class FalseLeaveEventChecker implements Invariant {
     );
     if (hasClashed || this.#wasNameReleasedByOtherNode(name, pid, sinceMs)) return;
     if (this.#countReportedLeave(node, key) > (this.#actualLeaveCounts.get(key) ?? 0))
-      this.#cluster.failInvariant(INVARIANT_NO_FALSE_LEAVE_OR_UNREGISTER_EVENTS, `${name} of ${pid}, on ${node.id}`);
+      this.#cluster.failInvariant(
+        INVARIANT_NO_FALSE_LEAVE_OR_UNREGISTER_EVENTS,
+        `${name} of ${pid}, on ${node.id}`,
+      );
   }
 
   /**

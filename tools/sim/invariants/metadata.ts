@@ -77,7 +77,8 @@ export class NameMetadataChecker implements Invariant {
   /** Called after the step's replies were checked, so a request that was answered immediately is not compared. */
   #recordRevision(node: SimNode, request: number, name: string): void {
     const shown = node.stateMachine.names(DEFAULT_SCOPE)?.whereis(name);
-    if (shown !== undefined) this.#revisionAtStartOfUnregisterRequest.set(`${node.id} ${request}`, shown.revision);
+    if (shown !== undefined)
+      this.#revisionAtStartOfUnregisterRequest.set(`${node.id} ${request}`, shown.revision);
   }
 
   #recordSuppliedMeta(name: string, meta: unknown): void {

@@ -25,7 +25,8 @@ export class ProcessMonitorLeakChecker implements Invariant {
     this.#cluster = world;
     this.#isNetworkLossless = isLosslessPlan(world.plan);
     world.clock.after(world.plan.restAtMs + MONITOR_RESYNC_DEADLINE_MS, () => {
-      for (const node of world.runningNodes) this.#monitorResyncCountsByNode.set(node, countMonitorResyncs(node));
+      for (const node of world.runningNodes)
+        this.#monitorResyncCountsByNode.set(node, countMonitorResyncs(node));
     });
   }
 

@@ -62,7 +62,10 @@ export class NameRegistrationChecker implements Invariant {
         // A takeover looks like a release if the new holder exits before the former holder learns of it.
         if (this.#releaseRequestKindsByName.get(name) === undefined && !this.#hasFailedRegistration(name))
           world.failInvariant("no name is released without a request", `${name} of ${pid}`);
-        if (this.#releaseRequestKindsByName.get(name) === undefined && this.#wasRegistrationAcknowledged(name, pid))
+        if (
+          this.#releaseRequestKindsByName.get(name) === undefined &&
+          this.#wasRegistrationAcknowledged(name, pid)
+        )
           world.failInvariant(
             "no name is released without a request",
             `${name} of ${pid}, whose registration was acknowledged`,

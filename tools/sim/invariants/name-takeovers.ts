@@ -25,7 +25,9 @@ export class NameTakeoverNotificationChecker implements Invariant {
       const mustBeNotified =
         reason.kind === "takenOver"
           ? this.#isNetworkLossless && reason.by !== pid && this.#isNameHeldByProcess(node, name, reason.by)
-          : reason.kind === "released" && input.kind === "frame" && !this.#wasNameReleasedOrRegistrationCancelled(name);
+          : reason.kind === "released" &&
+            input.kind === "frame" &&
+            !this.#wasNameReleasedOrRegistrationCancelled(name);
       const isNotified = effects.some(
         (other) =>
           other.kind === "notify" &&

@@ -57,9 +57,15 @@ export class WatchEventReplayChecker implements Invariant {
     const before = names.get(name)?.pid;
     const expected = event.kind === "registered" ? undefined : pid;
     if (before !== expected)
-      this.#cluster.failInvariant(INVARIANT_WATCH_EVENTS_MATCH_REGISTRY_STATE, `${name} ${event.kind} on ${node.id}: it was ${before}'s`);
+      this.#cluster.failInvariant(
+        INVARIANT_WATCH_EVENTS_MATCH_REGISTRY_STATE,
+        `${name} ${event.kind} on ${node.id}: it was ${before}'s`,
+      );
     if (event.kind === "updated" && names.get(name)?.meta === event.registration.meta)
-      this.#cluster.failInvariant(INVARIANT_WATCH_EVENTS_MATCH_REGISTRY_STATE, `${name} updated on ${node.id}: nothing of it has changed`);
+      this.#cluster.failInvariant(
+        INVARIANT_WATCH_EVENTS_MATCH_REGISTRY_STATE,
+        `${name} updated on ${node.id}: nothing of it has changed`,
+      );
     if (event.kind === "unregistered") names.delete(name);
     else names.set(name, event.registration);
   }
@@ -74,7 +80,10 @@ export class WatchEventReplayChecker implements Invariant {
       );
     const known = members.get(key);
     if (event.kind === "updated" && known?.joins === event.member.joins && known.meta === event.member.meta)
-      this.#cluster.failInvariant(INVARIANT_WATCH_EVENTS_MATCH_REGISTRY_STATE, `${key} updated on ${node.id}: nothing of it has changed`);
+      this.#cluster.failInvariant(
+        INVARIANT_WATCH_EVENTS_MATCH_REGISTRY_STATE,
+        `${key} updated on ${node.id}: nothing of it has changed`,
+      );
     if (event.kind === "left") members.delete(key);
     else members.set(key, event.member);
   }
@@ -93,7 +102,10 @@ export class WatchEventReplayChecker implements Invariant {
         );
     }
     if (shown !== view.names.size)
-      world.failInvariant(INVARIANT_WATCH_EVENTS_MATCH_REGISTRY_STATE, `${shown} names on ${node.id}, but events give ${view.names.size}`);
+      world.failInvariant(
+        INVARIANT_WATCH_EVENTS_MATCH_REGISTRY_STATE,
+        `${shown} names on ${node.id}, but events give ${view.names.size}`,
+      );
     const groups = node.stateMachine.groups(DEFAULT_SCOPE);
     shown = 0;
     for (const group of groups?.list() ?? []) {

@@ -51,7 +51,12 @@ function generateRandomActions(
     ? generateServerDataLossFaults(new RandomPicker(random.fork("losses")), common)
     : [];
   const names = LEASE_NAMES.slice(0, shape.between(1, LEASE_NAMES.length));
-  const race = generateAcquireDuringServerDataLoss(new RandomPicker(random.fork("race")), losses, names, common);
+  const race = generateAcquireDuringServerDataLoss(
+    new RandomPicker(random.fork("race")),
+    losses,
+    names,
+    common,
+  );
   const slow = areClocksSound
     ? []
     : generateLeaseHolderWithSlowClock(new RandomPicker(random.fork("clock")), names, common);

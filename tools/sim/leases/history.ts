@@ -1,7 +1,7 @@
 import {
   findLinearizabilityViolation,
-  type TimedNameRegistryAction,
   SearchLimitError,
+  type TimedNameRegistryAction,
 } from "../linearizability-checker.ts";
 
 interface GrantedLeaseRecord {

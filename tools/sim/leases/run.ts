@@ -215,7 +215,10 @@ class LeaseSimulationRun {
       this.#testPlan.areClocksSound,
     );
     if (broken !== undefined)
-      this.#failInvariant(INVARIANT_FENCING_TOKENS_INCREASE, `${name}: ${node.owner} is granted ${token}: ${broken}`);
+      this.#failInvariant(
+        INVARIANT_FENCING_TOKENS_INCREASE,
+        `${name}: ${node.owner} is granted ${token}: ${broken}`,
+      );
     const holdings = this.#heldLeases.get(name) ?? new Set<HeldLease>();
     this.#heldLeases.set(name, holdings);
     holdings.add({ node, name, claim, token, lastHeldMs: this.elapsedMs });

@@ -32,7 +32,11 @@ export class SimLeaseServer {
     this.clock = new SkewedClock(clock);
     this.#onFaultTookEffect = onFaultEffect;
     const now = (): number => this.clock.now().wallMs;
-    this.#leaseServer = new MemoryLeaseServer({ settings, now, startedMs: now() - INITIAL_LEASE_SERVER_UPTIME_MS });
+    this.#leaseServer = new MemoryLeaseServer({
+      settings,
+      now,
+      startedMs: now() - INITIAL_LEASE_SERVER_UPTIME_MS,
+    });
   }
 
   /** Executes the request, or queues it while the server is paused. */

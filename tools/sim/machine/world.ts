@@ -24,7 +24,11 @@ const LIVELOCK_EVENT_LIMIT = 200_000;
 export const NAME_COORDINATOR_TIMEOUT_MS = 3_000;
 
 /** Inputs and effects that an application cannot observe. */
-const INTERNAL_STATE_MACHINE_INPUT_KINDS: ReadonlySet<NodeInput["kind"]> = new Set(["tick", "frame", "flush"]);
+const INTERNAL_STATE_MACHINE_INPUT_KINDS: ReadonlySet<NodeInput["kind"]> = new Set([
+  "tick",
+  "frame",
+  "flush",
+]);
 const INTERNAL_SIDE_EFFECT_KINDS: ReadonlySet<NodeEffect["kind"]> = new Set([
   "send",
   "broadcast",

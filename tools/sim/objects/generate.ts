@@ -95,7 +95,9 @@ function generateOperation(
   if (roll < 0.15) return [{ kind: "read", ...asked }];
   if (roll < 0.22) {
     // Some alarms are due much later, so that the next owner has to find the alarm of a deactivated object.
-    const longest = picker.withProbability(0.8) ? 8_000 : restAtMs - asked.atMs + MAX_ALARM_DUE_TIME_AFTER_LAST_FAULT_MS;
+    const longest = picker.withProbability(0.8)
+      ? 8_000
+      : restAtMs - asked.atMs + MAX_ALARM_DUE_TIME_AFTER_LAST_FAULT_MS;
     return [{ kind: "alarm", ...asked, afterMs: picker.between(0, longest) }];
   }
   if (roll < 0.32) {

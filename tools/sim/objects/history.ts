@@ -3,12 +3,12 @@ import type { InvariantViolation } from "../violation.ts";
 import {
   INVARIANT_ACKNOWLEDGED_WRITES_PERSIST,
   INVARIANT_ACTOR_CALLS_KEEP_ORDER,
-  INVARIANT_NO_ACTOR_CALL_RUNS_ON_STALE_OWNER,
-  INVARIANT_NO_ACTOR_CALL_OR_ALARM_RUNS_TWICE,
-  INVARIANT_READS_INCLUDE_ACKNOWLEDGED_WRITES,
   INVARIANT_ACTOR_READS_RETURN_SAVED_STATE,
-  INVARIANT_REJECTED_ACTOR_CALLS_HAVE_NO_EFFECT,
+  INVARIANT_NO_ACTOR_CALL_OR_ALARM_RUNS_TWICE,
+  INVARIANT_NO_ACTOR_CALL_RUNS_ON_STALE_OWNER,
   INVARIANT_PERSISTED_ACTOR_ALARMS_FIRE,
+  INVARIANT_READS_INCLUDE_ACKNOWLEDGED_WRITES,
+  INVARIANT_REJECTED_ACTOR_CALLS_HAVE_NO_EFFECT,
 } from "./invariants.ts";
 
 /** One entry that a caller asked a list object to append. */
@@ -68,7 +68,10 @@ export class ObjectCallHistory {
     if (entry === undefined) return 0;
     entry.startCount += 1;
     if (entry.startCount > 1 && !entry.named && !entry.isAlarm)
-      this.#reportViolation(INVARIANT_NO_ACTOR_CALL_OR_ALARM_RUNS_TWICE, `${text} began ${entry.startCount} times`);
+      this.#reportViolation(
+        INVARIANT_NO_ACTOR_CALL_OR_ALARM_RUNS_TWICE,
+        `${text} began ${entry.startCount} times`,
+      );
     if (token === undefined || !this.#isStronglyConsistent) return entry.startCount;
     const highest = this.#fencingTokens.get(entry.key) ?? 0n;
     if (token < highest)
@@ -120,7 +123,10 @@ export class ObjectCallHistory {
         );
       const isRefused = pendingCalls === 0 && !outcomes.has("done") && !outcomes.has("unknown");
       if (isRefused && position !== undefined)
-        this.#reportViolation(INVARIANT_REJECTED_ACTOR_CALLS_HAVE_NO_EFFECT, `${text} (${[...outcomes]}) is in ${list}`);
+        this.#reportViolation(
+          INVARIANT_REJECTED_ACTOR_CALLS_HAVE_NO_EFFECT,
+          `${text} (${[...outcomes]}) is in ${list}`,
+        );
       // Only acknowledged direct calls have a guaranteed order: a cancelled call may still start late.
       if (isAlarm || isNested || named || position === undefined || !outcomes.has("done")) continue;
       const before = last.get(caller);
@@ -130,6 +136,9 @@ export class ObjectCallHistory {
     }
     const gone = [...(this.#observedReads.get(key) ?? [])].find((text) => !positions.has(text));
     if (gone !== undefined)
-      this.#reportViolation(INVARIANT_ACTOR_READS_RETURN_SAVED_STATE, `${gone} was read, and is not in ${list}`);
+      this.#reportViolation(
+        INVARIANT_ACTOR_READS_RETURN_SAVED_STATE,
+        `${gone} was read, and is not in ${list}`,
+      );
   }
 }

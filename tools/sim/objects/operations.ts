@@ -5,11 +5,11 @@ import { CallCircleError, CallFailedError, type Outcome, RollcallError } from ".
 import { stackTraceOf } from "../fixed-stack-traces.ts";
 import type { ListEntry } from "./history.ts";
 import {
+  INVARIANT_ACTORS_TOLERATE_SLOW_STORAGE,
   INVARIANT_DEADLOCKING_ACTOR_CALLS_ARE_REJECTED,
   INVARIANT_NO_CALL_FAILS_DURING_GRACEFUL_RESTART,
-  INVARIANT_SLOW_CALL_BLOCKS_ONLY_ITS_ACTOR,
   INVARIANT_NO_UNEXPECTED_ACTOR_CALL_ERRORS,
-  INVARIANT_ACTORS_TOLERATE_SLOW_STORAGE,
+  INVARIANT_SLOW_CALL_BLOCKS_ONLY_ITS_ACTOR,
 } from "./invariants.ts";
 import { type ListActorType, TEST_DURABLE_OBJECT_TYPE_NAME } from "./list-object.ts";
 import { hasOnlyGracefulFaults, type ObjectOperation, objectKeysOf } from "./plan.ts";
@@ -137,7 +137,10 @@ export class ObjectOperationRunner {
           `${text} took ${Math.round(nodes.nowMs - beganMs)} ms`,
         );
       if (isCycle)
-        this.#simulation.fail(INVARIANT_DEADLOCKING_ACTOR_CALLS_ARE_REJECTED, `${text} formed a call cycle, but was answered`);
+        this.#simulation.fail(
+          INVARIANT_DEADLOCKING_ACTOR_CALLS_ARE_REJECTED,
+          `${text} formed a call cycle, but was answered`,
+        );
       if (entry.outcomes.has("done")) coverage.add("a call with an id is answered again");
       history.recordOutcome(entry, "done");
       this.#simulation.recordEvent(node.name, `is told that ${text} is done`);
@@ -156,7 +159,10 @@ export class ObjectOperationRunner {
         !(error instanceof CallFailedError) &&
         !isBusClosedError(error)
       )
-        this.#simulation.fail(INVARIANT_NO_CALL_FAILS_DURING_GRACEFUL_RESTART, `${text}: ${stackTraceOf(error)}`);
+        this.#simulation.fail(
+          INVARIANT_NO_CALL_FAILS_DURING_GRACEFUL_RESTART,
+          `${text}: ${stackTraceOf(error)}`,
+        );
       if (isCycle && isCallCycleError(error)) coverage.add("a call cycle is rejected");
     }
   }
@@ -166,7 +172,8 @@ export class ObjectOperationRunner {
       if (await createListActorProxy(node, key).postpone(afterMs))
         this.#simulation.coverage.add("an alarm is postponed");
     } catch (error) {
-      if (!(error instanceof RollcallError)) this.#simulation.fail(INVARIANT_NO_UNEXPECTED_ACTOR_CALL_ERRORS, stackTraceOf(error));
+      if (!(error instanceof RollcallError))
+        this.#simulation.fail(INVARIANT_NO_UNEXPECTED_ACTOR_CALL_ERRORS, stackTraceOf(error));
     }
   }
 
@@ -180,7 +187,8 @@ export class ObjectOperationRunner {
       await createListActorProxy(node, key).entries();
       this.#simulation.coverage.add("a slow store answers");
     } catch (error) {
-      if (isOnlySlow) this.#simulation.fail(INVARIANT_ACTORS_TOLERATE_SLOW_STORAGE, `${key}: ${String(error)}`);
+      if (isOnlySlow)
+        this.#simulation.fail(INVARIANT_ACTORS_TOLERATE_SLOW_STORAGE, `${key}: ${String(error)}`);
     }
   }
 
@@ -193,7 +201,8 @@ export class ObjectOperationRunner {
       history.checkRead(key, entries, known);
       this.#simulation.coverage.add("a read succeeds");
     } catch (error) {
-      if (!(error instanceof RollcallError)) this.#simulation.fail(INVARIANT_NO_UNEXPECTED_ACTOR_CALL_ERRORS, stackTraceOf(error));
+      if (!(error instanceof RollcallError))
+        this.#simulation.fail(INVARIANT_NO_UNEXPECTED_ACTOR_CALL_ERRORS, stackTraceOf(error));
     }
   }
 }

@@ -22,19 +22,20 @@ const SAME_SHARD_KEYS: readonly string[] = Array.from({ length: 10_000 }, (_, in
   .slice(0, 3);
 
 /** The optional plan features, each with its probability. The key names the feature's own random stream. */
-const OPTIONAL_TEST_PLAN_FEATURES: Readonly<Record<string, readonly [probability: number, add: OptionalTestFeature]>> =
-  {
-    singleton: [0.3, addSingletonOperations],
-    locks: [0.15, addLeasedNameOperations],
-    absence: [0.25, addLongNodeOutage],
-    failures: [0.25, addFailingCallbacks],
-    longCall: [0.15, addLongCallDuringDrain],
-    hang: [0.2, addHangingCallback],
-    slowStore: [0.1, addSlowStore],
-    endBeforeAlarm: [0.06, addActorStopWithPendingAlarm],
-    onStopCalls: [0.1, (_draw, plan) => ({ ...plan, onStopCalls: true })],
-    listsShards: [0.7, (_draw, plan) => ({ ...plan, listsShards: true })],
-  };
+const OPTIONAL_TEST_PLAN_FEATURES: Readonly<
+  Record<string, readonly [probability: number, add: OptionalTestFeature]>
+> = {
+  singleton: [0.3, addSingletonOperations],
+  locks: [0.15, addLeasedNameOperations],
+  absence: [0.25, addLongNodeOutage],
+  failures: [0.25, addFailingCallbacks],
+  longCall: [0.15, addLongCallDuringDrain],
+  hang: [0.2, addHangingCallback],
+  slowStore: [0.1, addSlowStore],
+  endBeforeAlarm: [0.06, addActorStopWithPendingAlarm],
+  onStopCalls: [0.1, (_draw, plan) => ({ ...plan, onStopCalls: true })],
+  listsShards: [0.7, (_draw, plan) => ({ ...plan, listsShards: true })],
+};
 
 /** Randomly adds singletons, strict names, and callbacks and stores that fail, are slow or hang. */
 export function withOptionalFeatures(random: Random, basePlan: ObjectTestPlan): ObjectTestPlan {

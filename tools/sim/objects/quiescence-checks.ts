@@ -92,7 +92,10 @@ async function checkObjectStates(
         finalEntries.set(key, entries);
         history.checkFinalState(key, entries);
       } catch (error) {
-        world.fail(INVARIANT_EVERY_ACTOR_IS_REACHABLE, `${node.name} cannot call ${key}: ${stackTraceOf(error)}`);
+        world.fail(
+          INVARIANT_EVERY_ACTOR_IS_REACHABLE,
+          `${node.name} cannot call ${key}: ${stackTraceOf(error)}`,
+        );
       }
     }
 }
@@ -142,7 +145,10 @@ async function checkActorStateSurvivesReactivation(
   for (const [key, before] of finalEntries) {
     const entries = await createListActorProxy(node, key).entries();
     if (entries.join(" ") !== before.join(" "))
-      world.fail(INVARIANT_ACKNOWLEDGED_WRITES_PERSIST, `${key} was ${before.join(" ")}, and is ${entries.join(" ")}`);
+      world.fail(
+        INVARIANT_ACKNOWLEDGED_WRITES_PERSIST,
+        `${key} was ${before.join(" ")}, and is ${entries.join(" ")}`,
+      );
   }
 }
 

@@ -31,7 +31,8 @@ export async function runObjectSimulation<W extends DurableObjectSimulation>(
   try {
     await executeTestPlan(world, faults);
   } catch (error) {
-    if (!(error instanceof InvariantViolation)) world.fail(INVARIANT_STATE_MACHINES_NEVER_THROW, stackTraceOf(error));
+    if (!(error instanceof InvariantViolation))
+      world.fail(INVARIANT_STATE_MACHINES_NEVER_THROW, stackTraceOf(error));
   } finally {
     guard.remove();
     restoreStacks();

@@ -40,7 +40,8 @@ export class MutualExclusionChecker {
     const write = (): void => {
       this.#checkSingleHolder(member, name, hold);
       const { nodes, plan } = this.#simulationContext;
-      if (!hold.signal.aborted && nodes.nowMs < plan.restAtMs) member.clock.after(LEASE_HOLDER_CHECK_INTERVAL_MS, write);
+      if (!hold.signal.aborted && nodes.nowMs < plan.restAtMs)
+        member.clock.after(LEASE_HOLDER_CHECK_INTERVAL_MS, write);
     };
     write();
   }

@@ -121,7 +121,10 @@ export class ClusterSingletonChecker {
       );
     for (const { member } of candidates)
       if (!(await this.call(member, "last")))
-        this.#simulationContext.fail(INVARIANT_EXACTLY_ONE_SINGLETON_INSTANCE_RUNS, `${member.name} cannot call it`);
+        this.#simulationContext.fail(
+          INVARIANT_EXACTLY_ONE_SINGLETON_INSTANCE_RUNS,
+          `${member.name} cannot call it`,
+        );
     for (const candidate of candidates) candidate.isLeaving = true;
     await Promise.all(candidates.map(({ singleton }) => singleton.leave()));
   }
@@ -168,7 +171,8 @@ export class ClusterSingletonChecker {
     this.#lastStateHandover = undefined;
     if (handed === undefined) this.#acknowledgedWrites = [];
     else this.#simulationContext.coverage.add("a singleton's state is handed over");
-    const expectsState = handed !== undefined || lastHandover?.successors.some(isActiveSingletonCandidate) === true;
+    const expectsState =
+      handed !== undefined || lastHandover?.successors.some(isActiveSingletonCandidate) === true;
     if (
       this.#simulationContext.hasOnlyGracefulFaults &&
       expectsState &&

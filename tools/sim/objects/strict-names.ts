@@ -2,7 +2,11 @@ import { pause } from "../../../src/kernel/clock.ts";
 import { RollcallError } from "../../../src/kernel/errors.ts";
 import type { NodeInstance } from "../../../src/testing/simulated-cluster.ts";
 import { stackTraceOf } from "../fixed-stack-traces.ts";
-import { INVARIANT_AT_MOST_ONE_LEASE_HOLDER, INVARIANT_EVERY_NAME_LEASE_CAN_BE_ACQUIRED, INVARIANT_NO_UNEXPECTED_ACTOR_CALL_ERRORS } from "./invariants.ts";
+import {
+  INVARIANT_AT_MOST_ONE_LEASE_HOLDER,
+  INVARIANT_EVERY_NAME_LEASE_CAN_BE_ACQUIRED,
+  INVARIANT_NO_UNEXPECTED_ACTOR_CALL_ERRORS,
+} from "./invariants.ts";
 import type { ObjectOperation } from "./plan.ts";
 import type { DurableObjectSimulation } from "./world.ts";
 
@@ -33,12 +37,16 @@ export async function acquireAndHoldLeasedName(
       lease.isHeld() &&
       found?.token !== lease.token
     )
-      world.fail(INVARIANT_AT_MOST_ONE_LEASE_HOLDER, `${member.name} holds ${name}, and looks up ${found?.pid}`);
+      world.fail(
+        INVARIANT_AT_MOST_ONE_LEASE_HOLDER,
+        `${member.name} holds ${name}, and looks up ${found?.pid}`,
+      );
     if (by === "release") await lease.release();
     return true;
   } catch (error) {
     world.recordEvent(member.name, `does not hold ${name}: ${String(error)}`);
-    if (!(error instanceof RollcallError)) world.fail(INVARIANT_NO_UNEXPECTED_ACTOR_CALL_ERRORS, stackTraceOf(error));
+    if (!(error instanceof RollcallError))
+      world.fail(INVARIANT_NO_UNEXPECTED_ACTOR_CALL_ERRORS, stackTraceOf(error));
     return false;
   } finally {
     process.exit();

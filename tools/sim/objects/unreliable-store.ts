@@ -58,8 +58,8 @@ export class UnreliableObjectStore implements ObjectStore {
     return this.#deliverRequest(async () => {
       const answer = await this.#reportIfOwnershipLost("save", this.store.save(...args));
       if (this.#activeFaults.has("rob") && fraction(this.#randomSource) < 0.3) {
-        void pause(this.#clock, MAX_OWNERSHIP_TAKEOVER_DELAY_MS * fraction(this.#randomSource) ** 3).then(() =>
-          this.#simulateTakeoverByOtherOwner(args[0]),
+        void pause(this.#clock, MAX_OWNERSHIP_TAKEOVER_DELAY_MS * fraction(this.#randomSource) ** 3).then(
+          () => this.#simulateTakeoverByOtherOwner(args[0]),
         );
         if (fraction(this.#randomSource) < 0.5) throw new Error("The answer was lost.");
       }

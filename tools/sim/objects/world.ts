@@ -11,10 +11,10 @@ import { CallbackHangInjector } from "./callback-hangs.ts";
 import { ObjectCallHistory } from "./history.ts";
 import {
   INVARIANT_ACTOR_ALARMS_FIRE_ON_TIME,
-  INVARIANT_DEADLOCKING_ACTOR_CALLS_ARE_REJECTED,
-  INVARIANT_NO_CALL_FAILS_DURING_GRACEFUL_RESTART,
-  INVARIANT_NO_ACTOR_CALL_OR_ALARM_RUNS_TWICE,
   INVARIANT_CALLS_FROM_ACTOR_STOP_HOOK_ARE_SERVED,
+  INVARIANT_DEADLOCKING_ACTOR_CALLS_ARE_REJECTED,
+  INVARIANT_NO_ACTOR_CALL_OR_ALARM_RUNS_TWICE,
+  INVARIANT_NO_CALL_FAILS_DURING_GRACEFUL_RESTART,
 } from "./invariants.ts";
 import { defineListActor, type ListActorType, TEST_DURABLE_OBJECT_TYPE_NAME } from "./list-object.ts";
 import { hasOnlyGracefulFaults, type ObjectTestPlan, objectKeysOf } from "./plan.ts";
@@ -206,11 +206,17 @@ export class DurableObjectSimulation implements ObjectRunContext {
         this.#isFaultFreeSince(beganMs) &&
         tookMs > MAX_STOP_HOOK_CALL_DURATION_MS
       )
-        this.fail(INVARIANT_CALLS_FROM_ACTOR_STOP_HOOK_ARE_SERVED, `a call from onStop on ${member.name} took ${tookMs} ms`);
+        this.fail(
+          INVARIANT_CALLS_FROM_ACTOR_STOP_HOOK_ARE_SERVED,
+          `a call from onStop on ${member.name} took ${tookMs} ms`,
+        );
       this.coverage.add("onStop calls another object");
     } catch (error) {
       if (this.hasOnlyGracefulFaults)
-        this.fail(INVARIANT_NO_CALL_FAILS_DURING_GRACEFUL_RESTART, `a call from onStop on ${member.name}: ${String(error)}`);
+        this.fail(
+          INVARIANT_NO_CALL_FAILS_DURING_GRACEFUL_RESTART,
+          `a call from onStop on ${member.name}: ${String(error)}`,
+        );
     }
   }
 
@@ -227,7 +233,8 @@ export class DurableObjectSimulation implements ObjectRunContext {
       onBegin: (text, token) => {
         if (member.state === "gone") return;
         this.recordEvent(member.name, `begins ${text}`);
-        if (this.history.recordCallExecutionStart(text, token) > 1) this.coverage.add("a call with an id restarts");
+        if (this.history.recordCallExecutionStart(text, token) > 1)
+          this.coverage.add("a call with an id restarts");
       },
       onNestedCall: (caller, callee) => {
         const { end, wait } = this.#waitForGraph.recordWait(caller, callee, this.nodes.nowMs);
@@ -248,7 +255,8 @@ export class DurableObjectSimulation implements ObjectRunContext {
         return end;
       },
       onAlarm: (text, lateMs, isRetry) => {
-        if (text === undefined) this.fail(INVARIANT_NO_ACTOR_CALL_OR_ALARM_RUNS_TWICE, "an alarm fired that was never set");
+        if (text === undefined)
+          this.fail(INVARIANT_NO_ACTOR_CALL_OR_ALARM_RUNS_TWICE, "an alarm fired that was never set");
         this.coverage.add("an alarm fires");
         this.recordEvent(member.name, `is woken for ${text}, ${lateMs} ms late`);
         const isLate =

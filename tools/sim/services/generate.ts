@@ -4,8 +4,8 @@ import { RandomPicker } from "../random-picker.ts";
 import {
   MAX_TOLERATED_LINK_DELAY_MS,
   NODE_COUNT,
-  type ServiceRequestOperation,
   type ServiceFault,
+  type ServiceRequestOperation,
   type ServiceTestPlan,
 } from "./plan.ts";
 
@@ -19,7 +19,13 @@ const ALL_FAULT_KINDS = ["drain", "close", "clog", "crash", "cut", "pause", "dis
 
 export function generateServiceTestPlan(seed: string): ServiceTestPlan {
   const picker = new RandomPicker(new SeededRandom(seed).fork("plan"));
-  const kinds = picker.pick([GRACEFUL_FAULT_KINDS, GRACEFUL_FAULT_KINDS, ["crash"], ALL_FAULT_KINDS, ALL_FAULT_KINDS] as const);
+  const kinds = picker.pick([
+    GRACEFUL_FAULT_KINDS,
+    GRACEFUL_FAULT_KINDS,
+    ["crash"],
+    ALL_FAULT_KINDS,
+    ALL_FAULT_KINDS,
+  ] as const);
   // A paused node is declared down only after 8 s.
   const restAtMs = picker.between(4_000, kinds === ALL_FAULT_KINDS ? 18_000 : 7_000);
   const faults = Array.from({ length: picker.pick([1, 2, 2, 3, 5]) }, () =>
@@ -50,7 +56,11 @@ export function generateServiceTestPlan(seed: string): ServiceTestPlan {
 }
 
 /** Steady requests from shortly before a fault until the other nodes have heard of it, so that some are on their way. */
-function generateRequestsAroundFault(picker: RandomPicker, atMs: number, maxDelayMs: number): ServiceRequestOperation {
+function generateRequestsAroundFault(
+  picker: RandomPicker,
+  atMs: number,
+  maxDelayMs: number,
+): ServiceRequestOperation {
   const kind = picker.pick(["call", "call", "read", "send", "stream"] as const);
   const workMs = picker.pick([0, 0, 20]);
   const node = picker.between(0, NODE_COUNT - 1);

@@ -4,21 +4,28 @@ import { pause } from "../../../src/kernel/clock.ts";
 import { CallFailedError, RollcallError, TimeoutError } from "../../../src/kernel/errors.ts";
 import type { NodeInstance } from "../../../src/testing/simulated-cluster.ts";
 import {
-  INVARIANT_SERVICE_RESPONSES_ARE_NEVER_PARTIAL,
   INVARIANT_NO_REQUEST_FAILS_DURING_GRACEFUL_RESTART,
   INVARIANT_SERVICE_READS_SURVIVE_INSTANCE_CRASHES,
   INVARIANT_SERVICE_REQUESTS_SETTLE_BY_TIMEOUT,
+  INVARIANT_SERVICE_RESPONSES_ARE_NEVER_PARTIAL,
   INVARIANT_SERVICE_STREAM_VALUES_KEEP_ORDER,
 } from "./invariants.ts";
 import { DEFAULT_REQUEST_TIMEOUT_MS, type ServiceRequestOperation } from "./plan.ts";
-import { type ServiceResponse, defineServiceUnderTest, type ServiceSimulation, type SimulatedRequest } from "./world.ts";
+import {
+  defineServiceUnderTest,
+  type ServiceResponse,
+  type ServiceSimulation,
+  type SimulatedRequest,
+} from "./world.ts";
 
 function throwIfStubIsCalled(): never {
   throw new Error("A caller ran a method of its own definition.");
 }
 
 const TYPED_SERVICE_DEFINITION = defineServiceUnderTest(throwIfStubIsCalled, throwIfStubIsCalled);
-const UNTYPED_SERVICE_DEFINITION = serviceNamed<typeof TYPED_SERVICE_DEFINITION>(TYPED_SERVICE_DEFINITION.name);
+const UNTYPED_SERVICE_DEFINITION = serviceNamed<typeof TYPED_SERVICE_DEFINITION>(
+  TYPED_SERVICE_DEFINITION.name,
+);
 
 /** Makes one request as a program on `caller` would, and checks its result. Returns undefined if that node is not running. */
 export function startRequest(
@@ -70,7 +77,15 @@ async function sendRequestAndCheckResponse(
   request: SimulatedRequest,
 ): Promise<void> {
   const { caller, id, operation } = request;
-  const { abortAfterMs, bytes, ending, isUntyped, key, kind, timeoutMs = DEFAULT_REQUEST_TIMEOUT_MS } = operation;
+  const {
+    abortAfterMs,
+    bytes,
+    ending,
+    isUntyped,
+    key,
+    kind,
+    timeoutMs = DEFAULT_REQUEST_TIMEOUT_MS,
+  } = operation;
   const padding = new Uint8Array(bytes);
   if (kind === "send")
     return node.send({ service: TYPED_SERVICE_DEFINITION.name, key }, { call: "call", args: [id, padding] });
@@ -132,5 +147,6 @@ function checkRequestFailureIsAllowed(world: ServiceSimulation, request: Simulat
   const { faults } = world.settings;
   if (world.isGraceful) world.fail(INVARIANT_NO_REQUEST_FAILS_DURING_GRACEFUL_RESTART, seen);
   const hasFewCrashes = faults.length <= 2 && faults.every((fault) => fault.kind === "crash");
-  if (kind === "read" && ending === undefined && hasFewCrashes) world.fail(INVARIANT_SERVICE_READS_SURVIVE_INSTANCE_CRASHES, seen);
+  if (kind === "read" && ending === undefined && hasFewCrashes)
+    world.fail(INVARIANT_SERVICE_READS_SURVIVE_INSTANCE_CRASHES, seen);
 }

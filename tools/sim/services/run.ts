@@ -5,17 +5,22 @@ import type { ClusterFaultInjector } from "../objects/faults.ts";
 import { runObjectSimulation } from "../objects/run.ts";
 import type { RunResult } from "../run.ts";
 import {
-  INVARIANT_SERVICE_DRAIN_WAITS_ONLY_FOR_RUNNING_CALLS,
+  INVARIANT_CALLER_CANCELLATION_ABORTS_SERVICE_METHOD,
+  INVARIANT_NO_LEAKS_AFTER_SERVICE_REQUESTS_END,
   INVARIANT_NO_REQUEST_FAILS_DURING_GRACEFUL_RESTART,
   INVARIANT_SAME_KEY_ROUTES_TO_SAME_SERVICE_INSTANCE,
-  INVARIANT_NO_LEAKS_AFTER_SERVICE_REQUESTS_END,
+  INVARIANT_SERVICE_DRAIN_WAITS_ONLY_FOR_RUNNING_CALLS,
   INVARIANT_SERVICE_REQUESTS_SETTLE_BY_TIMEOUT,
   INVARIANT_SERVICES_RECOVER_AFTER_FAULTS,
-  INVARIANT_CALLER_CANCELLATION_ABORTS_SERVICE_METHOD,
 } from "./invariants.ts";
-import { DEFAULT_REQUEST_TIMEOUT_MS, NODE_COUNT, type ServiceRequestOperation, type ServiceTestPlan } from "./plan.ts";
+import {
+  DEFAULT_REQUEST_TIMEOUT_MS,
+  NODE_COUNT,
+  type ServiceRequestOperation,
+  type ServiceTestPlan,
+} from "./plan.ts";
 import { startRequest } from "./requests.ts";
-import { ServiceSimulation, type SimulatedServiceInstance, type SimulatedRequest } from "./world.ts";
+import { ServiceSimulation, type SimulatedRequest, type SimulatedServiceInstance } from "./world.ts";
 
 const INVARIANT_CHECK_INTERVAL_MS = 250;
 /** A few round trips on the slowest link of a graceful plan. */
@@ -104,9 +109,14 @@ class ServiceSimulationRun {
   #findUnfinishedWork(): [invariant: string, seen: string] | undefined {
     const { nodes, requests, runningMethods } = this.#world;
     const pending = requests.find(isRequestPending);
-    if (pending !== undefined) return [INVARIANT_SERVICE_REQUESTS_SETTLE_BY_TIMEOUT, `${describeRequest(pending)} is still pending`];
+    if (pending !== undefined)
+      return [INVARIANT_SERVICE_REQUESTS_SETTLE_BY_TIMEOUT, `${describeRequest(pending)} is still pending`];
     const [run] = runningMethods;
-    if (run !== undefined) return [INVARIANT_CALLER_CANCELLATION_ABORTS_SERVICE_METHOD, `${describeRequest(run.request)} still runs`];
+    if (run !== undefined)
+      return [
+        INVARIANT_CALLER_CANCELLATION_ABORTS_SERVICE_METHOD,
+        `${describeRequest(run.request)} still runs`,
+      ];
     if (nodes.present.filter(({ state }) => state === "running").length < NODE_COUNT)
       return [INVARIANT_SERVICES_RECOVER_AFTER_FAULTS, "a node is not running"];
     for (const { name, node } of nodes.present) {
@@ -124,7 +134,10 @@ class ServiceSimulationRun {
       const { endedAtMs = Number.POSITIVE_INFINITY, operation } = request;
       const isLate = world.nodes.nowMs - endedAtMs > this.#maxPropagationDelayMs;
       if (isLate && operation.kind !== "send" && signal?.aborted === false)
-        world.fail(INVARIANT_CALLER_CANCELLATION_ABORTS_SERVICE_METHOD, `${describeRequest(request)} has ended, but its method is not aborted`);
+        world.fail(
+          INVARIANT_CALLER_CANCELLATION_ABORTS_SERVICE_METHOD,
+          `${describeRequest(request)} has ended, but its method is not aborted`,
+        );
     }
   }
 
@@ -133,9 +146,16 @@ class ServiceSimulationRun {
     for (const instance of instances) {
       const { member, state } = instance;
       const isClosing = member.state === "leaving" || (member.state === "running" && state === "closing");
-      if (!isClosing || this.#nodeHasUnfinishedRequests(member)) this.#lastBusyTimeMsByInstance.set(instance, nodes.nowMs);
-      else if (nodes.nowMs - (this.#lastBusyTimeMsByInstance.get(instance) ?? nodes.nowMs) > this.#maxPropagationDelayMs)
-        this.#world.fail(INVARIANT_SERVICE_DRAIN_WAITS_ONLY_FOR_RUNNING_CALLS, `${member.name} has no work, but is still closing`);
+      if (!isClosing || this.#nodeHasUnfinishedRequests(member))
+        this.#lastBusyTimeMsByInstance.set(instance, nodes.nowMs);
+      else if (
+        nodes.nowMs - (this.#lastBusyTimeMsByInstance.get(instance) ?? nodes.nowMs) >
+        this.#maxPropagationDelayMs
+      )
+        this.#world.fail(
+          INVARIANT_SERVICE_DRAIN_WAITS_ONLY_FOR_RUNNING_CALLS,
+          `${member.name} has no work, but is still closing`,
+        );
     }
   }
 
@@ -160,7 +180,11 @@ class ServiceSimulationRun {
     const lost = requests.find(
       ({ operation, runs: [run] }) => operation.kind === "send" && (run === undefined || run.signal?.aborted),
     );
-    if (lost !== undefined) this.#world.fail(INVARIANT_NO_REQUEST_FAILS_DURING_GRACEFUL_RESTART, `${describeRequest(lost)} was lost`);
+    if (lost !== undefined)
+      this.#world.fail(
+        INVARIANT_NO_REQUEST_FAILS_DURING_GRACEFUL_RESTART,
+        `${describeRequest(lost)} was lost`,
+      );
   }
 
   async #checkRecovery(): Promise<void> {
@@ -177,11 +201,15 @@ class ServiceSimulationRun {
     await this.#runUntilQuiescent();
     const failed = requests.find(({ error }) => error !== undefined);
     if (failed !== undefined)
-      throw world.fail(INVARIANT_SERVICES_RECOVER_AFTER_FAULTS, `${describeRequest(failed)}: ${String(failed.error)}`);
+      throw world.fail(
+        INVARIANT_SERVICES_RECOVER_AFTER_FAULTS,
+        `${describeRequest(failed)}: ${String(failed.error)}`,
+      );
     for (const key of RECOVERY_CHECK_ROUTING_KEYS) {
       const runs = requests.flatMap((request) => (request.operation.key === key ? request.runs : []));
       const names = new Set(runs.map(({ instance }) => instance.member.name));
-      if (names.size !== 1) world.fail(INVARIANT_SAME_KEY_ROUTES_TO_SAME_SERVICE_INSTANCE, `key ${key} went to [${[...names]}]`);
+      if (names.size !== 1)
+        world.fail(INVARIANT_SAME_KEY_ROUTES_TO_SAME_SERVICE_INSTANCE, `key ${key} went to [${[...names]}]`);
     }
   }
 }

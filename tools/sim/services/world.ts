@@ -9,12 +9,12 @@ import { OBJECTS_WORKLOAD } from "../any-plan.ts";
 import type { Tracer } from "../machine/trace-lines.ts";
 import { DurableObjectSimulation } from "../objects/world.ts";
 import {
-  INVARIANT_SERVICE_CALLS_EXECUTE_AT_MOST_ONCE,
-  INVARIANT_SERVICE_RESPECTS_CONCURRENCY_LIMIT,
-  INVARIANT_SERVICE_DRAIN_WAITS_ONLY_FOR_RUNNING_CALLS,
-  INVARIANT_REQUEST_REPORTED_AS_NOT_EXECUTED_NEVER_RUNS,
-  INVARIANT_SERVICE_READ_RETRIES_ARE_LIMITED,
   INVARIANT_CALLER_CANCELLATION_ABORTS_SERVICE_METHOD,
+  INVARIANT_REQUEST_REPORTED_AS_NOT_EXECUTED_NEVER_RUNS,
+  INVARIANT_SERVICE_CALLS_EXECUTE_AT_MOST_ONCE,
+  INVARIANT_SERVICE_DRAIN_WAITS_ONLY_FOR_RUNNING_CALLS,
+  INVARIANT_SERVICE_READ_RETRIES_ARE_LIMITED,
+  INVARIANT_SERVICE_RESPECTS_CONCURRENCY_LIMIT,
   INVARIANT_SERVICE_STREAMS_APPLY_BACKPRESSURE,
 } from "./invariants.ts";
 import {
@@ -86,7 +86,10 @@ export class ServiceSimulation extends DurableObjectSimulation {
   /** Indexed by their ids. */
   readonly requests: SimulatedRequest[] = [];
   readonly instances: SimulatedServiceInstance[] = [];
-  readonly #openInstances = new Map<NodeInstance, { instance: SimulatedServiceInstance; handle: ServiceInstance }>();
+  readonly #openInstances = new Map<
+    NodeInstance,
+    { instance: SimulatedServiceInstance; handle: ServiceInstance }
+  >();
 
   constructor(plan: ServiceTestPlan, tracer: Tracer | undefined) {
     const faults = plan.faults.filter((fault) => fault.kind !== "close");
@@ -120,7 +123,8 @@ export class ServiceSimulation extends DurableObjectSimulation {
   /** Checks how often the request has begun. Called when it begins, and when it fails. */
   checkRequestExecutionCount({ id, operation: { kind }, outcome, runs }: SimulatedRequest): void {
     const seen = `${kind} ${id} began on [${runs.map(({ instance }) => instance.member.name)}]`;
-    if (outcome === "none" && runs.length > 0) this.fail(INVARIANT_REQUEST_REPORTED_AS_NOT_EXECUTED_NEVER_RUNS, seen);
+    if (outcome === "none" && runs.length > 0)
+      this.fail(INVARIANT_REQUEST_REPORTED_AS_NOT_EXECUTED_NEVER_RUNS, seen);
     if (kind !== "read" && runs.length > 1) this.fail(INVARIANT_SERVICE_CALLS_EXECUTE_AT_MOST_ONCE, seen);
     if (runs.length > 3) this.fail(INVARIANT_SERVICE_READ_RETRIES_ARE_LIMITED, seen);
     if (runs.length === 3) this.coverage.add("a read begins three times");
@@ -144,7 +148,11 @@ export class ServiceSimulation extends DurableObjectSimulation {
     this.#openInstances.set(member, { instance, handle });
   }
 
-  #recordMethodStart(instance: SimulatedServiceInstance, context: ServiceContext, id: number): ServiceMethodExecution {
+  #recordMethodStart(
+    instance: SimulatedServiceInstance,
+    context: ServiceContext,
+    id: number,
+  ): ServiceMethodExecution {
     const { concurrency, member, running } = instance;
     const request = this.requests[id] as SimulatedRequest;
     const { ending, ignoresSignal, kind } = request.operation;
@@ -155,18 +163,25 @@ export class ServiceSimulation extends DurableObjectSimulation {
     running.add(run);
     this.checkRequestExecutionCount(request);
     if (running.size === concurrency) this.coverage.add("an instance is full");
-    if (running.size > concurrency) this.fail(INVARIANT_SERVICE_RESPECTS_CONCURRENCY_LIMIT, `${member.name} runs ${running.size}`);
+    if (running.size > concurrency)
+      this.fail(INVARIANT_SERVICE_RESPECTS_CONCURRENCY_LIMIT, `${member.name} runs ${running.size}`);
     // A stream that was opened earlier starts its generator only at the first read.
     // A draining node still serves its own unfinished work. The check of the drain's duration limits that.
     const isDrainingForOthers = member.state !== "running" && request.caller !== member;
     if (kind !== "stream" && (instance.state !== "open" || isDrainingForOthers))
-      this.fail(INVARIANT_SERVICE_DRAIN_WAITS_ONLY_FOR_RUNNING_CALLS, `${kind} ${id} began on the closing instance of ${member.name}`);
+      this.fail(
+        INVARIANT_SERVICE_DRAIN_WAITS_ONLY_FOR_RUNNING_CALLS,
+        `${kind} ${id} began on the closing instance of ${member.name}`,
+      );
     signal?.addEventListener("abort", () => {
       this.recordEvent(member.name, `aborts ${kind} ${id}`);
       this.coverage.add("a method is aborted");
       // A node learns that a method has ended some promise callbacks later, at the same virtual time.
       if ((run.endedAtMs ?? Number.POSITIVE_INFINITY) < this.nodes.nowMs)
-        this.fail(INVARIANT_CALLER_CANCELLATION_ABORTS_SERVICE_METHOD, `${kind} ${id} was aborted after it had returned`);
+        this.fail(
+          INVARIANT_CALLER_CANCELLATION_ABORTS_SERVICE_METHOD,
+          `${kind} ${id} was aborted after it had returned`,
+        );
     });
     return run;
   }
@@ -184,7 +199,10 @@ export class ServiceSimulation extends DurableObjectSimulation {
     if (workMs > 0) await pause(instance.member.clock, workMs, signal);
   }
 
-  async #performPlannedMethodEnding({ instance, request, signal }: ServiceMethodExecution, context: ServiceContext): Promise<void> {
+  async #performPlannedMethodEnding(
+    { instance, request, signal }: ServiceMethodExecution,
+    context: ServiceContext,
+  ): Promise<void> {
     const { clock, node } = instance.member;
     const { ending } = request.operation;
     if (ending === "waitsForAbort") await pause(clock, ONE_HOUR_MS, signal);
@@ -204,7 +222,11 @@ export class ServiceSimulation extends DurableObjectSimulation {
     }
   }
 
-  async *#executeStreamingMethod(instance: SimulatedServiceInstance, context: ServiceContext, id: number): AsyncIterable<ServiceResponse> {
+  async *#executeStreamingMethod(
+    instance: SimulatedServiceInstance,
+    context: ServiceContext,
+    id: number,
+  ): AsyncIterable<ServiceResponse> {
     const run = this.#recordMethodStart(instance, context, id);
     const { bytes, values = 0 } = run.request.operation;
     try {
@@ -213,7 +235,10 @@ export class ServiceSimulation extends DurableObjectSimulation {
         if (run.signal?.aborted === true) return;
         const aheadBytes = (index - run.request.receivedValues) * bytes;
         if (aheadBytes > STREAM_BUFFER_LIMITS.count * (STREAM_BUFFER_LIMITS.bytes + bytes))
-          this.fail(INVARIANT_SERVICE_STREAMS_APPLY_BACKPRESSURE, `stream ${id} is ${aheadBytes} bytes ahead`);
+          this.fail(
+            INVARIANT_SERVICE_STREAMS_APPLY_BACKPRESSURE,
+            `stream ${id} is ${aheadBytes} bytes ahead`,
+          );
         yield { id, index, padding: new Uint8Array(bytes) };
       }
       await this.#performPlannedMethodEnding(run, context);

@@ -141,7 +141,10 @@ export class FaultInjector {
   #noticeDisconnect(name: string): void {
     const { world } = this.#simulationRecord;
     const member = world.at(name);
-    if (member !== undefined && this.#simulatedApplications.promiseTracker.hasUnsettledRegistryRequest(member))
+    if (
+      member !== undefined &&
+      this.#simulatedApplications.promiseTracker.hasUnsettledRegistryRequest(member)
+    )
       this.#simulationRecord.recordCoverage("the bus disconnects while a request is pending");
     world.network.noticeDrop(name);
   }

@@ -105,7 +105,10 @@ export function generateFullNodeTestPlan(seed: string): TestPlan {
 }
 
 /** A process joins a group and sends a message in the same turn. The receiver must already see the join. */
-function generateGroupJoinThenSend(picker: RandomPicker, { nodes, processes, restAtMs }: TestPlan): Operation[] {
+function generateGroupJoinThenSend(
+  picker: RandomPicker,
+  { nodes, processes, restAtMs }: TestPlan,
+): Operation[] {
   return Array.from({ length: picker.between(0, 4) }, (_, index): Operation[] => {
     const common = {
       atMs: picker.between(600, restAtMs),

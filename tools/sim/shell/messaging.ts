@@ -2,7 +2,7 @@ import { TimeoutError } from "../../../src/kernel/errors.ts";
 import { nodeOfPid, type Pid } from "../../../src/kernel/ids.ts";
 import type { Operation } from "../plan.ts";
 import type { NumberedMessage } from "./numbered-message.ts";
-import { shouldHandlerThrowOnMessage, type SimulatedProgram } from "./simulated-program.ts";
+import { type SimulatedProgram, shouldHandlerThrowOnMessage } from "./simulated-program.ts";
 import type { SimulatedApplications } from "./simulated-programs.ts";
 import type { SimulationRecord } from "./simulation-record.ts";
 
@@ -114,7 +114,11 @@ export class MessagingOperations {
               "a multicall has an outcome per target",
               `${outcomes.join()} of ${members.join()}`,
             );
-          if (replies.some(({ value }) => value !== numbered.number || shouldHandlerThrowOnMessage(numbered.number)))
+          if (
+            replies.some(
+              ({ value }) => value !== numbered.number || shouldHandlerThrowOnMessage(numbered.number),
+            )
+          )
             this.#simulationRecord.fail(
               "a call returns its handler's result",
               `${numbered.number} in ${group}`,
@@ -164,7 +168,11 @@ export class MessagingOperations {
             const timeout = failures.find((failure) => failure.to === pid)?.error;
             const mayFail =
               (timeout instanceof TimeoutError &&
-                this.#simulatedApplications.callTimeoutChecker.wasCalleeBusy(pid, nowMs, timeout.timeoutMs)) ||
+                this.#simulatedApplications.callTimeoutChecker.wasCalleeBusy(
+                  pid,
+                  nowMs,
+                  timeout.timeoutMs,
+                )) ||
               shouldHandlerThrowOnMessage(numbered.number) ||
               !this.#simulatedApplications.isRunning(pid) ||
               delivery.mayHaveBeenLost(node.id, nodeOfPid(pid), nowMs) ||

@@ -140,7 +140,8 @@ export class OperationRunner {
         return;
       case "useUp":
         // Only odd-numbered nodes have limits low enough to exhaust.
-        if (nodeIndexOf(program.member.name) % 2 === 1) exhaustNodeResourceLimits(this.#simulationRecord, program);
+        if (nodeIndexOf(program.member.name) % 2 === 1)
+          exhaustNodeResourceLimits(this.#simulationRecord, program);
         return;
       case "work":
         this.#workerChecker.startWorker(program, operation);

@@ -5,7 +5,7 @@ import type { Operation } from "../plan.ts";
 import { PUBSUB_TOPICS } from "./generate.ts";
 import type { MessageDeliveryChecker } from "./message-delivery.ts";
 import type { NumberedMessage } from "./numbered-message.ts";
-import { shouldHandlerThrowOnMessage, type SimulatedProgram } from "./simulated-program.ts";
+import { type SimulatedProgram, shouldHandlerThrowOnMessage } from "./simulated-program.ts";
 import type { SimulationRecord } from "./simulation-record.ts";
 
 type OperationOfKind<K extends Operation["kind"]> = Extract<Operation, { kind: K }>;

@@ -11,7 +11,10 @@ export const LOW_RESOURCE_LIMITS = {
 } as const;
 
 /** Exhausts each resource limit of a node, checks that the error names that limit, and frees the resources again. */
-export function exhaustNodeResourceLimits(record: SimulationRecord, { member, node, topics }: SimulatedProgram): void {
+export function exhaustNodeResourceLimits(
+  record: SimulationRecord,
+  { member, node, topics }: SimulatedProgram,
+): void {
   const allocate: Readonly<Record<keyof typeof LOW_RESOURCE_LIMITS, () => () => void>> = {
     monitors: () => {
       const { cancel } = node.monitor({ node: node.id });

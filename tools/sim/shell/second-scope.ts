@@ -1,6 +1,6 @@
 import type { Operation } from "../plan.ts";
 import type { ProcessMonitorChecker } from "./monitors.ts";
-import { shouldHandlerThrowOnMessage, type SimulatedProgram } from "./simulated-program.ts";
+import { type SimulatedProgram, shouldHandlerThrowOnMessage } from "./simulated-program.ts";
 import type { SimulatedApplications } from "./simulated-programs.ts";
 import type { SimulationRecord } from "./simulation-record.ts";
 

@@ -17,7 +17,7 @@ import { checkNewNodeDiscoveredPeer } from "./node-start.ts";
 import { PromiseTracker } from "./promise-tracker.ts";
 import { isTopicMessage, PubSubChecker } from "./pubsub.ts";
 import { checkStoppedNodeRejectsApiCalls, LOW_RESOURCE_LIMITS } from "./rejected-operations.ts";
-import { shouldHandlerThrowOnMessage, type SimulatedProgram } from "./simulated-program.ts";
+import { type SimulatedProgram, shouldHandlerThrowOnMessage } from "./simulated-program.ts";
 import { nodeIndexOf, nodeNameAt, type SimulationRecord } from "./simulation-record.ts";
 import { CallTimeoutChecker, isCallWithTimeoutRequest } from "./timed-calls.ts";
 import { RegistryViewFromWatchEvents } from "./watched-state-mirror.ts";
@@ -171,7 +171,10 @@ export class SimulatedApplications {
     } catch (error) {
       if (!(error instanceof BusClosedError)) throw error;
     }
-    const forMs = PROCESS_DRAIN_CLEANUP_DURATIONS_MS[(index + nodeIndexOf(member.name)) % PROCESS_DRAIN_CLEANUP_DURATIONS_MS.length];
+    const forMs =
+      PROCESS_DRAIN_CLEANUP_DURATIONS_MS[
+        (index + nodeIndexOf(member.name)) % PROCESS_DRAIN_CLEANUP_DURATIONS_MS.length
+      ];
     await new Promise<void>((resolve) => member.clock.after(forMs ?? 0, resolve));
     this.#processesCleaningUp.delete(process.pid);
     if (index % 2 === 1) throw new Error("an onNotice that throws in the end");

@@ -2,7 +2,7 @@ import type { NodeId } from "../../../src/kernel/ids.ts";
 import type { ServerLink } from "../../../src/testing/memory-bus/servers.ts";
 import { type NodeInstance, SimulatedCluster } from "../../../src/testing/simulated-cluster.ts";
 import type { Tracer } from "../machine/trace-lines.ts";
-import { networkDelayMs, busServerIndexOfNode } from "../network-bounds.ts";
+import { busServerIndexOfNode, networkDelayMs } from "../network-bounds.ts";
 import type { Fault, TestPlan } from "../plan.ts";
 import { isLosslessPlan } from "../plan-predicates.ts";
 import { TraceHash } from "../trace-hash.ts";

@@ -80,7 +80,10 @@ export class TrafficChecker {
         )
           continue;
         const key = `scope ${message.scope} of ${frame.sender}, for ${to} of ${record.world.at(to)?.startedAtMs} ms`;
-        const fetched = this.#receivedRegistryEntryCounts.get(key) ?? { distinctEntries: new Set(), entries: 0 };
+        const fetched = this.#receivedRegistryEntryCounts.get(key) ?? {
+          distinctEntries: new Set(),
+          entries: 0,
+        };
         this.#receivedRegistryEntryCounts.set(key, fetched);
         fetched.entries += message.entries.length;
         for (const { sequence } of message.entries) fetched.distinctEntries.add(sequence);

@@ -22,24 +22,27 @@ test.each<[string, typeof openPolling, End, number, number]>([
   ["a polling client gives up", openPolling, (giveUp) => giveUp(), 600_000, 0],
   ["the server drains", openWebSocket, (_giveUp, { app }) => app.drain(), 600_000, 0],
   ["the connectMs timeout expires", openWebSocket, () => {}, 20, 1],
-])("the AbortSignal of a channel server's pending connect() callback fires when %s", async (_label, open, end, connectMs, logged) => {
-  await using fixture = await ChannelsFixture.open();
-  let onStarted = (_signal: AbortSignal): void => {};
-  const started = new Promise<AbortSignal>((resolve) => {
-    onStarted = resolve;
-  });
-  const server = await fixture.start({
-    limits: { connectMs },
-    async connect({ signal }) {
-      onStarted(signal);
-      await once(signal, "abort");
-      throw signal.reason;
-    },
-  });
-  const giveUp = open(server);
-  const signal = await started;
-  expect(signal.aborted).toBe(false);
-  await end(giveUp, server);
-  await expect.poll(() => server.app.stats().refused.connect, { timeout: 10_000 }).toBe(1);
-  expect([signal.aborted, server.problems.length]).toEqual([true, logged]);
-});
+])(
+  "the AbortSignal of a channel server's pending connect() callback fires when %s",
+  async (_label, open, end, connectMs, logged) => {
+    await using fixture = await ChannelsFixture.open();
+    let onStarted = (_signal: AbortSignal): void => {};
+    const started = new Promise<AbortSignal>((resolve) => {
+      onStarted = resolve;
+    });
+    const server = await fixture.start({
+      limits: { connectMs },
+      async connect({ signal }) {
+        onStarted(signal);
+        await once(signal, "abort");
+        throw signal.reason;
+      },
+    });
+    const giveUp = open(server);
+    const signal = await started;
+    expect(signal.aborted).toBe(false);
+    await end(giveUp, server);
+    await expect.poll(() => server.app.stats().refused.connect, { timeout: 10_000 }).toBe(1);
+    expect([signal.aborted, server.problems.length]).toEqual([true, logged]);
+  },
+);

@@ -198,7 +198,10 @@ describe("a WebSocket", () => {
     ["an array of four items", '["1","1","room:1","phx_join"]'],
     ["a non-string topic", '["1","1",7,"phx_join",{}]'],
     ["an object as the message reference", '[{},"1","room:1","phx_join",{}]'],
-    ["a message reference that is too long", JSON.stringify(["1", "x".repeat(256), "room:1", "phx_join", {}])],
+    [
+      "a message reference that is too long",
+      JSON.stringify(["1", "x".repeat(256), "room:1", "phx_join", {}]),
+    ],
     ["a payload that nests too deep", `["1","1","room:1","phx_join",${"[".repeat(101)}${"]".repeat(101)}]`],
     [
       "a payload that nests very deep",

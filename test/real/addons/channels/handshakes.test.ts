@@ -81,21 +81,24 @@ function refuseLogin(): never {
 test.each([
   ["returns no user", () => undefined, {}],
   ["throws REFUSED", refuseLogin, { message: "Your session has ended." }],
-])("when the connect() callback %s, only clients of channel protocol 2.1 get the refusal reason", async (_label, connect, details) => {
-  const { app, http, url } = await fixture.start({ connect });
-  await using client = await RawSocket.openUrl(`${url}/websocket?vsn=2.1.0`);
-  client.send(null, "1", "phoenix", "heartbeat", { hello: "a" });
-  expect(await client.whenClosed()).toEqual({ code: 1008, reason: "refused" });
-  expect(client.frames).toEqual([[null, null, "phoenix", "refused", details]]);
-  expect(await new RawPoller(http, "vsn=2.1.0").begin()).toEqual({
-    status: 403,
-    reason: "refused",
-    ...details,
-  });
-  await expect(RawSocket.open(url)).rejects.toThrow("HTTP 403");
-  expect(await new RawPoller(http).begin()).toEqual({ status: 403 });
-  expect(app.stats()).toMatchObject({ webSockets: 0, longPolls: 0, refused: { connect: 4 } });
-});
+])(
+  "when the connect() callback %s, only clients of channel protocol 2.1 get the refusal reason",
+  async (_label, connect, details) => {
+    const { app, http, url } = await fixture.start({ connect });
+    await using client = await RawSocket.openUrl(`${url}/websocket?vsn=2.1.0`);
+    client.send(null, "1", "phoenix", "heartbeat", { hello: "a" });
+    expect(await client.whenClosed()).toEqual({ code: 1008, reason: "refused" });
+    expect(client.frames).toEqual([[null, null, "phoenix", "refused", details]]);
+    expect(await new RawPoller(http, "vsn=2.1.0").begin()).toEqual({
+      status: 403,
+      reason: "refused",
+      ...details,
+    });
+    await expect(RawSocket.open(url)).rejects.toThrow("HTTP 403");
+    expect(await new RawPoller(http).begin()).toEqual({ status: 403 });
+    expect(app.stats()).toMatchObject({ webSockets: 0, longPolls: 0, refused: { connect: 4 } });
+  },
+);
 
 test("an unexpected error in a channel server's connect() callback is not reported as a refused login", async () => {
   const { http, url } = await fixture.start({ connect: () => Promise.reject(new Error("no database")) });

@@ -66,11 +66,14 @@ test.each([
     50,
     [400, "INVALID_ARGUMENT", "none"],
   ],
-])("the HTTP error for a service call says whether the method may have run, given %s", async (_, to, message, timeoutMs, expected) => {
-  const { body, status } = await post("call", to, message, { timeoutMs });
-  expect([status, body["code"], body["outcome"]]).toEqual(expected);
-  expect(body["cause"]).toEqual(status === 502 ? { name: "Error", code: "SOLD_OUT" } : undefined);
-});
+])(
+  "the HTTP error for a service call says whether the method may have run, given %s",
+  async (_, to, message, timeoutMs, expected) => {
+    const { body, status } = await post("call", to, message, { timeoutMs });
+    expect([status, body["code"], body["outcome"]]).toEqual(expected);
+    expect(body["cause"]).toEqual(status === 502 ? { name: "Error", code: "SOLD_OUT" } : undefined);
+  },
+);
 
 const ANY_FORM = /^to: .*one of { pid }, { name, scope\? }, .*{ object, key }, { service, key\? }$/;
 

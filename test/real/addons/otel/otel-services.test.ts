@@ -81,20 +81,23 @@ test.each([
   ["is read to its end", Pricing, 5, ["close cursor", "last row"]],
   ["is read by service name only", Named, 5, ["close cursor", "last row"]],
   ["the reader abandons early", Pricing, 1_000, ["close cursor"]],
-])("a service's stream that %s has one client span and one server span", async (_label, type, rows, inner) => {
-  const { a, shells } = await start();
-  const read = async () => {
-    let count = 0;
-    for await (const _row of a.service(type).history(rows)) if (++count > 5) break;
-  };
-  await shells.until(read());
-  await shells.run(100);
-  const [client, server] = ["pricing/history@a", "pricing/history@a > pricing/history@b"];
-  expect(paths()).toEqual([client, server, ...inner.map((name) => `${server} > ${name}`)]);
-  expect(exporter.getFinishedSpans().filter(({ status }) => status.code === SpanStatusCode.ERROR)).toEqual(
-    [],
-  );
-});
+])(
+  "a service's stream that %s has one client span and one server span",
+  async (_label, type, rows, inner) => {
+    const { a, shells } = await start();
+    const read = async () => {
+      let count = 0;
+      for await (const _row of a.service(type).history(rows)) if (++count > 5) break;
+    };
+    await shells.until(read());
+    await shells.run(100);
+    const [client, server] = ["pricing/history@a", "pricing/history@a > pricing/history@b"];
+    expect(paths()).toEqual([client, server, ...inner.map((name) => `${server} > ${name}`)]);
+    expect(exporter.getFinishedSpans().filter(({ status }) => status.code === SpanStatusCode.ERROR)).toEqual(
+      [],
+    );
+  },
+);
 
 test("an error in a service method marks the client and server spans as failed, and is counted in metrics", async () => {
   const { a, shells } = await start();
@@ -121,21 +124,24 @@ test("an error in a service method marks the client and server spans as failed, 
 test.each([
   ["method", "pricing", "pricing/_OTHER"],
   ["service", "made-up", "_OTHER/_OTHER"],
-])("an unknown RPC %s is recorded in the trace span's attributes, but not in the span name", async (_label, service, name) => {
-  const { a, shells } = await start();
-  a.send({ service }, { call: "guess" });
-  await expect(shells.until(a.call({ service }, { call: "guess" }))).rejects.toThrow("guess");
-  await shells.run(100);
-  const attributes = {
-    "rpc.method": "_OTHER",
-    "rpc.method_original": "guess",
-    "rollcall.service.name": service,
-  };
-  expect(exporter.getFinishedSpans()).toMatchObject([
-    { name, attributes },
-    { name, attributes },
-  ]);
-});
+])(
+  "an unknown RPC %s is recorded in the trace span's attributes, but not in the span name",
+  async (_label, service, name) => {
+    const { a, shells } = await start();
+    a.send({ service }, { call: "guess" });
+    await expect(shells.until(a.call({ service }, { call: "guess" }))).rejects.toThrow("guess");
+    await shells.run(100);
+    const attributes = {
+      "rpc.method": "_OTHER",
+      "rpc.method_original": "guess",
+      "rollcall.service.name": service,
+    };
+    expect(exporter.getFinishedSpans()).toMatchObject([
+      { name, attributes },
+      { name, attributes },
+    ]);
+  },
+);
 
 test.each(["call", "send"] as const)(
   "the span of a %s() made before the service has any instance is still named after the service and method",

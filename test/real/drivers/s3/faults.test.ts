@@ -260,23 +260,26 @@ describe("unexpected replies", () => {
     ["lacks its version field", (text) => text.replace('"version":1,', "")],
     ["has a numeric fencing token", (text) => text.replace(/"turn":"\d+"/, '"turn":1')],
     ["belongs to another object", (text) => text.replace("home", "Home")],
-  ])("an S3 state file that %s causes errors only for its own object, and is left unchanged", async (_what, damage) => {
-    const [{ turn }, other] = [await take(store, ID), await take(store, idOf("other"))];
-    await store.save(ID, turn, 1, recordOf("x", 5));
-    await store.save(idOf("other"), other.turn, 1, recordOf("x", 6));
-    const damaged = Buffer.from(damage(`${server.files.get(FILE)}`));
-    server.files.set(FILE, damaged);
-    const message = `The file ${FILE} in the S3 bucket bucket is damaged`;
-    await expect(store.claim(ID, undefined)).rejects.toThrow(message);
-    await expect(store.save(ID, turn, 2, undefined)).rejects.toThrow(message);
-    expect(await store.due("list", 7, 10, 10)).toEqual([{ key: "other", atMs: 6 }]);
-    await expect(store.due("list", 7, 6, 10)).rejects.toThrow(message);
-    expect(await store.list?.("list", { prefix: "", limit: 10 })).toMatchObject({
-      keys: ["other"],
-      unreadable: [expect.stringContaining(message)],
-    });
-    expect(server.files.get(FILE)).toBe(damaged);
-  });
+  ])(
+    "an S3 state file that %s causes errors only for its own object, and is left unchanged",
+    async (_what, damage) => {
+      const [{ turn }, other] = [await take(store, ID), await take(store, idOf("other"))];
+      await store.save(ID, turn, 1, recordOf("x", 5));
+      await store.save(idOf("other"), other.turn, 1, recordOf("x", 6));
+      const damaged = Buffer.from(damage(`${server.files.get(FILE)}`));
+      server.files.set(FILE, damaged);
+      const message = `The file ${FILE} in the S3 bucket bucket is damaged`;
+      await expect(store.claim(ID, undefined)).rejects.toThrow(message);
+      await expect(store.save(ID, turn, 2, undefined)).rejects.toThrow(message);
+      expect(await store.due("list", 7, 10, 10)).toEqual([{ key: "other", atMs: 6 }]);
+      await expect(store.due("list", 7, 6, 10)).rejects.toThrow(message);
+      expect(await store.list?.("list", { prefix: "", limit: 10 })).toMatchObject({
+        keys: ["other"],
+        unreadable: [expect.stringContaining(message)],
+      });
+      expect(server.files.get(FILE)).toBe(damaged);
+    },
+  );
 });
 
 describe("prefixes that servers normalize", () => {

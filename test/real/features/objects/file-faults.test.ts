@@ -108,7 +108,11 @@ describe("damage", () => {
   test.each<[string, (files: Files) => Promise<unknown>, string]>([
     ["a missing state file", ({ state }) => fs.rm(state), "state-1-1-0 is missing"],
     ["an empty state file", ({ state }) => fs.truncate(state), "not a file that Rollcall wrote"],
-    ["a state file truncated in its first line", ({ state }) => fs.truncate(state, 20), "not a file that Rollcall wrote"],
+    [
+      "a state file truncated in its first line",
+      ({ state }) => fs.truncate(state, 20),
+      "not a file that Rollcall wrote",
+    ],
     [
       "garbage in the state file",
       ({ state }) => fs.writeFile(state, "\0\0\n\0"),
@@ -120,9 +124,17 @@ describe("damage", () => {
       "not a file that Rollcall wrote",
     ],
     ["a 1 GiB state file", ({ state }) => fs.truncate(state, 2 ** 30), "not a file that Rollcall wrote"],
-    ["another object's state file", ({ state }) => fs.writeFile(state, '{"key":"1","version":1}\n'), "belongs to"],
+    [
+      "another object's state file",
+      ({ state }) => fs.writeFile(state, '{"key":"1","version":1}\n'),
+      "belongs to",
+    ],
     ["a folder as the state file", ({ state }) => swap(state, fs.mkdir), "not a file that Rollcall wrote"],
-    ["a named pipe as the state file", ({ state }) => swap(state, () => execFileSync("mkfifo", [state])), "not a file"],
+    [
+      "a named pipe as the state file",
+      ({ state }) => swap(state, () => execFileSync("mkfifo", [state])),
+      "not a file",
+    ],
     ["a symlink loop as the state file", ({ state }) => swap(state, () => fs.symlink(state, state)), "ELOOP"],
     ["a missing commit marker", ({ mark }) => fs.rm(mark), "and has 0"],
     [
@@ -135,7 +147,11 @@ describe("damage", () => {
       ({ mark }) => fs.copyFile(mark, mark.replace("mark,1", "mark,2")),
       "and has 2",
     ],
-    ["a file in place of the folder", ({ object }) => swap(object, () => fs.writeFile(object, "")), "ENOTDIR"],
+    [
+      "a file in place of the folder",
+      ({ object }) => swap(object, () => fs.writeFile(object, "")),
+      "ENOTDIR",
+    ],
   ])(
     "in the file store, only the affected object fails, with its folder named in the error, given %s",
     async (_what, damage, fault) => {

@@ -224,12 +224,16 @@ test.each([
   ["more than the route allows", { recent: 2 }, 9, ["2", "3"]],
   ["an invalid number", { recent: 2 }, "2", []],
   ["some, but the route allows none", {}, 2, []],
-])("a channel limits the recent messages it replays if a client asks for %s", async (_label, route, asked, lines) => {
-  const app = addChat({ history: true, ...route });
-  for (const line of ["1", "2", "3"]) await world.shells.until(app.to("chat:1").broadcast("said", { line }));
-  const { first } = await join("chat:1", { params: { _recent: asked } });
-  expect(first.slice(2)).toEqual(lines.map(said));
-});
+])(
+  "a channel limits the recent messages it replays if a client asks for %s",
+  async (_label, route, asked, lines) => {
+    const app = addChat({ history: true, ...route });
+    for (const line of ["1", "2", "3"])
+      await world.shells.until(app.to("chat:1").broadcast("said", { line }));
+    const { first } = await join("chat:1", { params: { _recent: asked } });
+    expect(first.slice(2)).toEqual(lines.map(said));
+  },
+);
 
 test("a channel's join callback does not see the protocol's internal parameters", async () => {
   const seen: unknown[] = [];

@@ -100,16 +100,19 @@ describe("back-pressure", () => {
     return { connection, done, transport };
   }
 
-  test.each(["handler", "join"] as const)("a %s callback that pushes in a loop waits for the client to read", async (from) => {
-    const { done, transport } = await start(from);
-    const chunks: unknown[] = [];
-    for (let round = 0; round < CHUNKS; round += 1) {
-      await vi.advanceTimersByTimeAsync(1_000);
-      expect(transport.unreadBytes).toBeLessThan(OUTBOUND_BYTES);
-      for (const frame of transport.take()) if (frame[3] === "chunk") chunks.push(Object(frame[4]).n);
-    }
-    expect([chunks, transport.closes, done.mock.calls.length]).toEqual([[...Array(CHUNKS).keys()], [], 1]);
-  });
+  test.each(["handler", "join"] as const)(
+    "a %s callback that pushes in a loop waits for the client to read",
+    async (from) => {
+      const { done, transport } = await start(from);
+      const chunks: unknown[] = [];
+      for (let round = 0; round < CHUNKS; round += 1) {
+        await vi.advanceTimersByTimeAsync(1_000);
+        expect(transport.unreadBytes).toBeLessThan(OUTBOUND_BYTES);
+        for (const frame of transport.take()) if (frame[3] === "chunk") chunks.push(Object(frame[4]).n);
+      }
+      expect([chunks, transport.closes, done.mock.calls.length]).toEqual([[...Array(CHUNKS).keys()], [], 1]);
+    },
+  );
 
   test("a server push stops waiting for a client that has read nothing for idleMs", async () => {
     const { done, transport } = await start("handler");
@@ -147,10 +150,13 @@ describe.each(["a handler", "an object's call"] as const)("in %s", (place) => {
     ["an unknown topic", () => world.here.app.to("internal" as "lobby")],
     ["an invalid option", () => world.b.spawn(undefined, { mailbox: -1 })],
     ["an invalid name", () => world.b.call("" as never, {})],
-  ])("a library error about %s is logged and counted, but hidden from the client", async (_label, mistake) => {
-    expect(await responseTo(mistake)).toEqual({ outcome: expect.any(String) });
-    expect([world.here.problems.length, world.here.app.stats().errors]).toEqual([1, 1]);
-  });
+  ])(
+    "a library error about %s is logged and counted, but hidden from the client",
+    async (_label, mistake) => {
+      expect(await responseTo(mistake)).toEqual({ outcome: expect.any(String) });
+      expect([world.here.problems.length, world.here.app.stats().errors]).toEqual([1, 1]);
+    },
+  );
 
   class TooLong extends InvalidArgumentError {}
   test.each([

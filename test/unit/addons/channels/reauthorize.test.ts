@@ -102,19 +102,22 @@ test("a token renewal keeps a handler's changes to, and removals of, presence fi
 test.each<[string, (hasSeat: boolean) => boolean | Promise<boolean>]>([
   ["returns false", (hasSeat) => hasSeat],
   ["rejects", async (hasSeat) => hasSeat || Promise.reject(refusal("Full."))],
-])("a token renewal keeps a client in a full topic whose join callback %s when full", async (_label, answer) => {
-  const { presence } = world.here.services;
-  addClub(() => answer(Object.keys(presence.list("club")).length < 1));
-  const { push, renew, take } = await join("club");
-  push("become", { away: true });
-  await renew("admin");
-  push("role");
-  expect(await take()).toEqual([ok({ value: "admin" })]);
-  expect(presence.getByKey("club", "ann")).toMatchObject([{ away: true }]);
-  expect((await world.join("club", { user: { id: "bob" } })).first).toMatchObject([
-    failed({ reason: "refused" }),
-  ]);
-});
+])(
+  "a token renewal keeps a client in a full topic whose join callback %s when full",
+  async (_label, answer) => {
+    const { presence } = world.here.services;
+    addClub(() => answer(Object.keys(presence.list("club")).length < 1));
+    const { push, renew, take } = await join("club");
+    push("become", { away: true });
+    await renew("admin");
+    push("role");
+    expect(await take()).toEqual([ok({ value: "admin" })]);
+    expect(presence.getByKey("club", "ann")).toMatchObject([{ away: true }]);
+    expect((await world.join("club", { user: { id: "bob" } })).first).toMatchObject([
+      failed({ reason: "refused" }),
+    ]);
+  },
+);
 
 test("a token renewal clears a client's presence metadata if the join callback no longer tracks any", async () => {
   addClub(({ track, user }) => roleOf(user) !== "member" || track({ badge: "gold" }) === undefined);

@@ -252,14 +252,11 @@ describe("toJson", () => {
     ["references to one error with a long message", doubled(6, new Error("x".repeat(100_000)))],
     ["references to one object with a long key", doubled(6, { ["x".repeat(100_000)]: 1 })],
     ["empty array slots", new Array(1_000_000)],
-  ])(
-    "converting a value to JSON has bounded output when it has many %s",
-    (_what, value) => {
-      const said = JSON.stringify(toJson(value));
-      expect(said).toContain('{"$large":true}');
-      expect(said.length).toBeLessThan(3_000_000);
-    },
-  );
+  ])("converting a value to JSON has bounded output when it has many %s", (_what, value) => {
+    const said = JSON.stringify(toJson(value));
+    expect(said).toContain('{"$large":true}');
+    expect(said.length).toBeLessThan(3_000_000);
+  });
 
   test("toJson() does not truncate a large value that has no repeated references", () => {
     const value = [Array.from({ length: 200_000 }, () => [1]), "x".repeat(3_000_000)];

@@ -78,7 +78,10 @@ test.each<[string, Partial<LogEntry>]>([
     "a data loss report whose fencing token jumps too far",
     { request: { kind: "lost", epoch: 9, maxToken: MAX_PLAUSIBLE_TOKEN + 1 } },
   ],
-  ["a data loss report at the maximum fencing token", { request: { kind: "lost", epoch: 9, maxToken: MAX_TOKEN } }],
+  [
+    "a data loss report at the maximum fencing token",
+    { request: { kind: "lost", epoch: 9, maxToken: MAX_TOKEN } },
+  ],
 ])(
   "no lease is lost when another program writes an entry with %s into the shared lease log",
   (_what, entry) => {

@@ -27,8 +27,16 @@ test.each<[string, () => unknown, string]>([
     () => redisObjects("redis://a", { replicas: 0.5 }),
     "a whole number from 0 to 10",
   ],
-  ["replicas with a user-supplied client", () => redisObjects(client, { replicas: 1 }), "replicas only works with a URL"],
-  ["TLS options with a user-supplied client", () => redisObjects(client, { tls: {} }), "tls only works with a URL"],
+  [
+    "replicas with a user-supplied client",
+    () => redisObjects(client, { replicas: 1 }),
+    "replicas only works with a URL",
+  ],
+  [
+    "TLS options with a user-supplied client",
+    () => redisObjects(client, { tls: {} }),
+    "tls only works with a URL",
+  ],
   ["TLS options without a rediss:// URL", () => redisObjects("redis://a", { tls: {} }), "tls has no effect"],
 ])("redisObjects rejects %s, without showing a password in the error", (_what, make, message) => {
   expect(make).toThrow(message);

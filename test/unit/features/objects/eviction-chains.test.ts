@@ -75,11 +75,17 @@ function randomWorkload(seed: number): [string, Workload] {
 test.each<[string, Workload]>([
   ["a chain of three nested calls", { via: "node", isOwnType: false, depth: 3, calleeBytes: 10_000 }],
   ["a call from an earlier timer", { via: "own timer", isOwnType: true, depth: 1, calleeBytes: 10_000 }],
-  ["nested calls from a shared timer", { via: "shared timer", isOwnType: true, depth: 2, calleeBytes: 10_000 }],
+  [
+    "nested calls from a shared timer",
+    { via: "shared timer", isOwnType: true, depth: 2, calleeBytes: 10_000 },
+  ],
   ...[1, 2, 3, 4].map(randomWorkload),
-])("near the memory limit, calls that an evicted object's stop hook awaits succeed: %s", async (_what, workload) => {
-  const { outcomes, peak, stops } = await evictSessions(workload);
-  expect(outcomes).toEqual(new Set(["answered"]));
-  expect(stops).toBeGreaterThan(35);
-  expect(peak).toBeLessThan(1.3);
-});
+])(
+  "near the memory limit, calls that an evicted object's stop hook awaits succeed: %s",
+  async (_what, workload) => {
+    const { outcomes, peak, stops } = await evictSessions(workload);
+    expect(outcomes).toEqual(new Set(["answered"]));
+    expect(stops).toBeGreaterThan(35);
+    expect(peak).toBeLessThan(1.3);
+  },
+);

@@ -67,7 +67,10 @@ async function openSessions({
 test.each<[string, Workload]>([
   ["slow stop hooks", { burst: 150, stopMs: 1_000 }],
   ["quick stop hooks and a short timeout", { idle: 40, burst: 30, stopMs: 100, timeoutMs: 200 }],
-  ["a timeout that allows only one round of evictions", { idle: 37, burst: 25, stopMs: 1_000, timeoutMs: 1_500 }],
+  [
+    "a timeout that allows only one round of evictions",
+    { idle: 37, burst: 25, stopMs: 1_000, timeoutMs: 1_500 },
+  ],
   ["slow calls whose objects just fit in memory", { burst: 43, callMs: 1_000, timeoutMs: 1_200 }],
   ["slow stop hooks that call an object", { burst: 87, stopMs: 3_000, archive: ["onStop", 0] }],
   ["slow stop hooks that call a slow object", { burst: 80, stopMs: 2_000, archive: ["onStop", 1_000] }],

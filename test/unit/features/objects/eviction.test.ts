@@ -42,7 +42,10 @@ describe("eviction of objects with names or groups", () => {
   test.each([
     ["a group membership", join],
     ["a registered name", (node: ClusterNode, pid: Pid, key: string) => node.names.register(key, pid)],
-    ["a lease-backed name", (node: ClusterNode, pid: Pid, key: string) => node.strictNames.register(key, pid)],
+    [
+      "a lease-backed name",
+      (node: ClusterNode, pid: Pid, key: string) => node.strictNames.register(key, pid),
+    ],
     [
       "a group membership in another namespace",
       async (node: ClusterNode, pid: Pid) => (await node.scope("other")).groups.join("g", pid),

@@ -126,12 +126,15 @@ const idsOf = (prefix: string, count: number) => Array.from({ length: count }, (
 test.each([
   [14_999, 128],
   [15_000, 64],
-])("when two batches of 64 call ids arrive %i ms apart, an object's deduplication table keeps the newest %i", (laterMs, count) => {
-  const [early, late] = [idsOf("early", 64), idsOf("late", 64)];
-  const answers = remember(remember(undefined, early, 1_000), late, 1_000 + laterMs);
-  const all = [...early, ...late];
-  expect(all.filter((id) => findAnswer(answers, id) !== undefined)).toEqual(all.slice(-count));
-});
+])(
+  "when two batches of 64 call ids arrive %i ms apart, an object's deduplication table keeps the newest %i",
+  (laterMs, count) => {
+    const [early, late] = [idsOf("early", 64), idsOf("late", 64)];
+    const answers = remember(remember(undefined, early, 1_000), late, 1_000 + laterMs);
+    const all = [...early, ...late];
+    expect(all.filter((id) => findAnswer(answers, id) !== undefined)).toEqual(all.slice(-count));
+  },
+);
 
 test("a retry counts as a possible duplicate if its id may have been evicted from the deduplication table", () => {
   const early = remember(undefined, idsOf("early", 64), 1_000);

@@ -106,18 +106,21 @@ test("a burst of large objects is loaded a few at a time, and all are served", a
 test.each([
   ["35 s", 35_000],
   ["100 s", 100_000],
-])("evicted objects' alarms set %s ahead fire on time, with at most two extra loads each", async (_, alarmMs) => {
-  const { seen, shells, stats, stored } = await start();
-  for (const key of upTo(40)) {
-    await shells.until(stored(key).fill(50_000, alarmMs));
-    await shells.run(300);
-  }
-  expect(stats().active).toBeLessThan(20);
-  await shells.run(alarmMs);
-  expect(seen.rings).toHaveLength(40);
-  expect(Math.max(...seen.rings)).toBeLessThan(10);
-  expect(seen.claims).toBeLessThanOrEqual(3 * 40);
-});
+])(
+  "evicted objects' alarms set %s ahead fire on time, with at most two extra loads each",
+  async (_, alarmMs) => {
+    const { seen, shells, stats, stored } = await start();
+    for (const key of upTo(40)) {
+      await shells.until(stored(key).fill(50_000, alarmMs));
+      await shells.run(300);
+    }
+    expect(stats().active).toBeLessThan(20);
+    await shells.run(alarmMs);
+    expect(seen.rings).toHaveLength(40);
+    expect(Math.max(...seen.rings)).toBeLessThan(10);
+    expect(seen.claims).toBeLessThanOrEqual(3 * 40);
+  },
+);
 
 test("all alarms fire when more are due than can load at once", async () => {
   const { seen, shells, stored } = await start(300_000);

@@ -159,7 +159,10 @@ describe.each(["get", "look"])("state returned by %s is saved", (method) => {
 
   test.each([
     ["an upgraded state", { version: 2, upgrade: invent }],
-    ["a default value added by its schema", { schema: z.object({ code: z.number().default(() => invent().code) }) }],
+    [
+      "a default value added by its schema",
+      { schema: z.object({ code: z.number().default(() => invent().code) }) },
+    ],
   ])("an object saves %s before it returns that data to a caller", async (_, parts) => {
     const { call, deploy } = await setUp("upgraded");
     await deploy({});

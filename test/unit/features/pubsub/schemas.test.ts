@@ -86,20 +86,23 @@ describe("a faulty schema", () => {
       },
       "validate(message)",
     ],
-  ])("broadcast()'s error points to the faulty validation schema if that schema %s", async (_what, validate, path) => {
-    const a = await new Shells("misbehaving").start("a");
-    const schema = schemaBy(validate);
-    const forms = [
-      ["messages", createPubSub(a, { name: "one", messages: schema })],
-      ['messages["x"]', createPubSub(a, { name: "by-topic", messages: { x: schema } as never })],
-      ['messages("x")', createPubSub(a, { name: "by-function", messages: () => schema })],
-    ] as const;
-    for (const [start, pubsub] of forms) {
-      const thrown = thrownBy(() => pubsub.broadcast("x", { any: 1 }));
-      expect(thrown).toBeInstanceOf(InvalidArgumentError);
-      expect(thrown).toMatchObject({ path: `${start}["~standard"].${path}` });
-    }
-  });
+  ])(
+    "broadcast()'s error points to the faulty validation schema if that schema %s",
+    async (_what, validate, path) => {
+      const a = await new Shells("misbehaving").start("a");
+      const schema = schemaBy(validate);
+      const forms = [
+        ["messages", createPubSub(a, { name: "one", messages: schema })],
+        ['messages["x"]', createPubSub(a, { name: "by-topic", messages: { x: schema } as never })],
+        ['messages("x")', createPubSub(a, { name: "by-function", messages: () => schema })],
+      ] as const;
+      for (const [start, pubsub] of forms) {
+        const thrown = thrownBy(() => pubsub.broadcast("x", { any: 1 }));
+        expect(thrown).toBeInstanceOf(InvalidArgumentError);
+        expect(thrown).toMatchObject({ path: `${start}["~standard"].${path}` });
+      }
+    },
+  );
 
   test("broadcast() reports an exception from the schema as its error's cause", async () => {
     const a = await new Shells("throwing").start("a");

@@ -6,20 +6,23 @@ import { ServiceCluster } from "./cluster.ts";
 const Echo = defineService("echo", { calls: { echo: (_, value: number) => value } });
 const Counter = defineObject("counter", { state: () => ({}), calls: { next: () => 1 } });
 
-test.each(["drain", "close"])("V2: %s() on a service's node fails no call from a briefly suspected peer", async (how) => {
-  const cluster = new ServiceCluster("slow caller");
-  await cluster.open("ab", () => Echo);
-  const echo = cluster.caller.service(Echo, { timeoutMs: 20_000 });
-  const callBoth = () => Promise.all([1, 2, 3, 4].map((value) => echo.echo(value)));
-  await cluster.until(callBoth());
-  const { instance, node } = cluster.server("a");
-  cluster.network.clog("caller", "a", 3_500);
-  await cluster.eventually(() => node.nodes().some(({ state }) => state === "suspect"));
-  const answers = callBoth();
-  const left = how === "drain" ? node.drain() : instance.close().then(() => node.stop());
-  expect(await cluster.until(answers)).toEqual([1, 2, 3, 4]);
-  await cluster.until(left);
-});
+test.each(["drain", "close"])(
+  "V2: %s() on a service's node fails no call from a briefly suspected peer",
+  async (how) => {
+    const cluster = new ServiceCluster("slow caller");
+    await cluster.open("ab", () => Echo);
+    const echo = cluster.caller.service(Echo, { timeoutMs: 20_000 });
+    const callBoth = () => Promise.all([1, 2, 3, 4].map((value) => echo.echo(value)));
+    await cluster.until(callBoth());
+    const { instance, node } = cluster.server("a");
+    cluster.network.clog("caller", "a", 3_500);
+    await cluster.eventually(() => node.nodes().some(({ state }) => state === "suspect"));
+    const answers = callBoth();
+    const left = how === "drain" ? node.drain() : instance.close().then(() => node.stop());
+    expect(await cluster.until(answers)).toEqual([1, 2, 3, 4]);
+    await cluster.until(left);
+  },
+);
 
 test.each([
   ["drain", "has used the service before", true],
@@ -54,17 +57,20 @@ test.each([
   ["drain", "has called it", true, 5_100],
   ["close", "has called it", true, 5_100],
   ["close", "has never called it", false, 1_100],
-])("a service instance's %s() waits only briefly for a hanging node that %s", async (how, _, hasCalled, withinMs) => {
-  const cluster = new ServiceCluster("hanging caller");
-  await cluster.open("a", () => Echo);
-  if (hasCalled) await cluster.until(cluster.caller.service(Echo).echo(1));
-  const heal = cluster.network.deafen("caller", "a");
-  const { instance, node } = cluster.server("a");
-  await expect(
-    cluster.until(how === "drain" ? node.drain() : instance.close(), withinMs),
-  ).resolves.toBeUndefined();
-  heal();
-});
+])(
+  "a service instance's %s() waits only briefly for a hanging node that %s",
+  async (how, _, hasCalled, withinMs) => {
+    const cluster = new ServiceCluster("hanging caller");
+    await cluster.open("a", () => Echo);
+    if (hasCalled) await cluster.until(cluster.caller.service(Echo).echo(1));
+    const heal = cluster.network.deafen("caller", "a");
+    const { instance, node } = cluster.server("a");
+    await expect(
+      cluster.until(how === "drain" ? node.drain() : instance.close(), withinMs),
+    ).resolves.toBeUndefined();
+    heal();
+  },
+);
 
 /** Starts a node that is alone with a singleton, an object type, and a worker whose jobs call `use` at their end. */
 async function withWorker(use: (node: ClusterNode) => Promise<unknown>) {
@@ -90,13 +96,16 @@ const DEPENDENCIES: [string, (node: ClusterNode) => Promise<unknown>][] = [
   ["instance of another service", (node) => node.service(Echo).echo(1)],
 ];
 
-test.each(DEPENDENCIES)("a draining node's running and queued service methods can call its own %s", async (_, use) => {
-  const { cluster, jobs, node, results } = await withWorker(use);
-  const answer = jobs.run();
-  node.send({ service: "jobs" }, { call: "run" });
-  await cluster.until(Promise.all([answer, node.drain()]), 2_500);
-  expect(results).toEqual([1, 1]);
-});
+test.each(DEPENDENCIES)(
+  "a draining node's running and queued service methods can call its own %s",
+  async (_, use) => {
+    const { cluster, jobs, node, results } = await withWorker(use);
+    const answer = jobs.run();
+    node.send({ service: "jobs" }, { call: "run" });
+    await cluster.until(Promise.all([answer, node.drain()]), 2_500);
+    expect(results).toEqual([1, 1]);
+  },
+);
 
 test("a drain leaves a singleton time to stop even if a service method on its node never returns", async () => {
   const { cluster, jobs, node } = await withWorker(() => new Promise(() => undefined));

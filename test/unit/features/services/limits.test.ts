@@ -43,17 +43,20 @@ test("a caller releases its reserved concurrency slot on a service instance at o
 test.each<[string, NodeOptions["limits"], number]>([
   ["pendingRequests", { pendingRequests: 3 }, 0],
   ["pendingBytes", { pendingBytes: 100_000 }, 30_000],
-])("a call is refused if queueing it for a service instance would exceed limits.%s", async (limit, limits, bytes) => {
-  const cluster = new ServiceCluster("waiting");
-  const Jobs = define(cluster, "a");
-  const node = await cluster.start("a", { limits });
-  const call = () => node.service(Jobs).work(0, "x".repeat(bytes));
-  const waiting = Promise.all([call(), call(), call()]);
-  expect(await cluster.failure(call())).toMatchObject({ code: "LIMIT_EXCEEDED", limit, outcome: "none" });
-  node.serve(Jobs);
-  expect(await cluster.until(waiting)).toEqual(["a", "a", "a"]);
-  expect(node.stats()).toMatchObject({ pendingBytes: 0, pendingCalls: 0 });
-});
+])(
+  "a call is refused if queueing it for a service instance would exceed limits.%s",
+  async (limit, limits, bytes) => {
+    const cluster = new ServiceCluster("waiting");
+    const Jobs = define(cluster, "a");
+    const node = await cluster.start("a", { limits });
+    const call = () => node.service(Jobs).work(0, "x".repeat(bytes));
+    const waiting = Promise.all([call(), call(), call()]);
+    expect(await cluster.failure(call())).toMatchObject({ code: "LIMIT_EXCEEDED", limit, outcome: "none" });
+    node.serve(Jobs);
+    expect(await cluster.until(waiting)).toEqual(["a", "a", "a"]);
+    expect(node.stats()).toMatchObject({ pendingBytes: 0, pendingCalls: 0 });
+  },
+);
 
 const PAYLOAD = "x".repeat(50_000);
 

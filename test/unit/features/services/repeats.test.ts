@@ -25,7 +25,12 @@ async function open(kinds: Record<string, Kind>, firstMs: number, laterMs = 5) {
 }
 
 test.each<[string, Kind, Record<string, Kind>, number]>([
-  ["is retried if the caller and all instances define it as read-only", "reads", { a: "reads", b: "reads" }, 2],
+  [
+    "is retried if the caller and all instances define it as read-only",
+    "reads",
+    { a: "reads", b: "reads" },
+    2,
+  ],
   ["runs only once if one instance defines it as mutating", "reads", { a: "reads", b: "calls" }, 1],
   ["runs only once if the caller defines it as mutating", "calls", { a: "reads", b: "reads" }, 1],
 ])("a slow service method %s", async (_, kind, kinds, runs) => {

@@ -21,7 +21,11 @@ test.each<[string, unknown, string]>([
   ["a class instance with methods", { reads: new Rows() }, "definition.reads"],
   ["a method that is not a function", { streams: { quote: 1 } }, "definition.streams.quote"],
   ["a method without a name", { calls: { "": quote } }, "A name in definition.calls"],
-  ["a method listed in both 'calls' and 'streams'", { calls: { quote }, streams: { quote } }, "definition.streams.quote"],
+  [
+    "a method listed in both 'calls' and 'streams'",
+    { calls: { quote }, streams: { quote } },
+    "definition.streams.quote",
+  ],
   ["a generator listed under 'calls'", { calls: { *rows() {} } }, "definition.calls.rows"],
   ["an async generator listed under 'reads'", { reads: { async *rows() {} } }, "definition.reads.rows"],
 ])("defineService rejects %s", (_, definition, path) => {
@@ -42,13 +46,21 @@ test.each<[string, (name: string) => { readonly name: string }]>([
 const to = { service: "pricing" };
 
 test.each<[string, (node: ClusterNode) => unknown, string]>([
-  ["serving a service that has a name but no definition", (node) => node.serve(serviceNamed("pricing")), "type"],
+  [
+    "serving a service that has a name but no definition",
+    (node) => node.serve(serviceNamed("pricing")),
+    "type",
+  ],
   ["serve() with a concurrency of 0", (node) => node.serve(Pricing, { concurrency: 0 }), "concurrency"],
   ["serve() with an unknown option", (node) => node.serve(Pricing, { workers: 1 } as never), "workers"],
   ["service() with a string as its type", (node) => node.service("pricing" as never), "type"],
   ["service() with a number as its key", (node) => node.service(Pricing, { key: 7 as never }), "key"],
   ["service() with an unknown option", (node) => node.service(Pricing, { keys: "a" } as never), "keys"],
-  ["closing a service with a negative deadline", (node) => node.serve(Pricing).close({ deadlineMs: -1 }), "deadlineMs"],
+  [
+    "closing a service with a negative deadline",
+    (node) => node.serve(Pricing).close({ deadlineMs: -1 }),
+    "deadlineMs",
+  ],
   ["closing a service with an unknown option", (node) => node.serve(Pricing).close({ ms: 1 } as never), "ms"],
 ])("%s throws an InvalidArgumentError", async (_, act, path) => {
   const cluster = new ServiceCluster("options");

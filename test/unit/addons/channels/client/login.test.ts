@@ -204,15 +204,18 @@ test.each([
   { label: "after reconnect()", callsReconnect: true, failures: 1, sent: 1 },
   { label: "if it woke an idle client", callsReconnect: false, failures: 0, sent: 1 },
   { label: "but not after an automatic retry", callsReconnect: false, failures: 1, sent: 0 },
-])("a queued push is sent under a different user's login $label", async ({ callsReconnect, failures, sent }) => {
-  const { client, accept, attempt } = scripted();
-  const room = client.channel("a");
-  const unsubscribe = room.subscribe(ignore);
-  await accept({ login: "ann.1" });
-  unsubscribe();
-  await advance(6_000);
-  if (callsReconnect) client.reconnect();
-  void failure(room.push("say", {}));
-  if (failures > 0) (await attempt()).close();
-  expect((await accept({ login: "bob.2" })).sent("say")).toHaveLength(sent);
-});
+])(
+  "a queued push is sent under a different user's login $label",
+  async ({ callsReconnect, failures, sent }) => {
+    const { client, accept, attempt } = scripted();
+    const room = client.channel("a");
+    const unsubscribe = room.subscribe(ignore);
+    await accept({ login: "ann.1" });
+    unsubscribe();
+    await advance(6_000);
+    if (callsReconnect) client.reconnect();
+    void failure(room.push("say", {}));
+    if (failures > 0) (await attempt()).close();
+    expect((await accept({ login: "bob.2" })).sent("say")).toHaveLength(sent);
+  },
+);

@@ -215,7 +215,11 @@ test.each([
 });
 
 test.each([
-  ["a refused login if the response body says so", { reason: "refused", message: "No." }, { status: "refused", reason: "No." }],
+  [
+    "a refused login if the response body says so",
+    { reason: "refused", message: "No." },
+    { status: "refused", reason: "No." },
+  ],
   ["an outage if the response body gives no reason", {}, { status: "connecting" }],
 ])("a long-polling client treats HTTP status 403 as %s", async (_label, body, expected) => {
   const { attempt, polling, state } = start();

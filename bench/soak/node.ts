@@ -118,11 +118,13 @@ const commands = {
   },
 
   /** Of all workloads at once, so that none is measured later than the others. */
-  async measureLatencies(): Promise<Readonly<Record<string, number>>> {
-    const answered = [...tallies.keys()].filter(({ capacity }) => "lanes" in capacity);
-    return Object.fromEntries(
-      await Promise.all(answered.map(async (workload) => [workload.name, await latencyMsOf(workload)])),
-    );
+  listAnsweredWorkloads: async () =>
+    [...tallies.keys()].flatMap(({ capacity, name }) => ("lanes" in capacity ? [name] : [])),
+
+  async measureLatency(workloadName: string): Promise<number> {
+    const workload = [...tallies.keys()].find((each) => each.name === workloadName);
+    if (workload === undefined) throw new Error(`There is no workload ${workloadName}.`);
+    return latencyMsOf(workload);
   },
 
   /** Resolves when the last operation has been started. */

@@ -18,7 +18,8 @@ const NORMAL = { factor: 2, marginMs: 20 } as const;
 const OVERHEAD_MS = 180_000;
 
 type NodeReport = Awaited<ReturnType<Commands["report"]>>;
-type Latencies = readonly Readonly<Record<string, number>>[];
+/** By workload, on the slowest node. */
+type Latencies = ReadonlyMap<string, number>;
 
 // Debian puts servers where the PATH of an ordinary user does not look.
 process.env["PATH"] = [process.env["PATH"] ?? "", "/usr/sbin", "/usr/local/bin"].join(delimiter);
@@ -63,13 +64,13 @@ async function soak(nodes: readonly NodeProcess[], subscriber: NodeProcess, fact
   console.log("Measuring the capacity of each workload.");
   for (const durationMs of [WARM_UP_MS, CAPACITY_MS])
     await onAll((node) => node.ask("measureCapacities", durationMs));
-  const before = await onAll((node) => node.ask("measureLatencies"));
+  const before = await measureLatencies(nodes);
 
   console.log(`Offering ${factor} times as much for ${seconds} s.`);
   subscriber.suspend();
   await onAll((node) => node.ask("overload", factor, seconds * 1_000));
   await sleep(RECOVERY_MS);
-  const after = await onAll((node) => node.ask("measureLatencies"));
+  const after = await measureLatencies(nodes);
   const reports = await onAll((node) => node.ask("report"));
   checkWorkloads(reports, factor, seconds);
   checkLatencies(before, after);
@@ -115,11 +116,20 @@ function checkWorkloads(reports: readonly NodeReport[], factor: number, seconds:
   console.log(failures.join("\n"));
 }
 
+/** One workload at a time. Otherwise a quick one would only measure how many CPU-bound handlers it happened to wait for. */
+async function measureLatencies(nodes: readonly NodeProcess[]): Promise<Latencies> {
+  const latencies = new Map<string, number>();
+  for (const name of (await nodes[0]?.ask("listAnsweredWorkloads")) ?? []) {
+    const tookMs = await Promise.all(nodes.map((node) => node.ask("measureLatency", name)));
+    latencies.set(name, Math.round(Math.max(...tookMs)));
+  }
+  return latencies;
+}
+
 function checkLatencies(before: Latencies, after: Latencies): void {
   const table: Record<string, object> = {};
-  for (const name of Object.keys(before[0] ?? {})) {
-    const worstMs = (all: Latencies): number => Math.round(Math.max(...all.map((each) => each[name] ?? 0)));
-    const [beforeMs, afterMs] = [worstMs(before), worstMs(after)];
+  for (const [name, beforeMs] of before) {
+    const afterMs = after.get(name) ?? Number.POSITIVE_INFINITY;
     table[name] = { "latency before, ms": beforeMs, "5 s after, ms": afterMs };
     if (!Number.isFinite(beforeMs + afterMs)) problems.push(`${name} fails without load`);
     else if (afterMs > beforeMs * NORMAL.factor + NORMAL.marginMs)

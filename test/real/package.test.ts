@@ -428,12 +428,9 @@ describe.concurrent("programs that use the installed package", () => {
     ["files", () => join(program, "states")],
     ["redis", () => redis.url],
     ["postgres", () => postgres.url],
-  ])(
-    "the installed package saves an object, moves it to another node and reads it with the %s store",
-    async (kind, address) => {
-      expect(await node("stores.mjs", nats.url, kind, address())).toEqual(STORED);
-    },
-  );
+  ])("the installed package saves, moves and reads an object with the %s store", async (kind, address) => {
+    expect(await node("stores.mjs", nats.url, kind, address())).toEqual(STORED);
+  });
 
   describeWith("weed", "with SeaweedFS", () => {
     test("the installed package saves an object, moves it to another node and reads it with the S3 store", async () => {
@@ -486,20 +483,17 @@ describe.concurrent("programs that use the installed package", () => {
     ["deno", "run", "--allow-all", "--cached-only", "--node-modules-dir=manual"],
   ] as const)
     describeWith(runtime, runtime, (command) => {
-      test.each(["embedded", "NATS"])(
-        "under Bun or Deno, a node calls a process and an object over the %s bus",
-        async (bus) => {
-          const address = bus === "NATS" ? nats.url : `${await freePort()}`;
-          const result = await resultOf(
-            command,
-            ...words,
-            "calls.mjs",
-            runtime,
-            address,
-            await archive.newFolder(),
-          );
-          expect(result).toEqual({ doubled: 42, counts: [1, 2] });
-        },
-      );
+      test.each(["embedded", "NATS"])("a Bun or Deno node makes calls over the %s bus", async (bus) => {
+        const address = bus === "NATS" ? nats.url : `${await freePort()}`;
+        const result = await resultOf(
+          command,
+          ...words,
+          "calls.mjs",
+          runtime,
+          address,
+          await archive.newFolder(),
+        );
+        expect(result).toEqual({ doubled: 42, counts: [1, 2] });
+      });
     });
 });

@@ -114,7 +114,9 @@ describe("a connection to a server in lame duck mode", () => {
     await eventually(() => mover.statusKinds.includes("moved") && proxy.open === 1);
     await exchange("after");
     await eventually(() => received().every((texts) => texts.includes("after")));
-    expect(received()).toEqual(["before during during after", "before during during after"]);
+    // Whether both connections carry the middle message depends on timing. Receivers drop such duplicates.
+    const inOrder = expect.stringMatching(/^before during( during)? after$/);
+    expect(received()).toEqual([inOrder, inOrder]);
     expect(mover.connection).toMatchObject({ epoch: 1, serverId: peer.connection.serverId });
   });
 

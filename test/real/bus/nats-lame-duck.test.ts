@@ -102,21 +102,22 @@ async function startMover() {
 
 describe("a connection to a server in lame duck mode", () => {
   test("when a client switches NATS servers, messages on the new connection do not overtake those on the old one", async () => {
-    const { cluster, endOverlap, exchange, mover, peer, proxy, received, retire, untilSecondMarker } =
+    const { cluster, endOverlap, exchange, mover, peer, pings, proxy, received, retire, untilSecondMarker } =
       await startMover();
     cluster.cut(0, 1, "stall");
     await exchange("before");
-    endOverlap();
     retire();
     await untilSecondMarker();
     await exchange("during");
+    expect(pings()).toBe(0);
     cluster.heal(0, 1);
+    // Real replies to the pings come after these messages.
+    await eventually(() => received().every((texts) => texts.includes("during")));
+    endOverlap();
     await eventually(() => mover.statusKinds.includes("moved") && proxy.open === 1);
     await exchange("after");
     await eventually(() => received().every((texts) => texts.includes("after")));
-    // Whether both connections carry the middle message depends on timing. Receivers drop such duplicates.
-    const inOrder = expect.stringMatching(/^before during( during)? after$/);
-    expect(received()).toEqual([inOrder, inOrder]);
+    expect(received()).toEqual(["before during during after", "before during during after"]);
     expect(mover.connection).toMatchObject({ epoch: 1, serverId: peer.connection.serverId });
   });
 

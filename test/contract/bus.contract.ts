@@ -72,7 +72,7 @@ function describeDelivery(connect: Connect, pair: Pair, get: Get): void {
     expect(b.texts).toEqual(["w.a.z", "w.b.z", "end"]);
   });
 
-  test("bus delivers a message once per matching subscription, and ignores a duplicate subscribe", async () => {
+  test("bus delivers a message once per matching subscription", async () => {
     const [a, b] = await pair();
     await b.listen("o.x", "o.*", "o.x", "end");
     a.publish("o.x", "x");
@@ -106,7 +106,7 @@ function describeDelivery(connect: Connect, pair: Pair, get: Get): void {
     ]);
   });
 
-  test("bus accepts a message of maxPayload bytes, and rejects a larger one without disconnecting", async () => {
+  test("bus accepts messages of up to maxPayload bytes, and rejects larger ones", async () => {
     const [a, b] = await pair();
     await b.listen("big");
     const limit = a.connection.maxPayload;
@@ -153,7 +153,7 @@ function describeProbes(connect: Connect, pair: Pair, get: Get): void {
     expect(a.noResponders).toEqual(["p.nobody"]);
   });
 
-  test("a liveness probe of a subscribed bus subject gets no reply and reaches no handler", async () => {
+  test("a liveness probe gets no reply if its bus subject has a subscriber", async () => {
     const [a, b] = await pair();
     await b.listen("p.b", "p.*");
     a.connection.probe("p.b");
@@ -164,7 +164,7 @@ function describeProbes(connect: Connect, pair: Pair, get: Get): void {
     expect(b.texts).toEqual(["after", "after"]);
   });
 
-  test('concurrent liveness probes on the bus each report "no responders" for their own subject', async () => {
+  test('concurrent liveness probes each report "no responders" for the right bus subject', async () => {
     const [a, b] = await pair();
     await b.listen("p.7");
     for (let index = 0; index < 50; index += 1) a.connection.probe(`p.${index}`);
@@ -297,7 +297,7 @@ function describeReconnects(pair: Pair, get: Get): void {
 }
 
 function describeEnds(connect: Connect, pair: Pair, get: Get): void {
-  test("closing a bus connection sends pending messages, is idempotent and stops all callbacks", async () => {
+  test("closing a bus connection sends its pending messages and stops all callbacks", async () => {
     const [a, b] = await pair();
     await Promise.all([b.listen("t.last"), a.listen("t.to-a")]);
     for (let index = 0; index < 200; index += 1) a.publish("t.last", `${index}`);

@@ -31,7 +31,7 @@ class OutputFolder implements Disposable {
 }
 
 // Runs concurrently, because each round waits for twelve seconds.
-describe.concurrent("the example ap-and-cp", () => {
+describe.concurrent("the availability-versus-consistency example", () => {
   test("the npm script of the availability-versus-consistency example runs the built package", () => {
     const { scripts } = JSON.parse(readFileSync("package.json", "utf8")) as { scripts: object };
     expect(scripts).toMatchObject({

@@ -126,7 +126,7 @@ describe.concurrent.each<[string, NodeSetup]>([
   });
   afterAll(() => result?.cluster[Symbol.asyncDispose]());
 
-  test("the conflict resolver runs once cluster-wide per duplicate name, and gets both holders, oldest first", () => {
+  test("the conflict resolver runs once per duplicate name, and receives the holders oldest first", () => {
     for (const [name, runs] of result.runs) {
       expect(runs.map(({ contenders }) => contenders.map(({ pid }) => pid))).toEqual([
         result.contenders.get(name),

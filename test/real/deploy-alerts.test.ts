@@ -140,7 +140,7 @@ test("every Prometheus alert has a test scenario in which it fires", () => {
 });
 
 // promtool's samples are exactly a minute apart, so before version 3 it finds two even in a window of one minute.
-test("the time window of every Prometheus alert covers at least three scrapes at one-minute intervals", () => {
+test("every Prometheus alert's time window covers at least three one-minute scrapes", () => {
   const windows = readFileSync(RULES, "utf8").match(/\[\d+[a-z]\]/g) ?? [];
   expect(windows.length).toBeGreaterThan(5);
   expect(windows.filter((window) => /s|\[[12]m/.test(window))).toEqual([]);

@@ -30,7 +30,7 @@ test("a name registered on one of four nodes can be looked up and listed on all"
   }
 });
 
-test("registering a name that another process holds fails on every node, and the holder keeps the name", async () => {
+test("registering a name that is already taken fails on every node", async () => {
   const pid = await a.node.spawn();
   await a.node.register("taken", pid);
   for (const worker of all) {
@@ -40,7 +40,7 @@ test("registering a name that another process holds fails on every node, and the
   await agree(all, (worker) => holderOf(worker, "taken"), pid);
 });
 
-test("re-registering from another node moves the name, and notifies the former holder without killing it", async () => {
+test("re-registering a name from another node moves it and notifies the former holder", async () => {
   const [former, next] = [await a.node.spawn(), await c.node.spawn()];
   await a.node.register("moved", former);
   await c.node.reregister("moved", next);
@@ -198,7 +198,7 @@ test("names are replicated only to nodes that have joined their namespace", asyn
   );
 });
 
-test("using a namespace that the caller's or the process's node has not joined throws a typed error", async () => {
+test("using a namespace that the node has not joined throws a typed error", async () => {
   await a.node.openScope("only a and b");
   await b.node.openScope("only a and b");
   const foreign = await c.node.spawn();

@@ -4,7 +4,7 @@ import { NatsServer } from "../support/nats-server.ts";
 
 const GROUP = "a group with a name of some length";
 
-test("a joining node keeps its event loop responsive while many peers send it their names and groups", async () => {
+test("a joining node's event loop stays responsive while it syncs with many peers", async () => {
   await using server = await NatsServer.start();
   const bus = natsBus({ servers: server.url });
   const holders = await Promise.all(Array.from({ length: 6 }, () => startNode({ cluster: "large", bus })));

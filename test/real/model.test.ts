@@ -30,7 +30,7 @@ describeUnless(reason, "the model of strict names", () => {
     expect(complaintOf(EARLY_END, search(MODEL, EARLY_END))).toBeUndefined();
   });
 
-  test("the Spin model checker finds two lease holders if grants and renewals may use different majorities", () => {
+  test("the Spin model checker finds two lease holders if grants and renewals use different quorums", () => {
     const found = search(MODEL, BROKEN, true);
     expect(complaintOf(BROKEN, found)).toBeUndefined();
     expect(found.trace.length).toBe(found.steps - 1);

@@ -165,7 +165,7 @@ await node.stop();
   ]);
 });
 
-describe("the command", () => {
+describe("the installed rollcall command", () => {
   test("npx finds the installed rollcall command", async () => {
     const { stdout } = await run("npx", ["rollcall", "--help"], { cwd: program });
     expect(stdout).toContain("Usage: rollcall");
@@ -279,7 +279,7 @@ export const whole = (node: Parameters<typeof createPubSub>[0]): ClusterNode => 
     expect(stdout).toBe("");
   });
 
-  test("a dependent library can emit .d.ts files for values whose types are inferred from ClusterNode", async () => {
+  test("a dependent library can emit type declarations that refer to ClusterNode", async () => {
     const source = `import { type ClusterNode, defineService } from "rollcall";
 export const Prices = defineService("prices", { reads: { quote: (_, sku: string) => 1, echo: <T,>(_: unknown, x: T) => x } });
 export const callsGenericMethod = (node: ClusterNode) => node.service(Prices).echo("hello");
@@ -442,13 +442,10 @@ describe.concurrent("programs that use the installed package", () => {
   test.each([
     ["redis", () => redis.url],
     ["jetstream", () => nats.url],
-  ])(
-    "the installed package grants a lease-backed name to one holder at a time, with increasing tokens: %s",
-    async (kind, address) => {
-      const result = await node("leases.mjs", nats.url, kind, address());
-      expect(result).toEqual({ whileHeld: "NAME_TAKEN", isTokenHigher: true });
-    },
-  );
+  ])("the installed package grants a lease to one holder at a time (%s)", async (kind, address) => {
+    const result = await node("leases.mjs", nats.url, kind, address());
+    expect(result).toEqual({ whileHeld: "NAME_TAKEN", isTokenHigher: true });
+  });
 
   test("message handlers do not inherit the async context of the request that first imported the package", async () => {
     expect(await node("context.mjs", nats.url)).toEqual(["none", "none"]);

@@ -100,7 +100,7 @@ async function startUnderLoad(reader: DocReader) {
   return { busHost, others, start, expectNoFailedRead };
 }
 
-test("README.md: no read fails while three instances are replaced one by one, and one is killed", async () => {
+test("the README example fails no read when instances are replaced or killed", async () => {
   await using reader = await DocReader.open(archive, "README.md");
   const { busHost, others, start, expectNoFailedRead } = await startUnderLoad(reader);
   const replacements: OsProcess[] = [];
@@ -114,7 +114,7 @@ test("README.md: no read fails while three instances are replaced one by one, an
   await expectNoFailedRead("killed");
 });
 
-test("README.md: no read fails when the instance that hosts the embedded bus is killed", async () => {
+test("the README example fails no read when the embedded bus host is killed", async () => {
   await using reader = await DocReader.open(archive, "README.md");
   const { busHost, expectNoFailedRead } = await startUnderLoad(reader);
   await busHost.kill();

@@ -457,7 +457,7 @@ test.each([
   ["Quantity must be at least 1", "Quantity surveying"],
   ["must be below 1000", 1000],
   ["must end with @example.com", "example.com"],
-])('redacting the validation message "%s" changes nothing when the input was "%s"', (message, input) => {
+])('the validation message "%s" needs no redaction for the input "%s"', (message, input) => {
   expect(readIssue({ message }, input).expected).toBe(message);
 });
 

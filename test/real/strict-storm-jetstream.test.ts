@@ -7,7 +7,7 @@ const TTL_MS = 15_000;
 const PLAN = planStorm(45, { acquisitions: 50, takeovers: 5 });
 
 test(
-  `C1, C2, C3: lease-backed names stay exclusive and linearizable while JetStream servers and nodes are killed and paused (STORM_SEED=${PLAN.seed})`,
+  `JetStream leases stay exclusive despite crashes and pauses (STORM_SEED=${PLAN.seed}) (C1, C2, C3)`,
   async () => {
     expect.hasAssertions();
     await using fixture = await JetstreamStormFixture.start(TTL_MS);

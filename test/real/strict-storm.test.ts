@@ -7,7 +7,7 @@ const TTL_MS = 1_000;
 const PLAN = planStorm(15, { acquisitions: 50, takeovers: 5 });
 
 test(
-  `C1, C2, C3: lease-backed names stay exclusive and linearizable while Redis servers and nodes are killed and paused (STORM_SEED=${PLAN.seed})`,
+  `Redis leases stay exclusive despite crashes and pauses (STORM_SEED=${PLAN.seed}) (C1, C2, C3)`,
   async () => {
     expect.hasAssertions();
     await using fixture = await RedisStormFixture.start(TTL_MS);

@@ -57,7 +57,7 @@ test("the conference talk demo page strips invisible characters from visitor nam
   await expectAllVisitorsSee([ann, bob], ["Ann talk-1", "Bob 8 talk-2"]);
 });
 
-test("the conference talk demo shows all viewers the latest rating of a visitor who has two tabs open", async () => {
+test("the conference talk demo shows a visitor's latest rating across two open tabs", async () => {
   const ann = await visit("talk-1", "Ann");
   const again = await ann.copy(talk.node("talk-3").url);
   await again.connectedTo("talk-3");
@@ -81,7 +81,7 @@ test("the conference talk demo page notifies a visitor who exceeds the emoji rat
   await ann.hint("Not sent, because that was too many at once.");
 });
 
-test("avatars and controls on the conference talk demo page have enough contrast in light and dark mode", async () => {
+test("the conference talk demo page has enough contrast in light and dark mode", async () => {
   const ann = await visit("talk-1", "Ann");
   await expectAllVisitorsSee([ann], ["Ann talk-1"]);
   await ann.seesNode("talk-2", "reachable");
@@ -131,7 +131,7 @@ test("the conference talk demo page shows an explanation when the servers refuse
   await ann.status("lost", `talk-1 refused this page: open ${known} instead of http://${ALIAS}:${port}`);
 });
 
-test("the conference talk demo page shows the visitors of all nodes, and fails over when its node is killed", async () => {
+test("the conference talk demo page fails over to another node when its node is killed", async () => {
   const ann = await visit("talk-1", "Ann");
   const bob = await visit("talk-2", "Bob", PHONE);
   const cid = await visit("talk-3", "Cid", { colorScheme: "dark" });

@@ -3,7 +3,7 @@ import { expect, inject, test } from "vitest";
 import { isPublicOnly } from "../../scripts/test-target.ts";
 import { startNode } from "../../src/index.ts";
 
-test("a test that imports only the public API runs against the built bundle, unless source mode is selected", async () => {
+test("tests that import only the public API run against the built bundle by default", async () => {
   const { stack } = await startNode({ cluster: "" }).catch((error) => error);
   expect(stack).toMatch(
     inject("isBuilt") ? /parseOptions .*\/dist\/chunks\// : /parseOptions .*\/src\/node\//,

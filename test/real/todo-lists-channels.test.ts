@@ -66,7 +66,7 @@ test("the todo page shows a lost connection until it is back", async () => {
   await says(computer, "#status", "bea, you are connected.");
 });
 
-test("the next user of a todo page gets neither the lists nor the identity of the previous one", async () => {
+test("the todo page shows no data of the previous user after a new login", async () => {
   await createList(await logIn(computer, "cleo"), "Secrets");
   await computer.getByText("Secrets").waitFor();
   await logOut(computer);
@@ -76,7 +76,7 @@ test("the next user of a todo page gets neither the lists nor the identity of th
   expect(await textOf(computer, ".members")).toBe("dan");
 });
 
-test("a todo list shows who is viewing it and on which device, but not to users without access", async () => {
+test("a todo list shows its current viewers only to users with access", async () => {
   await shareList("emma", "finn");
   await says(computer, ".viewers", "Here now: emma (computer), finn (phone)");
   const key = await computer.locator("section").getAttribute("id");
@@ -113,7 +113,7 @@ test("in the todo example, a reminder reaches only the chosen list member, on an
   await says(computer, "#notice", "eve does not have this list.");
 });
 
-test("a user removed from a shared todo list is told why, and loses it and its chat until it is shared again", async () => {
+test("a user removed from a shared todo list loses access and is told why", async () => {
   await shareList("kim", "leo");
   await actOn(phone, "kim", "Unshare");
   await says(phone, "#notice", "kim created this list, and keeps it.");

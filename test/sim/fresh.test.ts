@@ -44,7 +44,7 @@ async function replayPlan<P extends AnySimulationPlan>(
   expect((await run(parse(text))).violation).toBeUndefined();
 }
 
-describe.each(TIER_CONFIGS)("simulator tier $name", ({ name, folder, freshSeeds }) => {
+describe.each(TIER_CONFIGS)("simulation suite $name", ({ name, folder, freshSeeds }) => {
   test("the simulation violates no invariant on new seeds derived from a hash of the source code", async () => {
     await withSimulationTier(name, (tier) => runFreshSeeds(tier, freshSeeds));
   });

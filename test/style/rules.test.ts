@@ -44,7 +44,7 @@ describe("the repository follows its style rules", () => {
     expect(ALLOWED.filter(({ file, what, reason }) => !isNeeded(file, what) || reason === "")).toEqual([]);
   });
 
-  test("the module that exposes internals to add-ons has a limited number of exports, all of them used", () => {
+  test("the internal API for add-ons stays small and has no unused exports", () => {
     const { staticExports } = parseSync(INSIDE, readFileSync(join(root, INSIDE), "utf8")).module;
     const names = staticExports.flatMap(({ entries }) => entries.map(({ exportName }) => exportName.name));
     const importing = library.filter(({ source }) => source.includes("/api/inside.ts"));
@@ -72,7 +72,7 @@ describe("the repository follows its style rules", () => {
     expect(names.filter((name, index) => names.indexOf(name) !== index)).toEqual([]);
   });
 
-  test("every allowed import between folders of the same layer is used and has a reason", () => {
+  test("every exception to the folder import rules is used and has a reason", () => {
     const isNeeded = (from: string, to: string) =>
       library.some(
         ({ file, source }) => file.startsWith(`src/${from}/`) && source.includes(`/${basename(to)}/`),
@@ -316,7 +316,7 @@ describe("style checker", () => {
     ["src/cli/a.ts", "../index.ts"],
     ["src/features/pubsub/a.ts", "../../api/cluster-node.ts"],
     ["tools/sim/a.ts", "../../src/node/a.ts"],
-  ])("the check of imports between source layers allows %s to import %s", (file, imported) => {
+  ])("the layering rules allow %s to import %s", (file, imported) => {
     expect(findViolations(file, `import { a } from "${imported}";`, "library")).toEqual([]);
   });
 

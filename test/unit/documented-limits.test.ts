@@ -379,7 +379,7 @@ test.each(ROWS.map((row) => [row[0], row[1], row] as const))(
   },
 );
 
-test("an in-memory object state of the maximum message size can move between nodes, whatever its key", async () => {
+test("an in-memory object whose state has the maximum size can move between nodes", async () => {
   const move: Row[2] = async (size, { a, b }) => {
     const first = a.host(Box);
     await b.object(Box, text(512)).fill(size);

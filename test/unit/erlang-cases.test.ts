@@ -40,7 +40,7 @@ describe("the table of Erlang test cases", () => {
     for (const { suite } of rows) expect(["`global`", "`pg`", "`syn`"]).toContain(suite);
   });
 
-  test("each test case ported from Erlang/OTP cites the test that covers it, or says why it does not apply", () => {
+  test("each Erlang/OTP test case is mapped to a test or marked as not applicable", () => {
     const silent = rows.filter(({ here }) => !/`: "|^Does not apply: /.test(here));
     expect(silent).toStrictEqual([]);
   });

@@ -16,7 +16,7 @@ async function setUp() {
   return { node, shells, core: partsOf(node).core, leaks: () => check.leaks([], 0) };
 }
 
-test("the memory leak check reports a node whose tracked byte count differs from a fresh count", async () => {
+test("the leak check reports a byte counter that differs from a recount", async () => {
   const { core, leaks, node, shells } = await setUp();
   await shells.until(node.names.register("name", node.spawn()));
   expect(await leaks()).toEqual([]);
@@ -38,7 +38,7 @@ test("the leak check reports bytes that a stopped node has not released", async 
   expect(found).toEqual([`node ${node.id}: inboundBytes is 7 after the stop`]);
 });
 
-test("the memory leak check detects a wrong byte count even if stopping the node resets that count", async () => {
+test("the leak check detects a wrong counter even if shutdown resets it", async () => {
   const check = new LeakCheck();
   const owner = { counted: 1 };
   check.onEvent({ kind: "started", owner, name: "app" });
@@ -69,7 +69,7 @@ test("a stopping node aborts a durable object that is still running its onStart 
   expect(signals.map(({ aborted }) => aborted)).toEqual([true]);
 });
 
-test("a process that handles one broadcast twice concurrently frees the memory of both deliveries", async () => {
+test("a broadcast delivered twice to one process leaks no memory", async () => {
   const { node, shells } = await setUp();
   const finishes: (() => void)[] = [];
   const process = node.spawn(() => new Promise<void>((resolve) => finishes.push(resolve)), {

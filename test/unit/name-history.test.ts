@@ -102,7 +102,7 @@ describe("lease history checker", () => {
     expect(found).toEqual(expect.arrayContaining([expect.stringMatching(expected)]));
   });
 
-  test("lease history checker accepts that a client whose request never succeeded may have briefly held the lease", () => {
+  test("lease history checker accepts a failed request as a possible brief holder", () => {
     const found: Note = { kind: "found", pid: "pid 3", token: 12, fromMs: 13, toMs: 14 };
     const before: readonly ClientNote[] = [
       ...GOOD,
@@ -142,7 +142,7 @@ describe("lease history checker", () => {
     expect([record.acquisitions, record.takeovers]).toEqual([2, 1]);
   });
 
-  test("lease history checker accepts a lookup that returns a client whose request is later refused", () => {
+  test("lease history checker accepts a lookup that returns an eventually refused client", () => {
     const refused: readonly ClientNote[] = [
       [3, asks(3, 9.1)],
       [4, { kind: "found", pid: "pid 3", token: 10.5, fromMs: 9.2, toMs: 9.8 }],

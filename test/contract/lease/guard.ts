@@ -15,7 +15,7 @@ export function describeGuard(get: Get): void {
     member.connection += 1;
   };
 
-  test.concurrent("a lease server that got no request for half a TTL temporarily stops granting leases, but keeps its data", async () => {
+  test.concurrent("a lease server pauses granting leases after half a TTL without requests", async () => {
     const { ttlMs, harness } = get();
     if (harness.dataLoss === undefined) return;
     const a = await get().member("a");
@@ -31,7 +31,7 @@ export function describeGuard(get: Get): void {
     expect(await (await get().member("b")).take("x")).toBeGreaterThan(token);
   });
 
-  test.concurrent("after an idle period, a lease server grants leases again once all existing sessions have renewed", async () => {
+  test.concurrent("an idle lease server resumes granting leases once every session has renewed", async () => {
     const { ttlMs, harness } = get();
     const [a, b] = [await get().member("a"), await get().member("b")];
     const token = await a.take("x");
@@ -42,7 +42,7 @@ export function describeGuard(get: Get): void {
     expect(await b.acquire("y")).toMatchObject({ kind: "granted" });
   });
 
-  test.concurrent("after an idle period, a lease server grants no lease while an existing session has not renewed", async () => {
+  test.concurrent("an idle lease server does not resume granting leases while a session has not renewed", async () => {
     const { ttlMs, harness } = get();
     if (harness.dataLoss === undefined) return;
     const [a, silent, leaving] = [await get().member("a"), await get().member("b"), await get().member("c")];
@@ -69,7 +69,7 @@ export function describeGuard(get: Get): void {
   ] as const;
 
   test.concurrent.each(losses)(
-    "a lease server that was %s refuses requests until it is given a minimum fencing token",
+    "a lease server that was %s needs a minimum fencing token to resume",
     async (...[how, empty, lose]) => {
       const { harness } = get();
       if (harness.dataLoss === undefined) return;
@@ -92,7 +92,7 @@ export function describeGuard(get: Get): void {
     },
   );
 
-  test.concurrent("a lease server ignores a request to finish recovery that was meant for its previous restart", async () => {
+  test.concurrent("a lease server restarted twice ignores a recovery request from the first restart", async () => {
     const { harness } = get();
     if (harness.dataLoss === undefined) return;
     const a = await get().member("a");

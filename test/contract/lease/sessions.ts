@@ -15,7 +15,7 @@ export function describeFirstUse(get: Get): void {
     expect(await peer.ask(SERVER, { kind: "read", names: ["x"] })).toMatchObject({ kind: "guarded" });
   });
 
-  test("a new lease server is ready right after initialization, and issues tokens above the given minimum", async () => {
+  test("a newly initialized lease server immediately issues fencing tokens above the given minimum", async () => {
     if (get().harness.dataLoss === undefined) return;
     const peer = await get().peer("a");
     const first = await get().status();
@@ -29,7 +29,7 @@ export function describeFirstUse(get: Get): void {
     expect(await member.take("x")).toBe(5_001);
   });
 
-  test("a recovering lease server does not resume granting leases on a request with the wrong recovery id", async () => {
+  test("a recovering lease server ignores a recovery request with the wrong id", async () => {
     if (get().harness.dataLoss === undefined) return;
     const peer = await get().peer("a");
     const recover = { kind: "recover", guard: "another", floor: 7, first: true } as const;
@@ -139,7 +139,7 @@ export function describeConnections(get: Get): void {
     expect(kinds.filter((result) => result.kind === "granted")).toHaveLength(50);
   });
 
-  test("a lease server refuses requests from an old connection after any request on a newer one", async () => {
+  test("a lease server refuses a client's old connection once the client uses a newer one", async () => {
     for (const first of ["renew", "acquire", "confirm", "attach", "release"] as const) {
       const a = await get().member(`a-${first}`);
       await a.take(`x ${first}`);

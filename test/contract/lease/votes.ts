@@ -20,7 +20,7 @@ export function describeVotes(get: Get): void {
     expect(await b.read("y")).toEqual({ kind: "none" });
   });
 
-  test("a lease server treats two attempts by one client to acquire a lease as different holders", async () => {
+  test("a lease server treats each acquire attempt of a client as a separate holder", async () => {
     const a = await get().member("a");
     await a.take("x", { claim: 1 });
     expect(await a.acquire("x", { claim: 2 })).toMatchObject({ kind: "held", vote: { claim: 1 } });
@@ -37,7 +37,7 @@ export function describeVotes(get: Get): void {
     expect(await b.acquire("x")).toMatchObject({ kind: "granted" });
   });
 
-  test("a lease won on other servers can be copied to a server only if no other client holds it there", async () => {
+  test("a lease server refuses to replicate a lease that it has granted to another client", async () => {
     const [a, b] = [await get().member("a"), await get().member("b")];
     expect(await a.confirm("x", 200, "attach")).toBe("stored");
     expect(await a.confirm("x", 200, "attach")).toBe("stored");
@@ -91,7 +91,7 @@ export function describeTokens(get: Get): void {
     expect(tokens).toEqual([...new Set(tokens)].sort((left, right) => left - right));
   });
 
-  test("a lease server's next fencing token exceeds the one that the last holder wrote back to it", async () => {
+  test("a lease server's next fencing token exceeds the highest one reported by the previous holder", async () => {
     const [a, b] = [await get().member("a"), await get().member("b")];
     await a.take("x", { proposal: 200 });
     expect(await a.confirm("x", 900)).toBe("stored");
@@ -102,7 +102,7 @@ export function describeTokens(get: Get): void {
     expect(await b.take("x")).toBeGreaterThan(900);
   });
 
-  test("only the holder of a lease can write its final fencing token back to the server", async () => {
+  test("only the holder of a lease can update its fencing token on the server", async () => {
     const [a, b] = [await get().member("a"), await get().member("b")];
     expect(await a.confirm("x", 900)).toBe("lost");
     await a.take("x");
@@ -111,7 +111,7 @@ export function describeTokens(get: Get): void {
     expect((await a.read("x")) as { vote?: object }).toMatchObject({ vote: { claim: 1 } });
   });
 
-  test("copying a lease with a low fencing token to a server does not lower its later tokens", async () => {
+  test("replicating a lease with a low fencing token does not lower the server's later tokens", async () => {
     const [a, b] = [await get().member("a"), await get().member("b")];
     await a.take("x", { proposal: 5_000 });
     await a.release("x");

@@ -38,7 +38,7 @@ export function describeTurns(test: StoreTest): void {
     expect(new Set(turns).size).toBe(12);
   });
 
-  test("of several clients that take ownership of an object concurrently, only one can save", async ({
+  test("only one client can save an object after several take ownership concurrently", async ({
     clients,
   }) => {
     const claims = await Promise.all([...clients, ...clients, ...clients].map((client) => take(client, ID)));
@@ -91,7 +91,7 @@ export function describeTurns(test: StoreTest): void {
     expect(await store.claim(ID, 9n)).toBe("superseded");
   });
 
-  test("taking ownership of an object without a fencing token does not reset the highest stored token", async ({
+  test("object store remembers an object's highest fencing token even if a new owner has none", async ({
     store,
   }) => {
     await take(store, ID, 8n);

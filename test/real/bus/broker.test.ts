@@ -111,7 +111,7 @@ describe("the embedded broker speaks core NATS to any client", () => {
     expect(heard.sort()).toEqual(["loud from loud", "loud from quiet", "quiet from loud"]);
   });
 
-  test("the embedded broker ends a subscription on an UNSUB whose message limit is already reached", async () => {
+  test("the embedded broker unsubscribes immediately if UNSUB's message limit is already reached", async () => {
     await startHost();
     const raw = new RawClient();
     await raw.says("INFO");
@@ -297,7 +297,7 @@ describe("the embedded broker with misbehaving clients", () => {
 });
 
 describe("disconnect advisories of the embedded broker", () => {
-  test("the embedded broker does not announce a client's disconnect if that client has a newer connection", async () => {
+  test("the embedded broker reports a client's disconnect only when its newest connection closes", async () => {
     const host = await startHost();
     const [first, second] = [await connectClient("peer@1"), await connectClient("peer@1")];
     const other = await connectClient("other@1");

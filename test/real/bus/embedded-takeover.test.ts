@@ -96,7 +96,7 @@ test("peers on the embedded bus detect a killed non-host node and stay connected
 });
 
 describe("when the host of the embedded bus closes", () => {
-  test("the node that hosts the embedded bus delivers its messages and hands over to another node when it closes", async () => {
+  test("the embedded bus host delivers its pending messages before another node takes over", async () => {
     const port = await freePort();
     const [host, b, c] = [
       await connectMember(port, "host@1"),
@@ -126,7 +126,7 @@ describe("when the host of the embedded bus closes", () => {
     expect(await child.ended()).toBe(0);
   });
 
-  test("a node that used to run the embedded broker is not reported as gone once it has reconnected", async () => {
+  test("the embedded broker's former host is not reported as disconnected once it reconnects", async () => {
     const port = await freePort();
     const [host, b] = [await connectMember(port, "host@1"), await connectMember(port, "b@1")];
     await host.connection.close();
@@ -154,7 +154,7 @@ describe("an embedded bus port that is in use", () => {
     ["is silent", {}, /did not answer within 2000 ms/],
     ["speaks another protocol", { greeting: "220 mail ready\r\n" }, /Another program is listening there/],
   ])(
-    "the embedded bus's connect error names the port and the option to change it if the port's listener %s",
+    "the embedded bus reports a port conflict if the program on that port %s",
     async (_, options, message) => {
       const other = await SilentServer.start(options);
       disposables.push(other);
@@ -173,7 +173,7 @@ describe("an embedded bus port that is in use", () => {
     await expect(failure).rejects.toThrow(/call natsBus\(\)/);
   });
 
-  test("the embedded bus error says whether its port is held by a full broker or by an unrelated program", async () => {
+  test("the embedded bus error distinguishes a full broker from an unrelated program on its port", async () => {
     const port = await freePort();
     const host = await BusPeer.connect(embeddedBusWithLimits(port, { clients: 1 }), "host@1");
     disposables.push({ [Symbol.asyncDispose]: () => host.connection.close() });
@@ -202,7 +202,7 @@ describe("an embedded bus port that is in use", () => {
   });
 });
 
-test("when the embedded broker's host closes, exactly one successor gets the state of the broker's built-in service", async () => {
+test("a closing embedded broker hands its state to exactly one successor", async () => {
   const port = await freePort();
   const legacies: (string | undefined)[] = [];
   const serving = embeddedBusWithLimits(port, {}, (legacy) => {

@@ -210,7 +210,7 @@ describe("MemoryNetwork faults", () => {
     expect([b.advisories, c.advisories]).toEqual([["a"], ["b"]]);
   });
 
-  test("simulated nodes can be connected to different servers", () => {
+  test("simulated nodes can connect to different bus servers", () => {
     const [a, b] = [connect("a", [], "s1"), connect("b", [], "s2")];
     expect([a.connection.serverId, b.connection.serverId]).toEqual(["s1", "s2"]);
   });
@@ -265,7 +265,7 @@ describe("MemoryNetwork one-way loss, delay and duplication", () => {
     expect([a.texts, b.texts]).toEqual([["for both"], ["for b", "for both"]]);
   });
 
-  test("the simulated network accepts but loses messages published before the sender notices its disconnect", () => {
+  test("the simulated network silently loses messages sent before the sender notices its disconnect", () => {
     const [a, b] = [connect("a"), connect("b", ["t"])];
     network.disconnectUnnoticed("a");
     expect(a.connection.connected).toBe(true);

@@ -156,7 +156,7 @@ describe("state tracking of a NATS connection", () => {
   });
 });
 
-describe("probe replies and advisories", () => {
+describe("liveness probe replies and disconnect events", () => {
   test('a liveness probe reports "no responders" only for an empty NATS reply with status 503', () => {
     peer.connection.probe("p.b");
     expect(client.published).toEqual(["p.b → _INBOX.x.1"]);
@@ -188,7 +188,7 @@ describe("probe replies and advisories", () => {
     expect(peer.noResponders).toEqual([]);
   });
 
-  test("the bus ignores NATS disconnect events that are malformed or describe its own old connection", () => {
+  test("the bus ignores NATS disconnect events that are malformed or about itself", () => {
     for (const text of ['{"client":{"name":"me@1"}}', '{"client":{}}', "{", "[]", '{"client":{"name":""}}']) {
       client.deliver("adv", "adv", text);
     }

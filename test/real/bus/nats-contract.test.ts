@@ -53,7 +53,7 @@ describeBus("natsBus", () =>
   natsHarness(async (port) => [natsBus({ servers: `nats://127.0.0.1:${port}` })], false),
 );
 
-describeBus("natsBus over a user's connection of package nats, which echoes", () =>
+describeBus("natsBus over a user-supplied connection from the nats package, with echo enabled", () =>
   natsHarness(async (port) => {
     const connection = await connectV2({ servers: `127.0.0.1:${port}`, ...patient });
     return [natsBus({ connection }), connection];

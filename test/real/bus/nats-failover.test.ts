@@ -50,7 +50,7 @@ describe("a connection whose server does not answer a ping", () => {
     expect(client.statusKinds).toEqual(["disconnected", "connected"]);
   });
 
-  test("NATS failover is not delayed when a load balancer routes one attempt to the frozen server again", async () => {
+  test("NATS failover is not delayed if a load balancer picks the frozen server again", async () => {
     const { client, port, proxy } = await startRoutedClient();
     const frozen = keep(await SilentServer.start({}));
     proxy.stallOpen();
@@ -71,7 +71,7 @@ describe("a connection whose server does not answer a ping", () => {
     expect(client.statuses).toEqual([]);
   });
 
-  test("a client keeps its stalled NATS connection if a failover attempt reaches the same server again", async () => {
+  test("a client keeps its stalled NATS connection if failover leads to the same server", async () => {
     const { client, proxy, sender } = await startClient();
     proxy.stallOpen();
     sender.publish("in", "held");

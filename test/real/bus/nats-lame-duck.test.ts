@@ -100,8 +100,8 @@ async function startMover() {
   };
 }
 
-describe("a connection to a server in lame duck mode", () => {
-  test("when a client switches NATS servers, messages on the new connection do not overtake those on the old one", async () => {
+describe("a connection to a NATS server that announces its shutdown", () => {
+  test("messages stay in order while a client switches NATS servers", async () => {
     const { cluster, endOverlap, exchange, mover, peer, pings, proxy, received, retire, untilSecondMarker } =
       await startMover();
     cluster.cut(0, 1, "stall");
@@ -131,7 +131,7 @@ describe("a connection to a server in lame duck mode", () => {
     expect(mover.statusKinds).toEqual(["warning", "disconnected", "connected"]);
   });
 
-  test("a client switching NATS servers keeps the old connection until it has heard from all live peers on the new one", async () => {
+  test("a client switching NATS servers keeps its old connection until all peers confirm", async () => {
     const { beginOverlap, endOverlap, exchange, mover, pings } = await startMover();
     await beginOverlap();
     endOverlap("in");
@@ -141,7 +141,7 @@ describe("a connection to a server in lame duck mode", () => {
     await eventually(() => mover.statusKinds.includes("moved"));
   });
 
-  test("no message is lost if the old NATS server exits while a client is switching to another", async () => {
+  test("no message is lost if the old NATS server exits during a client's switchover", async () => {
     const { beginOverlap, cluster, exchange, first, mover, received } = await startMover();
     await beginOverlap();
     cluster.cut(0, 1, "stall");
@@ -165,7 +165,7 @@ describe("a connection to a server in lame duck mode", () => {
     await eventually(() => mover.texts.includes("news"));
   });
 
-  test("a client cancels its move to another NATS server if that server also announces its shutdown", async () => {
+  test("a client cancels its switch to a NATS server that is also shutting down", async () => {
     const { beginOverlap, exchange, mover, proxy, received, second } = await startMover();
     await beginOverlap();
     second.signal("SIGUSR2");
@@ -175,7 +175,7 @@ describe("a connection to a server in lame duck mode", () => {
     expect(mover.statusKinds.filter((kind) => kind !== "stopping")).toEqual(["warning"]);
   });
 
-  test("a client switching NATS servers tries another one if the new server cannot exchange messages with the old", async () => {
+  test("a client does not switch to a NATS server that cannot reach its current one", async () => {
     const { first, second } = await startPair();
     const unrouted = keep(await NatsServer.start());
     const proxies = await Promise.all([0, 1].map(async () => keep(await TcpProxy.start(first.port))));
@@ -248,7 +248,7 @@ async function beginTraffic(nodes: readonly ClusterNode[]): Promise<() => Promis
   };
 }
 
-describe("nodes on a server in lame duck mode", () => {
+describe("nodes on a NATS server that announces its shutdown", () => {
   test("no message is lost, duplicated or reordered during a rolling restart of all NATS servers", async () => {
     const { servers } = keep(await startNatsCluster({ size: 3, config }));
     const [first = expect.unreachable()] = servers;
@@ -274,34 +274,31 @@ describe("nodes on a server in lame duck mode", () => {
   test.each([
     ["old", 0],
     ["new", 1],
-  ])(
-    "a client switching NATS servers loses no message if the %s server's link to a third server stalls",
-    async (_, stalled) => {
-      const cluster = keep(await startNatsCluster({ size: 3, proxied: true, config }));
-      const [first = expect.unreachable(), second = expect.unreachable(), third = expect.unreachable()] =
-        cluster.servers;
-      await untilRouted(cluster.servers);
-      const proxy = keep(await TcpProxy.start(first.port));
-      const start = async (name: string, { port }: { port: number }) =>
-        keep(
-          await startNode({ cluster: "duck", name, bus: natsBus({ servers: `127.0.0.1:${port}` }), logger }),
-        );
-      const checkTraffic = await beginTraffic(await Promise.all([start("a", proxy), start("b", third)]));
-      cluster.cut(stalled, 2, "stall");
-      await pause(50);
-      proxy.redirect(second.port);
-      first.signal("SIGUSR2");
-      await pause(1.5 * MIN_OVERLAP_MS);
-      cluster.heal(stalled, 2);
-      await eventually(() => proxy.openTo(first.port) === 0);
-      await checkTraffic();
-    },
-  );
+  ])("switching NATS servers loses no message when a route from the %s server stalls", async (_, stalled) => {
+    const cluster = keep(await startNatsCluster({ size: 3, proxied: true, config }));
+    const [first = expect.unreachable(), second = expect.unreachable(), third = expect.unreachable()] =
+      cluster.servers;
+    await untilRouted(cluster.servers);
+    const proxy = keep(await TcpProxy.start(first.port));
+    const start = async (name: string, { port }: { port: number }) =>
+      keep(
+        await startNode({ cluster: "duck", name, bus: natsBus({ servers: `127.0.0.1:${port}` }), logger }),
+      );
+    const checkTraffic = await beginTraffic(await Promise.all([start("a", proxy), start("b", third)]));
+    cluster.cut(stalled, 2, "stall");
+    await pause(50);
+    proxy.redirect(second.port);
+    first.signal("SIGUSR2");
+    await pause(1.5 * MIN_OVERLAP_MS);
+    cluster.heal(stalled, 2);
+    await eventually(() => proxy.openTo(first.port) === 0);
+    await checkTraffic();
+  });
 
   test.each([
     ["the stopping server is declared down at once", 0],
     ["a third server does not delay the switch", 2],
-  ])("while a client switches NATS servers, a dead peer that was connected to %s", async (_, victimAt) => {
+  ])("during a NATS server switch, a dead peer on %s", async (_, victimAt) => {
     const cluster = keep(await startNatsCluster({ size: 3, config }));
     const [first = expect.unreachable(), second = expect.unreachable()] = cluster.servers;
     await untilRouted(cluster.servers);

@@ -138,7 +138,7 @@ describe("NATS server notices", () => {
   });
 });
 
-describe("a link that fails silently", () => {
+describe("a NATS connection that fails silently", () => {
   test("a stalled NATS connection with a full send buffer is replaced", async () => {
     const server = keep(await NatsServer.start());
     const proxy = keep(await TcpProxy.start(server.port));

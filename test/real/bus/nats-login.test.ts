@@ -92,7 +92,7 @@ describe("temporary authentication failures", () => {
     expect([peer.connection.connected, peer.publish("t.x", "x")]).toEqual([false, false]);
   });
 
-  test("authentication failures separated by a pause or a successful login do not close the NATS connection", () => {
+  test("intermittent authentication failures do not close the NATS connection", () => {
     const refusals = new AuthFailureTracker();
     const everySecond = (fromMs: number, toMs: number): boolean[] => {
       const verdicts = [];

@@ -33,7 +33,7 @@ const user = (permissions: string): string =>
   `authorization { users: [ { user: u, password: p, permissions: { ${permissions} } } ] }`;
 const login = { user: "u", pass: "p" };
 
-describe("a node that NATS isolates at startup", () => {
+describe("a node that NATS refuses at startup", () => {
   test.each([1, 2, 3, 4, 5])(
     "node startup fails with the NATS error if the server's subscription limit is only %i",
     async (limit) => {
@@ -117,7 +117,7 @@ test("joining a namespace that NATS permissions forbid fails promptly, and the n
   expect(node.names.whereis("still")).toBeDefined();
 });
 
-test("a namespace that NATS permissions forbid does not affect others that are joined concurrently", async () => {
+test("a NATS permission error in one namespace does not affect joining other namespaces", async () => {
   const subjects = new Subjects("allowed", makeNodeId("a", makeIncarnation(1, [0, 1])));
   const forbidden = Subjects.withAnySender(subjects.scope("forbidden"));
   const config = user(`subscribe: { allow: [">"], deny: ["${forbidden}"] }`);

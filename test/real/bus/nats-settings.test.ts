@@ -81,7 +81,7 @@ async function expectBoth(options: NatsBusOptions, expected: RegExp = /^connecte
 }
 
 describe.concurrent("the bus and JetStream leases handle connection settings alike", () => {
-  test("every NATS client in the library logs in to each server with the credentials from that server's URL", async () => {
+  test("all of the library's NATS clients use the credentials in each server's URL", async () => {
     const start = (user: string) =>
       NatsServer.start({
         jetstream: true,
@@ -209,7 +209,7 @@ describe.concurrent("a NATS server discovered through the cluster", () => {
     ]);
   });
 
-  test("the configured TLS host name also applies to NATS servers discovered through other discovered servers", () => {
+  test("indirectly discovered NATS servers may present a certificate for the configured host name", () => {
     const list = new ServerList(checkNatsOptions({ servers: "nats.example." }).servers);
     for (const urls of [["10.0.0.1:4222"], ["10.0.0.2:4222"]]) {
       const [next] = list.inOrder();

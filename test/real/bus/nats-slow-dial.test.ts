@@ -10,7 +10,7 @@ const ROUND_TRIP_MS = 2_000;
 test.each([
   ["succeeds with a 4.2 s timeout", { timeoutMs: 2.1 * ROUND_TRIP_MS, isEnough: true }],
   ["fails with a 3 s timeout", { timeoutMs: 1.5 * ROUND_TRIP_MS, isEnough: false }],
-])("connecting to a NATS server with 2 s round trips %s", async (_label, { isEnough, timeoutMs }) => {
+])("connecting to a slow NATS server (2 s per round trip) %s", async (_label, { isEnough, timeoutMs }) => {
   const clock = new VirtualClock();
   const server = createServer((socket: Socket) => {
     socket.on("error", () => undefined);

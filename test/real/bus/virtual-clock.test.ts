@@ -77,7 +77,7 @@ describe("VirtualClock", () => {
     expect(order).toEqual(["end", "timer"]);
   });
 
-  test("VirtualClock runs a zero-delay timer set by another timer after the timers that are already due", () => {
+  test("VirtualClock runs a nested zero-delay timer after the timers that are already due", () => {
     const clock = new VirtualClock();
     const order: string[] = [];
     clock.after(3, () => clock.after(0, () => order.push(`inner at ${clock.now().monotonicMs}`)));

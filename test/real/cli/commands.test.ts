@@ -37,7 +37,7 @@ test("the `nodes` command lists all nodes except its own, and leaves the cluster
   await watched;
 });
 
-test("`names` lists names by prefix, `groups` lists members, and `whereis` prints a name's holder", async () => {
+test("the `names`, `groups` and `whereis` commands print registered names and group members", async () => {
   const { groups, names } = shop.node;
   const worker = shop.node.spawn();
   await names.register("orders/1", worker, { meta: { shard: 1 } });
@@ -78,7 +78,7 @@ test("CLI flags may come before the command name", async () => {
   expect(other.stderr).toContain('Found no other node of cluster "other" on NATS');
   expect(other.stderr).toContain("ROLLCALL_CLUSTER or --cluster");
 });
-test("the `publish` command reaches group members, and `join` prints each message until Ctrl-C", async () => {
+test("the `join` command prints the messages that the `publish` command sends to its group", async () => {
   await using member = new Cli(["join", "room", "--meta", '{"nick":"ann"}'], shop.variables);
   await using telling = new Cli(["join", "room", "--json"], shop.variables);
   await eventually(() => shop.node.groups.count("room") === 2);

@@ -26,7 +26,7 @@ test("of three CLI instances competing for a lease, only one runs the job at a t
   expect(journal.lines.some(({ kind }) => kind === "asked")).toBe(false);
 });
 
-test("when a CLI instance holding a lease is paused, its job is killed before another instance starts one", async () => {
+test("a paused lease holder's job is killed before another CLI instance starts the job", async () => {
   await using fixture = await RunnerFixture.start(TTL_MS);
   const { journal } = fixture;
   for (const name of NAMES) fixture.run(name, { ...STRICT, mode: "stubborn" });
@@ -45,7 +45,7 @@ test("when a CLI instance holding a lease is paused, its job is killed before an
   expect(journal.overlaps).toStrictEqual([]);
 });
 
-test("`register --again` reruns its job after losing its lease while its process was paused", async () => {
+test("`register --again` reruns its job after it regains a lost lease", async () => {
   await using fixture = await RunnerFixture.start(TTL_MS);
   const { journal } = fixture;
   fixture.run("one", { flags: ["--strict", "--again"] });
@@ -76,7 +76,7 @@ test("killing the CLI's watchdog process stops the supervised job and frees its 
   expect(journal.overlaps).toStrictEqual([]);
 });
 
-test("a job run by the CLI stops when its registered name is lost, even if the watchdog process is paused", async () => {
+test("the CLI stops its job on losing the lease, even if its watchdog is paused", async () => {
   await using fixture = await RunnerFixture.start(TTL_MS);
   const { journal } = fixture;
   const runner = fixture.run("one", { ...STRICT, mode: "stubborn" });
@@ -88,7 +88,7 @@ test("a job run by the CLI stops when its registered name is lost, even if the w
   expect(isAlive(first.ppid)).toBe(false);
 });
 
-test("the CLI terminates its supervised job before the lease expires if the lease quorum is lost", async () => {
+test("the CLI stops its job before the lease expires when most lease servers are unreachable", async () => {
   await using fixture = await RunnerFixture.start(TTL_MS);
   const { journal } = fixture;
   const runner = fixture.run("one", STRICT);

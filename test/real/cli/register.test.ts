@@ -28,7 +28,7 @@ test("the command of a hung `rollcall register` is stopped before the node is de
   expect(journal.overlaps).toStrictEqual([]);
 });
 
-test("`rollcall register` forwards SIGTERM, holds the name until its command exits, and returns its exit code", async () => {
+test("`rollcall register` forwards SIGTERM to its command, and holds the name until that exits", async () => {
   await using fixture = await RunnerFixture.start();
   const { journal } = fixture;
   const first = await fixture.startInOrder(["one", "two"], "slow");
@@ -89,7 +89,7 @@ test.each<[string, readonly string[], number, string]>([
     0,
     "a b|$HOME|--json|;|",
   ],
-])("rollcall register %s", async (_what, command, code, words) => {
+])("the `rollcall register` command %s", async (_what, command, code, words) => {
   const variables = { ROLLCALL_BUS_PORT: String(await freePort()), ROLLCALL_FENCING_TOKEN: "stale" };
   const ended = await rollcall(["register", "a b", "--", ...command], variables);
   expect(ended).toMatchObject({ code });

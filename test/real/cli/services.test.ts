@@ -53,16 +53,13 @@ test.each([
   ["an unknown method", "call pricing lost --timeout-ms 50", 4, /lost.* \(outcome: none\)\n$/],
   ["an unknown service", "call lost echo --timeout-ms 50", 3, /lost.* \(outcome: none\)\n$/],
   ["a message to an unknown service", "send lost echo --timeout-ms 50", 3, /lost.* \(outcome: none\)\n$/],
-])(
-  "the CLI's error for %s has the right exit code, and says if the service method may have run",
-  async (_, line, code, stderr) => {
-    expect(await run(...line.split(" "), "--service")).toStrictEqual({
-      code,
-      stdout: "",
-      stderr: expect.stringMatching(stderr),
-    });
-  },
-);
+])("the CLI's error for %s says whether the service method may have run", async (_, line, code, stderr) => {
+  expect(await run(...line.split(" "), "--service")).toStrictEqual({
+    code,
+    stdout: "",
+    stderr: expect.stringMatching(stderr),
+  });
+});
 
 test.each([
   ["--key without --service", "call pricing echo --key a", "--key needs --service"],

@@ -54,7 +54,7 @@ describe.each([
     await cluster[Symbol.asyncDispose]();
   });
 
-  test("X1: garbage on every subject of the cluster is dropped and counted", async () => {
+  test("garbage on every subject of the cluster is dropped and counted (X1)", async () => {
     const random = new SeededRandom("garbage");
     const before = await droppedBy(cluster.running);
     const present = cluster.running.map((worker) => cluster.id(worker).replace("@", "."));
@@ -71,7 +71,7 @@ describe.each([
     await eventually(async () => (await droppedBy(cluster.running)).malformed >= expected);
   });
 
-  test("X1: truncated and corrupted bus frames are dropped", async () => {
+  test("truncated and corrupted bus frames are dropped (X1)", async () => {
     const before = totalOf(await droppedBy(cluster.running));
     for (const { subject, data } of sample(observer.messages, 60)) {
       for (const length of [10, 37, 38, data.length >> 1, data.length - 1])
@@ -86,7 +86,7 @@ describe.each([
     await eventually(async () => totalOf(await droppedBy(cluster.running)) > before + 60);
   });
 
-  test("X1: oversized frames and frames of another version or cluster are dropped, and counted by cause", async () => {
+  test("oversized frames and frames from another version or cluster are dropped (X1)", async () => {
     const before = await droppedBy(cluster.running);
     const all = toAll();
     observer.publish(all.subject, Buffer.concat([all.data, Buffer.alloc(HUGE_BYTES)]));
@@ -101,7 +101,7 @@ describe.each([
     });
   });
 
-  test("X1: replayed bus frames do not restore removed names or group members", async () => {
+  test("replayed bus frames do not restore removed names or group members (X1)", async () => {
     const pid = await c.node.spawn();
     const captured = observer.messages.length;
     await c.node.register("revenant", pid);
@@ -131,7 +131,7 @@ describe.each([
     }
   });
 
-  test("X1: a frame published on another sender's subject is dropped", async () => {
+  test("a frame published on another sender's subject is dropped (X1)", async () => {
     const before = await droppedBy(cluster.running);
     const { subject, data } = toAll();
     const sender = subject.slice(subject.lastIndexOf(".") + 1);
@@ -142,7 +142,7 @@ describe.each([
     await eventually(async () => (await droppedBy(cluster.running))[cause] >= before[cause] + 2);
   });
 
-  test("X1: valid messages from a sender that is not a cluster member change no names or groups", async () => {
+  test("messages from outside the cluster change no names or groups (X1)", async () => {
     const before = { names: await a.node.names(), groups: await a.node.groups() };
     const random = new SeededRandom("stranger");
     let said = 0;

@@ -34,34 +34,31 @@ afterAll(async () => {
 test.each([
   ["another secret", "not the secret of the others"],
   ["no secret", ""],
-])(
-  "X1: a node with %s cannot join the cluster, and neither side accepts the other's data",
-  async (_title, secret) => {
-    const before = await droppedBy(cluster.running);
-    const bus = natsBus({ servers: cluster.server.url });
-    const options = {
-      cluster: "hostile",
-      name: "outsider",
-      bus,
-      logger: SILENT,
-      ...(secret === "" ? {} : { secret }),
-    };
-    await using outsider = await startNode({ ...options, failureDetection: { discoveryMs: 500 } });
-    const pid = outsider.spawn();
-    await outsider.names.register("outside", pid);
-    outsider.groups.join("outside", pid);
-    await a.node.register("inside", await a.node.spawn());
-    await eventually(() => outsider.stats().frames.dropped.mac > 0);
-    await eventually(async () => (await droppedBy(cluster.running)).mac > before.mac);
-    expect(outsider.nodes().length).toBe(1);
-    expect(outsider.names.whereis("inside")).toBe(undefined);
-    await agree([a, b, c], (worker) => holderOf(worker, "outside"), undefined);
-    await agree([a, b, c], (worker) => pidsIn(worker, "outside"), []);
-    await a.node.unregister("inside");
-  },
-);
+])("a node with %s cannot join the cluster or exchange data with it (X1)", async (_title, secret) => {
+  const before = await droppedBy(cluster.running);
+  const bus = natsBus({ servers: cluster.server.url });
+  const options = {
+    cluster: "hostile",
+    name: "outsider",
+    bus,
+    logger: SILENT,
+    ...(secret === "" ? {} : { secret }),
+  };
+  await using outsider = await startNode({ ...options, failureDetection: { discoveryMs: 500 } });
+  const pid = outsider.spawn();
+  await outsider.names.register("outside", pid);
+  outsider.groups.join("outside", pid);
+  await a.node.register("inside", await a.node.spawn());
+  await eventually(() => outsider.stats().frames.dropped.mac > 0);
+  await eventually(async () => (await droppedBy(cluster.running)).mac > before.mac);
+  expect(outsider.nodes().length).toBe(1);
+  expect(outsider.names.whereis("inside")).toBe(undefined);
+  await agree([a, b, c], (worker) => holderOf(worker, "outside"), undefined);
+  await agree([a, b, c], (worker) => pidsIn(worker, "outside"), []);
+  await a.node.unregister("inside");
+});
 
-test("X1: a name, group or scope may be any Unicode string of up to 512 bytes", async () => {
+test("a name, group or namespace may be any Unicode string of up to 512 bytes (X1)", async () => {
   const hostile = [
     ...[
       "__proto__",
@@ -115,7 +112,7 @@ test("X1: a name, group or scope may be any Unicode string of up to 512 bytes", 
   await agree([a, b, c], (worker) => worker.node.groups(), []);
 });
 
-test("X1: invalid arguments throw a typed error before any side effect", async () => {
+test("invalid arguments throw a typed error before any side effect (X1)", async () => {
   const pid = local.spawn();
   const before = JSON.stringify(local.stats().cluster["tables.names"]);
   const badTexts: unknown[] = ["", "x".repeat(513), "\ud800", 1, null, undefined, {}, ["a"]];

@@ -9,19 +9,14 @@ test.each([
   ["Fault by fault", 26],
   ["Services", 12],
   ["Objects and singletons", 25],
-])(
-  "the docs table of guarantees under the heading '%s' cites only test files that exist",
-  (heading, least) => {
-    const [, section = ""] = new RegExp(`\n## ${heading}\n([\\s\\S]*?)\n## `).exec(TESTS) ?? [];
-    const rows = section.split("\n").filter((line) => /^\| .* \|$/.test(line));
-    const tests = rows.flatMap((row) => [
-      ...(row.split(" | ").at(-1) ?? "").matchAll(/`([a-z]+\/[a-z/-]+)`/g),
-    ]);
-    expect(tests.length).toBeGreaterThanOrEqual(least);
-    for (const [, name] of tests)
-      expect(readFileSync(`test/${name}.test.ts`, "utf8").length).toBeGreaterThan(0);
-  },
-);
+])("the guarantees table '%s' in the docs cites only existing test files", (heading, least) => {
+  const [, section = ""] = new RegExp(`\n## ${heading}\n([\\s\\S]*?)\n## `).exec(TESTS) ?? [];
+  const rows = section.split("\n").filter((line) => /^\| .* \|$/.test(line));
+  const tests = rows.flatMap((row) => [...(row.split(" | ").at(-1) ?? "").matchAll(/`([a-z]+\/[a-z/-]+)`/g)]);
+  expect(tests.length).toBeGreaterThanOrEqual(least);
+  for (const [, name] of tests)
+    expect(readFileSync(`test/${name}.test.ts`, "utf8").length).toBeGreaterThan(0);
+});
 
 test("every documented guarantee has tests", () => {
   const promises = GUARANTEES.match(/(?<=^- \*\*)[A-Z]\d+(?=\*\*)/gm) ?? [];

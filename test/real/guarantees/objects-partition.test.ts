@@ -90,7 +90,7 @@ function violationsIn(entries: readonly string[], attempts: readonly Attempt[]):
 }
 
 test.concurrent.for(["plain", "strict"])(
-  "O1, O2, O3: persistent objects in %s mode neither lose nor repeat an acknowledged change across a partition",
+  "objects in %s mode apply each acknowledged change once across a partition (O1, O2, O3)",
   async (kind, { expect }) => {
     await using cluster = await SplitCluster.start(`ledgers-${kind}`, redis);
     const nodes = [await cluster.startNode("a", "left"), await cluster.startNode("b", "right")] as const;
@@ -126,7 +126,7 @@ test.concurrent.for(["plain", "strict"])(
 );
 
 test.concurrent.for(["drains", "closes its host", "stops and restarts"])(
-  "O4: after a partition heals, an object read shows the other side's changes, even if the node that made them %s",
+  "an object's changes during a partition are visible afterwards, even if their node %s (O4)",
   async (ending, { expect }) => {
     const name = ending.replaceAll(" ", "-");
     await using cluster = await SplitCluster.start(name, redis);
@@ -162,7 +162,7 @@ test.concurrent.for(["drains", "closes its host", "stops and restarts"])(
 );
 
 test.concurrent.for(["plain", "strict"])(
-  "O5: alarms of objects in %s mode fire even if the node that set them during a partition has shut down",
+  "in %s mode, an alarm set during a partition fires after its node shuts down (O5)",
   async (kind, { expect }) => {
     await using cluster = await SplitCluster.start(`alarms-${kind}`, redis);
     const [a, b] = [await cluster.startNode("a", "left"), await cluster.startNode("b", "right")];
@@ -207,7 +207,7 @@ function runSingleton(nodes: readonly ClusterNode[], strict: boolean) {
   return { runs, running, overlaps };
 }
 
-test.concurrent("S1: a singleton without a lease runs on both sides of a partition, and only once after it heals", async ({
+test.concurrent("a singleton without a lease runs on both sides of a partition until it heals (S1)", async ({
   expect,
 }) => {
   await using cluster = await SplitCluster.start("plain-singleton", redis);
@@ -226,7 +226,7 @@ test.concurrent("S1: a singleton without a lease runs on both sides of a partiti
   });
 });
 
-test.concurrent("S2: a lease-backed singleton never runs on two nodes at once during a partition", async ({
+test.concurrent("a lease-backed singleton never runs on two nodes at once during a partition (S2)", async ({
   expect,
 }) => {
   await using cluster = await SplitCluster.start("strict-singleton", redis);

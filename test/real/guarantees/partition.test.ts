@@ -47,7 +47,7 @@ beforeAll(async () => {
 afterEach(() => cluster.checkBugs());
 afterAll(() => cluster[Symbol.asyncDispose]());
 
-describe("a partition into two nodes and one, and its heal", () => {
+describe("a partition that isolates one of three nodes, and then heals", () => {
   /** For each scope, the processes that registered the name "n" on the two sides, in order of registration. */
   const pids = new Map<ScopeName, { readonly first: Pid; readonly second: Pid }>();
   const before: { kept?: Pid; ofA?: Readonly<Record<string, Pid>>; ofC?: Readonly<Record<string, Pid>> } = {};
@@ -105,7 +105,7 @@ describe("a partition into two nodes and one, and its heal", () => {
     for (const scope of SCOPE_NAMES) await allSettled(scope, contenders(scope).first);
   });
 
-  test("A3: both sides of a partition can still register names", () => {
+  test("both sides of a partition can still register names (A3)", () => {
     const { first, second } = contenders("default");
     expect(before.ofA).toMatchObject({ n: first, left, kept: before.kept });
     expect(before.ofC).toMatchObject({ n: second });
@@ -113,7 +113,7 @@ describe("a partition into two nodes and one, and its heal", () => {
     expect(before.ofC).not.toHaveProperty("kept");
   });
 
-  test("A3: after a partition heals, all nodes agree and have every non-conflicting name", async () => {
+  test("after a partition heals, all nodes agree and have every non-conflicting name (A3)", async () => {
     for (const scope of SCOPE_NAMES) {
       await agree([a, b, c], async (worker) => await worker.in(scope).names(), await b.in(scope).names());
     }
@@ -121,7 +121,7 @@ describe("a partition into two nodes and one, and its heal", () => {
     expect(await c.node.count()).toBe(MANY + 4);
   });
 
-  test("A3: the conflict resolver runs once cluster-wide per duplicate name, and gets both holders, oldest first", () => {
+  test("the conflict resolver runs once per duplicate name, and receives the holders oldest first (A3)", () => {
     const runs = [a, b, c].flatMap((worker) => worker.seen("resolving"));
     for (const scope of SCOPE_NAMES) {
       const { first, second } = contenders(scope);
@@ -137,19 +137,19 @@ describe("a partition into two nodes and one, and its heal", () => {
     }
   });
 
-  test("G1: after a partition heals, all nodes have the joins and leaves of both sides", async () => {
+  test("after a partition heals, all nodes have the joins and leaves of both sides (G1)", async () => {
     expect(members.length).toBe(3);
     await agree([a, b, c], (worker) => pidsIn(worker, "union"), members);
   });
 
-  test("A3: a name with the same holder on both sides of a partition is not a conflict", async () => {
+  test("a name with the same holder on both sides of a partition is not a conflict (A3)", async () => {
     const runs = [a, b, c].flatMap((worker) => worker.seen("resolving"));
     expect(runs.filter(({ clash }) => clash.name === "kept")).toStrictEqual([]);
     expect(before.kept).toBeDefined();
     await agree([a, b, c], (worker) => holderOf(worker, "kept"), before.kept);
   });
 
-  test("A3: the losers of a name conflict exit with a reason that identifies the winner, which keeps running", async () => {
+  test("the losers of a name conflict exit with a reason that identifies the winner (A3)", async () => {
     for (const scope of ["default", "newest", "most"] as const) {
       const { first, second } = contenders(scope);
       const [winner, loser] = scope === "default" ? [first, second] : [second, first];
@@ -166,7 +166,7 @@ describe("a partition into two nodes and one, and its heal", () => {
     );
   });
 
-  test("A3: in notify mode, losers of a name conflict stay alive and are sent the winner's pid", async () => {
+  test("in notify mode, the losers of a name conflict stay alive and learn the winner (A3)", async () => {
     for (const scope of ["told", "merged"] as const) {
       const { first, second } = contenders(scope);
       const winner = await holderOf(b, "n", scope);
@@ -181,7 +181,7 @@ describe("a partition into two nodes and one, and its heal", () => {
     }
   });
 
-  test("A3: if a conflict resolver picks no winner, the name is freed and all contenders stay alive", async () => {
+  test("a disputed name is freed if the conflict resolver picks no winner (A3)", async () => {
     const { first, second } = contenders("freed");
     await agree([a, b, c], (worker) => holderOf(worker, "n", "freed"), undefined);
     for (const [worker, own] of [
@@ -196,7 +196,7 @@ describe("a partition into two nodes and one, and its heal", () => {
     await b.in("freed").register("n", await b.node.spawn());
   });
 
-  test("A3: metadata returned by a conflict resolver becomes the winner's metadata on all nodes", async () => {
+  test("metadata returned by a conflict resolver becomes the winner's metadata on all nodes (A3)", async () => {
     const { second } = contenders("merged");
     await agree(
       [a, b, c],
@@ -213,7 +213,7 @@ describe("a partition into two nodes and one, and its heal", () => {
     ["returns an invalid result", "junk"],
     ["never returns", "never"],
   ] as const)(
-    "A3: if a name conflict resolver %s, the default winner is used and the error is logged",
+    "if a name conflict resolver %s, the default winner is used and the error is logged (A3)",
     async (_label, scope) => {
       const { first, second } = contenders(scope);
       await agree([a, b, c], (worker) => holderOf(worker, "n", scope), first);
@@ -229,7 +229,7 @@ describe("a partition into two nodes and one, and its heal", () => {
 });
 
 describe("a partition into three single nodes", () => {
-  test("A3: after a three-way partition heals, all nodes agree on one holder for a conflicting name", async () => {
+  test("all nodes agree on a disputed name's holder after a three-way partition heals (A3)", async () => {
     cluster.forget();
     const held = await splitInThree("three", undefined);
     cluster.heal();
@@ -245,7 +245,7 @@ describe("a partition into three single nodes", () => {
     expect(losers, "each loser lost in one clash").toBe(2);
   });
 
-  test("A3: if the node running a conflict resolver dies, the other nodes resolve the conflict", async () => {
+  test("if the node running a conflict resolver dies, the other nodes resolve the conflict (A3)", async () => {
     cluster.forget();
     const held = await splitInThree("orphaned", "never");
     cluster.heal();

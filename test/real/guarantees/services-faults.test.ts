@@ -19,7 +19,7 @@ import { type Job, SERVICE } from "../../support/services/jobs.ts";
 
 const newCluster = sharedJobHosts();
 
-test.concurrent("V10: a service's stream delivers every value once and in order across a restart of nats-server", async () => {
+test.concurrent("a service's stream delivers every value once and in order across a NATS restart (V10)", async () => {
   await using server = await NatsServer.start();
   // The two nodes reconnect at different times, which must not count as the death of the later one.
   await using cluster = newCluster({ server, failureDetection: { disconnectGraceMs: NEVER_MS } });
@@ -45,7 +45,7 @@ test.concurrent("V10: a service's stream delivers every value once and in order 
   expect(await cluster.runs()).toStrictEqual(["call", "stream"]);
 });
 
-test.concurrent("V1: a call to a killed service instance is not retried, and a call reported as not run never runs", async () => {
+test.concurrent("a call is not retried if the service instance running it is killed (V1)", async () => {
   await using cluster = newCluster();
   const caller = await cluster.caller();
   const a = await cluster.serveAlone("a", { concurrency: 1 });
@@ -61,7 +61,7 @@ test.concurrent("V1: a call to a killed service instance is not retried, and a c
   expect(await cluster.runs()).toStrictEqual(["later", "running", "waiting"]);
 });
 
-test.concurrent("V2: no call, read or stream fails when service instances are replaced under load by SIGTERM or close()", async () => {
+test.concurrent("no request fails while service instances are gracefully replaced under load (V2)", async () => {
   await using cluster = newCluster();
   const jobs = jobsOf(await cluster.caller());
   const a = await cluster.serveAlone("a");
@@ -102,7 +102,7 @@ test.concurrent("V2: no call, read or stream fails when service instances are re
   expect(await stopLoad()).toStrictEqual([]);
 });
 
-test.concurrent("V2: a service's stream throws if it is still open when its node's drain deadline passes", async () => {
+test.concurrent("a service's stream throws if it is still open when its node's drain deadline passes (V2)", async () => {
   await using cluster = newCluster({ limits: { drainMs: 100 } });
   const jobs = jobsOf(await cluster.caller());
   const a = await cluster.serveAlone("a");
@@ -114,7 +114,7 @@ test.concurrent.each([
   ["down after SIGKILL", "SIGKILL", {}],
   ["suspected of failure after SIGSTOP", "SIGSTOP", { heartbeatMs: 300, suspectAfterMs: 1_200 }],
 ] as const)(
-  "V3: when a service's node is %s, its pending reads are retried elsewhere, but other calls are not",
+  "only read-only calls are retried elsewhere when a service's node is %s (V3)",
   async (_, signal, failureDetection) => {
     await using cluster = newCluster({ failureDetection });
     const jobs = jobsOf(await cluster.caller());
@@ -138,7 +138,7 @@ test.concurrent.each([
   },
 );
 
-test.concurrent("V3: a service read that crashes each instance it reaches is tried on only three of four instances", async () => {
+test.concurrent("a read-only call that crashes service instances is tried at most three times (V3)", async () => {
   await using cluster = newCluster();
   const jobs = jobsOf(await cluster.caller());
   const instances = await Promise.all(["a", "b", "c", "d"].map((name) => cluster.serveAlone(name)));
@@ -150,7 +150,7 @@ test.concurrent("V3: a service read that crashes each instance it reaches is tri
   ]);
 });
 
-test.concurrent("V4: a service instance gets few calls after SIGSTOP, and its normal share again after SIGCONT", async () => {
+test.concurrent("a paused service instance gets few calls, and its normal share after it resumes (V4)", async () => {
   await using cluster = newCluster();
   const jobs = jobsOf(await cluster.caller());
   const [a] = await Promise.all([cluster.serveAlone("a"), cluster.serve("b")]);
@@ -169,7 +169,7 @@ test.concurrent("V4: a service instance gets few calls after SIGSTOP, and its no
   await eventually(hasItsShare);
 });
 
-test.concurrent("V6: all callers route a key to one service instance, even across restarts, and adding one moves few keys", async () => {
+test.concurrent("all callers route a key to the same service instance, even across restarts (V6)", async () => {
   await using cluster = newCluster();
   const [first, second] = await Promise.all([cluster.caller(), cluster.caller()]);
   const [a] = await Promise.all([cluster.serveAlone("a"), cluster.serve("b"), cluster.serve("c")]);
@@ -193,7 +193,7 @@ test.concurrent("V6: all callers route a key to one service instance, even acros
   expect(Math.abs(moved.length / keys.length - 1 / 4)).toBeLessThan(1 / 8);
 });
 
-test.concurrent("V9: the AbortSignals of a running service call and stream fire when the caller's process is killed", async () => {
+test.concurrent("a service's running calls and streams are aborted when their caller is killed (V9)", async () => {
   await using cluster = newCluster();
   const [a, caller] = await Promise.all([cluster.serve("a"), cluster.node("caller")]);
   await caller.run("callAndStream", untilAborted("call"), untilAborted("stream"));
@@ -204,7 +204,7 @@ test.concurrent("V9: the AbortSignals of a running service call and stream fire 
   await a.saw("ended", "call", "stream");
 });
 
-test.concurrent("V10: a stream throws when its service instance is killed, and is not restarted on another instance", async () => {
+test.concurrent("a stream throws instead of restarting elsewhere when its service instance is killed (V10)", async () => {
   await using cluster = newCluster();
   const jobs = jobsOf(await cluster.caller());
   const a = await cluster.serveAlone("a");
@@ -219,7 +219,7 @@ test.concurrent("V10: a stream throws when its service instance is killed, and i
   expect(await cluster.runs()).toStrictEqual(["stream"]);
 });
 
-test.concurrent("V12: service calls and streams leak nothing on the calling or serving node, however they end", async () => {
+test.concurrent("service calls and streams leak nothing on the calling or serving node, however they end (V12)", async () => {
   await using cluster = newCluster();
   const caller = await cluster.caller();
   const { signal } = new AbortController();

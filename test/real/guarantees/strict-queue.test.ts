@@ -43,7 +43,7 @@ function servedOneAtATime(holdings: readonly Holding[]): readonly number[] {
   return inOrder.map(([place]) => place);
 }
 
-test("C1, C5: 16 contenders for a lease-backed name in 4 processes are served one at a time, in queue order", async () => {
+test("16 clients waiting for one lease get it one at a time, in order (C1, C5)", async () => {
   const { workers } = strict.cluster;
   const first = await workers[0].node.strictRegister("x", undefined);
   const contending: Promise<Holding>[] = [];
@@ -60,7 +60,7 @@ test("C1, C5: 16 contenders for a lease-backed name in 4 processes are served on
   await strict.cluster.checkBugs();
 });
 
-test("C5: a process waiting for a lease-backed name is skipped if it is killed just as the name becomes free", async () => {
+test("a waiting process is skipped if it dies just as the lease becomes free (C5)", async () => {
   const [holder, next, last, doomed] = strict.cluster.workers;
   await holder.node.strictRegister("y", undefined);
   // If this waiter gets the name, it holds it until it is killed.

@@ -37,7 +37,7 @@ test.each([
     false,
     /Nodes on other machines cannot find this node/,
   ],
-])("startup %s", (_label, environment, isGiven, expected) => {
+])("a starting node %s", (_label, environment, isGiven, expected) => {
   const warning = busWarning(environment, isGiven, nowhere);
   if (expected === undefined) expect(warning).toBeUndefined();
   else expect(warning).toMatch(expected);

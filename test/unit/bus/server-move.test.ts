@@ -82,7 +82,7 @@ describe("test messages during a server switch", () => {
     expect([isOver(), move.canSwitch, to.markers]).toEqual([true, false, 4]);
   });
 
-  test("moving to another NATS server gets more time once a test message has passed in one direction", async () => {
+  test("a switch between NATS servers waits longer once one test message has arrived", async () => {
     const { isOver, move, received, run } = beginMove();
     move.receivedOnOld(MARKER);
     await run(8_000);
@@ -133,7 +133,7 @@ describe.each([
     expect(moving.move.finish()[direction][0]?.subject).toBe("1");
   });
 
-  test("a client switching NATS servers pings its peers again if it dropped buffered messages meanwhile", async () => {
+  test("a switch between NATS servers pings the peers again after its buffer overflows", async () => {
     const moving = await untilConfirming();
     for (const subject of numbers(0, limitMib + 1)) moving[direction](subject, LARGE);
     await moving.reply([]);

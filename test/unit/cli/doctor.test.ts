@@ -90,7 +90,7 @@ describe("the doctor", () => {
     expect(badIn([well("a", { clock: { aheadMs: 1_200, withinMs: 300 } })]).join()).not.toContain("clock");
   });
 
-  test("the doctor command reports the lease servers as in use only if a majority of them holds lease data", () => {
+  test("the doctor command considers leases in use only if most servers hold lease data", () => {
     const none = (address: string) => well(address, { state: "none" });
     expect(evaluateProbes([well("a"), none("b"), none("c")]).isUsed).toBe(false);
     expect(evaluateProbes([well("a"), well("b"), none("c")]).isUsed).toBe(true);

@@ -27,7 +27,7 @@ describe("the command watchdog", () => {
     expect(guard.nextTickMs(at(7_999))).toBe(1);
   });
 
-  test("the CLI's job watchdog sends one SIGTERM ahead of the lease deadline, and one SIGKILL just before it", () => {
+  test("the job watchdog sends SIGTERM and then SIGKILL before the job's lease expires", () => {
     const { step } = startGuard();
     expect(step("tick", at(8_000))).toStrictEqual([signal("SIGTERM")]);
     expect(step("tick", at(9_899))).toStrictEqual([]);
@@ -99,17 +99,14 @@ describe("the command watchdog", () => {
   test.each<[string, GuardInput["kind"], number]>([
     ["the lease deadline", "tick", 8_000],
     ["the loss of its registered name", "lost", 1],
-  ])(
-    "the CLI's job watchdog reports a lost lease if %s ended the job, whatever its exit code",
-    (_what, input, ms) => {
-      const { step } = startGuard();
-      step(input, at(ms));
-      expect(step({ kind: "ended", code: 0, signal: null }, at(ms + 1))).toContainEqual({
-        kind: "report",
-        end: { code: 0, signal: null, isLost: true },
-      });
-    },
-  );
+  ])("the job watchdog reports a lost lease when %s ends the job", (_what, input, ms) => {
+    const { step } = startGuard();
+    step(input, at(ms));
+    expect(step({ kind: "ended", code: 0, signal: null }, at(ms + 1))).toContainEqual({
+      kind: "report",
+      end: { code: 0, signal: null, isLost: true },
+    });
+  });
 
   test("the CLI's job watchdog does not start a job whose lease is lost or about to expire", () => {
     const late = new Guard(TIMES, at(10_000));

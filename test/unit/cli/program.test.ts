@@ -25,23 +25,26 @@ test("the CLI has exactly the commands that its reference documents", () => {
   expect(documented.length).toBeGreaterThan(12);
 });
 
-describe.each(commands.map((command) => [command.name(), command] as const))("%s", (name, command) => {
-  test("each CLI command has a description, and examples in its help", () => {
-    const help = helpOf(command);
-    expect(command.description()).not.toBe("");
-    expect(help).toMatch(new RegExp(`Examples:\n  \\$ rollcall ${name}`));
-  });
+describe.each(commands.map((command) => [command.name(), command] as const))(
+  "the %s command",
+  (name, command) => {
+    test("each CLI command has a description, and examples in its help", () => {
+      const help = helpOf(command);
+      expect(command.description()).not.toBe("");
+      expect(help).toMatch(new RegExp(`Examples:\n  \\$ rollcall ${name}`));
+    });
 
-  test("every option of each CLI command is documented in the reference", () => {
-    // A command's entry in the reference ends at the next command or heading.
-    const entry = new RegExp(`\n(?:- )?\`rollcall ${name}\\b([\\s\\S]*?)(?=\n(?:##|- \`rollcall ))`);
-    const [, section = ""] = entry.exec(REFERENCE) ?? [];
-    const everywhere = ["--cluster", "--node", "--nats", "--scope", "--json"];
-    const own = command.options.map(({ long }) => long ?? "").filter((flag) => !everywhere.includes(flag));
-    expect(own.filter((flag) => !section.includes(flag))).toStrictEqual([]);
-    for (const flag of everywhere) expect(REFERENCE).toContain(`\`${flag}`);
-  });
-});
+    test("every option of each CLI command is documented in the reference", () => {
+      // A command's entry in the reference ends at the next command or heading.
+      const entry = new RegExp(`\n(?:- )?\`rollcall ${name}\\b([\\s\\S]*?)(?=\n(?:##|- \`rollcall ))`);
+      const [, section = ""] = entry.exec(REFERENCE) ?? [];
+      const everywhere = ["--cluster", "--node", "--nats", "--scope", "--json"];
+      const own = command.options.map(({ long }) => long ?? "").filter((flag) => !everywhere.includes(flag));
+      expect(own.filter((flag) => !section.includes(flag))).toStrictEqual([]);
+      for (const flag of everywhere) expect(REFERENCE).toContain(`\`${flag}`);
+    });
+  },
+);
 
 test.each<[unknown, number]>([
   [new Error("x"), 1],

@@ -79,7 +79,7 @@ describe("the singleton runner", () => {
     expect(new RunnerHarness().at(1, { kind: "refused", exitCode: 5 })).toStrictEqual([exit(5)]);
   });
 
-  test("the CLI's job runner exits with code 5 after it loses its registered name and its job ends", () => {
+  test("the job runner exits with code 5 after losing its lease", () => {
     const harness = new RunnerHarness().running();
     expect(harness.at(5, { kind: "lost" })).toStrictEqual([{ kind: "sayLost" }, tell({ kind: "lost" })]);
     expect(harness.at(6, { kind: "lost" })).toStrictEqual([]);
@@ -87,7 +87,7 @@ describe("the singleton runner", () => {
     expect(harness.at(8, { kind: "released" })).toStrictEqual([exit(5)]);
   });
 
-  test("the CLI's job runner reports a lost lease even if its watchdog process noticed the loss first", () => {
+  test("the job runner reports a lease loss that its watchdog noticed first", () => {
     const harness = new RunnerHarness().running();
     expect(harness.ended(7, null, "SIGKILL", true)).toStrictEqual([{ kind: "sayLost" }, { kind: "release" }]);
     expect(harness.at(8, { kind: "released" })).toStrictEqual([exit(5)]);
@@ -120,7 +120,7 @@ describe("the singleton runner", () => {
     expect(harness.at(9_999, { kind: "tick" })).toStrictEqual([]);
   });
 
-  test("the CLI's job runner kills the process group and the watchdog if the watchdog misses the deadline", () => {
+  test("the job runner kills the job and its watchdog if the watchdog misses the deadline", () => {
     const harness = new RunnerHarness().running();
     expect(harness.at(9_949, { kind: "tick" })).toStrictEqual([]);
     expect(harness.runner.nextTickMs(at(9_949))).toBe(1);
@@ -138,14 +138,14 @@ describe("the singleton runner", () => {
     expect(harness.at(10_462, { kind: "released" })).toStrictEqual([exit(5)]);
   });
 
-  test("the CLI's job runner kills the job itself if the watchdog fails to after the registered name is lost", () => {
+  test("the job runner kills a job that lost its lease if the watchdog does not", () => {
     const harness = new RunnerHarness().running();
     harness.at(1_000, { kind: "lost" });
     expect(harness.at(6_499, { kind: "tick" })).toStrictEqual([]);
     expect(harness.at(6_500, { kind: "tick" })).toStrictEqual([{ kind: "killGroup", group: GROUP }]);
   });
 
-  test("the CLI's job runner kills the process group if the watchdog dies, and releases the registered name once it is gone", () => {
+  test("the job runner kills the job before releasing its lease when the watchdog dies", () => {
     const harness = new RunnerHarness().running();
     expect(harness.at(5, { kind: "watchdogGone" })).toStrictEqual([
       { kind: "killGroup", group: GROUP },
@@ -155,7 +155,7 @@ describe("the singleton runner", () => {
     expect(harness.at(7, { kind: "released" })).toStrictEqual([exit(137)]);
   });
 
-  test("the CLI's job runner does not release the registered name while a process of the group may still be running", () => {
+  test("the job runner keeps its lease while any of the job's processes may be running", () => {
     const harness = new RunnerHarness().running();
     harness.at(5, { kind: "watchdogGone" });
     expect(harness.at(6, { kind: "groupLookedFor", isGone: false })).toStrictEqual([exit(137, true)]);
@@ -168,7 +168,7 @@ describe("the singleton runner", () => {
     expect(harness.at(2, { kind: "released" })).toStrictEqual([exit(1)]);
   });
 
-  test("the CLI's job runner ignores its watchdog process exiting once the job's result has been reported", () => {
+  test("the job runner ignores the watchdog's exit after the job has finished", () => {
     const harness = new RunnerHarness().running();
     harness.ended(5, 0);
     expect(harness.at(6, { kind: "watchdogGone" })).toStrictEqual([]);

@@ -22,7 +22,7 @@ const FAILED: SimulationSummary = {
 };
 
 test.each(Object.values(SIMULATION_TIERS))(
-  "the $name simulation fails for code paths never reached only after enough seeds have run",
+  "the $name simulation requires full coverage only when enough seeds have run",
   (tier) => {
     const tame = { ...GOOD, unreached: ["a clash of 3"] };
     expect(isFailure({ ...tame, seeds: tier.seedsForFullCoverage - 1 }, tier)).toBe(false);

@@ -12,7 +12,7 @@ function answered(node: MachineNode, requests: readonly number[]): boolean {
   return requests.every((request) => node.answers.get(request)?.kind === "registration");
 }
 
-describe("an unreachable arbiter", () => {
+describe("an unreachable coordinator node", () => {
   test("a hung coordinator node delays a name registration by at most the configured timeout", () => {
     const { cluster, nodes } = three("hangs");
     const [a, , c] = nodes as [MachineNode, MachineNode, MachineNode];
@@ -37,7 +37,7 @@ describe("an unreachable arbiter", () => {
     expect(answered(a, requests)).toBe(true);
   });
 
-  test("a disconnected node registers a name locally only after its request to the coordinator times out", () => {
+  test("a disconnected node waits for a timeout before it registers a name on its own", () => {
     const { cluster, nodes } = three("no-bus");
     const [a, b, c] = nodes as [MachineNode, MachineNode, MachineNode];
     const pid = a.spawn();
@@ -66,7 +66,7 @@ describe("a hung node that holds names", () => {
   }
 
   test.each(["c", "b"] as const)(
-    "registering a name that is already taken (on node %s) fails within one timeout while a node hangs",
+    "registering a name held on node %s fails within one timeout while a node hangs",
     (holder) => {
       const { a, cluster, held } = hanging(holder);
       const requests = [a.spawn(), a.spawn(), a.spawn()].flatMap((pid) =>

@@ -38,7 +38,7 @@ function agree(cluster: MachineCluster, nodes: readonly MachineNode[], holder: P
 }
 
 describe("name conflict after a two-way partition heals", () => {
-  test("after a partition heals, the conflict resolver runs once, on the oldest registration's node", () => {
+  test("a name conflict is resolved once, on the node with the oldest registration", () => {
     const { cluster, nodes, older, newer } = meet("once");
     agree(cluster, nodes, older);
     expect(cluster.clashes[0]?.contenders.map(({ pid, meta }) => [pid, meta])).toEqual([
@@ -56,7 +56,7 @@ describe("name conflict after a two-way partition heals", () => {
     expect(nodes.flatMap((node) => node.exits).length).toBe(1);
   });
 
-  test("no process is terminated for a name conflict before the winner's node has committed the result", () => {
+  test("a name conflict's loser is terminated only after the winner's node records the result", () => {
     for (const seed of ["pinned 1", "pinned 2", "pinned 3"]) {
       const { cluster, first, second } = meet(seed);
       const verdicts = (): number => first.nameEvents.filter(({ kind }) => kind === "clash").length;
@@ -66,7 +66,7 @@ describe("name conflict after a two-way partition heals", () => {
     }
   });
 
-  test("watchers on the losing side of a partition see a name conflict given as the reason why the holder changed", () => {
+  test("watchers are told when a process loses its name because of a conflict", () => {
     const { cluster, nodes, older, newer } = meet("watched");
     agree(cluster, nodes, older);
     const ends = nodes.flatMap((node) => node.nameEvents.filter((event) => event.kind === "unregistered"));
@@ -78,7 +78,7 @@ describe("name conflict after a two-way partition heals", () => {
 
   // 1. c loses x to a, and announces that.
   // 2. d, on the same side as c, has not met a or b yet and sees x as free.
-  test("right after a name conflict is resolved, a node on the losing side cannot register that name", () => {
+  test("the losing side of a name conflict cannot immediately register the name again", () => {
     for (const seed of ["stood by 1", "stood by 2", "stood by 3"]) {
       const { cluster, nodes, older } = meet(seed);
       const [a, b, , d] = nodes as [MachineNode, MachineNode, MachineNode, MachineNode];
@@ -96,7 +96,7 @@ describe("name conflict after a two-way partition heals", () => {
     }
   });
 
-  test("a coordinator that still considers a name conflict's winner down does not grant the name to the loser", () => {
+  test("a node with outdated membership does not give a name back to a conflict's loser", () => {
     for (let round = 0; round < 8; round += 1) {
       const { cluster, nodes, second, older } = meet(`loser retries ${round}`);
       const [a, b, , d] = nodes as [MachineNode, MachineNode, MachineNode, MachineNode];
@@ -114,7 +114,7 @@ describe("name conflict after a two-way partition heals", () => {
   // 1. a registers x. c is partitioned away and registers it too.
   // 2. b takes x over from a, and a learns of that late.
   // 3. The partition heals and c wins. c's entry must also replace a's, or a would start a second conflict.
-  test("resolving a name conflict also removes an earlier holder whose name the loser had taken over", () => {
+  test("a name conflict is resolved everywhere even if the loser had just replaced another owner", () => {
     const cluster = new MachineCluster({ seed: "inherits" });
     const [a, b, c] = cluster.startMany(["a", "b", "c"]);
     if (a === undefined || b === undefined || c === undefined) throw new Error("three nodes");

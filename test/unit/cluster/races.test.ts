@@ -20,7 +20,7 @@ beforeAll(() => {
   }
 });
 
-test(`five nodes race for names ${SEEDS.length * ROUNDS} times, with handovers, joins and leaves between the races`, () => {
+test(`five nodes compete for names ${SEEDS.length * ROUNDS} times while other nodes join and leave`, () => {
   expect(reports.length).toBe(SEEDS.length);
   for (const report of reports) {
     expect(report.rounds).toBeGreaterThanOrEqual(ROUNDS);

@@ -85,7 +85,7 @@ beforeAll(() => {
 });
 
 test.each(["frames", "steps", "collections"] as const)(
-  `the cost of registering a name (in %s) is no higher with ${MANY} existing names than with ${FEW}`,
+  `registering a name needs no more %s with ${MANY} names than with ${FEW}`,
   (kind) => {
     expect(few[kind]).toBeGreaterThan(1);
     expect(many[kind]).toBeLessThan(few[kind] * 1.05);

@@ -71,7 +71,7 @@ describe("registrations of one name that arrive out of order", () => {
   // 1. a holds a name. b takes it over and releases it.
   // 2. c registers it, because the arbiter knows that it is free.
   // 3. a receives c's entry before b's.
-  test("a name's new registration causes no conflict if it is replicated before the earlier changes to that name", () => {
+  test("a name registration causes no conflict if it arrives before that name's earlier changes", () => {
     const all = takenOver("release");
     const { cluster, nodes, pids } = all;
     const [, b, c] = nodes;
@@ -129,7 +129,7 @@ describe("a cancelled name transfer", () => {
   });
 });
 
-describe("a name transfer whose holder exits before the grant", () => {
+describe("a name transfer whose owner exits before it is approved", () => {
   // 1. a claims the name for its second process.
   // 2. Its first process, the holder, exits.
   // 3. b has not seen the exit and grants the claim. Neither the name nor its metadata is left to transfer.
@@ -164,7 +164,7 @@ describe("log entries written in one event-loop turn", () => {
     });
   }
 
-  test("replicated writes of one event-loop iteration are sent in one batch, even if name requests come between them", () => {
+  test("changes made in one event loop iteration are replicated in one batch", () => {
     const { cluster, nodes, pids } = startThreeNodes("together");
     const [a] = nodes;
     const effects = effectsOf(a, cluster, NAMES, pids[0]);
@@ -194,12 +194,12 @@ describe("log entries written in one event-loop turn", () => {
   });
 });
 
-describe("a newly joined arbiter", () => {
+describe("a newly joined coordinator node", () => {
   // 1. h, which holds the names, leaves.
   // 2. p joins, and never meets h.
   // 3. a still sees h as the holder and says so in its claims, so p waits for h's log.
   // 4. a learns that h has left, and sees the names as free.
-  test("a newly joined node grants names without waiting for updates from a node that left before it joined", () => {
+  test("a new node grants names without waiting for a node that has already left", () => {
     const { cluster, nodes, pids } = startThreeNodes("never met");
     const [h, a, other] = nodes;
     for (const name of NAMES) h.register(name, pids[0]);
@@ -217,7 +217,7 @@ describe("a newly joined arbiter", () => {
   });
 });
 
-describe("a scope that is being opened", () => {
+describe("a namespace that is being opened", () => {
   // 1. b opens a scope, and a, which has it open, is notified.
   // 2. a asks b to take over a name that a holds in that scope.
   // 3. b has not seen a in the scope yet, so it would act as the only arbiter and grant itself the name.
@@ -266,12 +266,12 @@ describe("a scope that is being opened", () => {
   });
 });
 
-describe("settle", () => {
+describe("waiting for replication", () => {
   // 1. a registers a process of c.
   // 2. c is killed.
   // 3. d starts, and never meets c.
   // 4. a has not noticed the kill yet, and asks d whether it has applied c's log.
-  test("waiting for replication does not require a new node to receive a dead node's updates", () => {
+  test("waiting for replication completes even if a new node missed a dead node's updates", () => {
     const { cluster, nodes, pids } = startThreeNodes("settle");
     const [a, , c] = nodes;
     const registered = a.register("x", pids[2]);
@@ -318,7 +318,7 @@ describe("a cancelled remote registration", () => {
   test.each([
     ["was cancelled during the partition", true],
     ["failed because of the partition", false],
-  ])("a name registration on another node is undone after a long partition heals, if it %s", (_, givenUp) => {
+  ])("a remote name registration that %s is undone after the partition heals", (_, givenUp) => {
     const { cluster, nodes, pids } = startThreeNodes("given up long ago");
     const [a, b, c] = nodes;
     cluster.slow(c, a, 500);

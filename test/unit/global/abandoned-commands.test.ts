@@ -52,7 +52,7 @@ test("a name registration whose reply was lost is undone, even if the first canc
   expect(a.holder("x")).toBeUndefined();
 });
 
-test("cancelling a register request keeps the name if another caller registered it for the same process", () => {
+test("a name stays registered if only one of two identical requests is cancelled", () => {
   using cluster = new NameCluster();
   const { a, b, c } = cluster;
   const pid = a.spawn();
@@ -86,7 +86,7 @@ test("retries of an earlier register request do not prevent cancelling a later o
   expect(a.holder("x")).toBeUndefined();
 });
 
-test("a local name takeover is undone if cancelled while waiting for the former holder", () => {
+test("cancelling an unfinished name takeover undoes it", () => {
   using cluster = new NameCluster();
   const { a, b } = cluster;
   const name = cluster.nameAt(b);
@@ -129,7 +129,7 @@ test("a name request that arrives after its cancellation is not executed", () =>
 });
 
 test.each(["abandoned", "failed"])(
-  "a name registered on another node by a request that ended as %s is released when the partition heals",
+  "a remote name registration that was %s is undone when the partition heals",
   (how) => {
     using cluster = new NameCluster();
     const { a, b } = cluster;

@@ -18,7 +18,7 @@ const OLD_RELEASE_FIELDS = {
   summary: undefined,
 };
 
-describe("arbiter membership during joins and leaves", () => {
+describe("assigning names to coordinator nodes as nodes join and leave", () => {
   let sent: [NodeId, NameMessage][];
   let positions: Map<NodeId, number>;
   let suspects: Set<NodeId>;
@@ -60,7 +60,7 @@ describe("arbiter membership during joins and leaves", () => {
     expect(membership.arbitersOf("x", NONE)).toEqual([self]);
   });
 
-  test("a joining node grants a name only with the consent of the node previously responsible for it", () => {
+  test("a joining node grants a name only if the name's previous coordinator agrees", () => {
     membership.peerUp(a, 0);
     for (let name = 0; name < 50; name += 1) {
       const arbiters = membership.arbitersOf(`n${name}`, NONE);
@@ -90,7 +90,7 @@ describe("arbiter membership during joins and leaves", () => {
     });
   });
 
-  test("a node finishes joining only after all peers acknowledge it and it has replicated their state", () => {
+  test("a node finishes joining only after replicating the state of every peer", () => {
     membership.peerUp(a, 0);
     membership.peerUp(b, 0);
     membership.message(
@@ -131,7 +131,7 @@ describe("arbiter membership during joins and leaves", () => {
     expect(membership.joined).toBe(true);
   });
 
-  test("a node acknowledges a joining peer only after its own in-flight name registrations have finished", () => {
+  test("a node finishes its pending name registrations before it acknowledges a joining peer", () => {
     oldestOpenView = membership.view;
     membership.peerUp(a, 0);
     membership.message(a, { ...OLD_RELEASE_FIELDS, kind: "joinAsk", scope, session: 4 }, 0);
@@ -186,7 +186,7 @@ describe("arbiter membership during joins and leaves", () => {
     expect(membership.left).toBe(true);
   });
 
-  test("a leaving node is never the only node that must approve a name registration", () => {
+  test("a leaving node is never the sole approver of a name registration", () => {
     meet(a);
     meet(b);
     oldestOpenView = membership.view;

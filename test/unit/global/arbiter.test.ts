@@ -7,7 +7,7 @@ import { FakeNameContext, OPEN_CLAIMS } from "./fake-name-context.ts";
 
 const [self, a, b] = [nodeNamed("s"), nodeNamed("a"), nodeNamed("b")];
 
-describe("name arbiter", () => {
+describe("the coordinator node that grants or refuses a name", () => {
   let context: FakeNameContext;
   let recorded: RecordedTable;
   let sent: [NodeId, NameMessage][];
@@ -40,7 +40,7 @@ describe("name arbiter", () => {
     expect(answersTo(b)).toEqual(["queued"]);
   });
 
-  test("when it grants a name, the coordinator also lists that name's recently ended registrations", () => {
+  test("the reply that grants a name lists the name's recently ended registrations", () => {
     recorded.apply(a, 1, put("x"));
     recorded.apply(a, 2, drop("x"));
     recorded.apply(b, 4, put("x"));
@@ -96,7 +96,7 @@ describe("name arbiter", () => {
     expect(answersTo(self)).toEqual(["queued", "granted"]);
   });
 
-  test("a name's coordinator serves the next requester once the first confirms that it has finished", () => {
+  test("a queued name request is granted once the previous requester reports that it is done", () => {
     arbiter.handleClaim(claim(a, 1), 0);
     arbiter.handleClaim(claim(b, 1), 0);
     arbiter.tick(1_000);
@@ -117,7 +117,7 @@ describe("name arbiter", () => {
     expect(answersTo(b)).toEqual(["queued", "granted"]);
   });
 
-  test("before refusing a taken name, the coordinator asks the holder's node whether it is still held", () => {
+  test("a coordinator checks with the holder's node before it refuses a name as taken", () => {
     recorded.apply(a, 1, put("x"));
     arbiter.handleClaim(claim(b, 1), 0);
     expect(sent[0]).toEqual([a, { kind: "confirm", scope: "default", name: "x", id: 1, claim: 0 }]);
@@ -131,7 +131,7 @@ describe("name arbiter", () => {
     expect(answersTo(b)).toEqual(["queued", "granted"]);
   });
 
-  test("a name's coordinator refuses a request once the holder's node confirms that the name is taken", () => {
+  test("a name request is refused once the current holder's node confirms the registration", () => {
     recorded.apply(a, 1, put("x", { serial: 4 }));
     arbiter.handleClaim(claim(b, 1), 0);
     arbiter.confirmed(

@@ -7,7 +7,7 @@ const [a, b] = [nodeNamed("a"), nodeNamed("b")];
 const BY_B = [{ owner: b, id: 4, how: "takenOver" }] as const;
 
 describe("replaced registrations", () => {
-  test("a new name registration marks the previous one as replaced if that one is still active", () => {
+  test("a new name registration records a still active predecessor as replaced", () => {
     const context = new FakeNameContext(a);
     context.recorded.apply(b, 4, put("x"));
     expect(splitSuperseded(context, "x", BY_B)).toEqual({
@@ -16,7 +16,7 @@ describe("replaced registrations", () => {
     });
   });
 
-  test("a new name registration marks the previous one as ended if that one was already released", () => {
+  test("a new name registration records an already released predecessor as ended", () => {
     const context = new FakeNameContext(a);
     context.recorded.apply(
       b,
@@ -30,7 +30,7 @@ describe("replaced registrations", () => {
   });
 });
 
-test("the record that a process lost a name conflict survives later changes of the name's holder", () => {
+test("a lost name conflict stays on record when the name is later taken over", () => {
   const lost = { owner: b, id: 4, how: "clashExit" } as const;
   const taken = { owner: b, id: 4, how: "takenOver" } as const;
   expect(mergeSuperseded([lost], [taken], a)).toEqual([lost]);

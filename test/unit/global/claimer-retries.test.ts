@@ -39,7 +39,7 @@ function setUp() {
   return { context, begin, claimer, ended, grant, sent, tick, timeoutMs: context.limits.arbiterTimeoutMs };
 }
 
-test("a pending name request is resent once per interval, not when an unrelated node goes down", () => {
+test("an unrelated node's failure does not trigger an early resend of a name request", () => {
   const { begin, claimer, tick } = setUp();
   begin();
   claimer.peerDown(nodeNamed("other"), 0);
@@ -75,7 +75,7 @@ test("a coordinator that timed out on one name request is tried again for later 
   expect(begin().skipped.size).toBe(0);
 });
 
-test("registering a name waits if its holder is on a node not yet known, but a forced takeover does not", () => {
+test("a name request waits for news of an unknown holder unless it forces a takeover", () => {
   for (const isRead of [true, false]) {
     const { context, begin, claimer, tick, timeoutMs } = setUp();
     claimer.noteUnknownHolder("x", { owner: c, id: 5 }, a, 0);

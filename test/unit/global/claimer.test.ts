@@ -21,7 +21,7 @@ function claiming() {
   };
 }
 
-test("finding the oldest cluster view still used by pending name requests does not scan them all", () => {
+test("finding the oldest membership view in use does not scan all pending name requests", () => {
   const { claimer, begin } = claiming();
   let looks = 0;
   const get = () => {
@@ -33,7 +33,7 @@ test("finding the oldest cluster view still used by pending name requests does n
   expect(looks).toBe(1);
 });
 
-test("a pending name request keeps its old view of cluster membership in use until it is withdrawn", () => {
+test("a name request pins its view of cluster membership until it is withdrawn", () => {
   const { membership, claimer, begin } = claiming();
   claimer.noteUnknownHolder("waits", { owner: nodeNamed("unmet"), id: 5 }, nodeNamed("loser"), 0);
   const [waits, asks] = [begin("waits"), begin("asks")];

@@ -35,7 +35,7 @@ describe("name conflict coordinator", () => {
     }
   }
 
-  test("the node resolving a name conflict catches up on the other nodes' updates before it picks a winner", () => {
+  test("a node catches up on replication before it picks a name conflict's winner", () => {
     promise(2, 0);
     expect(runs()).toBe(0);
     recorded.apply(c, 2, put("x", { id: 1, atMs: 3, meta: 2 }));
@@ -43,7 +43,7 @@ describe("name conflict coordinator", () => {
     expect(runs()).toBe(1);
   });
 
-  test("the node resolving a name conflict proceeds if the updates it waited for concern other names", () => {
+  test("name conflict resolution proceeds when the awaited updates concern other names", () => {
     promise(2, 0);
     recorded.apply(c, 2, put("y"));
     coordinator.tick(300);
@@ -51,7 +51,7 @@ describe("name conflict coordinator", () => {
   });
 
   // c updates its metadata every 100 ms, and b reads each update 200 ms before this node does.
-  test("the node resolving a name conflict finishes even if it never fully catches up with a busy peer", () => {
+  test("a busy peer cannot postpone the resolution of a name conflict forever", () => {
     for (let sequence = 2; sequence < 40; sequence += 1) {
       promise(sequence + 2, 100 * sequence);
       recorded.apply(c, sequence, put("x", { id: 1, atMs: 3, meta: sequence }));

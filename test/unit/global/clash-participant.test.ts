@@ -42,7 +42,7 @@ function promised() {
   return { entry, participant, pin, send, receive };
 }
 
-test("a registration locked by one coordinator of a name conflict is reported as busy to others", () => {
+test("only one node at a time can lock a registration to resolve a name conflict", () => {
   const { send, receive } = promised();
   expect(receive(c, "promise", "other")).toBe("busy");
   expect(send).toHaveBeenCalledWith(b, { kind: "promiseCheck", scope: "s", clash: "first", name: "x" });
@@ -58,7 +58,7 @@ test("a node ignores an unlock message that belongs to a different name conflict
   expect(receive(c, "promise", "other")).toBe("promised");
 });
 
-test("a lock taken to resolve a name conflict is released when its coordinator or the registration is gone", () => {
+test("a name conflict's lock is released when the locking node or the registration is gone", () => {
   const { entry, participant, receive } = promised();
   participant.peerDown(c);
   participant.nameTouched("x");
@@ -91,7 +91,7 @@ test("only the node that has locked a registration can commit the result of its 
   expect(receive(c, "promise", "other")).toBe("promised");
 });
 
-test("a resent decision on a name conflict is acknowledged only if it has already been applied to all losers", () => {
+test("a resent conflict decision is acknowledged only if it was already fully applied", () => {
   const { entry, pin, receive } = promised();
   entry.supersedes.push({ owner: b, id: 4 }, { owner: c, id: 4 }, { owner: b, id: 5 });
   expect(receive(c, "pin", "other")).toBe(false);

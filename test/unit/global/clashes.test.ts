@@ -96,19 +96,22 @@ describe("name conflict verdicts", () => {
   test.each([
     ["and notifies", true],
     ["without notifying", false],
-  ])("a name conflict resolver that picks no winner frees the name, %s the contenders", (_label, notify) => {
-    using cluster = new NameCluster();
-    const { a, b, c } = cluster;
-    const pids = contenders(cluster, a, b);
-    cluster.heal();
-    a.resolve({ kind: "none", notify });
-    expect(cluster.holders("x")).toEqual([undefined, undefined, undefined]);
-    const notices = pids.map((pid) => ({ kind: "nameClash", name: "x", scope: "default", pid }));
-    expect([...a.notices, ...b.notices]).toEqual(notify ? notices : []);
-    expect([...a.exits, ...b.exits, ...a.resolvers, ...b.resolvers]).toEqual([]);
-    expect(clashEvents(c)).toMatchObject([{ verdict: { keep: "none" } }]);
-    expect(c.events.at(-1)).toMatchObject({ kind: "unregistered", reason: { kind: "nameClash" } });
-  });
+  ])(
+    "a conflict resolver frees the name by picking no winner, %s the competing processes",
+    (_label, notify) => {
+      using cluster = new NameCluster();
+      const { a, b, c } = cluster;
+      const pids = contenders(cluster, a, b);
+      cluster.heal();
+      a.resolve({ kind: "none", notify });
+      expect(cluster.holders("x")).toEqual([undefined, undefined, undefined]);
+      const notices = pids.map((pid) => ({ kind: "nameClash", name: "x", scope: "default", pid }));
+      expect([...a.notices, ...b.notices]).toEqual(notify ? notices : []);
+      expect([...a.exits, ...b.exits, ...a.resolvers, ...b.resolvers]).toEqual([]);
+      expect(clashEvents(c)).toMatchObject([{ verdict: { keep: "none" } }]);
+      expect(c.events.at(-1)).toMatchObject({ kind: "unregistered", reason: { kind: "nameClash" } });
+    },
+  );
 
   test("watchers see every name conflict that ends without a winner", () => {
     using cluster = new NameCluster();
@@ -171,7 +174,7 @@ describe("changes while a name conflict is being resolved", () => {
     },
   );
 
-  test("a conflict resolver's decision to free a name is discarded if the older holder has already exited", () => {
+  test("a resolver's decision to free a name is discarded if one competitor has exited", () => {
     using cluster = new NameCluster();
     const { a, b } = cluster;
     const [older, younger] = contenders(cluster, a, b);
@@ -181,7 +184,7 @@ describe("changes while a name conflict is being resolved", () => {
     expect([a.holder("x"), b.notices]).toEqual([younger, []]);
   });
 
-  test("a name conflict is resolved again if the winner exits before the result is committed", () => {
+  test("a name conflict is resolved again if its winner exits before the commit", () => {
     using cluster = new NameCluster();
     const { a, b, c } = cluster;
     const [first, second, third] = contenders(cluster, a, b, c);
@@ -197,7 +200,7 @@ describe("changes while a name conflict is being resolved", () => {
     expect([...a.exits, ...c.exits]).toEqual([]);
   });
 
-  test("a registration that arrives while a name conflict is being resolved conflicts with the winner", () => {
+  test("a latecomer to a name conflict competes with the winner in a second round", () => {
     using cluster = new NameCluster();
     const { a, b, c } = cluster;
     const [first, , third] = contenders(cluster, a, b, c);
@@ -209,7 +212,7 @@ describe("changes while a name conflict is being resolved", () => {
     expect(c.exits).toEqual([]);
   });
 
-  test("a second node that tries to resolve a name conflict waits until the first has decided", () => {
+  test("only one node at a time resolves a name conflict", () => {
     using cluster = new NameCluster();
     const { a, b, c } = cluster;
     const [oldest, , winner] = contenders(cluster, a, b, c);
@@ -222,7 +225,7 @@ describe("changes while a name conflict is being resolved", () => {
     expect(a.clashes).toMatchObject([{ details: { contenders: [{ pid: oldest }, { pid: winner }] } }]);
   });
 
-  test("the next oldest registration's node resolves a name conflict if the coordinating node dies", () => {
+  test("another node takes over resolving a name conflict when the coordinator dies", () => {
     using cluster = new NameCluster();
     const { a, b, c } = cluster;
     const [, second, third] = contenders(cluster, a, b, c);
@@ -235,7 +238,7 @@ describe("changes while a name conflict is being resolved", () => {
     expect(b.clashes).toMatchObject([{ details: { contenders: [{ pid: second }, { pid: third }] } }]);
   });
 
-  test("a node refuses the result of a name conflict from a coordinator that it has declared down", () => {
+  test("a node refuses a name conflict's result from a coordinator that it considers down", () => {
     using cluster = new NameCluster();
     const { a, b } = cluster;
     const [, younger] = contenders(cluster, a, b);
@@ -260,7 +263,7 @@ describe("changes while a name conflict is being resolved", () => {
   });
 
   test.each(["meets the winner", "times out"])(
-    "a node that knows only the loser of a name conflict delays registering that name until it %s",
+    "registering a name after a conflict with an unknown winner waits until the node %s",
     (how) => {
       using cluster = new NameCluster();
       const { a, b, c } = cluster;
@@ -280,7 +283,7 @@ describe("changes while a name conflict is being resolved", () => {
 });
 
 test.each(["promise", "promised", "pin", "pinned"] as const)(
-  'losing one message of the two-phase commit ("%s") delays resolving a name conflict by one retry',
+  'a lost two-phase commit message ("%s") delays conflict resolution by one retry',
   (kind) => {
     using cluster = new NameCluster();
     const { a, b } = cluster;
@@ -309,7 +312,7 @@ test("a lost unlock message does not stop another node from resolving a name con
   expect(a.clashes).toMatchObject([{ details: { contenders: [{ pid: oldest }, { pid: third }] } }]);
 });
 
-describe("promises in the two-phase commit of a name conflict", () => {
+describe("locks in the two-phase commit of a name conflict", () => {
   test("a name conflict's coordinator releases all its locks when one participant does not reply", () => {
     using cluster = new NameCluster();
     const { a, b, c } = cluster;
@@ -323,7 +326,7 @@ describe("promises in the two-phase commit of a name conflict", () => {
     expect(cluster.count("unpromise")).toBe(2);
   });
 
-  test("the losing registration of a name conflict stays locked until its node has learned the decision", () => {
+  test("a name conflict's loser stays locked until its node learns the decision", () => {
     using cluster = new NameCluster();
     const { a, b } = cluster;
     const [winner] = contenders(cluster, a, b);
@@ -343,7 +346,7 @@ describe("promises in the two-phase commit of a name conflict", () => {
     expect(cluster.count("unpromise")).toBe(1);
   });
 
-  test("a late unlock message from an earlier attempt to resolve a name conflict is ignored", () => {
+  test("a stale unlock message does not disturb the resolution of a name conflict", () => {
     using cluster = new NameCluster();
     const { a, b } = cluster;
     const [loser, winner] = contenders(cluster, a, b);

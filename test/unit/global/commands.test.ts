@@ -5,7 +5,7 @@ import { ARBITER_TIMEOUT_MS } from "./name-node.ts";
 describe.each([
   ["the holder's node", "a"],
   ["another node", "b"],
-] as const)("name commands called on %s", (_where, caller) => {
+] as const)("name operations called on %s", (_where, caller) => {
   test("registering a name returns the same registration that lookups on all nodes return", () => {
     using cluster = new NameCluster();
     const pid = cluster.a.spawn();
@@ -130,7 +130,7 @@ describe.each([
 
 describe("concurrent name commands", () => {
   test.each(["a", "b", "c"] as const)(
-    "exactly one of three concurrent registrations of a name succeeds when node %s coordinates them",
+    "exactly one of three concurrent registrations of a name succeeds (coordinator: %s)",
     (arbiter) => {
       using cluster = new NameCluster();
       const name = cluster.nameAt(cluster[arbiter]);
@@ -188,7 +188,7 @@ describe("concurrent name commands", () => {
     expect([request.outcome, a.holder(name)]).toEqual(["NO_SUCH_NAME", undefined]);
   });
 
-  test("a metadata update fails if the name is changed or released while the update is in flight", () => {
+  test("a metadata update fails if the name is changed or released concurrently", () => {
     using cluster = new NameCluster();
     const { a, b } = cluster;
     for (const name of ["written", "released"]) a.hold(name, { meta: 0 });
@@ -282,7 +282,7 @@ describe("callers read their own writes", () => {
     });
   });
 
-  test("a node remembers the name changes that it asked a peer to make until that peer goes down", () => {
+  test("a node tracks its name writes on each peer until that peer goes down", () => {
     using cluster = new NameCluster();
     const { a, b, c } = cluster;
     const writes = () => Object.fromEntries(b.scope.names.remoteWrites);

@@ -14,7 +14,7 @@ import { nodeNamed } from "./entries.ts";
 const [a, b] = [nodeNamed("a"), nodeNamed("b")];
 const lost = (id: number, owner = b) => ({ owner, id, how: "clashExit" }) as const;
 
-test("a node remembers a second-hand report of a name's release until the holder's node confirms it", () => {
+test("a peer's report of a released name is kept until the holder's node confirms it", () => {
   const ended = new EndedRegistrations();
   ended.note("x", { owner: a, id: 5 });
   ended.note("x", { owner: a, id: 3 });
@@ -24,7 +24,7 @@ test("a node remembers a second-hand report of a name's release until the holder
   expect(ended.isEmpty).toBe(true);
 });
 
-test("second-hand reports of released names are dropped when the holder's node sends a snapshot or fails", () => {
+test("peers' reports of released names are dropped when the holder's node resyncs or fails", () => {
   const ended = new EndedRegistrations();
   const records = Object.entries({ gone: 5, shown: 4, later: 6 });
   for (const [name, id] of records) ended.note(name, { owner: a, id });
@@ -66,7 +66,7 @@ test("a new name registration lists each registration that it replaces only once
   expect(mergeSuperseded([lost(1)], others, a)).toEqual([lost(1), lost(2)]);
 });
 
-test("a name held on a failed node is recorded as released only if its release was actually observed", () => {
+test("a node's failure alone does not record its names as released", () => {
   const context = { log: { follows: () => false }, table: { mayBeLive: () => false } };
   expect(splitSuperseded(context, "x", [lost(1), { owner: b, id: 2, how: "ended" }])).toEqual({
     supersedes: [],

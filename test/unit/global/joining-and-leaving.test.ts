@@ -73,7 +73,7 @@ test("a node that is still joining cannot approve a name registration by itself"
   expect(request.outcome).toBe("registration");
 });
 
-test("a node does not rely on a newly discovered peer alone to approve names if that peer is leaving", () => {
+test("a newly discovered peer that is leaving cannot approve names by itself", () => {
   using cluster = new NameCluster();
   const { a, c } = cluster;
   const name = cluster.nameAt(a);
@@ -97,7 +97,7 @@ test("a leaving node waits for the pending name requests that only it can decide
 });
 
 test.each(["the unmet node", "the peer"])(
-  "a joining node stops waiting for an unmet node that it heard of from a peer when %s goes down",
+  "a joining node stops waiting to meet a peer's neighbour when %s goes down",
   (which) => {
     using cluster = new NameCluster();
     const { a, b, c } = cluster;

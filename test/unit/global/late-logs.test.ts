@@ -13,7 +13,7 @@ function heldUnknownToArbiter(cluster: NameCluster) {
   return { name, holder };
 }
 
-test("taking over a name also replaces a holder that the name's coordinator has not heard of yet", () => {
+test("a name takeover replaces even a holder that the coordinator does not know yet", () => {
   using cluster = new NameCluster();
   const { a, b } = cluster;
   const { name, holder } = heldUnknownToArbiter(cluster);
@@ -23,7 +23,7 @@ test("taking over a name also replaces a holder that the name's coordinator has 
   expect(cluster.count("promise")).toBe(0);
 });
 
-test("lookups never return a released name registration that is replicated after its replacement", () => {
+test("late replication of a released name registration does not hide the new holder", () => {
   using cluster = new NameCluster();
   const { a, b, c } = cluster;
   const { name } = heldUnknownToArbiter(cluster);
@@ -33,7 +33,7 @@ test("lookups never return a released name registration that is replicated after
   expect(c.events).toMatchObject([{ kind: "registered", registration: { pid } }]);
 });
 
-test("a name registration stops waiting for the previous holder's updates once that holder has unregistered", () => {
+test("a pending name registration succeeds once the previous holder unregisters", () => {
   using cluster = new NameCluster();
   const { a, b } = cluster;
   const { name } = heldUnknownToArbiter(cluster);
@@ -54,7 +54,7 @@ test("a name's coordinator does not wait for updates from a node that it has dec
   expect(b.table.visible(name)).toHaveLength(2);
 });
 
-test("a name never appears free during a transfer, even if the old holder's update arrives before the new one's", () => {
+test("a name never appears free during a takeover, even if updates arrive out of order", () => {
   using cluster = new NameCluster();
   const { a, b, c } = cluster;
   const name = cluster.nameAt(b);
@@ -69,44 +69,38 @@ test("a name never appears free during a transfer, even if the old holder's upda
 test.each([
   ["first snapshot", true],
   ["later snapshot", false],
-])(
-  "the node that granted a name drops its reservation once a peer's %s shows the name registered",
-  (_label, isFirst) => {
-    using cluster = new NameCluster();
-    const { a, c } = cluster;
-    if (!isFirst) a.hold("earlier");
-    cluster.loses = ({ to, message }) => to === c && message.kind === "operations";
-    a.hold(cluster.nameAt(c));
-    expect(c.scope.names.sizes.dockets).toBe(1);
-    const wrongDigest = 1;
-    c.act((nowMs) => c.scope.beat(a.id, c.scope.log.positionOf(a.id), wrongDigest, nowMs));
-    expect(c.scope.names.sizes.dockets).toBe(0);
-  },
-);
+])("a coordinator drops a name's reservation once a peer's %s shows it registered", (_label, isFirst) => {
+  using cluster = new NameCluster();
+  const { a, c } = cluster;
+  if (!isFirst) a.hold("earlier");
+  cluster.loses = ({ to, message }) => to === c && message.kind === "operations";
+  a.hold(cluster.nameAt(c));
+  expect(c.scope.names.sizes.dockets).toBe(1);
+  const wrongDigest = 1;
+  c.act((nowMs) => c.scope.beat(a.id, c.scope.log.positionOf(a.id), wrongDigest, nowMs));
+  expect(c.scope.names.sizes.dockets).toBe(0);
+});
 
 test.each([
   ["with a winner", "keep"],
   ["without a winner", "none"],
-] as const)(
-  "resolving a name conflict %s does not restore a holder that the loser had replaced",
-  (_label, kind) => {
-    using cluster = new NameCluster();
-    const { a, b, c } = cluster;
-    const name = cluster.nameAt(b);
-    cluster.isolate(a);
-    const winner = a.hold(name);
-    cluster.run(1);
-    c.hold(name);
-    cluster.pause(b, c);
-    b.register(name, b.spawn(), { takeover: true });
-    cluster.heal([a, b]);
-    cluster.heal();
-    a.resolve(kind === "keep" ? { kind, winner, meta: undefined, losers: "exit" } : { kind, notify: false });
-    cluster.kill(b);
-    const holder = kind === "keep" ? winner : undefined;
-    expect([cluster.holders(name), a.clashes]).toEqual([[holder, holder], []]);
-  },
-);
+] as const)("resolving a name conflict %s does not restore a previously replaced holder", (_label, kind) => {
+  using cluster = new NameCluster();
+  const { a, b, c } = cluster;
+  const name = cluster.nameAt(b);
+  cluster.isolate(a);
+  const winner = a.hold(name);
+  cluster.run(1);
+  c.hold(name);
+  cluster.pause(b, c);
+  b.register(name, b.spawn(), { takeover: true });
+  cluster.heal([a, b]);
+  cluster.heal();
+  a.resolve(kind === "keep" ? { kind, winner, meta: undefined, losers: "exit" } : { kind, notify: false });
+  cluster.kill(b);
+  const holder = kind === "keep" ? winner : undefined;
+  expect([cluster.holders(name), a.clashes]).toEqual([[holder, holder], []]);
+});
 
 test("a queued name request is granted when the node that blocks it goes down", () => {
   using cluster = new NameCluster();
@@ -133,7 +127,7 @@ test("a name transfer fails if the name is released before the new holder regist
   expect([request.outcome, b.holder(name)]).toEqual(["NO_SUCH_NAME", undefined]);
 });
 
-test("a metadata update that loses a race reports the name as missing if the winner has since released it", () => {
+test("a metadata update fails if the name is concurrently updated and then released", () => {
   using cluster = new NameCluster();
   const { a, b } = cluster;
   a.hold("x");
@@ -160,7 +154,7 @@ test("the resolver of a name conflict is not called with a process that has alre
   expect([a.table.visible("x").length, a.clashes]).toEqual([2, []]);
 });
 
-test("a name's coordinator keeps the name reserved while the requester confirms that it still wants it", () => {
+test("a name stays reserved while its requester confirms that it still wants it", () => {
   using cluster = new NameCluster();
   const { a, b, c } = cluster;
   const name = cluster.nameAt(c);

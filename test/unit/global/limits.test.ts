@@ -21,7 +21,7 @@ function exceeded(limit: string, allowed: number) {
   return { error: { code: "LIMIT_EXCEEDED", limit, allowed } };
 }
 
-test("limits.namesPerNode refuses only additional names on the full node", () => {
+test("a node at its limit of names refuses new names but still updates existing ones", () => {
   using cluster = new NameCluster({ namesPerNode: 2 });
   const { a, b } = cluster;
   const pid = a.hold("x");

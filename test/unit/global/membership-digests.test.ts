@@ -113,7 +113,7 @@ test("a joining node fetches the node list only once from peers that report the 
   expect(mesh.lists.filter((length) => length === others.length)).toHaveLength(1);
 });
 
-test("a joining node stops waiting for an unreachable node once all its peers suspect that node", () => {
+test("a joining node stops waiting for an unreachable node that all peers suspect", () => {
   const { mesh, hidden, others, joiner } = withUnreachableNode();
   for (const { context, membership } of others) {
     expect(joiner.membership.joined).toBe(false);
@@ -141,7 +141,7 @@ test.each([
   { claimers: 1, lists: Array.from({ length: 9 }, () => 1) },
   { claimers: 8, lists: [] },
 ])(
-  "a leaving node's announcement lists the peers that requested names from it only if they are few (peers: $claimers)",
+  "a leaving node lists its name requesters only if there are few (peers: $claimers)",
   ({ claimers, lists }) => {
     const { mesh, leaver } = beforeLeave(claimers);
     leaver.membership.leave(400);
@@ -154,25 +154,22 @@ test.each([
 test.each([
   ["of the same version", false],
   ["of an older version", true],
-])(
-  "a node delays leaving the cluster until a lagging peer %s has caught up on replication",
-  (_label, isReleased) => {
-    const { mesh, leaver, behind, writer } = beforeLeave(8);
-    if (isReleased) {
-      mesh.released.add(behind);
-      mesh.meet(leaver, behind);
-      mesh.lists = [];
-    }
-    behind.context.recorded.positions.set(writer.id, 4);
-    leaver.membership.leave(400);
-    mesh.flow();
-    expect(leaver.membership.waitingFor()).toEqual([behind.id]);
-    expect(mesh.lists).toEqual([8]);
-    behind.context.recorded.positions.set(writer.id, 5);
-    mesh.run(100);
-    expect(leaver.membership.left).toBe(true);
-  },
-);
+])("a leaving node waits until a lagging peer %s has caught up", (_label, isReleased) => {
+  const { mesh, leaver, behind, writer } = beforeLeave(8);
+  if (isReleased) {
+    mesh.released.add(behind);
+    mesh.meet(leaver, behind);
+    mesh.lists = [];
+  }
+  behind.context.recorded.positions.set(writer.id, 4);
+  leaver.membership.leave(400);
+  mesh.flow();
+  expect(leaver.membership.waitingFor()).toEqual([behind.id]);
+  expect(mesh.lists).toEqual([8]);
+  behind.context.recorded.positions.set(writer.id, 5);
+  mesh.run(100);
+  expect(leaver.membership.left).toBe(true);
+});
 
 test("a leaving node does not send its replication offsets to a peer that is already ahead", () => {
   const { mesh, leaver, behind: ahead, writer } = beforeLeave(8);
@@ -184,7 +181,7 @@ test("a leaving node does not send its replication offsets to a peer that is alr
   expect(mesh.lists).toEqual([]);
 });
 
-test("a leaving node sends a lagging peer only the replication offset on which that peer is behind", () => {
+test("a leaving node sends a lagging peer only the replication offset that it lacks", () => {
   const { mesh, leaver, behind, writer } = beforeLeave(8);
   behind.context.recorded.positions.set(writer.id, 4);
   behind.membership.logAdvanced(writer.id, 400);
@@ -206,7 +203,7 @@ test("nodes that leave together do not exchange lists of replication offsets", (
   expect(mesh.lists).toEqual([]);
 });
 
-test("a leaving node sends only one replication offset, not the full list, after another node goes down", () => {
+test("a leaving node sends just one replication offset after another node has failed", () => {
   const { mesh, leaver, behind: peer, writer } = beforeLeave(8);
   peer.context.nowMs = 400;
   peer.context.recorded.positions.delete(writer.id);
@@ -217,7 +214,7 @@ test("a leaving node sends only one replication offset, not the full list, after
   expect(mesh.lists).toEqual([1]);
 });
 
-test("a leaving node does not send its full list of replication offsets merely because a peer seems unresponsive", () => {
+test("an unresponsive peer does not make a leaving node send all its replication offsets", () => {
   const { mesh, leaver, writer } = beforeLeave(8);
   mesh.members.splice(mesh.members.indexOf(writer), 1);
   for (const { context } of mesh.members) context.suspects.add(writer.id);
@@ -227,7 +224,7 @@ test("a leaving node does not send its full list of replication offsets merely b
   expect(mesh.lists).toEqual([]);
 });
 
-test("a joining node gets one membership update from a peer when several nodes go down in a row", () => {
+test("several node failures in a row reach a joining node as one membership update", () => {
   const { mesh, others, joiner } = withUnreachableNode();
   const [peer, ...lost] = others;
   for (const [index, { id }] of lost.entries()) {

@@ -46,7 +46,7 @@ test.each<[string, (machine: NameMachine) => void]>([
   expect(ask(c, { kind: "promise", clash: "other" })).toMatchObject({ status: { kind: "promised" } });
 });
 
-test("a node answers that a name is in use only while it holds or is requesting that name", () => {
+test("a node confirms a name as in use only while holding or requesting it", () => {
   const { ask } = setUp();
   const answers = [{}, { id: 2 }, { claim: 3 }].map((fields) =>
     ask(b, { kind: "confirm", claim: 0, ...fields }),
@@ -54,7 +54,7 @@ test("a node answers that a name is in use only while it holds or is requesting 
   expect(answers).toMatchObject([{ stands: true }, { stands: false }, { stands: false }]);
 });
 
-test("a snapshot includes a name conflict's result for as long as the winning registration exists", () => {
+test("a snapshot includes a name conflict's result while the winner stays registered", () => {
   const { machine } = setUp(won("x", a));
   machine.apply(b, 1, won("x", b));
   expect(machine.ownEntries()[0]?.operation.settled).toEqual(won("x", a).settled);

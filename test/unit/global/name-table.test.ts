@@ -31,7 +31,7 @@ describe("name table", () => {
     expect(one.table.visible("x").map((entry) => entry.owner)).toEqual([b, a]);
   });
 
-  test("the name registry hides a replaced registration, whether it arrives before or after its replacement", () => {
+  test("the name registry hides a replaced registration, whichever update arrives first", () => {
     const taken = put("x", { atMs: 9, supersedes: [{ owner: a, id: 1, how: "takenOver" }] });
     const inOrder = new RecordedTable();
     inOrder.apply(a, 1, put("x"));
@@ -77,7 +77,7 @@ describe("name table", () => {
     expect(recorded.table.whereis("x")).toBe(undefined);
   });
 
-  test("when a name gets a new holder, the registry also hides older registrations from the previous holder's node", () => {
+  test("a name takeover also hides older registrations from the previous holder's node", () => {
     const recorded = new RecordedTable();
     recorded.apply(b, 1, put("x", { atMs: 9, supersedes: [{ owner: a, id: 2, how: "takenOver" }] }));
     recorded.apply(a, 1, put("x", { atMs: 1 }));
@@ -100,7 +100,7 @@ describe("name table", () => {
     expect(recorded.table.sizeOf(b)).toBe(0);
   });
 
-  describe("recently ended registrations", () => {
+  describe("releasing a name does not bring back the holder that was replaced", () => {
     test("the registry remembers each node's most recently released registration of a name", () => {
       const recorded = new RecordedTable();
       recorded.apply(a, 1, put("x"));
@@ -133,7 +133,7 @@ describe("name table", () => {
     });
   });
 
-  describe("registrations that another node reports as ended before the owner's log does", () => {
+  describe("name registrations whose end is first reported by a third node", () => {
     const ref = { owner: a, id: 1 };
     const takeover = put("x", { atMs: 9, supersedes: [{ ...ref, how: "takenOver" }] });
 
@@ -163,7 +163,7 @@ describe("name table", () => {
       expect(recorded.changes).toEqual(["x: ->b"]);
     });
 
-    test("a name stays registered despite a second-hand report of its release, until the holder's node confirms it", () => {
+    test("a third node's report of a release does not remove a registered name", () => {
       const recorded = new RecordedTable();
       recorded.apply(a, 1, put("x"));
       recorded.apply(b, 1, put("x", { atMs: 9, ended: [ref] }));
@@ -175,7 +175,7 @@ describe("name table", () => {
     // 1. c announces a's registration before a's log does, and then reports it as ended.
     // 2. b announces a later registration of a, which replaces it.
     // 3. a's log delivers the first registration.
-    test("a name registration known only second-hand stays hidden once it is reported as released", () => {
+    test("a name registration known only from other nodes stays hidden after its release", () => {
       const recorded = new RecordedTable();
       const announced = { serial: 1, meta: Value.undefined, supersedes: [] };
       recorded.apply(c, 1, drop("x", { ...announced, ...ref, sequence: 1, stamp: stampAt(1) }));
@@ -185,7 +185,7 @@ describe("name table", () => {
       expect(recorded.changes).toEqual(["x: ->a", "x: a>c released"]);
     });
 
-    test("the name registry shows a node's new registration after its previous one was reported as ended", () => {
+    test("reporting one registration as ended does not hide the same node's next one", () => {
       const recorded = new RecordedTable();
       recorded.apply(b, 1, takeover);
       recorded.apply(b, 2, drop("x", undefined, [ref]));
@@ -195,7 +195,7 @@ describe("name table", () => {
       expect(recorded.table.endedAhead).toBe(0);
     });
 
-    test("the registry drops a second-hand report of a name's release once the holder's node confirms it or dies", () => {
+    test("the registry forgets a reported release once the holder's node confirms it or dies", () => {
       const end = drop("x", undefined, [ref]);
       const byDrop = new RecordedTable();
       byDrop.apply(a, 1, put("x"));
@@ -240,7 +240,7 @@ describe("name table", () => {
     });
   });
 
-  test("the name registry never shows a name as free during a handover if the former holder's update arrives first", () => {
+  test("a name never appears free during a handover, even if the release arrives first", () => {
     const recorded = new RecordedTable();
     recorded.apply(a, 1, put("x"));
     const supersedes = [{ owner: a, id: 1, how: "takenOver" }] as const;
@@ -256,7 +256,7 @@ describe("name table", () => {
     expect(recorded.changes).toEqual(["x: ->a", "x: a>b takenOver"]);
   });
 
-  test("the registry emits every metadata change of a name holder that it first learned of second-hand", () => {
+  test("metadata changes emit events even if another node first reported the name's holder", () => {
     const recorded = new RecordedTable();
     recorded.apply(a, 1, put("x"));
     const supersedes = [{ owner: a, id: 1, how: "takenOver" }] as const;
@@ -269,7 +269,7 @@ describe("name table", () => {
     expect(recorded.changes).toEqual(["x: ->a", "x: a>b takenOver", "x: b>b", "x: b>b"]);
   });
 
-  test("the registry keeps the later of two registrations of a name that it knows only second-hand", () => {
+  test("the registry keeps the later of two name registrations reported by other nodes", () => {
     const recorded = new RecordedTable();
     const announced = { owner: b, serial: 7, meta: metaOf(1), stamp: stampAt(9), supersedes: [] };
     recorded.apply(a, 2, drop("x", { ...announced, id: 8, sequence: 8 }));
@@ -277,7 +277,7 @@ describe("name table", () => {
     expect(recorded.table.holder("x")?.id).toBe(8);
   });
 
-  test("the registry emits a release event for a name's old holder when a newer registration appears", () => {
+  test("the registry reports a name as released when it passes to a competing registration", () => {
     const recorded = new RecordedTable();
     recorded.apply(a, 1, put("x", { atMs: 1 }));
     recorded.apply(b, 1, put("x", { atMs: 2 }));
@@ -285,7 +285,7 @@ describe("name table", () => {
     expect(recorded.changes).toEqual(["x: ->a", "x: a>b released"]);
   });
 
-  test("the registry emits a release event when one registration of a name ends and a newer one appears", () => {
+  test("the registry reports a name as released when an update ends its registration", () => {
     const recorded = new RecordedTable();
     const supersedes = [{ owner: c, id: 1, how: "clashExit" }] as const;
     recorded.apply(a, 1, put("x", { atMs: 1, supersedes }));
@@ -294,7 +294,7 @@ describe("name table", () => {
     expect(recorded.changes).toEqual(["x: ->a", "x: a>b released"]);
   });
 
-  test("the registry does not report losing a name conflict as a takeover by an unrelated process", () => {
+  test("losing a name conflict is not reported as a takeover by an unrelated process", () => {
     const recorded = new RecordedTable();
     recorded.apply(a, 1, put("x", { atMs: 1 }));
     recorded.apply(b, 1, put("x", { atMs: 3 }));
@@ -304,7 +304,7 @@ describe("name table", () => {
     expect(recorded.changes).toEqual(["x: ->a", "x: a>c ended"]);
   });
 
-  test("the registry counts a name once if it hears of it both second-hand and from the holder's node", () => {
+  test("the registry counts a name once even if two nodes report it", () => {
     const recorded = new RecordedTable();
     recorded.apply(a, 1, put("x"));
     const supersedes = [{ owner: a, id: 1, how: "takenOver" }] as const;
@@ -326,7 +326,7 @@ describe("name table", () => {
     expect([table.count(), table.count(b), table.namesOf(makePid(b, 7))]).toEqual([0, 0, []]);
   });
 
-  test("the registry drops a name holder that it knows only second-hand if the holder's node does not confirm it", () => {
+  test("the registry drops a reported name holder unless the holder's node confirms it", () => {
     const recorded = new RecordedTable();
     recorded.apply(a, 1, put("x"));
     recorded.apply(a, 2, drop("x", SUCCESSOR));

@@ -59,7 +59,7 @@ test("the cancellation of a name request is resent until the target node confirm
   expect(tick(9 * MIN_RETRY_MS)).toEqual([]);
 });
 
-test("cancelled or failed name registrations on another node are undone when that node reconnects", () => {
+test("cancelled or failed remote name registrations are undone when the remote node reconnects", () => {
   const { remote, receive, tick } = setUp();
   remote.request(b, register(b), 0, vi.fn())();
   remote.request(b, register(b), 0, vi.fn());
@@ -73,7 +73,7 @@ test("cancelled or failed name registrations on another node are undone when tha
   expect(tick(MIN_RETRY_MS)).toEqual([]);
 });
 
-test("undelivered cancellations of name requests are kept only for the nodes that went down most recently", () => {
+test("undelivered cancellations of name requests are kept only for recently failed nodes", () => {
   const { remote, tick } = setUp();
   const nodes = Array.from({ length: MAX_DOWN_NODES + 1 }, (_, index) => nodeNamed(`n${index}`));
   for (const node of nodes) {
@@ -84,7 +84,7 @@ test("undelivered cancellations of name requests are kept only for the nodes tha
   expect(tick(0)).toEqual(["requestAbandoned 2"]);
 });
 
-test("a reconnected node can cancel a name registration that it requested before it went down", () => {
+test("a reconnected node can cancel a name registration from before its disconnect", () => {
   const { owner, remote, sent, receive } = setUp();
   receive(b, "request", { command: register(a) });
   owner.execute.mock.lastCall?.[2]({ kind: "registered", id: 7 });

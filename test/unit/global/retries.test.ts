@@ -44,7 +44,7 @@ describe("lost messages", () => {
     expect([request.outcome, a.holder("x")]).toEqual([true, next]);
   });
 
-  test("a name can still be registered if the message that cancels an earlier reservation is lost", () => {
+  test("a name can be registered even if an earlier request's cancellation is lost", () => {
     using cluster = new NameCluster();
     const { a, b, c } = cluster;
     const name = cluster.nameAt(c);
@@ -85,7 +85,7 @@ describe("lost messages", () => {
   });
 });
 
-describe("an unresponsive arbiter", () => {
+describe("an unresponsive name coordinator", () => {
   test("queued operations on a name wait only one timeout in total for its unresponsive coordinator", () => {
     using cluster = new NameCluster();
     const { a, b } = cluster;
@@ -110,7 +110,7 @@ describe("an unresponsive arbiter", () => {
   });
 
   test.each(["suspected", "unreachable"])(
-    "registering a name skips an unresponsive coordinator and all %s nodes after one timeout",
+    "a name registration bypasses all %s coordinators after a single timeout",
     (how) => {
       using cluster = new NameCluster();
       const { a, b, c } = cluster;
@@ -123,7 +123,7 @@ describe("an unresponsive arbiter", () => {
     },
   );
 
-  test("a request for a taken name waits only one timeout if one hung node both coordinates and holds the name", () => {
+  test("a name request waits only one timeout for a hung node that holds the name", () => {
     using cluster = new NameCluster();
     const { a, b } = cluster;
     const name = cluster.nameAt(b);
@@ -195,7 +195,7 @@ describe("arbiter replies", () => {
     return { name, request: a.register(name, a.spawn()), reply: { scope: "default", claim: 1 } };
   }
 
-  test("a name request is retried if the refusal does not say which process holds the name", () => {
+  test("a name request is retried if its refusal does not identify the holder", () => {
     using cluster = new NameCluster();
     const { request, reply } = claiming(cluster);
     cluster.loses = () => false;

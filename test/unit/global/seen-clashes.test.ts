@@ -40,14 +40,14 @@ test("the oldest results of name conflicts are evicted when their cache is full"
   expect([0, 1].map((id) => verdicts.of({ name: `n${id}`, id })?.contenders.length)).toEqual([undefined, 1]);
 });
 
-test("caching a name conflict's result again moves it to the newest position for eviction", () => {
+test("storing a name conflict's result again postpones its eviction from the cache", () => {
   const verdicts = new OwnVerdicts();
   for (let id = 0; id < MAX_REMEMBERED_CLASHES; id += 1) verdicts.record(`n${id}`, { id }, settled(id));
   for (const name of ["n0", "new"]) verdicts.record(name, { id: 0 }, settled(0));
   expect(verdicts.of({ name: "n0", id: 0 })).toEqual(settled(0));
 });
 
-test("a name conflict's id is derived from its winner, or from its oldest registration if there is no winner", () => {
+test("a name conflict is identified by its winner, or else by its oldest registration", () => {
   const seen = new SeenClashes();
   const isNew = (nodes: string[], winner?: string) => {
     const contenders = nodes.map((node) => ({

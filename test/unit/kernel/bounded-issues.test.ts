@@ -30,7 +30,7 @@ test.each<[string, z.ZodType, unknown]>([
   ["a lazy schema", Nested, [many(0)]],
   ["an asynchronous schema", z.tuple([z.any().refine(async () => true), Tags]), [1, many(0)]],
 ])(
-  "zod validation stops early on many errors in %s, and reports the same first error",
+  "zod validation stops early on many errors in %s, keeping the first error",
   async (_label, schema, input) => {
     const all = await schema["~standard"].validate(input);
     const { issues } = await validateUntilIssues(schema, input);

@@ -47,7 +47,7 @@ describe("a bounded queue", () => {
     );
   });
 
-  test("a full bounded queue refuses items, names its limit, and accepts again when there is room", () => {
+  test("a full bounded queue refuses items until there is room again", () => {
     const queue = queueOf(2);
     expect([queue.push(1), queue.push(2), queue.push(3)]).toEqual([true, true, false]);
     expect(queue.limit).toBe("mailbox");

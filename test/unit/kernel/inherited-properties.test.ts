@@ -61,7 +61,7 @@ describe("objects with user-chosen keys", () => {
     expect(named["constructor"]).toBeUndefined();
   });
 
-  test("the object that lists presences by key has no inherited properties", () => {
+  test("the map of user presences has no inherited properties", () => {
     const table = new PresenceTable();
     table.set("a@0mwqi6o6xhqrpxhn5/1" as never, new ProcessPresences({ meta: [["toString", {}, "ref"]] }));
     const { presences } = table;

@@ -85,7 +85,7 @@ test.each(["cause", "code", "message"])(
   },
 );
 
-test("the default logger stops expanding an object whose shared parts make its JSON huge", () => {
+test("the default logger does not expand an object whose JSON would be huge", () => {
   let error = {};
   for (let depth = 0; depth < 17; depth += 1) error = { left: error, right: error };
   expect(JSON.parse(lineOf(error)).error).toBe("an object");

@@ -26,7 +26,7 @@ test("tuple reader refuses lists that declare more items than there are bytes", 
   expect(() => readTuples(headers)).toThrow("truncated");
 });
 
-test("tuple reader decodes arbitrary bytes or refuses them as malformed", () => {
+test("tuple reader throws only MalformedError on arbitrary bytes", () => {
   const outcomes = fc.sample(fc.uint8Array(), { numRuns: 5_000, seed: 1 }).map((bytes) => {
     try {
       return readTuples(bytes).constructor;
@@ -37,7 +37,7 @@ test("tuple reader decodes arbitrary bytes or refuses them as malformed", () => 
   expect(new Set(outcomes)).toEqual(new Set([Array, MalformedError]));
 });
 
-test("the decoder for small values agrees with the MessagePack library, even when one byte is corrupted", () => {
+test("the fast decoder agrees with the MessagePack library on valid and corrupted input", () => {
   const outcome = (read: typeof unpack, bytes: Uint8Array): unknown => {
     try {
       return read(bytes);

@@ -13,7 +13,7 @@ test.each(EDGES)(
   },
 );
 
-test("the custom MessagePack encoder matches the library's output, and later writes do not alter earlier output", () => {
+test("the custom MessagePack encoder matches the library's output across many writes", () => {
   const writer = new TupleWriter();
   const tuples = anyTuples(1_000);
   const written = tuples.map((one) => writer.pack(one));

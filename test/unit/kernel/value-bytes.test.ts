@@ -37,7 +37,7 @@ function byteArraysIn(value: unknown, seen = new Set<unknown>()): Uint8Array[] {
 }
 
 test.each(Object.entries(SHAPES))(
-  "a decoded Buffer or Uint8Array keeps its class and gets its own memory (position in the value: %s)",
+  "a decoded Buffer or Uint8Array keeps its class and owns its memory (shape: %s)",
   (_, shape) => {
     for (const bytes of LENGTHS.flatMap((length) => [bufferOf(length), new Uint8Array(bufferOf(length))])) {
       const sent = shape(bytes);

@@ -19,18 +19,18 @@ describe("decoding malicious bytes", () => {
     expect(value.equals(Value.undefined)).toBeTypeOf("boolean");
   }
 
-  test("value decoder reads random bytes or refuses them as malformed", () => {
+  test("value decoder throws only MalformedError on random bytes", () => {
     fc.assert(fc.property(fc.uint8Array({ maxLength: 100 }), readOrRefuse), { numRuns: repeated(2_000) });
   });
 
-  test("value decoder reads random bytes tagged as an object graph or refuses them as malformed", () => {
+  test("value decoder throws only MalformedError on random bytes tagged as an object graph", () => {
     fc.assert(
       fc.property(fc.uint8Array({ maxLength: 100 }), (bytes) => readOrRefuse(Uint8Array.of(0xc1, ...bytes))),
       { numRuns: repeated(2_000) },
     );
   });
 
-  test("value decoder reads a corrupted value or refuses it as malformed", () => {
+  test("value decoder throws only MalformedError on a corrupted value", () => {
     const change = fc.record({ at: fc.nat(), to: fc.nat(255) });
     fc.assert(
       fc.property(anyValue, fc.array(change, { minLength: 1, maxLength: 5 }), (input, changes) => {
@@ -42,7 +42,7 @@ describe("decoding malicious bytes", () => {
     );
   });
 
-  test("value decoder reads a random object graph or refuses it as malformed", () => {
+  test("value decoder throws only MalformedError on a random object graph", () => {
     const part = fc.oneof(
       { weight: 3, arbitrary: fc.tuple(fc.integer({ min: -1, max: 6 })) },
       { weight: 2, arbitrary: fc.integer({ min: -2, max: 20 }) },

@@ -27,7 +27,7 @@ function isLostWithoutServer1(script: ScriptedQuorum): boolean {
 }
 
 test.each(["before", "after"])(
-  "a lease server's grant that arrives %s the client abandons its session does not count toward the majority",
+  "a lease grant does not count if it arrives %s its session is abandoned",
   (when) => {
     const script = renewing();
     script.acquire("x");
@@ -55,7 +55,7 @@ test.each([
 test.each([
   ["does not keep a name held if its session was abandoned", true],
   ["keeps a name held if its session is alive", false],
-])("a lease server's grant that arrives after the majority was reached %s", (_, isAbandoned) => {
+])("a lease server's grant after the majority vote %s", (_, isAbandoned) => {
   const script = renewing();
   script.acquire("x");
   script.grant(1, TOKEN);
@@ -66,7 +66,7 @@ test.each([
   expect(isLostWithoutServer1(script)).toBe(isAbandoned);
 });
 
-test("a late renewal reply for an abandoned lease session does not mark the next session as open", () => {
+test("a late renewal reply from an abandoned lease session does not affect the next session", () => {
   const script = renewing();
   script.advance(1_700);
   expect(script.open(0, "renew")).toHaveLength(2);
@@ -99,7 +99,7 @@ test.each<[string, LeaseReply, boolean]>([
   expect(script.effectsOf("released")).toMatchObject([{ confirmed }]);
 });
 
-test("a client keeps its lease session open despite too many unanswered releases if it still holds another lease", () => {
+test("unanswered releases do not close a lease session that still holds another lease", () => {
   const script = new ScriptedQuorum(1);
   const inputs = Array.from({ length: MAX_PENDING_RELEASES + 3 }, (_, command) => {
     return {

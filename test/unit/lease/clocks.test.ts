@@ -92,7 +92,7 @@ describe("clocks", () => {
     expect(core.elapsedMs - before).toBeGreaterThan(995);
   });
 
-  test("a holder whose event loop stalled for a TTL sees its lease as lost as soon as it resumes", () => {
+  test("a lease shows as lost right after the event loop stalls for one TTL", () => {
     const world = new LeaseScenario();
     const [a, b] = [world.node(0), world.node(1)];
     const grant = world.take(a, "x");
@@ -120,25 +120,22 @@ describe("clocks", () => {
     expect(world.lost(a)).toEqual(["x"]);
   });
 
-  test.each([TTL_MS, -TTL_MS])(
-    "a lease server whose clock jumps by %d ms pauses granting, so no lease gets two holders",
-    (byMs) => {
-      const world = new LeaseScenario();
-      const [a, b] = [world.node(0), world.node(1)];
-      world.cutLink(a, 2);
-      const grant = world.take(a, "x");
-      world.servers[0]?.clock.stepWall(byMs);
-      const asked = world.acquire(b, "x", { wait: true, timeoutMs: 100_000 });
-      world.run(100_000, () => asked.outcome !== undefined || !world.holds(a, grant));
-      expect(asked.outcome?.kind).not.toBe("granted");
-      // Setting the server's clock back expires no session, so the holder keeps renewing.
-      expect(world.holds(a, grant)).toBe(byMs < 0);
-      world.healLink(a, 2);
-      world.run(3 * TTL_MS);
-      const later = world.take(b, `y ${byMs}`);
-      expect(world.holds(b, later)).toBe(true);
-    },
-  );
+  test.each([TTL_MS, -TTL_MS])("a lease server pauses granting when its clock jumps by %d ms", (byMs) => {
+    const world = new LeaseScenario();
+    const [a, b] = [world.node(0), world.node(1)];
+    world.cutLink(a, 2);
+    const grant = world.take(a, "x");
+    world.servers[0]?.clock.stepWall(byMs);
+    const asked = world.acquire(b, "x", { wait: true, timeoutMs: 100_000 });
+    world.run(100_000, () => asked.outcome !== undefined || !world.holds(a, grant));
+    expect(asked.outcome?.kind).not.toBe("granted");
+    // Setting the server's clock back expires no session, so the holder keeps renewing.
+    expect(world.holds(a, grant)).toBe(byMs < 0);
+    world.healLink(a, 2);
+    world.run(3 * TTL_MS);
+    const later = world.take(b, `y ${byMs}`);
+    expect(world.holds(b, later)).toBe(true);
+  });
 
   test("a jump of a lease server's clock within the allowed tolerance has no effect on leases", () => {
     const world = new LeaseScenario();

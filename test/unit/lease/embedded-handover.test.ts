@@ -80,12 +80,12 @@ test("an embedded lease server stops answering after it has handed over its leas
   expect(lookUp(former)).toBeUndefined();
 });
 
-test("a new embedded lease server ignores handover data so old that another server may have granted leases since", () => {
+test("a new embedded lease server ignores outdated handover data", () => {
   const estate = former.end() ?? new Uint8Array();
   expect(lookUp(host({ estate, ageMs: SETTINGS.ttlMs / 2 }))).toMatchObject({ kind: "guarded" });
 });
 
-test("an embedded lease server that is still in its startup delay passes the remaining delay to its successor", () => {
+test("an embedded lease server passes its remaining startup delay to its successor", () => {
   const unsure = host(undefined);
   expect(lookUp(unsure)).toMatchObject({ kind: "guarded" });
   const estate = unsure.end() ?? new Uint8Array();

@@ -144,7 +144,7 @@ describe("errors of JetStream", () => {
     ["missing JetStream account limits mentions the replica count", 10_120, false, "3 replicas"],
     ["an oversized JetStream stream suggests a smaller size limit", 10_122, false, "smaller maxBytes"],
     ["an unknown JetStream error points to the docs", 1, false, "docs/jetstream.md"],
-  ])("the advice for %s", (_label, code, full, remedy) => {
+  ])("the troubleshooting advice for %s", (_label, code, full, remedy) => {
     const failure = readAcknowledgement(JSON.stringify({ error: { description: "words", err_code: code } }));
     expect(failure).toEqual({ description: "words", code });
     expect(isFull({ description: "", code })).toBe(full);

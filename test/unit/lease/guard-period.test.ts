@@ -27,29 +27,26 @@ const guardedStarts: readonly (readonly [string, (world: LeaseScenario) => SimLe
   ],
 ];
 
-describe("servers in their guard period", () => {
-  test.each(guardedStarts)(
-    "a lease request with a long timeout waits out the startup delay of servers that %s",
-    (_, begin) => {
-      const world = new LeaseScenario({ nodes: 0 });
-      const node = begin(world);
-      const beganMs = world.nowMs;
-      const asked = [
-        world.acquire(node, "y", { timeoutMs: 1.5 * TTL_MS }),
-        world.acquire(node, "z", { timeoutMs: 1.5 * TTL_MS, wait: true }),
-        world.lookup(node, "y", 1.5 * TTL_MS),
-      ];
-      for (const each of asked) {
-        world.run(1.5 * TTL_MS, () => each.outcome !== undefined);
-        expect(each.outcome?.kind).toMatch(/granted|found/);
-        expect(each.endedMs - beganMs).toBeGreaterThanOrEqual(TTL_MS);
-        expect(each.endedMs - beganMs).toBeLessThan(GUARD_MS + 500);
-      }
-    },
-  );
+describe("lease servers that must wait after starting before they grant leases", () => {
+  test.each(guardedStarts)("a lease request with a long timeout waits for servers that %s", (_, begin) => {
+    const world = new LeaseScenario({ nodes: 0 });
+    const node = begin(world);
+    const beganMs = world.nowMs;
+    const asked = [
+      world.acquire(node, "y", { timeoutMs: 1.5 * TTL_MS }),
+      world.acquire(node, "z", { timeoutMs: 1.5 * TTL_MS, wait: true }),
+      world.lookup(node, "y", 1.5 * TTL_MS),
+    ];
+    for (const each of asked) {
+      world.run(1.5 * TTL_MS, () => each.outcome !== undefined);
+      expect(each.outcome?.kind).toMatch(/granted|found/);
+      expect(each.endedMs - beganMs).toBeGreaterThanOrEqual(TTL_MS);
+      expect(each.endedMs - beganMs).toBeLessThan(GUARD_MS + 500);
+    }
+  });
 
   test.each(guardedStarts)(
-    "a lease request with a short timeout fails at once during the startup delay of servers that %s",
+    "a lease request with a short timeout fails fast on servers that %s",
     (_, begin) => {
       const world = new LeaseScenario({ nodes: 0 });
       const node = begin(world);
@@ -64,7 +61,7 @@ describe("servers in their guard period", () => {
     },
   );
 
-  test("a lease request does not wait for a recovering server if a majority would still be unreachable", () => {
+  test("a lease request fails fast if one recovering server cannot restore the majority", () => {
     const world = new LeaseScenario();
     const a = world.node(0);
     world.take(a, "x");
@@ -78,7 +75,7 @@ describe("servers in their guard period", () => {
     expect(asked.endedMs - beganMs).toBeLessThan(TTL_MS / 2);
   });
 
-  test("a lease request waits no longer than the announced recovery time of servers that lost their data", () => {
+  test("a lease request waits for recovering servers only as long as they announced", () => {
     const world = new LeaseScenario();
     const a = world.node(0);
     world.take(a, "x");

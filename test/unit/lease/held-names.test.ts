@@ -30,7 +30,7 @@ function heldName(index: number) {
   return { name: `x${index}`, claim: index + 1, token: 1, value: new Uint8Array() };
 }
 
-test("leases that a server keeps refusing are retried at the next renewal, without delaying other leases", () => {
+test("leases that a server refuses are retried later without delaying other leases", () => {
   const { answer, held, links } = setUp();
   const asked: string[] = [];
   const attach = (isFree: (name: string) => boolean): void =>
@@ -53,7 +53,7 @@ test("leases that a server keeps refusing are retried at the next renewal, witho
   expect(asked).toEqual([...refused]);
 });
 
-test("a lease server counts as essential if a held lease would lose its majority without that server", () => {
+test("a lease server is essential if losing it would cost a lease its majority", () => {
   const { held, links } = setUp();
   held.hold(heldName(0), 0b111, 0);
   expect(links.map((link) => held.dependsOn(link))).toEqual([false, false, false]);
@@ -83,7 +83,7 @@ test("a node stops asking the remaining servers to grant a lease that it no long
   ]);
 });
 
-test("a lease server's late grant counts only if it answers the current acquisition attempt and session", () => {
+test("a late lease grant counts only for the current attempt and session", () => {
   const { core, held, links } = setUp();
   const third = links[2] ?? expect.unreachable();
   const isRedundant = () => !links.some((link) => held.dependsOn(link));

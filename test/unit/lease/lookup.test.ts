@@ -26,7 +26,7 @@ describe("holder lookup", () => {
     expect(world.refused(world.acquire(b, "x"))).toMatchObject({ kind: "taken" });
   });
 
-  test("a lease lookup is inconclusive when neither a majority of servers nor the holder can confirm it", () => {
+  test("a lease lookup is inconclusive if neither a majority nor the holder answers", () => {
     const world = new LeaseScenario();
     const [a, b] = [world.node(0), world.node(1)];
     world.cutLink(a, 2);
@@ -67,7 +67,7 @@ describe("holder lookup", () => {
     }
   });
 
-  test("a lookup does not report a held lease as free when one server gains the lease record while another loses it", () => {
+  test("a held lease never appears free while its record moves between servers", () => {
     const world = new LeaseScenario();
     const [a, b] = [world.node(0), world.node(1)];
     world.cutLink(a, 2);

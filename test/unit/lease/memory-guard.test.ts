@@ -46,7 +46,7 @@ test("setting a lease server's clock back does not revive an expired session", (
   expect(ask({ kind: "renew", ...inSession }).kind).toBe("guarded");
 });
 
-test("after a second clock jump, session renewals do not shorten a lease server's pause in granting leases", () => {
+test("session renewals do not shorten a lease server's pause after a second clock jump", () => {
   const { ask, statusAfter } = setUp();
   const inSession = { session: makeSessionId("a", 1), connection: 1 };
   ask({ kind: "open", ...inSession, session: makeSessionId("expires early", 1) });

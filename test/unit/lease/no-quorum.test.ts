@@ -35,7 +35,7 @@ function setUp({ servers }: (typeof STORES)[number]): { world: LeaseScenario; no
 }
 
 test.each(STORES)(
-  "a lease request fails for lack of a quorum after a third of the TTL when servers return errors (servers: $servers)",
+  "a lease request fails early when too many servers return errors (servers: $servers)",
   (store) => {
     const { world, node } = setUp(store);
     const noQuorum = { kind: "noQuorum", reached: store.reached, needed: store.needed };
@@ -66,7 +66,7 @@ test.each(STORES)(
 );
 
 test.each(STORES)(
-  "a lease request to silent servers reports a missing quorum, even with a short timeout (servers: $servers)",
+  "a lease request reports a missing quorum when servers are silent (servers: $servers)",
   (store) => {
     const { world, node } = setUp(store);
     const noQuorum = { kind: "noQuorum", reached: store.reached, needed: store.needed };

@@ -45,7 +45,7 @@ function refusals(script: ScriptedQuorum) {
   return script.effectsOf("refused").map(({ refusal }) => refusal);
 }
 
-describe("a held name", () => {
+describe("a held lease", () => {
   test("a lease counts as held only until its server sessions expire", () => {
     const { script, claim } = holding();
     const holds = (query: object) =>
@@ -116,7 +116,7 @@ describe("a held name", () => {
   });
 });
 
-describe("inconclusive votes", () => {
+describe("lease server replies that show no clear majority", () => {
   /** One server reports the vote, one has none, and one is silent. */
   function lookUp(script: ScriptedQuorum, vote: Vote): void {
     script.step({ kind: "lookup", command: 2, name: "x", timeoutMs: 60_000 });
@@ -135,7 +135,7 @@ describe("inconclusive votes", () => {
     expect([script.effectsOf("ask").length, script.effectsOf("found").length]).toEqual([0, found]);
   });
 
-  test("a reply confirming who holds a lease is ignored if it arrives after the request stopped waiting", () => {
+  test("a lease holder's confirmation is ignored after the lookup is cancelled", () => {
     const script = new ScriptedQuorum();
     lookUp(script, RIVAL);
     const question = script.effectsOf("ask")[0]?.question ?? 0;
@@ -171,7 +171,7 @@ describe("inconclusive votes", () => {
     expect(found).toEqual([0, 1]);
   });
 
-  test("lease servers' grants form a majority only if they have the same owner, request and fencing token", () => {
+  test("lease grants form a majority only if owner, request and fencing token match", () => {
     const votesWith = (other: Partial<Vote>) => tallyOf([RIVAL, { ...RIVAL, ...other }]).votes;
     const sessions: SessionId[] = [makeSessionId("rival", 2), makeSessionId("other", 1)];
     expect([...sessions.map((session) => ({ session })), { claim: 2 }, { token: 10 }].map(votesWith)).toEqual(
@@ -180,7 +180,7 @@ describe("inconclusive votes", () => {
   });
 });
 
-describe("a waiter", () => {
+describe("a client waiting for a lease", () => {
   function waiting(...results: AcquireResult[]): ScriptedQuorum {
     const script = new ScriptedQuorum(results.length);
     script.acquire("x", true);
@@ -204,7 +204,7 @@ describe("a waiter", () => {
     },
   );
 
-  test("a client waiting for a lease promptly sends its highest queue number to all servers, so their queues agree", () => {
+  test("a client waiting for a lease synchronizes its queue position across all servers", () => {
     const script = waiting(
       held(RIVAL, { ticket: 7 }),
       held(RIVAL, { ticket: 2 }),
@@ -214,7 +214,7 @@ describe("a waiter", () => {
     expect(script.open(1, "acquire")).toMatchObject([{ request: { items: [{ ticket: 7 }] } }]);
   });
 
-  test("a waiting client that finds a lease free wakes the node that is first in the queue", () => {
+  test("a client that finds a lease free wakes the first node in the queue", () => {
     const script = waiting({ kind: "reserved", next: RIVAL.session, leftMs: 250, ticket: 2, ahead: 1 });
     expect(script.effectsOf("passOn")).toEqual([{ kind: "passOn", owner: "rival", name: "x" }]);
   });
@@ -229,7 +229,7 @@ describe("a waiter", () => {
     expect(script.open(0, "acquire")).toEqual([]);
   });
 
-  test("a client's polling for a lease is not slowed down by its earlier waits that have already finished", () => {
+  test("finished waits do not slow down a client's polling for a lease", () => {
     const script = new ScriptedQuorum(1);
     for (let command = 2; command < 2 * POLL_MS.next; command += 1)
       script.step({ kind: "together", inputs: [acquire(command, "y", true), { kind: "cancel", command }] });
@@ -266,7 +266,7 @@ test("a proposed fencing token exceeds every token seen, but never the maximum",
   ]);
 });
 
-test("a lease server whose settings differ from the client's is reported once, and named in the error", () => {
+test("a lease server with mismatched settings causes one warning and a descriptive error", () => {
   const script = new ScriptedQuorum(1);
   script.step(acquire(1, "x", false, 2 * SOON_MS));
   for (let attempt = 0; attempt < 2; attempt += 1) {
@@ -335,7 +335,7 @@ test.each<[string, (script: ScriptedQuorum, token: number) => void]>([
 });
 
 test.each(["sleeping", "queued for a ballot"])(
-  "a client retries a lease that has become free ahead of its other queued lease requests (the request was %s)",
+  "a request for a just-freed lease overtakes other queued requests (its state: %s)",
   (state) => {
     const script = new ScriptedQuorum(1);
     const others = Array.from({ length: MAX_CONCURRENT_BALLOTS + 1 }, (_, index) =>
@@ -364,7 +364,7 @@ test("a server's late vote for a released lease does not count for the next acqu
   expect(script.effectsOf("lost")).toMatchObject([{ token: 51 }]);
 });
 
-test("a client discards a lease server's report of being brand new once the connection to that server drops", () => {
+test("a client forgets that a lease server was brand new once the connection drops", () => {
   const script = new ScriptedQuorum(3, false);
   const unused = {
     kind: "guarded",

@@ -38,7 +38,7 @@ test("a client predicts when a lease quorum will be available from the servers' 
   ]);
 });
 
-test("asking whether a node still holds a lease yields exactly one result: a local answer, a remote reply or a timeout", () => {
+test("asking a node whether it still holds a lease yields exactly one result", () => {
   const clock = new VirtualClock();
   let lastId = 0;
   const core = {

@@ -16,7 +16,7 @@ function reopen(script: ScriptedQuorum, server: number): void {
 }
 
 describe("the quorum state machine with scripted servers", () => {
-  test("a server's grant stops counting toward a lease's majority once the client's session there has ended", () => {
+  test("a server's lease grant stops counting once the session on that server ends", () => {
     const script = new ScriptedQuorum();
     script.advance(3_000);
     script.acquire("x");
@@ -28,7 +28,7 @@ describe("the quorum state machine with scripted servers", () => {
     expect(script.effectsOf("granted")).toEqual([]);
   });
 
-  test("a server stops counting toward a held lease's majority when its session ends, even if a new session is open", () => {
+  test("a lease is lost when a session that its majority depends on is replaced", () => {
     const script = new ScriptedQuorum();
     script.acquire("x");
     script.grant(0, 50);
@@ -40,7 +40,7 @@ describe("the quorum state machine with scripted servers", () => {
     expect(script.effectsOf("lost")).toHaveLength(1);
   });
 
-  test("after a new session is opened, a server counts toward a held lease only once it has granted that lease again", () => {
+  test("a new server session counts toward a lease only after granting it again", () => {
     const script = new ScriptedQuorum();
     script.acquire("x");
     for (const server of [0, 1, 2]) script.grant(server, 50);
@@ -54,7 +54,7 @@ describe("the quorum state machine with scripted servers", () => {
     expect(script.effectsOf("lost")).toHaveLength(1);
   });
 
-  test("a server that grants a lease late with a different fencing token is asked to store the holder's token", () => {
+  test("a server that grants a lease late is sent the agreed fencing token", () => {
     const script = new ScriptedQuorum();
     script.acquire("x");
     script.grant(0, 50);
@@ -110,7 +110,7 @@ describe("the quorum state machine with scripted servers", () => {
     expect(script.open(0, "release")).toHaveLength(1);
   });
 
-  test("after competing clients split the servers' votes on a lease, a client retries at one server first", () => {
+  test("after a split vote, a lease client retries at one server first", () => {
     const script = new ScriptedQuorum();
     const held = (owner: string) => {
       const vote = { session: makeSessionId(owner, 1), claim: 1, token: 9, value: new Uint8Array() };
@@ -128,7 +128,7 @@ describe("the quorum state machine with scripted servers", () => {
     expect(asked()).toEqual([0, 1, 2].filter((server) => server !== first));
   });
 
-  test("an attempt to acquire a lease that has already failed does not also time out while the client queries the holder", () => {
+  test("a failed lease attempt does not also time out while querying the holder", () => {
     const script = new ScriptedQuorum();
     const vote = { session: makeSessionId("n2", 1), claim: 1, token: 9, value: new Uint8Array() };
     script.acquire("x");
@@ -147,7 +147,7 @@ describe("the quorum state machine with scripted servers", () => {
     expect([0, 1, 2].reduce((sum, server) => sum + script.open(server, "acquire").length, 0)).toBe(1);
   });
 
-  test("a client never mistakes a previously used lease server for a brand-new one, whatever uptime the server reports", () => {
+  test("a long uptime does not make a wiped lease server count as brand new", () => {
     const script = new ScriptedQuorum();
     script.advance(3_400);
     for (const server of [0, 1, 2]) {
@@ -183,7 +183,7 @@ describe("the quorum state machine with scripted servers", () => {
     );
   });
 
-  test("a node resumes using a lease server after a lost reply once a later request is answered", () => {
+  test("a lost reply does not make a node stop using a responsive lease server", () => {
     const script = new ScriptedQuorum();
     script.acquire("x");
     script.step({ kind: "cancel", command: 1 });
@@ -231,7 +231,7 @@ describe("the quorum state machine with scripted servers", () => {
     expect(script.effectsOf("refused")).toEqual([]);
   });
 
-  test("concurrent attempts to acquire leases are limited, and queued ones start by urgency, then by age", () => {
+  test("lease attempts beyond the concurrency limit start in order of urgency, then age", () => {
     const script = new ScriptedQuorum();
     const acquire = (command: number, wait: boolean): void =>
       script.step({
@@ -293,7 +293,7 @@ describe("the quorum state machine with scripted servers", () => {
     for (const { name, token } of granted) expect(token).toBe(1_000 + Number(name.slice(1)));
   });
 
-  test("a node releases a lost lease at once, so that waiters need not wait for it to expire", () => {
+  test("a node releases a lost lease at once instead of letting it expire", () => {
     const script = new ScriptedQuorum();
     script.acquire("x");
     script.grant(0, 50);

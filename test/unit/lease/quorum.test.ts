@@ -67,7 +67,7 @@ describe("a name held on a majority of lease servers", () => {
     for (const { name } of grants.slice(0, 5)) world.take(b, name);
   });
 
-  test("a node keeps its other leases when it releases more leases at once than its release queue holds", () => {
+  test("releasing very many leases at once does not cost a node its other leases", () => {
     const world = new LeaseScenario({ nodes: 2 });
     const a = world.node(0);
     const other = world.take(a, "of another process");
@@ -80,7 +80,7 @@ describe("a name held on a majority of lease servers", () => {
     expect([world.holds(a, other), world.lost(a), world.sent(a, "close")]).toEqual([true, [], 0]);
   });
 
-  test("a stalled node reports all of its lost leases before it releases them in batches", () => {
+  test("a stalled node reports all its lost leases before releasing any", () => {
     const world = new LeaseScenario({ nodes: 1 });
     const a = world.node(0);
     const grants = takeMany(world, a, 2_000);
@@ -95,7 +95,7 @@ describe("a name held on a majority of lease servers", () => {
     expect(world.sent(a, "release")).toBeLessThanOrEqual(3 * Math.ceil(grants.length / ITEMS_PER_REQUEST));
   });
 
-  test("a node sends each server one renewal per third of a TTL, however many leases it holds", () => {
+  test("a node renews all its leases with one periodic request per server", () => {
     const world = new LeaseScenario({ nodes: 1 });
     const a = world.node(0);
     const asked = Array.from({ length: 1_000 }, (_, index) => world.acquire(a, `name ${index}`));
@@ -108,7 +108,7 @@ describe("a name held on a majority of lease servers", () => {
     expect(a.stateMachine.size).toBe(1_000);
   });
 
-  test("a lease acquired while server A is down survives the loss of server B after A returns", () => {
+  test("a lease survives successive outages of different servers", () => {
     const world = new LeaseScenario();
     const a = world.node(0);
     world.cutLink(a, 2);
@@ -157,7 +157,7 @@ describe("a name held on a majority of lease servers", () => {
     expect(new Set(tokens).size).toBe(4);
   });
 
-  test("when lease servers grant different fencing tokens, the higher one is stored on a majority", () => {
+  test("when servers grant different fencing tokens, a majority stores the higher one", () => {
     const world = new LeaseScenario({ nodes: 3 });
     const [a, b] = [world.node(0), world.node(1)];
     a.clock.stepWall(3_600_000);

@@ -27,7 +27,7 @@ describe("recovery from server data loss", () => {
   });
 
   test.each(["kept", "older", "lost"] as const)(
-    "a restarted lease server never grants a held lease to another node (its data after the restart: %s)",
+    "a restarted lease server never grants a held lease to another node (data: %s)",
     (data) => {
       const world = new LeaseScenario();
       const [a, b] = [world.node(0), world.node(1)];
@@ -78,7 +78,7 @@ describe("recovery from server data loss", () => {
     expect(world.take(c, "x").token).toBeGreaterThan(grant.token);
   });
 
-  test("a restarted server grants a held lease to its holder again, whatever fencing tokens it has issued since", () => {
+  test("a restarted server grants a held lease again despite having seen higher fencing tokens", () => {
     const world = new LeaseScenario();
     const [a, b] = [world.node(0), world.node(1)];
     const grant = world.take(a, "x");
@@ -156,7 +156,7 @@ describe("recovery from server data loss", () => {
     expect(world.granted(asked).token).toBeGreaterThan(grant.token);
   });
 
-  test("a restarted lease server is given its minimum fencing token only after its recovery delay", () => {
+  test("a restarted lease server learns its minimum fencing token only after the recovery delay", () => {
     // Asking earlier could miss a token:
     // 1. Node a confirms a token at server 0.
     // 2. Server 0 restarts empty.
@@ -197,7 +197,7 @@ describe("recovery from server data loss", () => {
     expect(askedMs.length).toBeLessThan(10);
   });
 
-  test("a restarted lease server finishes recovering even if each of its client nodes runs only briefly", () => {
+  test("a restarted lease server recovers even if all its clients are short-lived", () => {
     const world = new LeaseScenario({ nodes: 1 });
     world.take(world.node(0), "x");
     world.restartServer(0, "kept");
@@ -212,26 +212,23 @@ describe("recovery from server data loss", () => {
     expect(world.nowMs - restartedMs).toBeGreaterThan(GUARD_MS);
   });
 
-  test.each([1, 3])(
-    "when all %d servers are wiped while running, a holder loses its lease before another node gets it",
-    (servers) => {
-      const world = new LeaseScenario({ servers, nodes: 2 });
-      const [a, b] = [world.node(0), world.node(1)];
-      const grant = world.take(a, "x");
-      world.run(2 * TTL_MS);
-      for (const server of world.servers) server.wipe();
-      const asked = world.acquire(b, "x", { wait: true, timeoutMs: 120_000 });
-      // A node that has just started does not know about the wipe either.
-      const late = world.acquire(world.start(), "x", { wait: true, timeoutMs: 120_000 });
-      world.run(3 * TTL_MS, () => {
-        if (asked.outcome === undefined && late.outcome === undefined) return false;
-        expect(world.holds(a, grant)).toBe(false);
-        return true;
-      });
-      const [first] = [asked, late].filter(({ outcome }) => outcome !== undefined);
-      expect(first === undefined ? 0 : world.granted(first).token).toBeGreaterThan(grant.token);
-    },
-  );
+  test.each([1, 3])("a lease never has two holders when all %d running servers are wiped", (servers) => {
+    const world = new LeaseScenario({ servers, nodes: 2 });
+    const [a, b] = [world.node(0), world.node(1)];
+    const grant = world.take(a, "x");
+    world.run(2 * TTL_MS);
+    for (const server of world.servers) server.wipe();
+    const asked = world.acquire(b, "x", { wait: true, timeoutMs: 120_000 });
+    // A node that has just started does not know about the wipe either.
+    const late = world.acquire(world.start(), "x", { wait: true, timeoutMs: 120_000 });
+    world.run(3 * TTL_MS, () => {
+      if (asked.outcome === undefined && late.outcome === undefined) return false;
+      expect(world.holds(a, grant)).toBe(false);
+      return true;
+    });
+    const [first] = [asked, late].filter(({ outcome }) => outcome !== undefined);
+    expect(first === undefined ? 0 : world.granted(first).token).toBeGreaterThan(grant.token);
+  });
 
   test("fencing tokens keep increasing across repeated restarts of the lease servers", () => {
     const world = new LeaseScenario();
@@ -252,7 +249,7 @@ describe("recovery from server data loss", () => {
   });
 
   test.each(["kept", "lost"] as const)(
-    "a sole lease server grants higher fencing tokens once it has recovered from a restart (its data was %s)",
+    "a single lease server issues higher fencing tokens after a restart (data: %s)",
     (data) => {
       const world = new LeaseScenario({ servers: 1 });
       const [a, b] = [world.node(0), world.node(1)];

@@ -28,7 +28,7 @@ function item(name: string, claim: number): AcquireItem {
   return { name, claim, proposal: 1, value: new Uint8Array(), ticket: undefined };
 }
 
-describe("vote requests", () => {
+describe("batching requests to acquire leases", () => {
   test("simultaneous requests to acquire leases are batched, and sent before a later release", () => {
     const { link, sent } = setUp();
     const results: unknown[] = [];
@@ -73,7 +73,7 @@ describe("vote requests", () => {
   });
 });
 
-describe("releases", () => {
+describe("sending lease releases to a server", () => {
   const REQUEST_MS = 1_667;
 
   function queueReleases({ link }: ReturnType<typeof setUp>, count: number, done?: () => void): void {
@@ -102,7 +102,7 @@ describe("releases", () => {
     expect(sent().map(({ request }) => request.kind)).toEqual(["acquire", "release", "acquire"]);
   });
 
-  test("a lease release that the server refuses is retried with the next release, not at once", () => {
+  test("a refused lease release is retried together with the next release", () => {
     const { link, sent } = setUp();
     link.queueRelease({ name: "x", claim: 1, leave: false });
     link.endStep();
@@ -153,7 +153,7 @@ describe("releases", () => {
     expect(gone).toBe(MAX_PENDING_RELEASES + 2);
   });
 
-  test("a lease client that cannot close its session sends no new requests while too many releases are unanswered", () => {
+  test("too many unanswered releases block new requests if the lease session must stay open", () => {
     const fixture = setUp({ isNeeded: true });
     const { link, pass, sent } = fixture;
     const { session } = link;
@@ -178,7 +178,7 @@ describe("releases", () => {
   });
 });
 
-test("the release that cleans up a failed lease attempt is not resent once a retry has succeeded", () => {
+test("a failed lease attempt's release is not resent after a successful retry", () => {
   const { link, sent } = setUp();
   link.queueRelease({ name: "x", claim: 1, leave: false });
   link.endStep();

@@ -86,7 +86,7 @@ test("connection attempts that time out are retried without a long delay", () =>
   expect(attempts).toBe(21);
 });
 
-test("connection attempts stay frequent until leases have expired, and then back off", () => {
+test("reconnect attempts back off only after the leases have expired", () => {
   const clock = new VirtualClock();
   const dependencies = { clientName: "a", clock, random: new SeededRandom("redial") };
   const backoff = new ReconnectBackoff(dependencies, { first: 100, last: 3_000 }, 10_000);
@@ -105,7 +105,7 @@ test("connection attempts stay frequent until leases have expired, and then back
   expect(Math.max(...pauses(10_000, 60_000))).toBeGreaterThan(2_000);
 });
 
-test("a new lease server that other nodes configured differently is reported as refusing requests", () => {
+test("a new lease server with mismatched settings is reported as refusing requests", () => {
   const script = new ScriptedQuorum(1, false);
   const guard = { guard: "g", waitMs: 5_000, needsFloor: true, empty: true, upMs: 0, ageMs: 0 };
   script.reply(0, "open", { kind: "guarded", ...guard });

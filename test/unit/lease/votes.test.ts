@@ -3,8 +3,8 @@ import { LeaseScenario } from "./scenario.ts";
 
 const TTL_MS = 10_000;
 
-describe("votes and renewals", () => {
-  test("a lease stays held only while the majority of servers that granted it keeps renewing it", () => {
+describe("lease grants and renewals", () => {
+  test("a lease stays held only while the servers that granted it keep renewing it", () => {
     // Servers 0 and 1 vote, but only servers 1 and 2 renew. The session on server 0 expires, and a rival wins servers 0
     // and 2.
     const world = new LeaseScenario();
@@ -52,7 +52,7 @@ describe("votes and renewals", () => {
     expect(world.holds(b, grant)).toBe(true);
   });
 
-  test("lease grants whose replies were lost are released, so that another node can acquire the lease", () => {
+  test("a lease is released if the replies that granted it were lost", () => {
     const world = new LeaseScenario();
     const [a, b] = [world.node(0), world.node(1)];
     world.linkBetween(a, 0).isDroppingReplies = true;
@@ -82,8 +82,8 @@ describe("votes and renewals", () => {
   });
 });
 
-describe("late messages", () => {
-  test("a delayed release of an old lease does not clear the same node's new lease on that name", () => {
+describe("late messages between lease clients and servers", () => {
+  test("a delayed release does not clear the same node's newer lease", () => {
     const world = new LeaseScenario();
     const [a, b] = [world.node(0), world.node(1)];
     const first = world.take(a, "x");
@@ -129,7 +129,7 @@ describe("late messages", () => {
     expect(world.holds(b, grant)).toBe(true);
   });
 
-  test("a lease that a paused server grants after the request timed out is released at once", () => {
+  test("a lease granted after its request timed out is released at once", () => {
     const world = new LeaseScenario();
     const [a, b] = [world.node(0), world.node(1)];
     world.servers[0]?.pause();

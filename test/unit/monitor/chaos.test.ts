@@ -71,7 +71,7 @@ function heal(cluster: Cluster): void {
 }
 
 // Unlike the simulator, this detects a missing state handover after only one side declared the other down.
-test("after randomly injected faults heal, nodes agree on membership, exchange state and have unique node names", () => {
+test("nodes agree on membership after randomly injected faults heal", () => {
   const reached = { down: 0, rejoined: 0, duplicate: 0, replaced: 0, alive: 0 };
   for (let seed = 0; seed < SEEDS; seed += 1) {
     const random = new SeededRandom(`chaos ${seed}`);

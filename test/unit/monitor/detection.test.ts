@@ -34,7 +34,7 @@ function mark(cluster: Cluster): void {
   startMs = cluster.nowMs;
 }
 
-describe("a closed connection", () => {
+describe("detecting a node's closed connection", () => {
   test("all peers declare a killed node down within the grace period plus one probe", () => {
     const { cluster, nodes } = settled(5);
     mark(cluster);
@@ -83,7 +83,7 @@ describe("a closed connection", () => {
     expect(cluster.of("probe", at(nodes, 0))[0]?.effect.node).toBe(at(nodes, 1).id);
   });
 
-  test("nodes that check each other's liveness and die together are declared down together", () => {
+  test("nodes that probe each other and die together are all detected quickly", () => {
     const { cluster, nodes } = settled(6);
     mark(cluster);
     for (const index of [2, 3, 4]) cluster.kill(at(nodes, index));
@@ -331,7 +331,7 @@ describe("missing heartbeats", () => {
 });
 
 describe("bus outages", () => {
-  test("a node cut off from the message bus treats its peers as up for a grace period, then declares them down", () => {
+  test("a node disconnected from the bus declares its peers down after a grace period", () => {
     const { cluster, nodes } = settled(3);
     const cut = at(nodes, 0);
     mark(cluster);
@@ -373,7 +373,7 @@ describe("bus outages", () => {
     expect(downs(cluster, at(nodes, 0)).map(({ afterMs }) => afterMs)).toEqual(Array(3).fill(10_000));
   });
 
-  test("after a NATS restart, a peer is declared down without the extended grace period if NATS reports its disconnect", () => {
+  test("a NATS disconnect notice speeds up failure detection even after a NATS restart", () => {
     const { cluster, nodes } = settled(4);
     for (const node of nodes) cluster.disconnect(node);
     cluster.run(50);
@@ -387,7 +387,7 @@ describe("bus outages", () => {
     );
   });
 
-  test("nodes that vanish together from another NATS server get a grace period before they are declared down", () => {
+  test("nodes that vanish together from another NATS server get a grace period", () => {
     const cluster = new Cluster();
     for (const index of [1, 2, 3]) cluster.start(`here${index}`, { server: "s1" });
     const there = [1, 2, 3].map((index) => cluster.start(`there${index}`, { server: "s2" }));
@@ -408,7 +408,7 @@ describe("bus outages", () => {
     }
   });
 
-  test("a killed peer on the same bus server is declared down without the grace period for bus outages", () => {
+  test("a killed peer on the same bus server is declared down quickly", () => {
     const cluster = new Cluster();
     const observer = cluster.start("a-observer", { server: "s1" });
     const near = ["b", "c"].map((name) => cluster.start(name, { server: "s1" }));
@@ -436,7 +436,7 @@ describe("bus outages", () => {
     expect(observer.up).toEqual([]);
   });
 
-  test("after reconnecting, a node gives peers that it has not heard from yet the full grace period", () => {
+  test("a reconnected node gives silent peers the full grace period", () => {
     const { cluster, nodes } = settled(3);
     const [back, other] = [at(nodes, 0), at(nodes, 1)];
     cluster.disconnect(back);

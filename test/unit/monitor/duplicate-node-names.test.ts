@@ -21,7 +21,7 @@ function startTwoNodes(): {
 }
 
 describe("a node that restarts", () => {
-  test("a restarted node replaces its previous incarnation within milliseconds", () => {
+  test("a restarted node replaces its previous instance within milliseconds", () => {
     const cluster = new Cluster();
     const others = cluster.startMany(3);
     const old = cluster.start("web");
@@ -39,7 +39,7 @@ describe("a node that restarts", () => {
     expect(cluster.disagreements()).toEqual([]);
   });
 
-  test("when a node restarts, peers report its old incarnation down before they report the new one up", () => {
+  test("peers report a restarted node's old instance down before the new one up", () => {
     const { cluster, other, old } = startTwoNodes();
     cluster.freeze(old);
     cluster.run(5_000);
@@ -52,7 +52,7 @@ describe("a node that restarts", () => {
     expect(seen.map(({ effect }) => effect.kind)).toEqual(["down", "up"]);
   });
 
-  test("a restarted node that skipped the duplicate-name check does not replace its old incarnation prematurely", () => {
+  test("a restarted node replaces its old instance early only after a duplicate-name check", () => {
     const { cluster, other, old } = startTwoNodes();
     cluster.freeze(old);
     cluster.run(5_000);
@@ -112,7 +112,7 @@ describe("two live nodes with the same name", () => {
     expect(cluster.disagreements()).toEqual([]);
   });
 
-  test("a briefly disconnected node counts as up again once the node that took over its node name shuts down", () => {
+  test("a briefly disconnected node wins back its node name from a newcomer", () => {
     for (let seed = 0; seed < 30; seed += 1) {
       const cluster = new Cluster(`gone for a moment ${seed}`);
       cluster.link = { delayMs: [1, 20], loss: 0 };
@@ -154,7 +154,7 @@ describe("two live nodes with the same name", () => {
     expect(cluster.disagreements()).toEqual([]);
   });
 
-  test("a frozen node keeps running on resuming if the node that took its name has died", () => {
+  test("a frozen node can resume if the node that took its name has died", () => {
     const cluster = new Cluster();
     cluster.startMany(2);
     const old = cluster.start("web");
@@ -171,7 +171,7 @@ describe("two live nodes with the same name", () => {
     expect(cluster.disagreements()).toEqual([]);
   });
 
-  test("a node ignores a warning that its name is already in use unless the warning echoes its latest nonce", () => {
+  test("a node ignores a duplicate-name warning that lacks its latest nonce", () => {
     const cluster = new Cluster();
     const early = cluster.newId("web");
     const node = cluster.start("web");

@@ -165,7 +165,7 @@ describe("handshake", () => {
     expect(single.machine.isUp(peer)).toBe(false);
   });
 
-  test("a down node's old handshake nonces stay invalid after the record of its failure is evicted", () => {
+  test("a failed node's handshake nonces stay invalid after its tombstone is evicted", () => {
     const tombstones = new Tombstones();
     tombstones.add(peer, "silent", 70);
     for (let index = 0; index < MAX_TOMBSTONES; index += 1) tombstones.add(ids.newId(`t${index}`), "left", 3);
@@ -174,7 +174,7 @@ describe("handshake", () => {
     expect(tombstones.floorOf(peer)).toBe(70);
   });
 
-  test("a peer that was declared down cannot rejoin by replaying its reply to a discovery broadcast", () => {
+  test("a down peer cannot rejoin by replaying its discovery reply", () => {
     const single = new SingleNode();
     single.hear(peer, hello({ echo: single.broadcastNonce }));
     for (let time = 0; time < 2; time += 1) single.step({ kind: "noResponders", node: peer });
@@ -280,7 +280,7 @@ describe("reconnecting after a partition", () => {
     expect(cluster.of("rejoined", second).length).toBeGreaterThanOrEqual(1);
   });
 
-  test('when two nodes that declared each other down reconnect, each emits only a "node up" event', () => {
+  test('two nodes that declared each other down emit only "node up" on reconnecting', () => {
     const cluster = new Cluster();
     const [first, second] = [cluster.start("first"), cluster.start("second")];
     cluster.run(1_000);
@@ -294,7 +294,7 @@ describe("reconnecting after a partition", () => {
     expect(cluster.of("rejoined")).toEqual([]);
   });
 
-  test("peers do not reply to the discovery broadcast of a reconnected node that they already know", () => {
+  test("peers ignore the discovery broadcast of a node that they already know", () => {
     const cluster = new Cluster();
     const nodes = cluster.startMany(6);
     cluster.run(1_000);
@@ -412,8 +412,8 @@ describe("protocol versions", () => {
   });
 });
 
-describe("scopes", () => {
-  test("a node resends the list of namespaces that it has joined to a peer that missed a change", () => {
+describe("announcing namespaces to peers", () => {
+  test("a node resends its namespace list to a peer that missed a change", () => {
     const cluster = new Cluster();
     const [first, second] = [cluster.start("first"), cluster.start("second")];
     cluster.run(1_000);

@@ -53,7 +53,7 @@ describe("discovery", () => {
     expect(discovered(cluster, second)?.effect.alone).toBe(false);
   });
 
-  test("two nodes that start together far from an existing node both discover it before they become ready", () => {
+  test("two nodes starting together both discover a distant peer before becoming ready", () => {
     const { cluster, node } = onServers({ near: 1 }, 400);
     const starters = ["x", "y"].map((name) => cluster.start(name, { server: "far" }));
     cluster.run(4_000);
@@ -88,7 +88,7 @@ describe("discovery", () => {
     }
   });
 
-  test("a starting node that missed the reports of a peer's failure detects that failure itself", () => {
+  test("a starting node detects a peer's failure even if it missed the failure reports", () => {
     const { cluster, node } = onServers({ s1: 2 });
     cluster.loses = (_, { kind }) => kind === "rumour";
     const starter = cluster.start("a");
@@ -222,7 +222,7 @@ describe("links between bus servers", () => {
   });
 
   test.each([8_300, 9_000, 9_900])(
-    "after a %i ms link outage, the first peer's return does not cut short the other peers' grace period",
+    "no node is declared down while peers reconnect after a %i ms network outage",
     (ms) => {
       const { cluster } = onServers({ a: 2, b: 4 }, 75);
       cluster.reportsCuts = false;
@@ -273,7 +273,7 @@ describe("links between bus servers", () => {
     expect(times.map((ms) => Math.floor(ms / 1_000))).toEqual([10, 10]);
   });
 
-  test("killed nodes are detected within a second if another node on their bus server still replies", () => {
+  test("killed nodes are detected within a second if their bus server is still reachable", () => {
     const { cluster, node } = onServers({ a: 2, b: 4 }, 75);
     for (const index of [1, 2, 3]) cluster.kill(node("b", index));
     cluster.run(1_100);
@@ -290,7 +290,7 @@ describe("links between bus servers", () => {
     expect(cluster.of("down")).toEqual([]);
   });
 
-  test("a node checks whether a remote NATS server is reachable by pinging a second peer there if the first hangs", () => {
+  test("a node tests a remote NATS server through a second peer if the first hangs", () => {
     const { cluster, node } = onServers({ a: 1, b: 4 });
     for (const index of [1, 2]) cluster.freeze(node("b", index));
     cluster.kill(node("b", 0));
@@ -340,7 +340,7 @@ describe("a congested link between bus servers", () => {
   });
 
   test.each([0, 1_000])(
-    "a hung node behind an uncongested link with a %i ms delay is declared down after the heartbeat timeout",
+    "a hung node with %i ms of latency is declared down after the heartbeat timeout",
     (delayMs) => {
       const { cluster, node } = onServers({ a: 2, b: 2, c: 1 }, delayMs);
       for (const server of ["b", "c"]) cluster.freeze(node(server));
@@ -360,17 +360,14 @@ describe("hung nodes in a cluster with infrequent heartbeats", () => {
     return { cluster, nodes };
   }
 
-  test.each([1, 5])(
-    "all nodes declare %i hung peers down after the heartbeat timeout, even if those probe each other",
-    (count) => {
-      const { cluster, nodes } = large();
-      for (const node of nodes.slice(3, 3 + count)) cluster.freeze(node);
-      cluster.run(1_500);
-      expect(cluster.of("down")).toEqual([]);
-      cluster.run(350);
-      expect(cluster.of("down")).toHaveLength(count * (20 - count));
-    },
-  );
+  test.each([1, 5])("all nodes detect %i hung peers in time, even if those probe each other", (count) => {
+    const { cluster, nodes } = large();
+    for (const node of nodes.slice(3, 3 + count)) cluster.freeze(node);
+    cluster.run(1_500);
+    expect(cluster.of("down")).toEqual([]);
+    cluster.run(350);
+    expect(cluster.of("down")).toHaveLength(count * (20 - count));
+  });
 
   test("a stall shorter than the heartbeat timeout marks no node down", () => {
     const { cluster, nodes } = large();

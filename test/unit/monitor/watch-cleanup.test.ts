@@ -52,7 +52,7 @@ test("a node drops a peer's old monitors when that peer rejoins", () => {
   expect(there.monitors.gauges().watchesHeld).toBe(0);
 });
 
-test("comparing two nodes' checksums of their process monitors detects a wrong count, hash or number of exits", () => {
+test("the checksum of process monitors detects a wrong count, hash or number of exits", () => {
   const record = new WatcherRecord({ nowMs: () => 0, roundTripMs: () => 0 });
   record.add(1);
   const digest = addToDigest(0, 1);
@@ -70,7 +70,7 @@ test("comparing two nodes' checksums of their process monitors detects a wrong c
   ]);
 });
 
-test("a node resends all its process monitors if it missed more exit notifications than its peer retains", () => {
+test("missing too many exit notifications triggers a full resync of process monitors", () => {
   const record = new WatcherRecord({ nowMs: () => 0, roundTripMs: () => 0 });
   const serials = Array.from({ length: 2 * MAX_EXITS_IN_FLIGHT + 1 }, (_, index) => index + 1);
   record.recordExits(serials);
@@ -79,7 +79,7 @@ test("a node resends all its process monitors if it missed more exit notificatio
   expect([MAX_EXITS_IN_FLIGHT, MAX_EXITS_IN_FLIGHT + 1].map(checkMissing)).toEqual(["behind", "different"]);
 });
 
-test("the local liveness check is false for a remote or exited process, even right after a check that was true", () => {
+test("the local liveness check returns false for remote and exited processes", () => {
   const { network, here, there } = setUp();
   const pid = network.spawn(here);
   expect([pid, makePid(there.id, 1), pid].map((each) => here.local.isAlive(each))).toEqual([
@@ -91,7 +91,7 @@ test("the local liveness check is false for a remote or exited process, even rig
   expect(here.local.isAlive(pid)).toBe(false);
 });
 
-test("a node asks a peer to resend its process monitors with backoff until they arrive", () => {
+test("requests to resync process monitors back off until they succeed", () => {
   const network = new MonitorNetwork(2);
   const [watcher, watched] = [network.side(0), network.side(1)];
   network.loses = ({ kind }) => kind === "watch" || kind === "watchAll";

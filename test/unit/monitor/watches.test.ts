@@ -120,7 +120,7 @@ describe("monitors recover from lost messages", () => {
     expect(there.monitors.counts.repairs).toBe(1);
   });
 
-  test("a node resends its process monitors if the peer's list has the right length but the wrong entries", () => {
+  test("process monitors are resynced if two nodes' lists differ but have equal length", () => {
     const { network, here, there } = setUp();
     const [former, next] = [network.spawn(there), network.spawn(there)];
     const monitor = network.watch(here, former);
@@ -313,7 +313,7 @@ test("process monitors are never resynced between nodes when no message is lost"
   expect(there.monitors.gauges().watchesHeld).toBe(20);
 });
 
-test("monitoring a process long after the previous monitor ended triggers no resync of monitors", () => {
+test("a new process monitor after a long idle period triggers no resync", () => {
   const { network, here, there } = setUp();
   for (let turn = 0; turn < 3; turn += 1) {
     const pid = network.spawn(there);

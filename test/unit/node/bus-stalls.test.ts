@@ -12,7 +12,7 @@ async function behindSlowLink() {
   return { shells, link, hub, holder, bus: shells.network.bus("edge", { serverId: "leaf" }) };
 }
 
-test("a starting node waits for a peer's registered names even if it suspects that peer of failure meanwhile", async () => {
+test("a starting node waits for a peer's registered names through a network stall", async () => {
   const { bus, holder, hub, link, shells } = await behindSlowLink();
   await shells.until(Promise.all(NAMES.map((name) => hub.names.register(name, holder))));
   const counted = shells.begin("edge", { bus }).then((edge) => edge.names.count());
@@ -23,7 +23,7 @@ test("a starting node waits for a peer's registered names even if it suspects th
   expect(await shells.until(counted)).toBe(NAMES.length);
 });
 
-test("joining a namespace waits for a peer's registered names even if that peer is suspected of failure meanwhile", async () => {
+test("joining a namespace waits for a peer's registered names through a network stall", async () => {
   const { bus, holder, hub, link, shells } = await behindSlowLink();
   const edge = await shells.start("edge", { bus });
   const { names } = await shells.until(hub.scope("users"));
@@ -51,17 +51,14 @@ async function onStallingServer() {
 test.each([
   [9_900, 0],
   [12_500, 1],
-])(
-  "peers are declared down only if the message bus server stalls long enough (%i ms: %i down)",
-  async (stallMs, expected) => {
-    const { downs, shells } = await onStallingServer();
-    const resumes = ["a", "b"].map((name) => shells.network.stall(name));
-    await shells.run(stallMs);
-    for (const resume of resumes) resume();
-    await shells.run(5_000);
-    expect(downs()).toBe(expected);
-  },
-);
+])("only a long stall of the bus server marks peers down (%i ms: %i down)", async (stallMs, expected) => {
+  const { downs, shells } = await onStallingServer();
+  const resumes = ["a", "b"].map((name) => shells.network.stall(name));
+  await shells.run(stallMs);
+  for (const resume of resumes) resume();
+  await shells.run(5_000);
+  expect(downs()).toBe(expected);
+});
 
 test("a peer that hangs while the bus server still replies is down after the heartbeat timeout", async () => {
   const { downs, shells } = await onStallingServer();

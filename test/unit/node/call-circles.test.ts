@@ -101,7 +101,7 @@ describe("calls that are not deadlocks", () => {
     expect(await shells.until(a.call(free, [free.pid]))).toBe("the end");
   });
 
-  test("a call back to a process that is busy with an unrelated message is not reported as a call cycle", async () => {
+  test("calling back a process that is busy with other work is not a call cycle", async () => {
     const shells = new Shells("others");
     const [a, b] = await shells.startAll("a", "b");
     const busy = a.spawn(async (message) => {
@@ -115,7 +115,7 @@ describe("calls that are not deadlocks", () => {
     expect(await shells.until(long)).toBe("long");
   });
 
-  test("a call cycle times out instead of being detected if the calls do not identify their caller", async () => {
+  test("a call cycle times out undetected if the calls do not identify their caller", async () => {
     const shells = new Shells("anonymous");
     const a = await shells.start("a");
     const silent = a.spawn((_message, { self }) => a.call(self, 1, { timeoutMs: 1_000 }));

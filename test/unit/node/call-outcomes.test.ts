@@ -42,46 +42,41 @@ describe.each<[string, Call]>([
       [by, "local"],
       [by, "remote"],
     ]),
-  )(
-    "a failed call by %s to a %s process reports no side effects only if the handler never began",
-    async (by, place) => {
-      const { a, b, shells } = await start();
-      const callee = place === "local" ? a : b;
-      const begun: unknown[] = [];
-      const handler = (message: unknown) => {
-        begun.push(message);
-        if (message === "throws") throw markNotStarted(new NoSuchNameError("nested"));
-        return never();
-      };
-      const process = callee.spawn(handler, { mailbox: 2 });
-      await shells.until(callee.names.register("x", process));
-      await shells.until(callee.strictNames.register("x", process));
-      await shells.run(100);
-      const to = by === "pid" ? process.pid : by === "name" ? { name: "x" } : { strictName: "x" };
-      const failures: Promise<string>[] = [];
-      for (const message of ["throws", "runs", "times out", "waits", "overflows"]) {
-        failures.push(
-          failureOf(call(a, to, message, { timeoutMs: message === "times out" ? 1_000 : 60_000 })),
-        );
-        await shells.run(50);
-      }
-      await shells.run(1_000);
-      process.exit();
-      await shells.run(100);
-      failures.push(failureOf(call(a, to, "after the exit")));
-      expect(await shells.until(Promise.all(failures))).toEqual([
-        "CALL_FAILED unknown",
-        "NO_SUCH_PROCESS unknown",
-        "TIMEOUT unknown",
-        by === "strict name" ? "NO_SUCH_NAME none" : "NO_SUCH_PROCESS none",
-        "LIMIT_EXCEEDED none",
-        by === "pid" ? "NO_SUCH_PROCESS none" : "NO_SUCH_NAME none",
-      ]);
-      expect(begun).toEqual(["throws", "runs"]);
-    },
-  );
+  )("a call by %s to a %s process reports no side effects only if unstarted", async (by, place) => {
+    const { a, b, shells } = await start();
+    const callee = place === "local" ? a : b;
+    const begun: unknown[] = [];
+    const handler = (message: unknown) => {
+      begun.push(message);
+      if (message === "throws") throw markNotStarted(new NoSuchNameError("nested"));
+      return never();
+    };
+    const process = callee.spawn(handler, { mailbox: 2 });
+    await shells.until(callee.names.register("x", process));
+    await shells.until(callee.strictNames.register("x", process));
+    await shells.run(100);
+    const to = by === "pid" ? process.pid : by === "name" ? { name: "x" } : { strictName: "x" };
+    const failures: Promise<string>[] = [];
+    for (const message of ["throws", "runs", "times out", "waits", "overflows"]) {
+      failures.push(failureOf(call(a, to, message, { timeoutMs: message === "times out" ? 1_000 : 60_000 })));
+      await shells.run(50);
+    }
+    await shells.run(1_000);
+    process.exit();
+    await shells.run(100);
+    failures.push(failureOf(call(a, to, "after the exit")));
+    expect(await shells.until(Promise.all(failures))).toEqual([
+      "CALL_FAILED unknown",
+      "NO_SUCH_PROCESS unknown",
+      "TIMEOUT unknown",
+      by === "strict name" ? "NO_SUCH_NAME none" : "NO_SUCH_PROCESS none",
+      "LIMIT_EXCEEDED none",
+      by === "pid" ? "NO_SUCH_PROCESS none" : "NO_SUCH_NAME none",
+    ]);
+    expect(begun).toEqual(["throws", "runs"]);
+  });
 
-  test("a call has no side effects on bad input or a stopped node, but an unknown outcome if the node stops mid-call", async () => {
+  test("a call's error tells whether it may have run, for bad input and node shutdown", async () => {
     const { a, b, shells } = await start();
     const { pid } = b.spawn(never);
     const failures = [
@@ -105,7 +100,7 @@ describe.each<[string, Call]>([
     ]);
   });
 
-  test("a call's outcome is unknown if the callee's node dies mid-call, but later calls report no side effects", async () => {
+  test("a call has an unknown outcome if the target node dies mid-call", async () => {
     const { a, b, shells } = await start();
     const { pid } = b.spawn(never);
     const running = failureOf(call(a, pid, 1, { timeoutMs: 60_000 }));
@@ -115,7 +110,7 @@ describe.each<[string, Call]>([
     expect(await failureOf(call(a, pid, 1))).toBe("NODE_DOWN none");
   });
 
-  test("a running call's outcome is unknown even if its abort reason is the error of a call that never began", async () => {
+  test("aborting a running call leaves its outcome unknown, whatever the abort reason claims", async () => {
     const { a, b, shells } = await start();
     const controller = new AbortController();
     const running = failureOf(call(a, b.spawn(never).pid, 1, { signal: controller.signal }));
@@ -132,12 +127,12 @@ describe("the outcome of a failed call()", () => {
     expect(await shells.until(a.call(process, 1))).toBe("CALL_CIRCLE none");
   });
 
-  test("a call's error does not rule out side effects if a node on an older version reports that the process ended", async () => {
+  test("a call may have run if an older node reports that the target process ended", async () => {
     const { a } = await start();
     expect(callError(a.spawn().pid, { cause: "noSuchProcess", isNotBegun: false }).outcome).toBeUndefined();
   });
 
-  test("a call that a stopping singleton never passed to its handler reports no side effects", async () => {
+  test("a call that a stopping singleton never handled reports no side effects", async () => {
     const { a, b, shells } = await start();
     const stop = () => new Promise<void>((resolve) => shells.clock.after(500, resolve));
     const singleton = b.singleton("job", () => ({ stop, handle: () => "handled" }));

@@ -30,7 +30,7 @@ async function startCall(place: string) {
 
 type RunningCall = Awaited<ReturnType<typeof startCall>>;
 
-describe.each(["local", "remote"])("callSignal of a %s call", (place) => {
+describe.each(["local", "remote"])("the handler's abort signal in a %s call", (place) => {
   test.each<[string, (call: RunningCall) => unknown]>([
     ["the caller aborts", ({ controller }) => controller.abort()],
     ["the caller times out", ({ shells, timeoutMs }) => shells.run(timeoutMs)],
@@ -46,7 +46,7 @@ describe.each(["local", "remote"])("callSignal of a %s call", (place) => {
     expect(callSignal.reason).toMatchObject({ name: "AbortError" });
   });
 
-  test("a call handler's abort signal is already aborted if it is first read after the caller cancelled", async () => {
+  test("a call handler's abort signal is aborted even if first read after the cancellation", async () => {
     const { context, controller, shells } = await startCall(place);
     controller.abort();
     await shells.run(50);
@@ -79,19 +79,16 @@ describe.each(["local", "remote"])("callSignal of a %s call", (place) => {
   test.each<[string, (signal: AbortSignal) => Promise<unknown>]>([
     ["the abort reason", (signal) => once(signal, "abort").then(() => signal.throwIfAborted())],
     ["a Node.js AbortError", (signal) => once(new EventTarget(), "never", { signal })],
-  ])(
-    "a process set to exit on errors keeps running when the handler of a timed-out call throws %s",
-    async (_label, work) => {
-      const { callee, caller, shells } = await startCall(place);
-      const process = callee.spawn((_, { callSignal }) => work(callSignal), { onError: "exit" });
-      await expect(shells.until(caller.call(process, 1, { timeoutMs: 100 }))).rejects.toThrow("100 ms");
-      await shells.run(50);
-      expect(process.signal.aborted).toBe(false);
-    },
-  );
+  ])("a process survives when the handler of a timed-out call throws %s", async (_label, work) => {
+    const { callee, caller, shells } = await startCall(place);
+    const process = callee.spawn((_, { callSignal }) => work(callSignal), { onError: "exit" });
+    await expect(shells.until(caller.call(process, 1, { timeoutMs: 100 }))).rejects.toThrow("100 ms");
+    await shells.run(50);
+    expect(process.signal.aborted).toBe(false);
+  });
 });
 
-describe("callSignal", () => {
+describe("the abort signal of a call handler", () => {
   test("a call handler's abort signal fires when the caller's node dies", async () => {
     const { callee, context, shells } = await startCall("remote");
     const { callSignal } = context;
@@ -100,7 +97,7 @@ describe("callSignal", () => {
     expect(callSignal.reason).toMatchObject({ message: "The node of the caller is down." });
   });
 
-  test("a call handler's abort signal fires at the call's timeout even if the caller's cancellation message is lost", async () => {
+  test("a call handler's abort signal fires on timeout even if the cancellation is lost", async () => {
     const { context, shells, timeoutMs } = await startCall("remote");
     const { callSignal } = context;
     await shells.run(timeoutMs - 200);
@@ -163,7 +160,7 @@ describe("callSignal", () => {
   });
 });
 
-describe("a refusal mentions concurrency", () => {
+describe("overload errors suggest the concurrency option", () => {
   const spawned = (handler: Handler, options?: SpawnOptions) => (node: ClusterNode) =>
     node.names.register("x", node.spawn(handler, options));
 
@@ -199,7 +196,7 @@ describe("a refusal mentions concurrency", () => {
       expect(texts.findLast((text) => text.includes("is full"))?.includes("`concurrency`")).toBe(hasHint);
   });
 
-  test("the error for a call that an overloaded async handler cannot answer in time suggests the concurrency option", async () => {
+  test("the error from an overloaded async handler suggests the concurrency option", async () => {
     const shells = new Shells("late hint");
     const [caller, callee] = await shells.startAll("a", "b");
     const { pid } = callee.spawn(() => new Promise<void>((resolve) => shells.clock.after(50, resolve)));

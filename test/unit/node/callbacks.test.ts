@@ -313,7 +313,7 @@ describe("async context", () => {
 });
 
 describe.each(["a", "b"] as const)(
-  "the timeout error of a caller on node %s that waits behind a slow callback",
+  "timeout errors of calls from node %s that wait behind a slow callback",
   (from) => {
     test.each([5_000, 60])(
       "a timeout error names the handler that blocked the call (timeout: %i ms)",
@@ -382,7 +382,7 @@ test("slow-callback warnings are limited to ten a minute per callback name", asy
   expect(shells.log.at(-1)?.details).toMatchObject({ callback: "handler", suppressed: 15 });
 });
 
-test("an async function is refused where a synchronous one is required, without an unhandled rejection", async () => {
+test("async functions are refused where a synchronous callback is required", async () => {
   const unhandled = collectRejections();
   const { shells } = await startCluster("sync");
   const rejects = (() => Promise.reject(new Error("boom"))) as () => never;

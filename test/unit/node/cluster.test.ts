@@ -116,7 +116,7 @@ describe("nodes", () => {
   });
 });
 
-describe("scopes", () => {
+describe("namespaces", () => {
   test("a namespace is shared by the nodes that joined it, and isolated from other namespaces", async () => {
     const shells = new Shells("scopes");
     const [a, b, c] = await shells.startAll("a", "b", "c");

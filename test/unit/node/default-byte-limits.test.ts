@@ -43,7 +43,7 @@ class ScriptedMemory implements MemorySource {
   }
 }
 
-describe("MemoryGauge", () => {
+describe("estimating memory pressure", () => {
   function setUp() {
     const [memory, budget] = [new ScriptedMemory(), { used: 0, bytes: 0 }];
     const gauge = new MemoryGauge(memory);
@@ -95,12 +95,9 @@ test.each([
   ["--max-semi-space-size=64", 1_216, 1_024],
   ["", 1_000, 900],
   ["--max-old-space-size-percentage=1", 433, 241],
-])(
-  "with Node.js flags %j and a %i MiB heap limit, V8's old-generation limit is computed as %i MiB",
-  (flags, heapMib, oldMib) => {
-    expect(oldGenerationLimit(heapMib * MIB, flags)).toBe(oldMib * MIB);
-  },
-);
+])("Node.js flags %j and a %i MiB heap give an old-generation limit of %i MiB", (flags, heapMib, oldMib) => {
+  expect(oldGenerationLimit(heapMib * MIB, flags)).toBe(oldMib * MIB);
+});
 
 test.each([
   ["anon 900\nshmem 100\nfile 9000\ninactive_anon 5\n", 1_000],
@@ -171,47 +168,50 @@ describe.each([
   ],
   ["tableBytes", "names", names],
   ["objectBytes", "objects without a store", objects],
-] as const satisfies [string, string, Filler][])("%s, filled with %s", (limit, _what, filler: Filler) => {
-  async function setUp(limits?: NodeOptions["limits"]) {
-    const { memory, node, shells } = await start(limit, limits);
-    const add = filler(node);
-    let added = 0;
-    const refusalsOf = async (count: number) => {
-      const refusals = new Set<string>();
-      for (const end = added + count; added < end; added += 1) {
-        Promise.resolve(add(added)).catch((error) => refusals.add(error.limit));
-        await shells.run(1);
-      }
-      await shells.run(50);
-      return [...refusals];
-    };
-    return { memory, refusalsOf };
-  }
+] as const satisfies [string, string, Filler][])(
+  "the default %s limit, filled with %s",
+  (limit, _what, filler: Filler) => {
+    async function setUp(limits?: NodeOptions["limits"]) {
+      const { memory, node, shells } = await start(limit, limits);
+      const add = filler(node);
+      let added = 0;
+      const refusalsOf = async (count: number) => {
+        const refusals = new Set<string>();
+        for (const end = added + count; added < end; added += 1) {
+          Promise.resolve(add(added)).catch((error) => refusals.add(error.limit));
+          await shells.run(1);
+        }
+        await shells.run(50);
+        return [...refusals];
+      };
+      return { memory, refusalsOf };
+    }
 
-  test("a default queue size limit refuses data only while the process is low on memory", async () => {
-    const { memory, refusalsOf } = await setUp();
-    memory.collect(0.6);
-    expect(await refusalsOf(100)).toEqual([]);
-    memory.collect(0.78);
-    expect(await refusalsOf(2)).toEqual([limit]);
-    memory.collect(0.6);
-    expect(await refusalsOf(2)).toEqual([]);
-  });
+    test("a default queue size limit refuses data only while the process is low on memory", async () => {
+      const { memory, refusalsOf } = await setUp();
+      memory.collect(0.6);
+      expect(await refusalsOf(100)).toEqual([]);
+      memory.collect(0.78);
+      expect(await refusalsOf(2)).toEqual([limit]);
+      memory.collect(0.6);
+      expect(await refusalsOf(2)).toEqual([]);
+    });
 
-  test("a queue with the default size limit may use its minimum share of the heap even when memory is low", async () => {
-    const { memory, refusalsOf } = await setUp();
-    memory.collect(0.9);
-    expect(await refusalsOf(8)).toEqual([]);
-    expect(await refusalsOf(30)).toEqual([limit]);
-  });
+    test("a queue keeps a minimum share of the heap even when memory is low", async () => {
+      const { memory, refusalsOf } = await setUp();
+      memory.collect(0.9);
+      expect(await refusalsOf(8)).toEqual([]);
+      expect(await refusalsOf(30)).toEqual([limit]);
+    });
 
-  test("an explicit byte limit applies even when memory is plentiful", async () => {
-    const { refusalsOf } = await setUp({ [limit]: 100_000 });
-    expect(await refusalsOf(38)).toEqual([limit]);
-  });
-});
+    test("an explicit byte limit applies even when memory is plentiful", async () => {
+      const { refusalsOf } = await setUp({ [limit]: 100_000 });
+      expect(await refusalsOf(38)).toEqual([limit]);
+    });
+  },
+);
 
-test("a slow process whose mailbox fills the heap does not stop a fast process from receiving messages", async () => {
+test("a slow process's full mailbox does not block messages to a fast process", async () => {
   const { memory, node, shells } = await start("inboundBytes");
   const [stuck, quick] = [node.spawn(() => NEVER), node.spawn(() => "answer")];
   for (let sent = 0; sent < 100; sent += 1) node.send(stuck, TEXT);
@@ -221,7 +221,7 @@ test("a slow process whose mailbox fills the heap does not stop a fast process f
   expect(await shells.until(node.call(quick, TEXT))).toBe("answer");
 });
 
-test("when memory is low, a very large mailbox reduces the memory available for registered names and groups", async () => {
+test("a very large mailbox leaves less memory for group memberships", async () => {
   const { memory, node } = await start("inboundBytes", {}, "tableBytes");
   const join = () => node.groups.join("g", node.spawn(), { meta: TEXT });
   const stuck = node.spawn(() => NEVER);
@@ -255,7 +255,7 @@ test("by default, idle objects are evicted only while memory is low", async () =
   expect(node.stats().objects.evictions).toBeGreaterThan(50);
 });
 
-test("idle objects do not reduce the mailbox limit, and are evicted when memory is needed", async () => {
+test("idle objects are evicted to make room for mailbox messages", async () => {
   const { memory, node, shells } = await start("objectBytes", {}, "inboundBytes");
   node.host(Note, { store: memoryObjects() });
   for (let key = 0; key < 100; key += 1) await shells.until(node.object(Note, `${key}`).write());

@@ -2,7 +2,7 @@ import { expect, test } from "vitest";
 import { simulate } from "../../../src/testing.ts";
 import { Shells } from "../../support/shells.ts";
 
-test("a starting node waits for its only peer, which is stalled, and receives that peer's registered names", async () => {
+test("a starting node waits for the registered names of its only, stalled peer", async () => {
   const shells = new Shells("stalled peer");
   const first = await shells.start("first");
   await shells.until(first.names.register("billing", first.spawn()));
@@ -39,7 +39,7 @@ async function withSilentHolder() {
   return shells;
 }
 
-test("a starting node waits for a peer that others suspect of failure, and receives its registered names", async () => {
+test("a starting node waits for the registered names of a peer suspected of failure", async () => {
   const shells = await withSilentHolder();
   const found = shells.begin("late").then((node) => node.names.whereis("billing"));
   await shells.run(6_000);

@@ -19,7 +19,7 @@ function around(above: number, below: number) {
 
 describe("settings for round trips of 2 s", () => {
   test.each(around(1.05 * ROUND_TRIP_MS, 0.8 * ROUND_TRIP_MS))(
-    "a starting node finds a distant cluster only if its failure timeout is long enough (tried with $ms ms)",
+    "finding a distant cluster needs a long enough failure timeout ($ms ms)",
     async ({ isEnough, ms }) => {
       const { startBoth } = twoRegions({
         failureDetection: { heartbeatMs: 500, suspectAfterMs: 1_000, deadAfterMs: ms },
@@ -31,7 +31,7 @@ describe("settings for round trips of 2 s", () => {
   );
 
   test.each(around(2 * ROUND_TRIP_MS, ROUND_TRIP_MS / 2))(
-    "two distant nodes find each other only if the discovery period is long enough (tried with $ms ms)",
+    "distant nodes need a long enough discovery period to find each other ($ms ms)",
     async ({ isEnough, ms }) => {
       const { begin, link, shells } = twoRegions({ failureDetection: { discoveryMs: ms } });
       // NATS servers learn of a subscription only when it has crossed the link. The simulated ones would know at once.
@@ -42,7 +42,7 @@ describe("settings for round trips of 2 s", () => {
   );
 
   test.each(around(15_000, 12_000))(
-    "nodes survive a 15 s link outage only if the grace period is long enough (tried with $ms ms)",
+    "surviving a 15 s network outage needs a long enough grace period ($ms ms)",
     async ({ isEnough, ms }) => {
       const { link, shells, startBoth } = twoRegions({ failureDetection: { busGraceMs: ms } });
       const { east, west } = await startBoth();
@@ -57,7 +57,7 @@ describe("settings for round trips of 2 s", () => {
   );
 
   test.each(around(5 * ROUND_TRIP_MS, ROUND_TRIP_MS))(
-    "calls to objects moving between distant nodes succeed only if the timeout is long enough (tried with $ms ms)",
+    "calls to objects moving between distant nodes need a long enough timeout ($ms ms)",
     async ({ isEnough, ms }) => {
       const { shells, startBoth } = twoRegions({ limits: { callMs: ms } });
       const { east, west } = await startBoth();
@@ -84,7 +84,7 @@ describe("settings for round trips of 2 s", () => {
   );
 
   test.each(around(15 * ROUND_TRIP_MS, 5 * ROUND_TRIP_MS))(
-    "a hung singleton moves to a distant node only if the drain timeout is long enough (tried with $ms ms)",
+    "handing over a distant, hung singleton needs a long enough drain timeout ($ms ms)",
     async ({ isEnough, ms }) => {
       const { shells, startBoth } = twoRegions({ limits: { drainMs: ms } });
       const { east, west } = await startBoth();
@@ -103,7 +103,7 @@ describe("settings for round trips of 2 s", () => {
   );
 
   test.each(around(4.1 * ROUND_TRIP_MS, 2.5 * ROUND_TRIP_MS))(
-    "a lease on distant servers is acquired and kept only if its TTL is long enough (tried with $ms ms)",
+    "holding a lease on distant servers needs a long enough TTL ($ms ms)",
     async ({ isEnough, ms }) => {
       const shells = new Shells("distant leases");
       const leases = new MemoryLeases({

@@ -23,7 +23,7 @@ test("a sender with a full flow-control window requests one acknowledgement per 
   expect(east.stats().frames.sent - sent).toBeLessThanOrEqual(1);
 });
 
-test("waiting for messages to be flushed does not mistake a high-latency peer for a stalled one", async () => {
+test("flushing messages does not mistake a high-latency peer for a stalled one", async () => {
   const { shells, startBoth } = twoRegions({ failureDetection: { heartbeatMs: 500, suspectAfterMs: 1_500 } });
   const { east, west } = await startBoth();
   sendBurst(east, west, 100);

@@ -45,7 +45,7 @@ describe("messages that arrive before the sender's handshake completes", () => {
   });
 
   test.each([0, 1, 1_000])(
-    "the buffer for messages that arrive during a handshake bounds its real memory use (%i bytes each)",
+    "messages buffered during a handshake use bounded memory (%i bytes each)",
     (bytes) => {
       const fixture = new EarlyMessagesFixture();
       const offered = 200_000;

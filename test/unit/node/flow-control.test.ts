@@ -145,7 +145,7 @@ describe("a receiver that does not read", () => {
     expect(onB.got.length + a.stats().messages.undelivered).toBe(300);
   });
 
-  test("local group members still get a message that is refused for a stalled remote receiver", async () => {
+  test("a stalled remote receiver does not keep a message from local group members", async () => {
     const { a, c, member, next, onC, publishFor, shells } = await setUp({}, LIMITED);
     c.groups.leave("g", onC.pid);
     await shells.run(100);
@@ -158,7 +158,7 @@ describe("a receiver that does not read", () => {
     expect(got).toHaveLength(1);
   });
 
-  test("waiting for messages to be flushed skips a stalled receiver once it is suspected of failure", async () => {
+  test("flushing messages stops waiting for a receiver that is suspected of failure", async () => {
     const { a, msOf, onB, publishFor, shells } = await setUp();
     shells.network.pause("b");
     await publishFor(200);

@@ -409,7 +409,7 @@ describe("groups and messages", () => {
 describe.each([
   ["can", { level: 1 }],
   ["cannot", { at: new Date(1) }],
-])("members whose metadata %s be frozen", (_can, meta) => {
+])("group members whose metadata %s be made immutable", (_can, meta) => {
   test("sharedMembers returns the same frozen list until the group changes", async () => {
     const [a] = await new Shells("shared members").startAll("a");
     expect(a.groups.sharedMembers("g")).toBe(a.groups.sharedMembers("g"));

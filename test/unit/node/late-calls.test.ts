@@ -70,7 +70,7 @@ async function setUp(seed: string) {
 describe("a call whose caller has stopped waiting", () => {
   for (const [how, giveUp] of Object.entries(giveUps)) {
     for (const [why, hinder] of Object.entries(obstacles)) {
-      test(`a call that the caller abandons ${DESCRIPTIONS[how]} never runs after being delayed because ${DESCRIPTIONS[why]}`, async () => {
+      test(`a call abandoned ${DESCRIPTIONS[how]} never runs after being delayed because ${DESCRIPTIONS[why]}`, async () => {
         const { a, b, begun, callee, shells } = await setUp(`${how} ${why}`);
         const goOn = hinder(shells);
         for (const attempt of ["one", "two", "three"])

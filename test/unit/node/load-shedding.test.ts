@@ -84,7 +84,7 @@ const shutdown = new AbortController().signal;
 
 const isRefusal = (error: unknown) => error instanceof LimitExceededError && error.limit === "timeoutMs";
 
-describe.each([3, 10])("at %i times its capacity", (load) => {
+describe.each([3, 10])("a call target loaded to %i times its capacity", (load) => {
   test.each([
     ["a process", processes(1), 20, 50, false],
     ["a process with concurrency", processes(1, 5), 100, 50, false],
@@ -127,7 +127,7 @@ describe.each([
   ["a process", processes(1)],
   ["an object", objects(1)],
 ])("load shedding in %s", (_name, callee) => {
-  test("load shedding answers the calls of a burst that can finish in time, and never starts the rest", async () => {
+  test("load shedding starts only those calls of a burst that can finish in time", async () => {
     const { begun, ended, send, shells } = await setUp(callee, () => 40);
     await shells.until(send(300, 5_000));
     await shells.run(1_000);
@@ -172,7 +172,7 @@ describe.each([
     ["an abort signal that never fires", () => shutdown, false],
     ["their own abort signal, sent from another node,", () => new AbortController().signal, true],
   ])(
-    "under overload, calls with %s are all answered while other calls keep being cancelled",
+    "calls with %s are all answered amid a flood of cancelled calls",
     async (_what, signalOf, isElsewhere) => {
       const { ended, send, shells } = await setUp(callee, () => 40);
       const isPatient = (number: number) => number % 25 === 0;
@@ -205,20 +205,17 @@ describe.each([
   test.each([
     ["without", undefined],
     ["with", new AbortController().signal],
-  ])(
-    "other callers' cancellations do not make load shedding refuse a queued call %s an abort signal",
-    async (_how, signal) => {
-      const { ended, send, shells } = await setUp(callee, () => 40);
-      void send(20, 1_000, signal);
-      for (let tick = 0; tick < 80; tick += 1) {
-        void send(1, 1_000, abortAfter(shells, 550));
-        void send(1, 1_000, signal);
-        await shells.run(40);
-      }
-      await shells.run(1_000);
-      expect(ended.filter(({ error }) => error === undefined)).toHaveLength(100);
-    },
-  );
+  ])("a queued call %s an abort signal is not refused because other callers cancel", async (_how, signal) => {
+    const { ended, send, shells } = await setUp(callee, () => 40);
+    void send(20, 1_000, signal);
+    for (let tick = 0; tick < 80; tick += 1) {
+      void send(1, 1_000, abortAfter(shells, 550));
+      void send(1, 1_000, signal);
+      await shells.run(40);
+    }
+    await shells.run(1_000);
+    expect(ended.filter(({ error }) => error === undefined)).toHaveLength(100);
+  });
 
   test("load shedding stops refusing retrying callers once the overload is over", async () => {
     const { ended, send, shells } = await setUp(callee, () => 40);
@@ -252,7 +249,7 @@ describe.each([
     expect(ended.filter(({ error, number }) => steady.has(number) && error !== undefined)).toEqual([]);
   });
 
-  test("load shedding refuses no long-timeout call while short-timeout calls expire", async () => {
+  test("load shedding spares calls with long timeouts during a sustained overload", async () => {
     const { ended, send, shells } = await setUp(callee, () => 40);
     const patient = new Set<number>();
     for (let tick = 0; tick < 100; tick += 1) {
@@ -330,7 +327,7 @@ describe.each([
     expect(ended.filter(({ error, number }) => number >= 40 && error !== undefined)).toEqual([]);
   });
 
-  test("load shedding accepts a call with a long timeout while refusing calls with short timeouts", async () => {
+  test("an overloaded server still answers a single call with a long timeout", async () => {
     const { ended, send, shells } = await setUp(callee, () => 40);
     for (let tick = 0; tick < 75; tick += 1) {
       void send(5, 1_000);

@@ -61,7 +61,7 @@ test("a name conflict between high-latency nodes is resolved", () =>
     expect(nodes.filter((node) => node.names.whereis("name")?.node === node.id)).toHaveLength(1);
   }));
 
-test("exactly one concurrent registration of a name wins even if the round trip exceeds the request timeout", () =>
+test("exactly one competing name registration wins even when latency exceeds the timeout", () =>
   run(
     async (sim, nodes) => {
       const stagger = () => sim.sleep(2_500 * sim.random());

@@ -99,7 +99,7 @@ test.each(["a process", "an object without a host"])(
   },
 );
 
-test("in-memory object states are still handed over to a node that is briefly at its inbound byte limit", async () => {
+test("object state is handed over even if the receiver is briefly at its byte limit", async () => {
   const { a, b, shells } = await setUp({ inboundBytes: 5_000 });
   const Counter = defineObject("counter", { state: () => 0, calls: { up: (self) => (self.state += 1) } });
   const first = a.host(Counter);
@@ -119,7 +119,7 @@ const Notes = defineObject("notes", {
   reads: { count: (state) => state },
 });
 
-test("calls to an object that no node hosts yet count only once against the byte limit for pending requests", async () => {
+test("calls waiting for an object's host count only once against the byte limit", async () => {
   const { a, b, shells } = await setUp({ pendingBytes: 60_000 });
   const calls = Promise.all(Array.from({ length: 5 }, () => b.object(Notes, "x").add(KB_10)));
   await shells.run(100);
@@ -128,7 +128,7 @@ test("calls to an object that no node hosts yet count only once against the byte
   expect(b.stats().pendingBytes).toBe(0);
 });
 
-test("calls that wait for a hung object store do not use up the memory that read-only calls need", async () => {
+test("a hung object store does not starve read-only calls of memory", async () => {
   const { a, b, shells } = await setUp({ inboundBytes: 60_000 });
   const inner = memoryObjects();
   const save: typeof inner.save = (id, ...rest) => (id.key === "stuck" ? never() : inner.save(id, ...rest));
@@ -144,7 +144,7 @@ test("calls that wait for a hung object store do not use up the memory that read
   expect(await shells.until(b.object(Notes, "other").count())).toBe(1);
 });
 
-test("in-memory objects received from another node do not use up the memory that persistent objects need", async () => {
+test("in-memory objects handed over by a peer do not crowd out persistent objects", async () => {
   const { a, b, shells } = await setUp({ objectBytes: 1_000_000 });
   const Cache = defineObject("cache", {
     state: () => "",
@@ -190,7 +190,7 @@ test("objects can start while the name and group tables are full", async () => {
   expect(await shells.until(a.object(Notes, "x").add(""))).toBe(1);
 });
 
-test("an object call whose reply does not fit the outbound queue is not reported as a failed save", async () => {
+test("an object reply that overflows the send queue is not reported as a failed save", async () => {
   const { a, b, shells } = await setUp({ outboundBytes: 20_000 });
   const { pid } = b.spawn();
   const Echo = defineObject("echo", {

@@ -21,7 +21,7 @@ test("the join traffic per peer does not grow with the cluster size", async () =
   expect(await joinBytesPerPeer(24)).toBeLessThan(1.3 * (await joinBytesPerPeer(8)));
 });
 
-test("a startup timeout error names the node that peers can reach but the starting node cannot", async () => {
+test("a startup timeout error names the peer that could not be reached", async () => {
   await simulate({
     seeds: 1,
     nodes: 3,

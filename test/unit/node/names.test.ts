@@ -44,7 +44,7 @@ describe("names", () => {
     await expect(a.names.update("nobody", () => 1)).rejects.toThrow(NoSuchNameError);
   });
 
-  test("name operations see a peer's new registration once any later message from that peer has arrived", async () => {
+  test("a peer's name registration is visible once any later message from it arrives", async () => {
     const shells = new Shells("what a node knows");
     const [a, b] = await shells.startAll("a", "b");
     const holder = a.spawn();
@@ -207,7 +207,7 @@ describe("names", () => {
     await expect(registered).rejects.toThrow(NotLocalError);
   });
 
-  test("after a partition, the oldest registration's conflict resolver decides which process keeps the name", async () => {
+  test("after a partition, the oldest registration's resolver decides a name conflict", async () => {
     const shells = new Shells("clash");
     const [a, b] = await shells.startAll("a", "b");
     shells.network.partition([["a"], ["b"]]);

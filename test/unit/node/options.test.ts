@@ -50,7 +50,7 @@ describe("defaults", () => {
     });
   });
 
-  test("default timeouts scale together, so name requests never time out before a hung node is suspected", () => {
+  test("default timeouts scale with the configured failure detection settings", () => {
     const times = parseOptions({
       cluster: "c",
       failureDetection: { suspectAfterMs: 6_000 },

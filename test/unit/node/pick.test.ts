@@ -39,7 +39,7 @@ async function start(scope?: string) {
   return { shells, groups, a, b, c, drain, suspect };
 }
 
-describe("pick()", () => {
+describe("picking a group member", () => {
   test.each([
     ["the default namespace", undefined],
     ["a custom namespace", "jobs"],
@@ -57,14 +57,14 @@ describe("pick()", () => {
     },
   );
 
-  test("picking a group member prefers draining nodes to nodes suspected of failure if no healthy node is left", async () => {
+  test("picking a group member prefers draining nodes to possibly failed ones", async () => {
     const { a, b, drain, groups, suspect } = await start();
     await drain(a, b);
     await suspect("c");
     expect(STRATEGIES.map((strategy) => picked(groups, strategy))).toEqual(["ab", "ab", "ab"]);
   });
 
-  test("a draining node picks group members on other nodes, unless all of those are draining too", async () => {
+  test("a draining node picks group members on nodes that are not draining, if any", async () => {
     const { a, b, c, drain } = await start();
     await drain(a);
     expect(STRATEGIES.map((strategy) => picked(a.groups, strategy))).toEqual(["bc", "bc", "bc"]);
@@ -72,7 +72,7 @@ describe("pick()", () => {
     expect(STRATEGIES.map((strategy) => picked(a.groups, strategy))).toEqual(["a", "abc", "abc"]);
   });
 
-  test("picking a group member by hash returns the same member while that member's node drains", async () => {
+  test("picking a group member by hash is unaffected by draining nodes", async () => {
     const { a, drain, groups } = await start();
     const byKey = () =>
       Array.from({ length: 30 }, (_, key) => groups.pick("workers", { hash: `${key}` })?.node);

@@ -132,7 +132,7 @@ function mutatingMembers(
   return { looks, processes };
 }
 
-describe.each(cases)("$what, $where", ({ each, wrap, unwrap }) => {
+describe.each(cases)("mutating shared data: $what, $where", ({ each, wrap, unwrap }) => {
   const fresh = (): unknown => wrap(each.make());
   const look = (value: unknown): unknown => each.look(unwrap(value) as never);
   const mutate = (value: unknown): unknown => each.mutate(unwrap(value) as never);

@@ -4,13 +4,13 @@ import { ReceivedCalls } from "../../../src/node/received-calls.ts";
 
 const nodeId = (index: number) => `n${index}` as NodeId;
 
-test("receiving an older call again does not lower the highest call id recorded for the sending node", () => {
+test("an out-of-order call does not lower the highest call id seen from a node", () => {
   const received = new ReceivedCalls();
   for (const id of [7, 9, 8]) received.record(nodeId(0), id);
   expect([received.lastIdOf(nodeId(0)), received.lastIdOf(nodeId(1))]).toEqual([9, 0]);
 });
 
-test("the highest call id recorded for a sending node is never underestimated after that node's record is evicted", () => {
+test("evicting a sender's record does not lower the highest call id seen from it", () => {
   const received = new ReceivedCalls();
   received.record(nodeId(0), 100);
   for (let index = 1; index <= 5_000; index += 1) received.record(nodeId(index), 1);

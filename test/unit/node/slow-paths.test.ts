@@ -57,7 +57,7 @@ describe("distant lease servers with the default ttlMs", () => {
 });
 
 test.each([250, 1_000, 1_250])(
-  "a node with a %d ms delay to its message bus reports itself as ready until the bus stalls",
+  "a node with %d ms of bus latency reports ready until the bus stalls",
   async (delayMs) => {
     const shells = new Shells("distant bus");
     const node = await shells.start("node");
@@ -87,7 +87,7 @@ test.each([250, 1_000, 1_250])(
 );
 
 test.each([250, 500, 1_000])(
-  "with a network delay of %d ms, a call's timeout error says that the called object has not started yet",
+  "a timeout error says that the called object is still starting (latency: %d ms)",
   async (delayMs) => {
     const { east, shells, west } = await startApart({ delayMs });
     const Slow = defineObject("slow", {

@@ -75,7 +75,7 @@ describe("stopping a node", () => {
     expect(shells.clock.pending).toBe(0);
   });
 
-  test("peers see a stopping node's processes end at once, even if the node is slow to hand over its work", async () => {
+  test("peers see a node's processes end as soon as it begins to stop", async () => {
     const shells = new Shells("stop at once");
     const [a, b] = await shells.startAll("a", "b", "c");
     const [named, member] = [b.spawn(), b.spawn()];

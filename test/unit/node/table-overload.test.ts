@@ -33,7 +33,7 @@ async function outcomes(promises: readonly Promise<unknown>[]): Promise<Record<s
 const times = <T>(length: number, make: (index: number) => T): T[] =>
   Array.from({ length }, (_, index) => make(index));
 
-describe("logBytes", () => {
+describe("the memory limit for replication logs", () => {
   test("the replication logs of all namespaces share one byte limit", async () => {
     const { shells, a } = await cluster({ logBytes: 200 * KIB });
     const member = a.spawn();
@@ -44,7 +44,7 @@ describe("logBytes", () => {
   });
 });
 
-describe("tableBytes", () => {
+describe("the memory limit for the registry of names and groups", () => {
   test("other nodes' names count against the registry's memory limit until they are removed", async () => {
     const { shells, a, b } = await cluster({ tableBytes: 90 * KIB });
     const holder = a.spawn();
@@ -102,7 +102,7 @@ describe("tableBytes", () => {
     expect(used(a, "tableBytes")).toBe(0);
   });
 
-  test("the HTTP service's copy of names and groups counts against the registry's memory limit until it stops", async () => {
+  test("the HTTP service's copy of the registry counts against the memory limit", async () => {
     const { shells, a } = await cluster();
     a.groups.join("g", a.spawn());
     const before = used(a, "tableBytes") ?? 0;
@@ -146,7 +146,7 @@ describe("tableBytes", () => {
   });
 });
 
-describe("watchBytes", () => {
+describe("the memory limit for queued watch events", () => {
   test("when watches exceed their memory limit, only the slowest watcher loses its queued events", async () => {
     const { a } = await cluster({ watchBytes: 100 * KIB });
     const member = a.spawn();

@@ -74,7 +74,7 @@ const METHODS: Readonly<Record<string, Begin>> = {
     node.states(Cart).import('{"type":"cart","key":"ann","version":1,"state":1}\n', options),
 };
 
-describe.each(Object.entries(METHODS))("%s", (method, begin) => {
+describe.each(Object.entries(METHODS))("the async API method %s", (method, begin) => {
   // A multicall reports timeouts in its result.
   if (method !== "multicall")
     test(`a timeout error includes the caller's stack trace (API: ${method})`, async () => {
@@ -162,7 +162,7 @@ test("nodes, watches and subscriptions share one listener on a common abort sign
   expect(getEventListeners(signal, "abort")).toEqual([]);
 });
 
-test("every error in the result of a call to multiple targets includes the caller's stack trace", async () => {
+test("errors from a call to multiple targets include the caller's stack trace", async () => {
   const { node, resume, shells } = await startStalled();
   const throwing = node.spawn(() => Promise.reject(new Error("broken")));
   const usersFunction = () =>
@@ -184,7 +184,7 @@ test("drain() on a stopped node rejects with an error that includes the caller's
 });
 
 test.each(Object.entries(METHODS))(
-  "an aborted operation rejects with the abort reason even if that error object is frozen (API: %s)",
+  "an aborted operation rejects with the abort reason even if it is frozen (API: %s)",
   async (_method, begin) => {
     const { node, resume, shells } = await startStalled();
     const controller = new AbortController();
@@ -235,7 +235,7 @@ test("an object call that is aborted while it runs has an unknown outcome, whate
   expect(reason).toHaveProperty("outcome", "unknown");
 });
 
-test("a running object call has an unknown outcome even if its abort reason is the error of a call that never began", async () => {
+test("a running object call does not inherit the outcome of its abort reason", async () => {
   const shells = new Shells("aborted");
   const node = await shells.start("a");
   const controller = new AbortController();

@@ -19,7 +19,7 @@ async function withPeers(...names: string[]) {
   return { hang, ping, shells };
 }
 
-test("a node that is switching NATS servers pings a second peer if the first peer that it pinged hangs", async () => {
+test("a node switching NATS servers pings another peer if the first one hangs", async () => {
   const { hang, ping } = await withPeers("a", "b");
   const [witness = "", ...others] = (await ping()) ?? [];
   expect(others).toEqual([]);
@@ -28,7 +28,7 @@ test("a node that is switching NATS servers pings a second peer if the first pee
   expect(await ping()).toEqual([witness === "a" ? "b" : "a"]);
 });
 
-test("a node moving to another NATS server waits for a hung peer that is alone on its server", async () => {
+test("a node switching NATS servers waits for its only peer while that peer hangs", async () => {
   const { hang, ping, shells } = await withPeers("a");
   hang("a");
   expect([await ping(), await ping()]).toEqual([undefined, undefined]);
@@ -36,14 +36,14 @@ test("a node moving to another NATS server waits for a hung peer that is alone o
   expect(await ping()).toEqual(["a"]);
 });
 
-test("a node moving to another NATS server stops pinging a hung peer once that peer is down", async () => {
+test("a node switching NATS servers stops pinging a peer that is declared down", async () => {
   const { hang, ping, shells } = await withPeers("a");
   hang("a");
   await shells.run(DEFAULT_TIMES.deadAfterMs - 1_500);
   expect([await ping(), await ping()]).toEqual([undefined, []]);
 });
 
-test("a node stops waiting for a hung peer when its move to another NATS server ends", async () => {
+test("aborting a switch of NATS servers ends the wait for a hung peer", async () => {
   const { hang, ping, shells } = await withPeers("a");
   hang("a");
   const beganMs = shells.clock.now().monotonicMs;

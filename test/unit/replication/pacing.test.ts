@@ -143,7 +143,7 @@ test("a hung peer does not block one of the limited slots for replication transf
   expect(link.catchUp()).toBeLessThan(5_000);
 });
 
-test("a node does not resend replication data that is still queued when the replica retries too early", () => {
+test("a replica's premature retry does not cause queued data to be sent twice", () => {
   const link = joining(1, 9_000, NARROW);
   const [owner] = link.owners as [Replica];
   const askWithRetry = () => {
@@ -195,7 +195,7 @@ test("a replica backs off when a peer on an older version keeps restarting its s
 
 const RELEASED = { roundTripMs: 0, bytesPerMs: 64 };
 
-test("replication requests to a silent peer on an older version repeat every 3 s without backoff", () => {
+test("replication requests to a silent peer on an older version repeat every 3 s", () => {
   const { reader } = joining(1, 0, RELEASED);
   const askedAtMs: number[] = [];
   for (let nowMs = 0; nowMs <= 12_000; nowMs += 100) {
@@ -205,7 +205,7 @@ test("replication requests to a silent peer on an older version repeat every 3 s
   expect(askedAtMs).toEqual([0, 3_000, 6_000, 9_000, 12_000]);
 });
 
-test("when several peers on an older version restart their snapshot transfers, a replica resumes only one", () => {
+test("a replica resumes only one of the snapshot transfers that older peers restart", () => {
   const { owners, reader } = joining(2, 0, RELEASED);
   for (const id of [1, 2]) {
     reader.sent.length = 0;

@@ -180,7 +180,7 @@ describe("a replicated log", () => {
     expect(newcomer.table(owner.id)).toEqual(owner.table(owner.id));
   });
 
-  test("a replica asks for a snapshot when its checksum differs from the source's at the same log position", () => {
+  test("a replica requests a snapshot when its checksum differs from the source's", () => {
     owner.write(1, 2, 3);
     exchange();
     reader.table(owner.id).delete("k2");

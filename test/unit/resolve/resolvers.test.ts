@@ -51,14 +51,14 @@ describe("random conflict resolvers", () => {
     }
   });
 
-  test("resolving a name conflict by random choice picks the same winner in any order of the competing processes", () => {
+  test("the random conflict resolver picks the same winner in any input order", () => {
     for (const { clash } of clashes(50)) {
       const reversed = { ...clash, contenders: clash.contenders.toReversed() };
       expect(keptBy(randomExit, reversed)).toBe(keptBy(randomExit, clash));
     }
   });
 
-  test("resolving name conflicts by random choice lets each of three competing processes win about a third of the time", () => {
+  test("the random conflict resolver picks each of three processes about equally often", () => {
     const wins = [0, 0, 0];
     for (const { clash } of clashes(3_000)) {
       const winner = clash.contenders.findIndex(({ pid }) => pid === keptBy(randomExit, clash));

@@ -45,7 +45,7 @@ class Worker implements Runnable {
   }
 }
 
-describe("the time budget of handlers per event-loop turn", () => {
+describe("the scheduler's time budget per event-loop iteration", () => {
   /** Runs until all mailboxes are empty, and returns how long each event-loop turn took. */
   function runAll(...loads: readonly [messages: number, msPerMessage: (message: number) => number][]) {
     const clock = new WorkClock();
@@ -65,7 +65,7 @@ describe("the time budget of handlers per event-loop turn", () => {
     return { took, looks: clock.looks };
   }
 
-  test("a message that exceeds the scheduler's time budget is the only one handled in that event-loop iteration", () => {
+  test("the scheduler yields after each message that exceeds its time budget", () => {
     expect(runAll([5, () => 200]).took).toEqual([200, 200, 200, 200, 200]);
   });
 
@@ -91,7 +91,7 @@ describe("the time budget of handlers per event-loop turn", () => {
     expect(took.length).toBe(1);
   });
 
-  test("messages that arrive one by one share the scheduler's time budget for one event-loop iteration", () => {
+  test("messages that arrive separately share one time budget per event-loop iteration", () => {
     const clock = new WorkClock();
     const queue = new RunQueue(clock, () => {});
     const workers = Array.from({ length: 60 }, () => new Worker(clock, 1, () => 200));
@@ -118,7 +118,7 @@ describe("the time budget of handlers per event-loop turn", () => {
     expect(clock.ms).toBeCloseTo(turnMs, 0);
   });
 
-  test("work that async callbacks do after their first await counts against the scheduler's time budget", async () => {
+  test("async work after the first await counts against the scheduler's time budget", async () => {
     const clock = new WorkClock();
     const queue = new RunQueue(clock, () => {});
     for (let count = 0; count < 100; count += 1)

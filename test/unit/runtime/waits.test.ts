@@ -84,7 +84,7 @@ describe("deadlines", () => {
   });
 });
 
-describe("an alarm", () => {
+describe("a reschedulable timer", () => {
   test("a timer delayed by a blocked event loop fires only after sockets are read", () => {
     const clock = new VirtualClock();
     const events: string[] = [];

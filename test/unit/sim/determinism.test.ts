@@ -91,7 +91,7 @@ describe("independent random streams in the simulator", () => {
   });
 });
 
-describe("determinism guard", () => {
+describe("detecting nondeterministic calls in a simulation", () => {
   test.each<[string, () => unknown]>([
     ["Date.now", () => Date.now()],
     ["performance.now", () => performance.now()],

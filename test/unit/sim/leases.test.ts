@@ -118,26 +118,23 @@ describe("scripted lease scenarios", () => {
       ["server data after a fault: lost", "a server is given a token floor"],
     ],
     ["a slow final reply", slowLastQuorumReplyScenario, ["granted", "lost"]],
-  ])(
-    "the simulated lease scenario with %s reaches its intended code paths for every seed tried",
-    (_what, scenario, coveragePoints) => {
-      const draw = new RandomPicker(new SeededRandom("stories"));
-      for (let count = 0; count < repeated(8); count += 1) {
-        const servers = draw.pick([3, 5]);
-        const shape = { servers, nodes: draw.between(2, 4), restAtMs: draw.between(4_000, 12_000) };
-        const plan: LeaseTestPlan = {
-          ...FAULT_FREE_PLAN,
-          ...shape,
-          ...scenario(draw, shape, FAULT_FREE_PLAN.settings),
-          seed: `${count}`,
-        };
-        expect(parseLeaseTestPlan(formatTestPlan(plan))).toEqual(plan);
-        const result = runLeaseTestPlan(plan);
-        expect(result.violation).toBeUndefined();
-        expect(result.coveragePoints).toEqual(expect.arrayContaining(coveragePoints));
-      }
-    },
-  );
+  ])("the lease scenario with %s reaches its intended code paths", (_what, scenario, coveragePoints) => {
+    const draw = new RandomPicker(new SeededRandom("stories"));
+    for (let count = 0; count < repeated(8); count += 1) {
+      const servers = draw.pick([3, 5]);
+      const shape = { servers, nodes: draw.between(2, 4), restAtMs: draw.between(4_000, 12_000) };
+      const plan: LeaseTestPlan = {
+        ...FAULT_FREE_PLAN,
+        ...shape,
+        ...scenario(draw, shape, FAULT_FREE_PLAN.settings),
+        seed: `${count}`,
+      };
+      expect(parseLeaseTestPlan(formatTestPlan(plan))).toEqual(plan);
+      const result = runLeaseTestPlan(plan);
+      expect(result.violation).toBeUndefined();
+      expect(result.coveragePoints).toEqual(expect.arrayContaining(coveragePoints));
+    }
+  });
 });
 
 describe("fault statistics of the lease simulation", () => {
@@ -235,7 +232,7 @@ describe("parsing lease plans", () => {
     expect(() => parseLeaseTestPlan(JSON.stringify(plan))).toThrow(message);
   });
 
-  test("the parser for cluster simulation plans rejects a lease plan and says which workload to use", () => {
+  test("the cluster simulator rejects a lease simulation plan and names the right workload", () => {
     expect(() => parseTestPlan(JSON.stringify(FAULT_FREE_PLAN))).toThrow(
       "it was written for --workload leases, and this is --workload cluster",
     );

@@ -11,7 +11,7 @@ import { errorsOf, summaryOf } from "../../sim/mutants/report.ts";
 import type * as Simulate from "../../sim/mutants/simulate.ts";
 import { SURVIVORS } from "../../sim/mutants/survivors.ts";
 
-describe("planted bugs", () => {
+describe("mutation testing with injected bugs", () => {
   let folder = "";
   beforeAll(async () => {
     folder = await mkdtemp(join(tmpdir(), "rollcall-mutants-"));
@@ -64,7 +64,7 @@ describe("planted bugs", () => {
     },
   );
 
-  test("mutation test report gives the replay command for a seed that fails on unmodified code", () => {
+  test("mutation testing prints a replay command for seeds that fail on unmodified code", () => {
     const finding: DetectionResult = {
       mutant: CANARY,
       found: undefined,

@@ -67,7 +67,7 @@ describe("full-node simulation", () => {
       expect(reached.get(point), point).toBeGreaterThanOrEqual(SEEDS / 6);
   });
 
-  test("given the same seed, simulating complete nodes includes all operations and faults of simulating only the protocol", () => {
+  test("a full-node simulation includes all events of the protocol-only simulation with its seed", () => {
     for (let seed = 1; seed <= repeated(12); seed += 1) {
       const [plan, more] = [
         generateClusterTestPlan(`calm ${seed}`),
@@ -92,7 +92,7 @@ describe("full-node simulation", () => {
     }
   });
 
-  test("simulating complete nodes covers name takeover, conditional unregister, name update and bulk group join", async () => {
+  test("a full-node simulation runs name takeovers, unregisters, updates and bulk group joins", async () => {
     const operations: TestPlan["operations"] = [
       { kind: "register", atMs: 3_000, node: 0, name: "x", owner: 0, process: 0 },
       { kind: "takeover", atMs: 3_100, node: 1, name: "x", owner: 1, process: 0 },

@@ -28,7 +28,7 @@ test("summary of many simulation runs equals the sum of the single runs", async 
   expect(summary.unreached).toEqual(EXPECTED_COVERAGE_POINTS.filter((point) => !reached.includes(point)));
 });
 
-test("merged summaries of a split seed range equal the summary of the whole range", async () => {
+test("splitting a batch of simulations does not change its merged summary", async () => {
   const clock = new VirtualClock();
   const whole = await runSeedBatch({ from: 0, seeds: 5, tier: SIMULATION_TIERS.machine, clock });
   const shares = new SummaryBuilder(EXPECTED_COVERAGE_POINTS);
@@ -56,7 +56,7 @@ test("a batch of simulations runs no seeds when its abort signal has already fir
 });
 
 test.each(Object.values(SIMULATION_TIERS))(
-  "a simulation's list of code paths that it must cover has no duplicates (simulation type: $name)",
+  "the $name simulation lists each required code path only once",
   ({ expectedCoveragePoints, name }) => {
     // The network tier runs the shell tier's plans, and lists only the coverage points that it adds.
     if (name === "network") expect(expectedCoveragePoints).toHaveLength(2);

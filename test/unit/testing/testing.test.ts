@@ -18,8 +18,8 @@ async function failureOf(run: Promise<unknown>): Promise<SimulationFailedError> 
   return error;
 }
 
-describe("the resolver-under-test example", () => {
-  test("the simulator finds that a conflict resolver that keeps only the newest shopping cart loses items", async () => {
+describe("the example that tests a conflict resolver", () => {
+  test("the simulator catches an example conflict resolver that loses shopping cart items", async () => {
     const failure = await failureOf(shopThroughPartitions(keepTheNewest, 20));
     expect(failure.message).toMatch(/got lost: n\d has/);
     expect(failure.message).toContain(`{ seed: "${failure.seed}" }`);
@@ -36,7 +36,7 @@ describe("the resolver-under-test example", () => {
 });
 
 describe("simulate", () => {
-  test("a lease-backed name never has two holders in a simulation that kills, pauses or isolates its holder", async () => {
+  test("a lease never has two holders under simulated kills, pauses and partitions", async () => {
     let handedOn = 0;
     await simulate({
       seeds: 8,
@@ -115,7 +115,7 @@ describe("simulate", () => {
     });
   });
 
-  test("a simulation counts as idle even while standby nodes keep retrying to take over a singleton", async () => {
+  test("a singleton's standby retries do not keep a simulation from becoming idle", async () => {
     await simulate({
       seeds: 1,
       nodes: 5,
@@ -131,7 +131,7 @@ describe("simulate", () => {
     });
   });
 
-  test("a simulation does not count as idle while a singleton's standby node is registering a name", async () => {
+  test("a simulation is not idle while a standby node is registering a name", async () => {
     await simulate({
       seeds: 1,
       async workload(simulation) {
@@ -154,7 +154,7 @@ describe("simulate", () => {
   });
 
   test.each(["drain", "stop"] as const)(
-    "waiting for a simulation to become idle ignores a node that has called %s() itself",
+    "a simulation becomes idle even after a node calls %s() on its own",
     async (method) => {
       await simulate({
         seeds: 1,
@@ -321,7 +321,7 @@ describe("simulate", () => {
     });
   });
 
-  test("a node started during a simulated partition joins the side that lists it, or else the unlisted nodes", async () => {
+  test("a node started during a simulated partition joins its assigned side", async () => {
     await simulate({
       seed: "newcomers",
       async workload(simulation) {

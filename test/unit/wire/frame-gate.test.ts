@@ -141,7 +141,7 @@ describe("invalid frames", () => {
     expect(drops).toEqual(["replayed", "replayed", "replayed"]);
   });
 
-  test("a frame with a wrong cluster, version, recipient, sender or size is dropped and the cause reported", () => {
+  test("a frame with a wrong cluster, version, recipient, sender or size is dropped", () => {
     const { admit, drops } = makeGate();
     const sender = new Sender();
     const valid = sender.frame();
@@ -208,7 +208,7 @@ describe("invalid frames", () => {
 });
 
 describe("replay protection state per sender", () => {
-  test("traffic from unknown senders never evicts a live peer's entry from the table that detects replayed messages", () => {
+  test("a flood of unknown senders does not disable replay protection for a live peer", () => {
     const up = new Set([other]);
     const { admit, drops, gate } = makeGate({ up, maxSenders: 10 });
     const sender = new Sender();
@@ -221,7 +221,7 @@ describe("replay protection state per sender", () => {
     expect(drops).toEqual(["replayed"]);
   });
 
-  test("the table that detects replayed messages keeps the most recently seen unknown senders", () => {
+  test("replay protection keeps the most recently seen unknown senders", () => {
     const { admit, gate } = makeGate({ maxSenders: 3 });
     const [a, b, c, d] = ["a", "b", "c", "d"].map((name) => new Sender(node(name))) as [
       Sender,
@@ -238,7 +238,7 @@ describe("replay protection state per sender", () => {
     expect([ofA?.(), ofC?.(), ofB?.()]).toEqual([false, false, true]);
   });
 
-  test("the table that detects replayed messages tracks all live peers, even beyond its size limit", () => {
+  test("replay protection tracks all live peers, even beyond its size limit", () => {
     const senders = Array.from({ length: 30 }, (_, index) => node(`n${index}`));
     const { admit, gate } = makeGate({ maxSenders: 10, up: new Set(senders) });
     for (const id of senders) admit(new Sender(id).frame());

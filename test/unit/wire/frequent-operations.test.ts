@@ -18,7 +18,7 @@ const SUCCESSOR = [NODE, 6, 7, 8, META, STAMP, []];
 describe.each([
   ["namePut", [0, "name", 1, 2, META, STAMP, 3, [[NODE, 4, 1]], [0], SETTLED, SUCCESSOR, [[NODE, 9]], 10]],
   ["memberPut", [3, "group", 1, META, 2]],
-])("the frequent log operation %s", (_, wire) => {
+])("the optimised codec for the log operation %s", (_, wire) => {
   test("the hand-optimised encoding of a replicated operation matches the generic one", () => {
     const held = byShape.read(wire);
     expect(Object.entries(operation.read(wire))).toEqual(Object.entries(held));
@@ -34,7 +34,7 @@ describe.each([
 describe.each([
   ["claim", [40, "scope", 1, "name", true, [NODE, 2], [[NODE, 3]]]],
   ["granted", [41, "scope", 1, "name", [[NODE, 4, 1]]]],
-])("the message %s", (_, wire) => {
+])("the optimised codec for the message %s", (_, wire) => {
   test("the hand-optimised encoding of a message matches the generic one", () => {
     const shape = oneOf(claimMessages);
     const message = shape.read(wire);

@@ -130,7 +130,7 @@ const bytes = (text: string): Uint8Array => Buffer.from(text);
 const repeated = (prelude: string): Stream => ({ family: 2, prelude: bytes(prelude) });
 
 describe("frames", () => {
-  test("the send queue batches the messages of one event-loop iteration into one frame per destination", () => {
+  test("the send queue batches messages into one frame per destination and event-loop iteration", () => {
     const { counts, outbox, sent } = setUp();
     for (const text of ["1", "2", "3"]) {
       outbox.sendTo(b, USER, bytes(text));
@@ -292,7 +292,7 @@ describe("a bus with a small payload limit", () => {
     expect(counts).toMatchObject({ userDropped: 1, why: ["large"] });
   });
 
-  test("the send queue reports dropped replication messages when the payload limit is too small even for fragments", () => {
+  test("the send queue reports replication messages that it cannot fit even as fragments", () => {
     const { connection, counts, outbox } = setUp();
     connection.maxPayload = 400;
     outbox.sendTo(b, STATE, large);
@@ -327,7 +327,7 @@ describe("while the bus is disconnected", () => {
     expect(sent()).toEqual(["b 1: 1", "scope 2: 2", "b 3: 3", "b 4: 4", "b 5: 5"]);
   });
 
-  test("after a reconnect, the send queue resends unconfirmed user messages with their original sequence numbers", async () => {
+  test("unconfirmed messages are resent after a reconnect with their original sequence numbers", async () => {
     const { clock, connection, outbox, sent } = setUp();
     outbox.sendTo(b, USER, bytes("1"));
     outbox.flush();
@@ -384,7 +384,7 @@ describe("while the bus is disconnected", () => {
   });
 });
 
-describe("limits.outboundBytes", () => {
+describe("the send queue's byte limit", () => {
   test("the outbound byte limit counts buffered, queued and unconfirmed messages", async () => {
     const { clock, connection, outbox } = setUp(10_000);
     outbox.sendTo(b, USER, new Uint8Array(3_000));
@@ -420,7 +420,7 @@ describe("limits.outboundBytes", () => {
     expect([counts.stateDropped, connection.published.length]).toEqual([0, 1]);
   });
 
-  test("the send queue's confirm() resolves once the bus has received everything, and rejects while disconnected", async () => {
+  test("the send queue's confirm() resolves once the bus has received everything", async () => {
     const { connection, outbox } = setUp();
     outbox.sendTo(b, USER, bytes("1"));
     const confirmed = outbox.confirm();

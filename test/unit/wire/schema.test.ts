@@ -121,7 +121,7 @@ describe("message codec", () => {
     }
   });
 
-  test("a message schema cannot reuse a message code, or give a field the same name as the type tag", () => {
+  test("a message schema refuses duplicate message codes and reserved field names", () => {
     expect(() => defineMessages({ one: [1, {}], two: [1, {}] })).toThrow(InvariantError);
     expect(() => defineMessages({ one: [1, { kind: nat }] })).toThrow(InvariantError);
     expect(() => tuple({ 1: nat })).toThrow(InvariantError);
@@ -166,7 +166,7 @@ describe("fields", () => {
     },
   );
 
-  test("process id validation gives the same result after another id from the same node was decoded", () => {
+  test("an invalid process id is refused even after a valid one from the same node", () => {
     pid.read(makePid(node, 1));
     for (const serial of ["0", "01", "", "Z", "-1", "1/1", " 1", "{", "123456789012", "1\u0000"]) {
       expect(() => pid.read(`${node}/${serial}`)).toThrow(MalformedError);
@@ -202,14 +202,14 @@ describe("malicious frames", () => {
     }
   }
 
-  test("message codec decodes random bytes or refuses them as malformed", () => {
+  test("message codec throws only MalformedError on random bytes", () => {
     fc.assert(
       fc.property(fc.uint8Array({ maxLength: 200 }), (body) => onlyMalformed(() => table.decodeAll(body))),
       { numRuns: repeated(1_500) },
     );
   });
 
-  test("message codec decodes a corrupted frame or refuses it as malformed", () => {
+  test("message codec throws only MalformedError on a corrupted frame", () => {
     const body = frame(table.encode(entries), table.encode(operations), table.encode(hello));
     const change = fc.record({ at: fc.nat(body.length - 1), to: fc.nat(255) });
     fc.assert(
@@ -222,7 +222,7 @@ describe("malicious frames", () => {
     );
   });
 
-  test("message codec decodes arbitrary MessagePack data or refuses it as malformed", () => {
+  test("message codec throws only MalformedError on arbitrary MessagePack data", () => {
     fc.assert(
       fc.property(fc.integer({ min: 0, max: 4 }), fc.array(fc.anything()), (code, parts) => {
         onlyMalformed(() => table.decodeAll(new Packr({ useRecords: false }).pack([code, ...parts])));

@@ -19,7 +19,7 @@ function blockedClient(url: string, options: ConnectOptions = {}) {
   return { client, unblock: () => (isBlocked = false) };
 }
 
-test("the browser client moves from polling to a WebSocket without failing a push or leaving the presence list", async () => {
+test("the browser client switches from polling to a WebSocket without interrupting events or presence", async () => {
   await using fixture = await ChannelsFixture.open();
   const { app, url } = await fixture.start();
   const watcher = connect(url, { transport: WebSocket, params: { user: "bob" } });
@@ -39,7 +39,7 @@ test("the browser client moves from polling to a WebSocket without failing a pus
   expect([connections, app.stats().webSockets]).toEqual([[1, 2, 1], 2]);
 });
 
-test("a long-polling client is told why its login was refused, and reconnect() logs in with a new token", async () => {
+test("a long-polling client can reconnect with a new token after a refused login", async () => {
   await using fixture = await ChannelsFixture.open();
   const { url } = await fixture.start({
     connect({ token }) {
@@ -59,7 +59,7 @@ test("a long-polling client is told why its login was refused, and reconnect() l
   }
 });
 
-test("a channel event queued while offline is sent after a token renewal, but fails if the user changed", async () => {
+test("an event queued offline is sent after reconnecting only if the user is unchanged", async () => {
   await using fixture = await ChannelsFixture.open();
   const { app, url } = await fixture.start({ connect: ({ token = "" }) => ({ id: token.slice(0, 3) }) });
   let token = "ann1";

@@ -25,7 +25,7 @@ async function joined(url: string, topic = "room:1"): Promise<RawSocket> {
   return client;
 }
 
-describe("a WebSocket", () => {
+describe("channel WebSocket connections", () => {
   test("a channel WebSocket with a wrong or missing protocol version is refused with 403", async () => {
     const { app, url } = await fixture.start();
     for (const query of ["", "?vsn=1.0.0", "?vsn=3.0.0", "?vsn=2", "?vsn=2.0.0&vsn=1.0.0"])
@@ -54,7 +54,7 @@ describe("a WebSocket", () => {
     tcp.destroy();
   });
 
-  test("a channel WebSocket is refused with 403 when connect() refuses, and with 503 when it fails", async () => {
+  test("a WebSocket gets 403 if authentication refuses it, and 503 if authentication throws", async () => {
     const { problems, app, url } = await fixture.start({
       limits: { connectMs: 20 },
       connect({ params }) {
@@ -75,7 +75,7 @@ describe("a WebSocket", () => {
     ]);
   });
 
-  test("the WebSocket authentication callback receives the client's token, and its result reaches the channel handlers", async () => {
+  test("a WebSocket client's token is passed to the authentication callback", async () => {
     let seen: ConnectRequest | undefined;
     const { app, url } = await fixture.start({
       connect(request) {
@@ -99,7 +99,7 @@ describe("a WebSocket", () => {
     expect(visits).toEqual([{ key: "a:b", params: { n: 1 }, user: { id: "ann" } }]);
   });
 
-  test("a channel WebSocket over the socket limit gets 503, and sockets still authenticating count too", async () => {
+  test("the channel server answers 503 when open and authenticating sockets reach the limit", async () => {
     const deciding: ((user: User) => void)[] = [];
     const { app, url } = await fixture.start({
       limits: { sockets: 2 },
@@ -118,7 +118,7 @@ describe("a WebSocket", () => {
     for (const each of [second, third]) await (await each)[Symbol.asyncDispose]();
   });
 
-  test("a channel client that disconnects during the connect() callback leaks nothing", async () => {
+  test("a channel client that disconnects during authentication leaks nothing", async () => {
     const deciding: ((user: User) => void)[] = [];
     const { port, app, url } = await fixture.start({
       limits: { sockets: 1 },
@@ -162,7 +162,7 @@ describe("a WebSocket", () => {
     });
   });
 
-  test("a WebSocket is refused with 503 if its connect() callback finishes while the node drains", async () => {
+  test("a WebSocket gets 503 if the node starts draining during its authentication", async () => {
     const deciding: ((user: User) => void)[] = [];
     const { app, url } = await fixture.start({
       connect: () => new Promise<User>((resolve) => deciding.push(resolve)),
@@ -246,7 +246,7 @@ describe("a WebSocket", () => {
     expect(problems).toEqual(["A client was too slow and was disconnected (see limits.outboundBytes)."]);
   });
 
-  test("a WebSocket whose channel handlers are overloaded gets its heartbeat answered, and loses no events", async () => {
+  test("the channel server answers WebSocket heartbeats even while its handlers are overloaded", async () => {
     const doing: (() => void)[] = [];
     const { app, url } = await fixture.start({ limits: { inboundMessages: 4 } });
     addSlow(app, doing);
@@ -275,7 +275,7 @@ describe("a WebSocket", () => {
   });
 });
 
-describe("sockets", () => {
+describe("closing channel sockets", () => {
   test("disconnect(id) closes that user's sockets on all nodes, and no others", async () => {
     const first = await fixture.start();
     const second = await fixture.start();
@@ -305,7 +305,7 @@ describe("sockets", () => {
     expect(await answer.json()).toEqual({ status: 500 });
   });
 
-  test("a malformed cluster message to disconnect a user closes no WebSocket", async () => {
+  test("the channel server ignores a malformed request from another node to disconnect a user", async () => {
     const { problems, node, app, url } = await fixture.start();
     const control = createPubSub(node, { name: "channels" });
     await using client = await joined(url);
@@ -348,7 +348,7 @@ describe("sockets", () => {
     expect(await answer.text()).toBe("not here");
   });
 
-  test("a WebSocket upgrade to an unknown path is served as a request, unless the HTTP server has another upgrade listener", async () => {
+  test("a WebSocket upgrade to an unknown path gets 404 unless another listener handles it", async () => {
     const { node, port, server, app, url } = await fixture.start();
     const other = addRooms(createChannels(node, { path: "/other", connect: connectByName }));
     other.attach(server);

@@ -44,7 +44,7 @@ test.each([
   }
 });
 
-test("an image or a link that points to the long-polling URL begins no session", async () => {
+test("loading the long-polling URL as an image or link starts no session", async () => {
   const { app, http } = await fixture.start();
   const begin = async (mode: string) =>
     json(await send(`${http}/longpoll?vsn=2.0.0`, { "sec-fetch-mode": mode }));
@@ -82,7 +82,7 @@ test.each([
   ["returns no user", () => undefined, {}],
   ["throws REFUSED", refuseLogin, { message: "Your session has ended." }],
 ])(
-  "when the connect() callback %s, only clients of channel protocol 2.1 get the refusal reason",
+  "when authentication %s, only protocol 2.1 clients are told why they were refused",
   async (_label, connect, details) => {
     const { app, http, url } = await fixture.start({ connect });
     await using client = await RawSocket.openUrl(`${url}/websocket?vsn=2.1.0`);
@@ -100,7 +100,7 @@ test.each([
   },
 );
 
-test("an unexpected error in a channel server's connect() callback is not reported as a refused login", async () => {
+test("an unexpected error during channel authentication is not reported as a refused login", async () => {
   const { http, url } = await fixture.start({ connect: () => Promise.reject(new Error("no database")) });
   await expect(RawSocket.openUrl(`${url}/websocket?vsn=2.1.0`)).rejects.toThrow("HTTP 503");
   expect(await new RawPoller(http, "vsn=2.1.0").begin()).toEqual({ status: 500 });

@@ -46,7 +46,7 @@ describe("long polling", () => {
     ]);
   });
 
-  test("reusing a poll token ends a long-polling session that has joined a channel with message history", async () => {
+  test("reusing a poll token ends the long-polling session if its channel has message history", async () => {
     const { app, http } = await fixture.start();
     app.channel("log", { accepts: {}, emits: {}, on: {}, history: true, join: () => true });
     const client = await RawPoller.open(http);
@@ -125,7 +125,7 @@ describe("long polling", () => {
     expect(second.app.stats().longPolls).toBe(0);
   });
 
-  test("long polling passes the client's auth token to the connect() callback", async () => {
+  test("long polling passes the client's token to the authentication callback", async () => {
     const seen: unknown[] = [];
     const { http } = await fixture.start({
       connect({ params }) {
@@ -150,7 +150,7 @@ describe("long polling", () => {
     expect(await byHeader.poll({ headers })).toMatchObject({ status: 200 });
   });
 
-  test("long polling returns 403 if connect() refuses, or the version or origin is wrong", async () => {
+  test("long polling returns 403 for a refused login, wrong version or wrong origin", async () => {
     const requests: ConnectRequest[] = [];
     const { http, app } = await fixture.start({
       connect(given) {

@@ -16,7 +16,7 @@ const batches = Array.from({ length: Math.ceil((LAST - FIRST + 1) / BATCH) }, (_
 });
 
 test.each(batches)(
-  "client subscriptions catch up after random UI mounts, outages and refusals, and leak no server state (seeds $first to $last)",
+  "browser clients catch up after random UI actions and outages (seeds $first to $last)",
   async ({ first, last }) => {
     const node = await startNode({ cluster: "random-pages", bus: embeddedBus({ port: await freePort() }) });
     onTestFinished(() => node.stop());

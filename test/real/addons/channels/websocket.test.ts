@@ -21,7 +21,7 @@ afterAll(async () => {
   await fixture[Symbol.asyncDispose]();
 });
 
-describe("a channel, by WebSocket", () => {
+describe("channels over a WebSocket", () => {
   let ended: string[];
   let server: ChannelsNode;
   let client: RawSocket;
@@ -177,7 +177,7 @@ describe("a channel, by WebSocket", () => {
     expect([await client.quiet(), await other.quiet()]).toEqual([[], []]);
   });
 
-  test("a message on a channel's internal pub-sub topic is dropped and logged unless broadcast() sent it", async () => {
+  test("a channel drops messages published directly to its internal pub-sub topic", async () => {
     await join("room:1", "1");
     createPubSub(server.node, { name: "channels" }).broadcast("room:1", "no event");
     expect(await client.quiet()).toEqual([]);

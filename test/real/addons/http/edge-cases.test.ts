@@ -40,7 +40,7 @@ async function gauge({ service }: Served, name: string): Promise<number> {
   return Number(new RegExp(`^rollcall_${name} (.*)$`, "m").exec(text)?.[1]);
 }
 
-describe("requests of unusual clients", () => {
+describe("requests from unusual HTTP clients", () => {
   test("the HTTP service reads a chunked body, however small the chunks are", async () => {
     const { client, service } = served;
     const session = await client.openSession();
@@ -121,7 +121,7 @@ describe("requests of unusual clients", () => {
     expect(await gauge(served, "http_sessions")).toBe(before);
   });
 
-  test("the HTTP service disconnects event stream clients that do not read, even if a newer stream replaced theirs", async () => {
+  test("the HTTP service disconnects stalled event streams, including ones already replaced", async () => {
     const { client, node, service } = await fixture.serve({
       limits: { stallMs: 300, inboxBytes: 100_000_000 },
     });
@@ -147,7 +147,7 @@ describe("requests of unusual clients", () => {
   });
 });
 
-describe("the end of a session", () => {
+describe("ending an HTTP session", () => {
   test("a disconnected HTTP session ends after the reconnect timeout, even if its TTL is longer", async () => {
     const { client, node, service } = served;
     const session = await client.openSession({ ttlMs: 3_600_000 });
@@ -242,7 +242,7 @@ describe("two services on one node", () => {
     expect((await client.get("/readyz")).status).toBe(200);
   });
 
-  test("an HTTP session's limit on registered names and joined groups applies across all namespaces together", async () => {
+  test("an HTTP session's limit on names and groups is shared across all namespaces", async () => {
     const { client } = await fixture.serve({ scopes: ["extra"], limits: { holdings: 2 } });
     const session = await client.openSession();
     const put = (path: string) => session.ask("PUT", path);

@@ -108,15 +108,12 @@ test.each([
   "presence:talk:room",
   "pubsub:talk:phoenix",
   "pubsub:talk:room:1",
-])(
-  "HTTP clients cannot join or publish to a process group that the library uses internally (%s)",
-  async (group) => {
-    const session = await here.client.openSession();
-    expect(await session.ask("PUT", `/groups/${group}`)).toMatchObject(FORBIDDEN);
-    expect(await publish(group)).toMatchObject(FORBIDDEN);
-    expect(await session.ask("PUT", `/groups/${group}?scope=other`)).toMatchObject({ status: 201 });
-  },
-);
+])("HTTP clients cannot join or publish to the library's internal process group %s", async (group) => {
+  const session = await here.client.openSession();
+  expect(await session.ask("PUT", `/groups/${group}`)).toMatchObject(FORBIDDEN);
+  expect(await publish(group)).toMatchObject(FORBIDDEN);
+  expect(await session.ask("PUT", `/groups/${group}?scope=other`)).toMatchObject({ status: 201 });
+});
 
 test.each([
   "objects:42",
@@ -128,7 +125,7 @@ test.each([
   "presence:default:room",
   "pubsub:default:room",
 ])(
-  "HTTP clients can reach an application's process group whose name only looks internal (%s)",
+  "HTTP clients can use an application's process group with an internal-looking name (%s)",
   async (group) => {
     const member = there.node.spawn(() => "reached");
     there.node.groups.join(group, member, { meta: { runs: 3 } });
@@ -148,17 +145,14 @@ test.each([
   ["singleton:later", { hands: true }],
   ["singleton:later", CANDIDATE],
   ["socket.io:later", { isServer: 1 }],
-])(
-  "an HTTP client cannot impersonate a library process by joining an internal group (%s, metadata %j)",
-  async (group, meta) => {
-    const session = await here.client.openSession();
-    expect(await session.ask("PUT", `/groups/${group}`, { meta })).toMatchObject(FORBIDDEN);
-    expect(await session.ask("PUT", `/groups/${group}`)).toMatchObject({ status: 201 });
-    expect(await session.ask("PUT", `/groups/${group}`, { meta })).toMatchObject(FORBIDDEN);
-  },
-);
+])("an HTTP client cannot join the group %s with the library's internal metadata %j", async (group, meta) => {
+  const session = await here.client.openSession();
+  expect(await session.ask("PUT", `/groups/${group}`, { meta })).toMatchObject(FORBIDDEN);
+  expect(await session.ask("PUT", `/groups/${group}`)).toMatchObject({ status: 201 });
+  expect(await session.ask("PUT", `/groups/${group}`, { meta })).toMatchObject(FORBIDDEN);
+});
 
-test("unrelated processes that join the library's internal groups are not mistaken for object or singleton nodes", async () => {
+test("objects and singletons send nothing to unrelated processes that join their internal groups", async () => {
   const received: unknown[] = [];
   const stranger = here.node.spawn((message) => void received.push(message));
   here.node.groups.join("objects:late", stranger, { meta: { stateVersion: 1 } });
@@ -194,7 +188,7 @@ test("Socket.IO servers send nothing to unrelated processes that join their inte
   await io.of("/").adapter.close();
 });
 
-test("an HTTP client is removed from a process group once the library starts using that group internally", async () => {
+test("an HTTP client is removed from a process group that becomes internal to the library", async () => {
   const session = await here.client.openSession();
   const taken = [
     "socket.io:next",
@@ -219,7 +213,7 @@ test("an HTTP client is removed from a process group once the library starts usi
 });
 
 test.each(["here", "there"])(
-  "an HTTP client that joined a group before channels began using it gets no channel broadcasts (sending node: %s)",
+  "channel broadcasts do not reach HTTP clients in an internal process group (sender: %s)",
   async (name) => {
     const { node } = name === "here" ? here : there;
     const session = await here.client.openSession();
@@ -244,7 +238,7 @@ describe.each([
   ["here", "exits at once"],
   ["there", "stays"],
   ["there", "exits at once"],
-])("a server of 0.2.0 that starts %s and %s", (place, fate) => {
+])("a server running version 0.2.0 (location: %s; after sending, it %s)", (place, fate) => {
   /** Joins a session to the group, runs `start`, and returns what the session receives. */
   async function receivedIn(
     group: string,
@@ -273,7 +267,7 @@ describe.each([
     expect(received).toEqual(["last"]);
   });
 
-  test("Socket.IO frames from version 0.2.0 do not reach HTTP sessions, even if the sender is not yet a known server", async () => {
+  test("Socket.IO frames from an undiscovered version 0.2.0 server do not reach HTTP sessions", async () => {
     const received = await receivedIn("socket.io:unknown", (node, server, session) =>
       node.send(session, [1, 0, 0, 0, 0, -1, 0.5, 0, '["snapshot"]\n'], { from: server }),
     );
@@ -334,7 +328,7 @@ test("HTTP clients cannot call the internal object that stores a channel's messa
   expect(await post("/v1/call", { to, message: { call: "head" } })).toMatchObject(FORBIDDEN);
 });
 
-test("an HTTP request with a forged session id is not forwarded to the process named in that id", async () => {
+test("a forged HTTP session id cannot route a request to an arbitrary process", async () => {
   const received: unknown[] = [];
   const { pid } = there.node.spawn((message) => {
     received.push(message);

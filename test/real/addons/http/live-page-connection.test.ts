@@ -39,7 +39,7 @@ async function open(url: string, options = {}): Promise<Page> {
   return opened.page;
 }
 
-describe("the live page and its connection", () => {
+describe("the live dashboard's connection", () => {
   test("the live dashboard reports a lost connection, and resumes after reconnecting", async () => {
     const service = await startService(node, { port: 0 });
     await using proxy = await TcpProxy.start(service.port);
@@ -95,7 +95,7 @@ describe("the live page and its connection", () => {
     await service.close();
   });
 
-  test("the live dashboard counts and searches all of 100,000 names, although it lists only some", async () => {
+  test("the live dashboard searches all 100,000 registered names, although it lists only some", async () => {
     const holder = node.spawn();
     for (let from = 0; from < MANY; from += 1_000)
       await Promise.all(

@@ -57,7 +57,7 @@ test("the dashboard's cluster diagram does not show a stopped node as partitione
   }
 });
 
-test("the dashboard's cluster diagram shows a node's object count even if the node has no registered names", async () => {
+test("the dashboard's diagram shows the object count of a node without registered names", async () => {
   const { node, service } = await fixture.serve({}, { cluster: "objects", name: "worker" });
   const List = defineObject("list", { state: () => 0, calls: { touch: () => undefined } });
   node.host(List);

@@ -39,7 +39,7 @@ async function fits(page: Page): Promise<boolean> {
   return page.evaluate("document.documentElement.scrollWidth <= document.documentElement.clientWidth");
 }
 
-describe("the live page during a partition", () => {
+describe("the live dashboard during a partition", () => {
   let fixture: LivePageFixture;
   let visits: Readonly<Record<"desktop" | "phone" | "dark", Visit>>;
 
@@ -188,7 +188,7 @@ describe("the live page during a partition", () => {
   });
 });
 
-describe("the rows of the live page", () => {
+describe("the live dashboard's table rows", () => {
   const READ = "read-token-of-the-test";
   const ADMIN = "admin-token-of-the-test";
   const Cart = defineObject("cart", {
@@ -301,7 +301,7 @@ describe("the rows of the live page", () => {
     await page.locator("#service-card").waitFor({ state: "hidden" });
   });
 
-  test("a group's row on the live dashboard expands by keyboard, and keeps focus when rows are reordered", async () => {
+  test("an expanded row of the live dashboard keeps keyboard focus when rows are reordered", async () => {
     for (const group of ["large", "large", HTML_NAME])
       worker.groups.join(group, worker.spawn(), { meta: "<b>tea</b>" });
     await says(page, "#group-rows", /^large 2 .*<img/);
@@ -326,14 +326,14 @@ describe("the rows of the live page", () => {
     expect(await fits(page)).toBe(true);
   });
 
-  test("the live dashboard counts another node's singleton among the lease-backed names", async () => {
+  test("the live dashboard's count of lease-backed names includes singletons on other nodes", async () => {
     expect(await textOf(page, "#strict-count")).toBe("0");
     worker.singleton("billing", () => ({}), { strict: true });
     await says(page, "#strict-count", /^1$/);
     await says(page, "#name-rows", /^billing CP ?singleton worker/);
   });
 
-  test("a toggle on the live dashboard reveals internal groups and the temporary nodes of CLI commands", async () => {
+  test("the live dashboard has a toggle that shows internal groups and command-line nodes", async () => {
     const variables = { ROLLCALL_CLUSTER: "shop", ROLLCALL_BUS_PORT: String(busPort) };
     expect((await rollcallInProcess(["nodes"], variables)).stdout).toContain("worker");
     await eventually(() => web.nodes().length === 3);

@@ -44,7 +44,7 @@ function holder({ node }: Served, name: string): unknown {
   return node.names.whereis(name)?.meta;
 }
 
-test("the Python client registers, joins, receives a broadcast, answers a call, and loses its name when killed", async () => {
+test("the Python client can register a name, receive broadcasts and answer calls", async () => {
   await using fixture = await ServiceFixture.start();
   const here = await fixture.serve();
   const there = await fixture.serve();

@@ -67,7 +67,7 @@ test.each([
     [400, "INVALID_ARGUMENT", "none"],
   ],
 ])(
-  "the HTTP error for a service call says whether the method may have run, given %s",
+  "the HTTP error for %s says whether the service method may have run",
   async (_, to, message, timeoutMs, expected) => {
     const { body, status } = await post("call", to, message, { timeoutMs });
     expect([status, body["code"], body["outcome"]]).toEqual(expected);
@@ -89,7 +89,7 @@ test.each<[string, unknown, RegExp]>([
   ["both a service and a registered name", { ...PRICING, name: "a" }, ANY_FORM],
   ["a misspelled field name", { servce: "pricing" }, ANY_FORM],
   ["a bare string", "pricing", ANY_FORM],
-])("the HTTP error for an invalid recipient says what is expected, given %s", async (_, to, detail) => {
+])("the HTTP error for an invalid recipient (%s) explains the expected format", async (_, to, detail) => {
   const request = { to, message: { call: "quote" } };
   const problem = { status: 400, detail: expect.stringMatching(detail) };
   for (const path of ["/v1/call", "/v1/send"])
@@ -147,7 +147,7 @@ test("a running service method is aborted when its caller's WebSocket closes, an
   expect(errors).toEqual([]);
 });
 
-test("an HTTP call over the limit on waiting requests fails with an error saying that it had no effect", async () => {
+test("an HTTP call is rejected without running when too many requests are waiting", async () => {
   const { client, service } = await fixture.serve({ limits: { waits: 1 } });
   using socket = await SocketClient.connect(service.url);
   const before = waiting.length;
@@ -175,7 +175,7 @@ test("listing services over HTTP needs only a read token, but calling them needs
   expect(statuses).toEqual([200, 403, 200, 200]);
 });
 
-test("HTTP clients cannot reach a service instance by pid or process group, or join a group posing as one", async () => {
+test("HTTP clients cannot directly address or impersonate a service's internal processes", async () => {
   const [member] = here.node.groups.members<{ control: string }>("services:pricing");
   const session = await here.client.openSession();
   const answers = [
@@ -188,7 +188,7 @@ test("HTTP clients cannot reach a service instance by pid or process group, or j
   expect(answers.map(({ status }) => status)).toEqual([403, 403, 403, 403, 403]);
 });
 
-test("an HTTP session that joined a service's process group before the service started gets no service calls", async () => {
+test("service calls are never routed to an HTTP session in the service's process group", async () => {
   const session = await here.client.openSession();
   expect((await session.ask("PUT", "/groups/services:later")).status).toBe(201);
   expect((await here.client.get("/v1/services/later")).status).toBe(404);

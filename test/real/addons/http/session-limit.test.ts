@@ -1,7 +1,7 @@
 import { expect, test, vi } from "vitest";
 import { ServiceFixture } from "../../../support/service-fixture.ts";
 
-test("the HTTP service enforces a session's limit on names and groups without recounting them per request", async () => {
+test("the HTTP service does not recount a session's names and groups on every request", async () => {
   const holdings = 100;
   await using fixture = await ServiceFixture.start();
   const { client, node } = await fixture.serve({ limits: { holdings } });
@@ -17,7 +17,7 @@ test("the HTTP service enforces a session's limit on names and groups without re
   expect([await put("/groups/more"), await put("/groups/most")]).toEqual([201, 429]);
 });
 
-test("an HTTP session at its membership limit can rejoin a group that it is already in", async () => {
+test("an HTTP session at its group limit can still rejoin one of its groups", async () => {
   await using fixture = await ServiceFixture.start();
   const { client, node } = await fixture.serve({ limits: { holdings: 1 } });
   const session = await client.openSession();

@@ -49,7 +49,7 @@ async function knows(client: HttpClient, name: string, pid: string | undefined):
   );
 }
 
-describe("a session", () => {
+describe("an HTTP session", () => {
   test("an HTTP session's names are visible on all nodes, and are released when it closes", async () => {
     const session = await here.openSession();
     const name = "a/b c?%#é";
@@ -117,7 +117,7 @@ describe("a session", () => {
     await reading.ask("DELETE", "");
   });
 
-  test("an HTTP session gets a fencing token with a lease-backed name, and the next holder gets a higher one", async () => {
+  test("each HTTP session that acquires a lease-backed name gets a higher fencing token", async () => {
     const one = await here.openSession();
     const other = await there.openSession();
     const held = await one.ask("PUT", "/strict-names/leader", { meta: "one", timeoutMs: 20_000 });
@@ -286,7 +286,7 @@ describe("server shutdown", () => {
     expect(await asked).toMatchObject({ status: 404, body: { code: "NO_SUCH_SESSION" } });
   });
 
-  test("on SIGTERM an HTTP server reports not ready, notifies its sessions, keeps serving, and exits with 0", async () => {
+  test("an HTTP server shuts down gracefully on SIGTERM, and notifies its sessions", async () => {
     await using third = await start("third", "--linger-ms", "1500");
     const client = new HttpClient(third.url);
     const session = await client.openSession();

@@ -124,7 +124,7 @@ describe("a session owned by another server", () => {
     await expect(SocketClient.connect(other.service.url, address)).rejects.toThrow("404");
   });
 
-  test("a WebSocket proxied by another server is closed when the server that owns its session closes", async () => {
+  test("a proxied WebSocket closes when the server that owns its session shuts down", async () => {
     const third = await fixture.serve();
     const { at } = await openedAt(third);
     // This client answers neither pings nor close frames.
@@ -152,7 +152,7 @@ describe("a session owned by another server", () => {
     expect(await away.ask("GET", "")).toMatchObject({ status: 404, body: { code: "NO_SUCH_SESSION" } });
   });
 
-  test("the not-found error for an HTTP session explains when its server runs an older version", async () => {
+  test("the error for an unknown HTTP session says if its server runs an older version", async () => {
     const { body, status } = await other.client.get("/v1/sessions/yyS0jH0kQd6GkVb3GZxY1w");
     expect({ status, code: body["code"] }).toEqual({ status: 404, code: "NO_SUCH_SESSION" });
     expect(body["detail"]).toContain("belongs to a server of an older version");
@@ -160,7 +160,7 @@ describe("a session owned by another server", () => {
 });
 
 describe("the forwarding server", () => {
-  test("a server validates auth tokens and bodies itself before forwarding a session request to another server", async () => {
+  test("an HTTP server validates a request's token and body before forwarding it", async () => {
     const strict = await fixture.serve({
       tokens: [{ scope: "write", token: WRITE }],
       limits: { bodyBytes: 1_000 },
@@ -192,7 +192,7 @@ describe("the forwarding server", () => {
     expect(handed.every(({ status }) => status === 200)).toBe(true);
   });
 
-  test("an HTTP server refuses session requests beyond its limit on requests forwarded between servers", async () => {
+  test("an HTTP server limits how many requests are forwarded between servers at once", async () => {
     const full = await fixture.serve({ limits: { connections: 2 } });
     const { away } = await openedAt(full);
     const { at } = await openedAt(home);
@@ -222,7 +222,7 @@ describe("the forwarding server", () => {
     ]);
   });
 
-  test("an HTTP server that shuts down asks clients with pending forwarded requests to use another server", async () => {
+  test("an HTTP server answers its pending forwarded requests with 503 when it shuts down", async () => {
     const leaving = await fixture.serve();
     const { at, away } = await openedAt(home, leaving);
     const polled = away.ask("GET", "/events?waitMs=60000");

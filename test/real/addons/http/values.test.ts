@@ -61,7 +61,7 @@ async function sendRaw(text: string): Promise<string> {
   return response;
 }
 
-describe("a value in a body", () => {
+describe("JSON values in an HTTP body", () => {
   test.each([
     [`{"id":${ID}}`, "message.id is a number that loses digits"],
     ['{"a":[1e400]}', "message.a[0] is a number that does not fit"],
@@ -89,7 +89,7 @@ describe("a value in a body", () => {
   });
 });
 
-describe("a body", () => {
+describe("decoding an HTTP body", () => {
   const utf16 = Buffer.from(`\ufeff${CALL}`, "utf16le");
 
   test.each<[string, Buffer, Record<string, string>]>([

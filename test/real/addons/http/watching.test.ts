@@ -82,7 +82,7 @@ class Watcher {
 
 describe("many sessions and watchers", () => {
   test(
-    `${WATCHERS} clients watching ${SESSIONS} HTTP sessions converge without leaks, despite dropped connections and killed nodes`,
+    `${WATCHERS} watchers of ${SESSIONS} HTTP sessions converge despite disconnects and killed nodes`,
     async () => {
       await using nats = await NatsServer.start();
       const env = { NATS_URL: nats.url, ROLLCALL_CLUSTER: "watching" };
@@ -167,7 +167,7 @@ function same(one: ReadonlyMap<string, unknown>, other: ReadonlyMap<string, unkn
   return one.size === other.size && [...one].every(([key, value]) => other.get(key) === value);
 }
 
-describe("a watch", () => {
+describe("watching cluster changes over HTTP", () => {
   test("HTTP watches stream changes of groups, nodes and the timeline", async () => {
     await using fixture = await ServiceFixture.start();
     const { client, node } = await fixture.serve();

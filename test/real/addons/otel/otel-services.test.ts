@@ -144,7 +144,7 @@ test.each([
 );
 
 test.each(["call", "send"] as const)(
-  "the span of a %s() made before the service has any instance is still named after the service and method",
+  "a %s() that waits for a service to start still gets a correctly named span",
   async (how) => {
     const { a, b, shells } = await start();
     void a[how]({ service: "late" }, { call: "run" });
@@ -157,7 +157,7 @@ test.each(["call", "send"] as const)(
   },
 );
 
-test("warnings about a failed one-way message or a slow service method are logged in the request's trace", async () => {
+test("a service's warnings about failed messages and slow methods carry the request's trace context", async () => {
   const traceIds: unknown[] = [];
   const ignore = () => undefined;
   const warn = () => void traceIds.push(trace.getActiveSpan()?.spanContext().traceId);

@@ -63,7 +63,7 @@ test("object store queries of an unsampled call are not exported as spans", asyn
   expect(spans.all).toEqual([]);
 });
 
-test("a state save that covers several calls is recorded in the trace of the first sampled call", async () => {
+test("a save shared by several calls is traced under the first sampled call", async () => {
   let held: Promise<void> | undefined;
   let release = (): void => undefined;
   const { cart, shells, spans } = await start(() => held);
@@ -84,7 +84,7 @@ test("a state save that covers several calls is recorded in the trace of the fir
   expect(spans.links).toEqual(["one: save cart -> two: save cart", "two: save cart -> one: save cart"]);
 });
 
-test("a state save triggered by a read-only call is traced under that call, not under another running call", async () => {
+test("a state save is traced under the read-only call that triggered it", async () => {
   const { cart, shells, spans } = await start();
   spans.within("call", () => cart.hang()).catch(() => undefined);
   await shells.run(10);

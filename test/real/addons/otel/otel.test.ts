@@ -145,7 +145,7 @@ test("trace context reaches the handlers of sends, publishes and broadcasts", as
   ]);
 });
 
-test("operations on lease-backed names and singletons produce trace spans, but their internal messages do not", async () => {
+test("lease and singleton operations are traced, but their internal messages are not", async () => {
   const { shells, a, b } = await start(openTelemetry(), ({ clock }) => ({
     leases: new CuttableLeases(3, DEFAULT_LEASE_SETTINGS, clock, new SeededRandom("leases")),
   }));

@@ -28,7 +28,7 @@ describe.concurrent("routing", () => {
     expect(c.traffic.bytes - before).toBeLessThan(text.length);
   });
 
-  test("a Socket.IO emit reaches a socket whose room join the sending server has not yet seen", async () => {
+  test("a Socket.IO emit reaches a socket that just joined the room on another server", async () => {
     const { a, b, proxy } = await delayedPair();
     const guest = await fixture().guest(b);
     a.io.to("x").emit("say", "before the join");
@@ -59,7 +59,7 @@ describe.concurrent("routing", () => {
     expect(heard).toEqual(["namespace", "id"]);
   });
 
-  test("a Socket.IO emit is delivered before a later socketsLeave(), even right after the socket joined the room", async () => {
+  test("a Socket.IO socket receives an emit sent just before socketsLeave() removes it", async () => {
     const { a, b, proxy } = await delayedPair();
     const guest = await fixture().guest(b);
     proxy.stall();
@@ -84,7 +84,7 @@ describe.concurrent("routing", () => {
   });
 
   test.for(["both servers", "the receiver"])(
-    "Socket.IO emits reach rooms that the announce option hides from other servers (option set on %s)",
+    "Socket.IO emits reach rooms that are not announced to other servers (option on %s)",
     async (where) => {
       const partial = { adapter: { announce: (room: string) => room.startsWith("chat:") } };
       const [a, b] = await fixture().pair(where === "both servers" ? partial : {}, partial);

@@ -119,7 +119,7 @@ describe.concurrent("Socket.IO connection state recovery", () => {
     expect(socketOf(b, client).rooms).toEqual(new Set([client.id, "room", "joined"]));
   });
 
-  test("a Socket.IO client recovers its session even if a middleware was slow, was interrupted or refused it", async () => {
+  test("a Socket.IO session is still recoverable after middleware delays or refuses a reconnect", async () => {
     await using fixture = new RecoveryFixture(nats.url, WITH_MIDDLEWARES);
     const [a, b] = await fixture.pair();
     const held = gate(a, b);
@@ -218,7 +218,7 @@ describe.concurrent("a deploy", () => {
     await fixture.expectComplete(...clients);
   });
 
-  test("a closing Socket.IO server hands over a session whose reconnect is still running middleware", async () => {
+  test("a closing Socket.IO server hands over a session whose client is still reconnecting", async () => {
     await using fixture = new RecoveryFixture(nats.url, WITH_MIDDLEWARES);
     const [a, b] = await fixture.pair();
     const held = gate(a);

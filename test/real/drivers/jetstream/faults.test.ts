@@ -263,7 +263,7 @@ test.concurrent("a node that starts after the JetStream lease stream was compact
   expect(await b.take("x")).toBeGreaterThan(token);
 });
 
-test.concurrent("a disconnected node loses its leases if it missed more records than the JetStream stream retains", async () => {
+test.concurrent("a disconnected node loses its leases if JetStream has discarded records that it missed", async () => {
   const server = own(await NatsServer.start({ jetstream: true }));
   const proxy = own(await TcpProxy.start(server.port));
   const options = { ttlMs: 600_000, replicas: 1 } as const;

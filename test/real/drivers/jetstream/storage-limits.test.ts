@@ -118,7 +118,7 @@ test.concurrent("a small JetStream lease stream is compacted before it fills up 
   expect(a.peer.warnings.filter((warning) => !warning.includes("only one NATS server"))).toEqual([]);
 });
 
-test.concurrent("a JetStream lease stream that fills up before its first snapshot is compacted without losing leases", async () => {
+test.concurrent("no lease is lost when the JetStream stream fills up before its first snapshot", async () => {
   const server = own(await NatsServer.start({ jetstream: true }));
   const options = { servers: server.url, ttlMs: LONG_TTL_MS, maxBytes: 65_536 };
   const [a, b] = [await member(options, "a"), await member(options, "b")];
@@ -153,7 +153,7 @@ test.concurrent("a full JetStream lease stream frees space automatically if it c
   expect(a.peer.warnings.join()).not.toMatch(/is full/);
 });
 
-test.concurrent("a full lease stream causes a warning with the server's error, and recovers when max_bytes is raised", async () => {
+test.concurrent("a full JetStream lease stream causes a warning, and recovers when max_bytes is raised", async () => {
   const server = own(await NatsServer.start({ jetstream: true }));
   const a = await member({ servers: server.url, ttlMs: LONG_TTL_MS }, "a");
   await withManager(server.url, async (manager) => {
@@ -167,7 +167,7 @@ test.concurrent("a full lease stream causes a warning with the server's error, a
   await eventually(async () => (await renewed(a)).kind === "kept");
 });
 
-test.concurrent("if the JetStream account requires a stream size limit, the warning names the option that sets it", async () => {
+test.concurrent("JetStream leases name the option to set if the account requires a stream size limit", async () => {
   const url = await limited("max_file: 10MB, max_memory: 1MB, max_bytes_required: true");
   const options = { servers: url, ttlMs: LONG_TTL_MS };
   const peer = ownPeer(options, "a");

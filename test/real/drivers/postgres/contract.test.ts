@@ -58,9 +58,10 @@ function postgresHarness(options?: PoolConfig): () => Promise<ObjectStoreHarness
   };
 }
 
-describe("by default", () => describeObjectStore("postgresObjects", postgresHarness()));
+describe("with the default transaction isolation", () =>
+  describeObjectStore("postgresObjects", postgresHarness()));
 // At this isolation level the server aborts conflicting statements, and the store must retry them.
-describe("where transactions are serializable", () =>
+describe("with serializable transactions", () =>
   describeObjectStore(
     "postgresObjects",
     postgresHarness({ options: "-c default_transaction_isolation=serializable" }),

@@ -27,7 +27,7 @@ async function restart(server: RedisServer): Promise<void> {
   await server.run();
 }
 
-describe("a Redis server that may have lost leases suspends grants for a guard period", () => {
+describe("a Redis server that may have lost leases temporarily stops granting them", () => {
   test("a Redis server that restarts empty suspends lease grants", async () => {
     const server = await fixture.server();
     const member = await fixture.member(redisLeases(server.url, { ttlMs: TTL_MS }));
@@ -72,7 +72,7 @@ describe("a Redis server that may have lost leases suspends grants for a guard p
     expect((await guardOf(member.peer)).guard).not.toBe(guard);
   });
 
-  test("a Redis primary that was briefly a replica pauses granting leases, even though it never restarted", async () => {
+  test("a Redis primary suspends lease grants after briefly being a replica", async () => {
     const config = "repl-diskless-sync-delay 0";
     const [server, other] = [await fixture.server({ config }), await fixture.server({ config })];
     const member = await fixture.member(redisLeases(server.url, { ttlMs: TTL_MS }));
@@ -118,7 +118,7 @@ describe("a Redis server that may have lost leases suspends grants for a guard p
     expect(await server.ask("HGET", "rollcall:{default}:state", "switches")).toBe("0");
   });
 
-  test("a Redis primary that was once a replica suspends lease grants, even after its replication backlog expired", async () => {
+  test("a former Redis replica suspends lease grants even after its replication backlog has expired", async () => {
     const config = "repl-diskless-sync-delay 0\nrepl-backlog-ttl 1";
     const [server, other] = [await fixture.server({ config }), await fixture.server({ config })];
     const member = await fixture.member(redisLeases(server.url, { ttlMs: TTL_MS }));
@@ -158,7 +158,7 @@ describe("a Redis server that may have lost leases suspends grants for a guard p
     ["the server stalled again", ["HSET", STATE_KEY, "seen", "1"]],
     ["an older library version suspended it again", ["HSET", STATE_KEY, "guard", "theirs"]],
   ] as const)(
-    "a Redis server that has suspended lease grants stays suspended after a lease renewal if %s",
+    "a lease renewal does not end a Redis server's suspension of grants if %s",
     async (_, [command, ...args]) => {
       const server = await fixture.server();
       const member = await fixture.member(redisLeases(server.url, { ttlMs: TTL_MS }));
@@ -182,7 +182,7 @@ describe("a Redis server that may have lost leases suspends grants for a guard p
     expect((await guardOf(member.peer)).guard).not.toBe(first.guard);
   });
 
-  test("a new Redis lease server waits for the longest TTL of any client before it grants leases", async () => {
+  test("a new Redis lease server grants nothing until the longest client TTL has passed", async () => {
     const server = await fixture.server();
     const brief = fixture.peer(redisLeases(server.url, { ttlMs: 1_000 }), "brief");
     const long = fixture.peer(redisLeases(server.url, { ttlMs: TTL_MS }), "long");
@@ -340,7 +340,7 @@ describe("connections", () => {
   });
 });
 
-test("a lease holder's session in Redis counts as expired once another client is granted its lease", async () => {
+test("Redis never renews a lease session after granting its lease to another client", async () => {
   const server = await fixture.server();
   const store = redisLeases(server.url, { ttlMs: 50, serverStepMs: 0 });
   const rival = await fixture.member(store, "rival");
@@ -433,7 +433,7 @@ describe("cleanup after ended sessions", () => {
     expect(await c.take("name 7")).toBe(5_001);
   });
 
-  test("cleaning up an ended lease session in Redis does not delete leases that a new holder has acquired", async () => {
+  test("cleaning up a closed session in Redis keeps the leases that another client now holds", async () => {
     const server = await fixture.server();
     const store = redisLeases(server.url, { ttlMs: TTL_MS });
     const [a, b] = [await fixture.member(store, "a"), await fixture.member(store, "b")];

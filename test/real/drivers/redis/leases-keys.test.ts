@@ -52,7 +52,7 @@ test("requesting a lease extends a client's session in Redis, but releasing one 
   expect(extended).toEqual([true, true, false, false]);
 });
 
-test("a restarted Redis server that still has lease data is not treated as a new, empty server", async () => {
+test("a Redis server that restarts with lease data is not mistaken for an empty one", async () => {
   await using fixture = new RedisFixture();
   const { server, member } = await setUp(fixture);
   await server.ask("HSET", `${PREFIX}state`, "run", "earlier", "replication", "earlier");

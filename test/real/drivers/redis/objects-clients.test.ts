@@ -101,7 +101,7 @@ test.each([
   ["HDEL", "state"],
   ["HSET", "about", "nonsense"],
 ])(
-  'the Redis object store reports corruption after an outside %s command changes an object\'s "%s" field',
+  'the Redis store reports corruption after an external %s alters an object\'s "%s" field',
   async (command, ...args) => {
     const store = open(server.url);
     await store.save(ID, (await take(store, ID)).turn, 1, recordOf("x"));
@@ -122,7 +122,7 @@ test.each(["URL", "client"])(
   },
 );
 
-test("the object store does not reconnect a shared Redis client while the application runs a blocking command", async () => {
+test("the object store leaves a shared Redis connection open during the application's blocking command", async () => {
   const proxy = await newProxy();
   const client = newClient(proxy.port);
   const store = open(client);
@@ -155,7 +155,7 @@ test("a large Redis save keeps its connection when a small request behind it tim
   expect(proxy.connections).toBe(1);
 });
 
-test("the object store detects a changed Redis eviction policy, and does so at once after a reconnect", async () => {
+test("the object store detects a changed Redis eviction policy while running", async () => {
   const client = newClient(server.port);
   const [own, given] = [open(server.url), open(client)];
   await Promise.all([take(own, ID), take(given, ID)]);
@@ -166,7 +166,7 @@ test("the object store detects a changed Redis eviction policy, and does so at o
   await eventually(async () => String(await read(own, ID).catch(String)).includes("allkeys-lru"));
 });
 
-test("the object store accepts a Redis policy that evicts only keys with a TTL, with a warning", async () => {
+test("the object store only warns about Redis policies that evict just keys with a TTL", async () => {
   const warn = vi.spyOn(process, "emitWarning").mockImplementation(() => undefined);
   onTestFinished(() => warn.mockRestore());
   await setPolicy(server, "volatile-lru");
@@ -174,7 +174,7 @@ test("the object store accepts a Redis policy that evicts only keys with a TTL, 
   expect(String(warn.mock.calls)).toContain("Its maxmemory-policy is volatile-lru");
 });
 
-test("in a Redis Cluster, the object store checks the settings of the server that holds its data", async () => {
+test("the object store checks the settings of the Redis Cluster node that holds its data", async () => {
   const cluster = await newCluster();
   await setPolicy(source, "allkeys-lru");
   await expect(take(redisObjects(cluster), ID)).rejects.toThrow("allkeys-lru");

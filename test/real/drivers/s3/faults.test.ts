@@ -39,14 +39,14 @@ function addEntry(shard: number, atMs: number, key = "gone"): void {
 
 const alarms = () => [...server.files.keys()].filter((name) => name.includes("/alarms/"));
 
-test("an S3 save whose response was lost succeeds if reading the file back shows that it was written", async () => {
+test("an S3 save with a lost response is confirmed by reading the file back", async () => {
   const { turn } = await take(store, ID);
   failNext("PUT", "lost");
   expect(await store.save(ID, turn, 1, recordOf("saved"))).toBe("saved");
   expect(await read(store, ID)).toBe("saved");
 });
 
-test("an unconfirmed S3 save is reported as uncertain if another node took over the object meanwhile", async () => {
+test("an unconfirmed S3 save is reported as uncertain if the object's owner changed meanwhile", async () => {
   const { turn } = await take(store, ID);
   failNext("PUT", "lost");
   let writes = 0;
@@ -99,7 +99,7 @@ test("an S3 server that ignores conditional writes is refused", async () => {
   await take(store, ID);
 });
 
-test("scanning S3 for due alarms does not delete the index entry of an alarm that is still being saved", async () => {
+test("an S3 alarm scan keeps the index entry of an alarm that is being saved", async () => {
   const { turn } = await take(store, ID);
   let before: unknown;
   server.before = async (method, name) => {
@@ -110,7 +110,7 @@ test("scanning S3 for due alarms does not delete the index entry of an alarm tha
   expect(await store.due("list", 7, 10, 10)).toEqual([{ key: "home", atMs: 5 }]);
 });
 
-test("rescheduling an alarm leaves no stale index entry in S3, even if the object's owner exits before cleanup", async () => {
+test("an S3 alarm scan removes the stale index entry of a rescheduled alarm", async () => {
   const { turn } = await take(store, ID);
   await store.save(ID, turn, 1, recordOf("x", 5));
   const [left = ""] = alarms();
@@ -136,7 +136,7 @@ test("a throttled S3 write is retried", async () => {
   expect(await store.save(ID, turn, 1, recordOf("mine"))).toBe("saved");
 });
 
-test("an object's former owner cannot recreate its deleted S3 file, even if the server ignores If-Match for missing files", async () => {
+test("a former owner cannot recreate a deleted object, even if S3 ignores If-Match", async () => {
   server.ignoresIfMatchOfMissing = true;
   const { turn } = await take(store, ID);
   expect(await store.save(ID, turn, 1, recordOf("first"))).toBe("saved");
@@ -212,7 +212,7 @@ describe("deadlines", () => {
 
 describe("unexpected replies", () => {
   test.each(["proxy page", "proxy 404"] as const)(
-    "every S3 store method fails if it gets a proxy's HTML page instead of an S3 response (%s)",
+    "the S3 store treats a proxy's HTML page as an error (%s)",
     async (fault) => {
       const { turn } = await take(store, ID);
       server.fault = () => fault;
@@ -260,26 +260,23 @@ describe("unexpected replies", () => {
     ["lacks its version field", (text) => text.replace('"version":1,', "")],
     ["has a numeric fencing token", (text) => text.replace(/"turn":"\d+"/, '"turn":1')],
     ["belongs to another object", (text) => text.replace("home", "Home")],
-  ])(
-    "an S3 state file that %s causes errors only for its own object, and is left unchanged",
-    async (_what, damage) => {
-      const [{ turn }, other] = [await take(store, ID), await take(store, idOf("other"))];
-      await store.save(ID, turn, 1, recordOf("x", 5));
-      await store.save(idOf("other"), other.turn, 1, recordOf("x", 6));
-      const damaged = Buffer.from(damage(`${server.files.get(FILE)}`));
-      server.files.set(FILE, damaged);
-      const message = `The file ${FILE} in the S3 bucket bucket is damaged`;
-      await expect(store.claim(ID, undefined)).rejects.toThrow(message);
-      await expect(store.save(ID, turn, 2, undefined)).rejects.toThrow(message);
-      expect(await store.due("list", 7, 10, 10)).toEqual([{ key: "other", atMs: 6 }]);
-      await expect(store.due("list", 7, 6, 10)).rejects.toThrow(message);
-      expect(await store.list?.("list", { prefix: "", limit: 10 })).toMatchObject({
-        keys: ["other"],
-        unreadable: [expect.stringContaining(message)],
-      });
-      expect(server.files.get(FILE)).toBe(damaged);
-    },
-  );
+  ])("an S3 state file that %s breaks only its own object", async (_what, damage) => {
+    const [{ turn }, other] = [await take(store, ID), await take(store, idOf("other"))];
+    await store.save(ID, turn, 1, recordOf("x", 5));
+    await store.save(idOf("other"), other.turn, 1, recordOf("x", 6));
+    const damaged = Buffer.from(damage(`${server.files.get(FILE)}`));
+    server.files.set(FILE, damaged);
+    const message = `The file ${FILE} in the S3 bucket bucket is damaged`;
+    await expect(store.claim(ID, undefined)).rejects.toThrow(message);
+    await expect(store.save(ID, turn, 2, undefined)).rejects.toThrow(message);
+    expect(await store.due("list", 7, 10, 10)).toEqual([{ key: "other", atMs: 6 }]);
+    await expect(store.due("list", 7, 6, 10)).rejects.toThrow(message);
+    expect(await store.list?.("list", { prefix: "", limit: 10 })).toMatchObject({
+      keys: ["other"],
+      unreadable: [expect.stringContaining(message)],
+    });
+    expect(server.files.get(FILE)).toBe(damaged);
+  });
 });
 
 describe("prefixes that servers normalize", () => {
@@ -289,7 +286,7 @@ describe("prefixes that servers normalize", () => {
     return prefixed;
   }
 
-  test('the S3 key prefixes "/shop/" and "shop/" are kept separate on a server that does not normalize keys', async () => {
+  test('the S3 store treats "/shop/" and "shop/" as different key prefixes', async () => {
     await setAlarm("shop/", "plain");
     const slashed = await setAlarm("/shop/", "slashed");
     expect(await slashed.due("list", 7, 10, 10)).toEqual([{ key: "slashed", atMs: 5 }]);
@@ -306,7 +303,7 @@ describe("prefixes that servers normalize", () => {
   });
 });
 
-describe("dueShards", () => {
+describe("finding the shards with due alarms", () => {
   const FAR_MS = 1_000_000;
   const DUE = [0, 1, 10, 77, 500, 999, 1_023];
 
@@ -330,13 +327,13 @@ describe("dueShards", () => {
     expect(requests).toBeLessThan(10);
   });
 
-  test("the S3 alarm scan skips a shard's many alarms that are far in the future", async () => {
+  test("the S3 alarm scan skips thousands of far-future alarms in a few requests", async () => {
     const { found, requests } = await search((shard) => (shard === 0 || shard === 2 ? 5_000 : 0));
     expect(found).toEqual(DUE);
     expect(requests).toBeLessThan(8);
   });
 
-  test("searching 100,000 alarms in S3 for due ones reads only one small page per shard", async () => {
+  test("scanning 100,000 alarms in S3 reads only one small page per shard", async () => {
     const { found, requests } = await search(() => 100);
     expect(found).toEqual(expect.arrayContaining(DUE));
     expect(requests).toBe(3);

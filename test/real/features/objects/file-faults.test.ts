@@ -89,7 +89,7 @@ test("a file store read restarts if a save replaces the file that it was about t
   expect(Buffer.from((await store.read?.(HOME))?.state ?? []).toString()).toBe("later");
 });
 
-test("listing the file store page by page continues even if other listings closed its directory handle", async () => {
+test("a paginated file store listing continues after its directory handle is closed", async () => {
   const keys = [..."abcdefghijkl"];
   await Promise.all(
     keys.map(async (key) => store.save(idOf(key), (await take(store, idOf(key))).turn, 1, recordOf(key))),
@@ -104,7 +104,7 @@ test("listing the file store page by page continues even if other listings close
   expect([...(first?.keys ?? []), ...(rest?.keys ?? [])].sort()).toEqual(keys);
 });
 
-describe("damage", () => {
+describe("corrupt files in the file store", () => {
   test.each<[string, (files: Files) => Promise<unknown>, string]>([
     ["a missing state file", ({ state }) => fs.rm(state), "state-1-1-0 is missing"],
     ["an empty state file", ({ state }) => fs.truncate(state), "not a file that Rollcall wrote"],
@@ -153,7 +153,7 @@ describe("damage", () => {
       "ENOTDIR",
     ],
   ])(
-    "in the file store, only the affected object fails, with its folder named in the error, given %s",
+    "file store corruption (%s) affects only one object, and the error names its folder",
     async (_what, damage, fault) => {
       const files = await saveBoth();
       await damage(files);

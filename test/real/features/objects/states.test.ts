@@ -267,7 +267,7 @@ test("the command line waits for a slow reader of its output, until a signal int
   expect(await slow.exited).toStrictEqual([0, null]);
 });
 
-test("an object still deduplicates retried calls after its state is edited as the backup guide describes", async () => {
+test("an object still deduplicates retried calls after its saved state is edited manually", async () => {
   const List = defineObject("list", {
     state: () => ({ todos: [] as string[] }),
     calls: { add: (self, todo: string) => self.state.todos.push(todo) },
@@ -308,7 +308,7 @@ test("an object state with millions of values can be exported and imported with 
   expect(await run(copy)).toMatchObject({ code: 0 });
 });
 
-test("importing object states is refused if they fit in neither the temporary folder nor memory", async () => {
+test("an import of object states is refused if both temporary disk and memory are insufficient", async () => {
   host.node.host(typeNamed("roomless"));
   vi.stubEnv("TMPDIR", join(folder, "missing"));
   onTestFinished(() => void vi.unstubAllEnvs());
@@ -318,7 +318,7 @@ test("importing object states is refused if they fit in neither the temporary fo
   );
 });
 
-test("an HTTP/1.0 client can detect that an export of object states was cut short by a shutdown", async () => {
+test("an HTTP/1.0 client can detect that a shutdown truncated an export of object states", async () => {
   const store = memoryObjects();
   const { promise: isWaiting, resolve: onWaiting } = deferred();
   const { promise: mayFail, resolve: fail } = deferred();

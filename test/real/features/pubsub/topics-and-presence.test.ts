@@ -168,7 +168,7 @@ describe("topics on a real bus", () => {
 });
 
 describe("presence on a real bus", () => {
-  test("presence entries and their updates replicate to all nodes, until untracked or their process exits", async () => {
+  test("presence entries replicate to all nodes until they are removed or their process exits", async () => {
     const [a, b, c] = await threeSites();
     const [ann, bob] = [a.node.spawn(), a.node.spawn()];
     const first = a.presence.track(ann, "room", "ann", { here: true });

@@ -27,7 +27,7 @@ afterAll(async () => {
 });
 
 test.each(["available", "strict"])(
-  "S3: a singleton in %s mode keeps its state after a graceful node exit, and starts fresh after a kill",
+  "a singleton in %s mode keeps its state after a graceful exit, but not a crash (S3)",
   async (kind) => {
     const file = join(folder, kind);
     writeFileSync(file, "");

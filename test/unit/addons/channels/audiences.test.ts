@@ -36,7 +36,7 @@ function addChat(options: { history: false } | { history: true; recent?: number 
 describe.each([
   ["a channel without history", { history: false }],
   ["a channel with history", { history: true }],
-] as const)("in %s", (_label, options) => {
+] as const)("message recipients in %s", (_label, options) => {
   test("broadcastFrom skips the sender, but not the same user's other clients", async () => {
     addChat(options);
     const sender = await join("chat:1");
@@ -60,7 +60,7 @@ describe.each([
     await expect(app.to("chat:1").send("ann", "said", { line: 1 } as never)).rejects.toThrow("payload.line");
   });
 
-  test("removing a user from a topic closes that user's channels on all nodes, before a later broadcast", async () => {
+  test("removing a user from a topic takes effect on all nodes before the next broadcast", async () => {
     const app = addChat(options);
     const anns = [await join("chat:1"), await join("chat:1", { served: world.there })];
     const stays = await join("chat:1", { served: world.there, user: bob });
@@ -75,7 +75,7 @@ describe.each([
   });
 
   test.each([1, 500])(
-    "a user removed from a topic gets the %i broadcasts awaited before the removal, and no later one",
+    "a user removed from a topic gets the %i earlier broadcasts, but no later ones",
     async (count) => {
       const room = addChat(options).to("chat:1");
       const anns = [await join("chat:1"), await join("chat:1", { served: world.there })];
@@ -95,7 +95,7 @@ describe.each([
   );
 });
 
-test("removing a user from a topic does not resend messages newer than the removing node's last broadcast", async () => {
+test("removing a user from a topic does not resend messages that the user already has", async () => {
   const room = addChat({ history: true }).to("chat:1");
   const { push, take } = await join("chat:1", { served: world.there });
   await world.shells.until(room.broadcast("said", { line: "old" }));
@@ -105,7 +105,7 @@ test("removing a user from a topic does not resend messages newer than the remov
   expect(await take()).toEqual(removed);
 });
 
-test("removing a user does not overtake the queued broadcasts of a topic without message history", async () => {
+test("a user gets queued broadcasts before being removed from a topic without history", async () => {
   const room = addChat({ history: false }).to("chat:1");
   const { take } = await join("chat:1", { served: world.there });
   const { topics } = world.here.services;
@@ -119,7 +119,7 @@ test("removing a user does not overtake the queued broadcasts of a topic without
   expect(await take()).toEqual([said("before"), ...removed]);
 });
 
-test("a user is removed from a topic even if the removal notice sent with the topic's broadcasts is lost", async () => {
+test("a user is removed from a topic even if one removal message is lost", async () => {
   addChat({ history: false });
   const { take } = await join("chat:1", { served: world.there });
   vi.spyOn(world.here.services.topics, "publish").mockImplementation(() => {});
@@ -129,7 +129,7 @@ test("a user is removed from a topic even if the removal notice sent with the to
   expect(await take()).toEqual(removed);
 });
 
-describe("a REFUSED error of an object", () => {
+describe("REFUSED errors thrown by an object", () => {
   const Door = defineObject("door", {
     state: () => ({}),
     calls: { open: (_self, code: string) => Promise.reject(Object.assign(new Error("Locked."), { code })) },
@@ -144,7 +144,7 @@ describe("a REFUSED error of an object", () => {
     world.b.host(Porter);
   });
 
-  test("only an object's REFUSED error reaches the client through a channel handler, even via a second object", async () => {
+  test("channel clients see the message of an object's error only if its code is REFUSED", async () => {
     const Code = z.object({ code: z.string() });
     world.here.app.channel("hall", {
       join: () => true,
@@ -160,13 +160,13 @@ describe("a REFUSED error of an object", () => {
     expect(await take()).toEqual([shown, shown, hidden, hidden]);
   });
 
-  test("an object's REFUSED error in a join callback refuses the channel join with the error's message", async () => {
+  test("a client is told why an object refused its channel join", async () => {
     world.here.app.channel("hall", { join: () => open("REFUSED") });
     expect((await join("hall")).first).toEqual([failed({ reason: "refused", message: "Locked." })]);
   });
 });
 
-test("a broadcast does not overtake a user's removal from a topic that is queued behind many other removals", async () => {
+test("a removed user gets no later broadcast, even with 2,000 other removals queued", async () => {
   const room = addChat({ history: false }).to("chat:1");
   const { take } = await join("chat:1", { served: world.there });
   for (let index = 0; index < 2_000; index += 1) room.remove(`guest ${index}`);
@@ -175,7 +175,7 @@ test("a broadcast does not overtake a user's removal from a topic that is queued
   expect(await take()).toEqual(removed);
 });
 
-test("removing a user from a topic refuses that user's join that is still running on another node", async () => {
+test("removing a user from a topic cancels that user's pending join on another node", async () => {
   const aborted = vi.fn();
   world.there.app.channel("gate", {
     join: ({ signal }) => new Promise(() => signal.addEventListener("abort", aborted)),
@@ -203,12 +203,12 @@ test("a channel does not handle the queued events of a user who was removed from
   expect(running).toEqual([]);
 });
 
-test("a client gets the message of a REFUSED error that a channel's join callback throws", async () => {
+test("a client sees the message of a REFUSED error thrown by the join callback", async () => {
   world.here.app.channel("club", { join: () => Promise.reject(refusal("Members only.")) });
   expect((await join("club")).first).toEqual([failed({ reason: "refused", message: "Members only." })]);
 });
 
-test("a client that rejoins on another node is not replayed the message that it sent with broadcastFrom", async () => {
+test("a sender excluded from a broadcast does not receive it after rejoining on another node", async () => {
   addChat({ history: true });
   const { connection, first, push, take } = await join("chat:1");
   push("say", { line: "mine" });
@@ -242,7 +242,7 @@ test("a channel's join callback does not see the protocol's internal parameters"
   expect(seen).toEqual([{ as: "guest" }]);
 });
 
-test("an array is broadcast as an array, but refused by a channel with message history", async () => {
+test("a channel can broadcast an array only if it keeps no message history", async () => {
   const route = { emits: { scores: z.array(z.number()) }, join: () => true };
   const app = world.here.app.channel("game", route).channel("log", { ...route, history: true });
   const { take } = await join("game");
@@ -255,7 +255,7 @@ describe("presence", () => {
   const Status = z.object({ status: z.enum(["here", "away"]) });
   const metasOf = (topic: string) => world.here.services.presence.getByKey(topic, "ann");
 
-  test("a channel that syncs an object lists its viewers in presence, until they are removed from the topic", async () => {
+  test("a synced object's presence list includes each viewer until the viewer is removed", async () => {
     world.a.host(Counter);
     const app = world.here.app.live("counter:*", Counter, {
       read: "count",
@@ -271,7 +271,7 @@ describe("presence", () => {
     expect([await take(), metasOf("counter:1")]).toEqual([removed, []]);
   });
 
-  test("a client refused by a synced object's read method neither sees the other viewers nor is seen by them", async () => {
+  test("a client denied access to a synced object is excluded from its presence", async () => {
     const Diary = defineObject("diary", {
       state: () => ({}),
       calls: {},

@@ -126,8 +126,8 @@ async function addCrowd(): Promise<void> {
 const topics = (prefix: string, count: number): string[] =>
   Array.from({ length: count }, (_, index) => `${prefix}${index}`);
 
-describe("bursts", () => {
-  test("the channel server refuses a burst's events that cannot start within 10 s, and does not delay heartbeats", async () => {
+describe("bursts of client events", () => {
+  test("the channel server refuses events that would wait more than 10 s in its queue", async () => {
     await serve();
     const { replies, send, transport } = await joined("ann");
     send("any", {}, 2_000);
@@ -149,7 +149,7 @@ describe("bursts", () => {
     expect(served.app.stats().channels).toBe(0);
   });
 
-  test("channel leave requests with large payloads do not pile up in memory when the client's event queue is full", async () => {
+  test("large requests to leave a channel do not pile up in a full event queue", async () => {
     await serve();
     const { send } = await joined("ann");
     send("any", {}, 1_100);
@@ -159,7 +159,7 @@ describe("bursts", () => {
     expect(budget.queuedBytes - before).toBeLessThan(2 ** 20);
   });
 
-  test("a join with a topic name of many megabytes is refused even if the frame size limit allows it", async () => {
+  test("the channel server refuses to join a topic whose name is megabytes long", async () => {
     await serve({ frameBytes: 2 ** 25 });
     expect(await (await open("ann")).join("x".repeat(2 ** 24))).toEqual({ refused: 1 });
   });
@@ -184,7 +184,7 @@ describe("bursts", () => {
     expect([replies(), pauses > 0]).toEqual([{ ok: 200 }, true]);
   });
 
-  test("a paused socket is read again after a second if its event queue is stuck, and further frames are refused", async () => {
+  test("the channel server resumes reading a paused socket after a second, and refuses excess frames", async () => {
     await serve();
     const { replies, send, transport } = await joined("ann");
     send("hold", UPLOAD, 73);
@@ -202,7 +202,7 @@ describe("bursts", () => {
     expect(replies()).toEqual({ ok: 11, RATE_LIMITED: 9 });
   });
 
-  test("joins beyond a connection's channel limit do not use up the rate limit for topics already joined", async () => {
+  test("joins refused at the channel limit do not use up a client's event rate limit", async () => {
     await serve({ channels: 1 });
     const { join, replies, send } = await joined("ann");
     expect(await join(...topics("work:x", 500))).toEqual({ "too many channels joined": 500 });
@@ -211,19 +211,19 @@ describe("bursts", () => {
   });
 });
 
-describe("floods", () => {
+describe("clients that flood the server", () => {
   test.each([
     ["events", "any", "work:1"],
     ["events for a topic that is not joined", "any", "work:2"],
     ["heartbeats", "heartbeat", "phoenix"],
-  ])("a client that floods the server with %s is closed, and no longer read", async (_what, event, topic) => {
+  ])("the server disconnects a client that floods it with %s", async (_what, event, topic) => {
     await serve();
     const { send, transport } = await joined("ann");
     send(event, {}, 12_000, topic);
     expect([transport.closes, transport.isPaused]).toEqual([["flooding"], true]);
   });
 
-  test("a user whose flooding keeps the node busy is disconnected sooner, and must wait to reconnect from that IP", async () => {
+  test("a user who overloads the node is disconnected and must wait to reconnect", async () => {
     await serve();
     const clients = [await open("guest"), await open("guest"), await open("guest")];
     for (const { connection } of clients.slice(1)) connection.countExcess(50_000);
@@ -241,7 +241,7 @@ describe("floods", () => {
     expect(served.clients.connections).toHaveLength(3);
   });
 
-  test("a client's flooding does not affect clients with the same user id and address if the node stays idle", async () => {
+  test("an idle node does not penalize a user's other clients when one floods it", async () => {
     await serve();
     await addCrowd();
     for (const _ of [1, 2, 3, 4]) {
@@ -268,7 +268,7 @@ describe("large frames", () => {
     ["an event", "work:1", "tag", (input: object) => input],
     ["a call to an object", "counter:1", "call", (input: object) => ({ name: "tag", input })],
   ])(
-    "large invalid input in %s throttles only the large frames of the client that sent it",
+    "large invalid input in %s throttles only its sender's large frames",
     async (_what, topic, event, wrap) => {
       await serve();
       await addCrowd();
@@ -291,7 +291,7 @@ describe("large frames", () => {
     expect(served.app.stats().refused.event).toBe(2);
   });
 
-  test("a client's large frame waits only while invalid input from clients with its user id keeps the node busy", async () => {
+  test("a user's large frames are delayed temporarily after that user sends large invalid input", async () => {
     await serve();
     for (const _ of [1, 2]) (await joined("guest")).send("tag", INVALID);
     const { replies, send } = await joined("guest");
@@ -305,7 +305,7 @@ describe("large frames", () => {
     ["no other client", false, { ok: 30 }],
     ["among 100 active clients", true, { ok: 13, RATE_LIMITED: 17 }],
   ])(
-    "a client's share of the largeBytesPerSecond limit depends on how many clients are active: %s",
+    "the bandwidth for large frames is shared among active clients (%s)",
     async (_what, isCrowded, expected) => {
       await serve();
       if (isCrowded) await addCrowd();
@@ -326,11 +326,11 @@ describe("large frames", () => {
   });
 });
 
-describe("a full node", () => {
+describe("a node at full capacity", () => {
   test.each([
     ["another user", "bob"],
     ["the same user", "ann"],
-  ])("slow handlers of one client leave time for a client of %s", async (_what, user) => {
+  ])("one client's slow handlers do not starve a client of %s", async (_what, user) => {
     await serve();
     const [busy, other] = [await joined("ann"), await joined(user)];
     busy.send("compute", {}, 100);
@@ -342,7 +342,7 @@ describe("a full node", () => {
     expect(workedMs).toBeLessThan(1_300);
   });
 
-  test("a client's heartbeat does not overtake its events that wait only for the next event loop turn", async () => {
+  test("a client's heartbeat is answered after its earlier events that are ready to run", async () => {
     await serve();
     const { send, transport } = await joined("ann");
     send("compute", {}, 3);
@@ -367,7 +367,7 @@ describe("a full node", () => {
     expect(held).toHaveLength(1);
   });
 
-  test("a user who holds every allowed socket loses sockets to other users, down to an equal share", async () => {
+  test("at the socket limit, the user with the most sockets loses some to other users", async () => {
     await serve({ sockets: 6 });
     for (let count = 0; count < 6; count += 1) await open("guest");
     expect((await admit("guest")).kind).toBe("full");
@@ -377,7 +377,7 @@ describe("a full node", () => {
     expect(served.app.stats().closed.displaced).toBe(3);
   });
 
-  test("a user who has used up the limit on presence watches loses one when another user needs it", async () => {
+  test("at the limit on presence subscriptions, the heaviest user loses one to another user", async () => {
     await serve({}, { watches: 10 });
     const greedy = await open("ann");
     expect(await greedy.join(...topics("seen:", 11), "work:1")).toHaveProperty("join crashed");
@@ -386,7 +386,7 @@ describe("a full node", () => {
     expect(await greedy.join("seen:10")).toEqual({ "join crashed": 1 });
   });
 
-  test("a channel join beyond a user's share of the objectWatches limit is refused as rate limited", async () => {
+  test("a user who watches more than a fair share of objects is refused further joins", async () => {
     await serve({}, { objectWatches: 8 });
     const greedy = await open("ann");
     expect(await greedy.join(...topics("counter:", 8))).toEqual({ ok: 8 });
@@ -397,7 +397,7 @@ describe("a full node", () => {
     expect(served.app.stats().errors).toBe(errors);
   });
 
-  test("while memory is short, only a user with many connections cannot join further topics", async () => {
+  test("when memory is low, only users with many connections are refused new joins", async () => {
     await serve();
     for (let count = 0; count < 10; count += 1) await open("ann");
     const [greedy, other] = [await joined("ann"), await open("bob")];

@@ -23,7 +23,7 @@ test.each([
   ["disconnecting its user", () => clients.disconnect("ann"), ["disconnected"]],
   ["disconnecting another user", () => clients.disconnect("bob"), []],
 ])(
-  "while a client is being authenticated, %s closes its socket only if that client is affected",
+  "%s during a client's authentication closes only the sockets that it targets",
   async (_what, intervene, closes) => {
     const admission = await admit();
     intervene();
@@ -66,7 +66,7 @@ test.each([
   ["REFUSED", { kind: "refused", message: "Banned." }],
   ["ECONNRESET", { kind: "full" }],
 ])(
-  "a client sees the message of an error from the authentication callback only if it is a refusal (%s)",
+  "a client sees an authentication error's message only if the error is a refusal (%s)",
   async (code, admission) => {
     result = Promise.reject(Object.assign(new Error("Banned."), { code }));
     expect(await admit()).toEqual(admission);

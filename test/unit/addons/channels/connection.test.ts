@@ -53,7 +53,7 @@ describe("joins", () => {
     expect(transport.take().slice(1)).toEqual([[null, null, "room:1", "said", { n: 1 }]]);
   });
 
-  test("joining many new topics at once waits only once for other nodes to confirm the subscriptions", async () => {
+  test("concurrent joins of many topics share their wait for confirmation from other nodes", async () => {
     const settled = vi.spyOn(a, "settled");
     for (let index = 0; index < 20; index += 1) {
       here.connect().send("1", "1", `room:${index}`, "phx_join", {});
@@ -279,7 +279,7 @@ describe("revoked access", () => {
     expect(transport.closes).toEqual(["expired"]);
   });
 
-  test("no events are sent or received after expiresMs, even if the expiry timer is late", async () => {
+  test("an expired client connection passes no events, even if its expiry timer is late", async () => {
     const user = { id: "ann", expiresMs: Date.now() + 1_000 };
     const [reader, writer, witness] = [
       await join("room:1", { user }),
@@ -321,7 +321,7 @@ describe("feeds", () => {
     ]);
   });
 
-  test("a channel that syncs a server-side object to browsers passes the connected user to its methods", async () => {
+  test("an object synced to browsers receives the connected user in its methods", async () => {
     const Door = defineObject("door", {
       state: () => ({ banned: "" }),
       calls: {
@@ -375,7 +375,7 @@ describe("limits on client input", () => {
     expect(here.problems).toEqual([]);
   });
 
-  test("a channel that syncs a server-side object hides errors about the stored state from the browser", async () => {
+  test("errors about a synced object's stored state are hidden from the browser", async () => {
     const Club = defineObject("club", {
       state: () => ({ members: 1 }),
       schema: z.object({ members: z.number().min(0) }),

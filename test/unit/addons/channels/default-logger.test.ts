@@ -18,7 +18,7 @@ test.each([
   expect(write.mock.calls.map(([line]) => JSON.parse(String(line)))).toMatchObject([{ library: "rollcall" }]);
 });
 
-test("a client gets the error reply to its failed join even if the channels' logger throws", async () => {
+test("a failed channel join gets its error reply even if the logger throws", async () => {
   const shells = new Shells("logger");
   const fail = vi.fn(() => {
     throw new Error("the log is full");

@@ -32,7 +32,7 @@ describe("slow handlers", () => {
     running.shift()?.();
   });
 
-  test("a channel handler that runs for a minute still replies, but a queued event that timed out never runs", async () => {
+  test("a client event that times out behind a slow handler never runs", async () => {
     const { push, running, take } = await behindSlowHandler("tab");
     vi.advanceTimersByTime(9_000);
     expect(await take()).toEqual([expired]);
@@ -44,7 +44,7 @@ describe("slow handlers", () => {
     expect([await take(), running.length]).toEqual([[ok()], 0]);
   });
 
-  test("the time that a client's event waits for the connection's rate limit counts towards its deadline", async () => {
+  test("time spent waiting for the rate limit counts towards a client event's deadline", async () => {
     const { connection, running, take } = await behindSlowHandler("tab");
     vi.advanceTimersByTime(9_000);
     await take();
@@ -55,7 +55,7 @@ describe("slow handlers", () => {
     running.shift()?.();
   });
 
-  test("an event from a client whose timeout is unknown stays queued behind a handler that runs for a minute", async () => {
+  test("a client event without a known timeout keeps waiting behind a slow handler", async () => {
     const { running, take } = await behindSlowHandler(null);
     vi.advanceTimersByTime(60_000);
     running.shift()?.();
@@ -63,7 +63,7 @@ describe("slow handlers", () => {
     running.shift()?.();
   });
 
-  test("a channel restarts when a handler that has run longer than handlerMs blocks another event", async () => {
+  test("a channel crashes when a handler blocks another event for longer than handlerMs", async () => {
     const { take } = await behindSlowHandler(null);
     vi.advanceTimersByTime(125_000);
     expect(await take()).toEqual([expired, ["phx_error", { reason: "crashed" }]]);
@@ -123,7 +123,7 @@ describe("back-pressure", () => {
   });
 });
 
-describe.each(["a handler", "an object's call"] as const)("in %s", (place) => {
+describe.each(["a handler", "an object's call"] as const)("errors thrown in %s", (place) => {
   const Input = z.object({ counts: z.record(z.string(), z.number()) });
   const fail = (error: unknown): never => {
     throw error;
@@ -166,7 +166,7 @@ describe.each(["a handler", "an object's call"] as const)("in %s", (place) => {
     ],
     ["an InvalidArgumentError", new InvalidArgumentError("answer", "", "shorter", "answer is too long")],
     ["a subclass of InvalidArgumentError", new TooLong("answer", "", "shorter", "answer is too long")],
-  ])("an application's invalid-input message reaches the client if thrown as %s", async (_label, error) => {
+  ])("an input error's message reaches the client when the application throws %s", async (_label, error) => {
     expect(await responseTo(() => fail(error))).toMatchObject({
       code: "INVALID_ARGUMENT",
       message: error.message,
@@ -177,7 +177,7 @@ describe.each(["a handler", "an object's call"] as const)("in %s", (place) => {
   test.each([
     ["a plain key", "apples"],
     ["a key that looks like a secret", "redis://ann:hunter2@host"],
-  ])("a schema's error about the client's input under %s reaches the client", async (_label, key) => {
+  ])("the client receives the validation error for an invalid value under %s", async (_label, key) => {
     expect(await responseTo(() => {}, { counts: { [key]: "many" } })).toMatchObject({
       code: "INVALID_ARGUMENT",
       message: expect.stringContaining("input.counts"),

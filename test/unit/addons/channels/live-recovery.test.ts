@@ -72,7 +72,7 @@ async function start(seed: string) {
   return { a, c, host, join, List, list: b.object(List, "x"), ran, shells, store, stored };
 }
 
-test("a refused call that is retried via another node gets the same refusal, even after the object has moved", async () => {
+test("a refused call is refused again when retried after its object has moved", async () => {
   const { c, host, join, List, list, ran, shells, store } = await start("refusal");
   const first = join();
   await shells.until(Promise.all([first.call("remove", "milk"), first.call("add", "milk")]));
@@ -86,13 +86,13 @@ test("a refused call that is retried via another node gets the same refusal, eve
   expect([ran, await shells.until(list.all())]).toEqual([["remove milk"], ["milk"]]);
 });
 
-test("a client's retried call reveals no more about a server-side error than its first attempt did", async () => {
+test("retrying a failed call reveals no server-side error details to the client", async () => {
   const { join, shells } = await start("mistake");
   const { call } = join();
   for (const _ of [1, 2]) expect(await shells.until(call("mistake", "x"))).toEqual({ outcome: "unsaved" });
 });
 
-test("a client's call that timed out before it started does not run when it is retried after a later call", async () => {
+test("retrying a timed-out call does not run it after the client's later call", async () => {
   const { join, list, ran, shells } = await start("timeout");
   const first = join();
   await shells.until(Promise.all([first.call("slow", 8_000), first.call("remove", "milk")]));
@@ -102,7 +102,7 @@ test("a client's call that timed out before it started does not run when it is r
 });
 
 test.each([300, 1_000, 3_000])(
-  "the first of a client's %i refused calls does not run when it is retried after a later call",
+  "retrying the first of %i refused calls does not run it out of order",
   async (count) => {
     const { join, list, shells } = await start("many refusals");
     const first = join();
@@ -113,7 +113,7 @@ test.each([300, 1_000, 3_000])(
   },
 );
 
-test("a server-side call to an object runs again when it is retried with the same id after throwing", async () => {
+test("a server-side call that threw runs again when retried with the same id", async () => {
   const { a, List, list, shells } = await start("program");
   const remove = () => shells.until(failureOf(a.object(List, "x", { id: "1" }).remove("milk")));
   expect(await remove()).toMatchObject({ cause: { code: "REFUSED" } });
@@ -121,7 +121,7 @@ test("a server-side call to an object runs again when it is retried with the sam
   expect(await remove()).toEqual({ resolved: undefined });
 });
 
-test("an object that was only viewed, and refused every call, is deleted from the store when it stops", async () => {
+test("an object that clients never changed is deleted from the store when it stops", async () => {
   const { join, shells, stored } = await start("unused");
   const client = join({ heldVersion: "99.0" });
   await shells.until(client.call("remove", "milk"));
@@ -132,7 +132,7 @@ test("an object that was only viewed, and refused every call, is deleted from th
   expect(await stored.now.read?.(ID)).toBeUndefined();
 });
 
-test("leaving a channel cancels the client's call that is queued at the object, but a running call is answered", async () => {
+test("leaving a channel cancels the client's queued object call, but not a running one", async () => {
   const { join, list, shells } = await start("withdraw");
   const [running, queued] = [join(), join()];
   const slow = running.call("slow", 2_000);
@@ -146,7 +146,7 @@ test("leaving a channel cancels the client's call that is queued at the object, 
   expect(await shells.until(list.all())).toEqual([]);
 });
 
-test("leaving a channel cancels the client's call that is waiting for a node to host the object", async () => {
+test("leaving a channel cancels a call that is still waiting for a hosting node", async () => {
   const { c, host, join, List, list, shells, store } = await start("no host");
   await shells.until(host.close());
   const client = join();
@@ -158,7 +158,7 @@ test("leaving a channel cancels the client's call that is waiting for a node to 
   expect(await shells.until(list.all())).toEqual([]);
 });
 
-test("the cost of a client's call to an object does not grow with the number of earlier refused calls", async () => {
+test("earlier refused calls do not make a client's next call more expensive", async () => {
   const { join, shells } = await start("many refusals");
   const { call } = join();
   const searchesFor = async (name: string, input: string): Promise<number> => {
@@ -174,7 +174,7 @@ test("the cost of a client's call to an object does not grow with the number of 
   expect(await searchesFor("add", "tea")).toBeLessThan(10);
 });
 
-test("a client that has a newer version of an object gets the current value after the store was emptied", async () => {
+test("clients are rolled back to an object's current value after the store loses its data", async () => {
   const { join, list, shells, stored } = await start("emptied");
   await shells.until(list.add("old"));
   const first = join();
@@ -190,7 +190,7 @@ test("a client that has a newer version of an object gets the current value afte
   }
 });
 
-test("a value from a node that no longer owns the object is never sent to clients as a confirmed rollback", async () => {
+test("an object's former owner cannot roll clients back to an older value", async () => {
   const { join, list, shells, stored } = await start("former");
   await shells.until(list.add("old"));
   await stored.now.claim(ID, undefined);
@@ -199,7 +199,7 @@ test("a value from a node that no longer owns the object is never sent to client
   expect(frames.map(([event, { rewound }]) => [event, rewound])).toEqual([["value", undefined]]);
 });
 
-test("clients that report a newer version of an object cause one save in total, and malformed versions none", async () => {
+test("many clients reporting a newer object version cause only one save", async () => {
   const { join, list, shells, stored } = await start("claims");
   await shells.until(list.add("milk"));
   stored.saves = 0;
@@ -213,7 +213,7 @@ test("clients that report a newer version of an object cause one save in total, 
     expect(frames).toEqual([["value", { value: ["milk"], version: "1.2", rewound: true }]]);
 });
 
-test("a version 0.2.0 client that rejoins gets an object's value without a comparable version, then the version", async () => {
+test("a rejoining client of release 0.2.0 gets an object's value first, and its version afterwards", async () => {
   const { join, shells } = await start("older client");
   const older = { userId: "ann", unreadBytes: 0 };
   const first = join({ owner: older });
@@ -246,7 +246,7 @@ test("a congested connection skips an object's updates, and gets the latest valu
   expect(await eventsAfter(0)).toEqual([4]);
 });
 
-test("a small synced value waits behind a large one that is queued for the same client connection", async () => {
+test("a small value update waits behind a large one on the same client connection", async () => {
   const { join, list, shells } = await start("turns");
   await shells.until(list.add("x".repeat(90_000)));
   const connection = { ...owner, unreadBytes: 10_000 };
@@ -260,7 +260,7 @@ test("a small synced value waits behind a large one that is queued for the same 
   expect([large.frames.length, small.frames.length]).toEqual([0, 1]);
 });
 
-test("a call that is repeated after its user's token was renewed causes no warning", async () => {
+test("retrying a call after a token renewal logs no warning", async () => {
   const { join, shells } = await start("renewed");
   const renewed = { id: "ann", expiresMs: 2e12 };
   await shells.until(join().call("add", "milk"));
@@ -268,7 +268,7 @@ test("a call that is repeated after its user's token was renewed causes no warni
   expect(shells.log.filter(({ message }) => message.includes("arguments differ"))).toEqual([]);
 });
 
-test("retrying a call that saved its state and then threw does not report that nothing was saved", async () => {
+test("retrying a call that failed after saving reports an unknown outcome", async () => {
   const { a, shells } = await start("partly saved");
   const Account = defineObject("account", {
     state: () => ({ paid: 0 }),

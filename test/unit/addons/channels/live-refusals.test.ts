@@ -43,7 +43,7 @@ async function serve() {
 test.each([
   ["a long string", "x".repeat(20_000)],
   ["nested values with ids", Array(300).fill({ id: '"]}', name: [] })],
-])("a rate-limited call with %s does not run if retried after a later call", async (_what, padding) => {
+])("a rate-limited call with %s does not run out of order when retried", async (_what, padding) => {
   const { join, texts } = await serve();
   const call = (text: string, more?: unknown) => ({ name: "add", input: { text, more }, id: text });
   const first = await join();
@@ -55,7 +55,7 @@ test.each([
   expect(await texts()).toEqual(["first", "third"]);
 });
 
-test("joined and joining clients get the error message when an object's read method refuses them", async () => {
+test("clients receive the error message when an object refuses to let them read it", async () => {
   const { join } = await serve();
   const refused = ["1", null, "notes:1", "refused", { message: "The notes are locked." }];
   const { ask } = await join();

@@ -63,16 +63,13 @@ test.each([
   ["a date", { at: new Date(0) }],
   ["a map", new Map()],
   ["a value beyond outboundBytes", "x".repeat(100_000)],
-])(
-  "a value synced to browsers is marked as stale when the server's read method returns %s",
-  async (_, value) => {
-    const set = await start("stale");
-    expect(await set(value)).toEqual([["stale", "{}"]]);
-    expect(await set(0)).toEqual([["value", expect.stringContaining('"value":0')]]);
-  },
-);
+])("a browser's copy of a value is marked stale when the server reads %s", async (_, value) => {
+  const set = await start("stale");
+  expect(await set(value)).toEqual([["stale", "{}"]]);
+  expect(await set(0)).toEqual([["value", expect.stringContaining('"value":0')]]);
+});
 
-test("a channel that syncs a server-side object closes without sending data if the client may not read it", async () => {
+test("a client that may not read an object is refused and receives no data", async () => {
   const set = await start("refused");
   expect(await set("secret")).toEqual([["refused"]]);
 });
@@ -128,7 +125,7 @@ test("a client's queued calls to an object do not run after the client leaves th
 });
 
 test.each(["-", "__proto__", "constructor", "toJSON", "hasOwnProperty", "", "a/b", "~1", "0", "length"])(
-  "a change under the unusual key %j reaches browsers as a correct JSON Patch or as the whole value",
+  "a change under the unusual key %j reaches browsers correctly",
   (key) => {
     const texts = ["", `,"${key}":1`, `,"${key}":{"a":1}`, `,"${key}":{"a":[2]}`].map((rest) =>
       JSON.stringify(JSON.parse(`{"long":"${"x".repeat(200)}"${rest}}`)),

@@ -44,7 +44,7 @@ describe("a long-polling session", () => {
   });
 
   test.each(["before", "after"])(
-    "a long poll that arrives %s the server disconnects the client gets the messages sent earlier",
+    "a long poll arriving %s a server-side disconnect still gets the remaining messages",
     async (when) => {
       const transport = open(idle);
       const early = when === "before" ? transport.poll(never()) : undefined;
@@ -96,7 +96,7 @@ describe("a long-polling session", () => {
     expect(received).toEqual(["a", "b"]);
   });
 
-  test("a long-polling session accepts one batch of client messages at a time, and times it out if reads stay paused", async () => {
+  test("a long-polling session accepts only one batch of client messages at a time", async () => {
     const transport = open({ ...idle, isPaused: true });
     expect([transport.beginBatch(), transport.beginBatch()]).toEqual([true, false]);
     const taken = transport.receive(["a"]);

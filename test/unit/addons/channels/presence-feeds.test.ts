@@ -43,7 +43,7 @@ function replay(frames: readonly (readonly unknown[])[]): string[] {
   return [...keysByRef.values()].sort();
 }
 
-test("each client of a shared presence watch gets an initial state consistent with later diffs", async () => {
+test("every client gets an initial presence list that is consistent with later diffs", async () => {
   const there = serveWithoutSockets(await shells.start("b"));
   const { processes, watches } = a.stats();
   const ann = await join("ann");

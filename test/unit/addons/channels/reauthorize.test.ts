@@ -44,7 +44,7 @@ function addClub(
   return { app, signals };
 }
 
-test("while a token renewal reruns the join callback, broadcasts continue and client events wait for its result", async () => {
+test("client events wait while a token renewal reauthorizes the channel, but broadcasts continue", async () => {
   let admit = (): void => {};
   const { app } = addClub(({ push, user }) => {
     void push("hello", { role: roleOf(user) });
@@ -62,7 +62,7 @@ test("while a token renewal reruns the join callback, broadcasts continue and cl
   expect(await take()).toEqual([["hello", { role: "admin" }], ok({ value: "admin" })]);
 });
 
-test("a token renewal first aborts the previous join callback's signal, but not the signal of event handlers", async () => {
+test("a token renewal aborts the old join callback's signal before running the callback again", async () => {
   const steps: string[] = [];
   const { signals } = addClub(({ signal }) => {
     signal.addEventListener("abort", () => steps.push("abort"));
@@ -77,7 +77,7 @@ test("a token renewal first aborts the previous join callback's signal, but not 
   expect([steps.at(-1), signals[0]?.aborted]).toEqual(["abort", true]);
 });
 
-test("a token renewal changes a client's presence only if the join callback tracks different metadata", async () => {
+test("a token renewal updates presence only if the join callback sets different metadata", async () => {
   addClub(({ track, user }) => track({ role: roleOf(user) }) === undefined);
   const { push, renew, take } = await join("club");
   push("become", { role: "member", away: true });
@@ -88,7 +88,7 @@ test("a token renewal changes a client's presence only if the join callback trac
   ]);
 });
 
-test("a token renewal keeps a handler's changes to, and removals of, presence fields", async () => {
+test("presence changes made by an event handler survive a token renewal", async () => {
   let joins = 0;
   addClub(({ track }) => track({ status: "online", since: ++joins }) === undefined);
   const { push, renew } = await join("club");
@@ -103,7 +103,7 @@ test.each<[string, (hasSeat: boolean) => boolean | Promise<boolean>]>([
   ["returns false", (hasSeat) => hasSeat],
   ["rejects", async (hasSeat) => hasSeat || Promise.reject(refusal("Full."))],
 ])(
-  "a token renewal keeps a client in a full topic whose join callback %s when full",
+  "a client stays in a full topic after token renewal, although join() %s for newcomers",
   async (_label, answer) => {
     const { presence } = world.here.services;
     addClub(() => answer(Object.keys(presence.list("club")).length < 1));
@@ -119,7 +119,7 @@ test.each<[string, (hasSeat: boolean) => boolean | Promise<boolean>]>([
   },
 );
 
-test("a token renewal clears a client's presence metadata if the join callback no longer tracks any", async () => {
+test("a token renewal clears presence metadata that the join callback no longer sets", async () => {
   addClub(({ track, user }) => roleOf(user) !== "member" || track({ badge: "gold" }) === undefined);
   await (await join("club")).renew("guest");
   expect(world.here.services.presence.getByKey("club", "ann")).toEqual([
@@ -138,30 +138,27 @@ test.each([
     ],
   ],
   ["fails", new Error("no database"), [failed({ outcome: "none" }), ["phx_error", { reason: "crashed" }]]],
-])(
-  "a channel closes if its join callback %s during a token renewal, even when another renewal follows",
-  async (_label, error, frames) => {
-    let fail = (): void => {};
-    const { signals } = addClub(({ push, user }) => {
-      if (roleOf(user) === "member") return true;
-      void push("hello", { secret: 1 });
-      return new Promise((_resolve, reject) => {
-        fail = () => reject(error);
-      });
+])("a channel closes if its join callback %s during a token renewal", async (_label, error, frames) => {
+  let fail = (): void => {};
+  const { signals } = addClub(({ push, user }) => {
+    if (roleOf(user) === "member") return true;
+    void push("hello", { secret: 1 });
+    return new Promise((_resolve, reject) => {
+      fail = () => reject(error);
     });
-    const { push, renew, take } = await join("club");
-    await renew("banned");
-    const failFirst = fail;
-    await renew("banned");
-    push("role");
-    failFirst();
-    // After a refusal, join is asked once more, without the client's presence.
-    const before = await take();
-    fail();
-    const received = [...before, ...(await take())].filter(([event]) => event !== "presence_diff");
-    expect([received, signals, world.here.app.stats().channels]).toEqual([frames, [], 0]);
-  },
-);
+  });
+  const { push, renew, take } = await join("club");
+  await renew("banned");
+  const failFirst = fail;
+  await renew("banned");
+  push("role");
+  failFirst();
+  // After a refusal, join is asked once more, without the client's presence.
+  const before = await take();
+  fail();
+  const received = [...before, ...(await take())].filter(([event]) => event !== "presence_diff");
+  expect([received, signals, world.here.app.stats().channels]).toEqual([frames, [], 0]);
+});
 
 test("a token renewal during a channel's first join reruns the join callback with the updated user", async () => {
   let admit = (): void => {};
@@ -179,7 +176,7 @@ test("a token renewal during a channel's first join reruns the join callback wit
   expect((await take()).at(-2)).toEqual(["refused", {}]);
 });
 
-test("after a token renewal, a synced value is resent only if the arguments of its read method changed", async () => {
+test("a token renewal resends an object's value only if the read arguments changed", async () => {
   const View = defineObject("view", {
     state: () => ({}),
     calls: {},
@@ -197,7 +194,7 @@ test("after a token renewal, a synced value is resent only if the arguments of i
   expect(world.here.app.stats().liveValues).toBe(1);
 });
 
-test("after a token renewal, work that the previous join callback started can no longer push to the client", async () => {
+test("an old join callback cannot push to the client after a token renewal", async () => {
   const greeters: (() => Promise<void>)[] = [];
   addClub(({ push, user }) => greeters.push(() => push("hello", { role: roleOf(user) })) > 0);
   const { renew, take } = await join("club");
@@ -206,7 +203,7 @@ test("after a token renewal, work that the previous join callback started can no
   expect(await take()).toEqual([["hello", { role: "guest" }]]);
 });
 
-describe("a renewed user whom join has not admitted", () => {
+describe("a renewed login that the channel has not yet authorized", () => {
   let proceed = (): void => {};
   const held = <T>(value: T) =>
     new Promise<T>((resolve) => {
@@ -226,7 +223,7 @@ describe("a renewed user whom join has not admitted", () => {
     return { ...(await join("office")), roles };
   }
 
-  test("events queued in a channel that the client left do not run with a renewed login that is not yet authorized", async () => {
+  test("events queued before leaving a channel keep the old login after a token renewal", async () => {
     const { push, renew, roles, take } = await joinOffice();
     for (const event of ["hold", "record", "phx_leave"]) push(event);
     await renew("admin");
@@ -235,7 +232,7 @@ describe("a renewed user whom join has not admitted", () => {
     expect(roles).toEqual(["member"]);
   });
 
-  test("an event awaiting schema validation does not run with a renewed login that is not yet authorized", async () => {
+  test("an event that is being validated keeps the old login after a token renewal", async () => {
     const { push, renew, roles, take } = await joinOffice();
     push("recordChecked");
     await renew("admin");
@@ -244,7 +241,7 @@ describe("a renewed user whom join has not admitted", () => {
     expect(roles).toEqual(["member"]);
   });
 
-  test("a synced value is not read with the arguments of a renewed login that is not yet authorized", async () => {
+  test("an object is read with the old login until the renewed login is authorized", async () => {
     const View = defineObject("view", {
       state: () => ({}),
       calls: {},
@@ -263,7 +260,7 @@ describe("a renewed user whom join has not admitted", () => {
   });
 });
 
-test("a token renewal with the same token and the same user does not rerun the join callback", async () => {
+test("renewing with an unchanged token and user does not rerun the join callback", async () => {
   const onJoin = vi.fn(() => true);
   addClub(onJoin);
   const { renew } = await join("club");

@@ -74,7 +74,7 @@ test("the reply to a client's first heartbeat has the server's limits and the ti
   });
 });
 
-test("a token renewal authenticates with the new token and the socket's address, and extends the connection", async () => {
+test("a token renewal authenticates the new token and extends the connection's lifetime", async () => {
   const { ask, transport } = await open();
   for (const token of ["ann2", "ann3"]) {
     vi.advanceTimersByTime(LIFETIME_MS - 1);
@@ -90,7 +90,7 @@ test.each([
   ["another user's token", { token: "bob1" }],
   ["a refused token", { token: "" }],
   ["no token", {}],
-])("a login renewal with %s fails, and the connection expires as first set", async (_what, payload) => {
+])("a login renewal with %s fails and does not extend the connection", async (_what, payload) => {
   const { ask, connection, transport } = await open();
   vi.advanceTimersByTime(LIFETIME_MS - 1);
   expect(await ask("renew", payload)).toMatchObject({ status: "error" });
@@ -99,7 +99,7 @@ test.each([
   expect(transport.closes).toEqual(["expired"]);
 });
 
-test("a connection runs one token renewal at a time, and closes if its user is disconnected meanwhile", async () => {
+test("a user who is disconnected during a token renewal stays disconnected", async () => {
   const { ask, transport } = await open();
   let finish = (_user: User): void => {};
   verify = () =>
@@ -115,7 +115,7 @@ test("a connection runs one token renewal at a time, and closes if its user is d
   expect(vi.getTimerCount()).toBe(0);
 });
 
-test("closing a connection aborts the signal passed to the authentication callback during a token renewal", async () => {
+test("closing a connection during a token renewal aborts the authentication callback's signal", async () => {
   const { ask, connection } = await open();
   verify = () => new Promise(() => {});
   await ask("renew", { token: "ann2" });
@@ -140,7 +140,7 @@ test.each<[string, typeof verify]>([
 });
 
 test.each(["cookie", "authorization"])(
-  "a login renewal without a token cannot reuse the WebSocket handshake's %s header to extend the login",
+  "a login cannot be renewed with only the original handshake's %s header",
   async (name) => {
     verify = () => ({ id: "ann", expiresMs: Date.now() + LIFETIME_MS });
     const { ask, transport } = await open("2.1.0", { [name]: "session" });

@@ -97,7 +97,7 @@ describe("origins", () => {
     },
   );
 
-  test("behind a TLS proxy, the WebSocket origin check reports an http origin as insecure, and allows https", () => {
+  test("the WebSocket origin check allows https but not http behind a TLS proxy", () => {
     const from = (origin: string) =>
       verdictOf(undefined, { origin, host: HOST, "x-forwarded-proto": "https" });
     expect([from(`https://${HOST}`), from(`http://${HOST}`)]).toEqual(["allowed", "insecure"]);

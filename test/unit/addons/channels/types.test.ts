@@ -57,7 +57,7 @@ function define(channels: Channels<User, never>) {
 
 type App = ReturnType<typeof define>;
 
-test("a channel route's type includes its presence metadata and handler results, and no undeclared events", () => {
+test("a channel route's type reflects its presence metadata, handler results and declared events", () => {
   type Meta = { status: "here" | "away"; since: number };
   expectTypeOf<Route<App["routes"], "room:1">["presence"]>().toEqualTypeOf<Meta>();
   expectTypeOf<Route<App["routes"], "counter:1">["presence"]>().toEqualTypeOf<Meta>();

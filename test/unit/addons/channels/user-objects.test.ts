@@ -86,7 +86,7 @@ test("an object that clients only read stays in memory while its node has room",
   expect(node.stats().objects.active).toBe(1);
 });
 
-test("a node nearly filled by the histories of topics that one user has left refuses that user, and serves others", async () => {
+test("message histories left behind by one user cannot fill a node's memory", async () => {
   const { add, join, say } = await start("left", SMALL);
   const error = await untilRefused(async (topic) => {
     const subscription = await join("history", topic, "ann");
@@ -99,14 +99,14 @@ test("a node nearly filled by the histories of topics that one user has left ref
   expect(await add("new")).toBe(1);
 });
 
-test("a node's only user may subscribe to in-memory objects up to three quarters of the objectBytes limit", async () => {
+test("a single user's in-memory objects may fill three quarters of the memory limit", async () => {
   const { join, node } = await start("sole", SMALL);
   await untilRefused((key) => join("live", key, "guest"));
   expect(node.stats().objects.bytes).toBeGreaterThan(74_000);
   expect(node.stats().objects.bytes).toBeLessThan(77_000);
 });
 
-test("a node's only user may subscribe to persisted objects up to the full objectBytes limit", async () => {
+test("a single user's persisted objects may fill the whole memory limit", async () => {
   const { join, node } = await start("sole stored", SMALL, { store: memoryObjects() });
   expect(await untilRefused((key) => join("live", key, "guest"))).toMatchObject({ limit: "objectBytes" });
   expect(node.stats().objects.bytes).toBeGreaterThan(97_000);
@@ -123,19 +123,22 @@ test("the objects that one user subscribes to cannot use up a node's objectBytes
 test.each([
   ["objectWatches", { objectWatches: 16 }, {}],
   ["maxObjects", {}, { maxObjects: 16 }],
-])("one user may use up %s, but loses a slot when another user needs it", async (limit, limits, options) => {
-  const { displaced, join, served, shells } = await start("guest", limits, options);
-  await join("live", "first", "ann");
-  for (let index = 0; index < 15; index += 1) await join("live", `key ${index}`, "guest");
-  expect([served.size, displaced]).toEqual([16, []]);
-  await join("live", "other", "bob");
-  expect(displaced).toEqual(["key 14"]);
-  expect(await failureOf(join("live", "key 14", "guest"))).toMatchObject({ limit });
-  await shells.run(10_000);
-  expect(served).toContain("other");
-});
+])(
+  "a user who exhausts the %s limit loses one subscription to a new user",
+  async (limit, limits, options) => {
+    const { displaced, join, served, shells } = await start("guest", limits, options);
+    await join("live", "first", "ann");
+    for (let index = 0; index < 15; index += 1) await join("live", `key ${index}`, "guest");
+    expect([served.size, displaced]).toEqual([16, []]);
+    await join("live", "other", "bob");
+    expect(displaced).toEqual(["key 14"]);
+    expect(await failureOf(join("live", "key 14", "guest"))).toMatchObject({ limit });
+    await shells.run(10_000);
+    expect(served).toContain("other");
+  },
+);
 
-test("a channel closed to make room for another user is logged with that reason, and not as a failure", async () => {
+test("closing a channel to make room for another user is not logged as a failure", async () => {
   const { node, shells } = await start("logged", { objectWatches: 16 });
   const { app, connect, problems } = serveWithoutSockets(node);
   app.live("cart:*", Cart, { join: () => true, read: "items" });
@@ -150,7 +153,7 @@ test("a channel closed to make room for another user is logged with that reason,
   expect([problems, app.stats().errors]).toEqual([[expect.stringMatching(/another user.*objectWatches/)], 0]);
 });
 
-test("a user who lost a subscription to make room for another user may use the whole limit again later", async () => {
+test("a user may use the whole subscription limit again after other users leave", async () => {
   const { join, shells } = await start("again", { objectWatches: 16 });
   for (let index = 0; index < 16; index += 1) await join("history", `key ${index}`, "guest");
   (await join("live", "other", "bob")).leave();
@@ -174,7 +177,7 @@ test("in-memory objects that clients only read are kept until a new object needs
 test.each([
   ["that have not started again", false],
   ["that were read again", true],
-])("after a handover, a node evicts unchanged objects %s, and keeps changed ones", async (_, isRead) => {
+])("a node may evict unchanged objects received from another node %s", async (_, isRead) => {
   const shells = new Shells("handover");
   let draws = 0;
   const Deck = defineObject("deck", {
@@ -208,7 +211,7 @@ test.each([
   expect([await read("key 0"), await read("key 1")]).toEqual([-1, -1]);
 });
 
-test("expired channel histories stop counting against the memory quota of a user who stays in another topic", async () => {
+test("expired message histories no longer count against a user's memory quota", async () => {
   const { join, say, shells } = await start("expired bytes", SMALL);
   const sayAndLeave = async (topic: string, userId: string) => {
     const subscription = await join("history", topic, userId);
@@ -221,7 +224,7 @@ test("expired channel histories stop counting against the memory quota of a user
   expect(await failureOf(sayAndLeave("new", "ann"))).toEqual({ resolved: undefined });
 });
 
-test("an in-memory object that clients only read is not evicted while it has an alarm scheduled", async () => {
+test("an unchanged in-memory object is not evicted while it has an alarm scheduled", async () => {
   const { node, shells } = await start("alarm", {});
   let rings = 0;
   const Bell = defineObject("bell", {

@@ -66,7 +66,7 @@ describe("access control", () => {
     },
   );
 
-  test("without access tokens, local HTTP clients may read and write but not remove other clients' registrations", () => {
+  test("without access tokens, local HTTP clients may do everything except remove others' registrations", () => {
     expect(check("read", { tokens: [] })).toBe("ok");
     expect(check("write", { tokens: [] })).toBe("ok");
     expect(check("admin", { tokens: [] })).toBe("UNAUTHENTICATED");

@@ -110,7 +110,7 @@ describe("the combined stream", () => {
     expect(open(client.lastId).client.words).toEqual(["hello", "names one", "events two"]);
   });
 
-  test("the dashboard's event stream sends no duplicates to a client that disconnected partway through the snapshots", () => {
+  test("the dashboard stream sends no duplicates to a client that reconnects during the snapshots", () => {
     const client = new Client();
     const { stream } = open(undefined, client);
     change(names, "one");

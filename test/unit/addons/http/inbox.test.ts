@@ -82,7 +82,7 @@ describe("a session's inbox", () => {
     expect(eventsAfter(inbox, 3)).toEqual([{ id: 4, kind: "leaseLost", name: "x", missed: 7 }]);
   });
 
-  test("an HTTP session's count of waiting events excludes those already delivered", () => {
+  test("an HTTP session's inbox does not count delivered events as waiting", () => {
     const inbox = new SessionInbox(LIMITS);
     inbox.push("message", {}, "droppable");
     expect(inbox.waiting).toBe(1);

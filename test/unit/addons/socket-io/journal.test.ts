@@ -65,7 +65,7 @@ test.each([
   expect([missed(first), missed(third)]).toEqual([undefined, ["fourth"]]);
 });
 
-test("an idle Socket.IO client can still recover after its last offset was evicted", () => {
+test("an idle Socket.IO client can recover its session after its last event was evicted", () => {
   const { emit, journal, missed } = setUp();
   const first = emit("first", ["a"]);
   emit("excepted", ["c"], ["a"]);
@@ -85,17 +85,14 @@ test("Socket.IO session recovery does not replay an event twice after the sessio
 test.each([
   ["this server", "own"],
   ["its previous server", "inherited"],
-])(
-  "a Socket.IO client cannot resume twice from one offset after events from %s were replayed",
-  (_label, kind) => {
-    const { emit, inherit, journal, missed, session } = setUp();
-    inherit("1");
-    const last = kind === "own" ? emit("2") : "there.1";
-    expect(journal.replay(session, "there.0")?.at(-1)?.offset).toBe(last);
-    emit("3");
-    expect([missed("there.0"), missed(last)]).toEqual([undefined, ["3"]]);
-  },
-);
+])("a Socket.IO recovery offset cannot be reused once events from %s were replayed", (_label, kind) => {
+  const { emit, inherit, journal, missed, session } = setUp();
+  inherit("1");
+  const last = kind === "own" ? emit("2") : "there.1";
+  expect(journal.replay(session, "there.0")?.at(-1)?.offset).toBe(last);
+  emit("3");
+  expect([missed("there.0"), missed(last)]).toEqual([undefined, ["3"]]);
+});
 
 test("a truncated Socket.IO event history reports the earliest offset from which it is complete", () => {
   const { emit, journal, session } = setUp();

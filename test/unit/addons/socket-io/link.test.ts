@@ -76,7 +76,7 @@ test("a link between Socket.IO adapters limits unacknowledged data to its flow c
   expect(b.lines.length).toBe(100);
 });
 
-test("two connected Socket.IO servers each learn when the other has discarded their connection state", () => {
+test("a Socket.IO server notices when its peer has reset the connection between them", () => {
   const { a, b, step } = pair();
   a.link.write("one");
   step(2);
@@ -90,7 +90,7 @@ test("two connected Socket.IO servers each learn when the other has discarded th
   expect([b.lines.length, a.broken[0]]).toEqual([2, "outgoing"]);
 });
 
-test("converting a peer's timestamp to local time never gives too late a time, despite clock skew", () => {
+test("a peer's timestamp is never overestimated when converted to local time", () => {
   const { a, step } = pair(undefined, 3_600_000);
   step(50);
   expect(a.link.peerToLocalMs).toBeLessThanOrEqual(-3_600_000);

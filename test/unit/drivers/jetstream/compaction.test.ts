@@ -50,13 +50,13 @@ test.each<[string, Partial<typeof DEFAULTS>, unknown[]]>([
   ["is kept if the stream has no size limit of its own", { maxStreamBytes: Number.POSITIVE_INFINITY }, []],
   ["is kept if this node's copy is not trusted", { snapshotAt: 40, isTrusted: false }, []],
   ["and cannot be purged causes a problem report", { fails: true }, [expect.stringContaining("no leader")]],
-])("a lease log that fills its JetStream stream %s", async (_what, differences, expected) => {
+])("a full lease log %s", async (_what, differences, expected) => {
   const { done, makeRoom } = setUp(differences);
   await makeRoom();
   expect(done).toEqual(expected);
 });
 
-test("the lease log is not replaced by a snapshot when the whole JetStream account is out of storage", async () => {
+test("a full JetStream account does not cause the lease log to be compacted", async () => {
   const { done, makeRoom } = setUp();
   await makeRoom({ description: "account", code: 10_002 });
   expect(done).toEqual([]);
@@ -70,7 +70,7 @@ test("concurrent requests to make room in the lease log share one compaction", a
   expect(done).toHaveLength(4);
 });
 
-test("the lease driver accepts a JetStream stream that another node has just created with different settings", async () => {
+test("the lease driver accepts a JetStream stream that another node created concurrently", async () => {
   const failure = (code: number) =>
     Promise.reject(Object.assign(new NatsError("", ""), { api_error: { description: "", err_code: code } }));
   const config = { subjects: [plan.subjects], num_replicas: 3, retention: "limits", discard: "new" };

@@ -82,17 +82,14 @@ test.each<[string, Partial<LogEntry>]>([
     "a data loss report at the maximum fencing token",
     { request: { kind: "lost", epoch: 9, maxToken: MAX_TOKEN } },
   ],
-])(
-  "no lease is lost when another program writes an entry with %s into the shared lease log",
-  (_what, entry) => {
-    const { log, nodes } = makePair();
-    appendForeignEntry(log, entry);
-    expect(settle(log, nodes)).toBe(0);
-    expect(nodes[0].ask({ kind: "renew", session: A, connection: 1 })).toMatchObject({ kind: "kept" });
-  },
-);
+])("no lease is lost when another program writes a log entry with %s", (_what, entry) => {
+  const { log, nodes } = makePair();
+  appendForeignEntry(log, entry);
+  expect(settle(log, nodes)).toBe(0);
+  expect(nodes[0].ask({ kind: "renew", session: A, connection: 1 })).toMatchObject({ kind: "kept" });
+});
 
-test("leases can be acquired again after another program writes an entry with an arbitrary epoch into the lease log", () => {
+test("leases still work after another program writes an arbitrary epoch to the lease log", () => {
   for (const epoch of [5, MAX_EPOCH_JUMP, MAX_EPOCH_JUMP + 1, MAX_MARK]) {
     const { log, nodes } = makePair();
     appendForeignEntry(log, { mark: { epoch, count: 0, digest: 0 } });
@@ -102,14 +99,14 @@ test("leases can be acquired again after another program writes an entry with an
   }
 });
 
-test("fencing tokens keep increasing after another program writes a false data loss report into the lease log", () => {
+test("fencing tokens keep increasing after a false report of data loss", () => {
   const { log, nodes } = makePair();
   appendForeignEntry(log, { request: { kind: "lost", epoch: 9, maxToken: MAX_PLAUSIBLE_TOKEN } });
   settle(log, nodes);
   expect(tokenAfterGuard(log, nodes)).toBe(MAX_PLAUSIBLE_TOKEN + 1);
 });
 
-test("a node that has seen far higher epochs and fencing tokens than the lease log raises them in bounded steps", () => {
+test("recovery from data loss raises the epoch and fencing tokens in bounded steps", () => {
   const { log, nodes } = makePair();
   const other = new ForkedLog(1);
   const traveller = new LogNode(other, "t", 0);

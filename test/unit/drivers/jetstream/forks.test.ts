@@ -184,7 +184,7 @@ test("a stale snapshot written after the lease log lost data does not restore th
   expectSameState([late, ...nodes]);
 });
 
-test("after the lease log loses data, a node raises the minimum fencing token if it has seen a higher one", () => {
+test("a node restores the highest fencing token it saw after the lease log loses data", () => {
   const { log, a, b, nodes } = makePair();
   a.ask({
     kind: "acquire",
@@ -215,7 +215,7 @@ test("repeated reports of data loss in the lease log are rate-limited", () => {
   expect(log.losses).toBeLessThanOrEqual((400 / 100) * 6 + 1);
 });
 
-test("if two nodes report data loss in the lease log, the report with the higher epoch wins, in either order", () => {
+test("the higher epoch wins when two nodes report data loss in the lease log", () => {
   const { log, a, b, nodes } = makePair();
   a.write({ kind: "lost", epoch: 4, maxToken: 0 });
   a.read();

@@ -36,7 +36,7 @@ test("a gap in the lease log is skipped only if JetStream confirms that those me
   expect(readable(gaps.take(message(12)))).toEqual(["12"]);
 });
 
-test("a new gap in the lease log's sequence numbers is checked again against JetStream's deleted messages", () => {
+test("each new gap in the lease log is checked against JetStream's deleted messages", () => {
   const gaps = new GapHandler();
   gaps.take(message(1));
   expect(readable(gaps.take(message(3)))).toEqual(["ask"]);
@@ -45,7 +45,7 @@ test("a new gap in the lease log's sequence numbers is checked again against Jet
   expect(readable(gaps.onStreamState(streamState(1, 2, 4)))).toEqual(["3-5"]);
 });
 
-test("a lease log reader does not skip messages that were purged or are missing from only one replica", () => {
+test("a lease log reader does not skip purged messages or those missing from one replica", () => {
   const [shortened, lacking] = [new GapHandler(), new GapHandler()];
   for (const gaps of [shortened, lacking]) {
     gaps.take(message(1));
@@ -125,7 +125,7 @@ test("all readers that skip the same gap in the lease log reach the same state",
   expect([a.isTrusting, b.isTrusting, log.losses]).toEqual([true, true, 0]);
 });
 
-test("a gap in the lease log's sequence numbers triggers an early snapshot, so that the gap is compacted away", () => {
+test("a gap in the lease log triggers an early compaction", () => {
   const log = new ForkedLog(1);
   const node = new LogNode(log, "a", 0);
   const [messages = []] = log.copies;
@@ -173,7 +173,7 @@ test("a new node reports data loss if the start of the lease log is missing", ()
   expect(young.replica.maxToken).toBe(1);
 });
 
-test("a lease log that is purged while a node reads it is not reported as having lost data", () => {
+test("purging the lease log during a read is not reported as data loss", () => {
   const log = new ForkedLog(1);
   const old = new LogNode(log, "old", 0);
   for (let each = 0; each < 4; each += 1) old.ask({ kind: "status" });
@@ -185,7 +185,7 @@ test("a lease log that is purged while a node reads it is not reported as having
   expect(young.reader.startWithoutHistory()).toBe(false);
 });
 
-test("a lease request that JetStream both stores and reports as rejected is flagged as inconsistent", () => {
+test("a lease request is flagged as inconsistent if JetStream both stores and rejects it", () => {
   const outcomes = new RequestOutcomes();
   expect([outcomes.record(1, "read"), outcomes.record(2, "refused")]).toEqual([false, false]);
   expect([outcomes.record(1, "refused"), outcomes.record(2, "read")]).toEqual([true, true]);

@@ -110,7 +110,7 @@ describe("a log that differs from what was read", () => {
     expect(await node.ask(READ)).toEqual({ kind: "read", items: [{ kind: "none" }] });
   });
 
-  test("a node's lease session is closed everywhere if JetStream loses the last log entry that the node read", async () => {
+  test("a node's lease session ends if JetStream loses an entry that the node has read", async () => {
     await using stream = new ScriptedStream();
     const node = await holder(stream);
     await node.renew();
@@ -237,7 +237,7 @@ test("a node stops answering lease requests from a log replica that has diverged
   expect(await node.ask(STATUS)).toMatchObject({ kind: "guarded" });
 });
 
-test('a late "no leader" error from JetStream for a write that succeeded is not treated as an inconsistency', async () => {
+test('a late "no leader" error for a successful JetStream write is ignored', async () => {
   await using stream = new ScriptedStream();
   const node = await holder(stream);
   node.client.refuse(2, NO_RESPONDERS);

@@ -98,7 +98,7 @@ test.each([
   [5, undefined, 5],
   [1, "c1", 1],
 ])(
-  "with the replicas option %s and the NATS cluster name %s, the JetStream lease stream has %d replicas",
+  "replicas: %s on the NATS cluster %s gives a lease stream with %d replicas",
   (asked, cluster, replicas) => {
     expect(planFor(planOf("b", asked), cluster).replicas).toBe(replicas);
   },

@@ -26,7 +26,7 @@ test("each JetStream outage is reported, and each successful connection resets t
   expect(failed.mock.calls.slice(0, 2).map(([, wasConnected]) => wasConnected)).toEqual([true, false]);
 });
 
-test("the timeout for the initial read of the lease log no longer applies once the connection is open", async () => {
+test("the lease log's startup timeout stops applying once the connection is open", async () => {
   await using stream = new ScriptedStream();
   const node = await stream.connect("a");
   for (let ms = 0; ms < 2 * CATCH_UP_TIMEOUT_MS; ms += 1_000) {
@@ -98,16 +98,13 @@ test("the first JetStream connection attempt is reported at once", async () => {
 test.each([
   ["reset", ["connecting", "failed", "connecting"]],
   ["silent", ["failed", "connecting"]],
-])(
-  "after a JetStream connection is lost (%s), a reconnect that needs two attempts reports the statuses %j",
-  async (kind, expected) => {
-    await using stream = new ScriptedStream();
-    const node = await stream.connect("a");
-    node.attempts.length = 0;
-    vi.mocked(JetstreamConnection.open).mockRejectedValueOnce(new Error("refused"));
-    if (kind === "reset") await node.client.close();
-    else node.client.isStalled = true;
-    await stream.run(SILENCE_MS + 5 * REDIAL_MS.first);
-    expect(node.attempts).toEqual(expected);
-  },
-);
+])("retrying a lost (%s) JetStream connection reports the statuses %j", async (kind, expected) => {
+  await using stream = new ScriptedStream();
+  const node = await stream.connect("a");
+  node.attempts.length = 0;
+  vi.mocked(JetstreamConnection.open).mockRejectedValueOnce(new Error("refused"));
+  if (kind === "reset") await node.client.close();
+  else node.client.isStalled = true;
+  await stream.run(SILENCE_MS + 5 * REDIAL_MS.first);
+  expect(node.attempts).toEqual(expected);
+});

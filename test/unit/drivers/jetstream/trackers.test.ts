@@ -72,7 +72,7 @@ test("resetting the lease log ends the sessions that were opened before the rese
   expect(ended()).toEqual([false, true, false]);
 });
 
-test("after data loss, a node trusts the lease log again only once its epoch and fencing tokens exceed the lost ones", () => {
+test("a lease log that lost data is distrusted until its epoch and tokens catch up", () => {
   const losses = new LogLossTracker(new SeededRandom("a"), 100);
   expect(losses.trusts(readerAt(0), 0)).toBe(true);
   losses.markLost(readerAt(5, { highestToken: 50 }));
@@ -86,7 +86,7 @@ test("after data loss, a node trusts the lease log again only once its epoch and
   expect(losses.trusts(readerAt(6, { highestToken: 51 }), 50)).toBe(false);
 });
 
-test("a node that reports data loss in the lease log picks an epoch above all that it has seen", () => {
+test("a node reports data loss with a higher epoch than any it has seen", () => {
   const losses = new LogLossTracker(new SeededRandom("a"), 100);
   const note = (reader: LogReader, nowMs: number) => {
     const lost = losses.lostNote(reader, nowMs);
@@ -99,7 +99,7 @@ test("a node that reports data loss in the lease log picks an epoch above all th
   expect(note(readerAt(MAX_MARK), 300)).toBeUndefined();
 });
 
-test("one lease log entry can raise the epoch and the minimum fencing token only by a limited amount", () => {
+test("one log entry can raise the epoch and fencing tokens only by a bounded amount", () => {
   expect([1, MAX_MARK - 1].map(maxNextEpoch)).toEqual([1 + MAX_EPOCH_JUMP, MAX_MARK]);
   expect([0, MAX_PLAUSIBLE_TOKEN].map(maxNextToken)).toEqual([
     MAX_PLAUSIBLE_TOKEN,

@@ -202,7 +202,7 @@ async function openWithRequest() {
   return fixture;
 }
 
-test("a silent Redis connection is replaced once a new one is ready, and its late replies are ignored", async () => {
+test("an unresponsive Redis connection is closed only when its replacement is ready", async () => {
   const { accept, client, clients, events, reply, send, wait } = await openWithRequest();
   await wait(1_600);
   expect(clients).toHaveLength(1);
@@ -244,20 +244,17 @@ test.each([1_000, 60_000])(
 test.each([
   ["one and a half round trips", 1_400, 2_100],
   ["a third of the timeout at most", 9_000, 3_334],
-])(
-  "after a slow Redis reply, the timeout for an unresponsive connection becomes %s",
-  async (_, roundTripMs, toleratedMs) => {
-    const { clients, reply, send, wait } = await openWithRequest();
-    await wait(roundTripMs);
-    await reply(0, ["ready", 0]);
-    const before = clients.length;
-    send(2);
-    await wait(toleratedMs - 10);
-    expect(clients).toHaveLength(before);
-    await wait(20);
-    expect(clients).toHaveLength(before + 1);
-  },
-);
+])("a slow Redis reply extends the connection's timeout to %s", async (_, roundTripMs, toleratedMs) => {
+  const { clients, reply, send, wait } = await openWithRequest();
+  await wait(roundTripMs);
+  await reply(0, ["ready", 0]);
+  const before = clients.length;
+  send(2);
+  await wait(toleratedMs - 10);
+  expect(clients).toHaveLength(before);
+  await wait(20);
+  expect(clients).toHaveLength(before + 1);
+});
 
 test("a fast Redis reply after a slow one restores the short timeout for unresponsive connections", async () => {
   const { clients, reply, send, wait } = await openWithRequest();
@@ -342,7 +339,7 @@ test.each([
   ["reset", 0, ["connecting"]],
   ["silent", 2_000, []],
 ])(
-  "reconnecting after a %s Redis connection (%d ms) emits the statuses %j",
+  "replacing a %s Redis connection after %d ms reports the statuses %j",
   async (_kind, silentMs, expected) => {
     const { accept, attempts, client, send, wait } = open(1);
     await accept();

@@ -31,7 +31,7 @@ test("a long name of three-byte characters is packed without truncation", () => 
   expect(packed({ kind: "release", ...from, items })).toBe(`2c010000${"e282ac".repeat(100)}013101`);
 });
 
-test("a Redis reply that is only a count is decoded as the default result for each lease in the batch", () => {
+test("a count-only Redis reply is decoded as success for every lease in the batch", () => {
   const acquire = { kind: "acquire", ...from, items: [{ ...item, proposal: 5, ticket: 0 }] } as const;
   const confirm = { kind: "confirm", ...from, items: [{ ...item, token: 5 }] } as const;
   const release = { kind: "release", ...from, items: [{ ...item, leave: true }] } as const;

@@ -56,7 +56,7 @@ function watch(isShared: boolean, connection = fakeConnection(), client: object 
 test.each([
   ["the store's own connection after one timeout", false, TIMEOUT_MS],
   ["a user-supplied connection after two timeouts", true, 2 * TIMEOUT_MS],
-])("the Redis object store closes %s without a reply", (_, isShared, limitMs) => {
+])("the Redis object store closes %s if Redis does not reply", (_, isShared, limitMs) => {
   const { isClosedAfter, send } = watch(isShared);
   send();
   expect([isClosedAfter(FIRST_CHECK_MS + limitMs - 1), isClosedAfter(1)]).toEqual([false, true]);

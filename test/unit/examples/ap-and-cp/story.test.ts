@@ -19,7 +19,7 @@ test("consecutive numbers are formatted as a range", () => {
   expect(numbered([7])).toBe("number 7");
 });
 
-test("the AP/CP example's report mentions when its periodic job paused for longer than usual", () => {
+test("the AP/CP example reports an unusually long pause of its periodic job", () => {
   expect(stallNote([AVAILABLE, STRICT])).toBeUndefined();
   expect(stallNote([AVAILABLE, { ...STRICT, stallMs: 1_234 }])).toContain("paused for up to 1,234 ms");
 });

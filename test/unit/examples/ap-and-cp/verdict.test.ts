@@ -3,7 +3,7 @@ import type { Timeline } from "../../../../examples/ap-and-cp/timeline.ts";
 import { shortcomings } from "../../../../examples/ap-and-cp/verdict.ts";
 import { AVAILABLE, STRICT } from "./timelines.ts";
 
-describe("the check of a round", () => {
+describe("the example's self-check", () => {
   test("the AP/CP example's self-check finds no problem in a correct run", () => {
     expect(shortcomings([AVAILABLE, STRICT])).toEqual([]);
   });

@@ -30,7 +30,7 @@ test.each([
   ["/phoenix.mjs", "text/javascript; charset=utf-8", "longpoll"],
   ["/site.json", "application/json", JSON.stringify(SITE)],
 ])(
-  "the example's web server serves %s as %s, with a content security policy that blocks other origins",
+  "the example's server serves %s as %s, with a strict content security policy",
   async (path, type, beginning) => {
     const got = await sendRequest(server, path);
     expect(got).toMatchObject({ status: 200, headers: { ...HEADERS, "content-type": type } });

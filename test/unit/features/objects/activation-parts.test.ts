@@ -48,7 +48,7 @@ test.each([
   ["after the store refused it is reported as not saved", true, false, "unsaved"],
   ["after the store refused its retry has an unknown outcome", true, true, "unknown"],
   ["without a refusal from the store has an unknown outcome", false, false, "unknown"],
-])("a state save that is abandoned %s", (_label, isRefused, isRetried, outcome) => {
+])("a state save that is given up %s", (_label, isRefused, isRetried, outcome) => {
   const { change, outcomes, tracker } = trackSaves();
   if (isRetried) tracker.recordRetry();
   tracker.abandon(isRefused);
@@ -111,7 +111,7 @@ test("the alarm backoff doubles after each failed onAlarm, and resets on success
   expect(pauseAfterFailure()).toBe(2_000);
 });
 
-test("a request waiting for an object to change is answered exactly once, whether by a save, timeout, stop or newer request", () => {
+test("a request that waits for an object to change is answered exactly once", () => {
   const clock = new VirtualClock();
   const activation = {
     id: { type: "t", key: "k", shard: 7 },

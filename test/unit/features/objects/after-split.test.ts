@@ -42,7 +42,7 @@ async function setUp(seed: string) {
   };
 }
 
-test("a node reloads its objects from the store when a client-only node returns after a partition", async () => {
+test("a node reloads its objects after a partition, even if the returning peer hosts none", async () => {
   const { changeOnBAndDrain, expectChangesOnA, shells } = await setUp("bystander");
   shells.network.partition([["a"], ["b", "c"]]);
   await shells.run(13_000);
@@ -55,19 +55,16 @@ test("a node reloads its objects from the store when a client-only node returns 
 test.each([
   ["before", 13_000, 3_000],
   ["after", 3_000, 13_000],
-])(
-  "a node reloads its objects from the store if a peer goes down just %s its own reconnect",
-  async (_, awayMs, backMs) => {
-    const { c, changeOnBAndDrain, expectChangesOnA, shells } = await setUp("cut off");
-    await shells.until(c.stop());
-    shells.network.disconnect("a");
-    await shells.run(awayMs);
-    await changeOnBAndDrain();
-    shells.network.reconnect("a");
-    await shells.run(backMs);
-    await expectChangesOnA();
-  },
-);
+])("a node reloads its objects if it loses a peer just %s reconnecting", async (_, awayMs, backMs) => {
+  const { c, changeOnBAndDrain, expectChangesOnA, shells } = await setUp("cut off");
+  await shells.until(c.stop());
+  shells.network.disconnect("a");
+  await shells.run(awayMs);
+  await changeOnBAndDrain();
+  shells.network.reconnect("a");
+  await shells.run(backMs);
+  await expectChangesOnA();
+});
 
 test("nodes do not reload their objects after events that do not indicate a network partition", async () => {
   const { shells, stopped } = await setUp("crash");

@@ -43,7 +43,7 @@ test.each(["throws", "crashes"])(
   },
 );
 
-test("a new alarm that an alarm handler sets and saves is kept even if the handler then throws", async () => {
+test("a saved alarm is kept even if the handler that set it then throws", async () => {
   const { nodes, shells, store } = await startCluster("replaced", "a");
   let rings = 0;
   const Bell = define({
@@ -93,7 +93,7 @@ test.each(["onStart", "upgrade"])(
   },
 );
 
-test("a stored alarm of an object without an alarm handler is logged and kept, and the object can still unload", async () => {
+test("an object without an alarm handler keeps its stored alarm and can still unload", async () => {
   const { b, shells, store } = await withStoredAlarm("no onAlarm");
   const host = b.host(define({ idleMs: 500, calls: { go: (self) => self.alarmMs } }), { store });
   expect(await shells.until(b.call({ object: "bell", key: "k" }, { call: "go" }))).toBeTypeOf("number");
@@ -139,7 +139,7 @@ test("alarm failures of one object type do not suppress log entries of another t
   expect(shells.log).toMatchObject([{ details: { object: "one" } }, { details: { object: "two" } }]);
 });
 
-test("a hosting node that started during a network partition finds the alarms set on the other side", async () => {
+test("a node started during a partition finds alarms set on the other side", async () => {
   const { nodes, shells, store } = await startCluster("born in a split", "a", "b");
   const [a, b] = nodes;
   const rung: unknown[] = [];

@@ -58,7 +58,7 @@ function start(due: (shard: number) => unknown, dueShards?: () => unknown) {
   return { search, seen, shells };
 }
 
-test("polling for due alarms scans all shards within 2 s if the store cannot list the shards that have any", async () => {
+test("alarm polling scans all shards within 2 s if the store has no alarm index", async () => {
   const { seen, shells } = start(oneAlarm);
   await shells.run(2_000);
   expect(seen.woken.size).toBe(SHARDS);
@@ -66,7 +66,7 @@ test("polling for due alarms scans all shards within 2 s if the store cannot lis
   expect(seen).toMatchObject({ requests: SHARDS, mostRunning: 64, errors: [] });
 });
 
-test("polling for due alarms reads only the shards that the store lists as having any", async () => {
+test("alarm polling reads only the shards that have due alarms", async () => {
   const { search, seen, shells } = start(oneAlarm, () => [3, 700]);
   await shells.run(20_000);
   expect(seen).toMatchObject({ requests: 3, woken: new Set([3, 700]) });
@@ -78,15 +78,12 @@ test("polling for due alarms reads only the shards that the store lists as havin
 test.each([
   ["fails", refuse],
   ["is malformed", () => ["3"]],
-])(
-  "polling for due alarms reads every shard if the store's list of shards with due alarms %s",
-  async (_, dueShards) => {
-    const { seen, shells } = start(oneAlarm, dueShards);
-    await shells.run(2_200);
-    expect(seen.woken.size).toBe(SHARDS);
-    expect(seen.errors).toHaveLength(1);
-  },
-);
+])("alarm polling reads every shard if the store's alarm index %s", async (_, dueShards) => {
+  const { seen, shells } = start(oneAlarm, dueShards);
+  await shells.run(2_200);
+  expect(seen.woken.size).toBe(SHARDS);
+  expect(seen.errors).toHaveLength(1);
+});
 
 test.each([
   ["fail", refuse],
@@ -110,19 +107,16 @@ test.each([
 test.each([
   ["refuses", refuse],
   ["hangs", () => NEVER],
-])(
-  "polling for due alarms sends about one request a second to a store that %s, and warns twice a minute",
-  async (_, reply) => {
-    let isDown = true;
-    const { seen, shells } = start((shard) => (isDown ? reply() : oneAlarm(shard)));
-    await shells.run(60_000);
-    expect(seen.requests).toBeLessThan(80);
-    expect(seen.errors).toHaveLength(2);
-    isDown = false;
-    await shells.run(7_000);
-    expect(seen.woken.size).toBe(SHARDS);
-  },
-);
+])("alarm polling slows to about one request a second when the store %s", async (_, reply) => {
+  let isDown = true;
+  const { seen, shells } = start((shard) => (isDown ? reply() : oneAlarm(shard)));
+  await shells.run(60_000);
+  expect(seen.requests).toBeLessThan(80);
+  expect(seen.errors).toHaveLength(2);
+  isDown = false;
+  await shells.run(7_000);
+  expect(seen.woken.size).toBe(SHARDS);
+});
 
 test("the loop that polls for due alarms also checks for a network partition every second", async () => {
   const { seen, shells } = start(oneAlarm, () => [3]);

@@ -24,7 +24,7 @@ function setUp() {
   return { clock, memory, refuseLast, started, starts };
 }
 
-test("at most 256 objects are loaded at once to run their due alarms, and the rest are queued", () => {
+test("at most 256 objects are loaded at once to run their alarms", () => {
   const { refuseLast, started, starts } = setUp();
   starts.start(idOf("of another host", 0));
   for (let key = 0; key < 260; key += 1) starts.start(idOf(`${key}`));

@@ -40,7 +40,7 @@ async function start(answerBytes: number, store = memoryObjects()) {
   };
 }
 
-test("a retried call whose cached result was dropped fails instead of running again, even after a reload", async () => {
+test("a retried call fails instead of running again if its cached result was dropped", async () => {
   const { add, counter, lastSave, shells } = await start(25_000);
   await add("small", 1);
   for (let call = 0; call < 10; call += 1) await add(`large ${call}`, 10_000);
@@ -67,7 +67,7 @@ test("the newest call result is cached for retries regardless of its size", asyn
   expect((dropped as unknown[]).slice(0, 3)).toEqual(["add one", new Uint8Array(), true]);
 });
 
-test("a stored object with too many cached call results loads fully, and drops the excess at its next save", async () => {
+test("an object with too many cached results drops the excess at its next save", async () => {
   const answers = ["a", "b", "c"].map((id) => [`add ${id}`, pack(id.repeat(10_000))]);
   const record = { version: 1, state: pack([pack({ count: 3 }), answers]) };
   const store: ObjectStore = {

@@ -255,7 +255,7 @@ test("object statistics include lifecycle hooks and the arguments of queued call
   expect(Object.values(stats()?.methods["onAlarm"]?.failures ?? {})).toEqual([1]);
 });
 
-test("an object's start and alarm hooks are postponed until a call repairs its invalid stored state", async () => {
+test("an object's start and alarm hooks wait until its invalid state is repaired", async () => {
   const hooks: unknown[] = [];
   const onAlarm: Step = (self) => hooks.push(`onAlarm ${self.state}`);
   const { look, redeploy, run, shells } = await setUp("repair", { onAlarm });
@@ -272,7 +272,7 @@ test("an object's start and alarm hooks are postponed until a call repairs its i
   expect([hooks, await look()]).toEqual([["onStart 1", "onAlarm 1"], { resolved: 1 }]);
 });
 
-test("an object whose invalid state was repaired keeps the repair even if its start hook then throws", async () => {
+test("an object's repaired state is kept even if its start hook then throws", async () => {
   const { a, look, redeploy, run, shells } = await setUp("repair fails");
   await run(set("text"));
   await redeploy({ schema: z.number(), onStart: thenThrow(() => undefined) });
@@ -286,7 +286,7 @@ test("an object whose invalid state was repaired keeps the repair even if its st
   expect(await look()).toEqual({ resolved: 1 });
 });
 
-test("calling an object with an old state version and no upgrade function fails, and leaves the state unchanged", async () => {
+test("a call fails if its object's state is outdated and has no upgrade function", async () => {
   const { look, redeploy, run, stored } = await setUp("no upgrade");
   await run(set("one"));
   await redeploy({ version: 2 });
@@ -343,7 +343,7 @@ test("an object eventually stops retrying a save that its store never confirms",
   expect(a.stats().objects).toMatchObject({ saves: 1, bytes: 0 });
 });
 
-test("a default value added by the schema is saved before a read returns it, even inside a Map", async () => {
+test("a schema default inside a Map is saved before a read returns it", async () => {
   const { a, look, redeploy, run } = await setUp("defaults");
   await run(set(new Map([["k", {}]])));
   await redeploy({ schema: z.map(z.string(), z.object({ n: z.number().default(1) })) });

@@ -60,7 +60,7 @@ test("calls queued for a shard whose owner is unknown are limited in number", ()
 test.each([
   ["freed if no node hosts the type", [], ["unhosted", "unused"]],
   ["kept while a node hosts the type", [HOST], []],
-])("idle routing state for an object type is %s", (_label, hosts, expected) => {
+])("a caller's unused routing table for an object type is %s", (_label, hosts, expected) => {
   const { clock, events, replies, router, submit } = setUp(hosts, false);
   const call = submit();
   clock.advanceBy(10_000);

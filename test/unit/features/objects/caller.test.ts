@@ -22,7 +22,7 @@ import { scriptHost, startScripted, Thing } from "./scripted-host.ts";
 const SENT_BACK: HostReply = [NOT_OWNER, shardOf("thing", "x")];
 const AGE = 8;
 
-test("each kind of failure reply to an object call maps to the right error code, and says if the call took effect", async () => {
+test("each kind of failed object call gets the right error code and outcome", async () => {
   const { caller, reply } = await startScripted("outcomes");
   const cases: [HostReply, object][] = [
     [[NOT_STARTED, "why"], { code: "CALL_FAILED", cause: "why", outcome: "none" }],
@@ -47,7 +47,7 @@ test("each kind of failure reply to an object call maps to the right error code,
   });
 });
 
-test("a retried object call reports the time elapsed since an earlier attempt that may have been saved", async () => {
+test("a retried call carries the time since the attempt that may have taken effect", async () => {
   const { caller, host, reply } = await startScripted("age");
   const answer = caller.object(Thing, "x", { id: "1" }).run();
   for (const outcome of ["unsaved", "unknown", "unsaved"] as const) await reply([MOVED, outcome], 980);
@@ -71,7 +71,7 @@ test("an object call that is retried after a node failure includes the time sinc
   expect(await shells.until(failure)).toMatchObject({ limit: "mailbox", outcome: "unknown" });
 });
 
-test("when a call marked as a retry fails, its error always says that it may have taken effect", async () => {
+test("a failed retry of a call always reports an unknown outcome", async () => {
   const { caller, host, reply } = await startScripted("marked");
   const failure = failureOf(caller.object(Thing, "x", { id: "1", ageMs: 7_000 }).run());
   await reply([FULL, "mailbox", 1]);
@@ -157,7 +157,7 @@ test("stopping a node fails its calls that are waiting for a hosting node", asyn
   expect(await shells.until(failure, 100)).toMatchObject({ code: "BUS_CLOSED", outcome: "none" });
 });
 
-test("diagnostics list the last 16 object types that were called but run on no node, for five minutes", async () => {
+test("diagnostics list recently called object types that no node hosts", async () => {
   const { nodes, shells } = await startCluster("unhosted", "a");
   const [a] = nodes;
   const miss = (type: string) =>
@@ -195,7 +195,7 @@ test("monitoring an object finds it if it is running, and never starts it", asyn
   expect((await shells.until(ended)).reason.kind).toBe("normal");
 });
 
-test("a monitor of an object fires if the last node that could run it leaves without replying", async () => {
+test("an object monitor fires if the last hosting node leaves without replying", async () => {
   const { caller, host, shells } = await startScripted("monitor gone");
   const { down } = caller.monitor({ object: "thing", key: "x" });
   await shells.run(1_500);
@@ -233,7 +233,7 @@ test("an object handle can be printed and awaited without calling the object", a
   expect(await shells.until(plug.socket())).toBe("mine");
 });
 
-test("to keep calls in order, a caller reports how many of its earlier calls may have been redirected", async () => {
+test("a caller tells the hosting node how many of its earlier calls were redirected", async () => {
   const { caller, host, reply, shells } = await startScripted("counts");
   const call = (timeoutMs: number) => void failureOf(caller.object(Thing, "x", { timeoutMs }).run());
   const last = () => host.requests.at(-1)?.slice(6, 8) ?? [];

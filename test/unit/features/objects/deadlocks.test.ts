@@ -50,14 +50,11 @@ test.each([
 test.each([
   ["x", "y"],
   ["y", "x"],
-])(
-  "a deadlock is detected when the call that completes the cycle comes long after the first check (from object %s)",
-  async (late, early) => {
-    const { failuresOf, visit } = await setUp("late");
-    const failures = await failuresOf(visit(late, 2_000, [early]), visit(early, 100, [late]));
-    expect(failures).toMatchObject([{ code: "CALL_CIRCLE" }]);
-  },
-);
+])("a deadlock is detected even if object %s completes the cycle much later", async (late, early) => {
+  const { failuresOf, visit } = await setUp("late");
+  const failures = await failuresOf(visit(late, 2_000, [early]), visit(early, 100, [late]));
+  expect(failures).toMatchObject([{ code: "CALL_CIRCLE" }]);
+});
 
 test("a call that has returned does not count toward a deadlock", async () => {
   const { failuresOf, visit } = await setUp("returned");

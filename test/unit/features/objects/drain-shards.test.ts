@@ -55,7 +55,7 @@ async function setUp(
 describe.each([
   ["with a store", true],
   ["without a store", false],
-])("a drain %s", (_, hasStore) => {
+])("draining a node %s", (_, hasStore) => {
   test("a drain lets a long call finish while serving other objects in its shard", async () => {
     const { a, at, callDuring, shells } = await setUp(hasStore);
     const slow = at("s/slow", 20_000);
@@ -166,7 +166,7 @@ test("an object's stop hook can call objects of another type while the only node
 });
 
 test.each(["call", "handler", "onNotice", "singleton"])(
-  "a running user callback (kind: %s) can still call objects while the cluster's only node drains",
+  "a running %s callback can still call objects while the only node drains",
   async (from) => {
     const { nodes, shells, store } = await startCluster(from, "a");
     const [a] = nodes;
@@ -246,26 +246,22 @@ describe("call cycles through onStart", () => {
 test.each([
   ["one has none", undefined],
   ["they differ", (key: unknown) => `other ${key}`],
-])(
-  "nodes report a mismatch between their functions that map keys to shards when %s",
-  async (name, together) => {
-    const { nodes, shells, store } = await startCluster(name, "a", "b");
-    const [a, b] = nodes;
-    const Old = defineObject("seat", { state: () => 0, calls: { add }, together });
-    a.host(Old, { store });
-    b.host(defineObject("seat", { ...Old.definition, together: (key) => `hall ${key}` }), { store });
-    await shells.run(500);
-    expect(shells.log).toHaveLength(together === undefined ? 2 : 0);
-    const keys = Array.from({ length: 20 }, (_, index) => `k${index}`);
-    const results = await shells.until(
-      Promise.all(keys.map((key) => failureOf(a.object(Old, key, { timeoutMs: 1_000 }).add(1)))),
-    );
-    const messages = results.flatMap((result) => (result instanceof Error ? [result.message] : []));
-    expect(messages.length).toBeGreaterThan(0);
-    for (const text of [...messages, shells.log[0]?.message])
-      expect(text).toContain("disagree on together()");
-  },
-);
+])("nodes report mismatched sharding functions when %s", async (name, together) => {
+  const { nodes, shells, store } = await startCluster(name, "a", "b");
+  const [a, b] = nodes;
+  const Old = defineObject("seat", { state: () => 0, calls: { add }, together });
+  a.host(Old, { store });
+  b.host(defineObject("seat", { ...Old.definition, together: (key) => `hall ${key}` }), { store });
+  await shells.run(500);
+  expect(shells.log).toHaveLength(together === undefined ? 2 : 0);
+  const keys = Array.from({ length: 20 }, (_, index) => `k${index}`);
+  const results = await shells.until(
+    Promise.all(keys.map((key) => failureOf(a.object(Old, key, { timeoutMs: 1_000 }).add(1)))),
+  );
+  const messages = results.flatMap((result) => (result instanceof Error ? [result.message] : []));
+  expect(messages.length).toBeGreaterThan(0);
+  for (const text of [...messages, shells.log[0]?.message]) expect(text).toContain("disagree on together()");
+});
 
 test("a drain runs the stop hook of an object that finishes starting during the drain", async () => {
   const hooks: string[] = [];
@@ -282,7 +278,7 @@ test("a drain runs the stop hook of an object that finishes starting during the 
   expect(hooks).toEqual(["start a", "stop a", "start b"]);
 });
 
-test("a draining node lets a call to a persistent object run until 500 ms before the drain deadline", async () => {
+test("a drain lets an object call run until 500 ms before the deadline", async () => {
   const { a, at, shells } = await setUp(true);
   const call = at("k", 10_000).work(4_450);
   await shells.run(100);

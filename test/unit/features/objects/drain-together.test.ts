@@ -117,7 +117,7 @@ test.each([
   { from: "the leaving node", stopMs: 500, rounds: 1 },
   { from: "the leaving node", stopMs: 1_500, rounds: 3 },
 ])(
-  "continuous object calls from $from do not prolong a drain beyond $rounds round(s) of $stopMs ms stop hooks",
+  "a drain under constant calls from $from ends within $rounds x $stopMs ms",
   async ({ from, rounds, stopMs }) => {
     const { shells, start } = setUp("steady calls");
     const [host, other] = [await start("host"), await start("other")];
@@ -174,7 +174,7 @@ test.each([
   expect(shells.log.filter(({ level }) => level !== "debug")).toEqual([]);
 });
 
-test("an undeliverable message from an object's stop hook is logged, and delays the drain by at most 2 s", async () => {
+test("a stop hook's undeliverable message delays a drain by at most 2 s", async () => {
   const { shells, start } = setUp("lost send");
   const node = await start("host");
   const onStop = (): void => node.send({ object: "unhosted", key: "all" }, { call: "add" });

@@ -40,7 +40,7 @@ test("a drain completes while one object is calling another that is deactivating
   await shells.until(left);
 });
 
-test("an object whose save is rejected because another node took ownership reloads its state on the next call", async () => {
+test("an object reloads its state after another node's takeover makes its save fail", async () => {
   const { nodes, shells, store } = await startCluster("taken over", "a");
   const [a] = nodes;
   const Log = defineObject("log", {
@@ -73,7 +73,7 @@ test("an object whose save is rejected because another node took ownership reloa
   expect(await shells.until(log.lines())).toEqual(["one", "three", "rings", "rings"]);
 });
 
-test("a call with an idempotency id is not rerun if it saved before a crash or an error", async () => {
+test("a call that failed after saving is not rerun with the same idempotency id", async () => {
   const { nodes, shells, store } = await startCluster("saved by hand", "a", "b");
   const [a, b] = nodes;
   const Purse = defineObject("purse", {
@@ -166,7 +166,7 @@ test("a deleted state is gone from the store by the time the caller gets the rep
   expect(await shells.until(account.email())).toBe("");
 });
 
-test("a call that deletes its object's state does so even after an explicit save, but not if it throws", async () => {
+test("a call's request to delete its object's state takes effect unless the call throws", async () => {
   const { nodes, shells, store } = await startCluster("not forgotten", "a");
   const [a] = nodes;
   const stops: string[] = [];
@@ -273,7 +273,7 @@ test("a cancelled call that is then redirected does not block later calls to its
 });
 
 test.each([["a"], ["b"], ["a and b"]])(
-  "an object's states from both sides of a partition are merged if a drain overlaps the healing (draining: node %s)",
+  "object states are merged after a partition even while draining node %s",
   async (leaving) => {
     const { nodes, shells } = await startCluster("merged late", "a", "b", "c");
     const [a, b, c] = nodes;

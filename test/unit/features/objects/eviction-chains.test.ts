@@ -81,7 +81,7 @@ test.each<[string, Workload]>([
   ],
   ...[1, 2, 3, 4].map(randomWorkload),
 ])(
-  "near the memory limit, calls that an evicted object's stop hook awaits succeed: %s",
+  "an evicted object can make calls from its stop hook near the memory limit: %s",
   async (_what, workload) => {
     const { outcomes, peak, stops } = await evictSessions(workload);
     expect(outcomes).toEqual(new Set(["answered"]));

@@ -78,7 +78,7 @@ test.each<[string, Workload]>([
   expect((await openSessions(workload)).outcomes).toEqual(new Set(["answered"]));
 });
 
-test("slow object calls from timers keep memory under 125% of the limit while unrelated stop hooks run", async () => {
+test("memory stays under 125% of the limit when timers make slow object calls", async () => {
   const { outcomes, peak } = await openSessions({ burst: 36, stopMs: 2_000, archive: ["timer", 1_000] });
   expect(outcomes).toEqual(new Set(["answered"]));
   expect(peak).toBeLessThan(1.25);
@@ -88,7 +88,7 @@ test.each([
   [LIMIT, 120_000, 12],
   [20_000_000, 400_000, 120],
 ])(
-  "a node's first burst of large objects exceeds a memory limit of %i bytes by less than one object's size",
+  "a burst of large objects exceeds a %i-byte memory limit by less than one object",
   async (limit, size, count) => {
     const shells = new Shells("first burst");
     const node = await shells.start("a", { limits: { objectBytes: limit } });

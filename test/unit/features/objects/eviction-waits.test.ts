@@ -90,26 +90,23 @@ async function setUp(hosts: number, report: (context: StopContext) => PromiseLik
 
 const codeOf = (error: { code: string }): string => error.code;
 
-describe.each([1, 2])("onStop calls its own object type on %d hosts at their memory limit", (hosts) => {
+describe.each([1, 2])("calls from stop hooks on %d nodes at their memory limit", (hosts) => {
   test.each<[string, (context: StopContext) => PromiseLike<unknown>]>([
     ["through a process", ({ key, node, relay }) => node.call(relay, key)],
     ["through an object that calls a process", ({ folder, key }) => folder(`agent of ${key}`).forward()],
     ["through an async read", ({ folder, key }) => folder(`agent of ${key}`).addToParent(key)],
-  ])(
-    "an evicted object's stop hook can call other objects %s while new objects wait for memory",
-    async (_how, report) => {
-      const { open, results, shells } = await setUp(hosts, report);
-      const opened: Promise<unknown>[] = [];
-      for (const round of upTo(5)) {
-        opened.push(open(round, 10 * hosts));
-        await shells.run(20);
-      }
-      await shells.until(Promise.all(opened));
-      await shells.run(6_000);
-      expect(results.length).toBeGreaterThan(30 * hosts);
-      expect(new Set(results)).toEqual(new Set(["answered"]));
-    },
-  );
+  ])("a stop hook can call other objects %s while memory is full", async (_how, report) => {
+    const { open, results, shells } = await setUp(hosts, report);
+    const opened: Promise<unknown>[] = [];
+    for (const round of upTo(5)) {
+      opened.push(open(round, 10 * hosts));
+      await shells.run(20);
+    }
+    await shells.until(Promise.all(opened));
+    await shells.run(6_000);
+    expect(results.length).toBeGreaterThan(30 * hosts);
+    expect(new Set(results)).toEqual(new Set(["answered"]));
+  });
 
   type Scene = Awaited<ReturnType<typeof setUp>>;
   const behindCall = ({ folder }: StopContext) => folder("busy").add();

@@ -230,7 +230,7 @@ test("an object's stop hook can send a call to that same object", async () => {
   expect(await restarted).toBe("seen");
 });
 
-test("a node stays within its memory limit under a stream of new objects whose stop hooks are slow", async () => {
+test("a node stays within its memory limit even if objects are slow to stop", async () => {
   const { node, shells, store } = await start();
   const Session = defineObject("session", {
     state: () => ({ page: PAGE }),
@@ -249,7 +249,7 @@ test("a node stays within its memory limit under a stream of new objects whose s
   await shells.run(20_000);
 });
 
-test("a new object waits for another object's slow stop hook to free memory, without exceeding the limit", async () => {
+test("a new object waits for a slow eviction instead of exceeding the memory limit", async () => {
   const { node, shells, store } = await start();
   const Session = defineObject("session", {
     state: () => ({ page: PAGE }),

@@ -2,7 +2,7 @@ import { expect, test } from "vitest";
 import { FailedStarts } from "../../../../src/features/objects/host/failed-starts.ts";
 import { VirtualClock } from "../../../../src/testing/virtual-clock.ts";
 
-test("the last 100 objects that failed to start keep their full error, and older ones a truncated message", () => {
+test("only the last 100 failed object starts keep their full error", () => {
   const failures = new FailedStarts(new VirtualClock());
   const error = new Error("x".repeat(100_000));
   for (let key = 0; key <= 100; key += 1) failures.failed(`key ${key}`, error);

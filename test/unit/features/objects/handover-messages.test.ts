@@ -68,16 +68,13 @@ test.each([
     (limit) => [limit, 3] as const,
   ),
   ["messageBytes", 1] as const,
-])(
-  "a shard handover that keeps exceeding the %s limit is given up after %i attempt(s)",
-  async (limit, times) => {
-    const { clock, events, handover, sent, world } = setUp();
-    world.error = new LimitExceededError(limit, 1, "Full");
-    void handover.handOver(1, recordsOf(1, 1), undefined);
-    for (let step = 0; step < 6; step += 1) await new Promise(setImmediate).then(() => clock.advanceBy(100));
-    expect([sent.length, events]).toEqual([times, ["lost 2"]]);
-  },
-);
+])("a shard handover that exceeds the %s limit is abandoned after %i attempt(s)", async (limit, times) => {
+  const { clock, events, handover, sent, world } = setUp();
+  world.error = new LimitExceededError(limit, 1, "Full");
+  void handover.handOver(1, recordsOf(1, 1), undefined);
+  for (let step = 0; step < 6; step += 1) await new Promise(setImmediate).then(() => clock.advanceBy(100));
+  expect([sent.length, events]).toEqual([times, ["lost 2"]]);
+});
 
 test("a shard that moves back to its previous node gets its object states back exactly once", async () => {
   const { events, handover, sent, world } = setUp();

@@ -44,7 +44,7 @@ test("a shard's states are handed over even if they do not fit in one message", 
   expect(a.stats().objects).toMatchObject({ active: 0, bytes: 0, shards: 0, starts: 10, ends: 10 });
 });
 
-test("an alarm fires once after its object moves to another node, even if the object is never called", async () => {
+test("an alarm fires once after its object moves, without any further call", async () => {
   const { a, b, shells } = await setUp("alarm");
   const rung: unknown[] = [];
   const Thing = defineThing({ onAlarm: (self) => rung.push(self.state) });
@@ -110,7 +110,7 @@ test.each<[string, Partial<AnyDefinition>, string]>([
   ]);
 });
 
-test("an object keeps its state if its shard is reassigned to the same node while the object is stopping", async () => {
+test("an object keeps its state if its shard returns while the object is stopping", async () => {
   const { a, b, shells } = await setUp("back");
   const Thing = defineThing({ onStop: () => pause(shells.clock, 2_000) });
   a.host(Thing);

@@ -75,7 +75,7 @@ test("object states received from another node count toward the memory limit unt
   expect([states.isEmpty, memory.used, memory.storelessBytes]).toEqual([true, 0, 0]);
 });
 
-test("a node refuses an object call that would overtake the same caller's earlier, redirected calls", () => {
+test("a node refuses a call that would overtake the same caller's redirected calls", () => {
   const call = (queue: number | undefined, known: number, chain: CallLink[] = []): CallRequest => [
     ...([CALL, "x", "run", new Uint8Array(), undefined] as const),
     ...([chain, queue, known] as const),
@@ -126,17 +126,14 @@ const idsOf = (prefix: string, count: number) => Array.from({ length: count }, (
 test.each([
   [14_999, 128],
   [15_000, 64],
-])(
-  "when two batches of 64 call ids arrive %i ms apart, an object's deduplication table keeps the newest %i",
-  (laterMs, count) => {
-    const [early, late] = [idsOf("early", 64), idsOf("late", 64)];
-    const answers = remember(remember(undefined, early, 1_000), late, 1_000 + laterMs);
-    const all = [...early, ...late];
-    expect(all.filter((id) => findAnswer(answers, id) !== undefined)).toEqual(all.slice(-count));
-  },
-);
+])("after two batches of 64 calls %i ms apart, an object remembers %i call ids", (laterMs, count) => {
+  const [early, late] = [idsOf("early", 64), idsOf("late", 64)];
+  const answers = remember(remember(undefined, early, 1_000), late, 1_000 + laterMs);
+  const all = [...early, ...late];
+  expect(all.filter((id) => findAnswer(answers, id) !== undefined)).toEqual(all.slice(-count));
+});
 
-test("a retry counts as a possible duplicate if its id may have been evicted from the deduplication table", () => {
+test("a retry counts as a possible duplicate if its id may have been forgotten", () => {
   const early = remember(undefined, idsOf("early", 64), 1_000);
   expect(mayBeForgotten(early, 0, 2_000)).toBe(false);
   const answers = remember(early, ["late"], 20_000);

@@ -44,7 +44,7 @@ test("an object state migrated to a new version is saved again, unless it fails 
   await expect(load({ version: 2 }, 5)).rejects.toThrow("no `upgrade`");
 });
 
-test("a hook that transforms an object's state may return undefined only if the state was already undefined", () => {
+test("a state hook may not replace an existing state with undefined", () => {
   expect([checkReturned("merge", undefined, undefined), checkReturned("merge", null, 1)]).toEqual([
     undefined,
     null,

@@ -62,7 +62,7 @@ describe.each([0, 5, 80])("a stream of new objects with a store that loads in %d
     },
   );
 
-  test("a node exceeds its memory limit by at most a twelfth while evicted objects of another type stop slowly", async () => {
+  test("slow evictions of another object type exceed the memory limit by at most a twelfth", async () => {
     const { measure, node, seen, sleep, store, stream } = await start(latencyMs);
     const definition = { state: () => PAGE, calls: { look: measure } };
     const Slow = defineObject("slow", { ...definition, onStop: () => sleep(3_000) });
@@ -74,7 +74,7 @@ describe.each([0, 5, 80])("a stream of new objects with a store that loads in %d
   });
 });
 
-test("a burst of new objects leaves enough memory to load another object that they call while initializing", async () => {
+test("objects that start in a burst can still call another object while initializing", async () => {
   const { node, shells, sleep, store } = await start(1);
   const Template = defineObject("template", { state: () => 0, calls: { page: () => PAGE } });
   const Doc = defineObject("doc", {
@@ -91,26 +91,23 @@ test("a burst of new objects leaves enough memory to load another object that th
 test.each([
   ["at once", 0],
   ["after a long pause", 600],
-])(
-  "a burst of new objects whose initializer calls another object %s stays within the memory limit",
-  async (_when, pauseMs) => {
-    const { measure, node, seen, shells, sleep, store } = await start(0);
-    const Config = defineObject("config", { state: () => 0, calls: { get: () => 1 } });
-    const Doc = defineObject("doc", {
-      async state(key) {
-        await sleep(pauseMs);
-        await node.object(Config, key).get();
-        return PAGE;
-      },
-      onStart: measure,
-      calls: { look: () => sleep(50) },
-    });
-    for (const type of [Config, Doc]) node.host(type, { store });
-    await shells.until(Promise.all(upTo(120).map((key) => node.object(Doc, key).look())));
-    expect(seen.peak).toBeGreaterThan(0.8);
-    expect(seen.peak).toBeLessThan(1 + 1 / 12 + 2 * ONE_OBJECT);
-  },
-);
+])("the memory limit holds when many initializing objects call another object %s", async (_when, pauseMs) => {
+  const { measure, node, seen, shells, sleep, store } = await start(0);
+  const Config = defineObject("config", { state: () => 0, calls: { get: () => 1 } });
+  const Doc = defineObject("doc", {
+    async state(key) {
+      await sleep(pauseMs);
+      await node.object(Config, key).get();
+      return PAGE;
+    },
+    onStart: measure,
+    calls: { look: () => sleep(50) },
+  });
+  for (const type of [Config, Doc]) node.host(type, { store });
+  await shells.until(Promise.all(upTo(120).map((key) => node.object(Doc, key).look())));
+  expect(seen.peak).toBeGreaterThan(0.8);
+  expect(seen.peak).toBeLessThan(1 + 1 / 12 + 2 * ONE_OBJECT);
+});
 
 test.each([
   ["once if the objects fit in memory", 30, 1],
@@ -167,7 +164,7 @@ test("an object whose initializer hangs releases its reserved memory even if cal
   await shells.run(8_000);
 });
 
-test("slow calls made by evicted objects' stop hooks all complete, using at most twice the memory limit", async () => {
+test("slow calls from stop hooks complete within twice the memory limit", async () => {
   const { measure, node, seen, shells, sleep, store } = await start(0);
   const Archive = defineObject("archive", {
     state: () => PAGE,
@@ -194,7 +191,7 @@ test("slow calls made by evicted objects' stop hooks all complete, using at most
 });
 
 test.each([0, 10])(
-  "a call made from a timer in an object's stop hook is served when objects start %d ms apart",
+  "a stop hook's deferred call is served when new objects start every %d ms",
   async (everyMs) => {
     const { measure, node, seen, shells, sleep, store } = await start(0);
     const jobs: (() => void)[] = [];

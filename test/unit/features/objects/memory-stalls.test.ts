@@ -101,7 +101,7 @@ test("objects whose states grow far beyond the memory limit can still call other
 });
 
 test.each([20, 400])(
-  "with a slow call every %d ms, a node exceeds its memory limit for objects by at most a twelfth",
+  "slow calls every %d ms exceed the memory limit by at most a twelfth",
   async (everyMs) => {
     const { measure, node, seen, shells, sleep } = await start();
     const Job = defineObject("job", { state: () => PAGE, calls: { run: () => sleep(100 * everyMs) } });

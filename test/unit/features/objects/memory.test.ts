@@ -89,7 +89,7 @@ test("the least recently used objects are evicted, and start again with their st
   expect(stats().bytes).toBe(0);
 });
 
-test("a node quickly raises the number of objects that it loads at once when their states are small", async () => {
+test("a node loads many objects at once when their states are small", async () => {
   const { loads, shells, stored } = await start();
   await shells.until(Promise.all(upTo(40).map((key) => stored(key).size())));
   expect(loads.most).toBeGreaterThan(10);
@@ -106,21 +106,18 @@ test("a burst of large objects is loaded a few at a time, and all are served", a
 test.each([
   ["35 s", 35_000],
   ["100 s", 100_000],
-])(
-  "evicted objects' alarms set %s ahead fire on time, with at most two extra loads each",
-  async (_, alarmMs) => {
-    const { seen, shells, stats, stored } = await start();
-    for (const key of upTo(40)) {
-      await shells.until(stored(key).fill(50_000, alarmMs));
-      await shells.run(300);
-    }
-    expect(stats().active).toBeLessThan(20);
-    await shells.run(alarmMs);
-    expect(seen.rings).toHaveLength(40);
-    expect(Math.max(...seen.rings)).toBeLessThan(10);
-    expect(seen.claims).toBeLessThanOrEqual(3 * 40);
-  },
-);
+])("an alarm set %s ahead fires on time even if its object is evicted", async (_, alarmMs) => {
+  const { seen, shells, stats, stored } = await start();
+  for (const key of upTo(40)) {
+    await shells.until(stored(key).fill(50_000, alarmMs));
+    await shells.run(300);
+  }
+  expect(stats().active).toBeLessThan(20);
+  await shells.run(alarmMs);
+  expect(seen.rings).toHaveLength(40);
+  expect(Math.max(...seen.rings)).toBeLessThan(10);
+  expect(seen.claims).toBeLessThanOrEqual(3 * 40);
+});
 
 test("all alarms fire when more are due than can load at once", async () => {
   const { seen, shells, stored } = await start(300_000);
@@ -185,7 +182,7 @@ test("object states received from another node are dropped only far above the me
   expect(stats().bytes).toBe(0);
 });
 
-test("an object pauses new calls while replies pile up behind a slow save, then runs them in order", async () => {
+test("an object pauses new calls while replies pile up behind a slow save", async () => {
   const { holdSaves, seen, shells, stats, stored } = await start();
   await shells.until(Promise.all([stored(0).fill(20_000), stored(1).fill(0)]));
   const before = stats().bytes;
@@ -218,7 +215,7 @@ test("calls and object starts pause while unsaved changes fill the node's memory
   expect(stats().refusedStarts).toBe(1);
 });
 
-test("after a write and a read, an idle object's memory use is at most twice its state's size plus 2 KiB", async () => {
+test("an idle object's memory use is at most twice its state's size plus 2 KiB", async () => {
   const { node, shells } = await start(1e9);
   const Cart = defineObject("cart", {
     state: () => ({ rows: [] as unknown[] }),

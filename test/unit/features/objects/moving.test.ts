@@ -98,7 +98,7 @@ test("in-memory objects keep their state when their node leaves, and merge state
   for (const key of keys) expect(await shells.until(c.object(Log, key).lines())).toHaveLength(3);
 });
 
-test("an object that ran on both sides of a partition is callable as soon as one of its two owners leaves", async () => {
+test("objects stay callable after a partition during which one of their owners left", async () => {
   const { nodes, shells, store } = await startCluster("left behind", "a", "b", "c");
   const [a, b, c] = nodes;
   for (const node of [a, b, c]) node.host(Log, { store });

@@ -62,23 +62,20 @@ test.each([
   ["refuses", 0],
   ["refuses", 1],
   ["hangs", 1],
-] as const)(
-  "a node whose object store %s is assigned no shards until the store answers (deployment number %d)",
-  async (fault, deployment) => {
-    const { added, addToAll, broken, link, old, shells, store } = await setUp(fault);
-    old.host(Counter, { store });
-    await shells.run(100);
-    added.host(Counter, { store: broken, deployment });
-    expect(await addToAll(added)).toEqual(all(1));
-    await shells.run(12_000);
-    expect([await addToAll(old), added.stats().objects.shards]).toEqual([all(2), 0]);
-    expect(shells.log).toMatchObject([{ message: expect.stringContaining("never answered") }]);
-    link.isBroken = false;
-    await shells.run(13_000);
-    expect(await addToAll(old)).toEqual(all(3));
-    expect(added.stats().objects.active).toBeGreaterThan(0);
-  },
-);
+] as const)("a node gets no shards while its object store %s (deployment %d)", async (fault, deployment) => {
+  const { added, addToAll, broken, link, old, shells, store } = await setUp(fault);
+  old.host(Counter, { store });
+  await shells.run(100);
+  added.host(Counter, { store: broken, deployment });
+  expect(await addToAll(added)).toEqual(all(1));
+  await shells.run(12_000);
+  expect([await addToAll(old), added.stats().objects.shards]).toEqual([all(2), 0]);
+  expect(shells.log).toMatchObject([{ message: expect.stringContaining("never answered") }]);
+  link.isBroken = false;
+  await shells.run(13_000);
+  expect(await addToAll(old)).toEqual(all(3));
+  expect(added.stats().objects.active).toBeGreaterThan(0);
+});
 
 test("listing object states uses a node with a working store, not a broken one", async () => {
   const { added, addToAll, broken, old, shells, store } = await setUp();
@@ -111,23 +108,20 @@ test.each([
   ["started before a healthy node", -100, {}],
   ["the store's list() hangs too", 100, { list: FAULTS.hangs }],
   ["the store's list() returns no keys", 100, { list: async () => ({ keys: [] }) }],
-])(
-  "a node gets no shards if its object store hangs on loads and saves but answers alarm queries (%s)",
-  async (_, afterMs, methods) => {
-    const { added, addToAll, broken, link, old, shells, store } = await setUp("hangs");
-    shells.clock.after(100, () => old.host(Counter, { store }));
-    shells.clock.after(100 + afterMs, () =>
-      added.host(Counter, { store: { ...broken, due: async () => [], ...methods }, deployment: 1 }),
-    );
-    await shells.run(300);
-    expect(await addToAll(old)).toEqual(all(1));
-    await shells.run(12_000);
-    expect([await addToAll(added), added.stats().objects.shards]).toEqual([all(2), 0]);
-    link.isBroken = false;
-    await shells.run(13_000);
-    expect([await addToAll(old), added.stats().objects.active]).toEqual([all(3), 8]);
-  },
-);
+])("a node gets no shards if its store answers only alarm queries (%s)", async (_, afterMs, methods) => {
+  const { added, addToAll, broken, link, old, shells, store } = await setUp("hangs");
+  shells.clock.after(100, () => old.host(Counter, { store }));
+  shells.clock.after(100 + afterMs, () =>
+    added.host(Counter, { store: { ...broken, due: async () => [], ...methods }, deployment: 1 }),
+  );
+  await shells.run(300);
+  expect(await addToAll(old)).toEqual(all(1));
+  await shells.run(12_000);
+  expect([await addToAll(added), added.stats().objects.shards]).toEqual([all(2), 0]);
+  link.isBroken = false;
+  await shells.run(13_000);
+  expect([await addToAll(old), added.stats().objects.active]).toEqual([all(3), 8]);
+});
 
 test("the health check of a custom store changes no data and no object ownership", async () => {
   const { added, addToAll, broken, link, old, shells, store } = await setUp();
@@ -147,7 +141,7 @@ const DISLIKES = {
 };
 
 describe.each(Object.entries(DISLIKES))(
-  "a store that rejects only the health probe's key, and %s",
+  "a store that rejects only the health check's key, and %s",
   (_, dislike) => {
     const pickyOf = (store: ObjectStore): ObjectStore => ({
       claim: (id, token) => (String(id.key).startsWith("key ") ? store.claim(id, token) : dislike()),
@@ -155,7 +149,7 @@ describe.each(Object.entries(DISLIKES))(
       due: async () => [],
     });
 
-    test("hosting nodes that start together serve their first calls although the health check fails", async () => {
+    test("nodes that start together serve calls even if their store rejects health checks", async () => {
       const { added, addToAll, old, shells, store } = await setUp();
       for (const node of [old, added]) node.host(Counter, { store: pickyOf(store) });
       await shells.run(50);
@@ -170,7 +164,7 @@ describe.each(Object.entries(DISLIKES))(
       ["throws", 0, FAULTS.refuses],
       ["is slow", 1_500, async () => []],
     ])(
-      "a node whose object store rejects health checks is still assigned shards if its query for due alarms %s",
+      "a node gets shards despite rejected health checks if its store's alarm query %s",
       async (_, dueMs, search) => {
         const { added, addToAll, old, shells, store } = await setUp();
         old.host(Counter, { store: pickyOf(store) });
@@ -206,7 +200,7 @@ test.each([
   },
 );
 
-test("a node with a hanging store gives up its shards once a peer's store passes the health check", async () => {
+test("a node with a hanging store gives up its shards once a peer's store responds", async () => {
   const { added, addToAll, broken, old, shells, store } = await setUp("hangs");
   const connected = pause(shells.clock, 2_000);
   const claim: ObjectStore["claim"] = (...given) => connected.then(() => store.claim(...given));
@@ -219,17 +213,14 @@ test("a node with a hanging store gives up its shards once a peer's store passes
 test.each([
   ["loses its provisionally assigned shards when a load times out", {}, 5_900],
   ["is not even assigned shards provisionally if listing keys hangs too", { list: FAULTS.hangs }, 500],
-])(
-  "when no object store passes a health check, a node whose store hangs %s",
-  async (_, methods, timeoutMs) => {
-    const { added, addToAll, broken, old, picky, shells } = await setUp("hangs");
-    old.host(Counter, { store: picky });
-    await shells.run(100);
-    added.host(Counter, { store: { ...broken, due: async () => [], ...methods }, deployment: 1 });
-    await shells.run(3_000);
-    expect(await addToAll(old, timeoutMs)).toEqual(all(1));
-  },
-);
+])("if all store health checks fail, a node with a hanging store %s", async (_, methods, timeoutMs) => {
+  const { added, addToAll, broken, old, picky, shells } = await setUp("hangs");
+  old.host(Counter, { store: picky });
+  await shells.run(100);
+  added.host(Counter, { store: { ...broken, due: async () => [], ...methods }, deployment: 1 });
+  await shells.run(3_000);
+  expect(await addToAll(old, timeoutMs)).toEqual(all(1));
+});
 
 test("a custom object store that rejects health checks does not fail the node's readiness check", async () => {
   const { added, broken, readinessOf, shells } = await setUp();
@@ -238,7 +229,7 @@ test("a custom object store that rejects health checks does not fail the node's 
   expect((await shells.until(readiness.status())).ready).toBe(true);
 });
 
-test("a node whose object store rejects only the health check's test key is assigned shards, even after a failed load", async () => {
+test("one failed load does not permanently exclude a node whose store rejects health checks", async () => {
   const { added, addToAll, old, picky, shells, store } = await setUp();
   old.host(Counter, { store });
   await shells.run(100);
@@ -252,7 +243,7 @@ test("a node whose object store rejects only the health check's test key is assi
   expect([await addToAll(old), added.stats().objects.active]).toEqual([all(1), 8]);
 });
 
-test("a node is assigned no shards if its custom object store fails every kind of request with the same error", async () => {
+test("a node gets no shards if its custom store rejects every request", async () => {
   const { added, addToAll, broken, old, shells, store } = await setUp();
   old.host(Counter, { store });
   await shells.run(100);
@@ -290,7 +281,7 @@ test.each([
   },
 );
 
-test("a node with a broken store gives up its shards to a healthy node that starts at the same time", async () => {
+test("a node with a broken store yields its shards to a healthy node started simultaneously", async () => {
   const { added, addToAll, broken, old, store } = await setUp();
   added.host(Counter, { store: broken, deployment: 1 });
   const calls = addToAll(added, 3_000);
@@ -306,7 +297,7 @@ test("a single hosting node passes store errors to callers, and serves them once
   expect(await addToAll(old, 5_000)).toEqual(all(1));
 });
 
-test("a healthy node can drain even if the only other node that runs objects has a broken store", async () => {
+test("a node can drain even if the only remaining node has a broken store", async () => {
   const { added, addToAll, broken, link, old, shells, store } = await setUp();
   old.host(Counter, { store });
   await addToAll(old);
@@ -333,7 +324,7 @@ test.each([
   expect([added.stats().objects.active, shells.log]).toEqual([8, []]);
 });
 
-test("a node sends no health check to its working object store if no other node runs those objects", async () => {
+test("the only hosting node sends no health checks to its store", async () => {
   const { added, broken, link, shells } = await setUp();
   link.isBroken = false;
   const claim = vi.fn(broken.claim);
@@ -342,7 +333,7 @@ test("a node sends no health check to its working object store if no other node 
   expect(claim).not.toHaveBeenCalled();
 });
 
-test("a node that alone runs an object type sends no health check to its store after a failed load", async () => {
+test("the only hosting node sends no store health check even after a failed load", async () => {
   const { added, addToAll, broken, link, shells } = await setUp();
   link.isBroken = false;
   const claim = vi.fn(broken.claim).mockImplementationOnce(FAULTS.refuses);
@@ -354,7 +345,7 @@ test("a node that alone runs an object type sends no health check to its store a
   );
 });
 
-test("no call is lost while shards are provisionally assigned to a node whose object store fails", async () => {
+test("no call is lost while a node with a failing store is tried as owner", async () => {
   const { added, addToAll, broken, old, shells, store } = await setUp();
   old.host(Counter, { store });
   await addToAll(old);
@@ -389,7 +380,7 @@ test.each([
   ["at the same time", 0, 200],
   ["later", 1_500, 2_500],
 ])(
-  "object calls that wait on a node with a hanging store move to a healthy node that starts %s",
+  "calls blocked by a hanging store move to a healthy node that starts %s",
   async (_, afterMs, timeoutMs) => {
     const { added, broken, old, shells, store } = await setUp("hangs");
     added.host(Counter, { store: broken });
@@ -410,7 +401,7 @@ test.each<[string, { firstMs: number; secondMs: number; aloneMs?: number; refusa
   ["only the second store is slow", { firstMs: 0, secondMs: 1_500, aloneMs: 500 }],
   ["one request is refused", { firstMs: 0, secondMs: 1_500, aloneMs: 500, refusals: 1 }],
 ])(
-  "a slow store's late ownership request never takes an object from its current node (%s)",
+  "a node with a slow store never takes an object from its current owner (%s)",
   async (_label, { aloneMs = 0, firstMs, refusals = 0, secondMs }) => {
     const { added, addToAll, old, shells, store } = await setUp();
     const connectingFor = (ms: number): ObjectStore => {
@@ -433,7 +424,7 @@ test.each<[string, { firstMs: number; secondMs: number; aloneMs?: number; refusa
   },
 );
 
-test("if the stores of all hosting nodes hang, a call fails with an error that names the store, and never runs", async () => {
+test("a call fails with a store error if every node's store hangs", async () => {
   const { added, addToAll, broken, link, old, shells } = await setUp("hangs");
   for (const node of [old, added]) node.host(Counter, { store: broken });
   await shells.run(50);

@@ -134,7 +134,7 @@ test("an object monitor fires when the object's node crashes", async () => {
   expect(await shells.until(monitor.down)).toMatchObject({ node: owner.id, reason: { kind: "nodeDown" } });
 });
 
-test("a node frees its routing state for an object type that no node runs once no call is waiting", async () => {
+test("calls to an unknown object type leave no routing state behind", async () => {
   const { c, failure, shells } = await setUp("unknown object types");
   const { watches } = c.stats();
   const calls = Array.from({ length: 20 }, (_, index) =>
@@ -150,7 +150,7 @@ test("a node frees its routing state for an object type that no node runs once n
   expect(c.stats().watches).toBe(watches);
 });
 
-test("stopping a node cancels its object monitors and its calls to object types that no node runs", async () => {
+test("stopping a node cancels its object monitors and its calls to unknown object types", async () => {
   const { c, shells } = await setUp("objects and a stop");
   c.call({ object: "unknown", key: "x" }, { call: "add" }, { timeoutMs: 60_000 }).catch(() => undefined);
   c.monitor({ object: "list", key: "home" });

@@ -61,21 +61,18 @@ function setUp({ closeMs = 0, isBusy = false } = {}) {
 test.each([
   ["the object store", false, 1_000, 32],
   ["user code", true, 100, 48],
-])(
-  "at most 16 shards move between nodes at once, not counting moves that wait for %s",
-  async (_, isBusy, afterMs, more) => {
-    const { ownership, seen, shells, takeAllAndRelease } = setUp({ closeMs: 1_500, isBusy });
-    for (let round = 0; round < 2; round += 1) {
-      await takeAllAndRelease();
-      await shells.run(afterMs - 1);
-      expect(seen.closing).toBe(16);
-      await shells.run(2);
-      expect(seen.closing).toBe(more);
-      await shells.run(10_000);
-      expect([ownership.owned, shells.clock.pending]).toEqual([[], 0]);
-    }
-  },
-);
+])("at most 16 shards move at once, excluding those waiting for %s", async (_, isBusy, afterMs, more) => {
+  const { ownership, seen, shells, takeAllAndRelease } = setUp({ closeMs: 1_500, isBusy });
+  for (let round = 0; round < 2; round += 1) {
+    await takeAllAndRelease();
+    await shells.run(afterMs - 1);
+    expect(seen.closing).toBe(16);
+    await shells.run(2);
+    expect(seen.closing).toBe(more);
+    await shells.run(10_000);
+    expect([ownership.owned, shells.clock.pending]).toEqual([[], 0]);
+  }
+});
 
 test("requests that wait for a shard's ownership end when the shard is assigned to another node", async () => {
   const { acquire, names, ownership, seen, shells } = setUp();
@@ -144,7 +141,7 @@ function detectSplits() {
   return { change, clock, host, node, splits };
 }
 
-test("a past partition is suspected when a lost hosting node returns, or a newly seen one has already served calls", () => {
+test("a partition is suspected when a node returns, or appears with calls already served", () => {
   const { host, node, splits } = detectSplits();
   const views = [
     [host("a1")],
@@ -159,7 +156,7 @@ test("a past partition is suspected when a lost hosting node returns, or a newly
   expect([splits.recordHosts([]), splits.recordHosts([host("a3")])]).toEqual([false, false]);
 });
 
-test("a peer's return is treated as a healed partition only if a node that ran objects was lost earlier", () => {
+test("a returning peer indicates a partition only if a hosting node was lost earlier", () => {
   const { change, host, splits } = detectSplits();
   const returns = () => change("down", "c1") || change("up", "c1");
   splits.recordHosts([host("a1")]);

@@ -174,7 +174,7 @@ describe.each(["get", "look"])("state returned by %s is saved", (method) => {
   });
 });
 
-test("an object that was only read is written to the store only if its initial state is not deterministic", async () => {
+test("reading a new object saves it only if its initial state is not deterministic", async () => {
   const { call, deploy, shells, stored } = await setUp("only read");
   await deploy({ state: async () => ({}) });
   await call("look");
@@ -252,7 +252,7 @@ describe("state schema", () => {
     },
   );
 
-  test("a new object's initial state may be invalid under its schema until the first call fills it in", async () => {
+  test("a new object's initial state does not have to match its schema", async () => {
     const { call, deploy } = await setUp("incomplete");
     await deploy({ schema });
     expect([await call("look"), await call("get")]).toEqual([{}, {}]);

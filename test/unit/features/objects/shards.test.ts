@@ -89,7 +89,7 @@ test("a node runs objects once it recovers from a failure to join the cluster's 
   expect(await shells.until(a.object(Plain, "x").go())).toBe(true);
 });
 
-test("nodes that disagree on a key's shard do not redirect a call back and forth in a tight loop", async () => {
+test("nodes that disagree on a key's shard do not redirect calls in a tight loop", async () => {
   const shells = new Shells("objects disagree");
   const [a, b, c] = await shells.startAll("a", "b", "c");
   for (const node of [a, b])

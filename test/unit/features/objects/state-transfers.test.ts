@@ -21,7 +21,7 @@ function setUp() {
   return { begin: (id: string, total: number) => send(id, 0, total, Uint8Array.of(0)), clock, send };
 }
 
-test("incomplete chunked transfers of object states share an 80 MiB buffer, and a lone transfer may use twice that", async () => {
+test("concurrent state transfers share an 80 MiB buffer, but one alone may use 160 MiB", async () => {
   const { begin, clock } = setUp();
   expect(await begin("a", 160 * MIB + 1)).toEqual(NO_ROOM);
   expect(await begin("a", 160 * MIB)).toEqual(ACCEPTED);
@@ -43,7 +43,7 @@ test("an unfinished state transfer is dropped 10 s after its latest chunk", asyn
   }
 });
 
-test("a hosting node with enough memory buffers a chunked reply until its last chunk is read", async () => {
+test("a node buffers a chunked reply until its last chunk is read", async () => {
   const { begin, clock, send } = setUp();
   const request = Uint8Array.from(pack({ kind: "read", key: "k" }));
   await send("a", 0, request.length, request);

@@ -124,7 +124,7 @@ test("a displayed state is indented like JSON.stringify, with terminal control c
   expect([...indentJson(line)].join("")).toBe(`${expected}\n`);
 });
 
-test("a Buffer is exported as $bytes with a type tag, so that it is imported as a Buffer again", async () => {
+test("a Buffer is exported as $bytes and imported as a Buffer again", async () => {
   const bytes = Buffer.from("hi");
   const marked = { $bytes: "aGk=", as: { $view: "Buffer" } };
   expect(JSON.parse(await lineOf(bytes)).state).toStrictEqual(marked);
@@ -249,16 +249,13 @@ test.each([
     '{"$error":{"class":"secret","hidden":{},"fields":{}}}',
     '{"$error":{"class":"Error"}}',
   ].map((state) => [withState(state), `${/\$\w+/.exec(state)?.[0]} is not valid`]),
-])(
-  "the error for an invalid line of a state import names the problem without leaking its data (case %#)",
-  async (line, problem) => {
-    const { message } = (await read(line as string).catch((error: unknown) => error)) as Error;
-    expect(message).toContain(problem);
-    expect(message).not.toMatch(/secret|1234567/);
-  },
-);
+])("an import error describes the invalid line without leaking its data (case %#)", async (line, problem) => {
+  const { message } = (await read(line as string).catch((error: unknown) => error)) as Error;
+  expect(message).toContain(problem);
+  expect(message).not.toMatch(/secret|1234567/);
+});
 
-test("importing object states from a gzip, zip or tar file gives an error that names the file format", async () => {
+test("importing a gzip, zip or tar file fails with an error naming the format", async () => {
   await expect(read(gzipSync("{}"))).rejects.toThrow("It is a gzip file");
   await expect(read("PK\x03\x04\x14\0")).rejects.toThrow("It is a zip file");
   await expect(read(`${"a.jsonl".padEnd(257, "\0")}ustar  \0`)).rejects.toThrow("It is a tar archive");

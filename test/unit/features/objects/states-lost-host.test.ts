@@ -69,7 +69,7 @@ test("a paged listing of in-memory objects fails if a node is lost between pages
     expect(await restOf(node, next)).toMatchObject({ ...INCOMPLETE, node: b.id });
 });
 
-test("a listing of in-memory objects can continue through another node if a peer was lost before it began", async () => {
+test("a paged object listing is unaffected by a node lost before it began", async () => {
   const { a, b, firstPage, reader, restOf, shells } = await setUp();
   await firstPage(a);
   await shells.until(b.stop());
@@ -78,7 +78,7 @@ test("a listing of in-memory objects can continue through another node if a peer
   expect(await restOf(a, next)).toEqual({ resolved: a.stats().objects.active - 5 });
 });
 
-test("a listing of in-memory objects that continues through another node fails if a peer joins and is lost between pages", async () => {
+test("a paged object listing fails if a node joins and is lost between pages", async () => {
   const { a, b, firstPage, reader, restOf, shells } = await setUp();
   const { next } = await firstPage(b);
   reader.host(Counter);

@@ -154,7 +154,7 @@ test("a state export succeeds when many large states follow small ones", async (
   expect(await shells.until(count())).toBe(63);
 });
 
-test("an import of object states completes even if it is larger than the limit on bytes in flight", async () => {
+test("a state import completes even if it exceeds the limit on bytes in flight", async () => {
   const { shells, states } = await open("window");
   // The window is 16 MiB, so the last state has to wait for the release of an earlier one.
   const lines = ["a", "b"].map((key) => line(key, "x".repeat(8 * 1_048_576)));
@@ -186,7 +186,7 @@ test("states imported into in-memory objects survive the drain of a node", async
   expect(await shells.until(exported(states))).toHaveLength(100);
 });
 
-test("errors from the API for inspecting object states say if a node, a method or a newer version is missing", async () => {
+test("errors from the state inspection API say what is missing or unsupported", async () => {
   const { nodes, shells, states, store } = await open("errors");
   const [a, , c] = nodes;
   const failure = (promise: Promise<unknown>) => shells.until(failureOf(promise));

@@ -131,7 +131,7 @@ test("calls that wait for an object to start are limited in number, and dropped 
   expect(ran).toEqual(new Array(5).fill("second"));
 });
 
-test("an in-memory object that moved to a new node keeps its state if it fails to start there or that node leaves", async () => {
+test("a moved in-memory object keeps its state through a failed start and another move", async () => {
   const { nodes, shells } = await startCluster("handed on", "a", "b", "c");
   const [a, b, c] = nodes;
   let start = (): unknown => undefined;

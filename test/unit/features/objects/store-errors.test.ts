@@ -57,7 +57,7 @@ test("a store request's deadline is extended only while new bytes arrive", () =>
   expect(results).toEqual([false, true, false]);
 });
 
-test("a malformed store reply to a load or save is an error, never mistaken for an empty state", () => {
+test("a malformed store reply is an error, not an empty state", () => {
   const state = new Uint8Array(1);
   const records = [
     null,

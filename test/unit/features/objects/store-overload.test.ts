@@ -138,7 +138,7 @@ test("a store that rejects under load is not flooded", async () => {
   expect(seen.save).toBeLessThan(600 * 1.3);
 });
 
-test("a store that hangs for 20 s gets few requests, and is used again as soon as it recovers", async () => {
+test("a store gets few requests while it hangs, and is used again once it recovers", async () => {
   const { burst, counter, seen, shells, store, tally } = await start(600);
   store.behaviour = () => NEVER;
   await tally(burst(600));
@@ -176,7 +176,7 @@ test("a burst of saves delays neither loads nor calls that change nothing", asyn
   expect(await tally(saves)).toEqual({ answered: 1_000 });
 });
 
-test("a node with an overloaded store starts rejecting calls only after one has timed out", async () => {
+test("a node rejects calls for store overload only after one call has timed out", async () => {
   const { burst, counter, pool, seen, shells, store, tally } = await start(500);
   store.behaviour = pool(1, 20);
   const saves = burst(400, 30_000);
@@ -247,7 +247,7 @@ test("the total size of saves in flight is limited", async () => {
   expect(seen.mostInFlight).toBe(3);
 });
 
-test("a save larger than the limit on bytes in flight is not starved by a stream of small saves", async () => {
+test("a very large save is not starved by a stream of small saves", async () => {
   const { counter, shells, sleep, store, tally } = await start(5, { storeBytes: 500_000, storeRequests: 64 });
   store.behaviour = () => sleep(100);
   let isBusy = true;

@@ -76,7 +76,7 @@ test("a store request with a long deadline frees its concurrency slot after the 
   expect(sent).toHaveLength(2);
 });
 
-test("a store request past its timeout keeps its concurrency slot while the store answers earlier requests", async () => {
+test("an overdue store request keeps its concurrency slot while earlier requests are being answered", async () => {
   const { run, sent, submit } = setUp(2);
   submit(4);
   await run(4_000);
@@ -198,7 +198,7 @@ test("the concurrency limit grows faster for a high-latency store", () => {
   expect(window.baseMs).toBe(10);
 });
 
-test("a waiting store request treats only replies to earlier requests as a sign of progress", () => {
+test("only replies to earlier store requests count as progress for a waiting request", () => {
   const progress = new StoreProgress();
   progress.answered(2, 1_000);
   progress.answered(5, 2_000);

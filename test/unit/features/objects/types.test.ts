@@ -46,7 +46,7 @@ test("an object type can be built from any definition with the same state type",
   expect([copy, types[0]].map((type) => type?.definition.state("home").todos)).toEqual([[], []]);
 });
 
-test("TypeScript allows reading fields of the NATS tls option without first checking that it is not false", () => {
+test("fields of the NATS tls option can be read without narrowing its type", () => {
   const options: readonly NatsBusOptions[] = [{ tls: false }, { tls: { caFile: "ca.pem" } }];
   expect(options.map(({ tls }) => tls?.caFile)).toEqual([undefined, "ca.pem"]);
 });

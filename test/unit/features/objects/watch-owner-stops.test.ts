@@ -43,26 +43,23 @@ describe.each<[string, (stage: Stage) => Promise<unknown>]>([
   ["its host closes", ({ host }) => host.close()],
   ["its node drains", ({ a }) => a.drain()],
   ["a watcher reports a newer owner", ({ ask }) => ask(["newer", [0, 0, 99n], 0])],
-])("when %s", (_label, stop) => {
+])("pending watch requests when %s", (_label, stop) => {
   test.each<[string, (id: string, stage: Stage) => WatchRequest]>([
     ["a state change", (id, { version }) => [id, version, 10_000]],
     ["a confirmation by the store", (id) => [id, undefined, 0, true]],
-  ])(
-    "all watch requests that wait for %s are redirected to the object's next owner",
-    async (_what, request) => {
-      const stage = await startLamp();
-      const { ask, shells } = stage;
-      const outcomes: unknown[] = [];
-      for (const id of ["one", "two", "three"])
-        ask(request(id, stage)).then(
-          ([kind]) => outcomes.push(kind),
-          (error: unknown) => outcomes.push(error),
-        );
-      await shells.run(50);
-      expect(outcomes).toEqual([]);
-      await shells.until(stop(stage));
-      await shells.run(100);
-      expect(outcomes).toEqual([NOT_OWNER, NOT_OWNER, NOT_OWNER]);
-    },
-  );
+  ])("watchers waiting for %s are redirected to the object's next owner", async (_what, request) => {
+    const stage = await startLamp();
+    const { ask, shells } = stage;
+    const outcomes: unknown[] = [];
+    for (const id of ["one", "two", "three"])
+      ask(request(id, stage)).then(
+        ([kind]) => outcomes.push(kind),
+        (error: unknown) => outcomes.push(error),
+      );
+    await shells.run(50);
+    expect(outcomes).toEqual([]);
+    await shells.until(stop(stage));
+    await shells.run(100);
+    expect(outcomes).toEqual([NOT_OWNER, NOT_OWNER, NOT_OWNER]);
+  });
 });

@@ -33,7 +33,7 @@ test("closing one object watch does not affect other watches of the same value",
   await kept[Symbol.asyncDispose]();
 });
 
-test("each watcher of an object has its own copy of the value, which it keeps until the next change", async () => {
+test("each watcher of an object has its own copy of the value", async () => {
   const { open, shells } = await setUp();
   const [one, other] = [open(), open()];
   await shells.until(Promise.all([one.next(), other.next()]));

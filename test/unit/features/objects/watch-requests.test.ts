@@ -192,7 +192,7 @@ test("an object limits its waiting watch requests to its mailbox size", async ()
   expect(a.stats().objects.byType["scale"]?.refusals["mailbox"]).toBeGreaterThan(0);
 });
 
-test("a watch leaves no listener on its abort signal, and does not open if it is already aborted", async () => {
+test("an object watch leaves no listener on its abort signal", async () => {
   const { a } = await startScale("signals", {});
   const { signal } = new AbortController();
   await a.watch(Scale, "x", "times", { args: [1], signal }).return?.();

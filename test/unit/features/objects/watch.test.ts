@@ -103,7 +103,7 @@ test("object watches of the same read method share their requests", async () => 
   expect([c.stats().objects.watches, c.stats().pendingCalls, a.stats().objects.active]).toEqual([0, 0, 0]);
 });
 
-test("a watcher of an object is marked stale if its read method throws, and ends if access is refused", async () => {
+test("an object watch goes stale on a read error, and ends when access is refused", async () => {
   const { c, doc, shells } = await start("errors");
   const seen = collect(c.watch(Doc, "x", "text", { args: ["bob"] }));
   for (const call of [

@@ -41,7 +41,7 @@ function listed(presences: Presences): string[] {
 }
 
 describe("presence keys", () => {
-  test("the cost of looking up a presence by key does not depend on the number of other keys", async () => {
+  test("looking up a presence by key costs the same however many keys exist", async () => {
     const { shells, a, b, onA, onB } = await setUp("cost of a key");
     const work: number[] = [];
     let count = 0;
@@ -221,7 +221,7 @@ describe("presence watches", () => {
   });
 });
 
-describe("during a state machine step", () => {
+describe("calls made in the middle of a state update", () => {
   /**
    * Calls `run` in the middle of a state machine step, as a logger would be called. Its changes are queued as the next
    * input.
@@ -250,7 +250,7 @@ describe("during a state machine step", () => {
     return events;
   }
 
-  test("a presence watcher started during a state machine step still sees the process exits caused by that step", async () => {
+  test("a presence watcher started during a state update misses no process exits", async () => {
     const { shells, a, onA } = await setUp("watched in the middle");
     const [ann, bob, cid] = [a.spawn(), a.spawn(), a.spawn()];
     onA.track(ann, "room", "ann");
@@ -279,7 +279,7 @@ describe("during a state machine step", () => {
     expect(onA.getByKey("room", "bob")).toMatchObject([{ later: true }]);
   });
 
-  test("a presence watcher that starts and stops within one state machine step leaves no stale cache entry", async () => {
+  test("opening and closing a presence watcher during a state update leaves no stale cache", async () => {
     const { shells, a, onA } = await setUp("in and out");
     const [ann, bob] = [a.spawn(), a.spawn()];
     for (const topic of ["room", "hall"]) onA.track(ann, topic, "ann");
@@ -295,7 +295,7 @@ describe("during a state machine step", () => {
     ]);
   });
 
-  test("a presence watcher ends if its node stops within the state machine step that started the watcher", async () => {
+  test("a presence watcher ends if its node stops during the same state update", async () => {
     const { shells, a, b, onA, onB } = await setUp("stopped in the middle");
     // A remote presence keeps the table alive. With only local presences, stopping the node would drop the table.
     onB.track(b.spawn(), "room", "bob");
@@ -318,7 +318,7 @@ describe("during a state machine step", () => {
     expect(areOthersDone).toBe(true);
   });
 
-  test("a presence snapshot resent during a state machine step is followed only by later changes", async () => {
+  test("a presence snapshot resent during a state update is followed only by later changes", async () => {
     const shells = new Shells("resync");
     const a = await shells.start("a", { limits: { watchQueue: 2 } });
     const onA = createPresence(createPubSub(a));
@@ -362,7 +362,7 @@ describe("cached presence tables", () => {
     expect(Object.keys(onB.list("room"))).toEqual(["bob"]);
   });
 
-  test("reading a presence list during a state machine step leaves no stale cache entry", async () => {
+  test("reading a presence list during a state update leaves no stale cache", async () => {
     const { shells, a, onA } = await setUp("in the middle");
     const [process, holder] = [a.spawn(), a.spawn()];
     onA.track(process, "room", "ann");

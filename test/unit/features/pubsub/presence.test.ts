@@ -115,7 +115,7 @@ describe("a presence", () => {
     expect(new Set(metas.map((meta) => meta?.phx_ref)).size).toBe(3);
   });
 
-  test("updating a presence entry gives it a new id, and emits one diff with a leave and a join", async () => {
+  test("a presence update is reported as one diff with a leave and a join", async () => {
     const { shells, a, onA, onB } = await setUp("update");
     const process = a.spawn();
     const first = onA.track(process, "room", "ann", { as: "ann", here: true });

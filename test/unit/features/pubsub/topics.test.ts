@@ -252,7 +252,7 @@ describe("a subscription ends", () => {
 });
 
 describe("a slow listener", () => {
-  test("a slow listener has a bounded queue, learns how many messages it missed, and delays no other listener", async () => {
+  test("a slow listener is told how many messages its full queue dropped", async () => {
     const { shells, a, onA, onB, got, note } = await setUp("slow");
     let goOn: () => void = () => undefined;
     const seen: unknown[] = [];

@@ -59,7 +59,7 @@ describe("with schemas by topic", () => {
     expect(() => topics.broadcast(found, "nonsense")).toThrow(InvalidArgumentError);
   });
 
-  test("a union of topics accepts the intersection of their inputs, and delivers the union of their outputs", async () => {
+  test("a message for a union of topics must match every topic's schema type", async () => {
     const a = await new Shells("types of several").start("a");
     const Colour = z.object({ colour: z.string() });
     const topics = createPubSub(a, { messages: { moves: Move, colours: Colour, chat: Chat } });
@@ -100,7 +100,7 @@ describe("with schemas by topic", () => {
 });
 
 describe("with other schema options", () => {
-  test("a single schema gives all topics one message type, while dynamically chosen schemas give the type unknown", async () => {
+  test("message types are inferred from a single schema, but not from dynamically chosen schemas", async () => {
     const a = await new Shells("types of the others").start("a");
     const one = createPubSub(a, { messages: Move });
     expectTypeOf(one).toEqualTypeOf<

@@ -34,7 +34,7 @@ test.each([1, 30])(
 );
 
 test.each([1, 16])(
-  "V4: a slow service instance gets few calls, and regains its share once it recovers (%i in flight)",
+  "a slow service instance gets few calls until it recovers, with %i in flight (V4)",
   async (workers) => {
     const delays = { a: 200 };
     const { cluster, work } = await open("abc", delays);
@@ -59,7 +59,7 @@ test("load balancing does not favour a service instance that fails every call in
 });
 
 test.each([1, 3])(
-  "V5: service instances with concurrency 1 run one call at a time, and a slow one gets fewer (calling nodes: %i)",
+  "service instances with concurrency 1 run one call at a time from %i callers (V5)",
   async (callers) => {
     const { cluster, peaks, starts, Work } = await open("ab", { a: 50, b: 200 }, 1);
     const nodes = [cluster.caller];
@@ -76,7 +76,7 @@ test.each([1, 3])(
   },
 );
 
-test("V5: a running service method keeps its concurrency slot after its caller has timed out", async () => {
+test("a running service method keeps its concurrency slot after its caller times out (V5)", async () => {
   const { cluster, peaks, Work, work } = await open("a", { a: 1_000 }, 1);
   const impatient = cluster.caller.service(Work, { timeoutMs: 100 });
   expect(await cluster.failure(impatient.call())).toMatchObject({ outcome: "unknown" });
@@ -87,7 +87,7 @@ test("V5: a running service method keeps its concurrency slot after its caller h
   expect(peaks).toEqual({ a: 1 });
 });
 
-test("a service loaded to three times its capacity still answers calls in time at over 80% of that capacity", async () => {
+test("a service keeps over 80% of its throughput under threefold overload", async () => {
   const { cluster, Work } = await open("ab", { a: 20, b: 20 }, 1);
   const calls: Promise<unknown>[] = [];
   for (let step = 0; step < 1_500; step += 1) {
@@ -102,7 +102,7 @@ test("a service loaded to three times its capacity still answers calls in time a
   expect(countOf(await cluster.until(Promise.all(calls)), "answered")).toBeGreaterThan(0.8 * 470);
 });
 
-test("V6: a routing key maps to one service instance across callers and restarts, and a new one takes only its share", async () => {
+test("a routing key maps to the same service instance across callers and restarts (V6)", async () => {
   const { cluster, define, Work } = await open("abc");
   const keys = Array.from({ length: 200 }, (_, index) => `user${index}`);
   const owners = (node = cluster.caller) =>
@@ -118,14 +118,14 @@ test("V6: a routing key maps to one service instance across callers and restarts
   expect(moved.length / keys.length).toBeCloseTo(0.25, 0.8);
 });
 
-test("V6: calls with a routing key wait for that key's service instance when it is at its concurrency limit", async () => {
+test("calls with a routing key wait for their service instance when it is full (V6)", async () => {
   const { cluster, Work } = await open("abc", {}, 1);
   const keyed = cluster.caller.service(Work, { key: "ann" });
   expect(new Set(await cluster.load(10, 200, () => keyed.call())).size).toBe(1);
 });
 
 test.each(["drain", "close"])(
-  "V2: replacing each service instance in turn with %s() fails no call, and waits only for running calls",
+  "a rolling restart of service instances with %s() fails no call (V2)",
   async (how) => {
     const { cluster, define, work } = await open("abc", { a: 100, b: 100, c: 100 });
     const load = cluster.load(8, 2_500, () => Promise.all([work.call(), work.read()]));
@@ -139,7 +139,7 @@ test.each(["drain", "close"])(
 );
 
 test.each(["kill", "partition"])(
-  "V3: after a %s of one service instance, only the non-retryable calls sent to it fail",
+  "a %s of one service instance fails only the non-retryable calls sent to it (V3)",
   async (fault) => {
     const { cluster, work } = await open("abc");
     let longestMs = 0;
@@ -161,14 +161,14 @@ test.each(["kill", "partition"])(
   },
 );
 
-test("V3: service reads sent to a suspected node are retried even when the budget for hedging slow reads is used up", async () => {
+test("service reads fail over from an unreachable node regardless of the retry budget (V3)", async () => {
   const { cluster, work } = await open("ab", { a: 300, b: 300 });
   const reads = Array.from({ length: 200 }, () => work.read());
   cluster.network.partition([["a"], ["b", "caller"]], { blackHole: true });
   expect(new Set(await cluster.until(Promise.all(reads)))).toEqual(new Set("b"));
 });
 
-test("V3: a service read that crashes every instance that runs it is attempted at most three times", async () => {
+test("a service read that crashes its instances is attempted at most three times (V3)", async () => {
   const cluster = new ServiceCluster("poison");
   const killed: string[] = [];
   const define = (name: string) => {
@@ -184,7 +184,7 @@ test("V3: a service read that crashes every instance that runs it is attempted a
   expect(killed).toHaveLength(3);
 });
 
-test("V11: hedging slow service reads adds at most 10% more requests, plus a burst of 20", async () => {
+test("retries of slow service reads add at most 10% more requests, plus 20 (V11)", async () => {
   const delays = { a: 5, b: 5, c: 5 };
   const { cluster, starts, work } = await open("abc", delays);
   await cluster.load(10, 500, () => work.read());
@@ -195,13 +195,13 @@ test("V11: hedging slow service reads adds at most 10% more requests, plus a bur
   expect(starts.length).toBeLessThanOrEqual(350);
 });
 
-test("V4: a hanging service instance gets few calls from a caller that sends one call at a time", async () => {
+test("a hanging service instance gets few calls from a sequential caller (V4)", async () => {
   const { cluster, work } = await open("abc", { a: 1e6, b: 100, c: 100 });
   const names = await cluster.load(1, 30_000, () => work.call().catch(() => "a"));
   expect(countOf(names, "a") / names.length).toBeLessThan(0.05);
 });
 
-test("V4: a service instance that recovers from a hang regains its share of calls while the hung calls are pending", async () => {
+test("a recovered service instance regains its share of calls while old calls still hang (V4)", async () => {
   const delays = { a: 1e6, b: 50, c: 50 };
   const { cluster, Work } = await open("abc", delays);
   const patient = cluster.caller.service(Work, { timeoutMs: 60_000 });
@@ -213,7 +213,7 @@ test("V4: a service instance that recovers from a hang regains its share of call
   expect(countOf(names, "a") / names.length).toBeGreaterThan(0.28);
 });
 
-test("a hanging service read is retried on a second instance once that instance has a free concurrency slot", async () => {
+test("a hanging service read is retried on a busy instance once that instance is free", async () => {
   const delays = { a: 1e6, b: 1_500 };
   const { cluster, Work, work } = await open("ab", delays, 1);
   const other = await cluster.start("other");
@@ -227,7 +227,7 @@ test("a hanging service read is retried on a second instance once that instance 
   expect(await cluster.until(Promise.all([work.read(), busy]))).toEqual(["b", "b"]);
 });
 
-test("V3: a service read succeeds on the last instance when the three others are killed at once", async () => {
+test("a service read succeeds when three of four instances are killed at once (V3)", async () => {
   const { cluster, work } = await open("abcd");
   await cluster.load(1, 200, () => work.read());
   // Instances take turns, so the one that has just answered is tried last.
@@ -236,7 +236,7 @@ test("V3: a service read succeeds on the last instance when the three others are
   expect(await cluster.until(work.read())).toBe(survivor);
 });
 
-test("V2: no call fails if a program exits as soon as its service instance's close() has resolved", async () => {
+test("no call fails if a program exits right after closing its service instance (V2)", async () => {
   const { cluster, work } = await open("ab", { a: 0, b: 0 });
   const load = cluster.load(16, 100, () => work.call());
   await cluster.sleep(20);
@@ -254,7 +254,7 @@ test("a service read is retried on a third instance when it hangs on the first t
   expect(await cluster.until(work.read())).toBe(survivor);
 });
 
-test("V4: a service instance that recovered from a hang keeps its share of calls when the hung calls time out", async () => {
+test("a recovered service instance keeps its share of calls when old calls time out (V4)", async () => {
   const delays = { a: 1e6, b: 50, c: 50 };
   const { cluster, Work } = await open("abc", delays);
   const patient = cluster.caller.service(Work, { timeoutMs: 8_000 });
@@ -269,7 +269,7 @@ test("V4: a service instance that recovered from a hang keeps its share of calls
   expect(countOf(names, "a") / names.length).toBeGreaterThan(0.28);
 });
 
-test("V2: a node that keeps calling its own service, as the only instance, still drains promptly", async () => {
+test("a node drains promptly even if it keeps calling its own service (V2)", async () => {
   const { cluster, Work } = await open("a", { a: 20 });
   const { node } = cluster.server("a");
   const loop = async () => {
@@ -289,7 +289,7 @@ test("a draining node handles the one-way messages that it has queued for its ow
   expect(starts).toHaveLength(5);
 });
 
-test("a service instance that fails every call instantly gets few of the calls queued for a worker pool", async () => {
+test("a service instance that fails instantly does not attract the queued calls", async () => {
   const { cluster, Work } = await open("ab", { a: 200, b: 200 }, 1);
   await cluster.add(
     "c",
@@ -326,7 +326,7 @@ test("calls stay evenly balanced when all instances of a service throw errors eq
   for (const name of "abc") expect(countOf(runs, name) / runs.length).toBeCloseTo(1 / 3, 1);
 });
 
-test("a series of calls that fail on bad input does not stall the only free instance of a service", async () => {
+test("calls that fail on bad input do not stall a service's only free instance", async () => {
   const cluster = new ServiceCluster("bad inputs");
   const run = async (_: ServiceContext, ms: number) => {
     if (ms < 0) throw new Error("bad input");

@@ -66,7 +66,7 @@ test("a service handle has its method types, prints its name, and has its addres
   expect(inspect(caller.service(Pricing))).toBe("ServiceHandle pricing");
 });
 
-test("V11: an error thrown by a read-only service method reaches the caller, and the method is not retried", async () => {
+test("a read-only service method that throws is not retried (V11)", async () => {
   const cluster = await open("ab");
   const error = await cluster.failure(cluster.caller.service(Pricing).fail());
   expect(error).toMatchObject({ code: "CALL_FAILED", outcome: "unknown", cause: { code: "SOLD_OUT" } });
@@ -78,7 +78,7 @@ test("V11: an error thrown by a read-only service method reaches the caller, and
   expect(stats).toMatchObject([{ calls: 1, failures: { SOLD_OUT: 1 } }]);
 });
 
-test("V7: a call waits until a service has an instance, and its timeout error names the service", async () => {
+test("a call to a service without instances waits until its timeout (V7)", async () => {
   const cluster = await open("");
   const error = await cluster.failure(cluster.caller.service(Pricing, { timeoutMs: 300 }).quote("a"));
   expect(error).toMatchObject({ code: "TIMEOUT", outcome: "none", timeoutMs: 300 });
@@ -92,7 +92,7 @@ test("V7: a call waits until a service has an instance, and its timeout error na
   expect(await cluster.until(collect(stream))).toEqual(["x"]);
 });
 
-test("V8: a service call goes only to instances that implement the called method", async () => {
+test("a service call goes only to instances that implement the called method (V8)", async () => {
   const cluster = await open("ab");
   const Newer = defineService("pricing", { reads: { discount: () => "new" } });
   const error = await cluster.failure(cluster.caller.service(Newer).discount());
@@ -141,7 +141,7 @@ const ENDINGS: Record<string, (cluster: ServiceCluster, abort: AbortController) 
 };
 
 test.each(Object.keys(ENDINGS))(
-  "V9: the abort signals of a service method and of its nested call fire when the caller %s",
+  "a service method and its nested call are aborted when the caller %s (V9)",
   async (how) => {
     const cluster = new ServiceCluster("abort");
     const aborted: string[] = [];
@@ -177,7 +177,7 @@ test.each(Object.keys(ENDINGS))(
   },
 );
 
-test("a service call fails if its method returns early only because closing the instance aborted it", async () => {
+test("a service call fails if closing the instance interrupts its method", async () => {
   const cluster = new ServiceCluster("deadline");
   const work = ({ signal }: ServiceContext) => cluster.sleep(60_000, signal);
   const Jobs = await cluster.open("a", () => defineService("jobs", { calls: { work } }));
@@ -191,7 +191,7 @@ test("a service call fails if its method returns early only because closing the 
   expect(cluster.server("a").node.stats().processes).toBe(0);
 });
 
-test("V1: a service call is not retried when it fails because a nested call never started", async () => {
+test("a service call is not retried just because its nested call never started (V1)", async () => {
   const cluster = new ServiceCluster("nested");
   let runs = 0;
   const outer = ({ service }: ServiceContext) => {
@@ -231,7 +231,7 @@ test("spreading a service method's context object copies all of its properties",
   expect(found.sort()).toEqual(["remainingMs: function", "service: function", "signal: object"]);
 });
 
-test("a caller without the service's definition can await a streaming method's result and then iterate it", async () => {
+test("a caller can iterate a service stream without having the service's definition", async () => {
   const cluster = await open();
   const pricing = cluster.caller.service(serviceNamed("pricing"));
   const read = async () => collect((await pricing["history"]?.(["x"])) as AsyncIterable<string>);
@@ -240,7 +240,7 @@ test("a caller without the service's definition can await a streaming method's r
   expect(notStream.message).toContain("pricing.quote() is not a stream");
 });
 
-test("a node that keeps making nested calls to its own services drains promptly, and fails no running method", async () => {
+test("a node drains promptly despite constant nested calls to its own services", async () => {
   const cluster = new ServiceCluster("nested drain");
   const outer = async ({ service }: ServiceContext, ms: number) => {
     await cluster.sleep(ms);
@@ -267,7 +267,7 @@ test("a drain waits for the calls that its node has already made to a service", 
   expect(await cluster.until(Promise.all([answer, cluster.caller.drain()]))).toEqual(["done", undefined]);
 });
 
-test("a call cycle through a service and an object times out with an error that names the blocking call", async () => {
+test("a deadlock between a service and an object times out, naming the blocking call", async () => {
   const cluster = new ServiceCluster("cycle");
   const node = await cluster.start("a");
   const total = (): Promise<unknown> => node.object(Cart, "ann").count();

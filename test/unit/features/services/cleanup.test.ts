@@ -13,7 +13,7 @@ test.each<[string, (inner: ServiceHandle<typeof Inner>) => Promise<unknown>]>([
   ["call that is answered", (inner) => inner.echo(1)],
   ["call that times out", (inner) => inner.hang().catch(() => undefined)],
   ["stream that is read to its end", (inner) => collect(inner.rows())],
-])("a nested service %s leaves no listener on its own or the outer call's abort signal", async (_, use) => {
+])("a nested service %s leaks no abort listeners", async (_, use) => {
   const cluster = new ServiceCluster("listeners");
   const node = await cluster.start("a");
   const { signal } = new AbortController();
@@ -56,7 +56,7 @@ test("a node keeps no routing state after a call to a service that does not exis
   expect(routers()).toBe(0);
 });
 
-test("a node drops its routing state for an idle service, and creates it again for the next call", async () => {
+test("a node drops its routing state for an idle service until the next call", async () => {
   const { call, cluster, routers } = await openClient();
   const server = await cluster.start("a", { failureDetection: { heartbeatMs: 30_000 } });
   server.serve(Inner);

@@ -7,7 +7,7 @@ const Echo = defineService("echo", { calls: { echo: (_, value: number) => value 
 const Counter = defineObject("counter", { state: () => ({}), calls: { next: () => 1 } });
 
 test.each(["drain", "close"])(
-  "V2: %s() on a service's node fails no call from a briefly suspected peer",
+  "%s() fails no service call from a caller that is briefly unreachable (V2)",
   async (how) => {
     const cluster = new ServiceCluster("slow caller");
     await cluster.open("ab", () => Echo);
@@ -30,7 +30,7 @@ test.each([
   ["close", "has used the service before", true],
   ["close", "is new to the service", false],
 ])(
-  "V2: a paused caller's service calls succeed if it resumes after one instance's %s() (the caller %s)",
+  "a caller paused during a service instance's %s() can call afterwards if it %s (V2)",
   async (how, _, hasCalled) => {
     const cluster = new ServiceCluster("stalled caller");
     const clock = new ProcessClock(cluster.clock, () => 0);
@@ -58,7 +58,7 @@ test.each([
   ["close", "has called it", true, 5_100],
   ["close", "has never called it", false, 1_100],
 ])(
-  "a service instance's %s() waits only briefly for a hanging node that %s",
+  "a service's %s() waits only briefly for an unresponsive node that %s",
   async (how, _, hasCalled, withinMs) => {
     const cluster = new ServiceCluster("hanging caller");
     await cluster.open("a", () => Echo);
@@ -107,7 +107,7 @@ test.each(DEPENDENCIES)(
   },
 );
 
-test("a drain leaves a singleton time to stop even if a service method on its node never returns", async () => {
+test("a hanging service method still leaves a singleton time to stop during a drain", async () => {
   const { cluster, jobs, node } = await withWorker(() => new Promise(() => undefined));
   let hasStopped = false;
   node.singleton("slow", () => async () => {
@@ -151,7 +151,7 @@ test("a running object call can use a service that only its draining node serves
   expect(await cluster.until(Promise.all([answer, node.drain()]))).toEqual([1, undefined]);
 });
 
-test("a draining node handles a follow-up message that its last running service method sends to the same service", async () => {
+test("a draining node still handles a message that a service sends to itself", async () => {
   const { cluster, node, results } = await withWorker(async (self) => {
     if (results.length === 0) self.send({ service: "jobs" }, { call: "run" });
   });

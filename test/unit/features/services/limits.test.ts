@@ -33,7 +33,7 @@ test("a service instance frees a concurrency slot reserved for a hanging caller 
   expect(await cluster.until(waiting)).toBe("a");
 });
 
-test("a caller releases its reserved concurrency slot on a service instance at once if its call has timed out", async () => {
+test("a timed-out caller immediately frees its reserved slot on a service instance", async () => {
   const { cluster, first, Jobs, node } = await openBusyWorker();
   await cluster.failure(cluster.caller.service(Jobs, { timeoutMs: 50 }).work(0));
   await cluster.until(first);
@@ -76,7 +76,7 @@ async function openOverloaded(names: string) {
 
 const REFUSED = { code: "LIMIT_EXCEEDED", limit: "inboundBytes", outcome: "none" };
 
-test("a service call that an overloaded node refuses goes to another instance, unless it has a routing key", async () => {
+test("a service call without a routing key fails over from an overloaded node", async () => {
   const { call, cluster } = await openOverloaded("ab");
   const Jobs = define(cluster, "a");
   const owner = await cluster.until(call(0, "ann"));
@@ -89,7 +89,7 @@ test("a service call that an overloaded node refuses goes to another instance, u
   await cluster.until(running);
 });
 
-test("a service call that an overloaded node refuses waits for a free concurrency slot on another instance", async () => {
+test("a service call refused for overload waits for another instance to become free", async () => {
   const { call, cluster } = await openOverloaded("a");
   const running = call(5_000);
   await cluster.add("b", define(cluster, "b"), { concurrency: 1 });

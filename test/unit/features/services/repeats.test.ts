@@ -53,7 +53,7 @@ test.each<[string, Kind, Kind]>([
   expect(starts).toEqual(["a"]);
 });
 
-test("if a service method streams in only one of two versions, each caller reaches an instance of its own version", async () => {
+test("callers reach the matching service version when only one version of a method streams", async () => {
   const cluster = new ServiceCluster("kinds");
   const Older = defineService("rows", { reads: { list: () => "whole" } });
   const Newer = defineService("rows", { streams: { list: () => ["streamed"] } });
@@ -64,7 +64,7 @@ test("if a service method streams in only one of two versions, each caller reach
   }
 });
 
-test("a service read with a routing key is retried on another instance after a long delay, but not a short one", async () => {
+test("a service read with a routing key switches instances only after a long delay", async () => {
   const { cluster, delays, jobs, starts } = await open({ a: "reads", b: "reads" }, 5);
   const keyed = jobs("reads", "ann");
   const owner = await cluster.until(keyed.work());
@@ -76,7 +76,7 @@ test("a service read with a routing key is retried on another instance after a l
   expect(await cluster.until(keyed.work())).toBe(owner);
 });
 
-test("when a routing key's service instance is suspected of failure, reads go elsewhere and mutating calls wait", async () => {
+test("only reads fail over when the service instance for a routing key is unresponsive", async () => {
   const { cluster, jobs, starts } = await open({ a: "reads", b: "reads" }, 5);
   const owner = await cluster.until(jobs("reads", "ann").work());
   cluster.network.pause(owner);

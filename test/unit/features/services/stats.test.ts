@@ -29,7 +29,7 @@ test("service stats count running and refused calls, and keep their totals after
   expect(stats()).toMatchObject({ instances: 1, ...totals });
 });
 
-test("a service method that exceeds limits.slowCallbackMs logs one warning, but a long-lived stream logs none", async () => {
+test("a slow service method logs one warning, but a long-lived stream does not", async () => {
   const cluster = new ServiceCluster("slow");
   const node = await cluster.start("a", { limits: { slowCallbackMs: 300 } });
   const Jobs = define(cluster);

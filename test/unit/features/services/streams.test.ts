@@ -41,7 +41,7 @@ const indexesUpTo = (total: number) => Array.from({ length: total }, (_, index) 
 test.each([
   [10_000, 0],
   [12, 500_000],
-])("V10: a service stream delivers %i values of %i bytes in order, each as a copy", async (total, bytes) => {
+])("a service stream delivers %i values of %i bytes in order, as copies (V10)", async (total, bytes) => {
   const { cluster, feed } = await open();
   const rows = await cluster.until(collect(feed.count(total, { bytes })));
   expect(rows.map(({ index }) => index)).toEqual(indexesUpTo(total));
@@ -49,14 +49,14 @@ test.each([
   expect(cluster.leftovers()).toBe(0);
 });
 
-test("V10: a value over the message size limit fails a service stream, and ends its generator", async () => {
+test("an oversized value fails a service stream and ends its generator (V10)", async () => {
   const { cluster, feed, seen } = await open();
   const error = await cluster.failure(collect(feed.count(2, { bytes: 2_000_000 })));
   expect(error).toMatchObject({ outcome: "unknown", cause: { code: "LIMIT_EXCEEDED" } });
   expect(seen.finished).toBe(1);
 });
 
-test("V10: a slow reader applies backpressure to a service stream's generator, and the stream stays open", async () => {
+test("a slow reader applies backpressure to a service stream without closing it (V10)", async () => {
   const { cluster, feed, seen } = await open();
   const rows = feed.count(1_000, { bytes: 10_000 });
   await cluster.until(rows[Symbol.asyncIterator]().next());
@@ -65,7 +65,7 @@ test("V10: a slow reader applies backpressure to a service stream's generator, a
   expect(await cluster.until(collect(rows))).toHaveLength(999);
 });
 
-test("V10: a service stream delivers each value without waiting for the next, and may outlast timeoutMs", async () => {
+test("a service stream delivers each value without waiting for the next (V10)", async () => {
   const { cluster, Feed } = await open();
   const rows: unknown[] = [];
   const done = collect(cluster.caller.service(Feed, { timeoutMs: 100 }).count(2, { pauseMs: 9_000 }), rows);
@@ -84,7 +84,7 @@ test("a service stream delivers the values yielded before its generator threw, t
 });
 
 test.each(["caller", "a"])(
-  "V10: a service stream neither loses nor repeats values when node '%s' reconnects to the message bus",
+  "a service stream neither loses nor repeats values when node '%s' reconnects (V10)",
   async (name) => {
     const { cluster, feed } = await open();
     const done = collect(feed.count(300, { pauseMs: 3 }));
@@ -99,7 +99,7 @@ test.each(["caller", "a"])(
 );
 
 test.each(["is killed", "closes at its deadline", "drains until its deadline"])(
-  "V10: reading a service stream throws when the serving instance %s",
+  "reading a service stream throws when the serving instance %s (V10)",
   async (how) => {
     const { cluster, feed, seen } = await open("ab");
     const failure = collect(feed.count(1_000, { pauseMs: 100 })).catch((error) => error);
@@ -116,7 +116,7 @@ test.each(["is killed", "closes at its deadline", "drains until its deadline"])(
   },
 );
 
-test("V2: a drain waits for a service stream that ends before the drain's deadline", async () => {
+test("a drain waits for a service stream that ends before the deadline (V2)", async () => {
   const { cluster, feed } = await open();
   const done = collect(feed.count(10, { pauseMs: 100 }));
   await cluster.run(50);
@@ -125,7 +125,7 @@ test("V2: a drain waits for a service stream that ends before the drain's deadli
 });
 
 test.each(["leaves the loop", "aborts without reading on", "dies"])(
-  "V9: the finally block of a service stream's generator runs when the reader %s",
+  "a service stream's generator runs its finally block when the reader %s (V9)",
   async (how) => {
     const { cluster, Feed, seen } = await open();
     const abort = new AbortController();
@@ -182,7 +182,7 @@ test.each([
   expect(cluster.leftovers()).toBe(0);
 });
 
-test("V10: service streams wait instead of failing when the serving node's outbound queue is full", async () => {
+test("service streams wait instead of failing when the outbound queue is full (V10)", async () => {
   const { cluster, Feed, feed } = await open("");
   const node = await cluster.start("small", { limits: { outboundBytes: 1024 * 1024 } });
   node.serve(Feed);
@@ -202,7 +202,7 @@ test("a service stream that is aborted while its last value is handled throws th
   expect(await cluster.failure(read())).toBe("enough");
 });
 
-test("a stream opened without the service's definition throws its timeout error even if iteration starts later", async () => {
+test("a service stream throws its timeout error even if iteration starts after the timeout", async () => {
   const { cluster, Feed } = await open("");
   const rows = cluster.caller.service(serviceNamed<typeof Feed>("feed"), { timeoutMs: 50 }).count(1);
   await cluster.run(100);

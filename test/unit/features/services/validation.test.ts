@@ -37,7 +37,7 @@ test.each<[string, unknown, string]>([
 test.each<[string, (name: string) => { readonly name: string }]>([
   ["defineService", (name) => defineService(name, {})],
   ["serviceNamed", serviceNamed],
-])("%s accepts names of 1 to 200 bytes", (_, named) => {
+])("%s accepts service names of 1 to 200 bytes", (_, named) => {
   expect(named("é".repeat(100)).name).toHaveLength(100);
   for (const name of ["", `${"é".repeat(100)}x`])
     expect(() => named(name)).toThrow(expect.objectContaining({ path: "name" }));
@@ -62,7 +62,7 @@ test.each<[string, (node: ClusterNode) => unknown, string]>([
     "deadlineMs",
   ],
   ["closing a service with an unknown option", (node) => node.serve(Pricing).close({ ms: 1 } as never), "ms"],
-])("%s throws an InvalidArgumentError", async (_, act, path) => {
+])("the service API throws an InvalidArgumentError for %s", async (_, act, path) => {
   const cluster = new ServiceCluster("options");
   const node = await cluster.start("a");
   expect(await cluster.failure((async () => act(node))())).toMatchObject({

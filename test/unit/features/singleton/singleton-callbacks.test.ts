@@ -98,7 +98,7 @@ test.each(["start", "stop"])(
   },
 );
 
-test("a singleton whose start times out on every node is finally left running on the last node tried", async () => {
+test("a singleton that starts slowly on every node still ends up running once", async () => {
   const { a, b, shells } = await twoNodes("slow everywhere");
   const running = new Set<string>();
   let starts = 0;

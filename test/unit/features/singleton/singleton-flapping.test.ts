@@ -35,7 +35,7 @@ test("a node with a flapping connection does not keep taking a singleton back fr
   expect(ended).toEqual(["a"]);
 });
 
-test("a node that is repeatedly cut off from the majority takes its singleton back only after the first outage", async () => {
+test("a repeatedly partitioned node takes its singleton back only once", async () => {
   const { ended, repeat, shells } = await setUp();
   await repeat(4, 12_000, () => shells.network.cut([["a"], ["b", "c"]]));
   expect(ended.filter((name) => name !== "a")).toHaveLength(1);

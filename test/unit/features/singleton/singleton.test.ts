@@ -78,7 +78,7 @@ test("a node whose singleton start() throws backs off, and another node runs the
   expect(a.groups.list()).toEqual([]);
 });
 
-test("a singleton's handed-over state passes from a node whose start() throws to one that can start", async () => {
+test("a singleton's state survives a handover to a node where it fails to start", async () => {
   const shells = new Shells("singleton hands on");
   const [a, b, c] = await shells.startAll("a", "b", "c");
   const seen: Seen[] = [];
@@ -206,7 +206,7 @@ test("a lease-backed singleton gets a higher fencing token and the previous stat
   expect(seen[1]?.token).toBeGreaterThan(seen[0]?.token ?? 0n);
 });
 
-test("a node cannot run a singleton if it disagrees with other nodes on whether it needs a lease", async () => {
+test("a node refuses to run a singleton whose lease setting differs from other nodes'", async () => {
   const { shells, start } = setUp("mixed singletons");
   const [a, b] = [await start("a"), await start("b")];
   const seen: Seen[] = [];
@@ -223,7 +223,7 @@ test("a node cannot run a singleton if it disagrees with other nodes on whether 
   expect([seen.map(({ at }) => at), second.runsHere]).toEqual([["a", "b"], true]);
 });
 
-test("a singleton's state handover succeeds even if a node has outdated information about the previous holder", async () => {
+test("a singleton's state is handed over even if membership updates are delayed", async () => {
   const { shells, start } = setUp("singleton given away");
   const [a, b, c, d] = [await start("a"), await start("b"), await start("c"), await start("d")];
   const seen: Seen[] = [];
@@ -293,7 +293,7 @@ test("a singleton whose start() returns nothing is started once", async () => {
   expect([starts, singleton.runsHere]).toEqual([1, true]);
 });
 
-test("a lease-backed singleton wins over an ordinary one that starts at the same time under the same name", async () => {
+test("a lease-backed singleton wins over an ordinary singleton with the same name", async () => {
   const { shells, start } = setUp("singleton differs at once");
   const [a, b] = [await start("a"), await start("b")];
   const strict = count(a, "counter", [], { strict: true });

@@ -4,7 +4,7 @@ import { MAX_CACHED_HOLDERS } from "../../../../src/node/strict/limits.ts";
 import type { StrictNameEvent } from "../../../../src/node/strict/types.ts";
 import { setUp, TTL_MS } from "./fixture.ts";
 
-describe("looking up the holder of a strict name", () => {
+describe("looking up the holder of a lease-backed name", () => {
   test("a lease lookup asks the holder's node if the lease servers' replies are inconclusive", async () => {
     const { failure, shells, start, store } = setUp("ask");
     const [a, b] = [await start("a"), await start("b")];
@@ -109,12 +109,12 @@ describe("looking up the holder of a strict name", () => {
   });
 });
 
-describe("watching one strict name", () => {
+describe("watching one lease-backed name", () => {
   async function follow(watch: AsyncIterable<StrictNameEvent>, events: string[]): Promise<void> {
     for await (const event of watch) events.push(event.kind);
   }
 
-  test("all watchers of a lease-backed name share three polls per lease TTL", async () => {
+  test("watchers of a lease-backed name share one polling loop", async () => {
     const { cutAll, healAll, shells, start } = setUp("watches");
     const [a, b] = [await start("a"), await start("b")];
     const lease = await shells.until(a.strictNames.register("x", a.spawn()));
@@ -174,7 +174,7 @@ describe("watching one strict name", () => {
   });
 });
 
-describe("a message to a strict name", () => {
+describe("a message to a lease-backed name", () => {
   test("a message to a lease-backed name reaches its holder, together with the fencing token", async () => {
     const { shells, start } = setUp("messages");
     const [a, b] = [await start("a"), await start("b")];
@@ -241,7 +241,7 @@ describe("a message to a strict name", () => {
     expect(got).toEqual([["old", 1]]);
   });
 
-  test("a call to a lease-backed name reaches its new holder even if the old holder ran on the same node", async () => {
+  test("a call to a lease-backed name reaches a new holder on the same node", async () => {
     const { shells, start } = setUp("next door");
     const [a, c] = [await start("a"), await start("c")];
     const [old, next] = [a.spawn(() => "old"), a.spawn(() => "next")];
@@ -252,7 +252,7 @@ describe("a message to a strict name", () => {
     expect(await shells.until(c.call({ strictName: "x" }, 2))).toBe("next");
   });
 
-  test("a message to an unknown lease-backed name or an invalid address is refused or counted as undelivered", async () => {
+  test("a message to an unknown lease-backed name or invalid address is never dropped silently", async () => {
     const { failure, shells, start } = setUp("unknown");
     const a = await start("a");
     expect(await failure(a.call({ strictName: "x" }, 1))).toMatchObject({ missingName: "x" });

@@ -120,7 +120,7 @@ describe("a lease", () => {
     expect(a.stats().leases).toMatchObject({ held: 0, lost: 1 });
   });
 
-  test("when several leases are lost together, all their signals abort before any process is ended", async () => {
+  test("leases lost together all abort their signals before any process exits", async () => {
     const { cutAll, shells, start } = setUp("together");
     const a = await start("a");
     const processes = [a.spawn(), a.spawn(), a.spawn()];
@@ -155,7 +155,7 @@ describe("a lease", () => {
   });
 
   test.each(["signal", "isHeld"])(
-    "a lease that expired during a process stall shows as lost before the next message is handled (lease.%s)",
+    "a lease that expired during a stall shows as lost to the next handler (lease.%s)",
     async (what) => {
       const { shells, start } = setUp(`stall ${what}`);
       const [a, b] = [await start("a"), await start("b")];
@@ -257,7 +257,7 @@ describe("a lease", () => {
   });
 
   test.each(["exit", "drain"])(
-    "queued lease requests never reach the servers once their process or node ends (by calling %s)",
+    "queued lease requests are dropped when their process or node ends (by %s)",
     async (end) => {
       const { shells, start } = setUp(`many at ${end}`);
       const a = await start("a");

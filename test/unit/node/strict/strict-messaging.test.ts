@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { setUp } from "./fixture.ts";
 
-test("messages to a lease-backed name are counted and freed if a full send queue drops them after the lookup", async () => {
+test("messages to a lease-backed name count as undelivered when the send queue is full", async () => {
   const { shells, start } = setUp("no room");
   const a = await start("a");
   const b = await start("b", { limits: { outboundBytes: 10_000 } });

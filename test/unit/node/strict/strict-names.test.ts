@@ -13,7 +13,7 @@ import type { Lease } from "../../../../src/node/strict/types.ts";
 import { Shells } from "../../../support/shells.ts";
 import { setUp, TTL_MS } from "./fixture.ts";
 
-describe("strict names", () => {
+describe("lease-backed names", () => {
   test("each new holder of a lease-backed name gets a higher fencing token", async () => {
     const { failure, shells, start } = setUp("one at a time");
     const [a, b] = [await start("a"), await start("b")];

@@ -8,23 +8,20 @@ test.each([
   { label: "too large in UTF-8", event: "say", input: { text: "€".repeat(400) }, message: /frameBytes/ },
   { label: "too deep", event: "say", input: { a: [[[[]]]] }, message: /payloadDepth is 4/ },
   { label: "named with too many bytes", event: "é".repeat(128), input: {}, message: /255 bytes/ },
-])(
-  "the browser client rejects only the push that is $label, without sending it",
-  async ({ event, input, message }) => {
-    const { client, accept } = scripted();
-    const room = client.channel("a");
-    const bad = failure(room.push(event, input));
-    const good = { text: "x".repeat(900), a: [[[]]] };
-    void failure(room.push("say", good));
-    const socket = await accept({ limits: LIMITS });
-    expect(await bad).toMatchObject({
-      outcome: "none",
-      code: "INVALID_ARGUMENT",
-      message: expect.stringMatching(message),
-    });
-    expect(socket.frames.map(({ payload }) => payload)).toEqual([{}, good]);
-  },
-);
+])("the browser client refuses to send an event that is $label", async ({ event, input, message }) => {
+  const { client, accept } = scripted();
+  const room = client.channel("a");
+  const bad = failure(room.push(event, input));
+  const good = { text: "x".repeat(900), a: [[[]]] };
+  void failure(room.push("say", good));
+  const socket = await accept({ limits: LIMITS });
+  expect(await bad).toMatchObject({
+    outcome: "none",
+    code: "INVALID_ARGUMENT",
+    message: expect.stringMatching(message),
+  });
+  expect(socket.frames.map(({ payload }) => payload)).toEqual([{}, good]);
+});
 
 test.each([
   { label: "too large", params: { text: "x".repeat(200) }, reason: /joinBytes is 200/ },
@@ -43,7 +40,7 @@ test.each([
   },
 );
 
-test("a call is resent after another topic's oversized push makes a server with unannounced limits disconnect", async () => {
+test("the browser client resends a call after an unrelated oversized event closes the connection", async () => {
   const { client, accept } = scripted();
   void failure(client.live("list").calls["add"]?.("small"));
   const socket = await accept();
@@ -86,18 +83,15 @@ async function table(count: number, places: number, limits?: Partial<typeof LIMI
 test.each([
   { label: "announces its limits", limits: { channels: 2 }, joins: 2 },
   { label: "announces no limits", limits: undefined, joins: 6 },
-])(
-  "a topic over the channel limit of a server that $label shows why, and joins when a slot is free",
-  async ({ limits, joins }) => {
-    const { rows, stops, socket, serve, statuses } = await table(4, 2, limits);
-    await serve(5_000);
-    expect([statuses(), socket.frames.length]).toEqual(["live,live,refused,refused", joins]);
-    expect(rows[3]?.get().reason).toMatch(/limits\.channels/);
-    stops[0]?.();
-    await serve(1_100);
-    expect(statuses()).toMatch(/^stale,live,(live,refused|refused,live)$/);
-  },
-);
+])("the browser client waits for a free channel slot on a server that $label", async ({ limits, joins }) => {
+  const { rows, stops, socket, serve, statuses } = await table(4, 2, limits);
+  await serve(5_000);
+  expect([statuses(), socket.frames.length]).toEqual(["live,live,refused,refused", joins]);
+  expect(rows[3]?.get().reason).toMatch(/limits\.channels/);
+  stops[0]?.();
+  await serve(1_100);
+  expect(statuses()).toMatch(/^stale,live,(live,refused|refused,live)$/);
+});
 
 test("the browser client joins topics refused at the server's channel limit once slots are free again", async () => {
   const { server, serve, statuses } = await table(4, 1, {});
@@ -107,7 +101,7 @@ test("the browser client joins topics refused at the server's channel limit once
   expect(statuses()).toBe("live,live,live,live");
 });
 
-test("at the channel limit, the browser client at once gives the slot of a topic without listeners to a new one", async () => {
+test("at the channel limit, the browser client leaves an unused topic to join a new one", async () => {
   const { client, stops, serve } = await table(2, 2, { channels: 2 });
   await serve(10);
   stops[1]?.();
@@ -117,7 +111,7 @@ test("at the channel limit, the browser client at once gives the slot of a topic
   expect(shown).toEqual(["live"]);
 });
 
-test("a push to a topic over the channel limit waits for a free slot, and rejects with the reason if none comes", async () => {
+test("at the channel limit, an event for a new topic waits for a free slot", async () => {
   const { client, stops, serve } = await table(1, 1, { channels: 1 });
   const unlucky = failure(client.channel("a").push("say", {}));
   await serve(11_000);
@@ -132,7 +126,7 @@ test("a push to a topic over the channel limit waits for a free slot, and reject
   expect(await lucky).toBeUndefined();
 });
 
-test("the browser client joins many topics within eventsPerSecond, and sends pushes meanwhile", async () => {
+test("the browser client paces many joins to the server's rate limit without blocking events", async () => {
   const { rows, socket, serve } = await table(40, 100, { eventsPerSecond: 10 });
   expect(socket.frames).toHaveLength(8);
   await serve(2_050);
@@ -147,7 +141,7 @@ test.each([
   { label: "events after a slow join", limits: { eventsPerSecond: 10 }, text: "", joinMs: 3_000, sent: 72 },
   { label: "bytes", limits: { bytesPerSecond: 1_000 }, text: "x".repeat(900), joinMs: 0, sent: 11 },
 ])(
-  "in a burst of $label, the browser client rejects the pushes that the server's rate limit would delay too long",
+  "the browser client rejects a burst of $label far above the server's rate limit",
   async ({ limits, text, joinMs, sent }) => {
     const { client, attempt } = scripted();
     const room = client.channel("a");

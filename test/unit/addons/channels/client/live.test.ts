@@ -62,7 +62,7 @@ test.each([
 );
 
 test.each(["9.8", "8.100"])(
-  "the browser client ignores a state update with an outdated version (%s) until it rejoins the channel",
+  "the browser client rejoins instead of applying an outdated state update (version %s)",
   async (version) => {
     const { shown, socket } = await liveList();
     socket.push("value", { value: [], version });
@@ -145,7 +145,7 @@ test("the browser client accepts a lower state version after the server's store 
   expect(shown.at(-1)).toBe("live [2]");
 });
 
-test("the browser client rejoins with its version after getting an older one, and accepts a confirmed rollback", async () => {
+test("the browser client accepts an older state version once the server confirms a rollback", async () => {
   const { shown, socket, accept } = await liveList();
   socket.close();
   const next = await accept({ limits: LIMITS });
@@ -159,7 +159,7 @@ test("the browser client rejoins with its version after getting an older one, an
   expect(shown).toEqual(["live [1]", "stale [1]", "live []", "live [2]"]);
 });
 
-test("the browser client's synced object has a presence list, whose listeners keep the topic joined", async () => {
+test("subscribing to a synced object's presence list keeps the browser client joined", async () => {
   const { client, accept } = scripted();
   const list = client.live("a");
   list.presence.subscribe(() => {});
@@ -176,7 +176,7 @@ test("the browser client's synced object has a presence list, whose listeners ke
   expect(list.presence.get()).toEqual({ status: "stale", value: { ann } });
 });
 
-test("a synced object's presence list stays marked as stale in the browser while the object is unreachable", async () => {
+test("the browser client marks an unreachable object's presence list as stale", async () => {
   const { client, accept } = scripted();
   const { presence } = client.live("a");
   presence.subscribe(() => {});

@@ -3,7 +3,7 @@ import { advance, failure, scripted } from "./scripted-server.ts";
 
 const ignore = () => {};
 
-test("after a refused login, the browser client shows the reason, backs off, and tries a new token within 2 s", async () => {
+test("the browser client tries a new token within 2 s after a refused login", async () => {
   let token = "revoked";
   const { client, attempt, fetch, sockets } = scripted({ token: () => token });
   const states: object[] = [];
@@ -27,7 +27,7 @@ test("after a refused login, the browser client shows the reason, backs off, and
   expect(fetch).not.toHaveBeenCalled();
 });
 
-test("after a refused login, the browser client rejects pushes and backs off even if its token keeps changing", async () => {
+test("the browser client backs off after refused logins even if its token keeps changing", async () => {
   let signed = 0;
   const { client, attempt } = scripted({ token: () => `token-${++signed}` });
   const room = client.channel("a");
@@ -43,7 +43,7 @@ test("after a refused login, the browser client rejects pushes and backs off eve
   expect(waitedMs).toBeGreaterThanOrEqual(7_500);
 });
 
-test("the browser client still shows a refused login while one of two servers is down, but not when both are", async () => {
+test("the browser client keeps reporting a refused login unless all servers are down", async () => {
   const { client, attempt } = scripted({}, ["ws://127.0.0.1:1", "ws://127.0.0.1:2"]);
   client.channel("a").subscribe(ignore);
   (await attempt()).refuse();
@@ -54,7 +54,7 @@ test("the browser client still shows a refused login while one of two servers is
   expect(client.connection.get()).toEqual({ status: "connecting" });
 });
 
-test("the browser client still shows a refused login after its listeners are removed, until reconnect()", async () => {
+test("the browser client remembers a refused login until reconnect(), even without listeners", async () => {
   const { client, attempt, sockets } = scripted();
   const unsubscribe = client.channel("a").subscribe(ignore);
   (await attempt()).refuse();
@@ -68,7 +68,7 @@ test("the browser client still shows a refused login after its listeners are rem
   expect(client.connection.get()).toEqual({ status: "connecting" });
 });
 
-test("reconnect() connects at once with a fresh token and the same client id, also after close()", async () => {
+test("reconnect() connects immediately with a fresh token, even after close()", async () => {
   let token = "ann";
   const { client, accept, sockets } = scripted({ token: () => token });
   expect(client.connection.get()).toBe(client.connection.initial());
@@ -124,7 +124,7 @@ test("the browser client does not immediately renew an auth token that lasts for
   expect(token).toHaveBeenCalledTimes(1);
 });
 
-test("a page that calls reconnect() after every refused login makes about one connection attempt a second", async () => {
+test("calling reconnect() after every refused login causes only about one attempt per second", async () => {
   const { client, sockets } = scripted();
   client.connection.subscribe(({ status }) => status === "refused" && client.reconnect());
   client.channel("a").subscribe(ignore);
@@ -135,7 +135,7 @@ test("a page that calls reconnect() after every refused login makes about one co
   expect(sockets.length).toSatisfy((count: number) => count >= 10 && count <= 20);
 });
 
-test("a status listener that calls reconnect() is not notified of the status 'connecting' again", async () => {
+test("calling reconnect() from a status listener does not repeat the 'connecting' notification", async () => {
   const { client, accept } = scripted();
   const statuses: string[] = [];
   client.connection.subscribe(({ status }) => {
@@ -159,7 +159,7 @@ test("subscribing to the browser client's connection state opens the connection,
   expect([client.connection.get().status, vi.getTimerCount()]).toEqual(["idle", 0]);
 });
 
-test("a client that connects as another user drops the previous user's requests, values and replay positions", async () => {
+test("the browser client drops the previous user's data when it connects as another user", async () => {
   const { client, accept, attempt } = scripted();
   const [room, list, unused] = [client.channel("a"), client.live("b"), client.live("c")];
   const stops = [room, list, unused].map((handle) => handle.subscribe(ignore));
@@ -191,7 +191,7 @@ test.each([
   { label: "a renewed token", login: "ann.2" },
   { label: "a guest who gets a new id at each connection", login: "guest.1" },
   { label: "a server that does not name the user", login: undefined },
-])("a queued push is sent after a reconnect with $label", async ({ login }) => {
+])("the browser client sends its queued event after reconnecting with $label", async ({ login }) => {
   const { client, accept } = scripted();
   const room = client.channel("a");
   room.subscribe(ignore);
@@ -205,7 +205,7 @@ test.each([
   { label: "if it woke an idle client", callsReconnect: false, failures: 0, sent: 1 },
   { label: "but not after an automatic retry", callsReconnect: false, failures: 1, sent: 0 },
 ])(
-  "a queued push is sent under a different user's login $label",
+  "the browser client sends a queued event as the newly logged-in user $label",
   async ({ callsReconnect, failures, sent }) => {
     const { client, accept, attempt } = scripted();
     const room = client.channel("a");

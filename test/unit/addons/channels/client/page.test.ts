@@ -24,7 +24,7 @@ const WAKE_UPS = [
 ] as const;
 
 test.each(WAKE_UPS)(
-  "after the %s event %s, the browser client replaces a dead connection and sends pushes on the new one",
+  "the browser client replaces a dead connection when the %s fires %s",
   async (target, type) => {
     const { accept, fire, room, sockets } = inPage();
     const dead = await accept();
@@ -37,7 +37,7 @@ test.each(WAKE_UPS)(
 );
 
 test.each(WAKE_UPS)(
-  "after the %s event %s, a waiting browser client connects at once",
+  "the browser client skips its reconnect delay when the %s fires %s",
   async (target, type) => {
     const { accept, fire, sockets } = inPage();
     (await accept()).close();

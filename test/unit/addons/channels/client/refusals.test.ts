@@ -26,7 +26,7 @@ test.each([
     response: { reason: "unmatched topic" },
     reason: 'The server has no route for the topic "a".',
   },
-])("a refused channel join is not retried, and the reason shown is $label", async ({ response, reason }) => {
+])("the browser client does not retry a refused join, and shows $label", async ({ response, reason }) => {
   const { client, attempt } = scripted();
   const room = client.channel("a", { code: 1 });
   room.subscribe(ignore);
@@ -64,7 +64,7 @@ test.each<[string, (fixture: Refused) => unknown]>([
       socket.reply(socket.control.find(({ event }) => event === "renew"));
     },
   ],
-])("a refused client retries its join after %s, and shows the refusal until admitted", async (_, change) => {
+])("the browser client retries a refused join after %s", async (_, change) => {
   const fixture = await refusedRoom({ expiresInMs: 4_000 });
   await change(fixture);
   const pushed = fixture.room.push("say", {});
@@ -76,7 +76,7 @@ test.each<[string, (fixture: Refused) => unknown]>([
   expect([await pushed, fixture.statuses]).toEqual([1, ["refused", "live"]]);
 });
 
-test("the browser client retries a refused channel join once if a listener was added during that join", async () => {
+test("the browser client retries a refused join once if a listener was added meanwhile", async () => {
   const { client, socket } = await refusedRoom();
   const room = client.channel("b");
   const joins = () => socket.sent("phx_join").filter(({ topic }) => topic === "b").length;
@@ -93,7 +93,7 @@ test("the browser client retries a refused channel join once if a listener was a
 test.each<[string, (fixture: Refused, step: number) => unknown]>([
   ["remounts", ({ room }) => room.subscribe(ignore)()],
   ["changes its parameters", ({ client }, step) => client.channel("a", { step })],
-])("a page that %s every 10 ms retries a refused join 8 times in 10 s", async (_, render) => {
+])("retries of a refused join are throttled when a page %s every 10 ms", async (_, render) => {
   const fixture = await refusedRoom();
   for (let step = 0; step < 1_000; step++) {
     render(fixture, step);
@@ -103,7 +103,7 @@ test.each<[string, (fixture: Refused, step: number) => unknown]>([
   expect([fixture.socket.sent("phx_join").length, fixture.statuses]).toEqual([9, ["refused"]]);
 });
 
-test("a synced object shows no other status in the browser between two refusals by its read method", async () => {
+test("a synced object's status stays 'refused' in the browser while retries are also refused", async () => {
   const { client, accept } = scripted();
   const list = client.live("a");
   const shown = vi.fn();
@@ -119,7 +119,7 @@ test("a synced object shows no other status in the browser between two refusals 
   expect([shown.mock.calls, socket.sent("phx_join").length]).toEqual([[[BANNED], [BANNED]], 3]);
 });
 
-test("the server's 'refused' event closes a client's channel, but an application event with that name does not", async () => {
+test("an application event named 'refused' is not mistaken for the server's refusal", async () => {
   const { client, accept } = scripted();
   const room = client.channel("a");
   const heard = vi.fn();
@@ -138,7 +138,7 @@ test("the server's 'refused' event closes a client's channel, but an application
   expect(socket.frames[1]?.payload).toEqual({});
 });
 
-test("with the rejoin option, new parameters cause a new join after pending replies, and later pushes use it", async () => {
+test("the browser client waits for pending replies before rejoining a channel with new parameters", async () => {
   const { client, accept } = scripted();
   const room = client.channel("a", { code: 1 }, { rejoin: true });
   const shown = vi.fn();
@@ -168,7 +168,7 @@ test("two UI components that pass different channel parameters at each render ca
   expect(socket.frames).toHaveLength(1);
 });
 
-test("a page that creates new channel parameters at every render stays joined, and uses them for the next join", async () => {
+test("changing channel parameters on every render causes no rejoin by default", async () => {
   const { client, accept, attempt } = scripted();
   let renders = 0;
   const render = () => client.channel("a", { renders: ++renders });
@@ -191,7 +191,7 @@ test("a page that creates new channel parameters at every render stays joined, a
   expect(next.frames[0]?.payload).toEqual({ renders });
 });
 
-test("a client's channel whose parameters change quickly for a while ends up joined with the last ones", async () => {
+test("the browser client ends up joined with the latest parameters after rapid changes", async () => {
   const { client, accept } = scripted();
   let step = 0;
   const render = () => client.channel("a", { step }, { rejoin: true });
@@ -207,7 +207,7 @@ test("a client's channel whose parameters change quickly for a while ends up joi
   expect(socket.sent("phx_join").at(-1)?.payload).toEqual({ step: 500 });
 });
 
-test("a push that waits for a rejoin with new channel parameters is sent if the parameters change back", async () => {
+test("an event waiting for a rejoin is still sent if the rejoin becomes unnecessary", async () => {
   const { client, accept } = scripted();
   const room = client.channel("a", { code: 1 }, { rejoin: true });
   void failure(room.push("slow", {}));
@@ -219,7 +219,7 @@ test("a push that waits for a rejoin with new channel parameters is sent if the 
   expect(socket.frames.map(({ event }) => event)).toEqual(["phx_join", "slow", "say"]);
 });
 
-test("listeners that run during reconnect() see none of the previous user's data, and can push events", async () => {
+test("listeners that run during reconnect() see none of the previous user's data", async () => {
   const { client, accept } = scripted();
   const [room, list] = [client.channel("room"), client.live("list")];
   list.subscribe(ignore);
@@ -238,7 +238,7 @@ test("listeners that run during reconnect() see none of the previous user's data
   expect([seen, next.sent("call").length]).toEqual([[{ status: "stale" }], 1]);
 });
 
-test("after reconnect(), the client keeps no value, presence, replay position or request of the previous user", async () => {
+test("reconnect() discards all of the previous user's data and pending requests", async () => {
   const { client, accept, attempt } = scripted();
   const unused = client.live("unused");
   const stop = unused.subscribe(ignore);

@@ -3,7 +3,7 @@ import { advance, failure, scripted } from "./scripted-server.ts";
 
 const ignore = () => {};
 
-test("browser listeners of one channel share a subscription, which ends a second after the last one is removed", async () => {
+test("the browser client leaves a channel one second after its last listener is removed", async () => {
   const { client, accept } = scripted();
   const room = client.channel("a", { colour: "red" });
   expect(client.channel("a")).toBe(room);
@@ -26,7 +26,7 @@ test("browser listeners of one channel share a subscription, which ends a second
   expect(get().status).toBe("stale");
 });
 
-test("the browser client does not advance its replay position for messages from an earlier channel join", async () => {
+test("messages from an earlier join do not advance the browser client's history cursor", async () => {
   const { client, accept, logged } = scripted();
   const heard: unknown[] = [];
   const room = client.channel("a");
@@ -134,7 +134,7 @@ function mountList(room: { on(event: string, listener: (payload: object) => void
   return { heard, unmount };
 }
 
-test("a listener added late to a channel with history gets its own reset event, before any later message", async () => {
+test("a listener added late to a channel gets a 'reset' event before any message", async () => {
   const { client, accept } = scripted();
   const room = client.channel("a");
   const first = mountList(room);
@@ -175,28 +175,31 @@ test.each([
   { label: "a new message listener", events: ["said"], isStable: false },
   { label: "a new reset listener", events: ["reset"], isStable: false },
   { label: "the same listeners", events: ["reset", "said"], isStable: true },
-])("a UI effect that adds $label at every render gets no event twice", async ({ events, isStable }) => {
-  const heard: unknown[] = [];
-  const hear = (payload: object) => heard.push((payload as { n?: number }).n ?? "reset");
-  let render = ignore;
-  const { socket } = await openedRoom((room) => {
-    for (const event of ["reset", "said"]) if (!events.includes(event)) room.on(event, hear);
-    let stops: (() => void)[] = [];
-    render = () => {
-      for (const stop of stops) stop();
-      stops = events.map((event) => room.on(event, isStable ? hear : (payload) => hear(payload)));
-    };
-    render();
-  });
-  for (const pauseMs of [0, 20, 6_000, 3_000]) {
-    render();
-    await advance(pauseMs);
-  }
-  socket.push("said", { n: 2, _cursor: "c2" });
-  expect(heard).toEqual(["reset", 1, 2]);
-});
+])(
+  "a UI component gets no duplicate events when it adds $label on every render",
+  async ({ events, isStable }) => {
+    const heard: unknown[] = [];
+    const hear = (payload: object) => heard.push((payload as { n?: number }).n ?? "reset");
+    let render = ignore;
+    const { socket } = await openedRoom((room) => {
+      for (const event of ["reset", "said"]) if (!events.includes(event)) room.on(event, hear);
+      let stops: (() => void)[] = [];
+      render = () => {
+        for (const stop of stops) stop();
+        stops = events.map((event) => room.on(event, isStable ? hear : (payload) => hear(payload)));
+      };
+      render();
+    });
+    for (const pauseMs of [0, 20, 6_000, 3_000]) {
+      render();
+      await advance(pauseMs);
+    }
+    socket.push("said", { n: 2, _cursor: "c2" });
+    expect(heard).toEqual(["reset", 1, 2]);
+  },
+);
 
-test("a remounted UI component gets a reset event and the channel's recent messages, also in React StrictMode", async () => {
+test("a remounted UI component receives the channel's recent messages again", async () => {
   let list = { heard: [] as unknown[], unmount: ignore };
   const { room } = await openedRoom((handle) => (list = mountList(handle)));
   for (const pauseMs of [1_000, 6_000, 1_000]) {
@@ -212,7 +215,7 @@ test.each([
   { label: "at once", loadMs: 10, resets: 2 },
   { label: "after a slow load", loadMs: 1_500, resets: 3 },
 ])(
-  "a UI component that replaces its channel listeners $label on each reset event does not loop forever",
+  "replacing channel listeners $label on every 'reset' event causes no infinite loop",
   async ({ loadMs, resets }) => {
     const load = vi.fn(() => void setTimeout(render, loadMs));
     let render = ignore;
@@ -229,7 +232,7 @@ test.each([
   },
 );
 
-test("a UI component that keeps replacing its channel listeners gets no new reset event after each pause", async () => {
+test("the browser client stops replaying history to a component that keeps replacing its listeners", async () => {
   const lists: ReturnType<typeof mountList>[] = [];
   const { room } = await openedRoom((handle) => lists.push(mountList(handle)));
   for (const pauseMs of [10, 10, 6_000, 6_000]) {
@@ -240,7 +243,7 @@ test("a UI component that keeps replacing its channel listeners gets no new rese
   expect(lists.map(({ heard }) => heard.join())).toEqual(["reset,1", "reset,1", "", "", ""]);
 });
 
-test("a channel's recent messages reach listeners that request them after the join, and listeners added later", async () => {
+test("a listener can request a channel's recent messages after the channel is joined", async () => {
   const { client, accept } = scripted();
   client.channel("a").subscribe(ignore);
   const socket = await accept();
@@ -273,7 +276,7 @@ test("a client's channel becomes live again after a deploy that turns off presen
   expect(room.get()).toEqual({ status: "live", value: {} });
 });
 
-test("recent messages replayed to a late listener include those that the client itself sent to the others", async () => {
+test("a late listener's replay of recent messages includes the client's own broadcasts", async () => {
   const { client, accept } = scripted();
   const room = client.channel("a", undefined, { recent: 2 });
   const first = mountList(room);

@@ -36,7 +36,7 @@ test.each<[string, (socket: ScriptedSocket) => unknown]>([
   expect([state(), room.get().status]).toEqual([POLLING, "live"]);
 });
 
-test("after three short-lived WebSockets the browser client polls, until one lasts 5 s", async () => {
+test("the browser client falls back to polling after three short-lived WebSockets", async () => {
   const { accept, attempt, polling, state } = start();
   for (let count = 0; count < 3; count++) (await accept()).close();
   const shortLived = await attempt();
@@ -57,7 +57,7 @@ test("WebSockets that the server itself closes do not make the browser client po
   expect(fetch).not.toHaveBeenCalled();
 });
 
-test("the browser client retries a WebSocket if long polling is the first transport to connect after an outage", async () => {
+test("after an outage, the browser client retries a WebSocket before settling for long polling", async () => {
   const { attempt, fetch, polling, state } = start();
   fetch.mockRejectedValueOnce(new Error("down"));
   (await attempt()).close();
@@ -69,7 +69,7 @@ test("the browser client retries a WebSocket if long polling is the first transp
   expect(state()).toEqual(POLLING);
 });
 
-test("a long-polling client switches to a WebSocket once its pushes are answered, and no push fails", async () => {
+test("a long-polling client switches to a WebSocket only after its pending events are answered", async () => {
   const { attempt, polling, room, state } = await startPolling();
   (await attempt()).close();
   const socket = await attempt();
@@ -94,7 +94,7 @@ test("a long-polling client switches to a WebSocket once its pushes are answered
 test.each([
   ["loses and repeats no broadcast", true, ["a", "b", "b", "c", "d"]],
   ["repeats no broadcast if the WebSocket lags", false, ["b", "c", "d"]],
-])("the move from polling to a WebSocket %s", async (_label, answers, expected) => {
+])("switching the browser client from polling to a WebSocket %s", async (_label, answers, expected) => {
   const { attempt, polling, room } = await startPolling();
   const heard: unknown[] = [];
   room.on("said", ({ line }) => heard.push(line));
@@ -116,7 +116,7 @@ test.each([
   expect(heard).toEqual(expected);
 });
 
-test("a slow push postpones the move to a WebSocket, and delays other pushes by at most 3 s", async () => {
+test("a slow request postpones the switch from polling to a WebSocket", async () => {
   const { attempt, polling, room, state } = await startPolling();
   const socket = await attempt();
   void failure(room.push("slow", {}));
@@ -137,7 +137,7 @@ test("a polling client splits its requests by number of frames and by size", asy
   expect(polling.batches.map((batch) => batch.length)).toEqual([100, 1, 1, 1]);
 });
 
-test("a polling client's requests do not pile up listeners on one abort signal, and close() aborts the last", async () => {
+test("a polling client does not leak abort listeners across requests", async () => {
   const { client, fetch, polling } = await startPolling();
   fetch.mockImplementation((_url, init) => {
     // Like the `fetch` of Node.js, which removes its listener only after a garbage collection.
@@ -175,7 +175,7 @@ test("a polling client keeps its session token out of URLs, and leaves its topic
   expect(polling.sent("phx_leave")).toEqual([[null, null, "a", "phx_leave", {}]]);
 });
 
-test("a polling client that closes still sends its earlier pushes, in order and before it leaves", async () => {
+test("a closing polling client sends its queued events in order before leaving", async () => {
   const { client, polling, room } = await startPolling();
   void failure(room.push("say", { n: 1 }));
   await Promise.resolve();
@@ -186,7 +186,7 @@ test("a polling client that closes still sends its earlier pushes, in order and 
   expect(frames).toEqual([["say"], ["say", "phx_leave"]]);
 });
 
-test("a long-polling client does not move its topics to a WebSocket that is logged in as another user", async () => {
+test("a long-polling client does not switch to a WebSocket authenticated as another user", async () => {
   const { attempt, polling, room } = await startPolling();
   const socket = await attempt();
   const heard = vi.fn();
@@ -229,7 +229,7 @@ test.each([
   expect(state()).toEqual(expected);
 });
 
-test("switching from long polling to a WebSocket does not drop a new broadcast identical to an earlier one", async () => {
+test("switching from polling to a WebSocket does not mistake a repeated broadcast for a duplicate", async () => {
   const { attempt, polling, room } = await startPolling();
   const heard = vi.fn();
   room.on("liked", heard);

@@ -128,7 +128,7 @@ describe("the dashboard model", () => {
     expect([model.members, model.groups.size]).toEqual([0, 0]);
   });
 
-  test("the dashboard keeps showing a new lease when the notice that the previous lease ended arrives late", () => {
+  test("a late event about an old lease does not remove the dashboard's current lease", () => {
     applyEvent("strict-names", "registered", { ...name("s", "lima"), token: "1" });
     applyEvent("strict-names", "registered", { ...name("s", "oslo"), token: "2" });
     applyEvent("strict-names", "unregistered", { ...name("s", "lima"), token: "1" });

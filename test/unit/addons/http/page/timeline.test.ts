@@ -64,7 +64,7 @@ describe("the timeline", () => {
     expect(tones()[0]).toBe("moved");
   });
 
-  test("the dashboard timeline reports no failover for a name that is released, returns, or moves much later", () => {
+  test("the dashboard timeline does not mistake ordinary changes of a name's owner for failovers", () => {
     timeline.add(builder.unregistered("a", "delhi", { kind: "released" }));
     timeline.add(builder.registered("a", "cairo"));
     expect(words()[0]).toBe("a moved from delhi to cairo");
@@ -113,7 +113,7 @@ describe("the timeline", () => {
     expect(timeline.clashes).toHaveLength(1);
   });
 
-  test("the dashboard timeline lists a name conflict once, even if it first deduced the conflict from a holder change", () => {
+  test("the dashboard timeline lists a name conflict once, even if several events report it", () => {
     const clashes = () =>
       timeline.clashes.map(
         ({ timelineEvent }) => `${timelineEvent.name}: ${toPlainText(describeVerdict(timelineEvent))}`,

@@ -4,8 +4,8 @@ import { type ClusterMessage, clusterMessages } from "../src/machine/protocol.ts
 import { DEFAULT_TIMES } from "../src/monitor/settings.ts";
 import { VirtualClock } from "../src/testing/virtual-clock.ts";
 import { SEGMENT_BYTES } from "../src/wire/frame.ts";
-import { SimNode, type SimNodeEnvironment } from "../tools/sim/machine/node.ts";
 import type { TestPlan } from "../tools/sim/plan.ts";
+import { SimulatedNode, type SimulatedNodeEnvironment } from "../tools/sim/state-machine/node.ts";
 
 const DELAY_MS = [0.1, 5] as const;
 const ARBITER_TIMEOUT_MS = 3_000;
@@ -33,11 +33,11 @@ const PLAN: TestPlan = {
  * A cluster of which only one node is simulated: all others do what it does, each from its own place. What it says to the node
  * `n` places on, the node `n` places back has said to it. So a thousand idle nodes cost no more than one of them.
  */
-export class MirroredCluster implements SimNodeEnvironment {
+export class MirroredCluster implements SimulatedNodeEnvironment {
   readonly plan = PLAN;
   readonly random = new SeededRandom(PLAN.seed);
   readonly clock = new VirtualClock();
-  readonly faultsThatHadEffect: SimNodeEnvironment["faultsThatHadEffect"] = new Set();
+  readonly triggeredFaultKinds: SimulatedNodeEnvironment["triggeredFaultKinds"] = new Set();
   eventCount = 0;
   /** What the node has received, in messages of the bus. */
   frames = 0;
@@ -45,7 +45,7 @@ export class MirroredCluster implements SimNodeEnvironment {
   probes = 0;
   readonly #ids: readonly NodeId[];
   readonly #places: ReadonlyMap<string, number>;
-  readonly #node: SimNode;
+  readonly #node: SimulatedNode;
   readonly #lastAtMs: number[] = [];
 
   constructor(size: number) {
@@ -55,8 +55,8 @@ export class MirroredCluster implements SimNodeEnvironment {
     this.#places = new Map(this.#ids.map((id, place) => [id, place]));
     const [self] = this.#ids;
     if (self === undefined) throw new Error("a cluster has at least one node");
-    this.#node = new SimNode(this, self, 0, { ...DEFAULT_TIMES, arbiterTimeoutMs: ARBITER_TIMEOUT_MS });
-    this.#node.feedInput({ kind: "start", serverId: this.#node.serverId, replaces: true });
+    this.#node = new SimulatedNode(this, self, 0, { ...DEFAULT_TIMES, arbiterTimeoutMs: ARBITER_TIMEOUT_MS });
+    this.#node.enqueueInput({ kind: "start", serverId: this.#node.brokerServerId, replaces: true });
   }
 
   get nowMs(): number {
@@ -68,7 +68,7 @@ export class MirroredCluster implements SimNodeEnvironment {
   }
 
   transmitMessages(
-    _from: SimNode,
+    _from: SimulatedNode,
     to: NodeId | undefined,
     _scope: string | undefined,
     messages: readonly ClusterMessage[],
@@ -97,7 +97,7 @@ export class MirroredCluster implements SimNodeEnvironment {
       );
       this.frames += 1;
       this.bytes += HEADER_BYTES + from.length + SEGMENT_BYTES + body.length;
-      this.#node.feedInput({ kind: "frame", from, stamp, messages: clusterMessages.decodeAll(body) });
+      this.#node.enqueueInput({ kind: "frame", from, stamp, messages: clusterMessages.decodeAll(body) });
     });
   }
 
@@ -113,7 +113,7 @@ export class MirroredCluster implements SimNodeEnvironment {
     return Object.fromEntries(entries) as T;
   }
 
-  probeBroadcastSubscribers(): void {}
+  checkForBroadcastSubscribers(): void {}
 
   /** Each node probes one other, so it is probed as often as it probes. */
   probeNodeLiveness(): void {
@@ -128,11 +128,11 @@ export class MirroredCluster implements SimNodeEnvironment {
 
   onNodeReady(): void {}
 
-  onNodeEnded(): void {}
+  onNodeExited(): void {}
 
   runConflictResolver(): void {}
 
-  failInvariant(invariant: string, seen: string): never {
+  throwInvariantViolation(invariant: string, seen: string): never {
     throw new Error(`${invariant}: ${seen}`);
   }
 }

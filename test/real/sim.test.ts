@@ -3,15 +3,15 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { VirtualClock } from "../../src/testing/virtual-clock.ts";
-import type { AnySimulationPlan } from "../../tools/sim/any-plan.ts";
-import { readOptions } from "../../tools/sim/cli/options.ts";
+import type { BaseTestPlan } from "../../tools/sim/base-plan.ts";
+import { parseCliOptions } from "../../tools/sim/cli/options.ts";
 import type { LeaseTestPlan } from "../../tools/sim/leases/plan.ts";
 import type { TestPlan } from "../../tools/sim/plan.ts";
-import { buildFailureReport, formatReport } from "../../tools/sim/report.ts";
+import { buildFailureReport, formatFailureReport } from "../../tools/sim/report.ts";
 import { runSeedBatch } from "../../tools/sim/run-seed-batch.ts";
+import type { Simulator } from "../../tools/sim/simulator.ts";
+import { SIMULATORS, type SimulatorName, withSimulator } from "../../tools/sim/simulators.ts";
 import type { SimulationSummary } from "../../tools/sim/summary.ts";
-import type { SimulationTier } from "../../tools/sim/tier.ts";
-import { SIMULATION_TIERS, type SimulationTierName, withSimulationTier } from "../../tools/sim/tiers.ts";
 import { shippedProgram } from "../programs/program.ts";
 import { STDERR_AS_TERMINAL, TEST_WORKER_FLAGS } from "../support/node-flags.ts";
 import { OsProcess } from "../support/os-process.ts";
@@ -74,7 +74,7 @@ const TOO_SLOW: LeaseTestPlan = {
   ],
 };
 
-const NAMES = ["machine", "shell", "leases"] as const satisfies readonly SimulationTierName[];
+const NAMES = ["machine", "shell", "leases"] as const satisfies readonly SimulatorName[];
 
 let folder = "";
 const inFolder = (name: string, text: string): string => {
@@ -110,8 +110,8 @@ test.each<[words: string[], message: string]>([
   [["--speed", "5"], "--speed"],
   [["s17"], "s17"],
 ])("the simulator rejects the invalid command-line arguments %j, and prints its usage", (words, message) => {
-  expect(() => readOptions(words)).toThrow(message);
-  expect(() => readOptions(words)).toThrow("npm run sim -- [options]");
+  expect(() => parseCliOptions(words)).toThrow(message);
+  expect(() => parseCliOptions(words)).toThrow("npm run sim -- [options]");
 });
 
 test("the simulator exits with 2 and no stack trace on bad arguments or an invalid scenario file", async () => {
@@ -142,7 +142,7 @@ test.each<[what: string, text: string, message: RegExp]>([
   ],
   ["lacks its nodes", JSON.stringify({ ...TOO_LATE, nodes: undefined }), /expected number[\s\S]*at nodes/],
 ])("the simulator rejects a scenario file that %s, and says where the error is", (_what, text, message) => {
-  expect(() => SIMULATION_TIERS.machine.parse(text)).toThrow(message);
+  expect(() => SIMULATORS.machine.parsePlan(text)).toThrow(message);
 });
 
 test("the simulator's --help lists every option", async () => {
@@ -159,21 +159,30 @@ const untimed = (summary: SimulationSummary): unknown =>
 test.each(NAMES)(
   "the simulator (%s mode) gives the same summary in several processes as in one",
   async (name) => {
-    const { options } = SIMULATION_TIERS[name];
-    const { code, stdout } = await run(...options, "--seeds", "3", "--from", "40", "--jobs", "2", "--json");
+    const { cliArguments } = SIMULATORS[name];
+    const { code, stdout } = await run(
+      ...cliArguments,
+      "--seeds",
+      "3",
+      "--from",
+      "40",
+      "--jobs",
+      "2",
+      "--json",
+    );
     expect(code).toBe(0);
     const summary = JSON.parse(stdout) as SimulationSummary;
     expect(summary).toMatchObject({ seeds: 3, failures: {}, violations: [] });
     const clock = new VirtualClock();
-    const here = await withSimulationTier(name, (tier) => runSeedBatch({ from: 40, seeds: 3, tier, clock }));
+    const here = await withSimulator(name, (tier) => runSeedBatch({ from: 40, seeds: 3, tier, clock }));
     expect(untimed(summary)).toEqual(untimed(here));
   },
 );
 
 test.each(NAMES)("the simulator (%s mode) gives the same run for one seed in two processes", async (name) => {
   const hashOf = (seed: string) =>
-    withSimulationTier(name, async (tier) => (await tier.run(tier.generate(seed))).hash);
-  const { code, stdout } = await run(...SIMULATION_TIERS[name].options, "--seed", "s7", "--json");
+    withSimulator(name, async (tier) => (await tier.runPlan(tier.generatePlan(seed))).hash);
+  const { code, stdout } = await run(...SIMULATORS[name].cliArguments, "--seed", "s7", "--json");
   expect(code).toBe(0);
   expect(JSON.parse(stdout)).toEqual({
     tier: name,
@@ -200,16 +209,16 @@ test.each([
 ] as const)(
   "the simulator ($name mode) shrinks a failing scenario to a smaller one with the same failure",
   async ({ fault, invariant, kinds, name, plan, seen }) => {
-    const expectReport = async <P extends AnySimulationPlan>(tier: SimulationTier<P>): Promise<void> => {
-      const report = await buildFailureReport(tier.parse(JSON.stringify(plan)), tier);
+    const expectReport = async <P extends BaseTestPlan>(tier: Simulator<P>): Promise<void> => {
+      const report = await buildFailureReport(tier.parsePlan(JSON.stringify(plan)), tier);
       if (report === undefined) throw new Error("it does not fail");
       expect(report).toMatchObject({ seed: plan.seed, invariant, seen: expect.stringMatching(seen) });
-      expect(formatReport(report)).toMatch(new RegExp(`●[ │]+fault: ${fault}$`, "m"));
-      const shrunk = tier.parse(JSON.stringify(report.plan));
+      expect(formatFailureReport(report)).toMatch(new RegExp(`●[ │]+fault: ${fault}$`, "m"));
+      const shrunk = tier.parsePlan(JSON.stringify(report.plan));
       expect(new Set(shrunk.faults.map(({ kind }) => kind))).toEqual(new Set(kinds));
-      expect((await tier.run(shrunk)).violation).toMatchObject({ invariant });
+      expect((await tier.runPlan(shrunk)).violation).toMatchObject({ invariant });
     };
-    await withSimulationTier(name, expectReport);
+    await withSimulator(name, expectReport);
   },
 );
 
@@ -234,7 +243,7 @@ test("the simulator reports a failing scenario and exits with 1", async () => {
     seen: expect.stringMatching(SLOW.seen),
     atMs: expect.any(Number),
   });
-  expect(SIMULATION_TIERS.leases.parse(JSON.stringify(plan)).seed).toBe(TOO_SLOW.seed);
+  expect(SIMULATORS.leases.parsePlan(JSON.stringify(plan)).seed).toBe(TOO_SLOW.seed);
 });
 
 test("the simulator explains that it draws no diagram for a scenario that passes", async () => {

@@ -1,12 +1,12 @@
 import { existsSync, readdirSync, readFileSync } from "node:fs";
 import { describe, expect, test } from "vitest";
-import type { AnySimulationPlan } from "../../tools/sim/any-plan.ts";
-import { buildFailureReport, formatReport } from "../../tools/sim/report.ts";
-import type { SimulationTier } from "../../tools/sim/tier.ts";
-import { type SimulationTierName, withSimulationTier } from "../../tools/sim/tiers.ts";
+import type { BaseTestPlan } from "../../tools/sim/base-plan.ts";
+import { buildFailureReport, formatFailureReport } from "../../tools/sim/report.ts";
+import type { Simulator } from "../../tools/sim/simulator.ts";
+import { type SimulatorName, withSimulator } from "../../tools/sim/simulators.ts";
 
 interface TierConfig {
-  readonly name: SimulationTierName;
+  readonly name: SimulatorName;
   readonly folder: string;
   readonly freshSeeds: number;
 }
@@ -25,28 +25,25 @@ const TIER_CONFIGS: readonly TierConfig[] = [
 /** Seeds derive from a hash of the source, so each change tries new seeds and every failure is reproducible. */
 const SOURCE_HASH = readFileSync(new URL("../../dist/.built-of", import.meta.url), "utf8").slice(0, 8);
 
-async function runFreshSeeds<P extends AnySimulationPlan>(
-  tier: SimulationTier<P>,
-  seeds: number,
-): Promise<void> {
+async function runFreshSeeds<P extends BaseTestPlan>(tier: Simulator<P>, seeds: number): Promise<void> {
   for (let seed = 0; seed < seeds; seed += 1) {
-    const plan = tier.generate(`fresh-${SOURCE_HASH}-${seed}`);
-    if ((await tier.run(plan)).violation === undefined) continue;
+    const plan = tier.generatePlan(`fresh-${SOURCE_HASH}-${seed}`);
+    if ((await tier.runPlan(plan)).violation === undefined) continue;
     const report = await buildFailureReport(plan, tier);
-    expect.fail(report === undefined ? `${plan.seed} fails only once` : formatReport(report));
+    expect.fail(report === undefined ? `${plan.seed} fails only once` : formatFailureReport(report));
   }
 }
 
-async function replayPlan<P extends AnySimulationPlan>(
-  { parse, run }: SimulationTier<P>,
+async function replayPlan<P extends BaseTestPlan>(
+  { parsePlan, runPlan }: Simulator<P>,
   text: string,
 ): Promise<void> {
-  expect((await run(parse(text))).violation).toBeUndefined();
+  expect((await runPlan(parsePlan(text))).violation).toBeUndefined();
 }
 
 describe.each(TIER_CONFIGS)("simulation suite $name", ({ name, folder, freshSeeds }) => {
   test("the simulation violates no invariant on new seeds derived from a hash of the source code", async () => {
-    await withSimulationTier(name, (tier) => runFreshSeeds(tier, freshSeeds));
+    await withSimulator(name, (tier) => runFreshSeeds(tier, freshSeeds));
   });
 
   const regressions = new URL(folder, import.meta.url);
@@ -55,7 +52,7 @@ describe.each(TIER_CONFIGS)("simulation suite $name", ({ name, folder, freshSeed
     "the simulator replays a saved scenario of a fixed bug without failing (%s)",
     async (file) => {
       const text = readFileSync(new URL(file, regressions), "utf8");
-      await withSimulationTier(name, (tier) => replayPlan(tier, text));
+      await withSimulator(name, (tier) => replayPlan(tier, text));
     },
   );
 });

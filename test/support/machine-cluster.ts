@@ -6,11 +6,11 @@ import type { Answer, FailureDetection, NodeEffect, NodeInput } from "../../src/
 import { keepOldest } from "../../src/resolve/resolvers.ts";
 import type { Clash } from "../../src/resolve/types.ts";
 import type { VirtualClock } from "../../src/testing/virtual-clock.ts";
-import type { Invariant } from "../../tools/sim/invariant.ts";
+import type { InvariantChecker } from "../../tools/sim/invariant-checker.ts";
 import { ClusterConvergenceChecker } from "../../tools/sim/invariants/convergence.ts";
-import type { SimNode } from "../../tools/sim/machine/node.ts";
-import { type ConflictResolverCall, SimulatedCluster } from "../../tools/sim/machine/world.ts";
 import type { TestPlan } from "../../tools/sim/plan.ts";
+import { type ConflictResolverCall, SimulatedCluster } from "../../tools/sim/state-machine/cluster.ts";
+import type { SimulatedNode } from "../../tools/sim/state-machine/node.ts";
 import { listUnfinishedWork } from "../../tools/sim/unfinished-work.ts";
 import { InvariantViolation } from "../../tools/sim/violation.ts";
 
@@ -39,7 +39,7 @@ export class MachineCluster {
   silent = false;
   readonly random: Random;
   readonly #world: TestWorld;
-  readonly #bySim = new Map<SimNode, MachineNode>();
+  readonly #bySim = new Map<SimulatedNode, MachineNode>();
   readonly #slowedMs = new Map<string, number>();
   #healing: (() => void) | undefined;
   #started = 0;
@@ -55,12 +55,12 @@ export class MachineCluster {
     };
     this.#world = new TestWorld(plan, {
       invariants: [() => this.#recorder()],
-      resolver: (clash) => {
+      conflictResolver: (clash) => {
         const { winner, losers } = resolver?.(clash) ?? { winner: keepOldest(clash).keep, losers: "exit" };
         if (winner === "none") return { kind: "none", notify: true };
         return { kind: "keep", winner, meta: undefined, losers };
       },
-      timingOverrides: times,
+      failureDetectionOverrides: times,
       maxEvents: Number.POSITIVE_INFINITY,
     });
     this.random = this.#world.random;
@@ -71,7 +71,7 @@ export class MachineCluster {
   }
 
   get clashes(): readonly Clash[] {
-    return this.#world.conflictResolverCalls.map(({ clash }) => clash);
+    return this.#world.conflictResolverCalls.map(({ nameConflict }) => nameConflict);
   }
 
   /** The name conflicts, each with the time of the resolver call and its result. */
@@ -132,7 +132,7 @@ export class MachineCluster {
   /** Adds a delay to all later frames from one node to another. Frames on that link stay in order. */
   slow(from: MachineNode, to: MachineNode, byMs: number): void {
     const link = `${from.id}>${to.id}`;
-    this.#world.network.delayFrames(
+    this.#world.network.addLinkLatency(
       from.sim.nodeIndex,
       to.sim.nodeIndex,
       byMs - (this.#slowedMs.get(link) ?? 0),
@@ -153,13 +153,13 @@ export class MachineCluster {
     )[0];
   }
 
-  #nodeOf(sim: SimNode): MachineNode {
+  #nodeOf(sim: SimulatedNode): MachineNode {
     const known = this.#bySim.get(sim) ?? new MachineNode(sim, () => this.nodes.delete(sim.id));
     this.#bySim.set(sim, known);
     return known;
   }
 
-  #recorder(): Invariant {
+  #recorder(): InvariantChecker {
     return {
       afterStateTransition: (sim, _input, effects) => {
         const node = this.#nodeOf(sim);
@@ -188,7 +188,7 @@ class TestWorld extends SimulatedCluster {
   bytes = 0;
 
   override transmitMessages(
-    from: SimNode,
+    from: SimulatedNode,
     to: NodeId | undefined,
     scope: string | undefined,
     messages: readonly ClusterMessage[],
@@ -217,7 +217,7 @@ export class MachineNode {
   #requests = 0;
 
   constructor(
-    readonly sim: SimNode,
+    readonly sim: SimulatedNode,
     gone: () => void,
   ) {
     this.#gone = gone;
@@ -227,7 +227,7 @@ export class MachineNode {
     return this.sim.id;
   }
 
-  get machine(): SimNode["stateMachine"] {
+  get machine(): SimulatedNode["stateMachine"] {
     return this.sim.stateMachine;
   }
 
@@ -240,18 +240,18 @@ export class MachineNode {
   }
 
   feed(input: NodeInput): void {
-    this.sim.feedInput(input);
+    this.sim.enqueueInput(input);
   }
 
   spawn(): Pid {
-    const pid = this.sim.spawn();
+    const pid = this.sim.spawnProcess();
     // Hide the process from the simulator, which would replace it when it exits.
-    this.sim.pids.pop();
+    this.sim.runningPids.pop();
     return pid;
   }
 
   exit(pid: Pid): void {
-    this.sim.exit(pid, { kind: "normal" });
+    this.sim.terminateProcess(pid, { kind: "normal" });
   }
 
   register(

@@ -1,6 +1,6 @@
 import {
   findLinearizabilityViolation,
-  type TimedNameRegistryAction,
+  type RecordedOperation,
 } from "../../tools/sim/linearizability-checker.ts";
 import type { Note, Span } from "./worker/fenced-resource-client.ts";
 
@@ -113,8 +113,8 @@ class NameRecord {
   unexplained(): string | undefined {
     const unexplained = findLinearizabilityViolation(this.#history());
     if (unexplained === undefined) return undefined;
-    const last = unexplained.linearizedPrefix.slice(-4).map(written);
-    return `after ${last.join(", ")}, none of ${unexplained.stuckAt.map(written).join(", ")} fits`;
+    const last = unexplained.longestValidOrder.slice(-4).map(written);
+    return `after ${last.join(", ")}, none of ${unexplained.unorderableOperations.map(written).join(", ")} fits`;
   }
 
   #answered(client: number, id: number): Asked | undefined {
@@ -133,8 +133,8 @@ class NameRecord {
     seen.lastBy = by;
   }
 
-  #history(): readonly TimedNameRegistryAction[] {
-    const operations: TimedNameRegistryAction[] = [];
+  #history(): readonly RecordedOperation[] {
+    const operations: RecordedOperation[] = [];
     for (const { beganMs, endedMs, token } of this.holdings) {
       operations.push({ kind: "registered", token, beganMs, endedMs });
       const release = this.releases.get(token);
@@ -167,7 +167,7 @@ const UNKNOWN = 0;
  */
 class Attempts {
   /** History entries for attempts that may have held the name briefly. */
-  readonly operations: TimedNameRegistryAction[] = [];
+  readonly operations: RecordedOperation[] = [];
   readonly #granted: ReadonlyMap<string, Holding>;
   readonly #unsure: ReadonlyMap<string, Asked>;
   readonly #tokens = new Set<number>();
@@ -255,7 +255,7 @@ export class NameHistory {
   }
 }
 
-function written(operation: TimedNameRegistryAction): string {
+function written(operation: RecordedOperation): string {
   const token = "token" in operation ? ` ${operation.token}` : "";
   const tokens = "tokens" in operation ? ` ${operation.tokens?.join(" or ")}` : "";
   return `${operation.kind}${token}${tokens} (${operation.beganMs.toFixed(1)} to ${operation.endedMs.toFixed(1)})`;

@@ -13,10 +13,10 @@ export const DELHI_NODE_NAME = "delhi";
 export const PERTH_NODE_NAME = "perth";
 export const ALL_NODES = [OSLO_NODE_NAME, LIMA_NODE_NAME, CAIRO_NODE_NAME, DELHI_NODE_NAME, PERTH_NODE_NAME];
 /** The nodes on each side of the network partition. */
-export const NORTH_PARTITION_NODES = [OSLO_NODE_NAME, CAIRO_NODE_NAME];
-export const SOUTH_PARTITION_NODES = [DELHI_NODE_NAME, PERTH_NODE_NAME];
+export const PARTITION_SIDE_A_NODES = [OSLO_NODE_NAME, CAIRO_NODE_NAME];
+export const PARTITION_SIDE_B_NODES = [DELHI_NODE_NAME, PERTH_NODE_NAME];
 /** All nodes except lima, which the demo kills. */
-export const SURVIVING_NODES = [...NORTH_PARTITION_NODES, ...SOUTH_PARTITION_NODES];
+export const SURVIVING_NODES = [...PARTITION_SIDE_A_NODES, ...PARTITION_SIDE_B_NODES];
 
 /** Calls a named service from one node, and checks that the expected node replies. */
 export async function callService(
@@ -25,8 +25,8 @@ export async function callService(
   name: string,
   expected: string,
 ): Promise<void> {
-  const { nodeName, orders } = await demo.node(from).request("call", { name });
-  await demo.verify(`${from} calls "${name}": ${nodeName} answers, order ${orders}`, 0, () =>
+  const { nodeName, orders } = await demo.getNodeByName(from).request("call", { name });
+  await demo.waitUntilCheckPasses(`${from} calls "${name}": ${nodeName} answers, order ${orders}`, 0, () =>
     nodeName === expected ? [] : [`an answer by ${expected}`],
   );
 }

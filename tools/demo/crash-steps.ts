@@ -12,7 +12,7 @@ import {
 import { type DemoCluster, DemoStepError } from "./demo-cluster.ts";
 import { RequestError } from "./node-process.ts";
 import {
-  checkEventSeenOncePerNode,
+  checkEachNodeSawEventOnce,
   checkGroupMembers,
   checkNameHolder,
   checkNodesUp,
@@ -25,12 +25,12 @@ const CALL_RETRY_TIMEOUT_MS = 200;
 export async function killOneNode(demo: DemoCluster): Promise<void> {
   const { printer } = demo;
   printer.printSection("lima is killed with SIGKILL. It cannot say goodbye or clean up.");
-  await demo.node(OSLO_NODE_NAME).request("monitor", { name: "billing" });
+  await demo.getNodeByName(OSLO_NODE_NAME).request("monitor", { name: "billing" });
   printer.printInfo('oslo monitors the process behind "billing"');
   const killedAtMs = demo.now();
-  await demo.node(LIMA_NODE_NAME).kill();
-  printer.printFault(`kill -9 ${demo.node(LIMA_NODE_NAME).osPid}`);
-  await demo.verify(
+  await demo.getNodeByName(LIMA_NODE_NAME).kill();
+  printer.printInjectedFault(`kill -9 ${demo.getNodeByName(LIMA_NODE_NAME).osPid}`);
+  await demo.waitUntilCheckPasses(
     "the four other nodes noticed, and each removed lima's names and members",
     DEMO_STEP_TIMEOUT_MS,
     (views) => [
@@ -47,11 +47,11 @@ export async function killOneNode(demo: DemoCluster): Promise<void> {
       }
     },
   );
-  await demo.verify("the monitor fired, once", DEMO_STEP_TIMEOUT_MS, () => {
+  await demo.waitUntilCheckPasses("the monitor fired, once", DEMO_STEP_TIMEOUT_MS, () => {
     const fired = demo.eventsOfKind("monitorFired", killedAtMs).length;
     return fired === 1 ? [] : [`it to fire once, but it did so ${fired} times`];
   });
-  await demo.verify(
+  await demo.waitUntilCheckPasses(
     '"billing" failed over: all four nodes see it on delhi',
     DEMO_STEP_TIMEOUT_MS,
     (views) => checkNameHolder(views, "billing", DELHI_NODE_NAME),
@@ -74,19 +74,19 @@ function checkCleanupAfterCrash(demo: DemoCluster, sinceMs: number): string[] {
   const freed = demo.eventsOfKind("unregistered", sinceMs);
   const left = demo.eventsOfKind("left", sinceMs);
   return [
-    ...checkEventSeenOncePerNode(
+    ...checkEachNodeSawEventOnce(
       down,
       "that lima is down",
       SURVIVING_NODES,
       ({ node }) => node === LIMA_NODE_NAME,
     ),
-    ...checkEventSeenOncePerNode(
+    ...checkEachNodeSawEventOnce(
       freed,
       "that billing is free",
       SURVIVING_NODES,
       ({ name, node }) => name === "billing" && node === LIMA_NODE_NAME,
     ),
-    ...checkEventSeenOncePerNode(
+    ...checkEachNodeSawEventOnce(
       left,
       "that lima's member left",
       SURVIVING_NODES,
@@ -95,19 +95,19 @@ function checkCleanupAfterCrash(demo: DemoCluster, sinceMs: number): string[] {
   ];
 }
 
-export async function killMessageBrokerHost(demo: DemoCluster): Promise<void> {
+export async function killNodeRunningBroker(demo: DemoCluster): Promise<void> {
   const { printer } = demo;
   printer.printSection("oslo is killed too. It hosted the bus, so another node takes over.");
   const killedAtMs = demo.now();
-  await demo.node(OSLO_NODE_NAME).kill();
-  printer.printFault(`kill -9 ${demo.node(OSLO_NODE_NAME).osPid}`);
+  await demo.getNodeByName(OSLO_NODE_NAME).kill();
+  printer.printInjectedFault(`kill -9 ${demo.getNodeByName(OSLO_NODE_NAME).osPid}`);
   await callUntilAnswered(demo, PERTH_NODE_NAME, "billing");
   printer.printInfo(
     `perth calls "billing", over the new bus: answered ${formatElapsed(killedAtMs, demo.now(), "kill")}`,
   );
-  await demo.node(DELHI_NODE_NAME).request("serve", { name: "audit" });
+  await demo.getNodeByName(DELHI_NODE_NAME).request("serve", { name: "audit" });
   printer.printInfo('delhi registers "audit"');
-  await demo.verify(
+  await demo.waitUntilCheckPasses(
     "the three other nodes lost only oslo, and continue",
     FAILURE_DETECTION_TIMEOUT_MS,
     (views) => [
@@ -136,12 +136,12 @@ async function callUntilAnswered(demo: DemoCluster, from: string, name: string):
   const deadlineMs = demo.now() + FAILURE_DETECTION_TIMEOUT_MS;
   for (;;) {
     try {
-      await demo.node(from).request("call", { name, timeoutMs: CALL_RETRY_TIMEOUT_MS });
+      await demo.getNodeByName(from).request("call", { name, timeoutMs: CALL_RETRY_TIMEOUT_MS });
       return;
     } catch (error) {
       if (!(error instanceof RequestError)) throw error;
       if (demo.now() > deadlineMs) throw new DemoStepError("no answer", { cause: error });
-      await demo.pause(CALL_RETRY_TIMEOUT_MS / 10);
+      await demo.sleep(CALL_RETRY_TIMEOUT_MS / 10);
     }
   }
 }

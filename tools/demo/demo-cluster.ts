@@ -1,7 +1,7 @@
 import { type Clock, pause } from "../../src/kernel/clock.ts";
-import { NodeProcess, type TimedEvent } from "./node-process.ts";
+import { NodeProcess, type TimestampedEvent } from "./node-process.ts";
 import type { DemoPrinter } from "./printer.ts";
-import type { NodeSetup, ObservedClusterState, ObservedEvent } from "./protocol.ts";
+import type { NodeStartupConfig, ObservedClusterState, ObservedEvent } from "./protocol.ts";
 
 /** How often the nodes are polled while the demo waits for a condition. */
 const POLL_INTERVAL_MS = 25;
@@ -25,22 +25,22 @@ export class DemoCluster {
     this.#clock = clock;
   }
 
-  get alive(): readonly NodeProcess[] {
-    return [...this.#nodeProcesses.values()].filter((child) => child.alive);
+  get runningNodes(): readonly NodeProcess[] {
+    return [...this.#nodeProcesses.values()].filter((child) => child.isAlive);
   }
 
   now(): number {
     return this.#clock.now().wallMs;
   }
 
-  async start(setup: NodeSetup): Promise<NodeProcess> {
+  async startNode(setup: NodeStartupConfig): Promise<NodeProcess> {
     const child = new NodeProcess(setup, this.#clock);
     this.#nodeProcesses.set(setup.name, child);
     await child.ready;
     return child;
   }
 
-  node(name: string): NodeProcess {
+  getNodeByName(name: string): NodeProcess {
     const child = this.#nodeProcesses.get(name);
     if (child === undefined) throw new Error(`there is no node ${name}`);
     return child;
@@ -48,7 +48,7 @@ export class DemoCluster {
 
   /** Returns the events of one kind that live nodes observed since `sinceMs`, oldest first. */
   eventsOfKind<K extends ObservedEvent["kind"]>(kind: K, sinceMs = 0): readonly EventSeenByNode<K>[] {
-    return this.alive
+    return this.runningNodes
       .flatMap((child) => child.events.map((observed) => ({ nodeName: child.name, ...observed })))
       .filter(
         (observed): observed is EventSeenByNode<K> =>
@@ -64,7 +64,7 @@ export class DemoCluster {
    * @param printEvidence prints the observed events, just before the claim is printed
    * @throws StepFailed if an expectation is still unmet after `withinMs`
    */
-  async verify(
+  async waitUntilCheckPasses(
     claim: string,
     withinMs: number,
     findUnmet: (views: ClusterStateByNode) => readonly string[],
@@ -82,20 +82,20 @@ export class DemoCluster {
         this.printer.printFailedCheck(claim, unmet);
         throw new DemoStepError(claim);
       }
-      await this.pause(POLL_INTERVAL_MS);
+      await this.sleep(POLL_INTERVAL_MS);
     }
   }
 
-  pause(delayMs: number): Promise<void> {
+  sleep(delayMs: number): Promise<void> {
     return pause(this.#clock, delayMs);
   }
 
-  async allExited(): Promise<void> {
-    await Promise.all(this.alive.map((child) => child.exited));
+  async waitForAllNodesToExit(): Promise<void> {
+    await Promise.all(this.runningNodes.map((child) => child.exited));
   }
 
   async stop(): Promise<void> {
-    await Promise.all(this.alive.map((child) => child.stop(STOP_TIMEOUT_MS)));
+    await Promise.all(this.runningNodes.map((child) => child.stop(STOP_TIMEOUT_MS)));
   }
 
   /** Prints the nodes' latest warnings and errors, which may explain why a step failed. */
@@ -107,13 +107,13 @@ export class DemoCluster {
 
   async #fetchStateFromAllNodes(): Promise<ClusterStateByNode> {
     const views = await Promise.all(
-      this.alive.map(async (child) => [child.name, await child.request("getView", {})] as const),
+      this.runningNodes.map(async (child) => [child.name, await child.request("getView", {})] as const),
     );
     return new Map(views);
   }
 }
 
-export interface EventSeenByNode<K extends ObservedEvent["kind"]> extends TimedEvent {
+export interface EventSeenByNode<K extends ObservedEvent["kind"]> extends TimestampedEvent {
   /** The name of the node that observed the event. */
   readonly nodeName: string;
   readonly event: Extract<ObservedEvent, { readonly kind: K }>;

@@ -6,7 +6,7 @@ import { realClock } from "../../src/kernel/real-clock.ts";
 import { readVariable } from "../../src/kernel/variables.ts";
 import { DemoCluster, DemoStepError } from "./demo-cluster.ts";
 import { createTerminalOutput, DemoPrinter } from "./printer.ts";
-import { runScenario } from "./scenario.ts";
+import { runDemoSteps } from "./scenario.ts";
 
 /*
  * `npm run demo` shows Rollcall's features in one terminal in half a minute, with real processes, and verifies each
@@ -37,11 +37,11 @@ async function main(): Promise<number> {
   );
   try {
     const ended = await Promise.race([
-      runScenario(demo, { cluster, bus }).then(() => "completed" as const),
+      runDemoSteps(demo, { cluster, bus }).then(() => "completed" as const),
       interrupted,
     ]);
     if (ended === "interrupted") return exitCodeOfSignal("SIGINT");
-    printer.printPlainText(`\nDone. All ${printer.passedChecks} claims were checked.`);
+    printer.printPlainText(`\nDone. All ${printer.passedCheckCount} claims were checked.`);
     if (mode === "stay") await keepClusterRunning(demo, interrupted);
     return 0;
   } catch (error) {
@@ -88,15 +88,15 @@ async function keepClusterRunning(demo: DemoCluster, interrupted: Promise<unknow
   printer.printPlainText(
     "\nThe nodes keep running. Try this in another terminal, and see here what the other nodes notice:",
   );
-  for (const { name, osPid } of demo.alive) printer.printPlainText(`  kill -9 ${osPid}     # ${name}`);
+  for (const { name, osPid } of demo.runningNodes) printer.printPlainText(`  kill -9 ${osPid}     # ${name}`);
   printer.printPlainText("Press Ctrl-C to stop.\n");
-  for (const child of demo.alive) {
+  for (const child of demo.runningNodes) {
     child.onEvent = ({ atMs, event }) => {
       const { kind, ...details } = event;
       printer.printEvent(atMs, `${child.name} saw ${kind} ${Object.values(details).join(", ")}`);
     };
   }
-  await Promise.race([interrupted, demo.allExited()]);
+  await Promise.race([interrupted, demo.waitForAllNodesToExit()]);
 }
 
 process.exitCode = await main();

@@ -7,7 +7,7 @@ import type {
   CommandKind,
   CommandResult,
   MessageToParent,
-  NodeSetup,
+  NodeStartupConfig,
   ObservedEvent,
 } from "./protocol.ts";
 
@@ -17,7 +17,7 @@ const REPLY_TIMEOUT_MS = 60_000;
 /** How many of a node's latest warning and error lines are kept, to be printed if the demo fails. */
 const MAX_LOG_LINES = 20;
 
-export interface TimedEvent {
+export interface TimestampedEvent {
   readonly atMs: number;
   readonly event: ObservedEvent;
 }
@@ -35,16 +35,16 @@ export class RequestError extends Error {
 interface PendingRequest {
   resolve(value: unknown): void;
   reject(error: Error): void;
-  readonly cancel: Cancel;
+  readonly cancelTimeout: Cancel;
 }
 
 /** The parent's handle to one demo node, which runs in a child process. */
 export class NodeProcess {
-  readonly events: TimedEvent[] = [];
+  readonly events: TimestampedEvent[] = [];
   readonly stderr: string[] = [];
   readonly ready: Promise<void>;
   readonly exited: Promise<void>;
-  onEvent: ((observed: TimedEvent) => void) | undefined;
+  onEvent: ((observed: TimestampedEvent) => void) | undefined;
 
   readonly #clock: Clock;
   readonly #childProcess: ChildProcess;
@@ -53,7 +53,7 @@ export class NodeProcess {
   #isAlive = true;
 
   constructor(
-    readonly setup: NodeSetup,
+    readonly setup: NodeStartupConfig,
     clock: Clock,
   ) {
     this.#clock = clock;
@@ -86,7 +86,7 @@ export class NodeProcess {
     return this.#childProcess.pid;
   }
 
-  get alive(): boolean {
+  get isAlive(): boolean {
     return this.#isAlive;
   }
 
@@ -119,12 +119,12 @@ export class NodeProcess {
 
   #awaitReply(id: number): Promise<never> {
     const answer = new Promise<never>((resolve, reject) => {
-      const cancel = this.#clock.after(REPLY_TIMEOUT_MS, () => {
+      const cancelTimeout = this.#clock.after(REPLY_TIMEOUT_MS, () => {
         this.#takePendingRequest(id)?.reject(
           new Error(`${this.name} did not answer within ${REPLY_TIMEOUT_MS} ms`),
         );
       });
-      this.#pendingRequests.set(id, { resolve: resolve as (value: unknown) => void, reject, cancel });
+      this.#pendingRequests.set(id, { resolve: resolve as (value: unknown) => void, reject, cancelTimeout });
     });
     // Prevents an unhandled rejection when no caller awaits the reply any more, such as after a failed step.
     answer.catch(() => {});
@@ -134,7 +134,7 @@ export class NodeProcess {
   #takePendingRequest(id: number): PendingRequest | undefined {
     const pending = this.#pendingRequests.get(id);
     this.#pendingRequests.delete(id);
-    pending?.cancel();
+    pending?.cancelTimeout();
     return pending;
   }
 
@@ -159,7 +159,7 @@ export class NodeProcess {
     }
   }
 
-  #recordEvent(observed: TimedEvent): void {
+  #recordEvent(observed: TimestampedEvent): void {
     if (observed.event.kind === "log") {
       this.#appendLog(`${observed.event.level}: ${observed.event.text}`);
       return;

@@ -20,7 +20,7 @@ import type {
   CommandRequest,
   CommandResult,
   MessageToParent,
-  NodeSetup,
+  NodeStartupConfig,
   ObservedClusterState,
   ObservedEvent,
   ServiceReply,
@@ -32,7 +32,7 @@ import type {
  */
 
 /** A service's metadata: the number of calls that it has answered. */
-interface ServiceMeta {
+interface ServiceMetadata {
   readonly orders: number;
 }
 
@@ -45,7 +45,7 @@ function sendToParent(nodeMessage: MessageToParent): void {
   if (process.connected) process.send?.(nodeMessage);
 }
 
-function reportEvent(event: ObservedEvent): void {
+function sendEventToParent(event: ObservedEvent): void {
   sendToParent({ kind: "event", atMs: realClock.now().wallMs, event });
 }
 
@@ -53,15 +53,15 @@ function reportEvent(event: ObservedEvent): void {
  * An example of a user's conflict resolver. After a partition, the service that has answered the most calls keeps the
  * name, and takes over the call counts of the others.
  */
-const busiestServiceWinsConflict: Resolver = (clash) => {
-  const busiest = keepBy((contender) => parseServiceMeta(contender.meta).orders)(clash);
+const keepBusiestServiceResolver: Resolver = (clash) => {
+  const busiest = keepBy((contender) => parseServiceMetadata(contender.meta).orders)(clash);
   if (busiest.keep === "none") return busiest;
   const orders = clash.contenders.reduce(
-    (sum, contender) => sum + parseServiceMeta(contender.meta).orders,
+    (sum, contender) => sum + parseServiceMetadata(contender.meta).orders,
     0,
   );
   const kept = clash.contenders.find((contender) => contender.pid === busiest.keep);
-  reportEvent({
+  sendEventToParent({
     kind: "resolving",
     name: clash.name,
     contenders: clash.contenders.map(toServiceReply),
@@ -71,11 +71,11 @@ const busiestServiceWinsConflict: Resolver = (clash) => {
 };
 
 function toServiceReply({ node, meta }: Contender): ServiceReply {
-  return { nodeName: nodeNameOf(node), orders: parseServiceMeta(meta).orders };
+  return { nodeName: nodeNameOf(node), orders: parseServiceMetadata(meta).orders };
 }
 
-function parseServiceMeta(meta: unknown): ServiceMeta {
-  return { orders: 0, ...(meta as Partial<ServiceMeta> | undefined) };
+function parseServiceMetadata(meta: unknown): ServiceMetadata {
+  return { orders: 0, ...(meta as Partial<ServiceMetadata> | undefined) };
 }
 
 class DemoNode {
@@ -91,7 +91,7 @@ class DemoNode {
     monitor: ({ name }) => {
       const { down } = this.#clusterNode.monitor({ name });
       void down.then(({ reason }) =>
-        reportEvent({ kind: "monitorFired", name, reason: formatReason(reason) }),
+        sendEventToParent({ kind: "monitorFired", name, reason: formatExitReason(reason) }),
       );
       return true;
     },
@@ -99,7 +99,7 @@ class DemoNode {
       this.#partitionableBus.blockNodes(nodes);
       return true;
     },
-    getView: () => this.#observedClusterState(),
+    getView: () => this.#getClusterState(),
     stop: async (): Promise<true> => {
       await this.#clusterNode.stop();
       return true;
@@ -121,17 +121,17 @@ class DemoNode {
     const { names } = this.#clusterNode;
     const service = this.#clusterNode.spawn(async () => {
       const { meta } = await names.update(name, (before) => ({
-        orders: parseServiceMeta(before).orders + 1,
+        orders: parseServiceMetadata(before).orders + 1,
       }));
       return {
         nodeName: this.#clusterNode.name,
-        orders: parseServiceMeta(meta).orders,
+        orders: parseServiceMetadata(meta).orders,
       } satisfies ServiceReply;
     });
     void service.exited.then((reason) => {
       const winner =
         reason.kind === "nameClash" && reason.winner !== undefined ? nodeNameOf(reason.winner) : undefined;
-      reportEvent({ kind: "serviceEnded", name, reason: reason.kind, winner });
+      sendEventToParent({ kind: "serviceEnded", name, reason: reason.kind, winner });
     });
     try {
       await names.register(name, service, { meta: { orders: 0 } });
@@ -149,27 +149,27 @@ class DemoNode {
       await this.#startService(name).catch((error: unknown) => {
         // If another node registered the name first, keep waiting, as after any other failure.
         if (!(error instanceof NameTakenError))
-          reportEvent({ kind: "log", level: "warn", text: `standing by: ${error}` });
+          sendEventToParent({ kind: "log", level: "warn", text: `standing by: ${error}` });
       });
     }
   }
 
   #joinGroup(group: string): string {
     const member = this.#clusterNode.spawn((message) =>
-      reportEvent({ kind: "received", pid: member.pid, message: String(message) }),
+      sendEventToParent({ kind: "received", pid: member.pid, message: String(message) }),
     );
     this.#clusterNode.groups.join(group, member);
     return member.pid;
   }
 
-  #observedClusterState(): ObservedClusterState {
+  #getClusterState(): ObservedClusterState {
     const { names, groups } = this.#clusterNode;
     return {
       nodes: Object.fromEntries(this.#clusterNode.nodes().map(({ name, state }) => [name, state])),
       names: Object.fromEntries(
         [...names.list()].map(({ name, node, meta }) => [
           name,
-          { node: nodeNameOf(node), orders: parseServiceMeta(meta).orders },
+          { node: nodeNameOf(node), orders: parseServiceMetadata(meta).orders },
         ]),
       ),
       groups: Object.fromEntries(
@@ -186,10 +186,14 @@ class DemoNode {
 
   async #watchNodes(): Promise<void> {
     for await (const event of this.#clusterNode.watchNodes()) {
-      if (event.kind === "up") reportEvent({ kind: "nodeUp", node: event.node.name });
-      if (event.kind === "suspect") reportEvent({ kind: "nodeSuspect", node: event.node.name });
+      if (event.kind === "up") sendEventToParent({ kind: "nodeUp", node: event.node.name });
+      if (event.kind === "suspect") sendEventToParent({ kind: "nodeSuspect", node: event.node.name });
       if (event.kind === "down")
-        reportEvent({ kind: "nodeDown", node: event.node.name, reason: formatReason(event.reason) });
+        sendEventToParent({
+          kind: "nodeDown",
+          node: event.node.name,
+          reason: formatExitReason(event.reason),
+        });
     }
   }
 
@@ -197,18 +201,18 @@ class DemoNode {
     for await (const event of this.#clusterNode.names.watch()) {
       if (event.kind === "registered") {
         const { name, node } = event.registration;
-        reportEvent({ kind: "registered", name, node: nodeNameOf(node) });
+        sendEventToParent({ kind: "registered", name, node: nodeNameOf(node) });
       } else if (event.kind === "unregistered") {
         const { name, node } = event.registration;
-        reportEvent({
+        sendEventToParent({
           kind: "unregistered",
           name,
           node: nodeNameOf(node),
-          reason: formatReason(event.reason),
+          reason: formatExitReason(event.reason),
         });
       } else if (event.kind === "clash") {
         const { keep } = event.verdict;
-        reportEvent({
+        sendEventToParent({
           kind: "clash",
           name: event.name,
           kept: keep === "none" ? undefined : nodeNameOf(keep),
@@ -220,19 +224,19 @@ class DemoNode {
   async #watchGroups(): Promise<void> {
     for await (const event of this.#clusterNode.groups.watch()) {
       if (event.kind === "joined")
-        reportEvent({ kind: "joined", group: event.group, node: nodeNameOf(event.member.node) });
+        sendEventToParent({ kind: "joined", group: event.group, node: nodeNameOf(event.member.node) });
       if (event.kind !== "left") continue;
-      reportEvent({
+      sendEventToParent({
         kind: "left",
         group: event.group,
         node: nodeNameOf(event.member.node),
-        reason: formatReason(event.reason),
+        reason: formatExitReason(event.reason),
       });
     }
   }
 }
 
-function formatReason(reason: ExitReason | { readonly kind: "released" | "takenOver" }): string {
+function formatExitReason(reason: ExitReason | { readonly kind: "released" | "takenOver" }): string {
   return reason.kind === "nodeDown" ? `${reason.kind}, ${reason.cause}` : reason.kind;
 }
 
@@ -252,19 +256,19 @@ async function handleRequest(node: DemoNode, request: CommandRequest): Promise<v
   if (request.kind === "stop") process.exit(0);
 }
 
-function forwardLog(level: string) {
+function createLogForwarder(level: string) {
   return (details: object, message: string): void =>
-    reportEvent({ kind: "log", level, text: `${message} ${JSON.stringify(details)}` });
+    sendEventToParent({ kind: "log", level, text: `${message} ${JSON.stringify(details)}` });
 }
 
-async function startDemoNode(setup: NodeSetup): Promise<void> {
+async function startDemoNode(setup: NodeStartupConfig): Promise<void> {
   const bus = createPartitionableBus("port" in setup.bus ? embeddedBus(setup.bus) : natsBus(setup.bus));
   const node = await startNode({
     cluster: setup.cluster,
     name: setup.name,
     bus,
-    resolve: busiestServiceWinsConflict,
-    logger: { debug() {}, info() {}, warn: forwardLog("warn"), error: forwardLog("error") },
+    resolve: keepBusiestServiceResolver,
+    logger: { debug() {}, info() {}, warn: createLogForwarder("warn"), error: createLogForwarder("error") },
   });
   const demoNode = new DemoNode(node, bus);
   process.on("message", (request) => void handleRequest(demoNode, request as CommandRequest));
@@ -276,7 +280,7 @@ process.on("disconnect", () => process.exit(1));
 // Ctrl-C reaches every process of the terminal. Ignore it here, so that the parent can stop the nodes gracefully.
 process.on("SIGINT", () => {});
 process.once("message", (setup) => {
-  startDemoNode(setup as NodeSetup).catch((error: unknown) =>
+  startDemoNode(setup as NodeStartupConfig).catch((error: unknown) =>
     sendToParent({ kind: "failed", text: String(error) }),
   );
 });

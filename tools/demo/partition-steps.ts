@@ -4,10 +4,10 @@ import {
   DELHI_NODE_NAME,
   DEMO_STEP_TIMEOUT_MS,
   FAILURE_DETECTION_TIMEOUT_MS,
-  NORTH_PARTITION_NODES,
   OSLO_NODE_NAME,
+  PARTITION_SIDE_A_NODES,
+  PARTITION_SIDE_B_NODES,
   PERTH_NODE_NAME,
-  SOUTH_PARTITION_NODES,
   SURVIVING_NODES,
 } from "./cluster-layout.ts";
 import type { DemoCluster, EventSeenByNode } from "./demo-cluster.ts";
@@ -15,9 +15,9 @@ import {
   checkGroupMembers,
   checkNameHolder,
   checkNodesUp,
+  filterStatesByNode,
   formatConflictingServices,
   formatElapsed,
-  selectStatesOfNodes,
 } from "./view-checks.ts";
 
 export async function partitionNetwork(demo: DemoCluster): Promise<void> {
@@ -26,22 +26,22 @@ export async function partitionNetwork(demo: DemoCluster): Promise<void> {
   printer.printInfo("All nodes share one bus, so the demo tells them to drop messages from the other side.");
   printer.printInfo("Each side only notices that the other one does not answer any more.");
   const cutAtMs = demo.now();
-  await setPartition(demo, NORTH_PARTITION_NODES, SOUTH_PARTITION_NODES);
-  printer.printFault("cut. The other side counts as down after 8 s (deadAfterMs)");
-  await demo.verify(
+  await setNetworkPartition(demo, PARTITION_SIDE_A_NODES, PARTITION_SIDE_B_NODES);
+  printer.printInjectedFault("cut. The other side counts as down after 8 s (deadAfterMs)");
+  await demo.waitUntilCheckPasses(
     "each side sees only its own nodes, names and members",
     FAILURE_DETECTION_TIMEOUT_MS,
     (views) => [
-      ...checkNodesUp(selectStatesOfNodes(views, NORTH_PARTITION_NODES), NORTH_PARTITION_NODES),
-      ...checkNodesUp(selectStatesOfNodes(views, SOUTH_PARTITION_NODES), SOUTH_PARTITION_NODES),
-      ...checkGroupMembers(selectStatesOfNodes(views, NORTH_PARTITION_NODES), [CAIRO_NODE_NAME]),
-      ...checkGroupMembers(selectStatesOfNodes(views, SOUTH_PARTITION_NODES), [
+      ...checkNodesUp(filterStatesByNode(views, PARTITION_SIDE_A_NODES), PARTITION_SIDE_A_NODES),
+      ...checkNodesUp(filterStatesByNode(views, PARTITION_SIDE_B_NODES), PARTITION_SIDE_B_NODES),
+      ...checkGroupMembers(filterStatesByNode(views, PARTITION_SIDE_A_NODES), [CAIRO_NODE_NAME]),
+      ...checkGroupMembers(filterStatesByNode(views, PARTITION_SIDE_B_NODES), [
         DELHI_NODE_NAME,
         PERTH_NODE_NAME,
         PERTH_NODE_NAME,
       ]),
-      ...checkNameHolder(selectStatesOfNodes(views, NORTH_PARTITION_NODES), "billing", undefined),
-      ...checkNameHolder(selectStatesOfNodes(views, SOUTH_PARTITION_NODES), "search", undefined),
+      ...checkNameHolder(filterStatesByNode(views, PARTITION_SIDE_A_NODES), "billing", undefined),
+      ...checkNameHolder(filterStatesByNode(views, PARTITION_SIDE_B_NODES), "search", undefined),
     ],
     () => {
       for (const { nodeName, atMs, event } of demo.eventsOfKind("nodeDown", cutAtMs)) {
@@ -53,25 +53,25 @@ export async function partitionNetwork(demo: DemoCluster): Promise<void> {
     },
   );
   printer.printInfo('both sides continue. In the north, "billing" is free, so cairo registers it too');
-  await demo.node(CAIRO_NODE_NAME).request("serve", { name: "billing" });
-  await demo.verify(
+  await demo.getNodeByName(CAIRO_NODE_NAME).request("serve", { name: "billing" });
+  await demo.waitUntilCheckPasses(
     '"billing" is held twice: by cairo in the north, by delhi in the south',
     DEMO_STEP_TIMEOUT_MS,
     (views) => [
-      ...checkNameHolder(selectStatesOfNodes(views, NORTH_PARTITION_NODES), "billing", CAIRO_NODE_NAME),
-      ...checkNameHolder(selectStatesOfNodes(views, SOUTH_PARTITION_NODES), "billing", DELHI_NODE_NAME),
+      ...checkNameHolder(filterStatesByNode(views, PARTITION_SIDE_A_NODES), "billing", CAIRO_NODE_NAME),
+      ...checkNameHolder(filterStatesByNode(views, PARTITION_SIDE_B_NODES), "billing", DELHI_NODE_NAME),
     ],
   );
   for (let order = 0; order < 3; order += 1)
-    await demo.node(OSLO_NODE_NAME).request("call", { name: "billing" });
-  await demo.node(PERTH_NODE_NAME).request("call", { name: "billing" });
+    await demo.getNodeByName(OSLO_NODE_NAME).request("call", { name: "billing" });
+  await demo.getNodeByName(PERTH_NODE_NAME).request("call", { name: "billing" });
   printer.printInfo("oslo calls cairo's three times, perth calls delhi's once");
-  await demo.verify(
+  await demo.waitUntilCheckPasses(
     "each service counts its own orders: 3 for cairo, 2 for delhi",
     DEMO_STEP_TIMEOUT_MS,
     (views) => [
-      ...checkNameHolder(selectStatesOfNodes(views, NORTH_PARTITION_NODES), "billing", CAIRO_NODE_NAME, 3),
-      ...checkNameHolder(selectStatesOfNodes(views, SOUTH_PARTITION_NODES), "billing", DELHI_NODE_NAME, 2),
+      ...checkNameHolder(filterStatesByNode(views, PARTITION_SIDE_A_NODES), "billing", CAIRO_NODE_NAME, 3),
+      ...checkNameHolder(filterStatesByNode(views, PARTITION_SIDE_B_NODES), "billing", DELHI_NODE_NAME, 2),
     ],
   );
 }
@@ -81,9 +81,9 @@ export async function healPartition(demo: DemoCluster): Promise<void> {
   printer.printSection("The network heals, and a resolver decides the name clash.");
   printer.printInfo("In this demo, the service with more orders keeps the name, and gets all orders.");
   const healedAtMs = demo.now();
-  await setPartition(demo, [], []);
+  await setNetworkPartition(demo, [], []);
   printer.printInfo("healed");
-  await demo.verify(
+  await demo.waitUntilCheckPasses(
     "all four see each other again, and all members of the group",
     FAILURE_DETECTION_TIMEOUT_MS,
     (views) => [
@@ -92,7 +92,7 @@ export async function healPartition(demo: DemoCluster): Promise<void> {
       ...checkNameHolder(views, "search", CAIRO_NODE_NAME),
     ],
   );
-  await demo.verify(
+  await demo.waitUntilCheckPasses(
     "the resolver ran once, in the whole cluster",
     DEMO_STEP_TIMEOUT_MS,
     () => {
@@ -106,17 +106,17 @@ export async function healPartition(demo: DemoCluster): Promise<void> {
       }
     },
   );
-  await demo.verify(
+  await demo.waitUntilCheckPasses(
     "delhi's service lost, and was told why. No other service ended",
     DEMO_STEP_TIMEOUT_MS,
     () => {
-      const losers = servicesKilledByNameConflict(demo, healedAtMs)
+      const losers = findNameConflictLosers(demo, healedAtMs)
         .map(({ nodeName, event }) => `${nodeName} to ${event.winner}`)
         .join(", ");
       return losers === "delhi to cairo" ? [] : [`delhi to lose to cairo, but these lost: ${losers}`];
     },
     () => {
-      for (const { nodeName, atMs, event } of servicesKilledByNameConflict(demo, healedAtMs)) {
+      for (const { nodeName, atMs, event } of findNameConflictLosers(demo, healedAtMs)) {
         printer.printEvent(
           atMs,
           `${nodeName}: its service ended, reason ${event.reason}, winner ${event.winner}`,
@@ -124,26 +124,28 @@ export async function healPartition(demo: DemoCluster): Promise<void> {
       }
     },
   );
-  await demo.verify('all four agree: "billing" is cairo\'s, with 5 orders', DEMO_STEP_TIMEOUT_MS, (views) =>
-    checkNameHolder(views, "billing", CAIRO_NODE_NAME, 5),
+  await demo.waitUntilCheckPasses(
+    'all four agree: "billing" is cairo\'s, with 5 orders',
+    DEMO_STEP_TIMEOUT_MS,
+    (views) => checkNameHolder(views, "billing", CAIRO_NODE_NAME, 5),
   );
   await callService(demo, PERTH_NODE_NAME, "billing", CAIRO_NODE_NAME);
 }
 
-function servicesKilledByNameConflict(
+function findNameConflictLosers(
   demo: DemoCluster,
   sinceMs: number,
 ): readonly EventSeenByNode<"serviceEnded">[] {
   return demo.eventsOfKind("serviceEnded", sinceMs).filter(({ event }) => event.reason === "nameClash");
 }
 
-async function setPartition(
+async function setNetworkPartition(
   demo: DemoCluster,
   left: readonly string[],
   right: readonly string[],
 ): Promise<void> {
   await Promise.all(
-    demo.alive.map((child) => {
+    demo.runningNodes.map((child) => {
       const nodes = left.includes(child.name) ? right : right.includes(child.name) ? left : [];
       return child.request("blockNodes", { nodes });
     }),

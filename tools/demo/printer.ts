@@ -3,7 +3,7 @@ import type { Clock } from "../../src/kernel/clock.ts";
 /** The destination of the demo's output, and whether it supports colour. */
 interface TerminalOutput {
   write(text: string): void;
-  readonly colour: boolean;
+  readonly supportsColour: boolean;
 }
 
 type TextStyle = "bold" | "dim" | "red" | "green" | "yellow" | "cyan";
@@ -33,21 +33,21 @@ export class DemoPrinter {
   readonly #clock: Clock;
   readonly #startMs: number;
   #sectionCount = 0;
-  #passedChecks = 0;
+  #passedCheckCount = 0;
   /** The timestamp of the last printed line. */
-  #lastLineMs: number;
+  #lastLineTimestampMs: number;
   #isMuted = false;
 
   constructor(output: TerminalOutput, clock: Clock) {
     this.#terminalOutput = output;
     this.#clock = clock;
     this.#startMs = clock.now().wallMs;
-    this.#lastLineMs = this.#startMs;
+    this.#lastLineTimestampMs = this.#startMs;
   }
 
   /** The number of checks that have passed. */
-  get passedChecks(): number {
-    return this.#passedChecks;
+  get passedCheckCount(): number {
+    return this.#passedCheckCount;
   }
 
   printTitle(text: string, subtitle: string): void {
@@ -71,13 +71,13 @@ export class DemoPrinter {
   }
 
   /** Prints a fault that the demo injects on purpose. */
-  printFault(text: string): void {
+  printInjectedFault(text: string): void {
     this.#printLine(this.#now(), this.#applyStyle("yellow", "!"), this.#applyStyle("yellow", text));
   }
 
   /** Prints a check that passed on every node. */
   printPassedCheck(text: string): void {
-    this.#passedChecks += 1;
+    this.#passedCheckCount += 1;
     this.#printLine(this.#now(), this.#applyStyle("green", "✓"), this.#applyStyle("green", text));
   }
 
@@ -110,8 +110,8 @@ export class DemoPrinter {
    * decrease.
    */
   #printLine(atMs: number, symbol: string, text: string): void {
-    this.#lastLineMs = Math.max(this.#lastLineMs, atMs);
-    const seconds = ((this.#lastLineMs - this.#startMs) / 1_000).toFixed(2);
+    this.#lastLineTimestampMs = Math.max(this.#lastLineTimestampMs, atMs);
+    const seconds = ((this.#lastLineTimestampMs - this.#startMs) / 1_000).toFixed(2);
     this.#writeToTerminal(
       `${this.#applyStyle("dim", `${seconds.padStart(TIME_COLUMN_WIDTH)} s`)} ${symbol} ${text}\n`,
     );
@@ -123,7 +123,7 @@ export class DemoPrinter {
 
   #applyStyle(style: TextStyle, text: string): string {
     const [on, off] = ANSI_STYLE_CODES[style];
-    return this.#terminalOutput.colour ? `\u001b[${on}m${text}\u001b[${off}m` : text;
+    return this.#terminalOutput.supportsColour ? `\u001b[${on}m${text}\u001b[${off}m` : text;
   }
 }
 
@@ -135,6 +135,6 @@ export function createTerminalOutput(
   const { NO_COLOR = "", TERM } = environment;
   return {
     write: (text) => stream.write(text),
-    colour: stream.isTTY === true && NO_COLOR === "" && TERM !== "dumb",
+    supportsColour: stream.isTTY === true && NO_COLOR === "" && TERM !== "dumb",
   };
 }

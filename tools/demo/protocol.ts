@@ -4,7 +4,7 @@
  * The first message to a node process. It may contain a password, so it is not passed as a command-line argument, which
  * every user of the machine could read.
  */
-export interface NodeSetup {
+export interface NodeStartupConfig {
   readonly name: string;
   readonly cluster: string;
   /** NATS servers, or the port of the embedded bus. */

@@ -8,36 +8,36 @@ import {
   OSLO_NODE_NAME,
   PERTH_NODE_NAME,
 } from "./cluster-layout.ts";
-import { killMessageBrokerHost, killOneNode } from "./crash-steps.ts";
+import { killNodeRunningBroker, killOneNode } from "./crash-steps.ts";
 import type { DemoCluster } from "./demo-cluster.ts";
 import { RequestError } from "./node-process.ts";
 import { healPartition, partitionNetwork } from "./partition-steps.ts";
-import type { NodeSetup } from "./protocol.ts";
+import type { NodeStartupConfig } from "./protocol.ts";
 import { checkGroupMembers, checkNameHolder, checkNodesUp } from "./view-checks.ts";
 
-/** Runs all steps of the demo. Rejects with `StepFailed` at the first step that fails. */
-export async function runScenario(demo: DemoCluster, setup: Omit<NodeSetup, "name">): Promise<void> {
+/** Runs all steps of the demo. Rejects with `DemoStepError` at the first step that fails. */
+export async function runDemoSteps(demo: DemoCluster, setup: Omit<NodeStartupConfig, "name">): Promise<void> {
   await startNodes(demo, setup);
   await registerNames(demo);
   await joinGroups(demo);
   await killOneNode(demo);
   await partitionNetwork(demo);
   await healPartition(demo);
-  if ("port" in setup.bus) await killMessageBrokerHost(demo);
+  if ("port" in setup.bus) await killNodeRunningBroker(demo);
 }
 
-async function startNodes(demo: DemoCluster, setup: Omit<NodeSetup, "name">): Promise<void> {
+async function startNodes(demo: DemoCluster, setup: Omit<NodeStartupConfig, "name">): Promise<void> {
   const { printer } = demo;
   printer.printSection("Five nodes start, each in its own OS process.");
   const start = async (name: string): Promise<void> => {
-    const { osPid } = await demo.start({ ...setup, name });
+    const { osPid } = await demo.startNode({ ...setup, name });
     printer.printInfo(
       `${name} is up: OS process ${osPid}${name === OSLO_NODE_NAME && "port" in setup.bus ? ", which hosts the bus for all" : ""}`,
     );
   };
   await start(OSLO_NODE_NAME);
   await Promise.all([LIMA_NODE_NAME, CAIRO_NODE_NAME, DELHI_NODE_NAME, PERTH_NODE_NAME].map(start));
-  await demo.verify("each of the five sees all five", DEMO_STEP_TIMEOUT_MS, (views) =>
+  await demo.waitUntilCheckPasses("each of the five sees all five", DEMO_STEP_TIMEOUT_MS, (views) =>
     checkNodesUp(views, ALL_NODES),
   );
 }
@@ -45,30 +45,34 @@ async function startNodes(demo: DemoCluster, setup: Omit<NodeSetup, "name">): Pr
 async function registerNames(demo: DemoCluster): Promise<void> {
   const { printer } = demo;
   printer.printSection("They register names, and call each other by name.");
-  await demo.node(LIMA_NODE_NAME).request("serve", { name: "billing" });
+  await demo.getNodeByName(LIMA_NODE_NAME).request("serve", { name: "billing" });
   printer.printInfo('lima registers "billing"');
-  await demo.node(CAIRO_NODE_NAME).request("serve", { name: "search" });
+  await demo.getNodeByName(CAIRO_NODE_NAME).request("serve", { name: "search" });
   printer.printInfo('cairo registers "search"');
   printer.printInfo('delhi and perth both register "leader", at the same time');
-  const leader = await registerConcurrently(demo, "leader", [DELHI_NODE_NAME, PERTH_NODE_NAME]);
-  await demo.verify("all five agree who holds the three names", DEMO_STEP_TIMEOUT_MS, (views) => [
-    ...checkNameHolder(views, "billing", LIMA_NODE_NAME),
-    ...checkNameHolder(views, "search", CAIRO_NODE_NAME),
-    ...checkNameHolder(views, "leader", leader),
-  ]);
+  const leader = await raceToRegisterName(demo, "leader", [DELHI_NODE_NAME, PERTH_NODE_NAME]);
+  await demo.waitUntilCheckPasses(
+    "all five agree who holds the three names",
+    DEMO_STEP_TIMEOUT_MS,
+    (views) => [
+      ...checkNameHolder(views, "billing", LIMA_NODE_NAME),
+      ...checkNameHolder(views, "search", CAIRO_NODE_NAME),
+      ...checkNameHolder(views, "leader", leader),
+    ],
+  );
   await callService(demo, OSLO_NODE_NAME, "billing", LIMA_NODE_NAME);
-  await demo.node(DELHI_NODE_NAME).request("standBy", { name: "billing" });
+  await demo.getNodeByName(DELHI_NODE_NAME).request("standBy", { name: "billing" });
   printer.printInfo('delhi waits until "billing" is free, to register it then');
 }
 
 /** Registers one name on several nodes at once, and checks that one succeeds and the others get NameTakenError. */
-async function registerConcurrently(
+async function raceToRegisterName(
   demo: DemoCluster,
   name: string,
   nodeNames: readonly string[],
 ): Promise<string> {
   const results = await Promise.allSettled(
-    nodeNames.map((nodeName) => demo.node(nodeName).request("serve", { name })),
+    nodeNames.map((nodeName) => demo.getNodeByName(nodeName).request("serve", { name })),
   );
   const winners = nodeNames.filter((_, index) => results[index]?.status === "fulfilled");
   const refused = results.filter(
@@ -77,7 +81,9 @@ async function registerConcurrently(
   );
   const claim = `${winners.join(", ")} got it; the other was told NameTakenError`;
   const hasOneWinner = winners.length === 1 && refused.length === nodeNames.length - 1;
-  await demo.verify(claim, 0, () => (hasOneWinner ? [] : [`one winner among ${JSON.stringify(results)}`]));
+  await demo.waitUntilCheckPasses(claim, 0, () =>
+    hasOneWinner ? [] : [`one winner among ${JSON.stringify(results)}`],
+  );
   return winners[0] ?? "nobody";
 }
 
@@ -86,16 +92,16 @@ async function joinGroups(demo: DemoCluster): Promise<void> {
   printer.printSection("Processes join a group, and one message reaches all of them.");
   const memberNodes = [LIMA_NODE_NAME, CAIRO_NODE_NAME, DELHI_NODE_NAME, PERTH_NODE_NAME, PERTH_NODE_NAME];
   const pids = await Promise.all(
-    memberNodes.map((nodeName) => demo.node(nodeName).request("join", { group: "workers" })),
+    memberNodes.map((nodeName) => demo.getNodeByName(nodeName).request("join", { group: "workers" })),
   );
   printer.printInfo('five processes join "workers": one each on lima, cairo and delhi, two on perth');
-  await demo.verify("all five see the same five members", DEMO_STEP_TIMEOUT_MS, (views) =>
+  await demo.waitUntilCheckPasses("all five see the same five members", DEMO_STEP_TIMEOUT_MS, (views) =>
     checkGroupMembers(views, memberNodes),
   );
   const message = "prices have changed";
-  const count = await demo.node(OSLO_NODE_NAME).request("publish", { group: "workers", message });
+  const count = await demo.getNodeByName(OSLO_NODE_NAME).request("publish", { group: "workers", message });
   printer.printInfo(`oslo publishes ${JSON.stringify(message)} to ${count} members`);
-  await demo.verify("each of the five members got it, once", DEMO_STEP_TIMEOUT_MS, () => {
+  await demo.waitUntilCheckPasses("each of the five members got it, once", DEMO_STEP_TIMEOUT_MS, () => {
     const receivers = demo.eventsOfKind("received").map(({ event }) => event.pid);
     return pids.flatMap((pid) => {
       const times = receivers.filter((receiver) => receiver === pid).length;

@@ -3,7 +3,7 @@ import type { ServiceReply } from "./protocol.ts";
 
 /* Each check returns its unmet expectations as text, one per node whose view of the cluster differs. */
 
-export function selectStatesOfNodes(views: ClusterStateByNode, names: readonly string[]): ClusterStateByNode {
+export function filterStatesByNode(views: ClusterStateByNode, names: readonly string[]): ClusterStateByNode {
   return new Map([...views].filter(([name]) => names.includes(name)));
 }
 
@@ -43,7 +43,7 @@ export function checkGroupMembers(views: ClusterStateByNode, nodes: readonly str
 }
 
 /** Checks that each of the nodes observed a matching event exactly once. */
-export function checkEventSeenOncePerNode<S>(
+export function checkEachNodeSawEventOnce<S>(
   seen: readonly { readonly nodeName: string; readonly event: S }[],
   what: string,
   nodes: readonly string[],

@@ -97,7 +97,7 @@ const RARE_COVERAGE_POINTS = [
   "a long-absent node yields to its replacement",
 ] as const;
 
-export const EXPECTED_COVERAGE_POINTS: readonly string[] = [
+export const REQUIRED_COVERAGE_POINTS: readonly string[] = [
   ...COMMON_COVERAGE_POINTS,
   ...OCCASIONAL_COVERAGE_POINTS,
   ...RARE_COVERAGE_POINTS,

@@ -3,59 +3,59 @@ import type { ClusterMessage } from "../../src/machine/protocol.ts";
 import { DEFAULT_SCOPE } from "../../src/machine/scope-set.ts";
 import type { NodeEffect, NodeInput } from "../../src/machine/types.ts";
 import type { Verdict } from "../../src/resolve/types.ts";
-import type { Invariant } from "./invariant.ts";
-import type { SimNode } from "./machine/node.ts";
-import type { SimulatedCluster } from "./machine/world.ts";
+import type { InvariantChecker } from "./invariant-checker.ts";
+import type { SimulatedCluster } from "./state-machine/cluster.ts";
+import type { SimulatedNode } from "./state-machine/node.ts";
 
 /** Records which coverage points a run reaches, and checks nothing. `coverage-points.ts` lists the expected ones. */
-export class CoverageRecorder implements Invariant {
+export class CoverageRecorder implements InvariantChecker {
   readonly #cluster: SimulatedCluster;
   /**
    * The first arbiter that each node asked for each name. Asking a different one later means that the first was
    * skipped.
    */
-  readonly #firstCoordinatorByName = new Map<string, string>();
+  readonly #firstLockServerByName = new Map<string, string>();
 
   constructor(world: SimulatedCluster) {
     this.#cluster = world;
   }
 
-  afterStateTransition(node: SimNode, input: NodeInput, effects: readonly NodeEffect[]): void {
+  afterStateTransition(node: SimulatedNode, input: NodeInput, effects: readonly NodeEffect[]): void {
     const world: SimulatedCluster = this.#cluster;
     switch (input.kind) {
       case "frame":
         for (const message of input.messages) this.#onMessageReceived(message);
         break;
       case "start":
-        if (this.#hasUnansweredRegistryRequest())
+        if (this.#hasPendingRegistryRequest())
           world.recordCoverage("a node joins while name requests are pending");
         break;
       case "abandon":
         world.recordCoverage("a caller cancels a request");
         break;
       case "retire":
-        if (this.#hasUnansweredRegistryRequest())
+        if (this.#hasPendingRegistryRequest())
           world.recordCoverage("a node leaves while name requests are pending");
         break;
       case "busDisconnected":
-        if (this.#hasUnansweredRegistryRequest(node))
+        if (this.#hasPendingRegistryRequest(node))
           world.recordCoverage("the bus disconnects while a request is pending");
         break;
       case "noResponders":
-        if (world.nodeOf(input.node)?.isAlive === true)
+        if (world.nodeById(input.node)?.isAlive === true)
           world.recordCoverage("a live node gets no responders");
         break;
     }
     for (const effect of effects) this.#onSideEffect(node, effect);
   }
 
-  #onSideEffect(node: SimNode, effect: NodeEffect): void {
+  #onSideEffect(node: SimulatedNode, effect: NodeEffect): void {
     switch (effect.kind) {
       case "answer":
         this.#onRequestAnswered(node, effect);
         return;
       case "nameEvent":
-        this.#onNameEvent(effect.event);
+        this.#onNameRegistryEvent(effect.event);
         return;
       case "send":
         this.#onMessageSent(node, effect.message, effect.to);
@@ -69,10 +69,13 @@ export class CoverageRecorder implements Invariant {
     }
   }
 
-  #onRequestAnswered(node: SimNode, { request, answer }: Extract<NodeEffect, { kind: "answer" }>): void {
+  #onRequestAnswered(
+    node: SimulatedNode,
+    { request, answer }: Extract<NodeEffect, { kind: "answer" }>,
+  ): void {
     const world: SimulatedCluster = this.#cluster;
     const tracked = node.requests.get(request);
-    if (tracked === undefined || tracked.answer !== undefined) return;
+    if (tracked === undefined || tracked.response !== undefined) return;
     const { command } = tracked;
     if (answer.kind === "error") world.recordCoverage(`${command.kind} fails: ${errorCodeOf(answer.error)}`);
     if (answer.kind === "conflict") world.recordCoverage("two updates conflict");
@@ -89,7 +92,7 @@ export class CoverageRecorder implements Invariant {
    * Looks for a second holder across a partition. Each node is asked only about its own processes, which it knows for
    * sure.
    */
-  #recordSplitBrainCoverage(node: SimNode, name: string): void {
+  #recordSplitBrainCoverage(node: SimulatedNode, name: string): void {
     for (const other of this.#cluster.runningNodes) {
       if (other === node || other.stateMachine.names(DEFAULT_SCOPE)?.whereis(name)?.node !== other.id)
         continue;
@@ -98,7 +101,7 @@ export class CoverageRecorder implements Invariant {
     }
   }
 
-  #onNameEvent(event: NameEvent): void {
+  #onNameRegistryEvent(event: NameEvent): void {
     if (event.kind === "unregistered") {
       this.#cluster.recordCoverage(`a name ends: ${describeUnregisterReason(event.reason)}`);
     } else if (event.kind === "clash") {
@@ -106,15 +109,15 @@ export class CoverageRecorder implements Invariant {
     }
   }
 
-  #onMessageSent(node: SimNode, message: ClusterMessage, to: string): void {
+  #onMessageSent(node: SimulatedNode, message: ClusterMessage, to: string): void {
     if (message.kind !== "claim") return;
     const key = `${node.id} ${message.name}`;
-    const first = this.#firstCoordinatorByName.get(key);
-    if (first === undefined) this.#firstCoordinatorByName.set(key, to);
+    const first = this.#firstLockServerByName.get(key);
+    if (first === undefined) this.#firstLockServerByName.set(key, to);
     else if (
       first !== to &&
-      this.#hasUnansweredRegistryRequest(node) &&
-      this.#cluster.nodeOf(first as SimNode["id"])?.isPaused === true
+      this.#hasPendingRegistryRequest(node) &&
+      this.#cluster.nodeById(first as SimulatedNode["id"])?.isPaused === true
     )
       this.#cluster.recordCoverage("a paused arbiter is skipped");
   }
@@ -149,10 +152,12 @@ export class CoverageRecorder implements Invariant {
     }
   }
 
-  #hasUnansweredRegistryRequest(node?: SimNode): boolean {
+  #hasPendingRegistryRequest(node?: SimulatedNode): boolean {
     return this.#cluster.requests.some(
       (tracked) =>
-        tracked.answer === undefined && tracked.node.isAlive && (node === undefined || tracked.node === node),
+        tracked.response === undefined &&
+        tracked.node.isAlive &&
+        (node === undefined || tracked.node === node),
     );
   }
 }

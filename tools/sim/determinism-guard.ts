@@ -6,7 +6,7 @@ import {
 } from "../../src/testing/nondeterministic-apis.ts";
 
 /** The APIs that throw during a run. State machines are synchronous, so `nextTick` and microtasks are banned too. */
-const BANNED_APIS: readonly NondeterministicApi[] = [
+const NONDETERMINISTIC_APIS_TO_BLOCK: readonly NondeterministicApi[] = [
   ...GLOBAL_APIS,
   ...apisOf(process, "process.", ["nextTick"]),
   ...apisOf(globalThis, "", ["queueMicrotask"]),
@@ -19,13 +19,14 @@ export class NondeterminismError extends Error {}
 export function withDeterminismGuard<T>(run: () => T): T {
   const undo: (() => void)[] = [];
   try {
-    for (const api of BANNED_APIS) undo.push(replaceProperty(api, () => throwOnUse(api)));
+    for (const api of NONDETERMINISTIC_APIS_TO_BLOCK)
+      undo.push(replaceProperty(api, () => throwNondeterminismError(api)));
     return run();
   } finally {
     for (const restore of undo) restore();
   }
 }
 
-function throwOnUse({ displayName: shown }: NondeterministicApi): never {
+function throwNondeterminismError({ displayName: shown }: NondeterministicApi): never {
   throw new NondeterminismError(`${shown} is nondeterministic and must not be used in a simulated run`);
 }

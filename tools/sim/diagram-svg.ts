@@ -1,13 +1,13 @@
-import type { Diagram, DiagramRow } from "./diagram.ts";
+import type { DiagramRow, SequenceDiagram } from "./diagram.ts";
 
-const DIAGRAM_LANE_WIDTH_PX = 90;
+const NODE_COLUMN_WIDTH_PX = 90;
 const ROW_HEIGHT_PX = 18;
 const LEFT_MARGIN_PX = 90;
 const TOP_MARGIN_PX = 40;
-/** The width of the text column beside the lanes. */
+/** The width of the text column beside the columns. */
 const TEXT_WIDTH_PX = 620;
 
-const DIAGRAM_LANE_STYLES = {
+const NODE_STATUS_STYLES = {
   up: 'stroke="#555" stroke-width="1.5"',
   paused: 'stroke="#c80" stroke-width="7" stroke-opacity="0.5"',
   offline: 'stroke="#888" stroke-width="1.5" stroke-dasharray="2 4"',
@@ -16,37 +16,43 @@ const DIAGRAM_LANE_STYLES = {
 
 /** Renders the diagram as a complete SVG document. */
 export function diagramToSvg({
-  laneIndexes,
+  columnIndexes,
   rows,
-  omittedRows,
-  diagramLaneTitle,
-  lanes,
+  omittedRowCount,
+  columnTitle,
+  nodeStatusHistory,
   violation,
-}: Diagram): string {
-  const laneXCoordinate = (laneIndex: number): number =>
-    LEFT_MARGIN_PX + laneIndexes.indexOf(laneIndex) * DIAGRAM_LANE_WIDTH_PX;
-  const textX = LEFT_MARGIN_PX + laneIndexes.length * DIAGRAM_LANE_WIDTH_PX;
+}: SequenceDiagram): string {
+  const laneXCoordinate = (columnIndex: number): number =>
+    LEFT_MARGIN_PX + columnIndexes.indexOf(columnIndex) * NODE_COLUMN_WIDTH_PX;
+  const textX = LEFT_MARGIN_PX + columnIndexes.length * NODE_COLUMN_WIDTH_PX;
   const height = TOP_MARGIN_PX + (rows.length + 2) * ROW_HEIGHT_PX;
-  const titles = laneIndexes.map((laneIndex) =>
+  const titles = columnIndexes.map((columnIndex) =>
     drawSvgText(
-      laneXCoordinate(laneIndex),
+      laneXCoordinate(columnIndex),
       TOP_MARGIN_PX - 14,
-      diagramLaneTitle(laneIndex),
+      columnTitle(columnIndex),
       'text-anchor="middle"',
     ),
   );
   const before =
-    omittedRows > 0 ? [drawSvgText(textX, TOP_MARGIN_PX - 14, `… ${omittedRows} rows before these`)] : [];
+    omittedRowCount > 0
+      ? [drawSvgText(textX, TOP_MARGIN_PX - 14, `… ${omittedRowCount} rows before these`)]
+      : [];
   const body = rows.map((row, index) => {
     const y = TOP_MARGIN_PX + index * ROW_HEIGHT_PX;
-    const pieces = laneIndexes.map((laneIndex) =>
-      drawDiagramLaneSegment(laneXCoordinate(laneIndex), y, lanes.stateAt(laneIndex, row.atMs)),
+    const pieces = columnIndexes.map((columnIndex) =>
+      drawLifelineSegment(
+        laneXCoordinate(columnIndex),
+        y,
+        nodeStatusHistory.nodeStatusAt(columnIndex, row.atMs),
+      ),
     );
     const times = row.repeatCount > 1 ? ` (${row.repeatCount} times)` : "";
     return [
       ...pieces,
       drawSvgText(8, y + 4, row.atMs.toFixed(3)),
-      drawSvgEventMarker(row, y, laneXCoordinate, laneIndexes),
+      drawSvgEventMarker(row, y, laneXCoordinate, columnIndexes),
       drawSvgText(textX, y + 4, row.text + times),
     ].join("");
   });
@@ -69,8 +75,8 @@ export function diagramToSvg({
   ].join("\n");
 }
 
-function drawDiagramLaneSegment(x: number, y: number, state: keyof typeof DIAGRAM_LANE_STYLES): string {
-  const style = DIAGRAM_LANE_STYLES[state];
+function drawLifelineSegment(x: number, y: number, state: keyof typeof NODE_STATUS_STYLES): string {
+  const style = NODE_STATUS_STYLES[state];
   if (style === undefined) return "";
   return `<line x1="${x}" y1="${y - ROW_HEIGHT_PX / 2}" x2="${x}" y2="${y + ROW_HEIGHT_PX / 2}" ${style}/>`;
 }
@@ -78,15 +84,15 @@ function drawDiagramLaneSegment(x: number, y: number, state: keyof typeof DIAGRA
 function drawSvgEventMarker(
   row: DiagramRow,
   y: number,
-  laneXCoordinate: (laneIndex: number) => number,
-  laneIndexes: readonly number[],
+  laneXCoordinate: (columnIndex: number) => number,
+  columnIndexes: readonly number[],
 ): string {
-  if (!laneIndexes.includes(row.laneIndex)) return "";
-  const x = laneXCoordinate(row.laneIndex);
-  if (row.from === undefined || !laneIndexes.includes(row.from))
+  if (!columnIndexes.includes(row.columnIndex)) return "";
+  const x = laneXCoordinate(row.columnIndex);
+  if (row.senderColumnIndex === undefined || !columnIndexes.includes(row.senderColumnIndex))
     return `<circle cx="${x}" cy="${y}" r="3.5" fill="#333"/>`;
-  const fromX = laneXCoordinate(row.from);
-  if (!row.isLost)
+  const fromX = laneXCoordinate(row.senderColumnIndex);
+  if (!row.isMessageLost)
     return `<line x1="${fromX}" y1="${y}" x2="${x}" y2="${y}" stroke="#06c" marker-end="url(#head)"/>`;
   const tipX = x - Math.sign(x - fromX) * 20;
   return `<line x1="${fromX}" y1="${y}" x2="${tipX}" y2="${y}" stroke="#b00" stroke-dasharray="4 3"/>${drawSvgText(tipX, y + 4, "✗", 'fill="#b00" text-anchor="middle"')}`;

@@ -1,26 +1,37 @@
 import { SeededRandom } from "../../src/kernel/random.ts";
-import { CONFLICT_RESOLVER_BEHAVIOURS, type Fault, type Operation, type TestPlan } from "./plan.ts";
+import {
+  CONFLICT_RESOLVER_BEHAVIOURS,
+  type PlannedFault,
+  type PlannedOperation,
+  type TestPlan,
+} from "./plan.ts";
 import { RandomPicker } from "./random-picker.ts";
 import {
-  addGroupOperationVariants,
-  addProcessMonitorVariants,
   generateBriefMessageLosses,
+  generateConcurrentNameTakeovers,
   generateCrashDuringNameTakeover,
   generateLargeGroup,
   generateLostRegistrations,
   generateLostReply,
   generateLostSnapshotFrames,
   generateManyGroups,
-  generateQueuedNameTakeovers,
-  generateSlowLinkRaces,
+  generateRacesOverSlowLink,
   generateSplitBrain,
+  randomizeGroupOperations,
+  randomizeMonitorOperations,
 } from "./scenarios.ts";
 
 /** The fault kinds that any plan may get. Only dedicated scenarios generate the others. */
-type FaultKind = Exclude<Fault["kind"], "narrow" | "successor" | "stall" | "break">;
+type FaultKind = Exclude<PlannedFault["kind"], "narrow" | "successor" | "stall" | "break">;
 
 /** Faults that lose no messages and get no live node declared down, so they never cause a name clash. */
-export const LOSSLESS_FAULTS: readonly FaultKind[] = ["depart", "restart", "clog", "drift", "step"];
+export const FAULTS_WITHOUT_MESSAGE_LOSS: readonly FaultKind[] = [
+  "depart",
+  "restart",
+  "clog",
+  "drift",
+  "step",
+];
 
 const DISRUPTIVE_FAULTS: readonly FaultKind[] = [
   "cut",
@@ -33,16 +44,16 @@ const DISRUPTIVE_FAULTS: readonly FaultKind[] = [
 ];
 
 /** Fault durations: long enough for a node to be declared down, or too short for that. */
-const LONG_FAULT_DURATION_RANGE_MS = [9_000, 12_000] as const;
-const SHORT_FAULT_DURATION_RANGE_MS = [50, 3_000] as const;
+const LONG_FAULT_RANGE_MS = [9_000, 12_000] as const;
+const SHORT_FAULT_RANGE_MS = [50, 3_000] as const;
 
 /** A resolver delay that exceeds the resolver timeout even with the worst clock drift. */
-const SLOW_CONFLICT_RESOLVER_DELAY_RANGE_MS = [6_000, 9_000] as const;
+const SLOW_RESOLVER_DELAYS_MS = [6_000, 9_000] as const;
 
 type FaultGenerator = (
   picker: RandomPicker,
   shape: Pick<TestPlan, "nodes" | "processes" | "restAtMs">,
-) => readonly Fault[] | undefined;
+) => readonly PlannedFault[] | undefined;
 
 /**
  * Generates a plan from a seed. Each part has its own random stream, so adding a kind of operation does not change the
@@ -65,7 +76,7 @@ export function generateClusterTestPlan(seed: string, generateReplacementFaults?
       : generateReplacementFaults?.(picker("succession"), common);
   const faults =
     briefLosses?.faults ?? succession ?? generateFaults(picker("faults"), kinds, isLossless, nodes, restAtMs);
-  const operations = addProcessMonitorVariants(
+  const operations = randomizeMonitorOperations(
     picker("watches"),
     generateOperations(picker("operations"), workload),
     faults,
@@ -80,7 +91,7 @@ export function generateClusterTestPlan(seed: string, generateReplacementFaults?
         ]
       : []),
     ...(isDisruptive ? [generateLostReply(picker("unanswered"), common), gaps] : []),
-    ...(isLossless ? [generateSlowLinkRaces(picker("jams"), faults, common)] : []),
+    ...(isLossless ? [generateRacesOverSlowLink(picker("jams"), faults, common)] : []),
     ...(briefLosses === undefined
       ? []
       : [generateLostRegistrations(picker("unread"), briefLosses.faults, timed)]),
@@ -91,20 +102,18 @@ export function generateClusterTestPlan(seed: string, generateReplacementFaults?
   return {
     ...common,
     ...pickReplicationLogSizes(picker("log sizes")),
-    ...(servers.withProbability(0.4) ? { busServers: servers.between(2, 3) } : {}),
+    ...(servers.trueWithProbability(0.4) ? { busServers: servers.integerBetween(2, 3) } : {}),
     // One message per frame. Otherwise all parts of a snapshot would be lost together.
     ...(isDisruptive && gaps.faults.length > 0 ? { frameMessages: 1 } : {}),
-    ...(timeouts.withProbability(0.3) ? { patienceMs: timeouts.pick([3, 40, 300, 2_000]) } : {}),
+    ...(timeouts.trueWithProbability(0.3) ? { patienceMs: timeouts.pickOneOf([3, 40, 300, 2_000]) } : {}),
     delayMs: [0.1, slowest],
     turnMs: [...common.turnMs],
-    resolverMs: lateResolver.withProbability(0.1)
-      ? [...SLOW_CONFLICT_RESOLVER_DELAY_RANGE_MS]
-      : [...common.resolverMs],
+    resolverMs: lateResolver.trueWithProbability(0.1) ? [...SLOW_RESOLVER_DELAYS_MS] : [...common.resolverMs],
     operations: [
-      ...addGroupOperationVariants(picker("members"), operations, common),
+      ...randomizeGroupOperations(picker("members"), operations, common),
       ...generateLargeGroup(picker("assembly"), common),
       ...scenarios.flatMap((scenario) => scenario.operations),
-      ...generateQueuedNameTakeovers(picker("queue"), common),
+      ...generateConcurrentNameTakeovers(picker("queue"), common),
       ...generateManyGroups(picker("crowd"), common),
       ...generateUnregisterRace(picker("disputes"), nodes, common.processes, restAtMs),
       ...(briefLosses?.operations ?? []),
@@ -114,41 +123,44 @@ export function generateClusterTestPlan(seed: string, generateReplacementFaults?
     faults: [
       ...faults,
       ...scenarios.flatMap((scenario) => scenario.faults),
-      ...generateDuplicateFrames(picker("repeats"), nodes, restAtMs),
+      ...generateDuplicateDeliveryFaults(picker("repeats"), nodes, restAtMs),
     ].sort(compareByTime),
   };
 }
 
 /** Picks the cluster size, the timing and the kinds of fault that a plan uses. */
 function pickSimulationSettings(seed: string, shape: RandomPicker) {
-  const swarm = shape.fraction();
+  const swarm = shape.nextFloat();
   const isLossless = swarm < 0.3;
   const hasAllFaults = swarm > 0.8;
-  const kinds = [...LOSSLESS_FAULTS, ...(isLossless ? [] : DISRUPTIVE_FAULTS)].filter(
-    () => hasAllFaults || shape.withProbability(0.5),
+  const kinds = [...FAULTS_WITHOUT_MESSAGE_LOSS, ...(isLossless ? [] : DISRUPTIVE_FAULTS)].filter(
+    () => hasAllFaults || shape.trueWithProbability(0.5),
   );
-  const nodes = shape.between(2, 5);
-  const restAtMs = isLossless ? shape.between(1_500, 4_000) : shape.between(12_000, 20_000);
-  const slowest = shape.pick([2, 10, 50]);
+  const nodes = shape.integerBetween(2, 5);
+  const restAtMs = isLossless ? shape.integerBetween(1_500, 4_000) : shape.integerBetween(12_000, 20_000);
+  const slowest = shape.pickOneOf([2, 10, 50]);
   const common = {
     format: 1,
     seed,
     nodes,
-    processes: shape.between(1, 3),
+    processes: shape.integerBetween(1, 3),
     delayMs: [0.1, slowest],
-    turnMs: [0, shape.pick([0, 1, 5])],
-    probeEveryMs: isLossless ? 250 : shape.pick([100, 250, 500]),
-    resolver: shape.withProbability(0.3) ? "oldest" : shape.pick(CONFLICT_RESOLVER_BEHAVIOURS),
-    resolverMs: [0, shape.pick([1, 100, 2_000])],
+    turnMs: [0, shape.pickOneOf([0, 1, 5])],
+    probeEveryMs: isLossless ? 250 : shape.pickOneOf([100, 250, 500]),
+    resolver: shape.trueWithProbability(0.3) ? "oldest" : shape.pickOneOf(CONFLICT_RESOLVER_BEHAVIOURS),
+    resolverMs: [0, shape.pickOneOf([1, 100, 2_000])],
     restAtMs,
   } as const;
   return { common, kinds, isLossless, slowest };
 }
 
 function pickReplicationLogSizes(picker: RandomPicker): Pick<TestPlan, "logSizes"> {
-  if (!picker.withProbability(0.5)) return {};
+  if (!picker.trueWithProbability(0.5)) return {};
   return {
-    logSizes: { tailOperations: picker.pick([1, 4, 20]), operationsPerMessage: picker.pick([1, 3, 10]) },
+    logSizes: {
+      tailOperations: picker.pickOneOf([1, 4, 20]),
+      operationsPerMessage: picker.pickOneOf([1, 3, 10]),
+    },
   };
 }
 
@@ -162,11 +174,11 @@ function generateFaults(
   isLossless: boolean,
   nodes: number,
   restAtMs: number,
-): Fault[] {
+): PlannedFault[] {
   if (kinds.length === 0) return [];
-  const count = picker.between(1, isLossless ? 8 : 6);
+  const count = picker.integerBetween(1, isLossless ? 8 : 6);
   return Array.from({ length: count }, () =>
-    generateFault(picker, picker.pick(kinds), isLossless, nodes, restAtMs),
+    generateFault(picker, picker.pickOneOf(kinds), isLossless, nodes, restAtMs),
   ).flat();
 }
 
@@ -176,15 +188,15 @@ function generateFault(
   isLossless: boolean,
   nodes: number,
   restAtMs: number,
-): Fault[] {
-  const node = picker.between(0, nodes - 1);
-  const other = (node + picker.between(1, nodes - 1)) % nodes;
-  const atMs = picker.between(400, restAtMs - 200);
+): PlannedFault[] {
+  const node = picker.integerBetween(0, nodes - 1);
+  const other = (node + picker.integerBetween(1, nodes - 1)) % nodes;
+  const atMs = picker.integerBetween(400, restAtMs - 200);
   const most = restAtMs - atMs;
   const pickDuration = (range: readonly [number, number]): number =>
-    Math.min(most, picker.timeInRangeMs(range));
+    Math.min(most, picker.randomMsInRange(range));
   const pickAnyDuration = (): number =>
-    pickDuration(picker.withProbability(0.5) ? LONG_FAULT_DURATION_RANGE_MS : SHORT_FAULT_DURATION_RANGE_MS);
+    pickDuration(picker.trueWithProbability(0.5) ? LONG_FAULT_RANGE_MS : SHORT_FAULT_RANGE_MS);
   switch (kind) {
     case "cut":
       return [
@@ -193,14 +205,14 @@ function generateFault(
           atMs,
           forMs: pickAnyDuration(),
           sides: pickPartitionSides(picker, nodes),
-          blackHole: picker.withProbability(0.4),
+          blackHole: picker.trueWithProbability(0.4),
         },
       ];
     case "deaf":
       return [{ kind, atMs, forMs: pickAnyDuration(), from: node, to: other }];
     case "clog": {
       const forMs = pickDuration([100, 2_000]);
-      const byMs = picker.between(5, isLossless ? 200 : 1_000);
+      const byMs = picker.integerBetween(5, isLossless ? 200 : 1_000);
       return [{ kind, atMs, forMs, from: node, to: other, byMs }];
     }
     case "disconnect":
@@ -210,11 +222,11 @@ function generateFault(
           atMs,
           forMs: pickAnyDuration(),
           node,
-          noticeMs: picker.withProbability(0.5) ? 0 : picker.between(1, 2_000),
+          noticeMs: picker.trueWithProbability(0.5) ? 0 : picker.integerBetween(1, 2_000),
         },
       ];
     case "busRestart":
-      return [{ kind, atMs, forMs: pickDuration([50, 6_000]), spreadMs: picker.between(0, 500) }];
+      return [{ kind, atMs, forMs: pickDuration([50, 6_000]), spreadMs: picker.integerBetween(0, 500) }];
     case "slowConsumer":
       return [{ kind, atMs, node, forMs: pickDuration([10, 400]) }];
     case "pause":
@@ -231,24 +243,25 @@ function generateFault(
           atMs,
           forMs: pickDuration([200, 8_000]),
           node,
-          rate: 1 + (picker.fraction() - 0.5) * (isLossless ? 0.02 : 0.2),
+          rate: 1 + (picker.nextFloat() - 0.5) * (isLossless ? 0.02 : 0.2),
         },
       ];
     case "repeat":
       return [{ kind, atMs, forMs: pickDuration([100, 5_000]), from: node, to: other }];
     case "step":
-      return [{ kind, atMs, node, byMs: picker.between(-30_000, 30_000) }];
+      return [{ kind, atMs, node, byMs: picker.integerBetween(-30_000, 30_000) }];
   }
 }
 
 /** A node crashes or shuts down. Half of the time it restarts later. */
 function generateNodeExit(
   picker: RandomPicker,
-  exit: Extract<Fault, { kind: "crash" | "depart" }>,
+  exit: Extract<PlannedFault, { kind: "crash" | "depart" }>,
   restAtMs: number,
-): Fault[] {
-  if (picker.withProbability(0.5)) return [exit];
-  const laterMs = exit.kind === "crash" ? picker.between(0, 3_000) : picker.between(1_200, 2_500);
+): PlannedFault[] {
+  if (picker.trueWithProbability(0.5)) return [exit];
+  const laterMs =
+    exit.kind === "crash" ? picker.integerBetween(0, 3_000) : picker.integerBetween(1_200, 2_500);
   return [exit, { kind: "restart", atMs: Math.min(restAtMs, exit.atMs + laterMs), node: exit.node }];
 }
 
@@ -260,35 +273,35 @@ function generateNodeStart(
   restAtMs: number,
   atMs: number,
   node: number,
-): Fault[] {
-  if (!isLossless && picker.withProbability(0.3)) return [{ kind: "restart", atMs, node }];
-  const nodeIndex = nodes + picker.between(0, 2);
-  const start: Fault = { kind: "restart", atMs, node: nodeIndex };
-  if (picker.withProbability(0.5)) return [start];
+): PlannedFault[] {
+  if (!isLossless && picker.trueWithProbability(0.3)) return [{ kind: "restart", atMs, node }];
+  const nodeIndex = nodes + picker.integerBetween(0, 2);
+  const start: PlannedFault = { kind: "restart", atMs, node: nodeIndex };
+  if (picker.trueWithProbability(0.5)) return [start];
   return [
     start,
-    { kind: "depart", atMs: Math.min(restAtMs, atMs + picker.between(300, 3_000)), node: nodeIndex },
+    { kind: "depart", atMs: Math.min(restAtMs, atMs + picker.integerBetween(300, 3_000)), node: nodeIndex },
   ];
 }
 
 function pickPartitionSides(picker: RandomPicker, nodes: number): number[][] {
-  const sides: number[][] = picker.withProbability(0.75) ? [[], []] : [[], [], []];
+  const sides: number[][] = picker.trueWithProbability(0.75) ? [[], []] : [[], [], []];
   for (let nodeIndex = 0; nodeIndex < nodes + 3; nodeIndex += 1)
-    (sides[picker.between(0, sides.length - 1)] ?? []).push(nodeIndex);
+    (sides[picker.integerBetween(0, sides.length - 1)] ?? []).push(nodeIndex);
   return sides.filter((side) => side.length > 0);
 }
 
-interface WorkloadDimensions {
+interface WorkloadSize {
   readonly nodes: number;
   readonly processes: number;
   readonly restAtMs: number;
   readonly hasManyOperations: boolean;
 }
 
-function generateOperations(picker: RandomPicker, workload: WorkloadDimensions): Operation[] {
-  const count = picker.between(15, workload.hasManyOperations ? 80 : 60);
-  const names = ["x", "y", "z", "w"].slice(0, picker.between(1, 4));
-  const groups = ["g", "h"].slice(0, picker.between(1, 2));
+function generateOperations(picker: RandomPicker, workload: WorkloadSize): PlannedOperation[] {
+  const count = picker.integerBetween(15, workload.hasManyOperations ? 80 : 60);
+  const names = ["x", "y", "z", "w"].slice(0, picker.integerBetween(1, 4));
+  const groups = ["g", "h"].slice(0, picker.integerBetween(1, 2));
   return Array.from({ length: count }, () => generateOperation(picker, workload, names, groups));
 }
 
@@ -298,28 +311,31 @@ function generateOperations(picker: RandomPicker, workload: WorkloadDimensions):
  */
 function generateRegistrationRaces(
   picker: RandomPicker,
-  faults: readonly Fault[],
+  faults: readonly PlannedFault[],
   {
     nodes,
     processes,
     restAtMs,
     slowestMs,
-  }: Omit<WorkloadDimensions, "hasManyOperations"> & { readonly slowestMs: number },
-): Operation[] {
-  const operations: Operation[] = [];
+  }: Omit<WorkloadSize, "hasManyOperations"> & { readonly slowestMs: number },
+): PlannedOperation[] {
+  const operations: PlannedOperation[] = [];
   for (const [index, fault] of faults.entries()) {
-    if (fault.kind === "drift" || fault.kind === "step" || picker.withProbability(0.4)) continue;
+    if (fault.kind === "drift" || fault.kind === "step" || picker.trueWithProbability(0.4)) continue;
     // Joining or leaving takes a few round trips. Spread the registrations over all of them.
     const isJoinOrLeave = fault.kind === "restart" || fault.kind === "depart";
-    const names = isJoinOrLeave ? picker.between(3, 8) : 1;
+    const names = isJoinOrLeave ? picker.integerBetween(3, 8) : 1;
     for (let name = 0; name < names; name += 1) {
       const fromMs =
-        fault.atMs + (isJoinOrLeave ? picker.between(0, 8 * slowestMs) : picker.between(-30, 10));
-      for (let racer = picker.between(2, 3); racer > 0; racer -= 1) {
-        const node = picker.between(0, nodes - 1);
-        const owner = picker.withProbability(isJoinOrLeave ? 0.9 : 0.5) ? node : picker.between(0, nodes - 1);
-        const process = picker.between(0, processes - 1);
-        const atMs = Math.min(restAtMs, fromMs + picker.between(0, slowestMs));
+        fault.atMs +
+        (isJoinOrLeave ? picker.integerBetween(0, 8 * slowestMs) : picker.integerBetween(-30, 10));
+      for (let racer = picker.integerBetween(2, 3); racer > 0; racer -= 1) {
+        const node = picker.integerBetween(0, nodes - 1);
+        const owner = picker.trueWithProbability(isJoinOrLeave ? 0.9 : 0.5)
+          ? node
+          : picker.integerBetween(0, nodes - 1);
+        const process = picker.integerBetween(0, processes - 1);
+        const atMs = Math.min(restAtMs, fromMs + picker.integerBetween(0, slowestMs));
         operations.push({ kind: "register", atMs, node, name: `b${index}.${name}`, owner, process });
       }
     }
@@ -333,43 +349,56 @@ function generateUnregisterRace(
   nodes: number,
   processes: number,
   restAtMs: number,
-): Operation[] {
-  if (processes < 2 || picker.withProbability(0.7)) return [];
-  const owner = picker.between(0, nodes - 1);
-  const node = (owner + picker.between(1, nodes - 1)) % nodes;
-  const name = picker.pick(["x", "y", "own"]);
-  const atMs = picker.between(350, restAtMs - 600);
+): PlannedOperation[] {
+  if (processes < 2 || picker.trueWithProbability(0.7)) return [];
+  const owner = picker.integerBetween(0, nodes - 1);
+  const node = (owner + picker.integerBetween(1, nodes - 1)) % nodes;
+  const name = picker.pickOneOf(["x", "y", "own"]);
+  const atMs = picker.integerBetween(350, restAtMs - 600);
   const laterMs = atMs + 500;
   return [
     { kind: "register", atMs, node: owner, name, owner, process: 0 },
-    { kind: "takeover", atMs: laterMs + picker.between(0, 20), node: owner, name, owner, process: 1 },
-    { kind: "unregister", atMs: laterMs + picker.between(0, 20), node, name, of: { owner, process: 0 } },
+    { kind: "takeover", atMs: laterMs + picker.integerBetween(0, 20), node: owner, name, owner, process: 1 },
+    {
+      kind: "unregister",
+      atMs: laterMs + picker.integerBetween(0, 20),
+      node,
+      name,
+      of: { owner, process: 0 },
+    },
   ];
 }
 
 function generateOperation(
   picker: RandomPicker,
-  { nodes, processes, restAtMs }: WorkloadDimensions,
+  { nodes, processes, restAtMs }: WorkloadSize,
   names: readonly string[],
   groups: readonly string[],
-): Operation {
-  const atMs = picker.between(350, restAtMs);
+): PlannedOperation {
+  const atMs = picker.integerBetween(350, restAtMs);
   // Include the nodes that join later.
-  const node = picker.between(0, picker.withProbability(0.2) ? nodes + 2 : nodes - 1);
-  const owner = picker.between(0, picker.withProbability(0.2) ? nodes + 2 : nodes - 1);
-  const process = picker.between(0, processes - 1);
-  const name = picker.pick(names);
-  const group = picker.pick(groups);
-  const kind = picker.fraction();
+  const node = picker.integerBetween(0, picker.trueWithProbability(0.2) ? nodes + 2 : nodes - 1);
+  const owner = picker.integerBetween(0, picker.trueWithProbability(0.2) ? nodes + 2 : nodes - 1);
+  const process = picker.integerBetween(0, processes - 1);
+  const name = picker.pickOneOf(names);
+  const group = picker.pickOneOf(groups);
+  const kind = picker.nextFloat();
   if (kind < 0.3)
-    return { kind: "register", atMs, node, name, owner: picker.withProbability(0.7) ? node : owner, process };
+    return {
+      kind: "register",
+      atMs,
+      node,
+      name,
+      owner: picker.trueWithProbability(0.7) ? node : owner,
+      process,
+    };
   if (kind < 0.38) return { kind: "takeover", atMs, node, name, owner, process };
   if (kind < 0.46) return { kind: "transfer", atMs, node, name, owner, process };
   if (kind < 0.52) return { kind: "unregister", atMs, node, name };
   if (kind < 0.56) return { kind: "unregister", atMs, node, name, of: { owner, process } };
-  if (kind < 0.62) return { kind: "update", atMs, node, name, meta: picker.between(0, 9) };
+  if (kind < 0.62) return { kind: "update", atMs, node, name, meta: picker.integerBetween(0, 9) };
   if (kind < 0.68) return { kind: "exit", atMs, node, process };
-  if (kind < 0.8) return { kind: "join", atMs, node, group, process, meta: picker.between(0, 3) };
+  if (kind < 0.8) return { kind: "join", atMs, node, group, process, meta: picker.integerBetween(0, 3) };
   if (kind < 0.88) return { kind: "leave", atMs, node, group, process };
   if (kind < 0.97) {
     return {
@@ -378,7 +407,7 @@ function generateOperation(
       node,
       owner,
       process,
-      forMs: picker.withProbability(0.3) ? picker.between(1, 5_000) : 0,
+      forMs: picker.trueWithProbability(0.3) ? picker.integerBetween(1, 5_000) : 0,
     };
   }
   return { kind: "monitorNode", atMs, node, watched: owner };
@@ -386,28 +415,32 @@ function generateOperation(
 
 function generateSendOperations(
   picker: RandomPicker,
-  { nodes, processes, restAtMs }: WorkloadDimensions,
-): Operation[] {
-  return Array.from({ length: picker.between(0, 40) }, (): Operation => {
+  { nodes, processes, restAtMs }: WorkloadSize,
+): PlannedOperation[] {
+  return Array.from({ length: picker.integerBetween(0, 40) }, (): PlannedOperation => {
     const common = {
-      atMs: picker.between(350, restAtMs),
-      node: picker.between(0, nodes - 1),
-      process: picker.between(0, processes - 1),
-      times: picker.between(1, picker.withProbability(0.2) ? 20 : 3),
+      atMs: picker.integerBetween(350, restAtMs),
+      node: picker.integerBetween(0, nodes - 1),
+      process: picker.integerBetween(0, processes - 1),
+      times: picker.integerBetween(1, picker.trueWithProbability(0.2) ? 20 : 3),
     };
-    const owner = picker.between(0, nodes - 1);
-    const process = picker.between(0, processes - 1);
-    const kind = picker.fraction();
-    const text = picker.fraction();
+    const owner = picker.integerBetween(0, nodes - 1);
+    const process = picker.integerBetween(0, processes - 1);
+    const kind = picker.nextFloat();
+    const text = picker.nextFloat();
     if (kind < 0.4) return { ...common, kind: "publish", group: text < 0.5 ? "g" : "h" };
     const how = kind < 0.75 ? "send" : "call";
     return { ...common, kind: "say", how, to: text < 0.7 ? { owner, process } : { name: "x" } };
   });
 }
 
-function generateDuplicateFrames(picker: RandomPicker, nodes: number, restAtMs: number): Fault[] {
-  if (!picker.withProbability(0.25)) return [];
-  return Array.from({ length: picker.between(1, 3) }, () =>
+function generateDuplicateDeliveryFaults(
+  picker: RandomPicker,
+  nodes: number,
+  restAtMs: number,
+): PlannedFault[] {
+  if (!picker.trueWithProbability(0.25)) return [];
+  return Array.from({ length: picker.integerBetween(1, 3) }, () =>
     generateFault(picker, "repeat", false, nodes, restAtMs),
   ).flat();
 }

@@ -4,7 +4,7 @@
  */
 
 /** A registration, release or lookup of a name. All operations are timed with the same clock. */
-export type TimedNameRegistryAction = TimeSpan & NameRegistryAction;
+export type RecordedOperation = TimeSpan & RegistryOperation;
 
 interface TimeSpan {
   readonly beganMs: number;
@@ -12,7 +12,7 @@ interface TimeSpan {
   readonly endedMs: number;
 }
 
-export type NameRegistryAction =
+export type RegistryOperation =
   /**
    * The name was registered with this token. A failed registration that may still have taken effect has `endedMs`
    * Infinity.
@@ -33,9 +33,9 @@ export type NameRegistryAction =
 /** Describes a history that has no valid sequential order. */
 export interface NonLinearizableHistory {
   /** The longest valid sequence that the search found. */
-  readonly linearizedPrefix: readonly TimedNameRegistryAction[];
+  readonly longestValidOrder: readonly RecordedOperation[];
   /** The operations whose timing allows them to come next, but whose results do not. */
-  readonly stuckAt: readonly TimedNameRegistryAction[];
+  readonly unorderableOperations: readonly RecordedOperation[];
 }
 
 /** The search aborts after visiting this many states. */
@@ -51,71 +51,71 @@ export class SearchLimitError extends Error {}
  * @throws SearchLimitError if the search visits too many states
  */
 export function findLinearizabilityViolation(
-  history: readonly TimedNameRegistryAction[],
+  history: readonly RecordedOperation[],
 ): NonLinearizableHistory | undefined {
   const operations = [...history].sort((left, right) => left.beganMs - right.beganMs);
   const search = new LinearizationSearch(operations);
-  return search.run() ? undefined : search.longestPrefix;
+  return search.run() ? undefined : search.bestPartialResult;
 }
 
 /** The token of the current holder, or 0 if the name is free. */
-type NameRegistryModelState = number;
+type CurrentOwnerToken = number;
 
 class LinearizationSearch {
-  readonly #operations: readonly TimedNameRegistryAction[];
-  readonly #isOperationOrdered: boolean[];
+  readonly #operations: readonly RecordedOperation[];
+  readonly #isLinearizedByIndex: boolean[];
   readonly #visitedStates = new Set<string>();
-  readonly #currentOrder: TimedNameRegistryAction[] = [];
+  readonly #linearizedOperations: RecordedOperation[] = [];
   /** How many completed operations are not ordered yet. Operations that never completed may be left out. */
   #remainingOperationCount: number;
-  longestPrefix: NonLinearizableHistory = { linearizedPrefix: [], stuckAt: [] };
+  bestPartialResult: NonLinearizableHistory = { longestValidOrder: [], unorderableOperations: [] };
 
-  constructor(operations: readonly TimedNameRegistryAction[]) {
+  constructor(operations: readonly RecordedOperation[]) {
     this.#operations = operations;
-    this.#isOperationOrdered = operations.map(() => false);
+    this.#isLinearizedByIndex = operations.map(() => false);
     this.#remainingOperationCount = operations.filter(
       ({ endedMs }) => endedMs !== Number.POSITIVE_INFINITY,
     ).length;
   }
 
   run(): boolean {
-    return this.#extendOrder(0, 0);
+    return this.#linearizeRemaining(0, 0);
   }
 
   /** @param first all operations before this index are already ordered */
-  #extendOrder(state: NameRegistryModelState, first: number): boolean {
+  #linearizeRemaining(state: CurrentOwnerToken, first: number): boolean {
     if (this.#remainingOperationCount === 0) return true;
-    const start = this.#firstUnorderedIndex(first);
-    if (!this.#isNewState(state, start)) return false;
-    const next = this.#candidateOperations(start);
+    const start = this.#firstUnlinearizedIndex(first);
+    if (!this.#markStateVisited(state, start)) return false;
+    const next = this.#possibleNextOperations(start);
     for (const index of next) {
       const operation = this.#operations[index];
       const after = operation === undefined ? undefined : applyOperation(state, operation);
       if (operation === undefined || after === undefined) continue;
       const isCertain = operation.endedMs !== Number.POSITIVE_INFINITY;
-      this.#isOperationOrdered[index] = true;
-      this.#currentOrder.push(operation);
+      this.#isLinearizedByIndex[index] = true;
+      this.#linearizedOperations.push(operation);
       if (isCertain) this.#remainingOperationCount -= 1;
-      if (this.#extendOrder(after, start)) return true;
+      if (this.#linearizeRemaining(after, start)) return true;
       if (isCertain) this.#remainingOperationCount += 1;
-      this.#currentOrder.pop();
-      this.#isOperationOrdered[index] = false;
+      this.#linearizedOperations.pop();
+      this.#isLinearizedByIndex[index] = false;
     }
-    if (this.#currentOrder.length >= this.longestPrefix.linearizedPrefix.length) {
-      const stuckAt = next.flatMap((index) => this.#operations[index] ?? []);
-      this.longestPrefix = { linearizedPrefix: [...this.#currentOrder], stuckAt };
+    if (this.#linearizedOperations.length >= this.bestPartialResult.longestValidOrder.length) {
+      const unorderableOperations = next.flatMap((index) => this.#operations[index] ?? []);
+      this.bestPartialResult = { longestValidOrder: [...this.#linearizedOperations], unorderableOperations };
     }
     return false;
   }
 
   /** Returns the operations that may come next: those that began before any unordered operation ended. */
-  #candidateOperations(start: number): readonly number[] {
+  #possibleNextOperations(start: number): readonly number[] {
     let endsMs = Number.POSITIVE_INFINITY;
     const candidates: number[] = [];
     for (let index = start; index < this.#operations.length; index += 1) {
       const operation = this.#operations[index];
       if (operation === undefined || operation.beganMs > endsMs) break;
-      if (this.#isOperationOrdered[index] === true) continue;
+      if (this.#isLinearizedByIndex[index] === true) continue;
       candidates.push(index);
       endsMs = Math.min(endsMs, operation.endedMs);
     }
@@ -126,17 +126,17 @@ class LinearizationSearch {
       .sort((left, right) => endOf(left) - endOf(right) || left - right);
   }
 
-  #firstUnorderedIndex(first: number): number {
+  #firstUnlinearizedIndex(first: number): number {
     let start = first;
-    while (this.#isOperationOrdered[start] === true) start += 1;
+    while (this.#isLinearizedByIndex[start] === true) start += 1;
     return start;
   }
 
   /** Memoises visited states: the same ordered operations with the same holder would fail again. */
-  #isNewState(state: NameRegistryModelState, start: number): boolean {
+  #markStateVisited(state: CurrentOwnerToken, start: number): boolean {
     const done: number[] = [];
-    for (let index = start; index < this.#isOperationOrdered.length; index += 1) {
-      if (this.#isOperationOrdered[index] === true) done.push(index);
+    for (let index = start; index < this.#isLinearizedByIndex.length; index += 1) {
+      if (this.#isLinearizedByIndex[index] === true) done.push(index);
     }
     const key = `${state} ${start} ${done.join()}`;
     if (this.#visitedStates.has(key)) return false;
@@ -149,9 +149,9 @@ class LinearizationSearch {
 
 /** Returns the state after the operation, or undefined if its result is impossible in this state. */
 function applyOperation(
-  state: NameRegistryModelState,
-  operation: TimedNameRegistryAction,
-): NameRegistryModelState | undefined {
+  state: CurrentOwnerToken,
+  operation: RecordedOperation,
+): CurrentOwnerToken | undefined {
   switch (operation.kind) {
     case "registered":
       return state === 0 ? operation.token : undefined;

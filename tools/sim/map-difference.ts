@@ -1,16 +1,17 @@
 /** The first key whose value differs between two maps. */
 export interface MapDifference {
   readonly key: string;
-  readonly left: string | undefined;
-  readonly right: string | undefined;
+  readonly leftValue: string | undefined;
+  readonly rightValue: string | undefined;
 }
 
-export function firstDifference(
+export function findFirstMapDifference(
   left: ReadonlyMap<string, string>,
   right: ReadonlyMap<string, string>,
 ): MapDifference | undefined {
   for (const key of new Set([...left.keys(), ...right.keys()])) {
-    if (left.get(key) !== right.get(key)) return { key, left: left.get(key), right: right.get(key) };
+    if (left.get(key) !== right.get(key))
+      return { key, leftValue: left.get(key), rightValue: right.get(key) };
   }
   return undefined;
 }

@@ -1,23 +1,23 @@
 import { DEFAULT_TIMES } from "../../src/monitor/settings.ts";
-import type { Fault, Operation, TestPlan } from "./plan.ts";
+import type { PlannedFault, PlannedOperation, TestPlan } from "./plan.ts";
 
 /** Time bounds that invariants derive from a plan's network. All are 0 for a plan without a network. */
 
-export type LinkFault = Extract<Fault, { kind: "stall" | "break" }>;
+export type LinkFault = Extract<PlannedFault, { kind: "stall" | "break" }>;
 
 /** An upper bound for the size of an operation without a payload, with all its protocol messages. */
-const BYTES_PER_OPERATION = 200;
+const MAX_OPERATION_OVERHEAD_BYTES = 200;
 
-export function isLinkFault(fault: Fault): fault is LinkFault {
+export function isLinkFault(fault: PlannedFault): fault is LinkFault {
   return fault.kind === "stall" || fault.kind === "break";
 }
 
-export function busServerIndexOfNode({ network }: TestPlan, nodeIndex: number): number {
+export function brokerIndexOfNode({ network }: TestPlan, nodeIndex: number): number {
   return nodeIndex % (network?.servers ?? 1);
 }
 
 /** The one-way delay of the longest link. */
-export function linkDelayMs({ network }: TestPlan): number {
+export function maxLinkLatencyMs({ network }: TestPlan): number {
   return Math.max(0, ...(network?.links ?? []).map(({ delayMs }) => delayMs));
 }
 
@@ -25,7 +25,7 @@ export function linkDelayMs({ network }: TestPlan): number {
  * The maximum delay that the network adds to a frame: the longest link, plus queues that hold all data of the plan at
  * once.
  */
-export function networkDelayMs(plan: TestPlan): number {
+export function maxNetworkDelayMs(plan: TestPlan): number {
   const { network, operations } = plan;
   if (network === undefined) return 0;
   const slowestLink = Math.min(
@@ -34,34 +34,34 @@ export function networkDelayMs(plan: TestPlan): number {
   const secondsPerByte = 1 / slowestLink + 2 / (network.nodeBytesPerSecond ?? Number.POSITIVE_INFINITY);
   // Each node that starts fetches the tables.
   const copies = plan.nodes + plan.faults.filter(({ kind }) => kind === "restart").length;
-  const bytes = operations.reduce((sum, operation) => sum + estimateOperationTrafficBytes(operation), 0);
-  return linkDelayMs(plan) + 1_000 * copies * bytes * secondsPerByte;
+  const bytes = operations.reduce((sum, operation) => sum + estimateBytesSent(operation), 0);
+  return maxLinkLatencyMs(plan) + 1_000 * copies * bytes * secondsPerByte;
 }
 
-function estimateOperationTrafficBytes(operation: Operation): number {
-  if (operation.kind === "bulk") return BYTES_PER_OPERATION + operation.bytes;
-  if (operation.kind === "crowd") return BYTES_PER_OPERATION * operation.groups;
+function estimateBytesSent(operation: PlannedOperation): number {
+  if (operation.kind === "bulk") return MAX_OPERATION_OVERHEAD_BYTES + operation.bytes;
+  if (operation.kind === "crowd") return MAX_OPERATION_OVERHEAD_BYTES * operation.groups;
   const times = "times" in operation ? operation.times : 1;
-  return times * (BYTES_PER_OPERATION + (operation.kind === "ask" ? operation.answerBytes : 0));
+  return times * (MAX_OPERATION_OVERHEAD_BYTES + (operation.kind === "ask" ? operation.answerBytes : 0));
 }
 
 /** The longest fault of a link that must not take a node down. After it, a heartbeat still has to be sent and to arrive. */
-export function maxLinkFaultMsWithoutNodeDown(kind: LinkFault["kind"], plan: TestPlan): number {
+export function maxSurvivableOutageMs(kind: LinkFault["kind"], plan: TestPlan): number {
   const { busGraceMs, deadAfterMs, heartbeatMs } = DEFAULT_TIMES;
   // A stall looks like silence, which may have begun with the heartbeat before it.
   const limitMs = kind === "break" ? busGraceMs : deadAfterMs - heartbeatMs;
-  return limitMs - heartbeatMs / 2 - linkDelayMs(plan);
+  return limitMs - heartbeatMs / 2 - maxLinkLatencyMs(plan);
 }
 
 /** True if the fault is short enough, and far enough from other faults of links, that it must not take a node down. */
-export function isLinkFaultTooShortForNodeDown(fault: LinkFault, plan: TestPlan): boolean {
-  const recoveryMs = DEFAULT_TIMES.suspectAfterMs + 2 * linkDelayMs(plan);
+export function isSurvivableLinkFault(fault: LinkFault, plan: TestPlan): boolean {
+  const recoveryMs = DEFAULT_TIMES.suspectAfterMs + 2 * maxLinkLatencyMs(plan);
   const isCloseInTime = (other: LinkFault): boolean =>
     other !== fault &&
     other.atMs < fault.atMs + fault.forMs + recoveryMs &&
     fault.atMs < other.atMs + other.forMs + recoveryMs;
   return (
-    fault.forMs <= maxLinkFaultMsWithoutNodeDown(fault.kind, plan) &&
+    fault.forMs <= maxSurvivableOutageMs(fault.kind, plan) &&
     !plan.faults.filter(isLinkFault).some(isCloseInTime)
   );
 }

@@ -1,9 +1,9 @@
-import { LOSSLESS_FAULTS } from "./generate.ts";
+import { FAULTS_WITHOUT_MESSAGE_LOSS } from "./generate.ts";
 import type { TestPlan } from "./plan.ts";
-import { MAX_TOLERATED_MESSAGE_LOSS_DURATION_MS } from "./scenarios.ts";
+import { MAX_HARMLESS_OUTAGE_MS } from "./scenarios.ts";
 
 /** True if the plan never partitions, pauses or crashes nodes, and loses no messages. Names never clash in such a plan. */
-export function isLosslessPlan(plan: TestPlan): boolean {
+export function planLosesNoMessages(plan: TestPlan): boolean {
   // The invariants for lossless plans also expect quick replies.
   if (plan.network !== undefined) return false;
   const hasNewNodes = plan.faults.some(({ kind }) => kind === "restart");
@@ -12,11 +12,11 @@ export function isLosslessPlan(plan: TestPlan): boolean {
     if (fault.kind === "repeat") return true;
     // A lower frame size limit does not separate nodes.
     if (fault.kind === "narrow") return true;
-    if (!LOSSLESS_FAULTS.some((kind) => kind === fault.kind)) return false;
+    if (!FAULTS_WITHOUT_MESSAGE_LOSS.some((kind) => kind === fault.kind)) return false;
     // A new node that finds no peer within `discoveryMs` starts alone, as if it were partitioned.
     if (fault.kind === "clog") return fault.byMs <= (hasNewNodes ? 90 : 500);
     // Adding a node is harmless, but replacing one that may still be running is a crash.
-    return fault.kind !== "restart" || isNodeAbsentWhenFaultOccurs(fault.node, index, plan);
+    return fault.kind !== "restart" || isNodeDownAtFault(fault.node, index, plan);
   });
 }
 
@@ -24,27 +24,27 @@ export function isLosslessPlan(plan: TestPlan): boolean {
  * True if no node ever acts without its peers: the plan is lossless, or only has brief losses on single links while no
  * node joins or leaves. Names never clash in such a plan.
  */
-export function isPartitionFreePlan(plan: TestPlan): boolean {
-  if (isLosslessPlan(plan)) return true;
+export function planHasNoPartitions(plan: TestPlan): boolean {
+  if (planLosesNoMessages(plan)) return true;
   // Nodes that start together on distant servers may find only their neighbours at first.
   if (plan.network !== undefined)
     return (
       plan.nodes === 1 &&
       plan.faults.every(
-        (fault, index) => fault.kind === "restart" && isNodeAbsentWhenFaultOccurs(fault.node, index, plan),
+        (fault, index) => fault.kind === "restart" && isNodeDownAtFault(fault.node, index, plan),
       )
     );
   const others = plan.faults.filter(({ kind }) => kind !== "deaf");
   if (others.some(({ kind }) => kind === "restart" || kind === "depart")) return false;
   const lostMs = plan.faults.reduce((sum, fault) => sum + (fault.kind === "deaf" ? fault.forMs : 0), 0);
-  return lostMs <= MAX_TOLERATED_MESSAGE_LOSS_DURATION_MS && isLosslessPlan({ ...plan, faults: others });
+  return lostMs <= MAX_HARMLESS_OUTAGE_MS && planLosesNoMessages({ ...plan, faults: others });
 }
 
 /** The longest time that a graceful shutdown takes, plus a margin. */
 const MAX_SHUTDOWN_DURATION_MS = 1_100;
 
 /** True if no node runs at `nodeIndex` when the fault at `index` occurs. */
-function isNodeAbsentWhenFaultOccurs(nodeIndex: number, index: number, { faults, nodes }: TestPlan): boolean {
+function isNodeDownAtFault(nodeIndex: number, index: number, { faults, nodes }: TestPlan): boolean {
   for (let earlier = index - 1; earlier >= 0; earlier -= 1) {
     const fault = faults[earlier];
     if ((fault?.kind !== "restart" && fault?.kind !== "depart") || fault.node !== nodeIndex) continue;

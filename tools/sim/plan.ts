@@ -1,5 +1,5 @@
 import { z } from "zod";
-import { CLUSTER_WORKLOAD, parseWorkloadPlan } from "./any-plan.ts";
+import { CLUSTER_WORKLOAD, parsePlanForWorkload } from "./base-plan.ts";
 
 /**
  * A plan describes a simulated run as plain JSON: the nodes, the network timing, and timed lists of operations and
@@ -330,7 +330,7 @@ const operationSchema = z.discriminatedUnion("kind", [
     times: z.number().int().min(1).max(1_000),
   }),
 ]);
-export type Operation = z.infer<typeof operationSchema>;
+export type PlannedOperation = z.infer<typeof operationSchema>;
 
 /** An injected fault, or a node that joins or leaves. */
 const faultSchema = z.discriminatedUnion("kind", [
@@ -433,7 +433,7 @@ const faultSchema = z.discriminatedUnion("kind", [
   /** A link between bus servers loses all frames, and probes across it get "no responders". Shell tier only. */
   z.object({ kind: z.literal("break"), ...startTimeField, forMs: millisecondsSchema, link: indexSchema }),
 ]);
-export type Fault = z.infer<typeof faultSchema>;
+export type PlannedFault = z.infer<typeof faultSchema>;
 
 const bandwidthSchema = z.number().int().min(1).optional();
 
@@ -493,5 +493,5 @@ export type TestPlan = z.infer<typeof testPlanSchema>;
 
 /** @throws SyntaxError if the text is not JSON; Error naming the invalid fields if it is not a cluster plan */
 export function parseTestPlan(text: string): TestPlan {
-  return parseWorkloadPlan(text, testPlanSchema, CLUSTER_WORKLOAD);
+  return parsePlanForWorkload(text, testPlanSchema, CLUSTER_WORKLOAD);
 }

@@ -8,25 +8,25 @@ export class RandomPicker {
     this.#random = random;
   }
 
-  fraction(): number {
+  nextFloat(): number {
     return fraction(this.#random);
   }
 
-  withProbability(probability: number): boolean {
-    return this.fraction() < probability;
+  trueWithProbability(probability: number): boolean {
+    return this.nextFloat() < probability;
   }
 
   /** Returns a random integer in the range, including both ends. */
-  between(min: number, max: number): number {
-    return min + Math.floor(this.fraction() * (max - min + 1));
+  integerBetween(min: number, max: number): number {
+    return min + Math.floor(this.nextFloat() * (max - min + 1));
   }
 
-  pick<T>(list: readonly T[]): T {
-    return list[Math.floor(this.fraction() * list.length)] as T;
+  pickOneOf<T>(list: readonly T[]): T {
+    return list[Math.floor(this.nextFloat() * list.length)] as T;
   }
 
   /** Returns a random time in whole milliseconds, which keeps plans readable. */
-  timeInRangeMs([min, max]: readonly [number, number]): number {
-    return this.between(min, max);
+  randomMsInRange([min, max]: readonly [number, number]): number {
+    return this.integerBetween(min, max);
   }
 }

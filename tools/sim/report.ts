@@ -1,54 +1,56 @@
-import type { AnySimulationPlan } from "./any-plan.ts";
-import { type Diagram, diagramToText, drawDiagram } from "./diagram.ts";
-import type { TraceLine } from "./machine/trace-lines.ts";
+import type { BaseTestPlan } from "./base-plan.ts";
+import { buildSequenceDiagram, diagramToText, type SequenceDiagram } from "./diagram.ts";
 import { shrinkFailingPlan } from "./shrink.ts";
-import type { SimulationTier, SimulatorDescription } from "./tier.ts";
+import type { Simulator, SimulatorInfo } from "./simulator.ts";
+import type { TraceLine } from "./state-machine/trace-lines.ts";
 
 /** The information needed to debug a failing seed. */
-export interface FailureReport<P extends AnySimulationPlan> {
+export interface FailureReport<P extends BaseTestPlan> {
   /** The tier on which the seed fails. */
-  readonly tier: SimulatorDescription;
+  readonly tier: SimulatorInfo;
   readonly seed: string;
   readonly invariant: string;
   readonly seen: string;
   readonly atMs: number;
   /** The smallest plan found that violates the same invariant. */
   readonly plan: P;
-  readonly diagram: Diagram;
+  readonly diagram: SequenceDiagram;
   /** How many runs it took to shrink the plan. */
-  readonly runs: number;
+  readonly shrinkRunCount: number;
 }
 
 /** Shrinks a failing plan, then traces it to draw a diagram. Returns undefined if the plan does not fail. */
-export async function buildFailureReport<P extends AnySimulationPlan>(
+export async function buildFailureReport<P extends BaseTestPlan>(
   failing: P,
-  tier: SimulationTier<P>,
+  tier: Simulator<P>,
 ): Promise<FailureReport<P> | undefined> {
   const shrunk = await shrinkFailingPlan(failing, tier);
   if (shrunk === undefined) return undefined;
   const lines: TraceLine[] = [];
-  const { violation } = await tier.run(shrunk.plan, (line) => lines.push(line));
+  const { violation } = await tier.runPlan(shrunk.plan, (line) => lines.push(line));
   if (violation === undefined) return undefined;
   return {
     tier,
     seed: failing.seed,
     ...violation,
     plan: shrunk.plan,
-    diagram: drawDiagram(lines, shrunk.plan, tier.legend, violation),
-    runs: shrunk.runs,
+    diagram: buildSequenceDiagram(lines, shrunk.plan, tier.diagramConfig, violation),
+    shrinkRunCount: shrunk.runCount,
   };
 }
 
 /** @param file the path of the plan, if it came from a file */
-export function formatReport(report: FailureReport<AnySimulationPlan>, file?: string): string {
+export function formatFailureReport(report: FailureReport<BaseTestPlan>, file?: string): string {
   const replay =
-    file === undefined ? replayCommand(report.tier, report.seed) : simCommand(report.tier, "--plan", file);
+    file === undefined
+      ? formatReplayCommand(report.tier, report.seed)
+      : formatSimulatorCommand(report.tier, "--plan", file);
   return [
     `Seed ${report.seed} breaks a rule: ${report.invariant}`,
     `Seen at ${report.atMs.toFixed(3)} ms: ${report.diagram.violation.seen}`,
     `To rerun: ${replay}`,
     "",
-    `The smallest plan found (${report.runs} runs):`,
+    `The smallest plan found (${report.shrinkRunCount} runs):`,
     formatTestPlan(report.plan),
     "",
     diagramToText(report.diagram),
@@ -56,16 +58,16 @@ export function formatReport(report: FailureReport<AnySimulationPlan>, file?: st
 }
 
 /** Returns the command that reruns a seed and prints its full report. */
-export function replayCommand(tier: Pick<SimulatorDescription, "options">, seed: string): string {
-  return simCommand(tier, "--seed", seed);
+export function formatReplayCommand(tier: Pick<SimulatorInfo, "cliArguments">, seed: string): string {
+  return formatSimulatorCommand(tier, "--seed", seed);
 }
 
-function simCommand(
-  { options }: Pick<SimulatorDescription, "options">,
+function formatSimulatorCommand(
+  { cliArguments }: Pick<SimulatorInfo, "cliArguments">,
   which: "--seed" | "--plan",
   what: string,
 ): string {
-  return ["npm run sim --", ...options, which, shellQuote(what)].join(" ");
+  return ["npm run sim --", ...cliArguments, which, shellQuote(what)].join(" ");
 }
 
 /** Quotes an argument for a POSIX shell. */
@@ -74,7 +76,7 @@ function shellQuote(word: string): string {
 }
 
 /** Formats a plan as JSON, with one line per operation and fault. */
-export function formatTestPlan(plan: AnySimulationPlan): string {
+export function formatTestPlan(plan: BaseTestPlan): string {
   const { operations, faults, ...rest } = plan;
   const list = (each: readonly object[]): string =>
     each.length === 0 ? "[]" : `[\n${each.map((one) => `    ${JSON.stringify(one)}`).join(",\n")}\n  ]`;

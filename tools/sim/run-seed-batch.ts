@@ -1,18 +1,18 @@
 import type { Clock } from "../../src/kernel/clock.ts";
-import type { AnySimulationPlan } from "./any-plan.ts";
+import type { BaseTestPlan } from "./base-plan.ts";
+import type { Simulator } from "./simulator.ts";
 import { type SimulationSummary, SummaryBuilder } from "./summary.ts";
-import type { SimulationTier } from "./tier.ts";
 
 /** How often to report progress and yield to the event loop, so that Ctrl-C and IPC messages are handled. */
 const YIELD_INTERVAL_MS = 250;
 
-export interface SeedBatchOptions<P extends AnySimulationPlan> {
+export interface SeedBatchOptions<P extends BaseTestPlan> {
   /** The number of the first seed. */
   readonly from: number;
   readonly seeds: number;
   /** Runs only every nth seed, because other worker processes run the rest. */
   readonly stride?: number | undefined;
-  readonly tier: SimulationTier<P>;
+  readonly tier: Simulator<P>;
   /** The real clock, used to measure elapsed time. */
   readonly clock: Clock;
   readonly onProgress?: ((summary: SimulationSummary) => void) | undefined;
@@ -26,21 +26,21 @@ export function formatSeedName(number: number): string {
 }
 
 /** Runs the plans of consecutive seeds and summarises the results. */
-export async function runSeedBatch<P extends AnySimulationPlan>(
+export async function runSeedBatch<P extends BaseTestPlan>(
   options: SeedBatchOptions<P>,
 ): Promise<SimulationSummary> {
   const { from, seeds, stride = 1, tier, clock, onProgress, abortSignal } = options;
-  const { run, generate, expectedCoveragePoints } = tier;
-  const builder = new SummaryBuilder(expectedCoveragePoints);
+  const { runPlan, generatePlan, requiredCoveragePoints } = tier;
+  const builder = new SummaryBuilder(requiredCoveragePoints);
   const startedMs = clock.now().monotonicMs;
   let lastYieldMs = startedMs;
   for (let index = 0; index < seeds && abortSignal?.aborted !== true; index += stride) {
-    builder.add(await run(generate(formatSeedName(from + index))));
+    builder.addRunResult(await runPlan(generatePlan(formatSeedName(from + index))));
     const nowMs = clock.now().monotonicMs;
     if (nowMs - lastYieldMs < YIELD_INTERVAL_MS) continue;
     lastYieldMs = nowMs;
-    onProgress?.(builder.summary(nowMs - startedMs));
+    onProgress?.(builder.buildSummary(nowMs - startedMs));
     await new Promise<void>((resolve) => clock.endOfTurn(resolve));
   }
-  return builder.summary(clock.now().monotonicMs - startedMs);
+  return builder.buildSummary(clock.now().monotonicMs - startedMs);
 }

@@ -1,33 +1,33 @@
 import { CoverageRecorder } from "./coverage-recorder.ts";
 import { withDeterminismGuard } from "./determinism-guard.ts";
-import type { Invariant } from "./invariant.ts";
+import type { InvariantChecker } from "./invariant-checker.ts";
 import { CLUSTER_INVARIANTS } from "./invariants/cluster-invariants.ts";
-import { FaultInjector } from "./machine/faults.ts";
-import { OperationRunner } from "./machine/operations.ts";
-import { describeFault, type TraceLine } from "./machine/trace-lines.ts";
-import { SimulatedCluster } from "./machine/world.ts";
-import { generateStateMachineTestPlan } from "./machine-scenarios.ts";
 import type { TestPlan } from "./plan.ts";
+import { SimulatedCluster } from "./state-machine/cluster.ts";
+import { FaultInjector } from "./state-machine/faults.ts";
+import { OperationRunner } from "./state-machine/operations.ts";
+import { describeFault, type TraceLine } from "./state-machine/trace-lines.ts";
+import { generateStateMachineTestPlan } from "./state-machine-scenarios.ts";
 import { InvariantViolation } from "./violation.ts";
 
 /** The time allowed to reach quiescence: enough for failure detection, a bus outage and a request timeout in sequence. */
-export const QUIESCENCE_WAIT_MS = 25_000;
+export const STABILIZATION_PERIOD_MS = 25_000;
 
 /** The invariant name under which unexpected exceptions are reported. */
-export const INVARIANT_STATE_MACHINES_NEVER_THROW = "no machine throws";
+export const INVARIANT_NO_UNCAUGHT_EXCEPTIONS = "no machine throws";
 
 /** How many stack frames to capture for an unexpected exception. */
 const MAX_STACK_FRAMES = 10;
 
 /** An invariant violation as plain data. */
-export interface ViolationData {
+export interface InvariantViolationInfo {
   readonly invariant: string;
   readonly seen: string;
   readonly atMs: number;
 }
 
 /** The result of running one plan. */
-export interface RunResult {
+export interface SimulationResult {
   readonly seed: string;
   readonly events: number;
   /** The run's fingerprint. Identical runs have the same hash. */
@@ -36,27 +36,32 @@ export interface RunResult {
   /** How often each kind of fault was injected. */
   readonly injectedFaults: ReadonlyMap<string, number>;
   /** The kinds of fault that had an observable effect. */
-  readonly faultsThatHadEffect: ReadonlySet<string>;
-  readonly violation: ViolationData | undefined;
+  readonly triggeredFaultKinds: ReadonlySet<string>;
+  readonly violation: InvariantViolationInfo | undefined;
 }
 
-export interface RunOptions {
+export interface SimulationOptions {
   /** The invariants to check instead of the default ones. */
-  readonly invariants?: readonly ((world: SimulatedCluster) => Invariant)[] | undefined;
+  readonly invariants?: readonly ((world: SimulatedCluster) => InvariantChecker)[] | undefined;
   /** Receives a human-readable trace line for each event. */
   readonly tracer?: ((line: TraceLine) => void) | undefined;
 }
 
 /** @param seed a plan, or the seed to generate one from */
-export function runSeed(seed: string | TestPlan, options: RunOptions = {}): RunResult {
+export function simulateSeedOrPlan(
+  seed: string | TestPlan,
+  options: SimulationOptions = {},
+): SimulationResult {
   const plan = typeof seed === "string" ? generateStateMachineTestPlan(seed) : seed;
   // Run without stack traces first, and rerun with them only after an exception. A traced run must not be repeated.
   if (options.tracer === undefined) {
-    const result = withDeterminismGuard(() => withStackTraceLimit(0, () => runStateMachines(plan, options)));
-    if (result.violation?.invariant !== INVARIANT_STATE_MACHINES_NEVER_THROW) return result;
+    const result = withDeterminismGuard(() =>
+      withStackTraceLimit(0, () => simulateStateMachines(plan, options)),
+    );
+    if (result.violation?.invariant !== INVARIANT_NO_UNCAUGHT_EXCEPTIONS) return result;
   }
   return withDeterminismGuard(() =>
-    withStackTraceLimit(MAX_STACK_FRAMES, () => runStateMachines(plan, options)),
+    withStackTraceLimit(MAX_STACK_FRAMES, () => simulateStateMachines(plan, options)),
   );
 }
 
@@ -74,7 +79,7 @@ function withStackTraceLimit<T>(lines: number, run: () => T): T {
   }
 }
 
-function runStateMachines(plan: TestPlan, options: RunOptions): RunResult {
+function simulateStateMachines(plan: TestPlan, options: SimulationOptions): SimulationResult {
   const invariants = [
     ...(options.invariants ?? CLUSTER_INVARIANTS),
     (each: SimulatedCluster) => new CoverageRecorder(each),
@@ -84,10 +89,10 @@ function runStateMachines(plan: TestPlan, options: RunOptions): RunResult {
   return {
     seed: plan.seed,
     events: world.eventCount,
-    hash: world.trace.value,
+    hash: world.traceHash.hexDigest,
     coveragePoints: [...world.coveragePoints],
     injectedFaults: world.injectedFaults,
-    faultsThatHadEffect: world.faultsThatHadEffect,
+    triggeredFaultKinds: world.triggeredFaultKinds,
     violation,
   };
 }
@@ -108,12 +113,12 @@ function executeTestPlan(world: SimulatedCluster): void {
       faults.inject(fault);
     });
   clock.runUntil(plan.restAtMs);
-  faults.endAll();
-  clock.runUntil(plan.restAtMs + QUIESCENCE_WAIT_MS);
+  faults.endAllFaults();
+  clock.runUntil(plan.restAtMs + STABILIZATION_PERIOD_MS);
   world.checkAtEndOfRun();
 }
 
-function runAndCatchViolation(world: SimulatedCluster): ViolationData | undefined {
+function runAndCatchViolation(world: SimulatedCluster): InvariantViolationInfo | undefined {
   try {
     executeTestPlan(world);
     return undefined;
@@ -122,7 +127,7 @@ function runAndCatchViolation(world: SimulatedCluster): ViolationData | undefine
       const { invariant, seen, atMs } = error;
       return { invariant, seen, atMs };
     }
-    return { invariant: INVARIANT_STATE_MACHINES_NEVER_THROW, seen: describeError(error), atMs: world.nowMs };
+    return { invariant: INVARIANT_NO_UNCAUGHT_EXCEPTIONS, seen: describeError(error), atMs: world.nowMs };
   }
 }
 

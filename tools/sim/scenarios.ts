@@ -1,4 +1,4 @@
-import type { Fault, Operation, TestPlan } from "./plan.ts";
+import type { PlannedFault, PlannedOperation, TestPlan } from "./plan.ts";
 import type { RandomPicker } from "./random-picker.ts";
 
 type ClusterSizeAndDuration = Pick<TestPlan, "nodes" | "processes" | "restAtMs">;
@@ -17,79 +17,79 @@ export function generateSplitBrain(
   picker: RandomPicker,
   shape: ClusterSizeAndDuration,
   probability = 1,
-): { readonly operations: Operation[]; readonly faults: Fault[] } {
-  if (probability < 1 && !picker.withProbability(probability)) return { operations: [], faults: [] };
+): { readonly operations: PlannedOperation[]; readonly faults: PlannedFault[] } {
+  if (probability < 1 && !picker.trueWithProbability(probability)) return { operations: [], faults: [] };
   const { nodes, restAtMs } = shape;
-  const count = picker.withProbability(0.6) || nodes < 3 ? 2 : 3;
+  const count = picker.trueWithProbability(0.6) || nodes < 3 ? 2 : 3;
   const sides: number[][] = Array.from({ length: count }, () => []);
-  const turn = picker.between(0, nodes - 1);
+  const turn = picker.integerBetween(0, nodes - 1);
   for (let index = 0; index < nodes + 3; index += 1) {
     // The first nodes go to one side each, so that no side is empty. The others are assigned at random.
-    const side = index < count ? index : picker.between(0, count - 1);
+    const side = index < count ? index : picker.integerBetween(0, count - 1);
     (sides[side] ?? []).push(index < nodes ? (index + turn) % nodes : index);
   }
-  const atMs = picker.between(600, 2_500);
-  const healedAtMs = Math.min(restAtMs - 2_500, atMs + picker.between(5_500, 12_000));
+  const atMs = picker.integerBetween(600, 2_500);
+  const healedAtMs = Math.min(restAtMs - 2_500, atMs + picker.integerBetween(5_500, 12_000));
   // The partition would be too short for both sides to register a name.
   if (healedAtMs < atMs + 200) return { operations: [], faults: [] };
-  const cut: Fault = {
+  const cut: PlannedFault = {
     kind: "cut",
     atMs,
     forMs: healedAtMs - atMs,
     sides,
-    blackHole: picker.withProbability(0.4),
+    blackHole: picker.trueWithProbability(0.4),
   };
-  const names = ["x", "y", "z", "w"].slice(0, picker.between(1, 4));
+  const names = ["x", "y", "z", "w"].slice(0, picker.integerBetween(1, 4));
   const operations = names.flatMap((name) => {
     const claims = sides.map((side) =>
-      generateRegistration(picker, shape, name, side, [atMs + 50, healedAtMs - 50]),
+      generateNameRegistration(picker, shape, name, side, [atMs + 50, healedAtMs - 50]),
     );
     // Sometimes all sides register at the same time, so that the timestamps tie.
-    return picker.withProbability(0.3)
+    return picker.trueWithProbability(0.3)
       ? claims.map((claim) => ({ ...claim, atMs: claims[0]?.atMs ?? atMs }))
       : claims;
   });
-  const faults = picker.withProbability(0.5)
-    ? [cut, ...generateFaultsAfterHeal(picker, shape, healedAtMs)]
+  const faults = picker.trueWithProbability(0.5)
+    ? [cut, ...generateFaultsAfterPartition(picker, shape, healedAtMs)]
     : [cut];
   return { operations, faults };
 }
 
-function generateRegistration(
+function generateNameRegistration(
   picker: RandomPicker,
   { nodes, processes }: ClusterSizeAndDuration,
   name: string,
   side: readonly number[],
   within: readonly [number, number],
-): Operation {
+): PlannedOperation {
   const there = side.filter((nodeIndex) => nodeIndex < nodes);
-  const node = picker.pick(there);
-  const owner = picker.withProbability(0.7) ? node : picker.pick(there);
-  const process = picker.between(0, processes - 1);
-  return { kind: "register", atMs: picker.between(...within), node, name, owner, process };
+  const node = picker.pickOneOf(there);
+  const owner = picker.trueWithProbability(0.7) ? node : picker.pickOneOf(there);
+  const process = picker.integerBetween(0, processes - 1);
+  return { kind: "register", atMs: picker.integerBetween(...within), node, name, owner, process };
 }
 
 /** Generates faults that hit nodes while they resolve clashes after a partition. */
-function generateFaultsAfterHeal(
+function generateFaultsAfterPartition(
   picker: RandomPicker,
   shape: ClusterSizeAndDuration,
   healedAtMs: number,
-): Fault[] {
-  return Array.from({ length: picker.between(1, 3) }, () =>
-    generateFaultAfterHeal(picker, shape, healedAtMs),
+): PlannedFault[] {
+  return Array.from({ length: picker.integerBetween(1, 3) }, () =>
+    generateFaultAfterPartition(picker, shape, healedAtMs),
   );
 }
 
-function generateFaultAfterHeal(
+function generateFaultAfterPartition(
   picker: RandomPicker,
   { nodes, restAtMs }: ClusterSizeAndDuration,
   healedAtMs: number,
-): Fault {
-  const atMs = healedAtMs + picker.between(0, CONFLICT_RESOLUTION_PERIOD_MS);
-  const node = picker.between(0, nodes - 1);
-  const forMs = Math.min(restAtMs - atMs, picker.between(200, 4_000));
+): PlannedFault {
+  const atMs = healedAtMs + picker.integerBetween(0, CONFLICT_RESOLUTION_PERIOD_MS);
+  const node = picker.integerBetween(0, nodes - 1);
+  const forMs = Math.min(restAtMs - atMs, picker.integerBetween(200, 4_000));
   const link = { from: node, to: (node + 1) % nodes };
-  switch (picker.pick(["crash", "pause", "deaf", "disconnect", "clog"] as const)) {
+  switch (picker.pickOneOf(["crash", "pause", "deaf", "disconnect", "clog"] as const)) {
     case "crash":
       return { kind: "crash", atMs, node };
     case "pause":
@@ -97,14 +97,14 @@ function generateFaultAfterHeal(
     case "deaf":
       return { kind: "deaf", atMs, forMs, ...link };
     case "clog":
-      return { kind: "clog", atMs, forMs, ...link, byMs: picker.between(50, 1_000) };
+      return { kind: "clog", atMs, forMs, ...link, byMs: picker.integerBetween(50, 1_000) };
     case "disconnect":
       return {
         kind: "disconnect",
         atMs,
         forMs,
         node,
-        noticeMs: picker.withProbability(0.5) ? 0 : picker.between(1, 500),
+        noticeMs: picker.trueWithProbability(0.5) ? 0 : picker.integerBetween(1, 500),
       };
   }
 }
@@ -113,32 +113,32 @@ function generateFaultAfterHeal(
  * A node joins or leaves while one link is slow, and two nodes race for the same names. The first node's claim or write
  * is then still in flight when the new arbiter gets the second claim.
  */
-export function generateSlowLinkRaces(
+export function generateRacesOverSlowLink(
   picker: RandomPicker,
-  moves: readonly Fault[],
+  moves: readonly PlannedFault[],
   { nodes, processes, restAtMs }: ClusterSizeAndDuration,
-): { readonly operations: Operation[]; readonly faults: Fault[] } {
-  const operations: Operation[] = [];
-  const faults: Fault[] = [];
+): { readonly operations: PlannedOperation[]; readonly faults: PlannedFault[] } {
+  const operations: PlannedOperation[] = [];
+  const faults: PlannedFault[] = [];
   for (const [index, move] of moves.entries()) {
-    if ((move.kind !== "restart" && move.kind !== "depart") || picker.withProbability(0.3)) continue;
-    const from = picker.between(0, nodes - 1);
-    const to = (from + picker.between(1, nodes - 1)) % nodes;
-    const slowAtMs = Math.max(0, move.atMs - picker.between(30, 60));
-    const forMs = Math.min(restAtMs - slowAtMs, picker.between(150, 500));
+    if ((move.kind !== "restart" && move.kind !== "depart") || picker.trueWithProbability(0.3)) continue;
+    const from = picker.integerBetween(0, nodes - 1);
+    const to = (from + picker.integerBetween(1, nodes - 1)) % nodes;
+    const slowAtMs = Math.max(0, move.atMs - picker.integerBetween(30, 60));
+    const forMs = Math.min(restAtMs - slowAtMs, picker.integerBetween(150, 500));
     faults.push({
       kind: "clog",
       atMs: slowAtMs,
       forMs,
       from,
       to,
-      byMs: picker.between(30, MAX_LINK_DELAY_MS),
+      byMs: picker.integerBetween(30, MAX_LINK_DELAY_MS),
     });
-    for (let name = picker.between(4, 10); name > 0; name -= 1) {
-      const other = (from + picker.between(1, nodes - 1)) % nodes;
-      const atMs = Math.min(restAtMs, move.atMs + picker.between(-25, 40));
-      const laterMs = Math.min(restAtMs, atMs + picker.between(0, 80));
-      const process = picker.between(0, processes - 1);
+    for (let name = picker.integerBetween(4, 10); name > 0; name -= 1) {
+      const other = (from + picker.integerBetween(1, nodes - 1)) % nodes;
+      const atMs = Math.min(restAtMs, move.atMs + picker.integerBetween(-25, 40));
+      const laterMs = Math.min(restAtMs, atMs + picker.integerBetween(0, 80));
+      const process = picker.integerBetween(0, processes - 1);
       const common = { kind: "register", name: `j${index}.${name}`, process } as const;
       operations.push({ ...common, atMs, node: from, owner: from });
       operations.push({ ...common, atMs: laterMs, node: other, owner: other });
@@ -154,25 +154,25 @@ export function generateSlowLinkRaces(
 export function generateCrashDuringNameTakeover(
   picker: RandomPicker,
   { nodes, processes, restAtMs, slowestMs }: ClusterSizeAndDuration & { readonly slowestMs: number },
-): { readonly operations: Operation[]; readonly faults: Fault[] } {
-  if (nodes < 3 || !picker.withProbability(0.1)) return { operations: [], faults: [] };
-  const first = picker.between(0, nodes - 1);
-  const second = (first + picker.between(1, nodes - 1)) % nodes;
-  const atMs = picker.between(600, restAtMs - 6_000);
-  const operations = Array.from({ length: picker.between(3, 8) }, (_, index): Operation[] => {
-    const common = { name: `w${index}`, process: picker.between(0, processes - 1) } as const;
-    const laterMs = atMs + picker.between(slowestMs, slowestMs + 300);
+): { readonly operations: PlannedOperation[]; readonly faults: PlannedFault[] } {
+  if (nodes < 3 || !picker.trueWithProbability(0.1)) return { operations: [], faults: [] };
+  const first = picker.integerBetween(0, nodes - 1);
+  const second = (first + picker.integerBetween(1, nodes - 1)) % nodes;
+  const atMs = picker.integerBetween(600, restAtMs - 6_000);
+  const operations = Array.from({ length: picker.integerBetween(3, 8) }, (_, index): PlannedOperation[] => {
+    const common = { name: `w${index}`, process: picker.integerBetween(0, processes - 1) } as const;
+    const laterMs = atMs + picker.integerBetween(slowestMs, slowestMs + 300);
     return [
       { kind: "register", atMs, node: first, owner: first, ...common },
       { kind: "takeover", atMs: laterMs, node: second, owner: second, ...common },
     ];
   }).flat();
-  const pausedAtMs = atMs + picker.fraction() * slowestMs;
+  const pausedAtMs = atMs + picker.nextFloat() * slowestMs;
   return {
     operations,
     faults: [
-      { kind: "pause", atMs: pausedAtMs, forMs: picker.between(3_000, 6_000), node: first },
-      { kind: "crash", atMs: atMs + slowestMs + picker.between(300, 900), node: second },
+      { kind: "pause", atMs: pausedAtMs, forMs: picker.integerBetween(3_000, 6_000), node: first },
+      { kind: "crash", atMs: atMs + slowestMs + picker.integerBetween(300, 900), node: second },
     ],
   };
 }
@@ -184,26 +184,26 @@ export function generateCrashDuringNameTakeover(
 export function generateLostReply(
   picker: RandomPicker,
   { nodes, processes, restAtMs }: ClusterSizeAndDuration,
-): { readonly operations: Operation[]; readonly faults: Fault[] } {
-  if (!picker.withProbability(0.1)) return { operations: [], faults: [] };
-  const owner = picker.between(0, nodes - 1);
-  const node = (owner + picker.between(1, nodes - 1)) % nodes;
-  const atMs = picker.between(600, restAtMs - 11_000);
-  const operations = Array.from({ length: picker.between(1, 3) }, (_, index): Operation[] => {
+): { readonly operations: PlannedOperation[]; readonly faults: PlannedFault[] } {
+  if (!picker.trueWithProbability(0.1)) return { operations: [], faults: [] };
+  const owner = picker.integerBetween(0, nodes - 1);
+  const node = (owner + picker.integerBetween(1, nodes - 1)) % nodes;
+  const atMs = picker.integerBetween(600, restAtMs - 11_000);
+  const operations = Array.from({ length: picker.integerBetween(1, 3) }, (_, index): PlannedOperation[] => {
     const common = {
       kind: "register",
       name: `u${index}`,
       owner,
-      process: picker.between(0, processes - 1),
+      process: picker.integerBetween(0, processes - 1),
     } as const;
     return [
       { ...common, atMs: atMs + 20, node },
-      { ...common, atMs: atMs + picker.between(500, 5_000), node: owner },
+      { ...common, atMs: atMs + picker.integerBetween(500, 5_000), node: owner },
     ];
   }).flat();
   return {
     operations,
-    faults: [{ kind: "deaf", atMs, forMs: picker.between(8_500, 10_500), from: owner, to: node }],
+    faults: [{ kind: "deaf", atMs, forMs: picker.integerBetween(8_500, 10_500), from: owner, to: node }],
   };
 }
 
@@ -214,23 +214,23 @@ export function generateLostReply(
 export function generateBriefMessageLosses(
   picker: RandomPicker,
   { nodes, processes, restAtMs }: ClusterSizeAndDuration,
-): { readonly operations: Operation[]; readonly faults: Fault[] } | undefined {
-  if (!picker.withProbability(0.15)) return undefined;
-  const briefLosses = Array.from({ length: picker.between(1, 2) }, (_, index) => {
-    const from = picker.between(0, nodes - 1);
-    const to = (from + picker.between(1, nodes - 1)) % nodes;
-    const atMs = picker.between(1_000, restAtMs - 3_000);
-    const forMs = picker.between(50, 1_000);
-    const operations = Array.from({ length: picker.between(1, 4) }, (_, name): Operation[] => {
-      const claim = (owner: number, laterMs: number): Operation => ({
+): { readonly operations: PlannedOperation[]; readonly faults: PlannedFault[] } | undefined {
+  if (!picker.trueWithProbability(0.15)) return undefined;
+  const briefLosses = Array.from({ length: picker.integerBetween(1, 2) }, (_, index) => {
+    const from = picker.integerBetween(0, nodes - 1);
+    const to = (from + picker.integerBetween(1, nodes - 1)) % nodes;
+    const atMs = picker.integerBetween(1_000, restAtMs - 3_000);
+    const forMs = picker.integerBetween(50, 1_000);
+    const operations = Array.from({ length: picker.integerBetween(1, 4) }, (_, name): PlannedOperation[] => {
+      const claim = (owner: number, laterMs: number): PlannedOperation => ({
         kind: "register",
         atMs: atMs + laterMs,
         node: owner,
         name: `h${index}.${name}`,
         owner,
-        process: picker.between(0, processes - 1),
+        process: picker.integerBetween(0, processes - 1),
       });
-      return [claim(from, picker.between(0, 30)), claim(to, picker.between(30, forMs))];
+      return [claim(from, picker.integerBetween(0, 30)), claim(to, picker.integerBetween(30, forMs))];
     });
     return { operations: operations.flat(), fault: { kind: "deaf", atMs, forMs, from, to } as const };
   });
@@ -241,7 +241,7 @@ export function generateBriefMessageLosses(
 }
 
 /** The longest total message loss that neither gets a node declared down nor makes an arbiter time out. */
-export const MAX_TOLERATED_MESSAGE_LOSS_DURATION_MS = 2_000;
+export const MAX_HARMLESS_OUTAGE_MS = 2_000;
 
 /**
  * A node is granted names, but its broadcast of the registrations is lost. Other nodes then request the same names,
@@ -249,22 +249,22 @@ export const MAX_TOLERATED_MESSAGE_LOSS_DURATION_MS = 2_000;
  */
 export function generateLostRegistrations(
   picker: RandomPicker,
-  briefLosses: readonly Fault[],
+  briefLosses: readonly PlannedFault[],
   { nodes, processes, restAtMs, slowestMs }: ClusterSizeAndDuration & { readonly slowestMs: number },
-): { readonly operations: Operation[]; readonly faults: Fault[] } {
+): { readonly operations: PlannedOperation[]; readonly faults: PlannedFault[] } {
   const lostMs = briefLosses.reduce((sum, fault) => sum + (fault.kind === "deaf" ? fault.forMs : 0), 0);
-  const forMs = Math.min(200, Math.floor((MAX_TOLERATED_MESSAGE_LOSS_DURATION_MS - lostMs) / (nodes - 1)));
+  const forMs = Math.min(200, Math.floor((MAX_HARMLESS_OUTAGE_MS - lostMs) / (nodes - 1)));
   if (briefLosses.length === 0 || nodes < 3 || forMs < 50) return { operations: [], faults: [] };
-  const from = picker.between(0, nodes - 1);
+  const from = picker.integerBetween(0, nodes - 1);
   const others = Array.from({ length: nodes - 1 }, (_, index) => (from + index + 1) % nodes);
-  const atMs = picker.between(1_000, restAtMs - 3_000);
-  const operations = Array.from({ length: picker.between(4, 8) }, (_, name): Operation[] => {
-    const claim = (owner: number, claimedAtMs: number): Operation => ({
+  const atMs = picker.integerBetween(1_000, restAtMs - 3_000);
+  const operations = Array.from({ length: picker.integerBetween(4, 8) }, (_, name): PlannedOperation[] => {
+    const claim = (owner: number, claimedAtMs: number): PlannedOperation => ({
       ...{ kind: "register", atMs: claimedAtMs, node: owner, name: `n${name}`, owner },
-      process: picker.between(0, processes - 1),
+      process: picker.integerBetween(0, processes - 1),
     });
-    const asked = claim(from, atMs - picker.between(0, slowestMs));
-    return [asked, claim(picker.pick(others), atMs + forMs + picker.between(0, 100))];
+    const asked = claim(from, atMs - picker.integerBetween(0, slowestMs));
+    return [asked, claim(picker.pickOneOf(others), atMs + forMs + picker.integerBetween(0, 100))];
   });
   return {
     operations: operations.flat(),
@@ -276,16 +276,18 @@ export function generateLostRegistrations(
 export function generateLostSnapshotFrames(
   picker: RandomPicker,
   { nodes, processes, restAtMs }: ClusterSizeAndDuration,
-): { readonly operations: Operation[]; readonly faults: Fault[] } {
-  if (restAtMs < 6_000 || !picker.withProbability(0.2)) return { operations: [], faults: [] };
-  const from = picker.between(0, nodes - 1);
-  const newcomer = nodes + picker.between(0, 2);
-  const atMs = picker.between(1_000, restAtMs - 3_000);
-  const forMs = picker.between(300, 2_500);
-  const share = picker.pick([0.1, 0.3, 0.5]);
-  const process = picker.between(0, processes - 1);
+): { readonly operations: PlannedOperation[]; readonly faults: PlannedFault[] } {
+  if (restAtMs < 6_000 || !picker.trueWithProbability(0.2)) return { operations: [], faults: [] };
+  const from = picker.integerBetween(0, nodes - 1);
+  const newcomer = nodes + picker.integerBetween(0, 2);
+  const atMs = picker.integerBetween(1_000, restAtMs - 3_000);
+  const forMs = picker.integerBetween(300, 2_500);
+  const share = picker.pickOneOf([0.1, 0.3, 0.5]);
+  const process = picker.integerBetween(0, processes - 1);
   return {
-    operations: [{ kind: "crowd", atMs: atMs - 400, node: from, process, groups: picker.between(5, 30) }],
+    operations: [
+      { kind: "crowd", atMs: atMs - 400, node: from, process, groups: picker.integerBetween(5, 30) },
+    ],
     faults: [
       { kind: "restart", atMs, node: newcomer },
       { kind: "deaf", atMs, forMs, from, to: newcomer, share },
@@ -297,13 +299,13 @@ export function generateLostSnapshotFrames(
  * All processes of one node take over the same name at once. The requests queue up, and every third may time out after
  * `patienceMs`.
  */
-export function generateQueuedNameTakeovers(
+export function generateConcurrentNameTakeovers(
   picker: RandomPicker,
   { nodes, processes, restAtMs }: ClusterSizeAndDuration,
-): Operation[] {
-  if (processes < 2 || picker.withProbability(0.4)) return [];
-  const atMs = picker.between(600, restAtMs - 200);
-  const node = picker.between(0, nodes - 1);
+): PlannedOperation[] {
+  if (processes < 2 || picker.trueWithProbability(0.4)) return [];
+  const atMs = picker.integerBetween(600, restAtMs - 200);
+  const node = picker.integerBetween(0, nodes - 1);
   return Array.from({ length: processes }, (_, process) => {
     return { kind: "takeover", atMs, node, name: "queue", owner: node, process };
   });
@@ -316,16 +318,16 @@ export function generateQueuedNameTakeovers(
 export function generateManyGroups(
   picker: RandomPicker,
   { nodes, restAtMs }: ClusterSizeAndDuration,
-): Operation[] {
-  if (!picker.withProbability(0.01)) return [];
-  const atMs = picker.between(400, Math.floor(restAtMs / 2));
+): PlannedOperation[] {
+  if (!picker.trueWithProbability(0.01)) return [];
+  const atMs = picker.integerBetween(400, Math.floor(restAtMs / 2));
   return [
     {
       kind: "crowd",
       atMs,
-      node: picker.between(0, nodes - 1),
+      node: picker.integerBetween(0, nodes - 1),
       process: 0,
-      groups: picker.between(1_050, 2_100),
+      groups: picker.integerBetween(1_050, 2_100),
     },
   ];
 }
@@ -334,21 +336,21 @@ export function generateManyGroups(
  * Adds variants to group operations: several processes or duplicates in one call, a rejoin without metadata, and
  * metadata updates.
  */
-export function addGroupOperationVariants(
+export function randomizeGroupOperations(
   picker: RandomPicker,
-  operations: readonly Operation[],
+  operations: readonly PlannedOperation[],
   { processes, restAtMs }: ClusterSizeAndDuration,
-): Operation[] {
-  return operations.flatMap((operation): Operation[] => {
+): PlannedOperation[] {
+  return operations.flatMap((operation): PlannedOperation[] => {
     if (operation.kind !== "join" && operation.kind !== "leave") return [operation];
-    const several = picker.withProbability(0.35)
-      ? Array.from({ length: picker.between(1, 2) }, () => picker.between(0, processes - 1))
+    const several = picker.trueWithProbability(0.35)
+      ? Array.from({ length: picker.integerBetween(1, 2) }, () => picker.integerBetween(0, processes - 1))
       : undefined;
-    const omitsMeta = picker.withProbability(0.3);
-    const isUpdated = picker.withProbability(0.4);
-    const laterMs = operation.atMs + picker.between(1, 2_000);
-    const meta = picker.between(4, 9);
-    const varied: Operation =
+    const omitsMeta = picker.trueWithProbability(0.3);
+    const isUpdated = picker.trueWithProbability(0.4);
+    const laterMs = operation.atMs + picker.integerBetween(1, 2_000);
+    const meta = picker.integerBetween(4, 9);
+    const varied: PlannedOperation =
       operation.kind === "leave" || !omitsMeta
         ? { ...operation, with: several }
         : { ...operation, with: several, meta: undefined };
@@ -362,22 +364,22 @@ export function addGroupOperationVariants(
  * Adds variants to monitors: targets that have already exited, cancelled node monitors, and cancellations that get
  * lost.
  */
-export function addProcessMonitorVariants(
+export function randomizeMonitorOperations(
   picker: RandomPicker,
-  operations: readonly Operation[],
-  faults: readonly Fault[],
-): Operation[] {
+  operations: readonly PlannedOperation[],
+  faults: readonly PlannedFault[],
+): PlannedOperation[] {
   const lost = faults.filter((fault) => fault.kind === "deaf" || fault.kind === "disconnect");
-  return operations.map((operation): Operation => {
+  return operations.map((operation): PlannedOperation => {
     if (operation.kind === "monitor") {
-      const varied = { ...operation, former: picker.withProbability(0.25) };
+      const varied = { ...operation, former: picker.trueWithProbability(0.25) };
       const fault = lost.find(({ atMs }) => atMs > operation.atMs);
-      return fault === undefined || picker.withProbability(0.3)
+      return fault === undefined || picker.trueWithProbability(0.3)
         ? varied
         : { ...varied, ...cancelMonitorDuringMessageLoss(picker, varied, fault) };
     }
-    if (operation.kind !== "monitorNode" || picker.withProbability(0.5)) return operation;
-    return { ...operation, forMs: picker.between(1, 5_000) };
+    if (operation.kind !== "monitorNode" || picker.trueWithProbability(0.5)) return operation;
+    return { ...operation, forMs: picker.integerBetween(1, 5_000) };
   });
 }
 
@@ -385,9 +387,9 @@ export function addProcessMonitorVariants(
 function cancelMonitorDuringMessageLoss(
   picker: RandomPicker,
   { atMs, owner }: { readonly atMs: number; readonly owner: number },
-  fault: Extract<Fault, { kind: "deaf" | "disconnect" }>,
+  fault: Extract<PlannedFault, { kind: "deaf" | "disconnect" }>,
 ) {
-  const forMs = fault.atMs - atMs + picker.between(1, Math.max(1, fault.forMs - 1));
+  const forMs = fault.atMs - atMs + picker.integerBetween(1, Math.max(1, fault.forMs - 1));
   return fault.kind === "deaf"
     ? { forMs, node: fault.from, owner: fault.to }
     : { forMs, node: fault.node, owner };
@@ -397,20 +399,27 @@ function cancelMonitorDuringMessageLoss(
 export function generateLargeGroup(
   picker: RandomPicker,
   { nodes, processes, restAtMs }: ClusterSizeAndDuration,
-): Operation[] {
+): PlannedOperation[] {
   const group = "all";
   const isLarge = nodes * processes > 8;
-  if (!isLarge || !picker.withProbability(0.35)) return [];
-  const fromMs = picker.between(350, restAtMs - 1_000);
+  if (!isLarge || !picker.trueWithProbability(0.35)) return [];
+  const fromMs = picker.integerBetween(350, restAtMs - 1_000);
   const allProcesses = Array.from({ length: processes }, (_, process) => process);
-  const joins = Array.from({ length: nodes }, (_, node): Operation => {
-    const atMs = fromMs + picker.between(0, 400);
-    return { kind: "join", atMs, node, group, process: picker.between(0, processes - 1), with: allProcesses };
+  const joins = Array.from({ length: nodes }, (_, node): PlannedOperation => {
+    const atMs = fromMs + picker.integerBetween(0, 400);
+    return {
+      kind: "join",
+      atMs,
+      node,
+      group,
+      process: picker.integerBetween(0, processes - 1),
+      with: allProcesses,
+    };
   });
-  const leaves = Array.from({ length: picker.between(2, 2 * nodes) }, (): Operation => {
-    const atMs = fromMs + picker.between(400, 1_000);
-    const node = picker.between(0, nodes - 1);
-    return { kind: "leave", atMs, node, group, process: picker.between(0, processes - 1) };
+  const leaves = Array.from({ length: picker.integerBetween(2, 2 * nodes) }, (): PlannedOperation => {
+    const atMs = fromMs + picker.integerBetween(400, 1_000);
+    const node = picker.integerBetween(0, nodes - 1);
+    return { kind: "leave", atMs, node, group, process: picker.integerBetween(0, processes - 1) };
   });
   return [...joins, ...leaves];
 }

@@ -1,22 +1,18 @@
+import { NODE_INDEX_FIELDS, removeUnusedPartitionNodes, renumberedPlans } from "./node-indexes.ts";
+import type { PlannedFault, PlannedOperation, TestPlan } from "./plan.ts";
 import {
-  NODE_INDEX_FIELDS,
-  variantsWithLowerNodeIndexes,
-  withoutUnstartedNodesInPartitions,
-} from "./node-indexes.ts";
-import type { Fault, Operation, TestPlan } from "./plan.ts";
-import {
-  lastActionEndMs,
+  planEndTimeMs,
   type ShrinkStep,
   type ShrinkSteps,
+  shorterVersionsOfFault,
   withEarlierEndTime,
-  withShorterDurations,
 } from "./shrink.ts";
 
 /** Simplifications of a whole plan. Nodes are removed from the end, so the others keep their indexes. */
 const PLAN_SHRINK_STEPS: readonly ShrinkStep<TestPlan>[] = [
   (plan) => (plan.nodes > 1 ? withNodeCount(plan, Math.ceil(plan.nodes / 2)) : undefined),
   (plan) => (plan.nodes > 1 ? withNodeCount(plan, plan.nodes - 1) : undefined),
-  withoutUnstartedNodesInPartitions,
+  removeUnusedPartitionNodes,
   (plan) => (plan.processes > 1 ? { ...plan, processes: 1 } : undefined),
   (plan) => (plan.processes > 1 ? { ...plan, processes: plan.processes - 1 } : undefined),
   ({ busServers, ...plan }) => (busServers === undefined ? undefined : plan),
@@ -29,8 +25,8 @@ const PLAN_SHRINK_STEPS: readonly ShrinkStep<TestPlan>[] = [
   (plan) => (plan.resolver === "oldest" ? undefined : { ...plan, resolver: "oldest" }),
   (plan) => (plan.delayMs[1] > 1 ? { ...plan, delayMs: [1, 1] } : undefined),
   (plan) => (plan.delayMs[1] > 10 ? { ...plan, delayMs: [plan.delayMs[0], 10] } : undefined),
-  (plan) => withEarlierEndTime(plan, lastActionEndMs(plan)),
-  (plan) => withEarlierEndTime(plan, Math.ceil((lastActionEndMs(plan) + plan.restAtMs) / 2)),
+  (plan) => withEarlierEndTime(plan, planEndTimeMs(plan)),
+  (plan) => withEarlierEndTime(plan, Math.ceil((planEndTimeMs(plan) + plan.restAtMs) / 2)),
 ];
 
 function withNodeCount(plan: TestPlan, nodes: number): TestPlan {
@@ -53,16 +49,16 @@ function withNodeCount(plan: TestPlan, nodes: number): TestPlan {
   };
 }
 
-function shrinkFault(fault: Fault): Fault[] {
-  const variants = [...withShorterDurations(fault)];
+function shrinkFault(fault: PlannedFault): PlannedFault[] {
+  const variants = [...shorterVersionsOfFault(fault)];
   if (fault.kind === "disconnect" && fault.noticeMs > 0) variants.push({ ...fault, noticeMs: 0 });
   if (fault.kind === "busRestart" && fault.spreadMs > 0) variants.push({ ...fault, spreadMs: 0 });
   if (fault.kind === "cut" && fault.blackHole) variants.push({ ...fault, blackHole: false });
   return variants;
 }
 
-function shrinkOperation(operation: Operation): Operation[] {
-  const variants: Operation[] = [];
+function shrinkOperation(operation: PlannedOperation): PlannedOperation[] {
+  const variants: PlannedOperation[] = [];
   if ("process" in operation && operation.process > 0) variants.push({ ...operation, process: 0 });
   if (operation.kind === "monitor" && operation.forMs > 0) variants.push({ ...operation, forMs: 0 });
   if ("times" in operation && operation.times > 1) {
@@ -78,8 +74,8 @@ function shrinkOperation(operation: Operation): Operation[] {
 
 /** The shrink steps for cluster plans, on any tier. */
 export const CLUSTER_SHRINK_STEPS: ShrinkSteps<TestPlan> = {
-  changes: PLAN_SHRINK_STEPS,
-  variantsWithLowerNodeIndexes,
-  faults: shrinkFault,
-  operations: shrinkOperation,
+  wholePlanSteps: PLAN_SHRINK_STEPS,
+  renumberedPlans,
+  shrinkFault,
+  shrinkOperation,
 };

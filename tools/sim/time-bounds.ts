@@ -2,7 +2,7 @@ import { CHALLENGE_DELAY_MS } from "../../src/monitor/limits.ts";
 import type { TestPlan } from "./plan.ts";
 
 /** An upper bound for the time from the start of a fault until it gets a node declared down. */
-export const MAX_FAULT_DETECTION_TIME_MS = 25_000;
+export const MAX_FAILURE_DETECTION_MS = 25_000;
 
 /** How many sequential frames two nodes need to reconnect after a node with a duplicate name has shut down. */
 const HANDSHAKE_FRAME_COUNT = 4;
@@ -11,7 +11,7 @@ const HANDSHAKE_FRAME_COUNT = 4;
  * How soon peers must see a node as up again after its duplicate shuts down. They greet it at once, without waiting for
  * a heartbeat.
  */
-export function rediscoveryDeadlineMs({ delayMs, turnMs }: Pick<TestPlan, "delayMs" | "turnMs">): number {
+export function peerRediscoveryDeadlineMs({ delayMs, turnMs }: Pick<TestPlan, "delayMs" | "turnMs">): number {
   // The factor 1.5 allows for slow clocks.
   return 1.5 * CHALLENGE_DELAY_MS + HANDSHAKE_FRAME_COUNT * (delayMs[1] + turnMs[1]);
 }

@@ -6,17 +6,17 @@ export class TraceHash {
   #highBits = 0x9e3779b9;
   #lowBits = 0x85ebca6b;
 
-  add(word: number): void {
+  addNumber(word: number): void {
     this.#lowBits = Math.imul(this.#lowBits ^ word, 0xcc9e2d51);
     this.#lowBits ^= this.#lowBits >>> 15;
     this.#highBits = (Math.imul(this.#highBits, 0x1b873593) + this.#lowBits) | 0;
   }
 
   addText(text: string): void {
-    for (let index = 0; index < text.length; index += 1) this.add(text.charCodeAt(index));
+    for (let index = 0; index < text.length; index += 1) this.addNumber(text.charCodeAt(index));
   }
 
-  get value(): string {
+  get hexDigest(): string {
     const hex = (word: number) => (word >>> 0).toString(16).padStart(8, "0");
     return hex(this.#highBits) + hex(this.#lowBits);
   }

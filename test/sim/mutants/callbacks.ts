@@ -1,21 +1,21 @@
 import {
   INVARIANT_ACKNOWLEDGED_WRITES_PERSIST,
-  INVARIANT_ACTOR_READS_RETURN_SAVED_STATE,
   INVARIANT_AT_MOST_ONE_LEASE_HOLDER,
-  INVARIANT_CALLS_FROM_ACTOR_STOP_HOOK_ARE_SERVED,
-  INVARIANT_EVERY_ACTOR_IS_REACHABLE,
-  INVARIANT_EVERY_NAME_LEASE_CAN_BE_ACQUIRED,
-  INVARIANT_EXACTLY_ONE_SINGLETON_INSTANCE_RUNS,
+  INVARIANT_EVERY_OBJECT_IS_REACHABLE,
+  INVARIANT_EXACTLY_ONE_SINGLETON,
   INVARIANT_FENCING_TOKENS_INCREASE,
+  INVARIANT_HANGING_CALLBACK_IS_LOGGED,
   INVARIANT_HANGING_SINGLETON_FAILS_OVER,
-  INVARIANT_HANGING_USER_CALLBACK_IS_REPORTED,
-  INVARIANT_NO_CALL_FAILS_DURING_GRACEFUL_RESTART,
+  INVARIANT_LEASES_CAN_BE_ACQUIRED,
+  INVARIANT_NO_HEAD_OF_LINE_BLOCKING,
+  INVARIANT_NO_STALE_READS,
   INVARIANT_NODE_DRAIN_MEETS_DEADLINE,
-  INVARIANT_PERSISTED_ACTOR_ALARMS_FIRE,
-  INVARIANT_READS_INCLUDE_ACKNOWLEDGED_WRITES,
-  INVARIANT_SINGLETON_STATE_REACHES_SUCCESSOR,
-  INVARIANT_SLOW_CALL_BLOCKS_ONLY_ITS_ACTOR,
-} from "../../../tools/sim/objects/invariants.ts";
+  INVARIANT_READS_RETURN_SAVED_STATE,
+  INVARIANT_SAVED_ALARMS_FIRE,
+  INVARIANT_SINGLETON_HANDS_OVER_STATE,
+  INVARIANT_STOP_HOOK_CALLS_SUCCEED,
+  INVARIANT_ZERO_DOWNTIME_RESTART,
+} from "../../../tools/sim/durable-objects/invariants.ts";
 import type { Mutant } from "./mutant.ts";
 
 const SINGLETON = "src/features/singleton/singleton.ts";
@@ -36,11 +36,7 @@ function defineMutant(
 export const CALLBACKS: readonly Mutant[] = [
   defineMutant(
     "callbacks: a call that throws after end({ forget }) deletes the state",
-    [
-      INVARIANT_ACKNOWLEDGED_WRITES_PERSIST,
-      INVARIANT_ACTOR_READS_RETURN_SAVED_STATE,
-      INVARIANT_READS_INCLUDE_ACKNOWLEDGED_WRITES,
-    ],
+    [INVARIANT_ACKNOWLEDGED_WRITES_PERSIST, INVARIANT_READS_RETURN_SAVED_STATE, INVARIANT_NO_STALE_READS],
     80,
     "src/features/objects/host/activation/activation.ts",
     "    this.#ending = undefined;\n",
@@ -48,7 +44,7 @@ export const CALLBACKS: readonly Mutant[] = [
   ),
   defineMutant(
     "callbacks: save() in onAlarm clears the alarm",
-    [INVARIANT_PERSISTED_ACTOR_ALARMS_FIRE],
+    [INVARIANT_SAVED_ALARMS_FIRE],
     90,
     "src/features/objects/host/activation/alarm.ts",
     "return this.atMs ?? this.#firingMs;",
@@ -56,7 +52,7 @@ export const CALLBACKS: readonly Mutant[] = [
   ),
   defineMutant(
     "callbacks: a hanging callback is not reported",
-    [INVARIANT_HANGING_USER_CALLBACK_IS_REPORTED],
+    [INVARIANT_HANGING_CALLBACK_IS_LOGGED],
     130,
     "src/runtime/callbacks.ts",
     "      if (!isReported) this.#warn(pending, nowMs);\n",
@@ -64,7 +60,7 @@ export const CALLBACKS: readonly Mutant[] = [
   ),
   defineMutant(
     "callbacks: a long call blocks its whole shard during a drain",
-    [INVARIANT_SLOW_CALL_BLOCKS_ONLY_ITS_ACTOR],
+    [INVARIANT_NO_HEAD_OF_LINE_BLOCKING],
     1_150,
     "src/features/objects/host/shard-closer.ts",
     'if (serves) setGate("open");',
@@ -74,8 +70,8 @@ export const CALLBACKS: readonly Mutant[] = [
     "callbacks: inner waits ignore the deadline of a drain",
     [
       INVARIANT_ACKNOWLEDGED_WRITES_PERSIST,
-      INVARIANT_ACTOR_READS_RETURN_SAVED_STATE,
-      INVARIANT_NO_CALL_FAILS_DURING_GRACEFUL_RESTART,
+      INVARIANT_READS_RETURN_SAVED_STATE,
+      INVARIANT_ZERO_DOWNTIME_RESTART,
     ],
     2_500,
     "src/node/drain.ts",
@@ -92,7 +88,7 @@ export const CALLBACKS: readonly Mutant[] = [
   ),
   defineMutant(
     "callbacks: the last host refuses calls from onStop",
-    [INVARIANT_CALLS_FROM_ACTOR_STOP_HOOK_ARE_SERVED, INVARIANT_NO_CALL_FAILS_DURING_GRACEFUL_RESTART],
+    [INVARIANT_STOP_HOOK_CALLS_SUCCEED, INVARIANT_ZERO_DOWNTIME_RESTART],
     530,
     "src/features/objects/host/shard-closer.ts",
     "return chain.length > 0;",
@@ -100,7 +96,7 @@ export const CALLBACKS: readonly Mutant[] = [
   ),
   defineMutant(
     "callbacks: a store request has no deadline",
-    [INVARIANT_EVERY_ACTOR_IS_REACHABLE, INVARIANT_PERSISTED_ACTOR_ALARMS_FIRE],
+    [INVARIANT_EVERY_OBJECT_IS_REACHABLE, INVARIANT_SAVED_ALARMS_FIRE],
     510,
     "src/features/objects/stores/client/send-to-store.ts",
     "resolve({ failure, late });",
@@ -132,7 +128,7 @@ export const CALLBACKS: readonly Mutant[] = [
   ),
   defineMutant(
     "singletons: the state is not handed over to the next instance",
-    [INVARIANT_SINGLETON_STATE_REACHES_SUCCESSOR],
+    [INVARIANT_SINGLETON_HANDS_OVER_STATE],
     140,
     SINGLETON,
     "this.#updateStatus({ hands: true, stateBytes: state.bytes.length });",
@@ -140,7 +136,7 @@ export const CALLBACKS: readonly Mutant[] = [
   ),
   defineMutant(
     "singletons: stop does not wait for the handler",
-    [INVARIANT_SINGLETON_STATE_REACHES_SUCCESSOR],
+    [INVARIANT_SINGLETON_HANDS_OVER_STATE],
     480,
     SINGLETON,
     "HANDLER_GRACE_MS, role.idle)",
@@ -148,7 +144,7 @@ export const CALLBACKS: readonly Mutant[] = [
   ),
   defineMutant(
     "singletons: the handed-over state is frozen",
-    [INVARIANT_EXACTLY_ONE_SINGLETON_INSTANCE_RUNS, INVARIANT_SINGLETON_STATE_REACHES_SUCCESSOR],
+    [INVARIANT_EXACTLY_ONE_SINGLETON, INVARIANT_SINGLETON_HANDS_OVER_STATE],
     60,
     SINGLETON,
     "state?.mutableCopy()",
@@ -161,12 +157,12 @@ export const CALLBACKS: readonly Mutant[] = [
       { file: SINGLETON, find: "process.onEnd(end);", replace: "" },
       { file: SINGLETON, find: "[hold.lost, this.#leaving.signal]", replace: "[this.#leaving.signal]" },
     ],
-    detectedBy: [INVARIANT_EXACTLY_ONE_SINGLETON_INSTANCE_RUNS],
+    detectedBy: [INVARIANT_EXACTLY_ONE_SINGLETON],
     seeds: 570,
   },
   defineMutant(
     "strict names: a process keeps its name after it exits",
-    [INVARIANT_EVERY_NAME_LEASE_CAN_BE_ACQUIRED],
+    [INVARIANT_LEASES_CAN_BE_ACQUIRED],
     60,
     "src/node/strict/leases.ts",
     "if (leases.size > 0) void this.#release(",

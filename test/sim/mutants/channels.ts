@@ -1,15 +1,15 @@
 import {
-  INVARIANT_ACTOR_LOAD_IS_INDEPENDENT_OF_CLIENT_COUNT,
-  INVARIANT_CHANNEL_BROADCASTS_KEEP_ORDER,
-  INVARIANT_CHANNEL_CLIENT_LAG_IS_BOUNDED,
-  INVARIANT_CHANNEL_MESSAGES_HAVE_NO_GAPS,
-  INVARIANT_CLIENT_CALLS_APPLY_AT_MOST_ONCE,
+  INVARIANT_BROADCASTS_KEEP_ORDER,
+  INVARIANT_CALLS_APPLY_AT_MOST_ONCE,
   INVARIANT_CLIENT_CALLS_KEEP_ORDER,
-  INVARIANT_CLIENTS_READ_THEIR_OWN_WRITES,
-  INVARIANT_CLIENTS_SEE_MONOTONIC_OBJECT_STATE,
-  INVARIANT_CLIENTS_SEE_ONLY_PERSISTED_DATA,
-  INVARIANT_NO_LEAKS_AFTER_CLIENTS_DISCONNECT,
-  INVARIANT_VALID_CURSOR_RESUMES_MESSAGE_STREAM,
+  INVARIANT_CLIENT_LAG_IS_BOUNDED,
+  INVARIANT_CLIENTS_SEE_ONLY_SAVED_DATA,
+  INVARIANT_CURSOR_RESUMES_STREAM,
+  INVARIANT_MONOTONIC_READS,
+  INVARIANT_NO_LEAKS_AFTER_DISCONNECT,
+  INVARIANT_NO_MESSAGE_GAPS,
+  INVARIANT_NO_THUNDERING_HERD,
+  INVARIANT_READ_YOUR_WRITES,
 } from "../../../tools/sim/channels/invariants.ts";
 import type { Mutant } from "./mutant.ts";
 
@@ -34,7 +34,7 @@ function defineMutant(
 export const CHANNELS: readonly Mutant[] = [
   defineMutant(
     "every log has the same base cursor",
-    [INVARIANT_CHANNEL_CLIENT_LAG_IS_BOUNDED],
+    [INVARIANT_CLIENT_LAG_IS_BOUNDED],
     1_500,
     LOG,
     "base: random()",
@@ -42,7 +42,7 @@ export const CHANNELS: readonly Mutant[] = [
   ),
   defineMutant(
     "a repeated batch is logged again",
-    [INVARIANT_CHANNEL_BROADCASTS_KEEP_ORDER],
+    [INVARIANT_BROADCASTS_KEEP_ORDER],
     600,
     LOG,
     "if (number <= (state.writers.get(writer)?.[0] ?? 0)) return headOf(state);",
@@ -50,7 +50,7 @@ export const CHANNELS: readonly Mutant[] = [
   ),
   defineMutant(
     "an unknown cursor causes a reset without a new read",
-    [INVARIANT_VALID_CURSOR_RESUMES_MESSAGE_STREAM],
+    [INVARIANT_CURSOR_RESUMES_STREAM],
     600,
     MIRROR,
     "this.#completeRead >= firstRead",
@@ -58,7 +58,7 @@ export const CHANNELS: readonly Mutant[] = [
   ),
   defineMutant(
     "a replay repeats the last message",
-    [INVARIANT_CHANNEL_MESSAGES_HAVE_NO_GAPS],
+    [INVARIANT_NO_MESSAGE_GAPS],
     60,
     MIRROR,
     "index > last",
@@ -66,7 +66,7 @@ export const CHANNELS: readonly Mutant[] = [
   ),
   defineMutant(
     "every join with an unknown cursor reads the log",
-    [INVARIANT_ACTOR_LOAD_IS_INDEPENDENT_OF_CLIENT_COUNT],
+    [INVARIANT_NO_THUNDERING_HERD],
     30,
     "src/addons/channels/history/history.ts",
     "if (!this.#isReading) void this.#readAll();",
@@ -74,7 +74,7 @@ export const CHANNELS: readonly Mutant[] = [
   ),
   defineMutant(
     "a watch accepts an older version",
-    [INVARIANT_CLIENTS_SEE_MONOTONIC_OBJECT_STATE],
+    [INVARIANT_MONOTONIC_READS],
     1_500,
     "src/features/objects/version.ts",
     "return turn < other[2] || (turn === other[2] && seq < other[1]);",
@@ -82,7 +82,7 @@ export const CHANNELS: readonly Mutant[] = [
   ),
   defineMutant(
     "a watch keeps waiting for a dead owner",
-    [INVARIANT_CHANNEL_CLIENT_LAG_IS_BOUNDED],
+    [INVARIANT_CLIENT_LAG_IS_BOUNDED],
     600,
     LOOP,
     "return signal.aborted ? 0 : this.#onError(error);",
@@ -90,7 +90,7 @@ export const CHANNELS: readonly Mutant[] = [
   ),
   defineMutant(
     "waiting reads are not released when their object stops",
-    [INVARIANT_CHANNEL_CLIENT_LAG_IS_BOUNDED],
+    [INVARIANT_CLIENT_LAG_IS_BOUNDED],
     600,
     ACTIVATION,
     "this.waitingReads?.close();",
@@ -98,7 +98,7 @@ export const CHANNELS: readonly Mutant[] = [
   ),
   defineMutant(
     "a save does not wake waiting reads",
-    [INVARIANT_CHANNEL_CLIENT_LAG_IS_BOUNDED],
+    [INVARIANT_CLIENT_LAG_IS_BOUNDED],
     30,
     ACTIVATION,
     "this.waitingReads?.onSaved();",
@@ -106,7 +106,7 @@ export const CHANNELS: readonly Mutant[] = [
   ),
   defineMutant(
     "reads see changes that are not saved",
-    [INVARIANT_CLIENTS_SEE_ONLY_PERSISTED_DATA],
+    [INVARIANT_CLIENTS_SEE_ONLY_SAVED_DATA],
     100,
     "src/features/objects/host/activation/object-state.ts",
     "const { latest, saved } = this.#saver;",
@@ -114,7 +114,7 @@ export const CHANNELS: readonly Mutant[] = [
   ),
   defineMutant(
     "a watch that ends keeps its object active",
-    [INVARIANT_NO_LEAKS_AFTER_CLIENTS_DISCONNECT],
+    [INVARIANT_NO_LEAKS_AFTER_DISCONNECT],
     30,
     LOOP,
     "if (request?.isWaiting === true)\n",
@@ -122,7 +122,7 @@ export const CHANNELS: readonly Mutant[] = [
   ),
   defineMutant(
     "a call is answered before the refresh",
-    [INVARIANT_CLIENTS_READ_THEIR_OWN_WRITES],
+    [INVARIANT_READ_YOUR_WRITES],
     30,
     CALLS,
     "await value.refresh(subscriber);",
@@ -138,7 +138,7 @@ export const CHANNELS: readonly Mutant[] = [
   ),
   defineMutant(
     "a retried call runs again after its stored reply is evicted",
-    [INVARIANT_CLIENT_CALLS_APPLY_AT_MOST_ONCE],
+    [INVARIANT_CALLS_APPLY_AT_MOST_ONCE],
     200,
     "src/features/objects/host/activation/answers.ts",
     "return forgottenMs > 0 &&",

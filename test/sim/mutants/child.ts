@@ -1,4 +1,4 @@
-import type { SimulationTierName } from "../../../tools/sim/tiers.ts";
+import type { SimulatorName } from "../../../tools/sim/simulators.ts";
 import { trySeed } from "./simulate.ts";
 
 // Entry point of the child process, bundled with the mutated source: `node <bundle> <tier> <seed count> [seed to try
@@ -7,7 +7,7 @@ const [tier, count, firstSeed] = process.argv.slice(2);
 const seeds = Array.from({ length: Number(count) }, (_, seed) => seed);
 if (firstSeed !== undefined) seeds.unshift(Number(firstSeed));
 for (const seed of seeds) {
-  const failure = await trySeed(seed, tier as SimulationTierName);
+  const failure = await trySeed(seed, tier as SimulatorName);
   if (failure !== undefined) process.stdout.write(`${JSON.stringify(failure)}\n`);
 }
 process.stdout.write(`${JSON.stringify({ tried: Number(count) })}\n`);

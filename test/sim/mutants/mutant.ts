@@ -1,4 +1,4 @@
-import type { SimulationTierName } from "../../../tools/sim/tiers.ts";
+import type { SimulatorName } from "../../../tools/sim/simulators.ts";
 
 /** A text replacement in one source file. */
 export interface Edit {
@@ -16,7 +16,7 @@ export interface Mutant {
   /** Harmless edits that make the bug easier to trigger. With only these applied, every invariant must still hold. */
   readonly setupEdits?: readonly Edit[] | undefined;
   /** The simulator tier to run. Default: `machine`. */
-  readonly tier?: SimulationTierName | undefined;
+  readonly tier?: SimulatorName | undefined;
   /** The invariants that are expected to detect the bug. A failure of any other invariant does not count. */
   readonly detectedBy: readonly string[];
   /** A minimal plan in `test/sim/regressions` that fails when this bug is planted. */

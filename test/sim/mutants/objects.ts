@@ -1,18 +1,18 @@
 import {
   INVARIANT_ACKNOWLEDGED_WRITES_PERSIST,
-  INVARIANT_ACTOR_ALARMS_FIRE_ON_TIME,
-  INVARIANT_ACTOR_CALLS_KEEP_ORDER,
-  INVARIANT_ACTOR_READS_RETURN_SAVED_STATE,
-  INVARIANT_DEADLOCKING_ACTOR_CALLS_ARE_REJECTED,
-  INVARIANT_EVERY_ACTOR_IS_REACHABLE,
-  INVARIANT_IDLE_ACTORS_DO_NOT_LEAK,
-  INVARIANT_NO_ACTOR_CALL_OR_ALARM_RUNS_TWICE,
-  INVARIANT_NO_ACTOR_CALL_RUNS_ON_STALE_OWNER,
-  INVARIANT_NO_CALL_FAILS_DURING_GRACEFUL_RESTART,
-  INVARIANT_PERSISTED_ACTOR_ALARMS_FIRE,
-  INVARIANT_READS_INCLUDE_ACKNOWLEDGED_WRITES,
-  INVARIANT_REJECTED_ACTOR_CALLS_HAVE_NO_EFFECT,
-} from "../../../tools/sim/objects/invariants.ts";
+  INVARIANT_ALARMS_FIRE_ON_TIME,
+  INVARIANT_AT_MOST_ONCE_EXECUTION,
+  INVARIANT_CALLS_KEEP_ORDER,
+  INVARIANT_DEADLOCKS_ARE_DETECTED,
+  INVARIANT_EVERY_OBJECT_IS_REACHABLE,
+  INVARIANT_IDLE_OBJECTS_DO_NOT_LEAK,
+  INVARIANT_NO_CALLS_ON_STALE_OWNER,
+  INVARIANT_NO_STALE_READS,
+  INVARIANT_READS_RETURN_SAVED_STATE,
+  INVARIANT_REJECTED_CALLS_HAVE_NO_EFFECT,
+  INVARIANT_SAVED_ALARMS_FIRE,
+  INVARIANT_ZERO_DOWNTIME_RESTART,
+} from "../../../tools/sim/durable-objects/invariants.ts";
 import type { Mutant } from "./mutant.ts";
 
 const OBJECTS_FOLDER = "src/features/objects";
@@ -33,7 +33,7 @@ function defineMutant(
 export const OBJECTS: readonly Mutant[] = [
   defineMutant(
     "changes made during a save are never saved",
-    [INVARIANT_EVERY_ACTOR_IS_REACHABLE, INVARIANT_NO_CALL_FAILS_DURING_GRACEFUL_RESTART],
+    [INVARIANT_EVERY_OBJECT_IS_REACHABLE, INVARIANT_ZERO_DOWNTIME_RESTART],
     600,
     "host/activation/save-tracker.ts",
     "this.#savedVersion = version;",
@@ -49,7 +49,7 @@ export const OBJECTS: readonly Mutant[] = [
   ),
   defineMutant(
     "a retried save counts as the first attempt",
-    [INVARIANT_REJECTED_ACTOR_CALLS_HAVE_NO_EFFECT],
+    [INVARIANT_REJECTED_CALLS_HAVE_NO_EFFECT],
     1_700,
     "host/activation/save-tracker.ts",
     "this.#inFlight.tries += 1;",
@@ -57,7 +57,7 @@ export const OBJECTS: readonly Mutant[] = [
   ),
   defineMutant(
     "callers waiting for the next save are released by the current one",
-    [INVARIANT_ACKNOWLEDGED_WRITES_PERSIST, INVARIANT_READS_INCLUDE_ACKNOWLEDGED_WRITES],
+    [INVARIANT_ACKNOWLEDGED_WRITES_PERSIST, INVARIANT_NO_STALE_READS],
     3_000,
     "host/activation/save-tracker.ts",
     "waiting.version > version",
@@ -65,7 +65,7 @@ export const OBJECTS: readonly Mutant[] = [
   ),
   defineMutant(
     "reads return unsaved state",
-    [INVARIANT_ACTOR_READS_RETURN_SAVED_STATE],
+    [INVARIANT_READS_RETURN_SAVED_STATE],
     1_300,
     "host/activation/object-state.ts",
     "const { latest, saved } = this.#saver;",
@@ -73,7 +73,7 @@ export const OBJECTS: readonly Mutant[] = [
   ),
   defineMutant(
     "the store accepts a late save from an earlier attempt",
-    [INVARIANT_ACKNOWLEDGED_WRITES_PERSIST, INVARIANT_ACTOR_READS_RETURN_SAVED_STATE],
+    [INVARIANT_ACKNOWLEDGED_WRITES_PERSIST, INVARIANT_READS_RETURN_SAVED_STATE],
     600,
     "stores/memory.ts",
     "former?.turn !== turn || seq < former.seq",
@@ -81,7 +81,7 @@ export const OBJECTS: readonly Mutant[] = [
   ),
   defineMutant(
     "the store accepts saves from previous owners",
-    [INVARIANT_ACKNOWLEDGED_WRITES_PERSIST, INVARIANT_ACTOR_READS_RETURN_SAVED_STATE],
+    [INVARIANT_ACKNOWLEDGED_WRITES_PERSIST, INVARIANT_READS_RETURN_SAVED_STATE],
     600,
     "stores/memory.ts",
     "former?.turn !== turn || seq < former.seq",
@@ -89,7 +89,7 @@ export const OBJECTS: readonly Mutant[] = [
   ),
   defineMutant(
     "only the latest reply is kept for deduplicating calls",
-    [INVARIANT_NO_ACTOR_CALL_OR_ALARM_RUNS_TWICE],
+    [INVARIANT_AT_MOST_ONCE_EXECUTION],
     600,
     "host/activation/answers.ts",
     "const MIN_CALLS = 64;\nconst MAX_CALLS = 1_024;",
@@ -97,7 +97,7 @@ export const OBJECTS: readonly Mutant[] = [
   ),
   defineMutant(
     "a call that throws does not roll back its changes",
-    [INVARIANT_REJECTED_ACTOR_CALLS_HAVE_NO_EFFECT],
+    [INVARIANT_REJECTED_CALLS_HAVE_NO_EFFECT],
     600,
     "host/activation/activation.ts",
     "    this.state.release();\n",
@@ -105,7 +105,7 @@ export const OBJECTS: readonly Mutant[] = [
   ),
   defineMutant(
     "an object's process keeps running after deactivation",
-    [INVARIANT_IDLE_ACTORS_DO_NOT_LEAK],
+    [INVARIANT_IDLE_OBJECTS_DO_NOT_LEAK],
     600,
     "host/activation/activation.ts",
     "    this.#process?.exit();\n",
@@ -113,7 +113,7 @@ export const OBJECTS: readonly Mutant[] = [
   ),
   defineMutant(
     "calls overtake each other when an object moves",
-    [INVARIANT_ACTOR_CALLS_KEEP_ORDER],
+    [INVARIANT_CALLS_KEEP_ORDER],
     3_000,
     "caller/call-router.ts",
     "const isReady = queue.inFlight === 0 || queue.owner === owner?.pid;",
@@ -121,7 +121,7 @@ export const OBJECTS: readonly Mutant[] = [
   ),
   defineMutant(
     "call cycles of more than two objects are not detected",
-    [INVARIANT_DEADLOCKING_ACTOR_CALLS_ARE_REJECTED],
+    [INVARIANT_DEADLOCKS_ARE_DETECTED],
     600,
     "deadlock-detector.ts",
     "const MAX_CYCLE_LENGTH = 16;",
@@ -129,7 +129,7 @@ export const OBJECTS: readonly Mutant[] = [
   ),
   defineMutant(
     "the deadlock detector runs only once",
-    [INVARIANT_DEADLOCKING_ACTOR_CALLS_ARE_REJECTED],
+    [INVARIANT_DEADLOCKS_ARE_DETECTED],
     600,
     "deadlock-detector.ts",
     "    if (!this.#isStopped) this.watch();\n",
@@ -137,7 +137,7 @@ export const OBJECTS: readonly Mutant[] = [
   ),
   defineMutant(
     "calls that arrive during deactivation are dropped",
-    [INVARIANT_NO_CALL_FAILS_DURING_GRACEFUL_RESTART, INVARIANT_EVERY_ACTOR_IS_REACHABLE],
+    [INVARIANT_ZERO_DOWNTIME_RESTART, INVARIANT_EVERY_OBJECT_IS_REACHABLE],
     600,
     "host/object-table.ts",
     "this.deliver(id, requestOf(turn));",
@@ -145,7 +145,7 @@ export const OBJECTS: readonly Mutant[] = [
   ),
   defineMutant(
     "a shard is handed over before its objects have stopped",
-    [INVARIANT_NO_CALL_FAILS_DURING_GRACEFUL_RESTART],
+    [INVARIANT_ZERO_DOWNTIME_RESTART],
     600,
     "host/ownership.ts",
     "    await this.#options.close(shard, this.#stopReason, isVoluntary, winner);",
@@ -161,7 +161,7 @@ export const OBJECTS: readonly Mutant[] = [
   ),
   defineMutant(
     "a node keeps serving strict objects after its lease expires",
-    [INVARIANT_NO_ACTOR_CALL_RUNS_ON_STALE_OWNER, INVARIANT_READS_INCLUDE_ACKNOWLEDGED_WRITES],
+    [INVARIANT_NO_CALLS_ON_STALE_OWNER, INVARIANT_NO_STALE_READS],
     2_200,
     "host/ownership.ts",
     " && held.lease?.isHeld() !== false",
@@ -169,7 +169,7 @@ export const OBJECTS: readonly Mutant[] = [
   ),
   defineMutant(
     "queued calls start after the lease expires",
-    [INVARIANT_NO_ACTOR_CALL_RUNS_ON_STALE_OWNER],
+    [INVARIANT_NO_CALLS_ON_STALE_OWNER],
     2_200,
     "host/activation/activation.ts",
     "if (this.#ending !== undefined || !this.#host.owns(this)) {",
@@ -177,7 +177,7 @@ export const OBJECTS: readonly Mutant[] = [
   ),
   defineMutant(
     "redirected calls are queued behind later calls",
-    [INVARIANT_ACTOR_CALLS_KEEP_ORDER],
+    [INVARIANT_CALLS_KEEP_ORDER],
     1_400,
     "caller/call-router.ts",
     "if (calls.length > 1) calls.sort(",
@@ -185,7 +185,7 @@ export const OBJECTS: readonly Mutant[] = [
   ),
   defineMutant(
     "the alarms of a newly acquired shard are loaded late",
-    [INVARIANT_ACTOR_ALARMS_FIRE_ON_TIME],
+    [INVARIANT_ALARMS_FIRE_ON_TIME],
     1_700,
     "host/alarm-search.ts",
     "seen.owner === owner && ",
@@ -193,7 +193,7 @@ export const OBJECTS: readonly Mutant[] = [
   ),
   defineMutant(
     "an alarm is lost when its object is deactivated",
-    [INVARIANT_ACTOR_ALARMS_FIRE_ON_TIME, INVARIANT_PERSISTED_ACTOR_ALARMS_FIRE],
+    [INVARIANT_ALARMS_FIRE_ON_TIME, INVARIANT_SAVED_ALARMS_FIRE],
     1_200,
     "host/object-table.ts",
     "const alarmMs = activation.hasOnAlarm ?",
@@ -201,7 +201,7 @@ export const OBJECTS: readonly Mutant[] = [
   ),
   defineMutant(
     "a queued alarm fires in place of the next alarm",
-    [INVARIANT_NO_ACTOR_CALL_OR_ALARM_RUNS_TWICE, INVARIANT_ACTOR_ALARMS_FIRE_ON_TIME],
+    [INVARIANT_AT_MOST_ONCE_EXECUTION, INVARIANT_ALARMS_FIRE_ON_TIME],
     600,
     "host/activation/alarm.ts",
     "const { atMs, isDue } = this;",
@@ -209,7 +209,7 @@ export const OBJECTS: readonly Mutant[] = [
   ),
   defineMutant(
     "a leaving node drops its queued calls without a reply",
-    [INVARIANT_NO_CALL_FAILS_DURING_GRACEFUL_RESTART, INVARIANT_EVERY_ACTOR_IS_REACHABLE],
+    [INVARIANT_ZERO_DOWNTIME_RESTART, INVARIANT_EVERY_OBJECT_IS_REACHABLE],
     3_700,
     "host/object-table.ts",
     "else turn.refuse([NOT_OWNER, shard]);",

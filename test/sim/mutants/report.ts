@@ -1,5 +1,5 @@
-import { replayCommand } from "../../../tools/sim/report.ts";
-import { SIMULATION_TIERS } from "../../../tools/sim/tiers.ts";
+import { formatReplayCommand } from "../../../tools/sim/report.ts";
+import { SIMULATORS } from "../../../tools/sim/simulators.ts";
 import type { DetectionResult } from "./detect.ts";
 import type { Mutant } from "./mutant.ts";
 
@@ -51,6 +51,6 @@ export function baselineErrorsOf(
 ): readonly string[] {
   return seeds.map(
     (seed) =>
-      `seed ${seed} fails without any mutant: ${replayCommand(SIMULATION_TIERS[tier], `mutants:${seed}`)}`,
+      `seed ${seed} fails without any mutant: ${formatReplayCommand(SIMULATORS[tier], `mutants:${seed}`)}`,
   );
 }

@@ -1,13 +1,13 @@
 import {
-  INVARIANT_CALLER_CANCELLATION_ABORTS_SERVICE_METHOD,
-  INVARIANT_NO_REQUEST_FAILS_DURING_GRACEFUL_RESTART,
-  INVARIANT_REQUEST_REPORTED_AS_NOT_EXECUTED_NEVER_RUNS,
-  INVARIANT_SERVICE_CALLS_EXECUTE_AT_MOST_ONCE,
-  INVARIANT_SERVICE_DRAIN_WAITS_ONLY_FOR_RUNNING_CALLS,
-  INVARIANT_SERVICE_READS_SURVIVE_INSTANCE_CRASHES,
-  INVARIANT_SERVICE_RESPECTS_CONCURRENCY_LIMIT,
-  INVARIANT_SERVICE_RESPONSES_ARE_NEVER_PARTIAL,
-  INVARIANT_SERVICE_STREAM_VALUES_KEEP_ORDER,
+  INVARIANT_CALLS_RUN_AT_MOST_ONCE,
+  INVARIANT_CANCELLATION_ABORTS_HANDLER,
+  INVARIANT_CONCURRENCY_LIMIT_HOLDS,
+  INVARIANT_DRAIN_ENDS_PROMPTLY,
+  INVARIANT_NO_PARTIAL_RESPONSES,
+  INVARIANT_READS_SURVIVE_CRASHES,
+  INVARIANT_REJECTED_REQUESTS_NEVER_RUN,
+  INVARIANT_STREAMS_KEEP_ORDER,
+  INVARIANT_ZERO_DOWNTIME_RESTART,
 } from "../../../tools/sim/services/invariants.ts";
 import type { Mutant } from "./mutant.ts";
 
@@ -31,7 +31,7 @@ function defineMutant(
 export const SERVICES: readonly Mutant[] = [
   defineMutant(
     "a call is repeated like a read",
-    [INVARIANT_SERVICE_CALLS_EXECUTE_AT_MOST_ONCE],
+    [INVARIANT_CALLS_RUN_AT_MOST_ONCE],
     300,
     CALL,
     "this.#mayRepeat && this.route.isRead && this.#runs < MAX_RUNS",
@@ -39,7 +39,7 @@ export const SERVICES: readonly Mutant[] = [
   ),
   defineMutant(
     "a call that times out has the outcome none",
-    [INVARIANT_REQUEST_REPORTED_AS_NOT_EXECUTED_NEVER_RUNS],
+    [INVARIANT_REJECTED_REQUESTS_NEVER_RUN],
     300,
     CALL,
     "const isUnknown = this.#hasBegun ||",
@@ -47,7 +47,7 @@ export const SERVICES: readonly Mutant[] = [
   ),
   defineMutant(
     "calls to a node that goes down count as not begun",
-    [INVARIANT_SERVICE_CALLS_EXECUTE_AT_MOST_ONCE, INVARIANT_REQUEST_REPORTED_AS_NOT_EXECUTED_NEVER_RUNS],
+    [INVARIANT_CALLS_RUN_AT_MOST_ONCE, INVARIANT_REJECTED_REQUESTS_NEVER_RUN],
     300,
     "src/runtime/calls.ts",
     "call.reject(call.id > lastReceived ? markNotStarted(error) : error);",
@@ -55,7 +55,7 @@ export const SERVICES: readonly Mutant[] = [
   ),
   defineMutant(
     "the refusal of a closing instance does not say that the call has not begun",
-    [INVARIANT_NO_REQUEST_FAILS_DURING_GRACEFUL_RESTART],
+    [INVARIANT_ZERO_DOWNTIME_RESTART],
     300,
     "src/runtime/reply.ts",
     '{ cause: "noSuchProcess", isNotBegun: true }',
@@ -63,7 +63,7 @@ export const SERVICES: readonly Mutant[] = [
   ),
   defineMutant(
     "a closing instance does not wait for its methods",
-    [INVARIANT_NO_REQUEST_FAILS_DURING_GRACEFUL_RESTART],
+    [INVARIANT_ZERO_DOWNTIME_RESTART],
     300,
     INSTANCE,
     'void this.#leave("closing")',
@@ -71,7 +71,7 @@ export const SERVICES: readonly Mutant[] = [
   ),
   defineMutant(
     "a closing instance waits for its deadline",
-    [INVARIANT_SERVICE_DRAIN_WAITS_ONLY_FOR_RUNNING_CALLS],
+    [INVARIANT_DRAIN_ENDS_PROMPTLY],
     300,
     INSTANCE,
     'if (this.#phase !== "open" && this.places.running === 0) this.#idle.resolve();',
@@ -79,7 +79,7 @@ export const SERVICES: readonly Mutant[] = [
   ),
   defineMutant(
     "a drain does not wait until the callers have heard of it",
-    [INVARIANT_NO_REQUEST_FAILS_DURING_GRACEFUL_RESTART],
+    [INVARIANT_ZERO_DOWNTIME_RESTART],
     300,
     "src/node/drain.ts",
     "Promise.all([retired, finish()])",
@@ -87,7 +87,7 @@ export const SERVICES: readonly Mutant[] = [
   ),
   defineMutant(
     "a read is never repeated",
-    [INVARIANT_SERVICE_READS_SURVIVE_INSTANCE_CRASHES],
+    [INVARIANT_READS_SURVIVE_CRASHES],
     1_500,
     CALL,
     "const MAX_RUNS = 3;",
@@ -95,7 +95,7 @@ export const SERVICES: readonly Mutant[] = [
   ),
   defineMutant(
     "a full instance takes more calls",
-    [INVARIANT_SERVICE_RESPECTS_CONCURRENCY_LIMIT],
+    [INVARIANT_CONCURRENCY_LIMIT_HOLDS],
     300,
     "src/features/services/instance/places.ts",
     "if (this.#free === 0) return false;",
@@ -103,7 +103,7 @@ export const SERVICES: readonly Mutant[] = [
   ),
   defineMutant(
     "a broken stream ends as if it were complete",
-    [INVARIANT_SERVICE_RESPONSES_ARE_NEVER_PARTIAL],
+    [INVARIANT_NO_PARTIAL_RESPONSES],
     300,
     READER,
     'throw setOutcome(error, "unknown");',
@@ -111,7 +111,7 @@ export const SERVICES: readonly Mutant[] = [
   ),
   defineMutant(
     "the value that overflows a batch is sent twice",
-    [INVARIANT_SERVICE_STREAM_VALUES_KEEP_ORDER],
+    [INVARIANT_STREAMS_KEEP_ORDER],
     300,
     WRITER,
     "values.splice(-1)",
@@ -119,7 +119,7 @@ export const SERVICES: readonly Mutant[] = [
   ),
   defineMutant(
     "a closed stream does not abort its generator",
-    [INVARIANT_CALLER_CANCELLATION_ABORTS_SERVICE_METHOD],
+    [INVARIANT_CANCELLATION_ABORTS_HANDLER],
     300,
     WRITER,
     "abortInEmptyContext(this.#controller, error);",

@@ -1,5 +1,5 @@
-import { INVARIANT_STATE_MACHINES_NEVER_THROW } from "../../../tools/sim/run.ts";
-import { type SimulationTierName, withSimulationTier } from "../../../tools/sim/tiers.ts";
+import { INVARIANT_NO_UNCAUGHT_EXCEPTIONS } from "../../../tools/sim/run.ts";
+import { type SimulatorName, withSimulator } from "../../../tools/sim/simulators.ts";
 
 export interface Failure {
   readonly seed: number;
@@ -8,24 +8,18 @@ export interface Failure {
 }
 
 /** The invariant that is reported for any exception other than an invariant violation. */
-export const THROWN_ERROR_RULE = INVARIANT_STATE_MACHINES_NEVER_THROW;
+export const THROWN_ERROR_RULE = INVARIANT_NO_UNCAUGHT_EXCEPTIONS;
 
 /** Runs one seed. Returns undefined if no invariant is violated. */
-export async function trySeed(
-  seed: number,
-  tier: SimulationTierName = "machine",
-): Promise<Failure | undefined> {
-  const { violation } = await withSimulationTier(tier, async ({ generate, run }) =>
-    run(generate(`mutants:${seed}`)),
+export async function trySeed(seed: number, tier: SimulatorName = "machine"): Promise<Failure | undefined> {
+  const { violation } = await withSimulator(tier, async ({ generatePlan, runPlan }) =>
+    runPlan(generatePlan(`mutants:${seed}`)),
   );
   return violation && { seed, invariant: violation.invariant, seen: violation.seen };
 }
 
 /** Runs one plan. @returns the name of the violated invariant, if any */
-export async function tryPlan(
-  text: string,
-  tier: SimulationTierName = "machine",
-): Promise<string | undefined> {
-  const { violation } = await withSimulationTier(tier, async ({ parse, run }) => run(parse(text)));
+export async function tryPlan(text: string, tier: SimulatorName = "machine"): Promise<string | undefined> {
+  const { violation } = await withSimulator(tier, async ({ parsePlan, runPlan }) => runPlan(parsePlan(text)));
   return violation?.invariant;
 }

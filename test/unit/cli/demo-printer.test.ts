@@ -21,7 +21,7 @@ describe("the demo's output", () => {
         "",
       ].join("\n"),
     );
-    expect(printer.passedChecks).toBe(1);
+    expect(printer.passedCheckCount).toBe(1);
   });
 
   test("demo output shows each event with the time at which it was observed", () => {
@@ -36,7 +36,7 @@ describe("the demo's output", () => {
     const { printer, clock, written } = setUp(false);
     const startMs = clock.now().wallMs;
     clock.advanceBy(2_010);
-    printer.printFault("kill -9 1");
+    printer.printInjectedFault("kill -9 1");
     printer.printEvent(startMs + 2_000, "n1: n2 down");
     printer.printEvent(startMs + 2_500, "n3: n2 down");
     clock.advanceBy(100);
@@ -82,13 +82,13 @@ describe("colour", () => {
     ["yes if NO_COLOR is empty", true, { NO_COLOR: "" }, true],
     ["not on a terminal without colour support", true, { TERM: "dumb" }, false],
   ])("demo output chooses whether to use colour: %s", (_title, isTTY, environment, colour) => {
-    expect(createTerminalOutput({ isTTY } as NodeJS.WriteStream, environment).colour).toBe(colour);
+    expect(createTerminalOutput({ isTTY } as NodeJS.WriteStream, environment).supportsColour).toBe(colour);
   });
 });
 
-function setUp(colour: boolean) {
+function setUp(supportsColour: boolean) {
   const clock = new VirtualClock();
   const written: string[] = [];
-  const printer = new DemoPrinter({ write: (text) => void written.push(text), colour }, clock);
+  const printer = new DemoPrinter({ write: (text) => void written.push(text), supportsColour }, clock);
   return { printer, clock, written };
 }

@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
-import { formatSummary, isFailure } from "../../../tools/sim/cli/summary-text.ts";
+import { formatSummary, hasBatchFailed } from "../../../tools/sim/cli/summary-text.ts";
+import { SIMULATORS } from "../../../tools/sim/simulators.ts";
 import type { SimulationSummary } from "../../../tools/sim/summary.ts";
-import { SIMULATION_TIERS } from "../../../tools/sim/tiers.ts";
 
 const GOOD: SimulationSummary = {
   seeds: 1,
@@ -21,33 +21,31 @@ const FAILED: SimulationSummary = {
   violations: [{ seed: "s17", invariant: "no ghosts", seen: "x is held by the dead", atMs: 5 }],
 };
 
-test.each(Object.values(SIMULATION_TIERS))(
+test.each(Object.values(SIMULATORS))(
   "the $name simulation requires full coverage only when enough seeds have run",
   (tier) => {
     const tame = { ...GOOD, unreached: ["a clash of 3"] };
-    expect(isFailure({ ...tame, seeds: tier.seedsForFullCoverage - 1 }, tier)).toBe(false);
-    expect(isFailure({ ...tame, seeds: tier.seedsForFullCoverage }, tier)).toBe(true);
-    expect(isFailure({ ...GOOD, seeds: tier.seedsForFullCoverage }, tier)).toBe(false);
+    expect(hasBatchFailed({ ...tame, seeds: tier.minSeedsForCoverageCheck - 1 }, tier)).toBe(false);
+    expect(hasBatchFailed({ ...tame, seeds: tier.minSeedsForCoverageCheck }, tier)).toBe(true);
+    expect(hasBatchFailed({ ...GOOD, seeds: tier.minSeedsForCoverageCheck }, tier)).toBe(false);
     const few = formatSummary({ ...tame, seeds: 5 }, tier);
     expect(few).toContain("coverage points not reached: a clash of 3");
-    expect(few).toContain(`only required of ${tier.seedsForFullCoverage} seeds or more`);
+    expect(few).toContain(`only required of ${tier.minSeedsForCoverageCheck} seeds or more`);
     expect(formatSummary({ ...tame, seeds: 50_000 }, tier)).not.toContain("only required of");
   },
 );
 
-test.each(Object.values(SIMULATION_TIERS))(
+test.each(Object.values(SIMULATORS))(
   "a failure in the $name simulation is reported with the command that reproduces it",
   (tier) => {
-    expect(isFailure(FAILED, tier)).toBe(true);
+    expect(hasBatchFailed(FAILED, tier)).toBe(true);
     const text = formatSummary(FAILED, tier);
     expect(text).toContain("1 seeds broke a rule");
     expect(text).toContain("no ghosts: x is held by the dead");
-    expect(text).toContain(`npm run sim -- ${tier.options.join(" ")} --seed s17`);
+    expect(text).toContain(`npm run sim -- ${tier.cliArguments.join(" ")} --seed s17`);
   },
 );
 
 test("the simulator's command for reproducing a failure selects the right workload", () => {
-  expect(formatSummary(FAILED, SIMULATION_TIERS.leases)).toContain(
-    "npm run sim -- --workload leases --seed s17",
-  );
+  expect(formatSummary(FAILED, SIMULATORS.leases)).toContain("npm run sim -- --workload leases --seed s17");
 });

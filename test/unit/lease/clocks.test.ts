@@ -11,22 +11,22 @@ describe("clocks", () => {
   test("a lease is timed from when its request was sent, not from the reply", () => {
     const world = new LeaseScenario({ nodes: 1, delayMs: [400, 400] });
     const a = world.node(0);
-    world.run(3_000);
+    world.advanceTimeBy(3_000);
     const grant = world.take(a, "x");
     let sentMs = 0;
-    world.requestFilter = (_node, server, { request }) => {
+    world.shouldDeliverRequest = (_node, server, { request }) => {
       if (request.kind === "renew") {
         sentMs = world.nowMs;
         world.linkBetween(a, server).isDroppingReplies = world.nowMs > 7_000;
       }
       return true;
     };
-    world.run(6_900 - world.nowMs);
+    world.advanceTimeBy(6_900 - world.nowMs);
     const lastMs = sentMs;
     expect(lastMs).toBeGreaterThan(4_000);
-    world.run(lastMs + lifeMs - world.nowMs - 1);
+    world.advanceTimeBy(lastMs + lifeMs - world.nowMs - 1);
     expect(world.holds(a, grant)).toBe(true);
-    world.run(2);
+    world.advanceTimeBy(2);
     expect(world.holds(a, grant)).toBe(false);
     expect(world.lost(a)).toEqual(["x"]);
   });
@@ -40,7 +40,7 @@ describe("clocks", () => {
       a.rescheduleTimer();
       const grant = world.take(a, "x");
       const asked = world.acquire(b, "x", { wait: true, timeoutMs: 60_000 });
-      world.run(1_000);
+      world.advanceTimeBy(1_000);
       for (const server of [0, 1, 2]) world.cutLink(a, server, 100_000);
       world.granted(asked);
       expect(world.holds(a, grant)).toBe(false);
@@ -51,11 +51,11 @@ describe("clocks", () => {
     const world = new LeaseScenario();
     const [a, b] = [world.node(0), world.node(1)];
     const grant = world.take(a, "x");
-    a.suspend();
-    world.run(1.5 * TTL_MS);
+    a.suspendHost();
+    world.advanceTimeBy(1.5 * TTL_MS);
     const next = world.take(b, "x");
     expect(next.token).toBeGreaterThan(grant.token);
-    a.wake();
+    a.wakeHostFromSuspend();
     expect(world.holds(a, grant)).toBe(false);
     expect(world.lost(a)).toEqual(["x"]);
   });
@@ -65,11 +65,11 @@ describe("clocks", () => {
     const [a, b] = [world.node(0), world.node(1)];
     const grant = world.take(a, "x");
     a.clock.stepWall(-3_600_000);
-    world.run(100);
-    a.suspend();
-    world.run(1.5 * TTL_MS);
+    world.advanceTimeBy(100);
+    a.suspendHost();
+    world.advanceTimeBy(1.5 * TTL_MS);
     const next = world.take(b, "x");
-    a.wake();
+    a.wakeHostFromSuspend();
     expect(world.holds(a, grant)).toBe(false);
     expect(world.holds(b, next)).toBe(true);
   });
@@ -96,13 +96,13 @@ describe("clocks", () => {
     const world = new LeaseScenario();
     const [a, b] = [world.node(0), world.node(1)];
     const grant = world.take(a, "x");
-    a.pause();
-    world.run(1.2 * TTL_MS);
+    a.pauseProcess();
+    world.advanceTimeBy(1.2 * TTL_MS);
     const next = world.take(b, "x");
     // Checked in the same turn in which the node resumes, before any timer or socket event.
     expect(a.stateMachine.remainingMs("x", grant.claim, a.now())).toBe(0);
     const before = world.effects.length;
-    a.resume();
+    a.resumeProcess();
     expect(world.effects[before]?.effect).toMatchObject({ kind: "lost", name: "x" });
     expect(world.holds(b, next)).toBe(true);
   });
@@ -114,7 +114,7 @@ describe("clocks", () => {
     for (const server of [0, 1, 2]) world.cutLink(a, server, 100_000);
     for (let second = 0; second < 10; second += 1) {
       a.clock.stepWall(-1_000);
-      world.run(1_000);
+      world.advanceTimeBy(1_000);
     }
     expect(world.holds(a, grant)).toBe(false);
     expect(world.lost(a)).toEqual(["x"]);
@@ -127,12 +127,12 @@ describe("clocks", () => {
     const grant = world.take(a, "x");
     world.servers[0]?.clock.stepWall(byMs);
     const asked = world.acquire(b, "x", { wait: true, timeoutMs: 100_000 });
-    world.run(100_000, () => asked.outcome !== undefined || !world.holds(a, grant));
+    world.advanceTimeBy(100_000, () => asked.outcome !== undefined || !world.holds(a, grant));
     expect(asked.outcome?.kind).not.toBe("granted");
     // Setting the server's clock back expires no session, so the holder keeps renewing.
     expect(world.holds(a, grant)).toBe(byMs < 0);
     world.healLink(a, 2);
-    world.run(3 * TTL_MS);
+    world.advanceTimeBy(3 * TTL_MS);
     const later = world.take(b, `y ${byMs}`);
     expect(world.holds(b, later)).toBe(true);
   });
@@ -143,7 +143,7 @@ describe("clocks", () => {
     const grant = world.take(a, "x");
     const asked = world.acquire(b, "x", { wait: true, timeoutMs: 100_000 });
     for (const server of world.servers) server.clock.stepWall(249);
-    world.run(2 * TTL_MS);
+    world.advanceTimeBy(2 * TTL_MS);
     expect(world.holds(a, grant)).toBe(true);
     for (const server of world.servers) server.clock.stepWall(249);
     for (const server of [0, 1, 2]) world.cutLink(a, server, 100_000);
@@ -157,7 +157,7 @@ describe("clocks", () => {
     const a = world.node(0);
     const grant = world.take(a, "x");
     world.servers[1]?.clock.stepWall(1_000);
-    world.run(TTL_MS);
+    world.advanceTimeBy(TTL_MS);
     expect(world.warnings().filter((message) => /jumped ahead by (9|10)\d\d ms/.test(message))).not.toEqual(
       [],
     );

@@ -37,7 +37,7 @@ describe("contention for one name", () => {
         poll();
       };
       for (let index = 0; index < 16; index += 1) go(index, count);
-      world.run(60_000, () => open === 0);
+      world.advanceTimeBy(60_000, () => open === 0);
       expect([open, most]).toEqual([0, 1]);
       expect(holdings).toHaveLength(16 * count);
       for (const { index, askedMs, fromMs } of holdings) {
@@ -71,7 +71,7 @@ describe("contention for one name", () => {
     let grant: Grant = world.take(world.node(0), "x");
     const asked = [4, 2, 5, 1, 3].map((index) => {
       const each = world.acquire(world.node(index), "x", { wait: true, timeoutMs: 60_000 });
-      world.run(50);
+      world.advanceTimeBy(50);
       return { index, each };
     });
     let last = world.node(0);
@@ -86,9 +86,9 @@ describe("contention for one name", () => {
     const world = new LeaseScenario({ nodes: 3 });
     const grant = world.take(world.node(0), "x");
     world.acquire(world.node(1), "x", { wait: true, timeoutMs: 60_000 });
-    world.run(1_000);
+    world.advanceTimeBy(1_000);
     const second = world.acquire(world.node(2), "x", { wait: true, timeoutMs: 60_000 });
-    world.run(1_000);
+    world.advanceTimeBy(1_000);
     world.node(1).crash();
     const releasedMs = world.nowMs;
     world.release(world.node(0), grant);
@@ -101,8 +101,8 @@ describe("contention for one name", () => {
     const [a, b] = [world.node(0), world.node(1)];
     const grant = world.take(a, "x");
     const asked = world.acquire(b, "x", { wait: true, timeoutMs: 60_000 });
-    world.run(1_000);
-    world.setPeersBlocked(a, b, true);
+    world.advanceTimeBy(1_000);
+    world.setNodePairBlocked(a, b, true);
     const releasedMs = world.nowMs;
     world.release(a, grant);
     world.granted(asked);
@@ -114,7 +114,7 @@ describe("contention for one name", () => {
     const [a, b] = [world.node(0), world.node(1)];
     const grant = world.take(a, "x");
     const asked = world.acquire(b, "x", { wait: true, timeoutMs: 60_000 });
-    world.run(1_000);
+    world.advanceTimeBy(1_000);
     const releasedMs = world.nowMs;
     world.release(a, grant);
     world.granted(asked);
@@ -126,10 +126,10 @@ describe("contention for one name", () => {
     const [a, b, c] = [world.node(0), world.node(1), world.node(2)];
     const grant = world.take(a, "x");
     const gone = world.acquire(b, "x", { wait: true, timeoutMs: 2_000 });
-    world.run(100);
+    world.advanceTimeBy(100);
     const asked = world.acquire(c, "x", { wait: true, timeoutMs: 60_000 });
     expect(world.refused(gone)).toEqual({ kind: "timeout" });
-    world.run(100);
+    world.advanceTimeBy(100);
     const releasedMs = world.nowMs;
     world.release(a, grant);
     world.granted(asked);
@@ -142,7 +142,7 @@ describe("contention for one name", () => {
     const grant = world.take(a, "x");
     const asked = [b, b, a].map((node) => {
       const each = world.acquire(node, "x", { wait: true, timeoutMs: 60_000 });
-      world.run(50);
+      world.advanceTimeBy(50);
       return each;
     });
     world.release(a, grant);
@@ -160,19 +160,19 @@ describe("contention for one name", () => {
     const names = Array.from({ length: 2_000 }, (_, index) => `x${index}`);
     for (const name of names) world.take(a, name);
     const asked = names.map((name) => world.acquire(b, name, { wait: true, timeoutMs: 120_000 }));
-    world.run(5_000);
+    world.advanceTimeBy(5_000);
     let looks = 0;
-    world.requestFilter = (node, _server, { request }) => {
+    world.shouldDeliverRequest = (node, _server, { request }) => {
       if (node === b && request.kind === "acquire") looks += request.items.length;
       return true;
     };
-    world.run(10_000);
+    world.advanceTimeBy(10_000);
     // Each waiter polls the three servers once every two seconds.
     expect(looks).toBeLessThan(3 * names.length * 6);
     expect(looks).toBeGreaterThan(3 * names.length * 3);
     a.crash();
     const crashedMs = world.nowMs;
-    world.run(TTL_MS + 1_000, () => asked.every(({ outcome }) => outcome !== undefined));
+    world.advanceTimeBy(TTL_MS + 1_000, () => asked.every(({ outcome }) => outcome !== undefined));
     for (const each of asked) world.granted(each);
     expect(world.nowMs - crashedMs).toBeLessThan(TTL_MS + 1_000);
   });
@@ -184,7 +184,7 @@ describe("contention for one name", () => {
     for (const each of names.map((name) => world.acquire(a, name))) world.granted(each);
     a.crash();
     const asked = names.map((name) => world.acquire(b, name, { wait: true, timeoutMs: 60_000 }));
-    world.run(1.5 * TTL_MS);
+    world.advanceTimeBy(1.5 * TTL_MS);
     expect(asked.filter(({ outcome }) => outcome?.kind === "granted")).toHaveLength(500);
   });
 
@@ -193,12 +193,12 @@ describe("contention for one name", () => {
     const [a, b] = [world.node(0), world.node(1)];
     for (const name of ["x", "y", "z"]) world.take(a, name);
     const before = world.effects.length;
-    a.feedInput({ kind: "close" });
+    a.enqueueInput({ kind: "close" });
     expect(
       world.effects.slice(before).map(({ effect }) => effect.kind === "send" && effect.request.kind),
     ).toEqual(["close", "close", "close"]);
     expect(a.stateMachine.deadlineMs).toBeUndefined();
-    world.run(10);
+    world.advanceTimeBy(10);
     for (const name of ["x", "y", "z"]) world.take(b, name);
   });
 });

@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import type { SimLeaseNode } from "../../../tools/sim/leases/node.ts";
+import type { SimulatedLeaseClient } from "../../../tools/sim/leases/client.ts";
 import { LeaseScenario } from "./scenario.ts";
 
 const TTL_MS = 10_000;
@@ -7,22 +7,22 @@ const TTL_MS = 10_000;
 const GUARD_MS = 10_350;
 
 /** Ways to get a node whose servers are all in their guard period. */
-const guardedStarts: readonly (readonly [string, (world: LeaseScenario) => SimLeaseNode])[] = [
+const guardedStarts: readonly (readonly [string, (world: LeaseScenario) => SimulatedLeaseClient])[] = [
   [
     "were idle for two TTLs",
     (world) => {
-      const earlier = world.start();
+      const earlier = world.startNode();
       world.take(earlier, "x");
       earlier.crash();
-      world.run(2 * TTL_MS);
-      return world.start();
+      world.advanceTimeBy(2 * TTL_MS);
+      return world.startNode();
     },
   ],
   [
     "were just started",
     (world) => {
       for (const server of world.servers.keys()) world.restartServer(server, "lost");
-      return world.start();
+      return world.startNode();
     },
   ],
 ];
@@ -38,7 +38,7 @@ describe("lease servers that must wait after starting before they grant leases",
       world.lookup(node, "y", 1.5 * TTL_MS),
     ];
     for (const each of asked) {
-      world.run(1.5 * TTL_MS, () => each.outcome !== undefined);
+      world.advanceTimeBy(1.5 * TTL_MS, () => each.outcome !== undefined);
       expect(each.outcome?.kind).toMatch(/granted|found/);
       expect(each.endedMs - beganMs).toBeGreaterThanOrEqual(TTL_MS);
       expect(each.endedMs - beganMs).toBeLessThan(GUARD_MS + 500);
@@ -68,7 +68,7 @@ describe("lease servers that must wait after starting before they grant leases",
     world.restartServer(0, "kept");
     world.cutLink(a, 1);
     world.cutLink(a, 2);
-    world.run(TTL_MS / 3);
+    world.advanceTimeBy(TTL_MS / 3);
     const beganMs = world.nowMs;
     const asked = world.acquire(a, "y", { timeoutMs: 60_000 });
     expect(world.refused(asked)).toMatchObject({ kind: "noQuorum", keptOut: 1 });

@@ -33,17 +33,17 @@ test.each([1, 2, 3, 4, 5, 6])(
         () => world.releaseAll(node, grantsOf(asked)),
         () => {
           const open = asked.findLast(({ outcome }) => outcome === undefined);
-          if (open !== undefined) node.feedInput({ kind: "cancel", command: open.command });
+          if (open !== undefined) node.enqueueInput({ kind: "cancel", command: open.command });
           if (open !== undefined) cancelled.add(open);
         },
         () => (fraction(random) < 0.3 ? world.cutLink(node, server) : world.healLink(node, server)),
-        () => world.run(pick([1, 50, 4_000])),
+        () => world.advanceTimeBy(pick([1, 50, 4_000])),
       ])();
     }
     for (const { node } of commands) for (const server of [0, 1, 2]) world.healLink(node, server);
-    world.run(3 * ttlMs);
+    world.advanceTimeBy(3 * ttlMs);
     for (const { node, asked } of commands) world.releaseAll(node, grantsOf(asked));
-    world.run(ttlMs);
+    world.advanceTimeBy(ttlMs);
 
     for (const { node, asked, cancelled } of commands) {
       expect(asked.filter((each) => (each.outcome === undefined) !== cancelled.has(each))).toEqual([]);
@@ -55,10 +55,10 @@ test.each([1, 2, 3, 4, 5, 6])(
       expect(retained.filter((field) => !PER_SERVER.test(field))).toEqual([]);
     }
     // A leaked vote or queue entry would force a new node to retry.
-    const newcomer = world.start();
-    world.run(200);
+    const newcomer = world.startNode();
+    world.advanceTimeBy(200);
     for (const name of names) world.take(newcomer, name);
-    world.run(200);
+    world.advanceTimeBy(200);
     expect([world.sent(newcomer, "acquire"), world.sent(newcomer, "attach")]).toEqual([3 * names.length, 0]);
   },
 );

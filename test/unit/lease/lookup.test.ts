@@ -32,7 +32,7 @@ describe("holder lookup", () => {
     world.cutLink(a, 2);
     world.take(a, "x");
     world.cutLink(b, 0);
-    world.setPeersBlocked(a, b, true);
+    world.setNodePairBlocked(a, b, true);
     expect(world.refused(world.lookup(b, "x", 3_000))).toEqual({ kind: "indeterminate" });
     expect(world.refused(world.acquire(b, "x", { timeoutMs: 3_000 }))).toEqual({ kind: "indeterminate" });
   });
@@ -47,7 +47,7 @@ describe("holder lookup", () => {
       for (let round = 0; round < 6; round += 1) {
         const next = holder === a ? b : a;
         const asked = world.acquire(next, "x", { wait: true, timeoutMs: 60_000 });
-        world.run(30);
+        world.advanceTimeBy(30);
         world.release(holder, last);
         let reads = 0;
         while (asked.outcome === undefined) {
@@ -78,16 +78,16 @@ describe("holder lookup", () => {
     // 3. Server 0 loses its vote.
     // 4. Server 0 is read.
     world.cutLink(a, 0, 100_000);
-    while (a.stateMachine.remainingMs("x", grant.claim, a.now()) > 300) world.run(50);
+    while (a.stateMachine.remainingMs("x", grant.claim, a.now()) > 300) world.advanceTimeBy(50);
     world.linkBetween(b, 1).isDroppingReplies = true;
     const letGo = world.delayRequestsToServer(b, 0);
     const asked = world.lookup(b, "x", 8_000);
-    world.run(10);
+    world.advanceTimeBy(10);
     world.healLink(a, 2);
-    world.run(800);
+    world.advanceTimeBy(800);
     expect(world.holds(a, grant)).toBe(true);
     letGo();
-    world.run(2);
+    world.advanceTimeBy(2);
     expect(asked.outcome).toBeUndefined();
     expect(world.outcome(asked)).toMatchObject({ kind: "found", holder: { token: grant.token } });
   });
@@ -98,7 +98,7 @@ describe("holder lookup", () => {
     world.take(a, "x");
     a.crash();
     expect(world.holder(b, "x")).toBe("n0");
-    world.run(1.1 * TTL_MS);
+    world.advanceTimeBy(1.1 * TTL_MS);
     expect(world.holder(b, "x")).toBeUndefined();
   });
 
@@ -107,11 +107,11 @@ describe("holder lookup", () => {
     const [a, b, c] = [world.node(0), world.node(1), world.node(2)];
     const letGo = [1, 2].map((server) => world.delayRequestsToServer(a, server));
     const asked = world.acquire(a, "x", { timeoutMs: 2_000 });
-    world.run(100);
+    world.advanceTimeBy(100);
     expect(world.holder(b, "x")).toBeUndefined();
     world.refused(asked);
     for (const go of letGo) go();
-    world.run(5_000);
+    world.advanceTimeBy(5_000);
     expect(world.holder(b, "x")).toBeUndefined();
     expect(world.take(c, "x")).toBeDefined();
   });

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { leaseTimes } from "../../../src/lease/settings.ts";
-import type { SimLeaseNode } from "../../../tools/sim/leases/node.ts";
+import type { SimulatedLeaseClient } from "../../../tools/sim/leases/client.ts";
 import { LeaseScenario } from "./scenario.ts";
 
 const TTL_MS = 15_000;
@@ -10,10 +10,10 @@ const FAILURE_MS = TTL_MS / 3 + 500;
 
 /** Makes servers answer each request with a delayed failure, as with a leaderless log or a full disk. */
 function fail(world: LeaseScenario, servers: readonly number[]): void {
-  world.requestFilter = (node, server, { id }) => {
+  world.shouldDeliverRequest = (node, server, { id }) => {
     if (!servers.includes(server)) return true;
     world.clock.after(300, () =>
-      node.feedInput({ kind: "reply", server, id, reply: { kind: "failed", message: "no leader" } }),
+      node.enqueueInput({ kind: "reply", server, id, reply: { kind: "failed", message: "no leader" } }),
     );
     return false;
   };
@@ -21,7 +21,7 @@ function fail(world: LeaseScenario, servers: readonly number[]): void {
 
 /** Drops all requests to these servers, but keeps the connections open. */
 function silence(world: LeaseScenario, servers: readonly number[]): void {
-  world.requestFilter = (_node, server) => !servers.includes(server);
+  world.shouldDeliverRequest = (_node, server) => !servers.includes(server);
 }
 
 const STORES = [
@@ -29,7 +29,7 @@ const STORES = [
   { servers: 3, broken: [0, 2], reached: 1, needed: 2 },
 ];
 
-function setUp({ servers }: (typeof STORES)[number]): { world: LeaseScenario; node: SimLeaseNode } {
+function setUp({ servers }: (typeof STORES)[number]): { world: LeaseScenario; node: SimulatedLeaseClient } {
   const world = new LeaseScenario({ servers, settings: { ttlMs: TTL_MS } });
   return { world, node: world.node(0) };
 }
@@ -42,7 +42,7 @@ test.each(STORES)(
     fail(world, store.broken);
     // First while the session is still alive, then after it has expired.
     for (const pauseMs of [0, 2 * TTL_MS]) {
-      world.run(pauseMs);
+      world.advanceTimeBy(pauseMs);
       const begunMs = world.nowMs;
       const asked = [
         world.lookup(node, "x", 60_000),
@@ -58,9 +58,9 @@ test.each(STORES)(
     }
     // The failed commands send no further requests.
     const before = world.sent(node, "read") + world.sent(node, "acquire");
-    world.run(60_000);
+    world.advanceTimeBy(60_000);
     expect(world.sent(node, "read") + world.sent(node, "acquire")).toBe(before);
-    world.requestFilter = () => true;
+    world.shouldDeliverRequest = () => true;
     world.take(node, "x", { wait: true, timeoutMs: 60_000 });
   },
 );

@@ -4,12 +4,12 @@ import {
   MAX_CONCURRENT_BALLOTS,
   MAX_PENDING_RELEASES,
 } from "../../../src/lease/limits.ts";
-import type { SimLeaseNode } from "../../../tools/sim/leases/node.ts";
+import type { SimulatedLeaseClient } from "../../../tools/sim/leases/client.ts";
 import { type Grant, LeaseScenario } from "./scenario.ts";
 
 const TTL_MS = 10_000;
 
-function takeMany(world: LeaseScenario, node: SimLeaseNode, count: number): readonly Grant[] {
+function takeMany(world: LeaseScenario, node: SimulatedLeaseClient, count: number): readonly Grant[] {
   const grants: Grant[] = [];
   while (grants.length < count) {
     const size = Math.min(MAX_CONCURRENT_BALLOTS, count - grants.length);
@@ -27,7 +27,7 @@ describe("a name held on a majority of lease servers", () => {
     const a = world.node(0);
     const grant = world.take(a, "x");
     expect(world.sent(a, "acquire")).toBe(3);
-    world.run(60_000);
+    world.advanceTimeBy(60_000);
     expect(world.holds(a, grant)).toBe(true);
     expect([world.sent(a, "confirm"), world.sent(a, "attach")]).toEqual([0, 0]);
     expect(world.lost(a)).toEqual([]);
@@ -84,14 +84,14 @@ describe("a name held on a majority of lease servers", () => {
     const world = new LeaseScenario({ nodes: 1 });
     const a = world.node(0);
     const grants = takeMany(world, a, 2_000);
-    a.pause();
-    world.run(1.1 * TTL_MS);
+    a.pauseProcess();
+    world.advanceTimeBy(1.1 * TTL_MS);
     world.effects.length = 0;
-    a.resume();
+    a.resumeProcess();
     const kinds = world.effects.map(({ effect }) => effect.kind);
     expect(kinds.slice(0, grants.length).every((kind) => kind === "lost")).toBe(true);
     expect(world.lost(a)).toHaveLength(grants.length);
-    world.run(TTL_MS);
+    world.advanceTimeBy(TTL_MS);
     expect(world.sent(a, "release")).toBeLessThanOrEqual(3 * Math.ceil(grants.length / ITEMS_PER_REQUEST));
   });
 
@@ -102,7 +102,7 @@ describe("a name held on a majority of lease servers", () => {
     for (const each of asked) world.granted(each);
     const renewals = world.sent(a, "renew");
     const all = world.effects.length;
-    world.run(10 * TTL_MS);
+    world.advanceTimeBy(10 * TTL_MS);
     expect(world.sent(a, "renew") - renewals).toBeLessThanOrEqual(3 * 31);
     expect(world.effects.length - all).toBe(world.sent(a, "renew") - renewals);
     expect(a.stateMachine.size).toBe(1_000);
@@ -114,14 +114,14 @@ describe("a name held on a majority of lease servers", () => {
     world.cutLink(a, 2);
     const grant = world.take(a, "x");
     world.healLink(a, 2);
-    world.run(TTL_MS);
+    world.advanceTimeBy(TTL_MS);
     world.cutLink(a, 0);
-    world.run(3 * TTL_MS);
+    world.advanceTimeBy(3 * TTL_MS);
     expect(world.holds(a, grant)).toBe(true);
     world.healLink(a, 0);
-    world.run(TTL_MS);
+    world.advanceTimeBy(TTL_MS);
     world.cutLink(a, 1);
-    world.run(3 * TTL_MS);
+    world.advanceTimeBy(3 * TTL_MS);
     expect(world.holds(a, grant)).toBe(true);
   });
 
@@ -134,10 +134,10 @@ describe("a name held on a majority of lease servers", () => {
     world.granted(asked);
     expect(asked.endedMs - beganMs).toBeLessThan(10);
     // The vote of the slow server counts too.
-    world.run(2_500);
+    world.advanceTimeBy(2_500);
     world.linkBetween(a, 1).extraDelayMs = 0;
     world.cutLink(a, 0);
-    world.run(3 * TTL_MS);
+    world.advanceTimeBy(3 * TTL_MS);
     expect(a.stateMachine.size).toBe(1);
     expect(world.sent(a, "attach")).toBe(0);
   });
@@ -146,7 +146,7 @@ describe("a name held on a majority of lease servers", () => {
     const world = new LeaseScenario({ nodes: 3 });
     world.node(1).clock.stepWall(365 * 86_400_000);
     world.node(2).clock.stepWall(-365 * 86_400_000);
-    world.run(TTL_MS);
+    world.advanceTimeBy(TTL_MS);
     const tokens = [1, 2, 0, 2].map((index) => {
       const node = world.node(index);
       const grant = world.take(node, "x");
@@ -162,7 +162,7 @@ describe("a name held on a majority of lease servers", () => {
     const [a, b] = [world.node(0), world.node(1)];
     a.clock.stepWall(3_600_000);
     world.cutLink(a, 2);
-    world.run(2 * TTL_MS);
+    world.advanceTimeBy(2 * TTL_MS);
     const first = world.take(a, "x");
     world.outcome(world.release(a, first));
     world.cutLink(b, 0);
@@ -180,8 +180,8 @@ describe("a name held on a majority of lease servers", () => {
     const world = new LeaseScenario();
     const [a, b] = [world.node(0), world.node(1)];
     const asked = world.acquire(a, "x");
-    a.feedInput({ kind: "cancel", command: asked.command });
-    world.run(100);
+    a.enqueueInput({ kind: "cancel", command: asked.command });
+    world.advanceTimeBy(100);
     expect(asked.outcome).toBeUndefined();
     expect(world.take(b, "x")).toBeDefined();
   });
@@ -214,7 +214,7 @@ describe("an unreachable majority", () => {
 
   test("a node that has just started waits for a majority of lease servers to become reachable", () => {
     const world = new LeaseScenario();
-    const asked = world.acquire(world.start(), "x");
+    const asked = world.acquire(world.startNode(), "x");
     expect(world.granted(asked).token).toBeGreaterThan(0);
   });
 
@@ -224,11 +224,11 @@ describe("an unreachable majority", () => {
     const grant = world.take(a, "x");
     const asked = world.acquire(b, "x", { wait: true, timeoutMs: 60_000 });
     let overlapped = false;
-    world.onStep = () => {
+    world.afterStateTransition = () => {
       const other = asked.outcome?.kind === "granted" ? asked.outcome.grant : undefined;
       overlapped ||= other !== undefined && world.holds(a, grant) && world.holds(b, other);
     };
-    world.run(1_000);
+    world.advanceTimeBy(1_000);
     for (const server of [0, 1, 2]) world.cutLink(a, server, 100_000);
     const next = world.granted(asked);
     expect(next.token).toBeGreaterThan(grant.token);
@@ -243,9 +243,9 @@ describe("an unreachable majority", () => {
     const a = world.node(0);
     const grant = world.take(a, "x");
     for (const server of [0, 1, 2]) world.cutLink(a, server);
-    world.run(1.5 * TTL_MS);
+    world.advanceTimeBy(1.5 * TTL_MS);
     for (const server of [0, 1, 2]) world.healLink(a, server);
-    world.run(TTL_MS);
+    world.advanceTimeBy(TTL_MS);
     expect(world.holds(a, grant)).toBe(false);
     expect(world.holder(world.node(1), "x")).toBeUndefined();
     expect(world.take(a, "x").token).toBeGreaterThan(grant.token);
@@ -258,7 +258,7 @@ describe("an unreachable majority", () => {
     world.cutLink(b, 0);
     const grant = world.take(a, "x");
     expect(world.refused(world.acquire(b, "x"))).toMatchObject({ kind: "taken" });
-    world.run(5 * TTL_MS);
+    world.advanceTimeBy(5 * TTL_MS);
     expect(world.refused(world.acquire(b, "x"))).toMatchObject({ kind: "taken" });
     expect(world.holds(a, grant)).toBe(true);
   });

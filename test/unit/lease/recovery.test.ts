@@ -8,7 +8,7 @@ const GUARD_MS = 11_000;
 describe("recovery from server data loss", () => {
   test("lease servers that have never been used are available at once", () => {
     const world = new LeaseScenario();
-    const asked = world.acquire(world.start(), "x");
+    const asked = world.acquire(world.startNode(), "x");
     world.granted(asked);
     expect(asked.endedMs).toBeLessThan(500);
     expect(world.warnings()).toEqual([]);
@@ -17,9 +17,9 @@ describe("recovery from server data loss", () => {
   test("brand-new lease servers become available even if most of their initialization requests are lost", () => {
     const world = new LeaseScenario({ nodes: 0 });
     const unheard = new Set([1, 2]);
-    world.requestFilter = (_node, server, { request }) =>
+    world.shouldDeliverRequest = (_node, server, { request }) =>
       request.kind !== "recover" || !unheard.delete(server);
-    const asked = world.acquire(world.start(), "x", { wait: true, timeoutMs: 30_000 });
+    const asked = world.acquire(world.startNode(), "x", { wait: true, timeoutMs: 30_000 });
     world.granted(asked);
     expect(unheard.size).toBe(0);
     expect(asked.endedMs).toBeLessThan(5_000);
@@ -40,18 +40,18 @@ describe("recovery from server data loss", () => {
       world.cutLink(b, 1);
       const asked = world.acquire(b, "x", { wait: true, timeoutMs: 60_000 });
       let overlapped = false;
-      world.onStep = () => {
+      world.afterStateTransition = () => {
         const other = asked.outcome?.kind === "granted" ? asked.outcome.grant : undefined;
         overlapped ||= other !== undefined && world.holds(a, grant) && world.holds(b, other);
       };
-      world.run(3 * TTL_MS);
+      world.advanceTimeBy(3 * TTL_MS);
       expect(overlapped).toBe(false);
       world.healLink(a, 2);
       world.healLink(b, 1);
-      world.run(TTL_MS);
+      world.advanceTimeBy(TTL_MS);
       const later = world.take(b, "y");
       world.cutLink(b, 2);
-      world.run(3 * TTL_MS);
+      world.advanceTimeBy(3 * TTL_MS);
       expect(world.holds(b, later)).toBe(true);
     },
   );
@@ -61,19 +61,19 @@ describe("recovery from server data loss", () => {
     const [a, b] = [world.node(0), world.node(1)];
     a.clock.stepWall(86_400_000);
     world.cutLink(a, 2);
-    world.run(TTL_MS);
+    world.advanceTimeBy(TTL_MS);
     const grant = world.take(a, "x");
     world.outcome(world.release(a, grant));
     a.crash();
     world.restartServer(0, "lost");
     world.cutLink(b, 1);
-    world.run(2 * TTL_MS);
+    world.advanceTimeBy(2 * TTL_MS);
     // Only server 1 knows the token, and it cannot be reached. Server 0 has to wait for it.
     expect(world.refused(world.acquire(b, "x"))).toMatchObject({ kind: "noQuorum" });
     world.healLink(b, 1);
-    world.run(3 * TTL_MS);
+    world.advanceTimeBy(3 * TTL_MS);
     // A new node can learn the highest token only from these two servers.
-    const c = world.start();
+    const c = world.startNode();
     world.cutLink(c, 1);
     expect(world.take(c, "x").token).toBeGreaterThan(grant.token);
   });
@@ -85,9 +85,9 @@ describe("recovery from server data loss", () => {
     b.clock.stepWall(3_600_000);
     world.take(b, "y");
     world.restartServer(1, "lost");
-    world.run(GUARD_MS + TTL_MS);
+    world.advanceTimeBy(GUARD_MS + TTL_MS);
     world.cutLink(a, 0);
-    world.run(3 * TTL_MS);
+    world.advanceTimeBy(3 * TTL_MS);
     expect(world.holds(a, grant)).toBe(true);
   });
 
@@ -97,11 +97,11 @@ describe("recovery from server data loss", () => {
     const grant = world.take(a, "x");
     for (const server of [0, 1, 2]) {
       world.restartServer(server, "lost");
-      world.run(GUARD_MS + TTL_MS);
+      world.advanceTimeBy(GUARD_MS + TTL_MS);
     }
     expect(world.holds(a, grant)).toBe(true);
     expect(world.holder(world.node(1), "x")).toBe("n0");
-    world.run(3 * TTL_MS);
+    world.advanceTimeBy(3 * TTL_MS);
     expect(world.lost(a)).toEqual([]);
   });
 
@@ -116,9 +116,9 @@ describe("recovery from server data loss", () => {
       const grant = world.take(a, "x");
       for (const server of servers) {
         world.restartServer(server, data);
-        world.run(1_000);
+        world.advanceTimeBy(1_000);
       }
-      world.run(3 * TTL_MS);
+      world.advanceTimeBy(3 * TTL_MS);
       expect(world.holds(a, grant)).toBe(false);
       expect(world.refused(world.acquire(b, "x"))).toMatchObject({ kind: "noQuorum" });
       expect(world.refused(world.lookup(b, "x"))).toMatchObject({ kind: "noQuorum" });
@@ -131,12 +131,12 @@ describe("recovery from server data loss", () => {
     const [a, b] = [world.node(0), world.node(1)];
     world.cutLink(a, 2);
     const grant = world.take(a, "x");
-    world.servers[0]?.wipe();
+    world.servers[0]?.eraseAllData();
     const other = world.acquire(b, "x", { wait: true, timeoutMs: 9_000 });
     expect(world.refused(other)).toEqual({ kind: "timeout" });
-    world.run(100);
+    world.advanceTimeBy(100);
     expect(world.holds(a, grant)).toBe(true);
-    world.run(3 * TTL_MS);
+    world.advanceTimeBy(3 * TTL_MS);
     expect(world.take(b, "y")).toBeDefined();
   });
 
@@ -147,10 +147,10 @@ describe("recovery from server data loss", () => {
     const grant = world.take(a, "x");
     world.servers[0]?.pause();
     const asked = world.acquire(b, "x", { wait: true, timeoutMs: 100_000 });
-    world.run(2 * TTL_MS);
+    world.advanceTimeBy(2 * TTL_MS);
     const wasHeld = world.holds(a, grant);
     world.servers[0]?.resume();
-    world.run(100);
+    world.advanceTimeBy(100);
     expect(wasHeld).toBe(false);
     if (asked.outcome === undefined) world.healLink(a, 2);
     expect(world.granted(asked).token).toBeGreaterThan(grant.token);
@@ -163,36 +163,36 @@ describe("recovery from server data loss", () => {
     // 3. The token reaches server 1 after it has reported its highest token.
     const world = new LeaseScenario({ nodes: 3 });
     const [a, b, c] = [world.node(0), world.node(1), world.node(2)];
-    world.run(1_000);
+    world.advanceTimeBy(1_000);
     const askedMs: number[] = [];
     world.restartServer(0, "lost");
     const restartedMs = world.nowMs;
-    world.requestFilter = (_node, _server, { request }) => {
+    world.shouldDeliverRequest = (_node, _server, { request }) => {
       if (request.kind === "status") askedMs.push(world.nowMs);
       return true;
     };
-    world.run(2 * TTL_MS);
+    world.advanceTimeBy(2 * TTL_MS);
     expect(askedMs.length).toBeGreaterThan(0);
     expect(Math.min(...askedMs) - restartedMs).toBeGreaterThan(TTL_MS);
-    expect([a, b, c].map((node) => world.take(node, `of ${node.owner}`)).length).toBe(3);
+    expect([a, b, c].map((node) => world.take(node, `of ${node.leaseOwnerId}`)).length).toBe(3);
   });
 
   test("a wall clock correction does not shorten a restarted lease server's recovery delay", () => {
     const world = new LeaseScenario({ nodes: 2 });
-    world.run(1_000);
+    world.advanceTimeBy(1_000);
     const askedMs: number[] = [];
     world.restartServer(0, "lost");
     const restartedMs = world.nowMs;
-    world.requestFilter = (_node, _server, { request }) => {
+    world.shouldDeliverRequest = (_node, _server, { request }) => {
       if (request.kind === "recover") askedMs.push(world.nowMs);
       return true;
     };
     // Each step is too small to be detected, but together they are half a TTL.
     for (let step = 0; step < 2; step += 1) {
-      world.run(TTL_MS / 5);
+      world.advanceTimeBy(TTL_MS / 5);
       world.servers[0]?.clock.stepWall(TTL_MS * 0.25);
     }
-    world.run(2 * TTL_MS);
+    world.advanceTimeBy(2 * TTL_MS);
     expect(Math.min(...askedMs) - restartedMs).toBeGreaterThan(TTL_MS);
     expect(askedMs.length).toBeLessThan(10);
   });
@@ -204,9 +204,9 @@ describe("recovery from server data loss", () => {
     const restartedMs = world.nowMs;
     const isReady = (): boolean => world.servers[0]?.isReady === true;
     for (let life = 0; life < 10 && !isReady(); life += 1) {
-      world.run(0.9 * TTL_MS, isReady);
+      world.advanceTimeBy(0.9 * TTL_MS, isReady);
       world.nodes.at(-1)?.crash();
-      world.start();
+      world.startNode();
     }
     expect(isReady()).toBe(true);
     expect(world.nowMs - restartedMs).toBeGreaterThan(GUARD_MS);
@@ -216,12 +216,12 @@ describe("recovery from server data loss", () => {
     const world = new LeaseScenario({ servers, nodes: 2 });
     const [a, b] = [world.node(0), world.node(1)];
     const grant = world.take(a, "x");
-    world.run(2 * TTL_MS);
-    for (const server of world.servers) server.wipe();
+    world.advanceTimeBy(2 * TTL_MS);
+    for (const server of world.servers) server.eraseAllData();
     const asked = world.acquire(b, "x", { wait: true, timeoutMs: 120_000 });
     // A node that has just started does not know about the wipe either.
-    const late = world.acquire(world.start(), "x", { wait: true, timeoutMs: 120_000 });
-    world.run(3 * TTL_MS, () => {
+    const late = world.acquire(world.startNode(), "x", { wait: true, timeoutMs: 120_000 });
+    world.advanceTimeBy(3 * TTL_MS, () => {
       if (asked.outcome === undefined && late.outcome === undefined) return false;
       expect(world.holds(a, grant)).toBe(false);
       return true;
@@ -242,7 +242,7 @@ describe("recovery from server data loss", () => {
       holder = holder === a ? b : a;
       holder.clock.stepWall(round % 2 === 0 ? 7_200_000 : -7_200_000);
       world.restartServer(round % 3, round % 2 === 0 ? "lost" : "older");
-      world.run(GUARD_MS + TTL_MS);
+      world.advanceTimeBy(GUARD_MS + TTL_MS);
     }
     expect(tokens).toEqual([...tokens].sort((left, right) => left - right));
     expect(new Set(tokens).size).toBe(9);
@@ -255,7 +255,7 @@ describe("recovery from server data loss", () => {
       const [a, b] = [world.node(0), world.node(1)];
       const grant = world.take(a, "x");
       world.restartServer(0, data);
-      world.run(GUARD_MS + TTL_MS);
+      world.advanceTimeBy(GUARD_MS + TTL_MS);
       expect(world.holds(a, grant)).toBe(false);
       expect(world.take(b, "x").token).toBeGreaterThan(grant.token);
       expect(world.warnings()).toEqual([]);
@@ -268,9 +268,9 @@ describe("recovery from server data loss", () => {
     world.take(a, "x");
     expect(a.stateMachine.quorum(a.now())).toMatchObject({ reached: 3, needed: 2 });
     world.restartServer(0, "lost");
-    world.run(TTL_MS / 2);
+    world.advanceTimeBy(TTL_MS / 2);
     expect(a.stateMachine.quorum(a.now())).toMatchObject({ reached: 2, needed: 2 });
-    world.run(GUARD_MS + TTL_MS);
+    world.advanceTimeBy(GUARD_MS + TTL_MS);
     expect(a.stateMachine.quorum(a.now())).toMatchObject({ reached: 3, needed: 2 });
   });
 });

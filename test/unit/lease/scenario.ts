@@ -1,7 +1,7 @@
 import type { LeaseEffect, Refusal } from "../../../src/lease/quorum/types.ts";
 import type { Vote } from "../../../src/lease/requests.ts";
-import type { SimLeaseNode } from "../../../tools/sim/leases/node.ts";
-import { type LeaseClusterOptions, SimulatedLeaseCluster } from "../../../tools/sim/leases/world.ts";
+import type { SimulatedLeaseClient } from "../../../tools/sim/leases/client.ts";
+import { type LeaseClusterOptions, SimulatedLeaseCluster } from "../../../tools/sim/leases/cluster.ts";
 
 export interface Grant {
   readonly name: string;
@@ -28,62 +28,80 @@ export class PendingCommand {
 
 /** A simulated lease cluster that records all effects, for tests that follow one scenario. */
 export class LeaseScenario extends SimulatedLeaseCluster {
-  readonly effects: { readonly atMs: number; readonly node: SimLeaseNode; readonly effect: LeaseEffect }[] =
-    [];
+  readonly effects: {
+    readonly atMs: number;
+    readonly node: SimulatedLeaseClient;
+    readonly effect: LeaseEffect;
+  }[] = [];
   readonly #asked = new Map<string, PendingCommand>();
 
   constructor(options: LeaseClusterOptions = {}) {
     super(options);
-    this.onEffect = (node, effect) => {
+    this.onSideEffect = (node, effect) => {
       this.effects.push({ atMs: this.nowMs, node, effect });
       if ("command" in effect) this.#settle(node, effect);
     };
-    this.run(200);
+    this.advanceTimeBy(200);
   }
 
-  node(index: number): SimLeaseNode {
+  node(index: number): SimulatedLeaseClient {
     const node = this.nodes[index];
     if (node === undefined) throw new Error(`there is no node ${index}`);
     return node;
   }
 
-  acquire(node: SimLeaseNode, name: string, { wait = false, timeoutMs = 10_000 } = {}): PendingCommand {
+  acquire(
+    node: SimulatedLeaseClient,
+    name: string,
+    { wait = false, timeoutMs = 10_000 } = {},
+  ): PendingCommand {
     const command = node.nextCommandId();
     const asked = this.#begin(node, command);
-    node.feedInput({ kind: "acquire", command, name, wait, timeoutMs, value: Buffer.from(node.owner) });
+    node.enqueueInput({
+      kind: "acquire",
+      command,
+      name,
+      wait,
+      timeoutMs,
+      value: Buffer.from(node.leaseOwnerId),
+    });
     return asked;
   }
 
-  lookup(node: SimLeaseNode, name: string, timeoutMs = 10_000): PendingCommand {
+  lookup(node: SimulatedLeaseClient, name: string, timeoutMs = 10_000): PendingCommand {
     const command = node.nextCommandId();
     const asked = this.#begin(node, command);
-    node.feedInput({ kind: "lookup", command, name, timeoutMs });
+    node.enqueueInput({ kind: "lookup", command, name, timeoutMs });
     return asked;
   }
 
-  release(node: SimLeaseNode, { claim, name }: Grant): PendingCommand {
+  release(node: SimulatedLeaseClient, { claim, name }: Grant): PendingCommand {
     const command = node.nextCommandId();
     const asked = this.#begin(node, command);
-    node.feedInput({ kind: "release", command, name, claim });
+    node.enqueueInput({ kind: "release", command, name, claim });
     return asked;
   }
 
-  releaseAll(node: SimLeaseNode, claims: readonly Grant[]): PendingCommand {
+  releaseAll(node: SimulatedLeaseClient, claims: readonly Grant[]): PendingCommand {
     const command = node.nextCommandId();
     const asked = this.#begin(node, command);
-    node.feedInput({ kind: "releaseAll", command, claims });
+    node.enqueueInput({ kind: "releaseAll", command, claims });
     return asked;
   }
 
   /** Runs the simulation until the command has finished. */
   outcome(asked: PendingCommand, withinMs = 30_000): Outcome {
-    this.run(withinMs, () => asked.outcome !== undefined);
+    this.advanceTimeBy(withinMs, () => asked.outcome !== undefined);
     if (asked.outcome === undefined) throw new Error(`no outcome within ${withinMs} ms`);
     return asked.outcome;
   }
 
   /** Acquires the name, and throws if it is not granted. */
-  take(node: SimLeaseNode, name: string, options: { wait?: boolean; timeoutMs?: number } = {}): Grant {
+  take(
+    node: SimulatedLeaseClient,
+    name: string,
+    options: { wait?: boolean; timeoutMs?: number } = {},
+  ): Grant {
     return this.granted(this.acquire(node, name, options));
   }
 
@@ -100,18 +118,18 @@ export class LeaseScenario extends SimulatedLeaseCluster {
   }
 
   /** Looks up the name's holder. Returns undefined if the name is free. */
-  holder(node: SimLeaseNode, name: string): string | undefined {
+  holder(node: SimulatedLeaseClient, name: string): string | undefined {
     const outcome = this.outcome(this.lookup(node, name));
     if (outcome.kind !== "found") throw new Error(`not found: ${JSON.stringify(outcome)}`);
     return outcome.holder === undefined ? undefined : Buffer.from(outcome.holder.value).toString();
   }
 
-  holds(node: SimLeaseNode, { claim, name }: Grant): boolean {
+  holds(node: SimulatedLeaseClient, { claim, name }: Grant): boolean {
     return node.isAlive && node.stateMachine.remainingMs(name, claim, node.now()) > 0;
   }
 
   /** The names that the node has reported as lost. */
-  lost(node: SimLeaseNode): readonly string[] {
+  lost(node: SimulatedLeaseClient): readonly string[] {
     return this.effects.flatMap((each) =>
       each.node === node && each.effect.kind === "lost" ? [each.effect.name] : [],
     );
@@ -122,20 +140,20 @@ export class LeaseScenario extends SimulatedLeaseCluster {
   }
 
   /** Counts the requests of this kind that the node has sent so far. */
-  sent(node: SimLeaseNode, kind: string): number {
+  sent(node: SimulatedLeaseClient, kind: string): number {
     return this.effects.filter(
       (each) => each.node === node && each.effect.kind === "send" && each.effect.request.kind === kind,
     ).length;
   }
 
-  #begin(node: SimLeaseNode, command: number): PendingCommand {
+  #begin(node: SimulatedLeaseClient, command: number): PendingCommand {
     const asked = new PendingCommand(command);
-    this.#asked.set(`${node.owner} ${command}`, asked);
+    this.#asked.set(`${node.leaseOwnerId} ${command}`, asked);
     return asked;
   }
 
-  #settle(node: SimLeaseNode, effect: Extract<LeaseEffect, { readonly command: number }>): void {
-    const asked = this.#asked.get(`${node.owner} ${effect.command}`);
+  #settle(node: SimulatedLeaseClient, effect: Extract<LeaseEffect, { readonly command: number }>): void {
+    const asked = this.#asked.get(`${node.leaseOwnerId} ${effect.command}`);
     if (asked === undefined) return;
     asked.outcome = effect.kind === "granted" ? { kind: "granted", grant: effect } : effect;
     asked.endedMs = this.nowMs;

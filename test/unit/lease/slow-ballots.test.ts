@@ -20,12 +20,12 @@ test("each round of requests to acquire a lease has its own timeout", () => {
 test("a retried lease acquisition succeeds on high-latency servers", () => {
   const delayMs = 1_000;
   const world = new LeaseScenario({ settings: { ttlMs: 10_000 }, delayMs: [delayMs, delayMs + 10] });
-  world.run(3 * guardMs);
+  world.advanceTimeBy(3 * guardMs);
   const node = world.node(0);
-  world.requestFilter = (_node, _server, { request }) => request.kind !== "acquire";
+  world.shouldDeliverRequest = (_node, _server, { request }) => request.kind !== "acquire";
   const asked = world.acquire(node, "x", { timeoutMs: 25_000 });
-  world.run(1.5 * delayMs);
-  world.requestFilter = () => true;
+  world.advanceTimeBy(1.5 * delayMs);
+  world.shouldDeliverRequest = () => true;
   world.granted(asked);
   expect(world.sent(node, "acquire")).toBeGreaterThan(3);
 });

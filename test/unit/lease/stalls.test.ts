@@ -13,7 +13,7 @@ function stall(world: LeaseScenario, ms: number): void {
   const resumes = world.nodes.flatMap((node) =>
     world.servers.map((_, server) => world.delayRequestsToServer(node, server)),
   );
-  world.run(ms);
+  world.advanceTimeBy(ms);
   for (const resume of resumes) resume();
 }
 
@@ -28,14 +28,14 @@ test.each([
     for (const phaseMs of [0, 1_100, 2_200, 3_100]) {
       for (const share of [0.3, 0.6, 0.99]) {
         const world = new LeaseScenario(size);
-        const held = world.nodes.map((node) => ({ node, ...world.take(node, node.owner) }));
-        world.run(phaseMs);
+        const held = world.nodes.map((node) => ({ node, ...world.take(node, node.leaseOwnerId) }));
+        world.advanceTimeBy(phaseMs);
         const leftMs = held.map(({ node, name, claim }) =>
           node.stateMachine.remainingMs(name, claim, node.now()),
         );
         stall(world, share * Math.min(...leftMs));
         world.take(world.node(0), "new", { timeoutMs: TTL_MS / 4 });
-        world.run(2 * TTL_MS);
+        world.advanceTimeBy(2 * TTL_MS);
         expect(world.nodes.flatMap((node) => world.lost(node))).toEqual([]);
       }
     }
@@ -58,7 +58,7 @@ test("a recovering lease server does not count as available just because it acce
   const grant = world.take(a, "x");
   world.node(1).crash();
   stall(world, 0.6 * TTL_MS);
-  world.run(100);
+  world.advanceTimeBy(100);
   expect(world.outcome(world.release(a, grant))).toMatchObject({ confirmed: true });
   expect(a.stateMachine.quorum(a.now())).toMatchObject({ reached: 0, keptOut: 3 });
 });

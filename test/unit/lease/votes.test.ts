@@ -9,15 +9,15 @@ describe("lease grants and renewals", () => {
     // and 2.
     const world = new LeaseScenario();
     const [a, b] = [world.node(0), world.node(1)];
-    world.requestFilter = (node, server, { request }) =>
+    world.shouldDeliverRequest = (node, server, { request }) =>
       !(node === a && server === 2 && (request.kind === "acquire" || request.kind === "attach"));
     const grant = world.take(a, "x");
-    world.requestFilter = (node, server, { request }) =>
+    world.shouldDeliverRequest = (node, server, { request }) =>
       !(node === a && server === 0 && request.kind === "renew") &&
       !(node === a && server === 2 && (request.kind === "acquire" || request.kind === "attach"));
     world.cutLink(b, 1);
     const asked = world.acquire(b, "x", { wait: true, timeoutMs: 60_000 });
-    world.run(60_000, () => asked.outcome !== undefined);
+    world.advanceTimeBy(60_000, () => asked.outcome !== undefined);
     expect(world.holds(a, grant)).toBe(false);
     expect(world.granted(asked).token).toBeGreaterThan(grant.token);
   });
@@ -35,7 +35,7 @@ describe("lease grants and renewals", () => {
     const next = world.granted(asked);
     world.healLink(a, 0);
     world.healLink(a, 2);
-    world.run(2 * TTL_MS);
+    world.advanceTimeBy(2 * TTL_MS);
     expect(world.holds(a, grant)).toBe(false);
     expect(world.holds(b, next)).toBe(true);
   });
@@ -44,10 +44,10 @@ describe("lease grants and renewals", () => {
     const world = new LeaseScenario();
     const [a, b] = [world.node(0), world.node(1)];
     const asked = world.acquire(a, "x", { timeoutMs: 60_000 });
-    a.pause();
-    world.run(1.5 * TTL_MS);
+    a.pauseProcess();
+    world.advanceTimeBy(1.5 * TTL_MS);
     const grant = world.take(b, "x");
-    a.resume();
+    a.resumeProcess();
     expect(world.refused(asked)).toMatchObject({ kind: "taken", vote: { token: grant.token } });
     expect(world.holds(b, grant)).toBe(true);
   });
@@ -61,7 +61,7 @@ describe("lease grants and renewals", () => {
     expect(world.refused(asked).kind).toMatch(/timeout|noQuorum/);
     world.linkBetween(a, 0).isDroppingReplies = false;
     world.linkBetween(a, 1).isDroppingReplies = false;
-    world.run(TTL_MS);
+    world.advanceTimeBy(TTL_MS);
     expect(world.take(b, "x")).toBeDefined();
   });
 
@@ -72,12 +72,12 @@ describe("lease grants and renewals", () => {
     const asked = world.acquire(a, "x", { timeoutMs: 100 });
     world.refused(asked);
     for (const server of [0, 1, 2]) {
-      world.linkBetween(a, server).heldRequests = undefined;
+      world.linkBetween(a, server).delayedRequests = undefined;
       world.breakConnection(a, server);
     }
-    world.run(1_000);
+    world.advanceTimeBy(1_000);
     for (const go of letGo) go();
-    world.run(100);
+    world.advanceTimeBy(100);
     expect(world.take(b, "x")).toBeDefined();
   });
 });
@@ -90,12 +90,12 @@ describe("late messages between lease clients and servers", () => {
     const letGo = [0, 1].map((server) => world.delayRequestsToServer(a, server));
     world.outcome(world.release(a, first));
     for (const server of [0, 1]) {
-      world.linkBetween(a, server).heldRequests = undefined;
+      world.linkBetween(a, server).delayedRequests = undefined;
       world.breakConnection(a, server);
     }
     const second = world.take(a, "x");
     for (const go of letGo) go();
-    world.run(1_000);
+    world.advanceTimeBy(1_000);
     expect(world.holds(a, second)).toBe(true);
     expect(world.refused(world.acquire(b, "x"))).toMatchObject({ kind: "taken" });
   });
@@ -106,10 +106,10 @@ describe("late messages between lease clients and servers", () => {
     // Makes the servers grant different tokens, because server 2 misses the latest ones.
     c.clock.stepWall(3_600_000);
     world.cutLink(c, 2);
-    world.run(2 * TTL_MS);
+    world.advanceTimeBy(2 * TTL_MS);
     world.outcome(world.release(c, world.take(c, "x")));
     let letGo: (() => void)[] = [];
-    world.requestFilter = (node, _server, { request }) => {
+    world.shouldDeliverRequest = (node, _server, { request }) => {
       if (node === a && request.kind === "confirm" && letGo.length === 0) {
         letGo = [0, 1, 2].map((server) => world.delayRequestsToServer(a, server));
       }
@@ -117,14 +117,14 @@ describe("late messages between lease clients and servers", () => {
     };
     world.cutLink(a, 1);
     const asked = world.acquire(a, "x", { timeoutMs: 60_000 });
-    world.run(100);
+    world.advanceTimeBy(100);
     expect(letGo).toHaveLength(3);
-    a.pause();
-    world.run(1.2 * TTL_MS);
+    a.pauseProcess();
+    world.advanceTimeBy(1.2 * TTL_MS);
     const grant = world.take(b, "x");
     for (const go of letGo) go();
-    world.run(100);
-    a.resume();
+    world.advanceTimeBy(100);
+    a.resumeProcess();
     expect(world.refused(asked)).toMatchObject({ kind: "taken" });
     expect(world.holds(b, grant)).toBe(true);
   });
@@ -137,7 +137,7 @@ describe("late messages between lease clients and servers", () => {
     world.refused(world.acquire(a, "x", { timeoutMs: 1_000 }));
     world.servers[0]?.resume();
     world.servers[1]?.resume();
-    world.run(2_000);
+    world.advanceTimeBy(2_000);
     expect(world.take(b, "x")).toBeDefined();
   });
 });

@@ -6,10 +6,10 @@ import { NodePubSub } from "../../../src/features/pubsub/node-pubsub.ts";
 import { ScopeGroups } from "../../../src/node/scope-groups.ts";
 import { ScopeNames } from "../../../src/node/scope-names.ts";
 import { ScopeStrictNames } from "../../../src/node/strict/scope-strict-names.ts";
-import { generateStateMachineTestPlan } from "../../../tools/sim/machine-scenarios.ts";
-import type { Operation } from "../../../tools/sim/plan.ts";
-import { generateFullNodeTestPlan } from "../../../tools/sim/shell/generate.ts";
-import { runFullNodeSimulation } from "../../../tools/sim/shell/run.ts";
+import { generateFullNodeTestPlan } from "../../../tools/sim/full-node/generate.ts";
+import { runFullNodeSimulation } from "../../../tools/sim/full-node/run.ts";
+import type { PlannedOperation } from "../../../tools/sim/plan.ts";
+import { generateStateMachineTestPlan } from "../../../tools/sim/state-machine-scenarios.ts";
 
 /** The public API classes, keyed by the name that the docs use for each. */
 const PUBLIC_CLASSES = {
@@ -52,7 +52,7 @@ async function calledDuring(
 }
 
 /** The public method that each simulated operation stands for. State machines take operations instead of method calls. */
-const METHOD_OF_OPERATION: Partial<Record<Operation["kind"], string>> = {
+const METHOD_OF_OPERATION: Partial<Record<PlannedOperation["kind"], string>> = {
   register: "names.register",
   takeover: "names.reregister",
   transfer: "names.transfer",

@@ -2,16 +2,16 @@ import { execFileSync } from "node:child_process";
 import { describe, expect, test } from "vitest";
 import { NondeterminismError, withDeterminismGuard } from "../../../tools/sim/determinism-guard.ts";
 import { generateClusterTestPlan } from "../../../tools/sim/generate.ts";
-import type { TraceLine } from "../../../tools/sim/machine/trace-lines.ts";
 import type { TestPlan } from "../../../tools/sim/plan.ts";
-import { runSeed } from "../../../tools/sim/run.ts";
+import { simulateSeedOrPlan } from "../../../tools/sim/run.ts";
+import type { TraceLine } from "../../../tools/sim/state-machine/trace-lines.ts";
 import { TEST_WORKER_FLAGS } from "../../support/node-flags.ts";
 import { repeated } from "../marathon.ts";
 
 const SAMPLE = Array.from({ length: repeated(8) }, (_, index) => `sample ${index}`);
 
 function fingerprintOf(seed: string): string {
-  const { hash, events } = runSeed(seed);
+  const { hash, events } = simulateSeedOrPlan(seed);
   return `${hash} ${events}`;
 }
 
@@ -25,8 +25,8 @@ describe("simulator determinism", () => {
   test("simulator produces the same trace for a seed in another OS process", () => {
     const root = new URL("../../../", import.meta.url).pathname;
     const program = `
-      import { runSeed } from "${root}tools/sim/run.ts";
-      const prints = ${JSON.stringify(SAMPLE)}.map((seed) => runSeed(seed)).map(({ hash, events }) => hash + " " + events);
+      import { simulateSeedOrPlan } from "${root}tools/sim/run.ts";
+      const prints = ${JSON.stringify(SAMPLE)}.map((seed) => simulateSeedOrPlan(seed)).map(({ hash, events }) => hash + " " + events);
       process.stdout.write(JSON.stringify(prints));`;
     const args = [...TEST_WORKER_FLAGS, "--import", "tsx", "--input-type=module", "-e", program];
     const output = execFileSync(process.execPath, args, { cwd: root, encoding: "utf8" });
@@ -36,12 +36,12 @@ describe("simulator determinism", () => {
   test("simulation plan produces the same trace after a JSON round trip", () => {
     const plan = generateClusterTestPlan("through JSON");
     const again = JSON.parse(JSON.stringify(plan)) as TestPlan;
-    expect(runSeed(again).hash).toBe(runSeed(plan).hash);
+    expect(simulateSeedOrPlan(again).hash).toBe(simulateSeedOrPlan(plan).hash);
   });
 
   test("simulation plan produces a different trace with a different seed", () => {
     const plan = generateClusterTestPlan("one");
-    expect(runSeed({ ...plan, seed: "two" }).hash).not.toBe(runSeed(plan).hash);
+    expect(simulateSeedOrPlan({ ...plan, seed: "two" }).hash).not.toBe(simulateSeedOrPlan(plan).hash);
   });
 });
 
@@ -60,7 +60,7 @@ describe("independent random streams in the simulator", () => {
 
   function linesOf(plan: TestPlan): readonly TraceLine[] {
     const lines: TraceLine[] = [];
-    runSeed(plan, { invariants: [], tracer: (line) => lines.push(line) });
+    simulateSeedOrPlan(plan, { invariants: [], tracer: (line) => lines.push(line) });
     return lines;
   }
 
@@ -84,7 +84,10 @@ describe("independent random streams in the simulator", () => {
       atMs,
     }));
     const receivedFromNode2 = (plan: TestPlan) =>
-      linesOf(plan).filter(({ kind, from, text }) => kind === "receive" && from === 2 && text.includes(" g"));
+      linesOf(plan).filter(
+        ({ kind, senderNodeIndex, text }) =>
+          kind === "receive" && senderNodeIndex === 2 && text.includes(" g"),
+      );
     const plan = { ...quiet, operations: joins };
     expect(receivedFromNode2({ ...plan, faults: [fault] })).toEqual(receivedFromNode2(plan));
     expect(receivedFromNode2(plan).length).toBeGreaterThanOrEqual(6);
@@ -122,7 +125,7 @@ describe("detecting nondeterministic calls in a simulation", () => {
   });
 
   test("simulator reports a read of the real clock as a violation", () => {
-    const { violation } = runSeed("leak", {
+    const { violation } = simulateSeedOrPlan("leak", {
       invariants: [() => ({ afterStateTransition: () => void Date.now() })],
     });
     expect(violation?.invariant).toBe("no machine throws");

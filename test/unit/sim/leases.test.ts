@@ -9,18 +9,18 @@ import {
   delayedLeaseReleaseScenario,
   fencingTokenInFlightScenario,
   type LeaseScenarioGenerator,
-  slowLastQuorumReplyScenario,
+  slowRenewalReplyScenario,
 } from "../../../tools/sim/leases/scenarios.ts";
 import { parseTestPlan } from "../../../tools/sim/plan.ts";
 import { RandomPicker } from "../../../tools/sim/random-picker.ts";
 import {
   buildFailureReport,
   type FailureReport,
-  formatReport,
+  formatFailureReport,
   formatTestPlan,
 } from "../../../tools/sim/report.ts";
-import type { SimulationTier } from "../../../tools/sim/tier.ts";
-import { SIMULATION_TIERS } from "../../../tools/sim/tiers.ts";
+import type { Simulator } from "../../../tools/sim/simulator.ts";
+import { SIMULATORS } from "../../../tools/sim/simulators.ts";
 import { repeated } from "../marathon.ts";
 
 const SEEDS = repeated(30);
@@ -117,12 +117,16 @@ describe("scripted lease scenarios", () => {
       fencingTokenInFlightScenario,
       ["server data after a fault: lost", "a server is given a token floor"],
     ],
-    ["a slow final reply", slowLastQuorumReplyScenario, ["granted", "lost"]],
+    ["a slow final reply", slowRenewalReplyScenario, ["granted", "lost"]],
   ])("the lease scenario with %s reaches its intended code paths", (_what, scenario, coveragePoints) => {
     const draw = new RandomPicker(new SeededRandom("stories"));
     for (let count = 0; count < repeated(8); count += 1) {
-      const servers = draw.pick([3, 5]);
-      const shape = { servers, nodes: draw.between(2, 4), restAtMs: draw.between(4_000, 12_000) };
+      const servers = draw.pickOneOf([3, 5]);
+      const shape = {
+        servers,
+        nodes: draw.integerBetween(2, 4),
+        restAtMs: draw.integerBetween(4_000, 12_000),
+      };
       const plan: LeaseTestPlan = {
         ...FAULT_FREE_PLAN,
         ...shape,
@@ -186,15 +190,15 @@ describe("fault statistics of the lease simulation", () => {
         effectiveFault.kind === "deaf"
           ? [{ kind: "cut", atMs: 1_500, forMs: 2_000, node: 1, server: 0 }]
           : [];
-      const { faultsThatHadEffect, injectedFaults } = runLeaseTestPlan({
+      const { triggeredFaultKinds, injectedFaults } = runLeaseTestPlan({
         ...FAULT_FREE_PLAN,
         faults: [...faults, effectiveFault],
       });
       expect(injectedFaults.get(effectiveFault.kind)).toBe(1);
-      expect(faultsThatHadEffect.has(effectiveFault.kind)).toBe(true);
+      expect(triggeredFaultKinds.has(effectiveFault.kind)).toBe(true);
       const other = runLeaseTestPlan({ ...FAULT_FREE_PLAN, faults: [ineffectiveFault] });
       expect(other.injectedFaults.get(effectiveFault.kind)).toBe(1);
-      expect(other.faultsThatHadEffect.has(effectiveFault.kind)).toBe(false);
+      expect(other.triggeredFaultKinds.has(effectiveFault.kind)).toBe(false);
     },
   );
 });
@@ -243,8 +247,8 @@ describe("failure reports of the lease simulation", () => {
   let report: FailureReport<LeaseTestPlan> | undefined;
   let text = "";
   beforeAll(async () => {
-    report = await buildFailureReport(SLOW_CLOCK_PLAN, SIMULATION_TIERS.leases);
-    text = report === undefined ? "" : formatReport(report);
+    report = await buildFailureReport(SLOW_CLOCK_PLAN, SIMULATORS.leases);
+    text = report === undefined ? "" : formatFailureReport(report);
   });
 
   test("a failing lease simulation is shrunk to the nodes, operations and faults that cause the failure", () => {
@@ -260,9 +264,9 @@ describe("failure reports of the lease simulation", () => {
 
   test("a failing lease simulation is shrunk to fewer servers if it still fails with them", async () => {
     const canaryViolation = { invariant: "canary", seen: "it sings", atMs: 4_000 };
-    const tier: SimulationTier<LeaseTestPlan> = {
-      ...SIMULATION_TIERS.leases,
-      run: (plan) => ({
+    const tier: Simulator<LeaseTestPlan> = {
+      ...SIMULATORS.leases,
+      runPlan: (plan) => ({
         ...runLeaseTestPlan(plan),
         violation: plan.faults.some(({ kind }) => kind === "pause") ? canaryViolation : undefined,
       }),
@@ -275,7 +279,7 @@ describe("failure reports of the lease simulation", () => {
   test("a failed lease simulation reports the invariant, the plan and the replay command", () => {
     expect(text).toContain("breaks a rule: a name has at most one holder");
     expect(text).toContain("npm run sim -- --workload leases --seed calm\n");
-    expect(report && formatReport(report, "found.json")).toContain(
+    expect(report && formatFailureReport(report, "found.json")).toContain(
       "npm run sim -- --workload leases --plan found.json",
     );
     expect(report && parseLeaseTestPlan(formatTestPlan(report.plan))).toEqual(report?.plan);
@@ -298,15 +302,15 @@ describe("failure reports of the lease simulation", () => {
   });
 
   test("the diagram of a failed lease simulation marks paused nodes and unavailable servers", async () => {
-    const tier: SimulationTier<LeaseTestPlan> = {
-      ...SIMULATION_TIERS.leases,
+    const tier: Simulator<LeaseTestPlan> = {
+      ...SIMULATORS.leases,
       shrinkSteps: {
-        changes: [],
-        variantsWithLowerNodeIndexes: () => [],
-        faults: () => [],
-        operations: () => [],
+        wholePlanSteps: [],
+        renumberedPlans: () => [],
+        shrinkFault: () => [],
+        shrinkOperation: () => [],
       },
-      run: (plan, tracer) => {
+      runPlan: (plan, tracer) => {
         const result = runLeaseTestPlan(plan, tracer);
         const isAll = plan.faults.length === 4 && plan.operations.length === 2;
         const violation = isAll ? { invariant: "canary", seen: "x", atMs: 4_000 } : undefined;
@@ -320,8 +324,9 @@ describe("failure reports of the lease simulation", () => {
       { kind: "serverPause", atMs: 2_300, forMs: 100, server: 0 },
     ];
     const shown = await buildFailureReport({ ...FAULT_FREE_PLAN, faults }, tier);
-    const lanes = shown?.diagram.lanes;
-    const at = (atMs: number) => [0, 1, 2, 100, 101, 102].map((laneIndex) => lanes?.stateAt(laneIndex, atMs));
+    const lanes = shown?.diagram.nodeStatusHistory;
+    const at = (atMs: number) =>
+      [0, 1, 2, 100, 101, 102].map((columnIndex) => lanes?.nodeStatusAt(columnIndex, atMs));
     expect(at(1_000)).toEqual(["up", "up", "up", "up", "up", "up"]);
     expect(at(2_350)).toEqual(["up", "paused", "up", "paused", "up", "offline"]);
     expect(at(3_900)).toEqual(["up", "up", "up", "up", "up", "up"]);

@@ -2,13 +2,13 @@ import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import {
   findLinearizabilityViolation,
-  type NameRegistryAction,
+  type RecordedOperation,
+  type RegistryOperation,
   SearchLimitError,
-  type TimedNameRegistryAction,
 } from "../../../tools/sim/linearizability-checker.ts";
 
 const NEVER = Number.POSITIVE_INFINITY;
-const at = (beganMs: number, endedMs: number, action: NameRegistryAction): TimedNameRegistryAction => ({
+const at = (beganMs: number, endedMs: number, action: RegistryOperation): RecordedOperation => ({
   beganMs,
   endedMs,
   ...action,
@@ -21,7 +21,7 @@ const taken = (...tokens: readonly number[]) =>
 const free = { kind: "free" } as const;
 
 describe("linearizable histories", () => {
-  test.each<[string, readonly TimedNameRegistryAction[]]>([
+  test.each<[string, readonly RecordedOperation[]]>([
     ["an empty history", []],
     [
       "sequential operations",
@@ -84,7 +84,7 @@ describe("linearizable histories", () => {
 });
 
 describe("non-linearizable histories", () => {
-  test.each<[string, readonly TimedNameRegistryAction[]]>([
+  test.each<[string, readonly RecordedOperation[]]>([
     ["a second registration of a held name", [at(0, 1, registered(1)), at(2, 3, registered(2))]],
     ["two concurrent registrations that both succeed", [at(0, 3, registered(1)), at(0, 3, registered(2))]],
     [
@@ -153,8 +153,8 @@ describe("non-linearizable histories", () => {
   test("linearizability checker reports the longest valid prefix and the operation that does not fit", () => {
     const history = [at(0, 1, registered(1)), at(2, 3, found(1)), at(4, 5, found(9))];
     expect(findLinearizabilityViolation(history)).toEqual({
-      linearizedPrefix: history.slice(0, 2),
-      stuckAt: history.slice(2),
+      longestValidOrder: history.slice(0, 2),
+      unorderableOperations: history.slice(2),
     });
   });
 });
@@ -166,9 +166,9 @@ describe("random histories", () => {
     .map((steps) => {
       let holder = 0;
       let last = 0;
-      return steps.map(([choice, before, after], index): TimedNameRegistryAction => {
+      return steps.map(([choice, before, after], index): RecordedOperation => {
         const moment = index * 4 + 10;
-        let action: NameRegistryAction = holder === 0 ? free : found(holder);
+        let action: RegistryOperation = holder === 0 ? free : found(holder);
         if (choice === 0 && holder === 0) {
           last += 1;
           holder = last;
@@ -221,7 +221,7 @@ describe("random histories", () => {
 });
 
 /** Brute-force reference implementation: tries every order of the operations. */
-function isLinearizableByBruteForce(open: readonly TimedNameRegistryAction[], holder: number): boolean {
+function isLinearizableByBruteForce(open: readonly RecordedOperation[], holder: number): boolean {
   if (open.every(({ endedMs }) => endedMs === NEVER)) return true;
   return open.some((next) => {
     if (open.some((other) => other !== next && other.endedMs < next.beganMs)) return false;
@@ -231,7 +231,7 @@ function isLinearizableByBruteForce(open: readonly TimedNameRegistryAction[], ho
   });
 }
 
-function stateAfter(holder: number, operation: TimedNameRegistryAction): number | undefined {
+function stateAfter(holder: number, operation: RecordedOperation): number | undefined {
   if (operation.kind === "registered") return holder === 0 ? operation.token : undefined;
   if (operation.kind === "free") return holder === 0 ? 0 : undefined;
   if (operation.kind === "taken") return operation.tokens?.includes(holder) === true ? holder : undefined;

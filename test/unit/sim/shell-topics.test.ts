@@ -7,9 +7,9 @@ import type { Listener } from "../../../src/features/pubsub/types.ts";
 import { GroupMessaging } from "../../../src/node/group-messaging.ts";
 import { LocalProcess } from "../../../src/runtime/process.ts";
 import { FrameGate } from "../../../src/wire/frame-gate.ts";
+import { generateFullNodeTestPlan } from "../../../tools/sim/full-node/generate.ts";
+import { runFullNodeSimulation } from "../../../tools/sim/full-node/run.ts";
 import { parseTestPlan, type TestPlan } from "../../../tools/sim/plan.ts";
-import { generateFullNodeTestPlan } from "../../../tools/sim/shell/generate.ts";
-import { runFullNodeSimulation } from "../../../tools/sim/shell/run.ts";
 
 afterEach(() => {
   vi.restoreAllMocks();

@@ -4,15 +4,15 @@ import { afterEach, beforeEach, describe, expect, test, vi } from "vitest";
 import { RunningNode } from "../../../src/api/running-node.ts";
 import { type AdmittedFrame, FrameGate } from "../../../src/wire/frame-gate.ts";
 import { diagramToSvg } from "../../../tools/sim/diagram-svg.ts";
+import { generateFullNodeTestPlan } from "../../../tools/sim/full-node/generate.ts";
+import type { NumberedMessage } from "../../../tools/sim/full-node/numbered-message.ts";
+import { runFullNodeSimulation } from "../../../tools/sim/full-node/run.ts";
 import { generateClusterTestPlan } from "../../../tools/sim/generate.ts";
-import type { TraceLine } from "../../../tools/sim/machine/trace-lines.ts";
 import { parseTestPlan, type TestPlan } from "../../../tools/sim/plan.ts";
-import { isLosslessPlan } from "../../../tools/sim/plan-predicates.ts";
-import { buildFailureReport, formatReport, formatTestPlan } from "../../../tools/sim/report.ts";
-import { generateFullNodeTestPlan } from "../../../tools/sim/shell/generate.ts";
-import type { NumberedMessage } from "../../../tools/sim/shell/numbered-message.ts";
-import { runFullNodeSimulation } from "../../../tools/sim/shell/run.ts";
-import { SIMULATION_TIERS } from "../../../tools/sim/tiers.ts";
+import { planLosesNoMessages } from "../../../tools/sim/plan-predicates.ts";
+import { buildFailureReport, formatFailureReport, formatTestPlan } from "../../../tools/sim/report.ts";
+import { SIMULATORS } from "../../../tools/sim/simulators.ts";
+import type { TraceLine } from "../../../tools/sim/state-machine/trace-lines.ts";
 import { repeated } from "../marathon.ts";
 
 const regressions = new URL("../../sim/regressions/", import.meta.url).pathname;
@@ -81,7 +81,7 @@ describe("full-node simulation", () => {
       expect(faults).toEqual(expect.arrayContaining(plan.faults));
       // Some otherwise lossless plans add a bus outage on purpose, to test message delivery during it.
       const others = faults.filter(({ kind }) => kind !== "disconnect" && kind !== "busRestart");
-      if (isLosslessPlan(plan)) expect(isLosslessPlan({ ...more, faults: others })).toBe(true);
+      if (planLosesNoMessages(plan)) expect(planLosesNoMessages({ ...more, faults: others })).toBe(true);
     }
   });
 
@@ -142,7 +142,7 @@ describe("full-node simulation", () => {
   test("simulated nodes drop duplicated frames", async () => {
     const {
       violation,
-      faultEffectCounts: effects,
+      triggeredFaultCounts: effects,
       coveragePoints,
     } = await runFullNodeSimulation(MESSAGING_PLAN);
     expect(violation).toBe(undefined);
@@ -248,12 +248,12 @@ describe("failure reports of the full-node simulation", () => {
   });
 
   test("a failed simulation of complete nodes reports the minimal plan, the replay command and a diagram", async () => {
-    const report = await buildFailureReport(largePlan, SIMULATION_TIERS.shell);
+    const report = await buildFailureReport(largePlan, SIMULATORS.shell);
     if (report === undefined) throw new Error("it does not fail");
     const { plan } = report;
     expect(plan.operations).toMatchObject([{ kind: "register" }, { kind: "say", times: 2 }]);
     expect(plan).toMatchObject({ processes: 1, faults: [] });
-    const text = formatReport(report);
+    const text = formatFailureReport(report);
     expect(text).toContain("breaks a rule: no message is lost without faults");
     expect(text).toContain("npm run sim -- --tier shell --seed 'crowded 1'");
     expect(parseTestPlan(formatTestPlan(plan))).toEqual(plan);
@@ -283,18 +283,18 @@ test("the trace of a simulation of complete nodes shows frames, faults, operatio
   );
   const findLine = (kind: string, text: RegExp): TraceLine | undefined =>
     lines.find((line) => line.kind === kind && text.test(line.text));
-  expect(findLine("input", /^starts$/)).toMatchObject({ laneIndex: 0, atMs: 0 });
+  expect(findLine("input", /^starts$/)).toMatchObject({ columnIndex: 0, atMs: 0 });
   expect(findLine("input", /^register x n0@/)).toMatchObject({
-    laneIndex: 0,
-    about: ["x", expect.stringMatching(/^n0@.*\/1$/)],
+    columnIndex: 0,
+    relatedIds: ["x", expect.stringMatching(/^n0@.*\/1$/)],
   });
-  expect(findLine("receive", /^operations x$/)).toMatchObject({ from: 0, laneIndex: 1 });
-  expect(findLine("receive", /^publish g: 1 of n0@/)).toMatchObject({ from: 0, laneIndex: 1 });
-  expect(findLine("receive", /^call: 1 of n1@/)).toMatchObject({ from: 1, laneIndex: 0 });
-  expect(findLine("receive", /^reply$/)).toMatchObject({ from: 0, laneIndex: 1 });
-  expect(findLine("lost", /^send: \d of n0@/)).toMatchObject({ from: 0, laneIndex: 1 });
-  expect(findLine("fault", /^deaf n0 → n1/)).toMatchObject({ laneIndex: -1, atMs: 3_340 });
-  expect(findLine("nodeEvent", /^sees down n1@/)).toMatchObject({ laneIndex: 0 });
+  expect(findLine("receive", /^operations x$/)).toMatchObject({ senderNodeIndex: 0, columnIndex: 1 });
+  expect(findLine("receive", /^publish g: 1 of n0@/)).toMatchObject({ senderNodeIndex: 0, columnIndex: 1 });
+  expect(findLine("receive", /^call: 1 of n1@/)).toMatchObject({ senderNodeIndex: 1, columnIndex: 0 });
+  expect(findLine("receive", /^reply$/)).toMatchObject({ senderNodeIndex: 0, columnIndex: 1 });
+  expect(findLine("lost", /^send: \d of n0@/)).toMatchObject({ senderNodeIndex: 0, columnIndex: 1 });
+  expect(findLine("fault", /^deaf n0 → n1/)).toMatchObject({ columnIndex: -1, atMs: 3_340 });
+  expect(findLine("nodeEvent", /^sees down n1@/)).toMatchObject({ columnIndex: 0 });
   expect(findLine("seen", /^sees registered x/)).toBeDefined();
   expect(findLine("ended", /^has left$/)).toBeDefined();
 });

@@ -1,25 +1,25 @@
 import { beforeAll, describe, expect, test } from "vitest";
 import { diagramToSvg } from "../../../tools/sim/diagram-svg.ts";
 import { generateClusterTestPlan } from "../../../tools/sim/generate.ts";
-import type { Invariant } from "../../../tools/sim/invariant.ts";
-import type { TraceLine } from "../../../tools/sim/machine/trace-lines.ts";
-import type { SimulatedCluster } from "../../../tools/sim/machine/world.ts";
+import type { InvariantChecker } from "../../../tools/sim/invariant-checker.ts";
 import { parseTestPlan, type TestPlan } from "../../../tools/sim/plan.ts";
 import {
   buildFailureReport,
   type FailureReport,
-  formatReport,
+  formatFailureReport,
   formatTestPlan,
 } from "../../../tools/sim/report.ts";
-import { type RunOptions, runSeed } from "../../../tools/sim/run.ts";
+import { type SimulationOptions, simulateSeedOrPlan } from "../../../tools/sim/run.ts";
 import { shrinkFailingPlan } from "../../../tools/sim/shrink.ts";
-import type { SimulationTier } from "../../../tools/sim/tier.ts";
-import { SIMULATION_TIERS } from "../../../tools/sim/tiers.ts";
+import type { Simulator } from "../../../tools/sim/simulator.ts";
+import { SIMULATORS } from "../../../tools/sim/simulators.ts";
+import type { SimulatedCluster } from "../../../tools/sim/state-machine/cluster.ts";
+import type { TraceLine } from "../../../tools/sim/state-machine/trace-lines.ts";
 
 const ALWAYS_FAILS = {
   invariants: [
-    (world: SimulatedCluster): Invariant => ({
-      afterSideEffectsApplied: () => world.failInvariant("canary", "it sings"),
+    (world: SimulatedCluster): InvariantChecker => ({
+      afterSideEffectsApplied: () => world.throwInvariantViolation("canary", "it sings"),
     }),
   ],
 };
@@ -27,12 +27,12 @@ const ALWAYS_FAILS = {
 /** Fails when the name "x" is registered while a node is paused, which takes one fault and one operation. */
 const FAILS_ON_REGISTER_DURING_PAUSE = {
   invariants: [
-    (world: SimulatedCluster): Invariant => ({
+    (world: SimulatedCluster): InvariantChecker => ({
       afterStateTransition(node, _input, effects) {
         for (const effect of effects) {
           if (effect.kind !== "answer" || effect.answer.kind !== "registration") continue;
           if (effect.answer.registration.name === "x" && world.runningNodes.some((other) => other.isPaused))
-            world.failInvariant("canary", `x registered on ${node.id}`);
+            world.throwInvariantViolation("canary", `x registered on ${node.id}`);
         }
       },
     }),
@@ -43,8 +43,11 @@ function throwing(): never {
   throw new TypeError("of no kind");
 }
 
-function tierWith(options: RunOptions): SimulationTier<TestPlan> {
-  return { ...SIMULATION_TIERS.machine, run: (plan, tracer) => runSeed(plan, { ...options, tracer }) };
+function tierWith(options: SimulationOptions): Simulator<TestPlan> {
+  return {
+    ...SIMULATORS.machine,
+    runPlan: (plan, tracer) => simulateSeedOrPlan(plan, { ...options, tracer }),
+  };
 }
 
 /** A large plan in which only one operation and one fault matter. */
@@ -71,14 +74,16 @@ function largePlan(): TestPlan {
 describe("simulator reports violations", () => {
   test("simulator reports an always-failing invariant at the first step of every seed", () => {
     for (const seed of ["a", "b", "c"]) {
-      const { violation, events } = runSeed(seed, ALWAYS_FAILS);
+      const { violation, events } = simulateSeedOrPlan(seed, ALWAYS_FAILS);
       expect(violation).toEqual({ invariant: "canary", seen: "it sings", atMs: 0 });
       expect(events).toBe(1);
     }
   });
 
   test("simulator reports a thrown error as a violation with its stack trace", () => {
-    const { violation } = runSeed("throws", { invariants: [() => ({ afterSideEffectsApplied: throwing })] });
+    const { violation } = simulateSeedOrPlan("throws", {
+      invariants: [() => ({ afterSideEffectsApplied: throwing })],
+    });
     expect(violation?.invariant).toBe("no machine throws");
     expect(violation?.seen).toMatch(/TypeError: of no kind\n\s+at .*shrink\.test/);
   });
@@ -103,10 +108,10 @@ describe("shrinking a failing plan", () => {
   test("shrinking a failed simulation removes unneeded nodes and renumbers the rest", async () => {
     const needsBoth = {
       invariants: [
-        (world: SimulatedCluster): Invariant => ({
+        (world: SimulatedCluster): InvariantChecker => ({
           checkAtEndOfRun() {
             const kinds = new Set(world.plan.faults.map(({ kind }) => kind));
-            if (kinds.has("cut") && kinds.has("clog")) world.failInvariant("canary", "it sings");
+            if (kinds.has("cut") && kinds.has("clog")) world.throwInvariantViolation("canary", "it sings");
           },
         }),
       ],
@@ -146,16 +151,19 @@ describe("shrinking a failing plan", () => {
   test("shrinking a failed simulation stays within its limit on runs", async () => {
     expect(
       (await shrinkFailingPlan(largePlan(), { ...tierWith(FAILS_ON_REGISTER_DURING_PAUSE), maxRuns: 10 }))
-        ?.runs,
+        ?.runCount,
     ).toBeLessThanOrEqual(10);
   });
 
   test("shrinking a failed simulation keeps only plans that violate the original invariant", async () => {
     const other = {
       invariants: [
-        (world: SimulatedCluster): Invariant => ({
+        (world: SimulatedCluster): InvariantChecker => ({
           checkAtEndOfRun: () =>
-            world.failInvariant(world.plan.faults.length > 0 ? "with faults" : "without", "either way"),
+            world.throwInvariantViolation(
+              world.plan.faults.length > 0 ? "with faults" : "without",
+              "either way",
+            ),
         }),
       ],
     };
@@ -174,13 +182,13 @@ describe("simulator failure report", () => {
   let text = "";
   beforeAll(async () => {
     report = await buildFailureReport(largePlan(), tierWith(FAILS_ON_REGISTER_DURING_PAUSE));
-    text = report === undefined ? "" : formatReport(report);
+    text = report === undefined ? "" : formatFailureReport(report);
   });
 
   test("simulator failure report shows the invariant, the plan and the replay command", () => {
     expect(text).toContain("breaks a rule: canary");
     expect(text).toContain("npm run sim -- --tier machine --seed 'crowded 1'");
-    expect(report && formatReport(report, "found.json")).toContain(
+    expect(report && formatFailureReport(report, "found.json")).toContain(
       "npm run sim -- --tier machine --plan found.json",
     );
     expect(report && parseTestPlan(formatTestPlan(report.plan))).toEqual(report?.plan);
@@ -197,9 +205,9 @@ describe("simulator failure report", () => {
 
   test("simulator traces each node start once when the run ends with an exception", async () => {
     const thrower = { invariants: [() => ({ checkAtEndOfRun: throwing })] };
-    const { run } = tierWith(thrower);
+    const { runPlan } = tierWith(thrower);
     const lines: TraceLine[] = [];
-    const { violation, events } = await run({ ...largePlan(), operations: [], faults: [] }, (line) =>
+    const { violation, events } = await runPlan({ ...largePlan(), operations: [], faults: [] }, (line) =>
       lines.push(line),
     );
     expect(violation?.invariant).toBe("no machine throws");

@@ -1,9 +1,9 @@
 import { describe, expect, test } from "vitest";
-import { generateObjectTestPlan } from "../../../tools/sim/objects/generate.ts";
-import { runObjectSimulation } from "../../../tools/sim/objects/run.ts";
-import { DurableObjectSimulation } from "../../../tools/sim/objects/world.ts";
-import { INVARIANT_STATE_MACHINES_NEVER_THROW } from "../../../tools/sim/run.ts";
-import { withSimulationTier } from "../../../tools/sim/tiers.ts";
+import { generateObjectTestPlan } from "../../../tools/sim/durable-objects/generate.ts";
+import { runObjectSimulation } from "../../../tools/sim/durable-objects/run.ts";
+import { DurableObjectSimulation } from "../../../tools/sim/durable-objects/simulation.ts";
+import { INVARIANT_NO_UNCAUGHT_EXCEPTIONS } from "../../../tools/sim/run.ts";
+import { withSimulator } from "../../../tools/sim/simulators.ts";
 
 /** Calls `run` while error stacks name files in `folder`, as they do in a checkout there. */
 async function inFolder<T>(folder: string, run: () => Promise<T>): Promise<T> {
@@ -29,8 +29,8 @@ describe("error stacks in simulations of whole nodes", () => {
     ["shell", "s3"],
   ] as const)('a seeded "%s" simulation runs identically in any source directory', async (tier, seed) => {
     const fingerprint = async (): Promise<string> => {
-      const { events, hash } = await withSimulationTier(tier, async ({ generate, run }) =>
-        run(generate(seed)),
+      const { events, hash } = await withSimulator(tier, async ({ generatePlan, runPlan }) =>
+        runPlan(generatePlan(seed)),
       );
       return `${hash} ${events}`;
     };
@@ -53,7 +53,7 @@ describe("error stacks in simulations of whole nodes", () => {
     const violation = await violationOf(async function faultyStep() {
       throw new TypeError("unexpected");
     });
-    expect(violation?.invariant).toBe(INVARIANT_STATE_MACHINES_NEVER_THROW);
+    expect(violation?.invariant).toBe(INVARIANT_NO_UNCAUGHT_EXCEPTIONS);
     expect(violation?.seen).toMatch(/^TypeError: unexpected\n +at faultyStep .*stack-traces\.test/);
   });
 

@@ -1,12 +1,12 @@
 import { expect, test } from "vitest";
 import { VirtualClock } from "../../../src/testing/virtual-clock.ts";
-import { EXPECTED_COVERAGE_POINTS } from "../../../tools/sim/coverage-points.ts";
+import { REQUIRED_COVERAGE_POINTS } from "../../../tools/sim/coverage-points.ts";
 import { generateClusterTestPlan } from "../../../tools/sim/generate.ts";
 import type { TestPlan } from "../../../tools/sim/plan.ts";
-import { runSeed } from "../../../tools/sim/run.ts";
+import { simulateSeedOrPlan } from "../../../tools/sim/run.ts";
 import { runSeedBatch } from "../../../tools/sim/run-seed-batch.ts";
+import { SIMULATORS } from "../../../tools/sim/simulators.ts";
 import { SummaryBuilder } from "../../../tools/sim/summary.ts";
-import { SIMULATION_TIERS } from "../../../tools/sim/tiers.ts";
 
 const QUIET: Partial<TestPlan> = { nodes: 2, processes: 1, restAtMs: 3_000, operations: [] };
 
@@ -14,31 +14,27 @@ test("summary of many simulation runs equals the sum of the single runs", async 
   const summary = await runSeedBatch({
     from: 40,
     seeds: 6,
-    tier: SIMULATION_TIERS.machine,
+    tier: SIMULATORS.machine,
     clock: new VirtualClock(),
   });
-  const each = Array.from({ length: 6 }, (_, index) => runSeed(`s${40 + index}`));
+  const each = Array.from({ length: 6 }, (_, index) => simulateSeedOrPlan(`s${40 + index}`));
   expect(summary.seeds).toBe(6);
   expect(summary.events).toBe(each.reduce((sum, { events }) => sum + events, 0));
   for (const [point, count] of Object.entries(summary.marks))
     expect(each.filter(({ coveragePoints }) => coveragePoints.includes(point))).toHaveLength(count);
-  const reached = EXPECTED_COVERAGE_POINTS.filter((point) =>
+  const reached = REQUIRED_COVERAGE_POINTS.filter((point) =>
     each.some(({ coveragePoints }) => coveragePoints.includes(point)),
   );
-  expect(summary.unreached).toEqual(EXPECTED_COVERAGE_POINTS.filter((point) => !reached.includes(point)));
+  expect(summary.unreached).toEqual(REQUIRED_COVERAGE_POINTS.filter((point) => !reached.includes(point)));
 });
 
 test("splitting a batch of simulations does not change its merged summary", async () => {
   const clock = new VirtualClock();
-  const whole = await runSeedBatch({ from: 0, seeds: 5, tier: SIMULATION_TIERS.machine, clock });
-  const shares = new SummaryBuilder(EXPECTED_COVERAGE_POINTS);
-  shares.addSummary(
-    await runSeedBatch({ from: 0, seeds: 5, stride: 2, tier: SIMULATION_TIERS.machine, clock }),
-  );
-  shares.addSummary(
-    await runSeedBatch({ from: 1, seeds: 4, stride: 2, tier: SIMULATION_TIERS.machine, clock }),
-  );
-  expect(shares.summary(0)).toEqual(whole);
+  const whole = await runSeedBatch({ from: 0, seeds: 5, tier: SIMULATORS.machine, clock });
+  const shares = new SummaryBuilder(REQUIRED_COVERAGE_POINTS);
+  shares.mergeSummary(await runSeedBatch({ from: 0, seeds: 5, stride: 2, tier: SIMULATORS.machine, clock }));
+  shares.mergeSummary(await runSeedBatch({ from: 1, seeds: 4, stride: 2, tier: SIMULATORS.machine, clock }));
+  expect(shares.buildSummary(0)).toEqual(whole);
 });
 
 test("a batch of simulations runs no seeds when its abort signal has already fired", async () => {
@@ -48,26 +44,26 @@ test("a batch of simulations runs no seeds when its abort signal has already fir
   const summary = await runSeedBatch({
     from: 0,
     seeds: 5,
-    tier: SIMULATION_TIERS.machine,
+    tier: SIMULATORS.machine,
     clock,
     abortSignal: ended.signal,
   });
   expect(summary.seeds).toBe(0);
 });
 
-test.each(Object.values(SIMULATION_TIERS))(
+test.each(Object.values(SIMULATORS))(
   "the $name simulation lists each required code path only once",
-  ({ expectedCoveragePoints, name }) => {
+  ({ requiredCoveragePoints, name }) => {
     // The network tier runs the shell tier's plans, and lists only the coverage points that it adds.
-    if (name === "network") expect(expectedCoveragePoints).toHaveLength(2);
-    else expect(expectedCoveragePoints.length).toBeGreaterThan(5);
-    expect(new Set(expectedCoveragePoints).size).toBe(expectedCoveragePoints.length);
+    if (name === "network") expect(requiredCoveragePoints).toHaveLength(2);
+    else expect(requiredCoveragePoints.length).toBeGreaterThan(5);
+    expect(new Set(requiredCoveragePoints).size).toBe(requiredCoveragePoints.length);
   },
 );
 
 test("simulator counts an injected fault only if it affects the run", () => {
   const of = (faults: TestPlan["faults"]) =>
-    runSeed({ ...generateClusterTestPlan("felt"), ...QUIET, faults }).faultsThatHadEffect;
+    simulateSeedOrPlan({ ...generateClusterTestPlan("felt"), ...QUIET, faults }).triggeredFaultKinds;
   expect(of([{ kind: "crash", atMs: 1_000, node: 1 }]).has("crash")).toBe(false);
   expect(of([{ kind: "pause", atMs: 1_000, forMs: 2_000, node: 1 }]).has("pause")).toBe(true);
   expect(of([{ kind: "clog", atMs: 1_000, forMs: 2_000, from: 0, to: 1, byMs: 5 }]).has("clog")).toBe(true);

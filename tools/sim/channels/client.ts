@@ -2,32 +2,32 @@ import { applyPatch, type Operation } from "../../../src/addons/channels/client/
 import type { FeedSubscription } from "../../../src/addons/channels/feed.ts";
 import type { LiveSubscription } from "../../../src/addons/channels/live/live-objects.ts";
 import {
-  INVARIANT_CHANNEL_BROADCASTS_KEEP_ORDER,
-  INVARIANT_CLIENT_CALLS_APPLY_AT_MOST_ONCE,
+  INVARIANT_BROADCASTS_KEEP_ORDER,
+  INVARIANT_CALLS_APPLY_AT_MOST_ONCE,
   INVARIANT_CLIENT_CALLS_KEEP_ORDER,
-  INVARIANT_CLIENTS_READ_THEIR_OWN_WRITES,
-  INVARIANT_VALID_CURSOR_RESUMES_MESSAGE_STREAM,
+  INVARIANT_CURSOR_RESUMES_STREAM,
+  INVARIANT_READ_YOUR_WRITES,
 } from "./invariants.ts";
-import { LARGE_MESSAGE_HISTORY_LIMIT_BYTES } from "./plan.ts";
-import type { ChannelSimulation, SimulatedChannelServer } from "./world.ts";
+import { LARGE_HISTORY_LIMIT_BYTES } from "./plan.ts";
+import type { ChannelSimulation, SimulatedChannelServer } from "./simulation.ts";
 
 /** A client stops retrying a call after this long. */
 const CALL_RETRY_DEADLINE_MS = 10_000;
 
-const RECONNECT_DELAY_AFTER_STALE_STATE_MS = 1_000;
+const STALE_STATE_RECONNECT_MS = 1_000;
 
 interface ClientConnection {
   readonly server: SimulatedChannelServer;
   readonly atMs: number;
-  feed?: FeedSubscription;
-  live?: LiveSubscription;
+  topicSubscription?: FeedSubscription;
+  objectSubscription?: LiveSubscription;
   /** The value that the next patch applies to, even if the client is not showing it because its version is too old. */
-  entries?: readonly string[];
+  lastReceivedList?: readonly string[];
 }
 
 interface ClientCall {
-  readonly text: string;
-  sentMs?: number;
+  readonly itemText: string;
+  sentAtMs?: number;
   outcome?: string;
 }
 
@@ -37,18 +37,18 @@ interface ClientCall {
  */
 export class SimulatedBrowserClient {
   connection: ClientConnection | undefined;
-  cursor: string | undefined;
+  lastMessageCursor: string | undefined;
   /** The messages received since the last `reset` event. */
-  readonly messages = new Set<string>();
+  readonly receivedMessages = new Set<string>();
   lastStreamResetAtMs = 0;
-  sharedListEntries: readonly string[] = [];
-  hasCurrentActorState = false;
+  displayedListItems: readonly string[] = [];
+  isObjectStateUpToDate = false;
   readonly name: string;
   readonly #simulation: ChannelSimulation;
   readonly #clientCalls: ClientCall[] = [];
-  readonly #lastMessageByWriter = new Map<string | undefined, number>();
+  readonly #lastSequenceBySender = new Map<string | undefined, number>();
   #objectStateVersion = "";
-  #isAheadOfServerState = false;
+  #hasNewerStateThanServer = false;
 
   constructor(world: ChannelSimulation, name: string) {
     this.#simulation = world;
@@ -57,45 +57,61 @@ export class SimulatedBrowserClient {
 
   connect(server: SimulatedChannelServer): void {
     this.disconnect();
-    const { durableObjectUnderTest, key, coverage, nodes } = this.#simulation;
-    const connection: ClientConnection = { server, atMs: nodes.nowMs };
+    const { durableObjectUnderTest, topicAndObjectKey, coveragePoints, cluster } = this.#simulation;
+    const connection: ClientConnection = { server, atMs: cluster.nowMs };
     const subscriber = {
       owner: { userId: this.name, unreadBytes: 0, isCurrentClient: true },
-      heldVersion: this.#isAheadOfServerState ? this.#objectStateVersion : undefined,
+      heldVersion: this.#hasNewerStateThanServer ? this.#objectStateVersion : undefined,
       push: (event: string, json: string) =>
-        this.#isConnectionOpen(connection) && this.#onPushedEvent(connection, event, json),
+        this.#isConnectionOpen(connection) && this.#onServerEvent(connection, event, json),
       refuse: () => undefined,
     };
     this.connection = connection;
-    this.#simulation.recordEvent(server.member.name, `${this.name} joins since ${this.cursor}`);
+    this.#simulation.recordEvent(
+      server.simulatedNode.name,
+      `${this.name} joins since ${this.lastMessageCursor}`,
+    );
     this.#sendToServer(connection, async () => {
-      const target = { type: durableObjectUnderTest, key, read: "entries", args: [], calls: ["add"] };
-      connection.live = server.live.subscribe(target, subscriber);
-      connection.live.start();
-      connection.feed = server.history.subscribe(key, this.cursor, subscriber);
-      if (connection.feed.ready !== undefined) await connection.feed.ready;
-      const { size } = this.messages;
-      connection.feed.start();
-      if (this.messages.size > size) coverage.add("missed messages are replayed");
+      const target = {
+        type: durableObjectUnderTest,
+        key: topicAndObjectKey,
+        read: "entries",
+        args: [],
+        calls: ["add"],
+      };
+      connection.objectSubscription = server.objectSubscriptions.subscribe(target, subscriber);
+      connection.objectSubscription.start();
+      connection.topicSubscription = server.messageHistory.subscribe(
+        topicAndObjectKey,
+        this.lastMessageCursor,
+        subscriber,
+      );
+      if (connection.topicSubscription.ready !== undefined) await connection.topicSubscription.ready;
+      const { size } = this.receivedMessages;
+      connection.topicSubscription.start();
+      if (this.receivedMessages.size > size) coveragePoints.add("missed messages are replayed");
     });
     for (const call of this.#clientCalls)
-      if (call.outcome === undefined && nodes.nowMs - (call.sentMs ?? nodes.nowMs) < CALL_RETRY_DEADLINE_MS)
+      if (
+        call.outcome === undefined &&
+        cluster.nowMs - (call.sentAtMs ?? cluster.nowMs) < CALL_RETRY_DEADLINE_MS
+      )
         this.#sendCall(call);
   }
 
   disconnect(): void {
     const { connection } = this;
     this.connection = undefined;
-    this.hasCurrentActorState = false;
+    this.isObjectStateUpToDate = false;
     if (connection === undefined) return;
     this.#sendToServer(connection, () => {
-      connection.feed?.leave();
-      connection.live?.leave();
+      connection.topicSubscription?.leave();
+      connection.objectSubscription?.leave();
     });
   }
 
-  call(): void {
-    const call = { text: this.#simulation.nextMessageText(this.name) };
+  callAppendItem(): void {
+    const call = { itemText: this.#simulation.nextMessageText(this.name) };
     this.#clientCalls.push(call);
     this.#sendCall(call);
   }
@@ -107,135 +123,158 @@ export class SimulatedBrowserClient {
 
   /** Checks the outcomes of this client's calls against the final state of the shared list. */
   checkCallOutcomes(): void {
-    const { sharedListEntries: entries, name } = this;
+    const { displayedListItems: entries, name } = this;
     let last = -1;
-    for (const { outcome = "unknown", text } of this.#clientCalls) {
-      const index = entries.indexOf(text);
+    for (const { outcome = "unknown", itemText } of this.#clientCalls) {
+      const index = entries.indexOf(itemText);
       const isWrong =
         outcome === "done" ? index === -1 && this.#simulation.stateSurvivesAllFaults : index !== -1;
       if (outcome !== "unknown" && isWrong)
-        this.#simulation.fail(INVARIANT_CLIENT_CALLS_APPLY_AT_MOST_ONCE, `${text}: ${outcome}, [${entries}]`);
+        this.#simulation.reportViolation(
+          INVARIANT_CALLS_APPLY_AT_MOST_ONCE,
+          `${itemText}: ${outcome}, [${entries}]`,
+        );
       if (outcome !== "done" || !this.#simulation.stateSurvivesAllFaults) continue;
       if (index < last)
-        this.#simulation.fail(
+        this.#simulation.reportViolation(
           INVARIANT_CLIENT_CALLS_KEEP_ORDER,
-          `${text} is out of order, ${name} has [${entries}]`,
+          `${itemText} is out of order, ${name} has [${entries}]`,
         );
       last = index;
     }
   }
 
   #isConnectionOpen(connection: ClientConnection): boolean {
-    return this.connection === connection && connection.server.member.state !== "gone";
+    return this.connection === connection && connection.server.simulatedNode.state !== "gone";
   }
 
   /** Schedules the handler on the server's clock: a paused server runs it when it resumes, a crashed server never does. */
   #sendToServer({ server }: ClientConnection, handle: () => unknown): void {
-    server.member.clock.after(0, handle);
+    server.simulatedNode.clock.after(0, handle);
   }
 
   #sendCall(call: ClientCall): void {
     const { connection } = this;
     if (connection === undefined) return;
     const world = this.#simulation;
-    const { member } = connection.server;
-    const { text } = call;
-    const ageMs = call.sentMs === undefined ? undefined : world.nodes.nowMs - call.sentMs;
-    const sentMs = call.sentMs ?? world.nodes.nowMs;
-    call.sentMs = sentMs;
+    const { simulatedNode } = connection.server;
+    const { itemText } = call;
+    const ageMs = call.sentAtMs === undefined ? undefined : world.cluster.nowMs - call.sentAtMs;
+    const sentAtMs = call.sentAtMs ?? world.cluster.nowMs;
+    call.sentAtMs = sentAtMs;
     this.#sendToServer(connection, async () => {
-      if (connection.live === undefined) return;
-      world.recordEvent(member.name, `call ${text}, age ${ageMs}`);
-      const replied = connection.live.call({ name: "add", input: text, id: text, ageMs }, { id: this.name });
-      const { json, status } = await world.withCompletionDeadline(member, text, replied);
+      if (connection.objectSubscription === undefined) return;
+      world.recordEvent(simulatedNode.name, `call ${itemText}, age ${ageMs}`);
+      const replied = connection.objectSubscription.call(
+        { name: "add", input: itemText, id: itemText, ageMs },
+        { id: this.name },
+      );
+      const { json, status } = await world.failTestIfPromiseHangs(simulatedNode, itemText, replied);
       if (!this.#isConnectionOpen(connection)) return;
       const outcome = status === "ok" ? "done" : (JSON.parse(json) as { outcome: string }).outcome;
-      world.recordEvent(member.name, `call ${text}: ${outcome}`);
+      world.recordEvent(simulatedNode.name, `call ${itemText}: ${outcome}`);
       if (call.outcome === "done" && outcome === "unknown")
-        world.coverage.add("an expired retry is rejected");
+        world.coveragePoints.add("an expired retry is rejected");
       if (call.outcome !== undefined) return;
       call.outcome = outcome;
       if (outcome !== "done") {
-        world.coverage.add(`a call fails: ${outcome}`);
-        return world.onFailure(member, `${text}: ${json}`);
+        world.coveragePoints.add(`a call fails: ${outcome}`);
+        return world.onOperationFailed(simulatedNode, `${itemText}: ${json}`);
       }
-      if (ageMs !== undefined) world.coverage.add("a retried call succeeds");
-      world.calls.push({ text, sentMs, atMs: world.nodes.nowMs });
-      if (world.stateSurvivesAllFaults && this.hasCurrentActorState && !this.sharedListEntries.includes(text))
-        world.fail(INVARIANT_CLIENTS_READ_THEIR_OWN_WRITES, `${text} is not in [${this.sharedListEntries}]`);
+      if (ageMs !== undefined) world.coveragePoints.add("a retried call succeeds");
+      world.acknowledgedCalls.push({ text: itemText, sentAtMs, acknowledgedAtMs: world.cluster.nowMs });
+      if (
+        world.stateSurvivesAllFaults &&
+        this.isObjectStateUpToDate &&
+        !this.displayedListItems.includes(itemText)
+      )
+        world.reportViolation(
+          INVARIANT_READ_YOUR_WRITES,
+          `${itemText} is not in [${this.displayedListItems}]`,
+        );
     });
   }
 
-  #onPushedEvent(connection: ClientConnection, event: string, json: string): void {
+  #onServerEvent(connection: ClientConnection, event: string, json: string): void {
     this.#simulation.recordEvent(
-      connection.server.member.name,
+      connection.server.simulatedNode.name,
       `${this.name} gets ${event} ${json.slice(-70)}`,
     );
-    const { _cursor, ops, rewound, text, value, version } = JSON.parse(json) as PushedEventPayload;
+    const { _cursor, ops, rewound, text, value, version } = JSON.parse(json) as ServerEventPayload;
     if (rewound === true) this.#objectStateVersion = "";
-    if (event === "stale") this.hasCurrentActorState = false;
+    if (event === "stale") this.isObjectStateUpToDate = false;
     else if (event === "value") this.#onObjectStateUpdate(connection, value, version);
     else if (event === "patch") {
-      this.#simulation.coverage.add("a client receives a patch");
-      this.#onObjectStateUpdate(connection, applyPatch(connection.entries, ops) as string[], version);
+      this.#simulation.coveragePoints.add("a client receives a patch");
+      this.#onObjectStateUpdate(
+        connection,
+        applyPatch(connection.lastReceivedList, ops) as string[],
+        version,
+      );
     } else {
       if (event === "reset") this.#onStreamReset();
       else this.#onMessage(_cursor, text);
-      this.cursor = _cursor;
+      this.lastMessageCursor = _cursor;
     }
   }
 
   #onStreamReset(): void {
-    const { stateSurvivesAllFaults, mayHaveSplitBrain, coverage, nodes, settings, storedMessageCursors } =
-      this.#simulation;
-    this.messages.clear();
-    this.#lastMessageByWriter.clear();
-    this.lastStreamResetAtMs = nodes.nowMs;
-    if (this.cursor === undefined || this.cursor === "") return;
-    coverage.add("a client is reset again");
-    const isKept = settings.isStored
-      ? storedMessageCursors.has(this.cursor)
-      : settings.historyBytes >= LARGE_MESSAGE_HISTORY_LIMIT_BYTES;
+    const {
+      stateSurvivesAllFaults,
+      mayHaveSplitBrain,
+      coveragePoints,
+      cluster,
+      channelPlan,
+      storedMessageCursors,
+    } = this.#simulation;
+    this.receivedMessages.clear();
+    this.#lastSequenceBySender.clear();
+    this.lastStreamResetAtMs = cluster.nowMs;
+    if (this.lastMessageCursor === undefined || this.lastMessageCursor === "") return;
+    coveragePoints.add("a client is reset again");
+    const isKept = channelPlan.isStored
+      ? storedMessageCursors.has(this.lastMessageCursor)
+      : channelPlan.historyBytes >= LARGE_HISTORY_LIMIT_BYTES;
     if (isKept && stateSurvivesAllFaults && !mayHaveSplitBrain)
-      this.#simulation.fail(
-        INVARIANT_VALID_CURSOR_RESUMES_MESSAGE_STREAM,
-        `${this.name} was at ${this.cursor}`,
+      this.#simulation.reportViolation(
+        INVARIANT_CURSOR_RESUMES_STREAM,
+        `${this.name} was at ${this.lastMessageCursor}`,
       );
   }
 
   #onMessage(cursor: string, text: string): void {
     const [writer, number] = text.split("#");
-    this.#simulation.checkMessage(this.cursor, cursor, text);
-    if (Number(number) <= (this.#lastMessageByWriter.get(writer) ?? 0))
-      this.#simulation.fail(
-        INVARIANT_CHANNEL_BROADCASTS_KEEP_ORDER,
-        `${this.name} gets ${text} after ${[...this.messages]}`,
+    this.#simulation.checkReceivedMessage(this.lastMessageCursor, cursor, text);
+    if (Number(number) <= (this.#lastSequenceBySender.get(writer) ?? 0))
+      this.#simulation.reportViolation(
+        INVARIANT_BROADCASTS_KEEP_ORDER,
+        `${this.name} gets ${text} after ${[...this.receivedMessages]}`,
       );
-    this.#lastMessageByWriter.set(writer, Number(number));
-    this.messages.add(text);
+    this.#lastSequenceBySender.set(writer, Number(number));
+    this.receivedMessages.add(text);
   }
 
   #onObjectStateUpdate(connection: ClientConnection, entries: readonly string[], version: string): void {
     const world = this.#simulation;
-    connection.entries = entries;
-    this.hasCurrentActorState = !isOlderVersion(version, this.#objectStateVersion);
-    this.#isAheadOfServerState = !this.hasCurrentActorState;
-    if (this.hasCurrentActorState) {
+    connection.lastReceivedList = entries;
+    this.isObjectStateUpToDate = !isOlderVersion(version, this.#objectStateVersion);
+    this.#hasNewerStateThanServer = !this.isObjectStateUpToDate;
+    if (this.isObjectStateUpToDate) {
       // Without a store, versions from different activations of the object are not comparable.
-      world.checkObjectState(this.name, entries, world.settings.isStored ? this.sharedListEntries : []);
-      this.sharedListEntries = entries;
+      world.checkObjectState(this.name, entries, world.channelPlan.isStored ? this.displayedListItems : []);
+      this.displayedListItems = entries;
       this.#objectStateVersion = version;
       return;
     }
-    world.coverage.add("a client ignores an older value");
-    world.nodes.clock.after(RECONNECT_DELAY_AFTER_STALE_STATE_MS, () => {
-      if (this.#isConnectionOpen(connection) && !this.hasCurrentActorState) this.connect(connection.server);
+    world.coveragePoints.add("a client ignores an older value");
+    world.cluster.clock.after(STALE_STATE_RECONNECT_MS, () => {
+      if (this.#isConnectionOpen(connection) && !this.isObjectStateUpToDate) this.connect(connection.server);
     });
   }
 }
 
 /** The union of the fields of all events that the server pushes to a client. */
-interface PushedEventPayload {
+interface ServerEventPayload {
   readonly _cursor: string;
   readonly text: string;
   readonly value: readonly string[];

@@ -1,14 +1,14 @@
 import { z } from "zod";
 import { SeededRandom } from "../../../src/kernel/random.ts";
-import { CHANNELS_WORKLOAD, parseWorkloadPlan } from "../any-plan.ts";
-import { faultSchema, type ObjectFault } from "../objects/plan.ts";
+import { CHANNELS_WORKLOAD, parsePlanForWorkload } from "../base-plan.ts";
+import { faultSchema, type ObjectFault } from "../durable-objects/plan.ts";
 import { RandomPicker } from "../random-picker.ts";
-import { lastActionEndMs, type ShrinkSteps, withEarlierEndTime, withShorterDurations } from "../shrink.ts";
+import { planEndTimeMs, type ShrinkSteps, shorterVersionsOfFault, withEarlierEndTime } from "../shrink.ts";
 
 export const NODE_COUNT = 3;
 export const CLIENT_COUNT = 4;
 /** A `historyBytes` limit large enough that no test plan reaches it. */
-export const LARGE_MESSAGE_HISTORY_LIMIT_BYTES = 262_144;
+export const LARGE_HISTORY_LIMIT_BYTES = 262_144;
 /** Operations start at this time, when the nodes have discovered each other. */
 const FIRST_OPERATION_AT_MS = 1_000;
 
@@ -58,45 +58,51 @@ export type ChannelTestPlan = z.infer<typeof testPlanSchema>;
 
 /** @throws SyntaxError if the text is not JSON; Error if it is not a valid channels plan */
 export function parseChannelTestPlan(text: string): ChannelTestPlan {
-  return parseWorkloadPlan(text, testPlanSchema, CHANNELS_WORKLOAD);
+  return parsePlanForWorkload(text, testPlanSchema, CHANNELS_WORKLOAD);
 }
 
 export const CHANNEL_SHRINK_STEPS: ShrinkSteps<ChannelTestPlan> = {
-  changes: [(plan) => withEarlierEndTime(plan, lastActionEndMs(plan))],
-  variantsWithLowerNodeIndexes: () => [],
-  faults: withShorterDurations,
-  operations: (each) => ("count" in each && each.count > 1 ? [{ ...each, count: 1 }] : []),
+  wholePlanSteps: [(plan) => withEarlierEndTime(plan, planEndTimeMs(plan))],
+  renumberedPlans: () => [],
+  shrinkFault: shorterVersionsOfFault,
+  shrinkOperation: (each) => ("count" in each && each.count > 1 ? [{ ...each, count: 1 }] : []),
 };
 
 export function generateChannelTestPlan(seed: string): ChannelTestPlan {
   const picker = new RandomPicker(new SeededRandom(seed).fork("plan"));
-  const isStored = picker.withProbability(0.65);
-  const restAtMs = picker.between(4_000, 25_000);
-  const kinds = picker.pick([["drain"], ["drain", "crash"], FAULT_KINDS, FAULT_KINDS, FAULT_KINDS] as const);
-  const maxDelayMs = picker.pick([1, 5, 20]);
-  const rolling = picker.withProbability(0.4)
-    ? generateRollingRestartFault(picker, restAtMs, maxDelayMs)
+  const isStored = picker.trueWithProbability(0.65);
+  const restAtMs = picker.integerBetween(4_000, 25_000);
+  const kinds = picker.pickOneOf([
+    ["drain"],
+    ["drain", "crash"],
+    FAULT_KINDS,
+    FAULT_KINDS,
+    FAULT_KINDS,
+  ] as const);
+  const maxDelayMs = picker.pickOneOf([1, 5, 20]);
+  const rolling = picker.trueWithProbability(0.4)
+    ? generateFaultOnEachNode(picker, restAtMs, maxDelayMs)
     : undefined;
   const faults =
     rolling?.faults ??
-    Array.from({ length: picker.pick([1, 1, 2, 3, 5]) }, () =>
-      generateFault(picker, picker.pick(kinds), restAtMs),
+    Array.from({ length: picker.pickOneOf([1, 1, 2, 3, 5]) }, () =>
+      generateFault(picker, picker.pickOneOf(kinds), restAtMs),
     ).filter(({ kind }) => isStored || kind !== "store");
   // Operations come in bursts, many of them around the start or end of a fault, to provoke races.
   const edges = faults.flatMap(({ atMs, forMs }) => [atMs, atMs + forMs]).filter((atMs) => atMs < restAtMs);
-  const operations = Array.from({ length: picker.between(2, 16) }, () => {
+  const operations = Array.from({ length: picker.integerBetween(2, 16) }, () => {
     const atMs =
-      edges.length > 0 && picker.withProbability(0.4)
-        ? picker.pick(edges)
-        : picker.between(FIRST_OPERATION_AT_MS, restAtMs);
-    const spreadMs = picker.pick([5, 30, 500]);
-    return Array.from({ length: picker.between(1, 8) }, () =>
-      generateOperation(picker, Math.min(restAtMs, atMs + picker.between(-spreadMs, spreadMs))),
+      edges.length > 0 && picker.trueWithProbability(0.4)
+        ? picker.pickOneOf(edges)
+        : picker.integerBetween(FIRST_OPERATION_AT_MS, restAtMs);
+    const spreadMs = picker.pickOneOf([5, 30, 500]);
+    return Array.from({ length: picker.integerBetween(1, 8) }, () =>
+      generateOperation(picker, Math.min(restAtMs, atMs + picker.integerBetween(-spreadMs, spreadMs))),
     );
   }).flat();
   operations.push(...(rolling?.operations ?? []));
   // An object forgets a call id only after 64 newer calls and 15 s.
-  if (restAtMs > 20_000 && picker.withProbability(0.5))
+  if (restAtMs > 20_000 && picker.trueWithProbability(0.5))
     operations.push(
       { kind: "call", atMs: FIRST_OPERATION_AT_MS, client: 0, count: 40 },
       { kind: "call", atMs: restAtMs - 2_000, client: 1, count: 70 },
@@ -113,7 +119,7 @@ export function generateChannelTestPlan(seed: string): ChannelTestPlan {
   const isNotRejoinOfAwayClient = (each: ChannelOperation): boolean =>
     each.kind !== "rejoin" || each.client !== away.client;
   const allOperations =
-    !isStored && picker.withProbability(0.5)
+    !isStored && picker.trueWithProbability(0.5)
       ? [away, ...operations.filter(isNotRejoinOfAwayClient)]
       : operations;
   return {
@@ -121,7 +127,7 @@ export function generateChannelTestPlan(seed: string): ChannelTestPlan {
     workload: CHANNELS_WORKLOAD,
     seed,
     isStored,
-    historyBytes: picker.pick([400, LARGE_MESSAGE_HISTORY_LIMIT_BYTES, LARGE_MESSAGE_HISTORY_LIMIT_BYTES]),
+    historyBytes: picker.pickOneOf([400, LARGE_HISTORY_LIMIT_BYTES, LARGE_HISTORY_LIMIT_BYTES]),
     delayMs: [0.2, maxDelayMs],
     restAtMs,
     operations: allOperations.sort((one, other) => one.atMs - other.atMs),
@@ -133,30 +139,30 @@ export function generateChannelTestPlan(seed: string): ChannelTestPlan {
  * Injects the same fault into each node in turn, so that it also hits the objects' owners, while broadcasts and calls
  * are in flight.
  */
-function generateRollingRestartFault(
+function generateFaultOnEachNode(
   picker: RandomPicker,
   restAtMs: number,
   maxDelayMs: number,
 ): Pick<ChannelTestPlan, "faults" | "operations"> {
-  const kind = picker.pick(["crash", "crash", "cut", "disconnect"] as const);
+  const kind = picker.pickOneOf(["crash", "crash", "cut", "disconnect"] as const);
   const stepMs = Math.floor((restAtMs - FIRST_OPERATION_AT_MS) / NODE_COUNT);
-  const forMs = picker.between(20, picker.pick([100, stepMs - 200]));
+  const forMs = picker.integerBetween(20, picker.pickOneOf([100, stepMs - 200]));
   const faults: ObjectFault[] = [];
   const operations: ChannelOperation[] = [];
   for (let node = 0; node < NODE_COUNT; node += 1) {
     const atMs = FIRST_OPERATION_AT_MS + node * stepMs + 100;
     faults.push({ ...generateFault(picker, kind, restAtMs), atMs, forMs, ...{ node } });
     for (let client = 0; client < CLIENT_COUNT; client += 1) {
-      const pickTimeJustBefore = (): number => atMs - picker.between(0, maxDelayMs + 10);
+      const pickTimeJustBefore = (): number => atMs - picker.integerBetween(0, maxDelayMs + 10);
       operations.push(
         { kind: "broadcast", atMs: pickTimeJustBefore(), node: client % NODE_COUNT, count: 1 },
         { kind: "call", atMs: pickTimeJustBefore(), client, count: 1 },
-        { kind: "call", atMs: atMs + forMs + picker.between(-20, 50), client, count: 1 },
+        { kind: "call", atMs: atMs + forMs + picker.integerBetween(-20, 50), client, count: 1 },
         {
           kind: "rejoin",
           atMs: atMs + forMs + 100,
           client,
-          node: picker.between(0, NODE_COUNT - 1),
+          node: picker.integerBetween(0, NODE_COUNT - 1),
           afterMs: 0,
         },
       );
@@ -166,12 +172,21 @@ function generateRollingRestartFault(
 }
 
 function generateOperation(picker: RandomPicker, atMs: number): ChannelOperation {
-  const [node, client] = [picker.between(0, NODE_COUNT - 1), picker.between(0, CLIENT_COUNT - 1)];
-  const count = picker.pick([1, 1, 1, 2, 6]);
-  return picker.pick<ChannelOperation>([
+  const [node, client] = [
+    picker.integerBetween(0, NODE_COUNT - 1),
+    picker.integerBetween(0, CLIENT_COUNT - 1),
+  ];
+  const count = picker.pickOneOf([1, 1, 1, 2, 6]);
+  return picker.pickOneOf<ChannelOperation>([
     { kind: "broadcast", atMs, node, count },
     { kind: "call", atMs, client, count },
-    { kind: "rejoin", atMs, client, node, afterMs: picker.between(0, picker.pick([0, 0, 50, 8_000])) },
+    {
+      kind: "rejoin",
+      atMs,
+      client,
+      node,
+      afterMs: picker.integerBetween(0, picker.pickOneOf([0, 0, 50, 8_000])),
+    },
   ]);
 }
 
@@ -183,13 +198,13 @@ function generateFault(
   kind: (typeof FAULT_KINDS)[number],
   restAtMs: number,
 ): ObjectFault {
-  const forMs = picker.between(1, picker.pick([300, 8_000, 15_000]));
-  const timing = { atMs: picker.between(FIRST_OPERATION_AT_MS, restAtMs), forMs };
-  const node = picker.between(0, NODE_COUNT - 1);
-  const to = (node + picker.between(1, NODE_COUNT - 1)) % NODE_COUNT;
-  if (kind === "store") return { kind, ...timing, what: picker.pick(STORE_FAULTS) };
+  const forMs = picker.integerBetween(1, picker.pickOneOf([300, 8_000, 15_000]));
+  const timing = { atMs: picker.integerBetween(FIRST_OPERATION_AT_MS, restAtMs), forMs };
+  const node = picker.integerBetween(0, NODE_COUNT - 1);
+  const to = (node + picker.integerBetween(1, NODE_COUNT - 1)) % NODE_COUNT;
+  if (kind === "store") return { kind, ...timing, what: picker.pickOneOf(STORE_FAULTS) };
   if (kind === "cut") return { kind, ...timing, node, leases: false };
-  if (kind === "deaf") return { kind, ...timing, node, to, share: picker.pick([0.3, 1]) };
-  if (kind === "clog") return { kind, ...timing, node, to, byMs: picker.between(5, 500) };
+  if (kind === "deaf") return { kind, ...timing, node, to, share: picker.pickOneOf([0.3, 1]) };
+  if (kind === "clog") return { kind, ...timing, node, to, byMs: picker.integerBetween(5, 500) };
   return { kind, ...timing, node };
 }

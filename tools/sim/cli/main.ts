@@ -4,17 +4,17 @@ import { StandardStreams } from "../../../src/cli/standard-streams.ts";
 import { decodeText } from "../../../src/kernel/decode-text.ts";
 import { messageOf } from "../../../src/kernel/errors.ts";
 import { realClock } from "../../../src/kernel/real-clock.ts";
-import type { AnySimulationPlan } from "../any-plan.ts";
-import type { Diagram } from "../diagram.ts";
+import type { BaseTestPlan } from "../base-plan.ts";
+import type { SequenceDiagram } from "../diagram.ts";
 import { diagramToSvg } from "../diagram-svg.ts";
-import { buildFailureReport, formatReport } from "../report.ts";
+import { buildFailureReport, formatFailureReport } from "../report.ts";
 import { runSeedBatch } from "../run-seed-batch.ts";
+import type { Simulator } from "../simulator.ts";
+import { withSimulator } from "../simulators.ts";
 import type { SimulationSummary } from "../summary.ts";
-import type { SimulationTier } from "../tier.ts";
-import { withSimulationTier } from "../tiers.ts";
-import { readOptions, type SimOptions, USAGE_TEXT, UsageError } from "./options.ts";
-import { formatProgressLine, formatSummary, isFailure } from "./summary-text.ts";
-import { runInWorkers, serveAsWorker } from "./workers.ts";
+import { parseCliOptions, type SimulatorCliOptions, USAGE_TEXT, UsageError } from "./options.ts";
+import { formatProgressLine, formatSummary, hasBatchFailed } from "./summary-text.ts";
+import { runSeedsInWorkers, runWorkerProcess } from "./workers.ts";
 
 /*
  * Entry point of `npm run sim`. It runs generated plans of operations and faults, and checks every invariant after each
@@ -26,31 +26,31 @@ import { runInWorkers, serveAsWorker } from "./workers.ts";
 const PROGRESS_INTERVAL_MS = 5_000;
 
 async function main(): Promise<number> {
-  const options = readOptions(process.argv.slice(2));
+  const options = parseCliOptions(process.argv.slice(2));
   if (options === undefined) {
     process.stdout.write(`${USAGE_TEXT}\n`);
     return 0;
   }
-  return withSimulationTier(options.tier, (tier) => runCommand(tier, options));
+  return withSimulator(options.tier, (tier) => runCommand(tier, options));
 }
 
-async function runCommand<P extends AnySimulationPlan>(
-  tier: SimulationTier<P>,
-  options: SimOptions,
+async function runCommand<P extends BaseTestPlan>(
+  tier: Simulator<P>,
+  options: SimulatorCliOptions,
 ): Promise<number> {
   if (options.isWorker) {
-    await serveAsWorker(tier, realClock);
+    await runWorkerProcess(tier, realClock);
     return 0;
   }
   if (options.plan !== undefined)
     return runOneSimulation(readTestPlanFile(options.plan, tier), tier, options);
-  if (options.seed !== undefined) return runOneSimulation(tier.generate(options.seed), tier, options);
+  if (options.seed !== undefined) return runOneSimulation(tier.generatePlan(options.seed), tier, options);
   return runAllSeeds(tier, options);
 }
 
-async function runAllSeeds<P extends AnySimulationPlan>(
-  tier: SimulationTier<P>,
-  options: SimOptions,
+async function runAllSeeds<P extends BaseTestPlan>(
+  tier: Simulator<P>,
+  options: SimulatorCliOptions,
 ): Promise<number> {
   const interrupted = new AbortController();
   process.once("SIGINT", () => interrupted.abort());
@@ -62,11 +62,11 @@ async function runAllSeeds<P extends AnySimulationPlan>(
     onProgress: createProgressReporter(options.seeds),
     abortSignal,
   };
-  const summary = await (options.jobs > 1 ? runInWorkers(runOptions) : runSeedBatch(runOptions));
+  const summary = await (options.jobs > 1 ? runSeedsInWorkers(runOptions) : runSeedBatch(runOptions));
   if (process.stderr.isTTY) process.stderr.write("\r\x1b[K");
   process.stdout.write(`${options.json ? JSON.stringify(summary, null, 2) : formatSummary(summary, tier)}\n`);
   if (abortSignal.aborted) return exitCodeOfSignal("SIGINT");
-  return isFailure(summary, tier) ? 1 : 0;
+  return hasBatchFailed(summary, tier) ? 1 : 0;
 }
 
 function createProgressReporter(seeds: number): (summary: SimulationSummary) => void {
@@ -85,12 +85,12 @@ function createProgressReporter(seeds: number): (summary: SimulationSummary) => 
 }
 
 /** Runs a single plan and prints the result. If it fails, shrinks it and prints a full report. */
-async function runOneSimulation<P extends AnySimulationPlan>(
+async function runOneSimulation<P extends BaseTestPlan>(
   plan: P,
-  tier: SimulationTier<P>,
-  { json, svg, plan: file }: SimOptions,
+  tier: Simulator<P>,
+  { json, svg, plan: file }: SimulatorCliOptions,
 ): Promise<number> {
-  const { events, hash, coveragePoints, violation } = await tier.run(plan);
+  const { events, hash, coveragePoints, violation } = await tier.runPlan(plan);
   if (violation === undefined) {
     const text = json
       ? JSON.stringify({ tier: tier.name, seed: plan.seed, events, hash, marks: coveragePoints }, null, 2)
@@ -109,11 +109,11 @@ async function runOneSimulation<P extends AnySimulationPlan>(
   if (svg !== undefined) writeSvg(svg, report.diagram);
   const { seed, invariant, seen, atMs } = report;
   const found = { tier: tier.name, seed, invariant, seen, atMs, plan: report.plan };
-  process.stdout.write(`${json ? JSON.stringify(found, null, 2) : formatReport(report, file)}\n`);
+  process.stdout.write(`${json ? JSON.stringify(found, null, 2) : formatFailureReport(report, file)}\n`);
   return 1;
 }
 
-function readTestPlanFile<P extends AnySimulationPlan>(file: string, { parse }: SimulationTier<P>): P {
+function readTestPlanFile<P extends BaseTestPlan>(file: string, { parsePlan }: Simulator<P>): P {
   let text: string;
   try {
     text = decodeText(readFileSync(file));
@@ -121,13 +121,13 @@ function readTestPlanFile<P extends AnySimulationPlan>(file: string, { parse }: 
     throw new UsageError(`Cannot read the file of --plan: ${messageOf(error)}`);
   }
   try {
-    return parse(text);
+    return parsePlan(text);
   } catch (error) {
     throw new UsageError(`${file} is not a valid plan: ${messageOf(error)}`);
   }
 }
 
-function writeSvg(file: string, diagram: Diagram): void {
+function writeSvg(file: string, diagram: SequenceDiagram): void {
   try {
     writeFileSync(file, diagramToSvg(diagram));
   } catch (error) {

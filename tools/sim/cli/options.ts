@@ -1,14 +1,14 @@
 import { parseArgs } from "node:util";
 import { messageOf } from "../../../src/kernel/errors.ts";
-import { CLUSTER_WORKLOAD, SIMULATION_WORKLOADS } from "../any-plan.ts";
-import { CLUSTER_SIMULATION_TIERS, type SimulationTierName } from "../tiers.ts";
+import { CLUSTER_WORKLOAD, SIMULATION_WORKLOADS } from "../base-plan.ts";
+import { CLUSTER_SIMULATOR_NAMES, type SimulatorName } from "../simulators.ts";
 
 export const USAGE_TEXT = `npm run sim -- [options]
 
   --seeds N      how many seeds to run (default 1000)
   --from N       the number of the first seed (default 0)
   --workload W   cluster, leases (the basis of strict names), objects, channels or services (default cluster)
-  --tier NAME    for the cluster workload: machine, shell or network (default ${CLUSTER_SIMULATION_TIERS[0]})
+  --tier NAME    for the cluster workload: machine, shell or network (default ${CLUSTER_SIMULATOR_NAMES[0]})
   --seed S       runs one seed, by its name (s8399), and reports on it if it fails
   --plan FILE    runs one plan, and reports on it if it fails
   --svg FILE     with --seed or --plan: draws the failing run into this file
@@ -17,10 +17,10 @@ export const USAGE_TEXT = `npm run sim -- [options]
 
 Ctrl-C stops the run and prints the summary so far.`;
 
-export interface SimOptions {
+export interface SimulatorCliOptions {
   readonly seeds: number;
   readonly from: number;
-  readonly tier: SimulationTierName;
+  readonly tier: SimulatorName;
   readonly seed: string | undefined;
   readonly plan: string | undefined;
   readonly svg: string | undefined;
@@ -35,7 +35,7 @@ const MAX_SEED_COUNT = 1_000_000_000;
 const MAX_PARALLEL_JOBS = 256;
 
 /** Options that apply only when many seeds are run. */
-const MULTI_SEED_CLI_OPTIONS = ["seeds", "from", "jobs"] as const;
+const BATCH_ONLY_OPTIONS = ["seeds", "from", "jobs"] as const;
 
 /** Invalid command-line arguments. Printed without a stack trace. */
 export class UsageError extends Error {}
@@ -45,25 +45,25 @@ export class UsageError extends Error {}
  *
  * @throws UsageError
  */
-export function readOptions(argv: readonly string[]): SimOptions | undefined {
-  const values = parseCommandLine(argv);
+export function parseCliOptions(argv: readonly string[]): SimulatorCliOptions | undefined {
+  const values = parseRawArguments(argv);
   if (values.help) return undefined;
   const { seed, plan, svg, json, share } = values;
-  const tier = readSimulationTierOption(values.workload, values.tier);
+  const tier = parseTierOption(values.workload, values.tier);
   if (seed === "") throw createUsageError("--seed must be the name of a seed, such as s8399.");
   if (svg !== undefined && seed === undefined && plan === undefined)
     throw createUsageError("--svg draws a single run. Choose it with --seed or --plan.");
   if (seed !== undefined && plan !== undefined)
     throw createUsageError("Use either --seed or --plan, not both.");
-  const batchOption = MULTI_SEED_CLI_OPTIONS.find((option) => values[option] !== undefined);
+  const batchOption = BATCH_ONLY_OPTIONS.find((option) => values[option] !== undefined);
   if (batchOption !== undefined && (seed !== undefined || plan !== undefined))
     throw createUsageError(
       `--${batchOption} cannot be used with --${seed === undefined ? "plan" : "seed"}, which asks for a single run.`,
     );
   return {
-    seeds: readNumberOption("seeds", values.seeds, DEFAULT_SEED_COUNT, 1, MAX_SEED_COUNT),
-    from: readNumberOption("from", values.from, 0, 0, MAX_SEED_COUNT),
-    jobs: readNumberOption("jobs", values.jobs, 1, 1, MAX_PARALLEL_JOBS),
+    seeds: parseNumberOption("seeds", values.seeds, DEFAULT_SEED_COUNT, 1, MAX_SEED_COUNT),
+    from: parseNumberOption("from", values.from, 0, 0, MAX_SEED_COUNT),
+    jobs: parseNumberOption("jobs", values.jobs, 1, 1, MAX_PARALLEL_JOBS),
     tier,
     seed,
     plan,
@@ -73,7 +73,7 @@ export function readOptions(argv: readonly string[]): SimOptions | undefined {
   };
 }
 
-function parseCommandLine(argv: readonly string[]) {
+function parseRawArguments(argv: readonly string[]) {
   const config = {
     args: [...argv],
     options: {
@@ -97,7 +97,7 @@ function parseCommandLine(argv: readonly string[]) {
   }
 }
 
-function readSimulationTierOption(given: string, tierName: string | undefined): SimulationTierName {
+function parseTierOption(given: string, tierName: string | undefined): SimulatorName {
   const workload = SIMULATION_WORKLOADS.find((known) => known === given);
   if (workload === undefined)
     throw createUsageError(
@@ -106,13 +106,13 @@ function readSimulationTierOption(given: string, tierName: string | undefined): 
   if (workload !== CLUSTER_WORKLOAD && tierName !== undefined)
     throw createUsageError(`--tier cannot be used with --workload ${workload}.`);
   if (workload !== CLUSTER_WORKLOAD) return workload;
-  const tier = CLUSTER_SIMULATION_TIERS.find((known) => known === (tierName ?? CLUSTER_SIMULATION_TIERS[0]));
+  const tier = CLUSTER_SIMULATOR_NAMES.find((known) => known === (tierName ?? CLUSTER_SIMULATOR_NAMES[0]));
   if (tier === undefined)
     throw createUsageError(`--tier is ${JSON.stringify(tierName)}. It must be machine, shell or network.`);
   return tier;
 }
 
-function readNumberOption(
+function parseNumberOption(
   option: string,
   given: string | undefined,
   byDefault: number,

@@ -1,10 +1,10 @@
-import { replayCommand } from "../report.ts";
+import { formatReplayCommand } from "../report.ts";
+import type { SimulatorInfo } from "../simulator.ts";
 import type { SimulationSummary } from "../summary.ts";
-import type { SimulatorDescription } from "../tier.ts";
 
 /** How many failing seeds the text summary prints. The JSON summary lists more. */
-const MAX_SEEDS_SHOWN = 10;
-const MAX_VIOLATION_DETAIL_LENGTH = 160;
+const MAX_FAILED_SEEDS_SHOWN = 10;
+const MAX_FAILURE_TEXT_LENGTH = 160;
 
 /** Formats the progress line that is shown while seeds run. */
 export function formatProgressLine(summary: SimulationSummary, seeds: number): string {
@@ -17,18 +17,18 @@ function countFailures({ failures }: SimulationSummary): number {
 }
 
 /** True if an invariant was violated, or if enough seeds ran and an expected coverage point was still missed. */
-export function isFailure(
+export function hasBatchFailed(
   summary: SimulationSummary,
-  { seedsForFullCoverage }: SimulatorDescription,
+  { minSeedsForCoverageCheck }: SimulatorInfo,
 ): boolean {
   return (
-    countFailures(summary) > 0 || (summary.seeds >= seedsForFullCoverage && summary.unreached.length > 0)
+    countFailures(summary) > 0 || (summary.seeds >= minSeedsForCoverageCheck && summary.unreached.length > 0)
   );
 }
 
 /** Formats the summary of many runs for the terminal. */
-export function formatSummary(summary: SimulationSummary, tier: SimulatorDescription): string {
-  const { seedsForFullCoverage } = tier;
+export function formatSummary(summary: SimulationSummary, tier: SimulatorInfo): string {
+  const { minSeedsForCoverageCheck } = tier;
   const { seeds, events, elapsedMs, seedsPerSecond, faults, marks, unreached } = summary;
   const eventsPerSeed = seeds > 0 ? Math.round(events / seeds) : 0;
   const lines = [
@@ -37,40 +37,42 @@ export function formatSummary(summary: SimulationSummary, tier: SimulatorDescrip
     `${"fault".padEnd(14)}${"injected".padStart(10)}${"runs".padStart(10)}${"effective".padStart(10)}`,
     ...Object.entries(faults).map(
       ([kind, count]) =>
-        `${kind.padEnd(14)}${formatColumn(count.injected)}${formatColumn(count.runs)}${formatColumn(count.effective)}`,
+        `${kind.padEnd(14)}${formatCountColumn(count.injected)}${formatCountColumn(count.runs)}${formatCountColumn(count.effective)}`,
     ),
     "",
     "coverage points, and how many runs reached each",
     ...Object.entries(marks)
       .sort(([, left], [, right]) => left - right)
-      .map(([point, count]) => `${formatColumn(count)}  ${point}`),
+      .map(([point, count]) => `${formatCountColumn(count)}  ${point}`),
     "",
     unreached.length === 0
       ? "every coverage point was reached"
       : `coverage points not reached: ${unreached.join("; ")}`,
-    seeds < seedsForFullCoverage && unreached.length > 0
-      ? `(they are only required of ${seedsForFullCoverage} seeds or more)`
+    seeds < minSeedsForCoverageCheck && unreached.length > 0
+      ? `(they are only required of ${minSeedsForCoverageCheck} seeds or more)`
       : "",
     ...formatViolations(summary, tier),
   ];
   return lines.filter((line, index) => line !== "" || lines[index - 1] !== "").join("\n");
 }
 
-function formatViolations(summary: SimulationSummary, tier: SimulatorDescription): readonly string[] {
+function formatViolations(summary: SimulationSummary, tier: SimulatorInfo): readonly string[] {
   const failed = countFailures(summary);
   if (failed === 0) return ["no rule was broken"];
   return [
     `${failed} seeds broke a rule:`,
-    ...Object.entries(summary.failures).map(([invariant, count]) => `${formatColumn(count)}  ${invariant}`),
+    ...Object.entries(summary.failures).map(
+      ([invariant, count]) => `${formatCountColumn(count)}  ${invariant}`,
+    ),
     ...summary.violations
-      .slice(0, MAX_SEEDS_SHOWN)
+      .slice(0, MAX_FAILED_SEEDS_SHOWN)
       .flatMap(({ seed, invariant, seen }) => [
-        `  ${invariant}: ${seen.slice(0, MAX_VIOLATION_DETAIL_LENGTH)}`,
-        `    ${replayCommand(tier, seed)}`,
+        `  ${invariant}: ${seen.slice(0, MAX_FAILURE_TEXT_LENGTH)}`,
+        `    ${formatReplayCommand(tier, seed)}`,
       ]),
   ];
 }
 
-function formatColumn(count: number): string {
+function formatCountColumn(count: number): string {
   return String(count).padStart(10);
 }

@@ -1,9 +1,9 @@
 import { type ChildProcess, fork } from "node:child_process";
 import type { Clock } from "../../../src/kernel/clock.ts";
-import type { AnySimulationPlan } from "../any-plan.ts";
+import type { BaseTestPlan } from "../base-plan.ts";
 import { runSeedBatch } from "../run-seed-batch.ts";
+import type { Simulator, SimulatorInfo } from "../simulator.ts";
 import { type SimulationSummary, SummaryBuilder } from "../summary.ts";
-import type { SimulationTier, SimulatorDescription } from "../tier.ts";
 
 /** The range of seeds that the parent process assigns to a worker. */
 interface SeedRange {
@@ -22,25 +22,25 @@ interface WorkerPoolOptions {
   readonly jobs: number;
   readonly from: number;
   readonly seeds: number;
-  readonly tier: SimulatorDescription;
+  readonly tier: SimulatorInfo;
   readonly clock: Clock;
   readonly onProgress: (summary: SimulationSummary) => void;
   readonly abortSignal: AbortSignal;
 }
 
 /** Runs the seeds in worker processes. Seeds are assigned round-robin, because some plans take longer than others. */
-export async function runInWorkers(options: WorkerPoolOptions): Promise<SimulationSummary> {
+export async function runSeedsInWorkers(options: WorkerPoolOptions): Promise<SimulationSummary> {
   const { jobs, from, seeds, tier, clock, onProgress, abortSignal } = options;
   const startedMs = clock.now().monotonicMs;
   const latest = new Map<number, SimulationSummary>();
   const mergedSummary = (): SimulationSummary => {
-    const builder = new SummaryBuilder(tier.expectedCoveragePoints);
-    for (const summary of latest.values()) builder.addSummary(summary);
-    return builder.summary(clock.now().monotonicMs - startedMs);
+    const builder = new SummaryBuilder(tier.requiredCoveragePoints);
+    for (const summary of latest.values()) builder.mergeSummary(summary);
+    return builder.buildSummary(clock.now().monotonicMs - startedMs);
   };
   const workers = Array.from({ length: Math.min(jobs, seeds) }, (_, index) => {
     const range: SeedRange = { from: from + index, seeds: seeds - index, stride: Math.min(jobs, seeds) };
-    return runWorker(range, tier, abortSignal, (summary) => {
+    return forkWorker(range, tier, abortSignal, (summary) => {
       latest.set(index, summary);
       onProgress(mergedSummary());
     });
@@ -49,15 +49,15 @@ export async function runInWorkers(options: WorkerPoolOptions): Promise<Simulati
   return mergedSummary();
 }
 
-function runWorker(
+function forkWorker(
   range: SeedRange,
-  { options }: SimulatorDescription,
+  { cliArguments }: SimulatorInfo,
   abortSignal: AbortSignal,
   onSummary: (summary: SimulationSummary) => void,
 ): Promise<void> {
   const program = process.argv[1] ?? "";
   // Detached, so that Ctrl-C reaches only the parent, which then stops the worker and collects its final summary.
-  const child = fork(program, ["--share", ...options], { detached: true });
+  const child = fork(program, ["--share", ...cliArguments], { detached: true });
   const stop = (): void => {
     if (child.connected) child.send("stop");
   };
@@ -78,8 +78,8 @@ function disconnectWorker(child: ChildProcess, removeListener: () => void): void
 }
 
 /** The worker's side: runs its assigned seeds until they are done, or the parent stops it or disconnects. */
-export async function serveAsWorker<P extends AnySimulationPlan>(
-  tier: SimulationTier<P>,
+export async function runWorkerProcess<P extends BaseTestPlan>(
+  tier: Simulator<P>,
   clock: Clock,
 ): Promise<void> {
   const ended = new AbortController();

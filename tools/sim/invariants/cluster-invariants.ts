@@ -1,66 +1,66 @@
-import type { Invariant } from "../invariant.ts";
-import type { SimulatedCluster } from "../machine/world.ts";
-import { NameLockLeakChecker } from "./arbiter-grants.ts";
-import { NameCoordinatorTimeoutChecker } from "./arbiter-timeouts.ts";
-import { BuiltInConflictResolverChecker } from "./built-in-resolvers.ts";
-import { NameConflictEventChecker } from "./clash-events.ts";
-import { ConflictLoserNotificationChecker } from "./clash-losers.ts";
-import { ConcurrentConflictResolverChecker } from "./concurrent-resolvers.ts";
+import type { InvariantChecker } from "../invariant-checker.ts";
+import type { SimulatedCluster } from "../state-machine/cluster.ts";
+import { BuiltInResolverChecker } from "./built-in-conflict-resolvers.ts";
+import { ResolverOverlapChecker } from "./concurrent-conflict-resolvers.ts";
+import { ConflictResolverLeakChecker } from "./conflict-resolver-leaks.ts";
 import { ClusterConvergenceChecker } from "./convergence.ts";
 import { CrashDetectionChecker } from "./crash-detection.ts";
 import { DuplicateNodeNameChecker } from "./duplicate-node-names.ts";
 import { ProcessExitReasonChecker } from "./exit-reasons.ts";
 import { RegistrationRollbackChecker } from "./failed-registrations.ts";
 import { GroupMembershipChecker } from "./group-memberships.ts";
-import { FalseLeaveEventChecker } from "./leave-events.ts";
-import { NameMetadataChecker } from "./metadata.ts";
-import { ProcessMonitorLeakChecker } from "./monitor-leaks.ts";
-import { ProcessMonitorFiringChecker } from "./monitors.ts";
-import { NameConflictResolutionChecker } from "./name-clashes.ts";
+import { SpuriousLeaveEventChecker } from "./leave-events.ts";
+import { LockLeakChecker } from "./lock-leaks.ts";
+import { LockRequestTimeoutChecker } from "./lock-request-timeouts.ts";
+import { RegistrationMetadataChecker } from "./metadata.ts";
+import { NameConflictEventChecker } from "./name-conflict-events.ts";
+import { ConflictLoserChecker } from "./name-conflict-losers.ts";
+import { ConflictResolutionChecker } from "./name-conflict-resolution.ts";
+import { ConflictWinnerChecker } from "./name-conflict-winners.ts";
 import { NameRegistryEventChecker } from "./name-events.ts";
 import { NameRegistrationChecker } from "./name-guarantees.ts";
-import { UnrequestedNameReleaseChecker } from "./name-releases.ts";
-import { NameTakeoverNotificationChecker } from "./name-takeovers.ts";
+import { SpuriousUnregisterChecker } from "./name-releases.ts";
+import { NameTakeoverChecker } from "./name-takeovers.ts";
 import { NodeDownTimeoutChecker } from "./node-down-timeouts.ts";
 import { NodeUpDownEventChecker } from "./node-events.ts";
-import { UnresolvedNameConflictChecker } from "./open-clashes.ts";
-import { UnfinishedWorkChecker } from "./quiescence.ts";
+import { ProcessMonitorLeakChecker } from "./process-monitor-leaks.ts";
+import { ProcessMonitorChecker } from "./process-monitors.ts";
 import { ReadApiConsistencyChecker } from "./read-consistency.ts";
-import { ConflictResolverLeakChecker } from "./resolver-leaks.ts";
-import { ConflictDecisionChecker } from "./resolver-verdicts.ts";
-import { CausalTimestampChecker } from "./timestamps.ts";
+import { HybridLogicalClockChecker } from "./timestamps.ts";
+import { UnfinishedWorkChecker } from "./unfinished-work.ts";
+import { UnresolvedConflictChecker } from "./unresolved-name-conflicts.ts";
 import { WatchEventReplayChecker } from "./watch-events.ts";
 
 /** All invariants that are checked on the machine tier. */
-export const CLUSTER_INVARIANTS: readonly ((world: SimulatedCluster) => Invariant)[] = [
+export const CLUSTER_INVARIANTS: readonly ((world: SimulatedCluster) => InvariantChecker)[] = [
   (world) => new NodeUpDownEventChecker(world),
   (world) => new DuplicateNodeNameChecker(world),
-  (world) => new ProcessMonitorFiringChecker(world),
-  (world) => new NameConflictResolutionChecker(world),
+  (world) => new ProcessMonitorChecker(world),
+  (world) => new ConflictResolutionChecker(world),
   (world) => new NameConflictEventChecker(world),
   (world) => new NameRegistrationChecker(world),
   (world) => new GroupMembershipChecker(world),
-  (world) => new FalseLeaveEventChecker(world),
+  (world) => new SpuriousLeaveEventChecker(world),
   (world) => new NodeDownTimeoutChecker(world),
   (world) => new CrashDetectionChecker(world),
-  (world) => new NameCoordinatorTimeoutChecker(world),
-  (world) => new NameLockLeakChecker(world),
-  (world) => new ConcurrentConflictResolverChecker(world),
-  (world) => new ConflictDecisionChecker(world),
-  (world) => new ConflictLoserNotificationChecker(world),
-  (world) => new UnresolvedNameConflictChecker(world),
-  (world) => new UnrequestedNameReleaseChecker(world),
-  (world) => new CausalTimestampChecker(world),
+  (world) => new LockRequestTimeoutChecker(world),
+  (world) => new LockLeakChecker(world),
+  (world) => new ResolverOverlapChecker(world),
+  (world) => new ConflictWinnerChecker(world),
+  (world) => new ConflictLoserChecker(world),
+  (world) => new UnresolvedConflictChecker(world),
+  (world) => new SpuriousUnregisterChecker(world),
+  (world) => new HybridLogicalClockChecker(world),
   (world) => new NameRegistryEventChecker(world),
   (world) => new ReadApiConsistencyChecker(world),
   (world) => new ProcessMonitorLeakChecker(world),
   (world) => new ProcessExitReasonChecker(world),
   (world) => new WatchEventReplayChecker(world),
-  (world) => new NameMetadataChecker(world),
-  (world) => new NameTakeoverNotificationChecker(world),
+  (world) => new RegistrationMetadataChecker(world),
+  (world) => new NameTakeoverChecker(world),
   (world) => new ClusterConvergenceChecker(world),
   (world) => new RegistrationRollbackChecker(world),
   (world) => new ConflictResolverLeakChecker(world),
-  (world) => new BuiltInConflictResolverChecker(world),
+  (world) => new BuiltInResolverChecker(world),
   (world) => new UnfinishedWorkChecker(world),
 ];

@@ -1,12 +1,12 @@
 import { DEFAULT_SCOPE } from "../../../src/machine/scope-set.ts";
-import type { Invariant } from "../invariant.ts";
-import type { SimNode } from "../machine/node.ts";
-import { EXTRA_NAMESPACES } from "../machine/operations.ts";
-import type { SimulatedCluster } from "../machine/world.ts";
-import { firstDifference } from "../map-difference.ts";
+import type { InvariantChecker } from "../invariant-checker.ts";
+import { findFirstMapDifference } from "../map-difference.ts";
+import type { SimulatedCluster } from "../state-machine/cluster.ts";
+import type { SimulatedNode } from "../state-machine/node.ts";
+import { NAMESPACE_BY_GROUP } from "../state-machine/operations.ts";
 
 /** At quiescence, all nodes agree on members, names and groups, and these match the processes that really run. */
-export class ClusterConvergenceChecker implements Invariant {
+export class ClusterConvergenceChecker implements InvariantChecker {
   readonly #cluster: SimulatedCluster;
 
   constructor(world: SimulatedCluster) {
@@ -16,25 +16,25 @@ export class ClusterConvergenceChecker implements Invariant {
   checkAtEndOfRun(): void {
     const nodes = this.#cluster.runningNodes;
     for (const node of nodes) {
-      if (!node.isReady) this.#cluster.failInvariant("every node joins", `${node.id} has not`);
+      if (!node.isReady) this.#cluster.throwInvariantViolation("every node joins", `${node.id} has not`);
     }
     const [first, ...others] = nodes;
     if (first === undefined) return;
     this.#checkMembership(nodes);
-    const [names, groups] = [snapshotNames(first), snapshotGroups(first)];
+    const [names, groups] = [snapshotRegisteredNames(first), snapshotGroups(first)];
     for (const other of others) {
-      this.#expectEqual("all nodes agree on the names", first, names, other, snapshotNames(other));
+      this.#expectEqual("all nodes agree on the names", first, names, other, snapshotRegisteredNames(other));
       this.#expectEqual("all nodes agree on the groups", first, groups, other, snapshotGroups(other));
     }
     for (const { name, pid } of first.stateMachine.names(DEFAULT_SCOPE)?.list() ?? []) {
       if (!this.#isProcessRunning(pid))
-        this.#cluster.failInvariant("no dead process holds a name", `${name} by ${pid}`);
+        this.#cluster.throwInvariantViolation("no dead process holds a name", `${name} by ${pid}`);
     }
-    this.#checkGroupsMatchLocalMembers(nodes, groups);
-    for (const scope of EXTRA_NAMESPACES.values()) this.#checkExtraNamespace(scope, nodes);
+    this.#checkGroupMemberLists(nodes, groups);
+    for (const scope of NAMESPACE_BY_GROUP.values()) this.#checkNamespaceConverged(scope, nodes);
   }
 
-  #checkExtraNamespace(scope: string, nodes: readonly SimNode[]): void {
+  #checkNamespaceConverged(scope: string, nodes: readonly SimulatedNode[]): void {
     const [first, ...others] = nodes.filter((node) => node.stateMachine.groups(scope) !== undefined);
     if (first === undefined || others.length === 0) return;
     this.#cluster.recordCoverage("several nodes have an extra scope open");
@@ -49,23 +49,23 @@ export class ClusterConvergenceChecker implements Invariant {
       );
   }
 
-  #checkMembership(nodes: readonly SimNode[]): void {
+  #checkMembership(nodes: readonly SimulatedNode[]): void {
     const ids = nodes.map(({ id }) => id).sort();
     for (const node of nodes) {
       const views = node.stateMachine.nodes();
       const seen = views.map(({ id, state }) => (state === "up" ? id : `${id} (${state})`)).sort();
       if (seen.join() !== ids.join())
-        this.#cluster.failInvariant(
+        this.#cluster.throwInvariantViolation(
           "all nodes find each other",
           `${node.id} sees ${seen.join()}, of ${ids.join()}`,
         );
       for (const { id, scopes } of views) {
         const open = this.#cluster
-          .nodeOf(id)
+          .nodeById(id)
           ?.stateMachine.nodes()
           .find((one) => one.id === id)?.scopes;
         if (open?.join() !== scopes.join())
-          this.#cluster.failInvariant(
+          this.#cluster.throwInvariantViolation(
             "all nodes agree on each node's open scopes",
             `${id}, on ${node.id}: ${scopes.join()}`,
           );
@@ -75,24 +75,27 @@ export class ClusterConvergenceChecker implements Invariant {
 
   #expectEqual(
     rule: string,
-    first: SimNode,
+    first: SimulatedNode,
     expected: ReadonlyMap<string, string>,
-    other: SimNode,
+    other: SimulatedNode,
     found: ReadonlyMap<string, string>,
   ): void {
-    const differing = firstDifference(expected, found);
+    const differing = findFirstMapDifference(expected, found);
     if (differing === undefined) return;
-    const { key, left, right } = differing;
-    this.#cluster.failInvariant(rule, `${key}: ${left} on ${first.id}, ${right} on ${other.id}`);
+    const { key, leftValue, rightValue } = differing;
+    this.#cluster.throwInvariantViolation(
+      rule,
+      `${key}: ${leftValue} on ${first.id}, ${rightValue} on ${other.id}`,
+    );
   }
 
   #isProcessRunning(pid: string): boolean {
     return this.#cluster.runningNodes.some((node) =>
-      [...node.processes].some(([one, end]) => one === pid && end === undefined),
+      [...node.exitReasonByPid].some(([one, end]) => one === pid && end === undefined),
     );
   }
 
-  #checkGroupsMatchLocalMembers(nodes: readonly SimNode[], seen: ReadonlyMap<string, string>): void {
+  #checkGroupMemberLists(nodes: readonly SimulatedNode[], seen: ReadonlyMap<string, string>): void {
     const truth = new Map<string, string>();
     for (const node of nodes) {
       const reader = node.stateMachine.groups(DEFAULT_SCOPE);
@@ -100,28 +103,28 @@ export class ClusterConvergenceChecker implements Invariant {
         for (const { pid, joins, meta } of reader?.localMembers(group) ?? []) {
           truth.set(`${group} ${pid}`, `${joins} ${String(meta)}`);
           if (!this.#isProcessRunning(pid))
-            this.#cluster.failInvariant("no group contains a dead process", `${pid} in ${group}`);
+            this.#cluster.throwInvariantViolation("no group contains a dead process", `${pid} in ${group}`);
         }
       }
     }
-    const differing = firstDifference(seen, truth);
+    const differing = findFirstMapDifference(seen, truth);
     if (differing === undefined) return;
-    const { key, left, right } = differing;
-    this.#cluster.failInvariant(
+    const { key, leftValue, rightValue } = differing;
+    this.#cluster.throwInvariantViolation(
       "groups are the union of each node's local members",
-      `${key}: ${left}, expected ${right}`,
+      `${key}: ${leftValue}, expected ${rightValue}`,
     );
   }
 }
 
-function snapshotNames(node: SimNode): ReadonlyMap<string, string> {
+function snapshotRegisteredNames(node: SimulatedNode): ReadonlyMap<string, string> {
   const reader = node.stateMachine.names(DEFAULT_SCOPE);
   return new Map(
     [...(reader?.list() ?? [])].map(({ name, pid, revision, meta }) => [name, `${pid} ${revision} ${meta}`]),
   );
 }
 
-function snapshotGroups(node: SimNode, scope = DEFAULT_SCOPE): ReadonlyMap<string, string> {
+function snapshotGroups(node: SimulatedNode, scope = DEFAULT_SCOPE): ReadonlyMap<string, string> {
   const reader = node.stateMachine.groups(scope);
   return new Map(
     (reader?.list() ?? []).flatMap((group) =>

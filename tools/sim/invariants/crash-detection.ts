@@ -1,5 +1,5 @@
-import type { Invariant } from "../invariant.ts";
-import type { SimulatedCluster } from "../machine/world.ts";
+import type { InvariantChecker } from "../invariant-checker.ts";
+import type { SimulatedCluster } from "../state-machine/cluster.ts";
 
 /**
  * The time allowed to detect a crash: two probes at the longest interval, the disconnect grace period, and the
@@ -8,10 +8,10 @@ import type { SimulatedCluster } from "../machine/world.ts";
 const CRASH_DETECTION_DEADLINE_MS = 3_000;
 
 /** A crash counts as isolated if no other fault occurred for this long before it. */
-const FAULT_FREE_PERIOD_MS = 3_000;
+const QUIET_TIME_BEFORE_CRASH_MS = 3_000;
 
 /** The other nodes quickly detect an isolated crash, however many nodes crashed earlier. */
-export class CrashDetectionChecker implements Invariant {
+export class CrashDetectionChecker implements InvariantChecker {
   readonly #cluster: SimulatedCluster;
   #failureMessage: string | undefined;
 
@@ -26,21 +26,26 @@ export class CrashDetectionChecker implements Invariant {
 
   checkAtEndOfRun(): void {
     if (this.#failureMessage !== undefined)
-      this.#cluster.failInvariant("an isolated crash is detected quickly", this.#failureMessage);
+      this.#cluster.throwInvariantViolation("an isolated crash is detected quickly", this.#failureMessage);
   }
 
   #checkCrashDetected(nodeIndex: number, atMs: number): void {
     const world: SimulatedCluster = this.#cluster;
-    const crashed = world.allNodes.find((node) => node.nodeIndex === nodeIndex && node.endedAtMs === atMs);
-    if (crashed === undefined || crashed.startedAtMs > atMs - FAULT_FREE_PERIOD_MS) return;
-    const recentFaults = world.faultPeriods.filter(({ untilMs }) => untilMs >= atMs - FAULT_FREE_PERIOD_MS);
+    const crashed = world.allNodes.find((node) => node.nodeIndex === nodeIndex && node.exitedAtMs === atMs);
+    if (crashed === undefined || crashed.startedAtMs > atMs - QUIET_TIME_BEFORE_CRASH_MS) return;
+    const recentFaults = world.faultPeriods.filter(
+      ({ untilMs }) => untilMs >= atMs - QUIET_TIME_BEFORE_CRASH_MS,
+    );
     if (recentFaults.length > 1) return;
     world.recordCoverage("a node crashes with no other fault active");
     for (const node of world.runningNodes) {
-      if (node.startedAtMs > atMs - FAULT_FREE_PERIOD_MS || !node.stateMachine.isUp(crashed.id)) continue;
+      if (node.startedAtMs > atMs - QUIET_TIME_BEFORE_CRASH_MS || !node.stateMachine.isUp(crashed.id))
+        continue;
       // Without another node on the same bus server, a crash looks the same as a broken link between servers.
       const hasWitness = [...world.runningNodes].some(
-        (other) => other.serverId === crashed.serverId && other.startedAtMs <= atMs - FAULT_FREE_PERIOD_MS,
+        (other) =>
+          other.brokerServerId === crashed.brokerServerId &&
+          other.startedAtMs <= atMs - QUIET_TIME_BEFORE_CRASH_MS,
       );
       if (!hasWitness) continue;
       this.#failureMessage ??= `${crashed.id} is up on ${node.id}`;

@@ -2,19 +2,19 @@ import { DuplicateNodeError } from "../../../src/kernel/errors.ts";
 import { nameOfNode } from "../../../src/kernel/ids.ts";
 import type { NodeEffect, NodeInput } from "../../../src/machine/types.ts";
 import { DEFAULT_TIMES } from "../../../src/monitor/settings.ts";
-import type { Invariant } from "../invariant.ts";
-import type { SimNode } from "../machine/node.ts";
-import type { FaultPeriod, SimulatedCluster } from "../machine/world.ts";
-import { MAX_FAULT_DETECTION_TIME_MS, rediscoveryDeadlineMs } from "../time-bounds.ts";
+import type { InvariantChecker } from "../invariant-checker.ts";
+import type { FaultPeriod, SimulatedCluster } from "../state-machine/cluster.ts";
+import type { SimulatedNode } from "../state-machine/node.ts";
+import { MAX_FAILURE_DETECTION_MS, peerRediscoveryDeadlineMs } from "../time-bounds.ts";
 
 /** How far a node's estimate of its own downtime may be off. */
-const MAX_DOWNTIME_ESTIMATE_ERROR_MS = 1_000;
+const DOWNTIME_TOLERANCE_MS = 1_000;
 
 /**
  * If two nodes have the same name, the older one stays. The exception is an older node that was unreachable long enough
  * to be declared down: it shuts down if its replacement is still running.
  */
-export class DuplicateNodeNameChecker implements Invariant {
+export class DuplicateNodeNameChecker implements InvariantChecker {
   readonly #cluster: SimulatedCluster;
   #failureMessage: string | undefined;
 
@@ -22,46 +22,46 @@ export class DuplicateNodeNameChecker implements Invariant {
     this.#cluster = world;
   }
 
-  afterUserVisibleEvent(node: SimNode, _input: NodeInput, effects: readonly NodeEffect[]): void {
+  checkAfterRequestOrEvent(node: SimulatedNode, _input: NodeInput, effects: readonly NodeEffect[]): void {
     for (const effect of effects) {
       if (effect.kind !== "fatal" || !(effect.error instanceof DuplicateNodeError)) continue;
-      const other = this.#cluster.nodeOf(effect.error.other);
+      const other = this.#cluster.nodeById(effect.error.other);
       if (other === undefined || nameOfNode(other.id) !== nameOfNode(node.id))
-        this.#cluster.failInvariant(
+        this.#cluster.throwInvariantViolation(
           "a duplicate node error names a node of the same name",
           `${node.id} for ${effect.error.other}`,
         );
-      this.#checkShutdown(node, other);
+      this.#checkCorrectNodeShutDown(node, other);
     }
   }
 
   checkAtEndOfRun(): void {
     if (this.#failureMessage !== undefined)
-      this.#cluster.failInvariant("a returning node is rediscovered quickly", this.#failureMessage);
-    const names = new Map<string, SimNode>();
+      this.#cluster.throwInvariantViolation("a returning node is rediscovered quickly", this.#failureMessage);
+    const names = new Map<string, SimulatedNode>();
     for (const node of this.#cluster.runningNodes) {
       const name = nameOfNode(node.id);
       const other = names.get(name);
       if (other !== undefined)
-        this.#cluster.failInvariant("node names are unique", `${other.id} and ${node.id}`);
+        this.#cluster.throwInvariantViolation("node names are unique", `${other.id} and ${node.id}`);
       names.set(name, node);
     }
   }
 
-  #checkShutdown(node: SimNode, other: SimNode): void {
+  #checkCorrectNodeShutDown(node: SimulatedNode, other: SimulatedNode): void {
     const isEarlier = node.id < other.id;
-    const outage = this.#lastOutage(isEarlier ? node : other);
+    const outage = this.#lastOutageOfNode(isEarlier ? node : other);
     const outageMs = outage === undefined ? 0 : outage.untilMs - outage.fromMs;
     const seen = `${node.id} for ${other.id}, after ${outageMs} ms`;
     if (isEarlier) {
-      if (outageMs < DEFAULT_TIMES.deadAfterMs - MAX_DOWNTIME_ESTIMATE_ERROR_MS)
-        this.#cluster.failInvariant("a briefly absent node keeps its node name", seen);
-      if (outage !== undefined && (other.endedAtMs ?? Number.POSITIVE_INFINITY) < outage.untilMs)
-        this.#cluster.failInvariant("no node yields to a dead replacement", seen);
+      if (outageMs < DEFAULT_TIMES.deadAfterMs - DOWNTIME_TOLERANCE_MS)
+        this.#cluster.throwInvariantViolation("a briefly absent node keeps its node name", seen);
+      if (outage !== undefined && (other.exitedAtMs ?? Number.POSITIVE_INFINITY) < outage.untilMs)
+        this.#cluster.throwInvariantViolation("no node yields to a dead replacement", seen);
       this.#cluster.recordCoverage("a long-absent node yields to its replacement");
     } else {
-      if (outageMs > DEFAULT_TIMES.deadAfterMs + MAX_DOWNTIME_ESTIMATE_ERROR_MS)
-        this.#cluster.failInvariant("a long-absent node yields to its replacement", seen);
+      if (outageMs > DEFAULT_TIMES.deadAfterMs + DOWNTIME_TOLERANCE_MS)
+        this.#cluster.throwInvariantViolation("a long-absent node yields to its replacement", seen);
       this.#cluster.recordCoverage("a replacement node shuts down when the original returns");
       this.#expectPeersToRediscoverNode(other);
     }
@@ -71,15 +71,15 @@ export class DuplicateNodeNameChecker implements Invariant {
    * Peers that replaced this node with its duplicate must find it again at once, without waiting a second for its next
    * heartbeat.
    */
-  #expectPeersToRediscoverNode(node: SimNode): void {
+  #expectPeersToRediscoverNode(node: SimulatedNode): void {
     const { clock, plan } = this.#cluster;
     const begunMs = this.#cluster.nowMs;
-    const withinMs = rediscoveryDeadlineMs(plan);
+    const withinMs = peerRediscoveryDeadlineMs(plan);
     clock.after(withinMs, () => {
       for (const other of this.#cluster.runningNodes) {
         if (
           other === node ||
-          this.#cluster.hadFaultDuring(begunMs - MAX_FAULT_DETECTION_TIME_MS, begunMs + withinMs, [
+          this.#cluster.hadFaultDuring(begunMs - MAX_FAILURE_DETECTION_MS, begunMs + withinMs, [
             other.nodeIndex,
           ])
         )
@@ -91,7 +91,7 @@ export class DuplicateNodeNameChecker implements Invariant {
   }
 
   /** Returns the node's most recent disconnect or pause. */
-  #lastOutage({ nodeIndex }: SimNode): FaultPeriod | undefined {
+  #lastOutageOfNode({ nodeIndex }: SimulatedNode): FaultPeriod | undefined {
     return this.#cluster.faultPeriods.findLast(
       ({ kind, nodeIndexes }) =>
         (kind === "disconnect" || kind === "pause") && nodeIndexes?.includes(nodeIndex),

@@ -2,30 +2,31 @@ import type { ExitReason } from "../../../src/kernel/exit-reason.ts";
 import { type NodeId, nodeOfPid, type Pid } from "../../../src/kernel/ids.ts";
 import type { NodeEffect, NodeInput } from "../../../src/machine/types.ts";
 import type { Down } from "../../../src/monitor/types.ts";
-import type { Invariant } from "../invariant.ts";
-import type { SimNode } from "../machine/node.ts";
-import type { SimulatedCluster } from "../machine/world.ts";
-import { isLosslessPlan } from "../plan-predicates.ts";
+import type { InvariantChecker } from "../invariant-checker.ts";
+import { planLosesNoMessages } from "../plan-predicates.ts";
+import type { SimulatedCluster } from "../state-machine/cluster.ts";
+import type { SimulatedNode } from "../state-machine/node.ts";
 
 type NodeEvent = Extract<NodeEffect, { kind: "nodeEvent" }>["event"];
 type GroupLeftEvent = Extract<Extract<NodeEffect, { kind: "groupEvent" }>["event"], { kind: "left" }>;
 
 /** Every observer gets the true reason for an exit: the process's own exit reason, or the cause of its node going down. */
-export class ProcessExitReasonChecker implements Invariant {
+export class ProcessExitReasonChecker implements InvariantChecker {
   readonly #cluster: SimulatedCluster;
   readonly #isNetworkLossless: boolean;
   /** For each node, the cause with which it declared each peer down. */
-  readonly #nodeDownCauses = new Map<SimNode, Map<NodeId, string>>();
+  readonly #nodeDownCauses = new Map<SimulatedNode, Map<NodeId, string>>();
   /** The members that left a group explicitly, keyed by group and pid. */
-  readonly #leavingNodes = new Set<string>();
+  readonly #membersThatLeftGroups = new Set<string>();
 
   constructor(world: SimulatedCluster) {
     this.#cluster = world;
-    this.#isNetworkLossless = isLosslessPlan(world.plan);
+    this.#isNetworkLossless = planLosesNoMessages(world.plan);
   }
 
-  afterUserVisibleEvent(node: SimNode, input: NodeInput, effects: readonly NodeEffect[]): void {
-    if (input.kind === "leave") for (const pid of input.pids) this.#leavingNodes.add(`${input.group} ${pid}`);
+  checkAfterRequestOrEvent(node: SimulatedNode, input: NodeInput, effects: readonly NodeEffect[]): void {
+    if (input.kind === "leave")
+      for (const pid of input.pids) this.#membersThatLeftGroups.add(`${input.group} ${pid}`);
     const gone: NodeId[] = [];
     for (const effect of effects) {
       if (effect.kind !== "nodeEvent") continue;
@@ -46,7 +47,7 @@ export class ProcessExitReasonChecker implements Invariant {
     }
   }
 
-  #onNodeEvent(node: SimNode, event: NodeEvent): void {
+  #onNodeEvent(node: SimulatedNode, event: NodeEvent): void {
     if (!("node" in event)) return;
     let causes = this.#nodeDownCauses.get(node);
     if (causes === undefined) {
@@ -60,27 +61,30 @@ export class ProcessExitReasonChecker implements Invariant {
     }
     const cause = event.reason.kind === "nodeDown" ? event.reason.cause : event.reason.kind;
     causes.set(id, cause);
-    const peer = this.#cluster.nodeOf(id);
+    const peer = this.#cluster.nodeById(id);
     if (cause === "left" && peer?.isAlive === true)
-      this.#cluster.failInvariant(
+      this.#cluster.throwInvariantViolation(
         "exit reasons are accurate",
         `${id} has left, says ${node.id}, and it runs`,
       );
     // "replaced" is valid too: the new incarnation's messages may arrive before the old one's goodbye.
-    if (cause !== "left" && cause !== "replaced" && this.#isNetworkLossless && peer?.isLeaving === true)
-      this.#cluster.failInvariant("exit reasons are accurate", `${id} has left; ${node.id} says ${cause}`);
+    if (cause !== "left" && cause !== "replaced" && this.#isNetworkLossless && peer?.isShuttingDown === true)
+      this.#cluster.throwInvariantViolation(
+        "exit reasons are accurate",
+        `${id} has left; ${node.id} says ${cause}`,
+      );
   }
 
-  #onMonitorFired(node: SimNode, { pid, node: owner, reason }: Down): void {
+  #onMonitorFired(node: SimulatedNode, { pid, node: owner, reason }: Down): void {
     if (reason.kind === "nodeDown") this.#onNodeDown(node, owner, reason, "down");
     else if (pid !== undefined && reason.kind === "noSuchProcess") {
       // `noSuchProcess` is wrong if the process's node is up, because the real exit reason was available.
-      if (node.stateMachine.isUp(owner)) this.#failWrongReason(node, `down of ${pid}`, reason);
+      if (node.stateMachine.isUp(owner)) this.#reportWrongExitReason(node, `down of ${pid}`, reason);
     } else if (pid !== undefined) this.#checkExitReason(node, "down", pid, reason);
   }
 
   #onMemberLeftGroup(
-    node: SimNode,
+    node: SimulatedNode,
     input: NodeInput,
     { group, member, reason }: GroupLeftEvent,
     gone: readonly NodeId[],
@@ -96,30 +100,30 @@ export class ProcessExitReasonChecker implements Invariant {
     const isTrue =
       member.node === node.id
         ? input.kind === "leave"
-        : mayBeUnknown || this.#leavingNodes.has(`${group} ${pid}`);
-    if (!isTrue || gone.includes(member.node)) this.#failWrongReason(node, subject, reason);
+        : mayBeUnknown || this.#membersThatLeftGroups.has(`${group} ${pid}`);
+    if (!isTrue || gone.includes(member.node)) this.#reportWrongExitReason(node, subject, reason);
   }
 
-  #checkExitReason(node: SimNode, subject: string, pid: Pid, reason: { readonly kind: string }): void {
+  #checkExitReason(node: SimulatedNode, subject: string, pid: Pid, reason: { readonly kind: string }): void {
     if (reason.kind === "released" || reason.kind === "takenOver") return;
     // A process can lose its name in a clash and keep running.
     if (reason.kind === "nameClash" && subject !== "down") return;
     const owner = nodeOfPid(pid);
     if (reason.kind === "nodeDown") this.#onNodeDown(node, owner, reason as ExitReason, subject);
-    else if (this.#cluster.nodeOf(owner)?.processes.get(pid)?.kind !== reason.kind)
-      this.#failWrongReason(node, `${subject}, ${pid}`, reason);
+    else if (this.#cluster.nodeById(owner)?.exitReasonByPid.get(pid)?.kind !== reason.kind)
+      this.#reportWrongExitReason(node, `${subject}, ${pid}`, reason);
   }
 
-  #onNodeDown(node: SimNode, owner: NodeId, reason: ExitReason, subject: string): void {
+  #onNodeDown(node: SimulatedNode, owner: NodeId, reason: ExitReason, subject: string): void {
     if (reason.kind !== "nodeDown") return;
     const known = this.#nodeDownCauses.get(node)?.get(owner);
     if (reason.node !== owner || (known !== undefined && reason.cause !== known))
-      this.#failWrongReason(node, `${subject} of ${owner}, which is ${known}`, {
+      this.#reportWrongExitReason(node, `${subject} of ${owner}, which is ${known}`, {
         kind: `${reason.node} ${reason.cause}`,
       });
   }
 
-  #failWrongReason(node: SimNode, subject: string, { kind }: { readonly kind: string }): never {
-    this.#cluster.failInvariant("exit reasons are accurate", `${subject}, on ${node.id}: ${kind}`);
+  #reportWrongExitReason(node: SimulatedNode, subject: string, { kind }: { readonly kind: string }): never {
+    this.#cluster.throwInvariantViolation("exit reasons are accurate", `${subject}, on ${node.id}: ${kind}`);
   }
 }

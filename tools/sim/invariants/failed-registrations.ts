@@ -1,10 +1,10 @@
 import { DEFAULT_SCOPE } from "../../../src/machine/scope-set.ts";
-import type { Invariant } from "../invariant.ts";
-import type { TrackedRequest } from "../machine/node.ts";
-import type { SimulatedCluster } from "../machine/world.ts";
+import type { InvariantChecker } from "../invariant-checker.ts";
+import type { SimulatedCluster } from "../state-machine/cluster.ts";
+import type { TrackedRequest } from "../state-machine/node.ts";
 
 /** A registration that failed or was cancelled does not end up holding the name. */
-export class RegistrationRollbackChecker implements Invariant {
+export class RegistrationRollbackChecker implements InvariantChecker {
   readonly #cluster: SimulatedCluster;
 
   constructor(world: SimulatedCluster) {
@@ -20,9 +20,9 @@ export class RegistrationRollbackChecker implements Invariant {
           (command.kind === "transfer" && command.name === name && command.to === pid),
       );
       if (wanted.length === 0)
-        this.#cluster.failInvariant("every registration was requested", `${name} of ${pid}`);
+        this.#cluster.throwInvariantViolation("every registration was requested", `${name} of ${pid}`);
       if (wanted.every(hasRequestFailed))
-        this.#cluster.failInvariant("a cancelled registration is rolled back", `${name} of ${pid}`);
+        this.#cluster.throwInvariantViolation("a cancelled registration is rolled back", `${name} of ${pid}`);
     }
   }
 }
@@ -31,7 +31,7 @@ export class RegistrationRollbackChecker implements Invariant {
  * True if the registration failed and its caller's node is alive. Transfers are excluded: they go through a third node,
  * which may crash before it forwards the result.
  */
-function hasRequestFailed({ node, command, answer }: TrackedRequest): boolean {
-  if (!node.isAlive || command.kind !== "register" || answer === undefined) return false;
-  return answer === "cancelled" || answer.kind === "error";
+function hasRequestFailed({ node, command, response }: TrackedRequest): boolean {
+  if (!node.isAlive || command.kind !== "register" || response === undefined) return false;
+  return response === "cancelled" || response.kind === "error";
 }

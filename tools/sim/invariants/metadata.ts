@@ -1,16 +1,16 @@
 import { DEFAULT_SCOPE } from "../../../src/machine/scope-set.ts";
 import type { NodeEffect, NodeInput } from "../../../src/machine/types.ts";
-import type { Invariant } from "../invariant.ts";
-import type { SimNode } from "../machine/node.ts";
-import type { SimulatedCluster } from "../machine/world.ts";
+import type { InvariantChecker } from "../invariant-checker.ts";
+import type { SimulatedCluster } from "../state-machine/cluster.ts";
+import type { SimulatedNode } from "../state-machine/node.ts";
 
 /** A name's metadata is always a value that a registration or an update of that name supplied. */
-export class NameMetadataChecker implements Invariant {
+export class RegistrationMetadataChecker implements InvariantChecker {
   readonly #cluster: SimulatedCluster;
   /** All metadata values that registrations and updates supplied, keyed by name. */
-  readonly #suppliedMetadata = new Map<string, Set<unknown>>();
+  readonly #writtenMetadataByName = new Map<string, Set<unknown>>();
   /** The revision of the name that each unregister request saw when it started. */
-  readonly #revisionAtStartOfUnregisterRequest = new Map<string, string>();
+  readonly #revisionByUnregisterRequest = new Map<string, string>();
   /** Revisions that a successful update has replaced. */
   readonly #supersededRevisions = new Set<string>();
   /** The metadata of each revision. */
@@ -20,9 +20,9 @@ export class NameMetadataChecker implements Invariant {
     this.#cluster = world;
   }
 
-  afterUserVisibleEvent(node: SimNode, input: NodeInput, effects: readonly NodeEffect[]): void {
+  checkAfterRequestOrEvent(node: SimulatedNode, input: NodeInput, effects: readonly NodeEffect[]): void {
     if (input.kind === "register" || input.kind === "updateName")
-      this.#recordSuppliedMeta(input.name, input.meta.get());
+      this.#recordWrittenMetadata(input.name, input.meta.get());
     for (const effect of effects) {
       if (effect.kind === "answer") this.#onRequestAnswered(node, effect);
       if (effect.kind === "nameEvent" && "registration" in effect.event)
@@ -38,14 +38,17 @@ export class NameMetadataChecker implements Invariant {
       this.#checkMetadata(name, meta);
   }
 
-  #onRequestAnswered(node: SimNode, { request, answer }: Extract<NodeEffect, { kind: "answer" }>): void {
+  #onRequestAnswered(
+    node: SimulatedNode,
+    { request, answer }: Extract<NodeEffect, { kind: "answer" }>,
+  ): void {
     const command = node.requests.get(request)?.command;
     if (answer.kind === "registration") {
       const { name, meta, revision } = answer.registration;
       // The reply to a transfer has no metadata if the name moved on before the reply was sent.
       if (command?.kind !== "transfer") this.#checkMetadata(name, meta);
       if (command?.kind === "updateName" && command.revision === revision && command.meta.get() !== meta)
-        this.#cluster.failInvariant(
+        this.#cluster.throwInvariantViolation(
           "a successful update is applied",
           `${name} still has ${meta}, on ${node.id}`,
         );
@@ -55,7 +58,7 @@ export class NameMetadataChecker implements Invariant {
         command.meta.get() !== this.#metadataByRevision.get(command.revision);
       if (isWritten && command.revision !== revision) {
         if (this.#supersededRevisions.has(command.revision))
-          this.#cluster.failInvariant(
+          this.#cluster.throwInvariantViolation(
             "only one update per revision succeeds",
             `${name}, ${command.revision}`,
           );
@@ -65,9 +68,9 @@ export class NameMetadataChecker implements Invariant {
       const shown = node.stateMachine.names(DEFAULT_SCOPE)?.whereis(command.name);
       if (
         shown !== undefined &&
-        shown.revision === this.#revisionAtStartOfUnregisterRequest.get(`${node.id} ${request}`)
+        shown.revision === this.#revisionByUnregisterRequest.get(`${node.id} ${request}`)
       )
-        this.#cluster.failInvariant(
+        this.#cluster.throwInvariantViolation(
           "an unregistered name is gone for its caller",
           `${command.name} of ${shown.pid}, on ${node.id}`,
         );
@@ -75,20 +78,22 @@ export class NameMetadataChecker implements Invariant {
   }
 
   /** Called after the step's replies were checked, so a request that was answered immediately is not compared. */
-  #recordRevision(node: SimNode, request: number, name: string): void {
+  #recordRevision(node: SimulatedNode, request: number, name: string): void {
     const shown = node.stateMachine.names(DEFAULT_SCOPE)?.whereis(name);
-    if (shown !== undefined)
-      this.#revisionAtStartOfUnregisterRequest.set(`${node.id} ${request}`, shown.revision);
+    if (shown !== undefined) this.#revisionByUnregisterRequest.set(`${node.id} ${request}`, shown.revision);
   }
 
-  #recordSuppliedMeta(name: string, meta: unknown): void {
-    const suppliedMetas = this.#suppliedMetadata.get(name);
-    if (suppliedMetas === undefined) this.#suppliedMetadata.set(name, new Set([meta]));
+  #recordWrittenMetadata(name: string, meta: unknown): void {
+    const suppliedMetas = this.#writtenMetadataByName.get(name);
+    if (suppliedMetas === undefined) this.#writtenMetadataByName.set(name, new Set([meta]));
     else suppliedMetas.add(meta);
   }
 
   #checkMetadata(name: string, meta: unknown): void {
-    if (this.#suppliedMetadata.get(name)?.has(meta) !== true)
-      this.#cluster.failInvariant("a name has metadata that a caller supplied", `${name} has ${meta}`);
+    if (this.#writtenMetadataByName.get(name)?.has(meta) !== true)
+      this.#cluster.throwInvariantViolation(
+        "a name has metadata that a caller supplied",
+        `${name} has ${meta}`,
+      );
   }
 }

@@ -2,25 +2,25 @@ import type { NameEvent } from "../../../src/global/types.ts";
 import type { Pid } from "../../../src/kernel/ids.ts";
 import { DEFAULT_SCOPE } from "../../../src/machine/scope-set.ts";
 import type { NodeEffect, NodeInput } from "../../../src/machine/types.ts";
-import type { Invariant } from "../invariant.ts";
-import type { SimNode } from "../machine/node.ts";
-import type { SimulatedCluster } from "../machine/world.ts";
-import { isLosslessPlan } from "../plan-predicates.ts";
+import type { InvariantChecker } from "../invariant-checker.ts";
+import { planLosesNoMessages } from "../plan-predicates.ts";
+import type { SimulatedCluster } from "../state-machine/cluster.ts";
+import type { SimulatedNode } from "../state-machine/node.ts";
 
 /**
  * Checks the guarantees for names: callers read their own writes, one racer wins, and no name is released without a
  * request.
  */
-export class NameRegistrationChecker implements Invariant {
+export class NameRegistrationChecker implements InvariantChecker {
   readonly #cluster: SimulatedCluster;
   readonly #isNetworkLossless: boolean;
   /** True for names that the plan never takes over or transfers. */
   readonly #isNameNeverTransferred: (name: string) => boolean;
-  readonly #releaseRequestKindsByName = new Map<string, Set<string>>();
+  readonly #releaseRequestsByName = new Map<string, Set<string>>();
 
   constructor(world: SimulatedCluster) {
     this.#cluster = world;
-    this.#isNetworkLossless = isLosslessPlan(world.plan);
+    this.#isNetworkLossless = planLosesNoMessages(world.plan);
     const handedOver = new Set(
       world.plan.operations.flatMap((each) =>
         each.kind === "takeover" || each.kind === "transfer" ? [each.name] : [],
@@ -29,44 +29,44 @@ export class NameRegistrationChecker implements Invariant {
     this.#isNameNeverTransferred = (name) => !handedOver.has(name);
   }
 
-  afterUserVisibleEvent(node: SimNode, input: NodeInput, effects: readonly NodeEffect[]): void {
+  checkAfterRequestOrEvent(node: SimulatedNode, input: NodeInput, effects: readonly NodeEffect[]): void {
     if (
       input.kind === "unregister" ||
       input.kind === "transfer" ||
       (input.kind === "register" && input.takeover)
     )
-      this.#recordNameReleaseRequest(input.name, input.kind);
+      this.#recordReleaseRequest(input.name, input.kind);
     let before: NameEvent | undefined;
     for (const effect of effects) {
       if (effect.kind === "nameEvent") {
-        this.#onEvent(node, effect.event);
+        this.#onNameRegistryEvent(node, effect.event);
         before = effect.event;
       }
       if (effect.kind === "answer" && effect.answer.kind === "registration")
-        this.#onRegistered(node, effect.answer.registration);
+        this.#onNameRegistered(node, effect.answer.registration);
     }
     // During a handover, readers never see the name without a holder, unless the new holder has already exited.
     if (this.#isNetworkLossless && before?.kind === "unregistered" && this.#isNameTransfer(before))
-      this.#cluster.failInvariant(
+      this.#cluster.throwInvariantViolation(
         "a name always has a holder during a handover",
         `${before.registration.name} on ${node.id}`,
       );
   }
 
-  #onEvent(node: SimNode, event: NameEvent): void {
+  #onNameRegistryEvent(node: SimulatedNode, event: NameEvent): void {
     const world: SimulatedCluster = this.#cluster;
     if (event.kind !== "unregistered" || event.registration.node !== node.id) return;
     const { name, pid } = event.registration;
     switch (event.reason.kind) {
       case "released":
         // A takeover looks like a release if the new holder exits before the former holder learns of it.
-        if (this.#releaseRequestKindsByName.get(name) === undefined && !this.#hasFailedRegistration(name))
-          world.failInvariant("no name is released without a request", `${name} of ${pid}`);
+        if (this.#releaseRequestsByName.get(name) === undefined && !this.#hasFailedRegistration(name))
+          world.throwInvariantViolation("no name is released without a request", `${name} of ${pid}`);
         if (
-          this.#releaseRequestKindsByName.get(name) === undefined &&
+          this.#releaseRequestsByName.get(name) === undefined &&
           this.#wasRegistrationAcknowledged(name, pid)
         )
-          world.failInvariant(
+          world.throwInvariantViolation(
             "no name is released without a request",
             `${name} of ${pid}, whose registration was acknowledged`,
           );
@@ -74,20 +74,27 @@ export class NameRegistrationChecker implements Invariant {
       case "takenOver":
         return;
       default:
-        if (event.reason.kind !== "nameClash" && node.isRunning(pid) && node.processes.get(pid) === undefined)
-          world.failInvariant("a name ends with its process", `${name} of ${pid}: ${event.reason.kind}`);
+        if (
+          event.reason.kind !== "nameClash" &&
+          node.isProcessRunning(pid) &&
+          node.exitReasonByPid.get(pid) === undefined
+        )
+          world.throwInvariantViolation(
+            "a name ends with its process",
+            `${name} of ${pid}: ${event.reason.kind}`,
+          );
     }
   }
 
-  #onRegistered(node: SimNode, { name, pid }: { readonly name: string; readonly pid: Pid }): void {
+  #onNameRegistered(node: SimulatedNode, { name, pid }: { readonly name: string; readonly pid: Pid }): void {
     const world: SimulatedCluster = this.#cluster;
     world.recordCoverage("a registration");
     if (!this.#isNetworkLossless || !this.#isNameNeverTransferred(name)) return;
     // The process may have exited before its registration was answered.
-    if (!world.allNodes.some((one) => one.isRunning(pid))) return;
+    if (!world.allNodes.some((one) => one.isProcessRunning(pid))) return;
     const shown = node.stateMachine.names(DEFAULT_SCOPE)?.whereis(name);
     if (shown !== undefined && shown.pid !== pid)
-      world.failInvariant(
+      world.throwInvariantViolation(
         "a caller reads its own writes",
         `${name} is ${shown.pid} on ${node.id}, registered ${pid}`,
       );
@@ -95,7 +102,7 @@ export class NameRegistrationChecker implements Invariant {
       (one) => one.stateMachine.names(DEFAULT_SCOPE)?.whereis(name)?.node === one.id,
     );
     if (holders.length > 1)
-      world.failInvariant(
+      world.throwInvariantViolation(
         "one of several racers wins",
         `${name} is held by ${holders.map(({ id }) => id).join()}`,
       );
@@ -107,10 +114,10 @@ export class NameRegistrationChecker implements Invariant {
    */
   #hasFailedRegistration(name: string): boolean {
     return this.#cluster.requests.some(
-      ({ node, command, answer }) =>
+      ({ node, command, response }) =>
         command.kind === "register" &&
         command.name === name &&
-        (!node.isAlive || answer === "cancelled" || answer?.kind === "error"),
+        (!node.isAlive || response === "cancelled" || response?.kind === "error"),
     );
   }
 
@@ -121,25 +128,27 @@ export class NameRegistrationChecker implements Invariant {
   #wasRegistrationAcknowledged(name: string, pid: Pid): boolean {
     const { requests, conflictResolverCalls } = this.#cluster;
     const isAnswered = requests.some(
-      ({ node, command, answer }) =>
+      ({ node, command, response }) =>
         command.kind === "register" &&
         command.name === name &&
         command.pid === pid &&
         node.isAlive &&
-        answer !== undefined &&
-        answer !== "cancelled" &&
-        answer.kind === "registration",
+        response !== undefined &&
+        response !== "cancelled" &&
+        response.kind === "registration",
     );
-    return isAnswered && !conflictResolverCalls.some(({ clash }) => clash.name === name);
+    return isAnswered && !conflictResolverCalls.some(({ nameConflict }) => nameConflict.name === name);
   }
 
   #isNameTransfer({ reason }: Extract<NameEvent, { kind: "unregistered" }>): boolean {
-    return reason.kind === "takenOver" && this.#cluster.allNodes.some((node) => node.isRunning(reason.by));
+    return (
+      reason.kind === "takenOver" && this.#cluster.allNodes.some((node) => node.isProcessRunning(reason.by))
+    );
   }
 
-  #recordNameReleaseRequest(name: string, kind: string): void {
-    const kinds = this.#releaseRequestKindsByName.get(name);
-    if (kinds === undefined) this.#releaseRequestKindsByName.set(name, new Set([kind]));
+  #recordReleaseRequest(name: string, kind: string): void {
+    const kinds = this.#releaseRequestsByName.get(name);
+    if (kinds === undefined) this.#releaseRequestsByName.set(name, new Set([kind]));
     else kinds.add(kind);
   }
 }

@@ -1,33 +1,31 @@
 import type { Pid } from "../../../src/kernel/ids.ts";
 import { DEFAULT_SCOPE } from "../../../src/machine/scope-set.ts";
 import type { NodeEffect, NodeInput } from "../../../src/machine/types.ts";
-import type { Invariant } from "../invariant.ts";
-import type { SimNode } from "../machine/node.ts";
-import type { SimulatedCluster } from "../machine/world.ts";
-import { isLosslessPlan } from "../plan-predicates.ts";
+import type { InvariantChecker } from "../invariant-checker.ts";
+import { planLosesNoMessages } from "../plan-predicates.ts";
+import type { SimulatedCluster } from "../state-machine/cluster.ts";
+import type { SimulatedNode } from "../state-machine/node.ts";
 
 /** A process whose name is taken over is notified in the same step in which it loses the name. */
-export class NameTakeoverNotificationChecker implements Invariant {
+export class NameTakeoverChecker implements InvariantChecker {
   readonly #cluster: SimulatedCluster;
   readonly #isNetworkLossless: boolean;
 
   constructor(world: SimulatedCluster) {
     this.#cluster = world;
-    this.#isNetworkLossless = isLosslessPlan(world.plan);
+    this.#isNetworkLossless = planLosesNoMessages(world.plan);
   }
 
-  afterUserVisibleEvent(node: SimNode, input: NodeInput, effects: readonly NodeEffect[]): void {
+  checkAfterRequestOrEvent(node: SimulatedNode, input: NodeInput, effects: readonly NodeEffect[]): void {
     for (const effect of effects) {
       if (effect.kind !== "nameEvent" || effect.event.kind !== "unregistered") continue;
       const { registration, reason } = effect.event;
       const { name, pid } = registration;
-      if (registration.node !== node.id || !node.isRunning(pid)) continue;
+      if (registration.node !== node.id || !node.isProcessRunning(pid)) continue;
       const mustBeNotified =
         reason.kind === "takenOver"
           ? this.#isNetworkLossless && reason.by !== pid && this.#isNameHeldByProcess(node, name, reason.by)
-          : reason.kind === "released" &&
-            input.kind === "frame" &&
-            !this.#wasNameReleasedOrRegistrationCancelled(name);
+          : reason.kind === "released" && input.kind === "frame" && !this.#wasUnregisteredOrCancelled(name);
       const isNotified = effects.some(
         (other) =>
           other.kind === "notify" &&
@@ -36,7 +34,7 @@ export class NameTakeoverNotificationChecker implements Invariant {
           other.notice.name === name,
       );
       if (mustBeNotified && !isNotified)
-        this.#cluster.failInvariant(
+        this.#cluster.throwInvariantViolation(
           "a former holder is notified of a takeover",
           `${name} of ${pid}: ${reason.kind}`,
         );
@@ -47,21 +45,21 @@ export class NameTakeoverNotificationChecker implements Invariant {
    * After a partition heals, the new holder may have exited or released the name before the former holder learns of the
    * takeover.
    */
-  #isNameHeldByProcess(node: SimNode, name: string, pid: Pid): boolean {
+  #isNameHeldByProcess(node: SimulatedNode, name: string, pid: Pid): boolean {
     return node.stateMachine.names(DEFAULT_SCOPE)?.whereis(name)?.pid === pid;
   }
 
   /** True if a caller unregistered the name, or a registration of it failed or was cancelled. */
-  #wasNameReleasedOrRegistrationCancelled(name: string): boolean {
+  #wasUnregisteredOrCancelled(name: string): boolean {
     return this.#cluster.allNodes
       .flatMap((one) => [...one.requests.values()])
       .some(
-        ({ node, command, answer }) =>
+        ({ node, command, response }) =>
           "name" in command &&
           command.name === name &&
           (command.kind === "unregister" ||
             (command.kind === "register" &&
-              (!node.isAlive || answer === "cancelled" || answer?.kind === "error"))),
+              (!node.isAlive || response === "cancelled" || response?.kind === "error"))),
       );
   }
 }

@@ -1,67 +1,67 @@
 import type { NodeId, Pid } from "../../../src/kernel/ids.ts";
 import { DEFAULT_SCOPE } from "../../../src/machine/scope-set.ts";
 import type { GroupReader, NodeEffect, NodeInput } from "../../../src/machine/types.ts";
-import type { Invariant } from "../invariant.ts";
-import type { SimNode } from "../machine/node.ts";
-import { EXTRA_NAMESPACES } from "../machine/operations.ts";
-import type { SimulatedCluster } from "../machine/world.ts";
+import type { InvariantChecker } from "../invariant-checker.ts";
+import type { SimulatedCluster } from "../state-machine/cluster.ts";
+import type { SimulatedNode } from "../state-machine/node.ts";
+import { NAMESPACE_BY_GROUP } from "../state-machine/operations.ts";
 
 /** Above this size, a group stores its members in a different data structure. */
 const LARGE_GROUP_SIZE = 8;
 
 /** A partition causes many `down` events. Checking after each would cost more than all other invariants together. */
-const NODE_DOWN_EVENTS_PER_CONSISTENCY_CHECK = 4;
+const NODE_FAILURES_PER_CHECK = 4;
 
 /**
  * All read methods for names and groups agree with each other: lists, counts and per-process lookups. Checked after
  * each process exit, after some `down` events, and at the end.
  */
-export class ReadApiConsistencyChecker implements Invariant {
+export class ReadApiConsistencyChecker implements InvariantChecker {
   readonly #cluster: SimulatedCluster;
-  #downEventCount = 0;
+  #nodeFailuresSeen = 0;
 
   constructor(world: SimulatedCluster) {
     this.#cluster = world;
   }
 
-  afterUserVisibleEvent(node: SimNode, input: NodeInput, effects: readonly NodeEffect[]): void {
+  checkAfterRequestOrEvent(node: SimulatedNode, input: NodeInput, effects: readonly NodeEffect[]): void {
     let isDue = input.kind === "exited";
     for (const effect of effects) {
       if (effect.kind !== "nodeEvent" || effect.event.kind !== "down") continue;
-      this.#downEventCount += 1;
-      isDue ||= this.#downEventCount % NODE_DOWN_EVENTS_PER_CONSISTENCY_CHECK === 1;
-      this.#checkDownNodeEntriesRemoved(effect.event.node.id, node);
+      this.#nodeFailuresSeen += 1;
+      isDue ||= this.#nodeFailuresSeen % NODE_FAILURES_PER_CHECK === 1;
+      this.#checkDeadNodeCleanedUp(effect.event.node.id, node);
     }
-    if (isDue) this.#checkReads(node);
+    if (isDue) this.#checkQueriesAgree(node);
   }
 
   checkAtEndOfRun(): void {
     for (const node of this.#cluster.runningNodes) {
-      let members = this.#checkReads(node);
-      const { counters } = node;
+      let members = this.#checkQueriesAgree(node);
+      const { metricCounters } = node;
       let groups = node.stateMachine.groups(DEFAULT_SCOPE)?.list().length ?? 0;
-      for (const scope of EXTRA_NAMESPACES.values()) {
+      for (const scope of NAMESPACE_BY_GROUP.values()) {
         const extra = node.stateMachine.groups(scope);
         for (const group of extra?.list() ?? []) {
           groups += 1;
           members += extra?.count(group) ?? 0;
         }
       }
-      if (counters["tables.groups"] !== groups)
-        this.#reportMismatch(node, "the count of groups", counters["tables.groups"], groups);
-      if (counters["tables.members"] !== members)
-        this.#reportMismatch(node, "the count of members", counters["tables.members"], members);
+      if (metricCounters["tables.groups"] !== groups)
+        this.#reportMismatch(node, "the count of groups", metricCounters["tables.groups"], groups);
+      if (metricCounters["tables.members"] !== members)
+        this.#reportMismatch(node, "the count of members", metricCounters["tables.members"], members);
     }
   }
 
   /** Cross-checks the node's read methods, and returns the number of group memberships. */
-  #checkReads(node: SimNode): number {
-    this.#checkNameReads(node);
+  #checkQueriesAgree(node: SimulatedNode): number {
+    this.#checkNameQueriesAgree(node);
     const reader = node.stateMachine.groups(DEFAULT_SCOPE);
-    return reader === undefined ? 0 : this.#checkGroupReads(node, reader);
+    return reader === undefined ? 0 : this.#checkGroupQueriesAgree(node, reader);
   }
 
-  #checkNameReads(node: SimNode): void {
+  #checkNameQueriesAgree(node: SimulatedNode): void {
     const reader = node.stateMachine.names(DEFAULT_SCOPE);
     if (reader === undefined) return;
     const perNode = new Map<NodeId, number>();
@@ -86,7 +86,7 @@ export class ReadApiConsistencyChecker implements Invariant {
     }
   }
 
-  #checkGroupReads(node: SimNode, reader: GroupReader): number {
+  #checkGroupQueriesAgree(node: SimulatedNode, reader: GroupReader): number {
     const perProcess = new Map<Pid, number>();
     let total = 0;
     for (const group of reader.list()) {
@@ -111,7 +111,7 @@ export class ReadApiConsistencyChecker implements Invariant {
   }
 
   #checkGroupMemberCounts(
-    node: SimNode,
+    node: SimulatedNode,
     reader: GroupReader,
     group: string,
     total: number,
@@ -136,7 +136,7 @@ export class ReadApiConsistencyChecker implements Invariant {
     if (here !== expected) this.#reportMismatch(node, `localMembers(${group})`, here, expected);
   }
 
-  #checkDownNodeEntriesRemoved(gone: NodeId, node: SimNode): void {
+  #checkDeadNodeCleanedUp(gone: NodeId, node: SimulatedNode): void {
     if (node.stateMachine.isUp(gone)) return;
     const groups = node.stateMachine.groups(DEFAULT_SCOPE);
     const names = node.stateMachine.names(DEFAULT_SCOPE)?.count(gone) ?? 0;
@@ -146,14 +146,14 @@ export class ReadApiConsistencyChecker implements Invariant {
       ...(group === undefined ? [] : [`members of group ${group}`]),
     ];
     if (left.length > 0)
-      this.#cluster.failInvariant(
+      this.#cluster.throwInvariantViolation(
         "a node that is down has no names or members",
         `${node.id} has declared ${gone} down, but still shows ${left.join(" and ")} there`,
       );
   }
 
-  #reportMismatch(node: SimNode, read: string, seen: unknown, expected: unknown): never {
-    this.#cluster.failInvariant(
+  #reportMismatch(node: SimulatedNode, read: string, seen: unknown, expected: unknown): never {
+    this.#cluster.throwInvariantViolation(
       "all read methods agree",
       `${read} is ${seen} on ${node.id}, not ${expected}`,
     );

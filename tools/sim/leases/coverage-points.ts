@@ -33,7 +33,7 @@ const RARE_COVERAGE_POINTS = [
   "two nodes hold one name",
 ] as const;
 
-export const EXPECTED_LEASE_COVERAGE: readonly string[] = [
+export const REQUIRED_LEASE_COVERAGE_POINTS: readonly string[] = [
   ...COMMON_COVERAGE_POINTS,
   ...RARE_COVERAGE_POINTS,
 ];

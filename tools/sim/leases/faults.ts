@@ -1,7 +1,7 @@
-import type { SimLeaseNode } from "./node.ts";
+import type { SimulatedLeaseClient } from "./client.ts";
+import type { SimulatedLeaseCluster } from "./cluster.ts";
 import type { LeaseFault, LeaseTestPlan } from "./plan.ts";
-import { describeLeaseFault, diagramLaneOfFault, diagramLaneOfServer } from "./trace-lines.ts";
-import type { SimulatedLeaseCluster } from "./world.ts";
+import { describeLeaseFault, diagramColumnOfFault, diagramColumnOfServer } from "./trace-lines.ts";
 
 type ServerFault = Extract<LeaseFault, { readonly kind: "restart" | "serverPause" | "serverStep" }>;
 type NodeFault = Exclude<LeaseFault, ServerFault>;
@@ -9,8 +9,8 @@ type LinkFault = Extract<NodeFault, { readonly server: number }>;
 
 export interface LeaseFaultInjectorOptions {
   readonly plan: LeaseTestPlan;
-  readonly world: SimulatedLeaseCluster;
-  crashNode(node: SimLeaseNode): void;
+  readonly cluster: SimulatedLeaseCluster;
+  crashNode(node: SimulatedLeaseClient): void;
   recordCoverage(point: string): void;
 }
 
@@ -24,30 +24,34 @@ export class LeaseFaultInjector {
 
   constructor(options: LeaseFaultInjectorOptions) {
     this.#testPlan = options.plan;
-    this.#cluster = options.world;
+    this.#cluster = options.cluster;
     this.#options = options;
   }
 
   inject(fault: LeaseFault): void {
     this.injectedFaults.set(fault.kind, (this.injectedFaults.get(fault.kind) ?? 0) + 1);
-    this.#cluster.traceWriter?.traceLine(diagramLaneOfFault(fault), "fault", describeLeaseFault(fault));
+    this.#cluster.traceWriter?.writeTraceLine(
+      diagramColumnOfFault(fault),
+      "fault",
+      describeLeaseFault(fault),
+    );
     if (!("node" in fault)) {
       this.#injectServerFault(fault);
       return;
     }
-    const node = this.#cluster.nodeAt(fault.node);
+    const node = this.#cluster.nodeAtIndex(fault.node);
     if (node === undefined) return;
     if ("server" in fault) this.#injectLinkFault(node, fault);
     else this.#injectNodeFault(node, fault);
   }
 
   /** Ends all faults. Clock drift within the configured bound is left in place. */
-  endAll(): void {
+  endAllFaults(): void {
     const world = this.#cluster;
     for (const node of world.nodes) {
       // A node with a very slow clock renews so rarely that otherwise idle lease servers would conclude that they had
       // stalled.
-      if (!this.#testPlan.areClocksSound && !node.isSuspended) {
+      if (!this.#testPlan.areClocksSound && !node.isHostSuspended) {
         node.clock.setRate(1);
         node.rescheduleTimer();
       }
@@ -55,7 +59,7 @@ export class LeaseFaultInjector {
         Object.assign(world.linkBetween(node, server), { isDroppingReplies: false, extraDelayMs: 0 });
         world.healLink(node, server);
       }
-      for (const other of world.nodes) world.setPeersBlocked(node, other, false);
+      for (const other of world.nodes) world.setNodePairBlocked(node, other, false);
     }
   }
 
@@ -69,16 +73,16 @@ export class LeaseFaultInjector {
     if (server === undefined) return;
     switch (fault.kind) {
       case "restart":
-        if (!this.#canTolerateAnotherServerDataLoss()) return;
-        world.faultsThatHadEffect.add(fault.kind);
+        if (!this.#canAnotherServerLoseData()) return;
+        world.triggeredFaultKinds.add(fault.kind);
         this.#options.recordCoverage(`server data after a fault: ${fault.data}`);
-        if (fault.data === "wiped") server.wipe();
+        if (fault.data === "wiped") server.eraseAllData();
         else world.restartServer(fault.server, fault.data);
         return;
       case "serverPause":
         server.pause();
         this.#scheduleFaultEnd(fault, () => server.resume());
-        this.#tracePause(diagramLaneOfServer(fault.server), fault);
+        this.#tracePause(diagramColumnOfServer(fault.server), fault);
         return;
       case "serverStep":
         server.jumpWallClock(fault.byMs);
@@ -87,13 +91,13 @@ export class LeaseFaultInjector {
   }
 
   /** Leases tolerate data loss on a minority of servers. Another server may lose data only after those have recovered. */
-  #canTolerateAnotherServerDataLoss(): boolean {
+  #canAnotherServerLoseData(): boolean {
     const { servers } = this.#cluster;
     const recovering = servers.filter(({ isReady }) => !isReady).length;
     return recovering + 1 <= (servers.length - 1) / 2;
   }
 
-  #injectLinkFault(node: SimLeaseNode, fault: LinkFault): void {
+  #injectLinkFault(node: SimulatedLeaseClient, fault: LinkFault): void {
     const world = this.#cluster;
     const { forMs, server } = fault;
     const link = world.linkBetween(node, server);
@@ -111,7 +115,7 @@ export class LeaseFaultInjector {
       case "late": {
         const deliverHeld = world.delayRequestsToServer(node, server);
         world.clock.after(forMs / 2, () => {
-          link.heldRequests = undefined;
+          link.delayedRequests = undefined;
           world.breakConnection(node, server);
         });
         this.#scheduleFaultEnd(fault, deliverHeld);
@@ -124,46 +128,46 @@ export class LeaseFaultInjector {
         });
         return;
       case "break":
-        if (link.isUp) world.faultsThatHadEffect.add(fault.kind);
+        if (link.isConnected) world.triggeredFaultKinds.add(fault.kind);
         world.breakConnection(node, server);
         return;
     }
   }
 
-  #injectNodeFault(node: SimLeaseNode, fault: Exclude<NodeFault, LinkFault>): void {
+  #injectNodeFault(node: SimulatedLeaseClient, fault: Exclude<NodeFault, LinkFault>): void {
     const world = this.#cluster;
     switch (fault.kind) {
       case "pause":
-        node.pause();
-        this.#scheduleFaultEnd(fault, () => node.resume());
+        node.pauseProcess();
+        this.#scheduleFaultEnd(fault, () => node.resumeProcess());
         this.#tracePause(node.nodeIndex, fault);
         return;
       case "crash": {
         this.#options.crashNode(node);
-        const next = world.start(node.nodeIndex);
+        const next = world.startNode(node.nodeIndex);
         world.traceWriter?.traceNodeStart(next);
         return;
       }
       case "suspend":
-        node.suspend();
-        this.#scheduleFaultEnd(fault, () => node.wake());
+        node.suspendHost();
+        this.#scheduleFaultEnd(fault, () => node.wakeHostFromSuspend());
         this.#tracePause(node.nodeIndex, fault);
         return;
       case "deaf": {
-        const other = world.nodeAt(fault.other);
+        const other = world.nodeAtIndex(fault.other);
         if (other === undefined) return;
-        world.setPeersBlocked(node, other, true);
-        this.#scheduleFaultEnd(fault, () => world.setPeersBlocked(node, other, false));
+        world.setNodePairBlocked(node, other, true);
+        this.#scheduleFaultEnd(fault, () => world.setNodePairBlocked(node, other, false));
         return;
       }
       case "step":
         // Let the node read its clock now: it could not detect a wall-clock step that a later suspend cancels out.
-        if (!node.isSuspended) node.clock.stepWall(fault.byMs);
+        if (!node.isHostSuspended) node.clock.stepWall(fault.byMs);
         node.stateMachine.quorum(node.now());
-        if (!node.isSuspended && fault.byMs !== 0) world.faultsThatHadEffect.add(fault.kind);
+        if (!node.isHostSuspended && fault.byMs !== 0) world.triggeredFaultKinds.add(fault.kind);
         return;
       case "drift":
-        if (!node.isSuspended) node.clock.setRate(fault.rate);
+        if (!node.isHostSuspended) node.clock.setRate(fault.rate);
         node.rescheduleTimer();
         return;
     }
@@ -172,7 +176,7 @@ export class LeaseFaultInjector {
   /** Shows the pause in the trace. If two pauses overlap, the trace shows a resume when the first one ends. */
   #tracePause(lane: number, fault: LeaseFault): void {
     const { traceWriter } = this.#cluster;
-    traceWriter?.traceLine(lane, "standstill", "stands still", [], "paused");
-    this.#scheduleFaultEnd(fault, () => traceWriter?.traceLine(lane, "standstill", "goes on", [], "up"));
+    traceWriter?.writeTraceLine(lane, "standstill", "stands still", [], "paused");
+    this.#scheduleFaultEnd(fault, () => traceWriter?.writeTraceLine(lane, "standstill", "goes on", [], "up"));
   }
 }

@@ -1,6 +1,6 @@
 import { type Random, SeededRandom } from "../../../src/kernel/random.ts";
 import type { LeaseSettings } from "../../../src/lease/settings.ts";
-import { LEASES_WORKLOAD } from "../any-plan.ts";
+import { LEASES_WORKLOAD } from "../base-plan.ts";
 import { RandomPicker } from "../random-picker.ts";
 import type { LeaseFault, LeaseOperation, LeaseTestPlan } from "./plan.ts";
 import { type ClusterSizeAndDuration, LEASE_SCENARIOS, type OperationsAndFaults } from "./scenarios.ts";
@@ -9,7 +9,7 @@ import { type ClusterSizeAndDuration, LEASE_SCENARIOS, type OperationsAndFaults 
 const LEASE_SETTINGS: LeaseSettings = { ttlMs: 1_000, clockRateBound: 0.02, serverStepMs: 40 };
 const LEASE_NAMES = ["x", "y", "z"];
 /** Time between data losses on lease servers. Longer than the guard period, so that one recovers before the next fails. */
-const TIME_BETWEEN_SERVER_DATA_LOSSES_MS = 2_600;
+const DATA_LOSS_INTERVAL_MS = 2_600;
 
 /** The share of plans that consist of one scripted scenario and few other events. */
 const SCRIPTED_SCENARIO_PROBABILITY = 0.2;
@@ -17,49 +17,44 @@ const SCRIPTED_SCENARIO_PROBABILITY = 0.2;
 export function generateLeaseTestPlan(seed: string): LeaseTestPlan {
   const random = new SeededRandom(`leases ${seed}`);
   const shape = new RandomPicker(random.fork("shape"));
-  const servers = shape.pick([3, 3, 3, 5]);
-  const nodes = shape.between(2, 4);
-  const isScenario = shape.withProbability(SCRIPTED_SCENARIO_PROBABILITY);
-  const areClocksSound = isScenario || shape.withProbability(0.8);
-  const restAtMs = shape.between(4_000, 12_000);
+  const servers = shape.pickOneOf([3, 3, 3, 5]);
+  const nodes = shape.integerBetween(2, 4);
+  const isScenario = shape.trueWithProbability(SCRIPTED_SCENARIO_PROBABILITY);
+  const areClocksSound = isScenario || shape.trueWithProbability(0.8);
+  const restAtMs = shape.integerBetween(4_000, 12_000);
   const common = { servers, nodes, restAtMs };
   const actions = isScenario
-    ? generateScenario(new RandomPicker(random.fork("story")), common)
-    : generateRandomActions(random, shape, common, areClocksSound);
+    ? generateScriptedScenario(new RandomPicker(random.fork("story")), common)
+    : generateOperationsAndFaults(random, shape, common, areClocksSound);
   return {
     format: 1,
     workload: LEASES_WORKLOAD,
     ...{ seed, servers, nodes, areClocksSound, restAtMs, settings: LEASE_SETTINGS },
-    delayMs: [0.1, shape.pick(isScenario ? [1, 5] : [1, 5, 20, 40])],
+    delayMs: [0.1, shape.pickOneOf(isScenario ? [1, 5] : [1, 5, 20, 40])],
     operations: actions.operations.sort((left, right) => left.atMs - right.atMs),
     faults: actions.faults,
   };
 }
 
-function generateRandomActions(
+function generateOperationsAndFaults(
   random: Random,
   shape: RandomPicker,
   common: ClusterSizeAndDuration,
   areClocksSound: boolean,
 ): OperationsAndFaults {
   const picker = new RandomPicker(random.fork("faults"));
-  const kinds = FAULT_KINDS.filter(() => shape.withProbability(0.45));
-  const faults = Array.from({ length: shape.between(0, 14) }, () =>
+  const kinds = FAULT_KINDS.filter(() => shape.trueWithProbability(0.45));
+  const faults = Array.from({ length: shape.integerBetween(0, 14) }, () =>
     generateFault(picker, kinds, common, areClocksSound),
   );
-  const losses = shape.withProbability(0.5)
-    ? generateServerDataLossFaults(new RandomPicker(random.fork("losses")), common)
+  const losses = shape.trueWithProbability(0.5)
+    ? generateDataLossFaults(new RandomPicker(random.fork("losses")), common)
     : [];
-  const names = LEASE_NAMES.slice(0, shape.between(1, LEASE_NAMES.length));
-  const race = generateAcquireDuringServerDataLoss(
-    new RandomPicker(random.fork("race")),
-    losses,
-    names,
-    common,
-  );
+  const names = LEASE_NAMES.slice(0, shape.integerBetween(1, LEASE_NAMES.length));
+  const race = generateAcquireDuringDataLoss(new RandomPicker(random.fork("race")), losses, names, common);
   const slow = areClocksSound
     ? []
-    : generateLeaseHolderWithSlowClock(new RandomPicker(random.fork("clock")), names, common);
+    : generateSlowClockScenario(new RandomPicker(random.fork("clock")), names, common);
   const operations = generateOperations(new RandomPicker(random.fork("operations")), common, names, [10, 60]);
   return {
     operations: [...operations, ...race.operations, ...slow.filter(isOperation)],
@@ -67,9 +62,9 @@ function generateRandomActions(
   };
 }
 
-function generateScenario(picker: RandomPicker, common: ClusterSizeAndDuration): OperationsAndFaults {
-  const { faults, operations } = picker.pick(LEASE_SCENARIOS)(picker, common, LEASE_SETTINGS);
-  const otherFaults = Array.from({ length: picker.between(0, 2) }, () =>
+function generateScriptedScenario(picker: RandomPicker, common: ClusterSizeAndDuration): OperationsAndFaults {
+  const { faults, operations } = picker.pickOneOf(LEASE_SCENARIOS)(picker, common, LEASE_SETTINGS);
+  const otherFaults = Array.from({ length: picker.integerBetween(0, 2) }, () =>
     generateFault(picker, FAULT_KINDS, common, true),
   );
   return {
@@ -89,16 +84,16 @@ function generateOperations(
   names: readonly string[],
   [least, most]: readonly [number, number],
 ): LeaseOperation[] {
-  return Array.from({ length: picker.between(least, most) }, (): LeaseOperation => {
+  return Array.from({ length: picker.integerBetween(least, most) }, (): LeaseOperation => {
     const common = {
-      atMs: picker.between(0, restAtMs),
-      node: picker.between(0, nodes - 1),
-      name: picker.pick(names),
-      timeoutMs: picker.between(50, 3_000),
+      atMs: picker.integerBetween(0, restAtMs),
+      node: picker.integerBetween(0, nodes - 1),
+      name: picker.pickOneOf(names),
+      timeoutMs: picker.integerBetween(50, 3_000),
     };
-    if (picker.withProbability(0.4)) return { ...common, kind: "lookup" };
-    const holdMs = picker.withProbability(0.3) ? 100_000 : picker.between(1, 2_000);
-    return { ...common, kind: "acquire", wait: picker.withProbability(0.5), holdMs };
+    if (picker.trueWithProbability(0.4)) return { ...common, kind: "lookup" };
+    const holdMs = picker.trueWithProbability(0.3) ? 100_000 : picker.integerBetween(1, 2_000);
+    return { ...common, kind: "acquire", wait: picker.trueWithProbability(0.5), holdMs };
   });
 }
 
@@ -110,15 +105,13 @@ function generateFault(
 ): LeaseFault[] {
   if (kinds.length === 0) return [];
   const { clockRateBound: bound, serverStepMs, ttlMs } = LEASE_SETTINGS;
-  const kind = picker.pick(kinds);
-  const [node, other, server] = [
-    picker.between(0, nodes - 1),
-    picker.between(0, nodes - 1),
-    picker.between(0, servers - 1),
-  ];
+  const kind = picker.pickOneOf(kinds);
+  const node = picker.integerBetween(0, nodes - 1);
+  const other = picker.integerBetween(0, nodes - 1);
+  const server = picker.integerBetween(0, servers - 1);
   const at = {
-    atMs: picker.between(0, restAtMs),
-    forMs: picker.between(10, picker.pick([200, 1_500, 4_000])),
+    atMs: picker.integerBetween(0, restAtMs),
+    forMs: picker.integerBetween(10, picker.pickOneOf([200, 1_500, 4_000])),
   };
   switch (kind) {
     case "cut":
@@ -127,7 +120,7 @@ function generateFault(
     case "break":
       return [{ kind, ...at, node, server }];
     case "slow":
-      return [{ kind, ...at, node, server, byMs: picker.between(5, 150) }];
+      return [{ kind, ...at, node, server, byMs: picker.integerBetween(5, 150) }];
     case "pause":
     case "crash":
     case "suspend":
@@ -143,45 +136,52 @@ function generateFault(
       );
     // The node's links to all servers first become slow, and are then cut.
     case "fade": {
-      const goneMs = at.atMs + picker.between(300, 900);
+      const goneMs = at.atMs + picker.integerBetween(300, 900);
       return Array.from({ length: servers }, (_, index): LeaseFault[] => [
-        { kind: "slow", atMs: at.atMs, forMs: 2_500, node, server: index, byMs: picker.between(80, 200) },
+        {
+          kind: "slow",
+          atMs: at.atMs,
+          forMs: 2_500,
+          node,
+          server: index,
+          byMs: picker.integerBetween(80, 200),
+        },
         { kind: "cut", atMs: goneMs, forMs: 1_600, node, server: index },
       ]).flat();
     }
     case "step":
-      return [{ kind, ...at, node, byMs: picker.between(-5_000, 5_000) }];
+      return [{ kind, ...at, node, byMs: picker.integerBetween(-5_000, 5_000) }];
     case "serverStep": {
       // Step the clock forward within the tolerance, forward far enough to be detected, or backward by any amount.
-      const byMs = picker.pick([
-        picker.between(1, serverStepMs),
-        picker.between(ttlMs / 2 + 1, 3 * ttlMs),
-        -picker.between(1, 3 * ttlMs),
+      const byMs = picker.pickOneOf([
+        picker.integerBetween(1, serverStepMs),
+        picker.integerBetween(ttlMs / 2 + 1, 3 * ttlMs),
+        -picker.integerBetween(1, 3 * ttlMs),
       ]);
       return [{ kind, ...at, server, byMs }];
     }
     case "drift": {
       const most = areClocksSound ? bound / 2 : 0.6;
-      return [{ kind, ...at, forMs: 100_000, node, rate: 1 + (2 * picker.fraction() - 1) * most }];
+      return [{ kind, ...at, forMs: 100_000, node, rate: 1 + (2 * picker.nextFloat() - 1) * most }];
     }
   }
 }
 
 /** Generates server restarts and wipes, hitting at most a minority of the servers per guard period. */
-function generateServerDataLossFaults(
+function generateDataLossFaults(
   picker: RandomPicker,
   { restAtMs, servers }: ClusterSizeAndDuration,
 ): LeaseFault[] {
   const losses: LeaseFault[] = [];
   const minority = (servers - 1) / 2;
   for (
-    let atMs = picker.between(0, 2_000);
+    let atMs = picker.integerBetween(0, 2_000);
     atMs < restAtMs;
-    atMs += TIME_BETWEEN_SERVER_DATA_LOSSES_MS + picker.between(0, 1_500)
+    atMs += DATA_LOSS_INTERVAL_MS + picker.integerBetween(0, 1_500)
   ) {
-    const first = picker.between(0, servers - 1);
-    for (let index = 0; index < picker.between(1, minority); index += 1) {
-      const data = picker.pick(["kept", "older", "lost", "wiped"] as const);
+    const first = picker.integerBetween(0, servers - 1);
+    for (let index = 0; index < picker.integerBetween(1, minority); index += 1) {
+      const data = picker.pickOneOf(["kept", "older", "lost", "wiped"] as const);
       losses.push({ kind: "restart", atMs, forMs: 0, server: (first + index) % servers, data });
     }
   }
@@ -189,15 +189,15 @@ function generateServerDataLossFaults(
 }
 
 /** Partitions a lease holder whose clock is far too slow, while another node waits for its name. */
-function generateLeaseHolderWithSlowClock(
+function generateSlowClockScenario(
   picker: RandomPicker,
   names: readonly string[],
   { restAtMs, servers }: ClusterSizeAndDuration,
 ): readonly (LeaseOperation | LeaseFault)[] {
-  const atMs = picker.between(600, restAtMs);
-  const common = { name: picker.pick(names), timeoutMs: 3_000, wait: true } as const;
+  const atMs = picker.integerBetween(600, restAtMs);
+  const common = { name: picker.pickOneOf(names), timeoutMs: 3_000, wait: true } as const;
   return [
-    { kind: "drift", atMs: 0, forMs: 100_000, node: 0, rate: 0.4 + picker.fraction() * 0.4 },
+    { kind: "drift", atMs: 0, forMs: 100_000, node: 0, rate: 0.4 + picker.nextFloat() * 0.4 },
     { kind: "acquire", ...common, atMs: atMs - 500, node: 0, holdMs: 100_000 },
     { kind: "acquire", ...common, atMs, node: 1, holdMs: 2_000 },
     ...Array.from(
@@ -219,7 +219,7 @@ function isFault(each: LeaseOperation | LeaseFault): each is LeaseFault {
  * Acquires a name just before one server loses its data, while a second server receives the request late and is later
  * unreachable. Random plans rarely hit this race, and it is what tests that fencing tokens survive data loss.
  */
-function generateAcquireDuringServerDataLoss(
+function generateAcquireDuringDataLoss(
   picker: RandomPicker,
   losses: readonly LeaseFault[],
   names: readonly string[],
@@ -228,13 +228,13 @@ function generateAcquireDuringServerDataLoss(
   const operations: LeaseOperation[] = [];
   const faults: LeaseFault[] = [];
   for (const loss of losses) {
-    if (!("server" in loss) || picker.withProbability(0.4)) continue;
+    if (!("server" in loss) || picker.trueWithProbability(0.4)) continue;
     const { atMs } = loss;
-    const node = picker.between(0, nodes - 1);
-    const name = picker.pick(names);
-    const server = (loss.server + picker.between(1, servers - 1)) % servers;
-    const slowMs = picker.between(20, 150);
-    const beganMs = Math.max(0, atMs - picker.between(1, slowMs));
+    const node = picker.integerBetween(0, nodes - 1);
+    const name = picker.pickOneOf(names);
+    const server = (loss.server + picker.integerBetween(1, servers - 1)) % servers;
+    const slowMs = picker.integerBetween(20, 150);
+    const beganMs = Math.max(0, atMs - picker.integerBetween(1, slowMs));
     faults.push({
       kind: "slow",
       atMs: Math.max(0, beganMs - 5),
@@ -245,27 +245,27 @@ function generateAcquireDuringServerDataLoss(
     });
     // Cut off the other servers at first, so that only these two servers store the token.
     for (let third = 0; third < servers; third += 1) {
-      if (third === server || third === loss.server || picker.withProbability(0.3)) continue;
+      if (third === server || third === loss.server || picker.trueWithProbability(0.3)) continue;
       faults.push({
         kind: "cut",
         atMs: Math.max(0, beganMs - 20),
-        forMs: picker.between(100, 1_500),
+        forMs: picker.integerBetween(100, 1_500),
         node,
         server: third,
       });
     }
     const common = { node, name, timeoutMs: 1_000, wait: false } as const;
-    operations.push({ kind: "acquire", ...common, atMs: beganMs, holdMs: picker.between(50, 900) });
-    const laterMs = atMs + LEASE_SETTINGS.ttlMs + picker.between(50, 600);
+    operations.push({ kind: "acquire", ...common, atMs: beganMs, holdMs: picker.integerBetween(50, 900) });
+    const laterMs = atMs + LEASE_SETTINGS.ttlMs + picker.integerBetween(50, 600);
     for (let other = 0; other < nodes; other += 1) {
       faults.push({ kind: "cut", atMs: laterMs, forMs: 700, node: other, server });
     }
-    const next = picker.between(0, nodes - 1);
+    const next = picker.integerBetween(0, nodes - 1);
     operations.push({
       kind: "acquire",
       ...common,
       node: next,
-      atMs: laterMs + picker.between(20, 500),
+      atMs: laterMs + picker.integerBetween(20, 500),
       holdMs: 50,
     });
   }

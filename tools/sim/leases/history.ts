@@ -1,10 +1,10 @@
 import {
   findLinearizabilityViolation,
+  type RecordedOperation,
   SearchLimitError,
-  type TimedNameRegistryAction,
 } from "../linearizability-checker.ts";
 
-interface GrantedLeaseRecord {
+interface LeaseGrant {
   readonly beganMs: number;
   readonly endedMs: number;
   readonly token: number;
@@ -12,19 +12,19 @@ interface GrantedLeaseRecord {
 
 /** Records all nodes' operations on each name, for the linearizability check. */
 export class LeaseHistory {
-  readonly #operationsByName = new Map<string, TimedNameRegistryAction[]>();
-  readonly #grantedLeases = new Map<string, GrantedLeaseRecord[]>();
+  readonly #operationsByName = new Map<string, RecordedOperation[]>();
+  readonly #grantedLeases = new Map<string, LeaseGrant[]>();
   readonly #releasedLeases = new Map<
     string,
     Map<number, { readonly beganMs: number; readonly endedMs: number }>
   >();
 
-  recordOperation(name: string, operation: TimedNameRegistryAction): void {
+  recordOperation(name: string, operation: RecordedOperation): void {
     this.#getOrCreateList(this.#operationsByName, name).push(operation);
   }
 
   /** Records a granted lease. @returns why its fencing token is invalid, or undefined if it is valid */
-  recordGrant(name: string, registered: GrantedLeaseRecord, areClocksSound: boolean): string | undefined {
+  recordGrant(name: string, registered: LeaseGrant, areClocksSound: boolean): string | undefined {
     const earlier = this.#getOrCreateList(this.#grantedLeases, name);
     // With clock drift beyond the bound, two acquisitions may overlap, and the earlier one may get its lower token
     // last.
@@ -48,12 +48,12 @@ export class LeaseHistory {
   *linearizabilityViolations(): Iterable<readonly [string, string]> {
     for (const name of this.#operationsByName.keys()) {
       try {
-        const unexplained = findLinearizabilityViolation(this.#completedOperations(name));
+        const unexplained = findLinearizabilityViolation(this.#operationsForName(name));
         if (unexplained === undefined) continue;
-        const last = unexplained.linearizedPrefix.slice(-4).map(formatOperation);
+        const last = unexplained.longestValidOrder.slice(-4).map(formatOperation);
         yield [
           name,
-          `after ${last.join(", ")}, none of ${unexplained.stuckAt.map(formatOperation).join(", ")} fits`,
+          `after ${last.join(", ")}, none of ${unexplained.unorderableOperations.map(formatOperation).join(", ")} fits`,
         ];
       } catch (error) {
         if (!(error instanceof SearchLimitError)) throw error;
@@ -61,7 +61,7 @@ export class LeaseHistory {
     }
   }
 
-  #completedOperations(name: string): readonly TimedNameRegistryAction[] {
+  #operationsForName(name: string): readonly RecordedOperation[] {
     const operations = [...this.#getOrCreateList(this.#operationsByName, name)];
     const granted = new Set(this.#getOrCreateList(this.#grantedLeases, name).map(({ token }) => token));
     const known = new Set<number>();
@@ -87,12 +87,12 @@ export class LeaseHistory {
   }
 }
 
-function fencingTokensOf(operation: TimedNameRegistryAction): readonly number[] {
+function fencingTokensOf(operation: RecordedOperation): readonly number[] {
   if (operation.kind === "taken") return operation.tokens ?? [];
   return "token" in operation ? [operation.token] : [];
 }
 
-function formatOperation(operation: TimedNameRegistryAction): string {
+function formatOperation(operation: RecordedOperation): string {
   const { beganMs, endedMs, kind } = operation;
   const tokens = fencingTokensOf(operation).map((token) => ` ${token}`);
   return `${kind}${tokens.join()} (${beganMs.toFixed(1)} to ${endedMs.toFixed(1)})`;

@@ -7,4 +7,4 @@ export const INVARIANT_FENCING_TOKENS_INCREASE = "a name's fencing tokens increa
 /** Linearizability holds unless clock drift exceeds the configured bound. */
 export const INVARIANT_LEASE_HISTORY_IS_LINEARIZABLE = "a name's history is linearizable";
 export const INVARIANT_FREE_LEASE_CAN_BE_ACQUIRED = "a free name is granted without faults";
-export const INVARIANT_EVERY_LEASE_COMMAND_COMPLETES = "every command completes";
+export const INVARIANT_LEASE_REQUESTS_COMPLETE = "every command completes";

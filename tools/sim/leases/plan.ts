@@ -1,6 +1,6 @@
 import { z } from "zod";
 import { leaseTimes } from "../../../src/lease/settings.ts";
-import { LEASES_WORKLOAD, parseWorkloadPlan } from "../any-plan.ts";
+import { LEASES_WORKLOAD, parsePlanForWorkload } from "../base-plan.ts";
 
 /**
  * A plan describes a whole lease simulation as plain JSON. Nodes and servers are identified by index, and a crashed
@@ -129,5 +129,5 @@ export type LeaseTestPlan = z.infer<typeof leaseTestPlanSchema>;
 
 /** @throws SyntaxError if the text is not JSON; Error naming the invalid field if it is not a valid lease plan */
 export function parseLeaseTestPlan(text: string): LeaseTestPlan {
-  return parseWorkloadPlan(text, leaseTestPlanSchema, LEASES_WORKLOAD);
+  return parsePlanForWorkload(text, leaseTestPlanSchema, LEASES_WORKLOAD);
 }

@@ -1,22 +1,26 @@
 import type { LeaseEffect } from "../../../src/lease/quorum/types.ts";
 import { withDeterminismGuard } from "../determinism-guard.ts";
-import type { Tracer } from "../machine/trace-lines.ts";
-import { INVARIANT_STATE_MACHINES_NEVER_THROW, type RunResult, type ViolationData } from "../run.ts";
+import {
+  INVARIANT_NO_UNCAUGHT_EXCEPTIONS,
+  type InvariantViolationInfo,
+  type SimulationResult,
+} from "../run.ts";
+import type { TraceLineListener } from "../state-machine/trace-lines.ts";
 import { TraceHash } from "../trace-hash.ts";
 import { InvariantViolation } from "../violation.ts";
+import type { SimulatedLeaseClient } from "./client.ts";
+import { SimulatedLeaseCluster } from "./cluster.ts";
 import { LeaseFaultInjector } from "./faults.ts";
 import { LeaseHistory } from "./history.ts";
 import {
   INVARIANT_AT_MOST_ONE_LEASE_HOLDER,
-  INVARIANT_EVERY_LEASE_COMMAND_COMPLETES,
   INVARIANT_FENCING_TOKENS_INCREASE,
   INVARIANT_FREE_LEASE_CAN_BE_ACQUIRED,
   INVARIANT_LEASE_HISTORY_IS_LINEARIZABLE,
+  INVARIANT_LEASE_REQUESTS_COMPLETE,
 } from "./invariants.ts";
-import type { SimLeaseNode } from "./node.ts";
 import type { LeaseFault, LeaseOperation, LeaseTestPlan } from "./plan.ts";
 import { describeLeaseOperation, describeLeaseSideEffect, LeaseTraceWriter } from "./trace-lines.ts";
-import { SimulatedLeaseCluster } from "./world.ts";
 
 /** Time for the cluster to settle: longer than a session's TTL plus a guard period, including retries. */
 const STABILIZATION_PERIOD_MS = 12_000;
@@ -24,14 +28,14 @@ const STABILIZATION_PERIOD_MS = 12_000;
 const SERVER_SETUP_PERIOD_MS = 300;
 
 /** Replies that count as coverage points: they show that the node's view of a server was out of date. */
-const REPLY_KINDS_TRACKED_FOR_COVERAGE: ReadonlySet<string> = new Set(["noSession", "stale"]);
+const STALE_CLIENT_REPLY_KINDS: ReadonlySet<string> = new Set(["noSession", "stale"]);
 
 /**
  * Runs one lease simulation plan.
  *
  * @param tracer receives a readable trace line for each event
  */
-export function runLeaseTestPlan(plan: LeaseTestPlan, tracer?: Tracer): RunResult {
+export function runLeaseTestPlan(plan: LeaseTestPlan, tracer?: TraceLineListener): SimulationResult {
   return withDeterminismGuard(() => {
     const run = new LeaseSimulationRun(plan, tracer);
     const violation = runAndCatchViolation(run);
@@ -39,16 +43,16 @@ export function runLeaseTestPlan(plan: LeaseTestPlan, tracer?: Tracer): RunResul
     return {
       seed: plan.seed,
       events,
-      hash: run.traceHash.value,
+      hash: run.traceHash.hexDigest,
       coveragePoints: [...run.coveragePoints].sort(),
       injectedFaults,
-      faultsThatHadEffect: run.faultsThatHadEffect,
+      triggeredFaultKinds: run.triggeredFaultKinds,
       violation,
     };
   });
 }
 
-function runAndCatchViolation(run: LeaseSimulationRun): ViolationData | undefined {
+function runAndCatchViolation(run: LeaseSimulationRun): InvariantViolationInfo | undefined {
   try {
     run.run();
     return undefined;
@@ -56,16 +60,16 @@ function runAndCatchViolation(run: LeaseSimulationRun): ViolationData | undefine
     const atMs = run.elapsedMs;
     if (error instanceof InvariantViolation) return { invariant: error.invariant, seen: error.seen, atMs };
     const seen = error instanceof Error ? (error.stack ?? error.message) : String(error);
-    return { invariant: INVARIANT_STATE_MACHINES_NEVER_THROW, seen, atMs };
+    return { invariant: INVARIANT_NO_UNCAUGHT_EXCEPTIONS, seen, atMs };
   }
 }
 
 interface HeldLease {
-  readonly node: SimLeaseNode;
+  readonly node: SimulatedLeaseClient;
   readonly name: string;
-  readonly claim: number;
-  readonly token: number;
-  lastHeldMs: number;
+  readonly acquireRequestId: number;
+  readonly fencingToken: number;
+  lastSeenHeldAtMs: number;
 }
 
 class LeaseSimulationRun {
@@ -84,17 +88,17 @@ class LeaseSimulationRun {
     { readonly operation: LeaseOperation | undefined; readonly beganMs: number }
   >();
 
-  constructor(plan: LeaseTestPlan, tracer: Tracer | undefined) {
+  constructor(plan: LeaseTestPlan, tracer: TraceLineListener | undefined) {
     this.#testPlan = plan;
     this.#cluster = new SimulatedLeaseCluster(plan);
-    this.#cluster.onEffect = (node, effect) => this.#onSideEffect(node, effect);
-    this.#cluster.onStep = () => this.#checkMutualExclusion();
-    this.#cluster.onReply = ({ kind }) => {
-      if (REPLY_KINDS_TRACKED_FOR_COVERAGE.has(kind)) this.coveragePoints.add(`answer: ${kind}`);
+    this.#cluster.onSideEffect = (node, effect) => this.#onSideEffect(node, effect);
+    this.#cluster.afterStateTransition = () => this.#checkMutualExclusion();
+    this.#cluster.onServerReply = ({ kind }) => {
+      if (STALE_CLIENT_REPLY_KINDS.has(kind)) this.coveragePoints.add(`answer: ${kind}`);
     };
     this.#faultInjector = new LeaseFaultInjector({
       plan,
-      world: this.#cluster,
+      cluster: this.#cluster,
       crashNode: (node) => this.#crashNode(node),
       recordCoverage: (point) => void this.coveragePoints.add(point),
     });
@@ -111,8 +115,8 @@ class LeaseSimulationRun {
     return this.#faultInjector.injectedFaults;
   }
 
-  get faultsThatHadEffect(): ReadonlySet<LeaseFault["kind"]> {
-    return this.#cluster.faultsThatHadEffect;
+  get triggeredFaultKinds(): ReadonlySet<LeaseFault["kind"]> {
+    return this.#cluster.triggeredFaultKinds;
   }
 
   run(): void {
@@ -120,51 +124,54 @@ class LeaseSimulationRun {
     const world = this.#cluster;
     for (const node of world.nodes) this.#traceWriter?.traceNodeStart(node);
     for (const server of world.servers.keys()) this.#traceWriter?.traceServerStart(server);
-    world.run(SERVER_SETUP_PERIOD_MS);
+    world.advanceTimeBy(SERVER_SETUP_PERIOD_MS);
     for (const operation of operations)
       world.clock.after(operation.atMs, () => this.#startOperation(operation));
     for (const fault of faults) world.clock.after(fault.atMs, () => this.#faultInjector.inject(fault));
-    world.run(restAtMs);
-    this.#faultInjector.endAll();
-    world.run(STABILIZATION_PERIOD_MS);
+    world.advanceTimeBy(restAtMs);
+    this.#faultInjector.endAllFaults();
+    world.advanceTimeBy(STABILIZATION_PERIOD_MS);
     this.#releaseAllLeases();
-    world.run(STABILIZATION_PERIOD_MS);
+    world.advanceTimeBy(STABILIZATION_PERIOD_MS);
     if (this.#pendingCommands.size > 0)
-      this.#failInvariant(INVARIANT_EVERY_LEASE_COMMAND_COMPLETES, [...this.#pendingCommands.keys()].join());
-    this.#checkNamesAreAcquirable();
+      this.#throwInvariantViolation(
+        INVARIANT_LEASE_REQUESTS_COMPLETE,
+        [...this.#pendingCommands.keys()].join(),
+      );
+    this.#checkLeasesCanBeAcquired();
     if (!this.#testPlan.areClocksSound) return;
     for (const [name, unexplained] of this.#leaseHistory.linearizabilityViolations())
-      this.#failInvariant(INVARIANT_LEASE_HISTORY_IS_LINEARIZABLE, `${name}: ${unexplained}`);
+      this.#throwInvariantViolation(INVARIANT_LEASE_HISTORY_IS_LINEARIZABLE, `${name}: ${unexplained}`);
   }
 
-  #failInvariant(invariant: string, seen: string): never {
+  #throwInvariantViolation(invariant: string, seen: string): never {
     throw new InvariantViolation(invariant, seen, this.elapsedMs);
   }
 
   #startOperation(operation: LeaseOperation): void {
-    const node = this.#cluster.nodeAt(operation.node);
+    const node = this.#cluster.nodeAtIndex(operation.node);
     if (node === undefined) return;
-    this.#traceWriter?.traceLine(node.nodeIndex, "input", describeLeaseOperation(operation), [
+    this.#traceWriter?.writeTraceLine(node.nodeIndex, "input", describeLeaseOperation(operation), [
       operation.name,
     ]);
     const command = node.nextCommandId();
     const { kind, name, timeoutMs } = operation;
-    this.#pendingCommands.set(commandKey(node, command), { operation, beganMs: this.elapsedMs });
-    if (kind === "lookup") node.feedInput({ kind, command, name, timeoutMs });
+    this.#pendingCommands.set(pendingCommandKey(node, command), { operation, beganMs: this.elapsedMs });
+    if (kind === "lookup") node.enqueueInput({ kind, command, name, timeoutMs });
     else
-      node.feedInput({
+      node.enqueueInput({
         kind,
         command,
         name,
         timeoutMs,
         wait: operation.wait,
-        value: Buffer.from(node.owner),
+        value: Buffer.from(node.leaseOwnerId),
       });
   }
 
-  #onSideEffect(node: SimLeaseNode, effect: LeaseEffect): void {
+  #onSideEffect(node: SimulatedLeaseClient, effect: LeaseEffect): void {
     this.eventCount += 1;
-    this.traceHash.addText(`${node.owner} ${effect.kind} ${this.elapsedMs}`);
+    this.traceHash.addText(`${node.leaseOwnerId} ${effect.kind} ${this.elapsedMs}`);
     if (effect.kind === "send") {
       if (effect.request.kind === "confirm" || effect.request.kind === "attach")
         this.coveragePoints.add(effect.request.kind);
@@ -176,7 +183,7 @@ class LeaseSimulationRun {
     this.coveragePoints.add(effect.kind === "refused" ? `refused: ${effect.refusal.kind}` : effect.kind);
     if (effect.kind === "lost") this.#onLeaseLost(node, effect.name, effect.claim);
     if (!("command" in effect)) return;
-    const key = commandKey(node, effect.command);
+    const key = pendingCommandKey(node, effect.command);
     const open = this.#pendingCommands.get(key);
     this.#pendingCommands.delete(key);
     if (open === undefined) return;
@@ -205,7 +212,7 @@ class LeaseSimulationRun {
   }
 
   #onLeaseGranted(
-    node: SimLeaseNode,
+    node: SimulatedLeaseClient,
     { claim, name, token }: LeaseEffect & { kind: "granted" },
     beganMs: number,
   ): void {
@@ -215,18 +222,24 @@ class LeaseSimulationRun {
       this.#testPlan.areClocksSound,
     );
     if (broken !== undefined)
-      this.#failInvariant(
+      this.#throwInvariantViolation(
         INVARIANT_FENCING_TOKENS_INCREASE,
-        `${name}: ${node.owner} is granted ${token}: ${broken}`,
+        `${name}: ${node.leaseOwnerId} is granted ${token}: ${broken}`,
       );
     const holdings = this.#heldLeases.get(name) ?? new Set<HeldLease>();
     this.#heldLeases.set(name, holdings);
-    holdings.add({ node, name, claim, token, lastHeldMs: this.elapsedMs });
+    holdings.add({
+      node,
+      name,
+      acquireRequestId: claim,
+      fencingToken: token,
+      lastSeenHeldAtMs: this.elapsedMs,
+    });
     this.#checkMutualExclusion();
   }
 
   #scheduleRelease(
-    node: SimLeaseNode,
+    node: SimulatedLeaseClient,
     { claim, name, token }: LeaseEffect & { kind: "granted" },
     holdMs: number,
   ): void {
@@ -234,36 +247,36 @@ class LeaseSimulationRun {
     this.#cluster.clock.after(until, () => this.#releaseLease(node, name, claim, token));
   }
 
-  #releaseLease(node: SimLeaseNode, name: string, claim: number, token: number): void {
-    if (!node.isAlive || node.isPaused) return;
+  #releaseLease(node: SimulatedLeaseClient, name: string, claim: number, token: number): void {
+    if (!node.isAlive || node.isProcessPaused) return;
     const isHeld = node.stateMachine.remainingMs(name, claim, node.now()) > 0;
     const command = node.nextCommandId();
     const beganMs = this.elapsedMs;
-    const holding = [...(this.#heldLeases.get(name) ?? [])].find((each) => each.token === token);
+    const holding = [...(this.#heldLeases.get(name) ?? [])].find((each) => each.fencingToken === token);
     if (isHeld && holding !== undefined) this.#heldLeases.get(name)?.delete(holding);
-    const before = this.#cluster.onEffect;
-    this.#cluster.onEffect = (from, effect) => {
+    const before = this.#cluster.onSideEffect;
+    this.#cluster.onSideEffect = (from, effect) => {
       before?.(from, effect);
       if (from !== node || effect.kind !== "released" || effect.command !== command || !isHeld) return;
       const endedMs = effect.confirmed ? this.elapsedMs : Number.POSITIVE_INFINITY;
       this.#leaseHistory.recordRelease(name, token, beganMs, endedMs);
     };
-    node.feedInput({ kind: "release", command, name, claim });
+    node.enqueueInput({ kind: "release", command, name, claim });
     if (isHeld) this.#leaseHistory.recordRelease(name, token, beganMs, Number.POSITIVE_INFINITY);
   }
 
-  #onLeaseLost(node: SimLeaseNode, name: string, claim: number): void {
+  #onLeaseLost(node: SimulatedLeaseClient, name: string, claim: number): void {
     for (const holding of this.#heldLeases.get(name) ?? []) {
-      if (holding.node === node && holding.claim === claim) this.#forgetLease(holding);
+      if (holding.node === node && holding.acquireRequestId === claim) this.#removeHeldLease(holding);
     }
   }
 
-  #forgetLease(holding: HeldLease): void {
+  #removeHeldLease(holding: HeldLease): void {
     this.#heldLeases.get(holding.name)?.delete(holding);
     this.#leaseHistory.recordRelease(
       holding.name,
-      holding.token,
-      holding.lastHeldMs,
+      holding.fencingToken,
+      holding.lastSeenHeldAtMs,
       Number.POSITIVE_INFINITY,
     );
   }
@@ -273,53 +286,59 @@ class LeaseSimulationRun {
     for (const [name, holdings] of this.#heldLeases) {
       const holding: HeldLease[] = [];
       for (const each of holdings) {
-        const { claim, node } = each;
+        const { acquireRequestId, node } = each;
         if (!node.isAlive) {
-          this.#forgetLease(each);
-        } else if (!node.isSuspended && node.stateMachine.remainingMs(name, claim, node.now()) > 0) {
-          each.lastHeldMs = this.elapsedMs;
+          this.#removeHeldLease(each);
+        } else if (
+          !node.isHostSuspended &&
+          node.stateMachine.remainingMs(name, acquireRequestId, node.now()) > 0
+        ) {
+          each.lastSeenHeldAtMs = this.elapsedMs;
           holding.push(each);
         }
       }
       if (holding.length < 2) continue;
       this.coveragePoints.add("two nodes hold one name");
       if (this.#testPlan.areClocksSound)
-        this.#failInvariant(
+        this.#throwInvariantViolation(
           INVARIANT_AT_MOST_ONE_LEASE_HOLDER,
-          `${name}: ${holding.map(({ node, token }) => `${node.owner} with ${token}`).join(" and ")}`,
+          `${name}: ${holding.map(({ node, fencingToken }) => `${node.leaseOwnerId} with ${fencingToken}`).join(" and ")}`,
         );
     }
   }
 
-  #crashNode(node: SimLeaseNode): void {
-    const pending = [...this.#pendingCommands.keys()].filter((key) => key.startsWith(`${node.owner} `));
+  #crashNode(node: SimulatedLeaseClient): void {
+    const pending = [...this.#pendingCommands.keys()].filter((key) =>
+      key.startsWith(`${node.leaseOwnerId} `),
+    );
     const holdings = [...this.#heldLeases.values()].flatMap((each) => [...each]);
     if (pending.length > 0 || holdings.some((holding) => holding.node === node))
-      this.#cluster.faultsThatHadEffect.add("crash");
+      this.#cluster.triggeredFaultKinds.add("crash");
     for (const key of pending) this.#pendingCommands.delete(key);
     node.crash();
   }
 
-  #traceSideEffect(traceWriter: LeaseTraceWriter, node: SimLeaseNode, effect: LeaseEffect): void {
+  #traceSideEffect(traceWriter: LeaseTraceWriter, node: SimulatedLeaseClient, effect: LeaseEffect): void {
     const pending =
       "command" in effect
-        ? this.#pendingCommands.get(commandKey(node, effect.command))?.operation
+        ? this.#pendingCommands.get(pendingCommandKey(node, effect.command))?.operation
         : undefined;
     const name = "name" in effect ? effect.name : pending?.name;
     const text = describeLeaseSideEffect(effect, name ?? "");
     if (text !== undefined)
-      traceWriter.traceLine(node.nodeIndex, effect.kind, text, name === undefined ? [] : [name]);
+      traceWriter.writeTraceLine(node.nodeIndex, effect.kind, text, name === undefined ? [] : [name]);
   }
 
   /** Releases every lease that any node still holds. */
   #releaseAllLeases(): void {
     for (const holdings of this.#heldLeases.values()) {
-      for (const { claim, name, node, token } of [...holdings]) this.#releaseLease(node, name, claim, token);
+      for (const { acquireRequestId, name, node, fencingToken } of [...holdings])
+        this.#releaseLease(node, name, acquireRequestId, fencingToken);
     }
   }
 
-  #checkNamesAreAcquirable(): void {
-    const node = this.#cluster.nodeAt(0);
+  #checkLeasesCanBeAcquired(): void {
+    const node = this.#cluster.nodeAtIndex(0);
     for (const name of new Set(this.#testPlan.operations.map((operation) => operation.name))) {
       if (node === undefined) return;
       const command = node.nextCommandId();
@@ -332,23 +351,29 @@ class LeaseSimulationRun {
         timeoutMs: STABILIZATION_PERIOD_MS,
         holdMs: 1e9,
       } as const;
-      this.#pendingCommands.set(commandKey(node, command), { operation, beganMs: this.elapsedMs });
-      node.feedInput({
+      this.#pendingCommands.set(pendingCommandKey(node, command), { operation, beganMs: this.elapsedMs });
+      node.enqueueInput({
         kind: "acquire",
         command,
         name,
         wait: false,
         timeoutMs: STABILIZATION_PERIOD_MS,
-        value: Buffer.from(node.owner),
+        value: Buffer.from(node.leaseOwnerId),
       });
-      this.#cluster.run(STABILIZATION_PERIOD_MS, () => !this.#pendingCommands.has(commandKey(node, command)));
+      this.#cluster.advanceTimeBy(
+        STABILIZATION_PERIOD_MS,
+        () => !this.#pendingCommands.has(pendingCommandKey(node, command)),
+      );
       const holdings = [...(this.#heldLeases.get(name) ?? [])];
       if (!holdings.some((holding) => holding.node === node))
-        this.#failInvariant(INVARIANT_FREE_LEASE_CAN_BE_ACQUIRED, `${name} is not granted to ${node.owner}`);
+        this.#throwInvariantViolation(
+          INVARIANT_FREE_LEASE_CAN_BE_ACQUIRED,
+          `${name} is not granted to ${node.leaseOwnerId}`,
+        );
     }
   }
 }
 
-function commandKey(node: SimLeaseNode, command: number): string {
-  return `${node.owner} ${command}`;
+function pendingCommandKey(node: SimulatedLeaseClient, command: number): string {
+  return `${node.leaseOwnerId} ${command}`;
 }

@@ -24,7 +24,7 @@ const CONTESTED_LEASE_NAME = "x";
 /** Upper bound on message delivery time in scripted scenarios, whose plans use short network delays. */
 const MAX_DELIVERY_DELAY_MS = 10;
 
-interface ScenarioParticipants {
+interface ScenarioNodesAndServers {
   readonly requestingNode: number;
   readonly competingNode: number;
   /** The lease server that the scenario targets. */
@@ -34,18 +34,18 @@ interface ScenarioParticipants {
   readonly minorityServers: readonly number[];
 }
 
-function pickScenarioParticipants(
+function pickNodesAndServers(
   picker: RandomPicker,
   { nodes, servers }: ClusterSizeAndDuration,
-): ScenarioParticipants {
-  const requestingNode = picker.between(0, nodes - 1);
-  const targetServer = picker.between(0, servers - 1);
+): ScenarioNodesAndServers {
+  const requestingNode = picker.integerBetween(0, nodes - 1);
+  const targetServer = picker.integerBetween(0, servers - 1);
   const others = Array.from({ length: servers - 1 }, (_, index) => (targetServer + index + 1) % servers);
   const bare = majorityOf(servers) - 1;
   return {
     ...{
       requestingNode,
-      competingNode: (requestingNode + picker.between(1, nodes - 1)) % nodes,
+      competingNode: (requestingNode + picker.integerBetween(1, nodes - 1)) % nodes,
       targetServer,
     },
     ...{ majorityServers: others.slice(0, bare), minorityServers: others.slice(bare) },
@@ -53,7 +53,7 @@ function pickScenarioParticipants(
 }
 
 /** Delays only the messages that one node sends to one server at this moment, by `byMs`. */
-function delayOneMessage(atMs: number, node: number, server: number, byMs: number): LeaseFault {
+function createMessageDelayFault(atMs: number, node: number, server: number, byMs: number): LeaseFault {
   return { kind: "slow", atMs: atMs - 2, forMs: 5, node, server, byMs };
 }
 
@@ -66,9 +66,9 @@ function delayOneMessage(atMs: number, node: number, server: number, byMs: numbe
  */
 export const delayedLeaseReleaseScenario: LeaseScenarioGenerator = (picker, dimensions) => {
   const { requestingNode, competingNode, targetServer, majorityServers, minorityServers } =
-    pickScenarioParticipants(picker, dimensions);
-  const atMs = picker.between(1_200, Math.max(1_200, dimensions.restAtMs - 2_000));
-  const halfMs = picker.between(280, 450);
+    pickNodesAndServers(picker, dimensions);
+  const atMs = picker.integerBetween(1_200, Math.max(1_200, dimensions.restAtMs - 2_000));
+  const halfMs = picker.integerBetween(280, 450);
   const arrivesMs = atMs + 2 * halfMs;
   const common = { kind: "acquire", name: CONTESTED_LEASE_NAME, timeoutMs: 3_000 } as const;
   return {
@@ -79,13 +79,13 @@ export const delayedLeaseReleaseScenario: LeaseScenarioGenerator = (picker, dime
         atMs,
         node: competingNode,
         wait: false,
-        holdMs: picker.between(halfMs + 40, 2 * halfMs - 60),
+        holdMs: picker.integerBetween(halfMs + 40, 2 * halfMs - 60),
       },
       {
         ...common,
-        atMs: arrivesMs + picker.between(1, 200),
+        atMs: arrivesMs + picker.integerBetween(1, 200),
         node: competingNode,
-        wait: picker.withProbability(0.5),
+        wait: picker.trueWithProbability(0.5),
         holdMs: 500,
       },
     ],
@@ -98,9 +98,9 @@ export const delayedLeaseReleaseScenario: LeaseScenarioGenerator = (picker, dime
         }),
       ),
       ...majorityServers.map((server) =>
-        delayOneMessage(atMs, requestingNode, server, picker.between(20, 60)),
+        createMessageDelayFault(atMs, requestingNode, server, picker.integerBetween(20, 60)),
       ),
-      delayOneMessage(atMs, competingNode, targetServer, picker.between(40, 120)),
+      createMessageDelayFault(atMs, competingNode, targetServer, picker.integerBetween(40, 120)),
       { kind: "late", atMs: atMs + 1, forMs: 2 * halfMs, node: requestingNode, server: targetServer },
     ],
   };
@@ -116,39 +116,45 @@ export const delayedLeaseReleaseScenario: LeaseScenarioGenerator = (picker, dime
  */
 export const fencingTokenInFlightScenario: LeaseScenarioGenerator = (picker, dimensions, settings) => {
   const { requestingNode, competingNode, targetServer, majorityServers, minorityServers } =
-    pickScenarioParticipants(picker, dimensions);
+    pickNodesAndServers(picker, dimensions);
   const { guardMs, requestMs } = leaseTimes(settings);
-  const lostMs = picker.between(1_200, Math.max(1_200, dimensions.restAtMs - 2_500));
-  const beganMs = lostMs - picker.between(MAX_DELIVERY_DELAY_MS, 2 * MAX_DELIVERY_DELAY_MS);
-  const backMs = lostMs + Math.ceil(guardMs + requestMs) + picker.between(20, 200);
+  const lostMs = picker.integerBetween(1_200, Math.max(1_200, dimensions.restAtMs - 2_500));
+  const beganMs = lostMs - picker.integerBetween(MAX_DELIVERY_DELAY_MS, 2 * MAX_DELIVERY_DELAY_MS);
+  const backMs = lostMs + Math.ceil(guardMs + requestMs) + picker.integerBetween(20, 200);
   const common = { kind: "acquire", name: CONTESTED_LEASE_NAME, timeoutMs: 1_000 } as const;
   const ahead: LeaseFault[] = [
-    { kind: "step", atMs: beganMs - 700, forMs: 0, node: requestingNode, byMs: picker.between(2_000, 5_000) },
+    {
+      kind: "step",
+      atMs: beganMs - 700,
+      forMs: 0,
+      node: requestingNode,
+      byMs: picker.integerBetween(2_000, 5_000),
+    },
     { kind: "crash", atMs: backMs - 1, forMs: 0, node: competingNode },
   ];
   return {
     operations: [
-      { ...common, atMs: beganMs, node: requestingNode, wait: false, holdMs: picker.between(50, 700) },
+      { ...common, atMs: beganMs, node: requestingNode, wait: false, holdMs: picker.integerBetween(50, 700) },
       {
         ...common,
-        atMs: backMs + picker.between(50, 350),
+        atMs: backMs + picker.integerBetween(50, 350),
         node: competingNode,
-        wait: picker.withProbability(0.5),
+        wait: picker.trueWithProbability(0.5),
         holdMs: 50,
       },
     ],
     faults: [
-      ...(picker.withProbability(0.5) ? ahead : []),
+      ...(picker.trueWithProbability(0.5) ? ahead : []),
       // The requester cannot reach these servers, so it cannot be the node that determines the restarted server's
       // minimum token.
       ...minorityServers.map(
         (server): LeaseFault => ({
           ...{ kind: "cut", node: requestingNode, server },
-          ...{ atMs: beganMs - 20, forMs: backMs - beganMs + picker.between(0, 500) },
+          ...{ atMs: beganMs - 20, forMs: backMs - beganMs + picker.integerBetween(0, 500) },
         }),
       ),
       ...majorityServers.map((server) =>
-        delayOneMessage(beganMs, requestingNode, server, picker.between(60, 140)),
+        createMessageDelayFault(beganMs, requestingNode, server, picker.integerBetween(60, 140)),
       ),
       { kind: "restart", atMs: lostMs, forMs: 0, server: targetServer, data: "lost" },
       ...majorityServers.flatMap((server) =>
@@ -166,26 +172,32 @@ export const fencingTokenInFlightScenario: LeaseScenarioGenerator = (picker, dim
  * 2. The last reply is still in flight when the holder is cut off.
  * 3. Another node waits for the name, and gets it as soon as the holder's lease expires on the servers.
  */
-export const slowLastQuorumReplyScenario: LeaseScenarioGenerator = (picker, dimensions) => {
-  const { requestingNode, competingNode } = pickScenarioParticipants(picker, dimensions);
-  const cutMs = picker.between(1_200, Math.max(1_200, dimensions.restAtMs - 2_000));
+export const slowRenewalReplyScenario: LeaseScenarioGenerator = (picker, dimensions) => {
+  const { requestingNode, competingNode } = pickNodesAndServers(picker, dimensions);
+  const cutMs = picker.integerBetween(1_200, Math.max(1_200, dimensions.restAtMs - 2_000));
   const common = { kind: "acquire", name: CONTESTED_LEASE_NAME, timeoutMs: 3_000 } as const;
   const servers = Array.from({ length: dimensions.servers }, (_, server) => server);
   return {
     operations: [
       {
         ...common,
-        atMs: cutMs - picker.between(700, 1_000),
+        atMs: cutMs - picker.integerBetween(700, 1_000),
         node: requestingNode,
         wait: false,
         holdMs: 100_000,
       },
-      { ...common, atMs: cutMs + picker.between(-200, 500), node: competingNode, wait: true, holdMs: 500 },
+      {
+        ...common,
+        atMs: cutMs + picker.integerBetween(-200, 500),
+        node: competingNode,
+        wait: true,
+        holdMs: 500,
+      },
     ],
     faults: servers.flatMap((server): LeaseFault[] => [
       {
         ...{ kind: "slow", atMs: cutMs - 600, forMs: 1_000, node: requestingNode, server },
-        byMs: picker.between(80, 160),
+        byMs: picker.integerBetween(80, 160),
       },
       { kind: "cut", atMs: cutMs, forMs: 3_000, node: requestingNode, server },
     ]),
@@ -197,10 +209,10 @@ export const slowLastQuorumReplyScenario: LeaseScenarioGenerator = (picker, dime
  * reconnects, closes its session there and opens another. 3. The slow votes arrive. 4. Another node asks that server and those
  * that have not voted.
  */
-export const abandonedQuorumVoteScenario: LeaseScenarioGenerator = (picker, dimensions, { serverStepMs }) => {
+export const abandonedVoteScenario: LeaseScenarioGenerator = (picker, dimensions, { serverStepMs }) => {
   const { requestingNode, competingNode, targetServer, majorityServers, minorityServers } =
-    pickScenarioParticipants(picker, dimensions);
-  const atMs = picker.between(1_200, Math.max(1_200, dimensions.restAtMs - 2_000));
+    pickNodesAndServers(picker, dimensions);
+  const atMs = picker.integerBetween(1_200, Math.max(1_200, dimensions.restAtMs - 2_000));
   const common = {
     kind: "acquire",
     name: CONTESTED_LEASE_NAME,
@@ -212,7 +224,7 @@ export const abandonedQuorumVoteScenario: LeaseScenarioGenerator = (picker, dime
   return {
     operations: [
       { ...common, atMs, node: requestingNode },
-      { ...common, atMs: atMs + picker.between(60, 500), node: competingNode },
+      { ...common, atMs: atMs + picker.integerBetween(60, 500), node: competingNode },
     ],
     faults: [
       ...minorityServers.map(
@@ -225,9 +237,9 @@ export const abandonedQuorumVoteScenario: LeaseScenarioGenerator = (picker, dime
         }),
       ),
       ...majorityServers.map((server) =>
-        delayOneMessage(atMs, requestingNode, server, picker.between(70, 140)),
+        createMessageDelayFault(atMs, requestingNode, server, picker.integerBetween(70, 140)),
       ),
-      { kind: "serverStep", ...voted, byMs: picker.between(2 * serverStepMs, 4 * serverStepMs) },
+      { kind: "serverStep", ...voted, byMs: picker.integerBetween(2 * serverStepMs, 4 * serverStepMs) },
       { kind: "break", ...voted, node: requestingNode },
     ],
   };
@@ -236,6 +248,6 @@ export const abandonedQuorumVoteScenario: LeaseScenarioGenerator = (picker, dime
 export const LEASE_SCENARIOS: readonly LeaseScenarioGenerator[] = [
   delayedLeaseReleaseScenario,
   fencingTokenInFlightScenario,
-  slowLastQuorumReplyScenario,
-  abandonedQuorumVoteScenario,
+  slowRenewalReplyScenario,
+  abandonedVoteScenario,
 ];

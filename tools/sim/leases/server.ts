@@ -7,42 +7,42 @@ import { SkewedClock } from "../../../src/testing/skewed-clock.ts";
 import type { LeaseFault } from "./plan.ts";
 
 /** The uptime of the lease servers at the start of a simulation. */
-const INITIAL_LEASE_SERVER_UPTIME_MS = 86_400_000;
+const INITIAL_SERVER_UPTIME_MS = 86_400_000;
 
-export interface SimLeaseServerOptions {
+export interface SimulatedLeaseServerOptions {
   readonly index: number;
   readonly clock: Clock;
   readonly settings: LeaseSettings;
   /** Called when an injected fault has actually affected the server. */
-  onFaultEffect(kind: LeaseFault["kind"]): void;
+  onFaultTriggered(kind: LeaseFault["kind"]): void;
 }
 
 /** One simulated lease server, with its own clock. */
-export class SimLeaseServer {
+export class SimulatedLeaseServer {
   readonly index: number;
   readonly clock: SkewedClock;
   readonly #leaseServer: MemoryLeaseServer;
   #queuedRequests: (() => void)[] | undefined;
-  #savedState: ServerData | undefined;
+  #snapshot: ServerData | undefined;
   #hasClockJumped = false;
-  readonly #onFaultTookEffect: SimLeaseServerOptions["onFaultEffect"];
+  readonly #onFaultTriggered: SimulatedLeaseServerOptions["onFaultTriggered"];
 
-  constructor({ index, clock, settings, onFaultEffect }: SimLeaseServerOptions) {
+  constructor({ index, clock, settings, onFaultTriggered }: SimulatedLeaseServerOptions) {
     this.index = index;
     this.clock = new SkewedClock(clock);
-    this.#onFaultTookEffect = onFaultEffect;
+    this.#onFaultTriggered = onFaultTriggered;
     const now = (): number => this.clock.now().wallMs;
     this.#leaseServer = new MemoryLeaseServer({
       settings,
       now,
-      startedMs: now() - INITIAL_LEASE_SERVER_UPTIME_MS,
+      startedMs: now() - INITIAL_SERVER_UPTIME_MS,
     });
   }
 
   /** Executes the request, or queues it while the server is paused. */
-  receive(request: LeaseRequest, configuration: string, answer: (reply: LeaseReply) => void): void {
+  handleRequest(request: LeaseRequest, configuration: string, answer: (reply: LeaseReply) => void): void {
     const run = (): void => {
-      if (this.#hasClockJumped) this.#onFaultTookEffect("serverStep");
+      if (this.#hasClockJumped) this.#onFaultTriggered("serverStep");
       this.#hasClockJumped = false;
       answer(this.#leaseServer.execute(request, configuration));
     };
@@ -50,7 +50,7 @@ export class SimLeaseServer {
       run();
       return;
     }
-    this.#onFaultTookEffect("serverPause");
+    this.#onFaultTriggered("serverPause");
     this.#queuedRequests.push(run);
   }
 
@@ -60,7 +60,7 @@ export class SimLeaseServer {
 
   /** Takes the snapshot that a restart with `older` data restores. */
   saveSnapshot(): void {
-    this.#savedState = this.#leaseServer.snapshot();
+    this.#snapshot = this.#leaseServer.snapshot();
   }
 
   /** Makes the server's wall clock jump by `byMs`. */
@@ -72,11 +72,11 @@ export class SimLeaseServer {
 
   restart(data: "kept" | "older" | "lost"): void {
     this.#leaseServer.restart(
-      data === "kept" ? this.#leaseServer.snapshot() : data === "older" ? this.#savedState : undefined,
+      data === "kept" ? this.#leaseServer.snapshot() : data === "older" ? this.#snapshot : undefined,
     );
   }
 
-  wipe(): void {
+  eraseAllData(): void {
     this.#leaseServer.wipe();
   }
 

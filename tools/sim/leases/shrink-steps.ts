@@ -1,9 +1,9 @@
 import {
-  lastActionEndMs,
+  planEndTimeMs,
   type ShrinkStep,
   type ShrinkSteps,
+  shorterVersionsOfFault,
   withEarlierEndTime,
-  withShorterDurations,
 } from "../shrink.ts";
 import type { LeaseFault, LeaseOperation, LeaseTestPlan } from "./plan.ts";
 
@@ -18,8 +18,8 @@ const PLAN_SHRINK_STEPS: readonly ShrinkStep<LeaseTestPlan>[] = [
     plan.areClocksSound || plan.faults.some(({ kind }) => kind === "drift")
       ? undefined
       : { ...plan, areClocksSound: true },
-  (plan) => withEarlierEndTime(plan, lastActionEndMs(plan)),
-  (plan) => withEarlierEndTime(plan, Math.ceil((lastActionEndMs(plan) + plan.restAtMs) / 2)),
+  (plan) => withEarlierEndTime(plan, planEndTimeMs(plan)),
+  (plan) => withEarlierEndTime(plan, Math.ceil((planEndTimeMs(plan) + plan.restAtMs) / 2)),
 ];
 
 function withNodeCount(plan: LeaseTestPlan, nodes: number): LeaseTestPlan {
@@ -42,7 +42,7 @@ function nodeIndexesUsedBy(fault: LeaseFault): readonly number[] {
 }
 
 /** Moves the highest-numbered node in use to an unused lower index, so that the plan can then drop a node. */
-function variantsWithLowerNodeIndexes(plan: LeaseTestPlan): readonly LeaseTestPlan[] {
+function renumberedPlans(plan: LeaseTestPlan): readonly LeaseTestPlan[] {
   const used = new Set([
     ...plan.operations.map(({ node }) => node),
     ...plan.faults.flatMap(nodeIndexesUsedBy),
@@ -67,7 +67,7 @@ function renumberNodes(plan: LeaseTestPlan, move: (nodeIndex: number) => number)
 }
 
 function shrinkFault(fault: LeaseFault): LeaseFault[] {
-  const candidates = [...withShorterDurations(fault)];
+  const candidates = [...shorterVersionsOfFault(fault)];
   if (fault.kind === "restart" && fault.data !== "lost") candidates.push({ ...fault, data: "lost" });
   if (fault.kind === "crash" && fault.forMs > 0) candidates.push({ ...fault, forMs: 0 });
   return candidates;
@@ -84,8 +84,8 @@ function shrinkOperation(operation: LeaseOperation): LeaseOperation[] {
 
 /** The steps that the shrinker tries in order to minimize a failing lease plan. */
 export const LEASE_SHRINK_STEPS: ShrinkSteps<LeaseTestPlan> = {
-  changes: PLAN_SHRINK_STEPS,
-  variantsWithLowerNodeIndexes,
-  faults: shrinkFault,
-  operations: shrinkOperation,
+  wholePlanSteps: PLAN_SHRINK_STEPS,
+  renumberedPlans,
+  shrinkFault,
+  shrinkOperation,
 };

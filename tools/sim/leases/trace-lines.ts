@@ -1,66 +1,70 @@
 import type { LeaseEffect } from "../../../src/lease/quorum/types.ts";
 import { type LeaseReply, type LeaseRequest, ownerOf } from "../../../src/lease/requests.ts";
-import type { DiagramLaneState, Tracer } from "../machine/trace-lines.ts";
-import type { SimLeaseNode } from "./node.ts";
+import type { NodeStatus, TraceLineListener } from "../state-machine/trace-lines.ts";
+import type { SimulatedLeaseClient } from "./client.ts";
 import type { LeaseFault, LeaseOperation } from "./plan.ts";
 
-/** Offset that places the servers' diagram lanes to the right of the nodes' lanes. */
-const FIRST_SERVER_DIAGRAM_LANE = 100;
+/** Offset that places the servers' diagram columns to the right of the nodes' columns. */
+const FIRST_SERVER_COLUMN_INDEX = 100;
 
-export function diagramLaneOfServer(server: number): number {
-  return FIRST_SERVER_DIAGRAM_LANE + server;
+export function diagramColumnOfServer(server: number): number {
+  return FIRST_SERVER_COLUMN_INDEX + server;
 }
 
-export function diagramLaneTitle(laneIndex: number): string {
-  return laneIndex < FIRST_SERVER_DIAGRAM_LANE
-    ? `n${laneIndex}`
-    : `s${laneIndex - FIRST_SERVER_DIAGRAM_LANE}`;
+export function columnTitle(columnIndex: number): string {
+  return columnIndex < FIRST_SERVER_COLUMN_INDEX
+    ? `n${columnIndex}`
+    : `s${columnIndex - FIRST_SERVER_COLUMN_INDEX}`;
 }
 
 /** Turns the events of a lease simulation into readable trace lines. */
 export class LeaseTraceWriter {
-  readonly #tracer: Tracer;
+  readonly #tracer: TraceLineListener;
   readonly #nowMs: () => number;
   readonly #isReadyByServer = new Map<number, boolean>();
 
-  constructor(tracer: Tracer, nowMs: () => number) {
+  constructor(tracer: TraceLineListener, nowMs: () => number) {
     this.#tracer = tracer;
     this.#nowMs = nowMs;
   }
 
   /** @param kind see `TraceLine.kind` */
-  traceLine(
-    laneIndex: number,
+  writeTraceLine(
+    columnIndex: number,
     kind: string,
     text: string,
-    about: readonly string[] = [],
-    lane?: DiagramLaneState,
+    relatedIds: readonly string[] = [],
+    newNodeStatus?: NodeStatus,
   ): void {
-    this.#tracer({ atMs: this.#nowMs(), laneIndex, kind, text, about, lane });
+    this.#tracer({ atMs: this.#nowMs(), columnIndex, kind, text, relatedIds, newNodeStatus });
   }
 
-  traceNodeStart(node: SimLeaseNode): void {
-    this.traceLine(node.nodeIndex, "start", `${node.owner} starts`, [], "up");
+  traceNodeStart(node: SimulatedLeaseClient): void {
+    this.writeTraceLine(node.nodeIndex, "start", `${node.leaseOwnerId} starts`, [], "up");
   }
 
   traceServerStart(server: number): void {
-    this.traceLine(diagramLaneOfServer(server), "start", `s${server} starts`, [], "up");
+    this.writeTraceLine(diagramColumnOfServer(server), "start", `s${server} starts`, [], "up");
   }
 
-  traceConnection(node: SimLeaseNode, server: number, isUp: boolean): void {
-    this.traceLine(node.nodeIndex, "connection", `${isUp ? "connected to" : "disconnected from"} s${server}`);
+  traceConnectionChange(node: SimulatedLeaseClient, server: number, isUp: boolean): void {
+    this.writeTraceLine(
+      node.nodeIndex,
+      "connection",
+      `${isUp ? "connected to" : "disconnected from"} s${server}`,
+    );
   }
 
   /** Called after each reply of a server. Traces when the server enters or leaves its guard period. */
-  traceServerState(server: number, isReady: boolean): void {
+  traceServerReadiness(server: number, isReady: boolean): void {
     if (this.#isReadyByServer.get(server) === isReady) return;
     this.#isReadyByServer.set(server, isReady);
     const text = isReady ? "takes part" : "keeps out: it may have forgotten";
-    this.traceLine(diagramLaneOfServer(server), "server", text, [], isReady ? "up" : "offline");
+    this.writeTraceLine(diagramColumnOfServer(server), "server", text, [], isReady ? "up" : "offline");
   }
 
   traceRequest(
-    node: SimLeaseNode,
+    node: SimulatedLeaseClient,
     server: number,
     request: LeaseRequest,
     how: "arrives" | "late" | "lost",
@@ -68,7 +72,7 @@ export class LeaseTraceWriter {
     const text = `${describeRequest(request)}${how === "late" ? ", of an earlier connection" : ""}`;
     this.#traceMessage(
       node.nodeIndex,
-      diagramLaneOfServer(server),
+      diagramColumnOfServer(server),
       text,
       leaseNamesInRequest(request),
       how !== "lost",
@@ -76,7 +80,7 @@ export class LeaseTraceWriter {
   }
 
   traceReply(
-    node: SimLeaseNode,
+    node: SimulatedLeaseClient,
     server: number,
     request: LeaseRequest,
     reply: LeaseReply,
@@ -84,7 +88,7 @@ export class LeaseTraceWriter {
   ): void {
     const text = describeReply(request, reply);
     this.#traceMessage(
-      diagramLaneOfServer(server),
+      diagramColumnOfServer(server),
       node.nodeIndex,
       text,
       leaseNamesInRequest(request),
@@ -93,8 +97,8 @@ export class LeaseTraceWriter {
   }
 
   tracePeerMessage(
-    from: SimLeaseNode,
-    to: SimLeaseNode,
+    from: SimulatedLeaseClient,
+    to: SimulatedLeaseClient,
     text: string,
     about: string,
     isDelivered: boolean,
@@ -103,19 +107,19 @@ export class LeaseTraceWriter {
   }
 
   #traceMessage(
-    from: number,
-    laneIndex: number,
+    senderNodeIndex: number,
+    columnIndex: number,
     text: string,
-    about: readonly string[],
+    relatedIds: readonly string[],
     isDelivered: boolean,
   ): void {
     this.#tracer({
       atMs: this.#nowMs(),
-      laneIndex,
-      from,
+      columnIndex,
+      senderNodeIndex,
       kind: isDelivered ? "receive" : "lost",
       text,
-      about,
+      relatedIds,
     });
   }
 }
@@ -230,7 +234,7 @@ export function describeLeaseFault(fault: LeaseFault): string {
   }
 }
 
-/** Returns the diagram lane on which the fault is shown. */
-export function diagramLaneOfFault(fault: LeaseFault): number {
-  return "node" in fault ? fault.node : diagramLaneOfServer(fault.server);
+/** Returns the diagram column on which the fault is shown. */
+export function diagramColumnOfFault(fault: LeaseFault): number {
+  return "node" in fault ? fault.node : diagramColumnOfServer(fault.server);
 }

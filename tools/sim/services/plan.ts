@@ -1,13 +1,13 @@
 import { z } from "zod";
-import { parseWorkloadPlan, SERVICES_WORKLOAD } from "../any-plan.ts";
-import { faultSchema } from "../objects/plan.ts";
-import { lastActionEndMs, type ShrinkSteps, withEarlierEndTime, withShorterDurations } from "../shrink.ts";
+import { parsePlanForWorkload, SERVICES_WORKLOAD } from "../base-plan.ts";
+import { faultSchema } from "../durable-objects/plan.ts";
+import { planEndTimeMs, type ShrinkSteps, shorterVersionsOfFault, withEarlierEndTime } from "../shrink.ts";
 
 export const NODE_COUNT = 4;
 /** The default timeout of a request. All the work of a generated plan fits into it, even on one worker. */
 export const DEFAULT_REQUEST_TIMEOUT_MS = 60_000;
 /** A link may be this much slower without a node being declared down. */
-export const MAX_TOLERATED_LINK_DELAY_MS = 600;
+export const MAX_HARMLESS_LATENCY_MS = 600;
 
 const millisecondsSchema = z.number().min(0);
 const nodeIndexSchema = z.int().min(0).lt(NODE_COUNT);
@@ -36,17 +36,17 @@ const requestSchema = z.object({
   readMs: millisecondsSchema.optional(),
   leaveAfter: z.int().min(1).optional(),
 });
-export type ServiceRequestOperation = z.infer<typeof requestSchema>;
+export type PlannedServiceRequest = z.infer<typeof requestSchema>;
 
 /** The node closes its instance, and starts another after `forMs`, even if the first is still closing. */
-const closeInstanceFaultSchema = z.object({
+const serviceShutdownFaultSchema = z.object({
   kind: z.literal("close"),
   atMs: millisecondsSchema,
   forMs: millisecondsSchema,
   node: nodeIndexSchema,
   deadlineMs: millisecondsSchema.optional(),
 });
-export type CloseServiceInstanceFault = z.infer<typeof closeInstanceFaultSchema>;
+export type ServiceShutdownFault = z.infer<typeof serviceShutdownFaultSchema>;
 
 const testPlanSchema = z.object({
   format: z.literal(1),
@@ -58,31 +58,31 @@ const testPlanSchema = z.object({
   bytesPerSecond: z.int().min(1).optional(),
   restAtMs: millisecondsSchema,
   operations: z.array(requestSchema),
-  faults: z.array(z.union([faultSchema, closeInstanceFaultSchema])),
+  faults: z.array(z.union([faultSchema, serviceShutdownFaultSchema])),
 });
 export type ServiceTestPlan = z.infer<typeof testPlanSchema>;
 export type ServiceFault = ServiceTestPlan["faults"][number];
 
 /** @throws SyntaxError if the text is not JSON; Error if it is not a valid services plan */
 export function parseServiceTestPlan(text: string): ServiceTestPlan {
-  return parseWorkloadPlan(text, testPlanSchema, SERVICES_WORKLOAD);
+  return parsePlanForWorkload(text, testPlanSchema, SERVICES_WORKLOAD);
 }
 
 /** True if the fault may fail no request. Node 0 has to stay, because draining nodes need an instance for their nested calls. */
 export function isGracefulFault(fault: ServiceFault): boolean {
-  if (fault.kind === "clog") return fault.byMs <= MAX_TOLERATED_LINK_DELAY_MS;
+  if (fault.kind === "clog") return fault.byMs <= MAX_HARMLESS_LATENCY_MS;
   if (fault.kind === "close") return fault.deadlineMs === undefined;
   return fault.kind === "drain" && fault.deadlineMs === undefined && fault.node !== 0;
 }
 
 export const SERVICE_SHRINK_STEPS: ShrinkSteps<ServiceTestPlan> = {
-  changes: [
-    (plan) => withEarlierEndTime(plan, lastActionEndMs(plan)),
+  wholePlanSteps: [
+    (plan) => withEarlierEndTime(plan, planEndTimeMs(plan)),
     ({ bytesPerSecond, ...plan }) => (bytesPerSecond === undefined ? undefined : plan),
   ],
-  variantsWithLowerNodeIndexes: () => [],
-  faults: withShorterDurations,
-  operations: (each) => [
+  renumberedPlans: () => [],
+  shrinkFault: shorterVersionsOfFault,
+  shrinkOperation: (each) => [
     ...(each.count > 1 ? [1, each.count - 1].map((count) => ({ ...each, count })) : []),
     ...(each.bytes > 0 ? [{ ...each, bytes: 0 }] : []),
   ],

@@ -76,12 +76,12 @@ test.concurrent.each([
       const load = Promise.all(Array.from({ length: CALLERS }, call));
       const endsAtMs = performance.now() + SECONDS * 1_000;
       while (performance.now() < endsAtMs) {
-        await pause(draw.between(0, 1_500));
+        await pause(draw.integerBetween(0, 1_500));
         isBurst = true;
         await pause(PAUSE_MS + BURST_MS);
         isBurst = false;
-        const host = draw.pick(hosts);
-        switch (draw.pick(["kill", "stop", "store"] as const)) {
+        const host = draw.pickOneOf(hosts);
+        switch (draw.pickOneOf(["kill", "stop", "store"] as const)) {
           case "kill":
             await host.process[Symbol.asyncDispose]();
             host.process = run(host.name);
@@ -89,7 +89,7 @@ test.concurrent.each([
             break;
           case "stop":
             host.process.signal("SIGSTOP");
-            await pause(draw.between(100, 8_000));
+            await pause(draw.integerBetween(100, 8_000));
             host.process.signal("SIGCONT");
             break;
           case "store":

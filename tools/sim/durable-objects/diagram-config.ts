@@ -1,0 +1,10 @@
+import type { BaseTestPlan } from "../base-plan.ts";
+import type { DiagramConfig } from "../diagram.ts";
+
+/** The diagram of an object simulation has one column per node. */
+export const OBJECT_DIAGRAM_CONFIG: DiagramConfig<BaseTestPlan> = {
+  columnTitle: (columnIndex) => `n${columnIndex}`,
+  buildNodeStatusHistory: () => ({ nodeStatusAt: () => "up" }),
+  isLifecycleEvent: ({ kind, columnIndex }) => kind !== "seen" || columnIndex === -1,
+  isHiddenInDiagram: ({ relatedIds }) => relatedIds.length === 0,
+};

@@ -1,0 +1,230 @@
+import type { ClusterNode } from "../../../src/api/cluster-node.ts";
+import { type NodeId, nameOfNode, nodeOfPid, type Pid } from "../../../src/kernel/ids.ts";
+import { MAX_FAILURE_DETECTION_MS, peerRediscoveryDeadlineMs } from "../time-bounds.ts";
+import { isNumberedMessage, type NumberedMessage } from "./numbered-message.ts";
+import type { SimulationRecorder } from "./simulation-recorder.ts";
+
+interface SentMessage {
+  readonly receiverPid: Pid;
+  readonly sequenceNumber: number;
+  readonly atMs: number;
+  /** The group that the message was published to, if any. */
+  readonly group: string | undefined;
+}
+
+/** A message that had been flushed to the bus when its sender's node crashed. */
+interface FlushedMessage extends SentMessage {
+  readonly senderPid: Pid;
+  readonly senderCrashedAtMs: number;
+}
+
+/** Messages may be lost for this long after a node starts, or before a receiver leaves or crashes. */
+const MESSAGE_LOSS_WINDOW_MS = 2_000;
+
+/** Checks that messages between two processes arrive in order and at most once, and are lost only during faults. */
+export class MessageDeliveryChecker {
+  readonly #runRecorder: SimulationRecorder;
+  readonly #isProcessRunning: (pid: Pid) => boolean;
+  readonly #lastSentSequenceByPid = new Map<Pid, number>();
+  readonly #lastReceivedSequenceNumbers = new Map<string, number>();
+  readonly #deliveredMessages = new Set<string>();
+  readonly #forbiddenDeliveries = new Set<string>();
+  /** When each process last left each group. */
+  readonly #groupLeaveTimesMs = new Map<string, number>();
+  readonly #sentMessages = new Map<Pid, SentMessage[]>();
+  /** The groups that the sender was in when it sent each message. */
+  readonly #groupsOfSenderAtSend = new Map<string, readonly string[]>();
+  readonly #messagesFlushedBeforeCrash: FlushedMessage[] = [];
+
+  constructor(record: SimulationRecorder, isRunning: (pid: Pid) => boolean) {
+    this.#runRecorder = record;
+    this.#isProcessRunning = isRunning;
+  }
+
+  /** Creates the next numbered message from this process. */
+  createNextMessage(from: Pid): NumberedMessage {
+    const number = (this.#lastSentSequenceByPid.get(from) ?? 0) + 1;
+    this.#lastSentSequenceByPid.set(from, number);
+    return { from, number };
+  }
+
+  /** Records the sender's groups just before it sends a message. */
+  recordGroupsOfSender({ from, number }: NumberedMessage, groups: readonly string[]): void {
+    this.#groupsOfSenderAtSend.set(`${from} ${number}`, groups);
+  }
+
+  /**
+   * Checks causal order: without faults, a receiver already sees the groups that the sender joined before it sent the
+   * message.
+   */
+  checkCausalOrder(node: ClusterNode, { from, number }: NumberedMessage): void {
+    const { nowMs } = this.#runRecorder.cluster;
+    const names = [nodeOfPid(from), node.id].map(nameOfNode);
+    if (!this.#isProcessRunning(from) || this.mayHaveBeenLost(nodeOfPid(from), node.id, nowMs)) return;
+    if (this.#runRecorder.wasAffectedByFault(nowMs - MAX_FAILURE_DETECTION_MS, nowMs, names)) return;
+    for (const group of this.#groupsOfSenderAtSend.get(`${from} ${number}`) ?? []) {
+      if (this.#groupLeaveTimesMs.has(`${group} ${from}`)) continue;
+      if (!node.groups.groupsOf(from).includes(group))
+        this.#runRecorder.reportViolation(
+          "a receiver sees the sender's earlier writes",
+          `that ${from} is in ${group}, on ${node.id}`,
+        );
+    }
+  }
+
+  /** Records that a sent message must reach this process. */
+  expectDelivery({ from, number }: NumberedMessage, receiverPid: Pid, group?: string): void {
+    const sent = this.#sentMessages.get(from) ?? [];
+    this.#sentMessages.set(from, sent);
+    sent.push({ receiverPid, sequenceNumber: number, atMs: this.#runRecorder.cluster.nowMs, group });
+  }
+
+  wasDelivered({ from, number }: NumberedMessage, to: Pid): boolean {
+    return this.#deliveredMessages.has(`${from} ${to} ${number}`);
+  }
+
+  /** Records that a published message must not reach this process. */
+  expectNotDelivered({ from, number }: NumberedMessage, to: Pid): void {
+    this.#forbiddenDeliveries.add(`${from} ${to} ${number}`);
+  }
+
+  /** Records that a member left a group. Group messages in flight to it may be dropped. */
+  recordGroupLeave(group: string, pid: Pid): void {
+    this.#groupLeaveTimesMs.set(`${group} ${pid}`, this.#runRecorder.cluster.nowMs);
+  }
+
+  recordDelivery(to: Pid, message: unknown, sender: Pid | undefined): NumberedMessage | undefined {
+    const record = this.#runRecorder;
+    if (!isNumberedMessage(message)) {
+      record.reportViolation("messages arrive unchanged", `${JSON.stringify(message)} to ${to}`);
+      return undefined;
+    }
+    const { from, number } = message;
+    record.recordTraceEvent(to, `hears ${number} of ${from}`);
+    if (sender !== from)
+      record.reportViolation("messages carry the right sender", `${from} as ${sender}, to ${to}`);
+    this.checkMessageOrder(message, to, false);
+    const key = `${from} ${to} ${number}`;
+    this.#deliveredMessages.add(key);
+    if (this.#forbiddenDeliveries.has(key))
+      record.reportViolation("an excluded member receives nothing", `${number} of ${from}, to ${to}`);
+    return message;
+  }
+
+  /**
+   * Checks that a receiver gets a sender's messages in order, across sends, calls and broadcasts.
+   *
+   * @param mayRepeat the message may have the same number as the previous one
+   */
+  checkMessageOrder({ from, number }: NumberedMessage, to: string, mayRepeat: boolean): void {
+    const pair = `${from} ${to}`;
+    const lastReceived = this.#lastReceivedSequenceNumbers.get(pair) ?? 0;
+    if (number < lastReceived || (number === lastReceived && !mayRepeat))
+      this.#runRecorder.reportViolation(
+        "messages from one sender arrive in order, once",
+        `${number} after ${lastReceived}, ${pair}`,
+      );
+    this.#lastReceivedSequenceNumbers.set(pair, number);
+  }
+
+  /**
+   * True if a fault could have lost a message sent between these nodes at this time. A disconnect of the sender or of
+   * the whole bus does not count, because unconfirmed frames are resent after the reconnect.
+   */
+  mayHaveBeenLost(from: NodeId, to: NodeId, atMs: number): boolean {
+    const record = this.#runRecorder;
+    const [sender, receiver] = [record.nodesById.get(from), record.nodesById.get(to)];
+    if (sender === undefined || receiver === undefined) return true;
+    return (
+      sender.state !== "running" ||
+      record.brokerFailsDuringDelivery(atMs) ||
+      atMs < sender.startedAtMs + MESSAGE_LOSS_WINDOW_MS ||
+      atMs < receiver.startedAtMs + MESSAGE_LOSS_WINDOW_MS ||
+      record.wasAffectedByFault(
+        atMs - MAX_FAILURE_DETECTION_MS,
+        atMs + MAX_FAILURE_DETECTION_MS,
+        [sender.name, receiver.name],
+        sender.name,
+      )
+    );
+  }
+
+  /**
+   * Collects the direct messages that this node's processes have sent so far.
+   *
+   * @returns a callback to call when they have been flushed and the node is about to crash
+   */
+  expectDeliveryAfterCrash(node: NodeId): () => void {
+    const messages = [...this.#sentMessages].flatMap(([from, sent]) =>
+      nodeOfPid(from) === node
+        ? sent.filter(({ group }) => group === undefined).map((each) => ({ ...each, senderPid: from }))
+        : [],
+    );
+    return () => {
+      const senderCrashedAtMs = this.#runRecorder.cluster.nowMs;
+      for (const each of messages) {
+        const to = nodeOfPid(each.receiverPid);
+        if (!this.mayHaveBeenLost(node, to, each.atMs) && !this.#wasSenderReplaced(node, to))
+          this.#messagesFlushedBeforeCrash.push({ ...each, senderCrashedAtMs });
+      }
+    };
+  }
+
+  /**
+   * True if the receiver replaced the sender with a duplicate node of the same name, and has not yet rediscovered it.
+   * The receiver ignores the sender's messages until a new handshake, so they are lost if the sender crashes first.
+   */
+  #wasSenderReplaced(from: NodeId, to: NodeId): boolean {
+    const { nodesById, duplicateNodeStopTimesMs, plan, cluster } = this.#runRecorder;
+    const endedAtMs = duplicateNodeStopTimesMs.get(from);
+    if (endedAtMs === undefined || cluster.nowMs > endedAtMs + peerRediscoveryDeadlineMs(plan)) return false;
+    const known = nodesById.get(to)?.node?.nodes() ?? [];
+    return !known.some(({ id }) => id === from);
+  }
+
+  checkAtEndOfRun(): void {
+    for (const each of this.#messagesFlushedBeforeCrash) this.#checkDeliveredDespiteCrash(each);
+    for (const [from, sent] of this.#sentMessages) {
+      for (const each of sent) this.#checkDelivered(from, each);
+    }
+  }
+
+  #checkDeliveredDespiteCrash({
+    atMs,
+    senderCrashedAtMs,
+    senderPid,
+    sequenceNumber,
+    receiverPid,
+  }: FlushedMessage): void {
+    if (
+      this.#deliveredMessages.has(`${senderPid} ${receiverPid} ${sequenceNumber}`) ||
+      !this.#isProcessRunning(receiverPid)
+    )
+      return;
+    const record = this.#runRecorder;
+    if (
+      !record.wasAffectedByFault(senderCrashedAtMs, senderCrashedAtMs + MESSAGE_LOSS_WINDOW_MS, [
+        nameOfNode(nodeOfPid(receiverPid)),
+      ])
+    )
+      record.reportViolation(
+        "a flushed message survives its node's crash",
+        `${sequenceNumber} of ${senderPid} to ${receiverPid}, sent at ${atMs.toFixed(1)} ms`,
+      );
+  }
+
+  #checkDelivered(from: Pid, { receiverPid, sequenceNumber, atMs, group }: SentMessage): void {
+    if (this.#deliveredMessages.has(`${from} ${receiverPid} ${sequenceNumber}`)) return;
+    const record = this.#runRecorder;
+    const mayBeLost =
+      !this.#isProcessRunning(receiverPid) ||
+      (this.#groupLeaveTimesMs.get(`${group} ${receiverPid}`) ?? -1) >= atMs - MESSAGE_LOSS_WINDOW_MS ||
+      this.mayHaveBeenLost(nodeOfPid(from), nodeOfPid(receiverPid), atMs);
+    if (mayBeLost) record.recordCoverage("a fault loses a message");
+    else
+      record.reportViolation(
+        "no message is lost without faults",
+        `${sequenceNumber} of ${from} to ${receiverPid}, sent at ${atMs.toFixed(1)} ms by ${nameOfNode(nodeOfPid(from))}`,
+      );
+  }
+}

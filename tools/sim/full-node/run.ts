@@ -1,0 +1,114 @@
+import { DeterminismGuard } from "../../../src/testing/guard.ts";
+import { originalStackTraceOf, useDeterministicStackTraces } from "../deterministic-stack-traces.ts";
+import type { PlannedFault, TestPlan } from "../plan.ts";
+import type { TraceLineListener } from "../state-machine/trace-lines.ts";
+import { InvariantViolation } from "../violation.ts";
+import { FaultInjector } from "./faults.ts";
+import { checkClusterConverged, checkNoLeaksAfterStop } from "./final-checks.ts";
+import { OperationRunner } from "./operations.ts";
+import { SimulationRecorder } from "./simulation-recorder.ts";
+import { TestAppRunner } from "./test-app-runner.ts";
+
+/**
+ * Time after the last fault for the cluster to become quiescent. It covers the bus grace period, failure detection and
+ * repairs.
+ */
+export const STABILIZATION_PERIOD_MS = 25_000;
+/** How many sequential frames the repairs need. Each adds one network delay to the wait for quiescence. */
+const NETWORK_HOPS_PER_RESYNC = 8;
+/** Time for the final broadcasts to arrive, and how often the outbound queues are polled during that time. */
+const FINAL_BROADCAST_WAIT_MS = 500;
+const OUTBOUND_QUEUE_POLL_COUNT = 20;
+/** Time for `stop()` to finish and for the frames in flight to arrive. */
+const STOP_DEADLINE_MS = 5_000;
+
+export interface FullNodeSimulationResult {
+  readonly events: number;
+  /** A fingerprint of everything that the programs observed, and of the final random state. */
+  readonly hash: string;
+  readonly coveragePoints: ReadonlySet<string>;
+  readonly injectedFaults: ReadonlyMap<PlannedFault["kind"], number>;
+  /** How often each kind of fault had an effect. */
+  readonly triggeredFaultCounts: Readonly<Record<string, number>>;
+  readonly violation?: InvariantViolation;
+}
+
+/**
+ * Runs a plan on real nodes through their public API. Only one run at a time per OS process, because its determinism
+ * guard patches globals.
+ */
+export async function runFullNodeSimulation(
+  plan: TestPlan,
+  options: { readonly tracer?: TraceLineListener | undefined } = {},
+): Promise<FullNodeSimulationResult> {
+  const record = new SimulationRecorder(plan, options.tracer);
+  const programs = new TestAppRunner(record);
+  const guard = new DeterminismGuard((problem, cause) =>
+    record.reportViolation(problem, originalStackTraceOf(cause)),
+  );
+  const restoreStacks = useDeterministicStackTraces("\n    at the simulation");
+  guard.install();
+  try {
+    await executeTestPlan(record, programs);
+  } catch (error) {
+    // Expected API errors are caught where the call is made, so any other error here is a bug.
+    if (!(error instanceof InvariantViolation))
+      record.reportViolation("no method throws unexpectedly", originalStackTraceOf(error));
+    else record.violation ??= error;
+  } finally {
+    guard.remove();
+    restoreStacks();
+  }
+  record.traceHash.addNumber(programs.conflictResolverChecker.nextRandomNumber);
+  const { events, network } = record.cluster;
+  return {
+    events,
+    hash: record.traceHash.hexDigest,
+    coveragePoints: record.coveragePoints,
+    injectedFaults: record.injectedFaults,
+    triggeredFaultCounts: { ...network.effects },
+    ...(record.violation === undefined ? {} : { violation: record.violation }),
+  };
+}
+
+async function executeTestPlan(record: SimulationRecorder, programs: TestAppRunner): Promise<void> {
+  const { plan, cluster } = record;
+  const operations = new OperationRunner(record, programs);
+  const faults = new FaultInjector(record, programs);
+  for (let nodeIndex = 0; nodeIndex < plan.nodes; nodeIndex += 1) programs.startNode(nodeIndex);
+  for (const operation of plan.operations)
+    cluster.clock.after(operation.atMs, () => operations.run(operation));
+  for (const fault of plan.faults) cluster.clock.after(fault.atMs, () => faults.injectFault(fault));
+  await cluster.runFor(plan.restAtMs);
+  faults.endAllFaults();
+  await cluster.runFor(STABILIZATION_PERIOD_MS + NETWORK_HOPS_PER_RESYNC * record.maxNetworkDelayMs);
+  await record.trafficChecker?.checkIdleClusterTraffic();
+  for (const program of programs.runningApps) programs.pubSubChecker.sendFinalBroadcasts(program);
+  await checkOutboundQueuesEmpty(record, programs);
+  checkClusterConverged(record, programs);
+  programs.promiseTracker.checkAtEndOfRun();
+  programs.deliveryChecker.checkAtEndOfRun();
+  programs.callTimeoutChecker.checkAtEndOfRun();
+  programs.pubSubChecker.checkAtEndOfRun(programs.runningApps);
+  operations.checkAtEndOfRun();
+  record.throwIfFailed();
+  for (const member of cluster.present) void programs.stopNode(member);
+  await cluster.runFor(STOP_DEADLINE_MS + record.maxNetworkDelayMs);
+  checkNoLeaksAfterStop(record);
+  programs.promiseTracker.checkAtEndOfRun();
+  record.throwIfFailed();
+}
+
+/** Checks that each node's outbound queue empties between heartbeats, once the bus has confirmed its frames. */
+async function checkOutboundQueuesEmpty(record: SimulationRecorder, programs: TestAppRunner): Promise<void> {
+  const waiting = new Set(programs.runningApps);
+  for (let poll = 0; poll < OUTBOUND_QUEUE_POLL_COUNT; poll += 1) {
+    await record.cluster.runFor(FINAL_BROADCAST_WAIT_MS / OUTBOUND_QUEUE_POLL_COUNT);
+    for (const program of waiting)
+      if (program.node.stats().outbound.queuedBytes === 0) waiting.delete(program);
+  }
+  for (const { node } of waiting) {
+    const { queuedBytes } = node.stats().outbound;
+    record.reportViolation("the outbound queue empties", `${queuedBytes} bytes on ${node.id}`);
+  }
+}

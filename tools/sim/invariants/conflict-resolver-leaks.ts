@@ -1,0 +1,36 @@
+import { DEFAULT_SCOPE } from "../../../src/machine/scope-set.ts";
+import type { NodeEffect, NodeInput } from "../../../src/machine/types.ts";
+import type { InvariantChecker } from "../invariant-checker.ts";
+import type { SimulatedCluster } from "../state-machine/cluster.ts";
+import type { SimulatedNode } from "../state-machine/node.ts";
+
+/** A clash resolver that was passed to `register` is dropped when its registration ends. */
+export class ConflictResolverLeakChecker implements InvariantChecker {
+  readonly #cluster: SimulatedCluster;
+  readonly #releasedResolverIds = new Map<SimulatedNode, Set<number>>();
+
+  constructor(world: SimulatedCluster) {
+    this.#cluster = world;
+  }
+
+  afterStateTransition(node: SimulatedNode, _input: NodeInput, effects: readonly NodeEffect[]): void {
+    for (const effect of effects) {
+      if (effect.kind !== "forgetResolver") continue;
+      const forgotten = this.#releasedResolverIds.get(node) ?? new Set();
+      this.#releasedResolverIds.set(node, forgotten.add(effect.resolver));
+    }
+  }
+
+  checkAtEndOfRun(): void {
+    const kept = new Set<string>();
+    for (const { node, command } of this.#cluster.requests) {
+      if (command.kind !== "register" || command.resolver === 0 || !node.isAlive) continue;
+      if (this.#releasedResolverIds.get(node)?.has(command.resolver) === true) continue;
+      const key = `${command.name} on ${node.id}`;
+      const isHeld = node.stateMachine.names(DEFAULT_SCOPE)?.whereis(command.name)?.node === node.id;
+      if (!isHeld || kept.has(key))
+        this.#cluster.throwInvariantViolation("a resolver is forgotten with its registration", key);
+      kept.add(key);
+    }
+  }
+}

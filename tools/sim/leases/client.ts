@@ -1,0 +1,145 @@
+import type { Cancel, Clock, Now } from "../../../src/kernel/clock.ts";
+import { QuorumMachine } from "../../../src/lease/quorum/machine.ts";
+import type { LeaseEffect, LeaseInput } from "../../../src/lease/quorum/types.ts";
+import type { LeaseSettings } from "../../../src/lease/settings.ts";
+import { SkewedClock } from "../../../src/testing/skewed-clock.ts";
+import type { LeaseFault } from "./plan.ts";
+
+export interface SimulatedLeaseClientOptions {
+  /** The node's index in the plan. After a crash, the replacement node has the same index. */
+  readonly nodeIndex: number;
+  readonly owner: string;
+  readonly clock: Clock;
+  readonly servers: number;
+  readonly settings: LeaseSettings;
+  executeSideEffect(node: SimulatedLeaseClient, effect: LeaseEffect): void;
+  afterStateTransition(node: SimulatedLeaseClient): void;
+  /** Called when an injected fault has actually affected the node. */
+  onFaultTriggered(kind: LeaseFault["kind"]): void;
+}
+
+const CLOCK_RESOLUTION_MS = 0.001;
+
+/** The lease client of one simulated node: its state machine, its clock and its timer. */
+export class SimulatedLeaseClient {
+  readonly leaseOwnerId: string;
+  readonly nodeIndex: number;
+  readonly clock: SkewedClock;
+  readonly stateMachine: QuorumMachine;
+  readonly #options: SimulatedLeaseClientOptions;
+  #queuedInputs: LeaseInput[] = [];
+  #isProcessingInputs = false;
+  #activePauseCount = 0;
+  #suspendedAtMs: number | undefined;
+  #isAlive = true;
+  #lastCommandId = 0;
+  #cancelTimer: Cancel | undefined;
+
+  constructor(options: SimulatedLeaseClientOptions) {
+    this.leaseOwnerId = options.owner;
+    this.nodeIndex = options.nodeIndex;
+    this.#options = options;
+    this.clock = new SkewedClock(options.clock);
+    this.stateMachine = new QuorumMachine(options);
+  }
+
+  get isAlive(): boolean {
+    return this.#isAlive;
+  }
+
+  get isProcessPaused(): boolean {
+    return this.#activePauseCount > 0;
+  }
+
+  /** True while the host is suspended. The node's clocks must not be read then. */
+  get isHostSuspended(): boolean {
+    return this.#suspendedAtMs !== undefined;
+  }
+
+  /** Rounds the wall clock down to whole milliseconds, like a real one. */
+  now(): Now {
+    const { monotonicMs, wallMs } = this.clock.now();
+    return { monotonicMs, wallMs: Math.floor(wallMs) };
+  }
+
+  nextCommandId(): number {
+    this.#lastCommandId += 1;
+    return this.#lastCommandId;
+  }
+
+  enqueueInput(input: LeaseInput): void {
+    if (!this.#isAlive) return;
+    if (this.isProcessPaused) this.#options.onFaultTriggered(this.isHostSuspended ? "suspend" : "pause");
+    this.#queuedInputs.push(input);
+    this.#processInputs();
+  }
+
+  /** Pauses the process: it handles no input and fires no timers, but its clocks keep running. */
+  pauseProcess(): void {
+    this.#activePauseCount += 1;
+  }
+
+  resumeProcess(): void {
+    this.#activePauseCount -= 1;
+    this.enqueueInput({ kind: "tick" });
+  }
+
+  /**
+   * Suspends the host, which also stops its monotonic clock. Does nothing if it is already suspended or its clock
+   * drifts.
+   */
+  suspendHost(): void {
+    if (this.isHostSuspended || this.clock.isDrifting) return;
+    this.#suspendedAtMs = this.#options.clock.now().monotonicMs;
+    this.clock.setRate(1e-9);
+    this.pauseProcess();
+  }
+
+  /** Wakes the host. Its wall clock jumps to the correct time, as a battery-backed hardware clock would. */
+  wakeHostFromSuspend(): void {
+    if (this.#suspendedAtMs === undefined) return;
+    this.clock.setRate(1);
+    this.clock.stepWall(this.#options.clock.now().monotonicMs - this.#suspendedAtMs);
+    this.#suspendedAtMs = undefined;
+    this.resumeProcess();
+  }
+
+  crash(): void {
+    this.#isAlive = false;
+    this.#queuedInputs = [];
+    this.#cancelTimer?.();
+  }
+
+  /** Reschedules the node's timer. Call this after changing its clock rate. */
+  rescheduleTimer(): void {
+    this.#cancelTimer?.();
+    const { deadlineMs } = this.stateMachine;
+    if (deadlineMs === undefined || !this.#isAlive) return;
+    // A delay below the clock's resolution would not advance time, and the timer would fire in an endless loop.
+    const delayMs = Math.max(CLOCK_RESOLUTION_MS, this.clock.globalDelayUntil(deadlineMs));
+    this.#cancelTimer = this.#options.clock.after(delayMs, () => this.enqueueInput({ kind: "tick" }));
+  }
+
+  /** Batches queued commands into one step, as a real node does with the commands of one event-loop turn. */
+  #takeNextInput(): LeaseInput | undefined {
+    const commands = this.#queuedInputs.findIndex(
+      ({ kind }) => !["acquire", "cancel", "release", "releaseAll", "yourTurn"].includes(kind),
+    );
+    return commands > 1
+      ? { kind: "together", inputs: this.#queuedInputs.splice(0, commands) }
+      : this.#queuedInputs.shift();
+  }
+
+  #processInputs(): void {
+    if (this.#isProcessingInputs || this.isProcessPaused) return;
+    this.#isProcessingInputs = true;
+    if (this.clock.isDrifting) this.#options.onFaultTriggered("drift");
+    for (let input = this.#takeNextInput(); input !== undefined; input = this.#takeNextInput()) {
+      for (const effect of this.stateMachine.step(input, this.now()))
+        this.#options.executeSideEffect(this, effect);
+      this.#options.afterStateTransition(this);
+    }
+    this.#isProcessingInputs = false;
+    this.rescheduleTimer();
+  }
+}

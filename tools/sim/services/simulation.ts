@@ -1,0 +1,260 @@
+import type { ClusterNode } from "../../../src/api/cluster-node.ts";
+import { defineService } from "../../../src/features/services/define.ts";
+import type { ServiceContext, ServiceInstance } from "../../../src/features/services/types.ts";
+import { pause } from "../../../src/kernel/clock.ts";
+import { NodeDownError } from "../../../src/kernel/errors.ts";
+import { markNotStarted } from "../../../src/runtime/outcome.ts";
+import type { NodeInstance } from "../../../src/testing/simulated-cluster.ts";
+import { OBJECTS_WORKLOAD } from "../base-plan.ts";
+import { DurableObjectSimulation } from "../durable-objects/simulation.ts";
+import type { TraceLineListener } from "../state-machine/trace-lines.ts";
+import {
+  INVARIANT_CALLS_RUN_AT_MOST_ONCE,
+  INVARIANT_CANCELLATION_ABORTS_HANDLER,
+  INVARIANT_CONCURRENCY_LIMIT_HOLDS,
+  INVARIANT_DRAIN_ENDS_PROMPTLY,
+  INVARIANT_READ_RETRIES_ARE_LIMITED,
+  INVARIANT_REJECTED_REQUESTS_NEVER_RUN,
+  INVARIANT_STREAMS_APPLY_BACKPRESSURE,
+} from "./invariants.ts";
+import {
+  isGracefulFault,
+  NODE_COUNT,
+  type PlannedServiceRequest,
+  type ServiceShutdownFault,
+  type ServiceTestPlan,
+} from "./plan.ts";
+
+/** The batch that is being read, the one that was fetched ahead, and the instance's buffer. Each may exceed this by one value. */
+const STREAM_BUFFER_LIMITS = { count: 3, bytes: 64 * 1024 } as const;
+const ONE_HOUR_MS = 3_600_000;
+
+/** The service that methods call. Every node serves it. */
+const DOWNSTREAM_SERVICE = defineService("nested", { calls: { ping: () => true } });
+
+/** One call, read, stream or one-way message, and what has become of it. */
+export interface SimulatedRequest {
+  readonly id: number;
+  readonly plannedRequest: PlannedServiceRequest;
+  readonly callerNode: NodeInstance;
+  readonly sentAtMs: number;
+  readonly executions: ServiceMethodExecution[];
+  receivedValueCount: number;
+  /** When the caller got its result or error. */
+  endedAtMs?: number;
+  error?: unknown;
+  outcome?: string | undefined;
+}
+
+/** One execution of a method. */
+export interface ServiceMethodExecution {
+  readonly request: SimulatedRequest;
+  readonly instance: SimulatedServiceInstance;
+  /** Undefined if the method does not look at it, since a signal is created only on demand. */
+  readonly signal: AbortSignal | undefined;
+  endedAtMs?: number;
+}
+
+export interface SimulatedServiceInstance {
+  readonly simulatedNode: NodeInstance;
+  readonly concurrency: number;
+  readonly runningMethods: Set<ServiceMethodExecution>;
+  state: "open" | "closing" | "closed";
+}
+
+/** The answer of a call or read, and each value of a stream. */
+export interface ServiceResponse {
+  readonly id: number;
+  /** The position in a stream. */
+  readonly index?: number;
+  readonly wasAborted?: boolean;
+  readonly padding: Uint8Array;
+}
+
+export function defineServiceUnderTest(
+  answer: (context: ServiceContext, id: number, padding: Uint8Array) => Promise<ServiceResponse>,
+  stream: (context: ServiceContext, id: number) => AsyncIterable<ServiceResponse>,
+) {
+  return defineService("work", { calls: { call: answer }, reads: { read: answer }, streams: { stream } });
+}
+
+/** A simulated cluster that serves one service. Its methods do what their request's operation says, and record their runs. */
+export class ServiceSimulation extends DurableObjectSimulation {
+  readonly servicePlan: ServiceTestPlan;
+  /** True if no fault of the plan may fail a request. */
+  readonly hasOnlyHarmlessFaults: boolean;
+  /** Indexed by their ids. */
+  readonly requests: SimulatedRequest[] = [];
+  readonly serviceInstances: SimulatedServiceInstance[] = [];
+  readonly #openInstances = new Map<
+    NodeInstance,
+    { instance: SimulatedServiceInstance; handle: ServiceInstance }
+  >();
+
+  constructor(plan: ServiceTestPlan, tracer: TraceLineListener | undefined) {
+    const faults = plan.faults.filter((fault) => fault.kind !== "close");
+    const fixed = { workload: OBJECTS_WORKLOAD, nodes: NODE_COUNT, variant: "available", idleMs: 1 } as const;
+    super({ ...plan, ...fixed, faults, operations: [] }, tracer, plan.bytesPerSecond);
+    this.servicePlan = plan;
+    this.hasOnlyHarmlessFaults = plan.faults.every(isGracefulFault);
+  }
+
+  /** The methods that run on nodes whose OS process has not ended. */
+  get runningMethods(): readonly ServiceMethodExecution[] {
+    return this.serviceInstances.flatMap(({ simulatedNode, runningMethods }) =>
+      simulatedNode.state === "gone" ? [] : [...runningMethods],
+    );
+  }
+
+  closeServiceInstance({ deadlineMs, forMs, node }: ServiceShutdownFault): void {
+    const member = this.cluster.at(`n${node}`);
+    member?.clock.after(0, async () => {
+      const open = this.#openInstances.get(member);
+      if (open === undefined || member.state !== "running") return;
+      this.#openInstances.delete(member);
+      this.recordEvent(member.name, "closes its instance", "fault");
+      member.clock.after(Math.min(forMs, this.servicePlan.restAtMs - this.cluster.nowMs), () =>
+        this.#startServiceInstance(member),
+      );
+      open.instance.state = "closing";
+      await open.handle.close({ deadlineMs });
+      open.instance.state = "closed";
+    });
+  }
+
+  /** Checks how often the request has begun. Called when it begins, and when it fails. */
+  checkExecutionCount({ id, plannedRequest: { kind }, outcome, executions }: SimulatedRequest): void {
+    const seen = `${kind} ${id} began on [${executions.map(({ instance }) => instance.simulatedNode.name)}]`;
+    if (outcome === "none" && executions.length > 0)
+      this.reportViolation(INVARIANT_REJECTED_REQUESTS_NEVER_RUN, seen);
+    if (kind !== "read" && executions.length > 1)
+      this.reportViolation(INVARIANT_CALLS_RUN_AT_MOST_ONCE, seen);
+    if (executions.length > 3) this.reportViolation(INVARIANT_READ_RETRIES_ARE_LIMITED, seen);
+    if (executions.length === 3) this.coveragePoints.add("a read begins three times");
+  }
+
+  protected override setUpNode(member: NodeInstance, node: ClusterNode): void {
+    node.serve(DOWNSTREAM_SERVICE);
+    this.#startServiceInstance(member);
+  }
+
+  #startServiceInstance(simulatedNode: NodeInstance): void {
+    const concurrency = this.servicePlan.concurrency[Number(simulatedNode.name.slice(1))] ?? 0;
+    if (concurrency === 0 || simulatedNode.state !== "running" || simulatedNode.node === undefined) return;
+    const instance: SimulatedServiceInstance = {
+      simulatedNode,
+      concurrency,
+      runningMethods: new Set(),
+      state: "open",
+    };
+    const service = defineServiceUnderTest(
+      (context, id) => this.#executeUnaryMethod(this.#recordMethodStart(instance, context, id), context),
+      (context, id) => this.#executeStreamingMethod(instance, context, id),
+    );
+    const handle = simulatedNode.node.serve(service, { concurrency });
+    this.serviceInstances.push(instance);
+    this.#openInstances.set(simulatedNode, { instance, handle });
+  }
+
+  #recordMethodStart(
+    instance: SimulatedServiceInstance,
+    context: ServiceContext,
+    id: number,
+  ): ServiceMethodExecution {
+    const { concurrency, simulatedNode, runningMethods } = instance;
+    const request = this.requests[id] as SimulatedRequest;
+    const { ending, ignoresSignal, kind } = request.plannedRequest;
+    const signal = ignoresSignal === true && ending !== "waitsForAbort" ? undefined : context.signal;
+    const run: ServiceMethodExecution = { request, instance, signal };
+    this.recordEvent(simulatedNode.name, `begins ${kind} ${id}`);
+    request.executions.push(run);
+    runningMethods.add(run);
+    this.checkExecutionCount(request);
+    if (runningMethods.size === concurrency) this.coveragePoints.add("an instance is full");
+    if (runningMethods.size > concurrency)
+      this.reportViolation(
+        INVARIANT_CONCURRENCY_LIMIT_HOLDS,
+        `${simulatedNode.name} runs ${runningMethods.size}`,
+      );
+    // A stream that was opened earlier starts its generator only at the first read.
+    // A draining node still serves its own unfinished work. The check of the drain's duration limits that.
+    const isDrainingForOthers = simulatedNode.state !== "running" && request.callerNode !== simulatedNode;
+    if (kind !== "stream" && (instance.state !== "open" || isDrainingForOthers))
+      this.reportViolation(
+        INVARIANT_DRAIN_ENDS_PROMPTLY,
+        `${kind} ${id} began on the closing instance of ${simulatedNode.name}`,
+      );
+    signal?.addEventListener("abort", () => {
+      this.recordEvent(simulatedNode.name, `aborts ${kind} ${id}`);
+      this.coveragePoints.add("a method is aborted");
+      // A node learns that a method has ended some promise callbacks later, at the same virtual time.
+      if ((run.endedAtMs ?? Number.POSITIVE_INFINITY) < this.cluster.nowMs)
+        this.reportViolation(
+          INVARIANT_CANCELLATION_ABORTS_HANDLER,
+          `${kind} ${id} was aborted after it had returned`,
+        );
+    });
+    return run;
+  }
+
+  #recordMethodEnd(run: ServiceMethodExecution): void {
+    const { instance, request } = run;
+    instance.runningMethods.delete(run);
+    run.endedAtMs = this.cluster.nowMs;
+    this.recordEvent(instance.simulatedNode.name, `ends ${request.plannedRequest.kind} ${request.id}`);
+    if (instance.state === "closing") this.coveragePoints.add("a method ends on a closing instance");
+  }
+
+  async #simulateMethodWork({ instance, request, signal }: ServiceMethodExecution): Promise<void> {
+    const { workMs } = request.plannedRequest;
+    if (workMs > 0) await pause(instance.simulatedNode.clock, workMs, signal);
+  }
+
+  async #finishMethodAsPlanned(
+    { instance, request, signal }: ServiceMethodExecution,
+    context: ServiceContext,
+  ): Promise<void> {
+    const { clock, node } = instance.simulatedNode;
+    const { ending } = request.plannedRequest;
+    if (ending === "waitsForAbort") await pause(clock, ONE_HOUR_MS, signal);
+    if (ending === "callsAnotherService") await context.service(DOWNSTREAM_SERVICE).ping();
+    // The error of a nested call that may be repeated must not get this method repeated.
+    if (ending === "throws" && node !== undefined) throw markNotStarted(new NodeDownError(node.id));
+  }
+
+  async #executeUnaryMethod(run: ServiceMethodExecution, context: ServiceContext): Promise<ServiceResponse> {
+    const { id, plannedRequest } = run.request;
+    try {
+      await this.#simulateMethodWork(run);
+      await this.#finishMethodAsPlanned(run, context);
+      return { id, wasAborted: run.signal?.aborted === true, padding: new Uint8Array(plannedRequest.bytes) };
+    } finally {
+      this.#recordMethodEnd(run);
+    }
+  }
+
+  async *#executeStreamingMethod(
+    instance: SimulatedServiceInstance,
+    context: ServiceContext,
+    id: number,
+  ): AsyncIterable<ServiceResponse> {
+    const run = this.#recordMethodStart(instance, context, id);
+    const { bytes, values = 0 } = run.request.plannedRequest;
+    try {
+      for (let index = 0; index < values; index += 1) {
+        await this.#simulateMethodWork(run);
+        if (run.signal?.aborted === true) return;
+        const aheadBytes = (index - run.request.receivedValueCount) * bytes;
+        if (aheadBytes > STREAM_BUFFER_LIMITS.count * (STREAM_BUFFER_LIMITS.bytes + bytes))
+          this.reportViolation(
+            INVARIANT_STREAMS_APPLY_BACKPRESSURE,
+            `stream ${id} is ${aheadBytes} bytes ahead`,
+          );
+        yield { id, index, padding: new Uint8Array(bytes) };
+      }
+      await this.#finishMethodAsPlanned(run, context);
+    } finally {
+      this.#recordMethodEnd(run);
+    }
+  }
+}

@@ -1,0 +1,49 @@
+import type { ResolverOutcome } from "../../../src/global/clash-coordinator.ts";
+import { keepNewest, keepOldest } from "../../../src/resolve/resolvers.ts";
+import type { Clash, Verdict } from "../../../src/resolve/types.ts";
+import type { ConflictResolverBehaviour } from "../plan.ts";
+
+/** Returns the outcome of a clash resolver with the given behaviour, or undefined if it never answers. */
+export function simulateConflictResolver(
+  behaviour: ConflictResolverBehaviour,
+  clash: Clash,
+  roll: number,
+): ResolverOutcome | undefined {
+  switch (behaviour) {
+    case "oldest":
+      return toResolverOutcome(keepOldest(clash) as Verdict);
+    case "newest":
+      return toResolverOutcome(keepNewest(clash) as Verdict);
+    case "notify":
+      return chooseConflictWinner(clash, clash.contenders.length - 1, "notify");
+    case "none":
+      return { kind: "none", notify: roll < 0.5 };
+    case "moody":
+      if (roll < 0.1) return { kind: "none", notify: true };
+      return chooseConflictWinner(
+        clash,
+        Math.floor(roll * clash.contenders.length),
+        roll < 0.5 ? "notify" : "exit",
+      );
+    case "throws":
+    case "junk":
+      return { kind: "failed" };
+    case "never":
+      return undefined;
+  }
+}
+
+function chooseConflictWinner(clash: Clash, index: number, losers: "exit" | "notify"): ResolverOutcome {
+  const winner = clash.contenders[index]?.pid;
+  return winner === undefined ? { kind: "failed" } : { kind: "keep", winner, meta: undefined, losers };
+}
+
+function toResolverOutcome(verdict: Verdict): ResolverOutcome {
+  if (verdict.keep === "none") return { kind: "none", notify: "notify" in verdict && verdict.notify };
+  return {
+    kind: "keep",
+    winner: verdict.keep,
+    meta: undefined,
+    losers: "losers" in verdict ? verdict.losers : "exit",
+  };
+}

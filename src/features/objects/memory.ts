@@ -275,11 +275,10 @@ export class ObjectMemory {
     return this.#exceeds(this.stoppingBytes - demandBytes, SHARE.evict);
   }
 
-  /** True if another `onStop` may begin. While those that run have used up their loan, more go only for an overdue start. */
+  /** True if another `onStop` may begin. None does while those that run have used up their loan. */
   get #mayRunOnStop(): boolean {
-    if (this.starts.needsMoreStops) return true;
     if (this.stoppingBytes > 0 && this.starts.isCongested) return false;
-    return this.#window.admits(this.stoppingBytes);
+    return this.starts.needsMoreStops || this.#window.admits(this.stoppingBytes);
   }
 
   /** True if evicting all other objects would not be enough, or if they stay busy and a call would fail for it. */

@@ -83,8 +83,6 @@ export class WaitingStarts {
   #onStopLoan: number = ON_STOP_LOAN.first;
   /** How many of them were woken by freed memory since the last review. */
   #wokenForOnStop = 0;
-  /** True if any waited at the last review. */
-  #hadBacklog = false;
   /** When a start in the queue was last woken, or the first one began to wait. */
   #progressAtMs = 0;
   /** Lasts until the queue is empty, because the rest of a burst would stall in the same way. */
@@ -112,9 +110,9 @@ export class WaitingStarts {
     return this.#stall !== undefined;
   }
 
-  /** True if a caller needs more stops at once, and the calls of the running hooks have all found room. */
+  /** True if a caller needs more stops at once. Not while a hook waits for a call, because each further hook may start objects too. */
   get needsMoreStops(): boolean {
-    return this.hasOverdue && this.#forOnStop.length === 0 && !this.#hadBacklog;
+    return this.hasOverdue && this.waitingStops.size === 0;
   }
 
   /** True if calls that an `onStop` waits for have used up their first loan. */
@@ -163,7 +161,6 @@ export class WaitingStarts {
     const isStuck = this.#wokenForOnStop === 0 && this.#forOnStop.length > 0;
     if (this.hasOverdue && isStuck && this.#onStopLoan > ON_STOP_LOAN.slow)
       this.#onStopLoan = ON_STOP_LOAN.last;
-    this.#hadBacklog = this.#forOnStop.length > 0 || this.#queue.some(({ start }) => start.isForOnStop());
     this.#wokenForOnStop = 0;
     const isBehindStops = this.#memory.stoppingBytes > 0;
     for (const { start } of this.#queue)

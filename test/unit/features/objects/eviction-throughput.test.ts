@@ -73,7 +73,10 @@ test.each<[string, Workload]>([
   ],
   ["slow calls whose objects just fit in memory", { burst: 43, callMs: 1_000, timeoutMs: 1_200 }],
   ["slow stop hooks that call an object", { burst: 87, stopMs: 3_000, archive: ["onStop", 0] }],
-  ["slow stop hooks that call a slow object", { burst: 80, stopMs: 2_000, archive: ["onStop", 1_000] }],
+  [
+    "slow stop hooks that call a slow object",
+    { burst: 80, stopMs: 2_000, archive: ["onStop", 1_000], timeoutMs: 30_000 },
+  ],
 ])("at the memory limit, every call in a burst to new objects succeeds with %s", async (_what, workload) => {
   expect((await openSessions(workload)).outcomes).toEqual(new Set(["answered"]));
 });

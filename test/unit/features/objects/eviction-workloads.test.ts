@@ -95,3 +95,16 @@ test.each([1, 2, 3, 4, 5, 6])(
     expect(endBytes).toBeLessThan(LIMIT);
   },
 );
+
+const SLOW_ARCHIVES = { gapMs: 0, sessionBytes: 10_000, archiveBytes: 10_000, archiveMs: 1_000, stopMs: 0 };
+
+test("a burst of sessions loses no slow, nested call of a stop hook", async () => {
+  const { outcomes } = await openSessions({ ...SLOW_ARCHIVES, sessions: 60, chains: 2, depth: 2 });
+  expect(outcomes).toEqual(new Set(["answered"]));
+});
+
+test("stop hooks that call slow objects keep memory under 140% of the limit", async () => {
+  const { outcomes, peak } = await openSessions({ ...SLOW_ARCHIVES, sessions: 130, chains: 2, depth: 1 });
+  expect(outcomes).toEqual(new Set(["answered"]));
+  expect(peak).toBeLessThan(1.4);
+});

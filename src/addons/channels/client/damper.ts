@@ -1,7 +1,7 @@
 import { stopwatch, Timer } from "./timing.ts";
 
-/** The pause between runs doubles from the first to the last. A longer quiet time ends the series. */
-const PAUSE_MS = { first: 250, last: 2_000 } as const;
+/** Each further pause is `growth` times as long, up to `maxMs`. The series ends if nothing is asked for `quietMs` after a run. */
+const PAUSE_MS = 250;
 
 /**
  * Runs a task in a later turn, and ever more seldom while it is asked for again and again. What the task shows can make a page
@@ -9,26 +9,30 @@ const PAUSE_MS = { first: 250, last: 2_000 } as const;
  */
 export class Damper {
   readonly #timer = new Timer();
-  #sinceRunMs = stopwatch();
+  #idleMs = stopwatch();
   #pauseMs = 0;
-  #isPending = false;
+  #isDue = false;
 
-  constructor(private readonly task: () => void) {}
+  constructor(
+    private readonly task: () => void,
+    private readonly pace = { growth: 2, maxMs: 2_000, quietMs: 2_000 },
+  ) {}
 
   ask(): void {
-    if (this.#isPending) return;
-    this.#isPending = true;
-    if (this.#sinceRunMs() > PAUSE_MS.last) this.#pauseMs = 0;
-    this.#timer.set(Math.max(0, this.#pauseMs - this.#sinceRunMs()), () => {
-      this.#isPending = false;
-      this.#sinceRunMs = stopwatch();
-      this.#pauseMs = Math.min(2 * this.#pauseMs || PAUSE_MS.first, PAUSE_MS.last);
+    if (this.#isDue) return;
+    this.#isDue = true;
+    const { growth, maxMs, quietMs } = this.pace;
+    if (this.#idleMs() > quietMs) this.#pauseMs = 0;
+    this.#timer.set(Math.max(0, this.#pauseMs - this.#idleMs()), () => {
+      this.#isDue = false;
+      this.#idleMs = stopwatch();
+      this.#pauseMs = Math.min(growth * this.#pauseMs || PAUSE_MS, maxMs);
       this.task();
     });
   }
 
   cancel(): void {
-    this.#isPending = false;
+    this.#isDue = false;
     this.#timer.clear();
   }
 }

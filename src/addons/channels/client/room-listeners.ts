@@ -1,22 +1,21 @@
 import { Damper } from "./damper.ts";
 import { notify } from "./listeners.ts";
-import { stopwatch } from "./timing.ts";
 
 /**
- * New listeners for `reset` and for messages that replace others are a remounted component, or an effect that runs at every render.
- * Each `reset` would make the latter render again. So they get none within `RENDER_MS` of the last replacement, after `MAX_SWAPS`
- * such quick ones, or after `MAX_SWAPS` replacements without a pause of `QUIET_MS`.
+ * A new `reset` listener that replaces one with the same code is a remounted component, or an effect that runs at every render.
+ * They look alike. The former needs a `reset`, and each one makes the latter render again. So none is dropped, but while
+ * replacements follow within `quietMs`, the pauses grow so fast that such a page loads 9 times in its first hour.
  */
-const MAX_SWAPS = 2;
-const RENDER_MS = 500;
-const QUIET_MS = 5_000;
+const SWAPS = { growth: 4, maxMs: 86_400_000, quietMs: 5_000 };
 
 export type Message = readonly [event: string, payload: object];
 type Listener = (payload: object) => void;
 
-/** The place of a listener. One that is removed passes it on to the next that is added for its event in the same turn. */
+/** The place of a listener. One that is removed passes it on to the next with its event and code in the same turn. */
 interface Slot {
   readonly event: string;
+  /** The event and the source text of the listener. */
+  readonly key: string;
   listener?: Listener | undefined;
 }
 
@@ -24,28 +23,28 @@ interface Slot {
 export class RoomListeners {
   /** The `reset`, and the recent messages. Empty before a `reset`. */
   opening: Message[] = [];
-  /** The quick replacements since the room was joined. */
-  renders = 0;
   readonly #slots = new Set<Slot>();
   /** The slots that wait for the opening. */
   readonly #late = new Set<Slot>();
   readonly #catchUps = new Damper(() => this.catchUp());
   /** The slots that have changed in this turn, each with the listener that it had before. */
   readonly #changed = new Map<Slot, Listener | undefined>();
-  #swaps = 0;
-  #sinceSwapMs = () => QUIET_MS;
+  /** The slots that wait for the opening after a replacement. They get messages meanwhile, since each may cause a render. */
+  readonly #owed = new Set<Slot>();
+  readonly #swaps = new Damper(() => this.#reopen(), SWAPS);
 
   /** @param release called once, when the listener is removed */
   add(event: string, listener: Listener, release: () => void): () => void {
-    const vacant = [...this.#changed.keys()].find((each) => each.event === event && !each.listener);
-    const slot = vacant ?? { event };
-    let isRemoved = false;
+    const key = event + listener;
+    const vacant = [...this.#changed.keys()].find((each) => each.key === key && !each.listener);
+    const slot = vacant ?? { event, key };
+    let isGone = false;
     this.#slots.add(slot);
     this.#fill(slot, listener);
     if (!vacant) this.#addLate(slot);
     return () => {
-      if (isRemoved) return;
-      isRemoved = true;
+      if (isGone) return;
+      isGone = true;
       this.#fill(slot);
       release();
     };
@@ -55,12 +54,15 @@ export class RoomListeners {
     this.opening = [];
     this.#late.clear();
     this.#catchUps.cancel();
+    this.#owed.clear();
+    this.#swaps.cancel();
   }
 
   catchUp(): void {
+    if (this.#late.size === 0) return;
     const late = [...this.#late];
     this.#late.clear();
-    if (late.length > 0) this.emit(this.opening, late);
+    this.emit(this.opening, late);
   }
 
   emit(messages: readonly Message[], slots = [...this.#slots]): void {
@@ -85,15 +87,23 @@ export class RoomListeners {
 
   #endTurn(): void {
     const fresh = [...this.#changed].filter(([{ listener }, former]) => listener && listener !== former);
-    for (const [slot] of this.#changed) if (!slot.listener) this.#slots.delete(slot);
+    for (const [slot] of this.#changed)
+      if (!slot.listener) for (const set of [this.#slots, this.#owed]) set.delete(slot);
     this.#changed.clear();
-    const kinds = new Set(fresh.map(([{ event }]) => event === "reset"));
-    if (kinds.size < 2 || !fresh.some(([, former]) => former)) return;
-    const sinceMs = this.#sinceSwapMs();
-    this.#sinceSwapMs = stopwatch();
-    this.#swaps = sinceMs < QUIET_MS ? this.#swaps + 1 : 1;
-    if (sinceMs < RENDER_MS) this.renders++;
-    else if (this.#swaps <= MAX_SWAPS && this.renders < MAX_SWAPS)
-      for (const [slot, former] of fresh) if (former) this.#addLate(slot);
+    const resets = fresh.filter(([{ event }]) => event === "reset");
+    if (resets[0] && this.opening[0])
+      for (const [slot, former] of fresh)
+        if (resets.some(([, each]) => each)) this.#owed.add(slot);
+        else if (former) this.#addLate(slot);
+    if (this.#owed.size > 0) this.#swaps.ask();
+    else this.#swaps.cancel();
+  }
+
+  #reopen(): void {
+    const slots = [...this.#owed];
+    this.#owed.clear();
+    // A `reset` may empty a list that only an older listener can fill again.
+    const needsAll = this.opening[1] && slots.every(({ event }) => event === "reset");
+    this.emit(this.opening, needsAll ? undefined : slots);
   }
 }

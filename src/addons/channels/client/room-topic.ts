@@ -19,7 +19,7 @@ export class RoomTopic extends Topic {
   #hasSkipped = false;
   /** The most recent messages that any caller has asked for, and the number that the last join asked for. */
   #recent = 0;
-  #joinedRecent = 0;
+  #sentRecent = 0;
 
   constructor(connection: Connection, name: string) {
     super(connection, name, false);
@@ -34,13 +34,13 @@ export class RoomTopic extends Topic {
   }
 
   protected override get wantsMore(): boolean {
-    return this.#recent > this.#joinedRecent;
+    return this.#recent > this.#sentRecent;
   }
 
   protected joinParams(): object {
     // The server sends recent messages only after a `reset`.
     if (this.wantsMore) this.forget();
-    this.#joinedRecent = this.#recent;
+    this.#sentRecent = this.#recent;
     return {
       ...(this.#cursor !== undefined && { since: this.#cursor }),
       ...(this.#recent > 0 && { _recent: this.#recent }),
@@ -57,7 +57,8 @@ export class RoomTopic extends Topic {
     const { _cursor: cursor, ...rest } = body;
     const message: Message = [event, cursor === undefined ? body : rest];
     const listeners = this.#listeners;
-    if (event === "reset") listeners.restart();
+    // The cursor goes too. If this `reset` is skipped, the next join must bring another.
+    if (event === "reset") this.forget();
     else listeners.catchUp();
     if (!this.isJoined) return;
     if (cursor !== undefined) {
@@ -79,7 +80,6 @@ export class RoomTopic extends Topic {
   /** The next user starts with a `reset`, like the first. */
   protected override left(): void {
     this.forget();
-    this.#listeners.renders = 0;
   }
 
   protected forget(): void {

@@ -40,7 +40,7 @@ export abstract class Topic implements Member, Joiner {
   #users = 0;
   /** The application's parameters as JSON, and those that the last join had. */
   #params = "{}";
-  #joinedParams = "{}";
+  #sentParams = "{}";
   /** Defined while the server may have a channel for this topic. */
   #joinRef: string | undefined;
   /** True in the turn that sent the join, in which a component adds the rest of its listeners. */
@@ -56,9 +56,7 @@ export abstract class Topic implements Member, Joiner {
   constructor(connection: Connection, name: string, repeats: boolean) {
     this.connection = connection;
     this.#name = name;
-    this.#requests = new Requests(repeats, () =>
-      this.connection.isOpen ? this.presence.seen.reason : undefined,
-    );
+    this.#requests = new Requests(repeats, () => (connection.isOpen ? this.presence.seen.reason : undefined));
   }
 
   get isIdle(): boolean {
@@ -83,8 +81,8 @@ export abstract class Topic implements Member, Joiner {
   }
 
   flush(): void {
-    if (this.#state !== "joined" || !this.connection.isOpen || this.connection.isHolding) return;
-    const { link } = this.connection;
+    const { isHolding, isOpen, link } = this.connection;
+    if (!this.isJoined || !isOpen || isHolding) return;
     this.#requests.flush(!this.#hasChanged, link, (event, payload) =>
       link.send(this.#name, event, payload, this.#joinRef),
     );
@@ -96,7 +94,7 @@ export abstract class Topic implements Member, Joiner {
     this.#requests.rejectTooLarge(tooLargeBytes);
     this.#failures = 0;
     this.#vacate("waiting");
-    this.#showInterrupted();
+    this.#showNotLive();
   }
 
   refused(message: string): void {
@@ -113,7 +111,7 @@ export abstract class Topic implements Member, Joiner {
   close(): void {
     this.#requests.rejectAll("CLOSED", CLOSED);
     this.#suspend();
-    this.#showInterrupted();
+    this.#showNotLive();
   }
 
   receive({ joinRef, ref, event, payload }: Frame): void {
@@ -128,17 +126,17 @@ export abstract class Topic implements Member, Joiner {
     this.#farewell = event === "refused" ? payload : undefined;
     if (event === "phx_error" || event === "phx_close") {
       this.#joinRef = undefined;
-      if (event === "phx_close" && farewell && this.#state === "joined") {
+      if (event === "phx_close" && farewell && this.isJoined) {
         this.#mayHaveAccess = false;
         this.#refuse(farewell["message"]);
       } else this.rejoinLater();
-    } else if (this.#state !== "joined") return;
+    } else if (!this.isJoined) return;
     else if (event === "presence_state" || event === "presence_diff") this.presence.receive(event, payload);
     else this.message(event, payload);
   }
 
   sendJoin(): void {
-    this.#joinedParams = this.#params;
+    this.#sentParams = this.#params;
     this.#mayHaveAccess = false;
     this.#requests.joining();
     const payload = { ...JSON.parse(this.#params), ...this.joinParams() };
@@ -169,7 +167,7 @@ export abstract class Topic implements Member, Joiner {
     this.connection.release();
     this.left();
     this.#vacate("unused");
-    this.#showInterrupted();
+    this.#showNotLive();
   }
 
   protected get isJoined(): boolean {
@@ -197,7 +195,7 @@ export abstract class Topic implements Member, Joiner {
       throw new ChannelError("none", "REFUSED", this.presence.seen.reason ?? "");
     const result = this.#requests.add(event, encode(payload), this.#hasChanged, () => this.#release());
     this.#retain();
-    if (this.#state === "joined") this.#joinIfInDoubt();
+    if (this.isJoined) this.#joinIfInDoubt();
     return result;
   }
 
@@ -205,11 +203,11 @@ export abstract class Topic implements Member, Joiner {
   protected join(): void {
     this.#endJoin("waiting");
     if (this.connection.isOpen) this.connection.joins.add(this);
-    this.#showInterrupted();
+    this.#showNotLive();
   }
 
   protected rejoinLater(): void {
-    if (this.#state === "joined" && this.#joinedMs() >= STABLE_MS) this.#failures = 0;
+    if (this.isJoined && this.#joinedMs() >= STABLE_MS) this.#failures = 0;
     this.#sendLeave();
     this.#endJoin("waiting");
     this.joinTimer.set(backoffMs(this.#failures++), () => this.join());
@@ -222,14 +220,14 @@ export abstract class Topic implements Member, Joiner {
   }
 
   get #hasChanged(): boolean {
-    const followsParams = this.rejoins || this.#state !== "joined";
-    return (followsParams && this.#params !== this.#joinedParams) || this.wantsMore;
+    const followsParams = this.rejoins || !this.isJoined;
+    return (followsParams && this.#params !== this.#sentParams) || this.wantsMore;
   }
 
   /** True if the server might answer another join differently. */
   get #isInDoubt(): boolean {
     if (this.#state === "refused") return this.#hasChanged || this.#mayHaveAccess;
-    return this.#state === "joined" && this.#hasChanged;
+    return this.isJoined && this.#hasChanged;
   }
 
   /** A new join would lose the replies that are due. `#release` comes back after each. */
@@ -276,7 +274,7 @@ export abstract class Topic implements Member, Joiner {
       this.connection.members.set(this.#name, this);
       for (const state of this.states) state.showStale();
       this.join();
-    } else if (wasIdle && this.#state === "joined") this.resumed();
+    } else if (wasIdle && this.isJoined) this.resumed();
     this.review();
     this.connection.start();
   }
@@ -303,9 +301,10 @@ export abstract class Topic implements Member, Joiner {
   }
 
   #sendLeave(): void {
-    if (this.#joinRef && this.connection.isOpen) {
-      this.connection.joins.spend();
-      this.connection.link.send(this.#name, "phx_leave", {}, this.#joinRef);
+    const { isOpen, joins, link } = this.connection;
+    if (this.#joinRef && isOpen) {
+      joins.spend();
+      link.send(this.#name, "phx_leave", {}, this.#joinRef);
     }
     this.#joinRef = undefined;
   }
@@ -316,7 +315,7 @@ export abstract class Topic implements Member, Joiner {
     this.#requests.interrupt();
   }
 
-  #showInterrupted(): void {
+  #showNotLive(): void {
     for (const state of this.states) if (state.seen.status === "live") state.showStale();
   }
 

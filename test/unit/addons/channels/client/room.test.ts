@@ -173,7 +173,6 @@ async function openedRoom(mount: (room: Parameters<typeof mountList>[0]) => void
 
 test.each([
   { label: "a new message listener", events: ["said"], isStable: false },
-  { label: "a new reset listener", events: ["reset"], isStable: false },
   { label: "the same listeners", events: ["reset", "said"], isStable: true },
 ])(
   "a UI component gets no duplicate events when it adds $label on every render",
@@ -212,14 +211,14 @@ test("a remounted UI component receives the channel's recent messages again", as
 });
 
 test.each([
-  { label: "at once", loadMs: 10, resets: 2 },
-  { label: "after a slow load", loadMs: 1_500, resets: 3 },
+  { label: "at once", loadMs: 10 },
+  { label: "after a slow load", loadMs: 1_500 },
 ])(
-  "replacing channel listeners $label on every 'reset' event causes no infinite loop",
-  async ({ loadMs, resets }) => {
+  "a UI component that replaces its listeners $label on each reset loads ever more seldom",
+  async ({ loadMs }) => {
     const load = vi.fn(() => void setTimeout(render, loadMs));
     let render = ignore;
-    await openedRoom((room) => {
+    const { socket } = await openedRoom((room) => {
       let stops: (() => void)[] = [];
       render = () => {
         for (const stop of stops) stop();
@@ -227,20 +226,74 @@ test.each([
       };
       render();
     });
-    await advance(10_000);
-    expect(load).toHaveBeenCalledTimes(resets);
+    const loads: number[] = [];
+    for (let n = 2; n < 22; n++) {
+      await advance(10_000);
+      socket.push("said", { n, _cursor: `c${n}` });
+      loads.push(load.mock.calls.length);
+    }
+    expect([loads[0], loads[4], loads[9], loads[19]]).toEqual([5, 6, 7, 7]);
   },
 );
 
-test("the browser client stops replaying history to a component that keeps replacing its listeners", async () => {
-  const lists: ReturnType<typeof mountList>[] = [];
-  const { room } = await openedRoom((handle) => lists.push(mountList(handle)));
-  for (const pauseMs of [10, 10, 6_000, 6_000]) {
-    lists.at(-1)?.unmount();
-    lists.push(mountList(room));
-    await advance(pauseMs);
+test.each([
+  { label: "in the same turn", gapMs: undefined },
+  { label: "a moment later", gapMs: 50 },
+])("the last of many UI components that are remounted $label gets a reset event", async ({ gapMs }) => {
+  let list = { heard: [] as unknown[], unmount: ignore };
+  const { room } = await openedRoom((handle) => (list = mountList(handle)));
+  for (const remounts of [2, 3, 10, 1]) {
+    for (let count = 0; count < remounts; count++) {
+      await advance(100);
+      list.unmount();
+      if (gapMs !== undefined) await advance(gapMs);
+      list = mountList(room);
+    }
+    await advance(7_000);
+    expect(list.heard).toEqual(["reset", 1]);
   }
-  expect(lists.map(({ heard }) => heard.join())).toEqual(["reset,1", "reset,1", "", "", ""]);
+});
+
+test("a replaced reset listener gets a reset event, and older listeners get the recent messages", async () => {
+  const heard: unknown[] = [];
+  let mount = () => ignore;
+  let unmount = ignore;
+  await openedRoom((room) => {
+    room.on("said", (payload) => heard.push((payload as { n: number }).n));
+    mount = () => room.on("reset", () => heard.push("reset"));
+    unmount = mount();
+  });
+  await advance(0);
+  unmount();
+  mount();
+  await advance(0);
+  expect(heard).toEqual(["reset", 1, "reset", 1]);
+});
+
+test("a different UI component that replaces an often remounted one gets its reset without delay", async () => {
+  let list = { heard: [] as unknown[], unmount: ignore };
+  const { room } = await openedRoom((handle) => (list = mountList(handle)));
+  for (let count = 0; count < 5; count++) {
+    await advance(2_000);
+    list.unmount();
+    list = mountList(room);
+  }
+  await advance(0);
+  list.unmount();
+  let loads = 0;
+  room.on("reset", () => loads++);
+  await advance(0);
+  expect(loads).toBe(1);
+});
+
+test("a channel that got a reset event while it had no listener rejoins without a cursor", async () => {
+  let list = { heard: [] as unknown[], unmount: ignore };
+  const { room, socket } = await openedRoom((handle) => (list = mountList(handle)));
+  list.unmount();
+  socket.push("reset", { _cursor: "d0" });
+  await advance(50);
+  mountList(room);
+  expect(socket.sent("phx_join").map(({ payload }) => payload)).toEqual([{ _recent: 5 }, { _recent: 5 }]);
 });
 
 test("a listener can request a channel's recent messages after the channel is joined", async () => {

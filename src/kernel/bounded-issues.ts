@@ -59,8 +59,32 @@ function createVariant(schema: Schema): Validate | undefined {
   const { "~run": run } = looseFields<"~run">(schema);
   if (vendor === "valibot" && typeof run === "function")
     return (value) => run.call(schema, { value }, { abortEarly: true });
-  if (vendor !== "zod" || !isZod4(schema)) return undefined;
-  return new ZodCopier().copy(schema)["~standard"].validate;
+  if (vendor !== "zod") return undefined;
+  return isZod4(schema) ? new ZodCopier().copy(schema)["~standard"].validate : zod3Variant(schema);
+}
+
+/** Zod 3 adds each final issue to a list in its context. This list ends the validation at the first one. */
+function zod3Variant(schema: Schema): Validate | undefined {
+  const { _def: def, _parseSync: parse } = looseFields<"_def" | "_parseSync">(schema);
+  if (typeof parse !== "function") return undefined;
+  const standard = schema["~standard"];
+  return (data) => {
+    if ("async" in standard) return standard.validate(data);
+    let first: unknown;
+    const push = (issue: unknown): never => {
+      first ??= issue;
+      throw issue;
+    };
+    const common = { issues: Object.assign([], { push }), async: false };
+    const parent = { common, path: [], schemaErrorMap: Object(def).errorMap, parent: null, data };
+    try {
+      const { status, value } = parse.call(schema, { data, path: [], parent });
+      if (status === "valid") return { value };
+    } catch {
+      // Without an issue, the schema is asynchronous or has thrown. Zod deals with both.
+    }
+    return first === undefined ? standard.validate(data) : { issues: [first] };
+  };
 }
 
 /** The parts of zod 4 that a copy needs. */

@@ -1,5 +1,6 @@
 import { expect, test, vi } from "vitest";
 import { z } from "zod";
+import { z as z3 } from "zod/v3";
 import { validate } from "../../../src/addons/channels/schema.ts";
 import { checked } from "../../../src/index.ts";
 import { validateUntilIssues } from "../../../src/kernel/bounded-issues.ts";
@@ -79,6 +80,22 @@ test("a zod refinement is not run on input whose validation stopped early", asyn
   const schema = z.object({ tags: z.array(z.string().min(1)) }).refine(refine);
   await validateUntilIssues(schema, { tags: [...many(""), null] });
   expect(refine).not.toHaveBeenCalled();
+});
+
+test("zod 3 validation of a large input stops at the first error", async () => {
+  const schema = z3.object({ tags: z3.array(z3.string()) });
+  const all = await schema["~standard"].validate({ tags: many(0) });
+  expect(await validateUntilIssues(schema, { tags: many(0) })).toEqual({ issues: all.issues?.slice(0, 1) });
+});
+
+test.each<[string, z3.ZodTypeAny]>([
+  ["transforms", z3.array(z3.number().transform(String))],
+  ["a union whose second option matches", z3.array(z3.string()).or(z3.array(z3.number()))],
+  ["a catch() fallback", z3.array(z3.string()).catch([])],
+  ["an asynchronous refinement", z3.array(z3.number().refine(async () => true))],
+])("a large valid input gets zod 3's own result for %s", async (_label, schema) => {
+  for (const _ of [1, 2])
+    expect(await validateUntilIssues(schema, many(0))).toEqual({ value: await schema.parseAsync(many(0)) });
 });
 
 test("a large input is validated with valibot's abortEarly option", () => {

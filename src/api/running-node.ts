@@ -265,8 +265,8 @@ export class RunningNode implements ClusterNode {
     return this.#objects.watch(type, key, read as string, options) as ObjectWatch<Result<Remote<D>[R]>>;
   }
 
-  [CHECK_SHARE](type: string, share: ObjectShare, addedBytes: number): FullLimit | undefined {
-    return this.#objects.checkShare(type, share, addedBytes);
+  [CHECK_SHARE](type: string, share: ObjectShare, addedBytes: number, key: string): FullLimit | undefined {
+    return this.#objects.checkShare(type, share, addedBytes, key);
   }
 
   states(type: AnyObjectType | string): States {

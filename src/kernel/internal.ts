@@ -103,17 +103,18 @@ export interface FullLimit {
 /**
  * Keeps a reserve of memory from a user with a large share, and the last objects and watches from one who is yielding.
  *
- * @param addedBytes what the user is about to add to an object of that type
+ * @param addedBytes what the user is about to add to the object, or 0 for a join
  * @throws LimitExceededError
  */
 export function checkShare(
   node: object,
   type: string,
+  key: string,
   share: ObjectShare,
   addedBytes: number,
 ): FullLimit | undefined {
-  type Check = (type: string, share: ObjectShare, addedBytes: number) => FullLimit | undefined;
-  return (node as { [CHECK_SHARE]?: Check })[CHECK_SHARE]?.(type, share, addedBytes);
+  type Check = (type: string, share: ObjectShare, addedBytes: number, key: string) => FullLimit | undefined;
+  return (node as { [CHECK_SHARE]?: Check })[CHECK_SHARE]?.(type, share, addedBytes, key);
 }
 
 /**

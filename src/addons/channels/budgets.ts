@@ -23,6 +23,12 @@ const LARGE = {
   maxDebtMs: 120_000,
 } as const;
 
+/**
+ * Some schema libraries block the node while they describe each issue of an input. An account gets this share of the time for that,
+ * which is too little to move the 99th percentile of the others' latency. The measured time may include waits, so it has a maximum.
+ */
+const INVALID = { share: 1 / 200, maxValueMs: 0.01, burstMs: 30_000, maxDebtMs: 300_000 } as const;
+
 /** The node is busy once frames take half of its time. Only then do connections wait for using more than their share. */
 const TIME = { nodeShare: 0.5, nodeBurstMs: 500, burstMs: 1_000, maxDebtMs: 5_000, retryMs: 50 } as const;
 
@@ -36,7 +42,7 @@ const EXCESS = {
   busyFactor: 20,
 } as const;
 
-/** From the second flood in a short time, a user's connections wait for their admission while that user keeps the node busy. */
+/** From the second flood in a short time, a user's connections wait for their admission while that user keeps the node busy or owes for large frames. */
 const FLOODS = { eachMs: 20_000, burstMs: 30_000, maxDebtMs: 60_000, admissionMs: 1_000 } as const;
 const RENEWAL_BURST_MS = 3_000;
 const MAX_USER_ACCOUNTS = 10_000;
@@ -56,11 +62,15 @@ class Debt {
   }
 }
 
-/** What reconnecting must not clear. All guests may share an account, so its debts count only while it keeps the node busy. */
+/** What reconnecting must not clear. All guests may share an account, so its debts count only after it has harmed others. */
 interface UserAccount {
   readonly floods: Debt;
   /** Like `NodeBudget.time`, for this account alone. */
   readonly time: Debt;
+  /** The time that invalid inputs took. It holds back only frames with many values. */
+  readonly invalid: Debt;
+  /** What its connections owed for large frames when they were closed for flooding. It delays only admissions. */
+  readonly large: Debt;
 }
 
 /** Guests have one id, and clients behind a proxy have one address. Only those who share both share an account. */
@@ -121,13 +131,23 @@ export class NodeBudget {
     return Math.max(0, (this.#accounts.get(name)?.time.ms(nowMs) ?? 0) - TIME.nodeBurstMs);
   }
 
+  /** The time until an account may send frames with many values again. */
+  invalidMs(name: string, nowMs: number): number {
+    return (this.#accounts.get(name)?.invalid.ms(nowMs) ?? 0) - INVALID.burstMs;
+  }
+
   /** Counts processor time, if the account is open. */
   spend(name: string, ms: number, nowMs: number): void {
     this.#accounts.get(name)?.time.add(ms / TIME.nodeShare, nowMs, LARGE.burstMs);
   }
 
   open(name: string): UserAccount {
-    const account = this.#accounts.get(name) ?? { floods: new Debt(), time: new Debt() };
+    const account = this.#accounts.get(name) ?? {
+      floods: new Debt(),
+      time: new Debt(),
+      invalid: new Debt(),
+      large: new Debt(),
+    };
     this.#accounts.delete(name);
     this.#accounts.set(name, account);
     evictOldest(this.#accounts, MAX_USER_ACCOUNTS);
@@ -137,8 +157,10 @@ export class NodeBudget {
   /** Slows down a loop of floods and reconnects. It refuses nobody, because all guests may have this id. */
   admissionDelayMs(account: string): number {
     const nowMs = monotonicMs();
-    const hasFlooded = (this.#accounts.get(account)?.floods.ms(nowMs) ?? 0) > FLOODS.burstMs;
-    return hasFlooded ? Math.min(FLOODS.admissionMs, this.busyMs(account, nowMs)) : 0;
+    const { floods, large } = this.#accounts.get(account) ?? {};
+    if (floods === undefined || large === undefined || floods.ms(nowMs) <= FLOODS.burstMs) return 0;
+    const owedMs = Math.max(large.ms(nowMs) - LARGE.burstMs, this.invalidMs(account, nowMs));
+    return Math.min(FLOODS.admissionMs, Math.max(owedMs, this.busyMs(account, nowMs)));
   }
 
   isMemoryShort(nowMs: number): boolean {
@@ -188,6 +210,7 @@ export class ConnectionBudget {
       this.#bytes.ms(nowMs) - SECOND_MS,
       isLarge ? this.#large.ms(nowMs) - LARGE.burstMs : 0,
       isLarge ? this.node.busyMs(this.#account, nowMs) : 0,
+      values > LARGE.freeValues ? this.node.invalidMs(this.#account, nowMs) : 0,
       isJoin ? this.#joins.ms(nowMs) - LARGE.burstMs : 0,
       this.#takesOthersTime(nowMs) || ((isLarge || isJoin) && this.#takesOthersMemory(nowMs))
         ? TIME.retryMs
@@ -249,20 +272,25 @@ export class ConnectionBudget {
     this.node.served += 1;
   }
 
-  /** Counts values and not time, because the validation may have run later, or on another node. */
-  onInvalid(values: number): void {
+  /** @param ms at least the time of the validation, which may have run later than the frame began, or on another node */
+  onInvalid(values: number, ms: number): void {
     const bytes = (values - LARGE.freeValues) * LARGE.invalidValueBytes;
     if (bytes <= 0) return;
     const nowMs = monotonicMs();
     this.#addLarge(this.#large, bytes, nowMs);
-    this.node.open(this.#account);
+    const debtMs = Math.min(ms, values * INVALID.maxValueMs) / INVALID.share;
+    this.node.open(this.#account).invalid.add(debtMs, nowMs, INVALID.maxDebtMs);
     this.node.spend(this.#account, bytes / LARGE.bytesPerMs, nowMs);
   }
 
   onClosed(wasFlooding: boolean): void {
     const nowMs = monotonicMs();
-    if (wasFlooding) this.node.open(this.#account).floods.add(FLOODS.eachMs, nowMs, FLOODS.maxDebtMs);
-    else if (this.#large.ms(nowMs) > 0) this.node.open(this.#account);
+    const owedMs = this.#large.ms(nowMs);
+    if (!wasFlooding && owedMs === 0) return;
+    const { floods, large } = this.node.open(this.#account);
+    if (!wasFlooding) return;
+    floods.add(FLOODS.eachMs, nowMs, FLOODS.maxDebtMs);
+    large.add(owedMs, nowMs, FLOODS.maxDebtMs);
   }
 
   get #eventMs(): number {

@@ -23,8 +23,8 @@ export interface ChannelOwner {
   report(input: SessionInput): void;
   /** Changes the number of unanswered events. */
   countEvents(change: number): void;
-  /** Charges an event whose input was refused. */
-  onInvalid(message: ClientMessage): void;
+  /** Charges an event whose input was refused. @param ms the time since its handler or call began */
+  onInvalid(message: ClientMessage, ms: number): void;
   /** Opens a presence watch. If the node has no more, it takes one from a user who holds far more than this one. */
   withPresenceWatch<T>(open: () => T): T;
 }

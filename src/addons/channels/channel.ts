@@ -2,6 +2,7 @@ import { isDeepStrictEqual } from "node:util";
 import type { Cancel } from "../../kernel/clock.ts";
 import { InvalidArgumentError } from "../../kernel/errors.ts";
 import { realClock } from "../../kernel/real-clock.ts";
+import { refusalIn } from "../../kernel/refusal.ts";
 import { isThenable, syncResult } from "../../kernel/user-code.ts";
 import { ChannelPresence, defaultMeta } from "./channel-presence.ts";
 import type { ChannelOwner, ChannelView } from "./channel-types.ts";
@@ -15,11 +16,11 @@ import { isPlainObject } from "./json.ts";
 import type { LiveSubscription } from "./live/live-objects.ts";
 import type { Removal } from "./members.ts";
 import type { ClientMessage, Ref } from "./messages.ts";
-import { errorReply, FAILED, NOT_STARTED, type Reply, reasonOf, refusalIn } from "./reply.ts";
+import { errorReply, FAILED, NOT_STARTED, type Reply, reasonOf } from "./reply.ts";
 import type { Match } from "./routes.ts";
 import { andThen } from "./schema.ts";
 import type { Services } from "./services.ts";
-import { withinConnectMs } from "./system.ts";
+import { monotonicMs, withinConnectMs } from "./system.ts";
 import type { User } from "./types.ts";
 import { ShareExceededError } from "./user-objects.ts";
 import { checkFrameSize, encodePush, framePrefix } from "./wire.ts";
@@ -391,10 +392,11 @@ export class Channel implements ChannelView {
     const { event } = message;
     const { definition } = this;
     const feed = this.#feed;
+    const startMs = monotonicMs();
     const accepted = definition.kind === "channel" ? definition.accepts.get(event) : undefined;
     if (definition.kind === "channel" && accepted !== undefined) {
       const result = runHandler(this, message, accepted, () => contextOf(this, definition, this.#handlers));
-      return andThen(result, (reply) => this.#reply(message, reply));
+      return andThen(result, (reply) => this.#reply(message, reply, startMs));
     }
     if (event !== "call" || feed === undefined || !("call" in feed))
       return this.#reply(message, refuseUnknown(this, event));
@@ -407,7 +409,7 @@ export class Channel implements ChannelView {
       if (code === "INVALID_ARGUMENT") counts.refused.event += 1;
       else if (code === undefined && this.isJoined) counts.errors += 1;
       this.#runningCalls -= 1;
-      this.#reply(message, reply);
+      this.#reply(message, reply, startMs);
     });
   }
 
@@ -415,10 +417,10 @@ export class Channel implements ChannelView {
     for (const message of this.#events?.take() ?? []) this.#reply(message, reply);
   }
 
-  #reply(message: ClientMessage, reply: Reply): void {
+  #reply(message: ClientMessage, reply: Reply, startMs?: number): void {
     const { ref, weight = 1 } = message;
     if (reply.status === "error" && reply.json.includes('"code":"INVALID_ARGUMENT"'))
-      this.owner.onInvalid(message);
+      this.owner.onInvalid(message, startMs === undefined ? 0 : monotonicMs() - startMs);
     if (this.#phase === "ended") return;
     const { topic } = this;
     let sendable = reply;

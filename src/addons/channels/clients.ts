@@ -2,6 +2,7 @@ import type { IncomingMessage } from "node:http";
 import { nextMicrotask, pause } from "../../kernel/clock.ts";
 import { type Gauges, sumOf } from "../../kernel/gauges.ts";
 import { realClock } from "../../kernel/real-clock.ts";
+import { refusalIn } from "../../kernel/refusal.ts";
 import { SetsByKey } from "../../kernel/sets-by-key.ts";
 import { isThenable } from "../../kernel/user-code.ts";
 import { accountOf, NodeBudget } from "./budgets.ts";
@@ -15,11 +16,11 @@ import {
 } from "./connection.ts";
 import type { Settings } from "./options.ts";
 import { ORIGIN_WARNINGS, type OriginVerdict } from "./origin.ts";
-import { refusalIn } from "./reply.ts";
 import { connectRequest, isCurrentClient, speaksVersion } from "./request.ts";
 import type { Services } from "./services.ts";
 import type { RefusalCause } from "./stats.ts";
 import { monotonicMs, wallMs, withinConnectMs } from "./system.ts";
+import type { Backlog } from "./topic-inbox.ts";
 import type { ConnectRequest, User } from "./types.ts";
 
 /** A lower `expiresMs` is in 1973 or before, and so is a duration or in seconds. */
@@ -105,8 +106,8 @@ export class Clients implements ConnectionOwner {
     if (login !== undefined) nextMicrotask(() => login.abort());
   }
 
-  disconnect(userId: string): void {
-    for (const connection of this.#byUser.get(userId)) connection.close("disconnected");
+  disconnect(userId: string, backlogsOf?: (channels: Channel[]) => Backlog[]): void {
+    for (const connection of this.#byUser.get(userId)) connection.disconnect(backlogsOf);
     if (this.#pending === 0) return;
     const nowMs = monotonicMs();
     this.#disconnectedAtMs.delete(userId);

@@ -16,6 +16,7 @@ import type { Services } from "./services.ts";
 import { ChannelSession, type SessionEffect, type SessionInput } from "./session.ts";
 import type { CloseCause, RefusalCause } from "./stats.ts";
 import { monotonicMs, wallMs } from "./system.ts";
+import type { Backlog } from "./topic-inbox.ts";
 import type { ConnectRequest, User } from "./types.ts";
 import { decodeText, encode, HEARTBEAT_TOPIC } from "./wire.ts";
 
@@ -106,6 +107,8 @@ export class ClientConnection implements ChannelOwner, FrameQueueOwner {
   /** `draining`: new frames are ignored, and the connection closes once its events are answered. */
   #phase: "open" | "draining" | "closed" = "open";
   #cause: CloseCause | undefined;
+  /** Set by `disconnect`. Nothing else is sent from then on. */
+  #backlogs: readonly Backlog[] | undefined;
   #cancelExpiry: Cancel | undefined;
   #cancelDrain: Cancel | undefined;
 
@@ -195,6 +198,7 @@ export class ClientConnection implements ChannelOwner, FrameQueueOwner {
 
   send(frame: Frame): void {
     if (this.#phase === "closed" || this.#closeIfExpired()) return;
+    if (this.#backlogs?.some((backlog) => backlog.isDelivering()) === false) return;
     this.#budget.onSent(frame);
     this.#transport.send(frame);
   }
@@ -213,8 +217,8 @@ export class ClientConnection implements ChannelOwner, FrameQueueOwner {
     }
   }
 
-  onInvalid({ values = 0 }: ClientMessage): void {
-    this.#budget.onInvalid(values);
+  onInvalid({ values = 0 }: ClientMessage, ms: number): void {
+    this.#budget.onInvalid(values, ms);
   }
 
   report(input: SessionInput): void {
@@ -242,7 +246,7 @@ export class ClientConnection implements ChannelOwner, FrameQueueOwner {
   /** Closes the connection when its events are answered and the replies are sent, or after `timeoutMs`. */
   drain(timeoutMs: number): void {
     this.#frames.flush();
-    if (this.#phase !== "open") return;
+    if (this.#phase !== "open" || this.#backlogs !== undefined) return;
     this.#phase = "draining";
     this.#frames.close();
     this.#cancelDrain = realClock.after(timeoutMs, () => this.close("restart"));
@@ -254,12 +258,28 @@ export class ClientConnection implements ChannelOwner, FrameQueueOwner {
       this.close("restart");
   }
 
+  /** Revokes the user at once. Closes the connection when its backlogs are delivered, or after `closeMs`. */
+  disconnect(backlogsOf?: (channels: Channel[]) => Backlog[]): void {
+    if (this.#backlogs !== undefined) return;
+    const close = (): void => this.close("disconnected");
+    this.#backlogs = (this.isClosed ? undefined : backlogsOf?.([...this.channels.values()])) ?? [];
+    if (this.#backlogs.length === 0) {
+      close();
+      return;
+    }
+    this.#cause = "disconnected";
+    this.#frames.close();
+    this.#cancelDrain?.();
+    this.#cancelDrain = realClock.after(this.#services.limits.closeMs, close);
+    void Promise.all(this.#backlogs.map(({ delivered }) => delivered)).then(close);
+  }
+
   /** Closes the connection from the server's side. Idempotent. */
   close(cause: CloseCause): void {
     // Events that a closed connection left behind must not start after a `disconnect` either.
     if (cause === "disconnected") this.#cause = cause;
     if (this.#phase === "closed") return;
-    this.#cause = cause;
+    this.#cause ??= cause;
     const { counts, limits, logger } = this.#services;
     counts.closed[cause] += 1;
     // If the server sends too much at once, this repeats after every reconnect.

@@ -1,10 +1,11 @@
 import { InvalidArgumentError } from "../../kernel/errors.ts";
 import { quote } from "../../kernel/quote.ts";
+import { refusalIn } from "../../kernel/refusal.ts";
 import { isThenable } from "../../kernel/user-code.ts";
 import type { ChannelView } from "./channel-types.ts";
 import type { AcceptedEvent, AnyContext } from "./definitions.ts";
 import type { ClientMessage } from "./messages.ts";
-import { errorReply, FAILED, isForClient, NOT_STARTED, okReply, type Reply, refusalIn } from "./reply.ts";
+import { errorReply, FAILED, isForClient, NOT_STARTED, okReply, type Reply } from "./reply.ts";
 import { validate } from "./schema.ts";
 
 /** Validates an event and runs its handler. Never throws or rejects. */

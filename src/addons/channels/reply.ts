@@ -17,8 +17,6 @@ interface ClientError {
 
 /** A reason must fit in the smallest `outboundBytes`, even if JSON escapes each character. */
 const MAX_REASON_CHARS = 500;
-/** A chain of causes may be circular. */
-const MAX_NESTED_CALLS = 10;
 /** The path of the errors of `checked`, which are about the caller's own input. */
 const INPUT_PATH = /^input\b/;
 
@@ -46,17 +44,6 @@ export function isForClient(error: unknown): error is ClientError {
     error instanceof RollcallError || (name === "InvalidArgumentError" && (expected ?? path) !== undefined);
   // A path that may be secret does not cross the bus. The message starts with the harmless part of it.
   return !isRollcalls || isFromApplication === true || INPUT_PATH.test(String(path ?? message));
-}
-
-/** Returns the `REFUSED` error that the application has thrown, here or in an object, service or process that it has called. */
-export function refusalIn(error: unknown): ClientError | undefined {
-  let thrown = error;
-  for (let depth = 0; depth < MAX_NESTED_CALLS; depth += 1) {
-    const { cause, code } = looseFields<"cause" | "code">(thrown);
-    if (code !== "CALL_FAILED") break;
-    thrown = cause;
-  }
-  return isForClient(thrown) && thrown.code === "REFUSED" ? thrown : undefined;
 }
 
 /** Returns the text of a refusal as clients get it, or undefined if there is none. */

@@ -1,5 +1,5 @@
 import type { Server } from "node:net";
-import { createPresence, createPubSub, type Process, type PubSub, type Subscription } from "../../index.ts";
+import { createPresence, createPubSub, type Process, type PubSub } from "../../index.ts";
 import { pause, waitAtMost } from "../../kernel/clock.ts";
 import { announce, exposeGauges, type Gauges } from "../../kernel/gauges.ts";
 import { asInternal, CHANNELS_GROUP_PREFIX, WARN_IF_SLOW } from "../../kernel/internal.ts";
@@ -20,11 +20,9 @@ import { type ChannelStats, zeroCounts } from "./stats.ts";
 import { monotonicMs, randomText } from "./system.ts";
 import { Topics } from "./topics.ts";
 import { UserObjects } from "./user-objects.ts";
+import { UsersTopic } from "./users-topic.ts";
 import { WebSocketHttp } from "./websocket-http.ts";
-import { HEARTBEAT_TOPIC } from "./wire.ts";
 
-/** Nodes broadcast the ids of disconnected users here, and messages for one user. No channel can have this topic. */
-const USERS_TOPIC = HEARTBEAT_TOPIC;
 /** Draining closes a tenth of the connections every 50 ms, but at most 2,000 a second unless a deadline needs more. */
 const DRAIN_BATCHES = 10;
 const MAX_DRAIN_BATCH = 100;
@@ -37,7 +35,7 @@ export class ChannelServer {
   readonly services: Services;
   readonly #settings: Settings;
   readonly #pubsub: PubSub;
-  readonly #users: Subscription;
+  readonly #users: UsersTopic;
   /** Receives the node's `draining` notice. */
   readonly #process: Process;
   readonly #clients: Clients;
@@ -70,11 +68,7 @@ export class ChannelServer {
       upgrade: (...upgrade) => void this.#webSockets.handle(...upgrade),
     };
     node.groups.join(CHANNELS_GROUP_PREFIX + name, this.#process);
-    const receive = (message: unknown): void => {
-      if (typeof message === "string") this.#clients.disconnect(message);
-      else this.services.members.receive(message);
-    };
-    this.#users = this.#pubsub.subscribe(USERS_TOPIC, receive, asInternal({}));
+    this.#users = new UsersTopic(this.#pubsub, this.services, this.#clients);
     exposeGauges(this.services, (gauges) => this.#readGauges(gauges));
     void node.closed.then(() => this.close());
   }
@@ -86,8 +80,7 @@ export class ChannelServer {
   }
 
   disconnect(userId: string): void {
-    this.#clients.disconnect(userId);
-    this.#pubsub.broadcastFrom(this.#users, USERS_TOPIC, userId);
+    this.#users.disconnect(userId, this.#history?.ends(this.#settings.limits.closeMs / 2));
   }
 
   async drain(): Promise<void> {
@@ -130,7 +123,7 @@ export class ChannelServer {
     const presence = createPresence(this.#pubsub);
     const members: Members = new Members({
       publishInTopic: (message) => topics.publish(message.topic, message),
-      publishToAll: (message) => this.#pubsub.broadcastFrom(this.#users, USERS_TOPIC, message),
+      publishToAll: (message) => this.#users.publish(message),
     });
     const topics = new Topics({ node, pubsub: this.#pubsub, sender: this.#process, members, limits, logger });
     const userObjects = new UserObjects(node, realClock, limits.historyMs);
@@ -203,7 +196,7 @@ export class ChannelServer {
     for (const connection of this.#clients.connections) connection.close("restart");
     await this.#clients.ended();
     await this.#flush();
-    this.#users.unsubscribe();
+    this.#users.close();
     this.#process.exit({ kind: "normal" });
     await this.#history?.close().catch((error: unknown) => {
       this.#settings.logger.warn({ error }, "Cannot stop hosting the histories.");

@@ -1,10 +1,10 @@
-import type { ClusterNode, Logger, Process, PubSub, Subscription } from "../../index.ts";
+import type { ClusterNode, Logger, Process, PubSub } from "../../index.ts";
 import { TimeoutError } from "../../kernel/errors.ts";
-import { asInternal } from "../../kernel/internal.ts";
 import { type FeedSubscription, subscribeShared } from "./feed.ts";
 import type { ChannelLimits } from "./limits.ts";
 import type { Members } from "./members.ts";
 import type { Frame } from "./messages.ts";
+import { type Backlog, TopicInbox } from "./topic-inbox.ts";
 import { encodeBroadcast } from "./wire.ts";
 
 /** A client's connection, as a topic sees it. */
@@ -13,7 +13,7 @@ export interface Receiver {
 }
 
 interface Topic {
-  readonly subscription: Subscription;
+  readonly inbox: TopicInbox;
   readonly receivers: Set<Receiver>;
   /** Includes the joins that still wait for `ready`. */
   subscriptions: number;
@@ -54,7 +54,7 @@ export class Topics {
       ready: topic.ready,
       start: () => topic.receivers.add(receiver),
       leave: () => topic.receivers.delete(receiver),
-      close: () => topic.subscription.unsubscribe(),
+      close: () => topic.inbox.close(),
     });
   }
 
@@ -71,17 +71,19 @@ export class Topics {
   /** Sends a message to the other nodes that have clients in the topic. @throws what `PubSub.broadcast` throws */
   publish(name: string, message: unknown): void {
     const { pubsub, sender } = this.#parts;
-    pubsub.broadcastFrom(this.#topics.get(name)?.subscription ?? sender, name, message);
+    pubsub.broadcastFrom(this.#topics.get(name)?.inbox.subscription ?? sender, name, message);
+  }
+
+  backlogOf(name: string): Backlog | undefined {
+    return this.#topics.get(name)?.inbox.backlog();
   }
 
   #open(name: string): Topic {
     const { limits, pubsub } = this.#parts;
-    const subscription = pubsub.subscribe(
-      name,
-      (message, { missed }) => this.#received(name, message, missed),
-      asInternal({ mailbox: limits.mailbox }),
-    );
-    const topic: Topic = { subscription, receivers: new Set(), subscriptions: 0, ready: undefined };
+    const inbox = new TopicInbox(pubsub, name, (message, missed) => this.#received(name, message, missed), {
+      mailbox: limits.mailbox,
+    });
+    const topic: Topic = { inbox, receivers: new Set(), subscriptions: 0, ready: undefined };
     topic.ready = this.#settled().then(() => {
       topic.ready = undefined;
     });

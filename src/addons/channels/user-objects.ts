@@ -60,7 +60,7 @@ export class UserObjects {
     if (this.#charges.get(nameOf(type, key))?.clients.size) return;
     const isYielding = share !== undefined && share.yieldsUntilMs > monotonicNow(this.#clock);
     try {
-      const full = checkShare(this.#node, type, { ...NO_SHARE, ...share, isYielding }, 0);
+      const full = checkShare(this.#node, type, key, { ...NO_SHARE, ...share, isYielding }, 0);
       if (full !== undefined) this.#displace(type, share?.open.size ?? 0, full);
     } catch (error) {
       throw error instanceof LimitExceededError
@@ -73,7 +73,7 @@ export class UserObjects {
   checkGrowth(type: string, key: string, bytes: number, maxBytes: number): void {
     const charge = this.#charges.get(nameOf(type, key));
     if (charge?.share.open.has(charge) && charge.stateBytes < maxBytes)
-      checkShare(this.#node, type, { ...charge.share, isYielding: false }, bytes);
+      checkShare(this.#node, type, key, { ...charge.share, isYielding: false }, bytes);
   }
 
   /** Counts more bytes for an object, up to a total of `maxBytes`. */

@@ -17,9 +17,10 @@ const SHARE = {
   /** Objects without a store cannot be evicted. New ones are refused first, so that existing ones can still grow. */
   storelessStart: 3 / 4,
   storelessGrowth: 7 / 8,
-  /** If a large user is active above this, the others may start objects up to `storelessReserve`. That user may not. */
+  /** If a large user is active above this, the others may start and enlarge objects up to the next two. That user may not. */
   storelessCrowded: 21 / 32,
-  storelessReserve: 27 / 32,
+  storelessStartReserve: 15 / 16,
+  storelessGrowthReserve: 31 / 32,
   /** A handed-over state is lost if it is refused, so this limit fits the states of two full nodes. */
   handover: 3 / 2,
 } as const;
@@ -139,7 +140,7 @@ export class ObjectMemory {
   admitsStoreless(use: "storelessStart" | "storelessGrowth", bytes: number): boolean {
     this.#isReserveOpen &&= !this.fitsStoreless("storelessCrowded", -this.viewed.storelessBytes);
     if (this.fitsStoreless(use, bytes)) return true;
-    const mostUse = use === "storelessStart" && this.#isReserveOpen ? "storelessReserve" : use;
+    const mostUse = this.#isReserveOpen ? (`${use}Reserve` as const) : use;
     if (!this.fitsStoreless(mostUse, bytes - this.viewed.storelessBytes)) return false;
     if (this.#overdrawn !== "storelessStart") this.#overdrawn = use;
     this.#passSoon();
@@ -159,14 +160,15 @@ export class ObjectMemory {
    * Checks a user who holds much of the memory. That may be all guests together, so it gets as much as any caller would without it.
    * The reserve for the others lies above that.
    *
+   * @param use undefined for an object with a store
    * @throws LimitExceededError if the node would be full with these bytes, and evictions do not help
    */
-  checkLargeUser(bytes: number, what: string): void {
+  checkLargeUser(use: "storelessStart" | "storelessGrowth" | undefined, bytes: number, what: string): void {
     const netBytes = bytes - this.viewed.storelessBytes;
     this.#isReserveOpen ||= !this.fitsStoreless("storelessCrowded", netBytes);
     if (
       this.isFull(netBytes - this.stoppingBytes - this.#deferred.bytes) ||
-      !this.fitsStoreless("storelessStart", netBytes)
+      (use !== undefined && !this.fitsStoreless(use, netBytes))
     )
       throw this.#budget.error(what);
   }

@@ -209,6 +209,7 @@ export class Objects {
     type: string,
     { bytes, isYielding, objects }: ObjectShare,
     addedBytes: number,
+    key: string,
   ): FullLimit | undefined {
     const { maxWatches, memory } = this.#cluster;
     const what = "The node is nearly full, and one user has caused much of that";
@@ -218,9 +219,13 @@ export class Objects {
         throw new LimitExceededError(limit, allowed, what);
       return used >= allowed ? { limit, allowed, largeObjects: reserve } : undefined;
     };
-    if (bytes > memory.used * RESERVE) memory.checkLargeUser(addedBytes, what);
-    const fullWatches = checkCount("objectWatches", this.#watches.size, maxWatches);
     const host = this.#hosts.get(type);
+    const startsHere = host?.wouldStart(key) === true;
+    if (host !== undefined && bytes > memory.used * RESERVE && (startsHere || addedBytes > 0)) {
+      const use = startsHere ? "storelessStart" : "storelessGrowth";
+      memory.checkLargeUser(host.store === undefined ? use : undefined, addedBytes, what);
+    }
+    const fullWatches = checkCount("objectWatches", this.#watches.size, maxWatches);
     const fullObjects =
       host && checkCount("maxObjects", host.table.size - memory.viewed.countOf(type), host.maxObjects);
     return fullObjects ?? fullWatches;

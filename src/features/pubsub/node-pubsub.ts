@@ -2,7 +2,7 @@ import type { AbortListeners } from "../../kernel/abort-listeners.ts";
 import { describeValue } from "../../kernel/describe.ts";
 import { InvalidArgumentError, LimitExceededError } from "../../kernel/errors.ts";
 import { checkNodeId, isPrivatePid, type NodeId, type Pid } from "../../kernel/ids.ts";
-import { isInternal } from "../../kernel/internal.ts";
+import { filterOf, isInternal } from "../../kernel/internal.ts";
 import { printAs } from "../../kernel/print.ts";
 import { quote } from "../../kernel/quote.ts";
 import { formatPath, type MessageValidator, showPath, valueAtPath } from "../../kernel/schema.ts";
@@ -159,7 +159,8 @@ export class NodePubSub implements PubSub {
       core.limits.mailbox,
     );
     const describe = () => ({ callback: "listener", subject: `topic ${quote(topic)}`, details: { topic } });
-    return spawnProcess(core, { ...settings, describe, isPrivate: isInternal(options) });
+    const filter = filterOf(options ?? {});
+    return spawnProcess(core, { ...settings, describe, filter, isPrivate: isInternal(options) });
   }
 
   /** Reports a listener's error like a handler's, but with the topic, because users do not know the listener's pid. */

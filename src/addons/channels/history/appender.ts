@@ -1,11 +1,11 @@
 import { BusClosedError, LimitExceededError, TimeoutError } from "../../../index.ts";
-import { monotonicNow, pause } from "../../../kernel/clock.ts";
+import { monotonicNow, pause, waitAtMost } from "../../../kernel/clock.ts";
 import { evictOldest } from "../../../kernel/evict-oldest.ts";
 import type { Gauges } from "../../../kernel/gauges.ts";
 import { asInternal } from "../../../kernel/internal.ts";
 import { exponentialBackoff } from "../../../kernel/random.ts";
 import type { FeedParts } from "../feed.ts";
-import { bytesOf, type LogType, type Message } from "./log.ts";
+import { bytesOf, type LogType, type Message, parseCursor } from "./log.ts";
 
 const BATCH_BYTES = 32_768;
 /** A broadcast fails if it is not saved within this time. */
@@ -17,6 +17,8 @@ const RETRY_MS = { first: 25, last: 500 } as const;
 const ENTRY_BYTES = 256;
 /** A cursor is needed only for the moment in which other nodes may lack its message. */
 const MAX_SAVED_CURSORS = 1_000;
+/** Every `disconnect` sends the result of `ends` to all nodes, so it has only the latest topics. */
+const ENDS = { topics: 256, savedWithinMs: 5_000 } as const;
 
 export interface AppendLimits {
   readonly historyBytes: number;
@@ -27,8 +29,15 @@ interface Entry {
   readonly message: Message;
   readonly bytes: number;
   readonly expiresAtMs: number;
-  readonly resolve: () => void;
+  readonly resolve: (cursor: string | undefined) => void;
   readonly reject: (error: unknown) => void;
+}
+
+/** The unsaved broadcasts of one topic. */
+interface Writing {
+  readonly queue: Entry[];
+  readonly done: Promise<void>;
+  readonly last: Promise<string | undefined>;
 }
 
 /** Writes this node's broadcasts to the logs. Each topic has one append in flight, which keeps their order. */
@@ -37,9 +46,9 @@ export class Appender {
   readonly #type: LogType;
   readonly #limits: AppendLimits;
   readonly #writer: string;
-  readonly #topics = new Map<string, { readonly queue: Entry[]; readonly done: Promise<void> }>();
+  readonly #topics = new Map<string, Writing>();
   /** By topic, the most recent last. */
-  readonly #savedCursors = new Map<string, string>();
+  readonly #savedCursors = new Map<string, readonly [cursor: string, atMs: number]>();
   #batches = 0;
   #bytes = 0;
 
@@ -51,40 +60,42 @@ export class Appender {
     this.#writer = writer;
   }
 
-  append(topic: string, message: Message): Promise<void> {
+  /** Resolves with the message's cursor, unless a node of 0.2.0 has saved it. @throws LimitExceededError */
+  append(topic: string, message: Message): Promise<string | undefined> {
     const { historyBytes, historyQueueBytes } = this.#limits;
     const bytes = bytesOf(message);
-    return new Promise((resolve, reject) => {
-      if (bytes > historyBytes)
-        throw new LimitExceededError(
-          "historyBytes",
-          historyBytes,
-          "The message is too large for the history",
-        );
-      if (this.#bytes + bytes > historyQueueBytes)
-        throw new LimitExceededError(
-          "historyQueueBytes",
-          historyQueueBytes,
-          "Too many broadcasts are unsaved",
-        );
-      this.#bytes += bytes + ENTRY_BYTES;
-      const entry = {
-        message,
-        bytes,
-        expiresAtMs: monotonicNow(this.#parts.clock) + APPEND_MS,
-        resolve,
-        reject,
-      };
-      const running = this.#topics.get(topic);
-      const queue = running?.queue ?? [];
-      queue.push(entry);
-      if (running === undefined) this.#topics.set(topic, { queue, done: this.#writeAll(topic, queue) });
+    if (bytes > historyBytes)
+      throw new LimitExceededError("historyBytes", historyBytes, "The message is too large for the history");
+    if (this.#bytes + bytes > historyQueueBytes)
+      throw new LimitExceededError("historyQueueBytes", historyQueueBytes, "Too many broadcasts are unsaved");
+    this.#bytes += bytes + ENTRY_BYTES;
+    const expiresAtMs = monotonicNow(this.#parts.clock) + APPEND_MS;
+    const running = this.#topics.get(topic);
+    const queue = running?.queue ?? [];
+    const last = new Promise<string | undefined>((resolve, reject) => {
+      queue.push({ message, bytes, expiresAtMs, resolve, reject });
     });
+    this.#topics.set(topic, { queue, done: running?.done ?? this.#writeAll(topic, queue), last });
+    return last;
   }
 
   /** Returns the end of the log as of this node's last append, if that was recent. */
   lastSaved(topic: string): string | undefined {
-    return this.#savedCursors.get(topic);
+    return this.#savedCursors.get(topic)?.[0];
+  }
+
+  /** Resolves with the cursor of each topic's last broadcast so far. It waits at most `withinMs` for those that are unsaved. */
+  async ends(withinMs: number): Promise<ReadonlyMap<string, string>> {
+    const { clock } = this.#parts;
+    const sinceMs = monotonicNow(clock) - ENDS.savedWithinMs;
+    const ends = new Map<string, string>();
+    for (const [topic, [cursor, atMs]] of [...this.#savedCursors].slice(-ENDS.topics))
+      if (atMs > sinceMs) ends.set(topic, cursor);
+    const unsaved = [...this.#topics]
+      .slice(-ENDS.topics)
+      .map(([topic, { last }]) => last.then((cursor) => cursor && ends.set(topic, cursor)));
+    await waitAtMost(clock, withinMs, Promise.allSettled(unsaved));
+    return ends;
   }
 
   async flushed(): Promise<void> {
@@ -131,9 +142,12 @@ export class Appender {
           .object(this.#type, topic, asInternal({ timeoutMs }))
           .append(this.#writer, number, messages);
         this.#savedCursors.delete(topic);
-        if (cursor !== undefined) this.#savedCursors.set(topic, cursor);
+        if (cursor !== undefined) this.#savedCursors.set(topic, [cursor, monotonicNow(clock)]);
         evictOldest(this.#savedCursors, MAX_SAVED_CURSORS);
-        for (const entry of this.#take(batch, batch.length)) entry.resolve();
+        const [tag, lastIndex] = parseCursor(cursor ?? "");
+        const firstIndex = lastIndex + 1 - batch.length;
+        for (const [index, entry] of this.#take(batch, batch.length).entries())
+          entry.resolve(cursor && `${tag}.${firstIndex + index}`);
       } catch (cause) {
         if (isFinal(cause)) for (const entry of this.#take(batch, batch.length)) entry.reject(cause);
         const remainingMs = (batch[0]?.expiresAtMs ?? 0) - monotonicNow(clock);

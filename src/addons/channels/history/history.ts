@@ -5,6 +5,7 @@ import type { Gauges } from "../../../kernel/gauges.ts";
 import { asInternal } from "../../../kernel/internal.ts";
 import { exponentialBackoff } from "../../../kernel/random.ts";
 import { type FeedParts, type FeedSubscription, type Subscriber, subscribeShared } from "../feed.ts";
+import { andThen } from "../schema.ts";
 import { Appender, type AppendLimits } from "./appender.ts";
 import { defineLog, type LogType, parseBatch, withSender } from "./log.ts";
 import { type Joiner, Mirror } from "./mirror.ts";
@@ -66,7 +67,7 @@ export class History {
     const growth = [this.#type.name, topic, json.length, limits.historyBytes] as const;
     userObjects.checkGrowth(...growth);
     userObjects.grow(...growth);
-    return this.#appender.append(topic, [event, sender === undefined ? json : withSender(json, sender)]);
+    await this.#appender.append(topic, [event, sender === undefined ? json : withSender(json, sender)]);
   }
 
   /** @throws LimitExceededError, or what `node.watch` throws */
@@ -103,32 +104,38 @@ export class History {
     return this.#appender.lastSaved(topic);
   }
 
+  ends(withinMs: number): Promise<ReadonlyMap<string, string>> {
+    return this.#appender.ends(withinMs);
+  }
+
   /**
-   * Passes to `push` what a subscriber lacks up to the cursor `end`, and nothing later. The subscriber must leave right after this call.
+   * Passes to `push` what a subscriber lacks up to the cursor `end`. The subscriber gets nothing else after this call, and must leave.
    *
    * @returns a promise, which never rejects, if the messages have to be read first
    */
   catchUp(
     topic: string,
     subscriber: Subscriber,
-    end: string,
+    end: string | Promise<string | undefined>,
     push: Subscriber["push"],
   ): Promise<void> | undefined {
     const reader = this.#readers.get(topic);
     const position = reader?.mirror.remove(subscriber);
     if (reader === undefined || position === undefined) return undefined;
-    const { leave, ready } = subscribeShared(this.#readers, topic, reader, {
-      ready: reader.prepare({ ...position, since: end, firstRead: reader.reads + 1 }),
+    const { leave } = subscribeShared(this.#readers, topic, reader, {
+      ready: undefined,
       start() {},
       leave() {},
       close: () => reader.close(),
     });
-    const replay = (): void => {
-      reader.mirror.replayUntil({ ...position, subscriber: { owner: subscriber.owner, push } }, end);
-      leave();
+    const replay = (cursor: string | undefined): Promise<void> | void => {
+      if (cursor === undefined) return leave();
+      return andThen(reader.prepare({ ...position, since: cursor, firstRead: reader.reads + 1 }), () => {
+        reader.mirror.replayUntil({ ...position, subscriber: { owner: subscriber.owner, push } }, cursor);
+        leave();
+      });
     };
-    if (ready === undefined) replay();
-    return ready?.then(replay);
+    return andThen(end, replay) ?? undefined;
   }
 
   /** Resolves when all broadcasts so far are saved or have failed. */

@@ -51,6 +51,11 @@ export function cursorOf({ messages, tag }: Batch, index = messages.length - 1):
   return `${tag}.${index}`;
 }
 
+export function parseCursor(cursor: string): readonly [tag: string, index: number] {
+  const [tag = "", index] = cursor.split(".", 2);
+  return [tag, Number(index)];
+}
+
 /**
  * Puts the sender into the payload, the only part of a message that nodes of 0.2.0 store and forward unchanged. It takes the
  * reserved name `_cursor`, which those nodes override before a client sees it.

@@ -1,5 +1,5 @@
 import type { Subscriber } from "../feed.ts";
-import { type Batch, cursorOf, type Message, type Page, splitSender } from "./log.ts";
+import { type Batch, cursorOf, type Message, type Page, parseCursor, splitSender } from "./log.ts";
 
 /** A client that is not yet receiving the log's new messages. */
 export interface Joiner {
@@ -109,13 +109,14 @@ export class Mirror {
     return current === undefined ? waiting : { ...current, since: this.#head };
   }
 
-  /** Sends the messages after `since` up to the end of a batch, or nothing if this copy has no such run. */
+  /** Sends the messages after `since` up to `end`, or nothing if this copy has no such run. */
   replayUntil(joiner: Joiner, end: string): void {
     const { since } = joiner;
     if (since === undefined || since === end || !this.#has(since) || !this.#has(end)) return;
     const tags = [...this.#batches.keys()];
-    const placeOf = (cursor: string): number => tags.indexOf(parseCursor(cursor)[0]);
-    if (placeOf(since) <= placeOf(end)) this.#replay(joiner, end);
+    const [[tag, index], [endTag, endIndex]] = [parseCursor(since), parseCursor(end)];
+    if (tag === endTag ? index < endIndex : tags.indexOf(tag) <= tags.indexOf(endTag))
+      this.#replay(joiner, end);
   }
 
   /** Applies the result of a read after `head`. Reads are numbered from 1. */
@@ -182,11 +183,6 @@ export class Mirror {
     }
     return rest;
   }
-}
-
-function parseCursor(cursor: string): readonly [tag: string, index: number] {
-  const [tag = "", index] = cursor.split(".", 2);
-  return [tag, Number(index)];
 }
 
 function toDelivery([event, stored]: Message, cursor: string): Delivery {

@@ -5,6 +5,7 @@ import { monotonicNow } from "../../../kernel/clock.ts";
 import { InvalidArgumentError } from "../../../kernel/errors.ts";
 import { evictOldest } from "../../../kernel/evict-oldest.ts";
 import { type CallSequence, inSequence } from "../../../kernel/internal.ts";
+import { refusalIn } from "../../../kernel/refusal.ts";
 import { Value } from "../../../kernel/value.ts";
 import { type FeedConnection, type FeedParts, type FeedSubscription, subscribeShared } from "../feed.ts";
 import { isPlainObject } from "../json.ts";
@@ -228,7 +229,7 @@ export class LiveObjects {
       if (error === sequence.ended.reason) return errorReply(undefined, "unknown");
       // Only what the object itself threw can be meant for the client.
       const thrown = error instanceof CallFailedError && error.outcome !== "none" ? error.cause : undefined;
-      const shown = isForClient(thrown) ? thrown : undefined;
+      const shown = isForClient(thrown) ? thrown : refusalIn(thrown);
       if (shown === undefined)
         logger.warn({ object: type.name, key, call: name, error }, "A client's call to an object failed.");
       const isKnown = !hasRun && ageMs === undefined && error instanceof RollcallError;

@@ -53,6 +53,7 @@ import { StateRequests } from "./states/state-requests.ts";
 import { reportWithStore } from "./store-check.ts";
 import type { StoreProbe } from "./store-probe.ts";
 import { TypeObserver } from "./type-observer.ts";
+import { WatchedStates } from "./watched-states.ts";
 
 /** Effectively unlimited, so that calls wait in their objects' queues and not in the mailbox of the host process. */
 const HOST_CONCURRENCY = 1_000_000;
@@ -72,6 +73,7 @@ export class TypeHost
   readonly probe: CycleProbe;
   readonly table: ObjectTable;
   readonly observer: TypeObserver;
+  readonly watchedStates: WatchedStates | undefined;
   runningTurns = 0;
   readonly #settings: HostSettings;
   readonly #process: Process;
@@ -103,6 +105,8 @@ export class TypeHost
     this.#placement = new Placement(settings.type);
     this.#rejoins = cluster.rejoins();
     this.#splits = new SplitDetector(cluster);
+    this.watchedStates =
+      this.store && new WatchedStates(this.store, cluster.clock, () => this.#splits.mayBeSplit);
     this.table = new ObjectTable(this);
     this.observer = new TypeObserver(cluster, settings, (id) => this.table.slotOf(id)?.turns);
     this.#process = cluster.spawn((message, context) => this.#handle(readRequest(message), context), {
@@ -239,6 +243,15 @@ export class TypeHost
 
   onSend(answer: Promise<unknown>): void {
     this.#departure?.onSend(answer);
+  }
+
+  /** True if the object is not running, and a request would start it on this node. */
+  wouldStart(key: Key): boolean {
+    const shard = this.#shardOf(key);
+    return (
+      this.ownerOf(shard) === this.#process.pid &&
+      this.table.slotOf({ type: this.type, key, shard }) === undefined
+    );
   }
 
   tokenOf(shard: number): bigint | undefined {

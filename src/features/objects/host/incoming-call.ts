@@ -1,5 +1,6 @@
 import { monotonicNow } from "../../../kernel/clock.ts";
 import { plainView } from "../../../kernel/msgpack.ts";
+import { refusalIn } from "../../../kernel/refusal.ts";
 import { attachSpan } from "../../../kernel/span-context.ts";
 import { isTraceContext } from "../../../kernel/telemetry.ts";
 import { Envelope, Value } from "../../../kernel/value.ts";
@@ -35,6 +36,7 @@ import { refusalOf, timeoutRefusal } from "./activation/turn-backlog.ts";
 import { WaitingReads } from "./activation/waiting-reads.ts";
 import { type PendingRequest, replyDeadline } from "./starting-object.ts";
 import type { TypeObserver } from "./type-observer.ts";
+import type { WatchedStates } from "./watched-states.ts";
 
 /** Bytes of the array header and reply kind that precede a read's result. The size limit is checked on the whole reply. */
 const READ_OVERHEAD_BYTES = 2;
@@ -45,6 +47,7 @@ interface CallHost {
   readonly cluster: Cluster;
   readonly definition: AnyDefinition;
   readonly observer: TypeObserver;
+  readonly watchedStates: WatchedStates | undefined;
 }
 
 /** An incoming call or read on the host's side, from its admission until its reply. */
@@ -72,13 +75,14 @@ export class IncomingCall implements PendingRequest, Turn {
   #args: Uint8Array;
   #onSentBack: (() => void) | undefined;
   readonly #cluster: Cluster;
+  readonly #watchedStates: WatchedStates | undefined;
   readonly #type: string;
   #activation: Activation | undefined;
   #resolve: (answer: HostReply | Envelope<HostReply>) => void = () => undefined;
   #reject: (error: unknown) => void = () => undefined;
 
   constructor(
-    { cluster, definition, observer }: CallHost,
+    { cluster, definition, observer, watchedStates }: CallHost,
     [, key, method, args, id, chain, , , ageMs, watch, parent, isMarked, sequence]: CallRequest,
     context: HandlerContext,
     type: string,
@@ -106,6 +110,7 @@ export class IncomingCall implements PendingRequest, Turn {
     this.caller = caller;
     this.#args = args;
     this.#cluster = cluster;
+    this.#watchedStates = watchedStates;
     this.#type = type;
     this.#onSentBack = onSentBack;
     this.answered = new Promise((resolve, reject) => {
@@ -136,7 +141,7 @@ export class IncomingCall implements PendingRequest, Turn {
     if (Object.hasOwn(this.#definition.calls, this.name) || activation.state.isDeleted)
       this.#queue(activation);
     else if (this.#watch !== undefined) {
-      activation.waitingReads ??= new WaitingReads(this.#cluster, activation);
+      activation.waitingReads ??= new WaitingReads(this.#cluster, activation, this.#watchedStates);
       activation.waitingReads.add(this, this.#watch);
     } else if (runQueue.tryTake()) this.#read(activation);
     else this.readSoon();
@@ -180,8 +185,9 @@ export class IncomingCall implements PendingRequest, Turn {
   }
 
   fail(error: unknown, hasSaved: boolean): void {
+    // A saved error loses its causes, and a repeat must still show the client a refusal among them.
     if (this.#sequence !== undefined && this.id !== undefined && this.#phase === "running")
-      this.#activation?.state.saveFailure(failureOf(this.id, error, hasSaved));
+      this.#activation?.state.saveFailure(failureOf(this.id, refusalIn(error) ?? error, hasSaved));
     // Wait for pending saves, because the error may reveal changes made by earlier calls.
     this.#activation?.saver.whenSaved(
       () => {

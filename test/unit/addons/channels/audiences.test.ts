@@ -1,6 +1,6 @@
 import { beforeEach, describe, expect, test, vi } from "vitest";
 import { z } from "zod";
-import { defineObject } from "../../../../src/index.ts";
+import { checked, defineObject } from "../../../../src/index.ts";
 import { failed, ok, refusal, twoServers } from "../../../support/channels-joins.ts";
 import { addSlow } from "../../../support/rooms.ts";
 
@@ -158,6 +158,21 @@ describe("REFUSED errors thrown by an object", () => {
       failed({ outcome: "unknown", ...fields }),
     );
     expect(await take()).toEqual([shown, shown, hidden, hidden]);
+  });
+
+  test("a live object's call passes on only a second object's REFUSED error", async () => {
+    const Hall = defineObject("hall", {
+      state: () => ({}),
+      calls: { open: checked(z.string(), (_self, code) => open(code)) },
+      reads: { size: () => 0 },
+    });
+    world.b.host(Hall);
+    world.here.app.live("hall", Hall, { join: () => true, read: "size", calls: ["open"] });
+    const { push, take } = await join("hall");
+    for (const input of ["REFUSED", "REFUSED", "INVALID_ARGUMENT"])
+      push("call", { name: "open", input, id: input });
+    const responses = (await take()).map(([, payload]) => Object(payload).response.message);
+    expect(responses).toEqual(["Locked.", "Locked.", undefined]);
   });
 
   test("a client is told why an object refused its channel join", async () => {

@@ -15,7 +15,10 @@ import { fakeRealClock } from "../../../support/fake-real-clock.ts";
 import { Shells } from "../../../support/shells.ts";
 
 const Any = z.looseObject({});
-const Tags = z.object({ tags: z.array(z.unknown()) }).refine(({ tags }) => tags[0] !== 0);
+const Tags = z.object({ tags: z.array(z.unknown()) }).refine(({ tags }) => {
+  if (tags[0] === "slow") workedMs += 500;
+  return tags[0] === 1;
+});
 const Counter = defineObject("counter", {
   state: () => ({ count: 0 }),
   calls: { tag: checked(Tags, () => {}) },
@@ -241,6 +244,22 @@ describe("clients that flood the server", () => {
     expect(served.clients.connections).toHaveLength(3);
   });
 
+  test("a user who repeatedly floods the server with large frames must wait to reconnect", async () => {
+    await serve();
+    await addCrowd();
+    for (const _ of [1, 2]) {
+      const { connection, send } = await joined("ann");
+      send("any", UPLOAD, 45);
+      connection.countExcess(11_000);
+      await vi.advanceTimersByTimeAsync(2_000);
+    }
+    void open("ann");
+    await vi.advanceTimersByTimeAsync(999);
+    expect(served.clients.connectionCountOf("ann")).toBe(0);
+    await vi.advanceTimersByTimeAsync(1);
+    expect(served.clients.connectionCountOf("ann")).toBe(1);
+  });
+
   test("an idle node does not penalize a user's other clients when one floods it", async () => {
     await serve();
     await addCrowd();
@@ -284,6 +303,29 @@ describe("large frames", () => {
       expect(await ask(other, DENSE)).toEqual({ ok: 1 });
     },
   );
+
+  test.each([
+    ["an event", "work:1", "tag", (input: object) => input],
+    ["a call to an object", "counter:1", "call", (input: object) => ({ name: "tag", input })],
+  ])("a user cannot repeat a slow validation of %s by reconnecting", async (_what, topic, event, wrap) => {
+    await serve();
+    const ask = async (user: string, input: object) => {
+      const { replies, send } = await joined(user, topic);
+      send(event, wrap(input), 1, topic);
+      await shells.run(200);
+      await vi.advanceTimersByTimeAsync(10_000);
+      return replies();
+    };
+    const slow = { tags: Array(30_000).fill("slow") };
+    expect(await ask("ann", slow)).toEqual({ INVALID_ARGUMENT: 1 });
+    expect(await ask("ann", slow)).toEqual({ RATE_LIMITED: 1 });
+    expect([await ask("ann", { tags: [1], ...UPLOAD }), await ask("bob", DENSE)]).toEqual([
+      { ok: 1 },
+      { ok: 1 },
+    ]);
+    await vi.advanceTimersByTimeAsync(10_000);
+    expect(await ask("ann", DENSE)).toEqual({ ok: 1 });
+  });
 
   test("opening more connections does not raise a user's rate limit for invalid input", async () => {
     await serve();

@@ -113,6 +113,25 @@ test("a single user's persisted objects may fill the whole memory limit", async 
   expect(node.stats().objects.bytes).toBeLessThan(102_000);
 });
 
+test("a user who may start no more objects can still join a running one", async () => {
+  const { add, join, served } = await start("running", SMALL);
+  await add("running");
+  expect(await untilRefused((key) => join("live", key, "guest"))).toMatchObject({ limit: "objectBytes" });
+  await join("live", "running", "guest");
+  expect(served).toContain("running");
+});
+
+test("one user's histories may fill seven eighths of objectBytes without blocking others", async () => {
+  const { add, join, node, say } = await start("growth", SMALL);
+  for (let index = 0; node.stats().objects.bytes < 70_000; index += 1)
+    await join("history", `key ${index}`, "guest");
+  expect(await untilRefused(say)).toMatchObject({ message: expect.stringContaining("one user") });
+  expect(node.stats().objects.bytes).toBeGreaterThan(84_000);
+  await join("history", "lobby", "bob");
+  await say("lobby");
+  expect(await add("new")).toBe(1);
+});
+
 test("the objects that one user subscribes to cannot use up a node's objectBytes limit", async () => {
   const { add, join } = await start("open", SMALL);
   expect(await untilRefused((key) => join("live", key, "ann"))).toMatchObject({ limit: "objectBytes" });

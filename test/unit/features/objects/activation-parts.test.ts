@@ -117,6 +117,7 @@ test("a request that waits for an object to change is answered exactly once", ()
     id: { type: "t", key: "k", shard: 7 },
     saver: { savedSeq: 1, turn: 1n } as Saver,
     isCurrent: true,
+    isSettled: true,
     usedAtMs: 0,
     account: { markUsed: () => undefined },
     state: { ensureSavedForRead: () => undefined },

@@ -1,0 +1,164 @@
+import { describe, expect, test, vi } from "vitest";
+import { Loader } from "../../../../src/features/objects/host/activation/loader.ts";
+import { OBJECT_BYTES } from "../../../../src/features/objects/host/activation/memory-account.ts";
+import {
+  type PendingRequest,
+  StartingObject,
+} from "../../../../src/features/objects/host/starting-object.ts";
+import { NOT_STARTED } from "../../../../src/features/objects/messages.ts";
+import {
+  currentOnStopContext,
+  OnStopContext,
+  runForOnStop,
+} from "../../../../src/runtime/on-stop-context.ts";
+import { VirtualClock } from "../../../../src/testing/virtual-clock.ts";
+import { LIMIT, no, setUpMemory, yes } from "./memory-fakes.ts";
+
+function setUp(stoppingSinceMs?: number) {
+  const node = setUpMemory();
+  const starting = new StartingObject({ type: "cart", key: "a", shard: 0 }, node.clock, vi.fn(), node.memory);
+  const start = starting.asStart({} as never, undefined, () => stoppingSinceMs);
+  const request = (answerByMs?: number, parts: Partial<PendingRequest> = {}) => {
+    const refuse = vi.fn();
+    starting.add({ answerByMs, chain: [], isAwaited: yes, perform: no, refuse, ...parts } as PendingRequest);
+    return refuse;
+  };
+  /** Each attempt reserves 8,000 bytes, and yields an object of the next size. Returns the number of attempts. */
+  const obtain = async (...sizes: number[]): Promise<number> => {
+    let attempts = 0;
+    await starting.obtainState(start, () => {
+      starting.reserve(8_000);
+      const state = new Uint8Array((sizes[attempts] ?? OBJECT_BYTES) - OBJECT_BYTES);
+      attempts += 1;
+      return Promise.resolve({ claimed: undefined, loaded: { state } as never });
+    });
+    return attempts;
+  };
+  return { ...node, obtain, request, start, starting };
+}
+
+describe("an object that is starting", () => {
+  test("a start is overdue after 1/16 of its callers' time, despite newer calls", () => {
+    const { clock, request, start } = setUp();
+    request(1_600);
+    expect(start.isUrgent()).toBe(false);
+    clock.advanceBy(100);
+    request(1_700);
+    expect(start.isOverdue()).toBe(false);
+    clock.advanceBy(1);
+    expect(start.isOverdue()).toBe(true);
+  });
+
+  test.each([
+    ["500 ms", 10_000, 9_500],
+    ["quarter of a short wait", 400, 300],
+  ])("a start is urgent in the last %s before a refusal", (_time, answerByMs, calmMs) => {
+    const { clock, request, start } = setUp();
+    request(answerByMs);
+    const flags = [0, calmMs, 1].map((afterMs) => {
+      clock.advanceBy(afterMs);
+      return start.isUrgent();
+    });
+    expect(flags).toEqual([false, false, true]);
+  });
+
+  test("stops of the same type count as slow after 100 ms", () => {
+    const { clock, request, start } = setUp(0);
+    request();
+    clock.advanceBy(99);
+    expect([start.isBehindOwnType(), start.isNewerThanStops()]).toEqual([false, false]);
+    clock.advanceBy(1);
+    request();
+    expect([start.isBehindOwnType(), start.isNewerThanStops()]).toEqual([true, true]);
+  });
+
+  test("one waiting caller keeps a start alive, and onStop priority covers all its calls", () => {
+    const { request, start, starting } = setUp();
+    request(undefined, { isAwaited: no });
+    expect([start.isAwaited(), start.isForOnStop()]).toEqual([false, false]);
+    request();
+    start.markForOnStop();
+    expect([start.isAwaited(), start.isForOnStop()]).toEqual([true, true]);
+    expect(starting.turns.map(({ isForOnStop }) => isForOnStop)).toEqual([true, true]);
+  });
+
+  test("each caller of a slow start is refused at its own deadline", () => {
+    const { clock, memory, request, starting } = setUp();
+    const [late, early] = [request(200), request(100)];
+    clock.advanceBy(199);
+    expect([early.mock.calls, late.mock.calls]).toEqual([[[[NOT_STARTED, expect.any(Error)]]], []]);
+    starting.noRoom = memory.refusal;
+    clock.advanceBy(1);
+    expect(late.mock.calls).toEqual([[[expect.anything(), "objectBytes", LIMIT]]]);
+  });
+
+  test("an async state hook keeps its reserved memory until a caller times out", () => {
+    const { clock, memory, request, starting } = setUp();
+    const reserved = (): number[] => [memory.takenBytes, memory.reservedForHooksBytes];
+    for (const answerByMs of [100, 200]) request(answerByMs);
+    starting.reserve(8_000);
+    starting.awaitHook();
+    clock.advanceBy(99);
+    expect(reserved()).toEqual([8_000, 8_000]);
+    clock.advanceBy(1);
+    expect(reserved()).toEqual([OBJECT_BYTES, OBJECT_BYTES]);
+    starting.end();
+    expect([reserved(), clock.pending]).toEqual([[0, 0], 0]);
+  });
+
+  test("a state up to 1/8 larger than reserved is kept on a full node", async () => {
+    const { fillTo, obtain } = setUp();
+    fillTo(LIMIT + 1);
+    expect(await obtain(9_000)).toBe(1);
+  });
+
+  test("a larger state repeats its start once on a full node, with its size", async () => {
+    const { fillTo, obtain, start } = setUp();
+    fillTo(LIMIT + 1);
+    expect([await obtain(9_001, 50_000), start.expectedBytes()]).toEqual([2, 9_001]);
+  });
+
+  test("a larger state is kept and reserved if the node has room", async () => {
+    const { fillTo, obtain, starting } = setUp();
+    fillTo(LIMIT);
+    expect([await obtain(50_000), starting.reservedBytes]).toEqual([1, 50_000]);
+  });
+
+  test("the expected size of objects rises at once, and falls by 5% per load", () => {
+    const loader = new Loader({} as never, {} as never);
+    loader.addSample(1_000);
+    loader.noteSize(10);
+    expect(loader.expectedBytes).toBe(OBJECT_BYTES + 1_000);
+    loader.addSample(10);
+    expect(loader.expectedBytes).toBe(OBJECT_BYTES + 950);
+    loader.noteSize(2_000);
+    expect(loader.expectedBytes).toBe(OBJECT_BYTES + 2_000);
+  });
+});
+
+describe("calls that count as those of an onStop hook", () => {
+  test("a hook counts as waiting until its last call settles or it ends", async () => {
+    const changes: boolean[] = [];
+    const context = new OnStopContext((isWaiting) => changes.push(isWaiting));
+    context.run(no);
+    context.track(Promise.resolve());
+    context.track(Promise.reject(new Error("Failed")));
+    await Promise.resolve();
+    context.track(new Promise(no));
+    context.close();
+    expect(changes).toEqual([true, false, true, false]);
+  });
+
+  test.each([
+    [9_999, true],
+    [10_000, false],
+  ])("a handler that has run for %i ms keeps onStop priority: %s", async (afterMs, keeps) => {
+    const clock = new VirtualClock();
+    const result = runForOnStop(clock, async () => {
+      await Promise.resolve();
+      return currentOnStopContext() !== undefined;
+    });
+    clock.advanceBy(afterMs);
+    expect([await result, clock.pending]).toEqual([keeps, 0]);
+  });
+});

@@ -1,0 +1,120 @@
+import { expect, test, vi } from "vitest";
+import { Activation } from "../../../../src/features/objects/host/activation/activation.ts";
+import { IncomingCall } from "../../../../src/features/objects/host/incoming-call.ts";
+import { StoreAdmission } from "../../../../src/features/objects/host/store-admission.ts";
+import { FULL } from "../../../../src/features/objects/messages.ts";
+import type { StoreNeeds } from "../../../../src/features/objects/stores/client/store-client.ts";
+import { MissedDeadlines } from "../../../../src/runtime/missed-deadlines.ts";
+import { VirtualClock } from "../../../../src/testing/virtual-clock.ts";
+
+const ID = { type: "cart", key: "a", shard: 0 };
+const REFUSAL = [FULL, "timeoutMs", 1_000];
+
+/** One running object, whose store is saturated and too slow for any call. */
+function setUp() {
+  const clock = new VirtualClock();
+  const client = {
+    isSaturated: true,
+    isInTime: vi.fn((_remainingMs: number, _needs: StoreNeeds) => false),
+    missed: new MissedDeadlines(),
+    countRefusal: vi.fn(),
+    saves: { isIdle: false },
+  };
+  const object = {
+    turns: [] as object[],
+    isSettled: true,
+    account: { resume: vi.fn() },
+    saver: { saved: 0 as number | undefined, latest: 0, extendDeadline: vi.fn() },
+  };
+  const activation: Activation = Object.setPrototypeOf(object, Activation.prototype);
+  const admission = new StoreAdmission(client as never, clock, { add: 0, get: 0 }, () => activation);
+  const send = (name = "add") => {
+    const call = {
+      name,
+      caller: { timeoutMs: 1_000, expiresAtMs: clock.now().monotonicMs + 1_000 },
+      isHeld: false,
+      isWaiting: true,
+      isAwaited: () => true,
+      answered: Promise.resolve(),
+      refuse: vi.fn(),
+    };
+    if (!admission.refuses(ID, Object.setPrototypeOf(call, IncomingCall.prototype), activation))
+      object.turns.push(call);
+    return call;
+  };
+  return { client, clock, object, send };
+}
+
+test("a call is never held back for a store that is not saturated", () => {
+  const { client, clock, object, send } = setUp();
+  client.isSaturated = false;
+  expect([send().isHeld, clock.pending]).toEqual([false, 0]);
+  expect(object.saver.extendDeadline).toHaveBeenCalledWith(1_000);
+});
+
+test("a held call runs each time a slow store speeds up", () => {
+  const { client, clock, object, send } = setUp();
+  for (const round of [1, 2]) {
+    client.isInTime.mockReturnValue(false);
+    const call = send();
+    clock.advanceBy(100);
+    expect(call.isHeld).toBe(true);
+    client.isInTime.mockReturnValue(true);
+    clock.advanceBy(50);
+    expect([call.isHeld, call.refuse.mock.calls, clock.pending]).toEqual([false, [], 0]);
+    expect(object.account.resume).toHaveBeenCalledTimes(round);
+  }
+});
+
+test("calls are refused for a slow store only after one has timed out", () => {
+  const { client, clock, object, send } = setUp();
+  const first = send();
+  clock.advanceBy(999);
+  const second = send();
+  expect(object.turns).toHaveLength(2);
+  clock.advanceBy(1);
+  for (const call of [first, second, send()]) expect(call.refuse.mock.calls).toEqual([[REFUSAL]]);
+  expect([object.turns, clock.pending, client.countRefusal.mock.calls.length]).toEqual([[], 0, 1]);
+  client.isInTime.mockReturnValue(true);
+  expect(send().refuse).not.toHaveBeenCalled();
+});
+
+test("refusals for a slow store end one timeout after the last of them", () => {
+  const { clock, send } = setUp();
+  send();
+  const refusals = [1_000, 999, 999, 1_000].map((afterMs) => {
+    clock.advanceBy(afterMs);
+    return send().refuse.mock.calls.length;
+  });
+  expect(refusals).toEqual([1, 1, 1, 0]);
+});
+
+test("a held call that its caller has left stops blocking the object's queue", () => {
+  const { clock, object, send } = setUp();
+  send().isAwaited = () => false;
+  clock.advanceBy(50);
+  expect([object.turns, object.account.resume.mock.calls.length]).toEqual([[], 1]);
+  expect(send().refuse).not.toHaveBeenCalled();
+});
+
+test.each([
+  ["if it has changed an idle object", true, 1, true],
+  ["not if it has changed nothing", true, 0, false],
+  ["not if another call may have made the change", false, 1, false],
+])("a method is expected to save %s", async (_when, isSettled, latest, save) => {
+  const { client, object, send } = setUp();
+  object.isSettled = isSettled;
+  const { answered } = send("add");
+  object.saver.latest = latest;
+  await answered;
+  send("add");
+  send("get");
+  expect(client.isInTime.mock.calls.map(([, needs]) => needs.save)).toEqual([false, save, false]);
+});
+
+test("any call to an object that was never saved is expected to save", () => {
+  const { client, object, send } = setUp();
+  object.saver.saved = undefined;
+  send("get");
+  expect(client.isInTime.mock.lastCall).toMatchObject([1_000, { save: true, load: false }]);
+});

@@ -457,18 +457,18 @@ describe("the memory of objects without a store", () => {
     expect(evicted).toEqual(names);
   });
 
-  test("others may start objects up to 27/32 while a large user crowds the node", () => {
+  test("others may start objects up to 15/16 while a large user crowds the node", () => {
     const { addStoreless, memory } = setUpMemory();
     const admitsUpTo = (bytes: number): boolean =>
       memory.admitsStoreless("storelessStart", bytes - memory.storelessBytes);
     addStoreless(21 * SIZE);
-    memory.checkLargeUser(0, "Too large");
+    memory.checkLargeUser("storelessStart", 0, "Too large");
     addStoreless(1);
     expect(admitsUpTo(STORELESS_START + 1)).toBe(false);
-    memory.checkLargeUser(0, "Too large");
-    expect([admitsUpTo(27 * SIZE), admitsUpTo(27 * SIZE + 1)]).toEqual([true, false]);
-    memory.checkLargeUser(3 * SIZE - 1, "Too large");
-    expect(() => memory.checkLargeUser(3 * SIZE, "Too large")).toThrow("Too large");
+    memory.checkLargeUser("storelessStart", 0, "Too large");
+    expect([admitsUpTo(30 * SIZE), admitsUpTo(30 * SIZE + 1)]).toEqual([true, false]);
+    memory.checkLargeUser("storelessStart", 3 * SIZE - 1, "Too large");
+    expect(() => memory.checkLargeUser("storelessStart", 3 * SIZE, "Too large")).toThrow("Too large");
     addStoreless(-1);
     expect(admitsUpTo(STORELESS_START + 1)).toBe(false);
   });
@@ -478,7 +478,7 @@ describe("the memory of objects without a store", () => {
     addViewedStoreless("watched", { bytes: 10 });
     fillTo(LIMIT);
     memory.stoppingBytes = 100;
-    memory.checkLargeUser(110, "Too large");
-    expect(() => memory.checkLargeUser(111, "Too large")).toThrow(LimitExceededError);
+    memory.checkLargeUser(undefined, 110, "Too large");
+    expect(() => memory.checkLargeUser(undefined, 111, "Too large")).toThrow(LimitExceededError);
   });
 });

@@ -181,6 +181,7 @@ export class WaitingStarts {
     if (this.#queue.length > 0) return;
     this.#stall = undefined;
     this.hasOverdue = false;
+    this.hasUrgent = false;
   }
 
   /** The calls of timers are marked on a guess, which is no reason for more than the first loan. */

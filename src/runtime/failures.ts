@@ -4,8 +4,11 @@ import type { TracingLogger } from "../kernel/logger.ts";
 import type { TracePosition } from "../kernel/span-context.ts";
 import { isThenable } from "../kernel/user-code.ts";
 
-/** Capturing a stack costs more than a call, so only this many are captured in advance: in a burst, and on average. */
-const CAPTURES = { burst: 100, perMs: 0.2 } as const;
+/**
+ * Capturing a stack costs more than a call. So none is captured in advance while calls exceed this burst and rate. Those calls run
+ * up a debt, or each short pause between them would allow a capture.
+ */
+const CAPTURES = { burst: 100, perMs: 1, maxDebt: 50 } as const;
 
 /** These errors are not about the callee, or already say which argument of which function is wrong. */
 const UNNAMED_CODES = new Set(["BUS_CLOSED", "INVALID_ARGUMENT"]);
@@ -38,11 +41,10 @@ export class Failures {
   capture(): CallSite | undefined {
     const nowMs = monotonicNow(this.#clock);
     const earned = (nowMs - this.#countedAtMs) * CAPTURES.perMs;
-    this.#capturesLeft = Math.min(CAPTURES.burst, this.#capturesLeft + earned);
+    const available = Math.min(CAPTURES.burst, this.#capturesLeft + earned);
+    this.#capturesLeft = Math.max(-CAPTURES.maxDebt, available - 1);
     this.#countedAtMs = nowMs;
-    if (this.#capturesLeft < 1) return undefined;
-    this.#capturesLeft -= 1;
-    return captureAbove(this.capture);
+    return available < 1 ? undefined : captureAbove(this.capture);
   }
 
   /**

@@ -2,6 +2,7 @@ import { expect, test } from "vitest";
 import { BusClosedError, type CallFailedError, defineObject, startNode } from "../../../src/index.ts";
 import { pause } from "../../../src/kernel/clock.ts";
 import { realClock } from "../../../src/kernel/real-clock.ts";
+import { Failures } from "../../../src/runtime/failures.ts";
 import { Shells } from "../../support/shells.ts";
 
 const Account = defineObject("account", {
@@ -92,4 +93,18 @@ test("a startNode error includes the caller's stack frame", async () => {
     code: "BUS_CLOSED",
     stack: expect.stringContaining("returningCaller"),
   });
+});
+
+test.each([
+  [1_000, 500],
+  [4_000, 0],
+])("at %i calls a second, %i of 500 capture their caller's stack", (perSecond, expected) => {
+  let nowMs = 0;
+  const failures = new Failures({ ...realClock, monotonicMs: () => nowMs }, undefined as never);
+  const sites = Array.from({ length: 1_000 }, (_, index) => {
+    // The calls come in groups of ten, with a pause between the groups.
+    if (index % 10 === 0) nowMs += 10_000 / perSecond;
+    return failures.capture();
+  });
+  expect(sites.slice(500).filter((site) => site !== undefined)).toHaveLength(expected);
 });

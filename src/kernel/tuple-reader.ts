@@ -1,5 +1,6 @@
 import { MalformedError } from "./malformed.ts";
 import { asKey, readLength, skipValue, truncatedError, UNDEFINED, unpack } from "./msgpack.ts";
+import { readRecentText } from "./recent-text.ts";
 
 /** Deeper than any valid message or value is nested. */
 const MAX_DEPTH = 256;
@@ -11,8 +12,6 @@ export const SMALL_VALUE_BYTES = 512;
 const { readDoubleBE, utf8Slice } = Buffer.prototype as Buffer & {
   utf8Slice(start: number, end: number): string;
 };
-
-const RECENT_KEYS = Array.from({ length: 0x100 }, () => "");
 
 /** A reusable array of character codes for each length of a short string. */
 const CHAR_CODE_BUFFERS = Array.from({ length: 32 }, (_, length) => Array.from({ length }, () => 0));
@@ -109,23 +108,10 @@ class TupleReader {
     return object;
   }
 
-  /** A new string would have to be looked up in the engine's table of property names, so recent keys are reused. */
   #key(depth: number): string {
-    const bytes = this.#bytes;
-    const start = this.#at + 1;
-    const length = (bytes[this.#at] as number) - 0xa0;
+    const length = (this.#bytes[this.#at] as number) - 0xa0;
     if (!(length > 0 && length < 0x20)) return asKey(this.read(depth));
-    const slot = (31 * (bytes[start] as number) + 7 * (bytes[start + length - 1] as number) + length) & 0xff;
-    const recent = RECENT_KEYS[slot] as string;
-    let same = recent.length === length ? 0 : -1;
-    while (same >= 0 && same < length) same = recent.charCodeAt(same) === bytes[start + same] ? same + 1 : -1;
-    if (same === length) {
-      this.#at = start + length;
-      return recent;
-    }
-    const key = asKey(this.read(depth));
-    if (/^[\x20-\x7e]+$/.test(key)) RECENT_KEYS[slot] = key;
-    return key;
+    return asKey(readRecentText(this.#bytes, this.#take(1 + length) + 1, this.#at));
   }
 
   #shortText(length: number): string {

@@ -1,8 +1,8 @@
 import { isStamp, type Stamp } from "../kernel/hlc.ts";
 import { isNodeId, type NodeId, nameOfNode } from "../kernel/ids.ts";
 import {
-  CLUSTER_BYTES,
   type FrameSigner,
+  isOfCluster,
   isState,
   type RawFrame,
   type RawSegment,
@@ -108,8 +108,8 @@ export class FrameGate {
     if (data.length > this.#options.maxFrameBytes) return this.#drop("oversized", subject);
     const raw = readFrame(data);
     if (typeof raw === "string") return this.#drop(raw, subject);
-    const dropCause = this.#checkClusterAndMac(raw, subject);
-    if (dropCause !== undefined) return this.#drop(dropCause, subject);
+    if (!isOfCluster(data, this.#options.subjects.clusterHash)) return this.#drop("cluster", subject);
+    if (!this.#hasValidMac(raw, subject)) return this.#drop("mac", subject);
     const known = this.#senders.get(raw.sender);
     if (known === undefined && !isNodeId(raw.sender)) return this.#drop("malformed", subject);
     const from = known?.id ?? (raw.sender as NodeId);
@@ -136,15 +136,10 @@ export class FrameGate {
     return { from, destination, epoch: raw.epoch, stamp: raw.stamp, segments };
   }
 
-  #checkClusterAndMac(raw: RawFrame, subject: string): DropCause | undefined {
-    const { clusterHash } = this.#options.subjects;
-    for (let index = 0; index < CLUSTER_BYTES; index += 1) {
-      if (raw.cluster[index] !== clusterHash[index]) return "cluster";
-    }
+  #hasValidMac({ signed }: RawFrame, subject: string): boolean {
     const { seal } = this.#options;
-    if (seal === undefined) return raw.signed === undefined ? undefined : "mac";
-    if (raw.signed === undefined) return "mac";
-    return seal.verify(subject, raw.signed.content, raw.signed.mac) ? undefined : "mac";
+    if (seal === undefined) return signed === undefined;
+    return signed !== undefined && seal.verify(subject, signed.content, signed.mac);
   }
 
   #remember(node: NodeId, sender: Sender): void {

@@ -2,6 +2,7 @@ import { createHmac, createSecretKey, type KeyObject, timingSafeEqual } from "no
 import { secretVariants } from "../kernel/bom-and-newline.ts";
 import type { Stamp } from "../kernel/hlc.ts";
 import type { NodeId } from "../kernel/ids.ts";
+import { readRecentText } from "../kernel/recent-text.ts";
 
 // The layout of a frame, by byte offset:
 //
@@ -54,7 +55,7 @@ export const PAYLOAD_LENGTH_BYTES = 4;
 export const PRELUDE_LENGTH_BYTES = 2;
 
 const FORMAT_VERSION = 1;
-export const CLUSTER_BYTES = 8;
+const CLUSTER_BYTES = 8;
 const MAC_BYTES = 16;
 export const SEGMENT_BYTES = 5;
 /** Fits any correct sender's frames on any bus, because NATS advises against a larger `max_payload`. */
@@ -123,7 +124,9 @@ export class FrameWriter {
     frame.writeUInt32BE(envelope.epoch, EPOCH_OFFSET);
     frame.writeUInt32BE(Math.floor(envelope.sequence / UINT32_RANGE), SEQUENCE_OFFSET);
     frame.writeUInt32BE(envelope.sequence % UINT32_RANGE, SEQUENCE_OFFSET + 4);
-    frame.write(envelope.stamp, STAMP_OFFSET, "latin1");
+    // For so few bytes, a loop is faster than a native call.
+    for (let index = 0; index < STAMP_CHARS; index += 1)
+      frame[STAMP_OFFSET + index] = envelope.stamp.charCodeAt(index);
     const position = writeSegments(frame, segments, this.#header.length);
     if (this.#signer !== undefined)
       frame.set(this.#signer.sign(subject, frame.subarray(0, position)), position);
@@ -173,7 +176,6 @@ function writeContent(frame: Buffer, segment: Segment, start: number): number {
 
 /** A frame with a valid layout whose content has not been verified yet. The byte arrays are views. */
 export interface RawFrame {
-  readonly cluster: Uint8Array;
   readonly epoch: number;
   readonly sequence: number;
   readonly stamp: string;
@@ -197,16 +199,30 @@ export function readFrame(data: Uint8Array): RawFrame | "malformed" | "version" 
   const bodyEnd = bytes.length - (signed ? MAC_BYTES : 0);
   if (bodyStart > bodyEnd) return "malformed";
   return {
-    cluster: bytes.subarray(CLUSTER_OFFSET, CLUSTER_OFFSET + CLUSTER_BYTES),
     epoch: bytes.readUInt32BE(EPOCH_OFFSET),
     sequence: bytes.readUInt32BE(SEQUENCE_OFFSET) * UINT32_RANGE + bytes.readUInt32BE(SEQUENCE_OFFSET + 4),
-    stamp: bytes.toString("latin1", STAMP_OFFSET, STAMP_OFFSET + STAMP_CHARS),
-    sender: bytes.toString("latin1", SENDER_OFFSET, bodyStart),
+    stamp: readStamp(bytes),
+    sender: readRecentText(bytes, SENDER_OFFSET, bodyStart),
     takesPieces: ((bytes[FLAGS_OFFSET] as number) & TAKES_PIECES) !== 0,
     acknowledges: ((bytes[FLAGS_OFFSET] as number) & ACKNOWLEDGES) !== 0,
     body: bytes.subarray(bodyStart, bodyEnd),
     signed: signed ? { content: bytes.subarray(0, bodyEnd), mac: bytes.subarray(bodyEnd) } : undefined,
   };
+}
+
+const STAMP_UNITS = Array.from({ length: STAMP_CHARS }, () => 0);
+
+function readStamp(frame: Uint8Array): string {
+  for (let index = 0; index < STAMP_CHARS; index += 1)
+    STAMP_UNITS[index] = frame[STAMP_OFFSET + index] as number;
+  return String.fromCharCode(...STAMP_UNITS);
+}
+
+/** @param frame has a valid layout */
+export function isOfCluster(frame: Uint8Array, clusterHash: Uint8Array): boolean {
+  for (let index = 0; index < CLUSTER_BYTES; index += 1)
+    if (frame[CLUSTER_OFFSET + index] !== clusterHash[index]) return false;
+  return true;
 }
 
 /** A received segment. `content` is a view into the frame. */

@@ -1,3 +1,5 @@
+import { readRecentText } from "../../kernel/recent-text.ts";
+
 /** Receives parsed protocol messages from a server. Bodies are views into buffers that are never reused, so they may be kept. */
 export interface ServerSink {
   onInfo(json: string): void;
@@ -18,6 +20,9 @@ interface MessageLine {
 /** Each message body is followed by CRLF. */
 const CRLF_BYTES = 2;
 const LF = 10;
+const CR = 13;
+const SPACE = 32;
+const ZERO = 48;
 /** Maximum length of a protocol line. The longest is INFO, which lists all servers of a cluster. */
 const MAX_LINE_BYTES = 1_048_576;
 /** `MSG subject sid [reply] bytes`, and `HMSG subject sid [reply] headerBytes bytes`. */
@@ -52,8 +57,30 @@ export class ServerReader {
   push(chunk: Buffer): void {
     let at = 0;
     while (at < chunk.length && !this.#isClosed) {
-      at = this.#pending === undefined ? this.#readLine(chunk, at) : this.#readBody(chunk, at, this.#pending);
+      if (this.#pending !== undefined) at = this.#readBody(chunk, at, this.#pending);
+      else at = this.#readPlainMessageLine(chunk, at) ?? this.#readLine(chunk, at);
     }
+  }
+
+  /** Reads a whole `MSG subject sid bytes` line without creating strings. Returns its end, or undefined for any other line. */
+  #readPlainMessageLine(chunk: Buffer, from: number): number | undefined {
+    const tagEnd = endOfWord(chunk, from);
+    if (this.#line !== "" || readRecentText(chunk, from, tagEnd) !== "MSG") return undefined;
+    const subjectEnd = endOfWord(chunk, tagEnd + 1);
+    const sidEnd = endOfWord(chunk, subjectEnd + 1);
+    const end = endOfWord(chunk, sidEnd + 1);
+    if (end + CRLF_BYTES > chunk.length || chunk[end] !== CR || chunk[end + 1] !== LF) return undefined;
+    if (chunk[tagEnd] !== SPACE || chunk[subjectEnd] !== SPACE || chunk[sidEnd] !== SPACE) return undefined;
+    let bytes = 0;
+    for (let at = sidEnd + 1; at < end; at += 1) {
+      const digit = (chunk[at] as number) - ZERO;
+      bytes = digit >= 0 && digit <= 9 ? 10 * bytes + digit : Number.NaN;
+    }
+    const subject = readRecentText(chunk, tagEnd + 1, subjectEnd);
+    const sid = readRecentText(chunk, subjectEnd + 1, sidEnd);
+    if (subject === "" || sid === "" || bytes === 0 || !Number.isSafeInteger(bytes)) return undefined;
+    this.#pending = { subject, sid, headerBytes: 0, bytes };
+    return end + CRLF_BYTES;
   }
 
   #readLine(chunk: Buffer, from: number): number {
@@ -105,6 +132,13 @@ export class ServerReader {
     this.#filled = 0;
     this.#sink.onMessage(subject, sid, headerBytes, body);
   }
+}
+
+/** Returns the offset of the next space or control character, or of the chunk's end. */
+function endOfWord(chunk: Buffer, from: number): number {
+  let at = Math.min(from, chunk.length);
+  while (at < chunk.length && (chunk[at] as number) > SPACE) at += 1;
+  return at;
 }
 
 function parseMessageLine(line: string): MessageLine {

@@ -21,6 +21,7 @@ import type { ResolverTable } from "../runtime/resolver-table.ts";
 import type { RoundTrips } from "../runtime/round-trips.ts";
 import type { RunQueue } from "../runtime/run-queue.ts";
 import type { Tracer } from "../runtime/tracer.ts";
+import type { TurnScheduler } from "../runtime/turn.ts";
 import type { Waits } from "../runtime/waits.ts";
 import type { Outbox } from "../wire/outbox.ts";
 import type { Subjects } from "../wire/subjects.ts";
@@ -47,6 +48,7 @@ export interface NodeCore {
   readonly machine: NodeMachinePort;
   readonly pump: Pump<NodeInput, NodeEffect>;
   readonly outbox: Outbox;
+  readonly turn: TurnScheduler;
   readonly subjects: Subjects;
   readonly processes: ProcessTable;
   readonly calls: Calls;

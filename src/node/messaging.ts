@@ -268,6 +268,7 @@ export class Messaging {
     });
     call.remote = new RemoteCall(this.#core.outbox, node, call.id, encoded);
     call.remote.send();
+    if (this.#core.calls.size === 1) this.#core.turn.flushEarly();
   }
 }
 

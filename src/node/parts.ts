@@ -95,7 +95,6 @@ interface NodeHooks {
 export interface NodeParts {
   readonly core: NodeCore;
   readonly deadlines: Deadlines;
-  readonly turn: TurnScheduler;
   readonly runQueue: RunQueue;
   readonly log: LogLimiter;
   readonly messaging: Messaging;
@@ -113,7 +112,7 @@ export function assembleNode(deps: NodeDependencies, hooks: NodeHooks): NodePart
   const { secrets } = settings;
   const deadlines = new Deadlines(deps.clock);
   const seal = secrets.length === 0 ? undefined : new FrameSigner(secrets);
-  const { core, log, runQueue, turn, bindLate } = makeCore(deps, hooks, deadlines, seal);
+  const { core, log, runQueue, bindLate } = makeCore(deps, hooks, deadlines, seal);
   const leases = makeLeases(core, settings.leases, deadlines, log, (scope, change) => {
     scopes.get(scope)?.strictNames.streams.emit(change.name, change);
   });
@@ -150,7 +149,7 @@ export function assembleNode(deps: NodeDependencies, hooks: NodeHooks): NodePart
   });
   const gate = makeGate(core, scopes, seal, log);
   bindLate({ effects, gate, leases });
-  return { core, deadlines, turn, runQueue, log, messaging, monitors, scopes, leases, nodes, inbox, gate };
+  return { core, deadlines, runQueue, log, messaging, monitors, scopes, leases, nodes, inbox, gate };
 }
 
 /** Components that are bound late to break circular dependencies: pump and effects, and outgoing and incoming frames. */
@@ -163,7 +162,6 @@ interface LateBoundParts {
 interface CoreParts {
   readonly core: NodeCore;
   readonly log: LogLimiter;
-  readonly turn: TurnScheduler;
   readonly runQueue: RunQueue;
   readonly bindLate: (late: LateBoundParts) => void;
 }
@@ -219,7 +217,7 @@ function makeCore(
   const { registerMs } = limits;
   const core: NodeCore = {
     ...{ self: id, cluster: settings.cluster, clock, random, limits, metadata, message, logger, counts },
-    ...{ machine, pump, outbox, subjects, processes, callbacks, runQueue, waits, limitErrors },
+    ...{ machine, pump, outbox, turn, subjects, processes, callbacks, runQueue, waits, limitErrors },
     ...observers,
     memory,
     ...{ failures: new Failures(clock, logger), lostNodes: new LostNodes(clock) },
@@ -231,7 +229,7 @@ function makeCore(
     sendFailures: new SendFailures(settings.onRefused, counts.messages, logger),
     ...{ checkOpen: hooks.checkOpen, checkAcceptsWork: hooks.checkAcceptsWork },
   };
-  return { core, log, turn, runQueue, bindLate: (lateParts) => (late = lateParts) };
+  return { core, log, runQueue, bindLate: (lateParts) => (late = lateParts) };
 }
 
 function makeObservers(
@@ -248,7 +246,7 @@ function makeObservers(
   return { tracer, outgoing };
 }
 
-function makeTurn(clock: Clock, outbox: Outbox): Pick<CoreParts, "runQueue" | "turn"> {
+function makeTurn(clock: Clock, outbox: Outbox): Pick<NodeCore, "runQueue" | "turn"> {
   const runQueue = new RunQueue(
     clock,
     () => turn.schedule(RUN),
@@ -258,7 +256,9 @@ function makeTurn(clock: Clock, outbox: Outbox): Pick<CoreParts, "runQueue" | "t
     runQueue.renew();
     outbox.flush();
   };
-  const turn: TurnScheduler = new TurnScheduler(clock, [() => runQueue.endTurn(), flush]);
+  const turn: TurnScheduler = new TurnScheduler(clock, [() => runQueue.endTurn(), flush], () =>
+    outbox.flush(),
+  );
   return { runQueue, turn };
 }
 
@@ -340,7 +340,7 @@ function makeInbox(
     scopes,
     clusterMessages,
     early,
-    replies: { outbox, deadlines, message, onReplyDropped },
+    replies: { outbox, turn: core.turn, deadlines, message, onReplyDropped },
   });
 }
 

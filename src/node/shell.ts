@@ -377,7 +377,7 @@ export class Shell {
   }
 
   async #close(kind: NodeClosed["kind"], error: RollcallError | undefined): Promise<void> {
-    const { core, deadlines, inbox, leases, monitors, nodes, scopes, turn } = this.parts;
+    const { core, deadlines, inbox, leases, monitors, nodes, scopes } = this.parts;
     announce({ kind: "stopping", owner: core });
     const isKnown = this.#isJoined;
     if (error !== undefined) {
@@ -407,7 +407,7 @@ export class Shell {
     core.outbox.flush();
     this.#claim?.abandon(this.#closedError());
     core.waits.close(this.#closedError);
-    turn.close();
+    core.turn.close();
     core.outbox.close();
     deadlines.close();
     for (const process of processes) process.announceEnd();

@@ -22,6 +22,7 @@ import type { BlockedCall } from "./callbacks.ts";
 import type { PendingCall } from "./calls.ts";
 import { Deadline, type Deadlines } from "./deadlines.ts";
 import { markNotStarted } from "./outcome.ts";
+import type { TurnScheduler } from "./turn.ts";
 
 /** Why a call was not answered. */
 export interface Failure {
@@ -122,6 +123,7 @@ export class LocalReply extends SignalledReply implements ReplyTo {
 /** The services that a `RemoteReply` needs from its node. */
 export interface ReplyChannel {
   readonly outbox: Outbox;
+  readonly turn: TurnScheduler;
   readonly deadlines: Deadlines;
   readonly message: ByteLimit;
   /** Called if neither a reply nor an error could be sent to the caller. */
@@ -220,7 +222,7 @@ export class RemoteReply extends SignalledReply implements ReplyTo {
     if (this.#isFailed) return;
     this.#pending.delete(this.#call.id);
     this.#timeout?.cancel();
-    const { message, outbox } = this.#channel;
+    const { message, outbox, turn } = this.#channel;
     let bytes: number | undefined;
     try {
       const aborted = this.finish();
@@ -228,9 +230,11 @@ export class RemoteReply extends SignalledReply implements ReplyTo {
       const { bytes: payload } = encodeAnswer(value, message);
       bytes = payload.length;
       const encoded = userMessages.encode({ kind: "reply", call: this.#call.id, payload });
-      if (bytes <= SMALL_REPLY_BYTES && outbox.sendCallNotice(this.#call.from, encoded)) return;
-      outbox.checkRoom(USER, encoded, this.#call.from);
-      outbox.sendTo(this.#call.from, USER, encoded);
+      if (bytes > SMALL_REPLY_BYTES || !outbox.sendCallNotice(this.#call.from, encoded)) {
+        outbox.checkRoom(USER, encoded, this.#call.from);
+        outbox.sendTo(this.#call.from, USER, encoded);
+      }
+      if (this.#pending.size === 0) turn.flushEarly();
     } catch (error) {
       this.fail({ cause: "threw", error: bytes === undefined ? error : unsentReplyError(error, bytes) });
     }

@@ -7,13 +7,17 @@ import type { Clock } from "../kernel/clock.ts";
 export class TurnScheduler {
   readonly #clock: Clock;
   readonly #stages: readonly (() => void)[];
+  readonly #flush: () => void;
   /** The index of the next stage. Equals the number of stages if no turn is in progress. */
   #position: number;
   #needsAnotherTurn = false;
+  #hasFlushedEarly = false;
   #closed = false;
 
-  constructor(clock: Clock, stages: readonly (() => void)[]) {
+  /** @param flush sends what the outbox has collected so far */
+  constructor(clock: Clock, stages: readonly (() => void)[], flush: () => void) {
     this.#clock = clock;
+    this.#flush = () => this.#closed || flush();
     this.#stages = stages;
     this.#position = stages.length;
   }
@@ -25,12 +29,23 @@ export class TurnScheduler {
     else if (stage < this.#position) this.#needsAnotherTurn = true;
   }
 
+  /**
+   * Flushes in a microtask, at most once per turn. For a call or reply that is alone, waiting for the end of the turn would only add
+   * latency. Call it after the message has been added to the outbox, which has scheduled a turn.
+   */
+  flushEarly(): void {
+    if (this.#hasFlushedEarly) return;
+    this.#hasFlushedEarly = true;
+    void Promise.resolve().then(this.#flush);
+  }
+
   close(): void {
     this.#closed = true;
   }
 
   #start(): void {
     this.#needsAnotherTurn = false;
+    this.#hasFlushedEarly = false;
     this.#position = 0;
     for (let stage = 0; stage < this.#stages.length; stage += 1) this.#clock.endOfTurn(this.#runNext);
   }

@@ -47,7 +47,11 @@ function setUp() {
   const counts = { failed: 0, undelivered: 0, expired: 0, full: 0 };
   const ends: ExitReason[] = [];
   const queue = new RunQueue(clock, () => turn.schedule(0));
-  const turn: TurnScheduler = new TurnScheduler(clock, [() => queue.endTurn(), () => queue.renew()]);
+  const turn: TurnScheduler = new TurnScheduler(
+    clock,
+    [() => queue.endTurn(), () => queue.renew()],
+    () => {},
+  );
   const host: ProcessHost<LocalProcess> = {
     runQueue: queue,
     inbound: new ByteBudget("inboundBytes", 2 ** 30),

@@ -10,7 +10,7 @@ import type { TestPlan } from "../../tools/sim/plan.ts";
 import { buildFailureReport, formatFailureReport } from "../../tools/sim/report.ts";
 import { runSeedBatch } from "../../tools/sim/run-seed-batch.ts";
 import type { Simulator } from "../../tools/sim/simulator.ts";
-import { SIMULATORS, type SimulatorName, withSimulator } from "../../tools/sim/simulators.ts";
+import { callWithNamedSimulator, SIMULATORS, type SimulatorName } from "../../tools/sim/simulators.ts";
 import type { SimulationSummary } from "../../tools/sim/summary.ts";
 import { shippedProgram } from "../programs/program.ts";
 import { STDERR_AS_TERMINAL, TEST_WORKER_FLAGS } from "../support/node-flags.ts";
@@ -174,14 +174,16 @@ test.each(NAMES)(
     const summary = JSON.parse(stdout) as SimulationSummary;
     expect(summary).toMatchObject({ seeds: 3, failures: {}, violations: [] });
     const clock = new VirtualClock();
-    const here = await withSimulator(name, (tier) => runSeedBatch({ from: 40, seeds: 3, tier, clock }));
+    const here = await callWithNamedSimulator(name, (simulator) =>
+      runSeedBatch({ from: 40, seeds: 3, simulator, clock }),
+    );
     expect(untimed(summary)).toEqual(untimed(here));
   },
 );
 
 test.each(NAMES)("the simulator (%s mode) gives the same run for one seed in two processes", async (name) => {
   const hashOf = (seed: string) =>
-    withSimulator(name, async (tier) => (await tier.runPlan(tier.generatePlan(seed))).hash);
+    callWithNamedSimulator(name, async (tier) => (await tier.runPlan(tier.generatePlan(seed))).traceHash);
   const { code, stdout } = await run(...SIMULATORS[name].cliArguments, "--seed", "s7", "--json");
   expect(code).toBe(0);
   expect(JSON.parse(stdout)).toEqual({
@@ -218,7 +220,7 @@ test.each([
       expect(new Set(shrunk.faults.map(({ kind }) => kind))).toEqual(new Set(kinds));
       expect((await tier.runPlan(shrunk)).violation).toMatchObject({ invariant });
     };
-    await withSimulator(name, expectReport);
+    await callWithNamedSimulator(name, expectReport);
   },
 );
 

@@ -3,7 +3,7 @@ import { describe, expect, test } from "vitest";
 import type { BaseTestPlan } from "../../tools/sim/base-plan.ts";
 import { buildFailureReport, formatFailureReport } from "../../tools/sim/report.ts";
 import type { Simulator } from "../../tools/sim/simulator.ts";
-import { type SimulatorName, withSimulator } from "../../tools/sim/simulators.ts";
+import { callWithNamedSimulator, type SimulatorName } from "../../tools/sim/simulators.ts";
 
 interface TierConfig {
   readonly name: SimulatorName;
@@ -43,7 +43,7 @@ async function replayPlan<P extends BaseTestPlan>(
 
 describe.each(TIER_CONFIGS)("simulation suite $name", ({ name, folder, freshSeeds }) => {
   test("the simulation violates no invariant on new seeds derived from a hash of the source code", async () => {
-    await withSimulator(name, (tier) => runFreshSeeds(tier, freshSeeds));
+    await callWithNamedSimulator(name, (tier) => runFreshSeeds(tier, freshSeeds));
   });
 
   const regressions = new URL(folder, import.meta.url);
@@ -52,7 +52,7 @@ describe.each(TIER_CONFIGS)("simulation suite $name", ({ name, folder, freshSeed
     "the simulator replays a saved scenario of a fixed bug without failing (%s)",
     async (file) => {
       const text = readFileSync(new URL(file, regressions), "utf8");
-      await withSimulator(name, (tier) => replayPlan(tier, text));
+      await callWithNamedSimulator(name, (tier) => replayPlan(tier, text));
     },
   );
 });

@@ -1,6 +1,6 @@
 import {
   findLinearizabilityViolation,
-  type RecordedOperation,
+  type TimedRegistryOperation,
 } from "../../tools/sim/linearizability-checker.ts";
 import type { Note, Span } from "./worker/fenced-resource-client.ts";
 
@@ -133,8 +133,8 @@ class NameRecord {
     seen.lastBy = by;
   }
 
-  #history(): readonly RecordedOperation[] {
-    const operations: RecordedOperation[] = [];
+  #history(): readonly TimedRegistryOperation[] {
+    const operations: TimedRegistryOperation[] = [];
     for (const { beganMs, endedMs, token } of this.holdings) {
       operations.push({ kind: "registered", token, beganMs, endedMs });
       const release = this.releases.get(token);
@@ -167,7 +167,7 @@ const UNKNOWN = 0;
  */
 class Attempts {
   /** History entries for attempts that may have held the name briefly. */
-  readonly operations: RecordedOperation[] = [];
+  readonly operations: TimedRegistryOperation[] = [];
   readonly #granted: ReadonlyMap<string, Holding>;
   readonly #unsure: ReadonlyMap<string, Asked>;
   readonly #tokens = new Set<number>();
@@ -255,7 +255,7 @@ export class NameHistory {
   }
 }
 
-function written(operation: RecordedOperation): string {
+function written(operation: TimedRegistryOperation): string {
   const token = "token" in operation ? ` ${operation.token}` : "";
   const tokens = "tokens" in operation ? ` ${operation.tokens?.join(" or ")}` : "";
   return `${operation.kind}${token}${tokens} (${operation.beganMs.toFixed(1)} to ${operation.endedMs.toFixed(1)})`;

@@ -16,10 +16,10 @@ export const ALL_NODES = [OSLO_NODE_NAME, LIMA_NODE_NAME, CAIRO_NODE_NAME, DELHI
 export const PARTITION_SIDE_A_NODES = [OSLO_NODE_NAME, CAIRO_NODE_NAME];
 export const PARTITION_SIDE_B_NODES = [DELHI_NODE_NAME, PERTH_NODE_NAME];
 /** All nodes except lima, which the demo kills. */
-export const SURVIVING_NODES = [...PARTITION_SIDE_A_NODES, ...PARTITION_SIDE_B_NODES];
+export const NODES_ALIVE_AFTER_CRASH = [...PARTITION_SIDE_A_NODES, ...PARTITION_SIDE_B_NODES];
 
 /** Calls a named service from one node, and checks that the expected node replies. */
-export async function callService(
+export async function callServiceAndCheckReply(
   demo: DemoCluster,
   from: string,
   name: string,

@@ -1,21 +1,21 @@
 import {
   CAIRO_NODE_NAME,
-  callService,
+  callServiceAndCheckReply,
   DELHI_NODE_NAME,
   DEMO_STEP_TIMEOUT_MS,
   FAILURE_DETECTION_TIMEOUT_MS,
   LIMA_NODE_NAME,
+  NODES_ALIVE_AFTER_CRASH,
   OSLO_NODE_NAME,
   PERTH_NODE_NAME,
-  SURVIVING_NODES,
 } from "./cluster-layout.ts";
 import { type DemoCluster, DemoStepError } from "./demo-cluster.ts";
 import { RequestError } from "./node-process.ts";
 import {
   checkEachNodeSawEventOnce,
   checkGroupMembers,
-  checkNameHolder,
   checkNodesUp,
+  checkWhichNodeOwnsName,
   formatElapsed,
 } from "./view-checks.ts";
 
@@ -34,12 +34,12 @@ export async function killOneNode(demo: DemoCluster): Promise<void> {
     "the four other nodes noticed, and each removed lima's names and members",
     DEMO_STEP_TIMEOUT_MS,
     (views) => [
-      ...checkNodesUp(views, SURVIVING_NODES),
+      ...checkNodesUp(views, NODES_ALIVE_AFTER_CRASH),
       ...checkCleanupAfterCrash(demo, killedAtMs),
       ...checkGroupMembers(views, [CAIRO_NODE_NAME, DELHI_NODE_NAME, PERTH_NODE_NAME, PERTH_NODE_NAME]),
     ],
     () => {
-      for (const { nodeName, atMs, event } of demo.eventsOfKind("nodeDown", killedAtMs)) {
+      for (const { nodeName, atMs, event } of demo.getObservedEventsOfKind("nodeDown", killedAtMs)) {
         printer.printEvent(
           atMs,
           `${nodeName}: lima is down (${event.reason}), ${formatElapsed(killedAtMs, atMs, "kill")}`,
@@ -48,16 +48,16 @@ export async function killOneNode(demo: DemoCluster): Promise<void> {
     },
   );
   await demo.waitUntilCheckPasses("the monitor fired, once", DEMO_STEP_TIMEOUT_MS, () => {
-    const fired = demo.eventsOfKind("monitorFired", killedAtMs).length;
+    const fired = demo.getObservedEventsOfKind("monitorFired", killedAtMs).length;
     return fired === 1 ? [] : [`it to fire once, but it did so ${fired} times`];
   });
   await demo.waitUntilCheckPasses(
     '"billing" failed over: all four nodes see it on delhi',
     DEMO_STEP_TIMEOUT_MS,
-    (views) => checkNameHolder(views, "billing", DELHI_NODE_NAME),
+    (views) => checkWhichNodeOwnsName(views, "billing", DELHI_NODE_NAME),
     () => {
       const moved = demo
-        .eventsOfKind("registered", killedAtMs)
+        .getObservedEventsOfKind("registered", killedAtMs)
         .filter(({ event }) => event.name === "billing");
       for (const { nodeName, atMs } of moved)
         printer.printEvent(
@@ -66,30 +66,30 @@ export async function killOneNode(demo: DemoCluster): Promise<void> {
         );
     },
   );
-  await callService(demo, OSLO_NODE_NAME, "billing", DELHI_NODE_NAME);
+  await callServiceAndCheckReply(demo, OSLO_NODE_NAME, "billing", DELHI_NODE_NAME);
 }
 
 function checkCleanupAfterCrash(demo: DemoCluster, sinceMs: number): string[] {
-  const down = demo.eventsOfKind("nodeDown", sinceMs);
-  const freed = demo.eventsOfKind("unregistered", sinceMs);
-  const left = demo.eventsOfKind("left", sinceMs);
+  const down = demo.getObservedEventsOfKind("nodeDown", sinceMs);
+  const freed = demo.getObservedEventsOfKind("unregistered", sinceMs);
+  const left = demo.getObservedEventsOfKind("left", sinceMs);
   return [
     ...checkEachNodeSawEventOnce(
       down,
       "that lima is down",
-      SURVIVING_NODES,
+      NODES_ALIVE_AFTER_CRASH,
       ({ node }) => node === LIMA_NODE_NAME,
     ),
     ...checkEachNodeSawEventOnce(
       freed,
       "that billing is free",
-      SURVIVING_NODES,
+      NODES_ALIVE_AFTER_CRASH,
       ({ name, node }) => name === "billing" && node === LIMA_NODE_NAME,
     ),
     ...checkEachNodeSawEventOnce(
       left,
       "that lima's member left",
-      SURVIVING_NODES,
+      NODES_ALIVE_AFTER_CRASH,
       ({ node }) => node === LIMA_NODE_NAME,
     ),
   ];
@@ -113,15 +113,15 @@ export async function killNodeRunningBroker(demo: DemoCluster): Promise<void> {
     (views) => [
       ...checkNodesUp(views, [CAIRO_NODE_NAME, DELHI_NODE_NAME, PERTH_NODE_NAME]),
       ...demo
-        .eventsOfKind("nodeDown", killedAtMs)
+        .getObservedEventsOfKind("nodeDown", killedAtMs)
         .filter(({ event }) => event.node !== OSLO_NODE_NAME)
         .map(({ nodeName, event }) => `${nodeName} not to declare ${event.node} down`),
-      ...checkNameHolder(views, "billing", CAIRO_NODE_NAME),
-      ...checkNameHolder(views, "search", CAIRO_NODE_NAME),
-      ...checkNameHolder(views, "audit", DELHI_NODE_NAME),
+      ...checkWhichNodeOwnsName(views, "billing", CAIRO_NODE_NAME),
+      ...checkWhichNodeOwnsName(views, "search", CAIRO_NODE_NAME),
+      ...checkWhichNodeOwnsName(views, "audit", DELHI_NODE_NAME),
     ],
     () => {
-      for (const { nodeName, atMs, event } of demo.eventsOfKind("nodeDown", killedAtMs)) {
+      for (const { nodeName, atMs, event } of demo.getObservedEventsOfKind("nodeDown", killedAtMs)) {
         printer.printEvent(
           atMs,
           `${nodeName}: ${event.node} is down (${event.reason}), ${formatElapsed(killedAtMs, atMs, "kill")}`,

@@ -47,9 +47,14 @@ export class DemoCluster {
   }
 
   /** Returns the events of one kind that live nodes observed since `sinceMs`, oldest first. */
-  eventsOfKind<K extends ObservedEvent["kind"]>(kind: K, sinceMs = 0): readonly EventSeenByNode<K>[] {
+  getObservedEventsOfKind<K extends ObservedEvent["kind"]>(
+    kind: K,
+    sinceMs = 0,
+  ): readonly EventSeenByNode<K>[] {
     return this.runningNodes
-      .flatMap((child) => child.events.map((observed) => ({ nodeName: child.name, ...observed })))
+      .flatMap((child) =>
+        child.observedClusterEvents.map((observed) => ({ nodeName: child.name, ...observed })),
+      )
       .filter(
         (observed): observed is EventSeenByNode<K> =>
           observed.event.kind === kind && observed.atMs >= sinceMs,
@@ -100,8 +105,8 @@ export class DemoCluster {
 
   /** Prints the nodes' latest warnings and errors, which may explain why a step failed. */
   printNodeLogs(): void {
-    for (const { name, stderr } of this.#nodeProcesses.values()) {
-      for (const line of stderr) this.printer.printPlainText(`  ${name}: ${line}`);
+    for (const { name, recentLogLines } of this.#nodeProcesses.values()) {
+      for (const line of recentLogLines) this.printer.printPlainText(`  ${name}: ${line}`);
     }
   }
 

@@ -40,8 +40,8 @@ interface PendingRequest {
 
 /** The parent's handle to one demo node, which runs in a child process. */
 export class NodeProcess {
-  readonly events: TimestampedEvent[] = [];
-  readonly stderr: string[] = [];
+  readonly observedClusterEvents: TimestampedEvent[] = [];
+  readonly recentLogLines: string[] = [];
   readonly ready: Promise<void>;
   readonly exited: Promise<void>;
   onEvent: ((observed: TimestampedEvent) => void) | undefined;
@@ -164,12 +164,12 @@ export class NodeProcess {
       this.#appendLog(`${observed.event.level}: ${observed.event.text}`);
       return;
     }
-    this.events.push(observed);
+    this.observedClusterEvents.push(observed);
     this.onEvent?.(observed);
   }
 
   #appendLog(text: string): void {
-    this.stderr.push(...text.split("\n").filter((line) => line !== ""));
-    this.stderr.splice(0, this.stderr.length - MAX_LOG_LINES);
+    this.recentLogLines.push(...text.split("\n").filter((line) => line !== ""));
+    this.recentLogLines.splice(0, this.recentLogLines.length - MAX_LOG_LINES);
   }
 }

@@ -53,7 +53,7 @@ function sendEventToParent(event: ObservedEvent): void {
  * An example of a user's conflict resolver. After a partition, the service that has answered the most calls keeps the
  * name, and takes over the call counts of the others.
  */
-const keepBusiestServiceResolver: Resolver = (clash) => {
+const resolveConflictByMostOrders: Resolver = (clash) => {
   const busiest = keepBy((contender) => parseServiceMetadata(contender.meta).orders)(clash);
   if (busiest.keep === "none") return busiest;
   const orders = clash.contenders.reduce(
@@ -79,7 +79,7 @@ function parseServiceMetadata(meta: unknown): ServiceMetadata {
 }
 
 class DemoNode {
-  readonly handlers: CommandHandlers = {
+  readonly commandHandlers: CommandHandlers = {
     serve: ({ name }) => this.#startService(name),
     standBy: ({ name }) => {
       void this.#startStandbyService(name);
@@ -246,7 +246,7 @@ function nodeNameOf(address: string | undefined): string {
 }
 
 async function handleRequest(node: DemoNode, request: CommandRequest): Promise<void> {
-  const handle = node.handlers[request.kind] as (args: CommandRequest) => unknown;
+  const handle = node.commandHandlers[request.kind] as (args: CommandRequest) => unknown;
   try {
     sendToParent({ kind: "answer", id: request.id, value: await handle(request) });
   } catch (error) {
@@ -267,7 +267,7 @@ async function startDemoNode(setup: NodeStartupConfig): Promise<void> {
     cluster: setup.cluster,
     name: setup.name,
     bus,
-    resolve: keepBusiestServiceResolver,
+    resolve: resolveConflictByMostOrders,
     logger: { debug() {}, info() {}, warn: createLogForwarder("warn"), error: createLogForwarder("error") },
   });
   const demoNode = new DemoNode(node, bus);

@@ -1,23 +1,23 @@
 import {
   CAIRO_NODE_NAME,
-  callService,
+  callServiceAndCheckReply,
   DELHI_NODE_NAME,
   DEMO_STEP_TIMEOUT_MS,
   FAILURE_DETECTION_TIMEOUT_MS,
+  NODES_ALIVE_AFTER_CRASH,
   OSLO_NODE_NAME,
   PARTITION_SIDE_A_NODES,
   PARTITION_SIDE_B_NODES,
   PERTH_NODE_NAME,
-  SURVIVING_NODES,
 } from "./cluster-layout.ts";
 import type { DemoCluster, EventSeenByNode } from "./demo-cluster.ts";
 import {
   checkGroupMembers,
-  checkNameHolder,
   checkNodesUp,
-  filterStatesByNode,
+  checkWhichNodeOwnsName,
   formatConflictingServices,
   formatElapsed,
+  selectStatesOfNodes,
 } from "./view-checks.ts";
 
 export async function partitionNetwork(demo: DemoCluster): Promise<void> {
@@ -32,19 +32,19 @@ export async function partitionNetwork(demo: DemoCluster): Promise<void> {
     "each side sees only its own nodes, names and members",
     FAILURE_DETECTION_TIMEOUT_MS,
     (views) => [
-      ...checkNodesUp(filterStatesByNode(views, PARTITION_SIDE_A_NODES), PARTITION_SIDE_A_NODES),
-      ...checkNodesUp(filterStatesByNode(views, PARTITION_SIDE_B_NODES), PARTITION_SIDE_B_NODES),
-      ...checkGroupMembers(filterStatesByNode(views, PARTITION_SIDE_A_NODES), [CAIRO_NODE_NAME]),
-      ...checkGroupMembers(filterStatesByNode(views, PARTITION_SIDE_B_NODES), [
+      ...checkNodesUp(selectStatesOfNodes(views, PARTITION_SIDE_A_NODES), PARTITION_SIDE_A_NODES),
+      ...checkNodesUp(selectStatesOfNodes(views, PARTITION_SIDE_B_NODES), PARTITION_SIDE_B_NODES),
+      ...checkGroupMembers(selectStatesOfNodes(views, PARTITION_SIDE_A_NODES), [CAIRO_NODE_NAME]),
+      ...checkGroupMembers(selectStatesOfNodes(views, PARTITION_SIDE_B_NODES), [
         DELHI_NODE_NAME,
         PERTH_NODE_NAME,
         PERTH_NODE_NAME,
       ]),
-      ...checkNameHolder(filterStatesByNode(views, PARTITION_SIDE_A_NODES), "billing", undefined),
-      ...checkNameHolder(filterStatesByNode(views, PARTITION_SIDE_B_NODES), "search", undefined),
+      ...checkWhichNodeOwnsName(selectStatesOfNodes(views, PARTITION_SIDE_A_NODES), "billing", undefined),
+      ...checkWhichNodeOwnsName(selectStatesOfNodes(views, PARTITION_SIDE_B_NODES), "search", undefined),
     ],
     () => {
-      for (const { nodeName, atMs, event } of demo.eventsOfKind("nodeDown", cutAtMs)) {
+      for (const { nodeName, atMs, event } of demo.getObservedEventsOfKind("nodeDown", cutAtMs)) {
         printer.printEvent(
           atMs,
           `${nodeName}: ${event.node} is down (${event.reason}), ${formatElapsed(cutAtMs, atMs, "cut")}`,
@@ -52,14 +52,27 @@ export async function partitionNetwork(demo: DemoCluster): Promise<void> {
       }
     },
   );
+  await serveBillingOnBothSides(demo);
+}
+
+async function serveBillingOnBothSides(demo: DemoCluster): Promise<void> {
+  const { printer } = demo;
   printer.printInfo('both sides continue. In the north, "billing" is free, so cairo registers it too');
   await demo.getNodeByName(CAIRO_NODE_NAME).request("serve", { name: "billing" });
   await demo.waitUntilCheckPasses(
     '"billing" is held twice: by cairo in the north, by delhi in the south',
     DEMO_STEP_TIMEOUT_MS,
     (views) => [
-      ...checkNameHolder(filterStatesByNode(views, PARTITION_SIDE_A_NODES), "billing", CAIRO_NODE_NAME),
-      ...checkNameHolder(filterStatesByNode(views, PARTITION_SIDE_B_NODES), "billing", DELHI_NODE_NAME),
+      ...checkWhichNodeOwnsName(
+        selectStatesOfNodes(views, PARTITION_SIDE_A_NODES),
+        "billing",
+        CAIRO_NODE_NAME,
+      ),
+      ...checkWhichNodeOwnsName(
+        selectStatesOfNodes(views, PARTITION_SIDE_B_NODES),
+        "billing",
+        DELHI_NODE_NAME,
+      ),
     ],
   );
   for (let order = 0; order < 3; order += 1)
@@ -70,8 +83,18 @@ export async function partitionNetwork(demo: DemoCluster): Promise<void> {
     "each service counts its own orders: 3 for cairo, 2 for delhi",
     DEMO_STEP_TIMEOUT_MS,
     (views) => [
-      ...checkNameHolder(filterStatesByNode(views, PARTITION_SIDE_A_NODES), "billing", CAIRO_NODE_NAME, 3),
-      ...checkNameHolder(filterStatesByNode(views, PARTITION_SIDE_B_NODES), "billing", DELHI_NODE_NAME, 2),
+      ...checkWhichNodeOwnsName(
+        selectStatesOfNodes(views, PARTITION_SIDE_A_NODES),
+        "billing",
+        CAIRO_NODE_NAME,
+        3,
+      ),
+      ...checkWhichNodeOwnsName(
+        selectStatesOfNodes(views, PARTITION_SIDE_B_NODES),
+        "billing",
+        DELHI_NODE_NAME,
+        2,
+      ),
     ],
   );
 }
@@ -87,20 +110,20 @@ export async function healPartition(demo: DemoCluster): Promise<void> {
     "all four see each other again, and all members of the group",
     FAILURE_DETECTION_TIMEOUT_MS,
     (views) => [
-      ...checkNodesUp(views, SURVIVING_NODES),
+      ...checkNodesUp(views, NODES_ALIVE_AFTER_CRASH),
       ...checkGroupMembers(views, [CAIRO_NODE_NAME, DELHI_NODE_NAME, PERTH_NODE_NAME, PERTH_NODE_NAME]),
-      ...checkNameHolder(views, "search", CAIRO_NODE_NAME),
+      ...checkWhichNodeOwnsName(views, "search", CAIRO_NODE_NAME),
     ],
   );
   await demo.waitUntilCheckPasses(
     "the resolver ran once, in the whole cluster",
     DEMO_STEP_TIMEOUT_MS,
     () => {
-      const runs = demo.eventsOfKind("resolving", healedAtMs).map(({ nodeName }) => nodeName);
+      const runs = demo.getObservedEventsOfKind("resolving", healedAtMs).map(({ nodeName }) => nodeName);
       return runs.length === 1 ? [] : [`one run, but it ran ${runs.length} times: ${runs.join(", ")}`];
     },
     () => {
-      for (const { nodeName, atMs, event } of demo.eventsOfKind("resolving", healedAtMs)) {
+      for (const { nodeName, atMs, event } of demo.getObservedEventsOfKind("resolving", healedAtMs)) {
         const clash = `${formatConflictingServices(event.contenders)}: it kept ${event.kept}'s`;
         printer.printEvent(atMs, `${nodeName} ran it, ${formatElapsed(healedAtMs, atMs, "heal")}. ${clash}`);
       }
@@ -127,16 +150,18 @@ export async function healPartition(demo: DemoCluster): Promise<void> {
   await demo.waitUntilCheckPasses(
     'all four agree: "billing" is cairo\'s, with 5 orders',
     DEMO_STEP_TIMEOUT_MS,
-    (views) => checkNameHolder(views, "billing", CAIRO_NODE_NAME, 5),
+    (views) => checkWhichNodeOwnsName(views, "billing", CAIRO_NODE_NAME, 5),
   );
-  await callService(demo, PERTH_NODE_NAME, "billing", CAIRO_NODE_NAME);
+  await callServiceAndCheckReply(demo, PERTH_NODE_NAME, "billing", CAIRO_NODE_NAME);
 }
 
 function findNameConflictLosers(
   demo: DemoCluster,
   sinceMs: number,
 ): readonly EventSeenByNode<"serviceEnded">[] {
-  return demo.eventsOfKind("serviceEnded", sinceMs).filter(({ event }) => event.reason === "nameClash");
+  return demo
+    .getObservedEventsOfKind("serviceEnded", sinceMs)
+    .filter(({ event }) => event.reason === "nameClash");
 }
 
 async function setNetworkPartition(

@@ -1,7 +1,7 @@
 import {
   ALL_NODES,
   CAIRO_NODE_NAME,
-  callService,
+  callServiceAndCheckReply,
   DELHI_NODE_NAME,
   DEMO_STEP_TIMEOUT_MS,
   LIMA_NODE_NAME,
@@ -13,12 +13,12 @@ import type { DemoCluster } from "./demo-cluster.ts";
 import { RequestError } from "./node-process.ts";
 import { healPartition, partitionNetwork } from "./partition-steps.ts";
 import type { NodeStartupConfig } from "./protocol.ts";
-import { checkGroupMembers, checkNameHolder, checkNodesUp } from "./view-checks.ts";
+import { checkGroupMembers, checkNodesUp, checkWhichNodeOwnsName } from "./view-checks.ts";
 
 /** Runs all steps of the demo. Rejects with `DemoStepError` at the first step that fails. */
 export async function runDemoSteps(demo: DemoCluster, setup: Omit<NodeStartupConfig, "name">): Promise<void> {
   await startNodes(demo, setup);
-  await registerNames(demo);
+  await registerServiceNames(demo);
   await joinGroups(demo);
   await killOneNode(demo);
   await partitionNetwork(demo);
@@ -42,7 +42,7 @@ async function startNodes(demo: DemoCluster, setup: Omit<NodeStartupConfig, "nam
   );
 }
 
-async function registerNames(demo: DemoCluster): Promise<void> {
+async function registerServiceNames(demo: DemoCluster): Promise<void> {
   const { printer } = demo;
   printer.printSection("They register names, and call each other by name.");
   await demo.getNodeByName(LIMA_NODE_NAME).request("serve", { name: "billing" });
@@ -55,12 +55,12 @@ async function registerNames(demo: DemoCluster): Promise<void> {
     "all five agree who holds the three names",
     DEMO_STEP_TIMEOUT_MS,
     (views) => [
-      ...checkNameHolder(views, "billing", LIMA_NODE_NAME),
-      ...checkNameHolder(views, "search", CAIRO_NODE_NAME),
-      ...checkNameHolder(views, "leader", leader),
+      ...checkWhichNodeOwnsName(views, "billing", LIMA_NODE_NAME),
+      ...checkWhichNodeOwnsName(views, "search", CAIRO_NODE_NAME),
+      ...checkWhichNodeOwnsName(views, "leader", leader),
     ],
   );
-  await callService(demo, OSLO_NODE_NAME, "billing", LIMA_NODE_NAME);
+  await callServiceAndCheckReply(demo, OSLO_NODE_NAME, "billing", LIMA_NODE_NAME);
   await demo.getNodeByName(DELHI_NODE_NAME).request("standBy", { name: "billing" });
   printer.printInfo('delhi waits until "billing" is free, to register it then');
 }
@@ -102,7 +102,7 @@ async function joinGroups(demo: DemoCluster): Promise<void> {
   const count = await demo.getNodeByName(OSLO_NODE_NAME).request("publish", { group: "workers", message });
   printer.printInfo(`oslo publishes ${JSON.stringify(message)} to ${count} members`);
   await demo.waitUntilCheckPasses("each of the five members got it, once", DEMO_STEP_TIMEOUT_MS, () => {
-    const receivers = demo.eventsOfKind("received").map(({ event }) => event.pid);
+    const receivers = demo.getObservedEventsOfKind("received").map(({ event }) => event.pid);
     return pids.flatMap((pid) => {
       const times = receivers.filter((receiver) => receiver === pid).length;
       return times === 1 ? [] : [`${pid} got it ${times} times`];

@@ -3,7 +3,7 @@ import type { ServiceReply } from "./protocol.ts";
 
 /* Each check returns its unmet expectations as text, one per node whose view of the cluster differs. */
 
-export function filterStatesByNode(views: ClusterStateByNode, names: readonly string[]): ClusterStateByNode {
+export function selectStatesOfNodes(views: ClusterStateByNode, names: readonly string[]): ClusterStateByNode {
   return new Map([...views].filter(([name]) => names.includes(name)));
 }
 
@@ -18,7 +18,7 @@ export function checkNodesUp(views: ClusterStateByNode, expected: readonly strin
 }
 
 /** @param node the node that should hold the name, or undefined if the name should be free */
-export function checkNameHolder(
+export function checkWhichNodeOwnsName(
   views: ClusterStateByNode,
   name: string,
   node: string | undefined,

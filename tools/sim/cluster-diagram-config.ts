@@ -3,7 +3,7 @@ import { ClusterNodeStatusHistory } from "./node-status-history.ts";
 import type { TestPlan } from "./plan.ts";
 
 const LIFECYCLE_EVENT_KINDS = ["fault", "ended", "nodeEvent"];
-const START_AND_CONNECTION_INPUTS = ["start", "busDisconnected", "busConnected"];
+const START_AND_CONNECTION_EVENT_KINDS = ["start", "busDisconnected", "busConnected"];
 /** Messages that repeat constantly while a node is unreachable. Diagrams leave them out. */
 const FAILURE_DETECTOR_MESSAGES = ["noResponders", "rumour"];
 
@@ -13,6 +13,6 @@ export const CLUSTER_DIAGRAM_CONFIG: DiagramConfig<TestPlan> = {
   buildNodeStatusHistory: (lines, plan) => new ClusterNodeStatusHistory(lines, plan),
   isLifecycleEvent: ({ kind, text }) =>
     LIFECYCLE_EVENT_KINDS.includes(kind) ||
-    (kind === "input" && START_AND_CONNECTION_INPUTS.some((input) => text.startsWith(input))),
+    (kind === "input" && START_AND_CONNECTION_EVENT_KINDS.some((input) => text.startsWith(input))),
   isHiddenInDiagram: ({ text }) => FAILURE_DETECTOR_MESSAGES.some((probe) => text.startsWith(probe)),
 };

@@ -4,7 +4,7 @@
  */
 
 /** Coverage points that at least 1 run in 10 reaches. */
-const COMMON_COVERAGE_POINTS = [
+const OFTEN_REACHED_COVERAGE_POINTS = [
   "a claim is queued behind another",
   "a clash is reported on a node other than the winner's",
   "a clash of 2",
@@ -47,7 +47,7 @@ const COMMON_COVERAGE_POINTS = [
 ] as const;
 
 /** Coverage points that at least 1 run in 100 reaches. */
-const OCCASIONAL_COVERAGE_POINTS = [
+const SOMETIMES_REACHED_COVERAGE_POINTS = [
   "a caller cancels a request",
   "a clash of 3",
   "a dead node is declared down: silent",
@@ -86,7 +86,7 @@ const OCCASIONAL_COVERAGE_POINTS = [
 ] as const;
 
 /** Coverage points that 1 run in several hundred reaches. The rarest occurs in 1 of 750. */
-const RARE_COVERAGE_POINTS = [
+const RARELY_REACHED_COVERAGE_POINTS = [
   "a clash is resolved again for a valid reason",
   "a node crashes with no other fault active",
   "reply to a promise request: gone",
@@ -98,7 +98,7 @@ const RARE_COVERAGE_POINTS = [
 ] as const;
 
 export const REQUIRED_COVERAGE_POINTS: readonly string[] = [
-  ...COMMON_COVERAGE_POINTS,
-  ...OCCASIONAL_COVERAGE_POINTS,
-  ...RARE_COVERAGE_POINTS,
+  ...OFTEN_REACHED_COVERAGE_POINTS,
+  ...SOMETIMES_REACHED_COVERAGE_POINTS,
+  ...RARELY_REACHED_COVERAGE_POINTS,
 ];

@@ -14,7 +14,7 @@ export class CoverageRecorder implements InvariantChecker {
    * The first arbiter that each node asked for each name. Asking a different one later means that the first was
    * skipped.
    */
-  readonly #firstLockServerByName = new Map<string, string>();
+  readonly #firstAskedLockServerByName = new Map<string, string>();
 
   constructor(world: SimulatedCluster) {
     this.#cluster = world;
@@ -46,10 +46,10 @@ export class CoverageRecorder implements InvariantChecker {
           world.recordCoverage("a live node gets no responders");
         break;
     }
-    for (const effect of effects) this.#onSideEffect(node, effect);
+    for (const effect of effects) this.#recordSideEffectCoverage(node, effect);
   }
 
-  #onSideEffect(node: SimulatedNode, effect: NodeEffect): void {
+  #recordSideEffectCoverage(node: SimulatedNode, effect: NodeEffect): void {
     switch (effect.kind) {
       case "answer":
         this.#onRequestAnswered(node, effect);
@@ -76,14 +76,16 @@ export class CoverageRecorder implements InvariantChecker {
     const world: SimulatedCluster = this.#cluster;
     const tracked = node.requests.get(request);
     if (tracked === undefined || tracked.response !== undefined) return;
-    const { command } = tracked;
-    if (answer.kind === "error") world.recordCoverage(`${command.kind} fails: ${errorCodeOf(answer.error)}`);
+    const { stateMachineInput } = tracked;
+    if (answer.kind === "error")
+      world.recordCoverage(`${stateMachineInput.kind} fails: ${errorCodeOf(answer.error)}`);
     if (answer.kind === "conflict") world.recordCoverage("two updates conflict");
     if (answer.kind !== "registration") return;
     const { registration } = answer;
-    if (registration.node !== node.id) world.recordCoverage(`${command.kind} for a process of another node`);
-    if (command.kind !== "register") return;
-    if (command.takeover) world.recordCoverage("a takeover");
+    if (registration.node !== node.id)
+      world.recordCoverage(`${stateMachineInput.kind} for a process of another node`);
+    if (stateMachineInput.kind !== "register") return;
+    if (stateMachineInput.takeover) world.recordCoverage("a takeover");
     if (node.isConnected) this.#recordSplitBrainCoverage(node, registration.name);
     else world.recordCoverage("a disconnected node grants a name alone");
   }
@@ -105,15 +107,15 @@ export class CoverageRecorder implements InvariantChecker {
     if (event.kind === "unregistered") {
       this.#cluster.recordCoverage(`a name ends: ${describeUnregisterReason(event.reason)}`);
     } else if (event.kind === "clash") {
-      this.#cluster.recordCoverage(`a verdict is reported: ${describeConflictDecision(event.verdict)}`);
+      this.#cluster.recordCoverage(`a verdict is reported: ${describeNameConflictOutcome(event.verdict)}`);
     }
   }
 
   #onMessageSent(node: SimulatedNode, message: ClusterMessage, to: string): void {
     if (message.kind !== "claim") return;
     const key = `${node.id} ${message.name}`;
-    const first = this.#firstLockServerByName.get(key);
-    if (first === undefined) this.#firstLockServerByName.set(key, to);
+    const first = this.#firstAskedLockServerByName.get(key);
+    if (first === undefined) this.#firstAskedLockServerByName.set(key, to);
     else if (
       first !== to &&
       this.#hasPendingRegistryRequest(node) &&
@@ -153,7 +155,7 @@ export class CoverageRecorder implements InvariantChecker {
   }
 
   #hasPendingRegistryRequest(node?: SimulatedNode): boolean {
-    return this.#cluster.requests.some(
+    return this.#cluster.allSubmittedRequests.some(
       (tracked) =>
         tracked.response === undefined &&
         tracked.node.isAlive &&
@@ -166,7 +168,7 @@ export function describeUnregisterReason(reason: UnregisterReason): string {
   return reason.kind === "nodeDown" ? `nodeDown, ${reason.cause}` : reason.kind;
 }
 
-export function describeConflictDecision(verdict: Verdict): string {
+export function describeNameConflictOutcome(verdict: Verdict): string {
   return "losers" in verdict ? `keep one, ${verdict.losers}` : "keep none";
 }
 

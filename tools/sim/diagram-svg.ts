@@ -5,7 +5,7 @@ const ROW_HEIGHT_PX = 18;
 const LEFT_MARGIN_PX = 90;
 const TOP_MARGIN_PX = 40;
 /** The width of the text column beside the columns. */
-const TEXT_WIDTH_PX = 620;
+const DESCRIPTION_COLUMN_WIDTH_PX = 620;
 
 const NODE_STATUS_STYLES = {
   up: 'stroke="#555" stroke-width="1.5"',
@@ -16,18 +16,18 @@ const NODE_STATUS_STYLES = {
 
 /** Renders the diagram as a complete SVG document. */
 export function diagramToSvg({
-  columnIndexes,
+  nodeColumnIndexes,
   rows,
   omittedRowCount,
   columnTitle,
   nodeStatusHistory,
-  violation,
+  invariantViolation,
 }: SequenceDiagram): string {
   const laneXCoordinate = (columnIndex: number): number =>
-    LEFT_MARGIN_PX + columnIndexes.indexOf(columnIndex) * NODE_COLUMN_WIDTH_PX;
-  const textX = LEFT_MARGIN_PX + columnIndexes.length * NODE_COLUMN_WIDTH_PX;
+    LEFT_MARGIN_PX + nodeColumnIndexes.indexOf(columnIndex) * NODE_COLUMN_WIDTH_PX;
+  const textX = LEFT_MARGIN_PX + nodeColumnIndexes.length * NODE_COLUMN_WIDTH_PX;
   const height = TOP_MARGIN_PX + (rows.length + 2) * ROW_HEIGHT_PX;
-  const titles = columnIndexes.map((columnIndex) =>
+  const titles = nodeColumnIndexes.map((columnIndex) =>
     drawSvgText(
       laneXCoordinate(columnIndex),
       TOP_MARGIN_PX - 14,
@@ -41,7 +41,7 @@ export function diagramToSvg({
       : [];
   const body = rows.map((row, index) => {
     const y = TOP_MARGIN_PX + index * ROW_HEIGHT_PX;
-    const pieces = columnIndexes.map((columnIndex) =>
+    const pieces = nodeColumnIndexes.map((columnIndex) =>
       drawLifelineSegment(
         laneXCoordinate(columnIndex),
         y,
@@ -52,17 +52,17 @@ export function diagramToSvg({
     return [
       ...pieces,
       drawSvgText(8, y + 4, row.atMs.toFixed(3)),
-      drawSvgEventMarker(row, y, laneXCoordinate, columnIndexes),
+      drawSvgEventMarker(row, y, laneXCoordinate, nodeColumnIndexes),
       drawSvgText(textX, y + 4, row.text + times),
     ].join("");
   });
   const end = drawSvgText(
     8,
     height - ROW_HEIGHT_PX,
-    `${violation.invariant}: ${violation.seen}`,
+    `${invariantViolation.invariant}: ${invariantViolation.seen}`,
     'fill="#b00"',
   );
-  const width = textX + TEXT_WIDTH_PX;
+  const width = textX + DESCRIPTION_COLUMN_WIDTH_PX;
   return [
     `<svg xmlns="http://www.w3.org/2000/svg" width="${width}" height="${height}" font-family="monospace" font-size="11">`,
     '<defs><marker id="head" markerWidth="8" markerHeight="8" refX="7" refY="4" orient="auto"><path d="M0 0 8 4 0 8z" fill="#06c"/></marker></defs>',
@@ -87,8 +87,8 @@ function drawSvgEventMarker(
   laneXCoordinate: (columnIndex: number) => number,
   columnIndexes: readonly number[],
 ): string {
-  if (!columnIndexes.includes(row.columnIndex)) return "";
-  const x = laneXCoordinate(row.columnIndex);
+  if (!columnIndexes.includes(row.nodeColumnIndex)) return "";
+  const x = laneXCoordinate(row.nodeColumnIndex);
   if (row.senderColumnIndex === undefined || !columnIndexes.includes(row.senderColumnIndex))
     return `<circle cx="${x}" cy="${y}" r="3.5" fill="#333"/>`;
   const fromX = laneXCoordinate(row.senderColumnIndex);

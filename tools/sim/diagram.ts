@@ -14,7 +14,7 @@ const NODE_COLUMN_WIDTH = 9;
 /** One diagram row: an event on a node, or a message between two nodes. */
 export interface DiagramRow {
   readonly atMs: number;
-  readonly columnIndex: number;
+  readonly nodeColumnIndex: number;
   readonly senderColumnIndex: number | undefined;
   readonly isMessageLost: boolean;
   readonly text: string;
@@ -23,14 +23,14 @@ export interface DiagramRow {
 }
 
 export interface SequenceDiagram {
-  readonly columnIndexes: readonly number[];
+  readonly nodeColumnIndexes: readonly number[];
   readonly rows: readonly DiagramRow[];
   /** How many earlier rows were dropped to fit the row limit. */
   readonly omittedRowCount: number;
   /** Returns the heading of a column. */
   readonly columnTitle: (columnIndex: number) => string;
   readonly nodeStatusHistory: NodeStatusHistory;
-  readonly violation: InvariantViolationInfo;
+  readonly invariantViolation: InvariantViolationInfo;
 }
 
 /** Describes how to draw the runs of one workload as a diagram. */
@@ -53,19 +53,21 @@ export function buildSequenceDiagram<P>(
   const { columnTitle, buildNodeStatusHistory } = legend;
   const short = createNodeIdShortener(lines);
   const subjects = findIdsInFailureMessage(lines, violation.seen);
-  const chosen = lines.filter((line) => isRelevantTraceLine(line, subjects, legend));
+  const chosen = lines.filter((line) => shouldDrawTraceLine(line, subjects, legend));
   const rows = mergeRepeatedRows(chosen.map((line) => toDiagramRow(line, short, columnTitle)));
   const shown = rows.slice(-MAX_DIAGRAM_ROWS);
-  const columnIndexes = [
-    ...new Set(lines.map(({ columnIndex }) => columnIndex).filter((columnIndex) => columnIndex >= 0)),
+  const nodeColumnIndexes = [
+    ...new Set(
+      lines.map(({ diagramColumnIndex }) => diagramColumnIndex).filter((columnIndex) => columnIndex >= 0),
+    ),
   ].sort((left, right) => left - right);
   return {
-    columnIndexes,
+    nodeColumnIndexes,
     rows: shown,
     omittedRowCount: rows.length - shown.length,
     columnTitle,
     nodeStatusHistory: buildNodeStatusHistory(lines, plan),
-    violation: { ...violation, seen: short(violation.seen) },
+    invariantViolation: { ...violation, seen: short(violation.seen) },
   };
 }
 
@@ -74,22 +76,24 @@ export function buildSequenceDiagram<P>(
  * disconnected.
  */
 export function diagramToText({
-  columnIndexes,
+  nodeColumnIndexes,
   rows,
   omittedRowCount,
   columnTitle,
   nodeStatusHistory,
-  violation,
+  invariantViolation,
 }: SequenceDiagram): string {
-  const head = `${"ms".padStart(TIME_COLUMN_WIDTH)}  ${columnIndexes.map((columnIndex) => columnTitle(columnIndex).padEnd(NODE_COLUMN_WIDTH)).join("")}`;
+  const head = `${"ms".padStart(TIME_COLUMN_WIDTH)}  ${nodeColumnIndexes.map((columnIndex) => columnTitle(columnIndex).padEnd(NODE_COLUMN_WIDTH)).join("")}`;
   const body = rows.map((row) => {
-    const cells = columnIndexes.map((columnIndex) => nodeStatusHistory.nodeStatusAt(columnIndex, row.atMs));
+    const cells = nodeColumnIndexes.map((columnIndex) =>
+      nodeStatusHistory.nodeStatusAt(columnIndex, row.atMs),
+    );
     const times = row.repeatCount > 1 ? ` (${row.repeatCount} times)` : "";
-    return `${row.atMs.toFixed(3).padStart(TIME_COLUMN_WIDTH)}  ${formatDiagramRow(columnIndexes, cells, row)}${row.text}${times}`;
+    return `${row.atMs.toFixed(3).padStart(TIME_COLUMN_WIDTH)}  ${formatDiagramRow(nodeColumnIndexes, cells, row)}${row.text}${times}`;
   });
   const cut =
     omittedRowCount > 0 ? [`${" ".repeat(TIME_COLUMN_WIDTH)}  … ${omittedRowCount} rows before these`] : [];
-  const end = `${violation.atMs.toFixed(3).padStart(TIME_COLUMN_WIDTH)}  ${violation.invariant}: ${violation.seen}`;
+  const end = `${invariantViolation.atMs.toFixed(3).padStart(TIME_COLUMN_WIDTH)}  ${invariantViolation.invariant}: ${invariantViolation.seen}`;
   return [head, ...cut, ...body, end].map((line) => line.trimEnd()).join("\n");
 }
 
@@ -103,7 +107,7 @@ function formatDiagramRow(
   const signs = Array.from(
     states.map((state) => NODE_STATUS_SYMBOLS[state].padEnd(NODE_COLUMN_WIDTH)).join(""),
   );
-  const at = columnIndexes.indexOf(row.columnIndex) * NODE_COLUMN_WIDTH;
+  const at = columnIndexes.indexOf(row.nodeColumnIndex) * NODE_COLUMN_WIDTH;
   if (at < 0) return signs.join("");
   if (row.senderColumnIndex === undefined) {
     signs[at] = "●";
@@ -120,14 +124,14 @@ function formatDiagramRow(
 
 /** Returns the names, groups and processes that the violation mentions. If there are none, the violation is about nodes. */
 function findIdsInFailureMessage(lines: readonly TraceLine[], seen: string): ReadonlySet<string> {
-  const known = new Set(lines.flatMap(({ relatedIds }) => relatedIds));
+  const known = new Set(lines.flatMap(({ mentionedNamesAndIds }) => mentionedNamesAndIds));
   const words = new Set(seen.split(/[\s:,;"'{}[\]()]+/));
   // Ignore bare node ids: they occur in nearly every trace line.
   const subjects = [...known].filter((one) => words.has(one) && (!one.includes("@") || one.includes("/")));
   return new Set(subjects);
 }
 
-function isRelevantTraceLine(
+function shouldDrawTraceLine(
   line: TraceLine,
   subjects: ReadonlySet<string>,
   {
@@ -137,21 +141,21 @@ function isRelevantTraceLine(
 ): boolean {
   if (isLifecycleEvent(line)) return true;
   if (isHiddenInDiagram(line)) return false;
-  if (line.relatedIds.some((one) => subjects.has(one))) return true;
+  if (line.mentionedNamesAndIds.some((one) => subjects.has(one))) return true;
   return subjects.size === 0 && (line.kind === "lost" || line.kind === "receive" || line.kind === "input");
 }
 
 function toDiagramRow(
-  { atMs, columnIndex, kind, text, senderNodeIndex }: TraceLine,
+  { atMs, diagramColumnIndex, kind, text, senderNodeIndex }: TraceLine,
   short: NodeIdShortener,
   columnTitle: SequenceDiagram["columnTitle"],
 ): DiagramRow {
   const isMessage = kind === "receive" || kind === "lost";
-  const way = isMessage ? `${columnTitle(senderNodeIndex ?? -1)} → ${columnTitle(columnIndex)}  ` : "";
+  const way = isMessage ? `${columnTitle(senderNodeIndex ?? -1)} → ${columnTitle(diagramColumnIndex)}  ` : "";
   const what = kind === "fault" ? `fault: ${text}` : kind === "lost" ? `${text}, lost` : text;
   return {
     atMs,
-    columnIndex,
+    nodeColumnIndex: diagramColumnIndex,
     senderColumnIndex: isMessage ? senderNodeIndex : undefined,
     isMessageLost: kind === "lost",
     text: way + short(what),
@@ -164,7 +168,7 @@ function mergeRepeatedRows(rows: readonly DiagramRow[]): DiagramRow[] {
   const kept: DiagramRow[] = [];
   for (const row of rows) {
     const last = kept.at(-1);
-    if (last !== undefined && last.text === row.text && last.columnIndex === row.columnIndex)
+    if (last !== undefined && last.text === row.text && last.nodeColumnIndex === row.nodeColumnIndex)
       last.repeatCount += 1;
     else kept.push(row);
   }

@@ -15,7 +15,7 @@ import {
   generateLostReply,
   generateLostSnapshotFrames,
   generateManyGroups,
-  generateRacesOverSlowLink,
+  generateSlowLinkRegistrationRaces,
   generateSplitBrain,
   randomizeGroupOperations,
   randomizeMonitorOperations,
@@ -91,7 +91,7 @@ export function generateClusterTestPlan(seed: string, generateReplacementFaults?
         ]
       : []),
     ...(isDisruptive ? [generateLostReply(picker("unanswered"), common), gaps] : []),
-    ...(isLossless ? [generateRacesOverSlowLink(picker("jams"), faults, common)] : []),
+    ...(isLossless ? [generateSlowLinkRegistrationRaces(picker("jams"), faults, common)] : []),
     ...(briefLosses === undefined
       ? []
       : [generateLostRegistrations(picker("unread"), briefLosses.faults, timed)]),
@@ -233,9 +233,9 @@ function generateFault(
       return [{ kind, atMs, forMs: pickAnyDuration(), node }];
     case "crash":
     case "depart":
-      return generateNodeExit(picker, { kind, atMs, node }, restAtMs);
+      return generateNodeExitFaults(picker, { kind, atMs, node }, restAtMs);
     case "restart":
-      return generateNodeStart(picker, isLossless, nodes, restAtMs, atMs, node);
+      return generateNodeStartFaults(picker, isLossless, nodes, restAtMs, atMs, node);
     case "drift":
       return [
         {
@@ -254,7 +254,7 @@ function generateFault(
 }
 
 /** A node crashes or shuts down. Half of the time it restarts later. */
-function generateNodeExit(
+function generateNodeExitFaults(
   picker: RandomPicker,
   exit: Extract<PlannedFault, { kind: "crash" | "depart" }>,
   restAtMs: number,
@@ -266,7 +266,7 @@ function generateNodeExit(
 }
 
 /** Starts an additional node. In plans with disruptive faults, it may instead replace a node that is still running. */
-function generateNodeStart(
+function generateNodeStartFaults(
   picker: RandomPicker,
   isLossless: boolean,
   nodes: number,

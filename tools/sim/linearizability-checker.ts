@@ -4,7 +4,7 @@
  */
 
 /** A registration, release or lookup of a name. All operations are timed with the same clock. */
-export type RecordedOperation = TimeSpan & RegistryOperation;
+export type TimedRegistryOperation = TimeSpan & NameRegistryOperation;
 
 interface TimeSpan {
   readonly beganMs: number;
@@ -12,7 +12,7 @@ interface TimeSpan {
   readonly endedMs: number;
 }
 
-export type RegistryOperation =
+export type NameRegistryOperation =
   /**
    * The name was registered with this token. A failed registration that may still have taken effect has `endedMs`
    * Infinity.
@@ -33,9 +33,9 @@ export type RegistryOperation =
 /** Describes a history that has no valid sequential order. */
 export interface NonLinearizableHistory {
   /** The longest valid sequence that the search found. */
-  readonly longestValidOrder: readonly RecordedOperation[];
+  readonly longestValidOrder: readonly TimedRegistryOperation[];
   /** The operations whose timing allows them to come next, but whose results do not. */
-  readonly unorderableOperations: readonly RecordedOperation[];
+  readonly unorderableOperations: readonly TimedRegistryOperation[];
 }
 
 /** The search aborts after visiting this many states. */
@@ -51,28 +51,28 @@ export class SearchLimitError extends Error {}
  * @throws SearchLimitError if the search visits too many states
  */
 export function findLinearizabilityViolation(
-  history: readonly RecordedOperation[],
+  history: readonly TimedRegistryOperation[],
 ): NonLinearizableHistory | undefined {
   const operations = [...history].sort((left, right) => left.beganMs - right.beganMs);
   const search = new LinearizationSearch(operations);
-  return search.run() ? undefined : search.bestPartialResult;
+  return search.run() ? undefined : search.longestPartialOrdering;
 }
 
 /** The token of the current holder, or 0 if the name is free. */
-type CurrentOwnerToken = number;
+type NameHolderToken = number;
 
 class LinearizationSearch {
-  readonly #operations: readonly RecordedOperation[];
-  readonly #isLinearizedByIndex: boolean[];
+  readonly #operations: readonly TimedRegistryOperation[];
+  readonly #isOrderedByOperationIndex: boolean[];
   readonly #visitedStates = new Set<string>();
-  readonly #linearizedOperations: RecordedOperation[] = [];
+  readonly #linearizedOperations: TimedRegistryOperation[] = [];
   /** How many completed operations are not ordered yet. Operations that never completed may be left out. */
   #remainingOperationCount: number;
-  bestPartialResult: NonLinearizableHistory = { longestValidOrder: [], unorderableOperations: [] };
+  longestPartialOrdering: NonLinearizableHistory = { longestValidOrder: [], unorderableOperations: [] };
 
-  constructor(operations: readonly RecordedOperation[]) {
+  constructor(operations: readonly TimedRegistryOperation[]) {
     this.#operations = operations;
-    this.#isLinearizedByIndex = operations.map(() => false);
+    this.#isOrderedByOperationIndex = operations.map(() => false);
     this.#remainingOperationCount = operations.filter(
       ({ endedMs }) => endedMs !== Number.POSITIVE_INFINITY,
     ).length;
@@ -83,7 +83,7 @@ class LinearizationSearch {
   }
 
   /** @param first all operations before this index are already ordered */
-  #linearizeRemaining(state: CurrentOwnerToken, first: number): boolean {
+  #linearizeRemaining(state: NameHolderToken, first: number): boolean {
     if (this.#remainingOperationCount === 0) return true;
     const start = this.#firstUnlinearizedIndex(first);
     if (!this.#markStateVisited(state, start)) return false;
@@ -93,17 +93,20 @@ class LinearizationSearch {
       const after = operation === undefined ? undefined : applyOperation(state, operation);
       if (operation === undefined || after === undefined) continue;
       const isCertain = operation.endedMs !== Number.POSITIVE_INFINITY;
-      this.#isLinearizedByIndex[index] = true;
+      this.#isOrderedByOperationIndex[index] = true;
       this.#linearizedOperations.push(operation);
       if (isCertain) this.#remainingOperationCount -= 1;
       if (this.#linearizeRemaining(after, start)) return true;
       if (isCertain) this.#remainingOperationCount += 1;
       this.#linearizedOperations.pop();
-      this.#isLinearizedByIndex[index] = false;
+      this.#isOrderedByOperationIndex[index] = false;
     }
-    if (this.#linearizedOperations.length >= this.bestPartialResult.longestValidOrder.length) {
+    if (this.#linearizedOperations.length >= this.longestPartialOrdering.longestValidOrder.length) {
       const unorderableOperations = next.flatMap((index) => this.#operations[index] ?? []);
-      this.bestPartialResult = { longestValidOrder: [...this.#linearizedOperations], unorderableOperations };
+      this.longestPartialOrdering = {
+        longestValidOrder: [...this.#linearizedOperations],
+        unorderableOperations,
+      };
     }
     return false;
   }
@@ -115,7 +118,7 @@ class LinearizationSearch {
     for (let index = start; index < this.#operations.length; index += 1) {
       const operation = this.#operations[index];
       if (operation === undefined || operation.beganMs > endsMs) break;
-      if (this.#isLinearizedByIndex[index] === true) continue;
+      if (this.#isOrderedByOperationIndex[index] === true) continue;
       candidates.push(index);
       endsMs = Math.min(endsMs, operation.endedMs);
     }
@@ -128,15 +131,15 @@ class LinearizationSearch {
 
   #firstUnlinearizedIndex(first: number): number {
     let start = first;
-    while (this.#isLinearizedByIndex[start] === true) start += 1;
+    while (this.#isOrderedByOperationIndex[start] === true) start += 1;
     return start;
   }
 
   /** Memoises visited states: the same ordered operations with the same holder would fail again. */
-  #markStateVisited(state: CurrentOwnerToken, start: number): boolean {
+  #markStateVisited(state: NameHolderToken, start: number): boolean {
     const done: number[] = [];
-    for (let index = start; index < this.#isLinearizedByIndex.length; index += 1) {
-      if (this.#isLinearizedByIndex[index] === true) done.push(index);
+    for (let index = start; index < this.#isOrderedByOperationIndex.length; index += 1) {
+      if (this.#isOrderedByOperationIndex[index] === true) done.push(index);
     }
     const key = `${state} ${start} ${done.join()}`;
     if (this.#visitedStates.has(key)) return false;
@@ -149,9 +152,9 @@ class LinearizationSearch {
 
 /** Returns the state after the operation, or undefined if its result is impossible in this state. */
 function applyOperation(
-  state: CurrentOwnerToken,
-  operation: RecordedOperation,
-): CurrentOwnerToken | undefined {
+  state: NameHolderToken,
+  operation: TimedRegistryOperation,
+): NameHolderToken | undefined {
   switch (operation.kind) {
     case "registered":
       return state === 0 ? operation.token : undefined;

@@ -34,11 +34,11 @@ export function maxNetworkDelayMs(plan: TestPlan): number {
   const secondsPerByte = 1 / slowestLink + 2 / (network.nodeBytesPerSecond ?? Number.POSITIVE_INFINITY);
   // Each node that starts fetches the tables.
   const copies = plan.nodes + plan.faults.filter(({ kind }) => kind === "restart").length;
-  const bytes = operations.reduce((sum, operation) => sum + estimateBytesSent(operation), 0);
+  const bytes = operations.reduce((sum, operation) => sum + estimateBytesSentByOperation(operation), 0);
   return maxLinkLatencyMs(plan) + 1_000 * copies * bytes * secondsPerByte;
 }
 
-function estimateBytesSent(operation: PlannedOperation): number {
+function estimateBytesSentByOperation(operation: PlannedOperation): number {
   if (operation.kind === "bulk") return MAX_OPERATION_OVERHEAD_BYTES + operation.bytes;
   if (operation.kind === "crowd") return MAX_OPERATION_OVERHEAD_BYTES * operation.groups;
   const times = "times" in operation ? operation.times : 1;

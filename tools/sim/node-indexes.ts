@@ -27,7 +27,7 @@ export function nodeIndexesUsedBy({ operations, faults }: TestPlan): ReadonlySet
  * Returns plans in which the last used initial node has swapped indexes with an earlier, unused one. Every such swap is
  * offered, because indexes also affect which node arbitrates which name.
  */
-export function renumberedPlans(plan: TestPlan): readonly TestPlan[] {
+export function plansWithLowerNodeIndexes(plan: TestPlan): readonly TestPlan[] {
   const used = nodeIndexesUsedBy(plan);
   const nodeIndexes = Array.from({ length: plan.nodes }, (_, nodeIndex) => nodeIndex);
   const last = nodeIndexes.findLast((nodeIndex) => used.has(nodeIndex)) ?? 0;
@@ -50,7 +50,7 @@ function remapNodeIndexes(plan: TestPlan, move: (nodeIndex: number) => number): 
 }
 
 /** Removes nodes that never start from the sides of partitions. */
-export function removeUnusedPartitionNodes(plan: TestPlan): TestPlan | undefined {
+export function removeUnstartedNodesFromPartitions(plan: TestPlan): TestPlan | undefined {
   const used = nodeIndexesUsedBy(plan);
   const exists = (nodeIndex: number): boolean => nodeIndex < plan.nodes || used.has(nodeIndex);
   const all = plan.faults.flatMap((fault) => (fault.kind === "cut" ? fault.sides.flat() : []));

@@ -2,8 +2,8 @@ import type { TestPlan } from "./plan.ts";
 import type { NodeStatus, TraceLine } from "./state-machine/trace-lines.ts";
 
 interface NodeStatusPeriod {
-  readonly state: NodeStatus;
-  readonly columnIndex: number | undefined;
+  readonly nodeStatus: NodeStatus;
+  readonly diagramColumnIndex: number | undefined;
   readonly fromMs: number;
   readonly untilMs: number;
 }
@@ -24,12 +24,33 @@ export class ClusterNodeStatusHistory implements NodeStatusHistory {
       const { atMs } = fault;
       switch (fault.kind) {
         case "pause":
-          return [{ state: "paused", columnIndex: fault.node, fromMs: atMs, untilMs: atMs + fault.forMs }];
+          return [
+            {
+              nodeStatus: "paused",
+              diagramColumnIndex: fault.node,
+              fromMs: atMs,
+              untilMs: atMs + fault.forMs,
+            },
+          ];
         case "disconnect":
         case "slowConsumer":
-          return [{ state: "offline", columnIndex: fault.node, fromMs: atMs, untilMs: atMs + fault.forMs }];
+          return [
+            {
+              nodeStatus: "offline",
+              diagramColumnIndex: fault.node,
+              fromMs: atMs,
+              untilMs: atMs + fault.forMs,
+            },
+          ];
         case "busRestart":
-          return [{ state: "offline", columnIndex: undefined, fromMs: atMs, untilMs: atMs + fault.forMs }];
+          return [
+            {
+              nodeStatus: "offline",
+              diagramColumnIndex: undefined,
+              fromMs: atMs,
+              untilMs: atMs + fault.forMs,
+            },
+          ];
         default:
           return [];
       }
@@ -38,11 +59,11 @@ export class ClusterNodeStatusHistory implements NodeStatusHistory {
 
   nodeStatusAt(columnIndex: number, atMs: number): NodeStatus {
     const coversTime = (span: NodeStatusPeriod): boolean =>
-      (span.columnIndex === undefined || span.columnIndex === columnIndex) &&
+      (span.diagramColumnIndex === undefined || span.diagramColumnIndex === columnIndex) &&
       span.fromMs <= atMs &&
       atMs < span.untilMs;
     if (!this.#nodeLifetimes.some(coversTime)) return "absent";
-    return this.#nodeStatusPeriods.find(coversTime)?.state ?? "up";
+    return this.#nodeStatusPeriods.find(coversTime)?.nodeStatus ?? "up";
   }
 }
 
@@ -50,14 +71,14 @@ export class ClusterNodeStatusHistory implements NodeStatusHistory {
 function findNodeLifetimes(lines: readonly TraceLine[]): readonly NodeStatusPeriod[] {
   const startTimes = new Map<number, number>();
   const spans: NodeStatusPeriod[] = [];
-  const end = (columnIndex: number, untilMs: number): void => {
-    const fromMs = startTimes.get(columnIndex);
-    if (fromMs !== undefined) spans.push({ state: "up", columnIndex, fromMs, untilMs });
-    startTimes.delete(columnIndex);
+  const end = (diagramColumnIndex: number, untilMs: number): void => {
+    const fromMs = startTimes.get(diagramColumnIndex);
+    if (fromMs !== undefined) spans.push({ nodeStatus: "up", diagramColumnIndex, fromMs, untilMs });
+    startTimes.delete(diagramColumnIndex);
   };
-  for (const { kind, columnIndex, text, atMs } of lines) {
-    if (kind === "input" && text.startsWith("start")) startTimes.set(columnIndex, atMs);
-    if (kind === "ended") end(columnIndex, atMs);
+  for (const { kind, diagramColumnIndex, text, atMs } of lines) {
+    if (kind === "input" && text.startsWith("start")) startTimes.set(diagramColumnIndex, atMs);
+    if (kind === "ended") end(diagramColumnIndex, atMs);
   }
   for (const columnIndex of [...startTimes.keys()]) end(columnIndex, Number.POSITIVE_INFINITY);
   return spans;

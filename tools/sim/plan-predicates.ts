@@ -16,7 +16,7 @@ export function planLosesNoMessages(plan: TestPlan): boolean {
     // A new node that finds no peer within `discoveryMs` starts alone, as if it were partitioned.
     if (fault.kind === "clog") return fault.byMs <= (hasNewNodes ? 90 : 500);
     // Adding a node is harmless, but replacing one that may still be running is a crash.
-    return fault.kind !== "restart" || isNodeDownAtFault(fault.node, index, plan);
+    return fault.kind !== "restart" || isNodeDownWhenFaultOccurs(fault.node, index, plan);
   });
 }
 
@@ -31,7 +31,7 @@ export function planHasNoPartitions(plan: TestPlan): boolean {
     return (
       plan.nodes === 1 &&
       plan.faults.every(
-        (fault, index) => fault.kind === "restart" && isNodeDownAtFault(fault.node, index, plan),
+        (fault, index) => fault.kind === "restart" && isNodeDownWhenFaultOccurs(fault.node, index, plan),
       )
     );
   const others = plan.faults.filter(({ kind }) => kind !== "deaf");
@@ -44,7 +44,7 @@ export function planHasNoPartitions(plan: TestPlan): boolean {
 const MAX_SHUTDOWN_DURATION_MS = 1_100;
 
 /** True if no node runs at `nodeIndex` when the fault at `index` occurs. */
-function isNodeDownAtFault(nodeIndex: number, index: number, { faults, nodes }: TestPlan): boolean {
+function isNodeDownWhenFaultOccurs(nodeIndex: number, index: number, { faults, nodes }: TestPlan): boolean {
   for (let earlier = index - 1; earlier >= 0; earlier -= 1) {
     const fault = faults[earlier];
     if ((fault?.kind !== "restart" && fault?.kind !== "depart") || fault.node !== nodeIndex) continue;

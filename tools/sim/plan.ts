@@ -10,7 +10,7 @@ import { CLUSTER_WORKLOAD, parsePlanForWorkload } from "./base-plan.ts";
 const indexSchema = z.number().int().min(0).max(63);
 const millisecondsSchema = z.number().min(0).max(600_000);
 const timeRangeSchema = z.tuple([millisecondsSchema, millisecondsSchema]);
-const startTimeField = { atMs: millisecondsSchema };
+const startTimeSchemaField = { atMs: millisecondsSchema };
 
 /** The behaviours that a simulated clash resolver can have. */
 export const CONFLICT_RESOLVER_BEHAVIOURS = [
@@ -35,7 +35,7 @@ export const SUBSCRIBER_KINDS = ["process", "listener", "slow"] as const;
 const operationSchema = z.discriminatedUnion("kind", [
   z.object({
     kind: z.literal("register"),
-    ...startTimeField,
+    ...startTimeSchemaField,
     node: indexSchema,
     name: z.string(),
     owner: indexSchema,
@@ -43,7 +43,7 @@ const operationSchema = z.discriminatedUnion("kind", [
   }),
   z.object({
     kind: z.literal("takeover"),
-    ...startTimeField,
+    ...startTimeSchemaField,
     node: indexSchema,
     name: z.string(),
     owner: indexSchema,
@@ -51,7 +51,7 @@ const operationSchema = z.discriminatedUnion("kind", [
   }),
   z.object({
     kind: z.literal("transfer"),
-    ...startTimeField,
+    ...startTimeSchemaField,
     node: indexSchema,
     name: z.string(),
     owner: indexSchema,
@@ -60,23 +60,23 @@ const operationSchema = z.discriminatedUnion("kind", [
   /** With `of`, the name is unregistered only if that process holds it. */
   z.object({
     kind: z.literal("unregister"),
-    ...startTimeField,
+    ...startTimeSchemaField,
     node: indexSchema,
     name: z.string(),
     of: z.object({ owner: indexSchema, process: indexSchema }).optional(),
   }),
   z.object({
     kind: z.literal("update"),
-    ...startTimeField,
+    ...startTimeSchemaField,
     node: indexSchema,
     name: z.string(),
     meta: z.number(),
   }),
-  z.object({ kind: z.literal("exit"), ...startTimeField, node: indexSchema, process: indexSchema }),
+  z.object({ kind: z.literal("exit"), ...startTimeSchemaField, node: indexSchema, process: indexSchema }),
   /** `with` lists more processes for the same call, and may repeat one. Without `meta`, a member keeps its metadata. */
   z.object({
     kind: z.literal("join"),
-    ...startTimeField,
+    ...startTimeSchemaField,
     node: indexSchema,
     group: z.string(),
     process: indexSchema,
@@ -85,7 +85,7 @@ const operationSchema = z.discriminatedUnion("kind", [
   }),
   z.object({
     kind: z.literal("leave"),
-    ...startTimeField,
+    ...startTimeSchemaField,
     node: indexSchema,
     group: z.string(),
     process: indexSchema,
@@ -93,7 +93,7 @@ const operationSchema = z.discriminatedUnion("kind", [
   }),
   z.object({
     kind: z.literal("updateMember"),
-    ...startTimeField,
+    ...startTimeSchemaField,
     node: indexSchema,
     group: z.string(),
     process: indexSchema,
@@ -102,7 +102,7 @@ const operationSchema = z.discriminatedUnion("kind", [
   /** One process joins many groups in one event loop turn, more than fit in one message. */
   z.object({
     kind: z.literal("crowd"),
-    ...startTimeField,
+    ...startTimeSchemaField,
     node: indexSchema,
     process: indexSchema,
     groups: z.number().int().min(1).max(5_000),
@@ -113,7 +113,7 @@ const operationSchema = z.discriminatedUnion("kind", [
    */
   z.object({
     kind: z.literal("monitor"),
-    ...startTimeField,
+    ...startTimeSchemaField,
     node: indexSchema,
     owner: indexSchema,
     process: indexSchema,
@@ -122,7 +122,7 @@ const operationSchema = z.discriminatedUnion("kind", [
   }),
   z.object({
     kind: z.literal("monitorNode"),
-    ...startTimeField,
+    ...startTimeSchemaField,
     node: indexSchema,
     watched: indexSchema,
     forMs: millisecondsSchema.optional(),
@@ -130,7 +130,7 @@ const operationSchema = z.discriminatedUnion("kind", [
   /** A process sends or calls `times` times in one event loop turn. Shell tier only. */
   z.object({
     kind: z.literal("say"),
-    ...startTimeField,
+    ...startTimeSchemaField,
     node: indexSchema,
     process: indexSchema,
     how: z.enum(["send", "call"]),
@@ -143,7 +143,7 @@ const operationSchema = z.discriminatedUnion("kind", [
    */
   z.object({
     kind: z.literal("ask"),
-    ...startTimeField,
+    ...startTimeSchemaField,
     node: indexSchema,
     process: indexSchema,
     to: z.object({ owner: indexSchema, process: indexSchema }),
@@ -159,7 +159,7 @@ const operationSchema = z.discriminatedUnion("kind", [
    */
   z.object({
     kind: z.literal("work"),
-    ...startTimeField,
+    ...startTimeSchemaField,
     node: indexSchema,
     process: indexSchema,
     owner: indexSchema,
@@ -182,7 +182,7 @@ const operationSchema = z.discriminatedUnion("kind", [
    */
   z.object({
     kind: z.literal("claim"),
-    ...startTimeField,
+    ...startTimeSchemaField,
     node: indexSchema,
     name: z.string(),
     owner: indexSchema,
@@ -198,19 +198,19 @@ const operationSchema = z.discriminatedUnion("kind", [
    */
   z.object({
     kind: z.literal("askThese"),
-    ...startTimeField,
+    ...startTimeSchemaField,
     node: indexSchema,
     process: indexSchema,
     to: z.array(z.object({ owner: indexSchema, process: indexSchema, former: z.boolean() })).max(16),
   }),
   /** Starts a second node with the name of a running node. Shell tier only. */
-  z.object({ kind: z.literal("namesake"), ...startTimeField, node: indexSchema }),
+  z.object({ kind: z.literal("namesake"), ...startTimeSchemaField, node: indexSchema }),
   /** Allocates each resource up to the node's limit, then releases it all. Shell tier only. */
-  z.object({ kind: z.literal("useUp"), ...startTimeField, node: indexSchema }),
+  z.object({ kind: z.literal("useUp"), ...startTimeSchemaField, node: indexSchema }),
   /** A process calls all members of a group. Shell tier only. */
   z.object({
     kind: z.literal("askAll"),
-    ...startTimeField,
+    ...startTimeSchemaField,
     node: indexSchema,
     process: indexSchema,
     group: z.string(),
@@ -221,7 +221,7 @@ const operationSchema = z.discriminatedUnion("kind", [
    */
   z.object({
     kind: z.literal("await"),
-    ...startTimeField,
+    ...startTimeSchemaField,
     node: indexSchema,
     what: z.enum(["settled", "flushed"]),
     thenDies: z.boolean().optional(),
@@ -232,7 +232,7 @@ const operationSchema = z.discriminatedUnion("kind", [
    */
   z.object({
     kind: z.literal("aside"),
-    ...startTimeField,
+    ...startTimeSchemaField,
     node: indexSchema,
     process: indexSchema,
     as: z.enum(["name", "member", "speaker", "caller", "watcher"]),
@@ -241,22 +241,27 @@ const operationSchema = z.discriminatedUnion("kind", [
   /** Waits until a name has a holder. Shell tier only. */
   z.object({
     kind: z.literal("waitFor"),
-    ...startTimeField,
+    ...startTimeSchemaField,
     node: indexSchema,
     name: z.string(),
     withinMs: millisecondsSchema.min(1),
   }),
   /** Picks members of a group with every available strategy. Shell tier only. */
-  z.object({ kind: z.literal("pick"), ...startTimeField, node: indexSchema, group: z.string() }),
+  z.object({ kind: z.literal("pick"), ...startTimeSchemaField, node: indexSchema, group: z.string() }),
   /** Monitors the current holder of a name. Shell tier only. */
-  z.object({ kind: z.literal("monitorHolder"), ...startTimeField, node: indexSchema, name: z.string() }),
+  z.object({
+    kind: z.literal("monitorHolder"),
+    ...startTimeSchemaField,
+    node: indexSchema,
+    name: z.string(),
+  }),
   /**
    * Adds a watcher of names, groups, nodes and presences for `forMs` (0 means forever), which takes `paceMs` per event.
    * With `one`, it watches a single name and a single group. Shell tier only.
    */
   z.object({
     kind: z.literal("look"),
-    ...startTimeField,
+    ...startTimeSchemaField,
     node: indexSchema,
     one: z.boolean(),
     forMs: millisecondsSchema,
@@ -266,7 +271,7 @@ const operationSchema = z.discriminatedUnion("kind", [
   /** A process registers a name or joins a group with `bytes` bytes of metadata. Shell tier only. */
   z.object({
     kind: z.literal("bulk"),
-    ...startTimeField,
+    ...startTimeSchemaField,
     node: indexSchema,
     process: indexSchema,
     as: z.enum(["name", "member"]),
@@ -276,7 +281,7 @@ const operationSchema = z.discriminatedUnion("kind", [
   /** A process tracks, updates or untracks its presence in a topic. Shell tier only. */
   z.object({
     kind: z.literal("present"),
-    ...startTimeField,
+    ...startTimeSchemaField,
     node: indexSchema,
     process: indexSchema,
     topic: z.string(),
@@ -290,7 +295,7 @@ const operationSchema = z.discriminatedUnion("kind", [
    */
   z.object({
     kind: z.literal("subscribe"),
-    ...startTimeField,
+    ...startTimeSchemaField,
     node: indexSchema,
     process: indexSchema,
     topic: z.string(),
@@ -298,7 +303,7 @@ const operationSchema = z.discriminatedUnion("kind", [
   }),
   z.object({
     kind: z.literal("unsubscribe"),
-    ...startTimeField,
+    ...startTimeSchemaField,
     node: indexSchema,
     process: indexSchema,
     topic: z.string(),
@@ -311,7 +316,7 @@ const operationSchema = z.discriminatedUnion("kind", [
    */
   z.object({
     kind: z.literal("broadcast"),
-    ...startTimeField,
+    ...startTimeSchemaField,
     node: indexSchema,
     process: indexSchema,
     topic: z.string(),
@@ -323,7 +328,7 @@ const operationSchema = z.discriminatedUnion("kind", [
   }),
   z.object({
     kind: z.literal("publish"),
-    ...startTimeField,
+    ...startTimeSchemaField,
     node: indexSchema,
     process: indexSchema,
     group: z.string(),
@@ -340,7 +345,7 @@ const faultSchema = z.discriminatedUnion("kind", [
    */
   z.object({
     kind: z.literal("cut"),
-    ...startTimeField,
+    ...startTimeSchemaField,
     forMs: millisecondsSchema,
     sides: z.array(z.array(indexSchema)),
     blackHole: z.boolean(),
@@ -351,7 +356,7 @@ const faultSchema = z.discriminatedUnion("kind", [
    */
   z.object({
     kind: z.literal("deaf"),
-    ...startTimeField,
+    ...startTimeSchemaField,
     forMs: millisecondsSchema,
     from: indexSchema,
     to: indexSchema,
@@ -360,7 +365,7 @@ const faultSchema = z.discriminatedUnion("kind", [
   /** Delays frames in one direction by `byMs`. */
   z.object({
     kind: z.literal("clog"),
-    ...startTimeField,
+    ...startTimeSchemaField,
     forMs: millisecondsSchema,
     from: indexSchema,
     to: indexSchema,
@@ -372,7 +377,7 @@ const faultSchema = z.discriminatedUnion("kind", [
    */
   z.object({
     kind: z.literal("repeat"),
-    ...startTimeField,
+    ...startTimeSchemaField,
     forMs: millisecondsSchema,
     from: indexSchema,
     to: indexSchema,
@@ -380,7 +385,7 @@ const faultSchema = z.discriminatedUnion("kind", [
   /** Disconnects a node from the bus. It notices after `noticeMs`, and what it sends until then is silently lost. */
   z.object({
     kind: z.literal("disconnect"),
-    ...startTimeField,
+    ...startTimeSchemaField,
     forMs: millisecondsSchema,
     node: indexSchema,
     noticeMs: millisecondsSchema,
@@ -388,50 +393,65 @@ const faultSchema = z.discriminatedUnion("kind", [
   /** Disconnects all nodes from the bus. Each reconnects at a random time within `spreadMs` after the outage. */
   z.object({
     kind: z.literal("busRestart"),
-    ...startTimeField,
+    ...startTimeSchemaField,
     forMs: millisecondsSchema,
     spreadMs: millisecondsSchema,
   }),
   /** The server disconnects a node that reads too slowly. Frames in flight to it are lost. */
   z.object({
     kind: z.literal("slowConsumer"),
-    ...startTimeField,
+    ...startTimeSchemaField,
     node: indexSchema,
     forMs: millisecondsSchema,
   }),
   /** Pauses the node's OS process. */
-  z.object({ kind: z.literal("pause"), ...startTimeField, forMs: millisecondsSchema, node: indexSchema }),
-  z.object({ kind: z.literal("crash"), ...startTimeField, node: indexSchema }),
+  z.object({
+    kind: z.literal("pause"),
+    ...startTimeSchemaField,
+    forMs: millisecondsSchema,
+    node: indexSchema,
+  }),
+  z.object({ kind: z.literal("crash"), ...startTimeSchemaField, node: indexSchema }),
   /** Starts a new incarnation of the node. If the old one is still running, it is killed at the same moment. */
-  z.object({ kind: z.literal("restart"), ...startTimeField, node: indexSchema }),
+  z.object({ kind: z.literal("restart"), ...startTimeSchemaField, node: indexSchema }),
   /** Starts a node at a new index with the name of node `of`, provided that this node is unreachable. Machine tier only. */
-  z.object({ kind: z.literal("successor"), ...startTimeField, node: indexSchema, of: indexSchema }),
+  z.object({ kind: z.literal("successor"), ...startTimeSchemaField, node: indexSchema, of: indexSchema }),
   /** Shuts a node down gracefully. With `drains`, its processes finish their work first. */
   z.object({
     kind: z.literal("depart"),
-    ...startTimeField,
+    ...startTimeSchemaField,
     node: indexSchema,
     drains: z.boolean().optional(),
   }),
   /** The node's clock runs faster or slower by the factor `rate`. */
   z.object({
     kind: z.literal("drift"),
-    ...startTimeField,
+    ...startTimeSchemaField,
     forMs: millisecondsSchema,
     node: indexSchema,
     rate: z.number().min(0.5).max(2),
   }),
   /** The node's wall clock jumps by `byMs`. */
-  z.object({ kind: z.literal("step"), ...startTimeField, node: indexSchema, byMs: z.number() }),
+  z.object({ kind: z.literal("step"), ...startTimeSchemaField, node: indexSchema, byMs: z.number() }),
   /** Permanently lowers the bus servers' maximum frame size. Shell tier only. */
-  z.object({ kind: z.literal("narrow"), ...startTimeField, bytes: z.number().int().min(1_024) }),
+  z.object({ kind: z.literal("narrow"), ...startTimeSchemaField, bytes: z.number().int().min(1_024) }),
   /**
    * A link between bus servers holds all frames, and loses none. `link` is an index into `network.links`. Shell tier
    * only.
    */
-  z.object({ kind: z.literal("stall"), ...startTimeField, forMs: millisecondsSchema, link: indexSchema }),
+  z.object({
+    kind: z.literal("stall"),
+    ...startTimeSchemaField,
+    forMs: millisecondsSchema,
+    link: indexSchema,
+  }),
   /** A link between bus servers loses all frames, and probes across it get "no responders". Shell tier only. */
-  z.object({ kind: z.literal("break"), ...startTimeField, forMs: millisecondsSchema, link: indexSchema }),
+  z.object({
+    kind: z.literal("break"),
+    ...startTimeSchemaField,
+    forMs: millisecondsSchema,
+    link: indexSchema,
+  }),
 ]);
 export type PlannedFault = z.infer<typeof faultSchema>;
 

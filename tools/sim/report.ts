@@ -7,7 +7,7 @@ import type { TraceLine } from "./state-machine/trace-lines.ts";
 /** The information needed to debug a failing seed. */
 export interface FailureReport<P extends BaseTestPlan> {
   /** The tier on which the seed fails. */
-  readonly tier: SimulatorInfo;
+  readonly simulator: SimulatorInfo;
   readonly seed: string;
   readonly invariant: string;
   readonly seen: string;
@@ -22,20 +22,20 @@ export interface FailureReport<P extends BaseTestPlan> {
 /** Shrinks a failing plan, then traces it to draw a diagram. Returns undefined if the plan does not fail. */
 export async function buildFailureReport<P extends BaseTestPlan>(
   failing: P,
-  tier: Simulator<P>,
+  simulator: Simulator<P>,
 ): Promise<FailureReport<P> | undefined> {
-  const shrunk = await shrinkFailingPlan(failing, tier);
+  const shrunk = await shrinkFailingPlan(failing, simulator);
   if (shrunk === undefined) return undefined;
   const lines: TraceLine[] = [];
-  const { violation } = await tier.runPlan(shrunk.plan, (line) => lines.push(line));
+  const { violation } = await simulator.runPlan(shrunk.smallestFailingPlan, (line) => lines.push(line));
   if (violation === undefined) return undefined;
   return {
-    tier,
+    simulator,
     seed: failing.seed,
     ...violation,
-    plan: shrunk.plan,
-    diagram: buildSequenceDiagram(lines, shrunk.plan, tier.diagramConfig, violation),
-    shrinkRunCount: shrunk.runCount,
+    plan: shrunk.smallestFailingPlan,
+    diagram: buildSequenceDiagram(lines, shrunk.smallestFailingPlan, simulator.diagramConfig, violation),
+    shrinkRunCount: shrunk.simulationRunCount,
   };
 }
 
@@ -43,11 +43,11 @@ export async function buildFailureReport<P extends BaseTestPlan>(
 export function formatFailureReport(report: FailureReport<BaseTestPlan>, file?: string): string {
   const replay =
     file === undefined
-      ? formatReplayCommand(report.tier, report.seed)
-      : formatSimulatorCommand(report.tier, "--plan", file);
+      ? formatReplayCommand(report.simulator, report.seed)
+      : formatSimulatorCommand(report.simulator, "--plan", file);
   return [
     `Seed ${report.seed} breaks a rule: ${report.invariant}`,
-    `Seen at ${report.atMs.toFixed(3)} ms: ${report.diagram.violation.seen}`,
+    `Seen at ${report.atMs.toFixed(3)} ms: ${report.diagram.invariantViolation.seen}`,
     `To rerun: ${replay}`,
     "",
     `The smallest plan found (${report.shrinkRunCount} runs):`,

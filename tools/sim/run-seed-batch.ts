@@ -4,7 +4,7 @@ import type { Simulator } from "./simulator.ts";
 import { type SimulationSummary, SummaryBuilder } from "./summary.ts";
 
 /** How often to report progress and yield to the event loop, so that Ctrl-C and IPC messages are handled. */
-const YIELD_INTERVAL_MS = 250;
+const EVENT_LOOP_YIELD_INTERVAL_MS = 250;
 
 export interface SeedBatchOptions<P extends BaseTestPlan> {
   /** The number of the first seed. */
@@ -12,7 +12,7 @@ export interface SeedBatchOptions<P extends BaseTestPlan> {
   readonly seeds: number;
   /** Runs only every nth seed, because other worker processes run the rest. */
   readonly stride?: number | undefined;
-  readonly tier: Simulator<P>;
+  readonly simulator: Simulator<P>;
   /** The real clock, used to measure elapsed time. */
   readonly clock: Clock;
   readonly onProgress?: ((summary: SimulationSummary) => void) | undefined;
@@ -29,15 +29,15 @@ export function formatSeedName(number: number): string {
 export async function runSeedBatch<P extends BaseTestPlan>(
   options: SeedBatchOptions<P>,
 ): Promise<SimulationSummary> {
-  const { from, seeds, stride = 1, tier, clock, onProgress, abortSignal } = options;
-  const { runPlan, generatePlan, requiredCoveragePoints } = tier;
+  const { from, seeds, stride = 1, simulator, clock, onProgress, abortSignal } = options;
+  const { runPlan, generatePlan, requiredCoveragePoints } = simulator;
   const builder = new SummaryBuilder(requiredCoveragePoints);
   const startedMs = clock.now().monotonicMs;
   let lastYieldMs = startedMs;
   for (let index = 0; index < seeds && abortSignal?.aborted !== true; index += stride) {
     builder.addRunResult(await runPlan(generatePlan(formatSeedName(from + index))));
     const nowMs = clock.now().monotonicMs;
-    if (nowMs - lastYieldMs < YIELD_INTERVAL_MS) continue;
+    if (nowMs - lastYieldMs < EVENT_LOOP_YIELD_INTERVAL_MS) continue;
     lastYieldMs = nowMs;
     onProgress?.(builder.buildSummary(nowMs - startedMs));
     await new Promise<void>((resolve) => clock.endOfTurn(resolve));

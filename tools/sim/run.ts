@@ -11,7 +11,7 @@ import { generateStateMachineTestPlan } from "./state-machine-scenarios.ts";
 import { InvariantViolation } from "./violation.ts";
 
 /** The time allowed to reach quiescence: enough for failure detection, a bus outage and a request timeout in sequence. */
-export const STABILIZATION_PERIOD_MS = 25_000;
+export const SETTLING_TIME_AFTER_FAULTS_MS = 25_000;
 
 /** The invariant name under which unexpected exceptions are reported. */
 export const INVARIANT_NO_UNCAUGHT_EXCEPTIONS = "no machine throws";
@@ -29,9 +29,9 @@ export interface InvariantViolationInfo {
 /** The result of running one plan. */
 export interface SimulationResult {
   readonly seed: string;
-  readonly events: number;
+  readonly eventCount: number;
   /** The run's fingerprint. Identical runs have the same hash. */
-  readonly hash: string;
+  readonly traceHash: string;
   readonly coveragePoints: readonly string[];
   /** How often each kind of fault was injected. */
   readonly injectedFaults: ReadonlyMap<string, number>;
@@ -88,10 +88,10 @@ function simulateStateMachines(plan: TestPlan, options: SimulationOptions): Simu
   const violation = runAndCatchViolation(world);
   return {
     seed: plan.seed,
-    events: world.eventCount,
-    hash: world.traceHash.hexDigest,
+    eventCount: world.eventCount,
+    traceHash: world.traceHash.hexDigest,
     coveragePoints: [...world.coveragePoints],
-    injectedFaults: world.injectedFaults,
+    injectedFaults: world.injectionCountByFaultKind,
     triggeredFaultKinds: world.triggeredFaultKinds,
     violation,
   };
@@ -114,7 +114,7 @@ function executeTestPlan(world: SimulatedCluster): void {
     });
   clock.runUntil(plan.restAtMs);
   faults.endAllFaults();
-  clock.runUntil(plan.restAtMs + STABILIZATION_PERIOD_MS);
+  clock.runUntil(plan.restAtMs + SETTLING_TIME_AFTER_FAULTS_MS);
   world.checkAtEndOfRun();
 }
 

@@ -7,7 +7,7 @@ type ClusterSizeAndDuration = Pick<TestPlan, "nodes" | "processes" | "restAtMs">
 const MAX_LINK_DELAY_MS = 90;
 
 /** How long clashes are still being resolved after a partition heals. */
-const CONFLICT_RESOLUTION_PERIOD_MS = 800;
+const NAME_CONFLICT_RESOLUTION_TIME_MS = 800;
 
 /**
  * Generates a long partition in which each side registers the same names, which random operations rarely do. Half of
@@ -85,7 +85,7 @@ function generateFaultAfterPartition(
   { nodes, restAtMs }: ClusterSizeAndDuration,
   healedAtMs: number,
 ): PlannedFault {
-  const atMs = healedAtMs + picker.integerBetween(0, CONFLICT_RESOLUTION_PERIOD_MS);
+  const atMs = healedAtMs + picker.integerBetween(0, NAME_CONFLICT_RESOLUTION_TIME_MS);
   const node = picker.integerBetween(0, nodes - 1);
   const forMs = Math.min(restAtMs - atMs, picker.integerBetween(200, 4_000));
   const link = { from: node, to: (node + 1) % nodes };
@@ -113,7 +113,7 @@ function generateFaultAfterPartition(
  * A node joins or leaves while one link is slow, and two nodes race for the same names. The first node's claim or write
  * is then still in flight when the new arbiter gets the second claim.
  */
-export function generateRacesOverSlowLink(
+export function generateSlowLinkRegistrationRaces(
   picker: RandomPicker,
   moves: readonly PlannedFault[],
   { nodes, processes, restAtMs }: ClusterSizeAndDuration,

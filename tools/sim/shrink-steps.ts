@@ -1,18 +1,22 @@
-import { NODE_INDEX_FIELDS, removeUnusedPartitionNodes, renumberedPlans } from "./node-indexes.ts";
+import {
+  NODE_INDEX_FIELDS,
+  plansWithLowerNodeIndexes,
+  removeUnstartedNodesFromPartitions,
+} from "./node-indexes.ts";
 import type { PlannedFault, PlannedOperation, TestPlan } from "./plan.ts";
 import {
   planEndTimeMs,
   type ShrinkStep,
   type ShrinkSteps,
+  shortenPlanToEndTime,
   shorterVersionsOfFault,
-  withEarlierEndTime,
 } from "./shrink.ts";
 
 /** Simplifications of a whole plan. Nodes are removed from the end, so the others keep their indexes. */
-const PLAN_SHRINK_STEPS: readonly ShrinkStep<TestPlan>[] = [
-  (plan) => (plan.nodes > 1 ? withNodeCount(plan, Math.ceil(plan.nodes / 2)) : undefined),
-  (plan) => (plan.nodes > 1 ? withNodeCount(plan, plan.nodes - 1) : undefined),
-  removeUnusedPartitionNodes,
+const WHOLE_PLAN_SIMPLIFICATIONS: readonly ShrinkStep<TestPlan>[] = [
+  (plan) => (plan.nodes > 1 ? reducePlanToNodeCount(plan, Math.ceil(plan.nodes / 2)) : undefined),
+  (plan) => (plan.nodes > 1 ? reducePlanToNodeCount(plan, plan.nodes - 1) : undefined),
+  removeUnstartedNodesFromPartitions,
   (plan) => (plan.processes > 1 ? { ...plan, processes: 1 } : undefined),
   (plan) => (plan.processes > 1 ? { ...plan, processes: plan.processes - 1 } : undefined),
   ({ busServers, ...plan }) => (busServers === undefined ? undefined : plan),
@@ -25,11 +29,11 @@ const PLAN_SHRINK_STEPS: readonly ShrinkStep<TestPlan>[] = [
   (plan) => (plan.resolver === "oldest" ? undefined : { ...plan, resolver: "oldest" }),
   (plan) => (plan.delayMs[1] > 1 ? { ...plan, delayMs: [1, 1] } : undefined),
   (plan) => (plan.delayMs[1] > 10 ? { ...plan, delayMs: [plan.delayMs[0], 10] } : undefined),
-  (plan) => withEarlierEndTime(plan, planEndTimeMs(plan)),
-  (plan) => withEarlierEndTime(plan, Math.ceil((planEndTimeMs(plan) + plan.restAtMs) / 2)),
+  (plan) => shortenPlanToEndTime(plan, planEndTimeMs(plan)),
+  (plan) => shortenPlanToEndTime(plan, Math.ceil((planEndTimeMs(plan) + plan.restAtMs) / 2)),
 ];
 
-function withNodeCount(plan: TestPlan, nodes: number): TestPlan {
+function reducePlanToNodeCount(plan: TestPlan, nodes: number): TestPlan {
   const usesRemainingNodes = (each: object): boolean =>
     [...NODE_INDEX_FIELDS].every((role) => {
       const nodeIndex: unknown = (each as Readonly<Record<string, unknown>>)[role];
@@ -74,8 +78,8 @@ function shrinkOperation(operation: PlannedOperation): PlannedOperation[] {
 
 /** The shrink steps for cluster plans, on any tier. */
 export const CLUSTER_SHRINK_STEPS: ShrinkSteps<TestPlan> = {
-  wholePlanSteps: PLAN_SHRINK_STEPS,
-  renumberedPlans,
+  wholePlanSimplifications: WHOLE_PLAN_SIMPLIFICATIONS,
+  plansWithLowerNodeIndexes,
   shrinkFault,
   shrinkOperation,
 };

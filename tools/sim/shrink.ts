@@ -7,9 +7,9 @@ const MAX_SHRINK_RUNS = 1_500;
 
 /** The smallest plan found that violates the same invariant as the original. */
 export interface ShrinkResult<P extends BaseTestPlan> {
-  readonly plan: P;
-  readonly result: SimulationResult;
-  readonly runCount: number;
+  readonly smallestFailingPlan: P;
+  readonly smallestPlanRunResult: SimulationResult;
+  readonly simulationRunCount: number;
 }
 
 /** Returns a simpler variant of a plan, or undefined if this step cannot simplify it. */
@@ -18,9 +18,9 @@ export type ShrinkStep<P extends BaseTestPlan> = (plan: P) => P | undefined;
 /** The ways to simplify a workload's plans, besides removing faults and operations. */
 export interface ShrinkSteps<P extends BaseTestPlan> {
   /** Simplifications of the whole plan, tried in order. */
-  readonly wholePlanSteps: readonly ShrinkStep<P>[];
+  readonly wholePlanSimplifications: readonly ShrinkStep<P>[];
   /** Returns plans in which a used node has moved to a lower index, so that unused nodes can be removed. */
-  readonly renumberedPlans: (plan: P) => readonly P[];
+  readonly plansWithLowerNodeIndexes: (plan: P) => readonly P[];
   /** Returns simpler variants of a fault. The first that still causes the same violation is kept. */
   readonly shrinkFault: (fault: P["faults"][number]) => readonly P["faults"][number][];
   readonly shrinkOperation: (operation: P["operations"][number]) => readonly P["operations"][number][];
@@ -47,19 +47,24 @@ export async function shrinkFailingPlan<P extends BaseTestPlan>(
   do {
     before = shrinker.plan;
     await shrinker.truncatePlanAfterFailure();
-    await shrinker.removeByDeltaDebugging("faults");
-    await shrinker.removeByDeltaDebugging("operations");
-    for (const change of shrinkSteps.wholePlanSteps) await shrinker.keepChangeIfStillFailing(change);
-    await shrinker.renumberNodes(shrinkSteps.renumberedPlans);
+    await shrinker.removeUnneededFaultsOrOperations("faults");
+    await shrinker.removeUnneededFaultsOrOperations("operations");
+    for (const change of shrinkSteps.wholePlanSimplifications)
+      await shrinker.keepChangeIfStillFailing(change);
+    await shrinker.renumberNodes(shrinkSteps.plansWithLowerNodeIndexes);
     await shrinker.shrinkEachOperationOrFault("faults", shrinkSteps.shrinkFault);
     await shrinker.shrinkEachOperationOrFault("operations", shrinkSteps.shrinkOperation);
   } while (shrinker.plan !== before && shrinker.hasRunsLeft);
-  return { plan: shrinker.plan, result: shrinker.result, runCount: shrinker.runCount };
+  return {
+    smallestFailingPlan: shrinker.plan,
+    smallestPlanRunResult: shrinker.result,
+    simulationRunCount: shrinker.simulationRunCount,
+  };
 }
 
 /** Holds the smallest failing plan found so far, and tries to shrink it further. */
 class FailingPlanShrinker<P extends BaseTestPlan> {
-  runCount = 1;
+  simulationRunCount = 1;
   readonly #violatedInvariant: string;
   readonly #runTestPlan: TestPlanRunner<P>;
   readonly #maxRuns: number;
@@ -76,14 +81,14 @@ class FailingPlanShrinker<P extends BaseTestPlan> {
   }
 
   get hasRunsLeft(): boolean {
-    return this.runCount < this.#maxRuns;
+    return this.simulationRunCount < this.#maxRuns;
   }
 
   /** Keeps the changed plan only if it violates the same invariant. */
   async keepChangeIfStillFailing(change: ShrinkStep<P>): Promise<boolean> {
     const smaller = change(this.plan);
     if (smaller === undefined || !this.hasRunsLeft) return false;
-    this.runCount += 1;
+    this.simulationRunCount += 1;
     const result = await this.#runTestPlan(smaller);
     if (result.violation?.invariant !== this.#violatedInvariant) return false;
     this.plan = smaller;
@@ -105,7 +110,7 @@ class FailingPlanShrinker<P extends BaseTestPlan> {
   }
 
   /** Delta debugging: tries to remove the whole list, then each half, each quarter, and finally each single item. */
-  async removeByDeltaDebugging(field: "faults" | "operations"): Promise<void> {
+  async removeUnneededFaultsOrOperations(field: "faults" | "operations"): Promise<void> {
     for (let size = this.plan[field].length; size >= 1; size = Math.floor(size / 2)) {
       for (let start = 0; start < this.plan[field].length && this.hasRunsLeft; ) {
         const from = start;
@@ -118,7 +123,7 @@ class FailingPlanShrinker<P extends BaseTestPlan> {
   }
 
   /** Moves a used node to a lower index, because nodes can only be removed from the end. */
-  async renumberNodes(renumberedPlans: ShrinkSteps<P>["renumberedPlans"]): Promise<void> {
+  async renumberNodes(renumberedPlans: ShrinkSteps<P>["plansWithLowerNodeIndexes"]): Promise<void> {
     for (const moved of renumberedPlans(this.plan))
       if (await this.keepChangeIfStillFailing(() => moved)) return;
   }
@@ -147,7 +152,7 @@ function removePlanItems<P extends BaseTestPlan>(
 }
 
 /** Returns the plan with an earlier `restAtMs`, or undefined if the given time is not earlier. */
-export function withEarlierEndTime<P extends BaseTestPlan>(plan: P, restAtMs: number): P | undefined {
+export function shortenPlanToEndTime<P extends BaseTestPlan>(plan: P, restAtMs: number): P | undefined {
   return restAtMs < plan.restAtMs ? { ...plan, restAtMs } : undefined;
 }
 

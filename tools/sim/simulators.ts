@@ -1,7 +1,7 @@
 import type { BaseTestPlan } from "./base-plan.ts";
 import { REQUIRED_CHANNEL_COVERAGE_POINTS } from "./channels/invariants.ts";
 import {
-  CHANNEL_SHRINK_STEPS,
+  CHANNEL_PLAN_SHRINK_STEPS,
   type ChannelTestPlan,
   generateChannelTestPlan,
   parseChannelTestPlan,
@@ -14,7 +14,7 @@ import { OBJECT_DIAGRAM_CONFIG } from "./durable-objects/diagram-config.ts";
 import { generateObjectTestPlan } from "./durable-objects/generate.ts";
 import { type ObjectTestPlan, parseObjectTestPlan } from "./durable-objects/plan.ts";
 import { runObjectTestPlan } from "./durable-objects/run.ts";
-import { OBJECT_SHRINK_STEPS } from "./durable-objects/shrink-steps.ts";
+import { OBJECT_PLAN_SHRINK_STEPS } from "./durable-objects/shrink-steps.ts";
 import { REQUIRED_NODE_COVERAGE_POINTS } from "./full-node/coverage-points.ts";
 import { generateFullNodeTestPlan } from "./full-node/generate.ts";
 import { generateNetworkTestPlan } from "./full-node/generate-network.ts";
@@ -82,7 +82,7 @@ export const SIMULATORS: SimulatorsByName = {
     ...CLUSTER_SIMULATOR_DEFAULTS,
     name: "shell",
     cliArguments: ["--tier", "shell"],
-    runPlan: runPlanOnFullNodes,
+    runPlan: runPlanThroughPublicApi,
     generatePlan: generateFullNodeTestPlan,
     requiredCoveragePoints: REQUIRED_NODE_COVERAGE_POINTS,
     minSeedsForCoverageCheck: 1_000,
@@ -91,7 +91,7 @@ export const SIMULATORS: SimulatorsByName = {
     ...CLUSTER_SIMULATOR_DEFAULTS,
     name: "network",
     cliArguments: ["--tier", "network"],
-    runPlan: runPlanOnFullNodes,
+    runPlan: runPlanThroughPublicApi,
     generatePlan: generateNetworkTestPlan,
     requiredCoveragePoints: ["a large table is fetched", "a node starts while a peer is reachable"],
     minSeedsForCoverageCheck: 100,
@@ -113,7 +113,7 @@ export const SIMULATORS: SimulatorsByName = {
     runPlan: runObjectTestPlan,
     generatePlan: generateObjectTestPlan,
     parsePlan: parseObjectTestPlan,
-    shrinkSteps: OBJECT_SHRINK_STEPS,
+    shrinkSteps: OBJECT_PLAN_SHRINK_STEPS,
     diagramConfig: OBJECT_DIAGRAM_CONFIG,
     requiredCoveragePoints: REQUIRED_OBJECT_COVERAGE_POINTS,
     minSeedsForCoverageCheck: 1_000,
@@ -124,7 +124,7 @@ export const SIMULATORS: SimulatorsByName = {
     runPlan: runChannelTestPlan,
     generatePlan: generateChannelTestPlan,
     parsePlan: parseChannelTestPlan,
-    shrinkSteps: CHANNEL_SHRINK_STEPS,
+    shrinkSteps: CHANNEL_PLAN_SHRINK_STEPS,
     diagramConfig: { ...OBJECT_DIAGRAM_CONFIG, isHiddenInDiagram: () => false },
     requiredCoveragePoints: REQUIRED_CHANNEL_COVERAGE_POINTS,
     minSeedsForCoverageCheck: 1_000,
@@ -143,7 +143,7 @@ export const SIMULATORS: SimulatorsByName = {
 };
 
 /** Calls `use` with the named tier, keeping the tier's plan type. */
-export function withSimulator<T>(
+export function callWithNamedSimulator<T>(
   name: SimulatorName,
   use: <P extends BaseTestPlan>(tier: Simulator<P>) => T,
 ): T {
@@ -157,7 +157,7 @@ export function withSimulator<T>(
  * The network counter that shows whether each kind of fault had an effect. Kinds that are not listed always count as
  * effective.
  */
-const NETWORK_METRIC_BY_FAULT: Partial<Record<PlannedFault["kind"], string>> = {
+const EFFECT_COUNTER_BY_FAULT_KIND: Partial<Record<PlannedFault["kind"], string>> = {
   cut: "lostToCut",
   break: "lostToCut",
   deaf: "lostOneWay",
@@ -165,25 +165,38 @@ const NETWORK_METRIC_BY_FAULT: Partial<Record<PlannedFault["kind"], string>> = {
   repeat: "repeated",
 };
 
-async function runPlanOnFullNodes(plan: TestPlan, tracer?: TraceLineListener): Promise<SimulationResult> {
-  const { events, hash, coveragePoints, injectedFaults, triggeredFaultCounts, violation } =
-    await runFullNodeSimulation(plan, {
-      tracer,
-    });
-  const effectiveKinds = [...injectedFaults.keys()].filter((kind) => {
-    const effect = NETWORK_METRIC_BY_FAULT[kind];
-    return effect === undefined || (triggeredFaultCounts[effect] ?? 0) > 0;
+async function runPlanThroughPublicApi(
+  plan: TestPlan,
+  tracer?: TraceLineListener,
+): Promise<SimulationResult> {
+  const {
+    simulatedEventCount,
+    traceHash,
+    coveragePoints,
+    injectedFaultCounts,
+    effectCountByFaultKind,
+    invariantViolation,
+  } = await runFullNodeSimulation(plan, {
+    tracer,
+  });
+  const effectiveKinds = [...injectedFaultCounts.keys()].filter((kind) => {
+    const effect = EFFECT_COUNTER_BY_FAULT_KIND[kind];
+    return effect === undefined || (effectCountByFaultKind[effect] ?? 0) > 0;
   });
   return {
     seed: plan.seed,
-    events,
-    hash,
+    eventCount: simulatedEventCount,
+    traceHash,
     coveragePoints: [...coveragePoints],
-    injectedFaults,
+    injectedFaults: injectedFaultCounts,
     triggeredFaultKinds: new Set(effectiveKinds),
     violation:
-      violation === undefined
+      invariantViolation === undefined
         ? undefined
-        : { invariant: violation.invariant, seen: violation.seen, atMs: violation.atMs },
+        : {
+            invariant: invariantViolation.invariant,
+            seen: invariantViolation.seen,
+            atMs: invariantViolation.atMs,
+          },
   };
 }

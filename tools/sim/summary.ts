@@ -58,14 +58,14 @@ export class SummaryBuilder {
 
   addRunResult({
     seed,
-    events,
+    eventCount,
     injectedFaults,
     triggeredFaultKinds,
     coveragePoints,
     violation,
   }: SimulationResult): void {
     this.#seedCount += 1;
-    this.#eventCount += events;
+    this.#eventCount += eventCount;
     for (const [kind, count] of injectedFaults)
       this.#addFaultStatistics(kind, {
         injected: count,

@@ -1,5 +1,5 @@
 /** Counters of pending work. All must be 0 on a quiescent node. */
-const PENDING_WORK_COUNTERS = [
+const PENDING_WORK_METRIC_NAMES = [
   "tables.claims",
   "tables.dockets",
   "tables.decisions",
@@ -13,7 +13,7 @@ const PENDING_WORK_COUNTERS = [
 
 /** Describes each counter that shows unfinished work on a node that should be quiescent. */
 export function listUnfinishedWork(counters: Readonly<Record<string, number>>): readonly string[] {
-  const left = PENDING_WORK_COUNTERS.flatMap((counter) => {
+  const left = PENDING_WORK_METRIC_NAMES.flatMap((counter) => {
     const count = counters[counter] ?? 0;
     return count === 0 ? [] : [`${counter} is ${count}`];
   });

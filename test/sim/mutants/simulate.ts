@@ -1,5 +1,5 @@
 import { INVARIANT_NO_UNCAUGHT_EXCEPTIONS } from "../../../tools/sim/run.ts";
-import { type SimulatorName, withSimulator } from "../../../tools/sim/simulators.ts";
+import { callWithNamedSimulator, type SimulatorName } from "../../../tools/sim/simulators.ts";
 
 export interface Failure {
   readonly seed: number;
@@ -12,7 +12,7 @@ export const THROWN_ERROR_RULE = INVARIANT_NO_UNCAUGHT_EXCEPTIONS;
 
 /** Runs one seed. Returns undefined if no invariant is violated. */
 export async function trySeed(seed: number, tier: SimulatorName = "machine"): Promise<Failure | undefined> {
-  const { violation } = await withSimulator(tier, async ({ generatePlan, runPlan }) =>
+  const { violation } = await callWithNamedSimulator(tier, async ({ generatePlan, runPlan }) =>
     runPlan(generatePlan(`mutants:${seed}`)),
   );
   return violation && { seed, invariant: violation.invariant, seen: violation.seen };
@@ -20,6 +20,8 @@ export async function trySeed(seed: number, tier: SimulatorName = "machine"): Pr
 
 /** Runs one plan. @returns the name of the violated invariant, if any */
 export async function tryPlan(text: string, tier: SimulatorName = "machine"): Promise<string | undefined> {
-  const { violation } = await withSimulator(tier, async ({ parsePlan, runPlan }) => runPlan(parsePlan(text)));
+  const { violation } = await callWithNamedSimulator(tier, async ({ parsePlan, runPlan }) =>
+    runPlan(parsePlan(text)),
+  );
   return violation?.invariant;
 }

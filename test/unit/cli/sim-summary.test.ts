@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { formatSummary, hasBatchFailed } from "../../../tools/sim/cli/summary-text.ts";
+import { formatSummary, hasSeedBatchFailed } from "../../../tools/sim/cli/summary-text.ts";
 import { SIMULATORS } from "../../../tools/sim/simulators.ts";
 import type { SimulationSummary } from "../../../tools/sim/summary.ts";
 
@@ -25,9 +25,9 @@ test.each(Object.values(SIMULATORS))(
   "the $name simulation requires full coverage only when enough seeds have run",
   (tier) => {
     const tame = { ...GOOD, unreached: ["a clash of 3"] };
-    expect(hasBatchFailed({ ...tame, seeds: tier.minSeedsForCoverageCheck - 1 }, tier)).toBe(false);
-    expect(hasBatchFailed({ ...tame, seeds: tier.minSeedsForCoverageCheck }, tier)).toBe(true);
-    expect(hasBatchFailed({ ...GOOD, seeds: tier.minSeedsForCoverageCheck }, tier)).toBe(false);
+    expect(hasSeedBatchFailed({ ...tame, seeds: tier.minSeedsForCoverageCheck - 1 }, tier)).toBe(false);
+    expect(hasSeedBatchFailed({ ...tame, seeds: tier.minSeedsForCoverageCheck }, tier)).toBe(true);
+    expect(hasSeedBatchFailed({ ...GOOD, seeds: tier.minSeedsForCoverageCheck }, tier)).toBe(false);
     const few = formatSummary({ ...tame, seeds: 5 }, tier);
     expect(few).toContain("coverage points not reached: a clash of 3");
     expect(few).toContain(`only required of ${tier.minSeedsForCoverageCheck} seeds or more`);
@@ -38,7 +38,7 @@ test.each(Object.values(SIMULATORS))(
 test.each(Object.values(SIMULATORS))(
   "a failure in the $name simulation is reported with the command that reproduces it",
   (tier) => {
-    expect(hasBatchFailed(FAILED, tier)).toBe(true);
+    expect(hasSeedBatchFailed(FAILED, tier)).toBe(true);
     const text = formatSummary(FAILED, tier);
     expect(text).toContain("1 seeds broke a rule");
     expect(text).toContain("no ghosts: x is held by the dead");

@@ -11,8 +11,8 @@ import { repeated } from "../marathon.ts";
 const SAMPLE = Array.from({ length: repeated(8) }, (_, index) => `sample ${index}`);
 
 function fingerprintOf(seed: string): string {
-  const { hash, events } = simulateSeedOrPlan(seed);
-  return `${hash} ${events}`;
+  const { traceHash, eventCount } = simulateSeedOrPlan(seed);
+  return `${traceHash} ${eventCount}`;
 }
 
 describe("simulator determinism", () => {
@@ -26,7 +26,7 @@ describe("simulator determinism", () => {
     const root = new URL("../../../", import.meta.url).pathname;
     const program = `
       import { simulateSeedOrPlan } from "${root}tools/sim/run.ts";
-      const prints = ${JSON.stringify(SAMPLE)}.map((seed) => simulateSeedOrPlan(seed)).map(({ hash, events }) => hash + " " + events);
+      const prints = ${JSON.stringify(SAMPLE)}.map((seed) => simulateSeedOrPlan(seed)).map(({ traceHash, eventCount }) => traceHash + " " + eventCount);
       process.stdout.write(JSON.stringify(prints));`;
     const args = [...TEST_WORKER_FLAGS, "--import", "tsx", "--input-type=module", "-e", program];
     const output = execFileSync(process.execPath, args, { cwd: root, encoding: "utf8" });
@@ -36,12 +36,14 @@ describe("simulator determinism", () => {
   test("simulation plan produces the same trace after a JSON round trip", () => {
     const plan = generateClusterTestPlan("through JSON");
     const again = JSON.parse(JSON.stringify(plan)) as TestPlan;
-    expect(simulateSeedOrPlan(again).hash).toBe(simulateSeedOrPlan(plan).hash);
+    expect(simulateSeedOrPlan(again).traceHash).toBe(simulateSeedOrPlan(plan).traceHash);
   });
 
   test("simulation plan produces a different trace with a different seed", () => {
     const plan = generateClusterTestPlan("one");
-    expect(simulateSeedOrPlan({ ...plan, seed: "two" }).hash).not.toBe(simulateSeedOrPlan(plan).hash);
+    expect(simulateSeedOrPlan({ ...plan, seed: "two" }).traceHash).not.toBe(
+      simulateSeedOrPlan(plan).traceHash,
+    );
   });
 });
 

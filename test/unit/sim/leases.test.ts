@@ -6,8 +6,8 @@ import { generateLeaseTestPlan } from "../../../tools/sim/leases/generate.ts";
 import { type LeaseFault, type LeaseTestPlan, parseLeaseTestPlan } from "../../../tools/sim/leases/plan.ts";
 import { runLeaseTestPlan } from "../../../tools/sim/leases/run.ts";
 import {
+  dataLossDuringGrantScenario,
   delayedLeaseReleaseScenario,
-  fencingTokenInFlightScenario,
   type LeaseScenarioGenerator,
   slowRenewalReplyScenario,
 } from "../../../tools/sim/leases/scenarios.ts";
@@ -85,7 +85,7 @@ describe("lease simulation", () => {
     for (let seed = 0; seed < 5; seed += 1) {
       const plan = generateLeaseTestPlan(`unit ${seed}`);
       const first = runLeaseTestPlan(plan);
-      expect(first.hash).toMatch(/^[0-9a-f]{16}$/);
+      expect(first.traceHash).toMatch(/^[0-9a-f]{16}$/);
       const again = parseLeaseTestPlan(formatTestPlan(plan));
       expect(again).toEqual(plan);
       expect(runLeaseTestPlan(again)).toEqual(first);
@@ -114,7 +114,7 @@ describe("scripted lease scenarios", () => {
     ["a delayed release", delayedLeaseReleaseScenario, ["granted", "answer: stale"]],
     [
       "a fencing token in flight",
-      fencingTokenInFlightScenario,
+      dataLossDuringGrantScenario,
       ["server data after a fault: lost", "a server is given a token floor"],
     ],
     ["a slow final reply", slowRenewalReplyScenario, ["granted", "lost"]],
@@ -305,8 +305,8 @@ describe("failure reports of the lease simulation", () => {
     const tier: Simulator<LeaseTestPlan> = {
       ...SIMULATORS.leases,
       shrinkSteps: {
-        wholePlanSteps: [],
-        renumberedPlans: () => [],
+        wholePlanSimplifications: [],
+        plansWithLowerNodeIndexes: () => [],
         shrinkFault: () => [],
         shrinkOperation: () => [],
       },

@@ -2,13 +2,13 @@ import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import {
   findLinearizabilityViolation,
-  type RecordedOperation,
-  type RegistryOperation,
+  type NameRegistryOperation,
   SearchLimitError,
+  type TimedRegistryOperation,
 } from "../../../tools/sim/linearizability-checker.ts";
 
 const NEVER = Number.POSITIVE_INFINITY;
-const at = (beganMs: number, endedMs: number, action: RegistryOperation): RecordedOperation => ({
+const at = (beganMs: number, endedMs: number, action: NameRegistryOperation): TimedRegistryOperation => ({
   beganMs,
   endedMs,
   ...action,
@@ -21,7 +21,7 @@ const taken = (...tokens: readonly number[]) =>
 const free = { kind: "free" } as const;
 
 describe("linearizable histories", () => {
-  test.each<[string, readonly RecordedOperation[]]>([
+  test.each<[string, readonly TimedRegistryOperation[]]>([
     ["an empty history", []],
     [
       "sequential operations",
@@ -84,7 +84,7 @@ describe("linearizable histories", () => {
 });
 
 describe("non-linearizable histories", () => {
-  test.each<[string, readonly RecordedOperation[]]>([
+  test.each<[string, readonly TimedRegistryOperation[]]>([
     ["a second registration of a held name", [at(0, 1, registered(1)), at(2, 3, registered(2))]],
     ["two concurrent registrations that both succeed", [at(0, 3, registered(1)), at(0, 3, registered(2))]],
     [
@@ -166,9 +166,9 @@ describe("random histories", () => {
     .map((steps) => {
       let holder = 0;
       let last = 0;
-      return steps.map(([choice, before, after], index): RecordedOperation => {
+      return steps.map(([choice, before, after], index): TimedRegistryOperation => {
         const moment = index * 4 + 10;
-        let action: RegistryOperation = holder === 0 ? free : found(holder);
+        let action: NameRegistryOperation = holder === 0 ? free : found(holder);
         if (choice === 0 && holder === 0) {
           last += 1;
           holder = last;
@@ -221,7 +221,7 @@ describe("random histories", () => {
 });
 
 /** Brute-force reference implementation: tries every order of the operations. */
-function isLinearizableByBruteForce(open: readonly RecordedOperation[], holder: number): boolean {
+function isLinearizableByBruteForce(open: readonly TimedRegistryOperation[], holder: number): boolean {
   if (open.every(({ endedMs }) => endedMs === NEVER)) return true;
   return open.some((next) => {
     if (open.some((other) => other !== next && other.endedMs < next.beganMs)) return false;
@@ -231,7 +231,7 @@ function isLinearizableByBruteForce(open: readonly RecordedOperation[], holder: 
   });
 }
 
-function stateAfter(holder: number, operation: RecordedOperation): number | undefined {
+function stateAfter(holder: number, operation: TimedRegistryOperation): number | undefined {
   if (operation.kind === "registered") return holder === 0 ? operation.token : undefined;
   if (operation.kind === "free") return holder === 0 ? 0 : undefined;
   if (operation.kind === "taken") return operation.tokens?.includes(holder) === true ? holder : undefined;

@@ -60,14 +60,14 @@ const PUBSUB_PLAN: TestPlan = {
 };
 
 async function violatedInvariant(plan: TestPlan): Promise<string | undefined> {
-  return (await runFullNodeSimulation(plan)).violation?.invariant;
+  return (await runFullNodeSimulation(plan)).invariantViolation?.invariant;
 }
 
 test("pub/sub simulation violates no invariant and covers every subscribe and broadcast mode", async () => {
-  const { violation, coveragePoints } = await runFullNodeSimulation(
+  const { invariantViolation, coveragePoints } = await runFullNodeSimulation(
     parseTestPlan(JSON.stringify(PUBSUB_PLAN)),
   );
-  expect(violation).toBe(undefined);
+  expect(invariantViolation).toBe(undefined);
   for (const point of [
     ...["all", "others", "local", "direct"].map((how) => `broadcasts: ${how}`),
     ...["process", "listener", "slow"].map((as) => `subscribes: ${as}`),

@@ -49,17 +49,17 @@ const MESSAGING_PLAN: TestPlan = {
 
 /** Runs the plan and returns the name of the violated invariant, if any. */
 async function violatedInvariant(plan: TestPlan): Promise<string | undefined> {
-  return (await runFullNodeSimulation(plan)).violation?.invariant;
+  return (await runFullNodeSimulation(plan)).invariantViolation?.invariant;
 }
 
 describe("full-node simulation", () => {
   test("simulating complete nodes violates no invariant in randomly generated scenarios", async () => {
     const reached = new Map<string, number>();
     for (let seed = 1; seed <= SEEDS; seed += 1) {
-      const { violation, coveragePoints } = await runFullNodeSimulation(
+      const { invariantViolation, coveragePoints } = await runFullNodeSimulation(
         generateFullNodeTestPlan(`shell ${seed}`),
       );
-      if (violation !== undefined) throw new Error(`shell ${seed}: ${violation.message}`);
+      if (invariantViolation !== undefined) throw new Error(`shell ${seed}: ${invariantViolation.message}`);
       for (const point of coveragePoints) reached.set(point, (reached.get(point) ?? 0) + 1);
     }
     // The situations that this simulation exists to test must occur regularly.
@@ -102,11 +102,11 @@ describe("full-node simulation", () => {
       { kind: "crowd", atMs: 3_500, node: 0, process: 0, groups: 3 },
     ];
     const seen: string[] = [];
-    const { violation } = await runFullNodeSimulation(
+    const { invariantViolation } = await runFullNodeSimulation(
       { ...MESSAGING_PLAN, operations, faults: [] },
       { tracer: ({ text }) => seen.push(text) },
     );
-    expect(violation).toBe(undefined);
+    expect(invariantViolation).toBe(undefined);
     // An unregister for a process that has already lost the name must not release it.
     expect(seen.filter((text) => /^update x: done|^sees unregistered x .*released/.test(text))).toMatchObject(
       [
@@ -121,10 +121,10 @@ describe("full-node simulation", () => {
   test.each(readdirSync(regressions).filter((file) => file.endsWith(".json")))(
     "a simulated cluster replays a saved scenario of a fixed bug without failing (%s)",
     async (file) => {
-      const { violation } = await runFullNodeSimulation(
+      const { invariantViolation } = await runFullNodeSimulation(
         parseTestPlan(readFileSync(join(regressions, file), "utf8")),
       );
-      expect(violation).toBe(undefined);
+      expect(invariantViolation).toBe(undefined);
     },
   );
 
@@ -132,20 +132,23 @@ describe("full-node simulation", () => {
     const hashes = new Set<string>();
     for (const seed of ["a", "b", "c"]) {
       const plan = generateClusterTestPlan(seed);
-      const { hash, events } = await runFullNodeSimulation(plan);
-      expect(await runFullNodeSimulation(plan, { tracer: () => {} })).toMatchObject({ hash, events });
-      hashes.add(hash);
+      const { traceHash, simulatedEventCount } = await runFullNodeSimulation(plan);
+      expect(await runFullNodeSimulation(plan, { tracer: () => {} })).toMatchObject({
+        traceHash,
+        eventCount: simulatedEventCount,
+      });
+      hashes.add(traceHash);
     }
     expect(hashes.size).toBe(3);
   });
 
   test("simulated nodes drop duplicated frames", async () => {
     const {
-      violation,
-      triggeredFaultCounts: effects,
+      invariantViolation,
+      effectCountByFaultKind: effects,
       coveragePoints,
     } = await runFullNodeSimulation(MESSAGING_PLAN);
-    expect(violation).toBe(undefined);
+    expect(invariantViolation).toBe(undefined);
     expect(effects["repeated"]).toBeGreaterThan(5);
     expect(coveragePoints).toContain("a duplicate frame was dropped");
   });
@@ -283,18 +286,21 @@ test("the trace of a simulation of complete nodes shows frames, faults, operatio
   );
   const findLine = (kind: string, text: RegExp): TraceLine | undefined =>
     lines.find((line) => line.kind === kind && text.test(line.text));
-  expect(findLine("input", /^starts$/)).toMatchObject({ columnIndex: 0, atMs: 0 });
+  expect(findLine("input", /^starts$/)).toMatchObject({ diagramColumnIndex: 0, atMs: 0 });
   expect(findLine("input", /^register x n0@/)).toMatchObject({
-    columnIndex: 0,
-    relatedIds: ["x", expect.stringMatching(/^n0@.*\/1$/)],
+    diagramColumnIndex: 0,
+    mentionedNamesAndIds: ["x", expect.stringMatching(/^n0@.*\/1$/)],
   });
-  expect(findLine("receive", /^operations x$/)).toMatchObject({ senderNodeIndex: 0, columnIndex: 1 });
-  expect(findLine("receive", /^publish g: 1 of n0@/)).toMatchObject({ senderNodeIndex: 0, columnIndex: 1 });
-  expect(findLine("receive", /^call: 1 of n1@/)).toMatchObject({ senderNodeIndex: 1, columnIndex: 0 });
-  expect(findLine("receive", /^reply$/)).toMatchObject({ senderNodeIndex: 0, columnIndex: 1 });
-  expect(findLine("lost", /^send: \d of n0@/)).toMatchObject({ senderNodeIndex: 0, columnIndex: 1 });
-  expect(findLine("fault", /^deaf n0 → n1/)).toMatchObject({ columnIndex: -1, atMs: 3_340 });
-  expect(findLine("nodeEvent", /^sees down n1@/)).toMatchObject({ columnIndex: 0 });
+  expect(findLine("receive", /^operations x$/)).toMatchObject({ senderNodeIndex: 0, diagramColumnIndex: 1 });
+  expect(findLine("receive", /^publish g: 1 of n0@/)).toMatchObject({
+    senderNodeIndex: 0,
+    diagramColumnIndex: 1,
+  });
+  expect(findLine("receive", /^call: 1 of n1@/)).toMatchObject({ senderNodeIndex: 1, diagramColumnIndex: 0 });
+  expect(findLine("receive", /^reply$/)).toMatchObject({ senderNodeIndex: 0, diagramColumnIndex: 1 });
+  expect(findLine("lost", /^send: \d of n0@/)).toMatchObject({ senderNodeIndex: 0, diagramColumnIndex: 1 });
+  expect(findLine("fault", /^deaf n0 → n1/)).toMatchObject({ diagramColumnIndex: -1, atMs: 3_340 });
+  expect(findLine("nodeEvent", /^sees down n1@/)).toMatchObject({ diagramColumnIndex: 0 });
   expect(findLine("seen", /^sees registered x/)).toBeDefined();
   expect(findLine("ended", /^has left$/)).toBeDefined();
 });

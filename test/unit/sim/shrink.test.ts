@@ -74,9 +74,9 @@ function largePlan(): TestPlan {
 describe("simulator reports violations", () => {
   test("simulator reports an always-failing invariant at the first step of every seed", () => {
     for (const seed of ["a", "b", "c"]) {
-      const { violation, events } = simulateSeedOrPlan(seed, ALWAYS_FAILS);
+      const { violation, eventCount } = simulateSeedOrPlan(seed, ALWAYS_FAILS);
       expect(violation).toEqual({ invariant: "canary", seen: "it sings", atMs: 0 });
-      expect(events).toBe(1);
+      expect(eventCount).toBe(1);
     }
   });
 
@@ -92,17 +92,17 @@ describe("simulator reports violations", () => {
 describe("shrinking a failing plan", () => {
   test("shrinking a failed simulation removes all operations and faults if the failure needs none", async () => {
     const shrunk = await shrinkFailingPlan(generateClusterTestPlan("empty"), tierWith(ALWAYS_FAILS));
-    expect(shrunk?.plan).toMatchObject({ operations: [], faults: [], nodes: 1, processes: 1 });
+    expect(shrunk?.smallestFailingPlan).toMatchObject({ operations: [], faults: [], nodes: 1, processes: 1 });
   });
 
   test("shrinking a failed simulation keeps only the operation and fault that cause the failure", async () => {
     const shrunk = await shrinkFailingPlan(largePlan(), tierWith(FAILS_ON_REGISTER_DURING_PAUSE));
-    expect(shrunk?.result.violation?.invariant).toBe("canary");
-    expect(shrunk?.plan.operations).toEqual([
+    expect(shrunk?.smallestPlanRunResult.violation?.invariant).toBe("canary");
+    expect(shrunk?.smallestFailingPlan.operations).toEqual([
       { kind: "register", atMs: 5_000, node: 1, name: "x", owner: 1, process: 0 },
     ]);
-    expect(shrunk?.plan.faults.map(({ kind }) => kind)).toEqual(["pause"]);
-    expect(shrunk?.plan.processes).toBe(1);
+    expect(shrunk?.smallestFailingPlan.faults.map(({ kind }) => kind)).toEqual(["pause"]);
+    expect(shrunk?.smallestFailingPlan.processes).toBe(1);
   });
 
   test("shrinking a failed simulation removes unneeded nodes and renumbers the rest", async () => {
@@ -133,8 +133,8 @@ describe("shrinking a failing plan", () => {
       ],
     };
     const shrunk = await shrinkFailingPlan(plan, tierWith(needsBoth));
-    expect(shrunk?.plan.nodes).toBe(2);
-    expect(shrunk?.plan.faults).toMatchObject([
+    expect(shrunk?.smallestFailingPlan.nodes).toBe(2);
+    expect(shrunk?.smallestFailingPlan.faults).toMatchObject([
       { kind: "cut", sides: [[1, 0]] },
       { kind: "clog", from: 1, to: 0 },
     ]);
@@ -143,15 +143,15 @@ describe("shrinking a failing plan", () => {
   test("shrinking a failed simulation produces the same plan every time", async () => {
     const first = await shrinkFailingPlan(largePlan(), tierWith(FAILS_ON_REGISTER_DURING_PAUSE));
     expect(first).toBeDefined();
-    expect((await shrinkFailingPlan(largePlan(), tierWith(FAILS_ON_REGISTER_DURING_PAUSE)))?.plan).toEqual(
-      first?.plan,
-    );
+    expect(
+      (await shrinkFailingPlan(largePlan(), tierWith(FAILS_ON_REGISTER_DURING_PAUSE)))?.smallestFailingPlan,
+    ).toEqual(first?.smallestFailingPlan);
   });
 
   test("shrinking a failed simulation stays within its limit on runs", async () => {
     expect(
       (await shrinkFailingPlan(largePlan(), { ...tierWith(FAILS_ON_REGISTER_DURING_PAUSE), maxRuns: 10 }))
-        ?.runCount,
+        ?.simulationRunCount,
     ).toBeLessThanOrEqual(10);
   });
 
@@ -168,8 +168,8 @@ describe("shrinking a failing plan", () => {
       ],
     };
     const shrunk = await shrinkFailingPlan(largePlan(), tierWith(other));
-    expect(shrunk?.result.violation?.invariant).toBe("with faults");
-    expect(shrunk?.plan.faults).toHaveLength(1);
+    expect(shrunk?.smallestPlanRunResult.violation?.invariant).toBe("with faults");
+    expect(shrunk?.smallestFailingPlan.faults).toHaveLength(1);
   });
 
   test("shrinking a simulation that passes returns undefined", async () => {
@@ -207,12 +207,12 @@ describe("simulator failure report", () => {
     const thrower = { invariants: [() => ({ checkAtEndOfRun: throwing })] };
     const { runPlan } = tierWith(thrower);
     const lines: TraceLine[] = [];
-    const { violation, events } = await runPlan({ ...largePlan(), operations: [], faults: [] }, (line) =>
+    const { violation, eventCount } = await runPlan({ ...largePlan(), operations: [], faults: [] }, (line) =>
       lines.push(line),
     );
     expect(violation?.invariant).toBe("no machine throws");
     expect(lines.filter(({ text: words }) => words.startsWith("start"))).toHaveLength(4);
-    expect(events).toBeGreaterThan(0);
+    expect(eventCount).toBeGreaterThan(0);
   });
 
   test("simulator failure diagram renders as SVG", () => {

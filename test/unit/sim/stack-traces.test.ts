@@ -3,7 +3,7 @@ import { generateObjectTestPlan } from "../../../tools/sim/durable-objects/gener
 import { runObjectSimulation } from "../../../tools/sim/durable-objects/run.ts";
 import { DurableObjectSimulation } from "../../../tools/sim/durable-objects/simulation.ts";
 import { INVARIANT_NO_UNCAUGHT_EXCEPTIONS } from "../../../tools/sim/run.ts";
-import { withSimulator } from "../../../tools/sim/simulators.ts";
+import { callWithNamedSimulator } from "../../../tools/sim/simulators.ts";
 
 /** Calls `run` while error stacks name files in `folder`, as they do in a checkout there. */
 async function inFolder<T>(folder: string, run: () => Promise<T>): Promise<T> {
@@ -29,10 +29,11 @@ describe("error stacks in simulations of whole nodes", () => {
     ["shell", "s3"],
   ] as const)('a seeded "%s" simulation runs identically in any source directory', async (tier, seed) => {
     const fingerprint = async (): Promise<string> => {
-      const { events, hash } = await withSimulator(tier, async ({ generatePlan, runPlan }) =>
-        runPlan(generatePlan(seed)),
+      const { eventCount, traceHash } = await callWithNamedSimulator(
+        tier,
+        async ({ generatePlan, runPlan }) => runPlan(generatePlan(seed)),
       );
-      return `${hash} ${events}`;
+      return `${traceHash} ${eventCount}`;
     };
     const expected = await inFolder("", fingerprint);
     // Not every change of a frame's size changes the run, so try several.

@@ -14,12 +14,12 @@ test("summary of many simulation runs equals the sum of the single runs", async 
   const summary = await runSeedBatch({
     from: 40,
     seeds: 6,
-    tier: SIMULATORS.machine,
+    simulator: SIMULATORS.machine,
     clock: new VirtualClock(),
   });
   const each = Array.from({ length: 6 }, (_, index) => simulateSeedOrPlan(`s${40 + index}`));
   expect(summary.seeds).toBe(6);
-  expect(summary.events).toBe(each.reduce((sum, { events }) => sum + events, 0));
+  expect(summary.events).toBe(each.reduce((sum, { eventCount }) => sum + eventCount, 0));
   for (const [point, count] of Object.entries(summary.marks))
     expect(each.filter(({ coveragePoints }) => coveragePoints.includes(point))).toHaveLength(count);
   const reached = REQUIRED_COVERAGE_POINTS.filter((point) =>
@@ -30,10 +30,14 @@ test("summary of many simulation runs equals the sum of the single runs", async 
 
 test("splitting a batch of simulations does not change its merged summary", async () => {
   const clock = new VirtualClock();
-  const whole = await runSeedBatch({ from: 0, seeds: 5, tier: SIMULATORS.machine, clock });
+  const whole = await runSeedBatch({ from: 0, seeds: 5, simulator: SIMULATORS.machine, clock });
   const shares = new SummaryBuilder(REQUIRED_COVERAGE_POINTS);
-  shares.mergeSummary(await runSeedBatch({ from: 0, seeds: 5, stride: 2, tier: SIMULATORS.machine, clock }));
-  shares.mergeSummary(await runSeedBatch({ from: 1, seeds: 4, stride: 2, tier: SIMULATORS.machine, clock }));
+  shares.mergeSummary(
+    await runSeedBatch({ from: 0, seeds: 5, stride: 2, simulator: SIMULATORS.machine, clock }),
+  );
+  shares.mergeSummary(
+    await runSeedBatch({ from: 1, seeds: 4, stride: 2, simulator: SIMULATORS.machine, clock }),
+  );
   expect(shares.buildSummary(0)).toEqual(whole);
 });
 
@@ -44,7 +48,7 @@ test("a batch of simulations runs no seeds when its abort signal has already fir
   const summary = await runSeedBatch({
     from: 0,
     seeds: 5,
-    tier: SIMULATORS.machine,
+    simulator: SIMULATORS.machine,
     clock,
     abortSignal: ended.signal,
   });

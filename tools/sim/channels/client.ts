@@ -8,24 +8,24 @@ import {
   INVARIANT_CURSOR_RESUMES_STREAM,
   INVARIANT_READ_YOUR_WRITES,
 } from "./invariants.ts";
-import { LARGE_HISTORY_LIMIT_BYTES } from "./plan.ts";
+import { LARGE_MESSAGE_HISTORY_BYTES } from "./plan.ts";
 import type { ChannelSimulation, SimulatedChannelServer } from "./simulation.ts";
 
 /** A client stops retrying a call after this long. */
 const CALL_RETRY_DEADLINE_MS = 10_000;
 
-const STALE_STATE_RECONNECT_MS = 1_000;
+const STALE_STATE_RECONNECT_DELAY_MS = 1_000;
 
 interface ClientConnection {
   readonly server: SimulatedChannelServer;
-  readonly atMs: number;
+  readonly connectedAtMs: number;
   topicSubscription?: FeedSubscription;
   objectSubscription?: LiveSubscription;
   /** The value that the next patch applies to, even if the client is not showing it because its version is too old. */
-  lastReceivedList?: readonly string[];
+  lastReceivedObjectState?: readonly string[];
 }
 
-interface ClientCall {
+interface AppendItemCall {
   readonly itemText: string;
   sentAtMs?: number;
   outcome?: string;
@@ -41,12 +41,12 @@ export class SimulatedBrowserClient {
   /** The messages received since the last `reset` event. */
   readonly receivedMessages = new Set<string>();
   lastStreamResetAtMs = 0;
-  displayedListItems: readonly string[] = [];
+  displayedObjectState: readonly string[] = [];
   isObjectStateUpToDate = false;
   readonly name: string;
   readonly #simulation: ChannelSimulation;
-  readonly #clientCalls: ClientCall[] = [];
-  readonly #lastSequenceBySender = new Map<string | undefined, number>();
+  readonly #appendItemCalls: AppendItemCall[] = [];
+  readonly #lastMessageNumberBySender = new Map<string | undefined, number>();
   #objectStateVersion = "";
   #hasNewerStateThanServer = false;
 
@@ -57,8 +57,8 @@ export class SimulatedBrowserClient {
 
   connect(server: SimulatedChannelServer): void {
     this.disconnect();
-    const { durableObjectUnderTest, topicAndObjectKey, coveragePoints, cluster } = this.#simulation;
-    const connection: ClientConnection = { server, atMs: cluster.nowMs };
+    const { durableObjectUnderTest, keyOfTopicAndObject, coveragePoints, cluster } = this.#simulation;
+    const connection: ClientConnection = { server, connectedAtMs: cluster.nowMs };
     const subscriber = {
       owner: { userId: this.name, unreadBytes: 0, isCurrentClient: true },
       heldVersion: this.#hasNewerStateThanServer ? this.#objectStateVersion : undefined,
@@ -74,7 +74,7 @@ export class SimulatedBrowserClient {
     this.#sendToServer(connection, async () => {
       const target = {
         type: durableObjectUnderTest,
-        key: topicAndObjectKey,
+        key: keyOfTopicAndObject,
         read: "entries",
         args: [],
         calls: ["add"],
@@ -82,7 +82,7 @@ export class SimulatedBrowserClient {
       connection.objectSubscription = server.objectSubscriptions.subscribe(target, subscriber);
       connection.objectSubscription.start();
       connection.topicSubscription = server.messageHistory.subscribe(
-        topicAndObjectKey,
+        keyOfTopicAndObject,
         this.lastMessageCursor,
         subscriber,
       );
@@ -91,7 +91,7 @@ export class SimulatedBrowserClient {
       connection.topicSubscription.start();
       if (this.receivedMessages.size > size) coveragePoints.add("missed messages are replayed");
     });
-    for (const call of this.#clientCalls)
+    for (const call of this.#appendItemCalls)
       if (
         call.outcome === undefined &&
         cluster.nowMs - (call.sentAtMs ?? cluster.nowMs) < CALL_RETRY_DEADLINE_MS
@@ -110,31 +110,30 @@ export class SimulatedBrowserClient {
     });
   }
 
-  callAppendItem(): void {
+  appendItemToSharedList(): void {
     const call = { itemText: this.#simulation.nextMessageText(this.name) };
-    this.#clientCalls.push(call);
+    this.#appendItemCalls.push(call);
     this.#sendCall(call);
   }
 
   resendCompletedCall(): void {
-    const call = this.#clientCalls.find(({ outcome }) => outcome === "done");
+    const call = this.#appendItemCalls.find(({ outcome }) => outcome === "done");
     if (call !== undefined) this.#sendCall(call);
   }
 
   /** Checks the outcomes of this client's calls against the final state of the shared list. */
   checkCallOutcomes(): void {
-    const { displayedListItems: entries, name } = this;
+    const { displayedObjectState: entries, name } = this;
     let last = -1;
-    for (const { outcome = "unknown", itemText } of this.#clientCalls) {
+    for (const { outcome = "unknown", itemText } of this.#appendItemCalls) {
       const index = entries.indexOf(itemText);
-      const isWrong =
-        outcome === "done" ? index === -1 && this.#simulation.stateSurvivesAllFaults : index !== -1;
+      const isWrong = outcome === "done" ? index === -1 && this.#simulation.isDataLossRuledOut : index !== -1;
       if (outcome !== "unknown" && isWrong)
         this.#simulation.reportViolation(
           INVARIANT_CALLS_APPLY_AT_MOST_ONCE,
           `${itemText}: ${outcome}, [${entries}]`,
         );
-      if (outcome !== "done" || !this.#simulation.stateSurvivesAllFaults) continue;
+      if (outcome !== "done" || !this.#simulation.isDataLossRuledOut) continue;
       if (index < last)
         this.#simulation.reportViolation(
           INVARIANT_CLIENT_CALLS_KEEP_ORDER,
@@ -153,7 +152,7 @@ export class SimulatedBrowserClient {
     server.simulatedNode.clock.after(0, handle);
   }
 
-  #sendCall(call: ClientCall): void {
+  #sendCall(call: AppendItemCall): void {
     const { connection } = this;
     if (connection === undefined) return;
     const world = this.#simulation;
@@ -182,15 +181,15 @@ export class SimulatedBrowserClient {
         return world.onOperationFailed(simulatedNode, `${itemText}: ${json}`);
       }
       if (ageMs !== undefined) world.coveragePoints.add("a retried call succeeds");
-      world.acknowledgedCalls.push({ text: itemText, sentAtMs, acknowledgedAtMs: world.cluster.nowMs });
+      world.acknowledgedAppendCalls.push({ text: itemText, sentAtMs, acknowledgedAtMs: world.cluster.nowMs });
       if (
-        world.stateSurvivesAllFaults &&
+        world.isDataLossRuledOut &&
         this.isObjectStateUpToDate &&
-        !this.displayedListItems.includes(itemText)
+        !this.displayedObjectState.includes(itemText)
       )
         world.reportViolation(
           INVARIANT_READ_YOUR_WRITES,
-          `${itemText} is not in [${this.displayedListItems}]`,
+          `${itemText} is not in [${this.displayedObjectState}]`,
         );
     });
   }
@@ -208,7 +207,7 @@ export class SimulatedBrowserClient {
       this.#simulation.coveragePoints.add("a client receives a patch");
       this.#onObjectStateUpdate(
         connection,
-        applyPatch(connection.lastReceivedList, ops) as string[],
+        applyPatch(connection.lastReceivedObjectState, ops) as string[],
         version,
       );
     } else {
@@ -220,7 +219,7 @@ export class SimulatedBrowserClient {
 
   #onStreamReset(): void {
     const {
-      stateSurvivesAllFaults,
+      isDataLossRuledOut,
       mayHaveSplitBrain,
       coveragePoints,
       cluster,
@@ -228,14 +227,14 @@ export class SimulatedBrowserClient {
       storedMessageCursors,
     } = this.#simulation;
     this.receivedMessages.clear();
-    this.#lastSequenceBySender.clear();
+    this.#lastMessageNumberBySender.clear();
     this.lastStreamResetAtMs = cluster.nowMs;
     if (this.lastMessageCursor === undefined || this.lastMessageCursor === "") return;
     coveragePoints.add("a client is reset again");
     const isKept = channelPlan.isStored
       ? storedMessageCursors.has(this.lastMessageCursor)
-      : channelPlan.historyBytes >= LARGE_HISTORY_LIMIT_BYTES;
-    if (isKept && stateSurvivesAllFaults && !mayHaveSplitBrain)
+      : channelPlan.historyBytes >= LARGE_MESSAGE_HISTORY_BYTES;
+    if (isKept && isDataLossRuledOut && !mayHaveSplitBrain)
       this.#simulation.reportViolation(
         INVARIANT_CURSOR_RESUMES_STREAM,
         `${this.name} was at ${this.lastMessageCursor}`,
@@ -245,29 +244,29 @@ export class SimulatedBrowserClient {
   #onMessage(cursor: string, text: string): void {
     const [writer, number] = text.split("#");
     this.#simulation.checkReceivedMessage(this.lastMessageCursor, cursor, text);
-    if (Number(number) <= (this.#lastSequenceBySender.get(writer) ?? 0))
+    if (Number(number) <= (this.#lastMessageNumberBySender.get(writer) ?? 0))
       this.#simulation.reportViolation(
         INVARIANT_BROADCASTS_KEEP_ORDER,
         `${this.name} gets ${text} after ${[...this.receivedMessages]}`,
       );
-    this.#lastSequenceBySender.set(writer, Number(number));
+    this.#lastMessageNumberBySender.set(writer, Number(number));
     this.receivedMessages.add(text);
   }
 
   #onObjectStateUpdate(connection: ClientConnection, entries: readonly string[], version: string): void {
     const world = this.#simulation;
-    connection.lastReceivedList = entries;
+    connection.lastReceivedObjectState = entries;
     this.isObjectStateUpToDate = !isOlderVersion(version, this.#objectStateVersion);
     this.#hasNewerStateThanServer = !this.isObjectStateUpToDate;
     if (this.isObjectStateUpToDate) {
       // Without a store, versions from different activations of the object are not comparable.
-      world.checkObjectState(this.name, entries, world.channelPlan.isStored ? this.displayedListItems : []);
-      this.displayedListItems = entries;
+      world.checkObjectState(this.name, entries, world.channelPlan.isStored ? this.displayedObjectState : []);
+      this.displayedObjectState = entries;
       this.#objectStateVersion = version;
       return;
     }
     world.coveragePoints.add("a client ignores an older value");
-    world.cluster.clock.after(STALE_STATE_RECONNECT_MS, () => {
+    world.cluster.clock.after(STALE_STATE_RECONNECT_DELAY_MS, () => {
       if (this.#isConnectionOpen(connection) && !this.isObjectStateUpToDate) this.connect(connection.server);
     });
   }

@@ -1,14 +1,14 @@
 import { z } from "zod";
 import { SeededRandom } from "../../../src/kernel/random.ts";
 import { CHANNELS_WORKLOAD, parsePlanForWorkload } from "../base-plan.ts";
-import { faultSchema, type ObjectFault } from "../durable-objects/plan.ts";
+import { faultSchema, type PlannedClusterFault } from "../durable-objects/plan.ts";
 import { RandomPicker } from "../random-picker.ts";
-import { planEndTimeMs, type ShrinkSteps, shorterVersionsOfFault, withEarlierEndTime } from "../shrink.ts";
+import { planEndTimeMs, type ShrinkSteps, shortenPlanToEndTime, shorterVersionsOfFault } from "../shrink.ts";
 
 export const NODE_COUNT = 3;
 export const CLIENT_COUNT = 4;
 /** A `historyBytes` limit large enough that no test plan reaches it. */
-export const LARGE_HISTORY_LIMIT_BYTES = 262_144;
+export const LARGE_MESSAGE_HISTORY_BYTES = 262_144;
 /** Operations start at this time, when the nodes have discovered each other. */
 const FIRST_OPERATION_AT_MS = 1_000;
 
@@ -61,9 +61,9 @@ export function parseChannelTestPlan(text: string): ChannelTestPlan {
   return parsePlanForWorkload(text, testPlanSchema, CHANNELS_WORKLOAD);
 }
 
-export const CHANNEL_SHRINK_STEPS: ShrinkSteps<ChannelTestPlan> = {
-  wholePlanSteps: [(plan) => withEarlierEndTime(plan, planEndTimeMs(plan))],
-  renumberedPlans: () => [],
+export const CHANNEL_PLAN_SHRINK_STEPS: ShrinkSteps<ChannelTestPlan> = {
+  wholePlanSimplifications: [(plan) => shortenPlanToEndTime(plan, planEndTimeMs(plan))],
+  plansWithLowerNodeIndexes: () => [],
   shrinkFault: shorterVersionsOfFault,
   shrinkOperation: (each) => ("count" in each && each.count > 1 ? [{ ...each, count: 1 }] : []),
 };
@@ -127,7 +127,7 @@ export function generateChannelTestPlan(seed: string): ChannelTestPlan {
     workload: CHANNELS_WORKLOAD,
     seed,
     isStored,
-    historyBytes: picker.pickOneOf([400, LARGE_HISTORY_LIMIT_BYTES, LARGE_HISTORY_LIMIT_BYTES]),
+    historyBytes: picker.pickOneOf([400, LARGE_MESSAGE_HISTORY_BYTES, LARGE_MESSAGE_HISTORY_BYTES]),
     delayMs: [0.2, maxDelayMs],
     restAtMs,
     operations: allOperations.sort((one, other) => one.atMs - other.atMs),
@@ -147,7 +147,7 @@ function generateFaultOnEachNode(
   const kind = picker.pickOneOf(["crash", "crash", "cut", "disconnect"] as const);
   const stepMs = Math.floor((restAtMs - FIRST_OPERATION_AT_MS) / NODE_COUNT);
   const forMs = picker.integerBetween(20, picker.pickOneOf([100, stepMs - 200]));
-  const faults: ObjectFault[] = [];
+  const faults: PlannedClusterFault[] = [];
   const operations: ChannelOperation[] = [];
   for (let node = 0; node < NODE_COUNT; node += 1) {
     const atMs = FIRST_OPERATION_AT_MS + node * stepMs + 100;
@@ -191,18 +191,18 @@ function generateOperation(picker: RandomPicker, atMs: number): ChannelOperation
 }
 
 const FAULT_KINDS = ["drain", "crash", "cut", "cut", "pause", "disconnect", "deaf", "clog", "store"] as const;
-const STORE_FAULTS = ["stall", "refuse", "loseAnswers", "slow", "double", "rob"] as const;
+const STORAGE_FAULT_KINDS = ["stall", "refuse", "loseAnswers", "slow", "double", "rob"] as const;
 
 function generateFault(
   picker: RandomPicker,
   kind: (typeof FAULT_KINDS)[number],
   restAtMs: number,
-): ObjectFault {
+): PlannedClusterFault {
   const forMs = picker.integerBetween(1, picker.pickOneOf([300, 8_000, 15_000]));
   const timing = { atMs: picker.integerBetween(FIRST_OPERATION_AT_MS, restAtMs), forMs };
   const node = picker.integerBetween(0, NODE_COUNT - 1);
   const to = (node + picker.integerBetween(1, NODE_COUNT - 1)) % NODE_COUNT;
-  if (kind === "store") return { kind, ...timing, what: picker.pickOneOf(STORE_FAULTS) };
+  if (kind === "store") return { kind, ...timing, what: picker.pickOneOf(STORAGE_FAULT_KINDS) };
   if (kind === "cut") return { kind, ...timing, node, leases: false };
   if (kind === "deaf") return { kind, ...timing, node, to, share: picker.pickOneOf([0.3, 1]) };
   if (kind === "clog") return { kind, ...timing, node, to, byMs: picker.integerBetween(5, 500) };

@@ -1,5 +1,5 @@
 import type { ClusterFaultInjector } from "../durable-objects/faults.ts";
-import type { ObjectFault } from "../durable-objects/plan.ts";
+import type { PlannedClusterFault } from "../durable-objects/plan.ts";
 import { runObjectSimulation } from "../durable-objects/run.ts";
 import type { SimulationResult } from "../run.ts";
 import type { TraceLineListener } from "../state-machine/trace-lines.ts";
@@ -16,7 +16,7 @@ const INVARIANT_CHECK_INTERVAL_MS = 200;
 const MAX_CLIENT_LAG_MS = 2_000;
 /** How long the cluster takes to detect a crash, and to detect a lost message. */
 const MAX_CRASH_DETECTION_MS = 3_000;
-const MAX_LOSS_DETECTION_MS = 15_000;
+const MAX_MESSAGE_LOSS_DETECTION_MS = 15_000;
 const RECONNECT_STORM_CLIENT_COUNT = 20;
 /** The most timers that an idle node may have, including those of a history log that it owns. */
 const MAX_TIMERS_PER_IDLE_NODE = 8;
@@ -42,7 +42,7 @@ class ChannelSimulationRun {
     SimulatedBrowserClient,
     { readonly node: number; readonly atMs: number }
   >();
-  #quiescentAtMs = Number.POSITIVE_INFINITY;
+  #clusterSettledAtMs = Number.POSITIVE_INFINITY;
 
   constructor(world: ChannelSimulation) {
     this.#simulation = world;
@@ -64,16 +64,18 @@ class ChannelSimulationRun {
     await this.#advanceTimeBy(channelPlan.restAtMs);
     faults.endAllFaults();
     const mayLose = channelPlan.faults.some(({ kind }) => kind !== "drain" && kind !== "crash");
-    await this.#advanceTimeBy((mayLose ? MAX_LOSS_DETECTION_MS : MAX_CRASH_DETECTION_MS) + MAX_CLIENT_LAG_MS);
-    this.#quiescentAtMs = cluster.nowMs;
+    await this.#advanceTimeBy(
+      (mayLose ? MAX_MESSAGE_LOSS_DETECTION_MS : MAX_CRASH_DETECTION_MS) + MAX_CLIENT_LAG_MS,
+    );
+    this.#clusterSettledAtMs = cluster.nowMs;
     // An owner that has not noticed a partition finds out at its next save.
     for (const server of world.servers) void world.broadcast(server);
-    for (const client of this.#simulatedClients) client.callAppendItem();
+    for (const client of this.#simulatedClients) client.appendItemToSharedList();
     await this.#advanceTimeBy(MAX_CLIENT_LAG_MS + 3 * INVARIANT_CHECK_INTERVAL_MS);
     this.#checkClientsAreUpToDate();
     if (
       new Set(
-        this.#simulatedClients.map((client) => `${client.lastMessageCursor} ${client.displayedListItems}`),
+        this.#simulatedClients.map((client) => `${client.lastMessageCursor} ${client.displayedObjectState}`),
       ).size > 1
     )
       world.reportViolation(INVARIANT_CLIENT_LAG_IS_BOUNDED, "the clients differ in the end");
@@ -102,7 +104,7 @@ class ChannelSimulationRun {
     }
     const client = this.#simulatedClients[operation.client] as SimulatedBrowserClient;
     if (operation.kind === "call")
-      for (let sent = 0; sent < operation.count; sent += 1) client.callAppendItem();
+      for (let sent = 0; sent < operation.count; sent += 1) client.appendItemToSharedList();
     else if (operation.kind === "repeat") client.resendCompletedCall();
     else {
       client.disconnect();
@@ -119,7 +121,7 @@ class ChannelSimulationRun {
     const { atMs = 0, node = 0 } = this.#nextReconnectByClient.get(client) ?? {};
     if (
       client.connection?.server.simulatedNode.state === "running" ||
-      cluster.nowMs < Math.min(atMs, this.#quiescentAtMs)
+      cluster.nowMs < Math.min(atMs, this.#clusterSettledAtMs)
     )
       return;
     const server =
@@ -129,7 +131,7 @@ class ChannelSimulationRun {
   }
 
   /** True if the fault may still make clients lag. A graceful drain must not. */
-  #canFaultCauseClientLag(fault: ObjectFault): boolean {
+  #canFaultCauseClientLag(fault: PlannedClusterFault): boolean {
     const { mayHaveSplitBrain, cluster, channelPlan } = this.#simulation;
     const isLeaving = fault.kind === "crash" || fault.kind === "drain";
     const sinceMs = cluster.nowMs - fault.atMs - MAX_CLIENT_LAG_MS;
@@ -137,21 +139,20 @@ class ChannelSimulationRun {
     // If the other side of a partition stops before the partition heals, the former owner is never notified.
     if (isLeaving && mayHaveSplitBrain) return true;
     if (isLeaving) return fault.kind === "crash" && sinceMs < MAX_CRASH_DETECTION_MS;
-    return sinceMs < Math.min(fault.forMs, channelPlan.restAtMs - fault.atMs) + MAX_LOSS_DETECTION_MS;
+    return sinceMs < Math.min(fault.forMs, channelPlan.restAtMs - fault.atMs) + MAX_MESSAGE_LOSS_DETECTION_MS;
   }
 
   #checkClientsAreUpToDate(): void {
     const world = this.#simulation;
-    const { stateSurvivesAllFaults, mayHaveSplitBrain, cluster } = world;
+    const { isDataLossRuledOut, mayHaveSplitBrain, cluster } = world;
     const dueMs = cluster.nowMs - MAX_CLIENT_LAG_MS;
     // Without a store, the losing side of a partition loses its messages, and a crash loses the shared list.
-    const [callsFromMs, messagesFromMs] = [
-      stateSurvivesAllFaults,
-      stateSurvivesAllFaults || !mayHaveSplitBrain,
-    ].map((isKept) => (isKept ? 0 : this.#quiescentAtMs)) as [number, number];
+    const [callsFromMs, messagesFromMs] = [isDataLossRuledOut, isDataLossRuledOut || !mayHaveSplitBrain].map(
+      (isKept) => (isKept ? 0 : this.#clusterSettledAtMs),
+    ) as [number, number];
     const checkBoard = (source: string, isUpToDate: boolean, entries: readonly string[]): void => {
       const shown = new Set(entries);
-      const missing = world.acknowledgedCalls.find(
+      const missing = world.acknowledgedAppendCalls.find(
         ({ acknowledgedAtMs, sentAtMs, text }) =>
           sentAtMs >= callsFromMs && acknowledgedAtMs < dueMs && !shown.has(text),
       );
@@ -161,21 +162,21 @@ class ChannelSimulationRun {
           `${source} ${isUpToDate ? `lacks ${missing?.text}` : "is stale"}`,
         );
     };
-    for (const { simulatedNode, objectStateWatch } of world.servers) {
-      const { status, value = [] } = objectStateWatch.current;
+    for (const { simulatedNode, objectStateUpdates } of world.servers) {
+      const { status, value = [] } = objectStateUpdates.current;
       if (simulatedNode.startedAtMs < dueMs)
         checkBoard(`the watch of ${simulatedNode.name}`, status === "live", value);
     }
     for (const client of this.#simulatedClients) {
       const {
         connection,
-        displayedListItems: entries,
+        displayedObjectState: entries,
         isObjectStateUpToDate,
         receivedMessages,
         name,
         lastStreamResetAtMs,
       } = client;
-      if (connection === undefined || connection.atMs > dueMs) continue;
+      if (connection === undefined || connection.connectedAtMs > dueMs) continue;
       checkBoard(name, isObjectStateUpToDate, entries);
       const missing = world.acknowledgedBroadcasts.find(
         ({ acknowledgedAtMs, sentAtMs, text }) =>
@@ -210,7 +211,7 @@ class ChannelSimulationRun {
       )
     )
       world.reportViolation(INVARIANT_CLIENT_LAG_IS_BOUNDED, "after a reconnect storm");
-    const { watches } = server.node.stats().objects;
+    const { watches } = server.clusterNodeApi.stats().objects;
     if (world.objectRequestCount > objectRequestCount + RECONNECT_STORM_CLIENT_COUNT / 4 || watches > 2)
       world.reportViolation(
         INVARIANT_NO_THUNDERING_HERD,
@@ -222,10 +223,10 @@ class ChannelSimulationRun {
   async #checkLeaksAfterDisconnect(): Promise<void> {
     const { cluster, servers, channelPlan } = this.#simulation;
     for (const client of this.#simulatedClients) client.disconnect();
-    for (const { objectStateWatch } of servers) await objectStateWatch.return();
+    for (const { objectStateUpdates } of servers) await objectStateUpdates.return();
     await cluster.runFor(3 * OBJECT_IDLE_TIMEOUT_MS);
-    const left = servers.map(({ messageHistory, objectSubscriptions, node }) => {
-      const { objects, pendingCalls } = node.stats();
+    const left = servers.map(({ messageHistory, objectSubscriptions, clusterNodeApi }) => {
+      const { objects, pendingCalls } = clusterNodeApi.stats();
       return {
         open: messageHistory.size + objectSubscriptions.size + objects.watches + pendingCalls,
         active: objects.active,

@@ -30,11 +30,11 @@ const OPERATION_TIMEOUT_MS = 10_001;
 /** The simulated channels server of one node: its history and live objects, without sockets. */
 export interface SimulatedChannelServer {
   readonly simulatedNode: NodeInstance;
-  readonly node: ClusterNode;
+  readonly clusterNodeApi: ClusterNode;
   readonly messageHistory: History;
   readonly objectSubscriptions: LiveObjects;
   /** A plain `node.watch` subscription to the shared list object. */
-  readonly objectStateWatch: ObjectWatch<readonly string[]>;
+  readonly objectStateUpdates: ObjectWatch<readonly string[]>;
 }
 
 /** A broadcast or call that has succeeded. */
@@ -48,13 +48,13 @@ interface AcknowledgedWrite {
 export class ChannelSimulation extends DurableObjectSimulation {
   readonly channelPlan: ChannelTestPlan;
   /** The topic name and the object key. It varies by seed, so that different nodes own them. */
-  readonly topicAndObjectKey: string;
+  readonly keyOfTopicAndObject: string;
   /** True if two nodes may own an object at the same time. */
   readonly mayHaveSplitBrain: boolean;
   /** True if none of the plan's faults can lose state. */
-  readonly stateSurvivesAllFaults: boolean;
+  readonly isDataLossRuledOut: boolean;
   readonly acknowledgedBroadcasts: AcknowledgedWrite[] = [];
-  readonly acknowledgedCalls: AcknowledgedWrite[] = [];
+  readonly acknowledgedAppendCalls: AcknowledgedWrite[] = [];
   /** The cursors of the messages in the stored history log. */
   storedMessageCursors = new Set<string>();
   /** Counts reads of the shared list and requests to objects, to check that load does not grow with clients. */
@@ -77,17 +77,17 @@ export class ChannelSimulation extends DurableObjectSimulation {
   readonly #historyEntriesByCursor = new Map<string, string>();
   readonly #storedMessageTexts = new Set<string>();
   readonly #savedObjectStates = new Set([""]);
-  #savedStateVersion = 0n;
-  #messageCount = 0;
+  #latestMessageHistoryEpoch = 0n;
+  #generatedMessageCount = 0;
 
   constructor(plan: ChannelTestPlan, tracer: TraceLineListener | undefined) {
     const variant = plan.isStored ? "available" : "memory";
     const fixed = { nodes: NODE_COUNT, idleMs: OBJECT_IDLE_TIMEOUT_MS, listsShards: true };
     super({ ...plan, ...fixed, workload: OBJECTS_WORKLOAD, variant, operations: [] }, tracer);
     this.channelPlan = plan;
-    this.topicAndObjectKey = plan.seed;
+    this.keyOfTopicAndObject = plan.seed;
     this.mayHaveSplitBrain = plan.faults.some(({ kind }) => !["crash", "drain", "store"].includes(kind));
-    this.stateSurvivesAllFaults = plan.isStored || plan.faults.every(({ kind }) => kind === "drain");
+    this.isDataLossRuledOut = plan.isStored || plan.faults.every(({ kind }) => kind === "drain");
     if (!plan.isStored)
       this.durableObjectUnderTest = defineObject("board", {
         ...this.durableObjectUnderTest.definition,
@@ -103,18 +103,18 @@ export class ChannelSimulation extends DurableObjectSimulation {
 
   /** Returns `<sender>#<number>`, with a higher number each time. */
   nextMessageText(sender: string): string {
-    this.#messageCount += 1;
-    return `${sender}#${this.#messageCount}`;
+    this.#generatedMessageCount += 1;
+    return `${sender}#${this.#generatedMessageCount}`;
   }
 
-  async broadcast({ messageHistory, simulatedNode, node }: SimulatedChannelServer): Promise<void> {
-    const text = this.nextMessageText(node.id);
+  async broadcast({ messageHistory, simulatedNode, clusterNodeApi }: SimulatedChannelServer): Promise<void> {
+    const text = this.nextMessageText(clusterNodeApi.id);
     const sentAtMs = this.cluster.nowMs;
     try {
       await this.failTestIfPromiseHangs(
         simulatedNode,
         text,
-        messageHistory.append(this.topicAndObjectKey, "said", JSON.stringify({ text })),
+        messageHistory.append(this.keyOfTopicAndObject, "said", JSON.stringify({ text })),
       );
       if (this.channelPlan.isStored && !this.#storedMessageTexts.has(text))
         this.reportViolation(INVARIANT_CLIENTS_SEE_ONLY_SAVED_DATA, `${text} has resolved`);
@@ -157,12 +157,12 @@ export class ChannelSimulation extends DurableObjectSimulation {
       this.reportViolation(INVARIANT_CALLS_APPLY_AT_MOST_ONCE, seen);
     if (this.channelPlan.isStored && !this.#savedObjectStates.has(entries.join()))
       this.reportViolation(INVARIANT_CLIENTS_SEE_ONLY_SAVED_DATA, seen);
-    if (this.stateSurvivesAllFaults && entries.length < before.length)
+    if (this.isDataLossRuledOut && entries.length < before.length)
       this.reportViolation(INVARIANT_MONOTONIC_READS, `${seen} after [${before}]`);
   }
 
-  protected override setUpNode(member: NodeInstance, node: ClusterNode): void {
-    const store = this.channelPlan.isStored ? this.#createRecordingStore() : undefined;
+  protected override setUpNodeAfterJoining(member: NodeInstance, node: ClusterNode): void {
+    const store = this.channelPlan.isStored ? this.#createStateRecordingStore() : undefined;
     const random = this.cluster.random.fork(`tags:${node.id}`);
     const object: ClusterNode["object"] = (...args) => {
       this.objectRequestCount += 1;
@@ -186,21 +186,24 @@ export class ChannelSimulation extends DurableObjectSimulation {
     const live = new LiveObjects({ ...parts, limits: { outboundBytes: 1e6 } });
     const server = {
       simulatedNode: member,
-      node,
+      clusterNodeApi: node,
       messageHistory: history,
       objectSubscriptions: live,
-      objectStateWatch: node.watch(this.durableObjectUnderTest, this.topicAndObjectKey, "entries"),
+      objectStateUpdates: node.watch(this.durableObjectUnderTest, this.keyOfTopicAndObject, "entries"),
     };
     this.#serversByNode.set(member, server);
     void this.#checkObjectStateUpdates(server);
   }
 
-  async #checkObjectStateUpdates({ simulatedNode, objectStateWatch }: SimulatedChannelServer): Promise<void> {
+  async #checkObjectStateUpdates({
+    simulatedNode,
+    objectStateUpdates,
+  }: SimulatedChannelServer): Promise<void> {
     let before: readonly string[] = [];
-    for await (const { status, value = [] } of objectStateWatch) {
+    for await (const { status, value = [] } of objectStateUpdates) {
       this.recordEvent(
         simulatedNode.name,
-        `watch: ${status}, ${value.length} entries, version ${objectStateWatch.version}`,
+        `watch: ${status}, ${value.length} entries, version ${objectStateUpdates.version}`,
       );
       if (status === "stale") this.coveragePoints.add("a watch turns stale");
       this.checkObjectState(`the watch of ${simulatedNode.name}`, value, before);
@@ -209,7 +212,7 @@ export class ChannelSimulation extends DurableObjectSimulation {
   }
 
   /** Wraps the store to record each state that it saves or loads. Clients must never see any other state. */
-  #createRecordingStore(): ObjectStore {
+  #createStateRecordingStore(): ObjectStore {
     return {
       claim: async (id, token, request) => {
         const claimed = await this.store.claim(id, token, request);
@@ -244,8 +247,8 @@ export class ChannelSimulation extends DurableObjectSimulation {
         this.#historyEntriesByCursor.set(cursor, `${text} after ${cursors.at(-1)}`);
         cursors.push(cursor);
       }
-    if (turn < this.#savedStateVersion) return;
-    this.#savedStateVersion = turn;
+    if (turn < this.#latestMessageHistoryEpoch) return;
+    this.#latestMessageHistoryEpoch = turn;
     this.storedMessageCursors = new Set(cursors);
   }
 }

@@ -10,10 +10,10 @@ import { diagramToSvg } from "../diagram-svg.ts";
 import { buildFailureReport, formatFailureReport } from "../report.ts";
 import { runSeedBatch } from "../run-seed-batch.ts";
 import type { Simulator } from "../simulator.ts";
-import { withSimulator } from "../simulators.ts";
+import { callWithNamedSimulator } from "../simulators.ts";
 import type { SimulationSummary } from "../summary.ts";
 import { parseCliOptions, type SimulatorCliOptions, USAGE_TEXT, UsageError } from "./options.ts";
-import { formatProgressLine, formatSummary, hasBatchFailed } from "./summary-text.ts";
+import { formatProgressLine, formatSummary, hasSeedBatchFailed } from "./summary-text.ts";
 import { runSeedsInWorkers, runWorkerProcess } from "./workers.ts";
 
 /*
@@ -31,7 +31,7 @@ async function main(): Promise<number> {
     process.stdout.write(`${USAGE_TEXT}\n`);
     return 0;
   }
-  return withSimulator(options.tier, (tier) => runCommand(tier, options));
+  return callWithNamedSimulator(options.tier, (tier) => runCommand(tier, options));
 }
 
 async function runCommand<P extends BaseTestPlan>(
@@ -57,7 +57,7 @@ async function runAllSeeds<P extends BaseTestPlan>(
   const abortSignal = interrupted.signal;
   const runOptions = {
     ...options,
-    tier,
+    simulator: tier,
     clock: realClock,
     onProgress: createProgressReporter(options.seeds),
     abortSignal,
@@ -66,7 +66,7 @@ async function runAllSeeds<P extends BaseTestPlan>(
   if (process.stderr.isTTY) process.stderr.write("\r\x1b[K");
   process.stdout.write(`${options.json ? JSON.stringify(summary, null, 2) : formatSummary(summary, tier)}\n`);
   if (abortSignal.aborted) return exitCodeOfSignal("SIGINT");
-  return hasBatchFailed(summary, tier) ? 1 : 0;
+  return hasSeedBatchFailed(summary, tier) ? 1 : 0;
 }
 
 function createProgressReporter(seeds: number): (summary: SimulationSummary) => void {
@@ -90,11 +90,15 @@ async function runOneSimulation<P extends BaseTestPlan>(
   tier: Simulator<P>,
   { json, svg, plan: file }: SimulatorCliOptions,
 ): Promise<number> {
-  const { events, hash, coveragePoints, violation } = await tier.runPlan(plan);
+  const { eventCount, traceHash, coveragePoints, violation } = await tier.runPlan(plan);
   if (violation === undefined) {
     const text = json
-      ? JSON.stringify({ tier: tier.name, seed: plan.seed, events, hash, marks: coveragePoints }, null, 2)
-      : `Plan ${plan.seed}: no rule was broken in ${events} events (${hash})`;
+      ? JSON.stringify(
+          { tier: tier.name, seed: plan.seed, events: eventCount, hash: traceHash, marks: coveragePoints },
+          null,
+          2,
+        )
+      : `Plan ${plan.seed}: no rule was broken in ${eventCount} events (${traceHash})`;
     process.stdout.write(`${text}\n`);
     if (svg !== undefined)
       process.stderr.write(`${svg} was not written, because only failing runs are drawn.\n`);
@@ -106,7 +110,7 @@ async function runOneSimulation<P extends BaseTestPlan>(
     process.stdout.write(`${violation.invariant}: ${violation.seen}\n`);
     return 1;
   }
-  if (svg !== undefined) writeSvg(svg, report.diagram);
+  if (svg !== undefined) writeDiagramSvgFile(svg, report.diagram);
   const { seed, invariant, seen, atMs } = report;
   const found = { tier: tier.name, seed, invariant, seen, atMs, plan: report.plan };
   process.stdout.write(`${json ? JSON.stringify(found, null, 2) : formatFailureReport(report, file)}\n`);
@@ -127,7 +131,7 @@ function readTestPlanFile<P extends BaseTestPlan>(file: string, { parsePlan }: S
   }
 }
 
-function writeSvg(file: string, diagram: SequenceDiagram): void {
+function writeDiagramSvgFile(file: string, diagram: SequenceDiagram): void {
   try {
     writeFileSync(file, diagramToSvg(diagram));
   } catch (error) {

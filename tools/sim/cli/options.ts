@@ -35,7 +35,7 @@ const MAX_SEED_COUNT = 1_000_000_000;
 const MAX_PARALLEL_JOBS = 256;
 
 /** Options that apply only when many seeds are run. */
-const BATCH_ONLY_OPTIONS = ["seeds", "from", "jobs"] as const;
+const MULTI_SEED_OPTION_NAMES = ["seeds", "from", "jobs"] as const;
 
 /** Invalid command-line arguments. Printed without a stack trace. */
 export class UsageError extends Error {}
@@ -49,13 +49,13 @@ export function parseCliOptions(argv: readonly string[]): SimulatorCliOptions | 
   const values = parseRawArguments(argv);
   if (values.help) return undefined;
   const { seed, plan, svg, json, share } = values;
-  const tier = parseTierOption(values.workload, values.tier);
+  const tier = parseSimulatorName(values.workload, values.tier);
   if (seed === "") throw createUsageError("--seed must be the name of a seed, such as s8399.");
   if (svg !== undefined && seed === undefined && plan === undefined)
     throw createUsageError("--svg draws a single run. Choose it with --seed or --plan.");
   if (seed !== undefined && plan !== undefined)
     throw createUsageError("Use either --seed or --plan, not both.");
-  const batchOption = BATCH_ONLY_OPTIONS.find((option) => values[option] !== undefined);
+  const batchOption = MULTI_SEED_OPTION_NAMES.find((option) => values[option] !== undefined);
   if (batchOption !== undefined && (seed !== undefined || plan !== undefined))
     throw createUsageError(
       `--${batchOption} cannot be used with --${seed === undefined ? "plan" : "seed"}, which asks for a single run.`,
@@ -97,7 +97,7 @@ function parseRawArguments(argv: readonly string[]) {
   }
 }
 
-function parseTierOption(given: string, tierName: string | undefined): SimulatorName {
+function parseSimulatorName(given: string, tierName: string | undefined): SimulatorName {
   const workload = SIMULATION_WORKLOADS.find((known) => known === given);
   if (workload === undefined)
     throw createUsageError(

@@ -17,7 +17,7 @@ function countFailures({ failures }: SimulationSummary): number {
 }
 
 /** True if an invariant was violated, or if enough seeds ran and an expected coverage point was still missed. */
-export function hasBatchFailed(
+export function hasSeedBatchFailed(
   summary: SimulationSummary,
   { minSeedsForCoverageCheck }: SimulatorInfo,
 ): boolean {
@@ -37,13 +37,13 @@ export function formatSummary(summary: SimulationSummary, tier: SimulatorInfo): 
     `${"fault".padEnd(14)}${"injected".padStart(10)}${"runs".padStart(10)}${"effective".padStart(10)}`,
     ...Object.entries(faults).map(
       ([kind, count]) =>
-        `${kind.padEnd(14)}${formatCountColumn(count.injected)}${formatCountColumn(count.runs)}${formatCountColumn(count.effective)}`,
+        `${kind.padEnd(14)}${formatRightAlignedCount(count.injected)}${formatRightAlignedCount(count.runs)}${formatRightAlignedCount(count.effective)}`,
     ),
     "",
     "coverage points, and how many runs reached each",
     ...Object.entries(marks)
       .sort(([, left], [, right]) => left - right)
-      .map(([point, count]) => `${formatCountColumn(count)}  ${point}`),
+      .map(([point, count]) => `${formatRightAlignedCount(count)}  ${point}`),
     "",
     unreached.length === 0
       ? "every coverage point was reached"
@@ -62,7 +62,7 @@ function formatViolations(summary: SimulationSummary, tier: SimulatorInfo): read
   return [
     `${failed} seeds broke a rule:`,
     ...Object.entries(summary.failures).map(
-      ([invariant, count]) => `${formatCountColumn(count)}  ${invariant}`,
+      ([invariant, count]) => `${formatRightAlignedCount(count)}  ${invariant}`,
     ),
     ...summary.violations
       .slice(0, MAX_FAILED_SEEDS_SHOWN)
@@ -73,6 +73,6 @@ function formatViolations(summary: SimulationSummary, tier: SimulatorInfo): read
   ];
 }
 
-function formatCountColumn(count: number): string {
+function formatRightAlignedCount(count: number): string {
   return String(count).padStart(10);
 }

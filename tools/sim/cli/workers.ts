@@ -22,7 +22,7 @@ interface WorkerPoolOptions {
   readonly jobs: number;
   readonly from: number;
   readonly seeds: number;
-  readonly tier: SimulatorInfo;
+  readonly simulator: SimulatorInfo;
   readonly clock: Clock;
   readonly onProgress: (summary: SimulationSummary) => void;
   readonly abortSignal: AbortSignal;
@@ -30,17 +30,17 @@ interface WorkerPoolOptions {
 
 /** Runs the seeds in worker processes. Seeds are assigned round-robin, because some plans take longer than others. */
 export async function runSeedsInWorkers(options: WorkerPoolOptions): Promise<SimulationSummary> {
-  const { jobs, from, seeds, tier, clock, onProgress, abortSignal } = options;
+  const { jobs, from, seeds, simulator, clock, onProgress, abortSignal } = options;
   const startedMs = clock.now().monotonicMs;
   const latest = new Map<number, SimulationSummary>();
   const mergedSummary = (): SimulationSummary => {
-    const builder = new SummaryBuilder(tier.requiredCoveragePoints);
+    const builder = new SummaryBuilder(simulator.requiredCoveragePoints);
     for (const summary of latest.values()) builder.mergeSummary(summary);
     return builder.buildSummary(clock.now().monotonicMs - startedMs);
   };
   const workers = Array.from({ length: Math.min(jobs, seeds) }, (_, index) => {
     const range: SeedRange = { from: from + index, seeds: seeds - index, stride: Math.min(jobs, seeds) };
-    return forkWorker(range, tier, abortSignal, (summary) => {
+    return forkWorker(range, simulator, abortSignal, (summary) => {
       latest.set(index, summary);
       onProgress(mergedSummary());
     });
@@ -79,7 +79,7 @@ function disconnectWorker(child: ChildProcess, removeListener: () => void): void
 
 /** The worker's side: runs its assigned seeds until they are done, or the parent stops it or disconnects. */
 export async function runWorkerProcess<P extends BaseTestPlan>(
-  tier: Simulator<P>,
+  simulator: Simulator<P>,
   clock: Clock,
 ): Promise<void> {
   const ended = new AbortController();
@@ -93,12 +93,16 @@ export async function runWorkerProcess<P extends BaseTestPlan>(
     if (process.connected) process.send?.({ kind, summary } satisfies WorkerMessage);
   };
   const onProgress = (summary: SimulationSummary): void => report("progress", summary);
-  const summary = await runSeedBatch({ ...range, tier, clock, onProgress, abortSignal: ended.signal }).catch(
-    (error) => {
-      // An open IPC channel would keep the worker alive, and the parent would wait forever.
-      process.disconnect();
-      throw error;
-    },
-  );
+  const summary = await runSeedBatch({
+    ...range,
+    simulator,
+    clock,
+    onProgress,
+    abortSignal: ended.signal,
+  }).catch((error) => {
+    // An open IPC channel would keep the worker alive, and the parent would wait forever.
+    process.disconnect();
+    throw error;
+  });
   report("done", summary);
 }

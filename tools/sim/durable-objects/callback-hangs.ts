@@ -6,12 +6,12 @@ import type { UserCallbackName } from "./plan.ts";
 import type { ObjectSimulationContext } from "./simulation-context.ts";
 
 /** A callback that is still running after this long must have been logged as a warning. */
-export const HANG_WARNING_DEADLINE_MS = 12_000;
+export const HUNG_CALLBACK_WARNING_DEADLINE_MS = 12_000;
 
 interface HangingCallbackFault {
-  node: string | undefined;
-  readonly callback: UserCallbackName;
-  readonly resumeFunctions: (() => void)[];
+  affectedNodeName: string | undefined;
+  readonly callbackName: UserCallbackName;
+  readonly hungCallbackResolvers: (() => void)[];
 }
 
 /** Makes user callbacks hang, and checks that their node logs a warning about them. */
@@ -19,19 +19,23 @@ export class CallbackHangInjector {
   readonly #simulationContext: ObjectSimulationContext;
   readonly #activeHangs = new Set<HangingCallbackFault>();
   /** Hanging callbacks that no warning has named yet. */
-  readonly #hangsAwaitingWarning = new Set<{ readonly node: string; readonly subject: string }>();
+  readonly #hangsNotYetLogged = new Set<{ readonly node: string; readonly subject: string }>();
 
   constructor(world: ObjectSimulationContext) {
     this.#simulationContext = world;
   }
 
   /** Makes this callback hang on the next node that runs it, until the returned function is called. */
-  makeCallbackHang(callback: UserCallbackName): () => void {
-    const hang: HangingCallbackFault = { node: undefined, callback, resumeFunctions: [] };
+  makeCallbackHang(callbackName: UserCallbackName): () => void {
+    const hang: HangingCallbackFault = {
+      affectedNodeName: undefined,
+      callbackName,
+      hungCallbackResolvers: [],
+    };
     this.#activeHangs.add(hang);
     return () => {
       this.#activeHangs.delete(hang);
-      for (const resume of hang.resumeFunctions) resume();
+      for (const resume of hang.hungCallbackResolvers) resume();
     };
   }
 
@@ -42,26 +46,26 @@ export class CallbackHangInjector {
     subject: string,
   ): Promise<void> | undefined {
     const hang = [...this.#activeHangs].find(
-      (one) => (one.node ?? member.name) === member.name && one.callback === callback,
+      (one) => (one.affectedNodeName ?? member.name) === member.name && one.callbackName === callback,
     );
     if (hang === undefined) return undefined;
-    hang.node = member.name;
+    hang.affectedNodeName = member.name;
     this.#simulationContext.recordEvent(member.name, `hangs in ${callback} of ${subject}`);
     this.#simulationContext.coveragePoints.add(`${callback} hangs`);
     const unreported = { node: member.name, subject };
-    this.#hangsAwaitingWarning.add(unreported);
+    this.#hangsNotYetLogged.add(unreported);
     // Wait on the node's own clock, with a second timer after it, so that a node that was paused can catch up.
-    void pause(member.clock, HANG_WARNING_DEADLINE_MS)
+    void pause(member.clock, HUNG_CALLBACK_WARNING_DEADLINE_MS)
       .then(() => pause(member.clock, 2_000))
       .then(() => {
-        if (member.state === "running" && this.#hangsAwaitingWarning.has(unreported))
+        if (member.state === "running" && this.#hangsNotYetLogged.has(unreported))
           this.#simulationContext.reportViolation(
             INVARIANT_HANGING_CALLBACK_IS_LOGGED,
             `${callback} of ${subject} on ${member.name}`,
           );
       });
-    return new Promise<void>((resolve) => hang.resumeFunctions.push(resolve)).then(() => {
-      this.#hangsAwaitingWarning.delete(unreported);
+    return new Promise<void>((resolve) => hang.hungCallbackResolvers.push(resolve)).then(() => {
+      this.#hangsNotYetLogged.delete(unreported);
       return pause(member.clock, 0);
     });
   }
@@ -70,9 +74,9 @@ export class CallbackHangInjector {
     const logger = this.#simulationContext.cluster.loggerOf(node);
     const warn: Logger["warn"] = (details, message) => {
       logger.warn(details, message);
-      for (const each of this.#hangsAwaitingWarning)
+      for (const each of this.#hangsNotYetLogged)
         if (each.node === node && Object.values(details).includes(each.subject)) {
-          this.#hangsAwaitingWarning.delete(each);
+          this.#hangsNotYetLogged.delete(each);
           this.#simulationContext.coveragePoints.add("a hang is reported");
         }
     };

@@ -5,6 +5,6 @@ import type { DiagramConfig } from "../diagram.ts";
 export const OBJECT_DIAGRAM_CONFIG: DiagramConfig<BaseTestPlan> = {
   columnTitle: (columnIndex) => `n${columnIndex}`,
   buildNodeStatusHistory: () => ({ nodeStatusAt: () => "up" }),
-  isLifecycleEvent: ({ kind, columnIndex }) => kind !== "seen" || columnIndex === -1,
-  isHiddenInDiagram: ({ relatedIds }) => relatedIds.length === 0,
+  isLifecycleEvent: ({ kind, diagramColumnIndex }) => kind !== "seen" || diagramColumnIndex === -1,
+  isHiddenInDiagram: ({ mentionedNamesAndIds }) => mentionedNamesAndIds.length === 0,
 };

@@ -1,11 +1,11 @@
 import type { NodeInstance } from "../../../src/testing/simulated-cluster.ts";
 import { INVARIANT_NODE_DRAIN_MEETS_DEADLINE } from "./invariants.ts";
-import type { ObjectFault } from "./plan.ts";
+import type { PlannedClusterFault } from "./plan.ts";
 import type { DurableObjectSimulation } from "./simulation.ts";
 import { isStoreNetworkFault } from "./unreliable-store.ts";
 
 /** Time until all nodes know that a node hosts objects, even over a slow link. */
-const MAX_HOST_DISCOVERY_MS = 2_000;
+const MAX_NEW_NODE_DISCOVERY_MS = 2_000;
 const DEFAULT_DRAIN_DEADLINE_MS = 30_000;
 /** Time for a node to stop after its drain deadline: it hands over its role in granting names, and notifies its peers. */
 const STOP_AFTER_DRAIN_TIMEOUT_MS = 2_500;
@@ -28,7 +28,7 @@ export class ClusterFaultInjector {
     this.#activeFaults.clear();
   }
 
-  async inject(fault: ObjectFault): Promise<void> {
+  async inject(fault: PlannedClusterFault): Promise<void> {
     this.injectedFaults.set(fault.kind, (this.injectedFaults.get(fault.kind) ?? 0) + 1);
     const { leaseServers, cluster, singletonChecker: singletons, store } = this.#simulation;
     const { network } = cluster;
@@ -44,7 +44,7 @@ export class ClusterFaultInjector {
         return endLater(() => void this.#simulation.restartNodeIfDown(fault.node));
       case "drain":
       case "deploy": {
-        if (member?.state !== "running" || !this.#canStopNodeSafely(member)) return;
+        if (member?.state !== "running" || !this.#canStopWithoutLosingState(member)) return;
         const endFault = this.#simulation.markFaultActive();
         await this.#drainNode(member, fault.kind === "drain" ? fault.deadlineMs : undefined);
         endFault();
@@ -118,11 +118,11 @@ export class ClusterFaultInjector {
   }
 
   /** Without a store, a node may leave only if another node can take over its in-memory states. */
-  #canStopNodeSafely(member: NodeInstance): boolean {
+  #canStopWithoutLosingState(member: NodeInstance): boolean {
     const isSettled = (other: NodeInstance): boolean =>
       other !== member &&
       other.state === "running" &&
-      this.#simulation.isNodeUpLongerThan(other, MAX_HOST_DISCOVERY_MS);
+      this.#simulation.isNodeUpLongerThan(other, MAX_NEW_NODE_DISCOVERY_MS);
     return this.#simulation.plan.variant !== "memory" || this.#simulation.cluster.present.some(isSettled);
   }
 }

@@ -19,9 +19,9 @@ import { isStoreNetworkFault } from "./unreliable-store.ts";
 export const STABILIZATION_PERIOD_MS = 45_000;
 const FINAL_CHECK_TIMEOUT_MS = 60_000;
 /** The check waits for idle objects to be deactivated only if their `idleMs` is at most this. */
-const MAX_TESTED_IDLE_TIMEOUT_MS = 5_000;
+const MAX_WAITABLE_IDLE_TIMEOUT_MS = 5_000;
 /** Time until the periodic sweeps have removed idle objects and abandoned calls. */
-const IDLE_CLEANUP_WAIT_MS = 12_000;
+const IDLE_OBJECT_CLEANUP_WAIT_MS = 12_000;
 /** The most timers that an idle node may have: heartbeats, probes, lease renewal and alarm polling. */
 const MAX_TIMERS_PER_IDLE_NODE = 8;
 /** How long a search of all shards for alarms may take. */
@@ -45,8 +45,8 @@ export async function runFinalChecks(world: DurableObjectSimulation): Promise<vo
     if (sentOn > 0) world.coveragePoints.add("a call is forwarded");
   }
   const { idleMs, variant } = world.plan;
-  if (variant !== "memory" && idleMs <= MAX_TESTED_IDLE_TIMEOUT_MS) {
-    await world.cluster.runFor(2 * idleMs + IDLE_CLEANUP_WAIT_MS);
+  if (variant !== "memory" && idleMs <= MAX_WAITABLE_IDLE_TIMEOUT_MS) {
+    await world.cluster.runFor(2 * idleMs + IDLE_OBJECT_CLEANUP_WAIT_MS);
     // A running alarm search has one timer per store request, so wait for it to finish.
     for (let waitedMs = 0; waitedMs < ALARM_SCAN_TIMEOUT_MS && hasLeakedTimers(world); waitedMs += 100)
       await world.cluster.runFor(100);

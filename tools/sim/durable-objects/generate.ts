@@ -2,10 +2,10 @@ import { SeededRandom } from "../../../src/kernel/random.ts";
 import { OBJECTS_WORKLOAD } from "../base-plan.ts";
 import { RandomPicker } from "../random-picker.ts";
 import {
-  MAX_HARMLESS_LATENCY_MS,
-  type ObjectFault,
-  type ObjectOperation,
+  type DurableObjectOperation,
+  MAX_TOLERATED_NETWORK_DELAY_MS,
   type ObjectTestPlan,
+  type PlannedClusterFault,
 } from "./plan.ts";
 import { applyRandomPlanTransforms } from "./plan-transforms.ts";
 import { generateRareScenario, generateScriptedScenario } from "./scenarios.ts";
@@ -35,7 +35,7 @@ const SCRIPTED_SCENARIO_PROBABILITY = 0.3;
 const RARE_SCENARIO_PROBABILITY = 0.15;
 
 /** How long after the last fault an alarm may be due. */
-const MAX_ALARM_AFTER_FAULTS_MS = 20_000;
+const MAX_ALARM_DELAY_AFTER_FAULTS_MS = 20_000;
 
 /** Generates a random plan, typically with many calls to a few objects while their owner nodes join and leave. */
 export function generateObjectTestPlan(seed: string): ObjectTestPlan {
@@ -43,16 +43,16 @@ export function generateObjectTestPlan(seed: string): ObjectTestPlan {
   const picker = new RandomPicker(random.fork("shape"));
   const nodes = picker.integerBetween(2, 4);
   const variant = picker.pickOneOf(["available", "strict", "memory"] as const);
-  const restAtMs = picker.integerBetween(3_000, variant === "strict" ? 25_000 : 15_000);
+  const faultsEndAtMs = picker.integerBetween(3_000, variant === "strict" ? 25_000 : 15_000);
   const keys = OBJECT_KEYS.slice(0, picker.integerBetween(1, OBJECT_KEYS.length));
   const operationPicker = new RandomPicker(random.fork("operations"));
   const count = operationPicker.integerBetween(5, 80);
   const operations = Array.from({ length: count }, () =>
-    generateOperation(operationPicker, nodes, keys, restAtMs),
+    generateOperation(operationPicker, nodes, keys, faultsEndAtMs),
   ).flat();
   const faultPicker = new RandomPicker(random.fork("faults"));
   const faults = Array.from({ length: faultPicker.pickOneOf([0, 1, 1, 2, 3, 5]) }, () =>
-    generateFault(faultPicker, nodes, variant, restAtMs),
+    generateFault(faultPicker, nodes, variant, faultsEndAtMs),
   );
   const scenarioPicker = new RandomPicker(random.fork("scenes"));
   const hasScenario =
@@ -65,13 +65,13 @@ export function generateObjectTestPlan(seed: string): ObjectTestPlan {
           nodeCount: nodes,
           objectKey,
           isStronglyConsistent,
-          restAtMs,
+          faultsEndAtMs,
         }),
       ]
     : [];
   const rarePicker = new RandomPicker(random.fork("rare scenes"));
   if (isStronglyConsistent && rarePicker.trueWithProbability(RARE_SCENARIO_PROBABILITY))
-    scenarios.push(generateRareScenario(rarePicker, { nodeCount: nodes, objectKey, restAtMs }));
+    scenarios.push(generateRareScenario(rarePicker, { nodeCount: nodes, objectKey, faultsEndAtMs }));
   return applyRandomPlanTransforms(random.fork("extras"), {
     format: 1,
     workload: OBJECTS_WORKLOAD,
@@ -80,7 +80,7 @@ export function generateObjectTestPlan(seed: string): ObjectTestPlan {
     variant,
     idleMs: picker.pickOneOf([500, 2_000, 60_000]),
     delayMs: [0.2, picker.pickOneOf([1, 5, 20])],
-    restAtMs: Math.max(restAtMs, ...scenarios.map(({ endsAtMs }) => endsAtMs)),
+    restAtMs: Math.max(faultsEndAtMs, ...scenarios.map(({ endsAtMs }) => endsAtMs)),
     operations: [...operations, ...scenarios.flatMap((scenario) => scenario.operations)].sort(
       (one, other) => one.atMs - other.atMs,
     ),
@@ -95,7 +95,7 @@ function generateOperation(
   nodes: number,
   keys: readonly string[],
   restAtMs: number,
-): ObjectOperation[] {
+): DurableObjectOperation[] {
   const asked = {
     atMs: picker.integerBetween(0, restAtMs),
     node: picker.integerBetween(0, nodes - 1),
@@ -107,7 +107,7 @@ function generateOperation(
     // Some alarms are due much later, so that the next owner has to find the alarm of a deactivated object.
     const longest = picker.trueWithProbability(0.8)
       ? 8_000
-      : restAtMs - asked.atMs + MAX_ALARM_AFTER_FAULTS_MS;
+      : restAtMs - asked.atMs + MAX_ALARM_DELAY_AFTER_FAULTS_MS;
     return [{ kind: "alarm", ...asked, afterMs: picker.integerBetween(0, longest) }];
   }
   if (roll < 0.32) {
@@ -147,7 +147,7 @@ function generateFault(
   nodes: number,
   variant: ObjectTestPlan["variant"],
   restAtMs: number,
-): ObjectFault {
+): PlannedClusterFault {
   // Leases last 10 s, so a node must be away longer than that for another node to take over its objects.
   const longestMs = variant === "strict" ? picker.pickOneOf([8_000, 20_000]) : 8_000;
   const timing = { atMs: picker.integerBetween(0, restAtMs), forMs: picker.integerBetween(1, longestMs) };
@@ -160,7 +160,7 @@ function generateFault(
         ...timing,
         node,
         to: (node + picker.integerBetween(1, nodes - 1)) % nodes,
-        byMs: picker.integerBetween(5, variant === "memory" ? MAX_HARMLESS_LATENCY_MS : 500),
+        byMs: picker.integerBetween(5, variant === "memory" ? MAX_TOLERATED_NETWORK_DELAY_MS : 500),
       };
     case "cut":
       return { kind, ...timing, node, leases: picker.trueWithProbability(0.7) };

@@ -25,7 +25,7 @@ export interface AppendCallRecord {
   executionCount: number;
   /** The number of calls that are still in flight, or whose caller has crashed. */
   pendingCallCount: number;
-  readonly outcomes: Set<"done" | Outcome>;
+  readonly attemptOutcomes: Set<"done" | Outcome>;
 }
 
 type ViolationReporter = (rule: string, seen: string) => InvariantViolation;
@@ -34,8 +34,8 @@ type ViolationReporter = (rule: string, seen: string) => InvariantViolation;
 export class ObjectCallHistory {
   readonly #appendCalls = new Map<string, AppendCallRecord>();
   /** All entries that any read has returned, by object key. */
-  readonly #entriesReadByKey = new Map<string, Set<string>>();
-  readonly #fencingTokens = new Map<string, bigint>();
+  readonly #readEntriesByObjectKey = new Map<string, Set<string>>();
+  readonly #lastFencingTokenByObject = new Map<string, bigint>();
   readonly #isStronglyConsistent: boolean;
   readonly #reportViolation: ViolationReporter;
 
@@ -46,13 +46,13 @@ export class ObjectCallHistory {
   }
 
   recordCall(
-    call: Omit<AppendCallRecord, "executionCount" | "pendingCallCount" | "outcomes">,
+    call: Omit<AppendCallRecord, "executionCount" | "pendingCallCount" | "attemptOutcomes">,
   ): AppendCallRecord {
     const entry: AppendCallRecord = this.#appendCalls.get(call.appendedText) ?? {
       ...call,
       executionCount: 0,
       pendingCallCount: 0,
-      outcomes: new Set(),
+      attemptOutcomes: new Set(),
     };
     entry.pendingCallCount += 1;
     this.#appendCalls.set(entry.appendedText, entry);
@@ -61,7 +61,7 @@ export class ObjectCallHistory {
 
   recordOutcome(entry: AppendCallRecord, outcome: "done" | Outcome): void {
     entry.pendingCallCount -= 1;
-    entry.outcomes.add(outcome);
+    entry.attemptOutcomes.add(outcome);
   }
 
   /** Records that a call started to add this entry. @returns how many times it has started */
@@ -72,22 +72,22 @@ export class ObjectCallHistory {
     if (entry.executionCount > 1 && !entry.hasIdempotencyKey && !entry.isTriggeredByAlarm)
       this.#reportViolation(INVARIANT_AT_MOST_ONCE_EXECUTION, `${text} began ${entry.executionCount} times`);
     if (token === undefined || !this.#isStronglyConsistent) return entry.executionCount;
-    const highest = this.#fencingTokens.get(entry.objectKey) ?? 0n;
+    const highest = this.#lastFencingTokenByObject.get(entry.objectKey) ?? 0n;
     if (token < highest)
       this.#reportViolation(
         INVARIANT_NO_CALLS_ON_STALE_OWNER,
         `${text} began with token ${token}, after one with ${highest}`,
       );
-    this.#fencingTokens.set(entry.objectKey, token);
+    this.#lastFencingTokenByObject.set(entry.objectKey, token);
     return entry.executionCount;
   }
 
   /** The entries that a read of a strict object must return if it starts now: all that were acknowledged or read before. */
-  expectedEntriesForRead(key: string): readonly string[] {
-    const read = [...(this.#entriesReadByKey.get(key) ?? [])];
+  entriesNextReadMustReturn(key: string): readonly string[] {
+    const read = [...(this.#readEntriesByObjectKey.get(key) ?? [])];
     if (!this.#isStronglyConsistent) return [];
     for (const entry of this.#appendCalls.values())
-      if (entry.objectKey === key && entry.outcomes.has("done") && !entry.isTriggeredByAlarm)
+      if (entry.objectKey === key && entry.attemptOutcomes.has("done") && !entry.isTriggeredByAlarm)
         read.push(entry.appendedText);
     return read;
   }
@@ -97,9 +97,9 @@ export class ObjectCallHistory {
     const missing = known.find((text) => !entries.includes(text));
     if (missing !== undefined)
       this.#reportViolation(INVARIANT_NO_STALE_READS, `${missing} is not in ${key}: ${entries.join(" ")}`);
-    const read = this.#entriesReadByKey.get(key) ?? new Set();
+    const read = this.#readEntriesByObjectKey.get(key) ?? new Set();
     for (const text of entries) read.add(text);
-    this.#entriesReadByKey.set(key, read);
+    this.#readEntriesByObjectKey.set(key, read);
   }
 
   /** @param finalEntries the object's entries at the end of the run */
@@ -112,7 +112,7 @@ export class ObjectCallHistory {
     for (const entry of this.#appendCalls.values()) {
       if (entry.objectKey !== key) continue;
       const {
-        outcomes,
+        attemptOutcomes,
         callerNodeId,
         isTriggeredByAlarm,
         isFromAnotherObject = false,
@@ -121,16 +121,17 @@ export class ObjectCallHistory {
         appendedText,
       } = entry;
       const position = positions.get(appendedText);
-      if (outcomes.has("done") && position === undefined)
+      if (attemptOutcomes.has("done") && position === undefined)
         this.#reportViolation(
           isTriggeredByAlarm ? INVARIANT_SAVED_ALARMS_FIRE : INVARIANT_ACKNOWLEDGED_WRITES_PERSIST,
           `${appendedText} is not in ${list}`,
         );
-      const isRefused = pendingCallCount === 0 && !outcomes.has("done") && !outcomes.has("unknown");
+      const isRefused =
+        pendingCallCount === 0 && !attemptOutcomes.has("done") && !attemptOutcomes.has("unknown");
       if (isRefused && position !== undefined)
         this.#reportViolation(
           INVARIANT_REJECTED_CALLS_HAVE_NO_EFFECT,
-          `${appendedText} (${[...outcomes]}) is in ${list}`,
+          `${appendedText} (${[...attemptOutcomes]}) is in ${list}`,
         );
       // Only acknowledged direct calls have a guaranteed order: a cancelled call may still start late.
       if (
@@ -138,7 +139,7 @@ export class ObjectCallHistory {
         isFromAnotherObject ||
         hasIdempotencyKey ||
         position === undefined ||
-        !outcomes.has("done")
+        !attemptOutcomes.has("done")
       )
         continue;
       const before = last.get(callerNodeId);
@@ -149,7 +150,7 @@ export class ObjectCallHistory {
         );
       last.set(callerNodeId, { text: appendedText, position });
     }
-    const gone = [...(this.#entriesReadByKey.get(key) ?? [])].find((text) => !positions.has(text));
+    const gone = [...(this.#readEntriesByObjectKey.get(key) ?? [])].find((text) => !positions.has(text));
     if (gone !== undefined)
       this.#reportViolation(INVARIANT_READS_RETURN_SAVED_STATE, `${gone} was read, and is not in ${list}`);
   }

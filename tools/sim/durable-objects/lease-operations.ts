@@ -7,24 +7,30 @@ import {
   INVARIANT_LEASES_CAN_BE_ACQUIRED,
   INVARIANT_NO_UNEXPECTED_ERRORS,
 } from "./invariants.ts";
-import type { ObjectOperation } from "./plan.ts";
+import type { DurableObjectOperation } from "./plan.ts";
 import type { DurableObjectSimulation } from "./simulation.ts";
 
-type LockOperation = Pick<Extract<ObjectOperation, { kind: "lock" }>, "name" | "wait" | "holdMs" | "by">;
+type AcquireLeaseOperation = Pick<
+  Extract<DurableObjectOperation, { kind: "lock" }>,
+  "name" | "wait" | "holdMs" | "by"
+>;
 
-const ACQUIRE_TIMEOUT_MS = 10_000;
+const LEASE_ACQUIRE_TIMEOUT_MS = 10_000;
 
 /** Spawns a process that acquires a strict name, holds it, and releases it. @returns whether it got the name */
 export async function acquireAndHoldLease(
   world: DurableObjectSimulation,
   member: NodeInstance,
-  { by, holdMs, name, wait }: LockOperation,
+  { by, holdMs, name, wait }: AcquireLeaseOperation,
 ): Promise<boolean> {
   const { node } = member;
   if (node === undefined) return false;
   const process = node.spawn(() => undefined);
   try {
-    const lease = await node.strictNames.register(name, process, { wait, timeoutMs: ACQUIRE_TIMEOUT_MS });
+    const lease = await node.strictNames.register(name, process, {
+      wait,
+      timeoutMs: LEASE_ACQUIRE_TIMEOUT_MS,
+    });
     world.recordEvent(member.name, `holds ${name} with token ${lease.token}`);
     world.coveragePoints.add("a strict name is held");
     if (world.isClockDriftWithinBound && lease.isHeld())

@@ -12,7 +12,7 @@ import {
   INVARIANT_ZERO_DOWNTIME_RESTART,
 } from "./invariants.ts";
 import { acquireAndHoldLease } from "./lease-operations.ts";
-import { hasOnlyGracefulFaults, type ObjectOperation, objectKeysUsedBy } from "./plan.ts";
+import { type DurableObjectOperation, hasOnlyGracefulFaults, objectKeysUsedBy } from "./plan.ts";
 import type { DurableObjectSimulation } from "./simulation.ts";
 import { TEST_OBJECT_TYPE_NAME, type TestObjectDefinition } from "./test-object.ts";
 
@@ -20,7 +20,7 @@ export const CALL_TIMEOUT_MS = 20_000;
 /** An idle object must answer within this time, even while it moves to another node. */
 const IDLE_OBJECT_REPLY_DEADLINE_MS = 3_000;
 
-type AppendOperation = Extract<ObjectOperation, { kind: "add" }>;
+type AppendOperation = Extract<DurableObjectOperation, { kind: "add" }>;
 
 /** Executes a plan's operations on objects, and records their outcomes. */
 export class ObjectOperationRunner {
@@ -29,7 +29,7 @@ export class ObjectOperationRunner {
   readonly #busyObjectKeys: ReadonlySet<string>;
   /** Whether a drain deadline may abort running calls. */
   readonly #canDrainAbortCalls: boolean;
-  #operationCount = 0;
+  #startedOperationCount = 0;
 
   constructor(world: DurableObjectSimulation) {
     this.#simulation = world;
@@ -39,7 +39,7 @@ export class ObjectOperationRunner {
     this.#canDrainAbortCalls = faults.some((fault) => "deadlineMs" in fault);
   }
 
-  async execute(operation: ObjectOperation): Promise<void> {
+  async execute(operation: DurableObjectOperation): Promise<void> {
     const member = this.#simulation.cluster.at(`n${operation.node}`);
     const node = this.#nodeAtIndex(operation.node);
     if (member === undefined || node === undefined) return;
@@ -48,8 +48,8 @@ export class ObjectOperationRunner {
     if (operation.kind === "note")
       return void this.#simulation.singletonChecker?.callSingleton(member, `at ${operation.atMs}`);
     const { key } = operation;
-    this.#operationCount += 1;
-    const appendedText = `${key}:${this.#operationCount}`;
+    this.#startedOperationCount += 1;
+    const appendedText = `${key}:${this.#startedOperationCount}`;
     switch (operation.kind) {
       case "read":
         return this.#readObjectEntries(node, key);
@@ -147,7 +147,7 @@ export class ObjectOperationRunner {
           INVARIANT_DEADLOCKS_ARE_DETECTED,
           `${appendedText} formed a call cycle, but was answered`,
         );
-      if (entry.outcomes.has("done")) coveragePoints.add("a call with an id is answered again");
+      if (entry.attemptOutcomes.has("done")) coveragePoints.add("a call with an id is answered again");
       callHistory.recordOutcome(entry, "done");
       this.#simulation.recordEvent(node.name, `is told that ${appendedText} is done`);
     } catch (error) {
@@ -206,7 +206,7 @@ export class ObjectOperationRunner {
 
   async #readObjectEntries(node: ClusterNode, key: string): Promise<void> {
     const { callHistory } = this.#simulation;
-    const known = callHistory.expectedEntriesForRead(key);
+    const known = callHistory.entriesNextReadMustReturn(key);
     try {
       const entries = await getTestObjectStub(node, key).entries();
       this.#simulation.recordEvent(node.name, `reads ${key}: ${entries.join(" ")}`);

@@ -1,12 +1,12 @@
 import { shardOf } from "../../../src/features/objects/shards.ts";
 import type { Random } from "../../../src/kernel/random.ts";
 import { RandomPicker } from "../random-picker.ts";
-import { HANG_WARNING_DEADLINE_MS } from "./callback-hangs.ts";
+import { HUNG_CALLBACK_WARNING_DEADLINE_MS } from "./callback-hangs.ts";
 import {
   CALLBACKS_THAT_MAY_HANG,
-  type ObjectFault,
-  type ObjectOperation,
+  type DurableObjectOperation,
   type ObjectTestPlan,
+  type PlannedClusterFault,
 } from "./plan.ts";
 import { createAppendOperation } from "./scenarios.ts";
 import { SINGLETON_FAILOVER_DEADLINE_MS } from "./singleton-checker.ts";
@@ -15,7 +15,7 @@ import { TEST_OBJECT_TYPE_NAME } from "./test-object.ts";
 type TestPlanTransform = (picker: RandomPicker, plan: ObjectTestPlan) => ObjectTestPlan;
 
 /** Three object keys that hash to the same shard. */
-const SAME_SHARD_KEYS: readonly string[] = Array.from({ length: 10_000 }, (_, index) => `g${index}`)
+const OBJECT_KEYS_IN_SAME_SHARD: readonly string[] = Array.from({ length: 10_000 }, (_, index) => `g${index}`)
   .filter((key) => shardOf(TEST_OBJECT_TYPE_NAME, key) === shardOf(TEST_OBJECT_TYPE_NAME, "g0"))
   .slice(0, 3);
 
@@ -30,7 +30,7 @@ const OPTIONAL_PLAN_TRANSFORMS: Readonly<
   longCall: [0.15, addLongCallDuringDrain],
   hang: [0.2, addHangingCallback],
   slowStore: [0.1, addSlowStorageFault],
-  endBeforeAlarm: [0.06, addStopWithPendingAlarm],
+  endBeforeAlarm: [0.06, addObjectStopBeforeAlarm],
   onStopCalls: [0.1, (_draw, plan) => ({ ...plan, onStopCalls: true })],
   listsShards: [0.7, (_draw, plan) => ({ ...plan, listsShards: true })],
 };
@@ -47,8 +47,8 @@ export function applyRandomPlanTransforms(random: Random, basePlan: ObjectTestPl
 
 function addOperationsAndFaults(
   plan: ObjectTestPlan,
-  operations: ObjectOperation[],
-  faults: ObjectFault[] = [],
+  operations: DurableObjectOperation[],
+  faults: PlannedClusterFault[] = [],
 ): ObjectTestPlan {
   const inOrder = <T extends { atMs: number }>(all: T[]): T[] =>
     all.sort((one, other) => one.atMs - other.atMs);
@@ -61,7 +61,7 @@ function addOperationsAndFaults(
   };
 }
 
-function pickTimeAndNode(
+function pickRandomTimeAndNode(
   picker: RandomPicker,
   { nodes, restAtMs }: ObjectTestPlan,
 ): { atMs: number; node: number } {
@@ -71,7 +71,7 @@ function pickTimeAndNode(
 function addSingletonOperations(picker: RandomPicker, plan: ObjectTestPlan): ObjectTestPlan {
   const operations = Array.from({ length: picker.integerBetween(5, 40) }, () => ({
     kind: picker.trueWithProbability(0.3) ? ("resign" as const) : ("note" as const),
-    ...pickTimeAndNode(picker, plan),
+    ...pickRandomTimeAndNode(picker, plan),
   }));
   return {
     ...addOperationsAndFaults(plan, operations),
@@ -82,7 +82,7 @@ function addSingletonOperations(picker: RandomPicker, plan: ObjectTestPlan): Obj
 function addLeaseOperations(picker: RandomPicker, plan: ObjectTestPlan): ObjectTestPlan {
   const operations = Array.from({ length: picker.integerBetween(2, 12) }, () => ({
     kind: "lock" as const,
-    ...pickTimeAndNode(picker, plan),
+    ...pickRandomTimeAndNode(picker, plan),
     name: picker.pickOneOf(["x", "x", "y"]),
     wait: picker.trueWithProbability(0.7),
     holdMs: picker.integerBetween(0, picker.pickOneOf([100, 3_000, 20_000])),
@@ -95,8 +95,8 @@ function addLeaseOperations(picker: RandomPicker, plan: ObjectTestPlan): ObjectT
 function addLongNodeOutage(picker: RandomPicker, plan: ObjectTestPlan): ObjectTestPlan {
   const hasNames = plan.singleton !== undefined || plan.operations.some(({ kind }) => kind === "lock");
   if (!hasNames || plan.variant === "memory") return plan;
-  const away = { ...pickTimeAndNode(picker, plan), forMs: picker.integerBetween(12_000, 16_000) };
-  const fault: ObjectFault = picker.trueWithProbability(0.6)
+  const away = { ...pickRandomTimeAndNode(picker, plan), forMs: picker.integerBetween(12_000, 16_000) };
+  const fault: PlannedClusterFault = picker.trueWithProbability(0.6)
     ? { kind: "pause", ...away, ofSingleton: true }
     : { kind: "cut", ...away, leases: true };
   return addOperationsAndFaults(plan, [], [fault]);
@@ -105,7 +105,7 @@ function addLongNodeOutage(picker: RandomPicker, plan: ObjectTestPlan): ObjectTe
 /** Makes alarms fail after `self.save()`, and calls throw after `self.end({ forget: true })`. */
 function addFailingCallbacks(picker: RandomPicker, plan: ObjectTestPlan): ObjectTestPlan {
   const ways = plan.variant === "memory" ? (["throw"] as const) : (["throw", "throw", "crash"] as const);
-  const operations = plan.operations.map((each): ObjectOperation => {
+  const operations = plan.operations.map((each): DurableObjectOperation => {
     if (each.kind === "alarm" && picker.trueWithProbability(0.5))
       return { ...each, afterSave: picker.pickOneOf(ways) };
     return each.kind === "add" && each.last === "throw" ? { ...each, last: "forgetAndThrow" } : each;
@@ -115,12 +115,12 @@ function addFailingCallbacks(picker: RandomPicker, plan: ObjectTestPlan): Object
 
 /** Drains a node while one object runs a long call and other objects of the same shard are called. */
 function addLongCallDuringDrain(picker: RandomPicker, plan: ObjectTestPlan): ObjectTestPlan {
-  const [busy = "", ...idle] = SAME_SHARD_KEYS;
+  const [busy = "", ...idle] = OBJECT_KEYS_IN_SAME_SHARD;
   const atMs = picker.integerBetween(3_000, 8_000);
   const node = picker.integerBetween(0, plan.nodes - 1);
   const caller = (node + 1) % plan.nodes;
   const operations = [
-    ...SAME_SHARD_KEYS.map((key) => createAppendOperation(key, caller, atMs - 500)),
+    ...OBJECT_KEYS_IN_SAME_SHARD.map((key) => createAppendOperation(key, caller, atMs - 500)),
     createAppendOperation(
       busy,
       caller,
@@ -140,15 +140,15 @@ function randomlyRemoveAllFaults(picker: RandomPicker, plan: ObjectTestPlan): Ob
 }
 
 function addHangingCallback(picker: RandomPicker, plan: ObjectTestPlan): ObjectTestPlan {
-  const { atMs, node } = pickTimeAndNode(picker, plan);
+  const { atMs, node } = pickRandomTimeAndNode(picker, plan);
   if (plan.singleton === undefined) {
     const callback = picker.pickOneOf(CALLBACKS_THAT_MAY_HANG.slice(2));
     const forMs = picker.pickOneOf([
-      picker.integerBetween(1, HANG_WARNING_DEADLINE_MS),
-      1.5 * HANG_WARNING_DEADLINE_MS,
+      picker.integerBetween(1, HUNG_CALLBACK_WARNING_DEADLINE_MS),
+      1.5 * HUNG_CALLBACK_WARNING_DEADLINE_MS,
     ]);
     // These operations trigger each of the object callbacks.
-    const operations: ObjectOperation[] = [
+    const operations: DurableObjectOperation[] = [
       { kind: "alarm", atMs: atMs + 10, node, key: "i", afterMs: 100 },
       createAppendOperation("i", node, atMs + 500, 0, "end"),
     ];
@@ -167,9 +167,9 @@ function addHangingCallback(picker: RandomPicker, plan: ObjectTestPlan): ObjectT
 }
 
 /** An object stops itself while its alarm is set, and is never called again. */
-function addStopWithPendingAlarm(picker: RandomPicker, plan: ObjectTestPlan): ObjectTestPlan {
+function addObjectStopBeforeAlarm(picker: RandomPicker, plan: ObjectTestPlan): ObjectTestPlan {
   if (plan.variant === "memory") return plan;
-  const { atMs, node } = pickTimeAndNode(picker, plan);
+  const { atMs, node } = pickRandomTimeAndNode(picker, plan);
   const alarm = {
     kind: "alarm",
     atMs,
@@ -185,7 +185,7 @@ function addStopWithPendingAlarm(picker: RandomPicker, plan: ObjectTestPlan): Ob
 
 function addSlowStorageFault(picker: RandomPicker, plan: ObjectTestPlan): ObjectTestPlan {
   if (plan.variant === "memory") return plan;
-  const { atMs, node } = pickTimeAndNode(picker, plan);
+  const { atMs, node } = pickRandomTimeAndNode(picker, plan);
   if (picker.trueWithProbability(0.5))
     return addOperationsAndFaults(
       plan,

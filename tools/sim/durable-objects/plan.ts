@@ -52,7 +52,7 @@ const operationSchema = z.discriminatedUnion("kind", [
     by: z.enum(["release", "exit"]),
   }),
 ]);
-export type ObjectOperation = z.infer<typeof operationSchema>;
+export type DurableObjectOperation = z.infer<typeof operationSchema>;
 
 /** The callbacks that can be made to hang. The first two belong to the singleton, the others to objects. */
 export const CALLBACKS_THAT_MAY_HANG = ["start", "stop", "call", "onStart", "onStop", "onAlarm"] as const;
@@ -119,7 +119,7 @@ export const faultSchema = z.discriminatedUnion("kind", [
     what: z.enum(["stall", "refuse", "loseAnswers", "slow", "double", "rob", "hang", "crawl"]),
   }),
 ]);
-export type ObjectFault = z.infer<typeof faultSchema>;
+export type PlannedClusterFault = z.infer<typeof faultSchema>;
 
 export const objectTestPlanSchema = z
   .object({
@@ -155,7 +155,7 @@ export const objectTestPlanSchema = z
 export type ObjectTestPlan = z.infer<typeof objectTestPlanSchema>;
 
 /** Returns the indexes of the nodes that an operation or fault refers to. */
-export function nodeIndexesUsedBy(each: ObjectOperation | ObjectFault): readonly number[] {
+export function nodeIndexesUsedBy(each: DurableObjectOperation | PlannedClusterFault): readonly number[] {
   const nodes = "node" in each ? [each.node] : [];
   if ("to" in each) nodes.push(each.to);
   if ("again" in each && each.again !== undefined) nodes.push(each.again.node);
@@ -166,16 +166,16 @@ export function nodeIndexesUsedBy(each: ObjectOperation | ObjectFault): readonly
  * The longest link delay that counts as harmless. With more, a starting node may believe it is alone, and without a
  * store one side's state is then lost.
  */
-export const MAX_HARMLESS_LATENCY_MS = 90;
+export const MAX_TOLERATED_NETWORK_DELAY_MS = 90;
 
 /** Whether the plan's only faults are graceful shutdowns and slightly slow links. */
 export function hasOnlyGracefulFaults({
   faults,
   operations,
 }: Pick<ObjectTestPlan, "faults" | "operations">): boolean {
-  const isGraceful = (each: ObjectFault): boolean =>
+  const isGraceful = (each: PlannedClusterFault): boolean =>
     each.kind === "clog"
-      ? each.byMs <= MAX_HARMLESS_LATENCY_MS
+      ? each.byMs <= MAX_TOLERATED_NETWORK_DELAY_MS
       : each.kind === "drain" || each.kind === "deploy";
   return (
     faults.every(isGraceful) && !operations.some((each) => "afterSave" in each && each.afterSave === "crash")
@@ -183,7 +183,7 @@ export function hasOnlyGracefulFaults({
 }
 
 /** Returns the keys of the objects that an operation calls. */
-export function objectKeysUsedBy(operation: ObjectOperation): readonly string[] {
+export function objectKeysUsedBy(operation: DurableObjectOperation): readonly string[] {
   return "key" in operation ? [operation.key, ...("others" in operation ? operation.others : [])] : [];
 }
 

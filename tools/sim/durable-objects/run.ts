@@ -41,16 +41,20 @@ export async function runObjectSimulation<W extends DurableObjectSimulation>(
     restoreStacks();
     for (const { name } of world.cluster.present) world.cluster.kill(name);
   }
-  const { coveragePoints, cluster, traceHash, violation } = world;
+  const { coveragePoints, cluster, traceHash, firstInvariantViolation } = world;
   const { injectedFaults } = faults;
   return {
     seed: world.plan.seed,
-    events: cluster.events,
-    hash: traceHash.hexDigest,
+    eventCount: cluster.events,
+    traceHash: traceHash.hexDigest,
     coveragePoints: [...coveragePoints].sort(),
     injectedFaults,
     triggeredFaultKinds: new Set(injectedFaults.keys()),
-    violation: violation && { invariant: violation.invariant, seen: violation.seen, atMs: violation.atMs },
+    violation: firstInvariantViolation && {
+      invariant: firstInvariantViolation.invariant,
+      seen: firstInvariantViolation.seen,
+      atMs: firstInvariantViolation.atMs,
+    },
   };
 }
 

@@ -1,10 +1,10 @@
 import type { RandomPicker } from "../random-picker.ts";
-import type { ObjectFault, ObjectOperation } from "./plan.ts";
+import type { DurableObjectOperation, PlannedClusterFault } from "./plan.ts";
 
 /** A scripted sequence of events that occurs in real programs, but that random generation rarely produces. */
-interface ObjectScenario {
-  readonly operations: readonly ObjectOperation[];
-  readonly faults: readonly ObjectFault[];
+interface DurableObjectTestScenario {
+  readonly operations: readonly DurableObjectOperation[];
+  readonly faults: readonly PlannedClusterFault[];
   /** The plan's fault phase must last at least until this time. */
   readonly endsAtMs: number;
 }
@@ -14,18 +14,18 @@ interface ScenarioOptions {
   /** The key of the scenario's object. If possible, a key that no other operation uses. */
   readonly objectKey: string;
   readonly isStronglyConsistent: boolean;
-  readonly restAtMs: number;
+  readonly faultsEndAtMs: number;
 }
 
 /** Time until an isolated node has released its strict objects, so that a call it then makes times out. */
-const WAIT_AFTER_ISOLATION_RANGE_MS = [12_000, 16_000] as const;
-const OUTAGE_DURATION_MS = 38_000;
+const ISOLATED_CALL_DELAY_RANGE_MS = [12_000, 16_000] as const;
+const NODE_ISOLATION_DURATION_MS = 38_000;
 
 /** Roughly the duration of a lease. The pauses below last longer than that. */
 const LEASE_DURATION_MS = 9_000;
-const LONG_PAUSE_RANGE_MS = [13_000, 18_000] as const;
+const NODE_PAUSE_DURATION_RANGE_MS = [13_000, 18_000] as const;
 
-type AppendOperation = Extract<ObjectOperation, { kind: "add" }>;
+type AppendOperation = Extract<DurableObjectOperation, { kind: "add" }>;
 
 export function createAppendOperation(
   key: string,
@@ -37,7 +37,10 @@ export function createAppendOperation(
   return { kind: "add", atMs, node, key, named: false, workMs, last };
 }
 
-export function generateScriptedScenario(picker: RandomPicker, options: ScenarioOptions): ObjectScenario {
+export function generateScriptedScenario(
+  picker: RandomPicker,
+  options: ScenarioOptions,
+): DurableObjectTestScenario {
   const scenarios = [
     generateCallBurstDuringDrain,
     generateAlarmOnIdleObject,
@@ -51,9 +54,9 @@ export function generateScriptedScenario(picker: RandomPicker, options: Scenario
 /** One caller sends a burst of calls to an object while a node drains. */
 function generateCallBurstDuringDrain(
   picker: RandomPicker,
-  { objectKey, nodeCount, restAtMs }: ScenarioOptions,
-): ObjectScenario {
-  const atMs = picker.integerBetween(1_000, restAtMs);
+  { objectKey, nodeCount, faultsEndAtMs }: ScenarioOptions,
+): DurableObjectTestScenario {
+  const atMs = picker.integerBetween(1_000, faultsEndAtMs);
   const node = picker.integerBetween(0, nodeCount - 1);
   const everyMs = picker.pickOneOf([1, 5, 30]);
   // With "end", the object stops after each call and is reactivated by the next.
@@ -72,12 +75,12 @@ function generateCallBurstDuringDrain(
 /** An object sets its alarm and is never called again. It may stop at once, or move to another node. */
 function generateAlarmOnIdleObject(
   picker: RandomPicker,
-  { objectKey, nodeCount, restAtMs }: ScenarioOptions,
-): ObjectScenario {
-  const atMs = picker.integerBetween(500, picker.pickOneOf([3_000, restAtMs]));
+  { objectKey, nodeCount, faultsEndAtMs }: ScenarioOptions,
+): DurableObjectTestScenario {
+  const atMs = picker.integerBetween(500, picker.pickOneOf([3_000, faultsEndAtMs]));
   const node = picker.integerBetween(0, nodeCount - 1);
   const afterMs = picker.integerBetween(500, 28_000);
-  const operations: ObjectOperation[] = [
+  const operations: DurableObjectOperation[] = [
     createAppendOperation(objectKey, node, atMs),
     { kind: "alarm", atMs: atMs + 50, node, key: objectKey, afterMs },
   ];
@@ -89,9 +92,9 @@ function generateAlarmOnIdleObject(
 /** An object sets its alarm just before it is handed over to a restarted node. */
 function generateAlarmBeforeMigration(
   picker: RandomPicker,
-  { objectKey, nodeCount, restAtMs }: ScenarioOptions,
-): ObjectScenario {
-  const atMs = picker.integerBetween(3_000, restAtMs);
+  { objectKey, nodeCount, faultsEndAtMs }: ScenarioOptions,
+): DurableObjectTestScenario {
+  const atMs = picker.integerBetween(3_000, faultsEndAtMs);
   const node = picker.integerBetween(0, nodeCount - 1);
   const other = (node + 1) % nodeCount;
   const awayMs = 1_500;
@@ -99,7 +102,7 @@ function generateAlarmBeforeMigration(
     atMs: atMs + awayMs + picker.integerBetween(2_000, 5_000),
     afterMs: picker.integerBetween(15_000, 24_000),
   };
-  const operations: ObjectOperation[] = [
+  const operations: DurableObjectOperation[] = [
     createAppendOperation(objectKey, other, atMs + awayMs / 2),
     { kind: "alarm", node: other, key: objectKey, ...alarm },
   ];
@@ -109,11 +112,11 @@ function generateAlarmBeforeMigration(
 /** An object is busy when its alarm is due, and the next queued call postpones the alarm. */
 function generatePostponedAlarm(
   picker: RandomPicker,
-  { objectKey, nodeCount, restAtMs }: ScenarioOptions,
-): ObjectScenario {
-  const atMs = picker.integerBetween(1_000, restAtMs);
+  { objectKey, nodeCount, faultsEndAtMs }: ScenarioOptions,
+): DurableObjectTestScenario {
+  const atMs = picker.integerBetween(1_000, faultsEndAtMs);
   const node = picker.integerBetween(0, nodeCount - 1);
-  const operations: ObjectOperation[] = [
+  const operations: DurableObjectOperation[] = [
     { kind: "alarm", atMs, node, key: objectKey, afterMs: 200 },
     createAppendOperation(objectKey, node, atMs + 100, 300),
     {
@@ -130,10 +133,10 @@ function generatePostponedAlarm(
 /** A node with queued calls is paused for longer than its leases last, while other nodes keep calling the same object. */
 function generatePausePastLeaseExpiry(
   picker: RandomPicker,
-  { objectKey, nodeCount, restAtMs }: ScenarioOptions,
-): ObjectScenario {
-  const atMs = picker.integerBetween(3_000, Math.max(3_000, restAtMs - LONG_PAUSE_RANGE_MS[1]));
-  const forMs = picker.integerBetween(...LONG_PAUSE_RANGE_MS);
+  { objectKey, nodeCount, faultsEndAtMs }: ScenarioOptions,
+): DurableObjectTestScenario {
+  const atMs = picker.integerBetween(3_000, Math.max(3_000, faultsEndAtMs - NODE_PAUSE_DURATION_RANGE_MS[1]));
+  const forMs = picker.integerBetween(...NODE_PAUSE_DURATION_RANGE_MS);
   const node = picker.integerBetween(0, nodeCount - 1);
   const before = Array.from({ length: picker.integerBetween(2, 5) }, () =>
     createAppendOperation(
@@ -158,16 +161,16 @@ function generatePausePastLeaseExpiry(
 export function generateRareScenario(
   picker: RandomPicker,
   options: Omit<ScenarioOptions, "isStronglyConsistent">,
-): ObjectScenario {
+): DurableObjectTestScenario {
   return picker.pickOneOf([generateLongNodeIsolation, generateRollingRestart])(picker, options);
 }
 
 /** Restarts every node within seconds, while the store receives duplicates of the previous owners' requests. */
 function generateRollingRestart(
   picker: RandomPicker,
-  { objectKey, nodeCount, restAtMs }: Omit<ScenarioOptions, "isStronglyConsistent">,
-): ObjectScenario {
-  const atMs = picker.integerBetween(3_000, restAtMs);
+  { objectKey, nodeCount, faultsEndAtMs }: Omit<ScenarioOptions, "isStronglyConsistent">,
+): DurableObjectTestScenario {
+  const atMs = picker.integerBetween(3_000, faultsEndAtMs);
   const everyMs = picker.integerBetween(500, 1_000);
   const forMs = (nodeCount + 1) * everyMs;
   const drains = Array.from(
@@ -187,16 +190,16 @@ function generateRollingRestart(
 /** Isolates a node for so long that its call to a strict object finds no owner and times out. */
 function generateLongNodeIsolation(
   picker: RandomPicker,
-  { objectKey, nodeCount, restAtMs }: Omit<ScenarioOptions, "isStronglyConsistent">,
-): ObjectScenario {
-  const atMs = picker.integerBetween(1_000, restAtMs);
+  { objectKey, nodeCount, faultsEndAtMs }: Omit<ScenarioOptions, "isStronglyConsistent">,
+): DurableObjectTestScenario {
+  const atMs = picker.integerBetween(1_000, faultsEndAtMs);
   const node = picker.integerBetween(0, nodeCount - 1);
   const operations = [
-    createAppendOperation(objectKey, node, atMs + picker.integerBetween(...WAIT_AFTER_ISOLATION_RANGE_MS)),
+    createAppendOperation(objectKey, node, atMs + picker.integerBetween(...ISOLATED_CALL_DELAY_RANGE_MS)),
   ];
-  const alone = { atMs, forMs: OUTAGE_DURATION_MS, node };
+  const alone = { atMs, forMs: NODE_ISOLATION_DURATION_MS, node };
   const fault = picker.trueWithProbability(0.5)
     ? ({ kind: "disconnect", ...alone } as const)
     : ({ kind: "cut", ...alone, leases: true } as const);
-  return { operations, faults: [fault], endsAtMs: atMs + OUTAGE_DURATION_MS };
+  return { operations, faults: [fault], endsAtMs: atMs + NODE_ISOLATION_DURATION_MS };
 }

@@ -2,22 +2,27 @@ import {
   planEndTimeMs,
   type ShrinkStep,
   type ShrinkSteps,
+  shortenPlanToEndTime,
   shorterVersionsOfFault,
-  withEarlierEndTime,
 } from "../shrink.ts";
-import { nodeIndexesUsedBy, type ObjectFault, type ObjectOperation, type ObjectTestPlan } from "./plan.ts";
+import {
+  type DurableObjectOperation,
+  nodeIndexesUsedBy,
+  type ObjectTestPlan,
+  type PlannedClusterFault,
+} from "./plan.ts";
 
-const PLAN_SHRINK_STEPS: readonly ShrinkStep<ObjectTestPlan>[] = [
-  (plan) => (plan.nodes > 1 ? withNodeCount(plan, plan.nodes - 1) : undefined),
+const WHOLE_PLAN_SHRINK_STEPS: readonly ShrinkStep<ObjectTestPlan>[] = [
+  (plan) => (plan.nodes > 1 ? reducePlanToNodeCount(plan, plan.nodes - 1) : undefined),
   (plan) => (plan.delayMs[1] > 1 ? { ...plan, delayMs: [1, 1] } : undefined),
   (plan) => (plan.idleMs < 60_000 ? { ...plan, idleMs: 60_000 } : undefined),
   (plan) => (plan.variant === "strict" ? { ...plan, variant: "available" } : undefined),
   (plan) => (plan.singleton === undefined ? undefined : { ...plan, singleton: undefined }),
-  (plan) => withEarlierEndTime(plan, planEndTimeMs(plan)),
+  (plan) => shortenPlanToEndTime(plan, planEndTimeMs(plan)),
 ];
 
 /** Nodes are removed from the end, so that the indexes of the others do not change. */
-function withNodeCount(plan: ObjectTestPlan, nodes: number): ObjectTestPlan {
+function reducePlanToNodeCount(plan: ObjectTestPlan, nodes: number): ObjectTestPlan {
   return {
     ...plan,
     nodes,
@@ -28,8 +33,8 @@ function withNodeCount(plan: ObjectTestPlan, nodes: number): ObjectTestPlan {
   };
 }
 
-function shrinkOperation(operation: ObjectOperation): ObjectOperation[] {
-  const candidates: ObjectOperation[] = [];
+function shrinkOperation(operation: DurableObjectOperation): DurableObjectOperation[] {
+  const candidates: DurableObjectOperation[] = [];
   if (operation.kind === "add") {
     if (operation.workMs > 0) candidates.push({ ...operation, workMs: 0 });
     if (operation.last !== "return") candidates.push({ ...operation, last: "return" });
@@ -41,7 +46,7 @@ function shrinkOperation(operation: ObjectOperation): ObjectOperation[] {
   return candidates;
 }
 
-function shrinkFault(fault: ObjectFault): ObjectFault[] {
+function shrinkFault(fault: PlannedClusterFault): PlannedClusterFault[] {
   const candidates = [...shorterVersionsOfFault(fault)];
   if (fault.kind === "deploy") candidates.push({ ...fault, kind: "drain" });
   if (fault.kind === "clock" && fault.stepMs !== 0) candidates.push({ ...fault, stepMs: 0 });
@@ -49,9 +54,9 @@ function shrinkFault(fault: ObjectFault): ObjectFault[] {
 }
 
 /** The steps that the shrinker tries in order to minimize a failing object plan. */
-export const OBJECT_SHRINK_STEPS: ShrinkSteps<ObjectTestPlan> = {
-  wholePlanSteps: PLAN_SHRINK_STEPS,
-  renumberedPlans: () => [],
+export const OBJECT_PLAN_SHRINK_STEPS: ShrinkSteps<ObjectTestPlan> = {
+  wholePlanSimplifications: WHOLE_PLAN_SHRINK_STEPS,
+  plansWithLowerNodeIndexes: () => [],
   shrinkFault,
   shrinkOperation,
 };

@@ -35,7 +35,7 @@ const DEADLOCK_DETECTION_DEADLINE_MS = 1_000;
 /** How late an alarm may fire, in addition to the time taken by calls queued before it. */
 const MAX_ALARM_DELAY_MS = 3_000;
 /** How long the last host may take for a call from `onStop`. A call that it refuses at first is served after a second. */
-const STOP_HOOK_CALL_DEADLINE_MS = 500;
+const CALL_FROM_STOP_HOOK_DEADLINE_MS = 500;
 
 /**
  * The simulated cluster of one object plan: its nodes, their shared store and lease servers, and the recorded
@@ -54,10 +54,10 @@ export class DurableObjectSimulation implements ObjectSimulationContext {
   readonly singletonChecker: ClusterSingletonChecker | undefined;
   readonly hasOnlyGracefulFaults: boolean;
   readonly isClockDriftWithinBound: boolean;
-  violation: InvariantViolation | undefined;
+  firstInvariantViolation: InvariantViolation | undefined;
   readonly #waitForGraph = new WaitForGraph();
   readonly #appVersionByNode = new Map<number, number>();
-  readonly #nodeReadyTimesMs = new Map<NodeInstance, number>();
+  readonly #readyAtMsByNode = new Map<NodeInstance, number>();
   readonly #hasNoClockFaults: boolean;
   #activeFaultCount = 0;
   #faultFreeSinceMs = STARTUP_PERIOD_MS;
@@ -67,9 +67,9 @@ export class DurableObjectSimulation implements ObjectSimulationContext {
     const onLogLine =
       tracer &&
       ((source: string, what: string, kind: string) => {
-        const columnIndex = /^n\d+$/.test(source) ? Number(source.slice(1)) : -1;
-        const relatedIds = what.match(/\b(?:[a-fh-j]|g\d+)(?::\d+)?\b/g) ?? [];
-        tracer({ atMs: this.cluster.nowMs, columnIndex, kind, text: what, relatedIds });
+        const diagramColumnIndex = /^n\d+$/.test(source) ? Number(source.slice(1)) : -1;
+        const mentionedNamesAndIds = what.match(/\b(?:[a-fh-j]|g\d+)(?::\d+)?\b/g) ?? [];
+        tracer({ atMs: this.cluster.nowMs, diagramColumnIndex, kind, text: what, mentionedNamesAndIds });
       });
     this.cluster = new SimulatedCluster({
       seed: plan.seed,
@@ -92,14 +92,14 @@ export class DurableObjectSimulation implements ObjectSimulationContext {
     this.store = new UnreliableObjectStore(clock, random.fork("store"), (what) =>
       this.coveragePoints.add(`a ${what} is superseded`),
     );
-    if (plan.listsShards === true) this.store.enableShardAlarmQuery();
+    if (plan.listsShards === true) this.store.addDueShardsMethod();
     const settings = { ...DEFAULT_LEASE_SETTINGS, serverStepMs: 0 };
     this.leaseServers = new CuttableLeases(LEASE_SERVER_COUNT, settings, clock, random.fork("leases"));
   }
 
   reportViolation(invariant: string, seen: string): InvariantViolation {
-    this.violation ??= new InvariantViolation(invariant, seen, this.cluster.nowMs);
-    return this.violation;
+    this.firstInvariantViolation ??= new InvariantViolation(invariant, seen, this.cluster.nowMs);
+    return this.firstInvariantViolation;
   }
 
   /** Marks a fault as active until the returned function is called. */
@@ -125,8 +125,8 @@ export class DurableObjectSimulation implements ObjectSimulationContext {
     try {
       const node = await member.started;
       if (member.state !== "running") return;
-      this.setUpNode(member, node, this.#appVersionByNode.get(nodeIndex) ?? 0);
-      this.#nodeReadyTimesMs.set(member, this.cluster.nowMs);
+      this.setUpNodeAfterJoining(member, node, this.#appVersionByNode.get(nodeIndex) ?? 0);
+      this.#readyAtMsByNode.set(member, this.cluster.nowMs);
       this.singletonChecker?.joinElection(member);
     } catch (error) {
       this.recordEvent(member.name, `could not start: ${String(error)}`);
@@ -137,7 +137,7 @@ export class DurableObjectSimulation implements ObjectSimulationContext {
   }
 
   /** Sets up a node that has just joined. */
-  protected setUpNode(member: NodeInstance, node: ClusterNode, deployment: number): void {
+  protected setUpNodeAfterJoining(member: NodeInstance, node: ClusterNode, deployment: number): void {
     const isStored = this.plan.variant !== "memory";
     node.host(
       this.#defineTestObjectForNode(member),
@@ -156,7 +156,7 @@ export class DurableObjectSimulation implements ObjectSimulationContext {
 
   /** Whether the node has hosted objects for longer than `forMs`. */
   isNodeUpLongerThan(member: NodeInstance, forMs: number): boolean {
-    return this.cluster.nowMs - (this.#nodeReadyTimesMs.get(member) ?? Number.POSITIVE_INFINITY) > forMs;
+    return this.cluster.nowMs - (this.#readyAtMsByNode.get(member) ?? Number.POSITIVE_INFINITY) > forMs;
   }
 
   /** Records an event in the trace and in the run's determinism hash. */
@@ -183,7 +183,7 @@ export class DurableObjectSimulation implements ObjectSimulationContext {
   }
 
   #throwIfFailed(): void {
-    if (this.violation !== undefined) throw this.violation;
+    if (this.firstInvariantViolation !== undefined) throw this.firstInvariantViolation;
     if (this.cluster.events > MAX_EVENTS_PER_RUN)
       throw this.reportViolation(INVARIANT_NO_UNCAUGHT_EXCEPTIONS, "the run never becomes idle");
   }
@@ -208,7 +208,7 @@ export class DurableObjectSimulation implements ObjectSimulationContext {
         isLastHost &&
         this.hasOnlyGracefulFaults &&
         this.#isFaultFreeSince(beganMs) &&
-        tookMs > STOP_HOOK_CALL_DEADLINE_MS
+        tookMs > CALL_FROM_STOP_HOOK_DEADLINE_MS
       )
         this.reportViolation(
           INVARIANT_STOP_HOOK_CALLS_SUCCEED,
@@ -235,7 +235,7 @@ export class DurableObjectSimulation implements ObjectSimulationContext {
       hangIfFaultInjected: (callback, key) =>
         this.hangInjector.hangIfFaultInjected(member, callback, String(key)),
       crashNode: () => this.#crashNode(member),
-      onAppendStarted: (text, token) => {
+      onEntryAppendStarted: (text, token) => {
         if (member.state === "gone") return;
         this.recordEvent(member.name, `begins ${text}`);
         if (this.callHistory.recordCallStarted(text, token) > 1)
@@ -271,7 +271,7 @@ export class DurableObjectSimulation implements ObjectSimulationContext {
         if (this.#hasNoClockFaults && (lateMs < 0 || isLate))
           this.reportViolation(INVARIANT_ALARMS_FIRE_ON_TIME, `${text} fired ${lateMs} ms late`);
       },
-      callFromStopHook:
+      callOtherObjectOnStop:
         onStopCalls === true ? (other) => this.#trackCallFromStopHook(member, other.postpone(0)) : undefined,
       recordCoverage: (point) => this.coveragePoints.add(point),
     });

@@ -15,7 +15,7 @@ interface LeaseHandle {
 /** Checks that a name has one holder at a time, from the viewpoint of a resource that the name protects. */
 export class MutualExclusionChecker {
   readonly #simulationContext: ObjectSimulationContext;
-  readonly #lastOwnerByName = new Map<
+  readonly #lastHolderByLeaseName = new Map<
     string,
     { readonly member: NodeInstance; readonly hold: LeaseHandle }
   >();
@@ -25,8 +25,8 @@ export class MutualExclusionChecker {
   }
 
   trackLeaseHolder(member: NodeInstance, name: string, hold: LeaseHandle): void {
-    const last = this.#lastOwnerByName.get(name);
-    this.#lastOwnerByName.set(name, { member, hold });
+    const last = this.#lastHolderByLeaseName.get(name);
+    this.#lastHolderByLeaseName.set(name, { member, hold });
     if (last !== undefined) {
       const [before, token] = [last.hold.token, hold.token];
       if (before !== undefined && (token === undefined || token <= before))
@@ -47,7 +47,7 @@ export class MutualExclusionChecker {
   }
 
   #checkSingleHolder(member: NodeInstance, name: string, hold: LeaseHandle): void {
-    const last = this.#lastOwnerByName.get(name);
+    const last = this.#lastHolderByLeaseName.get(name);
     if (last?.hold !== hold && member.state !== "gone" && hold.isHeld())
       this.#simulationContext.reportViolation(
         INVARIANT_AT_MOST_ONE_LEASE_HOLDER,

@@ -29,7 +29,7 @@ type SingletonCheckerContext = ObjectSimulationContext & {
 interface ElectionCandidate {
   readonly simulatedNode: NodeInstance;
   readonly singleton: Singleton;
-  readonly joinedAtMs: number;
+  readonly joinedElectionAtMs: number;
   isLeavingElection: boolean;
 }
 
@@ -49,15 +49,15 @@ export class ClusterSingletonChecker {
   /** Entries acknowledged by the current instance, or by the earlier instances whose state it inherited. */
   #acknowledgedWrites: string[] = [];
   /** Describes the singleton's `start` or `stop` callback that is currently running. */
-  #runningHookDescription: string | undefined;
+  #runningStartOrStopDescription: string | undefined;
   /** Whether hanging callbacks are the plan's only faults. */
-  readonly #hasOnlyHangFaults: boolean;
+  readonly #allFaultsAreHangingCallbacks: boolean;
 
   constructor(world: SingletonCheckerContext, settings: NonNullable<ObjectTestPlan["singleton"]>) {
     this.#simulationContext = world;
     this.#singletonSettings = settings;
     const { faults, operations } = world.plan;
-    this.#hasOnlyHangFaults =
+    this.#allFaultsAreHangingCallbacks =
       faults.every(({ kind }) => kind === "hang") && hasOnlyGracefulFaults({ faults: [], operations });
   }
 
@@ -78,7 +78,7 @@ export class ClusterSingletonChecker {
     this.#candidatesByNode.set(simulatedNode, {
       simulatedNode,
       singleton,
-      joinedAtMs: this.#simulationContext.cluster.nowMs,
+      joinedElectionAtMs: this.#simulationContext.cluster.nowMs,
       isLeavingElection: false,
     });
   }
@@ -137,10 +137,10 @@ export class ClusterSingletonChecker {
     world.coveragePoints.add(`a singleton starts: ${strict ? "strict" : "available"}`);
     if (strict ? world.isClockDriftWithinBound : world.hasOnlyGracefulFaults)
       world.mutualExclusionChecker.trackLeaseHolder(member, SINGLETON_NAME, role);
-    if (strict && this.#hasOnlyHangFaults && this.#runningHookDescription !== undefined)
+    if (strict && this.#allFaultsAreHangingCallbacks && this.#runningStartOrStopDescription !== undefined)
       world.reportViolation(
         INVARIANT_AT_MOST_ONE_LEASE_HOLDER,
-        `${member.name} starts ${SINGLETON_NAME} during ${this.#runningHookDescription}`,
+        `${member.name} starts ${SINGLETON_NAME} during ${this.#runningStartOrStopDescription}`,
       );
     this.#checkHandedOverState(member, role.handed);
     this.#singletonInstances.push({ member, signal: role.signal });
@@ -187,8 +187,8 @@ export class ClusterSingletonChecker {
     const { hangInjector, cluster } = this.#simulationContext;
     const hanging = hangInjector.hangIfFaultInjected(member, callback, SINGLETON_NAME);
     let isOver = false;
-    this.#runningHookDescription = `${callback} on ${member.name}`;
-    if (hanging !== undefined && this.#hasOnlyHangFaults && !this.#singletonSettings.strict) {
+    this.#runningStartOrStopDescription = `${callback} on ${member.name}`;
+    if (hanging !== undefined && this.#allFaultsAreHangingCallbacks && !this.#singletonSettings.strict) {
       const started = this.#singletonInstances.length;
       cluster.clock.after(SINGLETON_FAILOVER_DEADLINE_MS, () => {
         if (isOver || cluster.present.length === 1) return;
@@ -202,13 +202,13 @@ export class ClusterSingletonChecker {
     }
     await (hanging ?? pause(member.clock, this.#singletonSettings.workMs));
     isOver = true;
-    this.#runningHookDescription = undefined;
+    this.#runningStartOrStopDescription = undefined;
   }
 
   #failoverCandidatesFor(member: NodeInstance): readonly ElectionCandidate[] {
     const knownMs = this.#simulationContext.cluster.nowMs - MAX_NODE_DISCOVERY_MS;
     return [...this.#candidatesByNode.values()].filter(
-      (each) => each.simulatedNode !== member && each.joinedAtMs < knownMs,
+      (each) => each.simulatedNode !== member && each.joinedElectionAtMs < knownMs,
     );
   }
 }

@@ -1,16 +1,16 @@
 import { defineObject, objectNamed } from "../../../src/features/objects/define.ts";
 import type { Key } from "../../../src/features/objects/store.ts";
 import type { AnyObjectType, Remote, Self } from "../../../src/features/objects/types.ts";
-import type { ObjectOperation, UserCallbackName } from "./plan.ts";
+import type { DurableObjectOperation, UserCallbackName } from "./plan.ts";
 
 /** The type name of all objects in the simulation. */
 export const TEST_OBJECT_TYPE_NAME = "list";
 
 /** The key of the object that other objects call from their `onStop`. */
-const STOP_HOOK_TARGET_KEY = "z";
+const OBJECT_KEY_CALLED_ON_STOP = "z";
 
-type ActionAfterAppend = Extract<ObjectOperation, { kind: "add" }>["last"];
-type AlarmFailureMode = Extract<ObjectOperation, { kind: "alarm" }>["afterSave"];
+type ActionAfterAppendingEntry = Extract<DurableObjectOperation, { kind: "add" }>["last"];
+type AlarmFailureMode = Extract<DurableObjectOperation, { kind: "alarm" }>["afterSave"];
 
 interface TestObjectState {
   entries: string[];
@@ -26,7 +26,7 @@ interface TestObjectState {
 }
 
 /** Declared explicitly, because TypeScript cannot infer a self-referential type. */
-interface TestObjectInterface extends AnyObjectType {
+interface TestObjectCallSignatures extends AnyObjectType {
   readonly definition: {
     readonly calls: {
       ask(self: never, others: readonly string[], text: string): Promise<void>;
@@ -45,27 +45,27 @@ export interface TestObjectOptions {
   /** Kills the object's node, unless the node is shutting down or the plan's fault phase is over. */
   readonly crashNode: () => Promise<void>;
   /** Called when the object starts to add this entry. */
-  readonly onAppendStarted: (text: string, token: bigint | undefined) => void;
+  readonly onEntryAppendStarted: (text: string, token: bigint | undefined) => void;
   /** Called when one object calls another. Returns a function to invoke when that call settles. */
   readonly onCallToOtherObject: (caller: Key, callee: Key) => () => void;
   /** Called when the alarm fires, `lateMs` after it was due. `text` is undefined if no alarm was set. */
   readonly onAlarm: (text: string | undefined, lateMs: number, isRetry: boolean) => void;
   /** The call that `onStop` makes to another object, if any. */
-  readonly callFromStopHook: ((other: Remote<TestObjectInterface>) => Promise<void>) | undefined;
+  readonly callOtherObjectOnStop: ((other: Remote<TestObjectCallSignatures>) => Promise<void>) | undefined;
   readonly recordCoverage: (point: string) => void;
 }
 
 /** Defines the test object: an append-only list, in which lost, duplicated or reordered calls are visible. */
 export function defineTestObject(name: string, settings: TestObjectOptions) {
-  const { hangIfFaultInjected, recordCoverage, onCallToOtherObject, onAppendStarted, sleep } = settings;
-  const { hasStartHook, idleTimeoutMs, callFromStopHook, isStronglyConsistent } = settings;
+  const { hangIfFaultInjected, recordCoverage, onCallToOtherObject, onEntryAppendStarted, sleep } = settings;
+  const { hasStartHook, idleTimeoutMs, callOtherObjectOnStop, isStronglyConsistent } = settings;
   return defineObject(name, {
     state: (): TestObjectState => ({ entries: [], next: undefined }),
     strict: isStronglyConsistent,
     idleMs: idleTimeoutMs,
     calls: {
-      async add(self, text: string, workMs: number, last: ActionAfterAppend): Promise<void> {
-        onAppendStarted(text, self.token);
+      async add(self, text: string, workMs: number, last: ActionAfterAppendingEntry): Promise<void> {
+        onEntryAppendStarted(text, self.token);
         const hanging = hangIfFaultInjected("call", self.key);
         if (hanging !== undefined) await hanging;
         if (workMs > 0 && last !== "save") await sleep(workMs, last === "poll" ? self.signal : undefined);
@@ -94,13 +94,13 @@ export function defineTestObject(name: string, settings: TestObjectOptions) {
       async ask(self, others: readonly string[], text: string): Promise<void> {
         const [next, ...rest] = others;
         if (next === undefined) {
-          onAppendStarted(text, self.token);
+          onEntryAppendStarted(text, self.token);
           self.state.entries.push(text);
           return;
         }
         const answered = onCallToOtherObject(self.key, next);
         try {
-          await self.object(objectNamed<TestObjectInterface>(name), next).ask(rest, text);
+          await self.object(objectNamed<TestObjectCallSignatures>(name), next).ask(rest, text);
         } finally {
           answered();
         }
@@ -114,8 +114,10 @@ export function defineTestObject(name: string, settings: TestObjectOptions) {
     async onStop(self, why) {
       recordCoverage(`an object stops: ${why}`);
       await hangIfFaultInjected("onStop", self.key);
-      if (self.key !== STOP_HOOK_TARGET_KEY)
-        await callFromStopHook?.(self.object(objectNamed<TestObjectInterface>(name), STOP_HOOK_TARGET_KEY));
+      if (self.key !== OBJECT_KEY_CALLED_ON_STOP)
+        await callOtherObjectOnStop?.(
+          self.object(objectNamed<TestObjectCallSignatures>(name), OBJECT_KEY_CALLED_ON_STOP),
+        );
     },
   });
 }

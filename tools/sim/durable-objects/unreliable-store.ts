@@ -8,7 +8,7 @@ import { SimulatedObjects } from "../../../src/testing/memory-objects.ts";
 const MAX_REQUEST_DELAY_MS = 8_000;
 
 /** The maximum time between a save and the simulated takeover by another owner. */
-const MAX_TAKEOVER_DELAY_MS = 100;
+const MAX_OWNERSHIP_TAKEOVER_DELAY_MS = 100;
 
 /** Longer than the timeout of a store request's first attempt, and shorter than that of the second. */
 const SLOW_REQUEST_DELAY_MS = STORE_TIMEOUT_MS + 1_000;
@@ -60,7 +60,7 @@ export class UnreliableObjectStore implements ObjectStore {
     return this.#deliverRequest(async () => {
       const answer = await this.#reportIfOwnershipLost("save", this.underlyingStore.save(...args));
       if (this.#activeFaults.has("rob") && fraction(this.#random) < 0.3) {
-        void pause(this.#clock, MAX_TAKEOVER_DELAY_MS * fraction(this.#random) ** 3).then(() =>
+        void pause(this.#clock, MAX_OWNERSHIP_TAKEOVER_DELAY_MS * fraction(this.#random) ** 3).then(() =>
           this.#stealObjectOwnership(args[0]),
         );
         if (fraction(this.#random) < 0.5) throw new Error("The answer was lost.");
@@ -74,7 +74,7 @@ export class UnreliableObjectStore implements ObjectStore {
   }
 
   /** Adds the optional `dueShards` method to this store. */
-  enableShardAlarmQuery(): void {
+  addDueShardsMethod(): void {
     this.dueShards = (type, beforeMs) =>
       this.#deliverRequest(() => this.underlyingStore.dueShards(type, beforeMs));
   }

@@ -8,7 +8,7 @@ import type { PromiseTracker } from "./promise-tracker.ts";
 import type { SimulationRecorder } from "./simulation-recorder.ts";
 import type { TestApp } from "./test-app.ts";
 
-type CallOperation = Extract<PlannedOperation, { kind: "ask" }>;
+type PlannedCallWithTimeout = Extract<PlannedOperation, { kind: "ask" }>;
 
 /** The part of `TestAppRunner` that the call checks need. */
 interface CallCheckerDependencies {
@@ -17,18 +17,18 @@ interface CallCheckerDependencies {
   isProcessRunning(pid: Pid): boolean;
   processExitTimeMs(pid: Pid): number | undefined;
   readonly concurrencyChecker: HandlerConcurrencyChecker;
-  drainStartAndEndOf(
+  nodeDrainTimeRange(
     member: NodeInstance,
   ): { readonly begunMs: number; readonly endedMs: number } | undefined;
 }
 
 interface TrackedCall {
-  readonly operation: CallOperation;
+  readonly plannedCall: PlannedCallWithTimeout;
   readonly caller: NodeInstance;
   readonly callee: Pid;
   /** The calling process was running several handlers when it made the call. */
-  readonly callerHadOtherHandlers: boolean;
-  readonly atMs: number;
+  readonly wasCallerHandlingSeveralMessages: boolean;
+  readonly calledAtMs: number;
   /** When the caller got the result or the error. */
   settledAtMs: number | undefined;
   /** The call timed out or was aborted. */
@@ -39,7 +39,7 @@ interface TrackedCall {
 }
 
 /** The request message of a call that may time out or be aborted. */
-interface TrackedCallMessage {
+interface MessageWithCallIndex {
   readonly index: number;
 }
 
@@ -47,7 +47,7 @@ interface TrackedCallMessage {
 const HANDLER_START_DEADLINE_MS = 2_000;
 
 /** A handler that runs at least this long counts as blocking other calls. */
-const LONG_HANDLER_THRESHOLD_MS = 1_000;
+const SLOW_HANDLER_MIN_DURATION_MS = 1_000;
 
 /** Time after a fault for two nodes to reconnect and send all their queued messages. */
 const FAULT_RECOVERY_PERIOD_MS = 8_000;
@@ -81,30 +81,34 @@ export class CallTimeoutChecker {
     this.#testApps = programs;
   }
 
-  startCallWithTimeout({ node, simulatedNode, processes }: TestApp, operation: CallOperation): void {
-    const from = processes[operation.process];
-    const callee = this.#testApps.appAtNodeIndex(operation.to.owner)?.processes[operation.to.process]?.pid;
+  startCallWithTimeout(
+    { node, simulatedNode, processes }: TestApp,
+    plannedCall: PlannedCallWithTimeout,
+  ): void {
+    const from = processes[plannedCall.process];
+    const callee = this.#testApps.appAtNodeIndex(plannedCall.to.owner)?.processes[plannedCall.to.process]
+      ?.pid;
     if (from === undefined || from.signal.aborted || callee === undefined) return;
     // A process with a concurrency of 1 would deadlock by calling itself.
     if (callee === from.pid && this.#testApps.concurrencyChecker.concurrencyLimitOf(callee) === 1) return;
     const { nowMs } = this.#runRecorder.cluster;
     const call: TrackedCall = {
       ...{
-        operation,
+        plannedCall,
         caller: simulatedNode,
         callee,
-        atMs: nowMs,
-        callerHadOtherHandlers: this.#testApps.concurrencyChecker.runningHandlerCount(from.pid) > 1,
+        calledAtMs: nowMs,
+        wasCallerHandlingSeveralMessages: this.#testApps.concurrencyChecker.runningHandlerCount(from.pid) > 1,
       },
       ...{ settledAtMs: undefined, isCancelled: false, errorCode: undefined, hasHandlerStarted: false },
     };
     const index = this.#trackedCalls.push(call) - 1;
-    const { answerBytes, withinMs, by } = operation;
+    const { answerBytes, withinMs, by } = plannedCall;
     const controller = new AbortController();
     const abortReason = new TimeoutError("a program's patience", withinMs);
     if (by === "signal") simulatedNode.clock.after(withinMs, () => controller.abort(abortReason));
     const limits = by === "signal" ? { signal: controller.signal } : { timeoutMs: withinMs };
-    const reply = node.call(callee, { index } satisfies TrackedCallMessage, {
+    const reply = node.call(callee, { index } satisfies MessageWithCallIndex, {
       ...limits,
       from: from.pid,
     });
@@ -134,7 +138,7 @@ export class CallTimeoutChecker {
   }
 
   /** Handles a call on the callee's side. */
-  async handleCall(callee: Pid, { index }: TrackedCallMessage): Promise<string> {
+  async handleCall(callee: Pid, { index }: MessageWithCallIndex): Promise<string> {
     const record = this.#runRecorder;
     const call = this.#trackedCalls[index];
     if (call === undefined || call.callee !== callee) {
@@ -150,14 +154,19 @@ export class CallTimeoutChecker {
     if (
       call.settledAtMs !== undefined &&
       nowMs > call.settledAtMs + this.#maxCancellationDelayMs(call) &&
-      !this.#mayHaveLostCancellation(call, call.settledAtMs)
+      !this.#mayCalleeHaveMissedCancellation(call, call.settledAtMs)
     )
       record.reportViolation(
         "an expired or cancelled call is not started",
         `ask ${index} was over at ${call.settledAtMs.toFixed(1)} ms; ${callee} begins at ${nowMs.toFixed(1)}`,
       );
-    this.#testApps.concurrencyChecker.checkMessageLatency(callee, `ask ${index}`, call.caller, call.atMs);
-    const { holdMs, answerBytes } = call.operation;
+    this.#testApps.concurrencyChecker.checkMessageLatency(
+      callee,
+      `ask ${index}`,
+      call.caller,
+      call.calledAtMs,
+    );
+    const { holdMs, answerBytes } = call.plannedCall;
     const owner = record.nodesById.get(nodeOfPid(callee));
     if (holdMs > 0) await new Promise<void>((resolve) => owner?.clock.after(holdMs, resolve));
     return "a".repeat(answerBytes);
@@ -182,18 +191,24 @@ export class CallTimeoutChecker {
   checkAtEndOfRun(): void {
     const record = this.#runRecorder;
     for (const [index, call] of this.#trackedCalls.entries()) {
-      this.#checkCalleeExitFailsCall(index, call);
+      this.#checkCallFailsOnCalleeExit(index, call);
       this.#checkAnsweredBeforeShutdown(index, call);
-      const { operation, atMs, callee, caller, hasHandlerStarted, isCancelled } = call;
+      const { plannedCall, calledAtMs, callee, caller, hasHandlerStarted, isCancelled } = call;
       if (
         !isCancelled ||
-        operation.withinMs < HANDLER_START_DEADLINE_MS ||
+        plannedCall.withinMs < HANDLER_START_DEADLINE_MS ||
         !this.#testApps.isProcessRunning(callee)
       )
         continue;
-      if (this.wasCalleeBusy(callee, atMs, operation.withinMs, call)) continue;
+      if (this.wasCalleeBusy(callee, calledAtMs, plannedCall.withinMs, call)) continue;
       const names = [caller.name, record.nodesById.get(nodeOfPid(callee))?.name ?? ""];
-      if (record.wasAffectedByFault(atMs - MAX_FAILURE_DETECTION_MS, atMs + operation.withinMs, names))
+      if (
+        record.wasAffectedByFault(
+          calledAtMs - MAX_FAILURE_DETECTION_MS,
+          calledAtMs + plannedCall.withinMs,
+          names,
+        )
+      )
         continue;
       const rule = hasHandlerStarted
         ? "an unanswered call fails with its cause"
@@ -208,54 +223,56 @@ export class CallTimeoutChecker {
       (other) =>
         other !== except &&
         other.callee === callee &&
-        other.operation.holdMs >= LONG_HANDLER_THRESHOLD_MS &&
-        Math.abs(other.atMs - atMs) <= HANDLER_START_DEADLINE_MS + withinMs,
+        other.plannedCall.holdMs >= SLOW_HANDLER_MIN_DURATION_MS &&
+        Math.abs(other.calledAtMs - atMs) <= HANDLER_START_DEADLINE_MS + withinMs,
     );
     return others.length >= this.#testApps.concurrencyChecker.concurrencyLimitOf(callee);
   }
 
   /** Checks that a call timed out on time. Allows for clocks that run up to 10% slow, and for paused nodes. */
-  #checkTimeoutFiredOnTime(index: number, { operation, atMs, caller }: TrackedCall): void {
-    const tookMs = this.#runRecorder.cluster.nowMs - atMs;
+  #checkTimeoutFiredOnTime(index: number, { plannedCall, calledAtMs, caller }: TrackedCall): void {
+    const tookMs = this.#runRecorder.cluster.nowMs - calledAtMs;
     if (
-      tookMs <= operation.withinMs * 1.25 + 1 ||
-      this.#runRecorder.wasAffectedByFault(atMs, atMs + tookMs, [caller.name])
+      tookMs <= plannedCall.withinMs * 1.25 + 1 ||
+      this.#runRecorder.wasAffectedByFault(calledAtMs, calledAtMs + tookMs, [caller.name])
     )
       return;
     this.#runRecorder.reportViolation(
       "a caller waits no longer than its timeout",
-      `ask ${index}: ${tookMs.toFixed(1)} ms, not ${operation.withinMs}`,
+      `ask ${index}: ${tookMs.toFixed(1)} ms, not ${plannedCall.withinMs}`,
     );
   }
 
   /** Checks that a call fails when its callee exits, whether or not the handler has started. */
-  #checkCalleeExitFailsCall(
+  #checkCallFailsOnCalleeExit(
     index: number,
-    { operation, atMs, callee, caller, isCancelled }: TrackedCall,
+    { plannedCall, calledAtMs, callee, caller, isCancelled }: TrackedCall,
   ): void {
     const endedAtMs = this.#testApps.processExitTimeMs(callee);
     const record = this.#runRecorder;
     if (
       endedAtMs === undefined ||
-      endedAtMs < atMs ||
-      endedAtMs + HANDLER_START_DEADLINE_MS > atMs + operation.withinMs
+      endedAtMs < calledAtMs ||
+      endedAtMs + HANDLER_START_DEADLINE_MS > calledAtMs + plannedCall.withinMs
     )
       return;
-    if (this.#mayHaveBeenPartitioned(caller, callee, atMs, endedAtMs + HANDLER_START_DEADLINE_MS)) return;
+    if (this.#mayHaveBeenPartitioned(caller, callee, calledAtMs, endedAtMs + HANDLER_START_DEADLINE_MS))
+      return;
     record.recordCoverage("a callee exits during a call");
     if (isCancelled) record.reportViolation("calls fail when the callee exits", `ask ${index} to ${callee}`);
   }
 
   /** Checks that a draining node answers the calls it has already received before it stops. */
-  #checkAnsweredBeforeShutdown(index: number, { atMs, callee, caller, errorCode }: TrackedCall): void {
+  #checkAnsweredBeforeShutdown(index: number, { calledAtMs, callee, caller, errorCode }: TrackedCall): void {
     const record = this.#runRecorder;
     const member = record.nodesById.get(nodeOfPid(callee));
-    const drain = member && this.#testApps.drainStartAndEndOf(member);
+    const drain = member && this.#testApps.nodeDrainTimeRange(member);
     if (member === undefined || drain === undefined || this.#testApps.processExitTimeMs(callee) !== undefined)
       return;
     // The call may have arrived after the drain ended.
-    if (atMs + (caller === member ? 0 : this.#runRecorder.maxMessageDeliveryMs) >= drain.endedMs) return;
-    if (this.#mayHaveBeenPartitioned(caller, callee, atMs, drain.endedMs)) return;
+    if (calledAtMs + (caller === member ? 0 : this.#runRecorder.maxMessageDeliveryMs) >= drain.endedMs)
+      return;
+    if (this.#mayHaveBeenPartitioned(caller, callee, calledAtMs, drain.endedMs)) return;
     // This coverage point is too rare to require in 1,000 runs.
     record.recordCoverage("a node drains with a call pending");
     if (errorCode === "NO_SUCH_PROCESS" || errorCode === "NODE_DOWN")
@@ -277,9 +294,9 @@ export class CallTimeoutChecker {
   #checkCallError(index: number, call: TrackedCall, error: Error): void {
     if (error instanceof CallCircleError) this.#checkDeadlockWasReal(index, call);
     if (!(error instanceof CallFailedError)) return;
-    const { operation, hasHandlerStarted } = call;
+    const { plannedCall, hasHandlerStarted } = call;
     const { network } = this.#runRecorder.cluster;
-    if (hasHandlerStarted && operation.answerBytes >= network.maxPayload / 2)
+    if (hasHandlerStarted && plannedCall.answerBytes >= network.maxPayload / 2)
       this.#runRecorder.recordCoverage("an answer is too large for the bus");
     else
       this.#runRecorder.reportViolation(
@@ -289,17 +306,20 @@ export class CallTimeoutChecker {
   }
 
   /** Checks that a call cycle error is justified. There is no cycle once the callee has moved on to another message. */
-  #checkDeadlockWasReal(index: number, { atMs, callee, caller, callerHadOtherHandlers }: TrackedCall): void {
+  #checkDeadlockWasReal(
+    index: number,
+    { calledAtMs, callee, caller, wasCallerHandlingSeveralMessages }: TrackedCall,
+  ): void {
     const record = this.#runRecorder;
     record.recordCoverage("a call is rejected as a cycle");
-    if (callerHadOtherHandlers)
+    if (wasCallerHandlingSeveralMessages)
       record.reportViolation("concurrent calls are not mistaken for a cycle", `ask ${index} to ${callee}`);
     // A bus outage may have delayed the error.
-    if (this.#mayHaveBeenPartitioned(caller, callee, atMs, record.cluster.nowMs)) return;
+    if (this.#mayHaveBeenPartitioned(caller, callee, calledAtMs, record.cluster.nowMs)) return;
     const rejectedAtMs = record.cluster.nowMs - this.#runRecorder.maxMessageDeliveryMs;
     const movedOnAtMs = this.#handlerStartTimesMs
       .get(callee)
-      ?.find((startedAtMs) => startedAtMs > atMs && startedAtMs < rejectedAtMs);
+      ?.find((startedAtMs) => startedAtMs > calledAtMs && startedAtMs < rejectedAtMs);
     if (movedOnAtMs !== undefined)
       record.reportViolation(
         "a call cycle is reported only while the callee is blocked in it",
@@ -308,7 +328,7 @@ export class CallTimeoutChecker {
   }
 
   /** True if a fault may have hidden the call's cancellation from the callee. The cancellation is sent only once. */
-  #mayHaveLostCancellation({ operation, atMs }: TrackedCall, settledAtMs: number): boolean {
+  #mayCalleeHaveMissedCancellation({ plannedCall, calledAtMs }: TrackedCall, settledAtMs: number): boolean {
     const { plan, maxNetworkDelayMs: networkMs } = this.#runRecorder;
     const isLostBetween = (fromMs: number, untilMs: number): boolean =>
       plan.faults.some(
@@ -318,15 +338,15 @@ export class CallTimeoutChecker {
           faultEndTimeMs(fault) >= fromMs - networkMs,
       );
     // Nodes that have just reconnected cannot compare their clocks until the next heartbeat.
-    if (operation.by === "time" && settledAtMs >= atMs + operation.withinMs)
-      return isLostBetween(atMs - MAX_HEARTBEAT_INTERVAL_MS, settledAtMs);
+    if (plannedCall.by === "time" && settledAtMs >= calledAtMs + plannedCall.withinMs)
+      return isLostBetween(calledAtMs - MAX_HEARTBEAT_INTERVAL_MS, settledAtMs);
     return isLostBetween(settledAtMs - MAX_CANCELLATION_DELAY_MS, settledAtMs + MAX_CANCELLATION_DELAY_MS);
   }
 
   /** The longest time that the callee may need to notice that a call was cancelled. */
-  #maxCancellationDelayMs({ operation, isCancelled }: TrackedCall): number {
+  #maxCancellationDelayMs({ plannedCall, isCancelled }: TrackedCall): number {
     // Only a cancelled call needs an allowance for clock drift. Other failures do not depend on a deadline.
-    return this.#runRecorder.maxMessageDeliveryMs + (isCancelled ? 0.2 * operation.withinMs : 0);
+    return this.#runRecorder.maxMessageDeliveryMs + (isCancelled ? 0.2 * plannedCall.withinMs : 0);
   }
 }
 
@@ -334,6 +354,6 @@ function faultEndTimeMs(fault: PlannedFault): number {
   return fault.atMs + ("forMs" in fault ? fault.forMs : 0);
 }
 
-export function isTrackedCallMessage(message: unknown): message is TrackedCallMessage {
+export function isTrackedCallMessage(message: unknown): message is MessageWithCallIndex {
   return typeof message === "object" && message !== null && "index" in message;
 }

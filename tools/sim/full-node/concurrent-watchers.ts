@@ -29,7 +29,7 @@ export class ConcurrentWatchersChecker {
     const { simulatedNode } = program;
     const cancellation = new ListenerCountingSignal();
     const views = new WatchEventReplayer(this.#runRecorder, simulatedNode, program, {
-      ...{ exitReasonChecker: this.#exitReasonChecker, usesWatchFilter: one, readDelayMs: paceMs },
+      ...{ exitReasonChecker: this.#exitReasonChecker, usesWatchFilter: one, delayPerEventMs: paceMs },
       signal: cancellation.signal,
     });
     if (forMs === 0) {
@@ -47,7 +47,7 @@ export class ConcurrentWatchersChecker {
       // Close one watch directly first. The signal must still abort the others.
       if (by === "signal") views.closeWatches(1);
       if (by === "signal") simulatedNode.clock.after(1, () => cancellation.abort());
-      else this.#closeAndCheckListenerLeaks(program, views, cancellation);
+      else this.#closeWatchesAndCheckLeaks(program, views, cancellation);
       this.#runRecorder.recordCoverage(`a temporary watch is closed by ${by}`);
     };
     // After a pause, all overdue timers fire before any promise runs: the watcher has not yet read what earlier ones changed.
@@ -55,7 +55,7 @@ export class ConcurrentWatchersChecker {
   }
 
   /** Closes the watches, and checks that they remove their listeners from the signal, which may be long-lived. */
-  #closeAndCheckListenerLeaks(
+  #closeWatchesAndCheckLeaks(
     { simulatedNode }: TestApp,
     views: WatchEventReplayer,
     cancellation: ListenerCountingSignal,

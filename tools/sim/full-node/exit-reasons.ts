@@ -3,7 +3,7 @@ import { nodeOfPid, type Pid, serialOfPid } from "../../../src/kernel/ids.ts";
 import type { SimulationRecorder } from "./simulation-recorder.ts";
 
 /** The exit reasons that a program can pass to `exit()`. */
-const EXPLICIT_EXIT_REASONS: ReadonlySet<string> = new Set(["normal", "killed", "error"]);
+const REASONS_ACCEPTED_BY_EXIT: ReadonlySet<string> = new Set(["normal", "killed", "error"]);
 
 /** Records why each process exited, and checks that every watcher and monitor reports that same reason. */
 export class ExitReasonChecker {
@@ -43,11 +43,11 @@ export class ExitReasonChecker {
     reason: { readonly kind: string },
     mustBeExact = false,
   ): void {
-    if (!EXPLICIT_EXIT_REASONS.has(reason.kind) && !mustBeExact) return;
+    if (!REASONS_ACCEPTED_BY_EXIT.has(reason.kind) && !mustBeExact) return;
     const reported = formatExitReason(reason);
     const expected = this.#expectedReasons.get(pid);
     if (reported === expected) this.#runRecorder.recordCoverage(`an exit reason is reported: ${reason.kind}`);
-    else if (expected !== undefined || EXPLICIT_EXIT_REASONS.has(reason.kind))
+    else if (expected !== undefined || REASONS_ACCEPTED_BY_EXIT.has(reason.kind))
       this.#runRecorder.reportViolation(
         "exit reasons are reported accurately",
         `${reported} of ${pid} on ${observer}, expected ${expected}, from ${nodeOfPid(pid)}`,

@@ -21,7 +21,7 @@ export class FaultInjector {
     // Only machine-tier plans have this fault. The shell tier starts duplicate nodes with the `namesake` operation.
     if (fault.kind === "successor") return;
     const record = this.#runRecorder;
-    record.injectedFaults.set(fault.kind, (record.injectedFaults.get(fault.kind) ?? 0) + 1);
+    record.injectedFaultCounts.set(fault.kind, (record.injectedFaultCounts.get(fault.kind) ?? 0) + 1);
     record.recordTraceEvent(
       "node" in fault ? nodeNameForIndex(fault.node) : "world",
       describeFault(fault),
@@ -59,7 +59,7 @@ export class FaultInjector {
         return;
       case "stall":
       case "break": {
-        const link = record.brokerLinks[fault.link];
+        const link = record.linksBetweenBrokers[fault.link];
         if (link === undefined) return;
         record.recordLinkFault(fault.forMs, isSurvivableLinkFault(fault, record.plan));
         this.#scheduleFaultEnd(fault.forMs, link[fault.kind]());

@@ -6,20 +6,20 @@ import type { WatchIterator } from "../../../src/runtime/types.ts";
 import type { NodeInstance } from "../../../src/testing/simulated-cluster.ts";
 import type { SimulationRecorder } from "./simulation-recorder.ts";
 
-type WatchableRegistries = Pick<Scope, "names" | "groups">;
+type NameAndGroupRegistries = Pick<Scope, "names" | "groups">;
 type WatchedEvent = NameEvent | GroupEvent;
 
 /** The events that one watch received about one name or group. */
-interface EventLog {
-  readonly entries: string[];
+interface ReceivedWatchEvents {
+  readonly eventsAsJson: string[];
   /** The watch fell behind, and got a snapshot instead of the events. */
   hasMissedEvents: boolean;
 }
 
-interface EventLogComparison {
+interface FilteredAndUnfilteredEventLogs {
   readonly watchedNameOrGroup: string;
-  readonly unfilteredLog: EventLog;
-  readonly filteredLog: EventLog;
+  readonly unfilteredLog: ReceivedWatchEvents;
+  readonly filteredLog: ReceivedWatchEvents;
 }
 
 const WATCHED_NAMES = ["x", "y", "relay 0"];
@@ -32,7 +32,7 @@ const WATCHED_GROUPS = ["g", "h", "workers"];
 export class FilteredWatchChecker {
   readonly #runRecorder: SimulationRecorder;
   readonly #nodeInstance: NodeInstance;
-  readonly #logComparisons: EventLogComparison[] = [];
+  readonly #eventLogsToCompare: FilteredAndUnfilteredEventLogs[] = [];
   #watchCount = 0;
 
   constructor(record: SimulationRecorder, member: NodeInstance) {
@@ -45,17 +45,17 @@ export class FilteredWatchChecker {
     return this.#watchCount;
   }
 
-  startWatching(scope: string, { groups, names }: WatchableRegistries): void {
+  startWatching(scope: string, { groups, names }: NameAndGroupRegistries): void {
     this.#openWatches(`names in ${scope}`, WATCHED_NAMES, (name) => names.watch(name));
     this.#openWatches(`groups in ${scope}`, WATCHED_GROUPS, (group) => groups.watch(group));
   }
 
   checkAtEndOfRun(): void {
-    for (const { watchedNameOrGroup: of, unfilteredLog, filteredLog } of this.#logComparisons) {
+    for (const { watchedNameOrGroup: of, unfilteredLog, filteredLog } of this.#eventLogsToCompare) {
       if (unfilteredLog.hasMissedEvents || filteredLog.hasMissedEvents) continue;
-      const length = Math.max(unfilteredLog.entries.length, filteredLog.entries.length);
+      const length = Math.max(unfilteredLog.eventsAsJson.length, filteredLog.eventsAsJson.length);
       for (let index = 0; index < length; index += 1) {
-        const [all, one] = [unfilteredLog.entries[index], filteredLog.entries[index]];
+        const [all, one] = [unfilteredLog.eventsAsJson[index], filteredLog.eventsAsJson[index]];
         if (all !== one)
           this.#runRecorder.reportViolation(
             "a filtered watch gets every matching event",
@@ -73,10 +73,10 @@ export class FilteredWatchChecker {
     const pairs = keys.map((key) => ({
       key,
       watchedNameOrGroup: `${key} of the ${what}`,
-      unfilteredLog: { entries: [], hasMissedEvents: false } as EventLog,
-      filteredLog: { entries: [], hasMissedEvents: false } as EventLog,
+      unfilteredLog: { eventsAsJson: [], hasMissedEvents: false } as ReceivedWatchEvents,
+      filteredLog: { eventsAsJson: [], hasMissedEvents: false } as ReceivedWatchEvents,
     }));
-    this.#logComparisons.push(...pairs);
+    this.#eventLogsToCompare.push(...pairs);
     this.#readEvents(
       watch(),
       pairs.map(({ key, unfilteredLog }) => ({ key, log: unfilteredLog })),
@@ -86,7 +86,7 @@ export class FilteredWatchChecker {
 
   #readEvents(
     events: WatchIterator<WatchedEvent>,
-    logs: readonly { readonly key: string; readonly log: EventLog }[],
+    logs: readonly { readonly key: string; readonly log: ReceivedWatchEvents }[],
   ): void {
     this.#watchCount += 1;
     const read = async (): Promise<void> => {
@@ -98,10 +98,10 @@ export class FilteredWatchChecker {
           return;
         }
         for (const { key, log } of logs) {
-          const about = filterEvent(event, key);
+          const about = narrowToNameOrGroup(event, key);
           if (about === undefined) continue;
           if (event.kind === "clash") this.#runRecorder.recordCoverage("a filtered watch reports a clash");
-          log.entries.push(JSON.stringify(about));
+          log.eventsAsJson.push(JSON.stringify(about));
         }
       }
     };
@@ -111,7 +111,10 @@ export class FilteredWatchChecker {
 }
 
 /** Returns the part of an event that concerns this name or group, if any. */
-function filterEvent(event: WatchedEvent, key: string): Readonly<Record<string, unknown>> | undefined {
+function narrowToNameOrGroup(
+  event: WatchedEvent,
+  key: string,
+): Readonly<Record<string, unknown>> | undefined {
   if ("registrations" in event)
     return { ...event, registrations: [...event.registrations].filter(({ name }) => name === key) };
   if ("groups" in event) return { ...event, groups: [...event.groups].filter(([group]) => group === key) };

@@ -30,7 +30,7 @@ export function checkClusterConverged(record: SimulationRecorder, programs: Test
   for (const program of all) {
     checkMembership(record, program, all);
     program.stateFromWatchEvents.checkMatchesNodeState(program);
-    checkNoPendingWork(record, program);
+    checkNodeHasNoPendingWork(record, program);
   }
   const [first, ...others] = all;
   if (first === undefined) return;
@@ -109,7 +109,7 @@ function checkMembership(record: SimulationRecorder, { node }: TestApp, all: rea
   if (seen !== ids) record.reportViolation("all nodes find each other", `${node.id} sees ${seen}, of ${ids}`);
 }
 
-function checkNoPendingWork(record: SimulationRecorder, { node }: TestApp): void {
+function checkNodeHasNoPendingWork(record: SimulationRecorder, { node }: TestApp): void {
   const stats = node.stats();
   const pendingCounts = {
     bugs: stats.bugs,

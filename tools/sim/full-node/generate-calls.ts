@@ -87,7 +87,7 @@ function generateOutOfOrderTimeouts(
  * One node makes many calls. Some are answered at once and the rest time out, so deadlines are added and removed in
  * random order.
  */
-export function generateCallsWithMixedDeadlines(
+export function generateFastAndTimedOutCalls(
   picker: RandomPicker,
   { nodes, processes, restAtMs }: TestPlan,
 ): PlannedOperation[] {

@@ -4,7 +4,7 @@ import { planLosesNoMessages } from "../plan-predicates.ts";
 import { RandomPicker } from "../random-picker.ts";
 
 /** A topic that has no presence watchers. */
-export const UNWATCHED_TOPIC = "yard";
+export const PRESENCE_TOPIC_WITHOUT_WATCHERS = "yard";
 
 /** A node that has run for this long is known to all other nodes. */
 export const MAX_NODE_DISCOVERY_MS = 2_100;
@@ -13,7 +13,7 @@ export const MAX_NODE_DISCOVERY_MS = 2_100;
 export function generateEdgeCaseOperations(random: Random, plan: TestPlan): PlannedOperation[] {
   return [
     ...generateOverloadedWorkers(new RandomPicker(random.fork("workers")), plan),
-    ...generateUnwatchedPresence(new RandomPicker(random.fork("unwatched")), plan),
+    ...generatePresenceChangesWithoutWatchers(new RandomPicker(random.fork("unwatched")), plan),
     ...generateResourceExhaustion(new RandomPicker(random.fork("excess")), plan),
     ...generateDuplicateNodes(new RandomPicker(random.fork("namesakes")), plan),
     ...generateLockRequests(new RandomPicker(random.fork("claims")), plan),
@@ -22,7 +22,7 @@ export function generateEdgeCaseOperations(random: Random, plan: TestPlan): Plan
 }
 
 /** Tracks and untracks presences in a topic that has no watchers. Some processes untrack all their topics at once. */
-function generateUnwatchedPresence(
+function generatePresenceChangesWithoutWatchers(
   picker: RandomPicker,
   { nodes, processes, restAtMs }: TestPlan,
 ): PlannedOperation[] {
@@ -47,7 +47,7 @@ function generateUnwatchedPresence(
       },
       ...{
         process: picker.integerBetween(0, processes - 1),
-        topic: UNWATCHED_TOPIC,
+        topic: PRESENCE_TOPIC_WITHOUT_WATCHERS,
         key: picker.pickOneOf(["ann", "bob"]),
       },
       meta: picker.integerBetween(0, 1_000),

@@ -14,7 +14,7 @@ const LINK_BANDWIDTH_CHOICES = [500_000, 2_500_000, undefined] as const;
 const WARM_UP_PERIOD_MS = 8_000;
 /** The time after the operations, in which links fail and a node joins. */
 const LINK_FAULT_PERIOD_MS = 12_000;
-const LARGE_ENTRY_BYTES = 5_000;
+const LARGE_REGISTRY_ENTRY_BYTES = 5_000;
 /** Larger replies would need such a long allowance for queueing that the timing checks could never fail. */
 const MAX_CALL_REPLY_BYTES = 3_000;
 
@@ -36,7 +36,7 @@ export function generateNetworkTestPlan(seed: string): TestPlan {
   const others = picker("others").trueWithProbability(0.3)
     ? base.faults.filter(({ kind }) => kind !== "narrow")
     : [];
-  const starts = generateLateNodeStarts(picker("starts"), plan);
+  const starts = generateStartsAfterFirstNode(picker("starts"), plan);
   return {
     ...plan,
     nodes: plan.nodes - starts.length,
@@ -70,7 +70,7 @@ function generateNetworkSettings(picker: RandomPicker): NetworkSettings {
 }
 
 /** In half of the plans, the first node runs before the others start. */
-function generateLateNodeStarts(picker: RandomPicker, { nodes }: TestPlan): PlannedFault[] {
+function generateStartsAfterFirstNode(picker: RandomPicker, { nodes }: TestPlan): PlannedFault[] {
   if (picker.trueWithProbability(0.5)) return [];
   return Array.from({ length: nodes - 1 }, (_, index) => ({
     kind: "restart",
@@ -88,7 +88,7 @@ function generateLargeRegistry(picker: RandomPicker): PlannedOperation[] {
     process: 0,
     as: "member",
     of: `table ${index}`,
-    bytes: LARGE_ENTRY_BYTES,
+    bytes: LARGE_REGISTRY_ENTRY_BYTES,
   }));
 }
 

@@ -6,14 +6,14 @@ import { RandomPicker } from "../random-picker.ts";
 import { generateSplitBrain } from "../scenarios.ts";
 import {
   CALL_TIMEOUT_CHOICES_MS,
-  generateCallsWithMixedDeadlines,
   generateCallsWithTimeouts,
   generateCircularCalls,
+  generateFastAndTimedOutCalls,
 } from "./generate-calls.ts";
 import { generateEdgeCaseOperations } from "./generate-edge-cases.ts";
 import {
   generateRemoteNameTransfer,
-  generateReregistrations,
+  generateRepeatedNameRegistrations,
   generateScriptedScenario,
 } from "./scenarios.ts";
 
@@ -30,7 +30,7 @@ const SMALL_FRAME_LIMITS_BYTES = [4_096, 16_384, 65_536] as const;
  * The longest gap between two changes of a name's holder. Chosen so that some requests overlap and others complete
  * first.
  */
-const MAX_OWNER_CHANGE_INTERVAL_MS = 300;
+const MAX_NAME_HANDOVER_GAP_MS = 300;
 
 /**
  * Generates a plan for real nodes. It extends the machine tier's plan for the same seed. This tier runs a hundred times
@@ -46,16 +46,20 @@ export function generateFullNodeTestPlan(seed: string): TestPlan {
   const longPause = mayPartition ? generateLongNodePause(pickerFor("sleeper"), plan) : undefined;
   const split =
     mayPartition && longPause === undefined ? generateSplitBrain(pickerFor("split"), plan) : longPause;
-  const reregistrations = generateReregistrations(pickerFor("again"), plan, split?.operations ?? []);
+  const reregistrations = generateRepeatedNameRegistrations(
+    pickerFor("again"),
+    plan,
+    split?.operations ?? [],
+  );
   const presences = generatePresenceOperations(pickerFor("presences"), plan);
   const holderChanges = generateNameOwnerChanges(pickerFor("relays"), plan, plan.faults);
   const pubSub = generatePubSubOperations(pickerFor("talks"), plan);
   const timedCalls = generateCallsWithTimeouts(pickerFor("asks"), plan);
   const bulk = generateLargeMetadataWrites(pickerFor("bulk"), plan);
-  const fragmentLoss = generateFragmentLoss(pickerFor("torn"), plan);
+  const fragmentLoss = generateMessageFragmentLoss(pickerFor("torn"), plan);
   const rare = generateRareOperations(pickerFor("rare"), plan);
   const extraWatchers = generateExtraWatchers(pickerFor("onlookers"), plan);
-  const updateRace = generateConcurrentUpdates(pickerFor("tally"), plan);
+  const updateRace = generateConcurrentMetadataUpdates(pickerFor("tally"), plan);
   const secondNamespaceOperations = generateNamespacedOperations(pickerFor("asides"), plan);
   const lossyWrites = generateWritesOnLossyLink(pickerFor("unheard"), plan);
   const joinThenSend = generateGroupJoinThenSend(pickerFor("news"), plan);
@@ -66,27 +70,13 @@ export function generateFullNodeTestPlan(seed: string): TestPlan {
   // Only one of these two workloads per plan, so that other calls are not blocked for too long.
   const busyCalls = busy.trueWithProbability(0.5)
     ? generateCircularCalls(busy, plan)
-    : generateCallsWithMixedDeadlines(busy, plan);
+    : generateFastAndTimedOutCalls(busy, plan);
   const added = [
     ...[...(split?.operations ?? []), ...reregistrations, ...holderChanges, ...presences, ...pubSub],
-    ...[
-      ...timedCalls,
-      ...bulk.operations,
-      ...fragmentLoss.operations,
-      ...rare,
-      ...extraWatchers,
-      ...updateRace,
-      ...secondNamespaceOperations,
-      ...lossyWrites,
-    ],
-    ...[
-      ...joinThenSend,
-      ...outage.operations,
-      ...thirdPartyTransfer,
-      ...busyCalls,
-      ...scenario.operations,
-      ...generateEdgeCaseOperations(random, plan),
-    ],
+    ...[...timedCalls, ...bulk.operations, ...fragmentLoss.operations, ...rare, ...extraWatchers],
+    ...[...updateRace, ...secondNamespaceOperations, ...lossyWrites, ...joinThenSend, ...outage.operations],
+    ...[...thirdPartyTransfer, ...busyCalls, ...scenario.operations],
+    ...generateEdgeCaseOperations(random, plan),
   ];
   const watchPicker = pickerFor("looks");
   const nodeIndexes = Array.from({ length: plan.nodes + 3 }, (_, index) => index);
@@ -205,7 +195,7 @@ function generateBusOutage(picker: RandomPicker, plan: TestPlan): Pick<TestPlan,
 }
 
 /** Several nodes update the metadata of one name concurrently, so most of the updates conflict. */
-function generateConcurrentUpdates(
+function generateConcurrentMetadataUpdates(
   picker: RandomPicker,
   { nodes, processes, restAtMs }: TestPlan,
 ): PlannedOperation[] {
@@ -355,7 +345,7 @@ function generateLargeMetadataWrites(
 }
 
 /** Splits a large message into small frames and drops some of them, so that the whole message must be resent. */
-function generateFragmentLoss(
+function generateMessageFragmentLoss(
   picker: RandomPicker,
   plan: TestPlan,
 ): Pick<TestPlan, "frameBytes" | "operations" | "faults"> {
@@ -444,7 +434,7 @@ function generateNameOwnerChanges(
   return Array.from({ length: picker.integerBetween(1, 3) }, (_, index) => {
     const at =
       faults.length > 0 && picker.trueWithProbability(0.5)
-        ? picker.pickOneOf(faults).atMs - MAX_OWNER_CHANGE_INTERVAL_MS
+        ? picker.pickOneOf(faults).atMs - MAX_NAME_HANDOVER_GAP_MS
         : undefined;
     const fromMs = at ?? picker.integerBetween(400, plan.restAtMs - 1_200);
     return generateNameHandoverChain(picker, plan, `relay ${index}`, Math.max(400, fromMs));
@@ -473,14 +463,14 @@ function generateNameHandoverChain(
     const sender = holder();
     operations.push({
       kind: "say",
-      atMs: atMs + picker.integerBetween(0, MAX_OWNER_CHANGE_INTERVAL_MS),
+      atMs: atMs + picker.integerBetween(0, MAX_NAME_HANDOVER_GAP_MS),
       node: sender.owner,
       process: sender.process,
       how,
       to: { name },
       times: picker.integerBetween(1, 4),
     });
-    atMs += picker.integerBetween(0, MAX_OWNER_CHANGE_INTERVAL_MS);
+    atMs += picker.integerBetween(0, MAX_NAME_HANDOVER_GAP_MS);
   }
   return operations.filter((operation) => operation.atMs <= restAtMs);
 }

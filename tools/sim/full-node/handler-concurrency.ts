@@ -7,7 +7,7 @@ interface HandlerConcurrencyState {
   readonly concurrencyLimit: number;
   runningHandlerCount: number;
   /** Since when the process has had capacity for another message. */
-  hasCapacitySinceMs: number;
+  handlerSlotFreeSinceMs: number;
 }
 
 /** Time for a new node to discover its peers. */
@@ -29,7 +29,7 @@ export class HandlerConcurrencyChecker {
     this.#concurrencyStateByPid.set(pid, {
       concurrencyLimit,
       runningHandlerCount: 0,
-      hasCapacitySinceMs: this.#runRecorder.cluster.nowMs,
+      handlerSlotFreeSinceMs: this.#runRecorder.cluster.nowMs,
     });
   }
 
@@ -60,7 +60,7 @@ export class HandlerConcurrencyChecker {
     const slots = this.#concurrencyStateByPid.get(pid);
     if (slots === undefined) return;
     if (slots.runningHandlerCount >= slots.concurrencyLimit)
-      slots.hasCapacitySinceMs = this.#runRecorder.cluster.nowMs;
+      slots.handlerSlotFreeSinceMs = this.#runRecorder.cluster.nowMs;
     slots.runningHandlerCount -= 1;
   }
 
@@ -72,14 +72,14 @@ export class HandlerConcurrencyChecker {
     if (to === undefined || slots === undefined) return;
     const { plan, cluster } = record;
     const maxDeliveryMs = from === to ? 2 * plan.turnMs[1] + 1 : record.maxMessageDeliveryMs;
-    if (cluster.nowMs <= Math.max(sentAtMs, slots.hasCapacitySinceMs) + maxDeliveryMs) return;
+    if (cluster.nowMs <= Math.max(sentAtMs, slots.handlerSlotFreeSinceMs) + maxDeliveryMs) return;
     // Messages may be late while two nodes are still discovering each other.
     if (sentAtMs < Math.max(from.startedAtMs, to.startedAtMs) + MAX_PEER_DISCOVERY_MS) return;
     const sinceMs = from === to ? sentAtMs : sentAtMs - FAULT_RECOVERY_PERIOD_MS;
     if (record.wasAffectedByFault(sinceMs, cluster.nowMs, [from.name, to.name])) return;
     record.reportViolation(
       "a message does not wait while a handler slot is free",
-      `${what} of ${sentAtMs.toFixed(1)} ms, for ${pid}, which had room from ${slots.hasCapacitySinceMs.toFixed(1)} ms on`,
+      `${what} of ${sentAtMs.toFixed(1)} ms, for ${pid}, which had room from ${slots.handlerSlotFreeSinceMs.toFixed(1)} ms on`,
     );
   }
 }

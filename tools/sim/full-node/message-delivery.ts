@@ -1,25 +1,25 @@
 import type { ClusterNode } from "../../../src/api/cluster-node.ts";
 import { type NodeId, nameOfNode, nodeOfPid, type Pid } from "../../../src/kernel/ids.ts";
-import { MAX_FAILURE_DETECTION_MS, peerRediscoveryDeadlineMs } from "../time-bounds.ts";
+import { MAX_FAILURE_DETECTION_MS, maxTimeToRediscoverNodeMs } from "../time-bounds.ts";
 import { isNumberedMessage, type NumberedMessage } from "./numbered-message.ts";
 import type { SimulationRecorder } from "./simulation-recorder.ts";
 
 interface SentMessage {
   readonly receiverPid: Pid;
   readonly sequenceNumber: number;
-  readonly atMs: number;
+  readonly sentAtMs: number;
   /** The group that the message was published to, if any. */
-  readonly group: string | undefined;
+  readonly publishedToGroup: string | undefined;
 }
 
 /** A message that had been flushed to the bus when its sender's node crashed. */
-interface FlushedMessage extends SentMessage {
+interface MessageSentBeforeCrash extends SentMessage {
   readonly senderPid: Pid;
   readonly senderCrashedAtMs: number;
 }
 
 /** Messages may be lost for this long after a node starts, or before a receiver leaves or crashes. */
-const MESSAGE_LOSS_WINDOW_MS = 2_000;
+const TOLERATED_MESSAGE_LOSS_PERIOD_MS = 2_000;
 
 /** Checks that messages between two processes arrive in order and at most once, and are lost only during faults. */
 export class MessageDeliveryChecker {
@@ -28,13 +28,13 @@ export class MessageDeliveryChecker {
   readonly #lastSentSequenceByPid = new Map<Pid, number>();
   readonly #lastReceivedSequenceNumbers = new Map<string, number>();
   readonly #deliveredMessages = new Set<string>();
-  readonly #forbiddenDeliveries = new Set<string>();
+  readonly #messagesThatMustNotArrive = new Set<string>();
   /** When each process last left each group. */
   readonly #groupLeaveTimesMs = new Map<string, number>();
   readonly #sentMessages = new Map<Pid, SentMessage[]>();
   /** The groups that the sender was in when it sent each message. */
-  readonly #groupsOfSenderAtSend = new Map<string, readonly string[]>();
-  readonly #messagesFlushedBeforeCrash: FlushedMessage[] = [];
+  readonly #senderGroupsByMessage = new Map<string, readonly string[]>();
+  readonly #messagesFlushedBeforeCrash: MessageSentBeforeCrash[] = [];
 
   constructor(record: SimulationRecorder, isRunning: (pid: Pid) => boolean) {
     this.#runRecorder = record;
@@ -50,7 +50,7 @@ export class MessageDeliveryChecker {
 
   /** Records the sender's groups just before it sends a message. */
   recordGroupsOfSender({ from, number }: NumberedMessage, groups: readonly string[]): void {
-    this.#groupsOfSenderAtSend.set(`${from} ${number}`, groups);
+    this.#senderGroupsByMessage.set(`${from} ${number}`, groups);
   }
 
   /**
@@ -62,7 +62,7 @@ export class MessageDeliveryChecker {
     const names = [nodeOfPid(from), node.id].map(nameOfNode);
     if (!this.#isProcessRunning(from) || this.mayHaveBeenLost(nodeOfPid(from), node.id, nowMs)) return;
     if (this.#runRecorder.wasAffectedByFault(nowMs - MAX_FAILURE_DETECTION_MS, nowMs, names)) return;
-    for (const group of this.#groupsOfSenderAtSend.get(`${from} ${number}`) ?? []) {
+    for (const group of this.#senderGroupsByMessage.get(`${from} ${number}`) ?? []) {
       if (this.#groupLeaveTimesMs.has(`${group} ${from}`)) continue;
       if (!node.groups.groupsOf(from).includes(group))
         this.#runRecorder.reportViolation(
@@ -73,10 +73,15 @@ export class MessageDeliveryChecker {
   }
 
   /** Records that a sent message must reach this process. */
-  expectDelivery({ from, number }: NumberedMessage, receiverPid: Pid, group?: string): void {
+  expectDelivery({ from, number }: NumberedMessage, receiverPid: Pid, publishedToGroup?: string): void {
     const sent = this.#sentMessages.get(from) ?? [];
     this.#sentMessages.set(from, sent);
-    sent.push({ receiverPid, sequenceNumber: number, atMs: this.#runRecorder.cluster.nowMs, group });
+    sent.push({
+      receiverPid,
+      sequenceNumber: number,
+      sentAtMs: this.#runRecorder.cluster.nowMs,
+      publishedToGroup,
+    });
   }
 
   wasDelivered({ from, number }: NumberedMessage, to: Pid): boolean {
@@ -85,7 +90,7 @@ export class MessageDeliveryChecker {
 
   /** Records that a published message must not reach this process. */
   expectNotDelivered({ from, number }: NumberedMessage, to: Pid): void {
-    this.#forbiddenDeliveries.add(`${from} ${to} ${number}`);
+    this.#messagesThatMustNotArrive.add(`${from} ${to} ${number}`);
   }
 
   /** Records that a member left a group. Group messages in flight to it may be dropped. */
@@ -106,7 +111,7 @@ export class MessageDeliveryChecker {
     this.checkMessageOrder(message, to, false);
     const key = `${from} ${to} ${number}`;
     this.#deliveredMessages.add(key);
-    if (this.#forbiddenDeliveries.has(key))
+    if (this.#messagesThatMustNotArrive.has(key))
       record.reportViolation("an excluded member receives nothing", `${number} of ${from}, to ${to}`);
     return message;
   }
@@ -138,8 +143,8 @@ export class MessageDeliveryChecker {
     return (
       sender.state !== "running" ||
       record.brokerFailsDuringDelivery(atMs) ||
-      atMs < sender.startedAtMs + MESSAGE_LOSS_WINDOW_MS ||
-      atMs < receiver.startedAtMs + MESSAGE_LOSS_WINDOW_MS ||
+      atMs < sender.startedAtMs + TOLERATED_MESSAGE_LOSS_PERIOD_MS ||
+      atMs < receiver.startedAtMs + TOLERATED_MESSAGE_LOSS_PERIOD_MS ||
       record.wasAffectedByFault(
         atMs - MAX_FAILURE_DETECTION_MS,
         atMs + MAX_FAILURE_DETECTION_MS,
@@ -157,14 +162,16 @@ export class MessageDeliveryChecker {
   expectDeliveryAfterCrash(node: NodeId): () => void {
     const messages = [...this.#sentMessages].flatMap(([from, sent]) =>
       nodeOfPid(from) === node
-        ? sent.filter(({ group }) => group === undefined).map((each) => ({ ...each, senderPid: from }))
+        ? sent
+            .filter(({ publishedToGroup }) => publishedToGroup === undefined)
+            .map((each) => ({ ...each, senderPid: from }))
         : [],
     );
     return () => {
       const senderCrashedAtMs = this.#runRecorder.cluster.nowMs;
       for (const each of messages) {
         const to = nodeOfPid(each.receiverPid);
-        if (!this.mayHaveBeenLost(node, to, each.atMs) && !this.#wasSenderReplaced(node, to))
+        if (!this.mayHaveBeenLost(node, to, each.sentAtMs) && !this.#wasSenderReplacedByDuplicate(node, to))
           this.#messagesFlushedBeforeCrash.push({ ...each, senderCrashedAtMs });
       }
     };
@@ -174,10 +181,10 @@ export class MessageDeliveryChecker {
    * True if the receiver replaced the sender with a duplicate node of the same name, and has not yet rediscovered it.
    * The receiver ignores the sender's messages until a new handshake, so they are lost if the sender crashes first.
    */
-  #wasSenderReplaced(from: NodeId, to: NodeId): boolean {
+  #wasSenderReplacedByDuplicate(from: NodeId, to: NodeId): boolean {
     const { nodesById, duplicateNodeStopTimesMs, plan, cluster } = this.#runRecorder;
     const endedAtMs = duplicateNodeStopTimesMs.get(from);
-    if (endedAtMs === undefined || cluster.nowMs > endedAtMs + peerRediscoveryDeadlineMs(plan)) return false;
+    if (endedAtMs === undefined || cluster.nowMs > endedAtMs + maxTimeToRediscoverNodeMs(plan)) return false;
     const known = nodesById.get(to)?.node?.nodes() ?? [];
     return !known.some(({ id }) => id === from);
   }
@@ -190,12 +197,12 @@ export class MessageDeliveryChecker {
   }
 
   #checkDeliveredDespiteCrash({
-    atMs,
+    sentAtMs,
     senderCrashedAtMs,
     senderPid,
     sequenceNumber,
     receiverPid,
-  }: FlushedMessage): void {
+  }: MessageSentBeforeCrash): void {
     if (
       this.#deliveredMessages.has(`${senderPid} ${receiverPid} ${sequenceNumber}`) ||
       !this.#isProcessRunning(receiverPid)
@@ -203,28 +210,29 @@ export class MessageDeliveryChecker {
       return;
     const record = this.#runRecorder;
     if (
-      !record.wasAffectedByFault(senderCrashedAtMs, senderCrashedAtMs + MESSAGE_LOSS_WINDOW_MS, [
+      !record.wasAffectedByFault(senderCrashedAtMs, senderCrashedAtMs + TOLERATED_MESSAGE_LOSS_PERIOD_MS, [
         nameOfNode(nodeOfPid(receiverPid)),
       ])
     )
       record.reportViolation(
         "a flushed message survives its node's crash",
-        `${sequenceNumber} of ${senderPid} to ${receiverPid}, sent at ${atMs.toFixed(1)} ms`,
+        `${sequenceNumber} of ${senderPid} to ${receiverPid}, sent at ${sentAtMs.toFixed(1)} ms`,
       );
   }
 
-  #checkDelivered(from: Pid, { receiverPid, sequenceNumber, atMs, group }: SentMessage): void {
+  #checkDelivered(from: Pid, { receiverPid, sequenceNumber, sentAtMs, publishedToGroup }: SentMessage): void {
     if (this.#deliveredMessages.has(`${from} ${receiverPid} ${sequenceNumber}`)) return;
     const record = this.#runRecorder;
     const mayBeLost =
       !this.#isProcessRunning(receiverPid) ||
-      (this.#groupLeaveTimesMs.get(`${group} ${receiverPid}`) ?? -1) >= atMs - MESSAGE_LOSS_WINDOW_MS ||
-      this.mayHaveBeenLost(nodeOfPid(from), nodeOfPid(receiverPid), atMs);
+      (this.#groupLeaveTimesMs.get(`${publishedToGroup} ${receiverPid}`) ?? -1) >=
+        sentAtMs - TOLERATED_MESSAGE_LOSS_PERIOD_MS ||
+      this.mayHaveBeenLost(nodeOfPid(from), nodeOfPid(receiverPid), sentAtMs);
     if (mayBeLost) record.recordCoverage("a fault loses a message");
     else
       record.reportViolation(
         "no message is lost without faults",
-        `${sequenceNumber} of ${from} to ${receiverPid}, sent at ${atMs.toFixed(1)} ms by ${nameOfNode(nodeOfPid(from))}`,
+        `${sequenceNumber} of ${from} to ${receiverPid}, sent at ${sentAtMs.toFixed(1)} ms by ${nameOfNode(nodeOfPid(from))}`,
       );
   }
 }

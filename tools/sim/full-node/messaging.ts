@@ -3,7 +3,7 @@ import { nodeOfPid, type Pid } from "../../../src/kernel/ids.ts";
 import type { PlannedOperation } from "../plan.ts";
 import type { NumberedMessage } from "./numbered-message.ts";
 import type { SimulationRecorder } from "./simulation-recorder.ts";
-import { shouldHandlerThrow, type TestApp } from "./test-app.ts";
+import { shouldHandlerThrowOnMessage, type TestApp } from "./test-app.ts";
 import type { TestAppRunner } from "./test-app-runner.ts";
 
 type OperationOfKind<K extends PlannedOperation["kind"]> = Extract<PlannedOperation, { kind: K }>;
@@ -43,7 +43,7 @@ export class MessagingOperationRunner {
       node.call(address, numbered, { from }),
       {
         result: (value) => {
-          if (value !== numbered.number || shouldHandlerThrow(numbered.number))
+          if (value !== numbered.number || shouldHandlerThrowOnMessage(numbered.number))
             this.#runRecorder.reportViolation(
               "a call returns its handler's result",
               `${numbered.number}: ${value}`,
@@ -51,7 +51,7 @@ export class MessagingOperationRunner {
           this.#runRecorder.recordCoverage("a call is answered");
         },
         error: ({ code, message }) => {
-          if (code === "CALL_FAILED" && !shouldHandlerThrow(numbered.number))
+          if (code === "CALL_FAILED" && !shouldHandlerThrowOnMessage(numbered.number))
             this.#runRecorder.reportViolation(
               "a call fails only if its handler throws",
               `${numbered.number}: ${message}`,
@@ -114,7 +114,11 @@ export class MessagingOperationRunner {
               "a multicall has an outcome per target",
               `${outcomes.join()} of ${members.join()}`,
             );
-          if (replies.some(({ value }) => value !== numbered.number || shouldHandlerThrow(numbered.number)))
+          if (
+            replies.some(
+              ({ value }) => value !== numbered.number || shouldHandlerThrowOnMessage(numbered.number),
+            )
+          )
             this.#runRecorder.reportViolation(
               "a call returns its handler's result",
               `${numbered.number} in ${group}`,
@@ -162,7 +166,7 @@ export class MessagingOperationRunner {
             const mayFail =
               (timeout instanceof TimeoutError &&
                 this.#testApps.callTimeoutChecker.wasCalleeBusy(pid, nowMs, timeout.timeoutMs)) ||
-              shouldHandlerThrow(numbered.number) ||
+              shouldHandlerThrowOnMessage(numbered.number) ||
               !this.#testApps.isProcessRunning(pid) ||
               delivery.mayHaveBeenLost(node.id, nodeOfPid(pid), nowMs) ||
               // A reply is lost while the caller is disconnected.

@@ -10,7 +10,7 @@ export class MetadataUpdateChecker {
   readonly #runRecorder: SimulationRecorder;
   /** The acknowledged updates of the name that all nodes update. */
   readonly #acknowledgedUpdates: { readonly number: number; readonly holder: Pid }[] = [];
-  #lastUpdateNumber = 0;
+  #startedUpdateCount = 0;
 
   constructor(record: SimulationRecorder) {
     this.#runRecorder = record;
@@ -21,8 +21,8 @@ export class MetadataUpdateChecker {
     names: Names,
     name: string,
   ): readonly [Promise<Registration>, { readonly result: (registration: Registration) => void }] {
-    this.#lastUpdateNumber += 1;
-    const number = this.#lastUpdateNumber;
+    this.#startedUpdateCount += 1;
+    const number = this.#startedUpdateCount;
     const result = ({ meta, pid }: Registration): void => {
       if (name !== CONCURRENTLY_UPDATED_NAME) return;
       this.#acknowledgedUpdates.push({ number, holder: pid });

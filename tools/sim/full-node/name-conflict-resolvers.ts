@@ -17,8 +17,8 @@ const FALSY_METADATA_VALUES = [0, "", false, null] as const;
 
 interface ConflictResolverCall {
   readonly simulatedNode: NodeInstance;
-  readonly atMs: number;
-  readonly winner: Pid | undefined;
+  readonly calledAtMs: number;
+  readonly winningPid: Pid | undefined;
 }
 
 /** Provides the name clash resolvers, which behave as the plan specifies, and checks how the nodes call them. */
@@ -27,13 +27,13 @@ export class ConflictResolverChecker {
   readonly #random: Random;
   readonly #isProcessRunning: (pid: Pid) => boolean;
   readonly #conflictingPids = new Set<Pid>();
-  readonly #lastResolverCalls = new Map<string, ConflictResolverCall>();
+  readonly #lastResolverCallByConflict = new Map<string, ConflictResolverCall>();
   /**
    * The IDs of the resolvers that each registration may have, by name and pid. Undefined means the node's default
    * resolver.
    */
-  readonly #expectedResolverIds = new Map<string, Set<number | undefined>>();
-  #resolverCount = 0;
+  readonly #allowedResolverIdsByRegistration = new Map<string, Set<number | undefined>>();
+  #nameRequestCount = 0;
   #resolvedConflictCount = 0;
   /** The winner and metadata of the last verdict on each name. */
   readonly #lastWinnerByName = new Map<
@@ -77,19 +77,19 @@ export class ConflictResolverChecker {
     pid: Pid,
     how: "register" | "takeover" | "transfer",
   ): { readonly resolve: Resolver | undefined; readonly onGranted: () => void } {
-    this.#resolverCount += 1;
+    this.#nameRequestCount += 1;
     const mayChoose = how !== "transfer" && nodeOfPid(pid) === member.node?.id;
-    const isPerName = mayChoose && this.#resolverCount % 2 === 0;
-    const resolverId = isPerName ? this.#resolverCount : undefined;
+    const isPerName = mayChoose && this.#nameRequestCount % 2 === 0;
+    const resolverId = isPerName ? this.#nameRequestCount : undefined;
     const key = `${name} ${pid}`;
-    const allowedResolvers = new Set(this.#expectedResolverIds.get(key)).add(resolverId);
-    this.#expectedResolverIds.set(key, allowedResolvers);
+    const allowedResolvers = new Set(this.#allowedResolverIdsByRegistration.get(key)).add(resolverId);
+    this.#allowedResolverIdsByRegistration.set(key, allowedResolvers);
     return {
       resolve: isPerName ? this.createResolver(() => member, resolverId) : undefined,
       // From now on only this resolver is valid, unless another request for the name was made in the meantime.
       onGranted: () => {
-        if (isPerName && this.#expectedResolverIds.get(key) === allowedResolvers)
-          this.#expectedResolverIds.set(key, new Set([resolverId]));
+        if (isPerName && this.#allowedResolverIdsByRegistration.get(key) === allowedResolvers)
+          this.#allowedResolverIdsByRegistration.set(key, new Set([resolverId]));
       },
     };
   }
@@ -191,7 +191,8 @@ export class ConflictResolverChecker {
   ): void {
     const [oldest] = contenders;
     if (oldest === undefined || scope !== DEFAULT_SCOPE) return;
-    const allowedResolvers = this.#expectedResolverIds.get(`${name} ${oldest.pid}`) ?? new Set([undefined]);
+    const allowedResolvers =
+      this.#allowedResolverIdsByRegistration.get(`${name} ${oldest.pid}`) ?? new Set([undefined]);
     if (resolverId !== undefined) this.#runRecorder.recordCoverage("a name has a resolver of its own");
     if (!allowedResolvers.has(resolverId) || nodeOfPid(oldest.pid) !== node?.id)
       this.#runRecorder.reportViolation(
@@ -200,7 +201,7 @@ export class ConflictResolverChecker {
       );
   }
 
-  #recordResolverCall(simulatedNode: NodeInstance, clash: Clash, winner: Pid | undefined): void {
+  #recordResolverCall(simulatedNode: NodeInstance, clash: Clash, winningPid: Pid | undefined): void {
     const record = this.#runRecorder;
     const { nowMs } = record.cluster;
     const pids = clash.contenders.map(({ pid }) => pid);
@@ -213,20 +214,20 @@ export class ConflictResolverChecker {
     if (pids.length < 2)
       record.reportViolation("a clash has two contenders", `${clash.name}: ${pids.join()}`);
     const key = `${clash.name} in ${clash.scope}: ${clash.contenders.map(({ pid, registeredAt }) => pid + registeredAt).join()}`;
-    const previous = this.#lastResolverCalls.get(key);
-    this.#lastResolverCalls.set(key, { simulatedNode, atMs: nowMs, winner });
+    const previous = this.#lastResolverCallByConflict.get(key);
+    this.#lastResolverCallByConflict.set(key, { simulatedNode, calledAtMs: nowMs, winningPid });
     if (previous === undefined) return;
     const isJustified =
       previous.simulatedNode.state !== "running" ||
-      previous.winner === undefined ||
-      !this.#isProcessRunning(previous.winner) ||
-      record.wasAffectedByFault(previous.atMs, nowMs);
+      previous.winningPid === undefined ||
+      !this.#isProcessRunning(previous.winningPid) ||
+      record.wasAffectedByFault(previous.calledAtMs, nowMs);
     // This coverage point is too rare to require in 1,000 runs.
     if (isJustified) record.recordCoverage("a clash is resolved again for a valid reason");
     else
       record.reportViolation(
         "a clash is resolved once",
-        `${key}: at ${previous.atMs.toFixed(1)} ms, and again`,
+        `${key}: at ${previous.calledAtMs.toFixed(1)} ms, and again`,
       );
   }
 }

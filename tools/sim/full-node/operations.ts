@@ -31,11 +31,11 @@ export class OperationRunner {
   readonly #watchersChecker: ConcurrentWatchersChecker;
   readonly #namespaceRunner: NamespacedOperationRunner;
   readonly #metadataUpdateChecker: MetadataUpdateChecker;
-  readonly #workerChecker: OverloadedWorkerChecker;
+  readonly #overloadedWorkerChecker: OverloadedWorkerChecker;
   readonly #presenceChecker: PresenceChecker;
   readonly #lockChecker: DistributedLockChecker;
   /** The kinds of requests that were made for a name. */
-  readonly #requestKindsByName = new Map<string, Set<string>>();
+  readonly #registryRequestKindsByName = new Map<string, Set<string>>();
 
   constructor(record: SimulationRecorder, programs: TestAppRunner) {
     this.#runRecorder = record;
@@ -49,7 +49,7 @@ export class OperationRunner {
     this.#metadataUpdateChecker = new MetadataUpdateChecker(record);
     this.#lockChecker = new DistributedLockChecker(record, programs);
     this.#presenceChecker = new PresenceChecker(record, programs);
-    this.#workerChecker = new OverloadedWorkerChecker(record, programs, this.#monitorChecker);
+    this.#overloadedWorkerChecker = new OverloadedWorkerChecker(record, programs, this.#monitorChecker);
   }
 
   run(operation: PlannedOperation): void {
@@ -144,7 +144,7 @@ export class OperationRunner {
           exceedResourceLimits(this.#runRecorder, program);
         return;
       case "work":
-        this.#workerChecker.startWorker(program, operation);
+        this.#overloadedWorkerChecker.startWorker(program, operation);
         return;
       case "claim":
         this.#lockChecker.requestLock(program, operation);
@@ -185,7 +185,7 @@ export class OperationRunner {
     this.#watchersChecker.checkAtEndOfRun(this.#testApps.runningApps);
     for (const { filteredWatchChecker } of this.#testApps.runningApps) filteredWatchChecker.checkAtEndOfRun();
     this.#metadataUpdateChecker.checkAtEndOfRun(this.#testApps.runningApps);
-    this.#workerChecker.checkAtEndOfRun();
+    this.#overloadedWorkerChecker.checkAtEndOfRun();
     this.#lockChecker.checkAtEndOfRun();
   }
 
@@ -197,7 +197,7 @@ export class OperationRunner {
     const { kind, name } = operation;
     const { names } = node;
     const what = `${kind} ${name}`;
-    this.#recordRequestKind(name, kind);
+    this.#recordRegistryRequestKind(name, kind);
     if (kind === "unregister") {
       const { of } = operation;
       const only = of && this.#testApps.appAtNodeIndex(of.owner)?.processes[of.process]?.pid;
@@ -235,7 +235,7 @@ export class OperationRunner {
       this.#runRecorder.recordCoverage(`done: ${kind}`);
       if (nodeOfPid(pid) !== node.id) {
         this.#runRecorder.recordCoverage(`${kind} for a process of another node`);
-        this.#writeVisibilityChecker.recordRemoteRegistration(simulatedNode, registration);
+        this.#writeVisibilityChecker.recordRegistrationOfRemoteProcess(simulatedNode, registration);
       }
       // The name may have been granted while its node was stopping.
       if (simulatedNode.state !== "running") return;
@@ -244,7 +244,7 @@ export class OperationRunner {
       const seen = names.whereis(name)?.pid;
       if (
         this.#runRecorder.isNetworkLossless &&
-        this.#wasNameOnlyRegistered(name) &&
+        this.#hadOnlyRegisterRequests(name) &&
         seen !== undefined &&
         seen !== pid
       )
@@ -321,13 +321,13 @@ export class OperationRunner {
     if (member !== undefined) node.groups.update(group, member.pid, () => meta);
   }
 
-  #recordRequestKind(name: string, kind: string): void {
-    const kinds = this.#requestKindsByName.get(name);
-    if (kinds === undefined) this.#requestKindsByName.set(name, new Set([kind]));
+  #recordRegistryRequestKind(name: string, kind: string): void {
+    const kinds = this.#registryRequestKindsByName.get(name);
+    if (kinds === undefined) this.#registryRequestKindsByName.set(name, new Set([kind]));
     else kinds.add(kind);
   }
 
-  #wasNameOnlyRegistered(name: string): boolean {
-    return [...(this.#requestKindsByName.get(name) ?? [])].every((kind) => kind === "register");
+  #hadOnlyRegisterRequests(name: string): boolean {
+    return [...(this.#registryRequestKindsByName.get(name) ?? [])].every((kind) => kind === "register");
   }
 }

@@ -24,11 +24,11 @@ const CONCURRENT_TASK_DURATION_MS = 150;
 interface OverloadedWorker {
   readonly plannedOperation: WorkerOverloadOperation;
   readonly process: Process;
-  readonly clientApp: TestApp;
-  readonly atMs: number;
+  readonly taskSendingApp: TestApp;
+  readonly spawnedAtMs: number;
   readonly id: string;
   /** The tasks sent to the worker. Task numbers start at 1. */
-  readonly tasks: WorkerTask[];
+  readonly sentTasks: WorkerTask[];
   /** The number of the last task that the worker started. */
   lastStartedTaskNumber: number;
   /** The worker has exited or is about to exit. */
@@ -56,12 +56,12 @@ export class OverloadedWorkerChecker {
     this.#monitorChecker = monitors;
   }
 
-  startWorker(clientApp: TestApp, plannedOperation: WorkerOverloadOperation): void {
+  startWorker(taskSendingApp: TestApp, plannedOperation: WorkerOverloadOperation): void {
     const host = this.#testApps.appAtNodeIndex(plannedOperation.owner);
     if (
       host === undefined ||
       host.simulatedNode.clock.isPaused ||
-      clientApp.processes[plannedOperation.process] === undefined
+      taskSendingApp.processes[plannedOperation.process] === undefined
     )
       return;
     const number = this.#overloadedWorkers.length;
@@ -74,17 +74,17 @@ export class OverloadedWorkerChecker {
       },
     );
     this.#testApps.concurrencyChecker.addProcess(process.pid, plannedOperation.concurrency ?? 1);
-    this.#testApps.trackExtraProcess(host, process);
+    this.#testApps.trackProcessUntilExit(host, process);
     this.#testApps.pubSubChecker.allowSilentMessageLoss(host.simulatedNode);
     const worker: OverloadedWorker = {
       ...{
         plannedOperation,
         process,
-        clientApp,
-        atMs: this.#runRecorder.cluster.nowMs,
+        taskSendingApp,
+        spawnedAtMs: this.#runRecorder.cluster.nowMs,
         id: `worker ${number}`,
       },
-      ...{ tasks: [], lastStartedTaskNumber: 0, isExiting: false },
+      ...{ sentTasks: [], lastStartedTaskNumber: 0, isExiting: false },
     };
     this.#overloadedWorkers.push(worker);
     host.node.groups.join("workers", process, { meta: number });
@@ -94,10 +94,14 @@ export class OverloadedWorkerChecker {
       host.node.names.register(worker.id, process),
     );
     for (const task of plannedOperation.tasks)
-      clientApp.simulatedNode.clock.after(task.afterMs, () => this.#sendTask(number, task));
-    clientApp.simulatedNode.clock.after(1, () => {
-      if (clientApp.simulatedNode.state === "running")
-        this.#monitorChecker.trackMonitor(clientApp, { pid: process.pid }, clientApp.node.monitor(process));
+      taskSendingApp.simulatedNode.clock.after(task.afterMs, () => this.#sendTask(number, task));
+    taskSendingApp.simulatedNode.clock.after(1, () => {
+      if (taskSendingApp.simulatedNode.state === "running")
+        this.#monitorChecker.trackMonitor(
+          taskSendingApp,
+          { pid: process.pid },
+          taskSendingApp.node.monitor(process),
+        );
     });
   }
 
@@ -114,26 +118,26 @@ export class OverloadedWorkerChecker {
 
   #sendTask(index: number, planned: WorkerOverloadOperation["tasks"][number]): void {
     const worker = this.#overloadedWorkers[index];
-    const from = worker?.clientApp.processes[worker.plannedOperation.process];
-    if (worker === undefined || from === undefined || worker.clientApp.simulatedNode.state !== "running")
+    const from = worker?.taskSendingApp.processes[worker.plannedOperation.process];
+    if (worker === undefined || from === undefined || worker.taskSendingApp.simulatedNode.state !== "running")
       return;
-    const { clientApp, process } = worker;
+    const { taskSendingApp, process } = worker;
     const { pid } = process;
     const task: WorkerTask = { ...planned, atMs: this.#runRecorder.cluster.nowMs };
     for (let count = 0; count < task.times; count += 1) {
-      const number = worker.tasks.push(task);
+      const number = worker.sentTasks.push(task);
       const taskMessage: TaskMessage = { worker: index, number };
       this.#runRecorder.recordTraceEvent(
-        clientApp.simulatedNode.name,
+        taskSendingApp.simulatedNode.name,
         `gives ${worker.id} ${number}: ${task.does}`,
         "input",
       );
-      if (task.how === "send") clientApp.node.send(pid, taskMessage, { from });
+      if (task.how === "send") taskSendingApp.node.send(pid, taskMessage, { from });
       else
         this.#testApps.promiseTracker.trackPromise(
-          clientApp.simulatedNode,
+          taskSendingApp.simulatedNode,
           `work ${number}`,
-          clientApp.node.call(pid, taskMessage, { from }),
+          taskSendingApp.node.call(pid, taskMessage, { from }),
           {
             result: (answer) => {
               if (answer !== number || task.does === "throw" || task.does === "exit")
@@ -162,7 +166,7 @@ export class OverloadedWorkerChecker {
     context: HandlerContext,
   ): Promise<number> {
     const worker = this.#overloadedWorkers[index];
-    const task = worker?.tasks[number - 1];
+    const task = worker?.sentTasks[number - 1];
     if (worker === undefined || task === undefined) throw new Error("nobody has said so");
     const { id, lastStartedTaskNumber, process } = worker;
     const { isCall, missed, self, signal } = context;
@@ -183,7 +187,7 @@ export class OverloadedWorkerChecker {
     this.#testApps.concurrencyChecker.checkMessageLatency(
       process.pid,
       `${number} of ${id}`,
-      worker.clientApp.simulatedNode,
+      worker.taskSendingApp.simulatedNode,
       task.atMs,
     );
     if (
@@ -217,8 +221,8 @@ export class OverloadedWorkerChecker {
 
   /** Checks that the error of a failed call matches its cause. */
   #checkTaskError(worker: OverloadedWorker, number: number, error: RollcallError): void {
-    const { tasks, id, isExiting, plannedOperation } = worker;
-    const does = tasks[number - 1]?.does;
+    const { sentTasks, id, isExiting, plannedOperation } = worker;
+    const does = sentTasks[number - 1]?.does;
     if (error instanceof CallFailedError) {
       const { cause } = error as { readonly cause?: Partial<Record<string, unknown>> };
       const hasExpectedCause =
@@ -230,14 +234,14 @@ export class OverloadedWorkerChecker {
       if (
         error.limit !== "mailbox" ||
         error.allowed !== plannedOperation.mailbox ||
-        tasks.length <= plannedOperation.mailbox
+        sentTasks.length <= plannedOperation.mailbox
       )
         this.#reportWrongTaskOutcome(worker, number, error.message);
     } else if (error instanceof NoSuchProcessError) {
       if (!isExiting && !this.#mayTaskHaveBeenLost(worker))
         this.#reportWrongTaskOutcome(worker, number, error.message);
     } else {
-      const sinceMs = tasks[number - 1]?.atMs;
+      const sinceMs = sentTasks[number - 1]?.atMs;
       const isLate = error instanceof TimeoutError && this.#wasClientAffectedByFault(worker, sinceMs);
       if (!isLate && !this.#mayTaskHaveBeenLost(worker, sinceMs))
         this.#reportWrongTaskOutcome(worker, number, error.message);
@@ -245,27 +249,33 @@ export class OverloadedWorkerChecker {
   }
 
   /** True if a fault affected the caller's node. A reply is lost while the caller is disconnected. */
-  #wasClientAffectedByFault({ clientApp, atMs }: OverloadedWorker, sinceMs = atMs): boolean {
+  #wasClientAffectedByFault(
+    { taskSendingApp, spawnedAtMs }: OverloadedWorker,
+    sinceMs = spawnedAtMs,
+  ): boolean {
     return this.#runRecorder.wasAffectedByFault(sinceMs, this.#runRecorder.cluster.nowMs, [
-      clientApp.simulatedNode.name,
+      taskSendingApp.simulatedNode.name,
     ]);
   }
 
-  #reportWrongTaskOutcome({ tasks, id }: OverloadedWorker, number: number, what: string): void {
+  #reportWrongTaskOutcome({ sentTasks, id }: OverloadedWorker, number: number, what: string): void {
     this.#runRecorder.reportViolation(
       "a call's outcome matches its handler's result",
-      `${number} of ${id}, ${tasks[number - 1]?.how} to ${tasks[number - 1]?.does}: ${what}`,
+      `${number} of ${id}, ${sentTasks[number - 1]?.how} to ${sentTasks[number - 1]?.does}: ${what}`,
     );
   }
 
   /** True if a fault could have lost or delayed a task since `sinceMs`, by default since the worker was spawned. */
-  #mayTaskHaveBeenLost({ clientApp, atMs, process }: OverloadedWorker, sinceMs = atMs): boolean {
-    const [here, there] = [clientApp.node.id, nodeOfPid(process.pid)];
+  #mayTaskHaveBeenLost(
+    { taskSendingApp, spawnedAtMs, process }: OverloadedWorker,
+    sinceMs = spawnedAtMs,
+  ): boolean {
+    const [here, there] = [taskSendingApp.node.id, nodeOfPid(process.pid)];
     if (here !== there) return this.#testApps.deliveryChecker.mayHaveBeenLost(here, there, sinceMs);
     const { cluster } = this.#runRecorder;
     return (
-      clientApp.simulatedNode.state !== "running" ||
-      this.#runRecorder.wasAffectedByFault(sinceMs, cluster.nowMs, [clientApp.simulatedNode.name])
+      taskSendingApp.simulatedNode.state !== "running" ||
+      this.#runRecorder.wasAffectedByFault(sinceMs, cluster.nowMs, [taskSendingApp.simulatedNode.name])
     );
   }
 }

@@ -3,7 +3,7 @@ import type { Pid } from "../../../src/kernel/ids.ts";
 import type { Process } from "../../../src/runtime/types.ts";
 import { findFirstMapDifference } from "../map-difference.ts";
 import type { PlannedOperation } from "../plan.ts";
-import { UNWATCHED_TOPIC } from "./generate-edge-cases.ts";
+import { PRESENCE_TOPIC_WITHOUT_WATCHERS } from "./generate-edge-cases.ts";
 import type { SimulationRecorder } from "./simulation-recorder.ts";
 import type { TestApp } from "./test-app.ts";
 import type { TestAppRunner } from "./test-app-runner.ts";
@@ -14,7 +14,7 @@ type PresenceOperation = Extract<PlannedOperation, { kind: "present" }>;
 /** The presence that a process last tracked under a key. */
 interface TrackedPresence {
   readonly meta: number;
-  readonly ref: string;
+  readonly presenceVersionId: string;
 }
 
 /** Runs presence operations, and checks that each process's presences match what it last tracked. */
@@ -78,13 +78,13 @@ export class PresenceChecker {
           : presence.update(process, topic, key, meta % 2 === 0 ? { meta } : change);
       if ((how === "track") !== (before === undefined))
         this.#reportPresenceMismatch(operation, process, "is done");
-      if (result.phx_ref === before?.ref || result.phx_ref_prev !== before?.ref)
+      if (result.phx_ref === before?.presenceVersionId || result.phx_ref_prev !== before?.presenceVersionId)
         this.#reportPresenceMismatch(
           operation,
           process,
-          `${result.phx_ref} after ${result.phx_ref_prev}, expected ${before?.ref}`,
+          `${result.phx_ref} after ${result.phx_ref_prev}, expected ${before?.presenceVersionId}`,
         );
-      keys.set(key, { meta, ref: result.phx_ref });
+      keys.set(key, { meta, presenceVersionId: result.phx_ref });
     } catch (error) {
       const isExpectedError =
         before === undefined ? error instanceof NotTrackedError : error instanceof AlreadyTrackedError;
@@ -103,7 +103,10 @@ export class PresenceChecker {
     const group = `presence:default:${topic}`;
     if (!node.groups.groupsOf(pid).includes(group))
       this.#testApps.deliveryChecker.recordGroupLeave(group, pid);
-    const expected = [...tracked].map(([key, { meta, ref }]): [string, string] => [ref, `${key} ${meta}`]);
+    const expected = [...tracked].map(([key, { meta, presenceVersionId }]): [string, string] => [
+      presenceVersionId,
+      `${key} ${meta}`,
+    ]);
     const found = presencesFromGroupMembers(node, topic, pid).map(([, entry]): [string, string] => {
       const [, key, ...json] = entry.split(" ");
       const { meta, phx_ref } = JSON.parse(json.join(" ")) as {
@@ -123,8 +126,10 @@ export class PresenceChecker {
   /** Checks `list()` for an unwatched topic. Its table is built on demand and cached, so it could become stale. */
   #checkUnwatchedTopicPresences({ simulatedNode, node, presence }: TestApp): void {
     if (simulatedNode.state !== "running") return;
-    const truth = new Map(presencesFromGroupMembers(node, UNWATCHED_TOPIC));
-    const listed = new Map(toPresenceEntries(UNWATCHED_TOPIC, presence.list(UNWATCHED_TOPIC)));
+    const truth = new Map(presencesFromGroupMembers(node, PRESENCE_TOPIC_WITHOUT_WATCHERS));
+    const listed = new Map(
+      toPresenceEntries(PRESENCE_TOPIC_WITHOUT_WATCHERS, presence.list(PRESENCE_TOPIC_WITHOUT_WATCHERS)),
+    );
     const differing = findFirstMapDifference(truth, listed);
     if (truth.size > 1) this.#runRecorder.recordCoverage("an unwatched topic is listed");
     if (differing !== undefined)

@@ -11,9 +11,9 @@ type OperationOfKind<K extends PlannedOperation["kind"]> = Extract<PlannedOperat
 type MonitorTarget = { readonly pid: Pid } | { readonly node: NodeId };
 
 interface TrackedMonitor {
-  readonly app: TestApp;
+  readonly monitoringApp: TestApp;
   readonly target: MonitorTarget;
-  readonly atMs: number;
+  readonly createdAtMs: number;
   /** True if the target's node was known when the monitor was created. A monitor on an unknown node fires at once. */
   readonly wasTargetNodeKnown: boolean;
   state: "open" | "fired" | "cancelled";
@@ -36,13 +36,13 @@ export class ProcessMonitorChecker {
   /** Checks that every monitor on a dead process or node has fired. */
   checkAtEndOfRun(): void {
     const open = new Map(this.#testApps.runningApps.map((program) => [program, 0]));
-    for (const { app, target, state } of this.#trackedMonitors) {
-      if (app.simulatedNode.state !== "running" || state !== "open") continue;
-      open.set(app, (open.get(app) ?? 0) + 1);
+    for (const { monitoringApp, target, state } of this.#trackedMonitors) {
+      if (monitoringApp.simulatedNode.state !== "running" || state !== "open") continue;
+      open.set(monitoringApp, (open.get(monitoringApp) ?? 0) + 1);
       if (this.#testApps.isMonitorTargetDead(target))
         this.#runRecorder.reportViolation(
           "every monitor fires",
-          `on ${formatMonitorTarget(target)}, of ${app.simulatedNode.name}`,
+          `on ${formatMonitorTarget(target)}, of ${monitoringApp.simulatedNode.name}`,
         );
     }
     for (const [{ node }, count] of open) {
@@ -81,20 +81,20 @@ export class ProcessMonitorChecker {
   }
 
   /** @param forMs cancel the monitor after this time, or never if 0 */
-  trackMonitor(app: TestApp, target: MonitorTarget, monitor: Monitor, forMs = 0): void {
+  trackMonitor(monitoringApp: TestApp, target: MonitorTarget, monitor: Monitor, forMs = 0): void {
     const node = "pid" in target ? nodeOfPid(target.pid) : target.node;
-    const wasTargetNodeKnown = app.node.nodes().some(({ id }) => id === node);
+    const wasTargetNodeKnown = monitoringApp.node.nodes().some(({ id }) => id === node);
     const watch: TrackedMonitor = {
-      app,
+      monitoringApp,
       target,
-      atMs: this.#runRecorder.cluster.nowMs,
+      createdAtMs: this.#runRecorder.cluster.nowMs,
       wasTargetNodeKnown,
       state: "open",
     };
     this.#trackedMonitors.push(watch);
     void monitor.down.then((down) => this.#onMonitorFired(watch, down));
     if (forMs === 0) return;
-    app.simulatedNode.clock.after(forMs, () => {
+    monitoringApp.simulatedNode.clock.after(forMs, () => {
       const wasOpen = watch.state === "open";
       const isCancelled = monitor.cancel();
       if (isCancelled && !wasOpen)
@@ -120,26 +120,26 @@ export class ProcessMonitorChecker {
 
   /** Checks a monitor's exit reason. It must be exact unless the process exited while the monitor was being set up. */
   #checkReportedExitReason(
-    { atMs, wasTargetNodeKnown, app }: TrackedMonitor,
+    { createdAtMs, wasTargetNodeKnown, monitoringApp }: TrackedMonitor,
     pid: Pid,
     { reason }: Down,
   ): void {
     const { nowMs } = this.#runRecorder.cluster;
     const endedAtMs = this.#testApps.processExitTimeMs(pid) ?? 0;
-    const { name } = app.simulatedNode;
+    const { name } = monitoringApp.simulatedNode;
     const names = [name, this.#runRecorder.nodesById.get(nodeOfPid(pid))?.name ?? ""];
     const mustBeExact =
       wasTargetNodeKnown &&
-      endedAtMs >= atMs + MAX_MONITOR_SETUP_MS &&
+      endedAtMs >= createdAtMs + MAX_MONITOR_SETUP_MS &&
       !this.#runRecorder.wasAffectedByFault(endedAtMs - MAX_FAILURE_DETECTION_MS, nowMs, names);
     this.#testApps.exitReasonChecker.checkReportedReason(name, pid, reason, mustBeExact);
   }
 
   #onMonitorFired(watch: TrackedMonitor, down: Down): void {
     const record = this.#runRecorder;
-    const { target, app } = watch;
+    const { target, monitoringApp } = watch;
     record.recordTraceEvent(
-      app.simulatedNode.name,
+      monitoringApp.simulatedNode.name,
       `down ${formatMonitorTarget(target)}: ${down.reason.kind}`,
     );
     if (watch.state !== "open")
@@ -150,18 +150,21 @@ export class ProcessMonitorChecker {
     watch.state = "fired";
     const node = "pid" in target ? nodeOfPid(target.pid) : target.node;
     // A stopping node must not fire monitors for its own processes. Return early, because its tables are closed.
-    if ("pid" in target && down.reason.kind === "shutdown" && node === app.node.id) {
+    if ("pid" in target && down.reason.kind === "shutdown" && node === monitoringApp.node.id) {
       record.reportViolation("a node's own stop fires none of its monitors", formatMonitorTarget(target));
       return;
     }
     if ("pid" in target) {
       const { pid } = target;
-      const scopes = [app.node, ...(app.secondNamespace === undefined ? [] : [app.secondNamespace])];
+      const scopes = [
+        monitoringApp.node,
+        ...(monitoringApp.secondNamespace === undefined ? [] : [monitoringApp.secondNamespace]),
+      ];
       const held = scopes.flatMap(({ names, groups }) => [...names.namesOf(pid), ...groups.groupsOf(pid)]);
       if (held.length > 0)
         record.reportViolation(
           "a process that is down has no names or groups",
-          `${held.join()} on ${app.simulatedNode.name}, ${formatMonitorTarget(target)}`,
+          `${held.join()} on ${monitoringApp.simulatedNode.name}, ${formatMonitorTarget(target)}`,
         );
     }
     if (down.node !== node || down.pid !== ("pid" in target ? target.pid : undefined))
@@ -173,7 +176,7 @@ export class ProcessMonitorChecker {
     if ("pid" in target) this.#checkReportedExitReason(watch, target.pid, down);
     if (this.#testApps.isMonitorTargetDead(target)) return;
     const { nowMs } = record.cluster;
-    const names = [app.simulatedNode.name, record.nodesById.get(node)?.name ?? ""];
+    const names = [monitoringApp.simulatedNode.name, record.nodesById.get(node)?.name ?? ""];
     const isPlausible =
       down.reason.kind === "nodeDown" || (down.reason.kind === "noSuchProcess" && !watch.wasTargetNodeKnown);
     if (!isPlausible || !record.wasAffectedByFault(nowMs - MAX_FAILURE_DETECTION_MS, nowMs, names))

@@ -6,7 +6,7 @@ import { PUBSUB_TOPICS } from "./generate.ts";
 import type { MessageDeliveryChecker } from "./message-delivery.ts";
 import type { NumberedMessage } from "./numbered-message.ts";
 import type { SimulationRecorder } from "./simulation-recorder.ts";
-import { shouldHandlerThrow, type TestApp } from "./test-app.ts";
+import { shouldHandlerThrowOnMessage, type TestApp } from "./test-app.ts";
 
 type OperationOfKind<K extends PlannedOperation["kind"]> = Extract<PlannedOperation, { kind: K }>;
 
@@ -22,9 +22,9 @@ interface TopicMessage extends NumberedMessage {
 
 interface SubscriptionPeriod {
   readonly topic: string;
-  readonly fromMs: number;
+  readonly subscribedAtMs: number;
   /** When the subscription was cancelled. It also ends when its process exits. */
-  untilMs: number | undefined;
+  unsubscribedAtMs: number | undefined;
 }
 
 /** A subscriber to topics: a process or a listener function. */
@@ -32,7 +32,7 @@ interface Subscriber {
   readonly id: string;
   readonly pid: Pid | undefined;
   readonly simulatedNode: NodeInstance;
-  readonly node: NodeId;
+  readonly nodeId: NodeId;
   readonly subscriptionPeriods: SubscriptionPeriod[];
   /** How often the subscriber received each message. */
   readonly receiveCountByMessage: Map<string, number>;
@@ -46,9 +46,9 @@ interface Subscriber {
 }
 
 interface OpenSubscription {
-  readonly operation: OperationOfKind<"subscribe">;
+  readonly plannedSubscribeOperation: OperationOfKind<"subscribe">;
   readonly subscriber: Subscriber;
-  readonly period: SubscriptionPeriod;
+  readonly subscribedTimeRange: SubscriptionPeriod;
   readonly subscription: Subscription;
   readonly abortController: AbortController;
 }
@@ -86,21 +86,21 @@ export class PubSubChecker {
     this.#isProcessRunning = isRunning;
   }
 
-  subscribe(program: TestApp, operation: OperationOfKind<"subscribe">): void {
+  subscribe(program: TestApp, plannedSubscribeOperation: OperationOfKind<"subscribe">): void {
     const { node, simulatedNode, pubSub, processes } = program;
-    const { as, topic } = operation;
-    const process = processes[operation.process];
+    const { as, topic } = plannedSubscribeOperation;
+    const process = processes[plannedSubscribeOperation.process];
     if (process === undefined || process.signal.aborted) return;
     const subscriber =
       as === "process"
         ? this.#subscriberOfProcess(process.pid, simulatedNode)
         : this.#addSubscriber(node.id, simulatedNode);
-    const period: SubscriptionPeriod = {
+    const subscribedTimeRange: SubscriptionPeriod = {
       topic,
-      fromMs: this.#runRecorder.cluster.nowMs,
-      untilMs: undefined,
+      subscribedAtMs: this.#runRecorder.cluster.nowMs,
+      unsubscribedAtMs: undefined,
     };
-    subscriber.subscriptionPeriods.push(period);
+    subscriber.subscriptionPeriods.push(subscribedTimeRange);
     const abortController = new AbortController();
     const { signal } = abortController;
     const subscription =
@@ -114,13 +114,19 @@ export class PubSubChecker {
                   "a listener receives the right topic",
                   `${context.topic}, not ${topic}`,
                 );
-              if (period.untilMs !== undefined)
+              if (subscribedTimeRange.unsubscribedAtMs !== undefined)
                 this.#runRecorder.reportViolation("an unsubscribed listener is not called", subscriber.id);
               return this.#simulateTopicListener(subscriber, as === "slow", message, context);
             },
             { signal, mailbox: as === "slow" ? SLOW_LISTENER_MAILBOX_SIZE : undefined },
           );
-    this.#openSubscriptions.push({ operation, subscriber, period, subscription, abortController });
+    this.#openSubscriptions.push({
+      plannedSubscribeOperation,
+      subscriber,
+      subscribedTimeRange,
+      subscription,
+      abortController,
+    });
     this.#runRecorder.recordTraceEvent(subscriber.id, `subscribes to ${topic}`, "input");
     this.#runRecorder.recordCoverage(`subscribes: ${as}`);
   }
@@ -128,17 +134,17 @@ export class PubSubChecker {
   /** Cancels the oldest subscription that matches the operation. */
   unsubscribe({ simulatedNode }: TestApp, { as, by, process, topic }: OperationOfKind<"unsubscribe">): void {
     const index = this.#openSubscriptions.findIndex(
-      ({ subscriber, operation }) =>
+      ({ subscriber, plannedSubscribeOperation }) =>
         subscriber.simulatedNode === simulatedNode &&
-        operation.as === as &&
-        operation.process === process &&
-        operation.topic === topic,
+        plannedSubscribeOperation.as === as &&
+        plannedSubscribeOperation.process === process &&
+        plannedSubscribeOperation.topic === topic,
     );
     const [open] = index < 0 ? [] : this.#openSubscriptions.splice(index, 1);
     if (open === undefined) return;
     if (by === "hand") open.subscription.unsubscribe();
     else open.abortController.abort();
-    open.period.untilMs = this.#runRecorder.cluster.nowMs;
+    open.subscribedTimeRange.unsubscribedAtMs = this.#runRecorder.cluster.nowMs;
     if (as === "slow") this.#nodesThatMayDropMessages.add(simulatedNode);
     this.#runRecorder.recordTraceEvent(open.subscriber.id, `unsubscribes from ${topic}`, "input");
     this.#runRecorder.recordCoverage(`unsubscribes: ${by}`);
@@ -161,7 +167,7 @@ export class PubSubChecker {
             (open) =>
               open.subscriber.simulatedNode === program.simulatedNode &&
               open.subscriber.pid === undefined &&
-              open.period.topic === topic,
+              open.subscribedTimeRange.topic === topic,
           )
         : undefined;
     const sent: TopicMessage = {
@@ -172,7 +178,7 @@ export class PubSubChecker {
       spared: spared?.subscriber.id,
     };
     if (spared !== undefined) this.#runRecorder.recordCoverage("a broadcast excludes a listener");
-    this.#sentBroadcasts.set(broadcastKeyOf(sent), { sent, atMs: this.#runRecorder.cluster.nowMs });
+    this.#sentBroadcasts.set(broadcastMessageId(sent), { sent, atMs: this.#runRecorder.cluster.nowMs });
     this.#runRecorder.recordTraceEvent(from.pid, `broadcasts ${sent.number} in ${topic} (${how})`, "input");
     this.#expectDelivery(program, sent);
     try {
@@ -213,7 +219,7 @@ export class PubSubChecker {
     else
       this.#runRecorder.reportViolation(
         INVARIANT_ONLY_SUBSCRIBERS_RECEIVE,
-        `${pid}: ${broadcastKeyOf(message)} of ${message.topic}`,
+        `${pid}: ${broadcastMessageId(message)} of ${message.topic}`,
       );
   }
 
@@ -255,7 +261,7 @@ export class PubSubChecker {
       await new Promise<void>((resolve) =>
         subscriber.simulatedNode.clock.after(SLOW_LISTENER_DELAY_MS, resolve),
       );
-    if (shouldHandlerThrow(message.number)) throw new Error("a listener that throws");
+    if (shouldHandlerThrowOnMessage(message.number)) throw new Error("a listener that throws");
   }
 
   #checkReceivedBroadcast(
@@ -265,7 +271,7 @@ export class PubSubChecker {
   ): void {
     const record = this.#runRecorder;
     const { nowMs } = record.cluster;
-    const key = broadcastKeyOf(sent);
+    const key = broadcastMessageId(sent);
     const what = `${key} in ${sent.topic}, to ${subscriber.id}`;
     record.recordTraceEvent(subscriber.id, `hears ${key} in ${sent.topic}`);
     subscriber.missedMessageCount += missed;
@@ -274,7 +280,7 @@ export class PubSubChecker {
     subscriber.receiveCountByMessage.set(key, times);
     const sentAtMs = this.#sentBroadcasts.get(key)?.atMs ?? nowMs;
     const allowed = subscriber.subscriptionPeriods.filter(
-      ({ topic, untilMs }) => topic === sent.topic && (untilMs ?? nowMs) >= sentAtMs,
+      ({ topic, unsubscribedAtMs }) => topic === sent.topic && (unsubscribedAtMs ?? nowMs) >= sentAtMs,
     ).length;
     if (allowed === 0) record.reportViolation(INVARIANT_ONLY_SUBSCRIBERS_RECEIVE, what);
     else if (times > allowed) record.reportViolation("a broadcast arrives once per subscription", what);
@@ -284,7 +290,7 @@ export class PubSubChecker {
       record.reportViolation("messages carry the right sender", `${what}, as of ${from}`);
     if (isExcludedFromBroadcast(subscriber, sent))
       record.reportViolation("a broadcast skips its excluded sender", what);
-    if (sent.only !== undefined && sent.only !== subscriber.node)
+    if (sent.only !== undefined && sent.only !== subscriber.nodeId)
       record.reportViolation("a broadcast reaches only its target node", `${what}, not ${sent.only}`);
   }
 
@@ -293,18 +299,18 @@ export class PubSubChecker {
    * messages can be delayed.
    */
   #checkMissedMessageCount(subscriber: Subscriber, current: TopicMessage): void {
-    if (nodeOfPid(current.from) !== subscriber.node) return;
+    if (nodeOfPid(current.from) !== subscriber.nodeId) return;
     let notReceived = 0;
     for (const [key, { sent }] of this.#sentBroadcasts) {
-      if (key === broadcastKeyOf(current)) break;
-      const isRecipient = sent.only === undefined || sent.only === subscriber.node;
+      if (key === broadcastMessageId(current)) break;
+      const isRecipient = sent.only === undefined || sent.only === subscriber.nodeId;
       if (sent.topic === current.topic && isRecipient && !subscriber.receiveCountByMessage.has(key))
         notReceived += 1;
     }
     if (subscriber.missedMessageCount > notReceived)
       this.#runRecorder.reportViolation(
         "missed messages are reported before later ones arrive",
-        `${subscriber.missedMessageCount} reported to ${subscriber.id} before ${broadcastKeyOf(current)}, of ${notReceived}`,
+        `${subscriber.missedMessageCount} reported to ${subscriber.id} before ${broadcastMessageId(current)}, of ${notReceived}`,
       );
   }
 
@@ -313,16 +319,18 @@ export class PubSubChecker {
     const atMs = this.#runRecorder.cluster.nowMs;
     const known = new Set(node.nodes().map(({ id }) => id));
     for (const subscriber of this.#topicSubscribers) {
-      if (!known.has(subscriber.node) || (sent.only !== undefined && sent.only !== subscriber.node)) continue;
+      if (!known.has(subscriber.nodeId) || (sent.only !== undefined && sent.only !== subscriber.nodeId))
+        continue;
       if (isExcludedFromBroadcast(subscriber, sent) || !this.#isSubscriberAlive(subscriber)) continue;
-      const sinceMs = subscriber.node === node.id ? atMs : atMs - MAX_SUBSCRIPTION_PROPAGATION_MS;
+      const sinceMs = subscriber.nodeId === node.id ? atMs : atMs - MAX_SUBSCRIPTION_PROPAGATION_MS;
       const names = [subscriber.simulatedNode.name, simulatedNode.name];
       const times = subscriber.subscriptionPeriods.filter(
-        ({ topic, fromMs, untilMs }) =>
+        ({ topic, subscribedAtMs, unsubscribedAtMs }) =>
           topic === sent.topic &&
-          untilMs === undefined &&
-          (subscriber.node === node.id ? fromMs : this.#runRecorder.earliestDeliveryTimeMs(fromMs, names)) <=
-            sinceMs,
+          unsubscribedAtMs === undefined &&
+          (subscriber.nodeId === node.id
+            ? subscribedAtMs
+            : this.#runRecorder.earliestDeliveryTimeMs(subscribedAtMs, names)) <= sinceMs,
       ).length;
       if (times > 0) subscriber.expectedDeliveries.push({ sent, times, atMs });
     }
@@ -332,17 +340,18 @@ export class PubSubChecker {
     const record = this.#runRecorder;
     const lost: string[] = [];
     for (const { sent, times, atMs } of subscriber.expectedDeliveries) {
-      if ((subscriber.receiveCountByMessage.get(broadcastKeyOf(sent)) ?? 0) >= times) continue;
+      if ((subscriber.receiveCountByMessage.get(broadcastMessageId(sent)) ?? 0) >= times) continue;
       const hasLeft = subscriber.subscriptionPeriods.some(
-        ({ topic, untilMs }) => topic === sent.topic && untilMs !== undefined && untilMs >= atMs,
+        ({ topic, unsubscribedAtMs }) =>
+          topic === sent.topic && unsubscribedAtMs !== undefined && unsubscribedAtMs >= atMs,
       );
       if (
         hasLeft ||
         !this.#isSubscriberAlive(subscriber) ||
-        this.#deliveryChecker.mayHaveBeenLost(nodeOfPid(sent.from), subscriber.node, atMs)
+        this.#deliveryChecker.mayHaveBeenLost(nodeOfPid(sent.from), subscriber.nodeId, atMs)
       )
         record.recordCoverage("a fault loses a broadcast");
-      else lost.push(`${broadcastKeyOf(sent)}, said at ${atMs.toFixed(1)} ms`);
+      else lost.push(`${broadcastMessageId(sent)}, said at ${atMs.toFixed(1)} ms`);
     }
     if (lost.length > subscriber.missedMessageCount)
       record.reportViolation(
@@ -353,12 +362,12 @@ export class PubSubChecker {
 
   /** Checks each node's subscription count, and that all nodes know which nodes have subscribers. */
   #checkSubscriptionCounts(programs: readonly TestApp[]): void {
-    for (const { extraProcesses, node, simulatedNode } of programs) {
+    for (const { processesNotReplacedOnExit, node, simulatedNode } of programs) {
       const here = this.#topicSubscribers.filter(
         (subscriber) => subscriber.simulatedNode === simulatedNode && this.#isSubscriberAlive(subscriber),
       );
       const live = here.flatMap(({ subscriptionPeriods }) =>
-        subscriptionPeriods.filter(({ untilMs }) => untilMs === undefined),
+        subscriptionPeriods.filter(({ unsubscribedAtMs }) => unsubscribedAtMs === undefined),
       );
       const { processes, subscriptions } = node.stats();
       if (subscriptions !== live.length)
@@ -370,7 +379,7 @@ export class PubSubChecker {
       const listeners = here.filter(
         ({ pid, subscriptionPeriods }) => pid === undefined && hasOpenSubscription(subscriptionPeriods),
       ).length;
-      const others = extraProcesses.filter(({ signal }) => !signal.aborted).length;
+      const others = processesNotReplacedOnExit.filter(({ signal }) => !signal.aborted).length;
       const allowed =
         this.#runRecorder.plan.processes + others + listeners + (hasOpenSubscription(live) ? 1 : 0);
       if (processes !== allowed)
@@ -411,7 +420,7 @@ export class PubSubChecker {
       id,
       pid,
       simulatedNode: member,
-      node,
+      nodeId: node,
       subscriptionPeriods: [],
       receiveCountByMessage: new Map(),
       expectedDeliveries: [],
@@ -433,9 +442,9 @@ export function isTopicMessage(message: unknown): message is TopicMessage {
 }
 
 function hasOpenSubscription(subscriptionPeriods: readonly SubscriptionPeriod[]): boolean {
-  return subscriptionPeriods.some(({ untilMs }) => untilMs === undefined);
+  return subscriptionPeriods.some(({ unsubscribedAtMs }) => unsubscribedAtMs === undefined);
 }
 
-function broadcastKeyOf({ from, number }: NumberedMessage): string {
+function broadcastMessageId({ from, number }: NumberedMessage): string {
   return `${number} of ${from}`;
 }

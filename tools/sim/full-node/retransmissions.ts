@@ -7,7 +7,7 @@ const BROKER_ACK_DEADLINE_MS = 1_500;
 
 interface FirstFrameTransmission {
   readonly connectionEpoch: number;
-  readonly atMs: number;
+  readonly sentAtMs: number;
 }
 
 /** Checks that after a reconnect, a node resends only the frames that the bus may not have received. */
@@ -27,7 +27,10 @@ export class RetransmissionChecker {
     const key = `${sender} ${sequence}`;
     const first = this.#firstTransmissions.get(key);
     if (first === undefined) {
-      this.#firstTransmissions.set(key, { connectionEpoch: epoch, atMs: this.#runRecorder.cluster.nowMs });
+      this.#firstTransmissions.set(key, {
+        connectionEpoch: epoch,
+        sentAtMs: this.#runRecorder.cluster.nowMs,
+      });
       return;
     }
     // A duplicate within one connection comes from a faulty link, and is not a resend.
@@ -35,14 +38,14 @@ export class RetransmissionChecker {
     this.#runRecorder.recordCoverage("a frame is sent again");
     if (
       !this.#runRecorder.wasAffectedByFault(
-        first.atMs - BROKER_ACK_DEADLINE_MS,
-        first.atMs + BROKER_ACK_DEADLINE_MS,
+        first.sentAtMs - BROKER_ACK_DEADLINE_MS,
+        first.sentAtMs + BROKER_ACK_DEADLINE_MS,
         [from],
       )
     )
       this.#runRecorder.reportViolation(
         "a frame that the bus accepted is not resent",
-        `frame ${sequence} of ${sender}, first seen at ${first.atMs.toFixed(1)} ms`,
+        `frame ${sequence} of ${sender}, first seen at ${first.sentAtMs.toFixed(1)} ms`,
       );
   }
 }

@@ -15,7 +15,7 @@ import { TestAppRunner } from "./test-app-runner.ts";
  */
 export const STABILIZATION_PERIOD_MS = 25_000;
 /** How many sequential frames the repairs need. Each adds one network delay to the wait for quiescence. */
-const NETWORK_HOPS_PER_RESYNC = 8;
+const NETWORK_DELAYS_TO_CONVERGE = 8;
 /** Time for the final broadcasts to arrive, and how often the outbound queues are polled during that time. */
 const FINAL_BROADCAST_WAIT_MS = 500;
 const OUTBOUND_QUEUE_POLL_COUNT = 20;
@@ -23,14 +23,14 @@ const OUTBOUND_QUEUE_POLL_COUNT = 20;
 const STOP_DEADLINE_MS = 5_000;
 
 export interface FullNodeSimulationResult {
-  readonly events: number;
+  readonly simulatedEventCount: number;
   /** A fingerprint of everything that the programs observed, and of the final random state. */
-  readonly hash: string;
+  readonly traceHash: string;
   readonly coveragePoints: ReadonlySet<string>;
-  readonly injectedFaults: ReadonlyMap<PlannedFault["kind"], number>;
+  readonly injectedFaultCounts: ReadonlyMap<PlannedFault["kind"], number>;
   /** How often each kind of fault had an effect. */
-  readonly triggeredFaultCounts: Readonly<Record<string, number>>;
-  readonly violation?: InvariantViolation;
+  readonly effectCountByFaultKind: Readonly<Record<string, number>>;
+  readonly invariantViolation?: InvariantViolation;
 }
 
 /**
@@ -54,7 +54,7 @@ export async function runFullNodeSimulation(
     // Expected API errors are caught where the call is made, so any other error here is a bug.
     if (!(error instanceof InvariantViolation))
       record.reportViolation("no method throws unexpectedly", originalStackTraceOf(error));
-    else record.violation ??= error;
+    else record.firstInvariantViolation ??= error;
   } finally {
     guard.remove();
     restoreStacks();
@@ -62,12 +62,14 @@ export async function runFullNodeSimulation(
   record.traceHash.addNumber(programs.conflictResolverChecker.nextRandomNumber);
   const { events, network } = record.cluster;
   return {
-    events,
-    hash: record.traceHash.hexDigest,
+    simulatedEventCount: events,
+    traceHash: record.traceHash.hexDigest,
     coveragePoints: record.coveragePoints,
-    injectedFaults: record.injectedFaults,
-    triggeredFaultCounts: { ...network.effects },
-    ...(record.violation === undefined ? {} : { violation: record.violation }),
+    injectedFaultCounts: record.injectedFaultCounts,
+    effectCountByFaultKind: { ...network.effects },
+    ...(record.firstInvariantViolation === undefined
+      ? {}
+      : { invariantViolation: record.firstInvariantViolation }),
   };
 }
 
@@ -81,8 +83,8 @@ async function executeTestPlan(record: SimulationRecorder, programs: TestAppRunn
   for (const fault of plan.faults) cluster.clock.after(fault.atMs, () => faults.injectFault(fault));
   await cluster.runFor(plan.restAtMs);
   faults.endAllFaults();
-  await cluster.runFor(STABILIZATION_PERIOD_MS + NETWORK_HOPS_PER_RESYNC * record.maxNetworkDelayMs);
-  await record.trafficChecker?.checkIdleClusterTraffic();
+  await cluster.runFor(STABILIZATION_PERIOD_MS + NETWORK_DELAYS_TO_CONVERGE * record.maxNetworkDelayMs);
+  await record.networkTrafficChecker?.checkIdleClusterTraffic();
   for (const program of programs.runningApps) programs.pubSubChecker.sendFinalBroadcasts(program);
   await checkOutboundQueuesEmpty(record, programs);
   checkClusterConverged(record, programs);

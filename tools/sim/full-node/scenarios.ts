@@ -12,10 +12,10 @@ interface OperationsAndFaults {
 const EMPTY_SCENARIO: OperationsAndFaults = { operations: [], faults: [] };
 
 /** The longest extra link delay that still counts as fault-free, even while nodes join. */
-const MAX_HARMLESS_LATENCY_MS = 90;
+const MAX_FAULT_FREE_LATENCY_MS = 90;
 
 /** The index of the process that handles messages concurrently, on nodes with enough processes. */
-const CONCURRENT_PROCESS_INDEX = 2;
+const MULTI_HANDLER_PROCESS_INDEX = 2;
 
 /** Picks one scenario for a plan. Most scenarios need a fault-free plan, because their operations could otherwise fail. */
 export function generateScriptedScenario(picker: RandomPicker, plan: TestPlan): OperationsAndFaults {
@@ -23,8 +23,8 @@ export function generateScriptedScenario(picker: RandomPicker, plan: TestPlan): 
   return picker.pickOneOf([
     generateDeadlockFreeCalls,
     generateDelayedUnregister,
-    generateFlushThenCrash,
-    generateFlushThenCrash,
+    generateCrashAfterFlushingMessages,
+    generateCrashAfterFlushingMessages,
   ])(picker, plan);
 }
 
@@ -36,9 +36,9 @@ function generateDeadlockFreeCalls(
   picker: RandomPicker,
   { nodes, processes, restAtMs }: TestPlan,
 ): OperationsAndFaults {
-  if (processes <= CONCURRENT_PROCESS_INDEX) return EMPTY_SCENARIO;
+  if (processes <= MULTI_HANDLER_PROCESS_INDEX) return EMPTY_SCENARIO;
   const waiting = { owner: picker.integerBetween(0, nodes - 1), process: 0 };
-  const busy = { owner: (waiting.owner + 1) % nodes, process: CONCURRENT_PROCESS_INDEX };
+  const busy = { owner: (waiting.owner + 1) % nodes, process: MULTI_HANDLER_PROCESS_INDEX };
   const other = { owner: busy.owner, process: 1 };
   const atMs = picker.integerBetween(400, restAtMs - 400);
   const ask = (from: typeof busy, to: typeof busy, afterMs: number, holdMs: number): PlannedOperation => ({
@@ -76,7 +76,7 @@ function generateDelayedUnregister(picker: RandomPicker, { nodes, restAtMs }: Te
         forMs: 300,
         from: owner,
         to: third,
-        byMs: MAX_HARMLESS_LATENCY_MS,
+        byMs: MAX_FAULT_FREE_LATENCY_MS,
       },
     ],
   };
@@ -86,7 +86,7 @@ function generateDelayedUnregister(picker: RandomPicker, { nodes, restAtMs }: Te
  * A node loses the bus while its processes keep sending. It calls `flushed()`, before or after it reconnects, and
  * crashes when that resolves. The connection may drop a second time before the flush is done.
  */
-function generateFlushThenCrash(
+function generateCrashAfterFlushingMessages(
   picker: RandomPicker,
   { delayMs, nodes, processes, restAtMs }: TestPlan,
 ): OperationsAndFaults {
@@ -149,7 +149,7 @@ function generateExitDuringPacketLoss(
 }
 
 /** During a partition, registers a name a second time, or lets another process on the same node take it over. */
-export function generateReregistrations(
+export function generateRepeatedNameRegistrations(
   picker: RandomPicker,
   { processes }: TestPlan,
   claims: readonly PlannedOperation[],

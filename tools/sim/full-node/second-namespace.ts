@@ -1,7 +1,7 @@
 import type { PlannedOperation } from "../plan.ts";
 import type { ProcessMonitorChecker } from "./process-monitors.ts";
 import type { SimulationRecorder } from "./simulation-recorder.ts";
-import { shouldHandlerThrow, type TestApp } from "./test-app.ts";
+import { shouldHandlerThrowOnMessage, type TestApp } from "./test-app.ts";
 import type { TestAppRunner } from "./test-app-runner.ts";
 
 const SECOND_NAMESPACE_NAME = "aside";
@@ -67,7 +67,7 @@ export class NamespacedOperationRunner {
                 "a multicall has an outcome per target",
                 `${outcomes.join()} of ${members.join()}, in a scope`,
               );
-            if (shouldHandlerThrow(numbered.number) && replies.length > 0)
+            if (shouldHandlerThrowOnMessage(numbered.number) && replies.length > 0)
               record.reportViolation("a call returns its handler's result", `${numbered.number} in a scope`);
           },
         });

@@ -41,17 +41,17 @@ export class SimulationRecorder {
   readonly isNetworkLossless: boolean;
   /** The longest delay that the plan's network adds to a frame. */
   readonly maxNetworkDelayMs: number;
-  readonly brokerLinks: readonly ServerLink[];
+  readonly linksBetweenBrokers: readonly ServerLink[];
   /** The traffic checks. They run only for plans that define a network. */
-  readonly trafficChecker: TrafficChecker | undefined;
+  readonly networkTrafficChecker: TrafficChecker | undefined;
   readonly traceHash = new TraceHash();
   readonly coveragePoints = new Set<string>();
-  readonly injectedFaults = new Map<PlannedFault["kind"], number>();
+  readonly injectedFaultCounts = new Map<PlannedFault["kind"], number>();
   /** Every node that has joined, by node ID. */
   readonly nodesById = new Map<NodeId, NodeInstance>();
   /** The nodes for which a duplicate with the same name was started, and when that duplicate stopped. */
   readonly duplicateNodeStopTimesMs = new Map<NodeId, number>();
-  violation: InvariantViolation | undefined;
+  firstInvariantViolation: InvariantViolation | undefined;
   readonly #faultPeriods: FaultPeriod[] = [];
   readonly #traceWriter: NodeTraceWriter | undefined;
 
@@ -63,7 +63,7 @@ export class SimulationRecorder {
     this.isNetworkLossless = planLosesNoMessages(plan);
     this.maxNetworkDelayMs = maxNetworkDelayMs(plan);
     const { network } = plan;
-    this.trafficChecker = network && new TrafficChecker(this);
+    this.networkTrafficChecker = network && new TrafficChecker(this);
     const resentFrames = new RetransmissionChecker(this);
     this.cluster = new SimulatedCluster({
       seed: plan.seed,
@@ -76,11 +76,11 @@ export class SimulationRecorder {
       onFrame: (frame) => {
         tracer?.traceFrame(frame);
         resentFrames.checkFrame(frame);
-        this.trafficChecker?.recordFrame(frame);
+        this.networkTrafficChecker?.recordFrame(frame);
       },
       afterEvent: () => this.throwIfFailed(),
     });
-    this.brokerLinks = (network?.links ?? []).map(({ between: [left, right], ...shape }) =>
+    this.linksBetweenBrokers = (network?.links ?? []).map(({ between: [left, right], ...shape }) =>
       this.cluster.network.linkServers(brokerName(left), brokerName(right), shape),
     );
   }
@@ -114,7 +114,7 @@ export class SimulationRecorder {
    * calling code might catch the error.
    */
   reportViolation(invariant: string, details: string): void {
-    this.violation ??= new InvariantViolation(invariant, details, this.cluster.nowMs);
+    this.firstInvariantViolation ??= new InvariantViolation(invariant, details, this.cluster.nowMs);
   }
 
   recordFault(
@@ -221,7 +221,7 @@ export class SimulationRecorder {
 
   /** Throws if an invariant was violated or the run is in a livelock. */
   throwIfFailed(): void {
-    if (this.violation !== undefined) throw this.violation;
+    if (this.firstInvariantViolation !== undefined) throw this.firstInvariantViolation;
     if (this.cluster.events > LIVELOCK_EVENT_LIMIT)
       throw new InvariantViolation("no livelock", `${this.cluster.events} events`, this.cluster.nowMs);
   }

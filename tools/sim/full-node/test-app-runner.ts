@@ -19,7 +19,7 @@ import { PromiseTracker } from "./promise-tracker.ts";
 import { isTopicMessage, PubSubChecker } from "./pubsub.ts";
 import { checkStoppedNodeRejectsCalls, LOW_RESOURCE_LIMITS } from "./rejected-operations.ts";
 import { nodeIndexOf, nodeNameForIndex, type SimulationRecorder } from "./simulation-recorder.ts";
-import { shouldHandlerThrow, type TestApp } from "./test-app.ts";
+import { shouldHandlerThrowOnMessage, type TestApp } from "./test-app.ts";
 import { WatchEventReplayer } from "./watch-event-replayer.ts";
 
 /** The watch queue limit on odd-numbered nodes. A slow reader or a burst of events overflows it. */
@@ -32,7 +32,7 @@ const DRAIN_TIMEOUT_MS = 30_000;
  * How long processes take to clean up during a drain. The times differ, so that a node's processes do not finish
  * together.
  */
-const CLEANUP_DURATIONS_MS = [20, 600, 300] as const;
+const SHUTDOWN_CLEANUP_DURATIONS_MS = [20, 600, 300] as const;
 
 /** Starts and stops the simulated application on each node, with its processes, message handlers and watchers. */
 export class TestAppRunner {
@@ -49,14 +49,14 @@ export class TestAppRunner {
   /** Exit times of the processes that exited while their node kept running. */
   readonly #processExitTimesMs = new Map<Pid, number>();
   /** The last process that exited, by node name and process index. */
-  readonly #lastExitedPids = new Map<string, Pid>();
+  readonly #lastExitedPidByProcessSlot = new Map<string, Pid>();
   /** The nodes that finished draining before the timeout. */
   readonly #drainTimesByNode = new Map<
     NodeInstance,
     { readonly begunMs: number; readonly endedMs: number }
   >();
   /** The processes that are still cleaning up during their node's drain. */
-  readonly #processesCleaningUp = new Set<Pid>();
+  readonly #pidsRunningShutdownCleanup = new Set<Pid>();
 
   constructor(record: SimulationRecorder) {
     this.#runRecorder = record;
@@ -92,10 +92,10 @@ export class TestAppRunner {
 
   /** The last process that exited at this index on this node. */
   lastExitedPid({ simulatedNode }: TestApp, index: number): Pid | undefined {
-    return this.#lastExitedPids.get(`${simulatedNode.name} ${index}`);
+    return this.#lastExitedPidByProcessSlot.get(`${simulatedNode.name} ${index}`);
   }
 
-  drainStartAndEndOf(
+  nodeDrainTimeRange(
     member: NodeInstance,
   ): { readonly begunMs: number; readonly endedMs: number } | undefined {
     return this.#drainTimesByNode.get(member);
@@ -152,8 +152,8 @@ export class TestAppRunner {
   }
 
   /** Tracks an additional process, which may exit for any reason. */
-  trackExtraProcess({ extraProcesses, simulatedNode }: TestApp, process: Process): void {
-    extraProcesses.push(process);
+  trackProcessUntilExit({ processesNotReplacedOnExit, simulatedNode }: TestApp, process: Process): void {
+    processesNotReplacedOnExit.push(process);
     this.#processesByPid.set(process.pid, process);
     void process.exited.then((reason) => {
       this.exitReasonChecker.checkReportedReason(simulatedNode.name, process.pid, reason);
@@ -163,12 +163,12 @@ export class TestAppRunner {
   }
 
   /** Spawns a process that only cleans up during a drain, so that every node has at least two such processes. */
-  #spawnCleanupProcess(program: TestApp): void {
+  #spawnShutdownCleanupProcess(program: TestApp): void {
     const cleaner = program.node.spawn(undefined, {
       onNotice: ({ kind }) =>
         kind === "draining" ? this.#simulateShutdownCleanup(program, cleaner, 1) : undefined,
     });
-    this.trackExtraProcess(program, cleaner);
+    this.trackProcessUntilExit(program, cleaner);
   }
 
   /** Simulates cleanup work that a drain must wait for, and checks that the draining node rejects new joins. */
@@ -177,7 +177,7 @@ export class TestAppRunner {
     process: Process,
     index: number,
   ): Promise<void> {
-    this.#processesCleaningUp.add(process.pid);
+    this.#pidsRunningShutdownCleanup.add(process.pid);
     try {
       node.groups.join("too late", process);
       this.#runRecorder.reportViolation("a draining node accepts no new work", process.pid);
@@ -185,9 +185,11 @@ export class TestAppRunner {
       if (!(error instanceof BusClosedError)) throw error;
     }
     const forMs =
-      CLEANUP_DURATIONS_MS[(index + nodeIndexOf(simulatedNode.name)) % CLEANUP_DURATIONS_MS.length];
+      SHUTDOWN_CLEANUP_DURATIONS_MS[
+        (index + nodeIndexOf(simulatedNode.name)) % SHUTDOWN_CLEANUP_DURATIONS_MS.length
+      ];
     await new Promise<void>((resolve) => simulatedNode.clock.after(forMs ?? 0, resolve));
-    this.#processesCleaningUp.delete(process.pid);
+    this.#pidsRunningShutdownCleanup.delete(process.pid);
     if (index % 2 === 1) throw new Error("an onNotice that throws in the end");
   }
 
@@ -197,7 +199,7 @@ export class TestAppRunner {
     if (process === undefined) return;
     const reason = this.exitReasonChecker.pickExitReason(process.pid);
     this.exitReasonChecker.recordExpectedReason(process.pid, reason);
-    this.#lastExitedPids.set(`${program.simulatedNode.name} ${index}`, process.pid);
+    this.#lastExitedPidByProcessSlot.set(`${program.simulatedNode.name} ${index}`, process.pid);
     process.exit(reason);
     if (program.node.names.namesOf(process.pid).length > 0)
       this.#runRecorder.reportViolation("an exited process holds no local names", process.pid);
@@ -219,7 +221,7 @@ export class TestAppRunner {
     const endedMs = record.cluster.nowMs;
     if (drains && endedMs - begunMs < DRAIN_TIMEOUT_MS) {
       this.#drainTimesByNode.set(member, { begunMs, endedMs });
-      for (const pid of this.#processesCleaningUp)
+      for (const pid of this.#pidsRunningShutdownCleanup)
         if (record.nodesById.get(nodeOfPid(pid)) === member)
           record.reportViolation("a draining node waits for its processes", pid);
     }
@@ -250,7 +252,7 @@ export class TestAppRunner {
       pubSub,
       presence,
       processes: [],
-      extraProcesses: [],
+      processesNotReplacedOnExit: [],
       stateFromWatchEvents,
       filteredWatchChecker: new FilteredWatchChecker(record, simulatedNode),
       secondNamespace: undefined,
@@ -260,7 +262,7 @@ export class TestAppRunner {
     if (record.plan.watchingOne?.includes(nodeIndexOf(simulatedNode.name)) !== true)
       program.filteredWatchChecker.startWatching(DEFAULT_SCOPE, node);
     for (let index = 0; index < record.plan.processes; index += 1) this.spawnProcess(program, index);
-    this.#spawnCleanupProcess(program);
+    this.#spawnShutdownCleanupProcess(program);
     if (nodeIndexOf(simulatedNode.name) % 3 !== 2)
       this.promiseTracker.trackPromise(
         simulatedNode,
@@ -330,7 +332,7 @@ export class TestAppRunner {
     if (numbered === undefined) return undefined;
     if (member.node !== undefined) this.deliveryChecker.checkCausalOrder(member.node, numbered);
     if (numbered.number % 7 === 3) await new Promise<void>((resolve) => member.clock.after(3, resolve));
-    if (shouldHandlerThrow(numbered.number)) throw new Error("a handler that throws");
+    if (shouldHandlerThrowOnMessage(numbered.number)) throw new Error("a handler that throws");
     return numbered.number;
   }
 

@@ -15,7 +15,7 @@ export interface TestApp {
   /** The processes that the plan refers to by index. A process that exits is replaced at the same index. */
   readonly processes: Process[];
   /** Additional processes, which are not replaced when they exit. */
-  readonly extraProcesses: Process[];
+  readonly processesNotReplacedOnExit: Process[];
   readonly stateFromWatchEvents: WatchEventReplayer;
   readonly filteredWatchChecker: FilteredWatchChecker;
   /** A second scope that two out of three nodes open. Undefined until it is open. */
@@ -23,6 +23,6 @@ export interface TestApp {
 }
 
 /** True if the simulated handlers throw on the message with this number. */
-export function shouldHandlerThrow(number: number): boolean {
+export function shouldHandlerThrowOnMessage(number: number): boolean {
   return number % 11 === 5;
 }

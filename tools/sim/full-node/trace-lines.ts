@@ -23,12 +23,12 @@ export class NodeTraceWriter {
   readonly #onTraceLine: TraceLineListener;
   readonly #nowMs: () => number;
   /** The names, groups and topics that a trace line can be tagged with, besides pids. */
-  readonly #knownNamesAndTopics: ReadonlySet<string>;
+  readonly #namesGroupsAndTopicsInPlan: ReadonlySet<string>;
 
   constructor(plan: TestPlan, onTraceLine: TraceLineListener, nowMs: () => number) {
     this.#onTraceLine = onTraceLine;
     this.#nowMs = nowMs;
-    this.#knownNamesAndTopics = new Set(
+    this.#namesGroupsAndTopicsInPlan = new Set(
       plan.operations.flatMap((each) => [
         ...("name" in each ? [each.name] : []),
         ...("group" in each ? [each.group] : []),
@@ -45,25 +45,25 @@ export class NodeTraceWriter {
     const isProcess = PID_PATTERN.test(source);
     const about = what
       .split(/[\s:,;"'{}[\]()]+/)
-      .filter((word) => this.#knownNamesAndTopics.has(word) || PID_PATTERN.test(word));
+      .filter((word) => this.#namesGroupsAndTopicsInPlan.has(word) || PID_PATTERN.test(word));
     this.#onTraceLine({
       atMs: this.#nowMs(),
-      columnIndex: nodeIndexOf(isProcess ? nameOfNode(nodeOfPid(source as Pid)) : source),
+      diagramColumnIndex: parseIndexFromNodeName(isProcess ? nameOfNode(nodeOfPid(source as Pid)) : source),
       kind,
       text: isProcess ? `${source} ${what}` : what,
-      relatedIds: isProcess ? [source, ...about] : about,
+      mentionedNamesAndIds: isProcess ? [source, ...about] : about,
     });
   }
 
   traceFrame({ from, to, isLost, data }: ObservedFrame): void {
     const common = {
       atMs: this.#nowMs(),
-      columnIndex: nodeIndexOf(to),
-      senderNodeIndex: nodeIndexOf(from),
+      diagramColumnIndex: parseIndexFromNodeName(to),
+      senderNodeIndex: parseIndexFromNodeName(from),
       kind: isLost ? "lost" : "receive",
     } as const;
-    const line = (text: string, relatedIds: readonly string[]): void =>
-      this.#onTraceLine({ ...common, text, relatedIds });
+    const line = (text: string, mentionedNamesAndIds: readonly string[]): void =>
+      this.#onTraceLine({ ...common, text, mentionedNamesAndIds });
     const frame = readFrame(data);
     const segments = typeof frame === "string" ? undefined : readSegments(frame.body);
     for (const segment of segments ?? []) {
@@ -114,7 +114,7 @@ function tryDecodePayload(payload: Uint8Array): unknown {
 }
 
 /** The index in a node's name, or -1 if this is not a node's name. */
-function nodeIndexOf(name: string): number {
+function parseIndexFromNodeName(name: string): number {
   const digits = /^n(\d+)$/.exec(name)?.[1];
   return digits === undefined ? -1 : Number(digits);
 }

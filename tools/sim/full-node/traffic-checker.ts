@@ -14,9 +14,9 @@ export const IDLE_TRAFFIC_WINDOW_MS = 5_000;
 const MAX_IDLE_TRAFFIC_PER_PEER = { frames: 14, bytes: 4_000 } as const;
 
 /** Snapshots may deliver each entry this many times on average, because one retry can cross a reply. */
-const MAX_SENDS_PER_ENTRY = 2;
+const MAX_SENDS_PER_SNAPSHOT_ENTRY = 2;
 /** Repeating a table with fewer entries than this costs too little to matter. */
-const MIN_ENTRIES_TO_CHECK = 10;
+const TOLERATED_EXTRA_SNAPSHOT_ENTRIES = 10;
 
 /** The part of `SimulationRecorder` that the traffic checks need. */
 interface TrafficCheckerContext {
@@ -28,7 +28,7 @@ interface TrafficCheckerContext {
 
 interface ReceivedSnapshotEntries {
   readonly distinctEntryIds: Set<number>;
-  totalEntryCount: number;
+  entryCountIncludingDuplicates: number;
 }
 
 /** Checks the limits on how much data nodes send to each other. */
@@ -37,7 +37,7 @@ export class TrafficChecker {
   /** The entries that arrived in snapshots, by sender, receiver and scope. */
   readonly #receivedSnapshotEntries = new Map<string, ReceivedSnapshotEntries>();
   /** The traffic by sender and receiver. Undefined until the cluster is idle. */
-  #idleTraffic: Map<string, { frames: number; bytes: number }> | undefined;
+  #idleTrafficByNodePair: Map<string, { frames: number; bytes: number }> | undefined;
 
   constructor(record: TrafficCheckerContext) {
     this.#runRecorder = record;
@@ -46,24 +46,24 @@ export class TrafficChecker {
   recordFrame(observed: ObservedFrame): void {
     if (observed.isLost) return;
     this.#countSnapshotEntries(observed);
-    if (this.#idleTraffic === undefined) return;
+    if (this.#idleTrafficByNodePair === undefined) return;
     const pair = `${observed.from} to ${observed.to}`;
-    const { frames, bytes } = this.#idleTraffic.get(pair) ?? { frames: 0, bytes: 0 };
-    this.#idleTraffic.set(pair, { frames: frames + 1, bytes: bytes + observed.data.length });
+    const { frames, bytes } = this.#idleTrafficByNodePair.get(pair) ?? { frames: 0, bytes: 0 };
+    this.#idleTrafficByNodePair.set(pair, { frames: frames + 1, bytes: bytes + observed.data.length });
   }
 
   /** Runs the quiescent cluster for `IDLE_TRAFFIC_WINDOW_MS`, and checks that it sends little traffic. */
   async checkIdleClusterTraffic(): Promise<void> {
-    this.#idleTraffic = new Map();
+    this.#idleTrafficByNodePair = new Map();
     await this.#runRecorder.cluster.runFor(IDLE_TRAFFIC_WINDOW_MS);
-    for (const [pair, { frames, bytes }] of this.#idleTraffic) {
+    for (const [pair, { frames, bytes }] of this.#idleTrafficByNodePair) {
       if (frames > MAX_IDLE_TRAFFIC_PER_PEER.frames || bytes > MAX_IDLE_TRAFFIC_PER_PEER.bytes)
         this.#runRecorder.reportViolation(
           "an idle cluster goes quiet",
           `${pair}: ${frames} frames, ${bytes} bytes in ${IDLE_TRAFFIC_WINDOW_MS} ms`,
         );
     }
-    this.#idleTraffic = undefined;
+    this.#idleTrafficByNodePair = undefined;
   }
 
   #countSnapshotEntries({ from, to, data }: ObservedFrame): void {
@@ -82,17 +82,21 @@ export class TrafficChecker {
         const key = `scope ${message.scope} of ${frame.sender}, for ${to} of ${record.cluster.at(to)?.startedAtMs} ms`;
         const fetched = this.#receivedSnapshotEntries.get(key) ?? {
           distinctEntryIds: new Set(),
-          totalEntryCount: 0,
+          entryCountIncludingDuplicates: 0,
         };
         this.#receivedSnapshotEntries.set(key, fetched);
-        fetched.totalEntryCount += message.entries.length;
+        fetched.entryCountIncludingDuplicates += message.entries.length;
         for (const { sequence } of message.entries) fetched.distinctEntryIds.add(sequence);
-        const { distinctEntryIds: distinct, totalEntryCount } = fetched;
-        if (distinct.size > MIN_ENTRIES_TO_CHECK) record.recordCoverage("a large table is fetched");
-        if (totalEntryCount > MAX_SENDS_PER_ENTRY * distinct.size + MIN_ENTRIES_TO_CHECK)
+        const { distinctEntryIds: distinct, entryCountIncludingDuplicates } = fetched;
+        if (distinct.size > TOLERATED_EXTRA_SNAPSHOT_ENTRIES)
+          record.recordCoverage("a large table is fetched");
+        if (
+          entryCountIncludingDuplicates >
+          MAX_SENDS_PER_SNAPSHOT_ENTRY * distinct.size + TOLERATED_EXTRA_SNAPSHOT_ENTRIES
+        )
           record.reportViolation(
             "a table is sent over a link about once",
-            `${key}: ${totalEntryCount} entries for ${distinct.size}`,
+            `${key}: ${entryCountIncludingDuplicates} entries for ${distinct.size}`,
           );
       }
     }

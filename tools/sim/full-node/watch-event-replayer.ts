@@ -8,14 +8,14 @@ import type { NodeEvent, NodeView } from "../../../src/monitor/types.ts";
 import type { Registration } from "../../../src/resolve/types.ts";
 import type { WatchIterator } from "../../../src/runtime/types.ts";
 import type { NodeInstance } from "../../../src/testing/simulated-cluster.ts";
-import { describeConflictDecision, describeUnregisterReason } from "../coverage-recorder.ts";
+import { describeNameConflictOutcome, describeUnregisterReason } from "../coverage-recorder.ts";
 import { findFirstMapDifference } from "../map-difference.ts";
 import type { ExitReasonChecker } from "./exit-reasons.ts";
 import { PUBSUB_TOPICS } from "./generate.ts";
 import { nodeIndexOf, type SimulationRecorder } from "./simulation-recorder.ts";
 
 /** The node and the presence tracker to watch. */
-export interface WatchTargets {
+export interface WatchedNodeAndPresence {
   readonly node: ClusterNode;
   readonly presence: Presence;
 }
@@ -26,7 +26,7 @@ export interface WatchEventReplayerOptions {
   /** Watch only one name and one group. By default, the plan decides this for each node. */
   readonly usesWatchFilter?: boolean | undefined;
   /** How long the reader takes for each event. */
-  readonly readDelayMs?: number | undefined;
+  readonly delayPerEventMs?: number | undefined;
   /** Aborting this signal closes the watches. */
   readonly signal?: AbortSignal | undefined;
 }
@@ -48,22 +48,22 @@ export class WatchEventReplayer {
   readonly #nodeInstance: NodeInstance;
   readonly #exitReasonChecker: ExitReasonChecker;
   readonly #watchFilter: typeof WATCH_FILTER | undefined;
-  readonly #readDelayMs: number;
+  readonly #delayPerEventMs: number;
   readonly #watchIterators: WatchIterator<unknown>[] = [];
-  #lastReadAtMs = 0;
+  #lastEventReadAtMs = 0;
 
   constructor(
     record: SimulationRecorder,
     member: NodeInstance,
-    { node, presence }: WatchTargets,
+    { node, presence }: WatchedNodeAndPresence,
     options: WatchEventReplayerOptions,
   ) {
-    const { exitReasonChecker, onMembershipEvent, readDelayMs: paceMs = 0, signal } = options;
+    const { exitReasonChecker, onMembershipEvent, delayPerEventMs: paceMs = 0, signal } = options;
     const isFiltered = options.usesWatchFilter ?? record.plan.watchingOne?.includes(nodeIndexOf(member.name));
     this.#runRecorder = record;
     this.#nodeInstance = member;
     this.#exitReasonChecker = exitReasonChecker;
-    this.#readDelayMs = paceMs;
+    this.#delayPerEventMs = paceMs;
     this.#watchFilter = isFiltered === true ? WATCH_FILTER : undefined;
     this.#readEvents("names", node.names.watch(this.#watchFilter?.name, { signal }), (event) =>
       this.#applyNameEvent(event),
@@ -88,7 +88,10 @@ export class WatchEventReplayer {
 
   /** True if a slow reader may still have unread events. */
   get mayHaveUnreadEvents(): boolean {
-    return this.#readDelayMs > 0 && this.#runRecorder.cluster.nowMs <= this.#lastReadAtMs + this.#readDelayMs;
+    return (
+      this.#delayPerEventMs > 0 &&
+      this.#runRecorder.cluster.nowMs <= this.#lastEventReadAtMs + this.#delayPerEventMs
+    );
   }
 
   /** Closes the first `count` watches. */
@@ -97,14 +100,14 @@ export class WatchEventReplayer {
   }
 
   /** Checks that the state rebuilt from watch events matches the node's tables. */
-  checkMatchesNodeState(targets: WatchTargets): void {
+  checkMatchesNodeState(targets: WatchedNodeAndPresence): void {
     const difference = this.diffWithNodeState(targets);
     if (difference !== undefined)
       this.#runRecorder.reportViolation("watch events add up to the node's tables", difference);
   }
 
   /** Describes the first difference between the state rebuilt from watch events and the node's tables. */
-  diffWithNodeState({ node, presence }: WatchTargets): string | undefined {
+  diffWithNodeState({ node, presence }: WatchedNodeAndPresence): string | undefined {
     let first: string | undefined;
     const compare = (
       what: string,
@@ -181,9 +184,11 @@ export class WatchEventReplayer {
           what === "nodes" ? "nodeEvent" : "seen",
         );
         apply(event);
-        this.#lastReadAtMs = record.cluster.nowMs;
-        if (this.#readDelayMs > 0)
-          await new Promise<void>((resolve) => this.#nodeInstance.clock.after(this.#readDelayMs, resolve));
+        this.#lastEventReadAtMs = record.cluster.nowMs;
+        if (this.#delayPerEventMs > 0)
+          await new Promise<void>((resolve) =>
+            this.#nodeInstance.clock.after(this.#delayPerEventMs, resolve),
+          );
       }
     };
     read().catch((error: unknown) => {
@@ -230,7 +235,9 @@ export class WatchEventReplayer {
         return;
       }
       case "clash":
-        this.#runRecorder.recordCoverage(`a verdict is reported: ${describeConflictDecision(event.verdict)}`);
+        this.#runRecorder.recordCoverage(
+          `a verdict is reported: ${describeNameConflictOutcome(event.verdict)}`,
+        );
         return;
     }
   }

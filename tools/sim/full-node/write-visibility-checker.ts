@@ -14,14 +14,14 @@ import type { TestAppRunner } from "./test-app-runner.ts";
 const NAME_TRANSFER_DEADLINE_MS = 1_000;
 
 /** The timeout of the `settled()` and `flushed()` calls that are meant to expire early. */
-const SHORT_WAIT_TIMEOUT_MS = 40;
+const SHORT_REPLICATION_WAIT_TIMEOUT_MS = 40;
 
 type NameAndGroupRegistries = Pick<Scope, "names" | "groups">;
 
 /** The registration that a node saw when it asked to unregister the name. */
 interface UnregisterRequest {
   readonly registrationToRemove: Registration;
-  isDone: boolean;
+  hasRemovedRegistration: boolean;
 }
 
 /** Checks that `settled()` waits until other nodes have a node's writes, and `flushed()` until the bus has its messages. */
@@ -29,9 +29,9 @@ export class WriteVisibilityChecker {
   readonly #runRecorder: SimulationRecorder;
   readonly #testApps: TestAppRunner;
   /** The registrations that each node made for processes on other nodes. */
-  readonly #remoteRegistrations = new Map<NodeInstance, Registration[]>();
+  readonly #remoteProcessRegistrationsByNode = new Map<NodeInstance, Registration[]>();
   readonly #unregisterRequestsByNode = new Map<NodeInstance, UnregisterRequest[]>();
-  #replicationWaitCount = 0;
+  #waitForReplicationCallCount = 0;
 
   constructor(record: SimulationRecorder, programs: TestAppRunner) {
     this.#runRecorder = record;
@@ -39,9 +39,9 @@ export class WriteVisibilityChecker {
   }
 
   /** Records that a node registered a name for a process on another node. */
-  recordRemoteRegistration(member: NodeInstance, registration: Registration): void {
-    const known = this.#remoteRegistrations.get(member);
-    if (known === undefined) this.#remoteRegistrations.set(member, [registration]);
+  recordRegistrationOfRemoteProcess(member: NodeInstance, registration: Registration): void {
+    const known = this.#remoteProcessRegistrationsByNode.get(member);
+    if (known === undefined) this.#remoteProcessRegistrationsByNode.set(member, [registration]);
     else known.push(registration);
   }
 
@@ -55,13 +55,13 @@ export class WriteVisibilityChecker {
     registrationToRemove: Registration | undefined,
   ): (isReleased: boolean) => void {
     if (registrationToRemove === undefined) return () => {};
-    const release: UnregisterRequest = { registrationToRemove, isDone: false };
+    const release: UnregisterRequest = { registrationToRemove, hasRemovedRegistration: false };
     this.#unregisterRequestsByNode.set(member, [
       ...(this.#unregisterRequestsByNode.get(member) ?? []),
       release,
     ]);
     return (isReleased) => {
-      release.isDone = isReleased;
+      release.hasRemovedRegistration = isReleased;
     };
   }
 
@@ -72,25 +72,25 @@ export class WriteVisibilityChecker {
     const { node, simulatedNode } = program;
     const result =
       what === "settled"
-        ? this.#prepareReplicationCheck(program)
-        : this.#prepareDeliveryCheck(program, thenDies === true);
-    this.#replicationWaitCount += 1;
-    if (thenDies === true || this.#replicationWaitCount % 4 !== 3)
+        ? this.#createWritesReplicatedCheck(program)
+        : this.#createMessagesDeliveredCheck(program, thenDies === true);
+    this.#waitForReplicationCallCount += 1;
+    if (thenDies === true || this.#waitForReplicationCallCount % 4 !== 3)
       this.#testApps.promiseTracker.trackPromise(simulatedNode, `await ${what}`, node[what](), {
         result,
       });
-    else this.#waitWithShortTimeout(program, what, result);
+    else this.#checkWaitRespectsShortTimeout(program, what, result);
   }
 
   /** Calls `settled()` or `flushed()` with a short timeout, and checks that it returns on time. */
-  #waitWithShortTimeout(
+  #checkWaitRespectsShortTimeout(
     { simulatedNode, node }: TestApp,
     what: "settled" | "flushed",
     result: () => void,
   ): void {
     const record = this.#runRecorder;
     const atMs = record.cluster.nowMs;
-    const outcome = node[what]({ timeoutMs: SHORT_WAIT_TIMEOUT_MS }).then(
+    const outcome = node[what]({ timeoutMs: SHORT_REPLICATION_WAIT_TIMEOUT_MS }).then(
       () => true,
       (error: unknown) => {
         if (!(error instanceof TimeoutError)) throw error;
@@ -103,7 +103,7 @@ export class WriteVisibilityChecker {
         const tookMs = record.cluster.nowMs - atMs;
         // Allow for clocks that run up to 10% slow. A bus outage must not delay the timeout.
         if (
-          tookMs > SHORT_WAIT_TIMEOUT_MS * 1.25 + 1 &&
+          tookMs > SHORT_REPLICATION_WAIT_TIMEOUT_MS * 1.25 + 1 &&
           !record.wasAffectedByFault(atMs, record.cluster.nowMs, [simulatedNode.name], simulatedNode.name)
         )
           record.reportViolation(
@@ -116,7 +116,7 @@ export class WriteVisibilityChecker {
   }
 
   /** Returns the callback for `flushed()`. It may crash the node, whose flushed messages must still be delivered. */
-  #prepareDeliveryCheck({ node, simulatedNode }: TestApp, thenDies: boolean): () => void {
+  #createMessagesDeliveredCheck({ node, simulatedNode }: TestApp, thenDies: boolean): () => void {
     const record = this.#runRecorder;
     const expectDeliveryAfterCrash = this.#testApps.deliveryChecker.expectDeliveryAfterCrash(node.id);
     return () => {
@@ -135,10 +135,10 @@ export class WriteVisibilityChecker {
    * Captures a node's entries, and returns a callback that checks that the other nodes have them once `settled()`
    * resolves.
    */
-  #prepareReplicationCheck(program: TestApp): () => void {
+  #createWritesReplicatedCheck(program: TestApp): () => void {
     const { node, simulatedNode, secondNamespace } = program;
     const begunMs = this.#runRecorder.cluster.nowMs;
-    const remoteRegistrations = [...(this.#remoteRegistrations.get(simulatedNode) ?? [])];
+    const remoteRegistrations = [...(this.#remoteProcessRegistrationsByNode.get(simulatedNode) ?? [])];
     const releases = this.#unregisterRequestsByNode.get(simulatedNode) ?? [];
     const tables = [
       this.#snapshotLocalWrites(node, node.id),
@@ -186,8 +186,8 @@ export class WriteVisibilityChecker {
             .map(({ name, pid }) => `${name}, for ${pid}`),
         ];
         const left = releases.find(
-          ({ registrationToRemove, isDone }) =>
-            isDone && isCurrentRegistration(other.node, registrationToRemove),
+          ({ registrationToRemove, hasRemovedRegistration }) =>
+            hasRemovedRegistration && isCurrentRegistration(other.node, registrationToRemove),
         );
         if (left !== undefined)
           record.reportViolation(

@@ -32,12 +32,12 @@ export class BuiltInResolverChecker implements InvariantChecker {
     for (const effect of effects) {
       if (effect.kind !== "resolve") continue;
       this.#checkBuiltInResolvers(effect.details);
-      this.#checkBuiltInResolvers(addYoungerCandidates(effect.details));
+      this.#checkBuiltInResolvers(addLaterRegistrationsToConflict(effect.details));
     }
   }
 
   #checkBuiltInResolvers(clash: Clash): void {
-    const byAge = sortCandidatesByAge(clash.contenders);
+    const byAge = sortByRegistrationTime(clash.contenders);
     const pids = byAge.map(({ pid }) => pid);
     const [oldest, second] = pids;
     const newest = pids.at(-1);
@@ -58,11 +58,11 @@ export class BuiltInResolverChecker implements InvariantChecker {
       second,
     );
     this.#expectResolverResult("notifyAll", notifyAll, clash, { keep: "none", notify: true });
-    this.#checkRandomResolvers(clash, pids);
+    this.#checkRandomWinnerIsStable(clash, pids);
   }
 
   /** The random resolvers always pick the same winner, even if the contenders are reordered or a loser is removed. */
-  #checkRandomResolvers(clash: Clash, pids: readonly Pid[]): void {
+  #checkRandomWinnerIsStable(clash: Clash, pids: readonly Pid[]): void {
     const { keep } = randomExit(clash);
     if (keep === "none" || !pids.includes(keep))
       this.#cluster.throwInvariantViolation(INVARIANT_CORRECT_CONFLICT_WINNER, `randomExit: ${keep}`);
@@ -98,7 +98,7 @@ export class BuiltInResolverChecker implements InvariantChecker {
   }
 }
 
-function sortCandidatesByAge(contenders: readonly Contender[]): readonly Contender[] {
+function sortByRegistrationTime(contenders: readonly Contender[]): readonly Contender[] {
   return [...contenders].sort(
     (left, right) =>
       compareText(left.registeredAt, right.registeredAt) ||
@@ -107,13 +107,13 @@ function sortCandidatesByAge(contenders: readonly Contender[]): readonly Contend
 }
 
 /** Doubles the contenders of a clash by adding a slightly younger process for each. */
-function addYoungerCandidates({ contenders, ...clash }: Clash): Clash {
+function addLaterRegistrationsToConflict({ contenders, ...clash }: Clash): Clash {
   const later = contenders.map((contender) => ({
     ...contender,
     pid: makePid(contender.node, serialOfPid(contender.pid) + 1_000),
     registeredAt: `${contender.registeredAt}~`,
   }));
-  return { ...clash, contenders: sortCandidatesByAge([...contenders, ...later]) };
+  return { ...clash, contenders: sortByRegistrationTime([...contenders, ...later]) };
 }
 
 function formatConflictDecision(verdict: Verdict | undefined): string {

@@ -69,7 +69,7 @@ export class ResolverOverlapChecker implements InvariantChecker {
     if (other.node === node || !other.node.isAlive || nowMs - other.startedAtMs > MIN_RESOLVER_TIMEOUT_MS)
       return;
     if (!contenders.some((one) => other.conflictingPids.includes(one))) return;
-    if (!this.#cluster.hadFaultDuring(other.startedAtMs, nowMs))
+    if (!this.#cluster.hadFaultInTimeRange(other.startedAtMs, nowMs))
       this.#cluster.throwInvariantViolation(
         "a contender is in one running resolver at a time",
         `${name}: ${other.node.id} and ${node.id}`,

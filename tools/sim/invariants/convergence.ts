@@ -3,7 +3,7 @@ import type { InvariantChecker } from "../invariant-checker.ts";
 import { findFirstMapDifference } from "../map-difference.ts";
 import type { SimulatedCluster } from "../state-machine/cluster.ts";
 import type { SimulatedNode } from "../state-machine/node.ts";
-import { NAMESPACE_BY_GROUP } from "../state-machine/operations.ts";
+import { NAMESPACE_BY_PROCESS_GROUP_NAME } from "../state-machine/operations.ts";
 
 /** At quiescence, all nodes agree on members, names and groups, and these match the processes that really run. */
 export class ClusterConvergenceChecker implements InvariantChecker {
@@ -31,7 +31,7 @@ export class ClusterConvergenceChecker implements InvariantChecker {
         this.#cluster.throwInvariantViolation("no dead process holds a name", `${name} by ${pid}`);
     }
     this.#checkGroupMemberLists(nodes, groups);
-    for (const scope of NAMESPACE_BY_GROUP.values()) this.#checkNamespaceConverged(scope, nodes);
+    for (const scope of NAMESPACE_BY_PROCESS_GROUP_NAME.values()) this.#checkNamespaceConverged(scope, nodes);
   }
 
   #checkNamespaceConverged(scope: string, nodes: readonly SimulatedNode[]): void {

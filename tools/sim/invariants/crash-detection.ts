@@ -8,7 +8,7 @@ import type { SimulatedCluster } from "../state-machine/cluster.ts";
 const CRASH_DETECTION_DEADLINE_MS = 3_000;
 
 /** A crash counts as isolated if no other fault occurred for this long before it. */
-const QUIET_TIME_BEFORE_CRASH_MS = 3_000;
+const FAULT_FREE_BEFORE_CRASH_MS = 3_000;
 
 /** The other nodes quickly detect an isolated crash, however many nodes crashed earlier. */
 export class CrashDetectionChecker implements InvariantChecker {
@@ -31,21 +31,23 @@ export class CrashDetectionChecker implements InvariantChecker {
 
   #checkCrashDetected(nodeIndex: number, atMs: number): void {
     const world: SimulatedCluster = this.#cluster;
-    const crashed = world.allNodes.find((node) => node.nodeIndex === nodeIndex && node.exitedAtMs === atMs);
-    if (crashed === undefined || crashed.startedAtMs > atMs - QUIET_TIME_BEFORE_CRASH_MS) return;
+    const crashed = world.allNodesEverStarted.find(
+      (node) => node.nodeIndex === nodeIndex && node.exitedAtMs === atMs,
+    );
+    if (crashed === undefined || crashed.startedAtMs > atMs - FAULT_FREE_BEFORE_CRASH_MS) return;
     const recentFaults = world.faultPeriods.filter(
-      ({ untilMs }) => untilMs >= atMs - QUIET_TIME_BEFORE_CRASH_MS,
+      ({ untilMs }) => untilMs >= atMs - FAULT_FREE_BEFORE_CRASH_MS,
     );
     if (recentFaults.length > 1) return;
     world.recordCoverage("a node crashes with no other fault active");
     for (const node of world.runningNodes) {
-      if (node.startedAtMs > atMs - QUIET_TIME_BEFORE_CRASH_MS || !node.stateMachine.isUp(crashed.id))
+      if (node.startedAtMs > atMs - FAULT_FREE_BEFORE_CRASH_MS || !node.stateMachine.isUp(crashed.id))
         continue;
       // Without another node on the same bus server, a crash looks the same as a broken link between servers.
       const hasWitness = [...world.runningNodes].some(
         (other) =>
           other.brokerServerId === crashed.brokerServerId &&
-          other.startedAtMs <= atMs - QUIET_TIME_BEFORE_CRASH_MS,
+          other.startedAtMs <= atMs - FAULT_FREE_BEFORE_CRASH_MS,
       );
       if (!hasWitness) continue;
       this.#failureMessage ??= `${crashed.id} is up on ${node.id}`;

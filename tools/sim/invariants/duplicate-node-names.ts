@@ -5,10 +5,10 @@ import { DEFAULT_TIMES } from "../../../src/monitor/settings.ts";
 import type { InvariantChecker } from "../invariant-checker.ts";
 import type { FaultPeriod, SimulatedCluster } from "../state-machine/cluster.ts";
 import type { SimulatedNode } from "../state-machine/node.ts";
-import { MAX_FAILURE_DETECTION_MS, peerRediscoveryDeadlineMs } from "../time-bounds.ts";
+import { MAX_FAILURE_DETECTION_MS, maxTimeToRediscoverNodeMs } from "../time-bounds.ts";
 
 /** How far a node's estimate of its own downtime may be off. */
-const DOWNTIME_TOLERANCE_MS = 1_000;
+const MAX_DOWNTIME_ESTIMATE_ERROR_MS = 1_000;
 
 /**
  * If two nodes have the same name, the older one stays. The exception is an older node that was unreachable long enough
@@ -31,7 +31,7 @@ export class DuplicateNodeNameChecker implements InvariantChecker {
           "a duplicate node error names a node of the same name",
           `${node.id} for ${effect.error.other}`,
         );
-      this.#checkCorrectNodeShutDown(node, other);
+      this.#checkWhichDuplicateShutDown(node, other);
     }
   }
 
@@ -48,19 +48,19 @@ export class DuplicateNodeNameChecker implements InvariantChecker {
     }
   }
 
-  #checkCorrectNodeShutDown(node: SimulatedNode, other: SimulatedNode): void {
+  #checkWhichDuplicateShutDown(node: SimulatedNode, other: SimulatedNode): void {
     const isEarlier = node.id < other.id;
     const outage = this.#lastOutageOfNode(isEarlier ? node : other);
     const outageMs = outage === undefined ? 0 : outage.untilMs - outage.fromMs;
     const seen = `${node.id} for ${other.id}, after ${outageMs} ms`;
     if (isEarlier) {
-      if (outageMs < DEFAULT_TIMES.deadAfterMs - DOWNTIME_TOLERANCE_MS)
+      if (outageMs < DEFAULT_TIMES.deadAfterMs - MAX_DOWNTIME_ESTIMATE_ERROR_MS)
         this.#cluster.throwInvariantViolation("a briefly absent node keeps its node name", seen);
       if (outage !== undefined && (other.exitedAtMs ?? Number.POSITIVE_INFINITY) < outage.untilMs)
         this.#cluster.throwInvariantViolation("no node yields to a dead replacement", seen);
       this.#cluster.recordCoverage("a long-absent node yields to its replacement");
     } else {
-      if (outageMs > DEFAULT_TIMES.deadAfterMs + DOWNTIME_TOLERANCE_MS)
+      if (outageMs > DEFAULT_TIMES.deadAfterMs + MAX_DOWNTIME_ESTIMATE_ERROR_MS)
         this.#cluster.throwInvariantViolation("a long-absent node yields to its replacement", seen);
       this.#cluster.recordCoverage("a replacement node shuts down when the original returns");
       this.#expectPeersToRediscoverNode(other);
@@ -74,12 +74,12 @@ export class DuplicateNodeNameChecker implements InvariantChecker {
   #expectPeersToRediscoverNode(node: SimulatedNode): void {
     const { clock, plan } = this.#cluster;
     const begunMs = this.#cluster.nowMs;
-    const withinMs = peerRediscoveryDeadlineMs(plan);
+    const withinMs = maxTimeToRediscoverNodeMs(plan);
     clock.after(withinMs, () => {
       for (const other of this.#cluster.runningNodes) {
         if (
           other === node ||
-          this.#cluster.hadFaultDuring(begunMs - MAX_FAILURE_DETECTION_MS, begunMs + withinMs, [
+          this.#cluster.hadFaultInTimeRange(begunMs - MAX_FAILURE_DETECTION_MS, begunMs + withinMs, [
             other.nodeIndex,
           ])
         )
@@ -93,8 +93,8 @@ export class DuplicateNodeNameChecker implements InvariantChecker {
   /** Returns the node's most recent disconnect or pause. */
   #lastOutageOfNode({ nodeIndex }: SimulatedNode): FaultPeriod | undefined {
     return this.#cluster.faultPeriods.findLast(
-      ({ kind, nodeIndexes }) =>
-        (kind === "disconnect" || kind === "pause") && nodeIndexes?.includes(nodeIndex),
+      ({ kind, affectedNodeIndexes }) =>
+        (kind === "disconnect" || kind === "pause") && affectedNodeIndexes?.includes(nodeIndex),
     );
   }
 }

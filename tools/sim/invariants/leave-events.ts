@@ -5,7 +5,7 @@ import { DEFAULT_SCOPE } from "../../../src/machine/scope-set.ts";
 import type { NodeEffect, NodeInput } from "../../../src/machine/types.ts";
 import type { InvariantChecker } from "../invariant-checker.ts";
 import type { SimulatedCluster } from "../state-machine/cluster.ts";
-import type { SimulatedNode, TrackedRequest } from "../state-machine/node.ts";
+import type { SimulatedNode, StateMachineRequestRecord } from "../state-machine/node.ts";
 
 type GroupLeftEvent = Extract<GroupEvent, { kind: "left" }>;
 type NameUnregisteredEvent = Extract<NameEvent, { kind: "unregistered" }>;
@@ -19,10 +19,10 @@ const INVARIANT_NO_SPURIOUS_LEAVE_EVENTS = "no false leave or release is reporte
 export class SpuriousLeaveEventChecker implements InvariantChecker {
   readonly #cluster: SimulatedCluster;
   /** How many leaves and releases each process's own node reported, keyed by group or name, and pid. */
-  readonly #actualLeaveCounts = new Map<string, number>();
+  readonly #leaveCountsOnOwningNode = new Map<string, number>();
   /** When each holder's own node reported it as registered. */
-  readonly #registrationTimesMs = new Map<string, number>();
-  readonly #reportedLeaveCounts = new Map<SimulatedNode, Map<string, number>>();
+  readonly #registeredAtMsByNameAndPid = new Map<string, number>();
+  readonly #leaveCountsSeenByPeers = new Map<SimulatedNode, Map<string, number>>();
 
   constructor(world: SimulatedCluster) {
     this.#cluster = world;
@@ -38,9 +38,9 @@ export class SpuriousLeaveEventChecker implements InvariantChecker {
 
   #onMemberLeftGroup(node: SimulatedNode, { group, member, reason }: GroupLeftEvent): void {
     const key = `${group} ${member.pid}`;
-    const actualLeaves = this.#actualLeaveCounts.get(key) ?? 0;
+    const actualLeaves = this.#leaveCountsOnOwningNode.get(key) ?? 0;
     if (member.node === node.id) {
-      this.#actualLeaveCounts.set(key, actualLeaves + 1);
+      this.#leaveCountsOnOwningNode.set(key, actualLeaves + 1);
       return;
     }
     if (reason.kind !== "released") return;
@@ -56,7 +56,7 @@ export class SpuriousLeaveEventChecker implements InvariantChecker {
     if (event.kind === "unregistered") this.#onNameUnregistered(node, event);
     if (event.kind !== "registered" || event.registration.node !== node.id) return;
     const { name, pid } = event.registration;
-    this.#registrationTimesMs.set(`name ${name} ${pid}`, this.#cluster.nowMs);
+    this.#registeredAtMsByNameAndPid.set(`name ${name} ${pid}`, this.#cluster.nowMs);
   }
 
   #onNameUnregistered(
@@ -65,12 +65,12 @@ export class SpuriousLeaveEventChecker implements InvariantChecker {
   ): void {
     const key = `name ${name} ${pid}`;
     if (owner === node.id) {
-      this.#actualLeaveCounts.set(key, (this.#actualLeaveCounts.get(key) ?? 0) + 1);
-      this.#registrationTimesMs.delete(key);
+      this.#leaveCountsOnOwningNode.set(key, (this.#leaveCountsOnOwningNode.get(key) ?? 0) + 1);
+      this.#registeredAtMsByNameAndPid.delete(key);
       return;
     }
     if (reason.kind !== "released") return;
-    const sinceMs = this.#registrationTimesMs.get(key) ?? 0;
+    const sinceMs = this.#registeredAtMsByNameAndPid.get(key) ?? 0;
     const holder = this.#cluster.nodeById(owner)?.stateMachine.names(DEFAULT_SCOPE)?.whereis(name);
     if (holder?.pid !== pid) return;
     // During a clash, even a holder's own node may hide the holder, and so not report its release.
@@ -81,7 +81,7 @@ export class SpuriousLeaveEventChecker implements InvariantChecker {
         nameConflict.contenders.some((each) => each.pid === pid),
     );
     if (hasClashed || this.#wasUnregisteredRemotely(name, pid, sinceMs)) return;
-    if (this.#countReportedLeave(node, key) > (this.#actualLeaveCounts.get(key) ?? 0))
+    if (this.#countReportedLeave(node, key) > (this.#leaveCountsOnOwningNode.get(key) ?? 0))
       this.#cluster.throwInvariantViolation(
         INVARIANT_NO_SPURIOUS_LEAVE_EVENTS,
         `${name} of ${pid}, on ${node.id}`,
@@ -94,18 +94,19 @@ export class SpuriousLeaveEventChecker implements InvariantChecker {
    * 2. n3 reports the name as free before n1 learns of the takeover.
    */
   #wasUnregisteredRemotely(name: string, pid: Pid, sinceMs: number): boolean {
-    const requests = this.#cluster.allNodes
+    const requests = this.#cluster.allNodesEverStarted
       .flatMap((node) => [...node.requests.values()])
-      .filter(({ command }) => "name" in command && command.name === name);
+      .filter(({ stateMachineInput }) => "name" in stateMachineInput && stateMachineInput.name === name);
     return requests.some((taken) => {
-      const newHolder = requestedNameOwnerOf(taken);
+      const newHolder = newOwnerRequestedBy(taken);
       // A paused node handles requests late and in a different order, so compare completion times.
       if (newHolder === undefined || newHolder === pid || taken.succeededAtMs < sinceMs) return false;
       return (
-        this.#actualLeaveCounts.has(`name ${name} ${newHolder}`) ||
+        this.#leaveCountsOnOwningNode.has(`name ${name} ${newHolder}`) ||
         requests.some(
-          ({ response, succeededAtMs, command }) =>
-            succeededAtMs >= taken.sentAtMs && (command.kind === "unregister" || response === "cancelled"),
+          ({ response, succeededAtMs, stateMachineInput }) =>
+            succeededAtMs >= taken.sentAtMs &&
+            (stateMachineInput.kind === "unregister" || response === "cancelled"),
         )
       );
     });
@@ -113,8 +114,8 @@ export class SpuriousLeaveEventChecker implements InvariantChecker {
 
   /** Counts a leave event on this node, and returns the new count for the key. */
   #countReportedLeave(node: SimulatedNode, key: string): number {
-    const reportedLeaves = this.#reportedLeaveCounts.get(node) ?? new Map<string, number>();
-    this.#reportedLeaveCounts.set(node, reportedLeaves);
+    const reportedLeaves = this.#leaveCountsSeenByPeers.get(node) ?? new Map<string, number>();
+    this.#leaveCountsSeenByPeers.set(node, reportedLeaves);
     const times = (reportedLeaves.get(key) ?? 0) + 1;
     reportedLeaves.set(key, times);
     return times;
@@ -122,7 +123,9 @@ export class SpuriousLeaveEventChecker implements InvariantChecker {
 }
 
 /** Returns the new holder that a takeover or transfer asks for. */
-function requestedNameOwnerOf({ command }: TrackedRequest): Pid | undefined {
-  if (command.kind === "transfer") return command.to;
-  return command.kind === "register" && command.takeover ? command.pid : undefined;
+function newOwnerRequestedBy({ stateMachineInput }: StateMachineRequestRecord): Pid | undefined {
+  if (stateMachineInput.kind === "transfer") return stateMachineInput.to;
+  return stateMachineInput.kind === "register" && stateMachineInput.takeover
+    ? stateMachineInput.pid
+    : undefined;
 }

@@ -6,7 +6,7 @@ import { LOCK_REQUEST_TIMEOUT_MS, type SimulatedCluster } from "../state-machine
 import type { SimulatedNode } from "../state-machine/node.ts";
 
 /** With clock drift, a timeout on the fastest clock expires after this fraction of its nominal time. */
-const CLOCK_DRIFT_TIMEOUT_FACTOR = 0.9;
+const MIN_ELAPSED_FRACTION_OF_TIMEOUT = 0.9;
 
 type LockRequestMessage = Extract<ClusterMessage, { kind: "claim" }>;
 
@@ -71,7 +71,7 @@ export class LockRequestTimeoutChecker implements InvariantChecker {
     // While an arbiter joins or leaves, a claim goes to several, and is withdrawn from all if one refuses.
     if (withdrawn === undefined || withdrawn.lockServerCount > 1 || withdrawn.lockServerId === to) return;
     const waitedMs = this.#cluster.nowMs - withdrawn.sentAtMs;
-    if (waitedMs < LOCK_REQUEST_TIMEOUT_MS * CLOCK_DRIFT_TIMEOUT_FACTOR)
+    if (waitedMs < LOCK_REQUEST_TIMEOUT_MS * MIN_ELAPSED_FRACTION_OF_TIMEOUT)
       this.#cluster.throwInvariantViolation(
         "no arbiter is skipped before its timeout",
         `${name}: ${withdrawn.lockServerId} by ${node.id}, after ${waitedMs.toFixed(1)} ms`,

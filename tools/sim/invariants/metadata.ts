@@ -10,7 +10,7 @@ export class RegistrationMetadataChecker implements InvariantChecker {
   /** All metadata values that registrations and updates supplied, keyed by name. */
   readonly #writtenMetadataByName = new Map<string, Set<unknown>>();
   /** The revision of the name that each unregister request saw when it started. */
-  readonly #revisionByUnregisterRequest = new Map<string, string>();
+  readonly #revisionsSeenAtUnregisterStart = new Map<string, string>();
   /** Revisions that a successful update has replaced. */
   readonly #supersededRevisions = new Set<string>();
   /** The metadata of each revision. */
@@ -28,25 +28,25 @@ export class RegistrationMetadataChecker implements InvariantChecker {
       if (effect.kind === "nameEvent" && "registration" in effect.event)
         this.#metadataByRevision.set(effect.event.registration.revision, effect.event.registration.meta);
     }
-    if (input.kind === "unregister") this.#recordRevision(node, input.request, input.name);
+    if (input.kind === "unregister") this.#recordRevisionAtUnregisterStart(node, input.request, input.name);
   }
 
   checkAtEndOfRun(): void {
     // Checking one node is enough: another invariant checks that all nodes agree.
     const [first] = this.#cluster.runningNodes;
     for (const { name, meta } of first?.stateMachine.names(DEFAULT_SCOPE)?.list() ?? [])
-      this.#checkMetadata(name, meta);
+      this.#checkMetadataCameFromCaller(name, meta);
   }
 
   #onRequestAnswered(
     node: SimulatedNode,
     { request, answer }: Extract<NodeEffect, { kind: "answer" }>,
   ): void {
-    const command = node.requests.get(request)?.command;
+    const command = node.requests.get(request)?.stateMachineInput;
     if (answer.kind === "registration") {
       const { name, meta, revision } = answer.registration;
       // The reply to a transfer has no metadata if the name moved on before the reply was sent.
-      if (command?.kind !== "transfer") this.#checkMetadata(name, meta);
+      if (command?.kind !== "transfer") this.#checkMetadataCameFromCaller(name, meta);
       if (command?.kind === "updateName" && command.revision === revision && command.meta.get() !== meta)
         this.#cluster.throwInvariantViolation(
           "a successful update is applied",
@@ -68,7 +68,7 @@ export class RegistrationMetadataChecker implements InvariantChecker {
       const shown = node.stateMachine.names(DEFAULT_SCOPE)?.whereis(command.name);
       if (
         shown !== undefined &&
-        shown.revision === this.#revisionByUnregisterRequest.get(`${node.id} ${request}`)
+        shown.revision === this.#revisionsSeenAtUnregisterStart.get(`${node.id} ${request}`)
       )
         this.#cluster.throwInvariantViolation(
           "an unregistered name is gone for its caller",
@@ -78,9 +78,10 @@ export class RegistrationMetadataChecker implements InvariantChecker {
   }
 
   /** Called after the step's replies were checked, so a request that was answered immediately is not compared. */
-  #recordRevision(node: SimulatedNode, request: number, name: string): void {
+  #recordRevisionAtUnregisterStart(node: SimulatedNode, request: number, name: string): void {
     const shown = node.stateMachine.names(DEFAULT_SCOPE)?.whereis(name);
-    if (shown !== undefined) this.#revisionByUnregisterRequest.set(`${node.id} ${request}`, shown.revision);
+    if (shown !== undefined)
+      this.#revisionsSeenAtUnregisterStart.set(`${node.id} ${request}`, shown.revision);
   }
 
   #recordWrittenMetadata(name: string, meta: unknown): void {
@@ -89,7 +90,7 @@ export class RegistrationMetadataChecker implements InvariantChecker {
     else suppliedMetas.add(meta);
   }
 
-  #checkMetadata(name: string, meta: unknown): void {
+  #checkMetadataCameFromCaller(name: string, meta: unknown): void {
     if (this.#writtenMetadataByName.get(name)?.has(meta) !== true)
       this.#cluster.throwInvariantViolation(
         "a name has metadata that a caller supplied",

@@ -8,8 +8,8 @@ import type { SimulatedNode } from "../state-machine/node.ts";
 type NameConflictEvent = Extract<NameEvent, { kind: "clash" }>;
 
 interface ReportedNameConflict {
-  readonly conflictKey: string;
-  readonly winner: Pid;
+  readonly nameAndRevisionsKey: string;
+  readonly winnerPid: Pid;
   readonly atMs: number;
 }
 
@@ -41,28 +41,35 @@ export class NameConflictEventChecker implements InvariantChecker {
 
   checkAtEndOfRun(): void {
     const world: SimulatedCluster = this.#cluster;
-    for (const [name, { conflictKey, winner, atMs }] of this.#latestConflictByName) {
-      if (!world.runningNodes.some((node) => node.isProcessRunning(winner))) continue;
+    for (const [name, { nameAndRevisionsKey, winnerPid, atMs }] of this.#latestConflictByName) {
+      if (!world.runningNodes.some((node) => node.isProcessRunning(winnerPid))) continue;
       for (const node of world.runningNodes) {
         if ((this.#watchingSinceMs.get(node) ?? Number.POSITIVE_INFINITY) > atMs) continue;
-        if (this.#reportedConflicts.get(node)?.has(conflictKey) !== true)
+        if (this.#reportedConflicts.get(node)?.has(nameAndRevisionsKey) !== true)
           world.throwInvariantViolation(
             "every watcher is notified of a clash",
-            `${name}, which ${winner} won, on ${node.id}`,
+            `${name}, which ${winnerPid} won, on ${node.id}`,
           );
       }
     }
   }
 
   #onNameConflict(node: SimulatedNode, { name, contenders, verdict }: NameConflictEvent): void {
-    const conflictKey = `${name}: ${contenders.map(({ revision }) => revision).join()}`;
+    const nameAndRevisionsKey = `${name}: ${contenders.map(({ revision }) => revision).join()}`;
     const reported = this.#reportedConflicts.get(node) ?? new Set();
-    if (reported.has(conflictKey))
-      this.#cluster.throwInvariantViolation("a clash is reported once", `${conflictKey}, on ${node.id}`);
-    this.#reportedConflicts.set(node, reported.add(conflictKey));
+    if (reported.has(nameAndRevisionsKey))
+      this.#cluster.throwInvariantViolation(
+        "a clash is reported once",
+        `${nameAndRevisionsKey}, on ${node.id}`,
+      );
+    this.#reportedConflicts.set(node, reported.add(nameAndRevisionsKey));
     if (verdict.keep === "none") this.#latestConflictByName.delete(name);
     else if (nodeOfPid(verdict.keep) === node.id)
-      this.#latestConflictByName.set(name, { conflictKey, winner: verdict.keep, atMs: this.#cluster.nowMs });
+      this.#latestConflictByName.set(name, {
+        nameAndRevisionsKey,
+        winnerPid: verdict.keep,
+        atMs: this.#cluster.nowMs,
+      });
     else this.#cluster.recordCoverage("a clash is reported on a node other than the winner's");
   }
 }

@@ -35,17 +35,19 @@ export class ConflictLoserChecker implements InvariantChecker {
     for (const { node, name, pid } of this.#unnotifiedLosers.values()) {
       const runs = [...node.exitReasonByPid].some(([one, end]) => one === pid && end === undefined);
       // The registration may have been rolled back before the clash was resolved.
-      const wasCancelled = this.#cluster.requests.some(
-        ({ command, response }) =>
-          command.kind === "register" &&
-          command.name === name &&
-          command.pid === pid &&
+      const wasCancelled = this.#cluster.allSubmittedRequests.some(
+        ({ stateMachineInput, response }) =>
+          stateMachineInput.kind === "register" &&
+          stateMachineInput.name === name &&
+          stateMachineInput.pid === pid &&
           (response === "cancelled" || response?.kind !== "registration"),
       );
       // The name may also have been released, or taken over by a process that has since exited.
-      const mayBeReleased = this.#cluster.requests.some(
-        ({ command }) =>
-          "name" in command && command.name === name && (command.kind !== "register" || command.takeover),
+      const mayBeReleased = this.#cluster.allSubmittedRequests.some(
+        ({ stateMachineInput }) =>
+          "name" in stateMachineInput &&
+          stateMachineInput.name === name &&
+          (stateMachineInput.kind !== "register" || stateMachineInput.takeover),
       );
       if (node.isAlive && runs && !wasCancelled && !mayBeReleased)
         this.#cluster.throwInvariantViolation("a clash loser is notified", `${pid} has lost ${name}`);

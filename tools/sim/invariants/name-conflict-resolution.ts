@@ -15,7 +15,7 @@ export class ConflictResolutionChecker implements InvariantChecker {
   readonly #isPartitionFree: boolean;
   readonly #conflictingPids = new Set<Pid>();
   readonly #resolvedConflicts = new Map<string, ConflictResolverCall>();
-  #resolverCallsChecked = 0;
+  #checkedResolverCallCount = 0;
 
   constructor(world: SimulatedCluster) {
     this.#cluster = world;
@@ -24,17 +24,20 @@ export class ConflictResolutionChecker implements InvariantChecker {
 
   checkAfterRequestOrEvent(node: SimulatedNode, _input: NodeInput, effects: readonly NodeEffect[]): void {
     for (const effect of effects) {
-      if (effect.kind === "exit") this.#onProcessExit(node, effect);
+      if (effect.kind === "exit") this.#checkProcessKilledByConflict(node, effect);
     }
   }
 
   afterSideEffectsApplied(): void {
     const { conflictResolverCalls } = this.#cluster;
-    for (; this.#resolverCallsChecked < conflictResolverCalls.length; this.#resolverCallsChecked += 1)
-      this.#checkResolverCall(conflictResolverCalls[this.#resolverCallsChecked] as ConflictResolverCall);
+    for (; this.#checkedResolverCallCount < conflictResolverCalls.length; this.#checkedResolverCallCount += 1)
+      this.#checkResolverCall(conflictResolverCalls[this.#checkedResolverCallCount] as ConflictResolverCall);
   }
 
-  #onProcessExit(node: SimulatedNode, { pid, reason }: Extract<NodeEffect, { kind: "exit" }>): void {
+  #checkProcessKilledByConflict(
+    node: SimulatedNode,
+    { pid, reason }: Extract<NodeEffect, { kind: "exit" }>,
+  ): void {
     if (reason.kind !== "nameClash")
       this.#cluster.throwInvariantViolation(
         "only a clash terminates a process",
@@ -52,7 +55,7 @@ export class ConflictResolutionChecker implements InvariantChecker {
     const nowMs = clock.now().monotonicMs;
     if (plan.operations.some((one) => one.kind === "unregister" && one.name === name && one.atMs <= nowMs))
       return;
-    if (this.#cluster.allNodes.some((one) => one.isProcessRunning(winner)))
+    if (this.#cluster.allNodesEverStarted.some((one) => one.isProcessRunning(winner)))
       this.#cluster.throwInvariantViolation(
         "no contender loses to one that has lost",
         `${name} of ${pid}, to ${winner}, on ${node.id}`,
@@ -60,12 +63,12 @@ export class ConflictResolutionChecker implements InvariantChecker {
   }
 
   #checkResolverCall(resolverCall: ConflictResolverCall): void {
-    const { nameConflict, node, atMs } = resolverCall;
+    const { nameConflict, resolvingNode, atMs } = resolverCall;
     const world: SimulatedCluster = this.#cluster;
     if (this.#isPartitionFree)
       world.throwInvariantViolation(
         "no clash without partition or crash",
-        `${nameConflict.name}, decided by ${node.id}`,
+        `${nameConflict.name}, decided by ${resolvingNode.id}`,
       );
     if (nameConflict.contenders.length < 2)
       world.throwInvariantViolation("a clash has two contenders", `${nameConflict.name}`);
@@ -81,11 +84,11 @@ export class ConflictResolutionChecker implements InvariantChecker {
     // A clash may be resolved again only if the resolving node was cut off before its verdict was applied, or the
     // winner died.
     const isJustified =
-      !former.node.isAlive ||
-      world.hadFaultDuring(former.atMs, atMs) ||
-      former.winner === undefined ||
-      former.winner === "none" ||
-      !world.allNodes.some((one) => one.isProcessRunning(former.winner as Pid));
+      !former.resolvingNode.isAlive ||
+      world.hadFaultInTimeRange(former.atMs, atMs) ||
+      former.winningPid === undefined ||
+      former.winningPid === "none" ||
+      !world.allNodesEverStarted.some((one) => one.isProcessRunning(former.winningPid as Pid));
     if (isJustified) world.recordCoverage("a clash is resolved again for a valid reason");
     else
       world.throwInvariantViolation(

@@ -20,10 +20,10 @@ export class ConflictWinnerChecker implements InvariantChecker {
   checkAfterRequestOrEvent(node: SimulatedNode, _input: NodeInput, effects: readonly NodeEffect[]): void {
     for (const effect of effects)
       if (effect.kind === "nameEvent" && effect.event.kind === "clash")
-        this.#checkDecisionWasApplied(node, effect.event);
+        this.#checkWinnerMatchesResolverChoice(node, effect.event);
   }
 
-  #checkDecisionWasApplied(
+  #checkWinnerMatchesResolverChoice(
     node: SimulatedNode,
     { contenders, name, verdict }: Extract<NameEvent, { kind: "clash" }>,
   ): void {
@@ -31,11 +31,11 @@ export class ConflictWinnerChecker implements InvariantChecker {
     const shown = nameConflictKeyOf(contenders);
     const mayBeLate = world.plan.resolverMs[1] > MIN_RESOLVER_TIMEOUT_MS;
     const allowed = new Set<Pid | "none" | undefined>();
-    for (const { nameConflict, winner } of world.conflictResolverCalls) {
+    for (const { nameConflict, winningPid } of world.conflictResolverCalls) {
       if (nameConflict.name !== name || nameConflictKeyOf(nameConflict.contenders) !== shown) continue;
-      if (winner !== undefined) allowed.add(winner);
-      if (winner === undefined || mayBeLate) allowed.add(nameConflict.contenders[0]?.pid);
-      if (winner === undefined) world.recordCoverage("the oldest contender wins after a resolver fails");
+      if (winningPid !== undefined) allowed.add(winningPid);
+      if (winningPid === undefined || mayBeLate) allowed.add(nameConflict.contenders[0]?.pid);
+      if (winningPid === undefined) world.recordCoverage("the oldest contender wins after a resolver fails");
     }
     if (!allowed.has(verdict.keep))
       world.throwInvariantViolation(

@@ -12,7 +12,7 @@ const MAX_REPLICATION_LAG_MS = 1_000;
 
 interface NameEventHistory {
   /** The last revision of each registration that this node reported as unregistered. */
-  readonly lastUnregisteredRevisions: Map<string, number>;
+  readonly lastRevisionOfRemovedRegistrations: Map<string, number>;
   /** Every registration that this node has reported. */
   readonly seenRegistrations: Set<string>;
   /** When each name last changed on this node. */
@@ -61,7 +61,7 @@ export class NameRegistryEventChecker implements InvariantChecker {
     const key = `${name} ${owner}`;
     const sequence = Number(revision.slice(revision.lastIndexOf(":") + 1));
     if (event.kind === "unregistered") {
-      seen.lastUnregisteredRevisions.set(key, sequence);
+      seen.lastRevisionOfRemovedRegistrations.set(key, sequence);
       return;
     }
     owners.add(owner);
@@ -69,7 +69,7 @@ export class NameRegistryEventChecker implements InvariantChecker {
     // Checked only in lossless plans: during a clash, a contender may be hidden and then reappear.
     if (
       this.#isNetworkLossless &&
-      sequence <= (seen.lastUnregisteredRevisions.get(key) ?? 0) &&
+      sequence <= (seen.lastRevisionOfRemovedRegistrations.get(key) ?? 0) &&
       !this.#hasAnyNodeExitedRecently()
     )
       this.#cluster.throwInvariantViolation(
@@ -85,13 +85,13 @@ export class NameRegistryEventChecker implements InvariantChecker {
     { name, pid }: { readonly name: string; readonly pid: string },
   ): void {
     const tracked = node.requests.get(request);
-    if (tracked?.command.kind !== "register" || tracked.command.takeover) return;
-    const owner = nodeOfPid(tracked.command.pid);
-    if (this.#cluster.nodeById(owner)?.isProcessRunning(tracked.command.pid) !== true) return;
+    if (tracked?.stateMachineInput.kind !== "register" || tracked.stateMachineInput.takeover) return;
+    const owner = nodeOfPid(tracked.stateMachineInput.pid);
+    if (this.#cluster.nodeById(owner)?.isProcessRunning(tracked.stateMachineInput.pid) !== true) return;
     // A local registration may lose a clash in the same step. A registration on a node that is down has already ended.
     if (owner === node.id || !node.stateMachine.isUp(owner)) return;
     // The name may have been released or handed over before the registration replicated to this node.
-    if (!this.#wasNameOnlyRegistered(name)) return;
+    if (!this.#hasOnlyPlainRegisterRequests(name)) return;
     // The registration may have lost a clash on another node before it replicated to this node.
     if (this.#cluster.conflictResolverCalls.some(({ nameConflict }) => nameConflict.name === name)) return;
     const shown = node.stateMachine.names(DEFAULT_SCOPE)?.whereis(name)?.pid;
@@ -106,10 +106,12 @@ export class NameRegistryEventChecker implements InvariantChecker {
       );
   }
 
-  #wasNameOnlyRegistered(name: string): boolean {
-    return this.#cluster.requests.every(
-      ({ command }) =>
-        !("name" in command) || command.name !== name || (command.kind === "register" && !command.takeover),
+  #hasOnlyPlainRegisterRequests(name: string): boolean {
+    return this.#cluster.allSubmittedRequests.every(
+      ({ stateMachineInput }) =>
+        !("name" in stateMachineInput) ||
+        stateMachineInput.name !== name ||
+        (stateMachineInput.kind === "register" && !stateMachineInput.takeover),
     );
   }
 
@@ -119,14 +121,16 @@ export class NameRegistryEventChecker implements InvariantChecker {
    */
   #hasAnyNodeExitedRecently(): boolean {
     const sinceMs = this.#cluster.nowMs - MAX_REPLICATION_LAG_MS;
-    return this.#cluster.allNodes.some(({ exitedAtMs }) => exitedAtMs !== undefined && exitedAtMs >= sinceMs);
+    return this.#cluster.allNodesEverStarted.some(
+      ({ exitedAtMs }) => exitedAtMs !== undefined && exitedAtMs >= sinceMs,
+    );
   }
 
   #eventHistoryOf(node: SimulatedNode): NameEventHistory {
     let seen = this.#eventHistoryByNode.get(node);
     if (seen === undefined) {
       seen = {
-        lastUnregisteredRevisions: new Map(),
+        lastRevisionOfRemovedRegistrations: new Map(),
         seenRegistrations: new Set(),
         lastChangeTimeByName: new Map(),
       };

@@ -16,7 +16,7 @@ export class NameRegistrationChecker implements InvariantChecker {
   readonly #isNetworkLossless: boolean;
   /** True for names that the plan never takes over or transfers. */
   readonly #isNameNeverTransferred: (name: string) => boolean;
-  readonly #releaseRequestsByName = new Map<string, Set<string>>();
+  readonly #ownerChangeRequestKindsByName = new Map<string, Set<string>>();
 
   constructor(world: SimulatedCluster) {
     this.#cluster = world;
@@ -35,7 +35,7 @@ export class NameRegistrationChecker implements InvariantChecker {
       input.kind === "transfer" ||
       (input.kind === "register" && input.takeover)
     )
-      this.#recordReleaseRequest(input.name, input.kind);
+      this.#recordOwnerChangeRequest(input.name, input.kind);
     let before: NameEvent | undefined;
     for (const effect of effects) {
       if (effect.kind === "nameEvent") {
@@ -60,10 +60,10 @@ export class NameRegistrationChecker implements InvariantChecker {
     switch (event.reason.kind) {
       case "released":
         // A takeover looks like a release if the new holder exits before the former holder learns of it.
-        if (this.#releaseRequestsByName.get(name) === undefined && !this.#hasFailedRegistration(name))
+        if (this.#ownerChangeRequestKindsByName.get(name) === undefined && !this.#hasFailedRegistration(name))
           world.throwInvariantViolation("no name is released without a request", `${name} of ${pid}`);
         if (
-          this.#releaseRequestsByName.get(name) === undefined &&
+          this.#ownerChangeRequestKindsByName.get(name) === undefined &&
           this.#wasRegistrationAcknowledged(name, pid)
         )
           world.throwInvariantViolation(
@@ -91,7 +91,7 @@ export class NameRegistrationChecker implements InvariantChecker {
     world.recordCoverage("a registration");
     if (!this.#isNetworkLossless || !this.#isNameNeverTransferred(name)) return;
     // The process may have exited before its registration was answered.
-    if (!world.allNodes.some((one) => one.isProcessRunning(pid))) return;
+    if (!world.allNodesEverStarted.some((one) => one.isProcessRunning(pid))) return;
     const shown = node.stateMachine.names(DEFAULT_SCOPE)?.whereis(name);
     if (shown !== undefined && shown.pid !== pid)
       world.throwInvariantViolation(
@@ -113,10 +113,10 @@ export class NameRegistrationChecker implements InvariantChecker {
    * later.
    */
   #hasFailedRegistration(name: string): boolean {
-    return this.#cluster.requests.some(
-      ({ node, command, response }) =>
-        command.kind === "register" &&
-        command.name === name &&
+    return this.#cluster.allSubmittedRequests.some(
+      ({ node, stateMachineInput, response }) =>
+        stateMachineInput.kind === "register" &&
+        stateMachineInput.name === name &&
         (!node.isAlive || response === "cancelled" || response?.kind === "error"),
     );
   }
@@ -126,12 +126,12 @@ export class NameRegistrationChecker implements InvariantChecker {
    * be for an earlier registration.
    */
   #wasRegistrationAcknowledged(name: string, pid: Pid): boolean {
-    const { requests, conflictResolverCalls } = this.#cluster;
-    const isAnswered = requests.some(
-      ({ node, command, response }) =>
-        command.kind === "register" &&
-        command.name === name &&
-        command.pid === pid &&
+    const { allSubmittedRequests, conflictResolverCalls } = this.#cluster;
+    const isAnswered = allSubmittedRequests.some(
+      ({ node, stateMachineInput, response }) =>
+        stateMachineInput.kind === "register" &&
+        stateMachineInput.name === name &&
+        stateMachineInput.pid === pid &&
         node.isAlive &&
         response !== undefined &&
         response !== "cancelled" &&
@@ -142,13 +142,14 @@ export class NameRegistrationChecker implements InvariantChecker {
 
   #isNameTransfer({ reason }: Extract<NameEvent, { kind: "unregistered" }>): boolean {
     return (
-      reason.kind === "takenOver" && this.#cluster.allNodes.some((node) => node.isProcessRunning(reason.by))
+      reason.kind === "takenOver" &&
+      this.#cluster.allNodesEverStarted.some((node) => node.isProcessRunning(reason.by))
     );
   }
 
-  #recordReleaseRequest(name: string, kind: string): void {
-    const kinds = this.#releaseRequestsByName.get(name);
-    if (kinds === undefined) this.#releaseRequestsByName.set(name, new Set([kind]));
+  #recordOwnerChangeRequest(name: string, kind: string): void {
+    const kinds = this.#ownerChangeRequestKindsByName.get(name);
+    if (kinds === undefined) this.#ownerChangeRequestKindsByName.set(name, new Set([kind]));
     else kinds.add(kind);
   }
 }

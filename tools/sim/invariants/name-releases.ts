@@ -35,22 +35,26 @@ export class SpuriousUnregisterChecker implements InvariantChecker {
   ): void {
     if (reason.kind !== "released" || nodeOfPid(pid) !== node.id) return;
     // Do not use `world.requests`: a request may be executed before it is recorded there.
-    const requests = this.#cluster.allNodes
+    const requests = this.#cluster.allNodesEverStarted
       .flatMap((one) => [...one.requests.values()])
-      .filter(({ command }) => "name" in command && command.name === name);
+      .filter(({ stateMachineInput }) => "name" in stateMachineInput && stateMachineInput.name === name);
     const wasRequested = requests.some(
-      ({ command, response }) =>
-        (command.kind === "unregister" &&
-          (command.pid === undefined || command.pid === pid) &&
+      ({ stateMachineInput, response }) =>
+        (stateMachineInput.kind === "unregister" &&
+          (stateMachineInput.pid === undefined || stateMachineInput.pid === pid) &&
           (response === undefined || response === "cancelled")) ||
         // Cancelling a registration rolls it back, which releases the name.
-        (command.kind === "register" && command.pid === pid && response === "cancelled"),
+        (stateMachineInput.kind === "register" && stateMachineInput.pid === pid && response === "cancelled"),
     );
     // If another node took the name over and released it, this node reports a release too, whichever process held it
     // here.
-    const movedToOtherNode = requests.some(({ command }) => {
-      if (command.kind === "transfer") return nodeOfPid(command.to) !== node.id;
-      return command.kind === "register" && command.takeover && nodeOfPid(command.pid) !== node.id;
+    const movedToOtherNode = requests.some(({ stateMachineInput }) => {
+      if (stateMachineInput.kind === "transfer") return nodeOfPid(stateMachineInput.to) !== node.id;
+      return (
+        stateMachineInput.kind === "register" &&
+        stateMachineInput.takeover &&
+        nodeOfPid(stateMachineInput.pid) !== node.id
+      );
     });
     if (wasRequested) this.#cluster.recordCoverage("a release has a pending request");
     else if (!movedToOtherNode)

@@ -51,14 +51,14 @@ export class NameTakeoverChecker implements InvariantChecker {
 
   /** True if a caller unregistered the name, or a registration of it failed or was cancelled. */
   #wasUnregisteredOrCancelled(name: string): boolean {
-    return this.#cluster.allNodes
+    return this.#cluster.allNodesEverStarted
       .flatMap((one) => [...one.requests.values()])
       .some(
-        ({ node, command, response }) =>
-          "name" in command &&
-          command.name === name &&
-          (command.kind === "unregister" ||
-            (command.kind === "register" &&
+        ({ node, stateMachineInput, response }) =>
+          "name" in stateMachineInput &&
+          stateMachineInput.name === name &&
+          (stateMachineInput.kind === "unregister" ||
+            (stateMachineInput.kind === "register" &&
               (!node.isAlive || response === "cancelled" || response?.kind === "error"))),
       );
   }

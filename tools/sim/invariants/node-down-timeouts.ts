@@ -6,7 +6,7 @@ import type { SimulatedCluster } from "../state-machine/cluster.ts";
 import type { SimulatedNode } from "../state-machine/node.ts";
 
 /** With clock drift, a timeout on the fastest clock expires after this fraction of its nominal time. */
-const CLOCK_DRIFT_TIMEOUT_FACTOR = 0.9;
+const MIN_ELAPSED_FRACTION_OF_TIMEOUT = 0.9;
 
 interface PeerState {
   lastMessageAtMs: number;
@@ -55,7 +55,7 @@ export class NodeDownTimeoutChecker implements InvariantChecker {
           ? DEFAULT_TIMES.disconnectGraceMs
           : 0;
     const silentMs = this.#cluster.nowMs - known.lastMessageAtMs;
-    if (silentMs < timeoutMs * CLOCK_DRIFT_TIMEOUT_FACTOR) {
+    if (silentMs < timeoutMs * MIN_ELAPSED_FRACTION_OF_TIMEOUT) {
       const detail = `${event.node.id} by ${node.id}: ${cause} for ${silentMs.toFixed(1)} ms`;
       this.#cluster.throwInvariantViolation("a node is declared down only after its timeout", detail);
     }

@@ -42,7 +42,7 @@ export class NodeUpDownEventChecker implements InvariantChecker {
       return;
     }
     if (
-      !world.hadFaultDuring(world.nowMs - MAX_FAILURE_DETECTION_MS, world.nowMs, [
+      !world.hadFaultInTimeRange(world.nowMs - MAX_FAILURE_DETECTION_MS, world.nowMs, [
         peer.nodeIndex,
         node.nodeIndex,
       ])

@@ -19,13 +19,14 @@ export class ProcessMonitorLeakChecker implements InvariantChecker {
   readonly #activeMonitors = new Map<SimulatedNode, Map<number, Pid | undefined>>();
 
   /** How often each node had requested a watcher's full watch list, sampled well after the last fault. */
-  readonly #resyncCountByNode = new Map<SimulatedNode, number>();
+  readonly #monitorResyncCountByNode = new Map<SimulatedNode, number>();
 
   constructor(world: SimulatedCluster) {
     this.#cluster = world;
     this.#isNetworkLossless = planLosesNoMessages(world.plan);
     world.clock.after(world.plan.restAtMs + MONITOR_RESYNC_DEADLINE_MS, () => {
-      for (const node of world.runningNodes) this.#resyncCountByNode.set(node, countMonitorResyncs(node));
+      for (const node of world.runningNodes)
+        this.#monitorResyncCountByNode.set(node, countMonitorResyncs(node));
     });
   }
 
@@ -38,7 +39,7 @@ export class ProcessMonitorLeakChecker implements InvariantChecker {
   }
 
   checkAtEndOfRun(): void {
-    for (const [node, repairs] of this.#resyncCountByNode) {
+    for (const [node, repairs] of this.#monitorResyncCountByNode) {
       if (countMonitorResyncs(node) > repairs + this.#cluster.runningNodes.length)
         this.#cluster.throwInvariantViolation(
           "watch lists stop needing repairs",

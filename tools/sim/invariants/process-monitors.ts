@@ -8,7 +8,7 @@ import type { SimulatedNode } from "../state-machine/node.ts";
 import { MAX_FAILURE_DETECTION_MS } from "../time-bounds.ts";
 
 interface TrackedMonitor {
-  readonly target: { readonly pid: Pid } | { readonly node: NodeId };
+  readonly monitoredProcessOrNode: { readonly pid: Pid } | { readonly node: NodeId };
   state: "open" | "fired" | "cancelled";
 }
 
@@ -23,9 +23,15 @@ export class ProcessMonitorChecker implements InvariantChecker {
 
   checkAfterRequestOrEvent(node: SimulatedNode, input: NodeInput, effects: readonly NodeEffect[]): void {
     if (input.kind === "monitor")
-      this.#monitorsOf(node).set(input.monitor, { target: { pid: input.pid }, state: "open" });
+      this.#monitorsOf(node).set(input.monitor, {
+        monitoredProcessOrNode: { pid: input.pid },
+        state: "open",
+      });
     else if (input.kind === "monitorNode")
-      this.#monitorsOf(node).set(input.monitor, { target: { node: input.node }, state: "open" });
+      this.#monitorsOf(node).set(input.monitor, {
+        monitoredProcessOrNode: { node: input.node },
+        state: "open",
+      });
     else if (input.kind === "demonitor") {
       const watch = this.#monitorsOf(node).get(input.monitor);
       if (watch?.state === "open") watch.state = "cancelled";
@@ -60,19 +66,23 @@ export class ProcessMonitorChecker implements InvariantChecker {
         `${monitor} of ${node.id}, on ${describeMonitorTarget(watch)}, was ${watch.state}`,
       );
     watch.state = "fired";
-    const owner = "pid" in watch.target ? nodeOfPid(watch.target.pid) : watch.target.node;
+    const owner =
+      "pid" in watch.monitoredProcessOrNode
+        ? nodeOfPid(watch.monitoredProcessOrNode.pid)
+        : watch.monitoredProcessOrNode.node;
     if (down.node !== owner)
       world.throwInvariantViolation(
         "a down event names the monitored target",
         `${down.node} for ${describeMonitorTarget(watch)}`,
       );
-    if ("pid" in watch.target) this.#checkDeadProcessCleanedUp(node, watch.target.pid);
+    if ("pid" in watch.monitoredProcessOrNode)
+      this.#checkDeadProcessCleanedUp(node, watch.monitoredProcessOrNode.pid);
     if (this.#isMonitorTargetDead(watch)) {
       world.recordCoverage(`a monitor fires: ${down.reason.kind}`);
       return;
     }
     const nodeIndex = world.nodeById(owner)?.nodeIndex ?? -1;
-    const mayBeUnreachable = world.hadFaultDuring(world.nowMs - MAX_FAILURE_DETECTION_MS, world.nowMs, [
+    const mayBeUnreachable = world.hadFaultInTimeRange(world.nowMs - MAX_FAILURE_DETECTION_MS, world.nowMs, [
       nodeIndex,
       node.nodeIndex,
     ]);
@@ -97,10 +107,12 @@ export class ProcessMonitorChecker implements InvariantChecker {
       );
   }
 
-  #isMonitorTargetDead({ target }: TrackedMonitor): boolean {
-    const node = this.#cluster.nodeById("pid" in target ? nodeOfPid(target.pid) : target.node);
+  #isMonitorTargetDead({ monitoredProcessOrNode }: TrackedMonitor): boolean {
+    const node = this.#cluster.nodeById(
+      "pid" in monitoredProcessOrNode ? nodeOfPid(monitoredProcessOrNode.pid) : monitoredProcessOrNode.node,
+    );
     if (node === undefined || !node.isAlive) return true;
-    return "pid" in target && !node.isProcessRunning(target.pid);
+    return "pid" in monitoredProcessOrNode && !node.isProcessRunning(monitoredProcessOrNode.pid);
   }
 
   #monitorsOf(node: SimulatedNode): Map<number, TrackedMonitor> {
@@ -113,6 +125,6 @@ export class ProcessMonitorChecker implements InvariantChecker {
   }
 }
 
-function describeMonitorTarget({ target }: TrackedMonitor): string {
-  return "pid" in target ? target.pid : target.node;
+function describeMonitorTarget({ monitoredProcessOrNode }: TrackedMonitor): string {
+  return "pid" in monitoredProcessOrNode ? monitoredProcessOrNode.pid : monitoredProcessOrNode.node;
 }

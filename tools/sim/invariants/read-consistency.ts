@@ -4,13 +4,13 @@ import type { GroupReader, NodeEffect, NodeInput } from "../../../src/machine/ty
 import type { InvariantChecker } from "../invariant-checker.ts";
 import type { SimulatedCluster } from "../state-machine/cluster.ts";
 import type { SimulatedNode } from "../state-machine/node.ts";
-import { NAMESPACE_BY_GROUP } from "../state-machine/operations.ts";
+import { NAMESPACE_BY_PROCESS_GROUP_NAME } from "../state-machine/operations.ts";
 
 /** Above this size, a group stores its members in a different data structure. */
 const LARGE_GROUP_SIZE = 8;
 
 /** A partition causes many `down` events. Checking after each would cost more than all other invariants together. */
-const NODE_FAILURES_PER_CHECK = 4;
+const NODE_DOWN_EVENTS_BETWEEN_CHECKS = 4;
 
 /**
  * All read methods for names and groups agree with each other: lists, counts and per-process lookups. Checked after
@@ -18,7 +18,7 @@ const NODE_FAILURES_PER_CHECK = 4;
  */
 export class ReadApiConsistencyChecker implements InvariantChecker {
   readonly #cluster: SimulatedCluster;
-  #nodeFailuresSeen = 0;
+  #nodeDownEventCount = 0;
 
   constructor(world: SimulatedCluster) {
     this.#cluster = world;
@@ -28,8 +28,8 @@ export class ReadApiConsistencyChecker implements InvariantChecker {
     let isDue = input.kind === "exited";
     for (const effect of effects) {
       if (effect.kind !== "nodeEvent" || effect.event.kind !== "down") continue;
-      this.#nodeFailuresSeen += 1;
-      isDue ||= this.#nodeFailuresSeen % NODE_FAILURES_PER_CHECK === 1;
+      this.#nodeDownEventCount += 1;
+      isDue ||= this.#nodeDownEventCount % NODE_DOWN_EVENTS_BETWEEN_CHECKS === 1;
       this.#checkDeadNodeCleanedUp(effect.event.node.id, node);
     }
     if (isDue) this.#checkQueriesAgree(node);
@@ -40,7 +40,7 @@ export class ReadApiConsistencyChecker implements InvariantChecker {
       let members = this.#checkQueriesAgree(node);
       const { metricCounters } = node;
       let groups = node.stateMachine.groups(DEFAULT_SCOPE)?.list().length ?? 0;
-      for (const scope of NAMESPACE_BY_GROUP.values()) {
+      for (const scope of NAMESPACE_BY_PROCESS_GROUP_NAME.values()) {
         const extra = node.stateMachine.groups(scope);
         for (const group of extra?.list() ?? []) {
           groups += 1;

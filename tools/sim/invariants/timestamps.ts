@@ -4,12 +4,12 @@ import type { InvariantChecker } from "../invariant-checker.ts";
 import type { SimulatedCluster } from "../state-machine/cluster.ts";
 import type { SimulatedNode } from "../state-machine/node.ts";
 
-const WALL_CLOCK_DIGIT_COUNT = 9;
+const TIMESTAMP_WALL_CLOCK_PREFIX_LENGTH = 9;
 
 /** A node's timestamps exceed all that it sent or accepted before, even if its wall clock jumps. */
 export class HybridLogicalClockChecker implements InvariantChecker {
   readonly #cluster: SimulatedCluster;
-  readonly #latestTimestamps = new Map<SimulatedNode, Stamp>();
+  readonly #highestTimestampByNode = new Map<SimulatedNode, Stamp>();
 
   constructor(world: SimulatedCluster) {
     this.#cluster = world;
@@ -17,12 +17,12 @@ export class HybridLogicalClockChecker implements InvariantChecker {
 
   afterStateTransition(node: SimulatedNode, input: NodeInput, _effects: readonly NodeEffect[]): void {
     if (input.kind !== "frame") return;
-    const wallMs = Number.parseInt(input.stamp.slice(0, WALL_CLOCK_DIGIT_COUNT), 36);
+    const wallMs = Number.parseInt(input.stamp.slice(0, TIMESTAMP_WALL_CLOCK_PREFIX_LENGTH), 36);
     if (wallMs <= node.clock.now().wallMs + MAX_AHEAD_MS) this.#recordTimestamp(node, input.stamp);
   }
 
   afterMessageSent(node: SimulatedNode, stamp: Stamp): void {
-    const latest = this.#latestTimestamps.get(node);
+    const latest = this.#highestTimestampByNode.get(node);
     if (latest !== undefined && stamp <= latest)
       this.#cluster.throwInvariantViolation(
         "timestamps respect causality",
@@ -32,7 +32,7 @@ export class HybridLogicalClockChecker implements InvariantChecker {
   }
 
   #recordTimestamp(node: SimulatedNode, stamp: Stamp): void {
-    const latest = this.#latestTimestamps.get(node);
-    if (latest === undefined || stamp > latest) this.#latestTimestamps.set(node, stamp);
+    const latest = this.#highestTimestampByNode.get(node);
+    if (latest === undefined || stamp > latest) this.#highestTimestampByNode.set(node, stamp);
   }
 }

@@ -4,7 +4,7 @@ import type { SimulatedCluster } from "../state-machine/cluster.ts";
 import { listUnfinishedWork } from "../unfinished-work.ts";
 
 /** Counters of repairs that are needed only after message loss. */
-const MESSAGE_LOSS_REPAIR_COUNTERS = ["tables.gaps", "tables.repairs", "monitors.repairs"] as const;
+const METRICS_THAT_IMPLY_MESSAGE_LOSS = ["tables.gaps", "tables.repairs", "monitors.repairs"] as const;
 
 /** At quiescence, every request is answered and no work is unfinished. Without message loss, no repair has run. */
 export class UnfinishedWorkChecker implements InvariantChecker {
@@ -16,11 +16,11 @@ export class UnfinishedWorkChecker implements InvariantChecker {
 
   checkAtEndOfRun(): void {
     const world: SimulatedCluster = this.#cluster;
-    for (const tracked of world.requests) {
+    for (const tracked of world.allSubmittedRequests) {
       if (tracked.response === undefined && tracked.node.isAlive)
         world.throwInvariantViolation(
           "every request is answered",
-          `${JSON.stringify(tracked.command)} of ${tracked.node.id}`,
+          `${JSON.stringify(tracked.stateMachineInput)} of ${tracked.node.id}`,
         );
     }
     const lossFree = planLosesNoMessages(world.plan);
@@ -29,7 +29,7 @@ export class UnfinishedWorkChecker implements InvariantChecker {
       const [left] = listUnfinishedWork(metricCounters);
       if (left !== undefined)
         world.throwInvariantViolation("no work is left unfinished", `${left} on ${node.id}`);
-      for (const counter of MESSAGE_LOSS_REPAIR_COUNTERS) {
+      for (const counter of METRICS_THAT_IMPLY_MESSAGE_LOSS) {
         if ((metricCounters[counter] ?? 0) === 0) continue;
         if (lossFree)
           world.throwInvariantViolation(

@@ -20,9 +20,9 @@ const INVARIANT_NODES_AGREE_ON_NAME_OWNER = "while a clash is open all show the 
 export class UnresolvedConflictChecker implements InvariantChecker {
   readonly #cluster: SimulatedCluster;
   /** The first holder that any node showed, keyed by the set of contenders. */
-  readonly #reportedNameOwners = new Map<string, Pid | undefined>();
-  #resolverCallsChecked = 0;
-  #lastResolvedAtMs = Number.NEGATIVE_INFINITY;
+  readonly #firstSeenOwnerByConflict = new Map<string, Pid | undefined>();
+  #checkedResolverCallCount = 0;
+  #lastConflictResolvedAtMs = Number.NEGATIVE_INFINITY;
   #lastMembershipChangeMs = Number.NEGATIVE_INFINITY;
 
   constructor(world: SimulatedCluster) {
@@ -30,7 +30,7 @@ export class UnresolvedConflictChecker implements InvariantChecker {
   }
 
   afterStateTransition(node: SimulatedNode, input: NodeInput, effects: readonly NodeEffect[]): void {
-    if (input.kind === "resolved") this.#lastResolvedAtMs = this.#cluster.nowMs;
+    if (input.kind === "resolved") this.#lastConflictResolvedAtMs = this.#cluster.nowMs;
     if (effects.some(({ kind }) => kind === "nodeEvent")) this.#lastMembershipChangeMs = this.#cluster.nowMs;
     if (input.kind !== "frame") return;
     for (const message of input.messages)
@@ -50,8 +50,8 @@ export class UnresolvedConflictChecker implements InvariantChecker {
       .map(({ owner, id }) => `${owner}:${id}`)
       .sort()
       .join();
-    const first = this.#reportedNameOwners.get(known) ?? pid;
-    this.#reportedNameOwners.set(known, first);
+    const first = this.#firstSeenOwnerByConflict.get(known) ?? pid;
+    this.#firstSeenOwnerByConflict.set(known, first);
     if (pid !== first)
       this.#cluster.throwInvariantViolation(
         INVARIANT_NODES_AGREE_ON_NAME_OWNER,
@@ -61,8 +61,12 @@ export class UnresolvedConflictChecker implements InvariantChecker {
 
   afterSideEffectsApplied(): void {
     const { clock, conflictResolverCalls } = this.#cluster;
-    for (; this.#resolverCallsChecked < conflictResolverCalls.length; this.#resolverCallsChecked += 1) {
-      const resolverCall = conflictResolverCalls[this.#resolverCallsChecked] as ConflictResolverCall;
+    for (
+      ;
+      this.#checkedResolverCallCount < conflictResolverCalls.length;
+      this.#checkedResolverCallCount += 1
+    ) {
+      const resolverCall = conflictResolverCalls[this.#checkedResolverCallCount] as ConflictResolverCall;
       clock.after(MAX_REPLICATION_DELAY_MS, () => this.#checkNodesAgreeOnOwner(resolverCall));
     }
   }
@@ -78,13 +82,13 @@ export class UnresolvedConflictChecker implements InvariantChecker {
         each.atMs <= nowMs,
     );
     const areAllRunning = nameConflict.contenders.every(({ pid }) =>
-      world.allNodes.some((node) => node.isProcessRunning(pid)),
+      world.allNodesEverStarted.some((node) => node.isProcessRunning(pid)),
     );
     if (
       isTouched ||
       !areAllRunning ||
-      this.#lastResolvedAtMs >= atMs ||
-      world.hadFaultDuring(atMs - MAX_REPLICATION_DELAY_MS, nowMs)
+      this.#lastConflictResolvedAtMs >= atMs ||
+      world.hadFaultInTimeRange(atMs - MAX_REPLICATION_DELAY_MS, nowMs)
     )
       return;
     // A node that has not reconnected to a peer, or has only just, does not know the peer's names yet.

@@ -8,9 +8,9 @@ import type { LeaseFault } from "./plan.ts";
 export interface SimulatedLeaseClientOptions {
   /** The node's index in the plan. After a crash, the replacement node has the same index. */
   readonly nodeIndex: number;
-  readonly owner: string;
+  readonly leaseOwnerId: string;
   readonly clock: Clock;
-  readonly servers: number;
+  readonly serverCount: number;
   readonly settings: LeaseSettings;
   executeSideEffect(node: SimulatedLeaseClient, effect: LeaseEffect): void;
   afterStateTransition(node: SimulatedLeaseClient): void;
@@ -36,11 +36,15 @@ export class SimulatedLeaseClient {
   #cancelTimer: Cancel | undefined;
 
   constructor(options: SimulatedLeaseClientOptions) {
-    this.leaseOwnerId = options.owner;
+    this.leaseOwnerId = options.leaseOwnerId;
     this.nodeIndex = options.nodeIndex;
     this.#options = options;
     this.clock = new SkewedClock(options.clock);
-    this.stateMachine = new QuorumMachine(options);
+    this.stateMachine = new QuorumMachine({
+      ...options,
+      owner: options.leaseOwnerId,
+      servers: options.serverCount,
+    });
   }
 
   get isAlive(): boolean {

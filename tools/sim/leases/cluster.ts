@@ -27,7 +27,7 @@ interface ServerConnection {
   /** The server's replies are dropped, but the connection stays open. */
   isDroppingReplies: boolean;
   extraDelayMs: number;
-  connectCount: number;
+  timesConnected: number;
   lastRequestArrivalMs: number;
   lastReplyArrivalMs: number;
 }
@@ -69,9 +69,9 @@ export class SimulatedLeaseCluster {
     this.#random = new SeededRandom(options.seed ?? "leases");
     this.servers = Array.from(
       { length: options.servers ?? 3 },
-      (_, index) =>
+      (_, serverIndex) =>
         new SimulatedLeaseServer({
-          index,
+          serverIndex,
           clock: this.clock,
           settings: this.settings,
           onFaultTriggered: this.#onFaultTriggered,
@@ -98,11 +98,11 @@ export class SimulatedLeaseCluster {
     const earlier = this.nodes.filter((node) => node.nodeIndex === nodeIndex).length;
     const node = new SimulatedLeaseClient({
       ...{
-        owner: `n${nodeIndex}${"′".repeat(earlier)}`,
+        leaseOwnerId: `n${nodeIndex}${"′".repeat(earlier)}`,
         nodeIndex,
         clock,
         settings,
-        servers: this.servers.length,
+        serverCount: this.servers.length,
       },
       onFaultTriggered: this.#onFaultTriggered,
       executeSideEffect: (from, effect) => this.#executeSideEffect(from, effect),
@@ -117,7 +117,7 @@ export class SimulatedLeaseCluster {
         isDroppingReplies: false,
         delayedRequests: undefined,
         extraDelayMs: 0,
-        connectCount: 0,
+        timesConnected: 0,
         lastRequestArrivalMs: 0,
         lastReplyArrivalMs: 0,
       })),
@@ -149,9 +149,10 @@ export class SimulatedLeaseCluster {
   cutLink(node: SimulatedLeaseClient, server: number, noticeMs = 0): void {
     const link = this.linkBetween(node, server);
     link.isDroppingAllPackets = true;
-    const { connectCount } = link;
+    const { timesConnected } = link;
     this.clock.after(noticeMs, () => {
-      if (link.isDroppingAllPackets && link.connectCount === connectCount) this.breakConnection(node, server);
+      if (link.isDroppingAllPackets && link.timesConnected === timesConnected)
+        this.breakConnection(node, server);
     });
   }
 
@@ -212,7 +213,7 @@ export class SimulatedLeaseCluster {
         return;
       }
       link.isConnected = true;
-      link.connectCount += 1;
+      link.timesConnected += 1;
       link.lastRequestArrivalMs = 0;
       link.lastReplyArrivalMs = 0;
       this.traceWriter?.traceConnectionChange(node, server, true);
@@ -253,16 +254,16 @@ export class SimulatedLeaseCluster {
       this.traceWriter?.traceRequest(node, server, request, "lost");
       return;
     }
-    const { connectCount, delayedRequests } = link;
+    const { timesConnected, delayedRequests } = link;
     const arrive = (): void => {
       this.traceWriter?.traceRequest(
         node,
         server,
         request,
-        link.connectCount === connectCount ? "arrives" : "late",
+        link.timesConnected === timesConnected ? "arrives" : "late",
       );
-      this.servers[server]?.handleRequest(request, SERVER_CONFIGURATION_ID, (reply) =>
-        this.#sendReply(node, server, { id, request, reply, connection: connectCount }),
+      this.servers[server]?.executeOrQueueRequest(request, SERVER_CONFIGURATION_ID, (reply) =>
+        this.#sendReply(node, server, { id, request, reply, connection: timesConnected }),
       );
     };
     if (delayedRequests !== undefined) {
@@ -305,7 +306,7 @@ export class SimulatedLeaseCluster {
       this.nowMs + this.randomDelayMs() + link.extraDelayMs,
     );
     this.clock.after(link.lastReplyArrivalMs - this.nowMs, () => {
-      const isDelivered = link.isConnected && link.connectCount === connection;
+      const isDelivered = link.isConnected && link.timesConnected === connection;
       this.traceWriter?.traceReply(node, server, request, reply, isDelivered ? "arrives" : "lost");
       if (isDelivered) node.enqueueInput({ kind: "reply", server, id, reply });
     });

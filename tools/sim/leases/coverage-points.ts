@@ -4,7 +4,7 @@
  */
 
 /** Coverage points reached in at least 10% of runs. */
-const COMMON_COVERAGE_POINTS = [
+const OFTEN_REACHED_COVERAGE_POINTS = [
   "a server is given a token floor",
   "answer: noSession",
   "ask",
@@ -26,7 +26,7 @@ const COMMON_COVERAGE_POINTS = [
 ] as const;
 
 /** Coverage points reached in at least 1% of runs. */
-const RARE_COVERAGE_POINTS = [
+const RARELY_REACHED_COVERAGE_POINTS = [
   "answer: stale",
   "confirm",
   "refused: indeterminate",
@@ -34,6 +34,6 @@ const RARE_COVERAGE_POINTS = [
 ] as const;
 
 export const REQUIRED_LEASE_COVERAGE_POINTS: readonly string[] = [
-  ...COMMON_COVERAGE_POINTS,
-  ...RARE_COVERAGE_POINTS,
+  ...OFTEN_REACHED_COVERAGE_POINTS,
+  ...RARELY_REACHED_COVERAGE_POINTS,
 ];

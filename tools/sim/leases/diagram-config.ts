@@ -17,8 +17,8 @@ class LeaseNodeStatusHistory implements NodeStatusHistory {
   }[];
 
   constructor(lines: readonly TraceLine[]) {
-    this.#nodeStateChanges = lines.flatMap(({ columnIndex, atMs, newNodeStatus }) =>
-      newNodeStatus === undefined ? [] : [{ columnIndex, atMs, state: newNodeStatus }],
+    this.#nodeStateChanges = lines.flatMap(({ diagramColumnIndex, atMs, newNodeStatus }) =>
+      newNodeStatus === undefined ? [] : [{ columnIndex: diagramColumnIndex, atMs, state: newNodeStatus }],
     );
   }
 
@@ -40,5 +40,5 @@ export const LEASE_DIAGRAM_CONFIG: DiagramConfig<LeaseTestPlan> = {
     (atMs >= 0 && text.startsWith("recover")) ||
     text === "stale" ||
     text.endsWith("of an earlier connection"),
-  isHiddenInDiagram: ({ relatedIds }) => relatedIds.length === 0,
+  isHiddenInDiagram: ({ mentionedNamesAndIds }) => mentionedNamesAndIds.length === 0,
 };

@@ -82,7 +82,7 @@ export class LeaseFaultInjector {
       case "serverPause":
         server.pause();
         this.#scheduleFaultEnd(fault, () => server.resume());
-        this.#tracePause(diagramColumnOfServer(fault.server), fault);
+        this.#writePauseToTrace(diagramColumnOfServer(fault.server), fault);
         return;
       case "serverStep":
         server.jumpWallClock(fault.byMs);
@@ -140,7 +140,7 @@ export class LeaseFaultInjector {
       case "pause":
         node.pauseProcess();
         this.#scheduleFaultEnd(fault, () => node.resumeProcess());
-        this.#tracePause(node.nodeIndex, fault);
+        this.#writePauseToTrace(node.nodeIndex, fault);
         return;
       case "crash": {
         this.#options.crashNode(node);
@@ -151,7 +151,7 @@ export class LeaseFaultInjector {
       case "suspend":
         node.suspendHost();
         this.#scheduleFaultEnd(fault, () => node.wakeHostFromSuspend());
-        this.#tracePause(node.nodeIndex, fault);
+        this.#writePauseToTrace(node.nodeIndex, fault);
         return;
       case "deaf": {
         const other = world.nodeAtIndex(fault.other);
@@ -174,7 +174,7 @@ export class LeaseFaultInjector {
   }
 
   /** Shows the pause in the trace. If two pauses overlap, the trace shows a resume when the first one ends. */
-  #tracePause(lane: number, fault: LeaseFault): void {
+  #writePauseToTrace(lane: number, fault: LeaseFault): void {
     const { traceWriter } = this.#cluster;
     traceWriter?.writeTraceLine(lane, "standstill", "stands still", [], "paused");
     this.#scheduleFaultEnd(fault, () => traceWriter?.writeTraceLine(lane, "standstill", "goes on", [], "up"));

@@ -9,7 +9,7 @@ import { type ClusterSizeAndDuration, LEASE_SCENARIOS, type OperationsAndFaults 
 const LEASE_SETTINGS: LeaseSettings = { ttlMs: 1_000, clockRateBound: 0.02, serverStepMs: 40 };
 const LEASE_NAMES = ["x", "y", "z"];
 /** Time between data losses on lease servers. Longer than the guard period, so that one recovers before the next fails. */
-const DATA_LOSS_INTERVAL_MS = 2_600;
+const MIN_MS_BETWEEN_DATA_LOSSES = 2_600;
 
 /** The share of plans that consist of one scripted scenario and few other events. */
 const SCRIPTED_SCENARIO_PROBABILITY = 0.2;
@@ -177,7 +177,7 @@ function generateDataLossFaults(
   for (
     let atMs = picker.integerBetween(0, 2_000);
     atMs < restAtMs;
-    atMs += DATA_LOSS_INTERVAL_MS + picker.integerBetween(0, 1_500)
+    atMs += MIN_MS_BETWEEN_DATA_LOSSES + picker.integerBetween(0, 1_500)
   ) {
     const first = picker.integerBetween(0, servers - 1);
     for (let index = 0; index < picker.integerBetween(1, minority); index += 1) {

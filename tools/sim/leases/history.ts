@@ -1,7 +1,7 @@
 import {
   findLinearizabilityViolation,
-  type RecordedOperation,
   SearchLimitError,
+  type TimedRegistryOperation,
 } from "../linearizability-checker.ts";
 
 interface LeaseGrant {
@@ -12,20 +12,20 @@ interface LeaseGrant {
 
 /** Records all nodes' operations on each name, for the linearizability check. */
 export class LeaseHistory {
-  readonly #operationsByName = new Map<string, RecordedOperation[]>();
-  readonly #grantedLeases = new Map<string, LeaseGrant[]>();
-  readonly #releasedLeases = new Map<
+  readonly #operationsByName = new Map<string, TimedRegistryOperation[]>();
+  readonly #grantsByLeaseName = new Map<string, LeaseGrant[]>();
+  readonly #releaseTimesByNameAndToken = new Map<
     string,
     Map<number, { readonly beganMs: number; readonly endedMs: number }>
   >();
 
-  recordOperation(name: string, operation: RecordedOperation): void {
+  recordOperation(name: string, operation: TimedRegistryOperation): void {
     this.#getOrCreateList(this.#operationsByName, name).push(operation);
   }
 
   /** Records a granted lease. @returns why its fencing token is invalid, or undefined if it is valid */
   recordGrant(name: string, registered: LeaseGrant, areClocksSound: boolean): string | undefined {
-    const earlier = this.#getOrCreateList(this.#grantedLeases, name);
+    const earlier = this.#getOrCreateList(this.#grantsByLeaseName, name);
     // With clock drift beyond the bound, two acquisitions may overlap, and the earlier one may get its lower token
     // last.
     const before = areClocksSound ? earlier : earlier.filter(({ endedMs }) => endedMs <= registered.beganMs);
@@ -40,8 +40,8 @@ export class LeaseHistory {
   /** Records a release. May be called again for the same token once its end time is known. */
   recordRelease(name: string, token: number, beganMs: number, endedMs: number): void {
     const released =
-      this.#releasedLeases.get(name) ?? new Map<number, { beganMs: number; endedMs: number }>();
-    this.#releasedLeases.set(name, released.set(token, { beganMs, endedMs }));
+      this.#releaseTimesByNameAndToken.get(name) ?? new Map<number, { beganMs: number; endedMs: number }>();
+    this.#releaseTimesByNameAndToken.set(name, released.set(token, { beganMs, endedMs }));
   }
 
   /** Yields each name whose history is not linearizable, with the operations that cannot be ordered. */
@@ -61,11 +61,11 @@ export class LeaseHistory {
     }
   }
 
-  #operationsForName(name: string): readonly RecordedOperation[] {
+  #operationsForName(name: string): readonly TimedRegistryOperation[] {
     const operations = [...this.#getOrCreateList(this.#operationsByName, name)];
-    const granted = new Set(this.#getOrCreateList(this.#grantedLeases, name).map(({ token }) => token));
+    const granted = new Set(this.#getOrCreateList(this.#grantsByLeaseName, name).map(({ token }) => token));
     const known = new Set<number>();
-    for (const [token, span] of this.#releasedLeases.get(name) ?? [])
+    for (const [token, span] of this.#releaseTimesByNameAndToken.get(name) ?? [])
       operations.push({ kind: "released", token, ...span });
     for (const operation of operations) {
       for (const token of fencingTokensOf(operation)) {
@@ -87,12 +87,12 @@ export class LeaseHistory {
   }
 }
 
-function fencingTokensOf(operation: RecordedOperation): readonly number[] {
+function fencingTokensOf(operation: TimedRegistryOperation): readonly number[] {
   if (operation.kind === "taken") return operation.tokens ?? [];
   return "token" in operation ? [operation.token] : [];
 }
 
-function formatOperation(operation: RecordedOperation): string {
+function formatOperation(operation: TimedRegistryOperation): string {
   const { beganMs, endedMs, kind } = operation;
   const tokens = fencingTokensOf(operation).map((token) => ` ${token}`);
   return `${kind}${tokens.join()} (${beganMs.toFixed(1)} to ${endedMs.toFixed(1)})`;

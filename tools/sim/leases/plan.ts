@@ -7,11 +7,11 @@ import { LEASES_WORKLOAD, parsePlanForWorkload } from "../base-plan.ts";
  * node's replacement keeps its index. Only message delays come from the seed.
  */
 
-const indexSchema = z.number().int().min(0).max(63);
+const nodeOrServerIndexSchema = z.number().int().min(0).max(63);
 const millisecondsSchema = z.number().min(0).max(600_000);
 const commonOperationFields = {
   atMs: millisecondsSchema,
-  node: indexSchema,
+  node: nodeOrServerIndexSchema,
   name: z.string(),
   timeoutMs: millisecondsSchema,
 };
@@ -30,7 +30,11 @@ const operationSchema = z.discriminatedUnion("kind", [
 export type LeaseOperation = z.infer<typeof operationSchema>;
 
 const faultTimingFields = { atMs: millisecondsSchema, forMs: millisecondsSchema };
-const linkFaultFields = { ...faultTimingFields, node: indexSchema, server: indexSchema };
+const linkFaultFields = {
+  ...faultTimingFields,
+  node: nodeOrServerIndexSchema,
+  server: nodeOrServerIndexSchema,
+};
 
 /** An injected fault. Most kinds end after `forMs`. */
 const faultSchema = z.discriminatedUnion("kind", [
@@ -47,15 +51,20 @@ const faultSchema = z.discriminatedUnion("kind", [
   /** The connection to the server closes, and the node reconnects. */
   z.object({ kind: z.literal("break"), ...linkFaultFields }),
   /** The node's process is paused, while its clocks keep running. */
-  z.object({ kind: z.literal("pause"), ...faultTimingFields, node: indexSchema }),
+  z.object({ kind: z.literal("pause"), ...faultTimingFields, node: nodeOrServerIndexSchema }),
   /** The node crashes, and a new node replaces it immediately. */
-  z.object({ kind: z.literal("crash"), ...faultTimingFields, node: indexSchema }),
+  z.object({ kind: z.literal("crash"), ...faultTimingFields, node: nodeOrServerIndexSchema }),
   /** The node's host is suspended, which also stops its monotonic clock. */
-  z.object({ kind: z.literal("suspend"), ...faultTimingFields, node: indexSchema }),
+  z.object({ kind: z.literal("suspend"), ...faultTimingFields, node: nodeOrServerIndexSchema }),
   /** Messages between the two nodes are dropped in both directions. */
-  z.object({ kind: z.literal("deaf"), ...faultTimingFields, node: indexSchema, other: indexSchema }),
+  z.object({
+    kind: z.literal("deaf"),
+    ...faultTimingFields,
+    node: nodeOrServerIndexSchema,
+    other: nodeOrServerIndexSchema,
+  }),
   /** The server is paused. It queues incoming requests and executes them when it resumes. */
-  z.object({ kind: z.literal("serverPause"), ...faultTimingFields, server: indexSchema }),
+  z.object({ kind: z.literal("serverPause"), ...faultTimingFields, server: nodeOrServerIndexSchema }),
   /**
    * Restarts a server. `older`: with the data it had at its last wall-clock step. `wiped`: it loses all data but keeps
    * running.
@@ -63,17 +72,27 @@ const faultSchema = z.discriminatedUnion("kind", [
   z.object({
     kind: z.literal("restart"),
     ...faultTimingFields,
-    server: indexSchema,
+    server: nodeOrServerIndexSchema,
     data: z.enum(["kept", "older", "lost", "wiped"]),
   }),
   /** The server's wall clock jumps permanently by `byMs`. */
-  z.object({ kind: z.literal("serverStep"), ...faultTimingFields, server: indexSchema, byMs: z.number() }),
-  z.object({ kind: z.literal("step"), ...faultTimingFields, node: indexSchema, byMs: z.number() }),
+  z.object({
+    kind: z.literal("serverStep"),
+    ...faultTimingFields,
+    server: nodeOrServerIndexSchema,
+    byMs: z.number(),
+  }),
+  z.object({
+    kind: z.literal("step"),
+    ...faultTimingFields,
+    node: nodeOrServerIndexSchema,
+    byMs: z.number(),
+  }),
   /** The node's clock permanently runs faster or slower by this factor. */
   z.object({
     kind: z.literal("drift"),
     ...faultTimingFields,
-    node: indexSchema,
+    node: nodeOrServerIndexSchema,
     rate: z.number().min(0.1).max(4),
   }),
 ]);

@@ -28,7 +28,7 @@ const STABILIZATION_PERIOD_MS = 12_000;
 const SERVER_SETUP_PERIOD_MS = 300;
 
 /** Replies that count as coverage points: they show that the node's view of a server was out of date. */
-const STALE_CLIENT_REPLY_KINDS: ReadonlySet<string> = new Set(["noSession", "stale"]);
+const REPLY_KINDS_FOR_OUTDATED_CLIENT: ReadonlySet<string> = new Set(["noSession", "stale"]);
 
 /**
  * Runs one lease simulation plan.
@@ -39,11 +39,11 @@ export function runLeaseTestPlan(plan: LeaseTestPlan, tracer?: TraceLineListener
   return withDeterminismGuard(() => {
     const run = new LeaseSimulationRun(plan, tracer);
     const violation = runAndCatchViolation(run);
-    const { eventCount: events, injectedFaults } = run;
+    const { eventCount, injectedFaults } = run;
     return {
       seed: plan.seed,
-      events,
-      hash: run.traceHash.hexDigest,
+      eventCount,
+      traceHash: run.traceHash.hexDigest,
       coveragePoints: [...run.coveragePoints].sort(),
       injectedFaults,
       triggeredFaultKinds: run.triggeredFaultKinds,
@@ -94,7 +94,7 @@ class LeaseSimulationRun {
     this.#cluster.onSideEffect = (node, effect) => this.#onSideEffect(node, effect);
     this.#cluster.afterStateTransition = () => this.#checkMutualExclusion();
     this.#cluster.onServerReply = ({ kind }) => {
-      if (STALE_CLIENT_REPLY_KINDS.has(kind)) this.coveragePoints.add(`answer: ${kind}`);
+      if (REPLY_KINDS_FOR_OUTDATED_CLIENT.has(kind)) this.coveragePoints.add(`answer: ${kind}`);
     };
     this.#faultInjector = new LeaseFaultInjector({
       plan,

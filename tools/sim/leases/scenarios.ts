@@ -28,10 +28,10 @@ interface ScenarioNodesAndServers {
   readonly requestingNode: number;
   readonly competingNode: number;
   /** The lease server that the scenario targets. */
-  readonly targetServer: number;
-  /** The servers that form a bare majority together with `targetServer`. */
-  readonly majorityServers: readonly number[];
-  readonly minorityServers: readonly number[];
+  readonly faultyServer: number;
+  /** The servers that form a bare majority together with `faultyServer`. */
+  readonly otherServersInMajority: readonly number[];
+  readonly serversOutsideMajority: readonly number[];
 }
 
 function pickNodesAndServers(
@@ -39,16 +39,16 @@ function pickNodesAndServers(
   { nodes, servers }: ClusterSizeAndDuration,
 ): ScenarioNodesAndServers {
   const requestingNode = picker.integerBetween(0, nodes - 1);
-  const targetServer = picker.integerBetween(0, servers - 1);
-  const others = Array.from({ length: servers - 1 }, (_, index) => (targetServer + index + 1) % servers);
+  const faultyServer = picker.integerBetween(0, servers - 1);
+  const others = Array.from({ length: servers - 1 }, (_, index) => (faultyServer + index + 1) % servers);
   const bare = majorityOf(servers) - 1;
   return {
     ...{
       requestingNode,
       competingNode: (requestingNode + picker.integerBetween(1, nodes - 1)) % nodes,
-      targetServer,
+      faultyServer,
     },
-    ...{ majorityServers: others.slice(0, bare), minorityServers: others.slice(bare) },
+    ...{ otherServersInMajority: others.slice(0, bare), serversOutsideMajority: others.slice(bare) },
   };
 }
 
@@ -65,7 +65,7 @@ function createMessageDelayFault(atMs: number, node: number, server: number, byM
  * 5. Another node requests the name from that server and from the servers that have not voted.
  */
 export const delayedLeaseReleaseScenario: LeaseScenarioGenerator = (picker, dimensions) => {
-  const { requestingNode, competingNode, targetServer, majorityServers, minorityServers } =
+  const { requestingNode, competingNode, faultyServer, otherServersInMajority, serversOutsideMajority } =
     pickNodesAndServers(picker, dimensions);
   const atMs = picker.integerBetween(1_200, Math.max(1_200, dimensions.restAtMs - 2_000));
   const halfMs = picker.integerBetween(280, 450);
@@ -91,17 +91,17 @@ export const delayedLeaseReleaseScenario: LeaseScenarioGenerator = (picker, dime
     ],
     faults: [
       // Cut these links early, so that the requester has noticed and does not wait for these servers.
-      ...minorityServers.map(
+      ...serversOutsideMajority.map(
         (server): LeaseFault => ({
           ...{ kind: "cut", node: requestingNode, server },
           ...{ atMs: atMs - 1_100, forMs: 2_000 + 2 * halfMs },
         }),
       ),
-      ...majorityServers.map((server) =>
+      ...otherServersInMajority.map((server) =>
         createMessageDelayFault(atMs, requestingNode, server, picker.integerBetween(20, 60)),
       ),
-      createMessageDelayFault(atMs, competingNode, targetServer, picker.integerBetween(40, 120)),
-      { kind: "late", atMs: atMs + 1, forMs: 2 * halfMs, node: requestingNode, server: targetServer },
+      createMessageDelayFault(atMs, competingNode, faultyServer, picker.integerBetween(40, 120)),
+      { kind: "late", atMs: atMs + 1, forMs: 2 * halfMs, node: requestingNode, server: faultyServer },
     ],
   };
 };
@@ -114,8 +114,8 @@ export const delayedLeaseReleaseScenario: LeaseScenarioGenerator = (picker, dime
  * Nodes derive tokens from their wall clocks and remember the highest token they have seen, which hides many bugs. So
  * in half of the runs the first node's wall clock is ahead, and the next node has just restarted.
  */
-export const fencingTokenInFlightScenario: LeaseScenarioGenerator = (picker, dimensions, settings) => {
-  const { requestingNode, competingNode, targetServer, majorityServers, minorityServers } =
+export const dataLossDuringGrantScenario: LeaseScenarioGenerator = (picker, dimensions, settings) => {
+  const { requestingNode, competingNode, faultyServer, otherServersInMajority, serversOutsideMajority } =
     pickNodesAndServers(picker, dimensions);
   const { guardMs, requestMs } = leaseTimes(settings);
   const lostMs = picker.integerBetween(1_200, Math.max(1_200, dimensions.restAtMs - 2_500));
@@ -147,17 +147,17 @@ export const fencingTokenInFlightScenario: LeaseScenarioGenerator = (picker, dim
       ...(picker.trueWithProbability(0.5) ? ahead : []),
       // The requester cannot reach these servers, so it cannot be the node that determines the restarted server's
       // minimum token.
-      ...minorityServers.map(
+      ...serversOutsideMajority.map(
         (server): LeaseFault => ({
           ...{ kind: "cut", node: requestingNode, server },
           ...{ atMs: beganMs - 20, forMs: backMs - beganMs + picker.integerBetween(0, 500) },
         }),
       ),
-      ...majorityServers.map((server) =>
+      ...otherServersInMajority.map((server) =>
         createMessageDelayFault(beganMs, requestingNode, server, picker.integerBetween(60, 140)),
       ),
-      { kind: "restart", atMs: lostMs, forMs: 0, server: targetServer, data: "lost" },
-      ...majorityServers.flatMap((server) =>
+      { kind: "restart", atMs: lostMs, forMs: 0, server: faultyServer, data: "lost" },
+      ...otherServersInMajority.flatMap((server) =>
         Array.from(
           { length: dimensions.nodes },
           (_, node): LeaseFault => ({ kind: "cut", atMs: backMs, forMs: 700, node, server }),
@@ -209,8 +209,12 @@ export const slowRenewalReplyScenario: LeaseScenarioGenerator = (picker, dimensi
  * reconnects, closes its session there and opens another. 3. The slow votes arrive. 4. Another node asks that server and those
  * that have not voted.
  */
-export const abandonedVoteScenario: LeaseScenarioGenerator = (picker, dimensions, { serverStepMs }) => {
-  const { requestingNode, competingNode, targetServer, majorityServers, minorityServers } =
+export const clockJumpDuringAcquireScenario: LeaseScenarioGenerator = (
+  picker,
+  dimensions,
+  { serverStepMs },
+) => {
+  const { requestingNode, competingNode, faultyServer, otherServersInMajority, serversOutsideMajority } =
     pickNodesAndServers(picker, dimensions);
   const atMs = picker.integerBetween(1_200, Math.max(1_200, dimensions.restAtMs - 2_000));
   const common = {
@@ -220,14 +224,14 @@ export const abandonedVoteScenario: LeaseScenarioGenerator = (picker, dimensions
     wait: false,
     holdMs: 1_000,
   } as const;
-  const voted = { atMs: atMs + MAX_DELIVERY_DELAY_MS, forMs: 0, server: targetServer };
+  const voted = { atMs: atMs + MAX_DELIVERY_DELAY_MS, forMs: 0, server: faultyServer };
   return {
     operations: [
       { ...common, atMs, node: requestingNode },
       { ...common, atMs: atMs + picker.integerBetween(60, 500), node: competingNode },
     ],
     faults: [
-      ...minorityServers.map(
+      ...serversOutsideMajority.map(
         (server): LeaseFault => ({
           kind: "cut",
           node: requestingNode,
@@ -236,7 +240,7 @@ export const abandonedVoteScenario: LeaseScenarioGenerator = (picker, dimensions
           forMs: 2_000,
         }),
       ),
-      ...majorityServers.map((server) =>
+      ...otherServersInMajority.map((server) =>
         createMessageDelayFault(atMs, requestingNode, server, picker.integerBetween(70, 140)),
       ),
       { kind: "serverStep", ...voted, byMs: picker.integerBetween(2 * serverStepMs, 4 * serverStepMs) },
@@ -247,7 +251,7 @@ export const abandonedVoteScenario: LeaseScenarioGenerator = (picker, dimensions
 
 export const LEASE_SCENARIOS: readonly LeaseScenarioGenerator[] = [
   delayedLeaseReleaseScenario,
-  fencingTokenInFlightScenario,
+  dataLossDuringGrantScenario,
   slowRenewalReplyScenario,
-  abandonedVoteScenario,
+  clockJumpDuringAcquireScenario,
 ];

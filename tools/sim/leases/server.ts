@@ -10,7 +10,7 @@ import type { LeaseFault } from "./plan.ts";
 const INITIAL_SERVER_UPTIME_MS = 86_400_000;
 
 export interface SimulatedLeaseServerOptions {
-  readonly index: number;
+  readonly serverIndex: number;
   readonly clock: Clock;
   readonly settings: LeaseSettings;
   /** Called when an injected fault has actually affected the server. */
@@ -19,16 +19,16 @@ export interface SimulatedLeaseServerOptions {
 
 /** One simulated lease server, with its own clock. */
 export class SimulatedLeaseServer {
-  readonly index: number;
+  readonly serverIndex: number;
   readonly clock: SkewedClock;
   readonly #leaseServer: MemoryLeaseServer;
   #queuedRequests: (() => void)[] | undefined;
-  #snapshot: ServerData | undefined;
+  #savedDataSnapshot: ServerData | undefined;
   #hasClockJumped = false;
   readonly #onFaultTriggered: SimulatedLeaseServerOptions["onFaultTriggered"];
 
-  constructor({ index, clock, settings, onFaultTriggered }: SimulatedLeaseServerOptions) {
-    this.index = index;
+  constructor({ serverIndex, clock, settings, onFaultTriggered }: SimulatedLeaseServerOptions) {
+    this.serverIndex = serverIndex;
     this.clock = new SkewedClock(clock);
     this.#onFaultTriggered = onFaultTriggered;
     const now = (): number => this.clock.now().wallMs;
@@ -40,7 +40,11 @@ export class SimulatedLeaseServer {
   }
 
   /** Executes the request, or queues it while the server is paused. */
-  handleRequest(request: LeaseRequest, configuration: string, answer: (reply: LeaseReply) => void): void {
+  executeOrQueueRequest(
+    request: LeaseRequest,
+    configuration: string,
+    answer: (reply: LeaseReply) => void,
+  ): void {
     const run = (): void => {
       if (this.#hasClockJumped) this.#onFaultTriggered("serverStep");
       this.#hasClockJumped = false;
@@ -60,7 +64,7 @@ export class SimulatedLeaseServer {
 
   /** Takes the snapshot that a restart with `older` data restores. */
   saveSnapshot(): void {
-    this.#snapshot = this.#leaseServer.snapshot();
+    this.#savedDataSnapshot = this.#leaseServer.snapshot();
   }
 
   /** Makes the server's wall clock jump by `byMs`. */
@@ -72,7 +76,7 @@ export class SimulatedLeaseServer {
 
   restart(data: "kept" | "older" | "lost"): void {
     this.#leaseServer.restart(
-      data === "kept" ? this.#leaseServer.snapshot() : data === "older" ? this.#snapshot : undefined,
+      data === "kept" ? this.#leaseServer.snapshot() : data === "older" ? this.#savedDataSnapshot : undefined,
     );
   }
 

@@ -2,27 +2,27 @@ import {
   planEndTimeMs,
   type ShrinkStep,
   type ShrinkSteps,
+  shortenPlanToEndTime,
   shorterVersionsOfFault,
-  withEarlierEndTime,
 } from "../shrink.ts";
 import type { LeaseFault, LeaseOperation, LeaseTestPlan } from "./plan.ts";
 
 /** Nodes and servers are removed from the end, so that the indexes of the others do not change. */
-const PLAN_SHRINK_STEPS: readonly ShrinkStep<LeaseTestPlan>[] = [
-  (plan) => (plan.nodes > 2 ? withNodeCount(plan, 2) : undefined),
-  (plan) => (plan.nodes > 1 ? withNodeCount(plan, plan.nodes - 1) : undefined),
-  (plan) => (plan.servers > 3 ? withServerCount(plan, 3) : undefined),
+const WHOLE_PLAN_SIMPLIFICATIONS: readonly ShrinkStep<LeaseTestPlan>[] = [
+  (plan) => (plan.nodes > 2 ? reducePlanToNodeCount(plan, 2) : undefined),
+  (plan) => (plan.nodes > 1 ? reducePlanToNodeCount(plan, plan.nodes - 1) : undefined),
+  (plan) => (plan.servers > 3 ? reducePlanToServerCount(plan, 3) : undefined),
   (plan) => (plan.delayMs[0] < plan.delayMs[1] ? { ...plan, delayMs: [1, 1] } : undefined),
   (plan) => (plan.delayMs[1] > 10 ? { ...plan, delayMs: [plan.delayMs[0], 10] } : undefined),
   (plan) =>
     plan.areClocksSound || plan.faults.some(({ kind }) => kind === "drift")
       ? undefined
       : { ...plan, areClocksSound: true },
-  (plan) => withEarlierEndTime(plan, planEndTimeMs(plan)),
-  (plan) => withEarlierEndTime(plan, Math.ceil((planEndTimeMs(plan) + plan.restAtMs) / 2)),
+  (plan) => shortenPlanToEndTime(plan, planEndTimeMs(plan)),
+  (plan) => shortenPlanToEndTime(plan, Math.ceil((planEndTimeMs(plan) + plan.restAtMs) / 2)),
 ];
 
-function withNodeCount(plan: LeaseTestPlan, nodes: number): LeaseTestPlan {
+function reducePlanToNodeCount(plan: LeaseTestPlan, nodes: number): LeaseTestPlan {
   const isRemainingNode = (nodeIndex: number): boolean => nodeIndex < nodes;
   return {
     ...plan,
@@ -32,7 +32,7 @@ function withNodeCount(plan: LeaseTestPlan, nodes: number): LeaseTestPlan {
   };
 }
 
-function withServerCount(plan: LeaseTestPlan, servers: number): LeaseTestPlan {
+function reducePlanToServerCount(plan: LeaseTestPlan, servers: number): LeaseTestPlan {
   const faults = plan.faults.filter((fault) => !("server" in fault) || fault.server < servers);
   return { ...plan, servers, faults };
 }
@@ -42,7 +42,7 @@ function nodeIndexesUsedBy(fault: LeaseFault): readonly number[] {
 }
 
 /** Moves the highest-numbered node in use to an unused lower index, so that the plan can then drop a node. */
-function renumberedPlans(plan: LeaseTestPlan): readonly LeaseTestPlan[] {
+function plansWithLowerNodeIndexes(plan: LeaseTestPlan): readonly LeaseTestPlan[] {
   const used = new Set([
     ...plan.operations.map(({ node }) => node),
     ...plan.faults.flatMap(nodeIndexesUsedBy),
@@ -84,8 +84,8 @@ function shrinkOperation(operation: LeaseOperation): LeaseOperation[] {
 
 /** The steps that the shrinker tries in order to minimize a failing lease plan. */
 export const LEASE_SHRINK_STEPS: ShrinkSteps<LeaseTestPlan> = {
-  wholePlanSteps: PLAN_SHRINK_STEPS,
-  renumberedPlans,
+  wholePlanSimplifications: WHOLE_PLAN_SIMPLIFICATIONS,
+  plansWithLowerNodeIndexes,
   shrinkFault,
   shrinkOperation,
 };

@@ -21,7 +21,7 @@ export function columnTitle(columnIndex: number): string {
 export class LeaseTraceWriter {
   readonly #tracer: TraceLineListener;
   readonly #nowMs: () => number;
-  readonly #isReadyByServer = new Map<number, boolean>();
+  readonly #lastReadinessByServerIndex = new Map<number, boolean>();
 
   constructor(tracer: TraceLineListener, nowMs: () => number) {
     this.#tracer = tracer;
@@ -30,13 +30,20 @@ export class LeaseTraceWriter {
 
   /** @param kind see `TraceLine.kind` */
   writeTraceLine(
-    columnIndex: number,
+    diagramColumnIndex: number,
     kind: string,
     text: string,
-    relatedIds: readonly string[] = [],
+    mentionedNamesAndIds: readonly string[] = [],
     newNodeStatus?: NodeStatus,
   ): void {
-    this.#tracer({ atMs: this.#nowMs(), columnIndex, kind, text, relatedIds, newNodeStatus });
+    this.#tracer({
+      atMs: this.#nowMs(),
+      diagramColumnIndex,
+      kind,
+      text,
+      mentionedNamesAndIds,
+      newNodeStatus,
+    });
   }
 
   traceNodeStart(node: SimulatedLeaseClient): void {
@@ -57,8 +64,8 @@ export class LeaseTraceWriter {
 
   /** Called after each reply of a server. Traces when the server enters or leaves its guard period. */
   traceServerReadiness(server: number, isReady: boolean): void {
-    if (this.#isReadyByServer.get(server) === isReady) return;
-    this.#isReadyByServer.set(server, isReady);
+    if (this.#lastReadinessByServerIndex.get(server) === isReady) return;
+    this.#lastReadinessByServerIndex.set(server, isReady);
     const text = isReady ? "takes part" : "keeps out: it may have forgotten";
     this.writeTraceLine(diagramColumnOfServer(server), "server", text, [], isReady ? "up" : "offline");
   }
@@ -108,18 +115,18 @@ export class LeaseTraceWriter {
 
   #traceMessage(
     senderNodeIndex: number,
-    columnIndex: number,
+    diagramColumnIndex: number,
     text: string,
-    relatedIds: readonly string[],
+    mentionedNamesAndIds: readonly string[],
     isDelivered: boolean,
   ): void {
     this.#tracer({
       atMs: this.#nowMs(),
-      columnIndex,
+      diagramColumnIndex,
       senderNodeIndex,
       kind: isDelivered ? "receive" : "lost",
       text,
-      relatedIds,
+      mentionedNamesAndIds,
     });
   }
 }

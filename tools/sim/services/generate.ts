@@ -2,7 +2,7 @@ import { SeededRandom } from "../../../src/kernel/random.ts";
 import { SERVICES_WORKLOAD } from "../base-plan.ts";
 import { RandomPicker } from "../random-picker.ts";
 import {
-  MAX_HARMLESS_LATENCY_MS,
+  MAX_TOLERATED_LINK_DELAY_MS,
   NODE_COUNT,
   type PlannedServiceRequest,
   type ServiceFault,
@@ -12,16 +12,16 @@ import {
 /** Operations start at this time, when the nodes have discovered each other. */
 const FIRST_OPERATION_AT_MS = 2_000;
 /** The most that the requests of one operation work and send together, so that none has to wait for its long timeout. */
-const LIMITS_PER_OPERATION = { ms: 2_000, bytes: 400_000 } as const;
+const REQUEST_SERIES_WORK_BUDGET = { ms: 2_000, bytes: 400_000 } as const;
 
-const GRACEFUL_FAULT_KINDS = ["drain", "drain", "drain", "close", "clog"] as const;
+const FAULTS_THAT_FAIL_NO_REQUESTS = ["drain", "drain", "drain", "close", "clog"] as const;
 const ALL_FAULT_KINDS = ["drain", "close", "clog", "crash", "cut", "pause", "disconnect", "deaf"] as const;
 
 export function generateServiceTestPlan(seed: string): ServiceTestPlan {
   const picker = new RandomPicker(new SeededRandom(seed).fork("plan"));
   const kinds = picker.pickOneOf([
-    GRACEFUL_FAULT_KINDS,
-    GRACEFUL_FAULT_KINDS,
+    FAULTS_THAT_FAIL_NO_REQUESTS,
+    FAULTS_THAT_FAIL_NO_REQUESTS,
     ["crash"],
     ALL_FAULT_KINDS,
     ALL_FAULT_KINDS,
@@ -38,7 +38,7 @@ export function generateServiceTestPlan(seed: string): ServiceTestPlan {
     return generateRequest(picker, Math.max(FIRST_OPERATION_AT_MS, Math.min(restAtMs, atMs)));
   });
   const maxDelayMs = picker.pickOneOf([1, 5, 20, 80]);
-  operations.push(...faults.map((fault) => generateRequestsAroundFault(picker, fault.atMs, maxDelayMs)));
+  operations.push(...faults.map((fault) => generateRequestsOverlappingFault(picker, fault.atMs, maxDelayMs)));
   const limits = picker.pickOneOf([[1], [1, 2, 4], [1_000], [1_000]]);
   return {
     format: 1,
@@ -56,7 +56,7 @@ export function generateServiceTestPlan(seed: string): ServiceTestPlan {
 }
 
 /** Steady requests from shortly before a fault until the other nodes have heard of it, so that some are on their way. */
-function generateRequestsAroundFault(
+function generateRequestsOverlappingFault(
   picker: RandomPicker,
   atMs: number,
   maxDelayMs: number,
@@ -73,11 +73,11 @@ function generateRequest(picker: RandomPicker, atMs: number): PlannedServiceRequ
   const count = picker.pickOneOf(kind === "stream" ? [1, 1, 3] : [1, 3, 10, 30]);
   const values = kind === "stream" ? picker.pickOneOf([0, 1, 5, 40]) : 1;
   const steps = count * Math.max(1, values);
-  const maxStepMs = LIMITS_PER_OPERATION.ms / steps;
+  const maxStepMs = REQUEST_SERIES_WORK_BUDGET.ms / steps;
   const pickTimeMs = (): number => picker.integerBetween(0, picker.pickOneOf([0, 5, maxStepMs, maxStepMs]));
   const sometimes = (fields: Partial<PlannedServiceRequest>): Partial<PlannedServiceRequest> =>
     picker.trueWithProbability(0.15) ? fields : {};
-  const patienceMs = picker.integerBetween(1, picker.pickOneOf([30, LIMITS_PER_OPERATION.ms / count]));
+  const patienceMs = picker.integerBetween(1, picker.pickOneOf([30, REQUEST_SERIES_WORK_BUDGET.ms / count]));
   const request: PlannedServiceRequest = {
     kind,
     atMs,
@@ -85,7 +85,7 @@ function generateRequest(picker: RandomPicker, atMs: number): PlannedServiceRequ
     count,
     everyMs: picker.pickOneOf([0, 1, 10, 50]),
     workMs: pickTimeMs(),
-    bytes: picker.pickOneOf([0, 0, Math.floor(Math.min(100_000, LIMITS_PER_OPERATION.bytes / steps))]),
+    bytes: picker.pickOneOf([0, 0, Math.floor(Math.min(100_000, REQUEST_SERIES_WORK_BUDGET.bytes / steps))]),
     ...sometimes({ key: picker.pickOneOf(["a", "b", "c"]) }),
     ...sometimes({ ignoresSignal: true }),
     ...sometimes({ isUntyped: true }),
@@ -123,7 +123,12 @@ function generateFault(
   if (kind === "cut") return { kind, ...common, leases: false };
   if (kind === "deaf") return { kind, ...common, to, share: picker.pickOneOf([0.3, 1]) };
   if (kind === "clog")
-    return { kind, ...common, to, byMs: picker.integerBetween(5, isMild ? MAX_HARMLESS_LATENCY_MS : 3_000) };
+    return {
+      kind,
+      ...common,
+      to,
+      byMs: picker.integerBetween(5, isMild ? MAX_TOLERATED_LINK_DELAY_MS : 3_000),
+    };
   if ((kind === "drain" || kind === "close") && !isMild && picker.trueWithProbability(0.5))
     return { kind, ...common, deadlineMs: picker.integerBetween(0, 300) };
   return { kind, ...common };

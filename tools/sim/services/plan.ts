@@ -1,13 +1,13 @@
 import { z } from "zod";
 import { parsePlanForWorkload, SERVICES_WORKLOAD } from "../base-plan.ts";
 import { faultSchema } from "../durable-objects/plan.ts";
-import { planEndTimeMs, type ShrinkSteps, shorterVersionsOfFault, withEarlierEndTime } from "../shrink.ts";
+import { planEndTimeMs, type ShrinkSteps, shortenPlanToEndTime, shorterVersionsOfFault } from "../shrink.ts";
 
 export const NODE_COUNT = 4;
 /** The default timeout of a request. All the work of a generated plan fits into it, even on one worker. */
 export const DEFAULT_REQUEST_TIMEOUT_MS = 60_000;
 /** A link may be this much slower without a node being declared down. */
-export const MAX_HARMLESS_LATENCY_MS = 600;
+export const MAX_TOLERATED_LINK_DELAY_MS = 600;
 
 const millisecondsSchema = z.number().min(0);
 const nodeIndexSchema = z.int().min(0).lt(NODE_COUNT);
@@ -70,17 +70,17 @@ export function parseServiceTestPlan(text: string): ServiceTestPlan {
 
 /** True if the fault may fail no request. Node 0 has to stay, because draining nodes need an instance for their nested calls. */
 export function isGracefulFault(fault: ServiceFault): boolean {
-  if (fault.kind === "clog") return fault.byMs <= MAX_HARMLESS_LATENCY_MS;
+  if (fault.kind === "clog") return fault.byMs <= MAX_TOLERATED_LINK_DELAY_MS;
   if (fault.kind === "close") return fault.deadlineMs === undefined;
   return fault.kind === "drain" && fault.deadlineMs === undefined && fault.node !== 0;
 }
 
 export const SERVICE_SHRINK_STEPS: ShrinkSteps<ServiceTestPlan> = {
-  wholePlanSteps: [
-    (plan) => withEarlierEndTime(plan, planEndTimeMs(plan)),
+  wholePlanSimplifications: [
+    (plan) => shortenPlanToEndTime(plan, planEndTimeMs(plan)),
     ({ bytesPerSecond, ...plan }) => (bytesPerSecond === undefined ? undefined : plan),
   ],
-  renumberedPlans: () => [],
+  plansWithLowerNodeIndexes: () => [],
   shrinkFault: shorterVersionsOfFault,
   shrinkOperation: (each) => [
     ...(each.count > 1 ? [1, each.count - 1].map((count) => ({ ...each, count })) : []),

@@ -18,11 +18,11 @@ import {
   type SimulatedRequest,
 } from "./simulation.ts";
 
-function throwIfStubIsCalled(): never {
+function methodStubThatThrows(): never {
   throw new Error("A caller ran a method of its own definition.");
 }
 
-const TYPED_SERVICE_DEFINITION = defineServiceUnderTest(throwIfStubIsCalled, throwIfStubIsCalled);
+const TYPED_SERVICE_DEFINITION = defineServiceUnderTest(methodStubThatThrows, methodStubThatThrows);
 const UNTYPED_SERVICE_DEFINITION = serviceNamed<typeof TYPED_SERVICE_DEFINITION>(
   TYPED_SERVICE_DEFINITION.name,
 );
@@ -41,8 +41,8 @@ export function sendSimulatedServiceRequest(
     plannedRequest,
     callerNode,
     sentAtMs: cluster.nowMs,
-    executions: [],
-    receivedValueCount: 0,
+    methodExecutions: [],
+    receivedStreamValueCount: 0,
   };
   requests.push(request);
   world.recordEvent(callerNode.name, `sends ${plannedRequest.kind} ${id}`);
@@ -63,8 +63,8 @@ export function sendSimulatedServiceRequest(
     () => end("done"),
     (error: unknown) => {
       request.error = error;
-      request.outcome = error instanceof RollcallError ? error.outcome : undefined;
-      end(`${String(error)} (outcome ${request.outcome})`);
+      request.outcomeReportedByError = error instanceof RollcallError ? error.outcome : undefined;
+      end(`${String(error)} (outcome ${request.outcomeReportedByError})`);
       checkFailureIsExpected(world, request);
     },
   );
@@ -113,39 +113,48 @@ async function readAndCheckStream(
   const { callerNode, id, plannedRequest } = request;
   const { ending, leaveAfter, readMs = 0, values = 0 } = plannedRequest;
   for await (const value of stream) {
-    if (value.id !== id || value.index !== request.receivedValueCount)
+    if (value.id !== id || value.index !== request.receivedStreamValueCount)
       world.reportViolation(
         INVARIANT_STREAMS_KEEP_ORDER,
-        `value ${request.receivedValueCount} of stream ${id} is ${value.index}`,
+        `value ${request.receivedStreamValueCount} of stream ${id} is ${value.index}`,
       );
-    request.receivedValueCount += 1;
-    if (request.receivedValueCount === leaveAfter) return;
+    request.receivedStreamValueCount += 1;
+    if (request.receivedStreamValueCount === leaveAfter) return;
     if (readMs > 0) await pause(callerNode.clock, readMs);
   }
-  if (request.receivedValueCount !== values || ending === "throws" || ending === "waitsForAbort")
+  if (request.receivedStreamValueCount !== values || ending === "throws" || ending === "waitsForAbort")
     world.reportViolation(
       INVARIANT_NO_PARTIAL_RESPONSES,
-      `stream ${id} ended after ${request.receivedValueCount} of ${values} values`,
+      `stream ${id} ended after ${request.receivedStreamValueCount} of ${values} values`,
     );
 }
 
 function checkFailureIsExpected(world: ServiceSimulation, request: SimulatedRequest): void {
-  const { callerNode, error, id, plannedRequest, outcome, receivedValueCount, executions } = request;
+  const {
+    callerNode,
+    error,
+    id,
+    plannedRequest,
+    outcomeReportedByError,
+    receivedStreamValueCount,
+    methodExecutions,
+  } = request;
   const { ending, kind, timeoutMs } = plannedRequest;
-  world.checkExecutionCount(request);
-  if (kind === "call" && outcome !== undefined) world.coveragePoints.add(`a call fails: ${outcome}`);
+  world.checkHowOftenRequestRan(request);
+  if (kind === "call" && outcomeReportedByError !== undefined)
+    world.coveragePoints.add(`a call fails: ${outcomeReportedByError}`);
   const isPlanned =
     error instanceof IntentionalAbortError ||
-    (ending === "throws" && error instanceof CallFailedError && executions.length > 0) ||
+    (ending === "throws" && error instanceof CallFailedError && methodExecutions.length > 0) ||
     // A short timeout also ends nested calls, and sheds requests that have waited for room.
     (timeoutMs !== undefined &&
-      (error instanceof TimeoutError || outcome === "none" || ending !== undefined));
+      (error instanceof TimeoutError || outcomeReportedByError === "none" || ending !== undefined));
   // A drain does not wait for the calls that its own node makes.
   if (isPlanned || callerNode.state !== "running") return;
-  if (receivedValueCount > 0) world.coveragePoints.add("a stream breaks off");
+  if (receivedStreamValueCount > 0) world.coveragePoints.add("a stream breaks off");
   const seen = `${kind} ${id} of ${callerNode.name}: ${String(error)}`;
   const { faults } = world.servicePlan;
-  if (world.hasOnlyHarmlessFaults) world.reportViolation(INVARIANT_ZERO_DOWNTIME_RESTART, seen);
+  if (world.faultsCannotFailRequests) world.reportViolation(INVARIANT_ZERO_DOWNTIME_RESTART, seen);
   const hasFewCrashes = faults.length <= 2 && faults.every((fault) => fault.kind === "crash");
   if (kind === "read" && ending === undefined && hasFewCrashes)
     world.reportViolation(INVARIANT_READS_SURVIVE_CRASHES, seen);

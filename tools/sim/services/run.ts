@@ -49,7 +49,7 @@ export function runServiceTestPlan(
 class ServiceSimulationRun {
   readonly #simulation: ServiceSimulation;
   /** When each instance last had a reason not to be closed. */
-  readonly #lastBusyTimeByInstance = new Map<SimulatedServiceInstance, number>();
+  readonly #lastBusyAtMsByInstance = new Map<SimulatedServiceInstance, number>();
 
   /** How long news may take to reach another node, behind all the data that the plan sends. */
   readonly #maxPropagationDelayMs: number;
@@ -74,7 +74,7 @@ class ServiceSimulationRun {
     faults.endAllFaults();
     await this.#runUntilIdle();
     await this.#advanceTimeBy(
-      world.hasOnlyHarmlessFaults ? MAX_PROPAGATION_DELAY_MS : FAULT_RECOVERY_PERIOD_MS,
+      world.faultsCannotFailRequests ? MAX_PROPAGATION_DELAY_MS : FAULT_RECOVERY_PERIOD_MS,
     );
     this.#checkOneWayMessagesArrived();
     await this.#checkServiceRecovered();
@@ -93,7 +93,7 @@ class ServiceSimulationRun {
   async #advanceTimeBy(ms: number): Promise<void> {
     for (let leftMs = ms; leftMs > 0; leftMs -= INVARIANT_CHECK_INTERVAL_MS) {
       await this.#simulation.cluster.runFor(Math.min(INVARIANT_CHECK_INTERVAL_MS, leftMs));
-      if (!this.#simulation.hasOnlyHarmlessFaults) continue;
+      if (!this.#simulation.faultsCannotFailRequests) continue;
       this.#checkCancelledCallsAreAborted();
       this.#checkIdleInstancesClose();
     }
@@ -112,11 +112,11 @@ class ServiceSimulationRun {
 
   /** Describes work that has not ended, with the invariant that is violated if it never does. */
   #findUnfinishedWork(): [invariant: string, seen: string] | undefined {
-    const { cluster, requests, runningMethods } = this.#simulation;
+    const { cluster, requests, runningMethodExecutions } = this.#simulation;
     const pending = requests.find(isRequestPending);
     if (pending !== undefined)
       return [INVARIANT_REQUESTS_END_BY_TIMEOUT, `${describeRequest(pending)} is still pending`];
-    const [run] = runningMethods;
+    const [run] = runningMethodExecutions;
     if (run !== undefined)
       return [INVARIANT_CANCELLATION_ABORTS_HANDLER, `${describeRequest(run.request)} still runs`];
     if (cluster.present.filter(({ state }) => state === "running").length < NODE_COUNT)
@@ -132,10 +132,10 @@ class ServiceSimulationRun {
 
   #checkCancelledCallsAreAborted(): void {
     const world = this.#simulation;
-    for (const { request, signal } of world.runningMethods) {
+    for (const { request, abortSignal } of world.runningMethodExecutions) {
       const { endedAtMs = Number.POSITIVE_INFINITY, plannedRequest } = request;
       const isLate = world.cluster.nowMs - endedAtMs > this.#maxPropagationDelayMs;
-      if (isLate && plannedRequest.kind !== "send" && signal?.aborted === false)
+      if (isLate && plannedRequest.kind !== "send" && abortSignal?.aborted === false)
         world.reportViolation(
           INVARIANT_CANCELLATION_ABORTS_HANDLER,
           `${describeRequest(request)} has ended, but its method is not aborted`,
@@ -150,9 +150,9 @@ class ServiceSimulationRun {
       const isClosing =
         simulatedNode.state === "leaving" || (simulatedNode.state === "running" && state === "closing");
       if (!isClosing || this.#nodeHasUnfinishedRequests(simulatedNode))
-        this.#lastBusyTimeByInstance.set(instance, cluster.nowMs);
+        this.#lastBusyAtMsByInstance.set(instance, cluster.nowMs);
       else if (
-        cluster.nowMs - (this.#lastBusyTimeByInstance.get(instance) ?? cluster.nowMs) >
+        cluster.nowMs - (this.#lastBusyAtMsByInstance.get(instance) ?? cluster.nowMs) >
         this.#maxPropagationDelayMs
       )
         this.#simulation.reportViolation(
@@ -166,23 +166,24 @@ class ServiceSimulationRun {
   #nodeHasUnfinishedRequests(member: NodeInstance): boolean {
     const { cluster, requests } = this.#simulation;
     return requests.some((request) => {
-      const { callerNode, plannedRequest, executions, sentAtMs } = request;
-      if (plannedRequest.kind === "send" && callerNode === member && executions.length === 0)
+      const { callerNode, plannedRequest, methodExecutions, sentAtMs } = request;
+      if (plannedRequest.kind === "send" && callerNode === member && methodExecutions.length === 0)
         return cluster.nowMs - sentAtMs < ONE_WAY_MESSAGE_TIMEOUT_MS;
       const isOpenStream = plannedRequest.kind === "stream" && isRequestPending(request);
-      return executions.some(
-        (run) => run.instance.simulatedNode === member && (isOpenStream || run.endedAtMs === undefined),
+      return methodExecutions.some(
+        (run) =>
+          run.serviceInstance.simulatedNode === member && (isOpenStream || run.endedAtMs === undefined),
       );
     });
   }
 
   /** A one-way message may be dropped after a wait for room, so this applies only if an instance with ample room stays. */
   #checkOneWayMessagesArrived(): void {
-    const { hasOnlyHarmlessFaults, requests, servicePlan } = this.#simulation;
-    if (!hasOnlyHarmlessFaults || servicePlan.concurrency.some((limit) => limit < requests.length)) return;
+    const { faultsCannotFailRequests, requests, servicePlan } = this.#simulation;
+    if (!faultsCannotFailRequests || servicePlan.concurrency.some((limit) => limit < requests.length)) return;
     const lost = requests.find(
-      ({ plannedRequest, executions: [run] }) =>
-        plannedRequest.kind === "send" && (run === undefined || run.signal?.aborted),
+      ({ plannedRequest, methodExecutions: [run] }) =>
+        plannedRequest.kind === "send" && (run === undefined || run.abortSignal?.aborted),
     );
     if (lost !== undefined)
       this.#simulation.reportViolation(INVARIANT_ZERO_DOWNTIME_RESTART, `${describeRequest(lost)} was lost`);
@@ -208,9 +209,9 @@ class ServiceSimulationRun {
       );
     for (const key of TEST_ROUTING_KEYS) {
       const runs = requests.flatMap((request) =>
-        request.plannedRequest.key === key ? request.executions : [],
+        request.plannedRequest.key === key ? request.methodExecutions : [],
       );
-      const names = new Set(runs.map(({ instance }) => instance.simulatedNode.name));
+      const names = new Set(runs.map(({ serviceInstance }) => serviceInstance.simulatedNode.name));
       if (names.size !== 1)
         world.reportViolation(INVARIANT_STICKY_ROUTING_BY_KEY, `key ${key} went to [${[...names]}]`);
     }

@@ -26,7 +26,7 @@ import {
 } from "./plan.ts";
 
 /** The batch that is being read, the one that was fetched ahead, and the instance's buffer. Each may exceed this by one value. */
-const STREAM_BUFFER_LIMITS = { count: 3, bytes: 64 * 1024 } as const;
+const STREAM_BUFFER_COUNT_AND_SIZE = { count: 3, bytes: 64 * 1024 } as const;
 const ONE_HOUR_MS = 3_600_000;
 
 /** The service that methods call. Every node serves it. */
@@ -38,27 +38,27 @@ export interface SimulatedRequest {
   readonly plannedRequest: PlannedServiceRequest;
   readonly callerNode: NodeInstance;
   readonly sentAtMs: number;
-  readonly executions: ServiceMethodExecution[];
-  receivedValueCount: number;
+  readonly methodExecutions: ServiceMethodExecution[];
+  receivedStreamValueCount: number;
   /** When the caller got its result or error. */
   endedAtMs?: number;
   error?: unknown;
-  outcome?: string | undefined;
+  outcomeReportedByError?: string | undefined;
 }
 
 /** One execution of a method. */
 export interface ServiceMethodExecution {
   readonly request: SimulatedRequest;
-  readonly instance: SimulatedServiceInstance;
+  readonly serviceInstance: SimulatedServiceInstance;
   /** Undefined if the method does not look at it, since a signal is created only on demand. */
-  readonly signal: AbortSignal | undefined;
+  readonly abortSignal: AbortSignal | undefined;
   endedAtMs?: number;
 }
 
 export interface SimulatedServiceInstance {
   readonly simulatedNode: NodeInstance;
-  readonly concurrency: number;
-  readonly runningMethods: Set<ServiceMethodExecution>;
+  readonly maxConcurrentCalls: number;
+  readonly runningMethodExecutions: Set<ServiceMethodExecution>;
   state: "open" | "closing" | "closed";
 }
 
@@ -82,11 +82,11 @@ export function defineServiceUnderTest(
 export class ServiceSimulation extends DurableObjectSimulation {
   readonly servicePlan: ServiceTestPlan;
   /** True if no fault of the plan may fail a request. */
-  readonly hasOnlyHarmlessFaults: boolean;
+  readonly faultsCannotFailRequests: boolean;
   /** Indexed by their ids. */
   readonly requests: SimulatedRequest[] = [];
   readonly serviceInstances: SimulatedServiceInstance[] = [];
-  readonly #openInstances = new Map<
+  readonly #openServiceInstanceByNode = new Map<
     NodeInstance,
     { instance: SimulatedServiceInstance; handle: ServiceInstance }
   >();
@@ -96,22 +96,22 @@ export class ServiceSimulation extends DurableObjectSimulation {
     const fixed = { workload: OBJECTS_WORKLOAD, nodes: NODE_COUNT, variant: "available", idleMs: 1 } as const;
     super({ ...plan, ...fixed, faults, operations: [] }, tracer, plan.bytesPerSecond);
     this.servicePlan = plan;
-    this.hasOnlyHarmlessFaults = plan.faults.every(isGracefulFault);
+    this.faultsCannotFailRequests = plan.faults.every(isGracefulFault);
   }
 
   /** The methods that run on nodes whose OS process has not ended. */
-  get runningMethods(): readonly ServiceMethodExecution[] {
-    return this.serviceInstances.flatMap(({ simulatedNode, runningMethods }) =>
-      simulatedNode.state === "gone" ? [] : [...runningMethods],
+  get runningMethodExecutions(): readonly ServiceMethodExecution[] {
+    return this.serviceInstances.flatMap(({ simulatedNode, runningMethodExecutions }) =>
+      simulatedNode.state === "gone" ? [] : [...runningMethodExecutions],
     );
   }
 
   closeServiceInstance({ deadlineMs, forMs, node }: ServiceShutdownFault): void {
     const member = this.cluster.at(`n${node}`);
     member?.clock.after(0, async () => {
-      const open = this.#openInstances.get(member);
+      const open = this.#openServiceInstanceByNode.get(member);
       if (open === undefined || member.state !== "running") return;
-      this.#openInstances.delete(member);
+      this.#openServiceInstanceByNode.delete(member);
       this.recordEvent(member.name, "closes its instance", "fault");
       member.clock.after(Math.min(forMs, this.servicePlan.restAtMs - this.cluster.nowMs), () =>
         this.#startServiceInstance(member),
@@ -123,68 +123,74 @@ export class ServiceSimulation extends DurableObjectSimulation {
   }
 
   /** Checks how often the request has begun. Called when it begins, and when it fails. */
-  checkExecutionCount({ id, plannedRequest: { kind }, outcome, executions }: SimulatedRequest): void {
-    const seen = `${kind} ${id} began on [${executions.map(({ instance }) => instance.simulatedNode.name)}]`;
-    if (outcome === "none" && executions.length > 0)
+  checkHowOftenRequestRan({
+    id,
+    plannedRequest: { kind },
+    outcomeReportedByError,
+    methodExecutions,
+  }: SimulatedRequest): void {
+    const seen = `${kind} ${id} began on [${methodExecutions.map(({ serviceInstance }) => serviceInstance.simulatedNode.name)}]`;
+    if (outcomeReportedByError === "none" && methodExecutions.length > 0)
       this.reportViolation(INVARIANT_REJECTED_REQUESTS_NEVER_RUN, seen);
-    if (kind !== "read" && executions.length > 1)
+    if (kind !== "read" && methodExecutions.length > 1)
       this.reportViolation(INVARIANT_CALLS_RUN_AT_MOST_ONCE, seen);
-    if (executions.length > 3) this.reportViolation(INVARIANT_READ_RETRIES_ARE_LIMITED, seen);
-    if (executions.length === 3) this.coveragePoints.add("a read begins three times");
+    if (methodExecutions.length > 3) this.reportViolation(INVARIANT_READ_RETRIES_ARE_LIMITED, seen);
+    if (methodExecutions.length === 3) this.coveragePoints.add("a read begins three times");
   }
 
-  protected override setUpNode(member: NodeInstance, node: ClusterNode): void {
+  protected override setUpNodeAfterJoining(member: NodeInstance, node: ClusterNode): void {
     node.serve(DOWNSTREAM_SERVICE);
     this.#startServiceInstance(member);
   }
 
   #startServiceInstance(simulatedNode: NodeInstance): void {
-    const concurrency = this.servicePlan.concurrency[Number(simulatedNode.name.slice(1))] ?? 0;
-    if (concurrency === 0 || simulatedNode.state !== "running" || simulatedNode.node === undefined) return;
+    const maxConcurrentCalls = this.servicePlan.concurrency[Number(simulatedNode.name.slice(1))] ?? 0;
+    if (maxConcurrentCalls === 0 || simulatedNode.state !== "running" || simulatedNode.node === undefined)
+      return;
     const instance: SimulatedServiceInstance = {
       simulatedNode,
-      concurrency,
-      runningMethods: new Set(),
+      maxConcurrentCalls,
+      runningMethodExecutions: new Set(),
       state: "open",
     };
     const service = defineServiceUnderTest(
       (context, id) => this.#executeUnaryMethod(this.#recordMethodStart(instance, context, id), context),
       (context, id) => this.#executeStreamingMethod(instance, context, id),
     );
-    const handle = simulatedNode.node.serve(service, { concurrency });
+    const handle = simulatedNode.node.serve(service, { concurrency: maxConcurrentCalls });
     this.serviceInstances.push(instance);
-    this.#openInstances.set(simulatedNode, { instance, handle });
+    this.#openServiceInstanceByNode.set(simulatedNode, { instance, handle });
   }
 
   #recordMethodStart(
-    instance: SimulatedServiceInstance,
+    serviceInstance: SimulatedServiceInstance,
     context: ServiceContext,
     id: number,
   ): ServiceMethodExecution {
-    const { concurrency, simulatedNode, runningMethods } = instance;
+    const { maxConcurrentCalls, simulatedNode, runningMethodExecutions } = serviceInstance;
     const request = this.requests[id] as SimulatedRequest;
     const { ending, ignoresSignal, kind } = request.plannedRequest;
-    const signal = ignoresSignal === true && ending !== "waitsForAbort" ? undefined : context.signal;
-    const run: ServiceMethodExecution = { request, instance, signal };
+    const abortSignal = ignoresSignal === true && ending !== "waitsForAbort" ? undefined : context.signal;
+    const run: ServiceMethodExecution = { request, serviceInstance, abortSignal };
     this.recordEvent(simulatedNode.name, `begins ${kind} ${id}`);
-    request.executions.push(run);
-    runningMethods.add(run);
-    this.checkExecutionCount(request);
-    if (runningMethods.size === concurrency) this.coveragePoints.add("an instance is full");
-    if (runningMethods.size > concurrency)
+    request.methodExecutions.push(run);
+    runningMethodExecutions.add(run);
+    this.checkHowOftenRequestRan(request);
+    if (runningMethodExecutions.size === maxConcurrentCalls) this.coveragePoints.add("an instance is full");
+    if (runningMethodExecutions.size > maxConcurrentCalls)
       this.reportViolation(
         INVARIANT_CONCURRENCY_LIMIT_HOLDS,
-        `${simulatedNode.name} runs ${runningMethods.size}`,
+        `${simulatedNode.name} runs ${runningMethodExecutions.size}`,
       );
     // A stream that was opened earlier starts its generator only at the first read.
     // A draining node still serves its own unfinished work. The check of the drain's duration limits that.
     const isDrainingForOthers = simulatedNode.state !== "running" && request.callerNode !== simulatedNode;
-    if (kind !== "stream" && (instance.state !== "open" || isDrainingForOthers))
+    if (kind !== "stream" && (serviceInstance.state !== "open" || isDrainingForOthers))
       this.reportViolation(
         INVARIANT_DRAIN_ENDS_PROMPTLY,
         `${kind} ${id} began on the closing instance of ${simulatedNode.name}`,
       );
-    signal?.addEventListener("abort", () => {
+    abortSignal?.addEventListener("abort", () => {
       this.recordEvent(simulatedNode.name, `aborts ${kind} ${id}`);
       this.coveragePoints.add("a method is aborted");
       // A node learns that a method has ended some promise callbacks later, at the same virtual time.
@@ -198,25 +204,29 @@ export class ServiceSimulation extends DurableObjectSimulation {
   }
 
   #recordMethodEnd(run: ServiceMethodExecution): void {
-    const { instance, request } = run;
-    instance.runningMethods.delete(run);
+    const { serviceInstance, request } = run;
+    serviceInstance.runningMethodExecutions.delete(run);
     run.endedAtMs = this.cluster.nowMs;
-    this.recordEvent(instance.simulatedNode.name, `ends ${request.plannedRequest.kind} ${request.id}`);
-    if (instance.state === "closing") this.coveragePoints.add("a method ends on a closing instance");
+    this.recordEvent(serviceInstance.simulatedNode.name, `ends ${request.plannedRequest.kind} ${request.id}`);
+    if (serviceInstance.state === "closing") this.coveragePoints.add("a method ends on a closing instance");
   }
 
-  async #simulateMethodWork({ instance, request, signal }: ServiceMethodExecution): Promise<void> {
+  async #simulateMethodWork({
+    serviceInstance,
+    request,
+    abortSignal,
+  }: ServiceMethodExecution): Promise<void> {
     const { workMs } = request.plannedRequest;
-    if (workMs > 0) await pause(instance.simulatedNode.clock, workMs, signal);
+    if (workMs > 0) await pause(serviceInstance.simulatedNode.clock, workMs, abortSignal);
   }
 
-  async #finishMethodAsPlanned(
-    { instance, request, signal }: ServiceMethodExecution,
+  async #simulatePlannedMethodEnding(
+    { serviceInstance, request, abortSignal }: ServiceMethodExecution,
     context: ServiceContext,
   ): Promise<void> {
-    const { clock, node } = instance.simulatedNode;
+    const { clock, node } = serviceInstance.simulatedNode;
     const { ending } = request.plannedRequest;
-    if (ending === "waitsForAbort") await pause(clock, ONE_HOUR_MS, signal);
+    if (ending === "waitsForAbort") await pause(clock, ONE_HOUR_MS, abortSignal);
     if (ending === "callsAnotherService") await context.service(DOWNSTREAM_SERVICE).ping();
     // The error of a nested call that may be repeated must not get this method repeated.
     if (ending === "throws" && node !== undefined) throw markNotStarted(new NodeDownError(node.id));
@@ -226,8 +236,12 @@ export class ServiceSimulation extends DurableObjectSimulation {
     const { id, plannedRequest } = run.request;
     try {
       await this.#simulateMethodWork(run);
-      await this.#finishMethodAsPlanned(run, context);
-      return { id, wasAborted: run.signal?.aborted === true, padding: new Uint8Array(plannedRequest.bytes) };
+      await this.#simulatePlannedMethodEnding(run, context);
+      return {
+        id,
+        wasAborted: run.abortSignal?.aborted === true,
+        padding: new Uint8Array(plannedRequest.bytes),
+      };
     } finally {
       this.#recordMethodEnd(run);
     }
@@ -243,16 +257,16 @@ export class ServiceSimulation extends DurableObjectSimulation {
     try {
       for (let index = 0; index < values; index += 1) {
         await this.#simulateMethodWork(run);
-        if (run.signal?.aborted === true) return;
-        const aheadBytes = (index - run.request.receivedValueCount) * bytes;
-        if (aheadBytes > STREAM_BUFFER_LIMITS.count * (STREAM_BUFFER_LIMITS.bytes + bytes))
+        if (run.abortSignal?.aborted === true) return;
+        const aheadBytes = (index - run.request.receivedStreamValueCount) * bytes;
+        if (aheadBytes > STREAM_BUFFER_COUNT_AND_SIZE.count * (STREAM_BUFFER_COUNT_AND_SIZE.bytes + bytes))
           this.reportViolation(
             INVARIANT_STREAMS_APPLY_BACKPRESSURE,
             `stream ${id} is ${aheadBytes} bytes ahead`,
           );
         yield { id, index, padding: new Uint8Array(bytes) };
       }
-      await this.#finishMethodAsPlanned(run, context);
+      await this.#simulatePlannedMethodEnding(run, context);
     } finally {
       this.#recordMethodEnd(run);
     }

@@ -13,7 +13,7 @@ import type { PlannedFault, TestPlan } from "../plan.ts";
 import { TraceHash } from "../trace-hash.ts";
 import { InvariantViolation } from "../violation.ts";
 import { SimulatedNetwork } from "./network.ts";
-import { SimulatedNode, type TrackedRequest } from "./node.ts";
+import { SimulatedNode, type StateMachineRequestRecord } from "./node.ts";
 import { simulateConflictResolver } from "./simulated-resolver.ts";
 import { type TraceLineListener, traceMessages, traceStateTransition } from "./trace-lines.ts";
 
@@ -36,10 +36,10 @@ const INTERNAL_SIDE_EFFECT_KINDS: ReadonlySet<NodeEffect["kind"]> = new Set([
 
 /** One call of a clash resolver, with the winner that it chose. */
 export interface ConflictResolverCall {
-  readonly node: SimulatedNode;
+  readonly resolvingNode: SimulatedNode;
   readonly nameConflict: Clash;
   readonly atMs: number;
-  readonly winner: Pid | "none" | undefined;
+  readonly winningPid: Pid | "none" | undefined;
 }
 
 /** An injected fault and the time span in which it was active. */
@@ -48,7 +48,7 @@ export interface FaultPeriod {
   readonly fromMs: number;
   untilMs: number;
   /** The indexes of the affected nodes, or undefined for all nodes. */
-  readonly nodeIndexes: readonly number[] | undefined;
+  readonly affectedNodeIndexes: readonly number[] | undefined;
 }
 
 export interface SimulatedClusterOptions {
@@ -63,7 +63,7 @@ export interface SimulatedClusterOptions {
   readonly tracer?: TraceLineListener | undefined;
 }
 
-type InvariantHook<K extends keyof InvariantChecker> = NonNullable<InvariantChecker[K]>;
+type InvariantCheckerCallback<K extends keyof InvariantChecker> = NonNullable<InvariantChecker[K]>;
 
 /**
  * One run of a plan on the nodes' state machines. It is synchronous, uses a virtual clock, and takes all randomness
@@ -75,13 +75,13 @@ export class SimulatedCluster {
   readonly network: SimulatedNetwork;
   readonly traceHash = new TraceHash();
   /** Every node incarnation that was started, including dead ones. */
-  readonly allNodes: SimulatedNode[] = [];
+  readonly allNodesEverStarted: SimulatedNode[] = [];
   readonly conflictResolverCalls: ConflictResolverCall[] = [];
   readonly faultPeriods: FaultPeriod[] = [];
   /** Every request, in order. */
-  readonly requests: TrackedRequest[] = [];
+  readonly allSubmittedRequests: StateMachineRequestRecord[] = [];
   /** How often each kind of fault was injected. */
-  readonly injectedFaults = new Map<PlannedFault["kind"], number>();
+  readonly injectionCountByFaultKind = new Map<PlannedFault["kind"], number>();
   /** The kinds of fault that had an observable effect: a lost or late message, unfinished work, or a wrong clock. */
   readonly triggeredFaultKinds = new Set<PlannedFault["kind"]>();
   readonly coveragePoints = new Set<string>();
@@ -89,13 +89,13 @@ export class SimulatedCluster {
   readonly #runningNodes = new Map<number, SimulatedNode>();
   readonly #nodesById = new Map<NodeId, SimulatedNode>();
   readonly #invariants: readonly InvariantChecker[];
-  readonly #stateTransitionHooks: readonly InvariantHook<"afterStateTransition">[];
-  readonly #requestOrEventHooks: readonly InvariantHook<"checkAfterRequestOrEvent">[];
-  readonly #sideEffectHooks: readonly InvariantHook<"afterSideEffectsApplied">[];
-  readonly #messageSentHooks: readonly InvariantHook<"afterMessageSent">[];
+  readonly #stateTransitionHooks: readonly InvariantCheckerCallback<"afterStateTransition">[];
+  readonly #checksAfterAppVisibleStep: readonly InvariantCheckerCallback<"checkAfterRequestOrEvent">[];
+  readonly #checksAfterSideEffects: readonly InvariantCheckerCallback<"afterSideEffectsApplied">[];
+  readonly #messageSentHooks: readonly InvariantCheckerCallback<"afterMessageSent">[];
   readonly #clusterOptions: SimulatedClusterOptions;
   readonly #tracer: SimulatedClusterOptions["tracer"];
-  readonly #randomForUserCode: Random;
+  readonly #conflictResolverRandomSource: Random;
   #nodeStartCount = 0;
 
   constructor(
@@ -109,13 +109,13 @@ export class SimulatedCluster {
       plan.delayMs,
       this.triggeredFaultKinds,
     );
-    this.#randomForUserCode = this.random.fork("user code");
+    this.#conflictResolverRandomSource = this.random.fork("user code");
     this.#clusterOptions = hooks;
     this.#tracer = hooks.tracer;
     this.#invariants = hooks.invariants.map((make) => make(this));
     this.#stateTransitionHooks = collectInvariantHooks(this.#invariants, "afterStateTransition");
-    this.#requestOrEventHooks = collectInvariantHooks(this.#invariants, "checkAfterRequestOrEvent");
-    this.#sideEffectHooks = collectInvariantHooks(this.#invariants, "afterSideEffectsApplied");
+    this.#checksAfterAppVisibleStep = collectInvariantHooks(this.#invariants, "checkAfterRequestOrEvent");
+    this.#checksAfterSideEffects = collectInvariantHooks(this.#invariants, "afterSideEffectsApplied");
     this.#messageSentHooks = collectInvariantHooks(this.#invariants, "afterMessageSent");
   }
 
@@ -151,7 +151,7 @@ export class SimulatedCluster {
 
   /** Traces an event that is not a state machine step, such as a fault. */
   traceEvent(nodeIndex: number, kind: string, text: string): void {
-    this.#tracer?.({ atMs: this.nowMs, columnIndex: nodeIndex, kind, text, relatedIds: [] });
+    this.#tracer?.({ atMs: this.nowMs, diagramColumnIndex: nodeIndex, kind, text, mentionedNamesAndIds: [] });
   }
 
   /** Called after a state machine step, before its effects are applied. */
@@ -173,12 +173,12 @@ export class SimulatedCluster {
     // Skip the checks for ticks without effects, which are a third of all steps.
     if (input.kind === "tick" && effects.length === 0) return;
     for (const hook of this.#stateTransitionHooks) hook(node, input, effects);
-    if (isVisible) for (const hook of this.#requestOrEventHooks) hook(node, input, effects);
+    if (isVisible) for (const hook of this.#checksAfterAppVisibleStep) hook(node, input, effects);
   }
 
   /** Called after the effects of a step have been applied. */
   afterSideEffectsApplied(node: SimulatedNode, input: NodeInput): void {
-    for (const hook of this.#sideEffectHooks) hook(node, input);
+    for (const hook of this.#checksAfterSideEffects) hook(node, input);
   }
 
   transmitMessages(
@@ -210,13 +210,13 @@ export class SimulatedCluster {
     const lost =
       tracer &&
       (() =>
-        traceMessages(messages, (text, relatedIds) =>
+        traceMessages(messages, (text, mentionedNamesAndIds) =>
           tracer({
             atMs: this.nowMs,
-            columnIndex: to.nodeIndex,
+            diagramColumnIndex: to.nodeIndex,
             kind: "lost",
             text,
-            relatedIds,
+            mentionedNamesAndIds,
             senderNodeIndex: from.nodeIndex,
           }),
         ));
@@ -260,19 +260,25 @@ export class SimulatedCluster {
     }
   }
 
-  runConflictResolver(node: SimulatedNode, effect: Extract<NodeEffect, { kind: "resolve" }>): void {
+  runConflictResolver(resolvingNode: SimulatedNode, effect: Extract<NodeEffect, { kind: "resolve" }>): void {
     const { resolver, resolverMs } = this.plan;
-    const roll = fraction(this.#randomForUserCode);
+    const roll = fraction(this.#conflictResolverRandomSource);
     const decided =
       this.#clusterOptions.conflictResolver?.(effect.details) ??
       simulateConflictResolver(resolver, effect.details, roll);
     this.recordCoverage(`a resolver runs: ${resolver}`);
-    const winner = decided?.kind === "keep" ? decided.winner : decided?.kind === "none" ? "none" : undefined;
-    this.conflictResolverCalls.push({ node, nameConflict: effect.details, atMs: this.nowMs, winner });
+    const winningPid =
+      decided?.kind === "keep" ? decided.winner : decided?.kind === "none" ? "none" : undefined;
+    this.conflictResolverCalls.push({
+      resolvingNode,
+      nameConflict: effect.details,
+      atMs: this.nowMs,
+      winningPid,
+    });
     if (decided === undefined) return;
     const [least, most] = resolverMs;
-    this.clock.after(least + fraction(this.#randomForUserCode) * (most - least), () =>
-      node.enqueueInput({
+    this.clock.after(least + fraction(this.#conflictResolverRandomSource) * (most - least), () =>
+      resolvingNode.enqueueInput({
         kind: "resolved",
         scope: effect.details.scope,
         clash: effect.clash,
@@ -282,14 +288,14 @@ export class SimulatedCluster {
   }
 
   /** True if a fault affected any of these nodes during this time span. */
-  hadFaultDuring(fromMs: number, untilMs: number, nodeIndexes?: readonly number[]): boolean {
+  hadFaultInTimeRange(fromMs: number, untilMs: number, nodeIndexes?: readonly number[]): boolean {
     return this.faultPeriods.some(
       (each) =>
         each.fromMs <= untilMs &&
         each.untilMs >= fromMs &&
-        (each.nodeIndexes === undefined ||
+        (each.affectedNodeIndexes === undefined ||
           nodeIndexes === undefined ||
-          each.nodeIndexes.some((nodeIndex) => nodeIndexes.includes(nodeIndex))),
+          each.affectedNodeIndexes.some((nodeIndex) => nodeIndexes.includes(nodeIndex))),
     );
   }
 
@@ -310,7 +316,7 @@ export class SimulatedCluster {
     const node = new SimulatedNode(this, id, nodeIndex, times);
     this.#runningNodes.set(nodeIndex, node);
     this.#nodesById.set(id, node);
-    this.allNodes.push(node);
+    this.allNodesEverStarted.push(node);
     node.enqueueInput({
       kind: "start",
       serverId: node.brokerServerId,
@@ -325,9 +331,9 @@ export class SimulatedCluster {
 function collectInvariantHooks<K extends keyof InvariantChecker>(
   invariants: readonly InvariantChecker[],
   kind: K,
-): readonly InvariantHook<K>[] {
+): readonly InvariantCheckerCallback<K>[] {
   return invariants.flatMap((invariant) => {
     const hook = invariant[kind];
-    return hook === undefined ? [] : [hook.bind(invariant) as InvariantHook<K>];
+    return hook === undefined ? [] : [hook.bind(invariant) as InvariantCheckerCallback<K>];
   });
 }

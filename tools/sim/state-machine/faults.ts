@@ -14,7 +14,10 @@ export class FaultInjector {
   }
 
   inject(fault: PlannedFault): void {
-    this.#cluster.injectedFaults.set(fault.kind, (this.#cluster.injectedFaults.get(fault.kind) ?? 0) + 1);
+    this.#cluster.injectionCountByFaultKind.set(
+      fault.kind,
+      (this.#cluster.injectionCountByFaultKind.get(fault.kind) ?? 0) + 1,
+    );
     const { network } = this.#cluster;
     switch (fault.kind) {
       case "cut":
@@ -112,8 +115,8 @@ export class FaultInjector {
     if (former === undefined) return;
     const silentFromMs = world.nowMs - DEFAULT_TIMES.deadAfterMs;
     const isSilent = world.faultPeriods.some(
-      ({ fromMs, kind: by, nodeIndexes }) =>
-        by === "pause" && fromMs <= silentFromMs && nodeIndexes?.includes(of),
+      ({ fromMs, kind: by, affectedNodeIndexes }) =>
+        by === "pause" && fromMs <= silentFromMs && affectedNodeIndexes?.includes(of),
     );
     if (former.isConnected && !(former.isPaused && isSilent)) return;
     this.#recordFaultPeriod(kind, [node, of], 0);
@@ -169,12 +172,12 @@ export class FaultInjector {
 
   #recordFaultPeriod(
     kind: PlannedFault["kind"],
-    nodeIndexes: readonly number[] | undefined,
+    affectedNodeIndexes: readonly number[] | undefined,
     forMs: number,
   ): void {
     this.#cluster.faultPeriods.push({
       kind,
-      nodeIndexes,
+      affectedNodeIndexes,
       fromMs: this.#cluster.nowMs,
       untilMs: this.#cluster.nowMs + forMs,
     });

@@ -17,13 +17,13 @@ export interface NetworkEndpoint {
 }
 
 interface DirectedLink {
-  readonly random: Random;
+  readonly delayRandomSource: Random;
   lastDeliveryAtMs: number;
   extraDelayMs: number;
   /** The fraction of frames that each active fault drops. */
   readonly packetLossRates: number[];
   /** Decides which frames are dropped. */
-  readonly packetLossRandom: Random;
+  readonly packetLossRandomSource: Random;
 }
 
 /**
@@ -39,7 +39,7 @@ export class SimulatedNetwork {
   /** How many active partitions separate each pair of nodes. */
   readonly #partitionCountByNodePair: number[][] = [];
   readonly #triggeredFaultKinds: Set<PlannedFault["kind"]>;
-  #silentPartitionCount = 0;
+  #blackHolePartitionCount = 0;
 
   /** @param faultsThatHadEffect collects the kinds of fault that lost or delayed a frame */
   constructor(
@@ -59,7 +59,7 @@ export class SimulatedNetwork {
   }
 
   partitionNodes(sides: readonly (readonly number[])[], by: 1 | -1, blackHole: boolean): void {
-    if (blackHole) this.#silentPartitionCount += by;
+    if (blackHole) this.#blackHolePartitionCount += by;
     for (const [index, side] of sides.entries()) {
       for (const [otherIndex, other] of sides.entries()) {
         if (index === otherIndex) continue;
@@ -106,7 +106,9 @@ export class SimulatedNetwork {
     if (!to.isAlive) return undefined;
     if (!to.isConnected) return to.disconnectCause;
     if (!this.#canReach(from.nodeIndex, to.nodeIndex)) return "cut";
-    return link.packetLossRates.some((share) => fraction(link.packetLossRandom) < share) ? "deaf" : undefined;
+    return link.packetLossRates.some((share) => fraction(link.packetLossRandomSource) < share)
+      ? "deaf"
+      : undefined;
   }
 
   #recordDroppedFrame(by: PlannedFault["kind"], lost: (() => void) | undefined): void {
@@ -133,7 +135,7 @@ export class SimulatedNetwork {
   ): boolean {
     return this.#canReach(from.nodeIndex, nodeIndex)
       ? to?.isAlive === true && to.isConnected
-      : this.#silentPartitionCount > 0;
+      : this.#blackHolePartitionCount > 0;
   }
 
   /** Delivers a reply of the node's own server. */
@@ -149,7 +151,7 @@ export class SimulatedNetwork {
     const nowMs = this.#clock.now().monotonicMs;
     const [minMs, maxMs] = this.#delayRangeMs;
     if (link.extraDelayMs > 0) this.#triggeredFaultKinds.add("clog");
-    const delayMs = minMs + fraction(link.random) * (maxMs - minMs) + link.extraDelayMs;
+    const delayMs = minMs + fraction(link.delayRandomSource) * (maxMs - minMs) + link.extraDelayMs;
     const atMs = Math.max(nowMs + delayMs, link.lastDeliveryAtMs, notBeforeMs);
     link.lastDeliveryAtMs = atMs;
     this.#clock.after(atMs - nowMs, run);
@@ -169,11 +171,11 @@ export class SimulatedNetwork {
   #linkBetween(from: number, to: number): DirectedLink {
     const row = this.#directedLinks[from + 1] ?? [];
     const link = row[to] ?? {
-      random: this.#random.fork(`${from}→${to}`),
+      delayRandomSource: this.#random.fork(`${from}→${to}`),
       lastDeliveryAtMs: 0,
       extraDelayMs: 0,
       packetLossRates: [],
-      packetLossRandom: this.#random.fork(`losses:${from}→${to}`),
+      packetLossRandomSource: this.#random.fork(`losses:${from}→${to}`),
     };
     row[to] = link;
     this.#directedLinks[from + 1] = row;

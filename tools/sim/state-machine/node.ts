@@ -13,10 +13,10 @@ import type { NetworkEndpoint } from "./network.ts";
 type SideEffectOfKind<K extends NodeEffect["kind"]> = Extract<NodeEffect, { kind: K }>;
 
 /** A request to a node's state machine, with its outcome. */
-export interface TrackedRequest {
+export interface StateMachineRequestRecord {
   readonly node: SimulatedNode;
   readonly requestId: number;
-  readonly command: Extract<NodeInput, { request: number }>;
+  readonly stateMachineInput: Extract<NodeInput, { request: number }>;
   readonly sentAtMs: number;
   response: Answer | "cancelled" | undefined;
   /** When the request succeeded, or Infinity. A request that failed or was cancelled may still be executed later. */
@@ -63,8 +63,8 @@ export class SimulatedNode implements NetworkEndpoint {
   /** The running processes, by their index in the plan. Each one that exits is replaced by a new one. */
   readonly runningPids: Pid[] = [];
   /** The process that exited last at each index. */
-  readonly lastExitedPids: Pid[] = [];
-  readonly requests = new Map<number, TrackedRequest>();
+  readonly lastExitedPidByProcessIndex: Pid[] = [];
+  readonly requests = new Map<number, StateMachineRequestRecord>();
   isConnected = true;
   disconnectCount = 0;
   disconnectCause: PlannedFault["kind"] = "disconnect";
@@ -78,8 +78,8 @@ export class SimulatedNode implements NetworkEndpoint {
   readonly brokerServerId: string;
   readonly #environment: SimulatedNodeEnvironment;
   readonly #random: Random;
-  readonly #eventLoopTurnRangeMs: readonly [number, number];
-  #lastKnownConnected = true;
+  readonly #eventLoopTurnDurationRangeMs: readonly [number, number];
+  #believesItIsConnected = true;
   #connectionEpoch = 1;
   #lastProcessNumber = 0;
   #lastRequestId = 0;
@@ -89,16 +89,16 @@ export class SimulatedNode implements NetworkEndpoint {
   #queuedInputs: NodeInput[] = [];
   #isProcessingInputs = false;
   #isInEventLoopTurn = false;
-  #hasSentThisTurn = false;
+  #needsFlushAtTurnEnd = false;
   #outgoingMessages: { to: NodeId | undefined; scope: string | undefined; messages: ClusterMessage[] }[] = [];
-  #cachedCounters:
+  #cachedMetricCounters:
     | { readonly atEvent: number; readonly counters: Readonly<Record<string, number>> }
     | undefined;
   /** True once the node receives the broadcasts of the cluster. */
   isSubscribedToBroadcasts = false;
   /** Inputs that arrived while the node was paused. Undefined if it is not paused. */
   #inputsQueuedWhilePaused: NodeInput[] | undefined;
-  #overdueTimers: (() => void)[] = [];
+  #timersDueWhilePaused: (() => void)[] = [];
 
   constructor(
     world: SimulatedNodeEnvironment,
@@ -107,7 +107,7 @@ export class SimulatedNode implements NetworkEndpoint {
     failureDetection: FailureDetection,
   ) {
     this.#environment = world;
-    this.#eventLoopTurnRangeMs = world.plan.turnMs;
+    this.#eventLoopTurnDurationRangeMs = world.plan.turnMs;
     this.#random = world.random.fork(`turns:${id}`);
     this.clock = new SkewedClock(world.clock);
     this.startedAtMs = world.nowMs;
@@ -127,9 +127,9 @@ export class SimulatedNode implements NetworkEndpoint {
   /** The state machine's counters. They are expensive to compute, so they are cached until the next step. */
   get metricCounters(): Readonly<Record<string, number>> {
     const { eventCount } = this.#environment;
-    if (this.#cachedCounters?.atEvent !== eventCount)
-      this.#cachedCounters = { atEvent: eventCount, counters: this.stateMachine.counters() };
-    return this.#cachedCounters.counters;
+    if (this.#cachedMetricCounters?.atEvent !== eventCount)
+      this.#cachedMetricCounters = { atEvent: eventCount, counters: this.stateMachine.counters() };
+    return this.#cachedMetricCounters.counters;
   }
 
   enqueueInput(input: NodeInput): void {
@@ -178,21 +178,23 @@ export class SimulatedNode implements NetworkEndpoint {
     this.#respawnProcess(pid);
   }
 
-  submitRequest(make: (request: number) => Extract<NodeInput, { request: number }>): TrackedRequest {
+  submitRequest(
+    make: (request: number) => Extract<NodeInput, { request: number }>,
+  ): StateMachineRequestRecord {
     this.#lastRequestId += 1;
-    const command = make(this.#lastRequestId);
-    const tracked: TrackedRequest = {
+    const stateMachineInput = make(this.#lastRequestId);
+    const tracked: StateMachineRequestRecord = {
       node: this,
       requestId: this.#lastRequestId,
-      command,
+      stateMachineInput,
       sentAtMs: this.#environment.nowMs,
       response: undefined,
       succeededAtMs: Number.POSITIVE_INFINITY,
     };
     this.requests.set(tracked.requestId, tracked);
-    this.enqueueInput(command);
+    this.enqueueInput(stateMachineInput);
     // Only requests about names get the short timeout. Cutting a shutdown short could grant a name twice.
-    const hasShortTimeout = this.#lastRequestId % 3 === 0 && "name" in command;
+    const hasShortTimeout = this.#lastRequestId % 3 === 0 && "name" in stateMachineInput;
     const withinMs = (hasShortTimeout ? this.#environment.plan.patienceMs : undefined) ?? REQUEST_TIMEOUT_MS;
     if (tracked.response === undefined)
       this.#environment.clock.after(withinMs, () => this.#cancelRequest(tracked));
@@ -217,7 +219,7 @@ export class SimulatedNode implements NetworkEndpoint {
       this.#environment.triggeredFaultKinds.add("pause");
     for (const input of pausedInputs ?? []) if (input.kind !== "tick") this.enqueueInput(input);
     this.enqueueInput({ kind: "tick" });
-    for (const run of this.#overdueTimers.splice(0)) run();
+    for (const run of this.#timersDueWhilePaused.splice(0)) run();
   }
 
   /** Disconnects the node from the bus. The node finds out through `detectDisconnect`, or when it reconnects. */
@@ -229,8 +231,8 @@ export class SimulatedNode implements NetworkEndpoint {
   }
 
   detectDisconnect(): void {
-    if (this.isConnected || !this.#lastKnownConnected || !this.isAlive) return;
-    this.#lastKnownConnected = false;
+    if (this.isConnected || !this.#believesItIsConnected || !this.isAlive) return;
+    this.#believesItIsConnected = false;
     this.enqueueInput({ kind: "busDisconnected" });
   }
 
@@ -238,7 +240,7 @@ export class SimulatedNode implements NetworkEndpoint {
     if (this.isConnected || !this.isAlive) return;
     this.detectDisconnect();
     this.isConnected = true;
-    this.#lastKnownConnected = true;
+    this.#believesItIsConnected = true;
     this.#connectionEpoch += 1;
     this.enqueueInput({ kind: "busConnected", epoch: this.#connectionEpoch, serverId: this.brokerServerId });
   }
@@ -283,11 +285,11 @@ export class SimulatedNode implements NetworkEndpoint {
     this.#scheduleTickTimer();
   }
 
-  #cancelRequest(tracked: TrackedRequest): void {
+  #cancelRequest(tracked: StateMachineRequestRecord): void {
     if (tracked.response !== undefined || !this.isAlive) return;
     if (this.isPaused) {
       // A paused node's timers fire late, after it has handled its buffered input.
-      this.#overdueTimers.push(() => this.#cancelRequest(tracked));
+      this.#timersDueWhilePaused.push(() => this.#cancelRequest(tracked));
       return;
     }
     tracked.response = "cancelled";
@@ -306,16 +308,16 @@ export class SimulatedNode implements NetworkEndpoint {
         this.#appendToOutbox(undefined, effect.scope, effect.message);
         return;
       case "probe":
-        if (this.#lastKnownConnected) this.#environment.probeNodeLiveness(this, effect.node);
+        if (this.#believesItIsConnected) this.#environment.probeNodeLiveness(this, effect.node);
         return;
       case "probeSubscribers":
-        if (this.#lastKnownConnected) this.#environment.checkForBroadcastSubscribers(this);
+        if (this.#believesItIsConnected) this.#environment.checkForBroadcastSubscribers(this);
         return;
       case "subscribe":
         this.isSubscribedToBroadcasts = true;
         return;
       case "wrote":
-        this.#hasSentThisTurn = true;
+        this.#needsFlushAtTurnEnd = true;
         return;
       case "answer": {
         const tracked = this.requests.get(effect.request);
@@ -359,7 +361,7 @@ export class SimulatedNode implements NetworkEndpoint {
     const next = makePid(this.id, this.#lastProcessNumber);
     this.exitReasonByPid.set(next, undefined);
     this.runningPids[index] = next;
-    this.lastExitedPids[index] = pid;
+    this.lastExitedPidByProcessIndex[index] = pid;
     this.enqueueInput({ kind: "spawned", pid: next });
   }
 
@@ -369,16 +371,17 @@ export class SimulatedNode implements NetworkEndpoint {
    */
   #appendToOutbox(to: NodeId | undefined, scope: string | undefined, message: ClusterMessage): void {
     // As in production, drop messages while the node knows that it is disconnected. Log replication repairs the gap.
-    if (!this.#lastKnownConnected) return;
+    if (!this.#believesItIsConnected) return;
     const last = this.#outgoingMessages.at(-1);
     if (last !== undefined && last.to === to && last.scope === scope) last.messages.push(message);
     else this.#outgoingMessages.push({ to, scope, messages: [message] });
   }
 
   #beginEventLoopTurn(): void {
-    if (this.#isInEventLoopTurn || (this.#outgoingMessages.length === 0 && !this.#hasSentThisTurn)) return;
+    if (this.#isInEventLoopTurn || (this.#outgoingMessages.length === 0 && !this.#needsFlushAtTurnEnd))
+      return;
     this.#isInEventLoopTurn = true;
-    const [min, max] = this.#eventLoopTurnRangeMs;
+    const [min, max] = this.#eventLoopTurnDurationRangeMs;
     if (max === 0) this.#endEventLoopTurn();
     else
       this.#environment.clock.after(min + fraction(this.#random) * (max - min), () => {
@@ -388,8 +391,8 @@ export class SimulatedNode implements NetworkEndpoint {
   }
 
   #endEventLoopTurn(): void {
-    if (this.#hasSentThisTurn) this.enqueueInput({ kind: "flush" });
-    this.#hasSentThisTurn = false;
+    if (this.#needsFlushAtTurnEnd) this.enqueueInput({ kind: "flush" });
+    this.#needsFlushAtTurnEnd = false;
     this.#isInEventLoopTurn = false;
     const frames = this.#outgoingMessages;
     if (frames.length === 0) return;

@@ -7,7 +7,7 @@ import type { SimulatedCluster } from "./cluster.ts";
 import type { SimulatedNode } from "./node.ts";
 
 /** Scopes that only some nodes open, keyed by the group that is used in each. */
-export const NAMESPACE_BY_GROUP: ReadonlyMap<string, string> = new Map([
+export const NAMESPACE_BY_PROCESS_GROUP_NAME: ReadonlyMap<string, string> = new Map([
   ["g", "aside"],
   ["h", "further aside"],
 ]);
@@ -104,7 +104,11 @@ export class OperationRunner {
     }
     const takeover = kind === "takeover";
     // Each registration gets unique metadata, so that mixed-up or invented metadata is detected.
-    const meta = Value.encode(`given ${this.#cluster.requests.length}`, METADATA_SIZE_LIMIT, "meta");
+    const meta = Value.encode(
+      `given ${this.#cluster.allSubmittedRequests.length}`,
+      METADATA_SIZE_LIMIT,
+      "meta",
+    );
     this.#submitRequest(node, (request) => ({
       kind: "register",
       request,
@@ -137,7 +141,7 @@ export class OperationRunner {
     node: SimulatedNode,
     make: (request: number) => Extract<NodeInput, { request: number }>,
   ): void {
-    this.#cluster.requests.push(node.submitRequest(make));
+    this.#cluster.allSubmittedRequests.push(node.submitRequest(make));
   }
 
   #joinOrLeaveGroup(
@@ -161,7 +165,7 @@ export class OperationRunner {
     { as, of, process }: Extract<PlannedOperation, { kind: "aside" }>,
   ): void {
     const pid = node.runningPids[process];
-    const scope = NAMESPACE_BY_GROUP.get(of);
+    const scope = NAMESPACE_BY_PROCESS_GROUP_NAME.get(of);
     if (as !== "member" || scope === undefined) return;
     if (pid === undefined || !node.isProcessRunning(pid) || node.isShuttingDown) return;
     if (node.stateMachine.groups(scope) === undefined)
@@ -192,7 +196,8 @@ export class OperationRunner {
       make = (monitor) => ({ kind: "monitorNode", monitor, node: watched });
     } else {
       const owner = this.#cluster.nodeAtIndex(operation.owner);
-      const former = operation.former === true ? owner?.lastExitedPids[operation.process] : undefined;
+      const former =
+        operation.former === true ? owner?.lastExitedPidByProcessIndex[operation.process] : undefined;
       const pid = former ?? owner?.runningPids[operation.process];
       if (pid === undefined) return;
       make = (monitor) => ({ kind: "monitor", monitor, pid });

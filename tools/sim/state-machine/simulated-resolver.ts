@@ -11,9 +11,9 @@ export function simulateConflictResolver(
 ): ResolverOutcome | undefined {
   switch (behaviour) {
     case "oldest":
-      return toResolverOutcome(keepOldest(clash) as Verdict);
+      return convertVerdictToResolverOutcome(keepOldest(clash) as Verdict);
     case "newest":
-      return toResolverOutcome(keepNewest(clash) as Verdict);
+      return convertVerdictToResolverOutcome(keepNewest(clash) as Verdict);
     case "notify":
       return chooseConflictWinner(clash, clash.contenders.length - 1, "notify");
     case "none":
@@ -38,7 +38,7 @@ function chooseConflictWinner(clash: Clash, index: number, losers: "exit" | "not
   return winner === undefined ? { kind: "failed" } : { kind: "keep", winner, meta: undefined, losers };
 }
 
-function toResolverOutcome(verdict: Verdict): ResolverOutcome {
+function convertVerdictToResolverOutcome(verdict: Verdict): ResolverOutcome {
   if (verdict.keep === "none") return { kind: "none", notify: "notify" in verdict && verdict.notify };
   return {
     kind: "keep",

@@ -4,7 +4,7 @@ import type { NodeEffect, NodeInput } from "../../../src/machine/types.ts";
 import type { PlannedFault } from "../plan.ts";
 import type { SimulatedNode } from "./node.ts";
 
-interface TraceContext {
+interface ClusterTimeAndNodeLookup {
   readonly nowMs: number;
   nodeById(id: NodeId): SimulatedNode | undefined;
 }
@@ -13,13 +13,13 @@ interface TraceContext {
 export interface TraceLine {
   readonly atMs: number;
   /** The index of the node, or -1 for an event that affects all nodes. */
-  readonly columnIndex: number;
+  readonly diagramColumnIndex: number;
   /** `receive`, `lost`, `input`, `fault`, `ended`, `seen` (observed by an application), or the kind of an effect. */
   readonly kind: string;
   /** A short description, with full node and process ids. */
   readonly text: string;
   /** The names, groups and processes that the event involves. */
-  readonly relatedIds: readonly string[];
+  readonly mentionedNamesAndIds: readonly string[];
   /** For a message, the index of the sending node. */
   readonly senderNodeIndex?: number | undefined;
   /** The new state of the node's diagram column, if the plan does not imply it. */
@@ -30,17 +30,17 @@ export type TraceLineListener = (line: TraceLine) => void;
 
 /** Emits trace lines for the input of a step and for each of its effects. */
 export function traceStateTransition(
-  world: TraceContext,
+  world: ClusterTimeAndNodeLookup,
   tracer: TraceLineListener,
   node: SimulatedNode,
   input: NodeInput,
   effects: readonly NodeEffect[],
 ): void {
-  const common = { atMs: world.nowMs, columnIndex: node.nodeIndex };
+  const common = { atMs: world.nowMs, diagramColumnIndex: node.nodeIndex };
   if (input.kind === "frame") {
     const senderNodeIndex = world.nodeById(input.from)?.nodeIndex;
-    traceMessages(input.messages, (text, relatedIds) =>
-      tracer({ ...common, kind: "receive", text, relatedIds, senderNodeIndex }),
+    traceMessages(input.messages, (text, mentionedNamesAndIds) =>
+      tracer({ ...common, kind: "receive", text, mentionedNamesAndIds, senderNodeIndex }),
     );
   } else if (!INPUTS_OMITTED_FROM_TRACE.has(input.kind)) {
     tracer({ ...common, kind: "input", ...buildTraceText(input.kind, input) });
@@ -58,8 +58,8 @@ export function traceMessages(
 ): void {
   for (const message of messages) {
     if (PERIODIC_MESSAGES.has(message.kind)) continue;
-    const { text, relatedIds } = buildTraceText(message.kind, message);
-    line(text, relatedIds);
+    const { text, mentionedNamesAndIds } = buildTraceText(message.kind, message);
+    line(text, mentionedNamesAndIds);
   }
 }
 
@@ -92,18 +92,18 @@ const SIDE_EFFECTS_OMITTED_FROM_TRACE: ReadonlySet<string> = new Set([
   "broadcast",
 ]);
 
-interface TraceTextAndIds {
+interface TraceLineContent {
   readonly text: string;
-  readonly relatedIds: readonly string[];
+  readonly mentionedNamesAndIds: readonly string[];
 }
 
-function describeSideEffect(node: SimulatedNode, effect: NodeEffect): TraceTextAndIds {
+function describeSideEffect(node: SimulatedNode, effect: NodeEffect): TraceLineContent {
   if (effect.kind === "answer") {
-    const command = node.requests.get(effect.request)?.command;
+    const command = node.requests.get(effect.request)?.stateMachineInput;
     const { answer } = effect;
     const how = answer.kind === "error" ? errorCodeOf(answer.error) : answer.kind;
     const tracked = buildTraceText(command?.kind ?? "request", command);
-    return { text: `${tracked.text}: ${how}`, relatedIds: tracked.relatedIds };
+    return { text: `${tracked.text}: ${how}`, mentionedNamesAndIds: tracked.mentionedNamesAndIds };
   }
   if (effect.kind === "nameEvent" || effect.kind === "groupEvent" || effect.kind === "nodeEvent") {
     const { event } = effect;
@@ -117,32 +117,32 @@ function describeSideEffect(node: SimulatedNode, effect: NodeEffect): TraceTextA
 /** More ids would not fit on one diagram row. */
 const MAX_IDS_PER_TRACE_LINE = 5;
 
-function buildTraceText(kind: string, subject: unknown, why = ""): TraceTextAndIds {
+function buildTraceText(kind: string, subject: unknown, why = ""): TraceLineContent {
   const about = new Set<string>();
-  collectIds(subject, about);
+  collectNamesAndIds(subject, about);
   const shown = [...about].slice(0, MAX_IDS_PER_TRACE_LINE);
   const more = about.size > shown.length ? ["…"] : [];
   return {
     text: [kind, ...shown, ...more, ...(why === "" ? [] : [`(${why})`])].join(" "),
-    relatedIds: [...about],
+    mentionedNamesAndIds: [...about],
   };
 }
 
-const ID_FIELD_NAMES = ["name", "group", "pid", "id", "node", "holder", "winner", "about"];
+const FIELDS_HOLDING_NAMES_OR_IDS = ["name", "group", "pid", "id", "node", "holder", "winner", "about"];
 
 /** Recursively collects the names and ids in a value. */
-function collectIds(value: unknown, into: Set<string>): void {
+function collectNamesAndIds(value: unknown, into: Set<string>): void {
   if (Array.isArray(value)) {
-    for (const each of value) collectIds(each, into);
+    for (const each of value) collectNamesAndIds(each, into);
     return;
   }
   if (typeof value !== "object" || value === null) return;
   for (const [field, each] of Object.entries(value)) {
     // Skip a node's name: its id already starts with it.
     if (field === "name" && "id" in value && typeof value.id === "string") continue;
-    if (typeof each === "string" && ID_FIELD_NAMES.includes(field)) into.add(each);
+    if (typeof each === "string" && FIELDS_HOLDING_NAMES_OR_IDS.includes(field)) into.add(each);
     else if (field === "pids" && Array.isArray(each)) for (const pid of each) into.add(String(pid));
-    else collectIds(each, into);
+    else collectNamesAndIds(each, into);
   }
 }
 

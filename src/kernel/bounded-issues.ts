@@ -2,7 +2,8 @@ import { looseFields } from "./unknown-fields.ts";
 
 // Standard Schema cannot ask for the first issue alone. To describe each of the 120,000 invalid values that fit in one frame, zod
 // blocks the process for about a second. So for the libraries that allow it, a large input goes to a variant of the schema that
-// stops early. It accepts the same inputs, with the same result.
+// stops early. It accepts the same inputs. The result is the same too, unless it is computed from the issues: the callback of
+// zod's `catch()` or valibot's `fallback()` may see fewer of them.
 
 /** An input with at most this many values cannot have many issues. */
 const FEW_VALUES = 64;
@@ -56,11 +57,30 @@ function variantOf(schema: Schema): Validate | undefined {
 
 function createVariant(schema: Schema): Validate | undefined {
   const { vendor } = schema["~standard"];
-  const { "~run": run } = looseFields<"~run">(schema);
-  if (vendor === "valibot" && typeof run === "function")
-    return (value) => run.call(schema, { value }, { abortEarly: true });
+  if (vendor === "valibot") return valibotVariant(schema);
   if (vendor !== "zod") return undefined;
   return isZod4(schema) ? new ZodCopier().copy(schema)["~standard"].validate : zod3Variant(schema);
+}
+
+function valibotVariant(schema: Schema): Validate | undefined {
+  const { "~run": run } = looseFields<"~run">(schema);
+  if (typeof run !== "function") return undefined;
+  return (value) => run.call(schema, { value }, { ...valibotConfig(schema, run), abortEarly: true });
+}
+
+/** Valibot's global settings, whose `lang` selects the messages. Without importing it, they show only in what `validate` passes to `~run`. */
+function valibotConfig(schema: Schema, run: unknown): object | undefined {
+  let config: object | undefined;
+  const record = (_dataset: unknown, given?: object): void => {
+    config = given;
+  };
+  try {
+    // False for a frozen schema. No code of the application runs before `~run` is restored.
+    if (Reflect.set(schema, "~run", record)) schema["~standard"].validate(undefined);
+  } finally {
+    Reflect.set(schema, "~run", run);
+  }
+  return config;
 }
 
 /** Zod 3 adds each final issue to a list in its context. This list ends the validation at the first one. */

@@ -104,6 +104,14 @@ test("a large input is validated with valibot's abortEarly option", () => {
   expect(run).toHaveBeenCalledWith({ value: many(0) }, { abortEarly: true });
 });
 
+test("a large input is validated with valibot's global language", () => {
+  const run = (_dataset: object, config: object) => config;
+  const validateAll = (value: unknown): object => schema["~run"]({ value }, { lang: "de" });
+  const schema = { "~standard": { vendor: "valibot", validate: validateAll }, "~run": run };
+  expect(validateUntilIssues(schema, many(0))).toEqual({ lang: "de", abortEarly: true });
+  expect(schema["~run"]).toBe(run);
+});
+
 test("validation of channel events and method arguments stops early on a large invalid array", () => {
   const check = vi.fn(() => false);
   const schema = z.array(z.number().refine(check));

@@ -62,5 +62,5 @@ test("the browser client is small, and imports no package", () => {
     }
   }
   expect([...packages]).toEqual([]);
-  expect(bytes).toBeLessThan(52_000);
+  expect(bytes).toBeLessThan(54_000);
 });

@@ -58,6 +58,8 @@ export class Builder {
         "a topic that matches a pattern given to channel() or live()",
       );
     const isPlain = definition.kind === "channel" && !definition.history;
+    const lastSaved = (): string | undefined =>
+      definition.kind === "channel" && definition.history ? history().lastSaved(topic) : undefined;
     const target = (): Target => {
       if (definition.kind === "channel") return { topic, definition };
       throw new InvalidArgumentError("topic", topic, "a topic that matches a pattern given to channel()");
@@ -66,14 +68,15 @@ export class Builder {
       broadcast: (event: string, payload: unknown) => emitter.broadcast(target(), event, payload),
       send: (userId: string, event: string, payload: unknown) =>
         emitter.emit(target(), event, payload, (json) =>
-          members.publish({ kind: "send", topic, userId: checkUserId(userId), event, json }, isPlain),
+          members.publish(
+            { kind: "send", topic, userId: checkUserId(userId), event, json, after: lastSaved() },
+            isPlain,
+          ),
         ),
       remove: (userId: string, message?: string): void => {
         if (message !== undefined && typeof message !== "string")
           throw new InvalidArgumentError("message", message, "a string");
-        const after =
-          definition.kind === "channel" && definition.history ? history().lastSaved(topic) : undefined;
-        const removal = { message: reasonOf(message), after, isEarly: false };
+        const removal = { message: reasonOf(message), after: lastSaved(), isEarly: false };
         members.publish({ kind: "remove", topic, userId: checkUserId(userId), ...removal }, isPlain);
       },
     };

@@ -8,15 +8,18 @@ import { ChannelPresence, defaultMeta } from "./channel-presence.ts";
 import type { ChannelOwner, ChannelView } from "./channel-types.ts";
 import { contextOf, senderOf, visitOf } from "./context.ts";
 import type { ChannelDefinition, Definition, LiveDefinition } from "./definitions.ts";
-import { EventQueue } from "./event-queue.ts";
+import { EventQueue, withAge } from "./event-queue.ts";
 import type { FeedSubscription } from "./feed.ts";
+import { HandlerStreams } from "./handler-streams.ts";
 import { refuseUnknown, runHandler } from "./handlers.ts";
+import type { HeldEvent } from "./history/held-events.ts";
+import type { HistorySubscription } from "./history/history.ts";
 import { JoinScope } from "./join-scope.ts";
 import { isPlainObject } from "./json.ts";
 import type { LiveSubscription } from "./live/live-objects.ts";
 import type { Removal } from "./members.ts";
 import type { ClientMessage, Ref } from "./messages.ts";
-import { errorReply, FAILED, NOT_STARTED, type Reply, reasonOf } from "./reply.ts";
+import { EXPIRED, errorReply, FAILED, NOT_STARTED, type Reply, reasonOf } from "./reply.ts";
 import type { Match } from "./routes.ts";
 import { andThen } from "./schema.ts";
 import type { Services } from "./services.ts";
@@ -31,10 +34,6 @@ const NO_ROOM = {
   reason: "rate limited",
   message: "The server is nearly full, and this user has too many topics.",
 };
-const EXPIRED = errorReply(
-  { code: "TIMEOUT", message: "The event did not start in time, because earlier work is still running." },
-  "none",
-);
 
 /** One client's join of one topic. It runs `join`, subscribes to the topic's feeds, and then runs the client's events in order. */
 export class Channel implements ChannelView {
@@ -60,11 +59,12 @@ export class Channel implements ChannelView {
   #unanswered = 0;
   #runningCalls = 0;
   #hasCrashed = false;
-  #refusal: { readonly message: string | undefined } | undefined;
+  #refusal: { readonly message: string | undefined; readonly renewal: true | undefined } | undefined;
   // The remaining fields are created on demand, to keep idle clients small.
   #prefix: string | undefined;
   #events: EventQueue | undefined;
-  #feed: FeedSubscription | LiveSubscription | undefined;
+  #streams: HandlerStreams | undefined;
+  #feed: FeedSubscription | HistorySubscription | LiveSubscription | undefined;
   /** The arguments of a live object's read. */
   #args: readonly unknown[] | undefined;
   #presence: ChannelPresence | undefined;
@@ -104,6 +104,7 @@ export class Channel implements ChannelView {
 
   /** Runs `join` and `args` again for the owner's new user. The subscription and the presence stay, unless the client is refused. */
   reauthorize(): void {
+    this.#streams?.renewed();
     if (this.#hasStopped) return;
     // One run at a time. If a newer run replaced an older one, a client could outrun every refusal.
     this.#isJoinOutdated = this.#phase === "joining" || !this.#join.hasAgreed;
@@ -116,14 +117,15 @@ export class Channel implements ChannelView {
       if (this.isJoined) this.#refresh(scope, previous.meta);
       this.#proceed();
     };
-    const run = (onRefused?: (reason?: string) => void): void => {
+    const refuse = (reason?: string): void => this.refuse(reason, true);
+    const run = (onRefused: typeof refuse): void => {
       const outdated = this.#join;
       this.#join = new JoinScope(this);
       outdated.abort();
       this.#runJoin(onAgreed, onRefused);
     };
     // A `join` that limits the seats has counted this client too. So it is asked again, as after a reconnect.
-    run((reason) => (this.#presence?.hide() === true ? run() : this.refuse(reason)));
+    run((reason) => (this.#presence?.hide() === true ? run(refuse) : refuse(reason)));
   }
 
   handle(message: ClientMessage): void {
@@ -160,14 +162,20 @@ export class Channel implements ChannelView {
   }
 
   /** Like `push`, but an event over `outboundBytes` fails this channel instead of the connection. */
-  checkedPush(event: string, json: string): void {
+  checkedPush(event: string, json: string, push = (): void => this.push(event, json)): void {
     try {
       const message = { kind: "push", joinRef: this.#joinRef, topic: this.topic, event, json } as const;
       checkFrameSize(message, this.services.limits.outboundBytes);
-      this.push(event, json);
+      push();
     } catch (error) {
       this.crash(error);
     }
+  }
+
+  sendToUser(held: HeldEvent): void {
+    const feed = this.#feed;
+    const mayWait = this.isJoined && feed !== undefined && "pushAfter" in feed;
+    this.checkedPush(held.event, held.json, mayWait ? () => feed.pushAfter(held) : undefined);
   }
 
   track(json: string): void {
@@ -185,7 +193,7 @@ export class Channel implements ChannelView {
   }
 
   /** Ends the channel because `join`, a live object's read or `remove` refused the client. No further handler starts. */
-  refuse(reason?: string): void {
+  refuse(reason?: string, renewal?: true): void {
     if (this.#phase === "ended" || this.#refusal !== undefined) return;
     const message = reasonOf(reason);
     this.services.counts.refused.join += 1;
@@ -193,7 +201,7 @@ export class Channel implements ChannelView {
       this.#end({ reason: "refused", message });
       return;
     }
-    this.#refusal = { message };
+    this.#refusal = { message, renewal };
     this.#dropEvents(
       errorReply({ code: "REFUSED", message: message ?? "The server refused the topic." }, "none"),
     );
@@ -252,6 +260,7 @@ export class Channel implements ChannelView {
   }
 
   #restart(): void {
+    if (this.#hasStopped) return;
     this.#hasCrashed = true;
     if (this.#phase === "joining") this.#end({ reason: "join crashed" });
     this.#dropEvents(NOT_STARTED);
@@ -395,7 +404,10 @@ export class Channel implements ChannelView {
     const startMs = monotonicMs();
     const accepted = definition.kind === "channel" ? definition.accepts.get(event) : undefined;
     if (definition.kind === "channel" && accepted !== undefined) {
-      const result = runHandler(this, message, accepted, () => contextOf(this, definition, this.#handlers));
+      if (this.user.expiresMs !== undefined)
+        this.#streams ??= new HandlerStreams(this.owner, () => this.#restart());
+      const context = () => contextOf(this, definition, this.#handlers, this.user, this.#streams?.onStream);
+      const result = runHandler(this, message, accepted, context);
       return andThen(result, (reply) => this.#reply(message, reply, startMs));
     }
     if (event !== "call" || feed === undefined || !("call" in feed))
@@ -474,10 +486,4 @@ export class Channel implements ChannelView {
     this.#join.abort();
     this.#handlers.abort();
   }
-}
-
-/** Adds the time in the connection's frame queue to a repeated call. With too low an age, one that the object has forgotten would run again. */
-function withAge({ payload, queuedMs = 0 }: ClientMessage): unknown {
-  if (!isPlainObject(payload) || typeof payload["ageMs"] !== "number" || payload["ageMs"] < 0) return payload;
-  return { ...payload, ageMs: payload["ageMs"] + queuedMs };
 }

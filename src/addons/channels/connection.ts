@@ -1,4 +1,3 @@
-import { isDeepStrictEqual } from "node:util";
 import { type Cancel, nextMicrotask } from "../../kernel/clock.ts";
 import { InvalidArgumentError, invariant, LimitExceededError } from "../../kernel/errors.ts";
 import { exposeGauges } from "../../kernel/gauges.ts";
@@ -11,7 +10,7 @@ import { decodeOutline, type Header, type Incoming } from "./frame-scan.ts";
 import { isPlainObject } from "./json.ts";
 import type { ClientMessage, Frame } from "./messages.ts";
 import { errorReply, type Reply } from "./reply.ts";
-import { canRenew, loginDigests, withToken } from "./request.ts";
+import { loginDigests, watchLoginHeaders, withToken } from "./request.ts";
 import type { Services } from "./services.ts";
 import { ChannelSession, type SessionEffect, type SessionInput } from "./session.ts";
 import type { CloseCause, RefusalCause } from "./stats.ts";
@@ -331,26 +330,26 @@ export class ClientConnection implements ChannelOwner, FrameQueueOwner {
 
   async #renew(message: ClientMessage, token: unknown): Promise<void> {
     const request = this.#request;
-    if (request === undefined || !canRenew(request, token)) return this.#reply(message, NOT_RENEWED);
+    // Only the token can be new. A login that rests on anything else needs a new handshake, which shows whether it has ended.
+    if (request === undefined || typeof token !== "string" || token === request.token)
+      return this.#reply(message, NOT_RENEWED);
     if (!this.#budget.takeRenewal(this.channels.size)) return this.refuse(message);
     this.#request = undefined;
     const renewal = withToken(request, token);
-    const login = await this.#owner.logIn(renewal, this);
+    let usesHeaders = false;
+    const watched = watchLoginHeaders(renewal, () => (usesHeaders = true));
+    const login = await this.#owner.logIn(watched, this);
     // A `disconnect` or the expiry may have come first.
     if (this.#phase === "closed" || this.#closeIfExpired()) return;
+    if (usesHeaders) return this.#reply(message, NOT_RENEWED);
     if (login.kind !== "user" || login.user.id !== this.userId) {
       this.#request = request;
       this.#services.counts.refused.connect += 1;
       return this.#reply(message, NOT_RENEWED);
     }
-    // A client asks again and again while `token()` returns its cached token. `join` may announce the user each time it runs.
-    const isRepeat =
-      token === request.token &&
-      login.user.expiresMs === this.#expiresMs &&
-      isDeepStrictEqual(login.user, this.user);
     this.#setUser(login.user, renewal);
     this.#reply(message, { status: "ok", json: JSON.stringify({ expiresInMs: this.#expiresInMs }) });
-    if (!isRepeat) for (const channel of [...this.channels.values()]) channel.reauthorize();
+    for (const channel of [...this.channels.values()]) channel.reauthorize();
   }
 
   #refuse(header: Header, cause: RefusalCause, json: string): void {

@@ -4,6 +4,7 @@ import type { ChannelOwner, ChannelView } from "./channel-types.ts";
 import type { AnyContext, AnyLiveVisit, ChannelDefinition } from "./definitions.ts";
 import type { JoinScope } from "./join-scope.ts";
 import { randomText } from "./system.ts";
+import type { User } from "./types.ts";
 
 // The arguments of the application's callbacks. They are built for each call, so that an idle channel keeps none of these closures.
 
@@ -33,22 +34,37 @@ export function visitOf(channel: ChannelView, scope: JoinScope, user = channel.u
   };
 }
 
+/** @param onStream called when the application takes `signal` or `push`, with which its work can outlast the callback */
 export function contextOf(
   channel: ChannelView,
   definition: ChannelDefinition,
   scope: JoinScope,
-  user = channel.user,
+  user: User,
+  onStream?: (user: User) => void,
 ): AnyContext {
   const { owner, services, topic } = channel;
   const { emitter } = services;
   const target = { topic, definition };
-  return Object.assign(visitOf(channel, scope, user), {
-    push: (event: string, payload: unknown) =>
-      emitter.emit(target, event, payload, (json) => scope.push(event, json)),
+  const { key, params, track } = visitOf(channel, scope, user);
+  const push = (event: string, payload: unknown) =>
+    emitter.emit(target, event, payload, (json) => scope.push(event, json));
+  return {
+    user,
+    key,
+    params,
+    track,
+    get signal() {
+      onStream?.(user);
+      return scope.signal;
+    },
+    get push() {
+      onStream?.(user);
+      return push;
+    },
     broadcast: (event: string, payload: unknown) => emitter.broadcast(target, event, payload),
     broadcastFrom: (event: string, payload: unknown) =>
       emitter.broadcast(target, event, payload, { receiver: owner, id: senderOf(owner) }),
-  });
+  };
 }
 
 /** Names a client in histories, also after it has reconnected. With the user's id in it, no other user can claim it. */

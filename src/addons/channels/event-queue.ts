@@ -1,5 +1,6 @@
 import type { Cancel } from "../../kernel/clock.ts";
 import { realClock } from "../../kernel/real-clock.ts";
+import { isPlainObject } from "./json.ts";
 import type { ClientMessage } from "./messages.ts";
 import { monotonicMs } from "./system.ts";
 
@@ -76,4 +77,10 @@ export class EventQueue {
     this.#cancelTimer?.();
     this.#cancelTimer = undefined;
   }
+}
+
+/** Adds the time in the connection's frame queue to a repeated call. With too low an age, one that the object has forgotten would run again. */
+export function withAge({ payload, queuedMs = 0 }: ClientMessage): unknown {
+  if (!isPlainObject(payload) || typeof payload["ageMs"] !== "number" || payload["ageMs"] < 0) return payload;
+  return { ...payload, ageMs: payload["ageMs"] + queuedMs };
 }

@@ -1,6 +1,7 @@
 import type { Gauges } from "../../kernel/gauges.ts";
 import { SetsByKey } from "../../kernel/sets-by-key.ts";
 import { looseFields } from "../../kernel/unknown-fields.ts";
+import type { HeldEvent } from "./history/held-events.ts";
 
 /** What `remove` tells a user's channels. */
 export interface Removal {
@@ -14,13 +15,13 @@ export interface Removal {
 /** A channel, as a message to its user sees it. */
 interface Member {
   readonly topic: string;
-  checkedPush(event: string, json: string): void;
+  sendToUser(event: HeldEvent): void;
   remove(removal: Removal): void;
 }
 
 /** A message for one user's channels in a topic. It is an object, which nodes of 0.2.0 cannot mistake for a broadcast. */
 export type UserMessage = { readonly topic: string; readonly userId: string } & (
-  | { readonly kind: "send"; readonly event: string; readonly json: string }
+  | ({ readonly kind: "send" } & HeldEvent)
   | ({ readonly kind: "remove" } & Removal)
 );
 
@@ -74,7 +75,7 @@ export class Members {
       if (kind === "remove")
         member.remove({ message: textOf(message), after: textOf(after), isEarly: isEarly === true });
       else if (kind === "send" && typeof event === "string" && typeof json === "string")
-        member.checkedPush(event, json);
+        member.sendToUser({ event, json, after: textOf(after) });
     }
     return true;
   }

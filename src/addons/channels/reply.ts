@@ -50,3 +50,8 @@ export function isForClient(error: unknown): error is ClientError {
 export function reasonOf(message: string | undefined): string | undefined {
   return message?.slice(0, MAX_REASON_CHARS).toWellFormed() || undefined;
 }
+
+export const EXPIRED = errorReply(
+  { code: "TIMEOUT", message: "The event did not start in time, because earlier work is still running." },
+  "none",
+);

@@ -6,6 +6,7 @@ const VERSION = /^2\.\d+\.\d+$/;
 const TOKEN_PROTOCOL = "base64url.bearer.phx.";
 /** Further query parameters are ignored. */
 const MAX_PARAMS = 1_000;
+const LOGIN_HEADERS = ["cookie", "authorization"] as const;
 
 /** Splits by hand, because `URL` throws, or sees a host, for a target such as `/\a:99999`. */
 export function splitTarget(url = "/"): readonly [path: string, query: string] {
@@ -44,22 +45,23 @@ export function connectRequest(
 export function loginDigests(userId: string, { headers, params, token }: ConnectRequest): string {
   const digest = (value: unknown, length: number): string =>
     createHash("sha256").update(JSON.stringify(value)).digest("base64url").slice(0, length);
-  return `${digest(userId, 11)}.${digest([token, params, headers.cookie], 5)}`;
-}
-
-/** False for a login by header. Only a new request shows whether the browser still has its cookie. */
-export function canRenew({ headers }: ConnectRequest, token: unknown): boolean {
-  return typeof token === "string" || (headers.cookie ?? headers.authorization) === undefined;
+  return `${digest(userId, 11)}.${digest([token, params, ...LOGIN_HEADERS.map((name) => headers[name])], 5)}`;
 }
 
 /** The argument of `connect` for a renewal. The former token must not count any more, wherever it came from. */
-export function withToken({ token: former, ...request }: ConnectRequest, token: unknown): ConnectRequest {
+export function withToken(request: ConnectRequest, token: string): ConnectRequest {
   const params: Record<string, string> = Object.assign(Object.create(null), request.params);
-  const wasInParams = params["token"] !== undefined && params["token"] === former;
-  if (wasInParams) delete params["token"];
-  if (typeof token !== "string") return { ...request, params };
-  if (wasInParams) params["token"] = token;
+  if (params["token"] !== undefined && params["token"] === request.token) params["token"] = token;
   return { ...request, token, params };
+}
+
+/** Returns a copy that calls `onRead` when its cookie or `Authorization` is read, if it has one. */
+export function watchLoginHeaders(request: ConnectRequest, onRead: () => void): ConnectRequest {
+  const get = (headers: IncomingHttpHeaders, name: string): unknown => {
+    if (headers[name] !== undefined && LOGIN_HEADERS.some((each) => each === name)) onRead();
+    return headers[name];
+  };
+  return { ...request, headers: new Proxy(request.headers, { get }) };
 }
 
 /** Finds the `authToken` among the offered subprotocols. Browsers allow no other header on a WebSocket. */

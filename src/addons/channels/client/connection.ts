@@ -25,6 +25,8 @@ export type { Frame };
 
 /** A topic that is in use, as the connection sees it. */
 export interface Member {
+  /** False for a live object, whose frames make sense only within their join. */
+  readonly isRoom: boolean;
   opened(): void;
   /** The server has accepted a new token, which may give other rights. */
   renewed(): void;
@@ -98,6 +100,10 @@ export class Connection implements LinkOwner {
   #upgrades = 0;
   /** That of the last connection that had one, since `reconnect()`. */
   #login: readonly string[] | undefined;
+  /** True if the last two connections had the same user id. Guests may get a new one each time. */
+  #isIdStable = false;
+  /** Until then, by `#nowMs`, the server may still have the joins of a replaced polling link. */
+  #movingUntilMs = 0;
   /** The attempts since `start`. */
   #attemptCount = 0;
   #refusal: Refusal | undefined;
@@ -128,6 +134,10 @@ export class Connection implements LinkOwner {
   /** True while the link may be about to end. Requests wait, because their outcome would then be unknown. */
   get isHolding(): boolean {
     return this.#isUpgrading || this.#link?.isChecking === true;
+  }
+
+  get isMoving(): boolean {
+    return this.#nowMs() < this.#movingUntilMs;
   }
 
   get isClosed(): boolean {
@@ -270,7 +280,9 @@ export class Connection implements LinkOwner {
   }
 
   #isOtherUser({ login }: SocketLink): boolean {
-    return login?.every((digest, index) => digest !== (this.#login ?? login)[index]) === true;
+    const former = this.#login;
+    if (!login || !former || login[0] === former[0]) return false;
+    return this.#isIdStable || login[1] !== former[1];
   }
 
   #forgetUser(keepsRequests: boolean): void {
@@ -282,6 +294,7 @@ export class Connection implements LinkOwner {
     // An idle client has no requests, so those of its first attempt were made when `token()` already returned this user's.
     if (this.#isOtherUser(link)) this.#forgetUser(this.#attemptCount === 1);
     if (link !== this.#link) return;
+    if (link.login) this.#isIdStable = link.login[0] === this.#login?.[0];
     this.#login = link.login ?? this.#login;
     this.#isOpen = true;
     this.#refusal = undefined;
@@ -318,7 +331,7 @@ export class Connection implements LinkOwner {
     [this.#link, this.#spare] = [webSocket, polling];
     this.#isOpen = this.#isUpgrading = false;
     this.#attempts.accepts(webSocket);
-    this.#overlap = new Overlap(polling, webSocket);
+    this.#overlap = new Overlap(polling, webSocket, (topic) => this.members.get(topic)?.isRoom);
     this.#timer.set(CHECK_MS, () => this.#endOverlap());
     if (this.#tellMembers((member) => member.disconnected())) this.#open(webSocket);
   }
@@ -330,6 +343,7 @@ export class Connection implements LinkOwner {
     this.#timer.clear();
     // The old joins end after the new ones have begun, so that others do not see the user leave.
     this.#spare?.close(this.members.keys());
+    this.#movingUntilMs = this.#nowMs() + CHECK_MS;
     for (const frame of frames) this.received(link, frame);
   }
 

@@ -33,7 +33,7 @@ export class LiveTopic extends Topic {
   #isHoldingBack = false;
 
   constructor(connection: Connection, name: string) {
-    super(connection, name, true);
+    super(connection, name, false);
     this.states.push(this.#value);
   }
 

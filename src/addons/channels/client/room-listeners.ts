@@ -4,9 +4,10 @@ import { notify } from "./listeners.ts";
 /**
  * A new `reset` listener that replaces one with the same code is a remounted component, or an effect that runs at every render.
  * They look alike. The former needs a `reset`, and each one makes the latter render again. So none is dropped, but while
- * replacements follow within `quietMs`, the pauses grow so fast that such a page loads 9 times in its first hour.
+ * replacements follow within `quietMs`, the pauses grow so fast that such a page loads 9 times in its first hour. A person who
+ * remounts a list every few seconds is slower than that, and never waits.
  */
-const SWAPS = { growth: 4, maxMs: 86_400_000, quietMs: 5_000 };
+const SWAPS = { growth: 4, maxMs: 86_400_000, quietMs: 2_000 };
 
 export type Message = readonly [event: string, payload: object];
 type Listener = (payload: object) => void;

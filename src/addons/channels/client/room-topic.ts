@@ -22,7 +22,7 @@ export class RoomTopic extends Topic {
   #sentRecent = 0;
 
   constructor(connection: Connection, name: string) {
-    super(connection, name, false);
+    super(connection, name, true);
   }
 
   /** @throws TypeError */

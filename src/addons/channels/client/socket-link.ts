@@ -256,9 +256,11 @@ export class SocketLink {
 
   async #renew(): Promise<void> {
     const token = (await this.options.token?.()) ?? undefined;
-    if (!this.isOpen) return;
+    // The server renews only with a new token.
+    if (!this.isOpen || token === undefined || token === this.token) return;
     this.#ask("renew", { token }, ({ expiresInMs }, isOk) => {
       if (!isOk) return;
+      this.token = token;
       this.#planRenewal(expiresInMs);
       this.owner.renewed();
     });

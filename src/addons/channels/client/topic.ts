@@ -17,6 +17,7 @@ const TOO_MANY = "Too many topics are joined (limits.channels). This one joins w
 export abstract class Topic implements Member, Joiner {
   /** What the application gets. */
   abstract readonly handle: object;
+  readonly isRoom: boolean;
   /** True if new parameters replace a successful join. Otherwise pages that pass the time at each render would never stay joined. */
   rejoins = false;
   protected readonly connection: Connection;
@@ -43,6 +44,10 @@ export abstract class Topic implements Member, Joiner {
   #sentParams = "{}";
   /** Defined while the server may have a channel for this topic. */
   #joinRef: string | undefined;
+  /** True if the last join was to replace a channel. That one remains if the server turns the join away as rate limited. */
+  #isReplacing = false;
+  /** True from the end of a connection on which it was joined until the next verdict. */
+  #wasJoined = false;
   /** True in the turn that sent the join, in which a component adds the rest of its listeners. */
   #isJoinNew = false;
   /** True if a listener or a token came after the last join was sent, which makes a refusal of that join doubtful. */
@@ -52,11 +57,11 @@ export abstract class Topic implements Member, Joiner {
   #failures = 0;
   #joinedMs = stopwatch();
 
-  /** @param repeats true if requests are safe to repeat */
-  constructor(connection: Connection, name: string, repeats: boolean) {
+  constructor(connection: Connection, name: string, isRoom: boolean) {
+    this.isRoom = isRoom;
     this.connection = connection;
     this.#name = name;
-    this.#requests = new Requests(repeats, () => (connection.isOpen ? this.presence.seen.reason : undefined));
+    this.#requests = new Requests(!isRoom, () => (connection.isOpen ? this.presence.seen.reason : undefined));
   }
 
   get isIdle(): boolean {
@@ -93,7 +98,9 @@ export abstract class Topic implements Member, Joiner {
     // A proxy, or a server that tells no limits. Repeating that request would close each new connection too.
     this.#requests.rejectTooLarge(tooLargeBytes);
     this.#failures = 0;
+    const { isJoined } = this;
     this.#vacate("waiting");
+    this.#wasJoined = isJoined;
     this.#showNotLive();
   }
 
@@ -126,10 +133,8 @@ export abstract class Topic implements Member, Joiner {
     this.#farewell = event === "refused" ? payload : undefined;
     if (event === "phx_error" || event === "phx_close") {
       this.#joinRef = undefined;
-      if (event === "phx_close" && farewell && this.isJoined) {
-        this.#mayHaveAccess = false;
-        this.#refuse(farewell["message"]);
-      } else this.rejoinLater();
+      if (event === "phx_close" && farewell && this.isJoined) this.#dismissed(farewell);
+      else this.rejoinLater();
     } else if (!this.isJoined) return;
     else if (event === "presence_state" || event === "presence_diff") this.presence.receive(event, payload);
     else this.message(event, payload);
@@ -147,6 +152,7 @@ export abstract class Topic implements Member, Joiner {
     }
     this.#state = "joining";
     this.#farewell = undefined;
+    this.#isReplacing = this.#joinRef !== undefined;
     this.#joinRef = sent.ref;
     this.joinTimer.set(JOIN_MS, () => this.rejoinLater());
     this.#isJoinNew = true;
@@ -240,6 +246,7 @@ export abstract class Topic implements Member, Joiner {
     if (status === "ok") {
       this.joinTimer.clear();
       this.#state = "joined";
+      this.#wasJoined = this.#isReplacing = false;
       this.#joinedMs = stopwatch();
       this.review();
       this.flush();
@@ -247,14 +254,23 @@ export abstract class Topic implements Member, Joiner {
       this.joined();
       return;
     }
-    this.#joinRef = undefined;
-    if (reason === "too many channels joined") {
+    if (reason !== "rate limited" || !this.#isReplacing) this.#joinRef = undefined;
+    // A `join` that limits the seats counts this client's polling presence, until its leave has reached every node.
+    if (this.#wasJoined && this.connection.isMoving) this.rejoinLater();
+    else if (reason === "too many channels joined") {
       this.#endJoin("waiting");
       this.connection.joins.bounced(this);
     } else if (reason === "refused") this.#refuse(message);
     else if (reason === "unmatched topic")
       this.#refuse(`The server has no route for the topic "${this.#name}".`);
     else this.rejoinLater();
+  }
+
+  #dismissed({ message, renewal }: Frame["payload"]): void {
+    this.#mayHaveAccess = false;
+    // A renewal judges the parameters of the last join, which may hold a ticket that the page has replaced since.
+    if (renewal && this.#params !== this.#sentParams) this.join();
+    else this.#refuse(message);
   }
 
   /** Drops the values, and stops joining until there is a doubt or a new connection. */
@@ -295,6 +311,7 @@ export abstract class Topic implements Member, Joiner {
   }
 
   #vacate(state: "unused" | "waiting" | "refused"): void {
+    this.#wasJoined = false;
     this.#sendLeave();
     this.#endJoin(state);
     this.connection.joins.remove(this);
@@ -304,7 +321,8 @@ export abstract class Topic implements Member, Joiner {
     const { isOpen, joins, link } = this.connection;
     if (this.#joinRef && isOpen) {
       joins.spend();
-      link.send(this.#name, "phx_leave", {}, this.#joinRef);
+      // Without a join ref, it ends whichever join the server has.
+      link.send(this.#name, "phx_leave", {}, this.#isReplacing ? null : this.#joinRef);
     }
     this.#joinRef = undefined;
   }

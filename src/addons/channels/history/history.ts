@@ -7,6 +7,7 @@ import { exponentialBackoff } from "../../../kernel/random.ts";
 import { type FeedParts, type FeedSubscription, type Subscriber, subscribeShared } from "../feed.ts";
 import { andThen } from "../schema.ts";
 import { Appender, type AppendLimits } from "./appender.ts";
+import { type HeldEvent, HeldEvents } from "./held-events.ts";
 import { defineLog, type LogType, parseBatch, withSender } from "./log.ts";
 import { type Joiner, Mirror } from "./mirror.ts";
 
@@ -33,6 +34,11 @@ interface SubscribeOptions {
   readonly recent?: number | undefined;
   /** The client gets only the cursors of the messages that were appended with this sender, as `phx_cursor`. */
   readonly sender?: string | undefined;
+}
+
+export interface HistorySubscription extends FeedSubscription {
+  /** Sends an event that is not in the log, once the client has the message `after`. */
+  pushAfter(event: HeldEvent): void;
 }
 
 /** The topics with `history: true` on one node. It hosts their logs, writes to them, and mirrors those that have clients here. */
@@ -76,7 +82,7 @@ export class History {
     since: unknown,
     subscriber: Subscriber,
     { recent = 0, sender }: SubscribeOptions = {},
-  ): FeedSubscription {
+  ): HistorySubscription {
     const { userObjects } = this.#parts;
     userObjects.checkJoin(this.#type.name, topic, subscriber.owner.userId);
     const reader = this.#readers.get(topic) ?? new LogFollower(this.#parts, this.#type, topic);
@@ -88,8 +94,9 @@ export class History {
       firstRead: reader.reads + 1,
       recent,
       sender,
+      held: new HeldEvents(subscriber),
     };
-    return subscribeShared(this.#readers, topic, reader, {
+    const subscription = subscribeShared(this.#readers, topic, reader, {
       ready: reader.prepare(joiner),
       start: () => reader.add(joiner),
       leave: () => {
@@ -98,6 +105,13 @@ export class History {
       },
       close: () => reader.close(),
     });
+    return {
+      ...subscription,
+      pushAfter: (event) =>
+        joiner.held.add(event, () =>
+          reader.prepare({ ...joiner, since: event.after, firstRead: reader.reads + 1 }),
+        ),
+    };
   }
 
   lastSaved(topic: string): string | undefined {
@@ -128,11 +142,16 @@ export class History {
       leave() {},
       close: () => reader.close(),
     });
+    position.held?.divert(push);
+    const finish = (): void => {
+      position.held?.flush();
+      leave();
+    };
     const replay = (cursor: string | undefined): Promise<void> | void => {
-      if (cursor === undefined) return leave();
+      if (cursor === undefined) return finish();
       return andThen(reader.prepare({ ...position, since: cursor, firstRead: reader.reads + 1 }), () => {
         reader.mirror.replayUntil({ ...position, subscriber: { owner: subscriber.owner, push } }, cursor);
-        leave();
+        finish();
       });
     };
     return andThen(end, replay) ?? undefined;

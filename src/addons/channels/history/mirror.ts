@@ -1,4 +1,5 @@
 import type { Subscriber } from "../feed.ts";
+import type { HeldEvents } from "./held-events.ts";
 import { type Batch, cursorOf, type Message, type Page, parseCursor, splitSender } from "./log.ts";
 
 /** A client that is not yet receiving the log's new messages. */
@@ -14,6 +15,7 @@ export interface Joiner {
   readonly sender: string | undefined;
   /** The cursor of the last recent message, until the client has it. */
   readonly recentEnd?: string | undefined;
+  readonly held?: HeldEvents;
 }
 
 /** A message as clients get it. */
@@ -200,11 +202,12 @@ function toDelivery([event, stored]: Message, cursor: string): Delivery {
  * A skipped message still advances the cursor. Otherwise a client that only talks would fall out of the log. A client that keeps
  * recent messages for its later listeners also needs the message.
  */
-function deliver({ recent, subscriber }: Joiner, message: Delivery, skipped: string | undefined): void {
+function deliver({ held, recent, subscriber }: Joiner, message: Delivery, skipped: string | undefined): void {
   const { cursor, event, json, payload, sender } = message;
   if (skipped === undefined || sender !== skipped) subscriber.push(event, json);
   else {
     const rest = recent > 0 ? `,"skipped":[${JSON.stringify(event)},${payload}]` : "";
     subscriber.push("phx_cursor", `{"_cursor":"${cursor}"${rest}}`);
   }
+  held?.release(cursor);
 }

@@ -60,6 +60,21 @@ describe.each([
     await expect(app.to("chat:1").send("ann", "said", { line: 1 } as never)).rejects.toThrow("payload.line");
   });
 
+  test("a channel's send() keeps its place among awaited broadcasts, up to a removal", async () => {
+    const room = addChat(options).to("chat:1");
+    const anns = [await join("chat:1"), await join("chat:1", { served: world.there })];
+    const talk = async (): Promise<void> => {
+      for (const line of "abc") {
+        await room.broadcast("said", { line });
+        for (const count of [1, 2]) await room.send("ann", "said", { line: line + count });
+      }
+      room.remove("ann", "Goodbye.");
+    };
+    await world.shells.until(talk());
+    const lines = [..."abc"].flatMap((line) => [line, `${line}1`, `${line}2`]);
+    for (const { take } of anns) expect(await take()).toEqual([...lines.map(said), ...removed]);
+  });
+
   test("removing a user from a topic takes effect on all nodes before the next broadcast", async () => {
     const app = addChat(options);
     const anns = [await join("chat:1"), await join("chat:1", { served: world.there })];

@@ -133,7 +133,7 @@ test.each([
     refusal("Banned."),
     [
       failed({ outcome: "none", code: "REFUSED", message: "Banned." }),
-      ["refused", { message: "Banned." }],
+      ["refused", { message: "Banned.", renewal: true }],
       ["phx_close", {}],
     ],
   ],
@@ -150,7 +150,7 @@ test.each([
   const { push, renew, take } = await join("club");
   await renew("banned");
   const failFirst = fail;
-  await renew("banned");
+  await renew("still banned");
   push("role");
   failFirst();
   // After a refusal, join is asked once more, without the client's presence.
@@ -173,7 +173,7 @@ test("a token renewal during a channel's first join reruns the join callback wit
   const { renew, take } = await join("club");
   await renew("banned");
   admit();
-  expect((await take()).at(-2)).toEqual(["refused", {}]);
+  expect((await take()).at(-2)).toEqual(["refused", { renewal: true }]);
 });
 
 test("a token renewal resends an object's value only if the read arguments changed", async () => {
@@ -266,4 +266,44 @@ test("renewing with an unchanged token and user does not rerun the join callback
   const { renew } = await join("club");
   for (let count = 0; count < 3; count++) await renew("cached");
   expect(onJoin).toHaveBeenCalledTimes(2);
+});
+
+describe("streams that event handlers start", () => {
+  type Feed = Context<User, { hello: Record<string, unknown> }>;
+  const restarted = [["phx_error", { reason: "crashed" }]];
+
+  async function follow(handler: (context: Feed) => unknown) {
+    world.here.app.channel("feed", {
+      join: () => true,
+      accepts: { follow: Any },
+      emits: { hello: Any },
+      on: { follow: (_input, context) => void handler(context) },
+    });
+    const client = await join("feed");
+    client.push("follow");
+    await client.take();
+    return client;
+  }
+
+  test.each(["signal", "push"] as const)(
+    "a channel whose handler took %s restarts only when a renewal changes the user",
+    async (name) => {
+      const { renew } = await follow((context) => context[name]);
+      expect([await renew("member"), await renew("guest")]).toEqual([[], restarted]);
+      expect(world.here.app.stats()).toMatchObject({ channels: 0, errors: 0 });
+    },
+  );
+
+  test("a channel whose handlers only broadcast stays joined when a renewal changes the user", async () => {
+    const { renew } = await follow(({ broadcast }) => broadcast("hello", {}));
+    expect(await renew("guest")).toEqual([]);
+  });
+
+  test("a handler that began before its user changed cannot start a stream afterwards", async () => {
+    const contexts: Feed[] = [];
+    const { renew, take } = await follow((context) => contexts.push(context));
+    await renew("guest");
+    void contexts[0]?.push("hello", { secret: 1 });
+    expect([await take(), contexts[0]?.signal.aborted]).toEqual([restarted, true]);
+  });
 });

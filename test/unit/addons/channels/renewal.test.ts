@@ -13,7 +13,7 @@ const LIFETIME_MS = 60_000;
 
 let served: Served;
 let requests: (ConnectRequest & { signal: AbortSignal })[];
-let verify: (token: string | undefined) => User | undefined | Promise<User>;
+let verify: (token: string | undefined, request: ConnectRequest) => User | undefined | Promise<User>;
 
 beforeEach(async () => {
   const node = await new Shells("renewal").start("a");
@@ -24,7 +24,7 @@ beforeEach(async () => {
     token ? { id: token.replace(/\d/, ""), expiresMs: Date.now() + LIFETIME_MS } : undefined;
   const connect = (request: (typeof requests)[number]) => {
     requests.push(request);
-    return verify(request.token);
+    return verify(request.token, request);
   };
   served = serveWithoutSockets(node, { connect, limits: { frameBytes: 1_000 } });
 });
@@ -150,3 +150,38 @@ test.each(["cookie", "authorization"])(
     expect([requests.length, transport.closes]).toEqual([1, ["expired"]]);
   },
 );
+
+test.each([
+  ["no token", {}],
+  ["the same token", { token: "ann1" }],
+])("a login by a proxy's header is not renewed with %s", async (_what, payload) => {
+  verify = () => ({ id: "ann", expiresMs: Date.now() + LIFETIME_MS });
+  const { ask, transport } = await open("2.1.0", { "x-forwarded-user": "ann" });
+  vi.advanceTimersByTime(LIFETIME_MS - 1);
+  expect(await ask("renew", payload)).toMatchObject({ status: "error" });
+  vi.advanceTimersByTime(1);
+  expect([requests.length, transport.closes]).toEqual([1, ["expired"]]);
+});
+
+test.each([
+  { sent: "cookie", read: "cookie", status: "error", runs: 2 },
+  { sent: "authorization", read: "authorization", status: "error", runs: 2 },
+  { sent: "cookie", read: "authorization", status: "ok", runs: 3 },
+])(
+  "a token renewal gives $status if the handshake had $sent and connect() reads $read",
+  async ({ read, runs, sent, status }) => {
+    verify = (_token, { headers }) => ({ id: `ann ${headers[read]}`, expiresMs: Date.now() + LIFETIME_MS });
+    const { ask } = await open("2.1.0", { [sent]: "session" });
+    for (const token of ["ann2", "ann3"]) expect(await ask("renew", { token })).toMatchObject({ status });
+    expect(requests).toHaveLength(runs);
+  },
+);
+
+test("the login digest that a client receives changes with the Authorization header", async () => {
+  const digests = new Set<unknown>();
+  for (const authorization of ["Basic ann", "Basic ann", "Basic bob"]) {
+    const { ask } = await open("2.1.0", { authorization });
+    digests.add(Object(await ask("heartbeat", { hello: "tab" })).response.login);
+  }
+  expect(digests.size).toBe(2);
+});

@@ -219,3 +219,29 @@ test.each([
     expect((await accept({ login: "bob.2" })).sent("say")).toHaveLength(sent);
   },
 );
+
+test.each([
+  { label: "drops", ids: ["ann", "ann", "bob"], sent: 0 },
+  { label: "sends", ids: ["ann", "ann", "guest1", "guest2"], sent: 1 },
+])(
+  "with unchanged credentials, the browser client $label a queued event after the ids $ids",
+  async ({ ids, sent }) => {
+    const { client, accept } = scripted();
+    const room = client.channel("a");
+    room.subscribe(ignore);
+    for (const id of ids.slice(0, -1)) (await accept({ login: `${id}.1` })).close(1012);
+    void failure(room.push("say", {}));
+    expect((await accept({ login: `${ids.at(-1)}.1` })).sent("say")).toHaveLength(sent);
+  },
+);
+
+test.each(["same", undefined])(
+  "the browser client asks for no renewal while token() returns %s",
+  async (token) => {
+    const { client, accept } = scripted({ token: () => token });
+    client.channel("a").subscribe(ignore);
+    const socket = await accept({ expiresInMs: 8_000 });
+    await advance(8_000);
+    expect(socket.control.map(({ event }) => event)).toEqual(["heartbeat"]);
+  },
+);

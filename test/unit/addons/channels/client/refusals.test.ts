@@ -7,7 +7,8 @@ const BANNED = { status: "refused", reason: "Banned." };
 const refuse = (socket: ScriptedSocket) => socket.admit({ reason: "refused", message: "Banned." }, "error");
 
 async function refusedRoom(hello = {}) {
-  const fixture = scripted();
+  let tokens = 0;
+  const fixture = scripted({ token: () => `token-${++tokens}` });
   const room = fixture.client.channel("a", { code: 1 });
   const statuses: string[] = [];
   room.subscribe(({ status }) => statuses.push(status));
@@ -287,4 +288,38 @@ test("pending requests reject with the reason when the login is refused twice", 
   const pushed = failure(client.channel("a").push("say", {}));
   for (let count = 0; count < 2; count++) (await attempt()).refuse("Log in.");
   expect(await pushed).toMatchObject({ outcome: "none", code: "REFUSED", message: "Log in." });
+});
+
+test.each([
+  { label: "hides a refusal of old parameters", renewal: true, ticket: 2, shown: "stale" },
+  { label: "shows a refusal of current parameters", renewal: true, ticket: 1, shown: "refused" },
+  { label: "shows a removal despite new parameters", renewal: undefined, ticket: 2, shown: "refused" },
+])("after a token renewal, the browser client $label", async ({ renewal, shown, ticket }) => {
+  const { client, accept } = scripted();
+  const statuses: string[] = [];
+  client.channel("a", { ticket: 1 }).subscribe(({ status }) => statuses.push(status));
+  const socket = await accept();
+  socket.push("reset", { _cursor: "c0" });
+  client.channel("a", { ticket });
+  socket.push("refused", { renewal });
+  socket.push("phx_close");
+  expect(statuses).toEqual(["live", shown]);
+  expect(socket.frames.slice(1).map(({ payload }) => payload)).toEqual(
+    shown === "stale" ? [{ ticket, since: "c0" }] : [],
+  );
+});
+
+test.each([
+  { label: "was rate limited", isAnswered: true },
+  { label: "is unanswered", isAnswered: false },
+])("the browser client leaves its former join of a topic if the rejoin $label", async ({ isAnswered }) => {
+  const { client, accept } = scripted();
+  const stop = client.channel("a", { code: 1 }, { rejoin: true }).subscribe(ignore);
+  const socket = await accept();
+  client.channel("a", { code: 2 });
+  await advance(0);
+  stop();
+  if (isAnswered) socket.admit({ reason: "rate limited" }, "error");
+  await advance(1_000);
+  expect(socket.frames[2]).toMatchObject({ event: "phx_leave", joinRef: null });
 });

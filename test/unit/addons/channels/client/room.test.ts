@@ -254,6 +254,18 @@ test.each([
   }
 });
 
+test("a UI component that is remounted every three seconds never waits for its reset event", async () => {
+  let list = { heard: [] as unknown[], unmount: ignore };
+  const { room } = await openedRoom((handle) => (list = mountList(handle)));
+  for (let count = 0; count < 10; count++) {
+    await advance(3_000);
+    list.unmount();
+    list = mountList(room);
+    await advance(0);
+    expect(list.heard).toEqual(["reset", 1]);
+  }
+});
+
 test("a replaced reset listener gets a reset event, and older listeners get the recent messages", async () => {
   const heard: unknown[] = [];
   let mount = () => ignore;
@@ -274,7 +286,7 @@ test("a different UI component that replaces an often remounted one gets its res
   let list = { heard: [] as unknown[], unmount: ignore };
   const { room } = await openedRoom((handle) => (list = mountList(handle)));
   for (let count = 0; count < 5; count++) {
-    await advance(2_000);
+    await advance(1_000);
     list.unmount();
     list = mountList(room);
   }

@@ -32,8 +32,8 @@ export class ScriptedPolling {
     this.#wake();
   }
 
-  broadcast(topic: string, event: string, payload: object): void {
-    this.#unread.push(JSON.stringify([null, null, topic, event, payload]));
+  broadcast(topic: string, event: string, payload: object, joinRef: string | null = null): void {
+    this.#unread.push(JSON.stringify([joinRef, null, topic, event, payload]));
     this.#wake();
   }
 

@@ -246,3 +246,59 @@ test("switching from polling to a WebSocket does not mistake a repeated broadcas
   await advance(0);
   expect(heard).toHaveBeenCalledTimes(2);
 });
+
+/** Brings a polling client to the point at which it has sent its joins on the WebSocket. */
+async function startMove(prepare: (fixture: ReturnType<typeof start>) => unknown = ignore) {
+  const fixture = await startPolling();
+  prepare(fixture);
+  const socket = await fixture.attempt();
+  socket.open();
+  await advance(1);
+  socket.reply(socket.control[1]);
+  const finish = async () => {
+    await advance(0);
+    socket.reply(socket.control[2]);
+  };
+  return { ...fixture, finish, socket };
+}
+
+test("switching from polling to a WebSocket neither loses nor repeats events for one user", async () => {
+  const { finish, polling, room, socket } = await startMove();
+  const heard: unknown[] = [];
+  room.on("said", ({ line }) => heard.push(line));
+  const joinRef = polling.sent("phx_join")[0]?.[0];
+  for (const payload of [{ line: "a" }, { line: "replayed", _cursor: "c1" }, { line: "b" }])
+    polling.broadcast("a", "said", payload, joinRef);
+  socket.admit();
+  for (const line of "bc") socket.push("said", { line });
+  await finish();
+  expect(heard).toEqual(["a", "b", "c"]);
+});
+
+test("switching from polling to a WebSocket ignores the old join's patches of a live value", async () => {
+  const { client, finish, polling, socket } = await startMove(({ client }) =>
+    client.live("b").subscribe(ignore),
+  );
+  polling.broadcast("b", "patch", { ops: [], version: "1.2" }, polling.sent("phx_join")[1]?.[0]);
+  for (const join of socket.sent("phx_join")) socket.reply(join);
+  socket.push("value", { value: 2, version: "1.2" });
+  await finish();
+  expect(client.live("b").get()).toEqual({ status: "live", value: 2 });
+});
+
+test.each([
+  { label: "succeeds once polling has left", isFreed: true, last: "live" },
+  { label: "is reported if it persists", isFreed: false, last: "refused" },
+])("a join refused while switching to a WebSocket $label", async ({ isFreed, last }) => {
+  const { finish, polling, room, socket } = await startMove();
+  const statuses: string[] = [];
+  room.subscribe(({ status }) => statuses.push(status));
+  socket.admit({ reason: "refused" }, "error");
+  await finish();
+  for (let step = 0; step < 12; step++) {
+    await advance(500);
+    if (isFreed && polling.sent("phx_leave").length > 0) socket.admit();
+    else socket.admit({ reason: "refused" }, "error");
+  }
+  expect(statuses).toEqual([last]);
+});

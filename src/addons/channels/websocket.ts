@@ -31,39 +31,83 @@ const MAX_CORKED_BYTES = 64 * 1024;
 const FRAME_HEADER_BYTES = 8;
 /** A flooding client is no longer read, so its close frame cannot arrive. It gets this long to read the server's. */
 const FLOODING_CLOSE_MS = 1_000;
+/** After a round of writes, the next one waits as long as they took, within these bounds, and so has more frames per write. */
 const MIN_FLUSH_PAUSE_MS = 2;
 const MAX_FLUSH_PAUSE_MS = 100;
+/** Writes may take this long in one turn, or as long as the turn's other work. */
+const SLICE_MS = 1;
+/** In a turn that opened a WebSocket, writes take only this fraction of the time of the other work. */
+const OPENING_SHARE = 0.05;
 
-/** The state that the WebSockets of one application share. */
+/**
+ * The state that the WebSockets of one application share. It flushes them in rounds, and spreads a long round over many turns of
+ * the event loop. Node.js accepts one connection per turn, so long turns would starve the clients of a killed server.
+ */
 export class WebSocketGroup {
   readonly limits: ChannelLimits;
   /** The number of WebSockets whose TCP connection is open. */
   size = 0;
-  #corked: WebSocketTransport[] = [];
-  #nextFlushMs = 0;
+  /** The rest of this round, last first. */
+  #round: WebSocketTransport[] = [];
+  #nextRound: WebSocketTransport[] = [];
+  readonly #replying: WebSocketTransport[] = [];
+  #isFlushDue = false;
+  #hasOpened = false;
+  /** How long the writes of this round have taken. */
+  #roundMs = 0;
+  #nextRoundAtMs = 0;
+  #otherWorkSinceMs = 0;
 
   constructor(limits: ChannelLimits) {
     this.limits = limits;
   }
 
-  /**
-   * All frames for a socket in one turn of the event loop then take one system call. After a long flush, the next one waits as
-   * long again. Node.js accepts one connection per turn, so constant flushing would starve clients that reconnect.
-   */
-  flushSoon(transport: WebSocketTransport): void {
-    if (this.#corked.push(transport) > 1) return;
-    const waitMs = this.#nextFlushMs - monotonicMs();
-    if (waitMs >= MIN_FLUSH_PAUSE_MS) realClock.after(waitMs, this.#flush);
-    else realClock.endOfTurn(this.#flush);
+  opened(): void {
+    this.size += 1;
+    this.#hasOpened = true;
   }
 
-  readonly #flush = (): void => {
+  /** All frames that a socket gets until its flush take one system call. */
+  flushSoon(transport: WebSocketTransport): void {
+    this.#nextRound.push(transport);
+    if (!this.#isFlushDue) this.#planFlush();
+  }
+
+  /** A reply waits for no round. Otherwise each step of a client's reconnect would wait for all other clients' broadcasts. */
+  flushThisTurn(transport: WebSocketTransport): void {
+    if (this.#replying.push(transport) > 1) return;
+    realClock.endOfTurn(() => {
+      for (const each of this.#replying.splice(0)) each.flush();
+    });
+  }
+
+  #planFlush(): void {
+    this.#isFlushDue = true;
+    this.#otherWorkSinceMs = monotonicMs();
+    const waitMs = this.#nextRoundAtMs - this.#otherWorkSinceMs;
+    if (waitMs >= MIN_FLUSH_PAUSE_MS) realClock.after(waitMs, () => this.#planFlush());
+    else realClock.endOfTurn(this.#flushSlice);
+  }
+
+  readonly #flushSlice = (): void => {
     const startMs = monotonicMs();
-    const corked = this.#corked;
-    this.#corked = [];
-    for (const each of corked) each.flush();
-    const endMs = monotonicMs();
-    this.#nextFlushMs = endMs + Math.min(endMs - startMs, MAX_FLUSH_PAUSE_MS);
+    const otherMs = startMs - this.#otherWorkSinceMs;
+    const sliceMs = this.#hasOpened ? otherMs * OPENING_SHARE : Math.max(otherMs, SLICE_MS);
+    this.#hasOpened = false;
+    if (this.#round.length === 0) {
+      this.#round = this.#nextRound.reverse();
+      this.#nextRound = [];
+      this.#roundMs = 0;
+    }
+    let nowMs: number;
+    do {
+      this.#round.pop()?.flush();
+      nowMs = monotonicMs();
+    } while (this.#round.length > 0 && nowMs - startMs <= sliceMs);
+    this.#roundMs += nowMs - startMs;
+    if (this.#round.length === 0) this.#nextRoundAtMs = nowMs + Math.min(this.#roundMs, MAX_FLUSH_PAUSE_MS);
+    this.#isFlushDue = false;
+    if (this.#round.length + this.#nextRound.length > 0) this.#planFlush();
   };
 }
 
@@ -99,7 +143,7 @@ export class WebSocketTransport implements Transport {
 
   serve(connection: ClientConnection): void {
     this.#connection = connection;
-    this.#group.size += 1;
+    this.#group.opened();
     this.#armIdle(this.#group.limits.idleMs);
     const onControlFrame = (): void => {
       this.#lastReadMs = monotonicMs();
@@ -118,6 +162,7 @@ export class WebSocketTransport implements Transport {
     this.#webSocket
       .on("message", (data: Buffer, isBinary: boolean) => {
         this.#lastReadMs = monotonicMs();
+        this.#group.flushThisTurn(this);
         this.#unexplainedBytes -= data.length + FRAME_HEADER_BYTES;
         connection.receive(isBinary ? data : data.toString());
       })

@@ -5,6 +5,7 @@ import type { WebSocket } from "ws";
 import type { ClientConnection } from "../../../../src/addons/channels/connection.ts";
 import { checkLimits } from "../../../../src/addons/channels/limits.ts";
 import { WebSocketGroup, WebSocketTransport } from "../../../../src/addons/channels/websocket.ts";
+import { realClock } from "../../../../src/kernel/real-clock.ts";
 import { fakeRealClock } from "../../../support/fake-real-clock.ts";
 
 /** A fake WebSocket whose client answers a close frame. The server sees the answer only while it is reading. */
@@ -85,6 +86,57 @@ test("WebSocket frames from one event loop turn are sent in one write", () => {
   expect(webSocket.writes).toEqual([]);
   vi.advanceTimersByTime(1);
   expect(webSocket.writes).toEqual([3]);
+});
+
+/** Sends a frame to each of 100 WebSockets, whose writes take 0.25 ms each. Turns of the event loop run only when asked. */
+function broadcastToCrowd() {
+  let nowMs = 0;
+  const due: (() => void)[] = [];
+  vi.spyOn(realClock as Required<typeof realClock>, "monotonicMs").mockImplementation(() => nowMs);
+  vi.spyOn(realClock, "endOfTurn").mockImplementation((run) => void due.push(run));
+  const group = new WebSocketGroup(checkLimits({}));
+  const written: number[] = [];
+  const open = (index: number) => {
+    const client = new FakeWebSocket();
+    client.socket._writev = (_chunks, done) => {
+      nowMs += 0.25;
+      written.push(index);
+      done();
+    };
+    const each = new WebSocketTransport(client as unknown as WebSocket, client.socket, group);
+    each.serve({ ...connection, receive: () => each.send("reply") } as unknown as ClientConnection);
+    return { client, each };
+  };
+  const crowd = Array.from({ length: 100 }, (_, index) => open(index));
+  /** Returns the sockets that were written. */
+  const endTurn = (otherWorkMs = 0): number[] => {
+    nowMs += otherWorkMs;
+    for (const run of due.splice(0)) run();
+    return written.splice(0);
+  };
+  for (const { each } of crowd) each.send("broadcast");
+  return { crowd, open, endTurn, first: endTurn() };
+}
+
+test("a broadcast to many WebSockets is written over many turns of the event loop", () => {
+  const { endTurn, first } = broadcastToCrowd();
+  const turns = [first, ...Array.from({ length: 30 }, () => endTurn())];
+  expect(Math.max(...turns.map(({ length }) => length))).toBe(5);
+  expect(turns.flat()).toEqual([...Array(100).keys()]);
+});
+
+test("broadcasts get half of a busy turn, but little of one that opens a WebSocket", () => {
+  const { endTurn, open } = broadcastToCrowd();
+  expect(endTurn(4)).toHaveLength(17);
+  open(100);
+  expect(endTurn(4)).toHaveLength(1);
+  expect(endTurn(4)).toHaveLength(17);
+});
+
+test("a WebSocket's reply does not wait for the broadcasts to other WebSockets", () => {
+  const { crowd, endTurn } = broadcastToCrowd();
+  crowd[99]?.client.emit("message", Buffer.from("request"), false);
+  expect(endTurn()).toContain(99);
 });
 
 test("a WebSocket client that sends pings but never reads is disconnected as too slow", () => {

@@ -91,7 +91,19 @@ export const channelRows: readonly Benchmark[] = [
           CLIENT_PROCESSES,
         ),
     },
-    references: [],
+    references: [
+      {
+        name: "ws",
+        does: "plain ws clients reconnect to a plain ws server, which sends the latest message and keeps broadcasting. There is no login, join or replay",
+        open: async (place) =>
+          (await import("../channels/plain-recovery.ts")).plainRecovery(
+            place,
+            "channel-recovery-ws",
+            BROADCAST_EVERY_MS,
+            CLIENT_PROCESSES,
+          ),
+      },
+    ],
   },
   {
     ...COMMON,

@@ -1,10 +1,6 @@
 import { SeededRandom } from "../../src/kernel/random.ts";
-import {
-  CONFLICT_RESOLVER_BEHAVIOURS,
-  type PlannedFault,
-  type PlannedOperation,
-  type TestPlan,
-} from "./plan.ts";
+import { CONFLICT_RESOLVER_BEHAVIOURS, type PlannedOperation, type TestPlan } from "./plan.ts";
+import type { PlannedFault } from "./plan-faults.ts";
 import { RandomPicker } from "./random-picker.ts";
 import {
   generateBriefMessageLosses,

@@ -1,5 +1,6 @@
 import { DEFAULT_TIMES } from "../../src/monitor/settings.ts";
-import type { PlannedFault, PlannedOperation, TestPlan } from "./plan.ts";
+import type { PlannedOperation, TestPlan } from "./plan.ts";
+import type { PlannedFault } from "./plan-faults.ts";
 
 /** Time bounds that invariants derive from a plan's network. All are 0 for a plan without a network. */
 

@@ -1,4 +1,5 @@
-import type { PlannedFault, PlannedOperation, TestPlan } from "./plan.ts";
+import type { PlannedOperation, TestPlan } from "./plan.ts";
+import type { PlannedFault } from "./plan-faults.ts";
 import type { RandomPicker } from "./random-picker.ts";
 
 type ClusterSizeAndDuration = Pick<TestPlan, "nodes" | "processes" | "restAtMs">;

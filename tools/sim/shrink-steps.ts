@@ -3,7 +3,8 @@ import {
   plansWithLowerNodeIndexes,
   removeUnstartedNodesFromPartitions,
 } from "./node-indexes.ts";
-import type { PlannedFault, PlannedOperation, TestPlan } from "./plan.ts";
+import type { PlannedOperation, TestPlan } from "./plan.ts";
+import type { PlannedFault } from "./plan-faults.ts";
 import {
   planEndTimeMs,
   type ShrinkStep,

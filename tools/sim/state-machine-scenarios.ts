@@ -1,6 +1,7 @@
 import { SeededRandom } from "../../src/kernel/random.ts";
 import { compareByTime, generateClusterTestPlan } from "./generate.ts";
-import type { PlannedFault, PlannedOperation, TestPlan } from "./plan.ts";
+import type { PlannedOperation, TestPlan } from "./plan.ts";
+import type { PlannedFault } from "./plan-faults.ts";
 import { planHasNoPartitions } from "./plan-predicates.ts";
 import { RandomPicker } from "./random-picker.ts";
 

@@ -1,7 +1,8 @@
 import { CallCircleError, CallFailedError, TimeoutError } from "../../../src/kernel/errors.ts";
 import { type NodeId, nodeOfPid, type Pid } from "../../../src/kernel/ids.ts";
 import type { NodeInstance } from "../../../src/testing/simulated-cluster.ts";
-import type { PlannedFault, PlannedOperation } from "../plan.ts";
+import type { PlannedOperation } from "../plan.ts";
+import type { PlannedFault } from "../plan-faults.ts";
 import { MAX_FAILURE_DETECTION_MS } from "../time-bounds.ts";
 import type { HandlerConcurrencyChecker } from "./handler-concurrency.ts";
 import type { PromiseTracker } from "./promise-tracker.ts";

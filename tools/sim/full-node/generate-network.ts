@@ -1,7 +1,8 @@
 import { SeededRandom } from "../../../src/kernel/random.ts";
 import { compareByTime } from "../generate.ts";
 import { maxSurvivableOutageMs } from "../network-bounds.ts";
-import type { PlannedFault, PlannedOperation, TestPlan } from "../plan.ts";
+import type { PlannedOperation, TestPlan } from "../plan.ts";
+import type { PlannedFault } from "../plan-faults.ts";
 import { RandomPicker } from "../random-picker.ts";
 import { generateFullNodeTestPlan } from "./generate.ts";
 

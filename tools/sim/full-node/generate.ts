@@ -1,6 +1,7 @@
 import { SeededRandom } from "../../../src/kernel/random.ts";
 import { compareByTime, generateClusterTestPlan } from "../generate.ts";
-import { type PlannedFault, type PlannedOperation, SUBSCRIBER_KINDS, type TestPlan } from "../plan.ts";
+import { type PlannedOperation, SUBSCRIBER_KINDS, type TestPlan } from "../plan.ts";
+import type { PlannedFault } from "../plan-faults.ts";
 import { planHasNoPartitions, planLosesNoMessages } from "../plan-predicates.ts";
 import { RandomPicker } from "../random-picker.ts";
 import { generateSplitBrain } from "../scenarios.ts";

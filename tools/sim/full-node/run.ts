@@ -1,6 +1,7 @@
 import { DeterminismGuard } from "../../../src/testing/guard.ts";
 import { originalStackTraceOf, useDeterministicStackTraces } from "../deterministic-stack-traces.ts";
-import type { PlannedFault, TestPlan } from "../plan.ts";
+import type { TestPlan } from "../plan.ts";
+import type { PlannedFault } from "../plan-faults.ts";
 import type { TraceLineListener } from "../state-machine/trace-lines.ts";
 import { InvariantViolation } from "../violation.ts";
 import { FaultInjector } from "./faults.ts";

@@ -1,4 +1,5 @@
-import type { PlannedFault, PlannedOperation, TestPlan } from "../plan.ts";
+import type { PlannedOperation, TestPlan } from "../plan.ts";
+import type { PlannedFault } from "../plan-faults.ts";
 import { planLosesNoMessages } from "../plan-predicates.ts";
 import type { RandomPicker } from "../random-picker.ts";
 import { MAX_NODE_DISCOVERY_MS } from "./generate-edge-cases.ts";

@@ -7,7 +7,8 @@ import { DEFAULT_SCOPE } from "../../../src/machine/scope-set.ts";
 import type { Answer, FailureDetection, NodeEffect, NodeInput } from "../../../src/machine/types.ts";
 import { SkewedClock } from "../../../src/testing/skewed-clock.ts";
 import type { VirtualClock } from "../../../src/testing/virtual-clock.ts";
-import type { PlannedFault, TestPlan } from "../plan.ts";
+import type { TestPlan } from "../plan.ts";
+import type { PlannedFault } from "../plan-faults.ts";
 import type { NetworkEndpoint } from "./network.ts";
 
 type SideEffectOfKind<K extends NodeEffect["kind"]> = Extract<NodeEffect, { kind: K }>;

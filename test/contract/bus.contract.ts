@@ -164,7 +164,7 @@ function describeProbes(connect: Connect, pair: Pair, get: Get): void {
     expect(b.texts).toEqual(["after", "after"]);
   });
 
-  test('concurrent liveness probes each report "no responders" for the right bus subject', async () => {
+  test("concurrent liveness probes report exactly the bus subjects that have no subscriber", async () => {
     const [a, b] = await pair();
     await b.listen("p.7");
     for (let index = 0; index < 50; index += 1) a.connection.probe(`p.${index}`);

@@ -64,7 +64,7 @@ describe.concurrent("the availability-versus-consistency example", () => {
     for (const { token } of cp.holdings) expect(example.output).toContain(`with token ${token}`);
   });
 
-  test("the availability-versus-consistency example keeps its job running on the majority side until Ctrl-C", async () => {
+  test("in the example's consistent mode, a partition does not stop a job on the majority side", async () => {
     using out = new OutputFolder();
     await using example = new OsProcess([programOf(MAIN), "--out", out.path]);
     await example.says("Round 3");

@@ -37,7 +37,7 @@ function countSyntax(folder: string): Map<string, number> {
   return counts;
 }
 
-test("the bundler drops no statement or call from the source modules", () => {
+test("the built bundle keeps every statement and function call of the source modules", () => {
   const bundled = countSyntax("dist");
   const modules = new Set([...bundled.keys()].map((key) => key.split(" ")[0]));
   // Some modules of the tools serve only tests.

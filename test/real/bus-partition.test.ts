@@ -97,7 +97,7 @@ function testHealedCluster(result: () => PartitionResult): void {
     await expectAllGroupMembers(cluster.workers, reports);
   });
 
-  test("after a partition heals, each conflicting name has one holder, and the losers exit with the reason", async () => {
+  test("after a partition heals, all but one holder of a duplicate name exit with a conflict error", async () => {
     const { cluster, contenders } = result();
     const winners = await holders(cluster.workers[1]);
     const exits = cluster.workers.flatMap((worker) => worker.seen("exited"));

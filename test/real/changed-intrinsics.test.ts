@@ -76,7 +76,7 @@ test.concurrent.each<[string, string, readonly string[]]>([
   ["Node was started with --frozen-intrinsics", "none", ["--frozen-intrinsics"]],
   ["Node was started with --disable-proto=throw", "none", ["--disable-proto=throw"]],
   ["Node was started with --disable-proto=delete", "none", ["--disable-proto=delete"]],
-])("options and message values work when %s", async (_title, change, flags) => {
+])("the library works with modified or frozen built-in prototypes: %s", async (_title, change, flags) => {
   const words = [
     ...SHORT_LIVED_FLAGS,
     ...flags,

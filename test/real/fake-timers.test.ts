@@ -22,7 +22,7 @@ describe.each([
   ["the embedded bus", onEmbeddedBus],
   ["NATS", onNats],
 ])("%s", (bus, open) => {
-  test(`nodes on ${bus} use real time during and after a test's fake timers`, async () => {
+  test(`fake timers in a test do not affect nodes running on ${bus}`, async () => {
     const busOf = await open();
     const nodes: ClusterNode[] = [];
     onTestFinished(async () => {

@@ -47,7 +47,7 @@ test("source maps name files of the repository by relative paths, and embed no s
   }
 });
 
-test("each bundle chunk is named after a source folder that it contains", async () => {
+test("each bundle chunk is named after the folder of one of its source files", async () => {
   const maps = files.filter((file) => /^dist.chunks.*\.map$/.test(file));
   expect(maps.length).toBeGreaterThan(20);
   for (const file of maps) {

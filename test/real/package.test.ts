@@ -114,7 +114,7 @@ test("the compiled code contains no identifier that is missing from its source",
 test.each([
   ["import", "program.mjs", 'import { startNode } from "rollcall";'],
   ["require", "program.cjs", 'const { startNode } = require("rollcall");'],
-])("a program can %s the installed package", async (_, name, line) => {
+])("a program can load the installed package with %s", async (_, name, line) => {
   await writeFile(join(program, name), `${line}\nconsole.log(typeof startNode);\n`);
   const { stdout } = await run(process.execPath, [join(program, name)]);
   expect(stdout).toBe("function\n");

@@ -285,7 +285,7 @@ test.each<Place>([
   await expect(async () => use("createdAt" as never)).rejects.toThrow("createdAt");
 });
 
-test("a validation error has the exact path, and its message keeps field names and indexes", () => {
+test("a validation error hides a secret key in its message, but keeps it in its path property", () => {
   const value = { lineItems: [{ user_id: { address2: { [SECRET]: Number.NaN } } }] };
   const place = "payload.lineItems[0].user_id.address2";
   const message = expect.stringContaining(`${place}.(hidden) is NaN`);
@@ -334,7 +334,7 @@ test.each([
   ["call", "x", "1", "--timeout-ms", `password=${SECRET}`],
   ["completion", `password=${SECRET}`],
   ["join", "group", "--meta", '{"a":swordfish}'],
-])("command line errors do not echo a secret: %s %s", async (...words) => {
+])("command line errors do not reveal secrets in the arguments: %s %s", async (...words) => {
   const { code, stderr, stdout } = await rollcallInProcess(words, {
     ROLLCALL_BUS_PORT: String(await freePort()),
   });
@@ -457,7 +457,7 @@ test.each([
   ["Quantity must be at least 1", "Quantity surveying"],
   ["must be below 1000", 1000],
   ["must end with @example.com", "example.com"],
-])('the validation message "%s" needs no redaction for the input "%s"', (message, input) => {
+])('a harmless validation message is not redacted: "%s" (input "%s")', (message, input) => {
   expect(readIssue({ message }, input).expected).toBe(message);
 });
 

@@ -21,7 +21,7 @@ async function run(program: string): Promise<Record<string, number>> {
   return JSON.parse((await promisify(execFile)(process.execPath, flags)).stdout);
 }
 
-test("a mailbox can hold buffers of twice the heap size", async () => {
+test("a mailbox drops no messages when its queued Buffers total twice the heap size", async () => {
   const program =
     "for (let sent = 0; sent < 400; sent += 1) node.send(stuck, Buffer.alloc(500_000)); report();";
   expect(await run(program)).toMatchObject({ dropped: 0 });
@@ -30,19 +30,16 @@ test("a mailbox can hold buffers of twice the heap size", async () => {
 test.each([
   ["in one turn", ""],
   ["over many turns", "await turn();"],
-])(
-  "a mailbox drops further messages once large strings sent %s fill most of the heap",
-  async (_when, pause) => {
-    const { dropped, heap } = await run(`
+])("a mailbox drops messages before they exhaust the heap (large strings sent %s)", async (_when, pause) => {
+  const { dropped, heap } = await run(`
     for (let sent = 0; sent < 3_000; sent += 1) { node.send(stuck, String(sent).padEnd(100_000)); ${pause} }
     report();`);
-    expect(dropped).toBeGreaterThan(2_000);
-    expect(heap).toBeGreaterThan(0.55);
-    expect(heap).toBeLessThan(0.8);
-  },
-);
+  expect(dropped).toBeGreaterThan(2_000);
+  expect(heap).toBeGreaterThan(0.55);
+  expect(heap).toBeLessThan(0.8);
+});
 
-test("mailboxes use less of the heap when the application itself uses more", async () => {
+test("full mailboxes do not exhaust a heap that the application has already partly filled", async () => {
   const { heap, kept } = await run(`
     const own = Array.from({ length: 40 }, () => new Array(2 ** 17).fill(0));
     for (let sent = 0; sent < 1_000; sent += 1) { node.send(stuck, String(sent).padEnd(100_000)); await turn(); }

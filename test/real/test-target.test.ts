@@ -14,6 +14,6 @@ test.each([
   ["a helper imports only the public API", "../support/service-fixture.ts", true],
   ["a helper imports internal modules", "../support/shells.ts", false],
   ["a test file imports internal modules", "../unit/features/objects/alarms.test.ts", false],
-])("the test setup detects that %s", (_label, file, expected) => {
+])("the test setup tells whether a file imports only the public API: %s", (_label, file, expected) => {
   expect(isPublicOnly(fileURLToPath(new URL(file, import.meta.url)))).toBe(expected);
 });

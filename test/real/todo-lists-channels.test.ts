@@ -57,7 +57,7 @@ test("the todo page shows why a login was refused, and accepts the next one", as
   expect(await computer.locator("#notice").isVisible()).toBe(false);
 });
 
-test("the todo page shows a lost connection until it is back", async () => {
+test("the todo page shows a connecting status while offline, and a connected status afterwards", async () => {
   await logIn(computer, "bea");
   await computer.context().setOffline(true);
   await computer.evaluate("socket.close()");
@@ -104,7 +104,7 @@ test("the todo example's chat shows each message once, and the recent messages a
   expect(await textOf(computer, ".chat")).toBe("gina: Cake? hugo: Yes");
 });
 
-test("in the todo example, a reminder reaches only the chosen list member, on another node", async () => {
+test("the todo example delivers a reminder only to its recipient, who is on another node", async () => {
   await shareList("ida", "jon");
   await actOn(computer, "jon", "Nudge");
   await says(phone, "#notice", "ida asks you to look at Party.");

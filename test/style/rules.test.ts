@@ -290,7 +290,7 @@ describe("style checker", () => {
       "src/node/a.ts",
       'import { a } from "../../test/a.ts";',
     ],
-  ])("the import style check reports %s", (_label, what, file, source) => {
+  ])("the style checker reports a forbidden import: %s", (_label, what, file, source) => {
     expect(findViolations(file, source, "library")).toEqual([{ file, what, line: 1 }]);
   });
 

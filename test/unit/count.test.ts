@@ -16,7 +16,7 @@ function reportOf(files: Readonly<Record<string, readonly string[]>>, failed: re
   };
 }
 
-test("the test count matches the test runner's report", () => {
+test("the test counting script tallies passed, failed and skipped tests from the runner's report", () => {
   const report = reportOf({ a: ["passed", "failed", "skipped"], b: ["passed", "passed"] }, ["a"]);
   expect(count(report)).toEqual({ passed: 3, failed: 1, skipped: ["a2"], broken: [] });
 });

@@ -59,7 +59,7 @@ describe("parsing the Spin model checker's output", () => {
     ["the model did not compile", "pan.c:31: error"],
     ["the output is empty", ""],
     ["a bound of the model was reached", VIOLATED.replace("tokensRise", "(newToken<15)")],
-  ])("a search by the Spin model checker is reported as incomplete when %s", (_why, output) => {
+  ])("a Spin model checker run that did not finish is reported as incomplete: %s", (_why, output) => {
     expect(readSearch(output).result).toBe("incomplete");
   });
 
@@ -84,7 +84,7 @@ describe("comparing a Spin result with the expected one", () => {
     ["an exhaustive search that did not finish", "holds", OUT_OF_MEMORY],
     ["a model with too few states to be meaningful", "holds", COMPLETE.replace("802393", "38")],
     ["output without a state count", "holds", COMPLETE.replace("802393 states, stored", "")],
-  ])("the model check fails on %s", (_what, expected, output) => {
+  ])("the model check fails on an unexpected or inconclusive Spin result: %s", (_what, expected, output) => {
     expect(complaintOf(runThat(expected), readSearch(output))).toEqual(expect.any(String));
   });
 });

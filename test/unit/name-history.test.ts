@@ -37,7 +37,7 @@ const GOOD: readonly ClientNote[] = [
 ];
 
 describe("lease history checker", () => {
-  test("lease history checker accepts consecutive holders and counts them", () => {
+  test("lease history checker accepts one holder after another and counts the acquisitions", () => {
     expect(violations(GOOD)).toEqual([]);
     const record = new NameHistory();
     for (const [client, note] of GOOD) record.add("x", client, note);
@@ -97,12 +97,12 @@ describe("lease history checker", () => {
       ],
       /none of/,
     ],
-  ])("lease history checker detects %s", (_what, more, expected) => {
+  ])("lease history checker detects a violation: %s", (_what, more, expected) => {
     const found = violations([...GOOD, ...more]);
     expect(found).toEqual(expect.arrayContaining([expect.stringMatching(expected)]));
   });
 
-  test("lease history checker accepts a failed request as a possible brief holder", () => {
+  test("lease history checker allows that a timed-out request may have acquired the lease", () => {
     const found: Note = { kind: "found", pid: "pid 3", token: 12, fromMs: 13, toMs: 14 };
     const before: readonly ClientNote[] = [
       ...GOOD,
@@ -117,7 +117,7 @@ describe("lease history checker", () => {
     expect(violations([...before, [3, asks(3, 12)], [3, failed], [4, asks(4, 15)], [4, taken]])).toEqual([]);
   });
 
-  test("lease history checker accepts that other clients see a lease before its holder does", () => {
+  test("lease history checker lets a lookup see a new holder before that holder is told", () => {
     const before: readonly ClientNote[] = [
       ...GOOD,
       [2, { kind: "releases", token: 11, atMs: 11 }],
@@ -134,7 +134,7 @@ describe("lease history checker", () => {
     expect(violations([...before, [1, { kind: "free", fromMs: 15, toMs: 16 }]])).toHaveLength(1);
   });
 
-  test("lease history checker counts a takeover when the previous holder never released", () => {
+  test("lease history checker counts a change of holder without a release as a takeover", () => {
     const record = new NameHistory();
     const lost = GOOD.filter(([, { kind }]) => kind !== "releases" && kind !== "released");
     for (const [client, note] of lost) record.add("x", client, note);
@@ -142,7 +142,7 @@ describe("lease history checker", () => {
     expect([record.acquisitions, record.takeovers]).toEqual([2, 1]);
   });
 
-  test("lease history checker accepts a lookup that returns an eventually refused client", () => {
+  test("lease history checker lets a lookup return a client whose request is later refused", () => {
     const refused: readonly ClientNote[] = [
       [3, asks(3, 9.1)],
       [4, { kind: "found", pid: "pid 3", token: 10.5, fromMs: 9.2, toMs: 9.8 }],

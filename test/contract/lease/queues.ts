@@ -15,7 +15,7 @@ export function describeQueues(get: Get): void {
     expect(await c.acquire("y", waiting())).toMatchObject({ kind: "granted" });
   });
 
-  test("a client waiting for a lease can move back in the queue, but not forward", async () => {
+  test("a client waiting for a lease can lower its queue priority, but cannot raise it", async () => {
     const [a, b, c] = [await get().member("a"), await get().member("b"), await get().member("c")];
     await a.take("x");
     await b.acquire("x", waiting());
@@ -64,7 +64,7 @@ export function describeQueues(get: Get): void {
     expect(await b.acquire("x", waiting(1))).toMatchObject({ kind: "held", ticket: 1, ahead: 0 });
   });
 
-  test("a client that misses its reserved lease is moved behind the next waiting client", async () => {
+  test("a waiting client that does not claim a freed lease in time loses its turn to the next one", async () => {
     const [a, b, c] = [await get().member("a"), await get().member("b"), await get().member("c")];
     await a.take("x");
     for (const claim of [1, 2, 3]) await b.acquire("x", { claim, ticket: 0 });
@@ -83,7 +83,7 @@ export function describeQueues(get: Get): void {
     });
   });
 
-  test("a waiting client can claim its lease late if no other client has asked", async () => {
+  test("a client can still claim a lease after its reservation expires, if nobody else has tried", async () => {
     const [a, b, c] = [await get().member("a"), await get().member("b"), await get().member("c")];
     await a.take("x");
     await b.acquire("x", waiting());
@@ -108,7 +108,7 @@ export function describeQueues(get: Get): void {
     expect(await a.acquire("x", { claim: 2 })).toMatchObject({ kind: "granted" });
   });
 
-  test("a released lease skips a waiting client whose session has closed", async () => {
+  test("a released lease is not offered to a waiting client whose session has closed", async () => {
     const [a, b, c] = [await get().member("a"), await get().member("b"), await get().member("c")];
     await a.take("x");
     await b.acquire("x", waiting());
@@ -117,7 +117,7 @@ export function describeQueues(get: Get): void {
     expect(await a.release("x")).toBe(c.id);
   });
 
-  test("a client can release a lease and keep its place in the wait queue", async () => {
+  test("a client that releases a lease can choose to stay first in line to reacquire it", async () => {
     const [a, b] = [await get().member("a"), await get().member("b")];
     expect(await a.acquire("x", waiting())).toMatchObject({ kind: "granted" });
     expect(await b.acquire("x", waiting())).toMatchObject({ kind: "held", ticket: 2 });

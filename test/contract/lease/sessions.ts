@@ -6,7 +6,7 @@ import { type Get, SERVER } from "./fixture.ts";
 import { only, SessionClient, VALUE } from "./session-client.ts";
 
 export function describeFirstUse(get: Get): void {
-  test("a new lease server refuses requests and reports that it is empty", async () => {
+  test("an uninitialized lease server refuses requests, and reports that it has no data", async () => {
     if (get().harness.dataLoss === undefined) return;
     expect(await get().status()).toMatchObject({ kind: "guarded", empty: true, needsFloor: true });
     const peer = await get().peer("a");
@@ -29,14 +29,14 @@ export function describeFirstUse(get: Get): void {
     expect(await member.take("x")).toBe(5_001);
   });
 
-  test("a recovering lease server ignores a recovery request with the wrong id", async () => {
+  test("an uninitialized lease server ignores an initialization request with the wrong id", async () => {
     if (get().harness.dataLoss === undefined) return;
     const peer = await get().peer("a");
     const recover = { kind: "recover", guard: "another", floor: 7, first: true } as const;
     expect(await peer.ask(SERVER, recover)).toMatchObject({ kind: "guarded" });
   });
 
-  test("a lease server refuses a client with different settings and returns the expected ones", async () => {
+  test("a lease server refuses a client whose settings differ, and replies with its own settings", async () => {
     await get().member("a");
     const other = new LeasePeer(get().harness.misconfiguredStore, "b");
     await other.connected(SERVER);
@@ -65,7 +65,7 @@ export function describeSessions(get: Get): void {
     expect(await b.acquire("x")).toMatchObject({ kind: "granted" });
   });
 
-  test.concurrent("a lease server's grant lasts a full TTL from the time it is made", async () => {
+  test.concurrent("a new lease lasts a full TTL, even if its session was last renewed long before", async () => {
     const { harness, ttlMs } = get();
     if (harness.store.servers.length === 1) return;
     const [a, b] = [await get().member("a"), await get().member("b")];
@@ -88,7 +88,7 @@ export function describeSessions(get: Get): void {
     expect(second.serverMs - first.serverMs).toBeGreaterThanOrEqual(get().ttlMs / 2 - 1);
   });
 
-  test.concurrent("a node's new lease session does not inherit the leases of its expired session", async () => {
+  test.concurrent("a node does not regain its expired leases by opening a new session", async () => {
     const a = await get().member("a");
     await a.take("x");
     await get().pass(1.1 * get().ttlMs);

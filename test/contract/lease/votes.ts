@@ -20,7 +20,7 @@ export function describeVotes(get: Get): void {
     expect(await b.read("y")).toEqual({ kind: "none" });
   });
 
-  test("a lease server treats each acquire attempt of a client as a separate holder", async () => {
+  test("a lease server refuses a second acquire of a lease, even from the client that holds it", async () => {
     const a = await get().member("a");
     await a.take("x", { claim: 1 });
     expect(await a.acquire("x", { claim: 2 })).toMatchObject({ kind: "held", vote: { claim: 1 } });
@@ -37,7 +37,7 @@ export function describeVotes(get: Get): void {
     expect(await b.acquire("x")).toMatchObject({ kind: "granted" });
   });
 
-  test("a lease server refuses to replicate a lease that it has granted to another client", async () => {
+  test("a lease server refuses to store a client's lease while another client holds the same name", async () => {
     const [a, b] = [await get().member("a"), await get().member("b")];
     expect(await a.confirm("x", 200, "attach")).toBe("stored");
     expect(await a.confirm("x", 200, "attach")).toBe("stored");
@@ -71,7 +71,7 @@ export function describeVotes(get: Get): void {
 }
 
 export function describeTokens(get: Get): void {
-  test("a lease server uses the proposed fencing token if it is high enough", async () => {
+  test("a lease server grants the fencing token that a client proposes, if it is high enough", async () => {
     const a = await get().member("a");
     expect(await a.take("x", { proposal: 1_795_220_000_123_456 })).toBe(1_795_220_000_123_456);
     expect(await a.read("x")).toMatchObject({ vote: { token: 1_795_220_000_123_456 } });
@@ -91,7 +91,7 @@ export function describeTokens(get: Get): void {
     expect(tokens).toEqual([...new Set(tokens)].sort((left, right) => left - right));
   });
 
-  test("a lease server's next fencing token exceeds the highest one reported by the previous holder", async () => {
+  test("after a holder raises its lease's fencing token, the next holder gets a higher one", async () => {
     const [a, b] = [await get().member("a"), await get().member("b")];
     await a.take("x", { proposal: 200 });
     expect(await a.confirm("x", 900)).toBe("stored");
@@ -111,7 +111,7 @@ export function describeTokens(get: Get): void {
     expect((await a.read("x")) as { vote?: object }).toMatchObject({ vote: { claim: 1 } });
   });
 
-  test("replicating a lease with a low fencing token does not lower the server's later tokens", async () => {
+  test("a lease server's fencing tokens keep rising after it stores a lease with an older token", async () => {
     const [a, b] = [await get().member("a"), await get().member("b")];
     await a.take("x", { proposal: 5_000 });
     await a.release("x");

@@ -32,7 +32,7 @@ export function describeSaves(test: StoreTest): void {
     expect(await read(store, ID)).toBe("first");
   });
 
-  test("a delayed deletion does not remove an object's state that was saved after it", async ({ store }) => {
+  test("object store ignores an old deletion that arrives after a newer save", async ({ store }) => {
     const { turn } = await take(store, ID);
     await store.save(ID, turn, 1, recordOf("before"));
     expect(await store.save(ID, turn, 2, undefined)).toBe("saved");
@@ -70,7 +70,7 @@ export function describeSaves(test: StoreTest): void {
     ["one byte", 1],
     ["all 256 byte values", 256],
     ["several MiB", 5 * MIB + 1],
-  ])("object store saves and reads back a state of %s", async ([, length], { store }) => {
+  ])("object store reads back a saved state byte for byte: %s", async ([, length], { store }) => {
     const state = new Uint8Array(length).map((_, index) => index ^ (index >>> 8));
     const { turn } = await take(store, ID);
     expect(await store.save(ID, turn, 1, { version: 0, state })).toBe("saved");

@@ -91,7 +91,7 @@ export function describeTurns(test: StoreTest): void {
     expect(await store.claim(ID, 9n)).toBe("superseded");
   });
 
-  test("object store remembers an object's highest fencing token even if a new owner has none", async ({
+  test("object store still rejects an old fencing token after an owner without a token takes over", async ({
     store,
   }) => {
     await take(store, ID, 8n);

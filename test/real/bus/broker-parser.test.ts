@@ -130,7 +130,7 @@ describe("the broker's parser", () => {
     ["a payload over the size limit", "PUB a 1048577\r\n", "Maximum Payload Violation"],
     ["an overlong command line", `SUB ${"x".repeat(4_100)} 1\r\n`, "Maximum Control Line Exceeded"],
     ["an overlong line that never ends", "x".repeat(5_000), "Maximum Control Line Exceeded"],
-  ])("the embedded NATS broker's parser rejects %s", (_label, wire, violation) => {
+  ])("the embedded NATS broker's parser rejects invalid input: %s", (_label, wire, violation) => {
     const { sink, commands } = recorder();
     expect(new CommandParser(sink, BROKER_LIMITS).push(Buffer.from(wire, "latin1"))).toBe(violation);
     expect(commands).toEqual([]);

@@ -111,7 +111,7 @@ describe("the embedded broker speaks core NATS to any client", () => {
     expect(heard.sort()).toEqual(["loud from loud", "loud from quiet", "quiet from loud"]);
   });
 
-  test("the embedded broker unsubscribes immediately if UNSUB's message limit is already reached", async () => {
+  test("the embedded broker ends a subscription at once if it has already met its UNSUB maximum", async () => {
     await startHost();
     const raw = new RawClient();
     await raw.says("INFO");
@@ -152,7 +152,7 @@ describe("the embedded broker with misbehaving clients", () => {
       "Unknown Protocol Operation",
     ],
   ])(
-    "the embedded NATS broker answers %s with an error, and disconnects only that client",
+    "the embedded broker answers invalid input with an error and drops only that client: %s",
     async (_label, garbage, error) => {
       const host = await startHost();
       await host.listen("t.ok");
@@ -297,7 +297,7 @@ describe("the embedded broker with misbehaving clients", () => {
 });
 
 describe("disconnect advisories of the embedded broker", () => {
-  test("the embedded broker reports a client's disconnect only when its newest connection closes", async () => {
+  test("the embedded broker announces no disconnect for a client that has a newer connection", async () => {
     const host = await startHost();
     const [first, second] = [await connectClient("peer@1"), await connectClient("peer@1")];
     const other = await connectClient("other@1");

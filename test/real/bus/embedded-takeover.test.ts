@@ -126,7 +126,7 @@ describe("when the host of the embedded bus closes", () => {
     expect(await child.ended()).toBe(0);
   });
 
-  test("the embedded broker's former host is not reported as disconnected once it reconnects", async () => {
+  test("a node that stops hosting the embedded broker and reconnects is not reported as down", async () => {
     const port = await freePort();
     const [host, b] = [await connectMember(port, "host@1"), await connectMember(port, "b@1")];
     await host.connection.close();
@@ -154,7 +154,7 @@ describe("an embedded bus port that is in use", () => {
     ["is silent", {}, /did not answer within 2000 ms/],
     ["speaks another protocol", { greeting: "220 mail ready\r\n" }, /Another program is listening there/],
   ])(
-    "the embedded bus reports a port conflict if the program on that port %s",
+    "the embedded bus fails to connect if another program occupies its port: one that %s",
     async (_, options, message) => {
       const other = await SilentServer.start(options);
       disposables.push(other);
@@ -202,7 +202,7 @@ describe("an embedded bus port that is in use", () => {
   });
 });
 
-test("a closing embedded broker hands its state to exactly one successor", async () => {
+test("when the embedded broker's host closes, exactly one other node takes over with its state", async () => {
   const port = await freePort();
   const legacies: (string | undefined)[] = [];
   const serving = embeddedBusWithLimits(port, {}, (legacy) => {

@@ -38,7 +38,7 @@ describe("MemoryNetwork in virtual time", () => {
     expect(b.texts).toEqual(["hello"]);
   });
 
-  test("the in-memory network keeps order per link, but not across senders or receivers", () => {
+  test("the in-memory network preserves message order only between one sender and one receiver", () => {
     const [a, b] = [connect("a"), connect("b")];
     const receivers = [connect("c", ["t"]), connect("d", ["t"])];
     const firstAt = new Map<string, number>();
@@ -65,7 +65,7 @@ describe("MemoryNetwork in virtual time", () => {
     expect(receivers[0]?.texts).not.toEqual(sentOrder);
   });
 
-  test("in-memory network delays repeat for a seed, and are independent between links", () => {
+  test("a simulated link's delays depend on the random seed, but not on other links' traffic", () => {
     const run = (noise: boolean, seed: string): string => {
       start({}, seed);
       const [a, b] = [connect("a"), connect("b", ["t"])];

@@ -52,11 +52,11 @@ describe("NATS server addresses are parsed like the official clients parse them"
     ["nats://us%40er:p%2Fa%25ss%3A@host", { user: "us@er", pass: "p/a%ss:" }],
     ["nats://user:p@ss?#@host", { user: "user", pass: "p@ss?#" }],
     ["nats://user:pa,ss@host", { user: "user", pass: "pa,ss" }],
-  ])("credentials are read from the NATS URL %s", (given, login) => {
+  ])("a user and password, or a token, are parsed from a NATS URL: %s", (given, login) => {
     expect([serversOf(given), loginOf(given)]).toEqual([["host:4222"], login]);
   });
 
-  test("each NATS server uses its own URL's login, or else the first login in the list", () => {
+  test("credentials in a NATS URL apply to that server, and the first URL's are the default", () => {
     const { authenticator, logins } = checkNatsOptions({ servers: "nats://a:1@a,nats://b:2@b,c" });
     expect(logins.get("b:4222")?.("")).toEqual({ user: "b", pass: "2" });
     expect(authenticator?.("")).toEqual({ user: "a", pass: "1" });

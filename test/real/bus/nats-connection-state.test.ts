@@ -125,7 +125,7 @@ describe("state tracking of a NATS connection", () => {
     ]);
   });
 
-  test("the bus reports a disconnect if the NATS client reconnected without reporting one", async () => {
+  test("the bus infers a missed disconnect when the NATS client silently reconnects", async () => {
     client.info = infoOf(7, "T");
     client.deliver("t.x", "t.x", "first");
     expect(peer.calls.map((call) => (call.kind === "status" ? call.status.kind : call.kind))).toEqual([

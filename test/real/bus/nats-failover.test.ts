@@ -50,7 +50,7 @@ describe("a connection whose server does not answer a ping", () => {
     expect(client.statusKinds).toEqual(["disconnected", "connected"]);
   });
 
-  test("NATS failover is not delayed if a load balancer picks the frozen server again", async () => {
+  test("NATS failover opens another connection while its first attempt hangs on a frozen server", async () => {
     const { client, port, proxy } = await startRoutedClient();
     const frozen = keep(await SilentServer.start({}));
     proxy.stallOpen();
@@ -71,7 +71,7 @@ describe("a connection whose server does not answer a ping", () => {
     expect(client.statuses).toEqual([]);
   });
 
-  test("a client keeps its stalled NATS connection if failover leads to the same server", async () => {
+  test("NATS failover is abandoned if the new connection reaches the same server as the old one", async () => {
     const { client, proxy, sender } = await startClient();
     proxy.stallOpen();
     sender.publish("in", "held");
@@ -83,7 +83,7 @@ describe("a connection whose server does not answer a ping", () => {
     await eventually(() => proxy.open === 1);
   });
 
-  test("a client cancels NATS failover if its current server responds before the other one", async () => {
+  test("NATS failover is cancelled if the stalled server responds before the switch completes", async () => {
     const greeting = (id: string) => `INFO {"server_id":"${id}","max_payload":1024,"headers":true}\r\n`;
     // After the login, this server's pongs are stuck behind other data.
     const reply = (data: string) => (data.includes("CONNECT") ? "PONG\r\n" : "");

@@ -131,7 +131,7 @@ describe("a connection to a NATS server that announces its shutdown", () => {
     expect(mover.statusKinds).toEqual(["warning", "disconnected", "connected"]);
   });
 
-  test("a client switching NATS servers keeps its old connection until all peers confirm", async () => {
+  test("a client switching NATS servers keeps the old connection until peers reply on the new one", async () => {
     const { beginOverlap, endOverlap, exchange, mover, pings } = await startMover();
     await beginOverlap();
     endOverlap("in");
@@ -175,7 +175,7 @@ describe("a connection to a NATS server that announces its shutdown", () => {
     expect(mover.statusKinds.filter((kind) => kind !== "stopping")).toEqual(["warning"]);
   });
 
-  test("a client does not switch to a NATS server that cannot reach its current one", async () => {
+  test("a client leaving a NATS server skips a replacement that has no route to that server", async () => {
     const { first, second } = await startPair();
     const unrouted = keep(await NatsServer.start());
     const proxies = await Promise.all([0, 1].map(async () => keep(await TcpProxy.start(first.port))));
@@ -274,31 +274,34 @@ describe("nodes on a NATS server that announces its shutdown", () => {
   test.each([
     ["old", 0],
     ["new", 1],
-  ])("switching NATS servers loses no message when a route from the %s server stalls", async (_, stalled) => {
-    const cluster = keep(await startNatsCluster({ size: 3, proxied: true, config }));
-    const [first = expect.unreachable(), second = expect.unreachable(), third = expect.unreachable()] =
-      cluster.servers;
-    await untilRouted(cluster.servers);
-    const proxy = keep(await TcpProxy.start(first.port));
-    const start = async (name: string, { port }: { port: number }) =>
-      keep(
-        await startNode({ cluster: "duck", name, bus: natsBus({ servers: `127.0.0.1:${port}` }), logger }),
-      );
-    const checkTraffic = await beginTraffic(await Promise.all([start("a", proxy), start("b", third)]));
-    cluster.cut(stalled, 2, "stall");
-    await pause(50);
-    proxy.redirect(second.port);
-    first.signal("SIGUSR2");
-    await pause(1.5 * MIN_OVERLAP_MS);
-    cluster.heal(stalled, 2);
-    await eventually(() => proxy.openTo(first.port) === 0);
-    await checkTraffic();
-  });
+  ])(
+    "no message is lost if a cluster link stalls while a client switches NATS servers: %s server",
+    async (_, stalled) => {
+      const cluster = keep(await startNatsCluster({ size: 3, proxied: true, config }));
+      const [first = expect.unreachable(), second = expect.unreachable(), third = expect.unreachable()] =
+        cluster.servers;
+      await untilRouted(cluster.servers);
+      const proxy = keep(await TcpProxy.start(first.port));
+      const start = async (name: string, { port }: { port: number }) =>
+        keep(
+          await startNode({ cluster: "duck", name, bus: natsBus({ servers: `127.0.0.1:${port}` }), logger }),
+        );
+      const checkTraffic = await beginTraffic(await Promise.all([start("a", proxy), start("b", third)]));
+      cluster.cut(stalled, 2, "stall");
+      await pause(50);
+      proxy.redirect(second.port);
+      first.signal("SIGUSR2");
+      await pause(1.5 * MIN_OVERLAP_MS);
+      cluster.heal(stalled, 2);
+      await eventually(() => proxy.openTo(first.port) === 0);
+      await checkTraffic();
+    },
+  );
 
   test.each([
     ["the stopping server is declared down at once", 0],
     ["a third server does not delay the switch", 2],
-  ])("during a NATS server switch, a dead peer on %s", async (_, victimAt) => {
+  ])("a node can switch NATS servers although a peer has died: a dead peer on %s", async (_, victimAt) => {
     const cluster = keep(await startNatsCluster({ size: 3, config }));
     const [first = expect.unreachable(), second = expect.unreachable()] = cluster.servers;
     await untilRouted(cluster.servers);

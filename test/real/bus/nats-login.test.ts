@@ -127,7 +127,7 @@ describe("credentials files", () => {
     expect(peer.warnings[0]).toMatch(/Cannot read .*user\.creds .*ENOENT/);
   });
 
-  test("a NATS reconnect tolerates a briefly missing file that a custom authenticator reads", async () => {
+  test("the bus reconnects to NATS after a custom authenticator briefly fails to read its file", async () => {
     const setup = makeOperatorSetup();
     const server = await startServer(setup.serverConfig);
     let isAway = false;

@@ -67,14 +67,17 @@ describe("a node that NATS refuses at startup", () => {
       'publish: { allow: [">"], deny: ["rc.*.scope.>"] }',
       /Publish to "rc\..*\.scope/,
     ],
-  ])("node startup fails with the NATS error if it is not allowed %s", async (_what, permissions, words) => {
-    const server = keep(await NatsServer.start({ config: user(permissions) }));
-    const starting = join(server, "a", login);
-    await expect(starting).rejects.toThrow(words);
-    await expect(starting).rejects.toMatchObject({ code: "UNAUTHORIZED" });
-    // Each warning is logged once, however often the node retried.
-    expect(new Set(logged).size).toBe(logged.length);
-  });
+  ])(
+    "node startup fails with the NATS error if a permission is missing: permission %s",
+    async (_what, permissions, words) => {
+      const server = keep(await NatsServer.start({ config: user(permissions) }));
+      const starting = join(server, "a", login);
+      await expect(starting).rejects.toThrow(words);
+      await expect(starting).rejects.toMatchObject({ code: "UNAUTHORIZED" });
+      // Each warning is logged once, however often the node retried.
+      expect(new Set(logged).size).toBe(logged.length);
+    },
+  );
 
   test("node startup fails if a protocol line exceeds the server's max_control_line", async () => {
     const server = keep(await NatsServer.start({ config: "max_control_line: 70" }));
@@ -165,7 +168,7 @@ describe("two nodes on one user-supplied connection", () => {
     ["nats 2", connectV2],
     ["nats 3", connectV3],
   ])(
-    "two nodes can share one NATS connection unless its noEcho option is set (%s)",
+    "two nodes can share one NATS connection only if it echoes its own messages (%s)",
     async (_name, connect) => {
       const server = keep(await NatsServer.start());
       for (const noEcho of [false, true]) {

@@ -134,7 +134,7 @@ describe.concurrent("the bus and JetStream leases handle connection settings ali
     expect(() => natsBus({ servers: "tls://a", tls: false })).toThrow(/tls is false, but the URL of a:4222/);
   });
 
-  test("NATS client certificates load from files that a text editor has saved", async () => {
+  test("NATS TLS certificate files load despite UTF-16 encoding, CRLF and extra spaces", async () => {
     const config = tlsConfig(forAddress, `ca_file: "${forAddress.ca}", verify: true`);
     await using server = await NatsServer.start({ jetstream: true, config });
     const servers = server.url;
@@ -198,7 +198,7 @@ describe.concurrent("a NATS server discovered through the cluster", () => {
     expect(await failOver("localhost", forName, "127.0.0.1", forAddress)).toEqual([]);
   });
 
-  test("a discovered NATS server may have a certificate for the configured host name", async () => {
+  test("failover to a discovered NATS server accepts a certificate for the seed server's host", async () => {
     expect(await failOver("localhost", forName, "127.0.0.1", forName)).toEqual([]);
     expect(await failOver("127.0.0.1", forAddress, "localhost", forAddress)).toEqual([]);
   });
@@ -209,7 +209,7 @@ describe.concurrent("a NATS server discovered through the cluster", () => {
     ]);
   });
 
-  test("indirectly discovered NATS servers may present a certificate for the configured host name", () => {
+  test("the seed host name stays valid for TLS on NATS servers found via other discovered servers", () => {
     const list = new ServerList(checkNatsOptions({ servers: "nats.example." }).servers);
     for (const urls of [["10.0.0.1:4222"], ["10.0.0.2:4222"]]) {
       const [next] = list.inOrder();

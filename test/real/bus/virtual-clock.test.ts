@@ -66,7 +66,7 @@ describe("VirtualClock", () => {
     expect(order).toEqual(["end"]);
   });
 
-  test("VirtualClock runs a callback that was deferred outside a timer at its next step", () => {
+  test("VirtualClock's next step runs a pending deferred callback before any timer", () => {
     const clock = new VirtualClock();
     const order: string[] = [];
     clock.endOfTurn(() => order.push("end"));

@@ -233,7 +233,7 @@ test.each<[string, readonly string[], Record<string, string>, number, RegExp]>([
   ["an invalid name", ["whereis", ""], {}, 2, /^rollcall: name is ""/],
   ["`register` without a command to run", ["register", "x"], {}, 2, /missing required argument 'command'/],
 ])(
-  "the command line reports %s as a one-line error with advice",
+  "the CLI reports a usage or connection error in a single line: %s",
   async (_what, words, variables, code, says) => {
     const ended = await rollcallInProcess(words, {
       ROLLCALL_BUS_PORT: String(await freePort()),

@@ -33,7 +33,7 @@ function reportOf({ code, stderr, stdout }: Ended): Report {
   return { code, findings, lines: findings.map(({ check, level, what }) => `${level} ${check}: ${what}`) };
 }
 
-test("`doctor` passes a healthy cluster, and writes nothing to unused lease servers", async () => {
+test("`doctor` finds no fault in a healthy cluster, and does not write to empty lease servers", async () => {
   await using nats = await NatsServer.start();
   await using a = await RedisServer.start();
   await using b = await RedisServer.start();
@@ -160,7 +160,7 @@ test("`doctor` detects missing NATS permissions and a max_payload that is too sm
   expect(stranger.lines.join("\n")).not.toContain("wrong@");
 });
 
-test("`doctor` reports a node with a different secret, and the use of the embedded bus", async () => {
+test("`doctor` fails on a mismatched cluster secret, and warns if the embedded bus is in use", async () => {
   await using nats = await NatsServer.start();
   await using _ = await startNode({
     cluster: "default",

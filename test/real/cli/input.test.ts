@@ -38,7 +38,7 @@ test.each<[string, string | Buffer, string]>([
   ["JSON", '{"name":\n"café"}\n', '{\n  "name": "café"\n}\n'],
   ["text with a trailing newline", "hello\r\n", '"hello"\n'],
   ["PowerShell's UTF-16 JSON", Buffer.from('\ufeff["é"]\r\n', "utf16le"), '[\n  "é"\n]\n'],
-])("the command line accepts %s on standard input", async (_what, input, said) => {
+])("the CLI reads a message in a supported format from standard input: %s", async (_what, input, said) => {
   expect(await piped(input)).toEqual({ code: 0, said });
 });
 
@@ -50,7 +50,7 @@ test.each<[string, string | Buffer, RegExp]>([
     '{"id":1234567890123456789}',
     /message\.id is a number that loses digits/,
   ],
-])("the command line rejects standard input %s", async (_what, input, why) => {
+])("the CLI rejects an invalid message on standard input: one %s", async (_what, input, why) => {
   expect(await piped(input)).toEqual({ code: 2, said: expect.stringMatching(why) });
 });
 

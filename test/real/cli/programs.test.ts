@@ -51,7 +51,7 @@ test.each([
   ["the main process", []],
   ["the process group", STDERR_AS_TERMINAL],
 ] as const)(
-  "SIGINT to %s stops `rollcall sim` cleanly, and it prints its results once",
+  "`rollcall sim` stops on SIGINT and prints its results once: signal sent to %s",
   async (to, flags) => {
     await using simulation = new LongSimulation(flags);
     await simulation.runs();
@@ -68,9 +68,12 @@ test.each([
   ["SIGHUP", 129],
   ["SIGTERM", 143],
   ["SIGQUIT", 131],
-] as const)("%s to the `rollcall sim` process also stops its simulator child", async (signal, code) => {
-  await using simulation = new LongSimulation();
-  await simulation.untilForwardingSignals();
-  simulation.signal(signal);
-  expect(await simulation.ended()).toBe(code);
-});
+] as const)(
+  "terminating `rollcall sim` with a signal also stops its child process: %s",
+  async (signal, code) => {
+    await using simulation = new LongSimulation();
+    await simulation.untilForwardingSignals();
+    simulation.signal(signal);
+    expect(await simulation.ended()).toBe(code);
+  },
+);

@@ -76,7 +76,7 @@ test("killing the CLI's watchdog process stops the supervised job and frees its 
   expect(journal.overlaps).toStrictEqual([]);
 });
 
-test("the CLI stops its job on losing the lease, even if its watchdog is paused", async () => {
+test("the CLI kills its job when it loses the lease, even if its watchdog process is frozen", async () => {
   await using fixture = await RunnerFixture.start(TTL_MS);
   const { journal } = fixture;
   const runner = fixture.run("one", { ...STRICT, mode: "stubborn" });

@@ -89,14 +89,17 @@ test.each<[string, readonly string[], number, string]>([
     0,
     "a b|$HOME|--json|;|",
   ],
-])("the `rollcall register` command %s", async (_what, command, code, words) => {
-  const variables = { ROLLCALL_BUS_PORT: String(await freePort()), ROLLCALL_FENCING_TOKEN: "stale" };
-  const ended = await rollcall(["register", "a b", "--", ...command], variables);
-  expect(ended).toMatchObject({ code });
-  expect(ended.stdout + ended.stderr).toContain(words);
-});
+])(
+  "`rollcall register` runs its command like a shell wrapper: it %s",
+  async (_what, command, code, words) => {
+    const variables = { ROLLCALL_BUS_PORT: String(await freePort()), ROLLCALL_FENCING_TOKEN: "stale" };
+    const ended = await rollcall(["register", "a b", "--", ...command], variables);
+    expect(ended).toMatchObject({ code });
+    expect(ended.stdout + ended.stderr).toContain(words);
+  },
+);
 
-test("`rollcall register` passes standard input to its command, and exits on Ctrl-C while waiting", async () => {
+test("`rollcall register` forwards stdin to its job, and a standby instance exits on Ctrl-C", async () => {
   await using nats = await NatsServer.start();
   const variables = { NATS_URL: nats.url };
   await using holder = new Cli(["register", "job", "--", "cat"], variables);

@@ -32,7 +32,7 @@ test.each([
   ["no arguments", ["echo"], "[]\n"],
   ["separate arguments", ["echo", "apple", "-5", '{"a":1}'], '["apple",-5,{"a":1}]\n'],
   ["method name and arguments given as one JSON message", ['{"call":"echo","args":["pear"]}'], '["pear"]\n'],
-])("`call --service` calls a method with %s", async (_, words, stdout) => {
+])("`call --service` passes command-line arguments to the service method: %s", async (_, words, stdout) => {
   expect(await run("call", "pricing", ...words, "--service")).toStrictEqual({ code: 0, stdout, stderr: "" });
 });
 
@@ -53,13 +53,16 @@ test.each([
   ["an unknown method", "call pricing lost --timeout-ms 50", 4, /lost.* \(outcome: none\)\n$/],
   ["an unknown service", "call lost echo --timeout-ms 50", 3, /lost.* \(outcome: none\)\n$/],
   ["a message to an unknown service", "send lost echo --timeout-ms 50", 3, /lost.* \(outcome: none\)\n$/],
-])("the CLI's error for %s says whether the service method may have run", async (_, line, code, stderr) => {
-  expect(await run(...line.split(" "), "--service")).toStrictEqual({
-    code,
-    stdout: "",
-    stderr: expect.stringMatching(stderr),
-  });
-});
+])(
+  "the CLI's error for a failed service request says whether the method may have run: %s",
+  async (_, line, code, stderr) => {
+    expect(await run(...line.split(" "), "--service")).toStrictEqual({
+      code,
+      stdout: "",
+      stderr: expect.stringMatching(stderr),
+    });
+  },
+);
 
 test.each([
   ["--key without --service", "call pricing echo --key a", "--key needs --service"],
@@ -71,14 +74,14 @@ test.each([
     'call pricing {"call":"echo"} 1 --service',
     "too many arguments",
   ],
-])("the command line refuses %s", async (_, line, text) => {
+])("the CLI rejects an invalid combination of arguments: %s", async (_, line, text) => {
   expect(await run(...line.split(" "))).toMatchObject({ code: 2, stderr: expect.stringContaining(text) });
 });
 
 test.each([
   ["the string code", "SOLD_OUT"],
   ["the numeric code", "14"],
-])("`call --service` prints %s of a thrown error, also with --json", async (_, code) => {
+])("`call --service` prints the code of an error that the method throws: %s", async (_, code) => {
   for (const flags of [[], ["--json"]])
     expect(await run("call", "pricing", "refuse", code, "--service", ...flags)).toStrictEqual({
       code: 1,
@@ -88,7 +91,7 @@ test.each([
 });
 
 test.each(["call", "send"])(
-  "`rollcall %s` to an unregistered name suggests --service only if a service has that name",
+  "the CLI suggests --service when an unknown recipient is a service's name: `rollcall %s`",
   async (command) => {
     expect(await run(command, "pricing", "echo")).toMatchObject({
       code: 3,

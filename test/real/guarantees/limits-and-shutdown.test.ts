@@ -64,7 +64,7 @@ describe("with small limits", () => {
     await b.node.exit(far);
   });
 
-  test("a name counts toward its holder's per-node limit, even if another node registers it (X2)", async () => {
+  test("the namesPerNode limit applies to the node of the named process, whoever registers it (X2)", async () => {
     const pid = await c.node.spawn();
     const first = await c.node.raceMany("limited-", 30, pid);
     const second = await a.node.raceMany("limited-also-", 30, pid);

@@ -235,7 +235,7 @@ describe("monitors with short timeouts and injected network faults", () => {
   });
 
   test.each(["is stopped", "blocks its event loop"] as const)(
-    "a node that %s for a while does not declare its peers dead afterwards (M2)",
+    "a node does not declare its peers dead after its own pause: it %s (M2)",
     async (how) => {
       const pid = await c.node.spawn();
       await c.node.register("outlived", pid);

@@ -126,7 +126,7 @@ test.concurrent.for(["plain", "strict"])(
 );
 
 test.concurrent.for(["drains", "closes its host", "stops and restarts"])(
-  "an object's changes during a partition are visible afterwards, even if their node %s (O4)",
+  "object changes made in a partition survive the shutdown of their host: the node %s (O4)",
   async (ending, { expect }) => {
     const name = ending.replaceAll(" ", "-");
     await using cluster = await SplitCluster.start(name, redis);

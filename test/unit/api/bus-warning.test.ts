@@ -37,11 +37,14 @@ test.each([
     false,
     /Nodes on other machines cannot find this node/,
   ],
-])("a starting node %s", (_label, environment, isGiven, expected) => {
-  const warning = busWarning(environment, isGiven, nowhere);
-  if (expected === undefined) expect(warning).toBeUndefined();
-  else expect(warning).toMatch(expected);
-});
+])(
+  "a node warns at startup only if it probably needs NATS but is not using it: %s",
+  (_label, environment, isGiven, expected) => {
+    const warning = busWarning(environment, isGiven, nowhere);
+    if (expected === undefined) expect(warning).toBeUndefined();
+    else expect(warning).toMatch(expected);
+  },
+);
 
 test("a Docker container is detected by its /.dockerenv file", () => {
   expect(busWarning({}, false, (path) => path === "/.dockerenv")).toMatch(/no bus/);

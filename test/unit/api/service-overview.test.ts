@@ -56,7 +56,7 @@ test("the service overview sums the calls of all instances, and lists methods th
   ]);
 });
 
-test("the service overview names the nodes that do not answer or do not know the request", async () => {
+test("the service overview lists unresponsive nodes, and nodes too old to report statistics", async () => {
   const shells = new Shells("service overview with gaps");
   const [a, dead, first, second] = await shells.startAll("a", "dead", "first", "second");
   for (const node of [a, dead, first, second]) node.serve(Pricing);

@@ -44,7 +44,7 @@ function reportOf(rows: readonly Row[], quick = false): string {
 }
 
 describe("the benchmark report", () => {
-  test("the benchmark report is a Markdown table with a row for each baseline and extra figure", () => {
+  test("the benchmark report is an aligned Markdown table that includes baselines and extra metrics", () => {
     const lines = reportOf([row]).split("\n");
     const table = lines.filter((line) => line.startsWith("|"));
     expect(new Set(table.map((line) => line.length)).size).toBe(1);

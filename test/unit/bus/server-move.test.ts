@@ -82,7 +82,7 @@ describe("test messages during a server switch", () => {
     expect([isOver(), move.canSwitch, to.markers]).toEqual([true, false, 4]);
   });
 
-  test("a switch between NATS servers waits longer once one test message has arrived", async () => {
+  test("the timeout for switching NATS servers is extended once a test message gets through", async () => {
     const { isOver, move, received, run } = beginMove();
     move.receivedOnOld(MARKER);
     await run(8_000);
@@ -106,7 +106,7 @@ describe("test messages during a server switch", () => {
   });
 });
 
-test("moving to another NATS server keeps both connections open until a hung peer replies", async () => {
+test("a switch between NATS servers does not finish until an unresponsive peer answers a ping", async () => {
   const { isOver, reply } = await untilConfirming();
   for (let pings = 0; pings < 10; pings += 1) await reply(undefined);
   expect(isOver()).toBe(false);
@@ -120,7 +120,7 @@ describe.each([
 ] as const)("$direction messages", ({ direction, limitMib }) => {
   const numbers = (from: number, count: number) => Array.from({ length: count }, (_, at) => `${from + at}`);
 
-  test(`moving to another NATS server buffers the latest ${limitMib} MiB of messages, oldest first`, async () => {
+  test(`a switch between NATS servers buffers only the last ${limitMib} MiB of messages, in order`, async () => {
     const moving = await untilConfirming();
     for (const subject of numbers(0, limitMib + 5)) moving[direction](subject, LARGE);
     expect(moving.move.finish()[direction].map(({ subject }) => subject)).toEqual(numbers(5, limitMib));
@@ -133,7 +133,7 @@ describe.each([
     expect(moving.move.finish()[direction][0]?.subject).toBe("1");
   });
 
-  test("a switch between NATS servers pings the peers again after its buffer overflows", async () => {
+  test("a switch between NATS servers pings the other nodes again if its message buffer overflows", async () => {
     const moving = await untilConfirming();
     for (const subject of numbers(0, limitMib + 1)) moving[direction](subject, LARGE);
     await moving.reply([]);

@@ -48,7 +48,7 @@ test("the doctor command reports an unreachable store once, until it recovers", 
   expect(await findings()).toEqual([]);
 });
 
-test("the doctor command reports a hanging store even if no object was called", async () => {
+test("the doctor command detects an unresponsive object store before any object has used it", async () => {
   const { findings, store } = await start("hanging");
   store.stall();
   expect(await findings()).toEqual([
@@ -60,15 +60,18 @@ test.each([
   ["save", "save of [ab]"],
   // The first host has never loaded an object, so it passes the call on to the second.
   ["claim", "load of a, b"],
-])("the doctor command reports a store whose only failing operation is %s", async (method, request) => {
-  const { call, findings } = await start("partly", {
-    [method]: () => Promise.reject(new Error("read-only")),
-  });
-  await call();
-  expect(await findings()).toEqual([
-    expect.stringMatching(`^fail: The store of type "counter" fails every ${request}: read-only`),
-  ]);
-});
+])(
+  "the doctor command reports an object store that fails only one kind of operation: %s",
+  async (method, request) => {
+    const { call, findings } = await start("partly", {
+      [method]: () => Promise.reject(new Error("read-only")),
+    });
+    await call();
+    expect(await findings()).toEqual([
+      expect.stringMatching(`^fail: The store of type "counter" fails every ${request}: read-only`),
+    ]);
+  },
+);
 
 test("the doctor command does not report damaged data as a store failure", async () => {
   const fail = () => Promise.reject(damaged("The folder x", "it is empty"));

@@ -81,7 +81,7 @@ describe("the doctor", () => {
       [well("a", { clock: { aheadMs: 61_000, withinMs: 10 } })],
       /^fail: The clock of Redis a is 61000 ms ahead/,
     ],
-  ])("the doctor command finds %s", (_what, seen, finding) => {
+  ])("the doctor command reports a problem with the Redis lease servers: %s", (_what, seen, finding) => {
     const all = badIn(seen);
     expect(all.filter((line) => finding.test(line))).toHaveLength(1);
   });
@@ -133,7 +133,7 @@ describe("the doctor", () => {
     ["128.0.0.1 as a remote address", "128.0.0.1", false],
     ["127.0.0.1.example.com as a remote address", "127.0.0.1.example.com", false],
     ['the host name "redis" as a remote address', "redis", false],
-  ])("the CLI's diagnostics treat %s", (_label, host, is) => {
+  ])("the doctor command tells loopback addresses from remote ones: %s", (_label, host, is) => {
     expect(isLoopback(host)).toBe(is);
   });
 });

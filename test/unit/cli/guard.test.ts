@@ -99,14 +99,17 @@ describe("the command watchdog", () => {
   test.each<[string, GuardInput["kind"], number]>([
     ["the lease deadline", "tick", 8_000],
     ["the loss of its registered name", "lost", 1],
-  ])("the job watchdog reports a lost lease when %s ends the job", (_what, input, ms) => {
-    const { step } = startGuard();
-    step(input, at(ms));
-    expect(step({ kind: "ended", code: 0, signal: null }, at(ms + 1))).toContainEqual({
-      kind: "report",
-      end: { code: 0, signal: null, isLost: true },
-    });
-  });
+  ])(
+    "the job watchdog reports that it stopped a job because the lease was lost (trigger: %s)",
+    (_what, input, ms) => {
+      const { step } = startGuard();
+      step(input, at(ms));
+      expect(step({ kind: "ended", code: 0, signal: null }, at(ms + 1))).toContainEqual({
+        kind: "report",
+        end: { code: 0, signal: null, isLost: true },
+      });
+    },
+  );
 
   test("the CLI's job watchdog does not start a job whose lease is lost or about to expire", () => {
     const late = new Guard(TIMES, at(10_000));

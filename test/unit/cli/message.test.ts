@@ -22,7 +22,7 @@ test.each([
   ["lines of text around it", 'Order\n{"add":5}\nThanks'],
   ["two objects", '{"add":5}\n{"add":6}'],
   ["a comment before a very long object", `// ${"long ".repeat(9)}\n{"text":"${"x".repeat(100_000)}"}`],
-])("the CLI recognizes a message as broken JSON if it has %s", (_label, text) => {
+])("the CLI recognizes a message that is malformed JSON: %s", (_label, text) => {
   expect(looksLikeJson(text)).toBe(true);
 });
 
@@ -39,7 +39,7 @@ test.each([
   ["digits with leading zeros", "007"],
   ["a sentence that contains JSON", 'order {"id":5} failed'],
   ["a million comment openers", "/*".repeat(1_000_000)],
-])("the CLI does not mistake %s for broken JSON", (_label, text) => {
+])("the CLI does not mistake plain text for malformed JSON: %s", (_label, text) => {
   expect(looksLikeJson(text)).toBe(false);
 });
 

@@ -138,7 +138,7 @@ describe("the singleton runner", () => {
     expect(harness.at(10_462, { kind: "released" })).toStrictEqual([exit(5)]);
   });
 
-  test("the job runner kills a job that lost its lease if the watchdog does not", () => {
+  test("the job runner kills the job itself if the watchdog fails to stop it after a lease loss", () => {
     const harness = new RunnerHarness().running();
     harness.at(1_000, { kind: "lost" });
     expect(harness.at(6_499, { kind: "tick" })).toStrictEqual([]);

@@ -22,7 +22,7 @@ const FAILED: SimulationSummary = {
 };
 
 test.each(Object.values(SIMULATORS))(
-  "the $name simulation requires full coverage only when enough seeds have run",
+  "missed coverage points fail a simulation only if it ran enough seeds ($name)",
   (tier) => {
     const tame = { ...GOOD, unreached: ["a clash of 3"] };
     expect(hasSeedBatchFailed({ ...tame, seeds: tier.minSeedsForCoverageCheck - 1 }, tier)).toBe(false);

@@ -66,7 +66,7 @@ describe("a hung node that holds names", () => {
   }
 
   test.each(["c", "b"] as const)(
-    "registering a name held on node %s fails within one timeout while a node hangs",
+    "a hung node delays the refusal of a taken name by at most one timeout (holder on node %s)",
     (holder) => {
       const { a, cluster, held } = hanging(holder);
       const requests = [a.spawn(), a.spawn(), a.spawn()].flatMap((pid) =>

@@ -30,6 +30,6 @@ test("without a partition or crash, no name conflict occurs and no process is en
   expect(reports.filter(({ clashes, exits }) => clashes + exits > 0)).toEqual([]);
 });
 
-test("after random name operations, all nodes have correct tables and no unfinished work", () => {
+test("after random name operations, all nodes converge and no operation is left pending", () => {
   expect(reports.flatMap(({ convergenceProblem }) => convergenceProblem ?? [])).toEqual([]);
 });

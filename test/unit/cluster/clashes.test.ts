@@ -96,7 +96,7 @@ describe("name conflict after a two-way partition heals", () => {
     }
   });
 
-  test("a node with outdated membership does not give a name back to a conflict's loser", () => {
+  test("a name conflict's loser cannot regain the name while a node's view of the cluster is stale", () => {
     for (let round = 0; round < 8; round += 1) {
       const { cluster, nodes, second, older } = meet(`loser retries ${round}`);
       const [a, b, , d] = nodes as [MachineNode, MachineNode, MachineNode, MachineNode];
@@ -114,7 +114,7 @@ describe("name conflict after a two-way partition heals", () => {
   // 1. a registers x. c is partitioned away and registers it too.
   // 2. b takes x over from a, and a learns of that late.
   // 3. The partition heals and c wins. c's entry must also replace a's, or a would start a second conflict.
-  test("a name conflict is resolved everywhere even if the loser had just replaced another owner", () => {
+  test("all nodes agree on a name conflict's winner even if the loser had just taken the name over", () => {
     const cluster = new MachineCluster({ seed: "inherits" });
     const [a, b, c] = cluster.startMany(["a", "b", "c"]);
     if (a === undefined || b === undefined || c === undefined) throw new Error("three nodes");

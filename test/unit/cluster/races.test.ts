@@ -20,7 +20,7 @@ beforeAll(() => {
   }
 });
 
-test(`five nodes compete for names ${SEEDS.length * ROUNDS} times while other nodes join and leave`, () => {
+test(`the name race simulation runs at least ${SEEDS.length * ROUNDS} rounds, with handovers and node churn`, () => {
   expect(reports.length).toBe(SEEDS.length);
   for (const report of reports) {
     expect(report.rounds).toBeGreaterThanOrEqual(ROUNDS);

@@ -85,7 +85,7 @@ beforeAll(() => {
 });
 
 test.each(["frames", "steps", "collections"] as const)(
-  `registering a name needs no more %s with ${MANY} names than with ${FEW}`,
+  `the cost of a registration (%s) is about the same with ${MANY} existing names as with ${FEW}`,
   (kind) => {
     expect(few[kind]).toBeGreaterThan(1);
     expect(many[kind]).toBeLessThan(few[kind] * 1.05);

@@ -71,7 +71,7 @@ describe("registrations of one name that arrive out of order", () => {
   // 1. a holds a name. b takes it over and releases it.
   // 2. c registers it, because the arbiter knows that it is free.
   // 3. a receives c's entry before b's.
-  test("a name registration causes no conflict if it arrives before that name's earlier changes", () => {
+  test("a name's new registration causes no conflict if it arrives before the old one's release", () => {
     const all = takenOver("release");
     const { cluster, nodes, pids } = all;
     const [, b, c] = nodes;
@@ -86,7 +86,7 @@ describe("registrations of one name that arrive out of order", () => {
 describe("a refusal that names no holder", () => {
   // 1. An arbiter refuses the claims that were queued behind a registration.
   // 2. That registration has already ended, so the refusal names no holder.
-  test("a register request is retried and succeeds if its refusal does not identify a holder", () => {
+  test("a name registration is retried and succeeds if it is refused with no holder given", () => {
     const { cluster, nodes, pids } = startThreeNodes("nobody");
     const [a, b, c] = nodes;
     const asked = NAMES.map((name) => a.register(name, pids[0]));
@@ -318,32 +318,35 @@ describe("a cancelled remote registration", () => {
   test.each([
     ["was cancelled during the partition", true],
     ["failed because of the partition", false],
-  ])("a remote name registration that %s is undone after the partition heals", (_, givenUp) => {
-    const { cluster, nodes, pids } = startThreeNodes("given up long ago");
-    const [a, b, c] = nodes;
-    cluster.slow(c, a, 500);
-    const requests = NAMES.map((name) => a.register(name, pids[2]));
-    cluster.run(100);
-    expect(NAMES.filter((name) => c.holder(name) === pids[2]).length).toBeGreaterThan(0);
-    cluster.partition([a], [b, c]);
-    for (const request of givenUp ? requests : []) a.feed({ kind: "abandon", request });
-    cluster.runUntil(() => a.machine.nodes().length === 1 && c.machine.nodes().length === 2, 20_000);
-    const kept = NAMES.filter((name) => c.holder(name) === pids[2]);
-    expect(kept.length).toBeGreaterThan(0);
-    const answers = requests.flatMap((request) => a.answers.get(request) ?? []);
-    expect(answers.length).toBe(givenUp ? 0 : NAMES.length);
-    for (const answer of answers) expect(answer).toMatchObject({ error: { code: "NODE_DOWN" } });
-    const [again] = kept;
-    if (again === undefined) throw new Error("c registered none");
-    c.register(again, pids[2]);
-    cluster.slow(c, a, 0);
-    cluster.heal();
-    cluster.run(20_000);
-    expect(cluster.clashes).toEqual([]);
-    for (const node of nodes) {
-      expect(node.machine.nodes().length).toBe(3);
-      // A name that another caller has registered since then must stay registered.
-      for (const name of NAMES) expect(node.holder(name)).toBe(name === again ? pids[2] : undefined);
-    }
-  });
+  ])(
+    "an unconfirmed registration on another node is undone when the partition heals (it %s)",
+    (_, givenUp) => {
+      const { cluster, nodes, pids } = startThreeNodes("given up long ago");
+      const [a, b, c] = nodes;
+      cluster.slow(c, a, 500);
+      const requests = NAMES.map((name) => a.register(name, pids[2]));
+      cluster.run(100);
+      expect(NAMES.filter((name) => c.holder(name) === pids[2]).length).toBeGreaterThan(0);
+      cluster.partition([a], [b, c]);
+      for (const request of givenUp ? requests : []) a.feed({ kind: "abandon", request });
+      cluster.runUntil(() => a.machine.nodes().length === 1 && c.machine.nodes().length === 2, 20_000);
+      const kept = NAMES.filter((name) => c.holder(name) === pids[2]);
+      expect(kept.length).toBeGreaterThan(0);
+      const answers = requests.flatMap((request) => a.answers.get(request) ?? []);
+      expect(answers.length).toBe(givenUp ? 0 : NAMES.length);
+      for (const answer of answers) expect(answer).toMatchObject({ error: { code: "NODE_DOWN" } });
+      const [again] = kept;
+      if (again === undefined) throw new Error("c registered none");
+      c.register(again, pids[2]);
+      cluster.slow(c, a, 0);
+      cluster.heal();
+      cluster.run(20_000);
+      expect(cluster.clashes).toEqual([]);
+      for (const node of nodes) {
+        expect(node.machine.nodes().length).toBe(3);
+        // A name that another caller has registered since then must stay registered.
+        for (const name of NAMES) expect(node.holder(name)).toBe(name === again ? pids[2] : undefined);
+      }
+    },
+  );
 });

@@ -77,7 +77,7 @@ test("cancelling an old registration does not end a later registration of the na
   expect(a.holder("x")).toBe(pid);
 });
 
-test("retries of an earlier register request do not prevent cancelling a later one", () => {
+test("cancelling a name takeover whose reply was lost leaves the name free", () => {
   using cluster = new NameCluster();
   const { a, b } = cluster;
   a.register("x", a.hold("x"));
@@ -129,7 +129,7 @@ test("a name request that arrives after its cancellation is not executed", () =>
 });
 
 test.each(["abandoned", "failed"])(
-  "a remote name registration that was %s is undone when the partition heals",
+  "a name registration cut off by a partition is undone after it heals (request %s)",
   (how) => {
     using cluster = new NameCluster();
     const { a, b } = cluster;

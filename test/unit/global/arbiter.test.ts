@@ -40,7 +40,7 @@ describe("the coordinator node that grants or refuses a name", () => {
     expect(answersTo(b)).toEqual(["queued"]);
   });
 
-  test("the reply that grants a name lists the name's recently ended registrations", () => {
+  test("a coordinator that grants a name tells the requester which earlier registrations ended", () => {
     recorded.apply(a, 1, put("x"));
     recorded.apply(a, 2, drop("x"));
     recorded.apply(b, 4, put("x"));
@@ -96,7 +96,7 @@ describe("the coordinator node that grants or refuses a name", () => {
     expect(answersTo(self)).toEqual(["queued", "granted"]);
   });
 
-  test("a queued name request is granted once the previous requester reports that it is done", () => {
+  test("a queued name request is granted once the earlier requester no longer wants the name", () => {
     arbiter.handleClaim(claim(a, 1), 0);
     arbiter.handleClaim(claim(b, 1), 0);
     arbiter.tick(1_000);

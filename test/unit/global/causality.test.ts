@@ -7,7 +7,7 @@ const [a, b] = [nodeNamed("a"), nodeNamed("b")];
 const BY_B = [{ owner: b, id: 4, how: "takenOver" }] as const;
 
 describe("replaced registrations", () => {
-  test("a new name registration records a still active predecessor as replaced", () => {
+  test("a new name registration marks the previous one as replaced if it is still active", () => {
     const context = new FakeNameContext(a);
     context.recorded.apply(b, 4, put("x"));
     expect(splitSuperseded(context, "x", BY_B)).toEqual({
@@ -16,7 +16,7 @@ describe("replaced registrations", () => {
     });
   });
 
-  test("a new name registration records an already released predecessor as ended", () => {
+  test("a new name registration marks the previous one as ended if it was already released", () => {
     const context = new FakeNameContext(a);
     context.recorded.apply(
       b,
@@ -30,7 +30,7 @@ describe("replaced registrations", () => {
   });
 });
 
-test("a lost name conflict stays on record when the name is later taken over", () => {
+test("a registration that lost a name conflict is not relabelled as taken over", () => {
   const lost = { owner: b, id: 4, how: "clashExit" } as const;
   const taken = { owner: b, id: 4, how: "takenOver" } as const;
   expect(mergeSuperseded([lost], [taken], a)).toEqual([lost]);

@@ -63,7 +63,7 @@ test("a node registering a name counts duplicate approvals only once", () => {
   expect(sent()).toEqual(["claimReleased a", "claimReleased b", "claimReleased c"]);
 });
 
-test("a coordinator that timed out on one name request is tried again for later requests", () => {
+test("a node skips an unresponsive name coordinator only temporarily", () => {
   const { context, begin, claimer, sent, tick, timeoutMs } = setUp();
   begin();
   context.suspects.add(b);
@@ -75,7 +75,7 @@ test("a coordinator that timed out on one name request is tried again for later 
   expect(begin().skipped.size).toBe(0);
 });
 
-test("a name request waits for news of an unknown holder unless it forces a takeover", () => {
+test("registering a name waits until its reported holder is replicated, unless it is a takeover", () => {
   for (const isRead of [true, false]) {
     const { context, begin, claimer, tick, timeoutMs } = setUp();
     claimer.noteUnknownHolder("x", { owner: c, id: 5 }, a, 0);

@@ -21,7 +21,7 @@ function claiming() {
   };
 }
 
-test("finding the oldest membership view in use does not scan all pending name requests", () => {
+test("finding the oldest membership version in use does not scan all pending name requests", () => {
   const { claimer, begin } = claiming();
   let looks = 0;
   const get = () => {
@@ -33,7 +33,7 @@ test("finding the oldest membership view in use does not scan all pending name r
   expect(looks).toBe(1);
 });
 
-test("a name request pins its view of cluster membership until it is withdrawn", () => {
+test("a membership version counts as in use until its name requests are withdrawn", () => {
   const { membership, claimer, begin } = claiming();
   claimer.noteUnknownHolder("waits", { owner: nodeNamed("unmet"), id: 5 }, nodeNamed("loser"), 0);
   const [waits, asks] = [begin("waits"), begin("asks")];

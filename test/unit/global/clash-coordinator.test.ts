@@ -43,7 +43,7 @@ describe("name conflict coordinator", () => {
     expect(runs()).toBe(1);
   });
 
-  test("name conflict resolution proceeds when the awaited updates concern other names", () => {
+  test("a name conflict is resolved once replication catches up, even if the name is unchanged", () => {
     promise(2, 0);
     recorded.apply(c, 2, put("y"));
     coordinator.tick(300);

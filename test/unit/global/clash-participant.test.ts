@@ -58,7 +58,7 @@ test("a node ignores an unlock message that belongs to a different name conflict
   expect(receive(c, "promise", "other")).toBe("promised");
 });
 
-test("a name conflict's lock is released when the locking node or the registration is gone", () => {
+test("a lock taken for a name conflict is freed if its owner dies or the registration ends", () => {
   const { entry, participant, receive } = promised();
   participant.peerDown(c);
   participant.nameTouched("x");
@@ -91,7 +91,7 @@ test("only the node that has locked a registration can commit the result of its 
   expect(receive(c, "promise", "other")).toBe("promised");
 });
 
-test("a resent conflict decision is acknowledged only if it was already fully applied", () => {
+test("a repeated commit of a name conflict is acknowledged only if it is already fully applied", () => {
   const { entry, pin, receive } = promised();
   entry.supersedes.push({ owner: b, id: 4 }, { owner: c, id: 4 }, { owner: b, id: 5 });
   expect(receive(c, "pin", "other")).toBe(false);

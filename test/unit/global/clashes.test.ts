@@ -97,7 +97,7 @@ describe("name conflict verdicts", () => {
     ["and notifies", true],
     ["without notifying", false],
   ])(
-    "a conflict resolver frees the name by picking no winner, %s the competing processes",
+    "a conflict resolver that picks no winner frees the name (%s the competing processes)",
     (_label, notify) => {
       using cluster = new NameCluster();
       const { a, b, c } = cluster;
@@ -125,7 +125,7 @@ describe("name conflict verdicts", () => {
   });
 
   test.each(["fails", "picks an unknown process", "hangs"])(
-    "the oldest registration wins a name conflict if the conflict resolver %s",
+    "the oldest registration wins a name conflict if the resolver gives no valid answer: it %s",
     (how) => {
       using cluster = new NameCluster();
       const { a, b, c } = cluster;
@@ -200,7 +200,7 @@ describe("changes while a name conflict is being resolved", () => {
     expect([...a.exits, ...c.exits]).toEqual([]);
   });
 
-  test("a latecomer to a name conflict competes with the winner in a second round", () => {
+  test("a process that joins a name conflict late competes with the winner in a second round", () => {
     using cluster = new NameCluster();
     const { a, b, c } = cluster;
     const [first, , third] = contenders(cluster, a, b, c);
@@ -263,7 +263,7 @@ describe("changes while a name conflict is being resolved", () => {
   });
 
   test.each(["meets the winner", "times out"])(
-    "registering a name after a conflict with an unknown winner waits until the node %s",
+    "a node delays registering a name won by a peer it has not met, until it %s",
     (how) => {
       using cluster = new NameCluster();
       const { a, b, c } = cluster;

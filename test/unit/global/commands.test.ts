@@ -282,7 +282,7 @@ describe("callers read their own writes", () => {
     });
   });
 
-  test("a node tracks its name writes on each peer until that peer goes down", () => {
+  test("a node tracks its latest name change on each peer until that peer goes down", () => {
     using cluster = new NameCluster();
     const { a, b, c } = cluster;
     const writes = () => Object.fromEntries(b.scope.names.remoteWrites);
@@ -299,7 +299,7 @@ describe("callers read their own writes", () => {
   });
 
   test.each(["yields", "goes down", "stays silent"])(
-    "taking over a registered name completes when the previous holder's node %s",
+    "a name takeover waits for the previous holder's node, then succeeds (that node %s)",
     (how) => {
       using cluster = new NameCluster();
       const { a, b } = cluster;

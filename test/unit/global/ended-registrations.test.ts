@@ -24,7 +24,7 @@ test("a peer's report of a released name is kept until the holder's node confirm
   expect(ended.isEmpty).toBe(true);
 });
 
-test("peers' reports of released names are dropped when the holder's node resyncs or fails", () => {
+test("a node drops second-hand reports of released names when their owner resyncs or fails", () => {
   const ended = new EndedRegistrations();
   const records = Object.entries({ gone: 5, shown: 4, later: 6 });
   for (const [name, id] of records) ended.note(name, { owner: a, id });
@@ -66,7 +66,7 @@ test("a new name registration lists each registration that it replaces only once
   expect(mergeSuperseded([lost(1)], others, a)).toEqual([lost(1), lost(2)]);
 });
 
-test("a node's failure alone does not record its names as released", () => {
+test("a new name registration does not mark a down node's registration as ended", () => {
   const context = { log: { follows: () => false }, table: { mayBeLive: () => false } };
   expect(splitSuperseded(context, "x", [lost(1), { owner: b, id: 2, how: "ended" }])).toEqual({
     supersedes: [],

@@ -73,7 +73,7 @@ test("a node that is still joining cannot approve a name registration by itself"
   expect(request.outcome).toBe("registration");
 });
 
-test("a newly discovered peer that is leaving cannot approve names by itself", () => {
+test("a leaving node cannot grant a name alone, even to a peer that has just reconnected", () => {
   using cluster = new NameCluster();
   const { a, c } = cluster;
   const name = cluster.nameAt(a);
@@ -84,7 +84,7 @@ test("a newly discovered peer that is leaving cannot approve names by itself", (
   cluster.kill(a);
 });
 
-test("a leaving node waits for the pending name requests that only it can decide", () => {
+test("a node does not finish leaving while a name request that it coordinates is pending", () => {
   using cluster = new NameCluster();
   const { a, b } = cluster;
   cluster.loseNext("granted");
@@ -97,7 +97,7 @@ test("a leaving node waits for the pending name requests that only it can decide
 });
 
 test.each(["the unmet node", "the peer"])(
-  "a joining node stops waiting to meet a peer's neighbour when %s goes down",
+  "a joining node stops waiting for a node known only through a peer if %s goes down",
   (which) => {
     using cluster = new NameCluster();
     const { a, b, c } = cluster;

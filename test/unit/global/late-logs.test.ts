@@ -69,7 +69,7 @@ test("a name never appears free during a takeover, even if updates arrive out of
 test.each([
   ["first snapshot", true],
   ["later snapshot", false],
-])("a coordinator drops a name's reservation once a peer's %s shows it registered", (_label, isFirst) => {
+])("a coordinator drops a name's reservation once a snapshot shows it registered (%s)", (_label, isFirst) => {
   using cluster = new NameCluster();
   const { a, c } = cluster;
   if (!isFirst) a.hold("earlier");
@@ -84,23 +84,26 @@ test.each([
 test.each([
   ["with a winner", "keep"],
   ["without a winner", "none"],
-] as const)("resolving a name conflict %s does not restore a previously replaced holder", (_label, kind) => {
-  using cluster = new NameCluster();
-  const { a, b, c } = cluster;
-  const name = cluster.nameAt(b);
-  cluster.isolate(a);
-  const winner = a.hold(name);
-  cluster.run(1);
-  c.hold(name);
-  cluster.pause(b, c);
-  b.register(name, b.spawn(), { takeover: true });
-  cluster.heal([a, b]);
-  cluster.heal();
-  a.resolve(kind === "keep" ? { kind, winner, meta: undefined, losers: "exit" } : { kind, notify: false });
-  cluster.kill(b);
-  const holder = kind === "keep" ? winner : undefined;
-  expect([cluster.holders(name), a.clashes]).toEqual([[holder, holder], []]);
-});
+] as const)(
+  "a holder that lost its name in a takeover does not regain it after a conflict %s",
+  (_label, kind) => {
+    using cluster = new NameCluster();
+    const { a, b, c } = cluster;
+    const name = cluster.nameAt(b);
+    cluster.isolate(a);
+    const winner = a.hold(name);
+    cluster.run(1);
+    c.hold(name);
+    cluster.pause(b, c);
+    b.register(name, b.spawn(), { takeover: true });
+    cluster.heal([a, b]);
+    cluster.heal();
+    a.resolve(kind === "keep" ? { kind, winner, meta: undefined, losers: "exit" } : { kind, notify: false });
+    cluster.kill(b);
+    const holder = kind === "keep" ? winner : undefined;
+    expect([cluster.holders(name), a.clashes]).toEqual([[holder, holder], []]);
+  },
+);
 
 test("a queued name request is granted when the node that blocks it goes down", () => {
   using cluster = new NameCluster();

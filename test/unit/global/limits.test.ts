@@ -62,7 +62,7 @@ test("the tableBytes memory limit counts the names of all nodes", () => {
   a.hold("y", { takeover: true, meta: META });
 });
 
-test("a name table over its limit still accepts an update of the same size", () => {
+test("a name registry over its memory limit accepts a metadata update of the same size", () => {
   using cluster = new NameCluster({ tableBytes: TWO_NAMES_BYTES });
   const { a, b } = cluster;
   cluster.isolate(a);
@@ -72,7 +72,7 @@ test("a name table over its limit still accepts an update of the same size", () 
   expect(a.update("x", META.toUpperCase()).outcome).toBe("registration");
 });
 
-test("the library's internal names for shards do not count against the registry's memory limit", () => {
+test("shard names do not count against the name registry's memory limit", () => {
   using cluster = new NameCluster({ tableBytes: 1, scope: SHARD_SCOPE });
   for (const name of ["x", "y"]) cluster.a.hold(name);
 });

@@ -97,7 +97,7 @@ test.each([
   ["single-version", false],
   ["mixed-version", true],
 ])(
-  "a joining node waits to meet a member that only its peers know, in a %s cluster",
+  "a node finishes joining only after it meets every node its peers know (%s cluster)",
   (_label, isReleased) => {
     const { mesh, hidden, joiner } = withUnreachableNode(isReleased);
     expect(joiner.membership.joined).toBe(false);
@@ -141,7 +141,7 @@ test.each([
   { claimers: 1, lists: Array.from({ length: 9 }, () => 1) },
   { claimers: 8, lists: [] },
 ])(
-  "a leaving node lists its name requesters only if there are few (peers: $claimers)",
+  "a leaving node sends replication offsets only if few peers requested names ($claimers did)",
   ({ claimers, lists }) => {
     const { mesh, leaver } = beforeLeave(claimers);
     leaver.membership.leave(400);
@@ -154,7 +154,7 @@ test.each([
 test.each([
   ["of the same version", false],
   ["of an older version", true],
-])("a leaving node waits until a lagging peer %s has caught up", (_label, isReleased) => {
+])("a leaving node waits for a lagging peer to catch up on replication (peer %s)", (_label, isReleased) => {
   const { mesh, leaver, behind, writer } = beforeLeave(8);
   if (isReleased) {
     mesh.released.add(behind);
@@ -194,7 +194,7 @@ test("a leaving node sends a lagging peer only the replication offset that it la
   expect(leaver.membership.left).toBe(true);
 });
 
-test("nodes that leave together do not exchange lists of replication offsets", () => {
+test("nodes that leave at the same time do not send each other their replication offsets", () => {
   const { mesh, leaver } = beforeLeave(8);
   const leavers = [leaver, ...mesh.members.slice(2, 6)];
   for (const { membership } of leavers) membership.leave(400);
@@ -203,7 +203,7 @@ test("nodes that leave together do not exchange lists of replication offsets", (
   expect(mesh.lists).toEqual([]);
 });
 
-test("a leaving node sends just one replication offset after another node has failed", () => {
+test("a leaving node sends just one replication offset to a peer that saw another node fail", () => {
   const { mesh, leaver, behind: peer, writer } = beforeLeave(8);
   peer.context.nowMs = 400;
   peer.context.recorded.positions.delete(writer.id);
@@ -214,7 +214,7 @@ test("a leaving node sends just one replication offset after another node has fa
   expect(mesh.lists).toEqual([1]);
 });
 
-test("an unresponsive peer does not make a leaving node send all its replication offsets", () => {
+test("a node leaves without sending its replication offsets even if one peer is unresponsive", () => {
   const { mesh, leaver, writer } = beforeLeave(8);
   mesh.members.splice(mesh.members.indexOf(writer), 1);
   for (const { context } of mesh.members) context.suspects.add(writer.id);

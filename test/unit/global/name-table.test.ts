@@ -77,7 +77,7 @@ describe("name table", () => {
     expect(recorded.table.whereis("x")).toBe(undefined);
   });
 
-  test("a name takeover also hides older registrations from the previous holder's node", () => {
+  test("a name takeover hides the replaced registration and older ones from the same node", () => {
     const recorded = new RecordedTable();
     recorded.apply(b, 1, put("x", { atMs: 9, supersedes: [{ owner: a, id: 2, how: "takenOver" }] }));
     recorded.apply(a, 1, put("x", { atMs: 1 }));
@@ -163,7 +163,7 @@ describe("name table", () => {
       expect(recorded.changes).toEqual(["x: ->b"]);
     });
 
-    test("a third node's report of a release does not remove a registered name", () => {
+    test("a name stays registered when a node other than its holder's reports it as released", () => {
       const recorded = new RecordedTable();
       recorded.apply(a, 1, put("x"));
       recorded.apply(b, 1, put("x", { atMs: 9, ended: [ref] }));
@@ -175,7 +175,7 @@ describe("name table", () => {
     // 1. c announces a's registration before a's log does, and then reports it as ended.
     // 2. b announces a later registration of a, which replaces it.
     // 3. a's log delivers the first registration.
-    test("a name registration known only from other nodes stays hidden after its release", () => {
+    test("a released name registration does not reappear when its own node's update arrives late", () => {
       const recorded = new RecordedTable();
       const announced = { serial: 1, meta: Value.undefined, supersedes: [] };
       recorded.apply(c, 1, drop("x", { ...announced, ...ref, sequence: 1, stamp: stampAt(1) }));
@@ -185,7 +185,7 @@ describe("name table", () => {
       expect(recorded.changes).toEqual(["x: ->a", "x: a>c released"]);
     });
 
-    test("reporting one registration as ended does not hide the same node's next one", () => {
+    test("a node can register a name again after its earlier registration was reported as ended", () => {
       const recorded = new RecordedTable();
       recorded.apply(b, 1, takeover);
       recorded.apply(b, 2, drop("x", undefined, [ref]));
@@ -195,7 +195,7 @@ describe("name table", () => {
       expect(recorded.table.endedAhead).toBe(0);
     });
 
-    test("the registry forgets a reported release once the holder's node confirms it or dies", () => {
+    test("the registry drops a second-hand report of a release once the owner confirms it or dies", () => {
       const end = drop("x", undefined, [ref]);
       const byDrop = new RecordedTable();
       byDrop.apply(a, 1, put("x"));
@@ -218,7 +218,7 @@ describe("name table", () => {
       for (const { table } of [byDrop, bySnapshot, byDeath, byKnowledge]) expect(table.endedAhead).toBe(0);
     });
 
-    test("the name registry treats a tombstone as the end of a registration", () => {
+    test("a tombstone from the holder's node confirms a report that its name registration ended", () => {
       const tombstone = put("x", { id: 1, serial: 0, supersedes: [{ owner: b, id: 1, how: "takenOver" }] });
       const later = new RecordedTable();
       later.apply(b, 1, put("x", { ended: [ref] }));
@@ -256,7 +256,7 @@ describe("name table", () => {
     expect(recorded.changes).toEqual(["x: ->a", "x: a>b takenOver"]);
   });
 
-  test("metadata changes emit events even if another node first reported the name's holder", () => {
+  test("metadata updates emit events even for a name holder first learned of second-hand", () => {
     const recorded = new RecordedTable();
     recorded.apply(a, 1, put("x"));
     const supersedes = [{ owner: a, id: 1, how: "takenOver" }] as const;
@@ -269,7 +269,7 @@ describe("name table", () => {
     expect(recorded.changes).toEqual(["x: ->a", "x: a>b takenOver", "x: b>b", "x: b>b"]);
   });
 
-  test("the registry keeps the later of two name registrations reported by other nodes", () => {
+  test("of two second-hand reports of a name's holder, the registry keeps the newer registration", () => {
     const recorded = new RecordedTable();
     const announced = { owner: b, serial: 7, meta: metaOf(1), stamp: stampAt(9), supersedes: [] };
     recorded.apply(a, 2, drop("x", { ...announced, id: 8, sequence: 8 }));
@@ -277,7 +277,7 @@ describe("name table", () => {
     expect(recorded.table.holder("x")?.id).toBe(8);
   });
 
-  test("the registry reports a name as released when it passes to a competing registration", () => {
+  test("a holder that unregisters a contested name emits a released event, not a takeover", () => {
     const recorded = new RecordedTable();
     recorded.apply(a, 1, put("x", { atMs: 1 }));
     recorded.apply(b, 1, put("x", { atMs: 2 }));
@@ -294,7 +294,7 @@ describe("name table", () => {
     expect(recorded.changes).toEqual(["x: ->a", "x: a>b released"]);
   });
 
-  test("losing a name conflict is not reported as a takeover by an unrelated process", () => {
+  test("no takeover is reported when a name passes from a conflict's loser to a third process", () => {
     const recorded = new RecordedTable();
     recorded.apply(a, 1, put("x", { atMs: 1 }));
     recorded.apply(b, 1, put("x", { atMs: 3 }));
@@ -326,7 +326,7 @@ describe("name table", () => {
     expect([table.count(), table.count(b), table.namesOf(makePid(b, 7))]).toEqual([0, 0, []]);
   });
 
-  test("the registry drops a reported name holder unless the holder's node confirms it", () => {
+  test("the registry drops a name's announced next holder if that holder's node never registers it", () => {
     const recorded = new RecordedTable();
     recorded.apply(a, 1, put("x"));
     recorded.apply(a, 2, drop("x", SUCCESSOR));
@@ -334,7 +334,7 @@ describe("name table", () => {
     expect(recorded.holder("x")).toBe(undefined);
   });
 
-  test("a delayed record of a name handover does not restore a registration that was already released", () => {
+  test("a late message about a name handover does not restore an already released registration", () => {
     const recorded = new RecordedTable();
     recorded.apply(a, 1, put("x"));
     recorded.apply(

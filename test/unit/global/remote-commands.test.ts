@@ -73,7 +73,7 @@ test("cancelled or failed remote name registrations are undone when the remote n
   expect(tick(MIN_RETRY_MS)).toEqual([]);
 });
 
-test("undelivered cancellations of name requests are kept only for recently failed nodes", () => {
+test("a node keeps unsent cancellations of name requests for a limited number of down peers", () => {
   const { remote, tick } = setUp();
   const nodes = Array.from({ length: MAX_DOWN_NODES + 1 }, (_, index) => nodeNamed(`n${index}`));
   for (const node of nodes) {

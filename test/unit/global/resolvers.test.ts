@@ -61,7 +61,7 @@ test.each<[string, (cluster: NameCluster) => unknown]>([
   ["a takeover by another node", ({ b }) => b.hold("x", { takeover: true })],
   ["a transfer within the node", ({ a }) => a.transfer("x", a.spawn())],
   ["a transfer to another node", ({ a, b }) => a.transfer("x", b.spawn())],
-])("a name's conflict resolver is removed with its registration after %s", (_how, end) => {
+])("a conflict resolver is removed when its name registration ends: %s", (_how, end) => {
   using cluster = new NameCluster();
   cluster.a.hold("x", { resolver: OWN });
   end(cluster);

@@ -110,7 +110,7 @@ describe("an unresponsive name coordinator", () => {
   });
 
   test.each(["suspected", "unreachable"])(
-    "a name registration bypasses all %s coordinators after a single timeout",
+    "registering a name waits only one timeout in total when all coordinators are %s",
     (how) => {
       using cluster = new NameCluster();
       const { a, b, c } = cluster;
@@ -213,7 +213,7 @@ describe("arbiter replies", () => {
     expect(request.outcome).toBe("pending");
   });
 
-  test("a node gives a name back if it is granted after the request was cancelled", () => {
+  test("a node releases a name that is granted after it cancelled the request", () => {
     using cluster = new NameCluster();
     const { name, request, reply } = claiming(cluster);
     request.abandon();

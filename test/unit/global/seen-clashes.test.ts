@@ -47,7 +47,7 @@ test("storing a name conflict's result again postpones its eviction from the cac
   expect(verdicts.of({ name: "n0", id: 0 })).toEqual(settled(0));
 });
 
-test("a name conflict is identified by its winner, or else by its oldest registration", () => {
+test("name conflicts are deduplicated by winner, or by oldest registration if none won", () => {
   const seen = new SeenClashes();
   const isNew = (nodes: string[], winner?: string) => {
     const contenders = nodes.map((node) => ({

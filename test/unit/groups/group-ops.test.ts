@@ -21,7 +21,7 @@ test.each<[string, MessageOf<typeof operations>]>([
     },
   ],
   ["leave", { kind: "memberDrop", group: "💥", serial: 36 }],
-])("a replicated group %s survives encoding and decoding", (_label, operation) => {
+])("a process group operation survives encoding and decoding: %s", (_label, operation) => {
   const [read] = operations.decodeAll(operations.encode(operation));
   expect({ ...read, meta: undefined }).toStrictEqual({ ...operation, meta: undefined });
   if (operation.kind === "memberPut" && read?.kind === "memberPut")
@@ -38,6 +38,6 @@ test.each([
   ["an empty group name", [2, "", 1]],
   ["metadata that is not bytes", [1, "g", 1, "m", 1]],
   ["missing fields", [1, "g", 1]],
-])("a group operation with %s is refused", (_title, wire) => {
+])("decoding rejects a malformed process group operation: %s", (_title, wire) => {
   expect(() => operations.decodeAll(pack(wire))).toThrow(MalformedError);
 });

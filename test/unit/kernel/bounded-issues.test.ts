@@ -31,7 +31,7 @@ test.each<[string, z.ZodType, unknown]>([
   ["a lazy schema", Nested, [many(0)]],
   ["an asynchronous schema", z.tuple([z.any().refine(async () => true), Tags]), [1, many(0)]],
 ])(
-  "zod validation stops early on many errors in %s, keeping the first error",
+  "zod validation of an input with many errors stops early and keeps the first error: %s",
   async (_label, schema, input) => {
     const all = await schema["~standard"].validate(input);
     const { issues } = await validateUntilIssues(schema, input);
@@ -62,7 +62,7 @@ test.each<[string, z.ZodType, unknown]>([
   ],
   ["the z.json() schema", z.json(), many({ a: [null] })],
 ])(
-  "early-exit validation of a large valid input matches zod's parse() for %s",
+  "validating a large valid input returns the same value as zod's parse(): %s",
   async (_label, schema, input) => {
     expect(await validateUntilIssues(schema, input)).toEqual({ value: schema.parse(input) });
   },
@@ -93,10 +93,13 @@ test.each<[string, z3.ZodTypeAny]>([
   ["a union whose second option matches", z3.array(z3.string()).or(z3.array(z3.number()))],
   ["a catch() fallback", z3.array(z3.string()).catch([])],
   ["an asynchronous refinement", z3.array(z3.number().refine(async () => true))],
-])("a large valid input gets zod 3's own result for %s", async (_label, schema) => {
-  for (const _ of [1, 2])
-    expect(await validateUntilIssues(schema, many(0))).toEqual({ value: await schema.parseAsync(many(0)) });
-});
+])(
+  "validating a large valid input returns the same value as zod 3's parseAsync(): %s",
+  async (_label, schema) => {
+    for (const _ of [1, 2])
+      expect(await validateUntilIssues(schema, many(0))).toEqual({ value: await schema.parseAsync(many(0)) });
+  },
+);
 
 test("a large input is validated with valibot's abortEarly option", () => {
   const run = vi.fn();
@@ -104,7 +107,7 @@ test("a large input is validated with valibot's abortEarly option", () => {
   expect(run).toHaveBeenCalledWith({ value: many(0) }, { abortEarly: true });
 });
 
-test("a large input is validated with valibot's global language", () => {
+test("validation of a large input respects valibot's global language setting", () => {
   const run = (_dataset: object, config: object) => config;
   const validateAll = (value: unknown): object => schema["~run"]({ value }, { lang: "de" });
   const schema = { "~standard": { vendor: "valibot", validate: validateAll }, "~run": run };

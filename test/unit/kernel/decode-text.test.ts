@@ -15,7 +15,7 @@ test.each<[string, Uint8Array, string?]>([
   ["UTF-8 that is declared as ASCII", Buffer.from(TEXT), "us-ascii"],
   ["windows-1252", Buffer.from(TEXT.replace("€", "\x80"), "latin1"), "windows-1252"],
   ["ISO 8859-15", Buffer.from(TEXT.replace("€", "\xa4"), "latin1"), "ISO-8859-15"],
-])("the text decoder reads %s", (_what, bytes, declared) => {
+])("decodeText decodes text in a supported encoding: %s", (_what, bytes, declared) => {
   expect(decodeText(bytes, declared)).toBe(TEXT);
 });
 

@@ -35,17 +35,20 @@ describe.each<[string, (index: number) => string | number]>([
   );
 });
 
-test.each([256, 2_048])("hash table behaves like a Map when emptied while growing past %i rows", (rows) => {
-  for (const isOldestFirst of [true, false]) {
-    const table = new HashTable<number, number>();
-    const keys = Array.from({ length: rows + 1 }, (_, key) => key);
-    for (const key of keys) table.set(key, key);
-    expect((isOldestFirst ? keys : keys.toReversed()).filter((key) => !table.delete(key))).toEqual([]);
-    for (const key of keys) table.set(key, key + 1);
-    expect(keys.map((key) => table.get(key))).toEqual(keys.map((key) => key + 1));
-    expect(table.keys()).toEqual(keys);
-  }
-});
+test.each([256, 2_048])(
+  "a hash table can be emptied and refilled in the middle of a resize (%i rows)",
+  (rows) => {
+    for (const isOldestFirst of [true, false]) {
+      const table = new HashTable<number, number>();
+      const keys = Array.from({ length: rows + 1 }, (_, key) => key);
+      for (const key of keys) table.set(key, key);
+      expect((isOldestFirst ? keys : keys.toReversed()).filter((key) => !table.delete(key))).toEqual([]);
+      for (const key of keys) table.set(key, key + 1);
+      expect(keys.map((key) => table.get(key))).toEqual(keys.map((key) => key + 1));
+      expect(table.keys()).toEqual(keys);
+    }
+  },
+);
 
 test("hash table keeps keys with the same hash separate", () => {
   // Among this many keys, about 30 pairs have the same 32-bit hash.

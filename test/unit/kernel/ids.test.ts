@@ -9,7 +9,7 @@ test.each([
   ["has no Latin letters or digits", "сервер", "node"],
   ["is empty", "", "node"],
   ["is very long", "a".repeat(200), "a".repeat(100)],
-])("the default node name is valid when the host name %s", (_what, host, prefix) => {
+])("a valid default node name is derived from an unusual host name: one that %s", (_what, host, prefix) => {
   const name = makeName(host, new SeededRandom("default name"));
   expect(checkNodeName(name).replace(/-[0-9a-z]{6}$/, "")).toBe(prefix);
 });

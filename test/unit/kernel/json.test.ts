@@ -59,7 +59,7 @@ describe("readJson", () => {
     ['[{"a":1},{"a":{"a":1}}]', [{ a: 1 }, { a: { a: 1 } }]],
     ['{"\\\\":"\\",\\"id\\":12345678901234567890"}', { "\\": '","id":12345678901234567890' }],
     ['{"a":"1","b":["a","a"]}', { a: "1", b: ["a", "a"] }],
-  ])("the strict JSON parser accepts %s", (text, value) => {
+  ])("the strict JSON parser accepts a valid edge case: %s", (text, value) => {
     expect(readJson(text)).toStrictEqual(value);
   });
 

@@ -39,7 +39,7 @@ test.each([
     new Error("", { cause: Object.assign(new Error(), { code: "the clue" }) }),
   ],
   ["an error that is its own cause", ownCause],
-])("the default logger prints %s and keeps the other fields", (_what, error) => {
+])("the default logger prints an unusual error value without losing other fields: %s", (_what, error) => {
   const line = JSON.parse(lineOf(error));
   expect(line).toMatchObject({ message: "Failed.", pid: "a/1" });
   expect(JSON.stringify(line.error)).toContain("the clue");
@@ -64,7 +64,7 @@ test.each([
     "a cause's code that is a list",
     new Error("", { cause: Object.assign(new Error(), { code: ["hunter2"] }) }),
   ],
-])("the default logger does not print a secret in %s", (_what, error) => {
+])("the default logger does not leak a secret inside an error: %s", (_what, error) => {
   const line = lineOf(error);
   expect(line).toContain("a/1");
   expect(line).not.toContain("hunter2");

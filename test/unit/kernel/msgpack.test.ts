@@ -6,7 +6,7 @@ import { pack, unpack } from "../../../src/kernel/msgpack.ts";
 
 const LONG = `\ufeff${"name;price\n".repeat(10)}`;
 
-test("MessagePack data decodes the same with or without a string that starts with U+FEFF", () => {
+test("a string that starts with U+FEFF does not affect how other MessagePack values decode", () => {
   const leaf = fc.oneof(fc.bigInt(-(2n ** 63n), 2n ** 63n), fc.uint8Array(), fc.constant(undefined));
   const tree = fc.anything({
     maxKeys: 20,

@@ -11,7 +11,7 @@ afterEach(() => {
 test.each([
   ["the global timers are", fakeGlobals],
   ["the global timers and node:timers are", () => vi.useFakeTimers({ now: 5 })],
-])("realClock uses real timers even if %s faked before it loads", async (_which, fake) => {
+])("realClock uses real timers even if loaded under fake timers (%s faked)", async (_which, fake) => {
   vi.resetModules();
   fake();
   const { realClock } = await import("../../../src/kernel/real-clock.ts");

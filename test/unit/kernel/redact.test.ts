@@ -31,6 +31,9 @@ test.each([
     { role: "reviewer" },
     'expected "reviewer"',
   ],
-])("redacting an error message %s", (_what, message, value, surroundings, expected) => {
-  expect(redact(message, value, surroundings)).toBe(expected);
-});
+])(
+  "redaction hides only the secrets in an error message: it %s",
+  (_what, message, value, surroundings, expected) => {
+    expect(redact(message, value, surroundings)).toBe(expected);
+  },
+);

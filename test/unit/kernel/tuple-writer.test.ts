@@ -6,7 +6,7 @@ import { anyTuples, EDGES, tupleOfSize } from "./tuples.ts";
 const hex = (bytes: Uint8Array): string => Buffer.from(bytes).toString("hex");
 
 test.each(EDGES)(
-  "tuple writer encodes a number, string, list or byte array of size %i like the MessagePack library",
+  "the tuple writer produces the same bytes as the MessagePack library (value size: %i)",
   (size) => {
     const tuple = tupleOfSize(size);
     expect(hex(new TupleWriter().pack(tuple))).toBe(hex(pack(tuple)));

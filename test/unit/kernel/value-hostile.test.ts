@@ -94,7 +94,7 @@ describe("decoding malicious bytes", () => {
     ["an invalid regular expression", [[NODE.REGEXP, "(", ""]]],
     ["an invalid BigInt", [[NODE.BIGINT, "0x1"]]],
     ["a boxed primitive that contains an object", [[NODE.BOXED, [1]], [NODE.OBJECT]]],
-  ])("value decoder refuses an object graph with %s", (_what, nodes) => {
+  ])("value decoder rejects a malformed object graph: %s", (_what, nodes) => {
     const bytes = Buffer.concat([Uint8Array.of(0xc1), pack(nodes)]);
     expect(() => Value.fromBytes(bytes).get()).toThrow(MalformedError);
   });

@@ -59,7 +59,7 @@ describe("value encoding", () => {
     ["boxed primitives", [Object(1), Object("a"), Object(false), Object(3n), Object(-0)]],
     ["a sparse array", Object.assign(new Array<number>(5), { 1: 1, 3: 2 })],
     ["an object without a prototype", Object.assign(Object.create(null), { a: 1 })],
-  ])("value encoding preserves %s", (_what, input) => {
+  ])("a value is unchanged after encoding and decoding: %s", (_what, input) => {
     expect(isDeepStrictEqual(received(input), input)).toBe(true);
   });
 

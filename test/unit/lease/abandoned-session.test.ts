@@ -27,7 +27,7 @@ function isLostWithoutServer1(script: ScriptedQuorum): boolean {
 }
 
 test.each(["before", "after"])(
-  "a lease grant does not count if it arrives %s its session is abandoned",
+  "a lease grant from an abandoned session does not count (received %s it was abandoned)",
   (when) => {
     const script = renewing();
     script.acquire("x");
@@ -42,7 +42,7 @@ test.each(["before", "after"])(
 test.each([
   ["does not keep a name held if its session was abandoned", true],
   ["keeps a name held if its session is alive", false],
-])("a lease server's late grant %s", (_, isAbandoned) => {
+])("a late lease grant counts only while its session is alive: the grant %s", (_, isAbandoned) => {
   const script = renewing();
   script.acquire("x");
   script.grant(1, TOKEN);
@@ -55,7 +55,7 @@ test.each([
 test.each([
   ["does not keep a name held if its session was abandoned", true],
   ["keeps a name held if its session is alive", false],
-])("a lease server's grant after the majority vote %s", (_, isAbandoned) => {
+])("a late lease grant with a corrected fencing token needs a live session: it %s", (_, isAbandoned) => {
   const script = renewing();
   script.acquire("x");
   script.grant(1, TOKEN);
@@ -81,7 +81,7 @@ test.each<[string, LeaseReply, boolean]>([
   ["is confirmed once the server has closed the session", { kind: "closed" }, true],
   ["is confirmed if the server no longer knows the session", { kind: "noSession" }, true],
   ["is not confirmed if the server reports an error", { kind: "failed", message: "busy" }, false],
-])("releasing a lease by closing its session %s", (_label, reply, confirmed) => {
+])("closing a session can stand in for a lease release: the release %s", (_label, reply, confirmed) => {
   const script = renewing();
   script.acquire("x");
   for (const server of [0, 1, 2]) script.grant(server, TOKEN);

@@ -30,7 +30,7 @@ function registerWhileConnecting(servers: number[]): ScriptedQuorum {
 }
 
 test.each([0.9, 2])(
-  "a name registration waits for lease server connections that take %d times the usual timeout",
+  "a name registration waits for slow connections to lease servers (%d times the timeout)",
   (factor) => {
     const script = registerWhileConnecting([0, 1, 2]);
     // Clear the requests of the lost connections, so that later replies go to the new ones.
@@ -70,7 +70,7 @@ test("a name registration fails if newly connected lease servers never answer", 
   ]);
 });
 
-test("lease servers that drop every new connection do not keep a name registration waiting", () => {
+test("a name registration fails instead of hanging if lease servers drop every new connection", () => {
   const script = registerWhileConnecting([0, 1, 2]);
   for (let round = 0; round < 5; round += 1) {
     run(script, 0.45 * WAIT_MS);

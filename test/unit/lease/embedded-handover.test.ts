@@ -96,7 +96,7 @@ test.each([
   ["is garbage", Buffer.from("?")],
   ["is an empty list", pack([])],
   ["has a malformed entry", pack([1, [["shop", 1]]])],
-])("a new embedded lease server ignores its predecessor's handover data if it %s", (_label, estate) => {
+])("a new embedded lease server ignores invalid handover data: data that %s", (_label, estate) => {
   expect(lookUp(host({ estate, ageMs: 0 }))).toMatchObject({ kind: "guarded" });
 });
 

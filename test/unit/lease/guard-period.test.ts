@@ -28,25 +28,28 @@ const guardedStarts: readonly (readonly [string, (world: LeaseScenario) => Simul
 ];
 
 describe("lease servers that must wait after starting before they grant leases", () => {
-  test.each(guardedStarts)("a lease request with a long timeout waits for servers that %s", (_, begin) => {
-    const world = new LeaseScenario({ nodes: 0 });
-    const node = begin(world);
-    const beganMs = world.nowMs;
-    const asked = [
-      world.acquire(node, "y", { timeoutMs: 1.5 * TTL_MS }),
-      world.acquire(node, "z", { timeoutMs: 1.5 * TTL_MS, wait: true }),
-      world.lookup(node, "y", 1.5 * TTL_MS),
-    ];
-    for (const each of asked) {
-      world.advanceTimeBy(1.5 * TTL_MS, () => each.outcome !== undefined);
-      expect(each.outcome?.kind).toMatch(/granted|found/);
-      expect(each.endedMs - beganMs).toBeGreaterThanOrEqual(TTL_MS);
-      expect(each.endedMs - beganMs).toBeLessThan(GUARD_MS + 500);
-    }
-  });
+  test.each(guardedStarts)(
+    "a lease request with a long timeout waits out the startup delay of servers that %s",
+    (_, begin) => {
+      const world = new LeaseScenario({ nodes: 0 });
+      const node = begin(world);
+      const beganMs = world.nowMs;
+      const asked = [
+        world.acquire(node, "y", { timeoutMs: 1.5 * TTL_MS }),
+        world.acquire(node, "z", { timeoutMs: 1.5 * TTL_MS, wait: true }),
+        world.lookup(node, "y", 1.5 * TTL_MS),
+      ];
+      for (const each of asked) {
+        world.advanceTimeBy(1.5 * TTL_MS, () => each.outcome !== undefined);
+        expect(each.outcome?.kind).toMatch(/granted|found/);
+        expect(each.endedMs - beganMs).toBeGreaterThanOrEqual(TTL_MS);
+        expect(each.endedMs - beganMs).toBeLessThan(GUARD_MS + 500);
+      }
+    },
+  );
 
   test.each(guardedStarts)(
-    "a lease request with a short timeout fails fast on servers that %s",
+    "a lease request with a short timeout fails fast during the startup delay (servers %s)",
     (_, begin) => {
       const world = new LeaseScenario({ nodes: 0 });
       const node = begin(world);

@@ -30,7 +30,7 @@ function heldName(index: number) {
   return { name: `x${index}`, claim: index + 1, token: 1, value: new Uint8Array() };
 }
 
-test("leases that a server refuses are retried later without delaying other leases", () => {
+test("a node retries copying leases that a server refused, without delaying its other leases", () => {
   const { answer, held, links } = setUp();
   const asked: string[] = [];
   const attach = (isFree: (name: string) => boolean): void =>
@@ -53,7 +53,7 @@ test("leases that a server refuses are retried later without delaying other leas
   expect(asked).toEqual([...refused]);
 });
 
-test("a lease server is essential if losing it would cost a lease its majority", () => {
+test("a node depends on a lease server only if one of its leases needs it for a majority", () => {
   const { held, links } = setUp();
   held.hold(heldName(0), 0b111, 0);
   expect(links.map((link) => held.dependsOn(link))).toEqual([false, false, false]);
@@ -63,7 +63,7 @@ test("a lease server is essential if losing it would cost a lease its majority",
   expect(links.map((link) => held.dependsOn(link))).toEqual([false, false, false]);
 });
 
-test("a node stops asking the remaining servers to grant a lease that it no longer holds", () => {
+test("a node stops copying a lease to the remaining servers once it no longer holds the lease", () => {
   const { answer, core, held, links } = setUp();
   held.hold(heldName(0), 0b011, 0);
   held.hold(heldName(1), 0b011, 0);

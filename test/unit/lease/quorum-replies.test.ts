@@ -102,7 +102,7 @@ describe("a held lease", () => {
       "only after all servers reply, if they disagree on who is next",
       { next: ["p", "q", "p"], notified: [[], [], ["p", "q"]] },
     ],
-  ])("releasing a lease wakes the next waiter %s", (_label, { next, notified }) => {
+  ])("releasing a lease notifies the next client in its wait queue (%s)", (_label, { next, notified }) => {
     const { script, claim } = holding();
     script.step({ kind: "release", command: 2, name: "x", claim });
     const seen = next.map((owner, server) => {
@@ -129,11 +129,14 @@ describe("lease server replies that show no clear majority", () => {
     ["itself as the holder", {}, 1],
     ["its own record with an old fencing token", { token: 49 }, 0],
     ["its own record from another acquisition", { claim: 999 }, 0],
-  ])("a node sends no query to other nodes when its lease lookup finds %s", (_label, difference, found) => {
-    const { script, claim } = holding();
-    lookUp(script, { ...RIVAL, session: makeSessionId("n1", 1), claim, token: 50, ...difference });
-    expect([script.effectsOf("ask").length, script.effectsOf("found").length]).toEqual([0, found]);
-  });
+  ])(
+    "a lease lookup that finds this node's own record asks no other node: it finds %s",
+    (_label, difference, found) => {
+      const { script, claim } = holding();
+      lookUp(script, { ...RIVAL, session: makeSessionId("n1", 1), claim, token: 50, ...difference });
+      expect([script.effectsOf("ask").length, script.effectsOf("found").length]).toEqual([0, found]);
+    },
+  );
 
   test("a lease holder's confirmation is ignored after the lookup is cancelled", () => {
     const script = new ScriptedQuorum();
@@ -149,17 +152,20 @@ describe("lease server replies that show no clear majority", () => {
     ["is refused if the presumed holder confirms that it has the lease", true, "taken"],
     ["times out if the presumed holder denies having the lease", false, "timeout"],
     ["has an unknown result if the presumed holder does not answer", undefined, "indeterminate"],
-  ])("a contested lease request %s", (_label, holds, kind) => {
-    const script = new ScriptedQuorum();
-    script.step(acquire(1, "x", false, 1));
-    script.vote(0, held(RIVAL));
-    script.vote(1, { kind: "reserved", next: RIVAL.session, leftMs: 1, ticket: undefined, ahead: 0 });
-    const question = script.effectsOf("ask")[0]?.question ?? 0;
-    if (holds !== undefined) script.step({ kind: "answer", question, holds });
-    script.grant(2, 10);
-    script.advance(1);
-    expect(refusals(script)).toMatchObject([{ kind }]);
-  });
+  ])(
+    "without a majority, a client asks the lease's presumed holder: the request %s",
+    (_label, holds, kind) => {
+      const script = new ScriptedQuorum();
+      script.step(acquire(1, "x", false, 1));
+      script.vote(0, held(RIVAL));
+      script.vote(1, { kind: "reserved", next: RIVAL.session, leftMs: 1, ticket: undefined, ahead: 0 });
+      const question = script.effectsOf("ask")[0]?.question ?? 0;
+      if (holds !== undefined) script.step({ kind: "answer", question, holds });
+      script.grant(2, 10);
+      script.advance(1);
+      expect(refusals(script)).toMatchObject([{ kind }]);
+    },
+  );
 
   test("a name counts as free only if two consecutive reads of the lease servers agree", () => {
     const script = new ScriptedQuorum();
@@ -194,7 +200,7 @@ describe("a client waiting for a lease", () => {
     ["at least once per renewal interval", { ahead: 100 }, Math.ceil(renewEveryMs)],
     ["as soon as the holder's lease expires", { leftMs: 200 }, 201],
   ])(
-    "a client waiting for a lease keeps its place in the queue, and retries %s",
+    "a client waiting for a lease keeps its queue position when it retries (%s)",
     (_label, position, afterMs) => {
       const script = waiting(held(RIVAL, { ticket: 4, ...position }));
       script.advance(afterMs - 1);
@@ -229,7 +235,7 @@ describe("a client waiting for a lease", () => {
     expect(script.open(0, "acquire")).toEqual([]);
   });
 
-  test("finished waits do not slow down a client's polling for a lease", () => {
+  test("cancelled lease requests do not slow down a client's polling for another lease", () => {
     const script = new ScriptedQuorum(1);
     for (let command = 2; command < 2 * POLL_MS.next; command += 1)
       script.step({ kind: "together", inputs: [acquire(command, "y", true), { kind: "cancel", command }] });
@@ -327,7 +333,7 @@ test.each<[string, (script: ScriptedQuorum, token: number) => void]>([
       script.reply(0, "renew", { kind: "kept", serverMs: script.nowMs, maxToken });
     },
   ],
-])("a client proposes a fencing token above the one it saw in %s", (_where, show) => {
+])("a client proposes a fencing token higher than any it has seen (seen in %s)", (_where, show) => {
   const script = new ScriptedQuorum(1);
   show(script, 2 ** 50);
   script.step(acquire(2, "y"));
@@ -335,7 +341,7 @@ test.each<[string, (script: ScriptedQuorum, token: number) => void]>([
 });
 
 test.each(["sleeping", "queued for a ballot"])(
-  "a request for a just-freed lease overtakes other queued requests (its state: %s)",
+  "a request for a just-released lease jumps the client's queue (the request was %s)",
   (state) => {
     const script = new ScriptedQuorum(1);
     const others = Array.from({ length: MAX_CONCURRENT_BALLOTS + 1 }, (_, index) =>
@@ -364,7 +370,7 @@ test("a server's late vote for a released lease does not count for the next acqu
   expect(script.effectsOf("lost")).toMatchObject([{ token: 51 }]);
 });
 
-test("a client forgets that a lease server was brand new once the connection drops", () => {
+test("after a disconnect, a client checks again whether a lease server has never been used", () => {
   const script = new ScriptedQuorum(3, false);
   const unused = {
     kind: "guarded",

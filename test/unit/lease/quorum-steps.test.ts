@@ -28,7 +28,7 @@ describe("the quorum state machine with scripted servers", () => {
     expect(script.effectsOf("granted")).toEqual([]);
   });
 
-  test("a lease is lost when a session that its majority depends on is replaced", () => {
+  test("a lease held by a bare majority is lost when one of those servers' sessions is reopened", () => {
     const script = new ScriptedQuorum();
     script.acquire("x");
     script.grant(0, 50);
@@ -40,7 +40,7 @@ describe("the quorum state machine with scripted servers", () => {
     expect(script.effectsOf("lost")).toHaveLength(1);
   });
 
-  test("a new server session counts toward a lease only after granting it again", () => {
+  test("a server whose session was reopened counts toward a lease only once it grants it again", () => {
     const script = new ScriptedQuorum();
     script.acquire("x");
     for (const server of [0, 1, 2]) script.grant(server, 50);
@@ -110,7 +110,7 @@ describe("the quorum state machine with scripted servers", () => {
     expect(script.open(0, "release")).toHaveLength(1);
   });
 
-  test("after a split vote, a lease client retries at one server first", () => {
+  test("after a split vote, a lease client asks the other servers only once one server grants", () => {
     const script = new ScriptedQuorum();
     const held = (owner: string) => {
       const vote = { session: makeSessionId(owner, 1), claim: 1, token: 9, value: new Uint8Array() };
@@ -128,7 +128,7 @@ describe("the quorum state machine with scripted servers", () => {
     expect(asked()).toEqual([0, 1, 2].filter((server) => server !== first));
   });
 
-  test("a failed lease attempt does not also time out while querying the holder", () => {
+  test("a failed lease attempt queries the holder only once, even if its timeout passes meanwhile", () => {
     const script = new ScriptedQuorum();
     const vote = { session: makeSessionId("n2", 1), claim: 1, token: 9, value: new Uint8Array() };
     script.acquire("x");
@@ -147,7 +147,7 @@ describe("the quorum state machine with scripted servers", () => {
     expect([0, 1, 2].reduce((sum, server) => sum + script.open(server, "acquire").length, 0)).toBe(1);
   });
 
-  test("a long uptime does not make a wiped lease server count as brand new", () => {
+  test("a wiped lease server with a long uptime is not mistaken for one that was never used", () => {
     const script = new ScriptedQuorum();
     script.advance(3_400);
     for (const server of [0, 1, 2]) {
@@ -159,7 +159,7 @@ describe("the quorum state machine with scripted servers", () => {
     expect([0, 1, 2].flatMap((server) => script.open(server, "recover"))).toEqual([]);
   });
 
-  test("each connection to a lease server has a higher number than the previous one", () => {
+  test("a client sends a higher connection number each time it reconnects to a lease server", () => {
     const script = new ScriptedQuorum();
     for (const connection of [2, 3, 4]) {
       script.step({ kind: "disconnected", server: 1 });

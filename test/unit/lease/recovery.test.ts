@@ -78,7 +78,7 @@ describe("recovery from server data loss", () => {
     expect(world.take(c, "x").token).toBeGreaterThan(grant.token);
   });
 
-  test("a restarted server grants a held lease again despite having seen higher fencing tokens", () => {
+  test("a holder restores its lease on a wiped server even if higher fencing tokens exist", () => {
     const world = new LeaseScenario();
     const [a, b] = [world.node(0), world.node(1)];
     const grant = world.take(a, "x");
@@ -109,7 +109,7 @@ describe("recovery from server data loss", () => {
     ["all restart within one TTL", [0, 1, 2], "kept"],
     ["two of three lose their data", [0, 1], "lost"],
   ] as const)(
-    "lease servers refuse to grant names rather than reuse fencing tokens when %s",
+    "lease servers grant nothing if they may have forgotten fencing tokens: %s",
     (_what, servers, data) => {
       const world = new LeaseScenario();
       const [a, b] = [world.node(0), world.node(1)];
@@ -156,7 +156,7 @@ describe("recovery from server data loss", () => {
     expect(world.granted(asked).token).toBeGreaterThan(grant.token);
   });
 
-  test("a restarted lease server learns its minimum fencing token only after the recovery delay", () => {
+  test("a wiped lease server is told the highest fencing token only after its recovery delay", () => {
     // Asking earlier could miss a token:
     // 1. Node a confirms a token at server 0.
     // 2. Server 0 restarts empty.

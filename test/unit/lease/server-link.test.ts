@@ -153,7 +153,7 @@ describe("sending lease releases to a server", () => {
     expect(gone).toBe(MAX_PENDING_RELEASES + 2);
   });
 
-  test("too many unanswered releases block new requests if the lease session must stay open", () => {
+  test("a backlog of unanswered releases pauses new requests on a lease session still in use", () => {
     const fixture = setUp({ isNeeded: true });
     const { link, pass, sent } = fixture;
     const { session } = link;
@@ -178,7 +178,7 @@ describe("sending lease releases to a server", () => {
   });
 });
 
-test("a failed lease attempt's release is not resent after a successful retry", () => {
+test("a client stops resending a failed attempt's release once it has acquired that lease", () => {
   const { link, sent } = setUp();
   link.queueRelease({ name: "x", claim: 1, leave: false });
   link.endStep();

@@ -42,7 +42,7 @@ test.each([
   },
 );
 
-test("a refused lease request does not postpone the next renewal", () => {
+test("a lookup refused by a lease server does not postpone the next session renewal", () => {
   const script = new ScriptedQuorum(1);
   script.advance(TTL_MS / 3 - 100);
   script.step({ kind: "lookup", command: 1, name: "x", timeoutMs: TTL_MS });

@@ -45,7 +45,7 @@ test("a client that initializes a new lease server twice ends up with only one s
 });
 
 test.each(["late", "lost with its connection"])(
-  "a request to open a lease session leaves only one session if its reply is %s",
+  "a client does not open a duplicate lease session when the server's reply is %s",
   (fate) => {
     const { execute, roundTrips, script, sessions } = setUp();
     roundTrips(2);

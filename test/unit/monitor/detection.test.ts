@@ -387,7 +387,7 @@ describe("bus outages", () => {
     );
   });
 
-  test("nodes that vanish together from another NATS server get a grace period", () => {
+  test("when all nodes on another NATS server vanish, they are declared down only after 10 s", () => {
     const cluster = new Cluster();
     for (const index of [1, 2, 3]) cluster.start(`here${index}`, { server: "s1" });
     const there = [1, 2, 3].map((index) => cluster.start(`there${index}`, { server: "s2" }));

@@ -52,7 +52,7 @@ describe("a node that restarts", () => {
     expect(seen.map(({ effect }) => effect.kind)).toEqual(["down", "up"]);
   });
 
-  test("a restarted node replaces its old instance early only after a duplicate-name check", () => {
+  test("a node that skipped the duplicate-name check does not evict a frozen node with its name", () => {
     const { cluster, other, old } = startTwoNodes();
     cluster.freeze(old);
     cluster.run(5_000);

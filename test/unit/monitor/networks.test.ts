@@ -64,7 +64,7 @@ describe("discovery", () => {
     expect(cluster.disagreements()).toEqual([]);
   });
 
-  test("a starting node that found no peer waits for one that appears during discovery", () => {
+  test("a node that starts alone still finds a peer that appears before discovery ends", () => {
     const cluster = new Cluster();
     cluster.extraDelayMs = (from, to) => (from === to ? 0 : 400);
     const first = cluster.start("first");
@@ -193,24 +193,21 @@ describe("links between bus servers", () => {
   test.each([
     ["the current", true],
     ["an older", false],
-  ])(
-    "a killed node is detected quickly after a NATS server restart, if nodes run %s version",
-    (_label, isNew) => {
-      const { cluster, nodes, node } = onServers({ s1: 2 });
-      const first = node("s1");
-      if (!isNew)
-        cluster.rewrites = (message) =>
-          message.kind === "pulse" ? { ...message, server: undefined } : message;
-      for (const each of nodes) cluster.disconnect(each);
-      for (const each of nodes) {
-        cluster.run(300);
-        cluster.reconnect(each, "restarted");
-      }
-      cluster.run(1_500);
-      cluster.kill(first);
-      expect(timesToDown(cluster, first, 900)).toHaveLength(1);
-    },
-  );
+  ])("a killed node is detected quickly after a NATS restart (nodes run %s version)", (_label, isNew) => {
+    const { cluster, nodes, node } = onServers({ s1: 2 });
+    const first = node("s1");
+    if (!isNew)
+      cluster.rewrites = (message) =>
+        message.kind === "pulse" ? { ...message, server: undefined } : message;
+    for (const each of nodes) cluster.disconnect(each);
+    for (const each of nodes) {
+      cluster.run(300);
+      cluster.reconnect(each, "restarted");
+    }
+    cluster.run(1_500);
+    cluster.kill(first);
+    expect(timesToDown(cluster, first, 900)).toHaveLength(1);
+  });
 
   test("a link between bus servers that breaks in only one direction marks no node down", () => {
     const { cluster } = onServers({ a: 3, b: 3 }, 75);
@@ -290,7 +287,7 @@ describe("links between bus servers", () => {
     expect(cluster.of("down")).toEqual([]);
   });
 
-  test("a node tests a remote NATS server through a second peer if the first hangs", () => {
+  test("a killed node on another NATS server is detected quickly even if two peers there hang", () => {
     const { cluster, node } = onServers({ a: 1, b: 4 });
     for (const index of [1, 2]) cluster.freeze(node("b", index));
     cluster.kill(node("b", 0));
@@ -360,14 +357,17 @@ describe("hung nodes in a cluster with infrequent heartbeats", () => {
     return { cluster, nodes };
   }
 
-  test.each([1, 5])("all nodes detect %i hung peers in time, even if those probe each other", (count) => {
-    const { cluster, nodes } = large();
-    for (const node of nodes.slice(3, 3 + count)) cluster.freeze(node);
-    cluster.run(1_500);
-    expect(cluster.of("down")).toEqual([]);
-    cluster.run(350);
-    expect(cluster.of("down")).toHaveLength(count * (20 - count));
-  });
+  test.each([1, 5])(
+    "in a large cluster, every healthy node detects all hung peers in time (%i hung)",
+    (count) => {
+      const { cluster, nodes } = large();
+      for (const node of nodes.slice(3, 3 + count)) cluster.freeze(node);
+      cluster.run(1_500);
+      expect(cluster.of("down")).toEqual([]);
+      cluster.run(350);
+      expect(cluster.of("down")).toHaveLength(count * (20 - count));
+    },
+  );
 
   test("a stall shorter than the heartbeat timeout marks no node down", () => {
     const { cluster, nodes } = large();
@@ -378,7 +378,7 @@ describe("hung nodes in a cluster with infrequent heartbeats", () => {
     expect(cluster.of("down")).toEqual([]);
   });
 
-  test("a failure report caused by one broken link does not make other nodes suspect the peer", () => {
+  test("when one node cannot hear a peer, the other nodes do not suspect that peer", () => {
     const { cluster, nodes } = large();
     cluster.reportsCuts = false;
     cluster.reaches = (from, to) => from !== nodes[4] || to !== nodes[3];
@@ -395,7 +395,7 @@ describe("hung nodes in a cluster with infrequent heartbeats", () => {
     expect(new Set(asks.map(({ on }) => on))).toEqual(new Set([nodes[2]?.id]));
   });
 
-  test("a node that receives nothing from any peer sends no failure reports", () => {
+  test("a node that hears from no peer does not report its peers as failed", () => {
     const { cluster, nodes } = large();
     cluster.reportsCuts = false;
     cluster.reaches = (_, to) => to !== nodes[3];

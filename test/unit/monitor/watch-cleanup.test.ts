@@ -29,7 +29,7 @@ test("cancelled process and node monitors never fire and leave no state", () => 
   expect(here.fired).toEqual([]);
 });
 
-test("a node drops a peer's monitors after a timeout if the peer's last messages were lost", () => {
+test("a node frees the monitors set by a peer after a timeout if their cancellation is lost", () => {
   const { network, here, there } = setUp();
   const monitor = network.watch(here, network.spawn(there));
   network.deliver();
@@ -79,7 +79,7 @@ test("missing too many exit notifications triggers a full resync of process moni
   expect([MAX_EXITS_IN_FLIGHT, MAX_EXITS_IN_FLIGHT + 1].map(checkMissing)).toEqual(["behind", "different"]);
 });
 
-test("the local liveness check returns false for remote and exited processes", () => {
+test("a node's isAlive check is true only for its own running processes", () => {
   const { network, here, there } = setUp();
   const pid = network.spawn(here);
   expect([pid, makePid(there.id, 1), pid].map((each) => here.local.isAlive(each))).toEqual([

@@ -51,14 +51,17 @@ async function onStallingServer() {
 test.each([
   [9_900, 0],
   [12_500, 1],
-])("only a long stall of the bus server marks peers down (%i ms: %i down)", async (stallMs, expected) => {
-  const { downs, shells } = await onStallingServer();
-  const resumes = ["a", "b"].map((name) => shells.network.stall(name));
-  await shells.run(stallMs);
-  for (const resume of resumes) resume();
-  await shells.run(5_000);
-  expect(downs()).toBe(expected);
-});
+])(
+  "only a long bus server stall marks peers down (stall: %i ms, peers down: %i)",
+  async (stallMs, expected) => {
+    const { downs, shells } = await onStallingServer();
+    const resumes = ["a", "b"].map((name) => shells.network.stall(name));
+    await shells.run(stallMs);
+    for (const resume of resumes) resume();
+    await shells.run(5_000);
+    expect(downs()).toBe(expected);
+  },
+);
 
 test("a peer that hangs while the bus server still replies is down after the heartbeat timeout", async () => {
   const { downs, shells } = await onStallingServer();

@@ -78,7 +78,7 @@ test("metrics report the bytes of queued calls and the limit behind each refused
   });
 });
 
-test("metrics do not report a slow call when a watcher is only waiting for a change", async () => {
+test("the time a watcher waits for a change is not counted as call latency", async () => {
   const { shells, cart, Cart, client, stats } = await start("watch");
   client.watch(Cart, "ann", "items");
   await shells.run(3_000);

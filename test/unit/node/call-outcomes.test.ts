@@ -42,41 +42,46 @@ describe.each<[string, Call]>([
       [by, "local"],
       [by, "remote"],
     ]),
-  )("a call by %s to a %s process reports no side effects only if unstarted", async (by, place) => {
-    const { a, b, shells } = await start();
-    const callee = place === "local" ? a : b;
-    const begun: unknown[] = [];
-    const handler = (message: unknown) => {
-      begun.push(message);
-      if (message === "throws") throw markNotStarted(new NoSuchNameError("nested"));
-      return never();
-    };
-    const process = callee.spawn(handler, { mailbox: 2 });
-    await shells.until(callee.names.register("x", process));
-    await shells.until(callee.strictNames.register("x", process));
-    await shells.run(100);
-    const to = by === "pid" ? process.pid : by === "name" ? { name: "x" } : { strictName: "x" };
-    const failures: Promise<string>[] = [];
-    for (const message of ["throws", "runs", "times out", "waits", "overflows"]) {
-      failures.push(failureOf(call(a, to, message, { timeoutMs: message === "times out" ? 1_000 : 60_000 })));
-      await shells.run(50);
-    }
-    await shells.run(1_000);
-    process.exit();
-    await shells.run(100);
-    failures.push(failureOf(call(a, to, "after the exit")));
-    expect(await shells.until(Promise.all(failures))).toEqual([
-      "CALL_FAILED unknown",
-      "NO_SUCH_PROCESS unknown",
-      "TIMEOUT unknown",
-      by === "strict name" ? "NO_SUCH_NAME none" : "NO_SUCH_PROCESS none",
-      "LIMIT_EXCEEDED none",
-      by === "pid" ? "NO_SUCH_PROCESS none" : "NO_SUCH_NAME none",
-    ]);
-    expect(begun).toEqual(["throws", "runs"]);
-  });
+  )(
+    "a failed call reports no side effects only if its handler never ran (by %s, %s process)",
+    async (by, place) => {
+      const { a, b, shells } = await start();
+      const callee = place === "local" ? a : b;
+      const begun: unknown[] = [];
+      const handler = (message: unknown) => {
+        begun.push(message);
+        if (message === "throws") throw markNotStarted(new NoSuchNameError("nested"));
+        return never();
+      };
+      const process = callee.spawn(handler, { mailbox: 2 });
+      await shells.until(callee.names.register("x", process));
+      await shells.until(callee.strictNames.register("x", process));
+      await shells.run(100);
+      const to = by === "pid" ? process.pid : by === "name" ? { name: "x" } : { strictName: "x" };
+      const failures: Promise<string>[] = [];
+      for (const message of ["throws", "runs", "times out", "waits", "overflows"]) {
+        failures.push(
+          failureOf(call(a, to, message, { timeoutMs: message === "times out" ? 1_000 : 60_000 })),
+        );
+        await shells.run(50);
+      }
+      await shells.run(1_000);
+      process.exit();
+      await shells.run(100);
+      failures.push(failureOf(call(a, to, "after the exit")));
+      expect(await shells.until(Promise.all(failures))).toEqual([
+        "CALL_FAILED unknown",
+        "NO_SUCH_PROCESS unknown",
+        "TIMEOUT unknown",
+        by === "strict name" ? "NO_SUCH_NAME none" : "NO_SUCH_PROCESS none",
+        "LIMIT_EXCEEDED none",
+        by === "pid" ? "NO_SUCH_PROCESS none" : "NO_SUCH_NAME none",
+      ]);
+      expect(begun).toEqual(["throws", "runs"]);
+    },
+  );
 
-  test("a call's error tells whether it may have run, for bad input and node shutdown", async () => {
+  test("a call that fails on bad input or node shutdown reports whether it may have run", async () => {
     const { a, b, shells } = await start();
     const { pid } = b.spawn(never);
     const failures = [
@@ -110,7 +115,7 @@ describe.each<[string, Call]>([
     expect(await failureOf(call(a, pid, 1))).toBe("NODE_DOWN none");
   });
 
-  test("aborting a running call leaves its outcome unknown, whatever the abort reason claims", async () => {
+  test("an aborted running call has an unknown outcome, even if aborted with another call's error", async () => {
     const { a, b, shells } = await start();
     const controller = new AbortController();
     const running = failureOf(call(a, b.spawn(never).pid, 1, { signal: controller.signal }));
@@ -127,7 +132,7 @@ describe("the outcome of a failed call()", () => {
     expect(await shells.until(a.call(process, 1))).toBe("CALL_CIRCLE none");
   });
 
-  test("a call may have run if an older node reports that the target process ended", async () => {
+  test("a call has an unknown outcome if an older-version node replies that the process is gone", async () => {
     const { a } = await start();
     expect(callError(a.spawn().pid, { cause: "noSuchProcess", isNotBegun: false }).outcome).toBeUndefined();
   });

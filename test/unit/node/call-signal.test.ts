@@ -37,7 +37,7 @@ describe.each(["local", "remote"])("the handler's abort signal in a %s call", (p
     ["the called process exits", ({ process }) => process.exit()],
     ["the caller's node stops", ({ caller }) => void caller.stop()],
     ["the callee's node stops", ({ callee }) => void callee.stop()],
-  ])("a call handler's abort signal fires when %s", async (_label, end) => {
+  ])("a call handler's abort signal fires when the call ends early: %s", async (_label, end) => {
     const call = await startCall(place);
     const { callSignal } = call.context;
     expect(callSignal.aborted).toBe(false);
@@ -79,13 +79,16 @@ describe.each(["local", "remote"])("the handler's abort signal in a %s call", (p
   test.each<[string, (signal: AbortSignal) => Promise<unknown>]>([
     ["the abort reason", (signal) => once(signal, "abort").then(() => signal.throwIfAborted())],
     ["a Node.js AbortError", (signal) => once(new EventTarget(), "never", { signal })],
-  ])("a process survives when the handler of a timed-out call throws %s", async (_label, work) => {
-    const { callee, caller, shells } = await startCall(place);
-    const process = callee.spawn((_, { callSignal }) => work(callSignal), { onError: "exit" });
-    await expect(shells.until(caller.call(process, 1, { timeoutMs: 100 }))).rejects.toThrow("100 ms");
-    await shells.run(50);
-    expect(process.signal.aborted).toBe(false);
-  });
+  ])(
+    "a process survives when its handler throws because the call timed out (throws %s)",
+    async (_label, work) => {
+      const { callee, caller, shells } = await startCall(place);
+      const process = callee.spawn((_, { callSignal }) => work(callSignal), { onError: "exit" });
+      await expect(shells.until(caller.call(process, 1, { timeoutMs: 100 }))).rejects.toThrow("100 ms");
+      await shells.run(50);
+      expect(process.signal.aborted).toBe(false);
+    },
+  );
 });
 
 describe("the abort signal of a call handler", () => {
@@ -182,19 +185,22 @@ describe("overload errors suggest the concurrency option", () => {
       false,
       (node) => node.singleton("x", () => ({ handle: never })),
     ],
-  ])("the error for a full mailbox %s", async (_label, hasHint, prepare) => {
-    const shells = new Shells("hint");
-    const [caller, callee] = [await shells.start("a"), await shells.start("b", { limits: { mailbox: 4 } })];
-    prepare(callee);
-    await shells.run(500);
-    const call = () => caller.call({ name: "x" }, 1).then(String, (error: Error) => error.message);
-    const first = call();
-    await shells.run(50);
-    const messages = await shells.until(Promise.all([first, ...Array.from({ length: 10 }, call)]));
-    const warnings = shells.log.map(({ message }) => message);
-    for (const texts of [messages, warnings])
-      expect(texts.findLast((text) => text.includes("is full"))?.includes("`concurrency`")).toBe(hasHint);
-  });
+  ])(
+    "the error for a full mailbox hints at a fix only where it would help: %s",
+    async (_label, hasHint, prepare) => {
+      const shells = new Shells("hint");
+      const [caller, callee] = [await shells.start("a"), await shells.start("b", { limits: { mailbox: 4 } })];
+      prepare(callee);
+      await shells.run(500);
+      const call = () => caller.call({ name: "x" }, 1).then(String, (error: Error) => error.message);
+      const first = call();
+      await shells.run(50);
+      const messages = await shells.until(Promise.all([first, ...Array.from({ length: 10 }, call)]));
+      const warnings = shells.log.map(({ message }) => message);
+      for (const texts of [messages, warnings])
+        expect(texts.findLast((text) => text.includes("is full"))?.includes("`concurrency`")).toBe(hasHint);
+    },
+  );
 
   test("the error from an overloaded async handler suggests the concurrency option", async () => {
     const shells = new Shells("late hint");

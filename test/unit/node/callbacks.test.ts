@@ -212,36 +212,39 @@ function storage(): AsyncLocalStorage<string> {
 }
 
 describe.each(Object.entries(CALLBACKS))("user callback: %s", (name, callback) => {
-  test.each(Object.keys(BEHAVIOURS))("a node keeps working when a user callback %s", async (behaviour) => {
-    if (name === "upgrade" && behaviour === "hangs") allowLeftovers("objectBytes");
-    const unhandled = collectRejections();
-    const request = storage();
-    const contexts: unknown[] = [];
-    const probe = ((proper, argument) => {
-      contexts.push(request.getStore());
-      return BEHAVIOURS[behaviour]?.(proper, argument);
-    }) as Probe;
-    // The whole test, including the start of the nodes, runs inside an AsyncLocalStorage context.
-    await request.run("ann", async () => {
-      const fixture = await setUp(name);
-      const { a, b, shells } = fixture;
-      const result = await callback.run(fixture, probe);
-      await shells.run(1_500);
+  test.each(Object.keys(BEHAVIOURS))(
+    "a node keeps working when a user callback misbehaves: it %s",
+    async (behaviour) => {
+      if (name === "upgrade" && behaviour === "hangs") allowLeftovers("objectBytes");
+      const unhandled = collectRejections();
+      const request = storage();
+      const contexts: unknown[] = [];
+      const probe = ((proper, argument) => {
+        contexts.push(request.getStore());
+        return BEHAVIOURS[behaviour]?.(proper, argument);
+      }) as Probe;
+      // The whole test, including the start of the nodes, runs inside an AsyncLocalStorage context.
+      await request.run("ann", async () => {
+        const fixture = await setUp(name);
+        const { a, b, shells } = fixture;
+        const result = await callback.run(fixture, probe);
+        await shells.run(1_500);
 
-      expect(new Set(contexts)).toEqual(new Set([undefined]));
-      expect(unhandled).toEqual([]);
-      expect(a.stats().bugs + b.stats().bugs).toBe(0);
-      const reported = inspect([result, shells.log], { depth: 5 });
-      if (behaviour === "throws" || behaviour === "rejects") expect(reported).toContain("boom");
-      if (behaviour === "changes its argument") expect(reported).not.toMatch(/Error|changed/);
-      const slow = shells.log.filter(({ details }) => "ageMs" in details).map(({ details }) => details);
-      expect(slow).toMatchObject(
-        behaviour === "hangs" ? [{ ...callback.logged, ageMs: expect.any(Number) }] : [],
-      );
-      const echo = a.spawn((message) => message);
-      expect(await shells.until(b.call(echo, "alive"))).toBe("alive");
-    });
-  });
+        expect(new Set(contexts)).toEqual(new Set([undefined]));
+        expect(unhandled).toEqual([]);
+        expect(a.stats().bugs + b.stats().bugs).toBe(0);
+        const reported = inspect([result, shells.log], { depth: 5 });
+        if (behaviour === "throws" || behaviour === "rejects") expect(reported).toContain("boom");
+        if (behaviour === "changes its argument") expect(reported).not.toMatch(/Error|changed/);
+        const slow = shells.log.filter(({ details }) => "ageMs" in details).map(({ details }) => details);
+        expect(slow).toMatchObject(
+          behaviour === "hangs" ? [{ ...callback.logged, ageMs: expect.any(Number) }] : [],
+        );
+        const echo = a.spawn((message) => message);
+        expect(await shells.until(b.call(echo, "alive"))).toBe("alive");
+      });
+    },
+  );
 });
 
 describe("async context", () => {
@@ -352,7 +355,7 @@ describe.each(["a", "b"] as const)(
       await expect(fixture.shells.until(read)).rejects.toThrow('box.look (key "k") is still running');
     });
 
-    test("a timeout error names the onStart hook or singleton start function that blocked the call", async () => {
+    test("a timeout error says that the called object or singleton is still starting", async () => {
       const fixture = await setUp("behind a start");
       const { type } = host(fixture, { onStart: never });
       fixture.a.singleton("job", never);

@@ -98,13 +98,16 @@ test("a startNode error includes the caller's stack frame", async () => {
 test.each([
   [1_000, 500],
   [4_000, 0],
-])("at %i calls a second, %i of 500 capture their caller's stack", (perSecond, expected) => {
-  let nowMs = 0;
-  const failures = new Failures({ ...realClock, monotonicMs: () => nowMs }, undefined as never);
-  const sites = Array.from({ length: 1_000 }, (_, index) => {
-    // The calls come in groups of ten, with a pause between the groups.
-    if (index % 10 === 0) nowMs += 10_000 / perSecond;
-    return failures.capture();
-  });
-  expect(sites.slice(500).filter((site) => site !== undefined)).toHaveLength(expected);
-});
+])(
+  "calls capture stack traces only at low call rates (%i calls/s: %i of 500 captured)",
+  (perSecond, expected) => {
+    let nowMs = 0;
+    const failures = new Failures({ ...realClock, monotonicMs: () => nowMs }, undefined as never);
+    const sites = Array.from({ length: 1_000 }, (_, index) => {
+      // The calls come in groups of ten, with a pause between the groups.
+      if (index % 10 === 0) nowMs += 10_000 / perSecond;
+      return failures.capture();
+    });
+    expect(sites.slice(500).filter((site) => site !== undefined)).toHaveLength(expected);
+  },
+);

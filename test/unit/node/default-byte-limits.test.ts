@@ -80,7 +80,7 @@ describe("estimating memory pressure", () => {
     expect(gauge.pressure).toBeLessThan(0.6);
   });
 
-  test("a node's memory usage estimate treats a drop in usage as a garbage collection", () => {
+  test("a node takes a drop in memory usage to mean that garbage was just collected", () => {
     const { gauge, memory } = setUp();
     memory.use(0.8);
     expect(gauge.pressure).toBeLessThan(1);
@@ -197,7 +197,7 @@ describe.each([
       expect(await refusalsOf(2)).toEqual([]);
     });
 
-    test("a queue keeps a minimum share of the heap even when memory is low", async () => {
+    test("a queue still accepts a small amount of data when memory is low", async () => {
       const { memory, refusalsOf } = await setUp();
       memory.collect(0.9);
       expect(await refusalsOf(8)).toEqual([]);
@@ -221,7 +221,7 @@ test("a slow process's full mailbox does not block messages to a fast process", 
   expect(await shells.until(node.call(quick, TEXT))).toBe("answer");
 });
 
-test("a very large mailbox leaves less memory for group memberships", async () => {
+test("when memory is low, a very large mailbox causes group joins to be refused", async () => {
   const { memory, node } = await start("inboundBytes", {}, "tableBytes");
   const join = () => node.groups.join("g", node.spawn(), { meta: TEXT });
   const stuck = node.spawn(() => NEVER);

@@ -21,7 +21,7 @@ test("a bus client that never replies does not make a node's start time out", as
   expect(second.nodes()).toHaveLength(1);
 });
 
-test("a starting node waits only one timeout for an unreachable node with the same name", async () => {
+test("a node starts after a single timeout if an unreachable node has the same name", async () => {
   const shells = new Shells("half-open");
   await shells.start("web");
   shells.network.partition([["web"]], { blackHole: true });
@@ -50,7 +50,7 @@ test("a starting node waits for the registered names of a peer suspected of fail
 test.each([
   ["until that peer is declared down", 60_000, 8],
   ["for at most half of the startup timeout", 7_000, 4],
-])("a starting node waits for a hung peer %s", async (_, startMs, seconds) => {
+])("a starting node waits a limited time for a hung peer: %s", async (_, startMs, seconds) => {
   const shells = await withSilentHolder();
   const beganMs = shells.clock.now().monotonicMs;
   await shells.start("late", { limits: { startMs } });
@@ -68,7 +68,7 @@ async function withDistantServer(seed: string) {
 }
 
 test.each(["stops", "is killed"])(
-  "a starting node does not wait for a timeout when a peer %s meanwhile",
+  "a node's start is not delayed by a peer that leaves during it (the peer %s)",
   async (how) => {
     for (let afterMs = 100; afterMs <= 600; afterMs += 50) {
       const { begin, shells } = await withDistantServer(`${how} ${afterMs}`);

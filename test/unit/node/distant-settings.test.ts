@@ -57,7 +57,7 @@ describe("settings for round trips of 2 s", () => {
   );
 
   test.each(around(5 * ROUND_TRIP_MS, ROUND_TRIP_MS))(
-    "calls to objects moving between distant nodes need a long enough timeout ($ms ms)",
+    "calls survive an object's move to a distant node only with a long enough timeout ($ms ms)",
     async ({ isEnough, ms }) => {
       const { shells, startBoth } = twoRegions({ limits: { callMs: ms } });
       const { east, west } = await startBoth();
@@ -84,7 +84,7 @@ describe("settings for round trips of 2 s", () => {
   );
 
   test.each(around(15 * ROUND_TRIP_MS, 5 * ROUND_TRIP_MS))(
-    "handing over a distant, hung singleton needs a long enough drain timeout ($ms ms)",
+    "a hung singleton's state reaches a distant node only if the drain timeout allows ($ms ms)",
     async ({ isEnough, ms }) => {
       const { shells, startBoth } = twoRegions({ limits: { drainMs: ms } });
       const { east, west } = await startBoth();

@@ -23,7 +23,7 @@ async function runMicrotasks() {
   for (let depth = 0; depth < 20; depth += 1) await Promise.resolve();
 }
 
-test("a single call and its reply are sent without waiting for the end of the turn", async () => {
+test("a single call and its reply are sent before the event-loop iteration ends", async () => {
   const { a, b, echo, release, shells } = await start();
   const sentByA = a.stats().frames.sent;
   const answer = a.call(echo.pid, 1);
@@ -37,7 +37,7 @@ test("a single call and its reply are sent without waiting for the end of the tu
   expect(await shells.until(answer)).toBe(1);
 });
 
-test("calls that follow the first one in a turn share one frame", async () => {
+test("all calls after the first in one event-loop iteration are batched into one frame", async () => {
   const { a, echo, release, shells } = await start();
   const sent = a.stats().frames.sent;
   const answers = [];

@@ -158,7 +158,7 @@ describe("a receiver that does not read", () => {
     expect(got).toHaveLength(1);
   });
 
-  test("flushing messages stops waiting for a receiver that is suspected of failure", async () => {
+  test("a flush does not keep waiting for a receiver that is suspected of failure", async () => {
     const { a, msOf, onB, publishFor, shells } = await setUp();
     shells.network.pause("b");
     await publishFor(200);
@@ -196,7 +196,7 @@ describe("a receiver that does not read", () => {
 });
 
 describe("a lost connection", () => {
-  test("after a reconnect, unconfirmed messages are resent before queued ones, even in smaller frames", async () => {
+  test("messages stay in order after reconnecting to a bus with a smaller payload limit", async () => {
     const { a, next, onB, onC, shells } = await setUp();
     for (const _ of upTo(2_000)) a.groups.publish("g", next(KB));
     shells.network.disconnect("a");

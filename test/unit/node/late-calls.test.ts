@@ -70,7 +70,7 @@ async function setUp(seed: string) {
 describe("a call whose caller has stopped waiting", () => {
   for (const [how, giveUp] of Object.entries(giveUps)) {
     for (const [why, hinder] of Object.entries(obstacles)) {
-      test(`a call abandoned ${DESCRIPTIONS[how]} never runs after being delayed because ${DESCRIPTIONS[why]}`, async () => {
+      test(`a delayed call never runs once abandoned (${DESCRIPTIONS[how]}; ${DESCRIPTIONS[why]})`, async () => {
         const { a, b, begun, callee, shells } = await setUp(`${how} ${why}`);
         const goOn = hinder(shells);
         for (const attempt of ["one", "two", "three"])
@@ -161,7 +161,7 @@ describe("a call whose caller has stopped waiting", () => {
 
 describe("a delayed call whose caller is still waiting", () => {
   for (const [why, hinder] of Object.entries(obstacles)) {
-    test(`calls that are briefly delayed because ${DESCRIPTIONS[why]} still run, in order`, async () => {
+    test(`briefly delayed calls still run, in order (cause: ${DESCRIPTIONS[why]})`, async () => {
       const { a, begun, callee, shells } = await setUp(why);
       const goOn = hinder(shells);
       a.send(callee, 1);

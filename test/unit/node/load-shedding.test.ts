@@ -95,7 +95,7 @@ describe.each([3, 10])("a call target loaded to %i times its capacity", (load) =
     ["a node with many objects that use the CPU", objects(400), 20, 50, true],
     ["an object with reads that use the CPU", objects(1, "read"), 20, 50, true],
   ])(
-    "under overload, %s keeps replying and refuses excess calls early",
+    "an overloaded target keeps replying and refuses excess calls early: %s",
     async (name, callee, costMs, perSecond, usesCpu) => {
       const { begun, ended, send, server, shells } = await setUp(callee, () => costMs, usesCpu);
       for (let tick = 0; tick < 150; tick += 1) {
@@ -149,30 +149,33 @@ describe.each([
   test.each([
     ["early", 8, 20],
     ["late, as long as that is rare", 4, 300],
-  ])("load shedding refuses no calls when callers cancel them %s", async (_when, count, afterMs) => {
-    const { ended, send, shells } = await setUp(callee, () => 20);
-    const { signal } = new AbortController();
-    const caller = async () => {
-      for (let round = 0; round < 10; round += 1) await send(1, 500, signal);
-    };
-    const callers = Promise.all(Array.from({ length: 17 }, caller));
-    for (let aborted = 0; aborted < count; aborted += 1) {
-      const controller = new AbortController();
-      void send(1, 500, controller.signal);
-      await shells.run(afterMs);
-      controller.abort();
-      await shells.run(200);
-    }
-    await shells.until(callers);
-    expect(ended.filter(({ error }) => isRefusal(error))).toEqual([]);
-  });
+  ])(
+    "occasional cancelled calls do not trigger load shedding (cancelled %s)",
+    async (_when, count, afterMs) => {
+      const { ended, send, shells } = await setUp(callee, () => 20);
+      const { signal } = new AbortController();
+      const caller = async () => {
+        for (let round = 0; round < 10; round += 1) await send(1, 500, signal);
+      };
+      const callers = Promise.all(Array.from({ length: 17 }, caller));
+      for (let aborted = 0; aborted < count; aborted += 1) {
+        const controller = new AbortController();
+        void send(1, 500, controller.signal);
+        await shells.run(afterMs);
+        controller.abort();
+        await shells.run(200);
+      }
+      await shells.until(callers);
+      expect(ended.filter(({ error }) => isRefusal(error))).toEqual([]);
+    },
+  );
 
   test.each([
     ["no abort signal", () => undefined, false],
     ["an abort signal that never fires", () => shutdown, false],
     ["their own abort signal, sent from another node,", () => new AbortController().signal, true],
   ])(
-    "calls with %s are all answered amid a flood of cancelled calls",
+    "a flood of cancelled calls does not starve other calls (calls with %s)",
     async (_what, signalOf, isElsewhere) => {
       const { ended, send, shells } = await setUp(callee, () => 40);
       const isPatient = (number: number) => number % 25 === 0;
@@ -190,7 +193,7 @@ describe.each([
     },
   );
 
-  test("an overloaded server keeps answering calls whose abort signals never fire", async () => {
+  test("an overloaded server keeps answering calls that carry an unused abort signal", async () => {
     const { ended, send, shells } = await setUp(callee, () => 40);
     const { signal } = new AbortController();
     for (let tick = 0; tick < 150; tick += 1) {
@@ -205,17 +208,20 @@ describe.each([
   test.each([
     ["without", undefined],
     ["with", new AbortController().signal],
-  ])("a queued call %s an abort signal is not refused because other callers cancel", async (_how, signal) => {
-    const { ended, send, shells } = await setUp(callee, () => 40);
-    void send(20, 1_000, signal);
-    for (let tick = 0; tick < 80; tick += 1) {
-      void send(1, 1_000, abortAfter(shells, 550));
-      void send(1, 1_000, signal);
-      await shells.run(40);
-    }
-    await shells.run(1_000);
-    expect(ended.filter(({ error }) => error === undefined)).toHaveLength(100);
-  });
+  ])(
+    "cancellations by other callers do not get a queued call refused (%s an abort signal)",
+    async (_how, signal) => {
+      const { ended, send, shells } = await setUp(callee, () => 40);
+      void send(20, 1_000, signal);
+      for (let tick = 0; tick < 80; tick += 1) {
+        void send(1, 1_000, abortAfter(shells, 550));
+        void send(1, 1_000, signal);
+        await shells.run(40);
+      }
+      await shells.run(1_000);
+      expect(ended.filter(({ error }) => error === undefined)).toHaveLength(100);
+    },
+  );
 
   test("load shedding stops refusing retrying callers once the overload is over", async () => {
     const { ended, send, shells } = await setUp(callee, () => 40);
@@ -268,7 +274,7 @@ describe.each([
     ["many jobs, the last of which time out", Array(25).fill(260), 500],
     ["a few long jobs", Array(5).fill(1_700), 900],
   ])(
-    "load shedding does not refuse quick lookups queued behind %s",
+    "load shedding does not refuse fast calls queued behind slow ones: %s",
     async (_what, jobs: number[], afterMs) => {
       const { ended, send, shells } = await setUp(callee, (number) => jobs[number] ?? 0);
       void send(jobs.length, 5_000);
@@ -300,7 +306,7 @@ describe.each([
     ["one slow call in front of fast ones", (number: number) => (number === 0 ? 4_000 : 1)],
     ["some slow calls in front of fast ones", (number: number) => (number < 20 ? 100 : 1)],
     ["calls that use 90 % of their timeout", () => 9],
-  ])("load shedding refuses no call in a workload of %s", async (_what, costMs) => {
+  ])("load shedding refuses nothing when all calls can finish in time: %s", async (_what, costMs) => {
     const { ended, send, shells } = await setUp(callee, costMs);
     const caller = async () => {
       for (let round = 0; round < 2; round += 1) await send(1, 5_000);

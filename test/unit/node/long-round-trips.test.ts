@@ -31,7 +31,7 @@ const WORKLOADS: Record<string, Workload> = {
 };
 
 test.each(Object.entries(WORKLOADS))(
-  "high network latency causes no extra traffic for %s",
+  "high network latency causes no extra traffic (workload: %s)",
   async (_, workload) => {
     const bytes: number[] = [];
     const sent = (nodes: Nodes) => nodes.reduce((sum, node) => sum + node.stats().frames.bytesSent, 0);

@@ -58,7 +58,7 @@ test.each([
   ["bytes", new Uint8Array(10_000)],
   ["a Map", new Map([[1, KB_10]])],
 ])(
-  "a message with %s counts once against the byte limit, however many subscribers get it",
+  "a broadcast counts once against the byte limit, not once per subscriber (payload: %s)",
   async (_what, message) => {
     const { a, b, shells } = await setUp({ inboundBytes: 100_000 });
     const received: unknown[] = [];
@@ -87,7 +87,7 @@ test("an object refuses calls when its queue exceeds the mailbox byte limit", as
 });
 
 test.each(["a process", "an object without a host"])(
-  "calls to %s are refused when pending requests exceed their byte limit",
+  "a call is refused when pending calls exceed their byte limit (target: %s)",
   async (to) => {
     const { a, b, shells } = await setUp({ pendingBytes: 60_000 });
     const { pid } = a.spawn(never);
@@ -119,7 +119,7 @@ const Notes = defineObject("notes", {
   reads: { count: (state) => state },
 });
 
-test("calls waiting for an object's host count only once against the byte limit", async () => {
+test("a call that waits for a node to host its object counts only once against the byte limit", async () => {
   const { a, b, shells } = await setUp({ pendingBytes: 60_000 });
   const calls = Promise.all(Array.from({ length: 5 }, () => b.object(Notes, "x").add(KB_10)));
   await shells.run(100);
@@ -128,7 +128,7 @@ test("calls waiting for an object's host count only once against the byte limit"
   expect(b.stats().pendingBytes).toBe(0);
 });
 
-test("a hung object store does not starve read-only calls of memory", async () => {
+test("timed-out calls to an object whose save hangs do not use up the inbound byte limit", async () => {
   const { a, b, shells } = await setUp({ inboundBytes: 60_000 });
   const inner = memoryObjects();
   const save: typeof inner.save = (id, ...rest) => (id.key === "stuck" ? never() : inner.save(id, ...rest));
@@ -144,7 +144,7 @@ test("a hung object store does not starve read-only calls of memory", async () =
   expect(await shells.until(b.object(Notes, "other").count())).toBe(1);
 });
 
-test("in-memory objects handed over by a peer do not crowd out persistent objects", async () => {
+test("a persistent object can start even if a peer's handed-over objects exceed the byte limit", async () => {
   const { a, b, shells } = await setUp({ objectBytes: 1_000_000 });
   const Cache = defineObject("cache", {
     state: () => "",
@@ -160,7 +160,7 @@ test("in-memory objects handed over by a peer do not crowd out persistent object
   expect(await shells.until(b.object(Notes, "x").add(""))).toBe(1);
 });
 
-test("objects still move to a new node while the byte limit for pending requests is exhausted", async () => {
+test("objects move to a new node even when pending calls have used up their byte limit", async () => {
   const { a, b, shells } = await setUp({ pendingBytes: 100_000 });
   const [store, over] = [memoryObjects(), new AbortController()];
   const addAll = async (node: typeof a) => {
@@ -190,7 +190,7 @@ test("objects can start while the name and group tables are full", async () => {
   expect(await shells.until(a.object(Notes, "x").add(""))).toBe(1);
 });
 
-test("an object reply that overflows the send queue is not reported as a failed save", async () => {
+test("an object call has an unknown outcome if its reply does not fit in the send queue", async () => {
   const { a, b, shells } = await setUp({ outboundBytes: 20_000 });
   const { pid } = b.spawn();
   const Echo = defineObject("echo", {

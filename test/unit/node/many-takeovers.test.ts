@@ -14,6 +14,6 @@ async function looksForEach(takeovers: number): Promise<number> {
   return looks.mock.calls.length / takeovers;
 }
 
-test("the cost per name takeover does not grow with ten times as many concurrent takeovers", async () => {
+test("taking over a name costs about the same whether 30 or 300 are taken over at once", async () => {
   expect(await looksForEach(300)).toBeLessThan(2 * (await looksForEach(30)));
 });

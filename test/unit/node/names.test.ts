@@ -207,7 +207,7 @@ describe("names", () => {
     await expect(registered).rejects.toThrow(NotLocalError);
   });
 
-  test("after a partition, the oldest registration's resolver decides a name conflict", async () => {
+  test("a name conflict after a partition is decided by the resolver of the oldest registration", async () => {
     const shells = new Shells("clash");
     const [a, b] = await shells.startAll("a", "b");
     shells.network.partition([["a"], ["b"]]);

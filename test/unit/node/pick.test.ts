@@ -94,7 +94,7 @@ test.each<[string, (node: ClusterNode) => unknown]>([
   ["only processes", () => undefined],
   ["the only host of a durable object type", (node) => node.host(Counter)],
   ["a singleton", (node) => node.singleton("job", () => () => undefined)],
-])("a node that runs %s drains quickly under steady load, and no call fails", async (_label, prepare) => {
+])("a node drains quickly under steady load without failing a call (it runs %s)", async (_label, prepare) => {
   const shells = new Shells("drain under load");
   const [caller, leaving, staying] = await shells.startAll("caller", "leaving", "staying");
   const work = () => new Promise<void>((resolve) => shells.clock.after(100, resolve));

@@ -4,13 +4,13 @@ import { ReceivedCalls } from "../../../src/node/received-calls.ts";
 
 const nodeId = (index: number) => `n${index}` as NodeId;
 
-test("an out-of-order call does not lower the highest call id seen from a node", () => {
+test("a node remembers a sender's highest call id even if calls arrive out of order", () => {
   const received = new ReceivedCalls();
   for (const id of [7, 9, 8]) received.record(nodeId(0), id);
   expect([received.lastIdOf(nodeId(0)), received.lastIdOf(nodeId(1))]).toEqual([9, 0]);
 });
 
-test("evicting a sender's record does not lower the highest call id seen from it", () => {
+test("a node does not underestimate a sender's highest call id after evicting that sender", () => {
   const received = new ReceivedCalls();
   received.record(nodeId(0), 100);
   for (let index = 1; index <= 5_000; index += 1) received.record(nodeId(index), 1);

@@ -9,7 +9,7 @@ import { ProcessClock } from "../../../src/testing/process-clock.ts";
 import { Shells } from "../../support/shells.ts";
 
 describe("stopping a node", () => {
-  test("a stalled caller learns which of its calls never reached a node that has stopped", async () => {
+  test("a stalled caller learns which of its calls arrived before the target node stopped", async () => {
     const shells = new Shells("stalled caller");
     const clock = new ProcessClock(shells.clock, () => 0);
     const caller = await shells.start("caller", {}, clock);

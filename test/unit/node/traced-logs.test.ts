@@ -111,7 +111,7 @@ test.each<[label: string, line: string, span: string, Act]>([
     (...args) => cartOf(...args, "save").add(),
   ],
 ])(
-  "the log line about %s is written inside the trace span that caused it",
+  "a log line is written inside the trace span of the work that caused it: %s",
   async (_label, line, span, act) => {
     const spans = new RecordedSpans();
     const transaction = new AsyncLocalStorage<string>();

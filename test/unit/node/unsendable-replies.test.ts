@@ -103,7 +103,7 @@ describe("reconnecting to a bus with a smaller payload limit", () => {
     ["its reply", () => "x".repeat(50_000), /^The answer .* 50003 bytes/],
     ["the handler's error", () => Promise.reject(new Error("x".repeat(50_000))), /too large to send/],
   ])(
-    "a call fails at once if %s exceeds the payload limit after a reconnect",
+    "a call fails at once if a reconnect lowers the payload limit below its response (%s)",
     async (_what, handler, words) => {
       const { a, b, reconnect, shells } = await setUp();
       const callee = b.spawn(async () => {

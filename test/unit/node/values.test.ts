@@ -20,7 +20,7 @@ test.each<[string, unknown]>([
   ["a large Buffer", Buffer.alloc(70_000, 1)],
   ["a Uint8Array", Uint8Array.of(1)],
   ["an object with a Buffer and a Uint8Array", { file: Buffer.from("hi"), bits: Uint8Array.of(1) }],
-])("%s is preserved in messages, replies, metadata and object states", async (_, value) => {
+])("binary data is preserved in messages, replies, metadata and object states: %s", async (_, value) => {
   const shells = new Shells("values");
   const limits = { metadataBytes: 100_000 };
   const a = await shells.start("a", { limits });

@@ -204,7 +204,7 @@ test.each<[string, (error: Error, frames: NodeJS.CallSite[]) => unknown]>([
   ["returns a single line", (error, frames) => [error, ...frames].join(" < ")],
   ["returns the raw stack frames", (_error, frames) => frames],
 ])(
-  "a timeout error includes the caller's stack trace if a custom Error.prepareStackTrace %s",
+  "a timeout error keeps the caller's stack under a custom Error.prepareStackTrace: %s",
   async (_what, prepare) => {
     const shells = new Shells("formatter");
     const node = await shells.start("a");
@@ -235,7 +235,7 @@ test("an object call that is aborted while it runs has an unknown outcome, whate
   expect(reason).toHaveProperty("outcome", "unknown");
 });
 
-test("a running object call does not inherit the outcome of its abort reason", async () => {
+test("an object call aborted mid-run has an unknown outcome, even if the reason says otherwise", async () => {
   const shells = new Shells("aborted");
   const node = await shells.start("a");
   const controller = new AbortController();

@@ -28,7 +28,7 @@ test("a node switching NATS servers pings another peer if the first one hangs", 
   expect(await ping()).toEqual([witness === "a" ? "b" : "a"]);
 });
 
-test("a node switching NATS servers waits for its only peer while that peer hangs", async () => {
+test("a node switching NATS servers keeps pinging its only peer, even if that peer hangs", async () => {
   const { hang, ping, shells } = await withPeers("a");
   hang("a");
   expect([await ping(), await ping()]).toEqual([undefined, undefined]);

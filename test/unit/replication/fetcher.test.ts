@@ -75,7 +75,7 @@ describe("requests for missing log data", () => {
 describe("resending replies with log data", () => {
   const SECOND_OF_BYTES = 1_000 * SLOW_LINK_BYTES_PER_MS;
 
-  test("a node resends a small reply to a replication request at growing intervals", () => {
+  test("an unacknowledged replication reply is resent with exponential backoff", () => {
     const reply = new SentReply(0, 0);
     const waits = intervals(6, 50, (nowMs) => reply.takeRepeat(0, 1, nowMs));
     expect(waits).toEqual([150, 300, 600, 1_200, 2_400, 2_400]);

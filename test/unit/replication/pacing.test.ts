@@ -130,7 +130,7 @@ test.each([
   [10, 1],
   [200, 5],
 ])(
-  "replicating the state of 300 nodes with %i entries each takes %i round trip(s)",
+  "replicating 300 nodes' state takes few round trips (entries each: %i, round trips: %i)",
   (entries, roundTrips) => {
     expect(Math.round(joining(300, entries, FAR).catchUp() / FAR.roundTripMs)).toBe(roundTrips);
   },
@@ -143,7 +143,7 @@ test("a hung peer does not block one of the limited slots for replication transf
   expect(link.catchUp()).toBeLessThan(5_000);
 });
 
-test("a replica's premature retry does not cause queued data to be sent twice", () => {
+test("snapshot data is sent only once even if the replica repeats its request too early", () => {
   const link = joining(1, 9_000, NARROW);
   const [owner] = link.owners as [Replica];
   const askWithRetry = () => {
@@ -159,7 +159,7 @@ test("a replica's premature retry does not cause queued data to be sent twice", 
   expect(link.entriesSent).toBe(9_000);
 });
 
-test("a delayed request for part of an old snapshot does not start a new snapshot transfer", () => {
+test("a late request for part of a completed snapshot is ignored", () => {
   const link = joining(1, 9_000, FAR);
   const [owner] = link.owners as [Replica];
   link.catchUp();
@@ -205,7 +205,7 @@ test("replication requests to a silent peer on an older version repeat every 3 s
   expect(askedAtMs).toEqual([0, 3_000, 6_000, 9_000, 12_000]);
 });
 
-test("a replica resumes only one of the snapshot transfers that older peers restart", () => {
+test("when two older-version peers restart their snapshots, a replica continues with only one", () => {
   const { owners, reader } = joining(2, 0, RELEASED);
   for (const id of [1, 2]) {
     reader.sent.length = 0;

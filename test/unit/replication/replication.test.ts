@@ -195,7 +195,7 @@ describe("a replicated log", () => {
     ["for a snapshot", { kind: "need", scope: "default", after: 0, snapshot: true }],
     ["for the same part of a snapshot", { kind: "snapshotMore", scope: "default", id: 1, next: 1 }],
     ["for an unknown snapshot", { kind: "snapshotMore", scope: "default", id: 99, next: 3 }],
-  ] as const)("repeated replication requests %s are rate-limited per peer", (_, question) => {
+  ] as const)("repeated replication requests are rate-limited per peer (requests %s)", (_, question) => {
     const other = makeNodeId("other", makeIncarnation(1, [0, 3]));
     owner.replication.peerUp(other, 0);
     for (let value = 0; value < 40 * OPERATIONS_PER_MESSAGE; value += 1)

@@ -16,7 +16,7 @@ describe("valid resolver results", () => {
     ["keep one process with the metadata null", { keep: older, meta: null, losers: "exit" }],
     ["give the name to no process and notify all of them", { keep: "none", notify: true }],
     ["give the name to no process and notify none of them", { keep: "none", notify: false }],
-  ])("a name conflict resolver may decide to %s", (_title, verdict) => {
+  ])("a name conflict resolver's valid decision is accepted: %s", (_title, verdict) => {
     expect(checkVerdict(verdict, clash)).toStrictEqual(verdict);
   });
 
@@ -51,7 +51,7 @@ describe("invalid resolver results", () => {
     ["a verdict with a registration instead of its pid", { keep: clash.contenders[0], losers: "exit" }],
     ["an array", [older, "exit"]],
     ["a function", () => ({ keep: older, losers: "exit" })],
-  ])("a name conflict resolver's decision is rejected as invalid if it is %s", (_title, value) => {
+  ])("a name conflict resolver's invalid decision is rejected: %s", (_title, value) => {
     expect(checkVerdict(value, clash)).toBeUndefined();
   });
 

@@ -18,7 +18,7 @@ test("slight clock drift between nodes does not make messages count as late", ()
     expect(clocks.observe(node, ms * 0.9991, ms) ?? 0).toBeLessThan(0.001);
 });
 
-test("a pause of a peer's clock makes its messages look late until recalibration", () => {
+test("after a peer's clock pauses, its messages look late until the clock offset is reset", () => {
   const clocks = new PeerClocks();
   clocks.observe(node, 1_000, 1_000);
   expect(clocks.observe(node, 1_000, 3_000)).toBeGreaterThan(1_900);

@@ -85,7 +85,7 @@ describe("the scheduler's time budget per event-loop iteration", () => {
     },
   );
 
-  test("the scheduler reads the clock only once per two messages while they are handled quickly", () => {
+  test("the scheduler reads the clock only after every second message when handlers are fast", () => {
     const { looks, took } = runAll([10_000, () => 0.001]);
     expect(looks).toBeLessThan(10_000 / 2 + 10);
     expect(took.length).toBe(1);
@@ -109,14 +109,17 @@ describe("the scheduler's time budget per event-loop iteration", () => {
   test.each([
     [0.1, 500],
     [50, 150],
-  ])("a growing backlog of %d ms messages extends the scheduler's time budget to %d ms", (ms, turnMs) => {
-    const clock = new WorkClock();
-    const queue = new RunQueue(clock, () => {});
-    queue.add(new Worker(clock, 10_000, () => ms));
-    queue.extendBudget();
-    queue.run();
-    expect(clock.ms).toBeCloseTo(turnMs, 0);
-  });
+  ])(
+    "the scheduler extends its time budget for a backlog (%d ms per message: %d ms budget)",
+    (ms, turnMs) => {
+      const clock = new WorkClock();
+      const queue = new RunQueue(clock, () => {});
+      queue.add(new Worker(clock, 10_000, () => ms));
+      queue.extendBudget();
+      queue.run();
+      expect(clock.ms).toBeCloseTo(turnMs, 0);
+    },
+  );
 
   test("async work after the first await counts against the scheduler's time budget", async () => {
     const clock = new WorkClock();

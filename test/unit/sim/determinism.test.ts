@@ -66,7 +66,7 @@ describe("independent random streams in the simulator", () => {
     return lines;
   }
 
-  test("adding an operation to a simulation does not change the trace before it", () => {
+  test("adding an operation to a simulation leaves the earlier part of the trace unchanged", () => {
     const without = linesOf(quiet);
     const join = { kind: "join", atMs: 2_000, node: 0, group: "g", process: 0, meta: 1 } as const;
     const withJoin = linesOf({ ...quiet, operations: [join] });
@@ -80,7 +80,7 @@ describe("independent random streams in the simulator", () => {
     ["one-way message loss", { kind: "deaf", atMs: 1_000, forMs: 300, from: 0, to: 1 }],
     ["a clock jump", { kind: "step", atMs: 1_000, node: 1, byMs: 5_000 }],
     ["clock drift", { kind: "drift", atMs: 1_000, forMs: 2_000, node: 1, rate: 1.05 }],
-  ])("simulating %s does not change message delays on unrelated links", (_label, fault) => {
+  ])("a simulated fault does not change message delays on unrelated links: %s", (_label, fault) => {
     const joins = [1_200, 1_500, 1_900].map((atMs) => ({
       ...({ kind: "join", node: 2, group: "g", process: 0, meta: 1 } as const),
       atMs,

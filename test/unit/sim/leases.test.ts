@@ -99,7 +99,7 @@ describe("lease simulation", () => {
     expect(violation?.seen).toContain("now is nondeterministic and must not be used in a simulated run");
   });
 
-  test("lease simulation runs a crashed node's operations on its replacement", () => {
+  test("in a lease simulation, a node restarted after a crash runs its remaining operations", () => {
     const operation = { ...FAULT_FREE_PLAN.operations[1], node: 0 } as LeaseTestPlan["operations"][number];
     const faults: LeaseFault[] = [{ kind: "crash", atMs: 500, forMs: 0, node: 0 }];
     const trace: string[] = [];
@@ -118,27 +118,30 @@ describe("scripted lease scenarios", () => {
       ["server data after a fault: lost", "a server is given a token floor"],
     ],
     ["a slow final reply", slowRenewalReplyScenario, ["granted", "lost"]],
-  ])("the lease scenario with %s reaches its intended code paths", (_what, scenario, coveragePoints) => {
-    const draw = new RandomPicker(new SeededRandom("stories"));
-    for (let count = 0; count < repeated(8); count += 1) {
-      const servers = draw.pickOneOf([3, 5]);
-      const shape = {
-        servers,
-        nodes: draw.integerBetween(2, 4),
-        restAtMs: draw.integerBetween(4_000, 12_000),
-      };
-      const plan: LeaseTestPlan = {
-        ...FAULT_FREE_PLAN,
-        ...shape,
-        ...scenario(draw, shape, FAULT_FREE_PLAN.settings),
-        seed: `${count}`,
-      };
-      expect(parseLeaseTestPlan(formatTestPlan(plan))).toEqual(plan);
-      const result = runLeaseTestPlan(plan);
-      expect(result.violation).toBeUndefined();
-      expect(result.coveragePoints).toEqual(expect.arrayContaining(coveragePoints));
-    }
-  });
+  ])(
+    "a scripted lease scenario covers the code paths it was written for: %s",
+    (_what, scenario, coveragePoints) => {
+      const draw = new RandomPicker(new SeededRandom("stories"));
+      for (let count = 0; count < repeated(8); count += 1) {
+        const servers = draw.pickOneOf([3, 5]);
+        const shape = {
+          servers,
+          nodes: draw.integerBetween(2, 4),
+          restAtMs: draw.integerBetween(4_000, 12_000),
+        };
+        const plan: LeaseTestPlan = {
+          ...FAULT_FREE_PLAN,
+          ...shape,
+          ...scenario(draw, shape, FAULT_FREE_PLAN.settings),
+          seed: `${count}`,
+        };
+        expect(parseLeaseTestPlan(formatTestPlan(plan))).toEqual(plan);
+        const result = runLeaseTestPlan(plan);
+        expect(result.violation).toBeUndefined();
+        expect(result.coveragePoints).toEqual(expect.arrayContaining(coveragePoints));
+      }
+    },
+  );
 });
 
 describe("fault statistics of the lease simulation", () => {
@@ -232,11 +235,11 @@ describe("parsing lease plans", () => {
       { ...FAULT_FREE_PLAN, settings: { ttlMs: 1_000, clockRateBound: 0.9, serverStepMs: 40 } },
       /leases\.clockRateBound[\s\S]*at settings/,
     ],
-  ])("the parser for lease simulation plans rejects %s with a specific error", (_what, plan, message) => {
+  ])("parsing an invalid lease simulation plan fails with a specific error: %s", (_what, plan, message) => {
     expect(() => parseLeaseTestPlan(JSON.stringify(plan))).toThrow(message);
   });
 
-  test("the cluster simulator rejects a lease simulation plan and names the right workload", () => {
+  test("the cluster simulator rejects a lease simulation plan and says which --workload it needs", () => {
     expect(() => parseTestPlan(JSON.stringify(FAULT_FREE_PLAN))).toThrow(
       "it was written for --workload leases, and this is --workload cluster",
     );

@@ -77,7 +77,7 @@ describe("linearizable histories", () => {
       "a refused registration that is concurrent with the holder's release",
       [at(0, 1, registered(1)), at(2, 4, released(1)), at(3, 5, taken(1)), at(6, 7, free)],
     ],
-  ])("linearizability checker accepts %s", (_what, history) => {
+  ])("linearizability checker accepts a valid history: %s", (_what, history) => {
     expect(findLinearizabilityViolation(history)).toBeUndefined();
     expect(findLinearizabilityViolation([...history].reverse())).toBeUndefined();
   });
@@ -145,7 +145,7 @@ describe("non-linearizable histories", () => {
         at(2, NEVER, released(1)),
       ],
     ],
-  ])("linearizability checker rejects %s", (_what, history) => {
+  ])("linearizability checker rejects an invalid history: %s", (_what, history) => {
     expect(findLinearizabilityViolation(history)).toBeDefined();
     expect(findLinearizabilityViolation([...history].reverse())).toBeDefined();
   });
@@ -183,7 +183,7 @@ describe("random histories", () => {
       });
     });
 
-  test("linearizability checker accepts sequential histories whose intervals are widened to overlap", () => {
+  test("linearizability checker accepts random valid histories with overlapping operations", () => {
     fc.assert(
       fc.property(linearizableHistory, (history) => findLinearizabilityViolation(history) === undefined),
       { numRuns: 300 },

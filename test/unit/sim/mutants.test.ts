@@ -77,7 +77,7 @@ describe("mutation testing with injected bugs", () => {
     expect(errorsOf(leaseFinding).at(-1)).toContain("npm run sim -- --workload leases --seed mutants:7");
   });
 
-  test("mutation test summary counts the injected bugs that are known to go undetected", () => {
+  test("mutation test summary shows how many bugs were found and how many are known survivors", () => {
     const missed: DetectionResult = {
       mutant: CANARY,
       found: undefined,

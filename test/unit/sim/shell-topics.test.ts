@@ -220,7 +220,7 @@ describe("simulator detects pub/sub bugs", () => {
     expect(await violatedInvariant(PUBSUB_PLAN)).toBe("a broadcast skips its excluded sender");
   });
 
-  test("simulator detects a direct broadcast delivered to the wrong node", async () => {
+  test("simulator detects a message for one node's subscribers that reaches another node", async () => {
     const { publish } = GroupMessaging.prototype;
     vi.spyOn(GroupMessaging.prototype, "publish").mockImplementation(function (
       this: GroupMessaging,
@@ -245,7 +245,7 @@ describe("simulator detects pub/sub bugs", () => {
   test.each([
     ["always zero", 0, "no broadcast is lost without faults"],
     ["too high", 2, "missed messages are reported before later ones arrive"],
-  ])("simulator detects a listener whose missed-message count is %s", async (_what, factor, rule) => {
+  ])("simulator detects a wrong count of missed messages: %s", async (_what, factor, rule) => {
     const { subscribe } = NodePubSub.prototype;
     vi.spyOn(NodePubSub.prototype, "subscribe").mockImplementation(function (
       this: NodePubSub,

@@ -67,7 +67,7 @@ describe("full-node simulation", () => {
       expect(reached.get(point), point).toBeGreaterThanOrEqual(SEEDS / 6);
   });
 
-  test("a full-node simulation includes all events of the protocol-only simulation with its seed", () => {
+  test("a seed's full-node plan contains all operations and faults of its protocol-only plan", () => {
     for (let seed = 1; seed <= repeated(12); seed += 1) {
       const [plan, more] = [
         generateClusterTestPlan(`calm ${seed}`),

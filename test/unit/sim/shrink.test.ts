@@ -203,7 +203,7 @@ describe("simulator failure report", () => {
     expect(report?.diagram.rows.length).toBeLessThanOrEqual(120);
   });
 
-  test("simulator traces each node start once when the run ends with an exception", async () => {
+  test("a simulation that ends with an exception has no duplicate node starts in its trace", async () => {
     const thrower = { invariants: [() => ({ checkAtEndOfRun: throwing })] };
     const { runPlan } = tierWith(thrower);
     const lines: TraceLine[] = [];

@@ -41,7 +41,7 @@ describe("error stacks in simulations of whole nodes", () => {
       expect(await inFolder("/long".repeat(depth), fingerprint)).toBe(expected);
   });
 
-  test("errors have no file paths in their stacks while an object simulation runs", async () => {
+  test("error stacks contain no file paths during a durable object simulation", async () => {
     let stack: string | undefined;
     await violationOf(async () => {
       stack = new Error("sent").stack;
@@ -58,7 +58,7 @@ describe("error stacks in simulations of whole nodes", () => {
     expect(violation?.seen).toMatch(/^TypeError: unexpected\n +at faultyStep .*stack-traces\.test/);
   });
 
-  test("object simulation reports where it caught an error whose stack was overwritten", async () => {
+  test("a durable object simulation reports where an error was caught if it has no stack frames", async () => {
     const violation = await violationOf(async () => {
       const error = new Error("refused");
       error.stack = "Error: refused";

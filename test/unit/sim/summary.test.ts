@@ -56,7 +56,7 @@ test("a batch of simulations runs no seeds when its abort signal has already fir
 });
 
 test.each(Object.values(SIMULATORS))(
-  "the $name simulation lists each required code path only once",
+  "the coverage checklist of the $name simulation has no duplicates",
   ({ requiredCoveragePoints, name }) => {
     // The network tier runs the shell tier's plans, and lists only the coverage points that it adds.
     if (name === "network") expect(requiredCoveragePoints).toHaveLength(2);

@@ -121,7 +121,7 @@ describe("a simulated node's bandwidth limit", () => {
     ["outgoing", "a", "b"],
     ["incoming", "b", "a"],
   ])(
-    "on a simulated slow connection, flushes and probes wait behind %s frames",
+    "a flush or probe on a slow simulated connection waits for earlier frames (%s)",
     async (_direction, from, to) => {
       const [a, b] = [connect("a", SLOW, "a"), connect("b", {}, "b")];
       (from === "a" ? a : b).publish(to, FRAME);

@@ -131,7 +131,7 @@ describe("simulate", () => {
     });
   });
 
-  test("a simulation is not idle while a standby node is registering a name", async () => {
+  test("a simulation is not idle while a singleton's standby node keeps registering another name", async () => {
     await simulate({
       seeds: 1,
       async workload(simulation) {
@@ -154,7 +154,7 @@ describe("simulate", () => {
   });
 
   test.each(["drain", "stop"] as const)(
-    "a simulation becomes idle even after a node calls %s() on its own",
+    "a simulation still becomes idle if the test shuts a node down directly with node.%s()",
     async (method) => {
       await simulate({
         seeds: 1,
@@ -174,7 +174,7 @@ describe("simulate", () => {
     ["a silently dropped connection", (simulation) => simulation.disconnect("n2", { noticeAfterMs: 500 })],
     ["one-way message loss", (simulation) => simulation.deafen("n2", "n1")],
     ["a clogged link", (simulation) => simulation.clog("n2", "n1", 12_000)],
-  ])("peers notice %s in a simulation, and recover after heal()", async (_what, bringAbout) => {
+  ])("peers notice a simulated fault and recover after heal(): %s", async (_what, bringAbout) => {
     await simulate({
       seeds: 3,
       async workload(simulation) {
@@ -229,7 +229,7 @@ describe("simulate", () => {
         return simulation.settle({ withinMs: 5_000 });
       },
     ],
-  ])("a simulation fails on %s", async (_what, message, run) => {
+  ])("a simulation fails and reports the cause and the seed: %s", async (_what, message, run) => {
     const failure = await failureOf(
       simulate({ seeds: 2, withinMs: 60_000, workload: async (simulation) => void (await run(simulation)) }),
     );
@@ -267,7 +267,7 @@ describe("simulate", () => {
     ["a node setup that is not a function", "node", { node: 5 }],
     ["an unknown conflict resolver", "resolve", { options: { resolve: "mine" } }],
     ["an unknown limit", "limits.mail", { options: { limits: { mail: 5 } } }],
-  ])("a simulation refuses to start with %s", async (_label, path, options) => {
+  ])("a simulation refuses to start with an invalid option: %s", async (_label, path, options) => {
     let began = 0;
     const begin = (): void => {
       began += 1;
@@ -308,7 +308,7 @@ describe("simulate", () => {
     ["killing an unknown node", "node", (simulation) => simulation.kill("n7")],
     ["stopping an unknown node", "node", (simulation) => simulation.stop("n7")],
     ["starting a node that is already running", "name", (simulation) => simulation.start("n2")],
-  ])("the simulation API rejects %s", async (_label, path, run) => {
+  ])("the simulation API rejects an invalid argument: %s", async (_label, path, run) => {
     await simulate({
       seeds: 1,
       async workload(simulation) {

@@ -19,12 +19,12 @@ test.each([
   ["only a cancellation flag", undefined, true],
   ["only a trace context", "a span", false],
   ["a trace context and a cancellation flag", "a span", true],
-])("a call message with %s survives encoding and decoding", (_label, span, isImpatient) => {
+])("a call's optional fields survive encoding and decoding: %s", (_label, span, isImpatient) => {
   const encoded = userMessages.encode({ ...call, span, isImpatient });
   expect(userMessages.decodeAll(encoded)).toMatchObject([{ span, isImpatient }]);
 });
 
-test("an encoded call keeps its last optional field when the earlier ones are unset", () => {
+test("a call's last optional field survives encoding even if the earlier ones are unset", () => {
   const marked = { span: undefined, isImpatient: false, isForOnStop: true };
   expect(userMessages.decodeAll(userMessages.encode({ ...call, ...marked }))).toMatchObject([marked]);
 });

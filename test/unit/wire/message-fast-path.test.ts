@@ -27,14 +27,11 @@ test.each<[string, UserMessage]>([
   ["a traced call", { ...call, span: `00-${"a".repeat(32)}-${"b".repeat(16)}-01` }],
   ["a call that may be aborted", { ...call, isImpatient: true }],
   ["a call from an onStop hook", { ...call, isForOnStop: true }],
-])(
-  "the optimised and generic encoders produce the same bytes for %s, which decodes unchanged",
-  (_, message) => {
-    const bytes = userMessages.encode(message);
-    expect(bytes).toEqual(withoutFastPath.encode(message));
-    expect(userMessages.decodeAll(bytes)).toEqual([message]);
-  },
-);
+])("the optimised and generic encoders produce the same bytes for a message: %s", (_, message) => {
+  const bytes = userMessages.encode(message);
+  expect(bytes).toEqual(withoutFastPath.encode(message));
+  expect(userMessages.decodeAll(bytes)).toEqual([message]);
+});
 
 test("the optimised decoder for calls and replies refuses a wrong value in any field", () => {
   for (const wire of [

@@ -420,7 +420,7 @@ describe("the send queue's byte limit", () => {
     expect([counts.stateDropped, connection.published.length]).toEqual([0, 1]);
   });
 
-  test("the send queue's confirm() resolves once the bus has received everything", async () => {
+  test("the send queue's confirm() resolves once the bus acknowledges all sent messages", async () => {
     const { connection, outbox } = setUp();
     outbox.sendTo(b, USER, bytes("1"));
     const confirmed = outbox.confirm();
@@ -436,7 +436,7 @@ describe("the send queue's byte limit", () => {
     await expect(outbox.confirm()).rejects.toThrow();
   });
 
-  test("the send queue periodically confirms delivery to the bus even when traffic is light", () => {
+  test("the send queue asks the bus for an acknowledgement on a timer when traffic is light", () => {
     const { clock, connection, outbox } = setUp();
     for (let index = 0; index < 5; index += 1) {
       outbox.sendTo(b, USER, bytes("x"));

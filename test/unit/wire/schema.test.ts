@@ -108,7 +108,7 @@ describe("message codec", () => {
     ["a string in place of a list", [2, "abc", true]],
     ["a number in place of a tuple", [2, [1], true]],
     ["an unknown code in a union", [3, [[9, "a"]], makePid(node, 1), 0]],
-  ])("message codec refuses %s", (_what, value) => {
+  ])("message codec refuses a malformed message: %s", (_what, value) => {
     expect(() => table.decodeAll(pack(value))).toThrow(MalformedError);
   });
 
@@ -237,7 +237,7 @@ describe("malicious frames", () => {
     ["a string longer than the frame", [0x92, 0x01, 0xdb, 0x7f, 0xff, 0xff, 0xff]],
     ["bytes longer than the frame", [0xc5, 0x00, 0x02, 0x00]],
     ["a truncated number", [0xcb, 0x00]],
-  ])("a frame with %s is refused before it is decoded", (_what, body) => {
+  ])("a frame with a truncated value is refused before it is decoded: %s", (_what, body) => {
     expect(() => readTuples(Uint8Array.from(body))).toThrow(/^malformed: a truncated value$/);
   });
 

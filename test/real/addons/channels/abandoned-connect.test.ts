@@ -23,7 +23,7 @@ test.each<[string, typeof openPolling, End, number, number]>([
   ["the server drains", openWebSocket, (_giveUp, { app }) => app.drain(), 600_000, 0],
   ["the connectMs timeout expires", openWebSocket, () => {}, 20, 1],
 ])(
-  "the channel server aborts a pending authentication callback when %s",
+  "the channel server aborts authentication if the connection attempt ends: %s",
   async (_label, open, end, connectMs, logged) => {
     await using fixture = await ChannelsFixture.open();
     let onStarted = (_signal: AbortSignal): void => {};

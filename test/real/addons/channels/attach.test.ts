@@ -56,7 +56,7 @@ const SERVERS: Record<string, (attach: (server: Server) => Server) => Server | P
 };
 
 test.each(Object.entries(SERVERS))(
-  "the channel server shares an HTTP server with another WebSocket server and %s",
+  "channels work alongside other routes and WebSockets on one HTTP server: %s",
   async (_name, start) => {
     await using app = createChannels(node, { connect: connectByName });
     const server = await start((server) => app.attach(server).attach(server) && server);

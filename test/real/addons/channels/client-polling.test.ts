@@ -59,7 +59,7 @@ test("a long-polling client can reconnect with a new token after a refused login
   }
 });
 
-test("an event queued offline is sent after reconnecting only if the user is unchanged", async () => {
+test("the browser client discards events queued offline if it reconnects as a different user", async () => {
   await using fixture = await ChannelsFixture.open();
   const { app, url } = await fixture.start({ connect: ({ token = "" }) => ({ id: token.slice(0, 3) }) });
   let token = "ann1";

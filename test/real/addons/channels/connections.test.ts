@@ -146,21 +146,24 @@ describe("channel WebSocket connections", () => {
       "has another WebSocket version",
       "sec-websocket-key: AAAAAAAAAAAAAAAAAAAAAA==\r\nsec-websocket-version: 1\r\n\r\n",
     ],
-  ])("an upgrade request that %s does not count toward the socket limit", async (_what, headers) => {
-    const { port, url } = await fixture.start({ limits: { sockets: 1 } });
-    const tcp = connectTcp(port, "127.0.0.1");
-    tcp.write(
-      `GET /socket/websocket?vsn=2.0.0 HTTP/1.1\r\nhost: a\r\nupgrade: websocket\r\nconnection: upgrade\r\n${headers}`,
-    );
-    const [head] = (await once(tcp, "data")) as [Buffer];
-    expect(head.toString()).toMatch(/^HTTP\/1\.1 4\d\d /);
-    tcp.destroy();
-    await eventually(async () => {
-      const client = await RawSocket.open(url).catch(() => undefined);
-      await client?.[Symbol.asyncDispose]();
-      return client !== undefined;
-    });
-  });
+  ])(
+    "an invalid WebSocket handshake does not count toward the socket limit: it %s",
+    async (_what, headers) => {
+      const { port, url } = await fixture.start({ limits: { sockets: 1 } });
+      const tcp = connectTcp(port, "127.0.0.1");
+      tcp.write(
+        `GET /socket/websocket?vsn=2.0.0 HTTP/1.1\r\nhost: a\r\nupgrade: websocket\r\nconnection: upgrade\r\n${headers}`,
+      );
+      const [head] = (await once(tcp, "data")) as [Buffer];
+      expect(head.toString()).toMatch(/^HTTP\/1\.1 4\d\d /);
+      tcp.destroy();
+      await eventually(async () => {
+        const client = await RawSocket.open(url).catch(() => undefined);
+        await client?.[Symbol.asyncDispose]();
+        return client !== undefined;
+      });
+    },
+  );
 
   test("a WebSocket gets 503 if the node starts draining during its authentication", async () => {
     const deciding: ((user: User) => void)[] = [];

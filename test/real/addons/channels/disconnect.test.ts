@@ -49,20 +49,23 @@ describe.each([
     ["one unawaited broadcast", 1, false],
     ["a burst of awaited broadcasts", 3_000, true],
     ["a burst of unawaited broadcasts", 3_000, false],
-  ])("a disconnected user first gets %s, and no later one", async (_what, count, isAwaited) => {
-    const { app, expectLastLines, room } = await start(history);
-    const lines = Array.from({ length: count }, (_, index) => String(index));
-    const sent = Promise.all(lines.map((line) => room.broadcast("said", { line })));
-    if (isAwaited) await sent;
-    app.disconnect("ann");
-    await Promise.all([
-      room.broadcast("said", { line: "after" }),
-      room.send("ann", "said", { line: "after" }),
-    ]);
-    await expectLastLines(lines);
-  });
+  ])(
+    "disconnect(id) delivers earlier broadcasts to the user, but no later ones: %s",
+    async (_what, count, isAwaited) => {
+      const { app, expectLastLines, room } = await start(history);
+      const lines = Array.from({ length: count }, (_, index) => String(index));
+      const sent = Promise.all(lines.map((line) => room.broadcast("said", { line })));
+      if (isAwaited) await sent;
+      app.disconnect("ann");
+      await Promise.all([
+        room.broadcast("said", { line: "after" }),
+        room.send("ann", "said", { line: "after" }),
+      ]);
+      await expectLastLines(lines);
+    },
+  );
 
-  test("a disconnected user first gets the messages that were sent to that user", async () => {
+  test("disconnect(id) delivers a user's pending direct messages before closing the sockets", async () => {
     const { app, expectLastLines, room } = await start(history);
     const lines = Array.from({ length: 500 }, (_, index) => String(index));
     for (const line of lines) void room.send("ann", "said", { line });
@@ -71,7 +74,7 @@ describe.each([
   });
 });
 
-test("a disconnected user's events do not run while earlier broadcasts are being saved", async () => {
+test("disconnect(id) stops handling a user's events even while it waits to deliver broadcasts", async () => {
   const { app, clients, expectLastLines, room, say } = await start(true);
   void room.broadcast("said", { line: "banned" });
   clients[0]?.send("1", "2", "chat", "say", { line: "late" });

@@ -112,7 +112,7 @@ function testUpgrades(node: string, version: string): void {
   });
 
   test.each(SERVERS)(
-    `on ${version}, attaching channels does not change the responses to unrelated upgrade requests on %s`,
+    `on ${version}, attaching channels does not affect unrelated HTTP upgrade requests: %s`,
     async (name, hasTls) => {
       const [plain = 0, attached = 0] = ports[name] ?? [];
       for (const [label, parts] of Object.entries(EXCHANGES)) {
@@ -124,7 +124,7 @@ function testUpgrades(node: string, version: string): void {
   );
 
   test.each(SERVERS)(
-    `on ${version}, a channel WebSocket opens over a reused keep-alive connection to %s`,
+    `on ${version}, a keep-alive connection can be upgraded to a channel WebSocket: %s`,
     async (name, hasTls) => {
       const socket = dial(ports[name]?.[1] ?? 0, hasTls);
       socket.write(get("/page"));

@@ -33,16 +33,19 @@ test.each([
   ['allows cookies from an origin that is listed beside "*"', ["*", "//a.example"], "true"],
   ['allows no cookies from an origin that only "*" admits', ["*", "//b.example"], null],
   ["allows no cookies from a refused origin", ["//b.example"], null],
-])("long polling %s", async (_label, origins, expected) => {
-  const { http } = await fixture.start({ origins });
-  for (const method of ["OPTIONS", "GET", "POST"]) {
-    const { headers } = await fetch(`${http}/longpoll?vsn=2.0.0`, {
-      method,
-      headers: { origin: "https://a.example" },
-    });
-    expect(headers.get("access-control-allow-credentials"), method).toBe(expected);
-  }
-});
+])(
+  "the origin allowlist decides whether long polling allows cookies: %s",
+  async (_label, origins, expected) => {
+    const { http } = await fixture.start({ origins });
+    for (const method of ["OPTIONS", "GET", "POST"]) {
+      const { headers } = await fetch(`${http}/longpoll?vsn=2.0.0`, {
+        method,
+        headers: { origin: "https://a.example" },
+      });
+      expect(headers.get("access-control-allow-credentials"), method).toBe(expected);
+    }
+  },
+);
 
 test("loading the long-polling URL as an image or link starts no session", async () => {
   const { app, http } = await fixture.start();
@@ -63,7 +66,7 @@ test("the response to a handshake with an unknown WebSocket version names the su
   expect([statusCode, headers["sec-websocket-version"]]).toEqual([400, "13"]);
 });
 
-test("a channel client that sends numeric message references gets the same numbers in the replies", async () => {
+test("the channel server echoes numeric request ids as numbers in its replies", async () => {
   const { url } = await fixture.start();
   await using client = await RawSocket.open(url);
   client.send(0, 0, "room:1", "phx_join", {});
@@ -82,7 +85,7 @@ test.each([
   ["returns no user", () => undefined, {}],
   ["throws REFUSED", refuseLogin, { message: "Your session has ended." }],
 ])(
-  "when authentication %s, only protocol 2.1 clients are told why they were refused",
+  "a refused login is explained only to clients of protocol 2.1: the auth callback %s",
   async (_label, connect, details) => {
     const { app, http, url } = await fixture.start({ connect });
     await using client = await RawSocket.openUrl(`${url}/websocket?vsn=2.1.0`);

@@ -74,7 +74,7 @@ test.each<[string, () => Http2SecureServer]>([
     () => createSecureServer({ ...tls, allowHTTP1: true }, (_request, response) => response.end("page")),
   ],
   ["a stream listener", () => createSecureServer(tls).on("stream", (stream) => stream.end("page"))],
-])("long polling works on an HTTP/2 server with %s", async (label, create) => {
+])("long polling works over HTTP/2: a server with %s", async (label, create) => {
   const hosts: unknown[] = [];
   const { app, host, request, session } = await open(create(), {
     connect: ({ headers }) => ({ id: `user ${hosts.push(headers.host)}` }),
@@ -132,7 +132,7 @@ test("a draining server answers a poll over HTTP/2, and then closes the connecti
   await closed;
 });
 
-test("an HTTPS channel server accepts requests from its own host's http:// origin, and warns once", async () => {
+test("an HTTPS channel server accepts a plain-HTTP Origin of the same host, with one warning", async () => {
   const { host, problems, request } = await open(createSecureServer(tls));
   expect(problems).toEqual([]);
   for (const _ of [1, 2])

@@ -46,7 +46,7 @@ describe("long polling", () => {
     ]);
   });
 
-  test("reusing a poll token ends the long-polling session if its channel has message history", async () => {
+  test("a replayed long-poll token ends a session that has joined a channel with message history", async () => {
     const { app, http } = await fixture.start();
     app.channel("log", { accepts: {}, emits: {}, on: {}, history: true, join: () => true });
     const client = await RawPoller.open(http);
@@ -185,7 +185,7 @@ describe("long polling", () => {
     expect(other.status).toBe(405);
   });
 
-  test("long polling accepts a batch while the handlers are overloaded, and runs its events later", async () => {
+  test("long polling queues a client's events instead of refusing them when handlers are busy", async () => {
     const doing: (() => void)[] = [];
     const { app, http } = await fixture.start({ limits: { inboundMessages: 2 } });
     addSlow(app, doing);

@@ -51,7 +51,7 @@ async function expectToWaitForHandlers(...calls: readonly Promise<void>[]): Prom
 }
 
 test.each(["drain", "close"] as const)(
-  "%s() on channels waits for the running handlers of a disconnected client",
+  "the channel server's %s() waits for running handlers even if their client has disconnected",
   async (call) => {
     await (await busyClient())[Symbol.asyncDispose]();
     await expectToWaitForHandlers(staged.app[call]());
@@ -63,7 +63,7 @@ test.each([
   ["close", "drain"],
   ["drain", "drain"],
 ] as const)(
-  "calling %s() and then %s() on channels waits for running handlers both times",
+  "two overlapping channel server shutdowns both wait for running handlers: %s(), %s()",
   async (first, second) => {
     await busyClient();
     await busyClient();
@@ -78,7 +78,7 @@ test("node.drain() lets a running channel handler reply before the WebSocket is 
   expect(client.frames).toEqual([REPLY]);
 });
 
-test("draining channels keeps a pending reply for the client's next long poll", async () => {
+test("a draining channel server waits for a long-polling client to fetch its last reply", async () => {
   const client = await RawPoller.open(staged.http);
   await client.post(["1", "1", "slow", "phx_join", {}], ["1", "2", "slow", "do", {}]);
   await client.take();

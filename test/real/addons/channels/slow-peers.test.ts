@@ -81,7 +81,7 @@ describe("an unfinished long-polling POST", () => {
     expect(await client.take()).toHaveLength(1);
   });
 
-  test("a long-polling POST gets 408 while another client's slow upload fills the server's buffer", async () => {
+  test("a long-polling POST gets 408 while another client's upload fills the shared upload buffer", async () => {
     const staged = await fixture.start({
       limits: { batchesBytes: 50_000, transferMs: NEVER_MS, pollMs: NEVER_MS },
     });

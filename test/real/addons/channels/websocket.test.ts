@@ -98,7 +98,7 @@ describe("channels over a WebSocket", () => {
     expect(server.app.stats().channels).toBe(1);
   });
 
-  test("a channel drops events that belong to a client's earlier join", async () => {
+  test("after a client rejoins a channel, events tagged with its previous join id are dropped", async () => {
     await join("room:1", "2");
     client.send("1", "3", "room:1", "echo", {});
     client.send("1", "4", "room:1", "phx_leave", {});

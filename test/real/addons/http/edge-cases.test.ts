@@ -99,7 +99,7 @@ describe("requests from unusual HTTP clients", () => {
   });
 
   test.each(["GET /livez HTTP/1.0\r\n\r\n", "GET /livez HTTP/1.1\r\nhost:\r\nconnection: close\r\n\r\n"])(
-    "a health probe needs no Host header: %j",
+    "the liveness endpoint answers a request with a missing or empty Host header: %j",
     async (request) => {
       expect(await sendRaw(served.service.port, request)).toMatch(/^HTTP\/1\.\d 200 /);
     },
@@ -121,7 +121,7 @@ describe("requests from unusual HTTP clients", () => {
     expect(await gauge(served, "http_sessions")).toBe(before);
   });
 
-  test("the HTTP service disconnects stalled event streams, including ones already replaced", async () => {
+  test("the HTTP service closes all of a session's event streams that the client does not read", async () => {
     const { client, node, service } = await fixture.serve({
       limits: { stallMs: 300, inboxBytes: 100_000_000 },
     });
@@ -242,7 +242,7 @@ describe("two services on one node", () => {
     expect((await client.get("/readyz")).status).toBe(200);
   });
 
-  test("an HTTP session's limit on names and groups is shared across all namespaces", async () => {
+  test("an HTTP session's names and groups in all namespaces count toward a single limit", async () => {
     const { client } = await fixture.serve({ scopes: ["extra"], limits: { holdings: 2 } });
     const session = await client.openSession();
     const put = (path: string) => session.ask("PUT", path);

@@ -293,7 +293,7 @@ describe("slow or excessive clients", () => {
   test.each([
     ["sessions", { sessions: 2 }],
     ["holdings", { holdings: 3 }],
-  ])("the HTTP service refuses a request over limits.%s, and names that limit", async (limit, limits) => {
+  ])("the HTTP service answers 429 and names the limit that a request exceeds: %s", async (limit, limits) => {
     const { client } = await fixture.serve({ limits });
     const first = await client.openSession();
     const answers = [

@@ -145,14 +145,14 @@ test.each([
   ["singleton:later", { hands: true }],
   ["singleton:later", CANDIDATE],
   ["socket.io:later", { isServer: 1 }],
-])("an HTTP client cannot join the group %s with the library's internal metadata %j", async (group, meta) => {
+])("an HTTP client cannot pose as an internal group member: group %s, metadata %j", async (group, meta) => {
   const session = await here.client.openSession();
   expect(await session.ask("PUT", `/groups/${group}`, { meta })).toMatchObject(FORBIDDEN);
   expect(await session.ask("PUT", `/groups/${group}`)).toMatchObject({ status: 201 });
   expect(await session.ask("PUT", `/groups/${group}`, { meta })).toMatchObject(FORBIDDEN);
 });
 
-test("objects and singletons send nothing to unrelated processes that join their internal groups", async () => {
+test("a process that poses as an object or singleton host receives no internal messages", async () => {
   const received: unknown[] = [];
   const stranger = here.node.spawn((message) => void received.push(message));
   here.node.groups.join("objects:late", stranger, { meta: { stateVersion: 1 } });
@@ -188,7 +188,7 @@ test("Socket.IO servers send nothing to unrelated processes that join their inte
   await io.of("/").adapter.close();
 });
 
-test("an HTTP client is removed from a process group that becomes internal to the library", async () => {
+test("an HTTP client is removed from a group once the library starts using that group itself", async () => {
   const session = await here.client.openSession();
   const taken = [
     "socket.io:next",
@@ -267,7 +267,7 @@ describe.each([
     expect(received).toEqual(["last"]);
   });
 
-  test("Socket.IO frames from an undiscovered version 0.2.0 server do not reach HTTP sessions", async () => {
+  test("an HTTP session drops internal Socket.IO messages from an unknown version 0.2.0 server", async () => {
     const received = await receivedIn("socket.io:unknown", (node, server, session) =>
       node.send(session, [1, 0, 0, 0, 0, -1, 0.5, 0, '["snapshot"]\n'], { from: server }),
     );

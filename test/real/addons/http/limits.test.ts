@@ -53,9 +53,12 @@ test.each<[string, number, (size: number) => Promise<Answer>]>([
   ["the bytes of a message", 524_288, (size) => call({ name: "sink" }, text(size - 5))],
   ["the bytes of a request body", 1_048_576, postPadded],
   ["a session's ttlMs", 3_600_000, (ttlMs) => served.client.ask("POST", "/v1/sessions", { ttlMs })],
-])("the HTTP service limits %s to exactly %d, and its error names the limit", async (_what, limit, ask) => {
-  expect((await ask(limit)).status).toBeLessThan(300);
-  const { body, status } = await ask(limit + 1);
-  expect([400, 413]).toContain(status);
-  expect(JSON.stringify(body)).toMatch(new RegExp(`\\b${limit}\\b`));
-});
+])(
+  "the HTTP service enforces each limit exactly, and states it in the error: %s, %d",
+  async (_what, limit, ask) => {
+    expect((await ask(limit)).status).toBeLessThan(300);
+    const { body, status } = await ask(limit + 1);
+    expect([400, 413]).toContain(status);
+    expect(JSON.stringify(body)).toMatch(new RegExp(`\\b${limit}\\b`));
+  },
+);

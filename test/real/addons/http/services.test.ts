@@ -67,7 +67,7 @@ test.each([
     [400, "INVALID_ARGUMENT", "none"],
   ],
 ])(
-  "the HTTP error for %s says whether the service method may have run",
+  "the HTTP error for a failed service call says whether the method may have run: %s",
   async (_, to, message, timeoutMs, expected) => {
     const { body, status } = await post("call", to, message, { timeoutMs });
     expect([status, body["code"], body["outcome"]]).toEqual(expected);
@@ -106,12 +106,15 @@ test("the HTTP error for an invalid monitor target or call reply says which fiel
   expect(replied.body["detail"]).toMatch(/^error: .*expected string/);
 });
 
-test.each(["call", "send"])("POST /v1/%s refuses to invoke a service's streaming method", async (path) => {
-  expect(await post(path, PRICING, { call: "history" })).toMatchObject({
-    status: 400,
-    body: { outcome: "none", detail: expect.stringContaining("pricing.history() is a stream") },
-  });
-});
+test.each(["call", "send"])(
+  "invoking a service's streaming method over HTTP is refused with 400: POST /v1/%s",
+  async (path) => {
+    expect(await post(path, PRICING, { call: "history" })).toMatchObject({
+      status: 400,
+      body: { outcome: "none", detail: expect.stringContaining("pricing.history() is a stream") },
+    });
+  },
+);
 
 test("a running service method is aborted when its HTTP caller disconnects", async () => {
   const client = new AbortController();

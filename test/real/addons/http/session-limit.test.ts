@@ -1,7 +1,7 @@
 import { expect, test, vi } from "vitest";
 import { ServiceFixture } from "../../../support/service-fixture.ts";
 
-test("the HTTP service does not recount a session's names and groups on every request", async () => {
+test("checking an HTTP session's quota does not list all its names and groups on every request", async () => {
   const holdings = 100;
   await using fixture = await ServiceFixture.start();
   const { client, node } = await fixture.serve({ limits: { holdings } });

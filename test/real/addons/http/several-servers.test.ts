@@ -152,7 +152,7 @@ describe("a session owned by another server", () => {
     expect(await away.ask("GET", "")).toMatchObject({ status: 404, body: { code: "NO_SUCH_SESSION" } });
   });
 
-  test("the error for an unknown HTTP session says if its server runs an older version", async () => {
+  test("the 404 for an unknown HTTP session mentions an older server version as a possible cause", async () => {
     const { body, status } = await other.client.get("/v1/sessions/yyS0jH0kQd6GkVb3GZxY1w");
     expect({ status, code: body["code"] }).toEqual({ status: 404, code: "NO_SUCH_SESSION" });
     expect(body["detail"]).toContain("belongs to a server of an older version");

@@ -118,7 +118,7 @@ describe("a session over a WebSocket", () => {
     ],
     ["with binary data", Buffer.from([0, 255])],
   ])(
-    "a WebSocket message %s gets an error reply, and the connection stays open",
+    "an invalid WebSocket message gets an error reply without closing the socket: one %s",
     async (_label, nonsense) => {
       using client = await SocketClient.connect(here.service.url);
       client.send(nonsense);
@@ -159,7 +159,7 @@ describe("WebSocket authorization", () => {
     ["without a token", [], "401"],
     ["with a wrong token", ["rollcall.token.0123456789abcdef"], "401"],
     ["with a read-only token", [`rollcall.token.${READER}`], "403"],
-  ])("a WebSocket connection %s is refused", async (_what, protocols, status) => {
+  ])("an unauthorized WebSocket connection is refused: one %s", async (_what, protocols, status) => {
     await expect(SocketClient.connect(guarded.service.url, "/v1/socket", protocols)).rejects.toThrow(status);
   });
 

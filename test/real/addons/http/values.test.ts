@@ -104,12 +104,15 @@ describe("decoding an HTTP body", () => {
     ["compressed with deflate", deflateSync(CALL), { "content-encoding": "deflate" }],
     ["compressed with raw deflate", deflateRawSync(CALL), { "content-encoding": "deflate" }],
     ["compressed with brotli", brotliCompressSync(CALL), { "content-encoding": "br" }],
-  ])("an HTTP body %s is decoded correctly", async (_what, body, headers) => {
-    expect(await ask("POST", "/v1/call", body, headers)).toMatchObject({
-      status: 200,
-      text: '{"result":"café"}\n',
-    });
-  });
+  ])(
+    "the HTTP service decodes supported charsets and compression formats: a body %s",
+    async (_what, body, headers) => {
+      expect(await ask("POST", "/v1/call", body, headers)).toMatchObject({
+        status: 200,
+        text: '{"result":"café"}\n',
+      });
+    },
+  );
 
   test.each<[string, Buffer, Record<string, string>, number, RegExp]>([
     ["in an undeclared charset", Buffer.from(CALL, "latin1"), {}, 400, /is not valid UTF-8.*charset=/],
@@ -149,13 +152,16 @@ describe("decoding an HTTP body", () => {
       400,
       /^Unrecognized key: "timeout"$/,
     ],
-  ])("an HTTP body %s is rejected with an explanation", async (_what, body, headers, status, why) => {
-    const answer = await ask("POST", "/v1/call", body, headers);
-    expect([answer.status, JSON.parse(answer.text).detail]).toEqual([status, expect.stringMatching(why)]);
-    const takes = headers["content-encoding"] === "compress" ? "gzip, deflate, br" : null;
-    expect(answer.headers.get("accept-encoding")).toBe(takes);
-    expect(answer.text).toMatch(/\}\n$/);
-  });
+  ])(
+    "the HTTP service rejects an invalid request body with an explanation: one %s",
+    async (_what, body, headers, status, why) => {
+      const answer = await ask("POST", "/v1/call", body, headers);
+      expect([answer.status, JSON.parse(answer.text).detail]).toEqual([status, expect.stringMatching(why)]);
+      const takes = headers["content-encoding"] === "compress" ? "gzip, deflate, br" : null;
+      expect(answer.headers.get("accept-encoding")).toBe(takes);
+      expect(answer.text).toMatch(/\}\n$/);
+    },
+  );
 
   test("a request without a body may have any Content-Type", async () => {
     const type = { "content-type": "application/x-www-form-urlencoded" };
@@ -209,10 +215,13 @@ describe("behind a proxy", () => {
     ["/metrics", "[fd00::7]:4780", "200"],
     ["/v1/nodes", "rollcall.example", "200"],
     ["/v1/nodes", "evil.example", "403"],
-  ])("behind a proxy, a request for %s with host %s gets status %s", async (path, host, status) => {
-    const words = `host: ${host}\r\nauthorization: Bearer ${ADMIN}\r\nconnection: close`;
-    expect((await sendRaw(`GET ${path} HTTP/1.1\r\n${words}`)).slice(9, 12)).toBe(status);
-  });
+  ])(
+    "only health and metrics routes accept any Host header: %s with host %s gets %s",
+    async (path, host, status) => {
+      const words = `host: ${host}\r\nauthorization: Bearer ${ADMIN}\r\nconnection: close`;
+      expect((await sendRaw(`GET ${path} HTTP/1.1\r\n${words}`)).slice(9, 12)).toBe(status);
+    },
+  );
 
   test("the HTTP keep-alive timeout is configurable, and by default exceeds that of load balancers", async () => {
     expect((await ask("GET", "/livez")).headers.get("keep-alive")).toBe("timeout=75");
@@ -254,7 +263,7 @@ describe("required response headers", () => {
     ],
     ["a WebSocket without a token", `GET /v1/socket HTTP/1.1\r\n${UPGRADE}`, 401, "www-authenticate: Bearer"],
   ])(
-    "the response to %s includes the header that the HTTP standard requires",
+    "an HTTP error response includes the header that its status code requires: %s",
     async (_what, request, status, header) => {
       const response = await sendRaw(request);
       expect(response.slice(0, 12)).toBe(`HTTP/1.1 ${status}`);

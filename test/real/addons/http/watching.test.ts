@@ -205,7 +205,7 @@ describe("watching cluster changes over HTTP", () => {
   test.each([
     ["/v1/watch/nothing", 400],
     ["/v1/watch/names?scope=unknown", 404],
-  ])("an HTTP watch at %s is refused with status %d", async (path, status) => {
+  ])("an invalid HTTP request to watch cluster changes is refused: %s gets %d", async (path, status) => {
     await using fixture = await ServiceFixture.start();
     const { client } = await fixture.serve();
     expect((await client.get(path)).status).toBe(status);

@@ -53,7 +53,7 @@ function leaves(): readonly string[] {
 }
 
 test.each(["call", "send"] as const)(
-  "%s() to a service has RPC spans on both sides, and nested work joins the trace",
+  "a service request's client, server and nested spans form one trace: %s()",
   async (how) => {
     const { a, shells } = await start();
     void a[how]({ service: "pricing", key: "ann" }, { call: "order" });
@@ -82,7 +82,7 @@ test.each([
   ["is read by service name only", Named, 5, ["close cursor", "last row"]],
   ["the reader abandons early", Pricing, 1_000, ["close cursor"]],
 ])(
-  "a service's stream that %s has one client span and one server span",
+  "a streaming service call has one client span and one server span: a stream that %s",
   async (_label, type, rows, inner) => {
     const { a, shells } = await start();
     const read = async () => {
@@ -125,7 +125,7 @@ test.each([
   ["method", "pricing", "pricing/_OTHER"],
   ["service", "made-up", "_OTHER/_OTHER"],
 ])(
-  "an unknown RPC %s is recorded in the trace span's attributes, but not in the span name",
+  "a call to an unknown service or method gets a generic span name: unknown %s",
   async (_label, service, name) => {
     const { a, shells } = await start();
     a.send({ service }, { call: "guess" });
@@ -144,7 +144,7 @@ test.each([
 );
 
 test.each(["call", "send"] as const)(
-  "a %s() that waits for a service to start still gets a correctly named span",
+  "a request made before its service starts gets a span named after the method: %s()",
   async (how) => {
     const { a, b, shells } = await start();
     void a[how]({ service: "late" }, { call: "run" });

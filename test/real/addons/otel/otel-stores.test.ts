@@ -63,7 +63,7 @@ test("object store queries of an unsampled call are not exported as spans", asyn
   expect(spans.all).toEqual([]);
 });
 
-test("a save shared by several calls is traced under the first sampled call", async () => {
+test("when several calls share one state save, the store's span joins the first sampled trace", async () => {
   let held: Promise<void> | undefined;
   let release = (): void => undefined;
   const { cart, shells, spans } = await start(() => held);
@@ -84,7 +84,7 @@ test("a save shared by several calls is traced under the first sampled call", as
   expect(spans.links).toEqual(["one: save cart -> two: save cart", "two: save cart -> one: save cart"]);
 });
 
-test("a state save is traced under the read-only call that triggered it", async () => {
+test("when a read-only call triggers a state save, the save's span joins that call's trace", async () => {
   const { cart, shells, spans } = await start();
   spans.within("call", () => cart.hang()).catch(() => undefined);
   await shells.run(10);
@@ -146,7 +146,7 @@ test("a batch of PostgreSQL saves is traced under the span of one of those saves
   ]);
 });
 
-test("Redis saves that share one WAIT command stay in their own traces", async () => {
+test("each Redis save stays in its caller's trace when several saves share one WAIT command", async () => {
   const spans = new RecordedSpans();
   const shells = new Shells("redis");
   const node = await shells.start("a", { telemetry: openTelemetry() });

@@ -60,7 +60,7 @@ async function start(
   return { shells, a, b, c, buy: () => shells.until(a.call({ name: "shop" }, 1)) };
 }
 
-test("an error in a chain of three nested calls produces a single trace", async () => {
+test("three nested calls across nodes form a single trace when the innermost call throws", async () => {
   const { a, buy } = await start();
   await buy();
   exporter.reset();
@@ -167,7 +167,7 @@ test("lease and singleton operations are traced, but their internal messages are
   );
 });
 
-test("a trace span does not leak into the handler of the next message", async () => {
+test("the handler of an untraced message does not inherit the previous message's span", async () => {
   const { shells, a, b } = await start();
   const plain = await shells.start("plain");
   const { pid } = b.spawn(() => trace.getActiveSpan() !== undefined);
@@ -198,7 +198,7 @@ test.each<[string, Telemetry]>([
     { attach: () => ({ ...hook, startSpan: () => ({ context: "x", enter: broken, end: broken }) }) },
   ],
   ["there is no SDK", openTelemetry()],
-])("calls still work with telemetry enabled if %s", async (what, telemetry) => {
+])("calls still work when telemetry is broken or incomplete: %s", async (what, telemetry) => {
   for (const api of [trace, context, metrics]) api.disable();
   const { shells, a, buy } = await start(telemetry);
   await buy();

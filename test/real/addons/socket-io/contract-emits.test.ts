@@ -100,7 +100,7 @@ describe.concurrent("emits", () => {
   });
 
   test.for(["drain", "stop"] as const)(
-    "a Socket.IO server still works locally after node.%s()",
+    "a Socket.IO server still serves its own clients after its node shuts down with %s()",
     async (ending) => {
       const [a] = await fixture().pair();
       const guest = await fixture().guest(a);

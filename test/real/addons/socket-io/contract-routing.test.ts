@@ -43,7 +43,7 @@ describe.concurrent("routing", () => {
     expect([await answers, (await sockets).length]).toEqual([[guest.socket.id], 1]);
   });
 
-  test("Socket.IO emits reach a socket and namespace that other servers do not know yet", async () => {
+  test("a Socket.IO emit reaches a new remote socket before the sending server has learned of it", async () => {
     const { a, b, proxy } = await delayedPair();
     proxy.stall();
     b.io.of("/new");
@@ -84,7 +84,7 @@ describe.concurrent("routing", () => {
   });
 
   test.for(["both servers", "the receiver"])(
-    "Socket.IO emits reach rooms that are not announced to other servers (option on %s)",
+    "Socket.IO emits reach rooms that the announce option hides from other servers: set on %s",
     async (where) => {
       const partial = { adapter: { announce: (room: string) => room.startsWith("chat:") } };
       const [a, b] = await fixture().pair(where === "both servers" ? partial : {}, partial);

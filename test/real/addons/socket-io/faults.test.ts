@@ -66,7 +66,7 @@ describe.concurrent("faults", () => {
   });
 
   test.for(["shorter", "longer"] as const)(
-    "no Socket.IO emit is lost in a bus outage that is %s than the busGraceMs setting",
+    "no Socket.IO emit is lost during a NATS outage: one %s than the grace period",
     async (length) => {
       const nats = fixture().own(await NatsServer.start());
       const [a, b] = await fixture().pair({ busPort: nats.port, failureDetection: GRACE[length] });

@@ -148,7 +148,7 @@ describe.concurrent("Socket.IO connection state recovery", () => {
     await fixture.expectComplete(client);
   });
 
-  test("a Socket.IO client recovers its session in a dynamic namespace that gets cleaned up", async () => {
+  test("a Socket.IO client recovers its session even after its empty dynamic namespace is removed", async () => {
     await using fixture = new RecoveryFixture(nats.url, { server: { cleanupEmptyChildNamespaces: true } });
     const [a, b] = await fixture.pair();
     const [parent] = [a, b].map(({ io }) => io.of(/^\/team-/).on("connection", welcome));
@@ -277,7 +277,7 @@ describe.concurrent("recovery is refused", () => {
     expect(await client.connect(a)).toBe(false);
   });
 
-  test("Socket.IO recovery is refused after a sender's buffer has overflowed", async () => {
+  test("Socket.IO session recovery is refused if an emitting server's replay buffer overflowed", async () => {
     await using fixture = new RecoveryFixture(nats.url, { adapter: { bufferBytes: 20_000 } });
     const [a, b] = await fixture.pair();
     const [staying, moving] = [await fixture.client(a), await fixture.client(a)];

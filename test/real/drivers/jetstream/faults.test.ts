@@ -183,7 +183,7 @@ test.concurrent("leases are granted while a JetStream follower is paused, and af
 // made there may be answered from those messages until a node reads another replica, which takes at most ttlMs. Then
 // all sessions close, and the log restarts in a consistent state.
 test.concurrent.each(["reset", "stall"] as const)(
-  "JetStream leases are still granted while the stream's leader is partitioned (connections %s)",
+  "JetStream leases are still granted when the stream's leader is cut off by a connection %s",
   async (how) => {
     const cluster = await threeServers();
     const contest = await contend(cluster);
@@ -263,7 +263,7 @@ test.concurrent("a node that starts after the JetStream lease stream was compact
   expect(await b.take("x")).toBeGreaterThan(token);
 });
 
-test.concurrent("a disconnected node loses its leases if JetStream has discarded records that it missed", async () => {
+test.concurrent("a reconnecting node loses its leases if JetStream compacted log entries it had not read", async () => {
   const server = own(await NatsServer.start({ jetstream: true }));
   const proxy = own(await TcpProxy.start(server.port));
   const options = { ttlMs: 600_000, replicas: 1 } as const;

@@ -133,7 +133,7 @@ test.concurrent("no lease is lost when the JetStream stream fills up before its 
   expect(late.peer.warnings.filter((warning) => !warning.includes("only one NATS server"))).toEqual([]);
 });
 
-test.concurrent("a full JetStream lease stream frees space automatically if it contains a snapshot", async () => {
+test.concurrent("a full JetStream lease stream recovers by itself if it holds a snapshot of the leases", async () => {
   const { servers } = own(await startNatsCluster({ size: 3, jetstream: true }));
   const urls = servers.map(({ url }) => url);
   const options = { servers: urls, ttlMs: LONG_TTL_MS, replicas: 3 } as const;

@@ -43,7 +43,7 @@ export function describePostgresFaults(
   }
 
   test.each(["pool", "wrapper"])(
-    "after one timeout, the PostgreSQL store discards all unresponsive connections of its %s",
+    "after a timeout, the PostgreSQL store discards the hung connections it can access (%s)",
     async (kind) => {
       const { pool, proxy } = await proxied();
       const { a, store } = await filled(kind === "pool" ? pool : { query: (given) => pool.query(given) });
@@ -80,7 +80,7 @@ export function describePostgresFaults(
   });
 
   test.each(["pool", "client"])(
-    "with a PostgreSQL %s, a locked row blocks only its own object",
+    "a locked PostgreSQL row does not block saves of other objects (using a %s)",
     async (kind) => {
       const { a, b, store, table } = await filled(kind === "pool" ? newPool({ max: 1 }) : await newClient());
       const other = await newClient();
@@ -123,7 +123,7 @@ export function describePostgresFaults(
     expect(await store.save(B, b, 2, recordOf("second"))).toBe("saved");
   });
 
-  test("an object whose PostgreSQL save fails is retried outside the batch", async () => {
+  test("after a batched PostgreSQL save fails, the bad object no longer fails the other saves", async () => {
     const { a, b, store, table } = await filled();
     await server().ask(`ALTER TABLE ${table} ADD CHECK (key <> '"a"' OR seq = 1)`);
     const saveBoth = async () => {
@@ -205,7 +205,7 @@ export function describePostgresFaults(
     expect(new Set(turns).size).toBe(4);
   });
 
-  test("PostgreSQL fencing tokens increase even if the server's clock is behind them", async () => {
+  test("a new PostgreSQL fencing token exceeds the stored one, even if the clock went backwards", async () => {
     const { a, store, table } = await filled();
     await server().ask(`UPDATE ${table} SET turn = ${2n * a}`);
     expect((await take(store, A)).turn).toBeGreaterThan(2n * a);

@@ -158,7 +158,7 @@ describe("a Redis server that may have lost leases temporarily stops granting th
     ["the server stalled again", ["HSET", STATE_KEY, "seen", "1"]],
     ["an older library version suspended it again", ["HSET", STATE_KEY, "guard", "theirs"]],
   ] as const)(
-    "a lease renewal does not end a Redis server's suspension of grants if %s",
+    "a Redis server keeps lease grants suspended after a renewal when a new fault occurs: %s",
     async (_, [command, ...args]) => {
       const server = await fixture.server();
       const member = await fixture.member(redisLeases(server.url, { ttlMs: TTL_MS }));

@@ -101,7 +101,7 @@ test.each([
   ["HDEL", "state"],
   ["HSET", "about", "nonsense"],
 ])(
-  'the Redis store reports corruption after an external %s alters an object\'s "%s" field',
+  'the Redis store reports corruption after an outside command (%s) damages the "%s" field',
   async (command, ...args) => {
     const store = open(server.url);
     await store.save(ID, (await take(store, ID)).turn, 1, recordOf("x"));
@@ -111,7 +111,7 @@ test.each([
 );
 
 test.each(["URL", "client"])(
-  "the Redis object store created from a %s resumes saves after its connection goes silent",
+  "the Redis object store can save again after its connection hangs (created from a %s)",
   async (kind) => {
     const proxy = await newProxy();
     const store = open(kind === "URL" ? `redis://127.0.0.1:${proxy.port}` : newClient(proxy.port));
@@ -166,7 +166,7 @@ test("the object store detects a changed Redis eviction policy while running", a
   await eventually(async () => String(await read(own, ID).catch(String)).includes("allkeys-lru"));
 });
 
-test("the object store only warns about Redis policies that evict just keys with a TTL", async () => {
+test("the Redis object store accepts the volatile-lru eviction policy, with a warning", async () => {
   const warn = vi.spyOn(process, "emitWarning").mockImplementation(() => undefined);
   onTestFinished(() => warn.mockRestore());
   await setPolicy(server, "volatile-lru");

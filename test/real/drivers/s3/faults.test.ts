@@ -235,7 +235,7 @@ describe("unexpected replies", () => {
       { ETag: '"a"', Body: BYTES, ContentLength: 2 },
       "1 bytes instead of 2",
     ],
-  ])("the S3 object store treats a GetObject response %s as an error", async (_label, reply, message) => {
+  ])("the S3 object store rejects a malformed GetObject response: one %s", async (_label, reply, message) => {
     const odd = s3Objects({ client: { send: async () => reply } as never, bucket: "a" });
     await expect(odd.claim(ID, undefined)).rejects.toThrow(message);
   });
@@ -249,7 +249,7 @@ describe("unexpected replies", () => {
     ],
     ["with an entry that has no key", { Contents: [{}] }, "has the name undefined"],
     ["with a URL-encoded key", { Contents: [{ Key: "rollcall%2Flist" }] }, 'has the name "rollcall%2Flist"'],
-  ])("the S3 object store treats a bucket listing %s as an error", async (_label, reply, message) => {
+  ])("the S3 object store rejects a malformed bucket listing: one %s", async (_label, reply, message) => {
     const odd = s3Objects({ client: { send: async () => reply } as never, bucket: "a" });
     await expect(odd.due("list", 7, 10, 10)).rejects.toThrow(message);
   });
@@ -260,7 +260,7 @@ describe("unexpected replies", () => {
     ["lacks its version field", (text) => text.replace('"version":1,', "")],
     ["has a numeric fencing token", (text) => text.replace(/"turn":"\d+"/, '"turn":1')],
     ["belongs to another object", (text) => text.replace("home", "Home")],
-  ])("an S3 state file that %s breaks only its own object", async (_what, damage) => {
+  ])("a corrupt S3 state file does not affect other objects: the file %s", async (_what, damage) => {
     const [{ turn }, other] = [await take(store, ID), await take(store, idOf("other"))];
     await store.save(ID, turn, 1, recordOf("x", 5));
     await store.save(idOf("other"), other.turn, 1, recordOf("x", 6));

@@ -225,7 +225,7 @@ describe("a failed save", () => {
     expect(await read(store, HOME)).toBe("first");
   });
 
-  test("a file store save keeps its state if the commit rename succeeded despite an error", async () => {
+  test("the file store keeps the new state if the final rename succeeds but reports an error", async () => {
     const { turn } = await take(store, HOME);
     replace("rename", (from, to) => real.rename(from, to).then(failWith("EIO")));
     await expect(store.save(HOME, turn, 1, recordOf("first"))).rejects.toThrow("EIO");

@@ -60,7 +60,7 @@ describe.each([
     await expect(app.to("chat:1").send("ann", "said", { line: 1 } as never)).rejects.toThrow("payload.line");
   });
 
-  test("a channel's send() keeps its place among awaited broadcasts, up to a removal", async () => {
+  test("direct messages, broadcasts and a removal notice reach a user in the order sent", async () => {
     const room = addChat(options).to("chat:1");
     const anns = [await join("chat:1"), await join("chat:1", { served: world.there })];
     const talk = async (): Promise<void> => {
@@ -90,7 +90,7 @@ describe.each([
   });
 
   test.each([1, 500])(
-    "a user removed from a topic gets the %i earlier broadcasts, but no later ones",
+    "a removed user gets the broadcasts sent before the removal (%i), but no later ones",
     async (count) => {
       const room = addChat(options).to("chat:1");
       const anns = [await join("chat:1"), await join("chat:1", { served: world.there })];
@@ -120,7 +120,7 @@ test("removing a user from a topic does not resend messages that the user alread
   expect(await take()).toEqual(removed);
 });
 
-test("a user gets queued broadcasts before being removed from a topic without history", async () => {
+test("removing a user does not overtake delayed broadcasts on a topic without history", async () => {
   const room = addChat({ history: false }).to("chat:1");
   const { take } = await join("chat:1", { served: world.there });
   const { topics } = world.here.services;
@@ -175,7 +175,7 @@ describe("REFUSED errors thrown by an object", () => {
     expect(await take()).toEqual([shown, shown, hidden, hidden]);
   });
 
-  test("a live object's call passes on only a second object's REFUSED error", async () => {
+  test("a client sees the error message of a nested object call only if its code is REFUSED", async () => {
     const Hall = defineObject("hall", {
       state: () => ({}),
       calls: { open: checked(z.string(), (_self, code) => open(code)) },
@@ -238,7 +238,7 @@ test("a client sees the message of a REFUSED error thrown by the join callback",
   expect((await join("club")).first).toEqual([failed({ reason: "refused", message: "Members only." })]);
 });
 
-test("a sender excluded from a broadcast does not receive it after rejoining on another node", async () => {
+test("a client that rejoins on another node is not replayed its own broadcast", async () => {
   addChat({ history: true });
   const { connection, first, push, take } = await join("chat:1");
   push("say", { line: "mine" });
@@ -255,7 +255,7 @@ test.each([
   ["an invalid number", { recent: 2 }, "2", []],
   ["some, but the route allows none", {}, 2, []],
 ])(
-  "a channel limits the recent messages it replays if a client asks for %s",
+  "a channel validates and caps the number of recent messages that a client asks for: %s",
   async (_label, route, asked, lines) => {
     const app = addChat({ history: true, ...route });
     for (const line of ["1", "2", "3"])

@@ -152,7 +152,7 @@ describe("bursts of client events", () => {
     expect(served.app.stats().channels).toBe(0);
   });
 
-  test("large requests to leave a channel do not pile up in a full event queue", async () => {
+  test("channel leave requests with large payloads add little memory to a full event queue", async () => {
     await serve();
     const { send } = await joined("ann");
     send("any", {}, 1_100);
@@ -167,7 +167,7 @@ describe("bursts of client events", () => {
     expect(await (await open("ann")).join("x".repeat(2 ** 24))).toEqual({ refused: 1 });
   });
 
-  test("client events queued behind overloaded channel handlers are refused before the client times out", async () => {
+  test("events stuck behind a busy handler get RATE_LIMITED before the client times out", async () => {
     await serve({ inboundMessages: 2 });
     const { replies, send } = await joined("ann");
     send("hold", {}, 5);
@@ -187,7 +187,7 @@ describe("bursts of client events", () => {
     expect([replies(), pauses > 0]).toEqual([{ ok: 200 }, true]);
   });
 
-  test("the channel server resumes reading a paused socket after a second, and refuses excess frames", async () => {
+  test("a socket paused by a full queue is read again after 1 s, and excess events are refused", async () => {
     await serve();
     const { replies, send, transport } = await joined("ann");
     send("hold", UPLOAD, 73);
@@ -260,7 +260,7 @@ describe("clients that flood the server", () => {
     expect(served.clients.connectionCountOf("ann")).toBe(1);
   });
 
-  test("an idle node does not penalize a user's other clients when one floods it", async () => {
+  test("on an idle node, flooding by one client does not throttle the same user's other clients", async () => {
     await serve();
     await addCrowd();
     for (const _ of [1, 2, 3, 4]) {
@@ -287,7 +287,7 @@ describe("large frames", () => {
     ["an event", "work:1", "tag", (input: object) => input],
     ["a call to an object", "counter:1", "call", (input: object) => ({ name: "tag", input })],
   ])(
-    "large invalid input in %s throttles only its sender's large frames",
+    "a client that sends large invalid input in %s is throttled, but other clients are not",
     async (_what, topic, event, wrap) => {
       await serve();
       await addCrowd();
@@ -307,25 +307,28 @@ describe("large frames", () => {
   test.each([
     ["an event", "work:1", "tag", (input: object) => input],
     ["a call to an object", "counter:1", "call", (input: object) => ({ name: "tag", input })],
-  ])("a user cannot repeat a slow validation of %s by reconnecting", async (_what, topic, event, wrap) => {
-    await serve();
-    const ask = async (user: string, input: object) => {
-      const { replies, send } = await joined(user, topic);
-      send(event, wrap(input), 1, topic);
-      await shells.run(200);
+  ])(
+    "a user throttled for input that is slow to validate stays throttled after reconnecting (%s)",
+    async (_what, topic, event, wrap) => {
+      await serve();
+      const ask = async (user: string, input: object) => {
+        const { replies, send } = await joined(user, topic);
+        send(event, wrap(input), 1, topic);
+        await shells.run(200);
+        await vi.advanceTimersByTimeAsync(10_000);
+        return replies();
+      };
+      const slow = { tags: Array(30_000).fill("slow") };
+      expect(await ask("ann", slow)).toEqual({ INVALID_ARGUMENT: 1 });
+      expect(await ask("ann", slow)).toEqual({ RATE_LIMITED: 1 });
+      expect([await ask("ann", { tags: [1], ...UPLOAD }), await ask("bob", DENSE)]).toEqual([
+        { ok: 1 },
+        { ok: 1 },
+      ]);
       await vi.advanceTimersByTimeAsync(10_000);
-      return replies();
-    };
-    const slow = { tags: Array(30_000).fill("slow") };
-    expect(await ask("ann", slow)).toEqual({ INVALID_ARGUMENT: 1 });
-    expect(await ask("ann", slow)).toEqual({ RATE_LIMITED: 1 });
-    expect([await ask("ann", { tags: [1], ...UPLOAD }), await ask("bob", DENSE)]).toEqual([
-      { ok: 1 },
-      { ok: 1 },
-    ]);
-    await vi.advanceTimersByTimeAsync(10_000);
-    expect(await ask("ann", DENSE)).toEqual({ ok: 1 });
-  });
+      expect(await ask("ann", DENSE)).toEqual({ ok: 1 });
+    },
+  );
 
   test("opening more connections does not raise a user's rate limit for invalid input", async () => {
     await serve();
@@ -333,7 +336,7 @@ describe("large frames", () => {
     expect(served.app.stats().refused.event).toBe(2);
   });
 
-  test("a user's large frames are delayed temporarily after that user sends large invalid input", async () => {
+  test("a user who sent large invalid input has later large frames delayed, even on a new socket", async () => {
     await serve();
     for (const _ of [1, 2]) (await joined("guest")).send("tag", INVALID);
     const { replies, send } = await joined("guest");
@@ -347,7 +350,7 @@ describe("large frames", () => {
     ["no other client", false, { ok: 30 }],
     ["among 100 active clients", true, { ok: 13, RATE_LIMITED: 17 }],
   ])(
-    "the bandwidth for large frames is shared among active clients (%s)",
+    "a client's rate limit for large frames shrinks when other clients are active (%s)",
     async (_what, isCrowded, expected) => {
       await serve();
       if (isCrowded) await addCrowd();
@@ -358,7 +361,7 @@ describe("large frames", () => {
     },
   );
 
-  test("a client's repeated channel joins are rate-limited by how much data they make the server send", async () => {
+  test("repeated joins of a channel that sends much data on each join are rate-limited", async () => {
     await serve();
     await addCrowd();
     const { join } = await open("ann");
@@ -372,7 +375,7 @@ describe("a node at full capacity", () => {
   test.each([
     ["another user", "bob"],
     ["the same user", "ann"],
-  ])("one client's slow handlers do not starve a client of %s", async (_what, user) => {
+  ])("one client's CPU-heavy events do not starve a second client (belonging to %s)", async (_what, user) => {
     await serve();
     const [busy, other] = [await joined("ann"), await joined(user)];
     busy.send("compute", {}, 100);
@@ -384,7 +387,7 @@ describe("a node at full capacity", () => {
     expect(workedMs).toBeLessThan(1_300);
   });
 
-  test("a client's heartbeat is answered after its earlier events that are ready to run", async () => {
+  test("a heartbeat reply does not overtake the replies to the client's earlier events", async () => {
     await serve();
     const { send, transport } = await joined("ann");
     send("compute", {}, 3);
@@ -419,7 +422,7 @@ describe("a node at full capacity", () => {
     expect(served.app.stats().closed.displaced).toBe(3);
   });
 
-  test("at the limit on presence subscriptions, the heaviest user loses one to another user", async () => {
+  test("at the presence subscription limit, the user with the most gives one up to a new user", async () => {
     await serve({}, { watches: 10 });
     const greedy = await open("ann");
     expect(await greedy.join(...topics("seen:", 11), "work:1")).toHaveProperty("join crashed");
@@ -428,7 +431,7 @@ describe("a node at full capacity", () => {
     expect(await greedy.join("seen:10")).toEqual({ "join crashed": 1 });
   });
 
-  test("a user who watches more than a fair share of objects is refused further joins", async () => {
+  test("at the limit on watched objects, the user who watches the most cannot watch more", async () => {
     await serve({}, { objectWatches: 8 });
     const greedy = await open("ann");
     expect(await greedy.join(...topics("counter:", 8))).toEqual({ ok: 8 });

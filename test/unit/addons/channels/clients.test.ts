@@ -23,7 +23,7 @@ test.each([
   ["disconnecting its user", () => clients.disconnect("ann"), ["disconnected"]],
   ["disconnecting another user", () => clients.disconnect("bob"), []],
 ])(
-  "%s during a client's authentication closes only the sockets that it targets",
+  "a drain or disconnect also applies to a user's socket that is about to open: %s",
   async (_what, intervene, closes) => {
     const admission = await admit();
     intervene();
@@ -55,7 +55,7 @@ test.each([
   [{ id: "a", expiresMs: 1 }, "full"],
   [{ id: "a", expiresMs: Number.NaN }, "full"],
 ])(
-  "a WebSocket client is not admitted if the authentication callback returns %j (%s)",
+  "a WebSocket client is rejected if authentication returns no valid user: %j (result: %s)",
   async (user, kind) => {
     result = user;
     expect(await admit()).toEqual({ kind });

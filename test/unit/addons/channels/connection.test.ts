@@ -53,7 +53,7 @@ describe("joins", () => {
     expect(transport.take().slice(1)).toEqual([[null, null, "room:1", "said", { n: 1 }]]);
   });
 
-  test("concurrent joins of many topics share their wait for confirmation from other nodes", async () => {
+  test("concurrent channel joins wait for replication in batches, not once per topic", async () => {
     const settled = vi.spyOn(a, "settled");
     for (let index = 0; index < 20; index += 1) {
       here.connect().send("1", "1", `room:${index}`, "phx_join", {});
@@ -136,7 +136,7 @@ describe("joins", () => {
     expect(aborted).toHaveBeenCalledOnce();
   });
 
-  test("a channel is not restarted if its connection closes while the client is rejoining", async () => {
+  test("no channel is left on the server if the connection closes during a rejoin", async () => {
     const { connection, send, transport } = await join("room:1");
     transport.send = () => connection.close("slow");
     send("2", "2", "room:1", "phx_join", {});
@@ -202,7 +202,7 @@ describe("events", () => {
     ["a broadcast of an unknown event", ({ broadcast }) => broadcast("other" as never, {} as never)],
     ["a push over outboundBytes", ({ push }) => push("said", { text: "x".repeat(8_192) })],
     ["a track() call on a channel without presence", ({ track }) => track({})],
-  ])("a WebSocket channel logs the error for %s once, and hides it from the client", async (_what, run) => {
+  ])("a channel handler's mistake is logged once, and hidden from the client: %s", async (_what, run) => {
     here.app.channel("own", {
       accepts: { run: Any },
       emits: { said: Any },
@@ -321,7 +321,7 @@ describe("feeds", () => {
     ]);
   });
 
-  test("an object synced to browsers receives the connected user in its methods", async () => {
+  test("a browser's reads and calls of a shared object can pass the logged-in user to its methods", async () => {
     const Door = defineObject("door", {
       state: () => ({ banned: "" }),
       calls: {

@@ -55,7 +55,7 @@ describe("slow handlers", () => {
     running.shift()?.();
   });
 
-  test("a client event without a known timeout keeps waiting behind a slow handler", async () => {
+  test("an event from a client without a client id does not time out behind a slow handler", async () => {
     const { running, take } = await behindSlowHandler(null);
     vi.advanceTimersByTime(60_000);
     running.shift()?.();
@@ -101,7 +101,7 @@ describe("back-pressure", () => {
   }
 
   test.each(["handler", "join"] as const)(
-    "a %s callback that pushes in a loop waits for the client to read",
+    "pushing in a loop waits for a slow client to read (in the %s callback)",
     async (from) => {
       const { done, transport } = await start(from);
       const chunks: unknown[] = [];
@@ -151,7 +151,7 @@ describe.each(["a handler", "an object's call"] as const)("errors thrown in %s",
     ["an invalid option", () => world.b.spawn(undefined, { mailbox: -1 })],
     ["an invalid name", () => world.b.call("" as never, {})],
   ])(
-    "a library error about %s is logged and counted, but hidden from the client",
+    "an error from misusing the library is logged and counted, but hidden from the client: %s",
     async (_label, mistake) => {
       expect(await responseTo(mistake)).toEqual({ outcome: expect.any(String) });
       expect([world.here.problems.length, world.here.app.stats().errors]).toEqual([1, 1]);
@@ -166,22 +166,28 @@ describe.each(["a handler", "an object's call"] as const)("errors thrown in %s",
     ],
     ["an InvalidArgumentError", new InvalidArgumentError("answer", "", "shorter", "answer is too long")],
     ["a subclass of InvalidArgumentError", new TooLong("answer", "", "shorter", "answer is too long")],
-  ])("an input error's message reaches the client when the application throws %s", async (_label, error) => {
-    expect(await responseTo(() => fail(error))).toMatchObject({
-      code: "INVALID_ARGUMENT",
-      message: error.message,
-    });
-    expect([world.here.problems, world.here.app.stats().errors]).toEqual([[], 0]);
-  });
+  ])(
+    "the client sees the message of an INVALID_ARGUMENT error that the application throws: %s",
+    async (_label, error) => {
+      expect(await responseTo(() => fail(error))).toMatchObject({
+        code: "INVALID_ARGUMENT",
+        message: error.message,
+      });
+      expect([world.here.problems, world.here.app.stats().errors]).toEqual([[], 0]);
+    },
+  );
 
   test.each([
     ["a plain key", "apples"],
     ["a key that looks like a secret", "redis://ann:hunter2@host"],
-  ])("the client receives the validation error for an invalid value under %s", async (_label, key) => {
-    expect(await responseTo(() => {}, { counts: { [key]: "many" } })).toMatchObject({
-      code: "INVALID_ARGUMENT",
-      message: expect.stringContaining("input.counts"),
-    });
-    expect(world.here.problems).toEqual([]);
-  });
+  ])(
+    "the client is told which input field failed validation (value stored under %s)",
+    async (_label, key) => {
+      expect(await responseTo(() => {}, { counts: { [key]: "many" } })).toMatchObject({
+        code: "INVALID_ARGUMENT",
+        message: expect.stringContaining("input.counts"),
+      });
+      expect(world.here.problems).toEqual([]);
+    },
+  );
 });

@@ -85,7 +85,7 @@ test("a channel history of several pages is replayed completely", async () => {
   expect((await visit(cursor)).got).toEqual(numbers);
 });
 
-test("a client with an unknown history cursor is told to start over", async () => {
+test("a client that joins with an unknown history cursor gets a 'reset' event and no messages", async () => {
   const { say, shells, visit } = await start("cursors");
   await shells.until(say(0));
   const { cursor } = await visit();
@@ -164,7 +164,7 @@ test("a history replay pauses while its client is congested", async () => {
   expect(got).toEqual([0, 1, 2, 3, 4]);
 });
 
-test("a client that starts over gets as many recent messages as it asked for", async () => {
+test("a client without a valid history cursor gets as many recent messages as it asks for", async () => {
   const { say, shells, visit } = await start("recent");
   expect((await visit(undefined, { recent: 2 })).got).toEqual(["reset"]);
   await shells.until(Promise.all([say(0), say(1)]));
@@ -185,7 +185,7 @@ test("the recent messages that a channel replays exclude those older than histor
   expect((await visit(undefined, { recent: 9 })).got).toEqual(["reset", 1]);
 });
 
-test("a channel history replays a client's own messages only if it asks for recent messages", async () => {
+test("a client's own broadcasts are replayed as recent messages, but not when resuming by cursor", async () => {
   const { history, shells, visit } = await start("sender");
   const { cursor } = await visit();
   const frames: string[] = [];
@@ -201,7 +201,7 @@ test("a channel history replays a client's own messages only if it asks for rece
   expect((await visit(undefined, { sender: "ann", recent: 2 })).got).toEqual(["reset", "said", 1]);
 });
 
-test("a cursor update includes the client's own message if the client asked for recent messages", async () => {
+test("a client that asked for recent messages gets its own broadcast along with the new cursor", async () => {
   const { history, shells, visit } = await start("sender-recent");
   const { cursor } = await visit();
   const frames: unknown[] = [];

@@ -72,7 +72,7 @@ async function start(seed: string) {
   return { a, c, host, join, List, list: b.object(List, "x"), ran, shells, store, stored };
 }
 
-test("a refused call is refused again when retried after its object has moved", async () => {
+test("a retry of a refused call gets the same refusal, even after the object moved to another node", async () => {
   const { c, host, join, List, list, ran, shells, store } = await start("refusal");
   const first = join();
   await shells.until(Promise.all([first.call("remove", "milk"), first.call("add", "milk")]));
@@ -92,7 +92,7 @@ test("retrying a failed call reveals no server-side error details to the client"
   for (const _ of [1, 2]) expect(await shells.until(call("mistake", "x"))).toEqual({ outcome: "unsaved" });
 });
 
-test("retrying a timed-out call does not run it after the client's later call", async () => {
+test("a timed-out call is not run on retry if a later call from the client has already run", async () => {
   const { join, list, ran, shells } = await start("timeout");
   const first = join();
   await shells.until(Promise.all([first.call("slow", 8_000), first.call("remove", "milk")]));
@@ -102,7 +102,7 @@ test("retrying a timed-out call does not run it after the client's later call", 
 });
 
 test.each([300, 1_000, 3_000])(
-  "retrying the first of %i refused calls does not run it out of order",
+  "a refused call is not run on retry once a later call has run (%i refused calls)",
   async (count) => {
     const { join, list, shells } = await start("many refusals");
     const first = join();
@@ -121,7 +121,7 @@ test("a server-side call that threw runs again when retried with the same id", a
   expect(await remove()).toEqual({ resolved: undefined });
 });
 
-test("an object that clients never changed is deleted from the store when it stops", async () => {
+test("an object's store record is deleted when the object stops, if its state never changed", async () => {
   const { join, shells, stored } = await start("unused");
   const client = join({ heldVersion: "99.0" });
   await shells.until(client.call("remove", "milk"));
@@ -146,7 +146,7 @@ test("leaving a channel cancels the client's queued object call, but not a runni
   expect(await shells.until(list.all())).toEqual([]);
 });
 
-test("leaving a channel cancels a call that is still waiting for a hosting node", async () => {
+test("leaving a channel cancels the client's object call while no node hosts the object", async () => {
   const { c, host, join, List, list, shells, store } = await start("no host");
   await shells.until(host.close());
   const client = join();
@@ -158,7 +158,7 @@ test("leaving a channel cancels a call that is still waiting for a hosting node"
   expect(await shells.until(list.all())).toEqual([]);
 });
 
-test("earlier refused calls do not make a client's next call more expensive", async () => {
+test("deduplicating a call takes few lookups, even after many refused calls from the client", async () => {
   const { join, shells } = await start("many refusals");
   const { call } = join();
   const searchesFor = async (name: string, input: string): Promise<number> => {
@@ -190,7 +190,7 @@ test("clients are rolled back to an object's current value after the store loses
   }
 });
 
-test("an object's former owner cannot roll clients back to an older value", async () => {
+test("a node that no longer owns an object cannot roll clients back to an older state", async () => {
   const { join, list, shells, stored } = await start("former");
   await shells.until(list.add("old"));
   await stored.now.claim(ID, undefined);
@@ -199,7 +199,7 @@ test("an object's former owner cannot roll clients back to an older value", asyn
   expect(frames.map(([event, { rewound }]) => [event, rewound])).toEqual([["value", undefined]]);
 });
 
-test("many clients reporting a newer object version cause only one save", async () => {
+test("many clients that claim a newer state version than the server's cause only one save", async () => {
   const { join, list, shells, stored } = await start("claims");
   await shells.until(list.add("milk"));
   stored.saves = 0;
@@ -213,7 +213,7 @@ test("many clients reporting a newer object version cause only one save", async 
     expect(frames).toEqual([["value", { value: ["milk"], version: "1.2", rewound: true }]]);
 });
 
-test("a rejoining client of release 0.2.0 gets an object's value first, and its version afterwards", async () => {
+test("a client on release 0.2.0 that rejoins gets the object's value, then a version update", async () => {
   const { join, shells } = await start("older client");
   const older = { userId: "ann", unreadBytes: 0 };
   const first = join({ owner: older });

@@ -43,7 +43,7 @@ async function serve() {
 test.each([
   ["a long string", "x".repeat(20_000)],
   ["nested values with ids", Array(300).fill({ id: '"]}', name: [] })],
-])("a rate-limited call with %s does not run out of order when retried", async (_what, padding) => {
+])("a retry of a rate-limited call does not run after a later call (input: %s)", async (_what, padding) => {
   const { join, texts } = await serve();
   const call = (text: string, more?: unknown) => ({ name: "add", input: { text, more }, id: text });
   const first = await join();

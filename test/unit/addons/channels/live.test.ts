@@ -63,7 +63,7 @@ test.each([
   ["a date", { at: new Date(0) }],
   ["a map", new Map()],
   ["a value beyond outboundBytes", "x".repeat(100_000)],
-])("a browser's copy of a value is marked stale when the server reads %s", async (_, value) => {
+])("a client is told that its copy is stale when the new value cannot be sent: %s", async (_, value) => {
   const set = await start("stale");
   expect(await set(value)).toEqual([["stale", "{}"]]);
   expect(await set(0)).toEqual([["value", expect.stringContaining('"value":0')]]);
@@ -74,7 +74,7 @@ test("a client that may not read an object is refused and receives no data", asy
   expect(await set("secret")).toEqual([["refused"]]);
 });
 
-test("browser clients still share one subscription to an object after a refused client leaves", async () => {
+test("a refused client that leaves does not end the object subscription of another client", async () => {
   const { nodes, shells } = await startCluster("shared", "a");
   const [node] = nodes;
   node.host(Box);

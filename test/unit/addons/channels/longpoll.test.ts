@@ -44,7 +44,7 @@ describe("a long-polling session", () => {
   });
 
   test.each(["before", "after"])(
-    "a long poll arriving %s a server-side disconnect still gets the remaining messages",
+    "a long poll gets the last messages of a session that the server closes (polled %s closing)",
     async (when) => {
       const transport = open(idle);
       const early = when === "before" ? transport.poll(never()) : undefined;
@@ -58,7 +58,7 @@ describe("a long-polling session", () => {
     },
   );
 
-  test("a disconnected long-polling session keeps its messages for closeMs, whatever its client sends", async () => {
+  test("client requests do not extend how long a closed long-polling session keeps its messages", async () => {
     const transport = open(idle);
     transport.send("bye");
     transport.close("disconnected");
@@ -79,7 +79,7 @@ describe("a long-polling session", () => {
     expect(ended).toEqual([]);
   });
 
-  test("a long-polling session accepts a client's remaining messages as soon as there is room", async () => {
+  test("a paused long-polling session processes the client's waiting messages once it resumes", async () => {
     const received: unknown[] = [];
     const connection = {
       isPaused: true,

@@ -62,7 +62,7 @@ test("every client gets an initial presence list that is consistent with later d
   expect(replay((await join("late")).transport.take())).toEqual(["late"]);
 });
 
-test("a client that leaves a presence feed twice does not affect other clients", async () => {
+test("unsubscribing twice from presence updates does not affect other clients", async () => {
   const calls: string[] = [];
   const left = here.services.presenceFeeds.subscribe("lobby", {
     state: () => calls.push("state"),
@@ -93,7 +93,7 @@ test("a presence state larger than outboundBytes closes the channel but not the 
   expect(here.problems).toEqual([expect.stringMatching(/The frame for presence_state has 1\d{4} bytes/)]);
 });
 
-test("a presence diff over outboundBytes is replaced by the full state", async () => {
+test("the full presence list is sent instead of a diff that exceeds the outbound size limit", async () => {
   const { presence } = here.services;
   const process = a.spawn();
   presence.track(process, "lobby", "long", { text: "x".repeat(5_000) });

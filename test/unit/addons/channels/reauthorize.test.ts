@@ -103,7 +103,7 @@ test.each<[string, (hasSeat: boolean) => boolean | Promise<boolean>]>([
   ["returns false", (hasSeat) => hasSeat],
   ["rejects", async (hasSeat) => hasSeat || Promise.reject(refusal("Full."))],
 ])(
-  "a client stays in a full topic after token renewal, although join() %s for newcomers",
+  "a client keeps its place in a full channel after a token renewal (join callback %s)",
   async (_label, answer) => {
     const { presence } = world.here.services;
     addClub(() => answer(Object.keys(presence.list("club")).length < 1));
@@ -138,27 +138,30 @@ test.each([
     ],
   ],
   ["fails", new Error("no database"), [failed({ outcome: "none" }), ["phx_error", { reason: "crashed" }]]],
-])("a channel closes if its join callback %s during a token renewal", async (_label, error, frames) => {
-  let fail = (): void => {};
-  const { signals } = addClub(({ push, user }) => {
-    if (roleOf(user) === "member") return true;
-    void push("hello", { secret: 1 });
-    return new Promise((_resolve, reject) => {
-      fail = () => reject(error);
+])(
+  "a channel closes if a token renewal does not reauthorize it (join callback %s)",
+  async (_label, error, frames) => {
+    let fail = (): void => {};
+    const { signals } = addClub(({ push, user }) => {
+      if (roleOf(user) === "member") return true;
+      void push("hello", { secret: 1 });
+      return new Promise((_resolve, reject) => {
+        fail = () => reject(error);
+      });
     });
-  });
-  const { push, renew, take } = await join("club");
-  await renew("banned");
-  const failFirst = fail;
-  await renew("still banned");
-  push("role");
-  failFirst();
-  // After a refusal, join is asked once more, without the client's presence.
-  const before = await take();
-  fail();
-  const received = [...before, ...(await take())].filter(([event]) => event !== "presence_diff");
-  expect([received, signals, world.here.app.stats().channels]).toEqual([frames, [], 0]);
-});
+    const { push, renew, take } = await join("club");
+    await renew("banned");
+    const failFirst = fail;
+    await renew("still banned");
+    push("role");
+    failFirst();
+    // After a refusal, join is asked once more, without the client's presence.
+    const before = await take();
+    fail();
+    const received = [...before, ...(await take())].filter(([event]) => event !== "presence_diff");
+    expect([received, signals, world.here.app.stats().channels]).toEqual([frames, [], 0]);
+  },
+);
 
 test("a token renewal during a channel's first join reruns the join callback with the updated user", async () => {
   let admit = (): void => {};
@@ -223,7 +226,7 @@ describe("a renewed login that the channel has not yet authorized", () => {
     return { ...(await join("office")), roles };
   }
 
-  test("events queued before leaving a channel keep the old login after a token renewal", async () => {
+  test("events queued before a client leaves a channel run with the role it had before a renewal", async () => {
     const { push, renew, roles, take } = await joinOffice();
     for (const event of ["hold", "record", "phx_leave"]) push(event);
     await renew("admin");
@@ -232,7 +235,7 @@ describe("a renewed login that the channel has not yet authorized", () => {
     expect(roles).toEqual(["member"]);
   });
 
-  test("an event that is being validated keeps the old login after a token renewal", async () => {
+  test("an event being validated during a token renewal is handled with the user's old role", async () => {
     const { push, renew, roles, take } = await joinOffice();
     push("recordChecked");
     await renew("admin");
@@ -286,7 +289,7 @@ describe("streams that event handlers start", () => {
   }
 
   test.each(["signal", "push"] as const)(
-    "a channel whose handler took %s restarts only when a renewal changes the user",
+    "a token renewal restarts a channel that uses context.%s only if the user's data changed",
     async (name) => {
       const { renew } = await follow((context) => context[name]);
       expect([await renew("member"), await renew("guest")]).toEqual([[], restarted]);
@@ -294,12 +297,12 @@ describe("streams that event handlers start", () => {
     },
   );
 
-  test("a channel whose handlers only broadcast stays joined when a renewal changes the user", async () => {
+  test("a token renewal that changes the user's role does not restart a broadcast-only channel", async () => {
     const { renew } = await follow(({ broadcast }) => broadcast("hello", {}));
     expect(await renew("guest")).toEqual([]);
   });
 
-  test("a handler that began before its user changed cannot start a stream afterwards", async () => {
+  test("an event handler cannot push to the client after a token renewal changes the user's role", async () => {
     const contexts: Feed[] = [];
     const { renew, take } = await follow((context) => contexts.push(context));
     await renew("guest");

@@ -90,14 +90,17 @@ test.each([
   ["another user's token", { token: "bob1" }],
   ["a refused token", { token: "" }],
   ["no token", {}],
-])("a login renewal with %s fails and does not extend the connection", async (_what, payload) => {
-  const { ask, connection, transport } = await open();
-  vi.advanceTimersByTime(LIFETIME_MS - 1);
-  expect(await ask("renew", payload)).toMatchObject({ status: "error" });
-  expect([connection?.user.id, transport.closes]).toEqual(["ann", []]);
-  vi.advanceTimersByTime(1);
-  expect(transport.closes).toEqual(["expired"]);
-});
+])(
+  "a token renewal without valid credentials does not extend the connection's lifetime: %s",
+  async (_what, payload) => {
+    const { ask, connection, transport } = await open();
+    vi.advanceTimersByTime(LIFETIME_MS - 1);
+    expect(await ask("renew", payload)).toMatchObject({ status: "error" });
+    expect([connection?.user.id, transport.closes]).toEqual(["ann", []]);
+    vi.advanceTimersByTime(1);
+    expect(transport.closes).toEqual(["expired"]);
+  },
+);
 
 test("a user who is disconnected during a token renewal stays disconnected", async () => {
   const { ask, transport } = await open();
@@ -127,7 +130,7 @@ test("closing a connection during a token renewal aborts the authentication call
 test.each<[string, typeof verify]>([
   ["was refused", () => undefined],
   ["failed", () => Promise.reject(new Error("The database is down."))],
-])("a connection can renew its token after a renewal that %s", async (_what, verifyOnce) => {
+])("a token renewal can succeed after an unsuccessful one (first attempt %s)", async (_what, verifyOnce) => {
   const { ask, transport } = await open();
   const working = verify;
   vi.advanceTimersByTime(LIFETIME_MS / 2);
@@ -140,7 +143,7 @@ test.each<[string, typeof verify]>([
 });
 
 test.each(["cookie", "authorization"])(
-  "a login cannot be renewed with only the original handshake's %s header",
+  "a login cannot be renewed by reusing the handshake's credentials (%s header)",
   async (name) => {
     verify = () => ({ id: "ann", expiresMs: Date.now() + LIFETIME_MS });
     const { ask, transport } = await open("2.1.0", { [name]: "session" });
@@ -154,21 +157,24 @@ test.each(["cookie", "authorization"])(
 test.each([
   ["no token", {}],
   ["the same token", { token: "ann1" }],
-])("a login by a proxy's header is not renewed with %s", async (_what, payload) => {
-  verify = () => ({ id: "ann", expiresMs: Date.now() + LIFETIME_MS });
-  const { ask, transport } = await open("2.1.0", { "x-forwarded-user": "ann" });
-  vi.advanceTimersByTime(LIFETIME_MS - 1);
-  expect(await ask("renew", payload)).toMatchObject({ status: "error" });
-  vi.advanceTimersByTime(1);
-  expect([requests.length, transport.closes]).toEqual([1, ["expired"]]);
-});
+])(
+  "a login based on a proxy's header cannot be renewed without a new token (client sends %s)",
+  async (_what, payload) => {
+    verify = () => ({ id: "ann", expiresMs: Date.now() + LIFETIME_MS });
+    const { ask, transport } = await open("2.1.0", { "x-forwarded-user": "ann" });
+    vi.advanceTimersByTime(LIFETIME_MS - 1);
+    expect(await ask("renew", payload)).toMatchObject({ status: "error" });
+    vi.advanceTimersByTime(1);
+    expect([requests.length, transport.closes]).toEqual([1, ["expired"]]);
+  },
+);
 
 test.each([
   { sent: "cookie", read: "cookie", status: "error", runs: 2 },
   { sent: "authorization", read: "authorization", status: "error", runs: 2 },
   { sent: "cookie", read: "authorization", status: "ok", runs: 3 },
 ])(
-  "a token renewal gives $status if the handshake had $sent and connect() reads $read",
+  "token renewal fails if it relies on a handshake header ($status: sent $sent, read $read)",
   async ({ read, runs, sent, status }) => {
     verify = (_token, { headers }) => ({ id: `ann ${headers[read]}`, expiresMs: Date.now() + LIFETIME_MS });
     const { ask } = await open("2.1.0", { [sent]: "session" });
@@ -177,7 +183,7 @@ test.each([
   },
 );
 
-test("the login digest that a client receives changes with the Authorization header", async () => {
+test("the credentials hash in a heartbeat reply changes when the Authorization header changes", async () => {
   const digests = new Set<unknown>();
   for (const authorization of ["Basic ann", "Basic ann", "Basic bob"]) {
     const { ask } = await open("2.1.0", { authorization });

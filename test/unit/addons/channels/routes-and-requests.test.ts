@@ -86,7 +86,7 @@ describe("origins", () => {
       "http://a.example",
       true,
     ],
-  ])("the WebSocket origin check %s", (_label, check, origin, isAllowed) => {
+  ])("the WebSocket origin check accepts only allowed origins: %s", (_label, check, origin, isAllowed) => {
     expect(verdictOf(check, { origin, host: HOST }) !== "refused").toBe(isAllowed);
   });
 

@@ -65,19 +65,22 @@ test.each([
   ["empty channel histories at the objectBytes limit", "history", SMALL, {}],
   ["objects that were only read, at the objectBytes limit", "live", SMALL, {}],
   ["objects that were only read, at the maxObjects limit", "live", {}, { maxObjects: 40 }],
-] as const)("a node makes room for new objects by evicting %s", async (_, kind, limits, hostOptions) => {
-  const { add, join, node, say, shells } = await start("viewed", limits, hostOptions);
-  await add("changed");
-  (await join("live", "changed", "ann")).leave();
-  await join("history", "watched", "bob");
-  const visit = async (key: string) => (await join(kind, key, "ann")).leave();
-  expect(await untilRefused(visit)).toEqual({ resolved: undefined });
-  await shells.run(1_500);
-  for (let index = 0; index < 20; index += 1) await add(`cart ${index}`);
-  await say("new room");
-  expect(await add("changed")).toBe(2);
-  expect(node.stats().objects.refusedStarts).toBe(0);
-});
+] as const)(
+  "a full node evicts unused objects to make room for new ones: %s",
+  async (_, kind, limits, hostOptions) => {
+    const { add, join, node, say, shells } = await start("viewed", limits, hostOptions);
+    await add("changed");
+    (await join("live", "changed", "ann")).leave();
+    await join("history", "watched", "bob");
+    const visit = async (key: string) => (await join(kind, key, "ann")).leave();
+    expect(await untilRefused(visit)).toEqual({ resolved: undefined });
+    await shells.run(1_500);
+    for (let index = 0; index < 20; index += 1) await add(`cart ${index}`);
+    await say("new room");
+    expect(await add("changed")).toBe(2);
+    expect(node.stats().objects.refusedStarts).toBe(0);
+  },
+);
 
 test("an object that clients only read stays in memory while its node has room", async () => {
   const { join, node, shells } = await start("room", SMALL);
@@ -113,7 +116,7 @@ test("a single user's persisted objects may fill the whole memory limit", async 
   expect(node.stats().objects.bytes).toBeLessThan(102_000);
 });
 
-test("a user who may start no more objects can still join a running one", async () => {
+test("a user at the object memory quota can still subscribe to an object that is already running", async () => {
   const { add, join, served } = await start("running", SMALL);
   await add("running");
   expect(await untilRefused((key) => join("live", key, "guest"))).toMatchObject({ limit: "objectBytes" });
@@ -121,7 +124,7 @@ test("a user who may start no more objects can still join a running one", async 
   expect(served).toContain("running");
 });
 
-test("one user's histories may fill seven eighths of objectBytes without blocking others", async () => {
+test("a user whose message histories reach the memory quota does not block other users", async () => {
   const { add, join, node, say } = await start("growth", SMALL);
   for (let index = 0; node.stats().objects.bytes < 70_000; index += 1)
     await join("history", `key ${index}`, "guest");
@@ -143,7 +146,7 @@ test.each([
   ["objectWatches", { objectWatches: 16 }, {}],
   ["maxObjects", {}, { maxObjects: 16 }],
 ])(
-  "a user who exhausts the %s limit loses one subscription to a new user",
+  "at a node's limit, a new user takes one subscription from the heaviest user (%s)",
   async (limit, limits, options) => {
     const { displaced, join, served, shells } = await start("guest", limits, options);
     await join("live", "first", "ann");
@@ -157,7 +160,7 @@ test.each([
   },
 );
 
-test("closing a channel to make room for another user is not logged as a failure", async () => {
+test("evicting a client from a channel to admit another user does not count as an error", async () => {
   const { node, shells } = await start("logged", { objectWatches: 16 });
   const { app, connect, problems } = serveWithoutSockets(node);
   app.live("cart:*", Cart, { join: () => true, read: "items" });
@@ -172,7 +175,7 @@ test("closing a channel to make room for another user is not logged as a failure
   expect([problems, app.stats().errors]).toEqual([[expect.stringMatching(/another user.*objectWatches/)], 0]);
 });
 
-test("a user may use the whole subscription limit again after other users leave", async () => {
+test("a user can reach the node's full subscription limit again after other users leave", async () => {
   const { join, shells } = await start("again", { objectWatches: 16 });
   for (let index = 0; index < 16; index += 1) await join("history", `key ${index}`, "guest");
   (await join("live", "other", "bob")).leave();
@@ -196,7 +199,7 @@ test("in-memory objects that clients only read are kept until a new object needs
 test.each([
   ["that have not started again", false],
   ["that were read again", true],
-])("a node may evict unchanged objects received from another node %s", async (_, isRead) => {
+])("unmodified objects can still be evicted after moving to another node (objects %s)", async (_, isRead) => {
   const shells = new Shells("handover");
   let draws = 0;
   const Deck = defineObject("deck", {

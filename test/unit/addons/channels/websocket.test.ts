@@ -125,7 +125,7 @@ test("a broadcast to many WebSockets is written over many turns of the event loo
   expect(turns.flat()).toEqual([...Array(100).keys()]);
 });
 
-test("broadcasts get half of a busy turn, but little of one that opens a WebSocket", () => {
+test("broadcasts get half of a busy event loop turn, but less when a new WebSocket connects", () => {
   const { endTurn, open } = broadcastToCrowd();
   expect(endTurn(4)).toHaveLength(17);
   open(100);

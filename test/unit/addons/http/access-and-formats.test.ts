@@ -87,7 +87,7 @@ describe("access control", () => {
     ["evil.example:4780", "FORBIDDEN"],
     ["localhost.evil.example", "FORBIDDEN"],
     ["", "FORBIDDEN"],
-  ])("the HTTP service's DNS rebinding check answers the Host header %j with %s", (host, result) => {
+  ])("the HTTP service checks the Host header to prevent DNS rebinding: %j is %s", (host, result) => {
     expect(check("read", { tokens: [], host })).toBe(result);
   });
 
@@ -98,13 +98,10 @@ describe("access control", () => {
     ["http://localhost:9999", "FORBIDDEN"],
     ["null", "FORBIDDEN"],
     ["", "FORBIDDEN"],
-  ])(
-    "the HTTP service's cross-origin check answers the origin %j with %s, with or without a token",
-    (origin, result) => {
-      expect(check("read", { tokens: [], origin })).toBe(result);
-      expect(check("read", { origin, ...bearer(ADMIN) })).toBe(result);
-    },
-  );
+  ])("the HTTP service accepts only allowed origins, with or without a token: %j is %s", (origin, result) => {
+    expect(check("read", { tokens: [], origin })).toBe(result);
+    expect(check("read", { origin, ...bearer(ADMIN) })).toBe(result);
+  });
 
   test.each([
     ["https://rollcall.example", "rollcall.example:443", "ok"],
@@ -112,7 +109,7 @@ describe("access control", () => {
     ["https://rollcall.example:8443", "rollcall.example:8443", "ok"],
     ["https://rollcall.example", "rollcall.example:80", "FORBIDDEN"],
   ])(
-    "the HTTP service's same-origin check answers the origin %j and the Host header %j with %s",
+    "the same-origin check matches Origin to Host, allowing default ports: %j and %j is %s",
     (origin, host, result) => {
       expect(check("read", { origin, host, ...bearer(READ) })).toBe(result);
     },
@@ -252,7 +249,7 @@ describe("toJson", () => {
     ["references to one error with a long message", doubled(6, new Error("x".repeat(100_000)))],
     ["references to one object with a long key", doubled(6, { ["x".repeat(100_000)]: 1 })],
     ["empty array slots", new Array(1_000_000)],
-  ])("converting a value to JSON has bounded output when it has many %s", (_what, value) => {
+  ])("toJson() truncates a value whose JSON would be huge: many %s", (_what, value) => {
     const said = JSON.stringify(toJson(value));
     expect(said).toContain('{"$large":true}');
     expect(said.length).toBeLessThan(3_000_000);

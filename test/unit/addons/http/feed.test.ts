@@ -146,17 +146,20 @@ describe("a watched table", () => {
       },
     ],
     ["predates the table's replacement", (table: Table) => table.feed.restart()],
-  ])("a table's change feed resends the rows to a client whose last event id %s", (_what, happen) => {
-    const table = new Table();
-    table.set("z", 0);
-    const first = new Sink();
-    table.watch(first);
-    happen(table);
-    const second = new Sink();
-    table.watch(second, first.lastId);
-    expect(second.events[0]?.[0]).toBe("resync");
-    expect(second.events).toHaveLength(1);
-  });
+  ])(
+    "a change feed resends the whole table to a client that cannot resume (last event id %s)",
+    (_what, happen) => {
+      const table = new Table();
+      table.set("z", 0);
+      const first = new Sink();
+      table.watch(first);
+      happen(table);
+      const second = new Sink();
+      table.watch(second, first.lastId);
+      expect(second.events[0]?.[0]).toBe("resync");
+      expect(second.events).toHaveLength(1);
+    },
+  );
 
   test("a table's change feed never replays changes from before the table was replaced", () => {
     const table = new Table();

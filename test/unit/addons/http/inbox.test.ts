@@ -68,7 +68,7 @@ describe("a session's inbox", () => {
     expect(pushed).toEqual([true, true, true, true, true, false, false]);
   });
 
-  test("acknowledging many inbox events at once does not shift the queue once per event", () => {
+  test("an HTTP session's inbox handles the acknowledgement of about 300,000 events at once", () => {
     const inbox = new SessionInbox({ ...LIMITS, essentialEvents: 300_000 });
     for (let count = 0; count < 300_000; count += 1) inbox.push("down", {}, "essential");
     inbox.acknowledge(299_999);
@@ -82,7 +82,7 @@ describe("a session's inbox", () => {
     expect(eventsAfter(inbox, 3)).toEqual([{ id: 4, kind: "leaseLost", name: "x", missed: 7 }]);
   });
 
-  test("an HTTP session's inbox does not count delivered events as waiting", () => {
+  test("an HTTP session's inbox stops counting an event as pending once it is delivered", () => {
     const inbox = new SessionInbox(LIMITS);
     inbox.push("message", {}, "droppable");
     expect(inbox.waiting).toBe(1);

@@ -77,7 +77,7 @@ describe("table feeds of a stopping node", () => {
     ["cleanly", undefined],
     ["with an error", new Error("closed")],
   ])(
-    "HTTP change feeds end their streams and refuse new ones when the node stops %s",
+    "a stopping node ends its HTTP change feeds and refuses new watchers (stopped %s)",
     async (_label, error) => {
       const ended: string[] = [];
       for (const kind of WATCH_KINDS)

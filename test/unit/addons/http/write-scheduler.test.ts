@@ -59,7 +59,7 @@ describe("the write scheduler", () => {
     expect(Math.min(...counts)).toBeGreaterThanOrEqual(Math.max(...counts) - 1);
   });
 
-  test("the write scheduler yields when an event loop turn takes long, even after few bytes", () => {
+  test("the write scheduler yields to the event loop once its time budget is spent", () => {
     for (let count = 0; count < 10; count += 1) scheduler.schedule(stepper(`${count}`, 0, 0, 15));
     expect(steps).toEqual(["0", "1"]);
     endTurn();

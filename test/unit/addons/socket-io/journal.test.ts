@@ -53,17 +53,20 @@ test.each([
   ["an evicted event", "eviction"],
   ["its departure from a room", "leaving"],
   ["a lost event", "loss"],
-])("a Socket.IO client cannot resume from an offset older than %s", (_label, cause) => {
-  const { emit, journal, missed, session } = setUp();
-  const first = emit("first");
-  emit("second", ["a"]);
-  if (cause === "eviction") journal.evict(3, Infinity);
-  else if (cause === "leaving") journal.leave(session, "a");
-  else journal.markLoss();
-  const third = emit("third");
-  emit("fourth");
-  expect([missed(first), missed(third)]).toEqual([undefined, ["fourth"]]);
-});
+])(
+  "Socket.IO session recovery fails if the event history since the offset is incomplete: %s",
+  (_label, cause) => {
+    const { emit, journal, missed, session } = setUp();
+    const first = emit("first");
+    emit("second", ["a"]);
+    if (cause === "eviction") journal.evict(3, Infinity);
+    else if (cause === "leaving") journal.leave(session, "a");
+    else journal.markLoss();
+    const third = emit("third");
+    emit("fourth");
+    expect([missed(first), missed(third)]).toEqual([undefined, ["fourth"]]);
+  },
+);
 
 test("an idle Socket.IO client can recover its session after its last event was evicted", () => {
   const { emit, journal, missed } = setUp();
@@ -85,7 +88,7 @@ test("Socket.IO session recovery does not replay an event twice after the sessio
 test.each([
   ["this server", "own"],
   ["its previous server", "inherited"],
-])("a Socket.IO recovery offset cannot be reused once events from %s were replayed", (_label, kind) => {
+])("a Socket.IO client cannot recover from the same offset twice (events from %s)", (_label, kind) => {
   const { emit, inherit, journal, missed, session } = setUp();
   inherit("1");
   const last = kind === "own" ? emit("2") : "there.1";

@@ -50,11 +50,14 @@ test.each<[string, Partial<typeof DEFAULTS>, unknown[]]>([
   ["is kept if the stream has no size limit of its own", { maxStreamBytes: Number.POSITIVE_INFINITY }, []],
   ["is kept if this node's copy is not trusted", { snapshotAt: 40, isTrusted: false }, []],
   ["and cannot be purged causes a problem report", { fails: true }, [expect.stringContaining("no leader")]],
-])("a full lease log %s", async (_what, differences, expected) => {
-  const { done, makeRoom } = setUp(differences);
-  await makeRoom();
-  expect(done).toEqual(expected);
-});
+])(
+  "a full lease log is purged only when that is safe and frees space: a log that %s",
+  async (_what, differences, expected) => {
+    const { done, makeRoom } = setUp(differences);
+    await makeRoom();
+    expect(done).toEqual(expected);
+  },
+);
 
 test("a full JetStream account does not cause the lease log to be compacted", async () => {
   const { done, makeRoom } = setUp();

@@ -82,7 +82,7 @@ test.each<[string, Partial<LogEntry>]>([
     "a data loss report at the maximum fencing token",
     { request: { kind: "lost", epoch: 9, maxToken: MAX_TOKEN } },
   ],
-])("no lease is lost when another program writes a log entry with %s", (_what, entry) => {
+])("no lease is lost when another program writes a bogus entry to the lease log: %s", (_what, entry) => {
   const { log, nodes } = makePair();
   appendForeignEntry(log, entry);
   expect(settle(log, nodes)).toBe(0);

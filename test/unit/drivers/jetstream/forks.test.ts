@@ -57,7 +57,7 @@ function endGuard(log: ForkedLog, nodes: readonly LogNode[]): void {
   for (const node of nodes) node.read();
 }
 
-test("nodes reading diverged replicas of the lease log detect the divergence from each other's entries", () => {
+test("a node detects that lease log replicas have diverged when it reads another node's entry", () => {
   const { log, a, b, nodes } = makePair();
   expect(a.acquire(A, "x", [0])).toBe(1);
   // The other copy gets a different entry at the same position.
@@ -135,7 +135,7 @@ test.each<[string, (pair: ReturnType<typeof makePair>) => void]>([
       b.write({ kind: "lost", epoch: 4, maxToken: 2 }, [0]);
     },
   ],
-])("nodes agree on the lease log again after %s", (_what, diverge) => {
+])("nodes converge on the same lease state after the log's replicas diverge: %s", (_what, diverge) => {
   const pair = makePair();
   const { log, nodes } = pair;
   diverge(pair);
@@ -229,17 +229,20 @@ test("the higher epoch wins when two nodes report data loss in the lease log", (
 test.each([
   ["detected if the writer lags by less than the checksum history", MARK_HISTORY_SIZE - 5, true],
   ["not detected if the writer lags by more than the checksum history", MARK_HISTORY_SIZE + 5, false],
-])("divergence between replicas of the lease log is %s", (_label, behind, isForked) => {
-  const { a, b } = makePair();
-  b.ask({ kind: "status" }, [1]);
-  for (let each = 0; each < behind; each += 1) a.write({ kind: "status" }, [0]);
-  a.read();
-  // These are the node's own entries, all written before it had read any of them.
-  expect(a.reader.isForked).toBe(false);
-  b.write({ kind: "status" });
-  a.read();
-  expect(a.reader.isForked).toBe(isForked);
-});
+])(
+  "detection of diverged lease log replicas is limited to recent entries: %s",
+  (_label, behind, isForked) => {
+    const { a, b } = makePair();
+    b.ask({ kind: "status" }, [1]);
+    for (let each = 0; each < behind; each += 1) a.write({ kind: "status" }, [0]);
+    a.read();
+    // These are the node's own entries, all written before it had read any of them.
+    expect(a.reader.isForked).toBe(false);
+    b.write({ kind: "status" });
+    a.read();
+    expect(a.reader.isForked).toBe(isForked);
+  },
+);
 
 test("a node that starts from a snapshot does not mistake older lease log entries for a divergence", () => {
   const { log, a, b, nodes } = makePair();
@@ -256,7 +259,7 @@ test("a node that starts from a snapshot does not mistake older lease log entrie
   expectSameState([late, ...nodes]);
 });
 
-test("a snapshot of a diverged lease log does not cause older entries to be purged", () => {
+test("a node does not compact the lease log on reading a snapshot from a diverged replica", () => {
   const { log, a, b } = makePair();
   a.writeSnapshot();
   a.read();

@@ -45,7 +45,7 @@ test("each new gap in the lease log is checked against JetStream's deleted messa
   expect(readable(gaps.onStreamState(streamState(1, 2, 4)))).toEqual(["3-5"]);
 });
 
-test("a lease log reader does not skip purged messages or those missing from one replica", () => {
+test("a gap in the lease log is not treated as harmless if it comes from a purge or a bad replica", () => {
   const [shortened, lacking] = [new GapHandler(), new GapHandler()];
   for (const gaps of [shortened, lacking]) {
     gaps.take(message(1));
@@ -185,7 +185,7 @@ test("purging the lease log during a read is not reported as data loss", () => {
   expect(young.reader.startWithoutHistory()).toBe(false);
 });
 
-test("a lease request is flagged as inconsistent if JetStream both stores and rejects it", () => {
+test("an inconsistency is detected when JetStream both stores and rejects the same lease request", () => {
   const outcomes = new RequestOutcomes();
   expect([outcomes.record(1, "read"), outcomes.record(2, "refused")]).toEqual([false, false]);
   expect([outcomes.record(1, "refused"), outcomes.record(2, "read")]).toEqual([true, true]);

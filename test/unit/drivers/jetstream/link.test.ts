@@ -49,7 +49,7 @@ describe("a failing connection", () => {
         return stream.run(SILENCE_MS);
       },
     ],
-  ])("a lease session survives the replacement of a JetStream connection that %s", async (_how, fail) => {
+  ])("a lease session survives reconnecting to JetStream (the old connection %s)", async (_how, fail) => {
     await using stream = new ScriptedStream();
     const node = await holder(stream);
     await fail(stream, node);
@@ -58,7 +58,7 @@ describe("a failing connection", () => {
     expect(await node.renew()).toBe("kept");
   });
 
-  test("a failed JetStream connection drops requests until it is replaced", async () => {
+  test("lease requests made while JetStream is disconnected are dropped, not sent on reconnect", async () => {
     await using stream = new ScriptedStream();
     const node = await holder(stream);
     await node.client.close();
@@ -97,20 +97,23 @@ describe("a log that differs from what was read", () => {
     ],
     ["refuses an entry that it has delivered", async (_stream, node) => node.client.refuse(2)],
     ["delivers an entry that it has refused", async (_stream, node) => node.client.refuse(node.send(STATUS))],
-  ])("a lease session ends and fencing tokens keep increasing if the lease log %s", async (_how, change) => {
-    await using stream = new ScriptedStream();
-    const node = await holder(stream);
-    await change(stream, node);
-    await stream.flow();
-    expect([await node.renew(), (await node.ask(STATUS))?.kind]).toEqual(["noSession", "guarded"]);
-    expect(node.warnings).toContainEqual(expect.stringContaining("until ttlMs has passed"));
-    expect(stream.entries.filter(({ request }) => request.kind === "lost")).toHaveLength(1);
-    await stream.run(1.1 * TTL_MS);
-    expect(await node.ask(STATUS)).toEqual({ kind: "ready", maxToken: TOKEN });
-    expect(await node.ask(READ)).toEqual({ kind: "read", items: [{ kind: "none" }] });
-  });
+  ])(
+    "a lease session ends, but fencing tokens never go back, if the log is inconsistent: it %s",
+    async (_how, change) => {
+      await using stream = new ScriptedStream();
+      const node = await holder(stream);
+      await change(stream, node);
+      await stream.flow();
+      expect([await node.renew(), (await node.ask(STATUS))?.kind]).toEqual(["noSession", "guarded"]);
+      expect(node.warnings).toContainEqual(expect.stringContaining("until ttlMs has passed"));
+      expect(stream.entries.filter(({ request }) => request.kind === "lost")).toHaveLength(1);
+      await stream.run(1.1 * TTL_MS);
+      expect(await node.ask(STATUS)).toEqual({ kind: "ready", maxToken: TOKEN });
+      expect(await node.ask(READ)).toEqual({ kind: "read", items: [{ kind: "none" }] });
+    },
+  );
 
-  test("a node's lease session ends if JetStream loses an entry that the node has read", async () => {
+  test("a node's lease session ends if an already read entry disappears from the JetStream log", async () => {
     await using stream = new ScriptedStream();
     const node = await holder(stream);
     await node.renew();
@@ -158,7 +161,7 @@ test("another node expires an unrenewed lease session, but not before its TTL ha
   expect(await other.ask(READ)).toMatchObject({ items: [{ kind: "none" }] });
 });
 
-test("a lease log entry is discarded as stale if it arrives after the connection's idle timeout", async () => {
+test("a lease request fails if its log entry arrives after the connection's idle timeout", async () => {
   await using stream = new ScriptedStream();
   const node = await holder(stream);
   const id = node.send(STATUS);
@@ -173,18 +176,21 @@ test("a lease log entry is discarded as stale if it arrives after the connection
 test.each([
   ["gets no reply if the client closes first", true],
   ["fails after a backoff", false],
-])("a lease request that JetStream rejects %s", async (_label, ends) => {
-  await using stream = new ScriptedStream();
-  const node = await holder(stream);
-  node.client.refuse(99);
-  expect(node.replies.has(99)).toBe(false);
-  if (ends) await node.client.close();
-  await stream.flow();
-  await stream.run(REFUSAL_BACKOFF_MS.first);
-  expect(node.replies.get(99)).toEqual(ends ? undefined : { kind: "failed", message: "account is full" });
-});
+])(
+  "the failure of a lease request that JetStream rejects is delayed: the request %s",
+  async (_label, ends) => {
+    await using stream = new ScriptedStream();
+    const node = await holder(stream);
+    node.client.refuse(99);
+    expect(node.replies.has(99)).toBe(false);
+    if (ends) await node.client.close();
+    await stream.flow();
+    await stream.run(REFUSAL_BACKOFF_MS.first);
+    expect(node.replies.get(99)).toEqual(ends ? undefined : { kind: "failed", message: "account is full" });
+  },
+);
 
-test("deliveries from a server with a JetStream domain are parsed", async () => {
+test("lease renewal works on a NATS server that is configured with a JetStream domain", async () => {
   await using stream = new ScriptedStream();
   stream.replyPrefix = "domain.account.stream.consumer.1";
   expect(await (await holder(stream)).renew()).toBe("kept");

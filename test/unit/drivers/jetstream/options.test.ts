@@ -66,7 +66,7 @@ test.each([
   ["accepts nats-server 2.9.0", "2.9.0", true],
   ["accepts nats-server 2.12.1", "2.12.1", true],
   ["accepts nats-server 3.0.0-beta", "3.0.0-beta", true],
-])("the JetStream version check %s", (_label, version, fits) => {
+])("JetStream leases require nats-server 2.9 or later: the version check %s", (_label, version, fits) => {
   const fault = checkVersion(version);
   expect(fault === undefined).toBe(fits);
   if (fault !== undefined) expect(fault).toMatch(/Upgrade it to 2\.9/);
@@ -98,7 +98,7 @@ test.each([
   [5, undefined, 5],
   [1, "c1", 1],
 ])(
-  "replicas: %s on the NATS cluster %s gives a lease stream with %d replicas",
+  "the lease stream's replica count follows the option or cluster (option %s, cluster %s: %d)",
   (asked, cluster, replicas) => {
     expect(planFor(planOf("b", asked), cluster).replicas).toBe(replicas);
   },

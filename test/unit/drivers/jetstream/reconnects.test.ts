@@ -67,7 +67,7 @@ test("the lease log is compacted when its JetStream stream is full", async () =>
   expect(node.warnings).toEqual([expect.stringContaining("is full")]);
 });
 
-test("a JetStream stream that neither accepts nor rejects writes is reported as a problem", async () => {
+test("a warning is logged when JetStream does not answer writes to the lease log", async () => {
   await using stream = new ScriptedStream();
   const node = await stream.connect("a");
   node.client.publish = () => undefined;
@@ -88,7 +88,7 @@ test("closing the JetStream driver during a login, a refusal or a reconnect leak
   expect([stream.clock.pending, loggingIn.client.isClosed(), loggingIn.calls]).toEqual([0, true, []]);
 });
 
-test("the first JetStream connection attempt is reported at once", async () => {
+test("the JetStream lease driver reports the status connecting as soon as it starts", async () => {
   await using stream = new ScriptedStream();
   const node = new StreamNode(stream, "a");
   expect(node.attempts).toEqual(["connecting"]);
@@ -98,13 +98,16 @@ test("the first JetStream connection attempt is reported at once", async () => {
 test.each([
   ["reset", ["connecting", "failed", "connecting"]],
   ["silent", ["failed", "connecting"]],
-])("retrying a lost (%s) JetStream connection reports the statuses %j", async (kind, expected) => {
-  await using stream = new ScriptedStream();
-  const node = await stream.connect("a");
-  node.attempts.length = 0;
-  vi.mocked(JetstreamConnection.open).mockRejectedValueOnce(new Error("refused"));
-  if (kind === "reset") await node.client.close();
-  else node.client.isStalled = true;
-  await stream.run(SILENCE_MS + 5 * REDIAL_MS.first);
-  expect(node.attempts).toEqual(expected);
-});
+])(
+  "the lease driver reports the status of each JetStream reconnect attempt (%s connection: %j)",
+  async (kind, expected) => {
+    await using stream = new ScriptedStream();
+    const node = await stream.connect("a");
+    node.attempts.length = 0;
+    vi.mocked(JetstreamConnection.open).mockRejectedValueOnce(new Error("refused"));
+    if (kind === "reset") await node.client.close();
+    else node.client.isStalled = true;
+    await stream.run(SILENCE_MS + 5 * REDIAL_MS.first);
+    expect(node.attempts).toEqual(expected);
+  },
+);

@@ -50,7 +50,7 @@ test("NATS servers that failed are tried last, the oldest failure first", async 
   expect([await choose(1, 2, 3), await choose(1, 2, -3), await choose(-3, -2, 1)]).toEqual([3, 2, 1]);
 });
 
-test("NATS server failures are forgotten after a login, or when no server was found", async () => {
+test("the list of failed NATS servers is cleared after a successful login or when all servers fail", async () => {
   const { addresses, choose, finder } = await setUp();
   finder.failed(addresses[0], false);
   finder.failed(addresses[2], true);
@@ -65,7 +65,7 @@ test("if no NATS server sends a greeting, the error names every server", async (
   for (const { label } of addresses) expect(error).toContain(`${label} (`);
 });
 
-test("a search for a NATS server is cancelled by the next search or by stop", async () => {
+test("NATS server discovery is cancelled when it is started again or stopped", async () => {
   const { clock, finder } = await setUp();
   const searches = Promise.allSettled([finder.find(), finder.find()]);
   expect(clock.pending).toBe(3);

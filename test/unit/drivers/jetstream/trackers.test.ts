@@ -27,7 +27,7 @@ const readerAt = (epoch: number, fields: Partial<LogReader> = {}) =>
     ...fields,
   }) as LogReader;
 
-test("log checksums differ if an entry, its time or an earlier entry differs", () => {
+test("the lease log's checksum depends on each entry's content and timestamp", () => {
   const digestOf = (...entries: [number, number][]) => {
     const history = new MarkHistory();
     for (const [byte, writtenMs] of entries) history.extend(Uint8Array.of(byte), writtenMs);
@@ -50,7 +50,7 @@ test("a position in the lease log can be checked for divergence while its checks
   expect(history.compare(LOG_START)).toBe("unknown");
 });
 
-test("positions in the lease log from before a snapshot cannot be checked for divergence", () => {
+test("a node that loads a lease log snapshot cannot verify the checksums of earlier entries", () => {
   const [history, fresh] = [new MarkHistory(), new MarkHistory()];
   const mark = { epoch: 1, count: 5, digest: 9 };
   history.load(mark);
@@ -72,7 +72,7 @@ test("resetting the lease log ends the sessions that were opened before the rese
   expect(ended()).toEqual([false, true, false]);
 });
 
-test("a lease log that lost data is distrusted until its epoch and tokens catch up", () => {
+test("after data loss, the lease log is trusted only with a newer epoch and no lower fencing token", () => {
   const losses = new LogLossTracker(new SeededRandom("a"), 100);
   expect(losses.trusts(readerAt(0), 0)).toBe(true);
   losses.markLost(readerAt(5, { highestToken: 50 }));

@@ -84,7 +84,7 @@ test("a single pending request is resent with the Lua script when Redis has lost
   expect(events).toEqual(["up 0", "1 ready", "2 ready"]);
 });
 
-test("several pending requests fail instead of being reordered when Redis loses the Lua script", async () => {
+test("when Redis loses the Lua script, concurrent requests fail rather than retry out of order", async () => {
   const { accept, client, events, reply, send } = open();
   await accept();
   for (const id of [1, 2, 3, 4]) send(id);
@@ -216,7 +216,7 @@ test("an unresponsive Redis connection is closed only when its replacement is re
   expect([clients.length, client(0).isClosed, client(1).requests.length]).toEqual([2, true, 1]);
 });
 
-test("a steady flow of new requests does not hide a silent Redis connection", async () => {
+test("the lease driver detects an unresponsive Redis connection even while it keeps sending", async () => {
   const { clients, send, wait } = await openWithRequest();
   for (let id = 2; id <= 17; id += 1) {
     await wait(100);
@@ -244,17 +244,20 @@ test.each([1_000, 60_000])(
 test.each([
   ["one and a half round trips", 1_400, 2_100],
   ["a third of the timeout at most", 9_000, 3_334],
-])("a slow Redis reply extends the connection's timeout to %s", async (_, roundTripMs, toleratedMs) => {
-  const { clients, reply, send, wait } = await openWithRequest();
-  await wait(roundTripMs);
-  await reply(0, ["ready", 0]);
-  const before = clients.length;
-  send(2);
-  await wait(toleratedMs - 10);
-  expect(clients).toHaveLength(before);
-  await wait(20);
-  expect(clients).toHaveLength(before + 1);
-});
+])(
+  "the Redis connection timeout grows after a slow reply (new timeout: %s)",
+  async (_, roundTripMs, toleratedMs) => {
+    const { clients, reply, send, wait } = await openWithRequest();
+    await wait(roundTripMs);
+    await reply(0, ["ready", 0]);
+    const before = clients.length;
+    send(2);
+    await wait(toleratedMs - 10);
+    expect(clients).toHaveLength(before);
+    await wait(20);
+    expect(clients).toHaveLength(before + 1);
+  },
+);
 
 test("a fast Redis reply after a slow one restores the short timeout for unresponsive connections", async () => {
   const { clients, reply, send, wait } = await openWithRequest();
@@ -277,7 +280,7 @@ test("many pending Redis requests share one timeout timer", async () => {
   expect(clock.pending).toBe(timers);
 });
 
-test("a Redis connection that answers after a stall is kept, and its replacements are closed", async () => {
+test("a stalled Redis connection is kept if it recovers, and the reconnect attempts are closed", async () => {
   const { accept, clients, events, reply, wait } = await openWithRequest();
   await wait(6_000);
   await reply(0, ["ready", 0]);
@@ -307,7 +310,7 @@ test("a long Redis request queue that is making progress causes no new connectio
   expect(clients).toHaveLength(1);
 });
 
-test("a Redis server that is always slow causes only one new connection", async () => {
+test("a consistently slow Redis server causes one reconnect attempt, not one per request", async () => {
   const { clients, events, reply, send, wait } = await openWithRequest();
   for (let index = 0; index < 10; index += 1) {
     await wait(2_500);
@@ -339,7 +342,7 @@ test.each([
   ["reset", 0, ["connecting"]],
   ["silent", 2_000, []],
 ])(
-  "replacing a %s Redis connection after %d ms reports the statuses %j",
+  "a Redis reconnect is reported only if the old connection was reset (%s, %d ms: %j)",
   async (_kind, silentMs, expected) => {
     const { accept, attempts, client, send, wait } = open(1);
     await accept();

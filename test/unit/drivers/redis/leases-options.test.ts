@@ -167,7 +167,7 @@ describe("checks of the INFO reply", () => {
     ["may evict keys", { maxmemory_policy: "volatile-lru" }, "maxmemory-policy is volatile-lru"],
     ["reports no run id", { run_id: undefined }, "has no run_id"],
     ["is still loading its data", { loading: "1" }, "still loading its data"],
-  ])("the lease driver refuses a Redis server that %s", (_label, fields, message) => {
+  ])("the lease driver refuses an unsuitable Redis server: one that %s", (_label, fields, message) => {
     expect(checkFields(fields)).toEqual({ kind: "refused", message: expect.stringContaining(message) });
   });
 });

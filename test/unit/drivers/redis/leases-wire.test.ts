@@ -9,7 +9,7 @@ const double = (value: number) => Buffer.from(Float64Array.of(value).buffer).toS
 const packed = (request: Parameters<typeof argumentsOf>[0]) =>
   Buffer.from(argumentsOf(request, "")[2] as Uint8Array).toString("hex");
 
-test("lease requests that name no leases are encoded as plain Redis arguments", () => {
+test("recover, renew and read lease requests are encoded as plain Redis arguments", () => {
   const recover = { kind: "recover", guard: "g", floor: 7 } as const;
   expect(argumentsOf({ ...recover, first: true }, "c")).toEqual(["g", 7, 1, "c"]);
   expect(argumentsOf({ ...recover, first: false }, "c")).toEqual(["g", 7, 0, "c"]);
@@ -26,12 +26,12 @@ test("a batch of lease requests is encoded in the format that the Redis Lua scri
   expect(packed({ kind: "release", ...from, items: release })).toBe(`${NAME_AND_CLAIM}01${NAME_AND_CLAIM}00`);
 });
 
-test("a long name of three-byte characters is packed without truncation", () => {
+test("a long lease name of three-byte UTF-8 characters is encoded for Redis without truncation", () => {
   const items = [{ name: "€".repeat(100), claim: 1, leave: true }];
   expect(packed({ kind: "release", ...from, items })).toBe(`2c010000${"e282ac".repeat(100)}013101`);
 });
 
-test("a count-only Redis reply is decoded as success for every lease in the batch", () => {
+test("a Redis reply that holds only the batch size means that every lease operation succeeded", () => {
   const acquire = { kind: "acquire", ...from, items: [{ ...item, proposal: 5, ticket: 0 }] } as const;
   const confirm = { kind: "confirm", ...from, items: [{ ...item, token: 5 }] } as const;
   const release = { kind: "release", ...from, items: [{ ...item, leave: true }] } as const;

@@ -48,7 +48,7 @@ const FIT = ["redis_version:7.0.15", "maxmemory_policy:noeviction", "aof_enabled
 test.each<[string, string, string]>([
   ["an old Redis version", "redis_version:5.0.14", "Upgrade it to 6.0 or later"],
   ["a server with LRU eviction", "maxmemory_policy:allkeys-lfu", "maxmemory-policy noeviction"],
-])("redisObjects refuses %s", (_what, line, message) => {
+])("the Redis object store refuses an unsuitable server: %s", (_what, line, message) => {
   const [field = ""] = line.split(":");
   const info = [...FIT.filter((other) => !other.startsWith(field)), line].join("\r\n");
   expect(assessServer(info).refusal).toContain(message);

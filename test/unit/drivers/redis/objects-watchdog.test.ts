@@ -56,13 +56,13 @@ function watch(isShared: boolean, connection = fakeConnection(), client: object 
 test.each([
   ["the store's own connection after one timeout", false, TIMEOUT_MS],
   ["a user-supplied connection after two timeouts", true, 2 * TIMEOUT_MS],
-])("the Redis object store closes %s if Redis does not reply", (_, isShared, limitMs) => {
+])("the Redis object store closes an unresponsive connection: %s", (_, isShared, limitMs) => {
   const { isClosedAfter, send } = watch(isShared);
   send();
   expect([isClosedAfter(FIRST_CHECK_MS + limitMs - 1), isClosedAfter(1)]).toEqual([false, true]);
 });
 
-test("a steady flow of new requests does not hide a silent Redis connection", () => {
+test("the object store detects an unresponsive Redis connection even while it keeps sending", () => {
   const { clock, isClosedAfter, send } = watch(false);
   for (let index = 0; index < 12; index += 1) {
     send();
@@ -101,7 +101,7 @@ test("the timeout of a large Redis write starts only when the previous request h
   expect([isClosedAfter(FIRST_CHECK_MS + 4_999), isClosedAfter(1)]).toEqual([false, true]);
 });
 
-test("a user-supplied Redis client stays connected while one of the user's own commands is pending", () => {
+test("an unresponsive Redis client is not disconnected while an application command is pending", () => {
   const { isClosedAfter, queue, send } = watch(true);
   send();
   queue.push({ command: { name: "incr", args: ["visits"] } });
@@ -114,13 +114,16 @@ test.each([
   ["is missing", null],
   ["gives up", () => null],
   ["throws", () => expect.unreachable("no retries")],
-])("a user-supplied Redis client stays connected if its retryStrategy %s", (_, retryStrategy) => {
-  const { isClosedAfter, send } = watch(true, fakeConnection(retryStrategy));
-  send();
-  expect(isClosedAfter(60_000)).toBe(false);
-});
+])(
+  "an unresponsive Redis client is not disconnected if it cannot reconnect (retryStrategy %s)",
+  (_, retryStrategy) => {
+    const { isClosedAfter, send } = watch(true, fakeConnection(retryStrategy));
+    send();
+    expect(isClosedAfter(60_000)).toBe(false);
+  },
+);
 
-test("the watchdog closes only a Redis Cluster client's connection to the unresponsive server", () => {
+test("when one Redis Cluster server is unresponsive, only the connection to that server is closed", () => {
   const [idle, silent] = [fakeConnection(null), fakeConnection(null)];
   const { isClosedAfter, send } = watch(true, silent, { isCluster: true, nodes: () => [idle, silent] });
   send();

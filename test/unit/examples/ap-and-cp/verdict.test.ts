@@ -57,7 +57,10 @@ describe("the example's self-check", () => {
       "strict names: nobody ran before the cut",
       [AVAILABLE, { ...STRICT, holdings: [] }],
     ],
-  ])("the AP/CP example's self-check reports a run in which %s", (_label, sentence, timelines) => {
-    expect(shortcomings(timelines)).toContain(sentence);
-  });
+  ])(
+    "the AP/CP example's self-check flags a run with an unexpected outcome: %s",
+    (_label, sentence, timelines) => {
+      expect(shortcomings(timelines)).toContain(sentence);
+    },
+  );
 });

@@ -18,7 +18,7 @@ test.each([
   ["a token issued to another IP address", logins.issue("ann", "192.0.2.2"), INVALID],
   ["a token signed with another secret", new Logins("other", 60_000).issue("ann", address), INVALID],
   ["a blank name", logins.issue(" ", address), "A name has 1 to 40 characters."],
-])("the todo example's login refuses %s", (_, token, message) => {
+])("the todo example refuses an invalid login: %s", (_, token, message) => {
   expect(() => logins.userOf({ token, address })).toThrow(
     expect.objectContaining({ code: "REFUSED", message }),
   );

@@ -48,13 +48,16 @@ test.each([
   ["after the store refused it is reported as not saved", true, false, "unsaved"],
   ["after the store refused its retry has an unknown outcome", true, true, "unknown"],
   ["without a refusal from the store has an unknown outcome", false, false, "unknown"],
-])("a state save that is given up %s", (_label, isRefused, isRetried, outcome) => {
-  const { change, outcomes, tracker } = trackSaves();
-  if (isRetried) tracker.recordRetry();
-  tracker.abandon(isRefused);
-  change();
-  expect([outcomes, tracker.begin()]).toEqual([[outcome, "unsaved", "unsaved"], undefined]);
-});
+])(
+  "an abandoned save reports whether the state may have been stored: giving up %s",
+  (_label, isRefused, isRetried, outcome) => {
+    const { change, outcomes, tracker } = trackSaves();
+    if (isRetried) tracker.recordRetry();
+    tracker.abandon(isRefused);
+    change();
+    expect([outcomes, tracker.begin()]).toEqual([[outcome, "unsaved", "unsaved"], undefined]);
+  },
+);
 
 function setUpAlarm() {
   const clock = new VirtualClock();
@@ -79,7 +82,7 @@ test("an alarm beyond the maximum timer delay fires on time, and a replaced alar
   expect(rung).toHaveLength(1);
 });
 
-test("an object's alarm is classified as due soon when less than 40 s remain", () => {
+test("an object's alarm counts as imminent when it is due in less than 40 s", () => {
   const { clock, startMs } = setUpAlarm();
   const times = [startMs + 39_999, startMs + 40_000, undefined];
   expect(times.map((atMs) => isNear(clock, atMs))).toEqual([true, false, false]);
@@ -160,7 +163,7 @@ test("an object's state versions are ordered first by ownership epoch, then by n
   expect([formatVersion([36, 5, 0n]), formatVersion([36, 5, undefined])]).toEqual(["0.5", "r10.5"]);
 });
 
-test("an object's queue counts the bytes of its calls, including calls that wait for a save", () => {
+test("an object's mailbox refuses calls beyond its byte limit or its call limit", () => {
   const clock = new VirtualClock();
   const mailboxBytes = { bytes: 100, allows: (bytes: number) => bytes <= 100 };
   const cluster = { clock, mailbox: 4, mailboxBytes } as unknown as Cluster;

@@ -55,16 +55,19 @@ test("a node reloads its objects after a partition, even if the returning peer h
 test.each([
   ["before", 13_000, 3_000],
   ["after", 3_000, 13_000],
-])("a node reloads its objects if it loses a peer just %s reconnecting", async (_, awayMs, backMs) => {
-  const { c, changeOnBAndDrain, expectChangesOnA, shells } = await setUp("cut off");
-  await shells.until(c.stop());
-  shells.network.disconnect("a");
-  await shells.run(awayMs);
-  await changeOnBAndDrain();
-  shells.network.reconnect("a");
-  await shells.run(backMs);
-  await expectChangesOnA();
-});
+])(
+  "a reconnected node reloads objects that a departed peer changed (peer lost %s reconnect)",
+  async (_, awayMs, backMs) => {
+    const { c, changeOnBAndDrain, expectChangesOnA, shells } = await setUp("cut off");
+    await shells.until(c.stop());
+    shells.network.disconnect("a");
+    await shells.run(awayMs);
+    await changeOnBAndDrain();
+    shells.network.reconnect("a");
+    await shells.run(backMs);
+    await expectChangesOnA();
+  },
+);
 
 test("nodes do not reload their objects after events that do not indicate a network partition", async () => {
   const { shells, stopped } = await setUp("crash");

@@ -17,7 +17,7 @@ const set = (ms: number) =>
   ] as const;
 
 test.each(["throws", "crashes"])(
-  "an alarm fires again if its handler saves the state and then %s",
+  "an alarm is retried if its handler fails after saving the state (handler %s)",
   async (how) => {
     const { nodes, shells, store } = await startCluster(how, "a", "b");
     const [a, b] = nodes;
@@ -73,7 +73,7 @@ async function withStoredAlarm(seed: string) {
 }
 
 test.each(["onStart", "upgrade"])(
-  "starting an object to run its alarm is retried soon if its %s hook throws",
+  "an alarm is retried within seconds if its object fails to start (%s hook throws)",
   async (hook) => {
     const { b, shells, store } = await withStoredAlarm(hook);
     let tries = 0;

@@ -78,12 +78,15 @@ test("alarm polling reads only the shards that have due alarms", async () => {
 test.each([
   ["fails", refuse],
   ["is malformed", () => ["3"]],
-])("alarm polling reads every shard if the store's alarm index %s", async (_, dueShards) => {
-  const { seen, shells } = start(oneAlarm, dueShards);
-  await shells.run(2_200);
-  expect(seen.woken.size).toBe(SHARDS);
-  expect(seen.errors).toHaveLength(1);
-});
+])(
+  "alarm polling scans every shard if the store's index of due alarms is unusable (it %s)",
+  async (_, dueShards) => {
+    const { seen, shells } = start(oneAlarm, dueShards);
+    await shells.run(2_200);
+    expect(seen.woken.size).toBe(SHARDS);
+    expect(seen.errors).toHaveLength(1);
+  },
+);
 
 test.each([
   ["fail", refuse],
@@ -91,7 +94,7 @@ test.each([
   ["have malformed replies", () => undefined],
   ["have malformed entries", () => [{ id: "a" }]],
 ])(
-  "polling for due alarms retries store reads that %s, without delaying other shards' alarms",
+  "alarm polling retries unreadable shards without delaying the other shards (reads %s)",
   async (_, reply) => {
     const damaged = new Set([0, 1, 500, 1_023]);
     const { seen, shells } = start((shard) => (damaged.has(shard) ? reply() : oneAlarm(shard)));
@@ -107,7 +110,7 @@ test.each([
 test.each([
   ["refuses", refuse],
   ["hangs", () => NEVER],
-])("alarm polling slows to about one request a second when the store %s", async (_, reply) => {
+])("alarm polling slows to about one request a second while the store is down (it %s)", async (_, reply) => {
   let isDown = true;
   const { seen, shells } = start((shard) => (isDown ? reply() : oneAlarm(shard)));
   await shells.run(60_000);

@@ -24,7 +24,7 @@ test.each<[string, string, object]>([
   ["a read-only and a mutating method of the same name", "reads.run", { reads: { run } }],
   // biome-ignore lint/suspicious/noThenProperty: this is the mistake under test
   ['a method named "then"', "calls.then", { calls: { then: run } }],
-])("an object type definition is rejected if it has %s", (_label, path, parts) => {
+])("defineObject() rejects an invalid definition and names the faulty field: %s", (_label, path, parts) => {
   expect(() => defineObject("box", { ...valid, ...parts })).toThrow(refusing(`definition.${path}`));
 });
 

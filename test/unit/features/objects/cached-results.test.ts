@@ -67,7 +67,7 @@ test("the newest call result is cached for retries regardless of its size", asyn
   expect((dropped as unknown[]).slice(0, 3)).toEqual(["add one", new Uint8Array(), true]);
 });
 
-test("an object with too many cached results drops the excess at its next save", async () => {
+test("an object's cache of call results is trimmed to its size limit at the next save", async () => {
   const answers = ["a", "b", "c"].map((id) => [`add ${id}`, pack(id.repeat(10_000))]);
   const record = { version: 1, state: pack([pack({ count: 3 }), answers]) };
   const store: ObjectStore = {

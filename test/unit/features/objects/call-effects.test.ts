@@ -343,7 +343,7 @@ test("an object eventually stops retrying a save that its store never confirms",
   expect(a.stats().objects).toMatchObject({ saves: 1, bytes: 0 });
 });
 
-test("a schema default inside a Map is saved before a read returns it", async () => {
+test("a default value that the schema adds to an object's state is saved before a read returns it", async () => {
   const { a, look, redeploy, run } = await setUp("defaults");
   await run(set(new Map([["k", {}]])));
   await redeploy({ schema: z.map(z.string(), z.object({ n: z.number().default(1) })) });

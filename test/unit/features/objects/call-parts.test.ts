@@ -101,13 +101,13 @@ describe("calls from one object to another", () => {
     expect([...object.outgoingCalls.values()]).toEqual([["stock", "c"]]);
   });
 
-  test("only the onStop hook itself gives its calls priority for memory", () => {
+  test("calls made by onStop get priority for memory, but calls made by other handlers do not", () => {
     const turns = [turnOf("onStop"), turnOf("onAlarm"), turnOf("onStop", { caller: {} as never })];
     expect(turns.map((turn) => isForOnStop(setUp(turn).caller.begin(CALLEE)))).toEqual([true, false, false]);
   });
 
   test.each([true, false])(
-    "a timer's call has priority only if onStop may run soon: %s",
+    "a call from a timer gets priority for memory only if its object may soon be evicted (%s)",
     (mayRunOnStopSoon) => {
       const { caller, object } = setUp(turnOf("add"));
       Object.assign(object, { turn: turnOf("next"), account: { mayRunOnStopSoon } });

@@ -98,7 +98,7 @@ test.each([1, 2, 3, 4, 5, 6])(
 
 const SLOW_ARCHIVES = { gapMs: 0, sessionBytes: 10_000, archiveBytes: 10_000, archiveMs: 1_000, stopMs: 0 };
 
-test("a burst of sessions loses no slow, nested call of a stop hook", async () => {
+test("slow, nested calls from onStop hooks all succeed when a burst of new objects forces evictions", async () => {
   const { outcomes } = await openSessions({ ...SLOW_ARCHIVES, sessions: 60, chains: 2, depth: 2 });
   expect(outcomes).toEqual(new Set(["answered"]));
 });

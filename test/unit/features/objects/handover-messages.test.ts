@@ -54,7 +54,7 @@ test("object states are handed over in batches of half the maximum message size"
 test.each([
   ["every node that also owned it is notified", false, ["other:", "winner:"]],
   ["only the winner of an ownership conflict is notified if the shard is leased", true, ["winner:"]],
-])("when a shard without objects moves, %s", async (_label, strict, expected) => {
+])("moving an empty shard notifies only competing owners: %s", async (_label, strict, expected) => {
   const { handover, sent, world } = setUp(strict);
   await handover.handOver(1, [], undefined);
   world.other = "other";

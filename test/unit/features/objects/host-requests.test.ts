@@ -126,7 +126,7 @@ test.each<[string, unknown]>([
   ["a lookup with a numeric key", [FIND, 1]],
   ["a deadlock probe whose payload is null", [PROBE, "x", null]],
   ["a handover whose shard number is a string", [HANDOVER, "1", []]],
-])("a node that hosts objects refuses %s", (_label, request) => {
+])("a hosting node rejects a malformed request: %s", (_label, request) => {
   expect(() => readRequest(request)).toThrow("not a request");
 });
 

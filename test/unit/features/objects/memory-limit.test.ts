@@ -62,7 +62,7 @@ describe.each([0, 5, 80])("a stream of new objects with a store that loads in %d
     },
   );
 
-  test("slow evictions of another object type exceed the memory limit by at most a twelfth", async () => {
+  test("memory use stays within about 1/12 over the limit when another object type is slow to stop", async () => {
     const { measure, node, seen, sleep, store, stream } = await start(latencyMs);
     const definition = { state: () => PAGE, calls: { look: measure } };
     const Slow = defineObject("slow", { ...definition, onStop: () => sleep(3_000) });
@@ -112,22 +112,25 @@ test.each([
 test.each([
   ["once if the objects fit in memory", 30, 1],
   ["at most twice if the objects do not fit in memory", 120, 2],
-])("in a burst of new objects, an async state initializer runs %s", async (_how, count, mostRuns) => {
-  const { node, shells, sleep, store } = await start(0);
-  const runs = new Map<unknown, number>();
-  const Doc = defineObject("doc", {
-    async state(key) {
-      const run = (runs.get(key) ?? 0) + 1;
-      runs.set(key, run);
-      await sleep(300);
-      return PAGE.repeat(run);
-    },
-    calls: { look: () => sleep(50) },
-  });
-  node.host(Doc, { store });
-  await shells.until(Promise.all(upTo(count).map((key) => node.object(Doc, key).look())));
-  expect(Math.max(...runs.values())).toBe(mostRuns);
-});
+])(
+  "a burst of new objects repeats an async state initializer only if needed: it runs %s",
+  async (_how, count, mostRuns) => {
+    const { node, shells, sleep, store } = await start(0);
+    const runs = new Map<unknown, number>();
+    const Doc = defineObject("doc", {
+      async state(key) {
+        const run = (runs.get(key) ?? 0) + 1;
+        runs.set(key, run);
+        await sleep(300);
+        return PAGE.repeat(run);
+      },
+      calls: { look: () => sleep(50) },
+    });
+    node.host(Doc, { store });
+    await shells.until(Promise.all(upTo(count).map((key) => node.object(Doc, key).look())));
+    expect(Math.max(...runs.values())).toBe(mostRuns);
+  },
+);
 
 test("a hanging state initializer releases its reserved memory once no caller is waiting", async () => {
   const { node, shells, sleep, store } = await start(0);
@@ -191,7 +194,7 @@ test("slow calls from stop hooks complete within twice the memory limit", async 
 });
 
 test.each([0, 10])(
-  "a stop hook's deferred call is served when new objects start every %d ms",
+  "a call that onStop delegates to a timer succeeds while new objects start every %d ms",
   async (everyMs) => {
     const { measure, node, seen, shells, sleep, store } = await start(0);
     const jobs: (() => void)[] = [];

@@ -101,7 +101,7 @@ test("objects whose states grow far beyond the memory limit can still call other
 });
 
 test.each([20, 400])(
-  "slow calls every %d ms exceed the memory limit by at most a twelfth",
+  "memory use stays within about 1/12 over the limit when a slow call arrives every %d ms",
   async (everyMs) => {
     const { measure, node, seen, shells, sleep } = await start();
     const Job = defineObject("job", { state: () => PAGE, calls: { run: () => sleep(100 * everyMs) } });

@@ -213,14 +213,17 @@ test("a node with a hanging store gives up its shards once a peer's store respon
 test.each([
   ["loses its provisionally assigned shards when a load times out", {}, 5_900],
   ["is not even assigned shards provisionally if listing keys hangs too", { list: FAULTS.hangs }, 500],
-])("if all store health checks fail, a node with a hanging store %s", async (_, methods, timeoutMs) => {
-  const { added, addToAll, broken, old, picky, shells } = await setUp("hangs");
-  old.host(Counter, { store: picky });
-  await shells.run(100);
-  added.host(Counter, { store: { ...broken, due: async () => [], ...methods }, deployment: 1 });
-  await shells.run(3_000);
-  expect(await addToAll(old, timeoutMs)).toEqual(all(1));
-});
+])(
+  "calls avoid a hanging store even if all health checks fail: its node %s",
+  async (_, methods, timeoutMs) => {
+    const { added, addToAll, broken, old, picky, shells } = await setUp("hangs");
+    old.host(Counter, { store: picky });
+    await shells.run(100);
+    added.host(Counter, { store: { ...broken, due: async () => [], ...methods }, deployment: 1 });
+    await shells.run(3_000);
+    expect(await addToAll(old, timeoutMs)).toEqual(all(1));
+  },
+);
 
 test("a custom object store that rejects health checks does not fail the node's readiness check", async () => {
   const { added, broken, readinessOf, shells } = await setUp();
@@ -345,7 +348,7 @@ test("the only hosting node sends no store health check even after a failed load
   );
 });
 
-test("no call is lost while a node with a failing store is tried as owner", async () => {
+test("no call fails while a node with a broken store is given shards on trial", async () => {
   const { added, addToAll, broken, old, shells, store } = await setUp();
   old.host(Counter, { store });
   await addToAll(old);

@@ -45,7 +45,7 @@ function setUp({ isStored = true, hasOnStop = true } = {}) {
 const NOTHING = { used: 0, unsaved: 0, stopping: 0, storeless: 0, evictable: 0 };
 
 describe("the memory that one object counts", () => {
-  test("an object counts its key, state, unsaved states and waiting replies", () => {
+  test("an object's memory use includes its key, state, unsaved states and unsent replies", () => {
     const { account, totals } = setUp();
     account.addBacklog(1);
     account.resize(100, 20);
@@ -60,7 +60,7 @@ describe("the memory that one object counts", () => {
     expect(totals()).toEqual({ ...NOTHING, used: FIXED_BYTES + 50, evictable: FIXED_BYTES + 50 });
   });
 
-  test("a stopping object counts once as stopping, and cannot be evicted again", () => {
+  test("a stopping object's memory is counted once, and is no longer evictable", () => {
     const { account, totals } = setUp();
     account.resize(100, 0);
     account.markStopping();
@@ -84,7 +84,7 @@ describe("the memory that one object counts", () => {
     expect([totals(), account.list]).toEqual([NOTHING, undefined]);
   });
 
-  test("an ended object is neither resumed nor evicted", () => {
+  test("an object that has stopped is not resumed or evicted when memory use changes", () => {
     const { account, clock, fillTo, memory, owner, wait } = setUp();
     account.resize(2 * LIMIT, 1);
     memory.markStarted(account, fakeStart("ab", { isForOnStop: yes }));
@@ -106,7 +106,7 @@ describe("the memory that one object counts", () => {
     expect([account.isPaused, owner.resume.mock.calls.length]).toEqual([false, 1]);
   });
 
-  test("on a full node, only calls for an onStop hook run before the saves", () => {
+  test("when unsaved changes fill the memory, only calls made for an onStop hook may run", () => {
     const { account, clock, owner } = setUp();
     account.resize(0, LIMIT);
     expect([account.mayRun(turnOf({ isForOnStop: true })), account.mayRun(turnOf())]).toEqual([true, false]);
@@ -115,7 +115,7 @@ describe("the memory that one object counts", () => {
     expect(owner.resume).toHaveBeenCalledTimes(1);
   });
 
-  test("a call held back for a slow store is not resumed by freed memory", () => {
+  test("freeing memory does not resume a call that is waiting for a slow store", () => {
     const { account, fillTo, owner } = setUp();
     expect(account.mayRun(turnOf({ isHeld: true }))).toBe(false);
     fillTo(0);
@@ -124,7 +124,7 @@ describe("the memory that one object counts", () => {
     expect(owner.resume).toHaveBeenCalledTimes(1);
   });
 
-  test("an object counts as a waiting hook only while it stops and waits", () => {
+  test("an object is marked as blocked in onStop only while it is stopping and awaiting a call", () => {
     const { account, memory } = setUp();
     const waitingAfter = (isWaiting: boolean): number => {
       account.markWaiting(isWaiting);
@@ -139,17 +139,20 @@ describe("the memory that one object counts", () => {
     [{}, true],
     [{ isStored: false }, false],
     [{ hasOnStop: false }, false],
-  ])("only running, stored objects with onStop expect it on a full node: %j", (options, expects) => {
-    const { account, memory } = setUp(options);
-    expect(account.mayRunOnStopSoon).toBe(false);
-    memory.add(LIMIT);
-    expect(account.mayRunOnStopSoon).toBe(expects);
-    account.close();
-    expect(account.mayRunOnStopSoon).toBe(false);
-  });
+  ])(
+    "an object on a full node expects onStop to run soon only if it has a store and that hook: %j",
+    (options, expects) => {
+      const { account, memory } = setUp(options);
+      expect(account.mayRunOnStopSoon).toBe(false);
+      memory.add(LIMIT);
+      expect(account.mayRunOnStopSoon).toBe(expects);
+      account.close();
+      expect(account.mayRunOnStopSoon).toBe(false);
+    },
+  );
 
   test.each([true, false])(
-    "an object counts as only watched if unchanged, unnamed and left (store: %s)",
+    "an unchanged object without registered names is evictable once its watchers leave (store: %s)",
     (isStored) => {
       const { account, memory, owner } = setUp({ isStored });
       const countAfter = (changes: Partial<typeof owner>): number => {
@@ -175,7 +178,7 @@ describe("the memory that one object counts", () => {
     expect(() => account.checkGrowth(1)).toThrow(LimitExceededError);
   });
 
-  test("an evicted object without a store counts as freed until it has ended", () => {
+  test("an in-memory object's memory is counted as about to be freed from its eviction until it stops", () => {
     const { account, memory, owner } = setUp({ isStored: false });
     account.resize(0, 0);
     expect([account.evict(), memory.viewed.stopping.bytes]).toEqual([false, 0]);
@@ -216,7 +219,7 @@ describe("replies and self.after callbacks that wait for a save", () => {
     return { runAfter, events, memory, reply, runTasks, save, warn };
   }
 
-  test("replies follow earlier callbacks, and are immediate again afterwards", () => {
+  test("a reply is sent only after earlier after-save callbacks have run", () => {
     const { runAfter, events, reply, runTasks, save } = setUpSaving();
     runAfter(() => events.push("callback"));
     reply("before the save");
@@ -236,7 +239,7 @@ describe("replies and self.after callbacks that wait for a save", () => {
     expect(memory.used).toBe(0);
   });
 
-  test("waiting callbacks keep the state in memory only if one can read it", () => {
+  test("a pending after-save callback keeps the state in memory only if it takes a state parameter", () => {
     const { runAfter, events, memory, runTasks, save, warn } = setUpSaving();
     runAfter(() => undefined);
     expect(memory.unsavedBytes).toBe(256);

@@ -43,7 +43,7 @@ describe("the list of least recently used objects", () => {
     expectSizes(list, [...others, entries[place].bytes]);
   });
 
-  test("an entry leaves its list when it joins another", () => {
+  test("adding an entry to a second LRU list removes it from the first", () => {
     const { entries, list } = setUp();
     const other = new LruList<Evictable>();
     for (const entry of [entries.middle, entries.newest, entries.oldest]) other.push(entry);
@@ -64,7 +64,7 @@ describe("the limit on concurrent onStop hooks", () => {
     return { clock, expectSteps, window };
   }
 
-  test("the hook limit starts at 1/128, and doubles from what is really stopping", () => {
+  test("the limit on concurrent onStop hooks starts at 1/128 of the memory limit, and doubles on demand", () => {
     const { expectSteps, window } = setUp();
     expectSteps(1);
     window.adjust(0, false);
@@ -73,7 +73,7 @@ describe("the limit on concurrent onStop hooks", () => {
     expectSteps(10);
   });
 
-  test("the hook limit does not grow for evictions that it has admitted", () => {
+  test("the limit on concurrent onStop hooks does not grow if no eviction had to wait", () => {
     const { expectSteps, window } = setUp();
     window.admits(0);
     window.adjust(0, false);
@@ -84,17 +84,20 @@ describe("the limit on concurrent onStop hooks", () => {
     ["falls to half of what is stopping", 8, 4],
     ["never rises", 100, 10],
     ["stays at 1/128 or more", 0, 1],
-  ])("under congestion the hook limit %s", (_claim, stoppingSteps, steps) => {
-    const { expectSteps, window } = setUp();
-    expectSteps(1);
-    window.adjust(5 * STEP, false);
-    expectSteps(10);
-    window.adjust(stoppingSteps * STEP, true);
-    window.adjust(0, false);
-    expectSteps(steps);
-  });
+  ])(
+    "the limit on concurrent onStop hooks backs off under memory pressure: it %s",
+    (_claim, stoppingSteps, steps) => {
+      const { expectSteps, window } = setUp();
+      expectSteps(1);
+      window.adjust(5 * STEP, false);
+      expectSteps(10);
+      window.adjust(stoppingSteps * STEP, true);
+      window.adjust(0, false);
+      expectSteps(steps);
+    },
+  );
 
-  test("after congestion the hook limit grows by steps for 10 s, then doubles", () => {
+  test("after a backoff, the limit on concurrent onStop hooks grows linearly for 10 s, then doubles", () => {
     const { clock, expectSteps, window } = setUp();
     clock.advanceBy(60_000);
     window.adjust(0, true);
@@ -122,7 +125,7 @@ describe("objects that were only watched", () => {
     return { clock, counts, evicted, objectOf, viewed };
   }
 
-  test("watched objects are counted by type, and their memory by kind of store", () => {
+  test("watched objects are counted per type, and their memory is split into persistent and in-memory", () => {
     const { objectOf, viewed } = setUp();
     viewed.markUsed("page", objectOf("a", { bytes: 1 }), true);
     viewed.markUsed("cart", objectOf("b", { bytes: 2 }), true);
@@ -142,16 +145,19 @@ describe("objects that were only watched", () => {
     expect([viewed.evictOne("page"), counts.evictions]).toEqual([true, 1]);
   });
 
-  test.each([true, false])("a busy watched object goes behind its type's others (store: %s)", (isStored) => {
-    const { counts, evicted, objectOf, viewed } = setUp();
-    viewed.markUsed("cart", objectOf("other type"), isStored);
-    viewed.markUsed("page", objectOf("busy", { isBusy: true }), isStored);
-    viewed.markUsed("page", objectOf("idle"), isStored);
-    expect([viewed.evictOne("page"), viewed.evictOne("page")]).toEqual([false, true]);
-    expect([evicted, counts.evictions]).toEqual([["idle"], 1]);
-  });
+  test.each([true, false])(
+    "eviction skips a busy watched object and tries the next one of the same type (store: %s)",
+    (isStored) => {
+      const { counts, evicted, objectOf, viewed } = setUp();
+      viewed.markUsed("cart", objectOf("other type"), isStored);
+      viewed.markUsed("page", objectOf("busy", { isBusy: true }), isStored);
+      viewed.markUsed("page", objectOf("idle"), isStored);
+      expect([viewed.evictOne("page"), viewed.evictOne("page")]).toEqual([false, true]);
+      expect([evicted, counts.evictions]).toEqual([["idle"], 1]);
+    },
+  );
 
-  test("watched objects are evicted up to a maximum, while needed and allowed", () => {
+  test("an eviction pass over watched objects stops at its maximum count or once enough memory is free", () => {
     const { evicted, objectOf, viewed } = setUp();
     for (const name of ["a", "b", "c", "d"]) viewed.markUsed(name, objectOf(name), true);
     expect([viewed.evict("stored", 9, no), viewed.evict("stored", 9, yes, no)]).toEqual([false, false]);
@@ -160,7 +166,7 @@ describe("objects that were only watched", () => {
     expect(evicted).toEqual(["a", "b", "c"]);
   });
 
-  test("unused handed-over states are evicted before running objects without a store", () => {
+  test("unused states received from another node are evicted before running in-memory objects", () => {
     const { evicted, objectOf, viewed } = setUp();
     viewed.markUsed("cart", objectOf("stored"), true);
     viewed.markUsed("page", objectOf("running"), false);

@@ -33,7 +33,7 @@ describe("the object memory limit", () => {
     expect(memory.isNearEviction).toBe(true);
   });
 
-  test("saves and loads are expected to free memory, but waiting state hooks are not", () => {
+  test("memory held by saves and loads counts as temporary, but memory held by initializers does not", () => {
     const { memory } = setUpMemory();
     memory.unsavedBytes = 1;
     memory.reserve(110);
@@ -41,7 +41,7 @@ describe("the object memory limit", () => {
     expect(memory.transientBytes).toBe(101);
   });
 
-  test("one object's waiting replies may take 1/16, and one store's loads 1/4", () => {
+  test("an object's unsent replies may use 1/16 of the memory limit, and a store's loads 1/4", () => {
     const { memory } = setUpMemory();
     expect([memory.share("backlog"), memory.share("loads")]).toEqual([LIMIT / 16, LIMIT / 4]);
   });
@@ -51,15 +51,18 @@ describe("the object memory limit", () => {
     ["run at the limit", LIMIT, 0, 1, false],
     ["run above the limit if no save is pending", LIMIT + 1, 0, 0, false],
     ["run if only reserved memory exceeds the limit", LIMIT, 1, 1, false],
-  ])("calls %s", (_claim, usedBytes, reservedBytes, unsavedBytes, pauses) => {
-    const { memory } = setUpMemory();
-    memory.add(usedBytes);
-    memory.reserve(reservedBytes);
-    memory.unsavedBytes = unsavedBytes;
-    expect(memory.pausesCalls).toBe(pauses);
-  });
+  ])(
+    "calls pause only if memory is over the limit and saves are pending: calls %s",
+    (_claim, usedBytes, reservedBytes, unsavedBytes, pauses) => {
+      const { memory } = setUpMemory();
+      memory.add(usedBytes);
+      memory.reserve(reservedBytes);
+      memory.unsavedBytes = unsavedBytes;
+      expect(memory.pausesCalls).toBe(pauses);
+    },
+  );
 
-  test("paused objects resume once each, in order, until memory is full again", () => {
+  test("objects paused for lack of memory resume in order until memory is full again", () => {
     const { fillTo, memory } = setUpMemory();
     const resumed: string[] = [];
     const resumeOf = (name: string) => (): void => {
@@ -78,7 +81,7 @@ describe("the object memory limit", () => {
     expect(resumed).toEqual(["a", "b"]);
   });
 
-  test("a waiting start is woken in the turn that frees its memory", async () => {
+  test("an object waiting for memory may start as soon as memory is freed, without a timer delay", async () => {
     const { clock, fillTo, memory } = setUpMemory();
     fillTo(LIMIT + 1);
     const hasRoom = memory.waitForRoom(fakeStart("a"));
@@ -88,7 +91,7 @@ describe("the object memory limit", () => {
     expect(await hasRoom).toBe(true);
   });
 
-  test("objects above a default limit are evicted when other code makes memory short", () => {
+  test("objects may exceed the default memory limit until the process runs short of memory", () => {
     const gauge = { borrowedBytes: 0, pressure: 0.25, track: () => undefined };
     const { addStored, budget, clock, evicted } = setUpMemory(gauge as unknown as MemoryGauge);
     addStored("large", { bytes: 2 * LIMIT });
@@ -101,7 +104,7 @@ describe("the object memory limit", () => {
 });
 
 describe("the eviction of objects with a store", () => {
-  test("above 7/8, only as many least recently used objects as needed are evicted", () => {
+  test("least recently used objects are evicted until memory use is back at 7/8 of the limit", () => {
     const { addStored, clock, counts, evicted, fillTo, memory } = setUpMemory();
     const first = addStored("a");
     for (const name of ["b", "c"]) addStored(name);
@@ -142,7 +145,7 @@ describe("the eviction of objects with a store", () => {
     expect(evicted).toHaveLength(200);
   });
 
-  test("objects that were only watched are evicted before older ones", () => {
+  test("an object used only by watchers is evicted before less recently used objects", () => {
     const { addStored, evicted, fillTo, memory } = setUpMemory();
     addStored("changed");
     memory.markViewed("page", addStored("watched"), true);
@@ -150,7 +153,7 @@ describe("the eviction of objects with a store", () => {
     expect(evicted).toEqual(["watched"]);
   });
 
-  test("a watched object on a full node is evicted a second after its use", () => {
+  test("a full node evicts a watched object one second after it was last used", () => {
     const { clock, evicted, fillTo, memory } = setUpMemory();
     fillTo(LIMIT);
     memory.markViewed(
@@ -164,7 +167,7 @@ describe("the eviction of objects with a store", () => {
     expect(evicted).toEqual(["watched"]);
   });
 
-  test("an object with names is evicted only if the others are not enough", () => {
+  test("an object with registered names is evicted only if evicting other objects frees too little", () => {
     const { addStored, budget, evicted, fillTo } = setUpMemory();
     addStored("named", { hasEntries: true });
     addStored("plain");
@@ -174,7 +177,7 @@ describe("the eviction of objects with a store", () => {
     expect(evicted).toEqual(["plain", "named"]);
   });
 
-  test("reserved memory never causes the eviction of an object with names", () => {
+  test("reserving memory does not evict an object that has registered names", () => {
     const { addStored, clock, evicted, memory } = setUpMemory();
     addStored("named", { hasEntries: true });
     memory.reserve(LIMIT);
@@ -186,26 +189,32 @@ describe("the eviction of objects with a store", () => {
     ["goes before busy ones to prevent a refusal", yes, 1, ["a"]],
     ["stays while callers can wait for busy ones", no, 1, []],
     ["stays if its eviction would not prevent a refusal", yes, 2 * SIZE + 1, []],
-  ])("an object with names %s", (_claim, isUrgent, excessBytes, names) => {
-    const { addStored, clock, evicted, wait } = setUpMemory();
-    for (const name of ["a", "b"]) addStored(name, { hasEntries: true });
-    addStored("busy", { isBusy: true, bytes: LIMIT - 2 * SIZE + excessBytes });
-    wait({ isUrgent });
-    clock.advanceBy(100);
-    expect(evicted).toEqual(names);
-  });
+  ])(
+    "an object with registered names is evicted only as a last resort: it %s",
+    (_claim, isUrgent, excessBytes, names) => {
+      const { addStored, clock, evicted, wait } = setUpMemory();
+      for (const name of ["a", "b"]) addStored(name, { hasEntries: true });
+      addStored("busy", { isBusy: true, bytes: LIMIT - 2 * SIZE + excessBytes });
+      wait({ isUrgent });
+      clock.advanceBy(100);
+      expect(evicted).toEqual(names);
+    },
+  );
 
   test.each([
     ["their expected size", 2 * SIZE, 5 + 2],
     ["at most half of the limit", LIMIT, 5 + 16],
-  ])("for starts behind slow stops, %s is evicted in advance", (_amount, bytes, count) => {
-    const { clock, evicted, wait } = setUpFull();
-    wait({ expectedBytes: () => bytes, isOverdue: yes });
-    clock.advanceBy(100);
-    expect(evicted).toHaveLength(count);
-  });
+  ])(
+    "evictions free memory in advance for objects that have waited too long to start: %s",
+    (_amount, bytes, count) => {
+      const { clock, evicted, wait } = setUpFull();
+      wait({ expectedBytes: () => bytes, isOverdue: yes });
+      clock.advanceBy(100);
+      expect(evicted).toHaveLength(count);
+    },
+  );
 
-  test("the room that a start with onStop leaves free is evicted in addition", () => {
+  test("evictions free extra memory when an object with an onStop hook is waiting to start", () => {
     const { clock, evicted, wait } = setUpFull();
     wait({ hasOnStop: true, expectedBytes: () => SIZE / 4 });
     clock.advanceBy(0);
@@ -217,7 +226,7 @@ describe("the eviction of objects with a store", () => {
     ["only if a start is overdue", { isOverdue: no }, 21],
     ["only if a hook waited for a call", { hasHookWaited: false }, 21],
     ["only until no start waits", { isAwaited: no }, 21],
-  ])("over half is evicted in advance %s", (_claim, changes, count) => {
+  ])("evictions may free over half of the memory in advance, but %s", (_claim, changes, count) => {
     const { hasHookWaited, isAwaited, isOverdue } = {
       hasHookWaited: true,
       isAwaited: yes,
@@ -245,7 +254,7 @@ describe("the eviction of objects with onStop", () => {
     expect(counts).toEqual([1, 2, 4, 5]);
   });
 
-  test("watched objects also wait their turn to run onStop", () => {
+  test("the limit on concurrent onStop hooks also applies to evicting watched objects", () => {
     const { addStored, evicted, fillTo, memory } = setUpMemory();
     for (const name of ["a", "b"]) memory.markViewed("page", addStored(name, { hasOnStop: true }), true);
     fillTo(LIMIT);
@@ -255,15 +264,18 @@ describe("the eviction of objects with onStop", () => {
   test.each([
     ["lifts the limit on concurrent hooks", 0, 5],
     ["keeps the limit on hooks while one waits for a call", 1, 2],
-  ])("an overdue start %s", (_claim, hooks, count) => {
-    const { clock, evicted, memory, wait } = setUpFull({ hasOnStop: true });
-    if (hooks > 0) memory.starts.waitingStops.add({});
-    wait({ isOverdue: yes });
-    clock.advanceBy(50);
-    expect(evicted).toHaveLength(count);
-  });
+  ])(
+    "a long wait for memory speeds up evictions unless onStop is blocked: an overdue start %s",
+    (_claim, hooks, count) => {
+      const { clock, evicted, memory, wait } = setUpFull({ hasOnStop: true });
+      if (hooks > 0) memory.starts.waitingStops.add({});
+      wait({ isOverdue: yes });
+      clock.advanceBy(50);
+      expect(evicted).toHaveLength(count);
+    },
+  );
 
-  test("no further hook begins while the hooks' starts take more than 1/8 extra", () => {
+  test("evictions pause while objects called by onStop hooks exceed the memory limit by over 1/8", () => {
     const { clock, evicted, fillTo, memory, wait } = setUpFull({ hasOnStop: true });
     fillTo(2 * LIMIT);
     memory.starts.waitingStops.add({});
@@ -278,7 +290,7 @@ describe("the eviction of objects with onStop", () => {
     expect(evicted).toHaveLength(2);
   });
 
-  test("half as many hooks run at once after their starts had to wait", () => {
+  test("the number of concurrent onStop hooks is halved after their calls had to wait for memory", () => {
     const { clock, evicted, fillTo, finishStop, memory, wait } = setUpFull({ hasOnStop: true });
     fillTo(2 * LIMIT);
     clock.advanceBy(100);
@@ -292,7 +304,7 @@ describe("the eviction of objects with onStop", () => {
     expect(evicted).toHaveLength(2);
   });
 
-  test("objects without onStop are evicted out of turn only for a waiting start", () => {
+  test("an object without onStop skips the eviction queue only if a new object is waiting for memory", () => {
     const { addStored, clock, evicted, fillTo, finishStop, wait } = setUpMemory();
     for (const name of ["first", "second"]) addStored(name, { hasOnStop: true });
     addStored("plain");
@@ -308,7 +320,7 @@ describe("the eviction of objects with onStop", () => {
     expect(evicted).toEqual(["first", "plain", "second", "newest"]);
   });
 
-  test("an object with names stays while others wait their turn to run onStop", () => {
+  test("an object with registered names is not evicted while other objects are queued for eviction", () => {
     const { addStored, clock, evicted, memory, wait } = setUpMemory();
     addStored("named", { hasEntries: true, bytes: LIMIT / 2 });
     for (let index = 0; index < 24; index += 1) addStored("plain", { hasOnStop: true });
@@ -330,52 +342,61 @@ describe("objects that started above the memory limit", () => {
     ["for a hook on a full node is", LIMIT + 1, yes, 1],
     ["for a hook within the limit is not", LIMIT, yes, 0],
     ["for an ordinary call is not", LIMIT + 1, no, 0],
-  ])("an object started %s evicted early", (_claim, usedBytes, isForOnStop, count) => {
-    const node = setUpMemory();
-    node.fillTo(usedBytes);
-    startOn(node, { isForOnStop });
-    node.fillTo(2 * LIMIT);
-    node.wait();
-    node.clock.advanceBy(49);
-    expect(node.evicted).toEqual([]);
-    node.clock.advanceBy(100);
-    expect([node.evicted.length, node.counts.evictions]).toEqual([count, count]);
-  });
+  ])(
+    "objects that exceed the limit for onStop are evicted first: one started %s evicted early",
+    (_claim, usedBytes, isForOnStop, count) => {
+      const node = setUpMemory();
+      node.fillTo(usedBytes);
+      startOn(node, { isForOnStop });
+      node.fillTo(2 * LIMIT);
+      node.wait();
+      node.clock.advanceBy(49);
+      expect(node.evicted).toEqual([]);
+      node.clock.advanceBy(100);
+      expect([node.evicted.length, node.counts.evictions]).toEqual([count, count]);
+    },
+  );
 
   test.each([
     ["is evicted early", no, 1],
     ["stays if its type stops slowly", yes, 0],
-  ])("an object started on a stalled node %s", (_claim, isBehindOwnType, count) => {
-    const node = setUpMemory();
-    node.fillTo(2 * LIMIT);
-    node.wait({ isBehindOwnType: yes });
-    node.clock.advanceBy(250);
-    startOn(node, { isBehindOwnType });
-    node.clock.advanceBy(50);
-    expect(node.evicted).toHaveLength(count);
-  });
+  ])(
+    "an object let past the memory limit is normally evicted first: the object %s",
+    (_claim, isBehindOwnType, count) => {
+      const node = setUpMemory();
+      node.fillTo(2 * LIMIT);
+      node.wait({ isBehindOwnType: yes });
+      node.clock.advanceBy(250);
+      startOn(node, { isBehindOwnType });
+      node.clock.advanceBy(50);
+      expect(node.evicted).toHaveLength(count);
+    },
+  );
 
   test.each([
     ["is evicted once it is idle", "idle", 1],
     ["is not evicted again after it has stopped", "stopped", 0],
     ["is forgiven once the node has room and no start waits", "room", 0],
-  ])("a busy object above the limit %s", (_claim, event, count) => {
-    const node = setUpMemory();
-    node.fillTo(2 * LIMIT);
-    const object = startOn(node, { isForOnStop: yes });
-    object.isBusy = true;
-    node.wait();
-    node.clock.advanceBy(100);
-    if (event === "stopped") node.memory.markStopped(object);
-    if (event === "room") node.fillTo(0);
-    object.isBusy = false;
-    node.fillTo(2 * LIMIT);
-    node.wait();
-    node.clock.advanceBy(100);
-    expect(node.evicted).toHaveLength(count);
-  });
+  ])(
+    "early eviction of an object started above the limit is deferred while it is busy: it %s",
+    (_claim, event, count) => {
+      const node = setUpMemory();
+      node.fillTo(2 * LIMIT);
+      const object = startOn(node, { isForOnStop: yes });
+      object.isBusy = true;
+      node.wait();
+      node.clock.advanceBy(100);
+      if (event === "stopped") node.memory.markStopped(object);
+      if (event === "room") node.fillTo(0);
+      object.isBusy = false;
+      node.fillTo(2 * LIMIT);
+      node.wait();
+      node.clock.advanceBy(100);
+      expect(node.evicted).toHaveLength(count);
+    },
+  );
 
-  test("an object above the limit is evicted early only when a start waits", () => {
+  test("an object started above the memory limit is evicted early only if another object needs memory", () => {
     const node = setUpMemory();
     node.addStored("busy", { isBusy: true, bytes: 2 * LIMIT });
     startOn(node, { isForOnStop: yes });
@@ -393,20 +414,20 @@ describe("the memory of objects without a store", () => {
     ["start up to 3/4", "storelessStart", 3 / 4],
     ["grow up to 7/8", "storelessGrowth", 7 / 8],
     ["be handed over up to 3/2", "handover", 3 / 2],
-  ] as const)("objects without a store may %s of the limit", (_claim, use, share) => {
+  ] as const)("in-memory objects get only a share of the memory limit: they may %s", (_claim, use, share) => {
     const { addStoreless, memory } = setUpMemory();
     addStoreless(share * LIMIT - 10);
     expect([memory.fitsStoreless(use, 10), memory.fitsStoreless(use, 11)]).toEqual([true, false]);
   });
 
-  test("growth beyond 7/8 of the limit throws LimitExceededError", () => {
+  test("growing in-memory objects beyond 7/8 of the memory limit throws LimitExceededError", () => {
     const { addStoreless, memory } = setUpMemory();
     addStoreless(EVICT_ABOVE - 1);
     memory.checkGrowth(1);
     expect(() => memory.checkGrowth(2)).toThrow(LimitExceededError);
   });
 
-  test("memory beyond 3/4 does not reduce the share of objects with a store", () => {
+  test("persistent objects keep 1/4 of the memory limit however much in-memory objects use", () => {
     const { addStoreless, memory } = setUpMemory();
     addStoreless((3 * LIMIT) / 2);
     expect([memory.isFull(LIMIT / 4), memory.isFull(LIMIT / 4 + 1)]).toEqual([false, true]);
@@ -430,7 +451,7 @@ describe("the memory of objects without a store", () => {
   test.each([
     ["a growing state", ["storelessGrowth"], 1],
     ["a new object and a growing state", ["storelessStart", "storelessGrowth"], 5],
-  ] as const)("watched objects make enough room for %s", (_need, uses, count) => {
+  ] as const)("watched in-memory objects are evicted to make room for %s", (_need, uses, count) => {
     const { addStoreless, addViewedStoreless, clock, evicted, memory } = setUpMemory();
     for (let index = 0; index < 28; index += 1) addViewedStoreless("watched");
     for (const use of uses) expect(memory.admitsStoreless(use, 1)).toBe(true);
@@ -439,7 +460,7 @@ describe("the memory of objects without a store", () => {
     expect(evicted).toHaveLength(count);
   });
 
-  test("new objects are refused at 3/2 of the limit, even if evictions are pending", () => {
+  test("new in-memory objects are refused at 150% of the memory limit, even if evictions are pending", () => {
     const { addViewedStoreless, memory } = setUpMemory();
     addViewedStoreless("watched", { bytes: (3 * LIMIT) / 2 - 1 });
     expect([1, 2].map((bytes) => memory.admitsStoreless("storelessStart", bytes))).toEqual([true, false]);
@@ -448,7 +469,7 @@ describe("the memory of objects without a store", () => {
   test.each([
     ["is evicted for a start about to be refused", yes, ["a"]],
     ["stays while a start can still wait", no, []],
-  ])("a watched object %s", (_claim, isUrgent, names) => {
+  ])("a watched in-memory object is evicted only as a last resort: it %s", (_claim, isUrgent, names) => {
     const { addViewedStoreless, clock, evicted, fillTo, wait } = setUpMemory();
     for (const name of ["a", "b"]) addViewedStoreless(name);
     fillTo(LIMIT + 1);
@@ -457,7 +478,7 @@ describe("the memory of objects without a store", () => {
     expect(evicted).toEqual(names);
   });
 
-  test("others may start objects up to 15/16 while a large user crowds the node", () => {
+  test("when one user holds much of the memory, other users may start objects up to 15/16 of the limit", () => {
     const { addStoreless, memory } = setUpMemory();
     const admitsUpTo = (bytes: number): boolean =>
       memory.admitsStoreless("storelessStart", bytes - memory.storelessBytes);
@@ -473,7 +494,7 @@ describe("the memory of objects without a store", () => {
     expect(admitsUpTo(STORELESS_START + 1)).toBe(false);
   });
 
-  test("a large user is refused on a full node, unless evictions will make room", () => {
+  test("a full node refuses a user who holds much of its memory, unless evictions will make room", () => {
     const { addViewedStoreless, fillTo, memory } = setUpMemory();
     addViewedStoreless("watched", { bytes: 10 });
     fillTo(LIMIT);

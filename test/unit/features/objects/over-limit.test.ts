@@ -33,7 +33,7 @@ function startOf(name: string, parts: Partial<ObjectStart> = {}): ObjectStart {
   };
 }
 
-test("two large objects may exceed the memory limit each time busy objects fill it", () => {
+test("each time a node's memory is full, two more large objects may start, but not a third", () => {
   const { clock, memory } = setUp();
   const bytes = LIMIT_BYTES / 2;
   const startThreeOnFullNode = (): readonly boolean[] => {

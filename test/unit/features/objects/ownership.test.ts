@@ -141,7 +141,7 @@ function detectSplits() {
   return { change, clock, host, node, splits };
 }
 
-test("a partition is suspected when a node returns, or appears with calls already served", () => {
+test("a partition is suspected if a hosting node reappears, or a new one has already served calls", () => {
   const { host, node, splits } = detectSplits();
   const views = [
     [host("a1")],
@@ -156,7 +156,7 @@ test("a partition is suspected when a node returns, or appears with calls alread
   expect([splits.recordHosts([]), splits.recordHosts([host("a3")])]).toEqual([false, false]);
 });
 
-test("a returning peer indicates a partition only if a hosting node was lost earlier", () => {
+test("a reconnecting peer is taken as a sign of a partition only if a hosting node was lost earlier", () => {
   const { change, host, splits } = detectSplits();
   const returns = () => change("down", "c1") || change("up", "c1");
   splits.recordHosts([host("a1")]);
@@ -170,12 +170,15 @@ test("a returning peer indicates a partition only if a hosting node was lost ear
 test.each([
   ["within 30 s of a reconnect is treated as a possible network partition", 29_999, true],
   ["30 s after a reconnect is not treated as a network partition", 30_000, false],
-])("losing a peer that hosts objects %s", (_label, laterMs, isSplit) => {
-  const { clock, host, node, splits } = detectSplits();
-  splits.recordHosts([host("a1")]);
-  node.reconnects += 1;
-  expect(splits.wasCutOff()).toBe(false);
-  clock.advanceBy(laterMs);
-  splits.recordHosts([]);
-  expect(splits.wasCutOff()).toBe(isSplit);
-});
+])(
+  "a partition is suspected only shortly after a reconnect: losing a hosting node %s",
+  (_label, laterMs, isSplit) => {
+    const { clock, host, node, splits } = detectSplits();
+    splits.recordHosts([host("a1")]);
+    node.reconnects += 1;
+    expect(splits.wasCutOff()).toBe(false);
+    clock.advanceBy(laterMs);
+    splits.recordHosts([]);
+    expect(splits.wasCutOff()).toBe(isSplit);
+  },
+);

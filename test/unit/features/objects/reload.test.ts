@@ -263,16 +263,19 @@ describe("state schema", () => {
   test.each([
     ["repaired", ["put", "count", 3], 3],
     ["deleted", ["forget"], 0],
-  ] as const)("a stored state that fails the schema can still be %s", async (_, [name, ...args], count) => {
-    const { call, deploy } = await setUp("damaged");
-    await deploy({});
-    await call("put", "count", -1);
-    const started: unknown[] = [];
-    await deploy({ schema, state: () => ({ count: 0 }), onStart: (self) => void started.push(self.state) });
-    for (const method of ["get", "look"])
-      await expect(call(method)).rejects.toThrow("does not fit its schema");
-    await call(name, ...args);
-    expect(await call("look")).toEqual({ count });
-    expect(started).toEqual([{ count }]);
-  });
+  ] as const)(
+    "a call can recover an object whose stored state fails the schema: the state is %s",
+    async (_, [name, ...args], count) => {
+      const { call, deploy } = await setUp("damaged");
+      await deploy({});
+      await call("put", "count", -1);
+      const started: unknown[] = [];
+      await deploy({ schema, state: () => ({ count: 0 }), onStart: (self) => void started.push(self.state) });
+      for (const method of ["get", "look"])
+        await expect(call(method)).rejects.toThrow("does not fit its schema");
+      await call(name, ...args);
+      expect(await call("look")).toEqual({ count });
+      expect(started).toEqual([{ count }]);
+    },
+  );
 });

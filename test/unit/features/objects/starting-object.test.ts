@@ -38,7 +38,7 @@ function setUp(stoppingSinceMs?: number) {
 }
 
 describe("an object that is starting", () => {
-  test("a start is overdue after 1/16 of its callers' time, despite newer calls", () => {
+  test("an object's start is overdue after 1/16 of the first caller's timeout, even if more calls arrive", () => {
     const { clock, request, start } = setUp();
     request(1_600);
     expect(start.isUrgent()).toBe(false);
@@ -52,17 +52,20 @@ describe("an object that is starting", () => {
   test.each([
     ["500 ms", 10_000, 9_500],
     ["quarter of a short wait", 400, 300],
-  ])("a start is urgent in the last %s before a refusal", (_time, answerByMs, calmMs) => {
-    const { clock, request, start } = setUp();
-    request(answerByMs);
-    const flags = [0, calmMs, 1].map((afterMs) => {
-      clock.advanceBy(afterMs);
-      return start.isUrgent();
-    });
-    expect(flags).toEqual([false, false, true]);
-  });
+  ])(
+    "starting an object becomes urgent shortly before its caller's deadline: in the last %s",
+    (_time, answerByMs, calmMs) => {
+      const { clock, request, start } = setUp();
+      request(answerByMs);
+      const flags = [0, calmMs, 1].map((afterMs) => {
+        clock.advanceBy(afterMs);
+        return start.isUrgent();
+      });
+      expect(flags).toEqual([false, false, true]);
+    },
+  );
 
-  test("stops of the same type count as slow after 100 ms", () => {
+  test("a starting object treats other objects of its type as slow to stop after 100 ms", () => {
     const { clock, request, start } = setUp(0);
     request();
     clock.advanceBy(99);
@@ -72,7 +75,7 @@ describe("an object that is starting", () => {
     expect([start.isBehindOwnType(), start.isNewerThanStops()]).toEqual([true, true]);
   });
 
-  test("one waiting caller keeps a start alive, and onStop priority covers all its calls", () => {
+  test("giving a starting object priority for memory gives that priority to all its queued calls", () => {
     const { request, start, starting } = setUp();
     request(undefined, { isAwaited: no });
     expect([start.isAwaited(), start.isForOnStop()]).toEqual([false, false]);
@@ -106,25 +109,25 @@ describe("an object that is starting", () => {
     expect([reserved(), clock.pending]).toEqual([[0, 0], 0]);
   });
 
-  test("a state up to 1/8 larger than reserved is kept on a full node", async () => {
+  test("a full node accepts a loaded state that is up to 1/8 larger than the memory reserved for it", async () => {
     const { fillTo, obtain } = setUp();
     fillTo(LIMIT + 1);
     expect(await obtain(9_000)).toBe(1);
   });
 
-  test("a larger state repeats its start once on a full node, with its size", async () => {
+  test("a full node retries an object's start once if the state outgrows the memory reserved for it", async () => {
     const { fillTo, obtain, start } = setUp();
     fillTo(LIMIT + 1);
     expect([await obtain(9_001, 50_000), start.expectedBytes()]).toEqual([2, 9_001]);
   });
 
-  test("a larger state is kept and reserved if the node has room", async () => {
+  test("a node with free memory enlarges an object's reservation to fit a larger loaded state", async () => {
     const { fillTo, obtain, starting } = setUp();
     fillTo(LIMIT);
     expect([await obtain(50_000), starting.reservedBytes]).toEqual([1, 50_000]);
   });
 
-  test("the expected size of objects rises at once, and falls by 5% per load", () => {
+  test("the object size estimate jumps up after a large load, and falls by 5% after a small one", () => {
     const loader = new Loader({} as never, {} as never);
     loader.addSample(1_000);
     loader.noteSize(10);
@@ -137,7 +140,7 @@ describe("an object that is starting", () => {
 });
 
 describe("calls that count as those of an onStop hook", () => {
-  test("a hook counts as waiting until its last call settles or it ends", async () => {
+  test("an onStop hook is marked as blocked until its last outgoing call settles or the hook ends", async () => {
     const changes: boolean[] = [];
     const context = new OnStopContext((isWaiting) => changes.push(isWaiting));
     context.run(no);
@@ -152,13 +155,16 @@ describe("calls that count as those of an onStop hook", () => {
   test.each([
     [9_999, true],
     [10_000, false],
-  ])("a handler that has run for %i ms keeps onStop priority: %s", async (afterMs, keeps) => {
-    const clock = new VirtualClock();
-    const result = runForOnStop(clock, async () => {
-      await Promise.resolve();
-      return currentOnStopContext() !== undefined;
-    });
-    clock.advanceBy(afterMs);
-    expect([await result, clock.pending]).toEqual([keeps, 0]);
-  });
+  ])(
+    "a handler called from onStop loses its priority for memory after 10 s (%i ms, kept: %s)",
+    async (afterMs, keeps) => {
+      const clock = new VirtualClock();
+      const result = runForOnStop(clock, async () => {
+        await Promise.resolve();
+        return currentOnStopContext() !== undefined;
+      });
+      clock.advanceBy(afterMs);
+      expect([await result, clock.pending]).toEqual([keeps, 0]);
+    },
+  );
 });

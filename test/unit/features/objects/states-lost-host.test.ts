@@ -43,7 +43,7 @@ test("an export of in-memory objects fails if a node is lost, and a new listing 
   expect((await shells.until(reader.states(Counter).list({ limit: 1 }))).keys).toHaveLength(1);
 });
 
-test("an export of in-memory objects is complete if its nodes drain just as another starts", async () => {
+test("an export of in-memory objects is complete if a new hosting node replaces the draining nodes", async () => {
   const { a, b, exportWith, reader } = await setUp();
   const replaceHosts = async (): Promise<void> => {
     await b.drain();

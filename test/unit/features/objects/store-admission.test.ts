@@ -52,7 +52,7 @@ test("a call is never held back for a store that is not saturated", () => {
   expect(object.saver.extendDeadline).toHaveBeenCalledWith(1_000);
 });
 
-test("a held call runs each time a slow store speeds up", () => {
+test("a call delayed by a slow store runs once the store is fast enough again", () => {
   const { client, clock, object, send } = setUp();
   for (const round of [1, 2]) {
     client.isInTime.mockReturnValue(false);
@@ -79,7 +79,7 @@ test("calls are refused for a slow store only after one has timed out", () => {
   expect(send().refuse).not.toHaveBeenCalled();
 });
 
-test("refusals for a slow store end one timeout after the last of them", () => {
+test("a node stops refusing calls for a slow store once no call has arrived for one timeout period", () => {
   const { clock, send } = setUp();
   send();
   const refusals = [1_000, 999, 999, 1_000].map((afterMs) => {
@@ -89,7 +89,7 @@ test("refusals for a slow store end one timeout after the last of them", () => {
   expect(refusals).toEqual([1, 1, 1, 0]);
 });
 
-test("a held call that its caller has left stops blocking the object's queue", () => {
+test("a call delayed by a slow store leaves the object's queue when its caller gives up", () => {
   const { clock, object, send } = setUp();
   send().isAwaited = () => false;
   clock.advanceBy(50);
@@ -101,18 +101,21 @@ test.each([
   ["if it has changed an idle object", true, 1, true],
   ["not if it has changed nothing", true, 0, false],
   ["not if another call may have made the change", false, 1, false],
-])("a method is expected to save %s", async (_when, isSettled, latest, save) => {
-  const { client, object, send } = setUp();
-  object.isSettled = isSettled;
-  const { answered } = send("add");
-  object.saver.latest = latest;
-  await answered;
-  send("add");
-  send("get");
-  expect(client.isInTime.mock.calls.map(([, needs]) => needs.save)).toEqual([false, save, false]);
-});
+])(
+  "admission control predicts from earlier calls that a method will need a save: %s",
+  async (_when, isSettled, latest, save) => {
+    const { client, object, send } = setUp();
+    object.isSettled = isSettled;
+    const { answered } = send("add");
+    object.saver.latest = latest;
+    await answered;
+    send("add");
+    send("get");
+    expect(client.isInTime.mock.calls.map(([, needs]) => needs.save)).toEqual([false, save, false]);
+  },
+);
 
-test("any call to an object that was never saved is expected to save", () => {
+test("admission control assumes that any call to a never-saved object will need a save", () => {
   const { client, object, send } = setUp();
   object.saver.saved = undefined;
   send("get");

@@ -33,7 +33,7 @@ test("a query for due alarms throws on a damaged record only if it found no vali
 test.each([
   ["is cached until it is reset", undefined, 1],
   ["with a cache time of 0 is shared only by concurrent callers", 0, 2],
-])("a store health check %s", async (_label, validMs, times) => {
+])("store health checks share one result: a check %s", async (_label, validMs, times) => {
   const runs: unknown[] = [];
   const check = new CachedCheck(async (request) => void runs.push(request), validMs);
   const ensure = () => check.ensure({ timeoutMs: 60_000 });

@@ -90,17 +90,20 @@ test("an overdue store request keeps its concurrency slot while earlier requests
 test.each([
   ["first request to the store frees its concurrency slot after a delay", false, 2],
   ["retry of a store request frees its concurrency slot at once", true, 3],
-])("a rejected %s", async (_label, isRetry, count) => {
-  const { run, sent, submit } = setUp(1);
-  submit(3, { isRetry });
-  sent[0]?.resolve();
-  await run(0);
-  sent[1]?.reject(new Error("no"));
-  await run(0);
-  expect(sent).toHaveLength(count);
-  await run(50);
-  expect(sent).toHaveLength(3);
-});
+])(
+  "the store queue slows down only after a first attempt fails: a rejected %s",
+  async (_label, isRetry, count) => {
+    const { run, sent, submit } = setUp(1);
+    submit(3, { isRetry });
+    sent[0]?.resolve();
+    await run(0);
+    sent[1]?.reject(new Error("no"));
+    await run(0);
+    expect(sent).toHaveLength(count);
+    await run(50);
+    expect(sent).toHaveLength(3);
+  },
+);
 
 test("after the store replies late, retries are held back for a second but new requests are not", async () => {
   const { run, sent, submit } = setUp(10);
@@ -151,15 +154,18 @@ test("a call is admitted only if the expected wait for the store fits within its
   expect(client.saves.rate.isOverloaded).toBe(false);
 });
 
-test.each(["idle", "silent"])("an object store stops counting as overloaded once it is %s", async (kind) => {
-  const { client, run, sent, submit } = setUp(2);
-  submit(1, {}, client.loads);
-  saturate(client.loads.rate);
-  expect(client.isSaturated).toBe(true);
-  if (kind === "idle") sent[0]?.resolve();
-  await run(kind === "idle" ? 0 : 1_000);
-  expect(client.isSaturated).toBe(false);
-});
+test.each(["idle", "silent"])(
+  "an object store no longer counts as overloaded once replies stop arriving (%s)",
+  async (kind) => {
+    const { client, run, sent, submit } = setUp(2);
+    submit(1, {}, client.loads);
+    saturate(client.loads.rate);
+    expect(client.isSaturated).toBe(true);
+    if (kind === "idle") sent[0]?.resolve();
+    await run(kind === "idle" ? 0 : 1_000);
+    expect(client.isSaturated).toBe(false);
+  },
+);
 
 test("store retry delays are jittered between half and all of the backoff", () => {
   const { client } = setUp(1);
@@ -198,7 +204,7 @@ test("the concurrency limit grows faster for a high-latency store", () => {
   expect(window.baseMs).toBe(10);
 });
 
-test("only replies to earlier store requests count as progress for a waiting request", () => {
+test("a pending store request sees progress only when a request sent before it is answered", () => {
   const progress = new StoreProgress();
   progress.answered(2, 1_000);
   progress.answered(5, 2_000);

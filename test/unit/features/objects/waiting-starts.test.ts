@@ -68,7 +68,7 @@ function setUpWaitingHook(takenBytes: number) {
 }
 
 describe("object starts that wait for memory", () => {
-  test("waiting starts are woken oldest first, and only as far as they fit", async () => {
+  test("objects waiting for memory start oldest first, as many as fit", async () => {
     const { free, starts, wait } = setUp(LIMIT + 1);
     for (const name of ["a", "b", "c"]) wait(name);
     expect(await free(0)).toEqual([]);
@@ -85,7 +85,7 @@ describe("object starts that wait for memory", () => {
     expect(await free(LIMIT)).toEqual(["a", "b", "c"]);
   });
 
-  test("a start without callers is dropped even while the node stays full", async () => {
+  test("an object stops waiting for memory once its callers are gone, even if the node is still full", async () => {
     const { dropped, review, starts, wait } = setUpWaitingHook(2 * LIMIT);
     wait("plain", { isAwaited: no });
     wait("for a hook", { ...FOR_ON_STOP, isAwaited: no });
@@ -93,14 +93,14 @@ describe("object starts that wait for memory", () => {
     expect([dropped.sort(), starts.isEmpty]).toEqual([["for a hook", "plain"], true]);
   });
 
-  test("a start without callers leaves freed memory to the next start", async () => {
+  test("freed memory goes to the next waiting object if the first object's callers are gone", async () => {
     const { dropped, free, wait } = setUp(LIMIT + 1);
     wait("abandoned", { isAwaited: no });
     wait("next");
     expect([await free(1), dropped]).toEqual([["next"], ["abandoned"]]);
   });
 
-  test("waiting starts ask for evictions in advance only while objects are stopping", async () => {
+  test("objects waiting for memory request extra evictions only while other objects are stopping", async () => {
     const { free, memory, review, starts, waitMany } = setUp(LIMIT + 1);
     waitMany(3);
     await review();
@@ -112,7 +112,7 @@ describe("object starts that wait for memory", () => {
     expect(starts.demandBytes).toBe(2_000);
   });
 
-  test("no evictions are requested in advance once the last start has left", async () => {
+  test("no extra evictions are requested once no object is waiting for memory", async () => {
     const { free, review, starts, wait } = setUp(LIMIT + 1, 1);
     let isAwaited = true;
     wait("a", { isAwaited: () => isAwaited });
@@ -122,7 +122,7 @@ describe("object starts that wait for memory", () => {
     expect(starts.demandBytes).toBe(0);
   });
 
-  test("a start is urgent until one is woken, and overdue until none waits", async () => {
+  test("the wait queue clears its urgent flag when an object starts, and its overdue flag when empty", async () => {
     const { free, review, starts, wait } = setUp(LIMIT + 1);
     const flags = (): object => ({ urgent: starts.hasUrgent, overdue: starts.hasOverdue });
     wait("patient");
@@ -137,7 +137,7 @@ describe("object starts that wait for memory", () => {
     expect(flags()).toEqual({ urgent: false, overdue: false });
   });
 
-  test("a dropped start no longer counts as urgent or overdue", async () => {
+  test("the wait queue clears its urgent and overdue flags when a late object's callers are gone", async () => {
     const { review, starts, wait } = setUp(LIMIT + 1);
     let isAwaited = true;
     wait("patient");
@@ -151,23 +151,29 @@ describe("object starts that wait for memory", () => {
   test.each([
     ["four objects", 1_000, 4_000],
     ["at most 1/8 of the limit", LIMIT / 4, LIMIT / 8],
-  ])("a start with onStop leaves room for %s", async (_room, bytes, roomBytes) => {
-    const { free, review, starts, wait } = setUp(LIMIT - roomBytes + 1, 1);
-    wait("a", { hasOnStop: true, expectedBytes: () => bytes });
-    expect([await review(), starts.headroomBytes]).toEqual([[], roomBytes]);
-    expect([await free(1), starts.headroomBytes]).toEqual([["a"], 0]);
-  });
+  ])(
+    "an object with an onStop hook waits to start until there is spare memory for %s",
+    async (_room, bytes, roomBytes) => {
+      const { free, review, starts, wait } = setUp(LIMIT - roomBytes + 1, 1);
+      wait("a", { hasOnStop: true, expectedBytes: () => bytes });
+      expect([await review(), starts.headroomBytes]).toEqual([[], roomBytes]);
+      expect([await free(1), starts.headroomBytes]).toEqual([["a"], 0]);
+    },
+  );
 
   test.each([
     ["nothing is stopping", 0, no],
     ["it would be refused", 1, yes],
-  ])("a start with onStop takes the last room if %s", async (_reason, stoppingBytes, isUrgent) => {
-    const { free, review, wait } = setUp(LIMIT, stoppingBytes);
-    wait("a", { hasOnStop: true, isUrgent });
-    expect([await free(0), await review()]).toEqual([[], ["a"]]);
-  });
+  ])(
+    "an object with an onStop hook may start without spare memory if %s",
+    async (_reason, stoppingBytes, isUrgent) => {
+      const { free, review, wait } = setUp(LIMIT, stoppingBytes);
+      wait("a", { hasOnStop: true, isUrgent });
+      expect([await free(0), await review()]).toEqual([[], ["a"]]);
+    },
+  );
 
-  test("a start without onStop may overtake one that has to leave room", async () => {
+  test("an object without onStop may start ahead of an object that needs spare memory for its onStop", async () => {
     const { free, wait } = setUp(LIMIT, 1);
     wait("with hook", { hasOnStop: true });
     wait("plain");
@@ -176,7 +182,7 @@ describe("object starts that wait for memory", () => {
 });
 
 describe("object starts that an onStop hook waits for", () => {
-  test("a hook's start may exceed the limit by 1/8, only while objects stop", () => {
+  test("an object called by onStop may exceed the memory limit by 1/8, only while objects are stopping", () => {
     const { memory, starts } = setUp(LIMIT + LIMIT / 8, 1);
     const start = fakeStart("a", FOR_ON_STOP);
     expect([starts.hasRoomFor(start), starts.hasRoomFor(start, 1)]).toEqual([true, false]);
@@ -185,21 +191,21 @@ describe("object starts that an onStop hook waits for", () => {
     expect(starts.hasRoomFor(start)).toBe(false);
   });
 
-  test("starts for hooks are woken newest first, as far as they fit", async () => {
+  test("objects called by onStop hooks start newest first, as many as fit in memory", async () => {
     const { free, starts, wait } = setUpWaitingHook(LIMIT + LIMIT / 8 + 1);
     for (const name of ["a", "b", "c"]) wait(name, FOR_ON_STOP);
     expect(starts.isEmpty).toBe(false);
     expect(await free(1_001)).toEqual(["c", "b"]);
   });
 
-  test("memory given to a hook's start is not also given to another start", async () => {
+  test("memory given to an object called by onStop is not also given to another waiting object", async () => {
     const { free, wait } = setUpWaitingHook(LIMIT + 1);
     wait("plain");
     wait("for a hook", FOR_ON_STOP);
     expect(await free(1)).toEqual(["for a hook"]);
   });
 
-  test("the excess allowed for waiting hooks grows by 1/32 per check, up to 7/8", async () => {
+  test("the extra memory allowed for onStop calls grows by 1/32 of the limit per check, up to 7/8", async () => {
     const { loansAfterReviews, wait } = setUpWaitingHook(3 * LIMIT);
     expect(await loansAfterReviews(1)).toEqual([4]);
     wait("a", FOR_ON_STOP);
@@ -207,7 +213,7 @@ describe("object starts that an onStop hook waits for", () => {
     expect(await loansAfterReviews(26)).toEqual([...steps, 28, 28]);
   });
 
-  test("the allowed excess does not grow once no hook waits for a call", async () => {
+  test("the extra memory allowed for onStop calls does not grow when no hook is awaiting a call", async () => {
     const { loansAfterReviews, starts, wait } = setUpWaitingHook(3 * LIMIT);
     wait("a", FOR_ON_STOP);
     starts.waitingStops.clear();
@@ -217,21 +223,24 @@ describe("object starts that an onStop hook waits for", () => {
   test.each([
     [10, [4, 5]],
     [11, [5, 6]],
-  ])("with one start served and %i waiting, the allowed excess becomes %j 32nds", async (count, loans) => {
-    const { free, loansAfterReviews, memory, waitMany } = setUpWaitingHook(LIMIT + LIMIT / 8 + 1);
-    waitMany(count + 1, FOR_ON_STOP);
-    expect(await free(1)).toHaveLength(1);
-    memory.takenBytes = 3 * LIMIT;
-    expect(await loansAfterReviews(2)).toEqual(loans);
-  });
+  ])(
+    "extra memory for onStop calls grows sooner if the queue is long (%i waiting: %j 32nds)",
+    async (count, loans) => {
+      const { free, loansAfterReviews, memory, waitMany } = setUpWaitingHook(LIMIT + LIMIT / 8 + 1);
+      waitMany(count + 1, FOR_ON_STOP);
+      expect(await free(1)).toHaveLength(1);
+      memory.takenBytes = 3 * LIMIT;
+      expect(await loansAfterReviews(2)).toEqual(loans);
+    },
+  );
 
-  test("starts served only by a larger excess do not stop its growth", async () => {
+  test("the extra memory for onStop calls keeps growing if each increase lets one more object start", async () => {
     const { loansAfterReviews, waitMany } = setUpWaitingHook(LIMIT + (5 * LIMIT) / 32);
     waitMany(2, FOR_ON_STOP);
     expect(await loansAfterReviews(3)).toEqual([5, 6, 6]);
   });
 
-  test("an overdue start makes the allowed excess jump from above 5/16 to 7/8", async () => {
+  test("the extra memory for onStop calls jumps from 5/16 to 7/8 of the limit if a start is overdue", async () => {
     const { loansAfterReviews, wait } = setUpWaitingHook(3 * LIMIT);
     wait("for a hook", FOR_ON_STOP);
     wait("late", { isOverdue: yes });
@@ -241,7 +250,7 @@ describe("object starts that an onStop hook waits for", () => {
   test.each([
     ["only after a check without progress", 2, [11, 28]],
     ["only while a hook's start waits", 1, [11, 11]],
-  ])("the allowed excess jumps %s", async (_when, count, loans) => {
+  ])("the extra memory allowed for onStop calls jumps to its maximum %s", async (_when, count, loans) => {
     const { free, loansAfterReviews, wait, waitMany } = setUpWaitingHook(LIMIT + (11 * LIMIT) / 32 + 1);
     waitMany(count, FOR_ON_STOP);
     await loansAfterReviews(7);
@@ -250,7 +259,7 @@ describe("object starts that an onStop hook waits for", () => {
     expect(await loansAfterReviews(2)).toEqual(loans);
   });
 
-  test("the allowed excess returns to 1/8 once the node is within its limit", async () => {
+  test("the extra memory allowed for onStop calls resets to 1/8 once the node is within its limit", async () => {
     const { free, loan, memory, review, wait } = setUpWaitingHook(2 * LIMIT);
     wait("a", FOR_ON_STOP);
     await review();
@@ -260,7 +269,7 @@ describe("object starts that an onStop hook waits for", () => {
     expect(loan()).toBe(4);
   });
 
-  test("hooks count as congested while their starts wait or take more than 1/8", async () => {
+  test("congestion is reported while onStop calls wait for memory or exceed the limit by over 1/8", async () => {
     const { free, memory, review, starts, wait } = setUpWaitingHook(LIMIT + LIMIT / 8 + 1);
     expect(starts.isCongested).toBe(false);
     wait("a", FOR_ON_STOP);
@@ -270,7 +279,7 @@ describe("object starts that an onStop hook waits for", () => {
     expect(starts.isCongested).toBe(false);
   });
 
-  test("a hook's start that needs over 7/8 excess is served after 250 ms", async () => {
+  test("an object called by onStop starts after 250 ms even if the maximum extra memory is not enough", async () => {
     const { review, reviewMany, wait } = setUpWaitingHook(3 * LIMIT);
     wait("a", FOR_ON_STOP);
     expect(await reviewMany(24, 50)).toEqual([]);
@@ -279,7 +288,7 @@ describe("object starts that an onStop hook waits for", () => {
 });
 
 describe("object starts on a node that busy objects have filled", () => {
-  test("a start may exceed the limit after 250 ms without progress", async () => {
+  test("an object may start above the memory limit once no object could start for 250 ms", async () => {
     const { clock, review, starts, wait } = setUp(LIMIT + 1);
     clock.advanceBy(1_000);
     wait("a");
@@ -290,7 +299,7 @@ describe("object starts on a node that busy objects have filled", () => {
     expect([await review(1), starts.isStalled]).toEqual([["a"], false]);
   });
 
-  test("a start that finds room restarts the 250 ms for the others", async () => {
+  test("each normal object start resets the 250 ms wait before the memory limit may be exceeded", async () => {
     const { clock, free, review, wait } = setUp(LIMIT + 1);
     for (const name of ["a", "b"]) wait(name);
     clock.advanceBy(200);
@@ -298,7 +307,7 @@ describe("object starts on a node that busy objects have filled", () => {
     expect([await review(249), await review(1)]).toEqual([[], ["b"]]);
   });
 
-  test("no start exceeds the limit while saves or loads will make room", async () => {
+  test("no object starts above the memory limit if pending saves or loads will free enough memory", async () => {
     const { memory, review, starts, waitMany } = setUp(LIMIT + 100);
     waitMany(2);
     memory.transientBytes = 100;
@@ -309,7 +318,7 @@ describe("object starts on a node that busy objects have filled", () => {
     expect(await review(250)).toEqual([]);
   });
 
-  test("nested starts go first, then the newest, then those of slowly stopping types", async () => {
+  test("objects called by other objects are the first to be allowed above the memory limit", async () => {
     const { clock, reviewMany, starts, wait } = setUp(LIMIT + 1);
     starts.waitingStops.add({});
     clock.advanceBy(10);
@@ -320,7 +329,7 @@ describe("object starts on a node that busy objects have filled", () => {
     expect(await reviewMany(4, 250)).toEqual(["nested", "new", "old", "slow type"]);
   });
 
-  test("a start requested after the last exception to the limit need not wait", async () => {
+  test("once an object has started above the memory limit, a newer request skips the 250 ms wait", async () => {
     const { review, wait, waitMany } = setUp(LIMIT + 1);
     waitMany(2);
     await review(250);
@@ -336,25 +345,28 @@ describe("object starts on a node that busy objects have filled", () => {
     ["a slowly stopping type gets 1/24 extra while a hook waits", { isBehindOwnType: yes }, 1, 4],
     ["a slowly stopping type gets nothing extra while no hook waits", { isBehindOwnType: yes }, 0, 0],
     ["two starts may exceed the limit whatever their size", { expectedBytes: () => LIMIT }, 0, 2],
-  ])("%s", async (_title, parts, hooks, count) => {
-    const { free, memory, reviewMany, starts, waitMany } = setUp(0);
-    if (hooks > 0) starts.waitingStops.add({});
-    // The excess is counted from where the node stood, and anew after it was within its limit.
-    for (const takenBytes of [2 * LIMIT, LIMIT + 1]) {
-      memory.takenBytes = takenBytes;
-      waitMany(20, { expectedBytes: () => 4_000, ...parts });
-      expect(await reviewMany(20, 250)).toHaveLength(count);
-      while (!starts.isEmpty) await free(memory.takenBytes);
-    }
-  });
+  ])(
+    "a full node exceeds its memory limit by only a bounded amount: %s",
+    async (_title, parts, hooks, count) => {
+      const { free, memory, reviewMany, starts, waitMany } = setUp(0);
+      if (hooks > 0) starts.waitingStops.add({});
+      // The excess is counted from where the node stood, and anew after it was within its limit.
+      for (const takenBytes of [2 * LIMIT, LIMIT + 1]) {
+        memory.takenBytes = takenBytes;
+        waitMany(20, { expectedBytes: () => 4_000, ...parts });
+        expect(await reviewMany(20, 250)).toHaveLength(count);
+        while (!starts.isEmpty) await free(memory.takenBytes);
+      }
+    },
+  );
 
-  test("each object type gets its own two starts above the limit", async () => {
+  test("two objects of each type may start above the memory limit, however large they are", async () => {
     const { reviewMany, waitMany } = setUp(LIMIT + 1);
     for (const type of ["cart", "order"]) waitMany(3, { type, expectedBytes: () => LIMIT });
     expect(await reviewMany(6, 250)).toHaveLength(4);
   });
 
-  test("only nested starts exceed the limit while starts for onStop hooks wait", async () => {
+  test("while onStop calls wait for memory, only objects called by other objects may exceed the limit", async () => {
     const { review, wait } = setUpWaitingHook(3 * LIMIT);
     wait("for a hook", FOR_ON_STOP);
     wait("plain");
@@ -367,24 +379,30 @@ describe("object starts on a node that busy objects have filled", () => {
     ["newer than the stops gets the last room", LIMIT, yes, ["a"]],
     ["older than the stops leaves the last room", LIMIT, no, []],
     ["newer than the stops stays within the limit", LIMIT + 1, yes, []],
-  ])("a slowly stopping type's request %s", async (_claim, takenBytes, isNewerThanStops, woken) => {
-    const { review, wait } = setUp(takenBytes, 1);
-    wait("a", { hasOnStop: true, isBehindOwnType: yes, isNewerThanStops });
-    expect(await review(250)).toEqual(woken);
-  });
+  ])(
+    "an object whose type is slow to stop may use only memory within the limit: a request %s",
+    async (_claim, takenBytes, isNewerThanStops, woken) => {
+      const { review, wait } = setUp(takenBytes, 1);
+      wait("a", { hasOnStop: true, isBehindOwnType: yes, isNewerThanStops });
+      expect(await review(250)).toEqual(woken);
+    },
+  );
 
   test.each([
     [1, 1],
     [0, 0],
-  ])("with %i objects stopping, %i starts above the limit get onStop priority", async (stopping, marks) => {
-    const { review, waitMany } = setUp(2 * LIMIT, stopping);
-    const markForOnStop = vi.fn();
-    waitMany(2, { markForOnStop });
-    expect(await review(250)).toHaveLength(1);
-    expect(markForOnStop).toHaveBeenCalledTimes(marks);
-  });
+  ])(
+    "an object started over the limit gets memory priority only during stops (%i stopping, %i get it)",
+    async (stopping, marks) => {
+      const { review, waitMany } = setUp(2 * LIMIT, stopping);
+      const markForOnStop = vi.fn();
+      waitMany(2, { markForOnStop });
+      expect(await review(250)).toHaveLength(1);
+      expect(markForOnStop).toHaveBeenCalledTimes(marks);
+    },
+  );
 
-  test("the last 64 objects started above the limit may start again at once", async () => {
+  test("the last 64 objects that started above the memory limit can restart without waiting", async () => {
     const { free, reviewMany, wait, waitMany } = setUp(LIMIT + 1);
     waitMany(66, { expectedBytes: () => 1 });
     const [forgotten = "", remembered = ""] = await reviewMany(65, 250);
@@ -397,7 +415,7 @@ describe("object starts on a node that busy objects have filled", () => {
   test.each([
     ["3/4 of the memory freed above the limit goes to waiting starts", 0, 6],
     ["memory freed above the limit is not reused while an onStop hook waits", 1, 0],
-  ])("%s", async (_title, hooks, count) => {
+  ])("a node above its memory limit rations freed memory: %s", async (_title, hooks, count) => {
     const { free, review, starts, waitMany } = setUp(2 * LIMIT);
     if (hooks > 0) starts.waitingStops.add({});
     waitMany(20);
@@ -407,7 +425,7 @@ describe("object starts on a node that busy objects have filled", () => {
     expect(await review()).toEqual([]);
   });
 
-  test("freed memory that is too little for one start counts toward the next", async () => {
+  test("small amounts of freed memory add up until a waiting object can start", async () => {
     const { free, review, waitMany } = setUp(2 * LIMIT);
     waitMany(5);
     await review(250);
@@ -417,7 +435,7 @@ describe("object starts on a node that busy objects have filled", () => {
     expect(await review()).toHaveLength(1);
   });
 
-  test("room below the limit goes to the newest start, and is given only once", async () => {
+  test("when memory use falls back to the limit, only the newest waiting object starts", async () => {
     const { free, memory, review, wait, waitMany } = setUp(2 * LIMIT);
     waitMany(5);
     await review(250);

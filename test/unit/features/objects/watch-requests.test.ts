@@ -45,7 +45,7 @@ async function startLive(seed: string) {
 test.each([
   ["the object's previous owner", 4n, 9],
   ["an earlier save by the same owner", 5n, 0],
-])("a watcher of an object ignores a value from %s", async (_label, turn, seq) => {
+])("a watcher of an object ignores an outdated value that comes from %s", async (_label, turn, seq) => {
   const { reply, watch } = await startLive("older");
   for (let times = 0; times < 3; times += 1) await reply(watched(turn, seq, "old"));
   expect([watch.current, watch.version]).toEqual([{ status: "stale", value: "one" }, "5.1"]);

@@ -49,7 +49,7 @@ test("a watch shows the initial state soon after the object's store was emptied"
   expect(list.current).toEqual({ status: "live", value: [] });
 });
 
-test("a watch shows a restored backup that still has the owner's claim", async () => {
+test("an object watch shows the restored state after a backup is written under the same owner", async () => {
   const { add, shells, stored, watch } = await start("restored");
   await add("kept");
   const backup = await stored.now.read?.(ID);
@@ -63,7 +63,7 @@ test("a watch shows a restored backup that still has the owner's claim", async (
   expect(list.current).toEqual({ status: "live", value: ["kept"] });
 });
 
-test("a host reads watched states once a second, and faster after a loss", async () => {
+test("a node polls its store for watched objects once a second, and faster after detecting data loss", async () => {
   const { add, onStart, shells, stored, watch } = await start("paced");
   const keys = Array.from({ length: 60 }, (_, index) => `key ${index}`);
   for (const key of keys) await add("old", key);

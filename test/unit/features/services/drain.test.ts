@@ -30,7 +30,7 @@ test.each([
   ["close", "has used the service before", true],
   ["close", "is new to the service", false],
 ])(
-  "a caller paused during a service instance's %s() can call afterwards if it %s (V2)",
+  "a paused caller's calls succeed after a service instance's %s() (the caller %s) (V2)",
   async (how, _, hasCalled) => {
     const cluster = new ServiceCluster("stalled caller");
     const clock = new ProcessClock(cluster.clock, () => 0);

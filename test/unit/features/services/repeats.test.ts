@@ -33,7 +33,7 @@ test.each<[string, Kind, Record<string, Kind>, number]>([
   ],
   ["runs only once if one instance defines it as mutating", "reads", { a: "reads", b: "calls" }, 1],
   ["runs only once if the caller defines it as mutating", "calls", { a: "reads", b: "reads" }, 1],
-])("a slow service method %s", async (_, kind, kinds, runs) => {
+])("only a read-only service method is retried when slow: the method %s", async (_, kind, kinds, runs) => {
   const { cluster, jobs, starts } = await open(kinds, 1_500);
   await cluster.until(jobs(kind).work());
   expect(starts).toHaveLength(runs);
@@ -42,7 +42,7 @@ test.each<[string, Kind, Record<string, Kind>, number]>([
 test.each<[string, Kind, Kind]>([
   ["a mutating method is not retried on an instance that defines it as read-only", "calls", "reads"],
   ["a read-only method is not retried on an instance that defines it as mutating", "reads", "calls"],
-])("after a service instance is killed, %s", async (_, older, newer) => {
+])("a service call is not retried across versions after a crash: %s", async (_, older, newer) => {
   const { cluster, define, jobs, starts } = await open({ a: older }, 4_000);
   const outcome = jobs("reads")
     .work()
@@ -53,7 +53,7 @@ test.each<[string, Kind, Kind]>([
   expect(starts).toEqual(["a"]);
 });
 
-test("callers reach the matching service version when only one version of a method streams", async () => {
+test("a service call goes only to instances that agree on whether the method is a stream", async () => {
   const cluster = new ServiceCluster("kinds");
   const Older = defineService("rows", { reads: { list: () => "whole" } });
   const Newer = defineService("rows", { streams: { list: () => ["streamed"] } });
@@ -64,7 +64,7 @@ test("callers reach the matching service version when only one version of a meth
   }
 });
 
-test("a service read with a routing key switches instances only after a long delay", async () => {
+test("a service read with a routing key is retried elsewhere only if its instance is very slow", async () => {
   const { cluster, delays, jobs, starts } = await open({ a: "reads", b: "reads" }, 5);
   const keyed = jobs("reads", "ann");
   const owner = await cluster.until(keyed.work());
@@ -76,7 +76,7 @@ test("a service read with a routing key switches instances only after a long del
   expect(await cluster.until(keyed.work())).toBe(owner);
 });
 
-test("only reads fail over when the service instance for a routing key is unresponsive", async () => {
+test("when a routing key's service instance hangs, reads fail over but mutating calls wait", async () => {
   const { cluster, jobs, starts } = await open({ a: "reads", b: "reads" }, 5);
   const owner = await cluster.until(jobs("reads", "ann").work());
   cluster.network.pause(owner);

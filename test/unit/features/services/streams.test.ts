@@ -99,7 +99,7 @@ test.each(["caller", "a"])(
 );
 
 test.each(["is killed", "closes at its deadline", "drains until its deadline"])(
-  "reading a service stream throws when the serving instance %s (V10)",
+  "a service stream's reader gets an error if the instance stops midway: it %s (V10)",
   async (how) => {
     const { cluster, feed, seen } = await open("ab");
     const failure = collect(feed.count(1_000, { pauseMs: 100 })).catch((error) => error);
@@ -125,7 +125,7 @@ test("a drain waits for a service stream that ends before the deadline (V2)", as
 });
 
 test.each(["leaves the loop", "aborts without reading on", "dies"])(
-  "a service stream's generator runs its finally block when the reader %s (V9)",
+  "an abandoned service stream runs its generator's finally block: the reader %s (V9)",
   async (how) => {
     const { cluster, Feed, seen } = await open();
     const abort = new AbortController();

@@ -99,7 +99,7 @@ test("a service handle replaces a method's type parameters with their constraint
   expectTypeOf<Handle["each"]>().toEqualTypeOf<(items: string[]) => AsyncIterable<string>>();
 });
 
-test("a service handle keeps methods that return never, void or parsed JSON", () => {
+test("a service client's type includes methods that return never, void or any", () => {
   const Edges = defineService("edges", {
     calls: {
       fail: (): never => expect.unreachable(),

@@ -28,7 +28,7 @@ test.each<[string, unknown, string]>([
   ],
   ["a generator listed under 'calls'", { calls: { *rows() {} } }, "definition.calls.rows"],
   ["an async generator listed under 'reads'", { reads: { async *rows() {} } }, "definition.reads.rows"],
-])("defineService rejects %s", (_, definition, path) => {
+])("defineService rejects an invalid definition: %s", (_, definition, path) => {
   expect(() => defineService("pricing", definition as never)).toThrow(
     expect.objectContaining({ name: "InvalidArgumentError", path }),
   );
@@ -76,7 +76,7 @@ test.each<[string, object, object, string]>([
   ["an empty routing key", { ...to, key: "" }, { call: "quote" }, "to.key"],
   ["an unknown field in the address", { ...to, keys: "a" }, { call: "quote" }, "to.keys"],
   ["an idempotency id, which only objects support", to, { call: "quote", id: "1" }, "message.id"],
-])("a service call is rejected before it starts if it has %s", async (_, address, message, path) => {
+])("a service call with an invalid argument is rejected: %s", async (_, address, message, path) => {
   const cluster = new ServiceCluster("address");
   const node = await cluster.start("a");
   const error = await cluster.failure(node.call(address as never, message));

@@ -43,7 +43,7 @@ test("a large singleton state is handed over on a slow link", () =>
     { delayMs: [1, 2], bytesPerSecond: 64_000 },
   ));
 
-test("a hanging singleton handler leaves time for the handover on a high-latency link", () =>
+test("a drain hands over a singleton's state despite a hung handler and a slow network", () =>
   run(
     async (sim, nodes) => {
       const { handedOver, node } = await startJob(sim, nodes);

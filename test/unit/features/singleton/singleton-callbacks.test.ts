@@ -14,7 +14,7 @@ async function twoNodes(seed: string) {
 }
 
 test.each(["leave", "stop", "lose the name"])(
-  "a singleton's cleanup function is called when its node has to %s",
+  "a singleton's cleanup function runs once when the singleton ends (its node has to %s)",
   async (how) => {
     const { a, b, shells } = await twoNodes(how);
     let stops = 0;
@@ -49,7 +49,7 @@ test.each([[42], [{ close() {} }], [{ stop: true }], [new Map()]])(
   },
 );
 
-test("a singleton's cleanup function may return an unserializable value, and its handler may declare a message type", async () => {
+test("a singleton accepts an unserializable cleanup result and a typed message handler", async () => {
   const { a, shells } = await twoNodes("cleanup");
   const cleanup = a.singleton("server", () => () => new (class Server {})());
   a.singleton("adder", () => ({ handle: (message: { count: number }) => message.count + 1 }));
@@ -78,7 +78,7 @@ test("each start of a singleton gets its own mutable copy of the previous instan
 });
 
 test.each(["start", "stop"])(
-  "another node takes over after limits.singletonMs when a singleton's %s hangs",
+  "a singleton fails over after limits.singletonMs if its %s callback hangs",
   async (callback) => {
     const { a, b, shells } = await twoNodes(callback);
     let role: Role<unknown> | undefined;

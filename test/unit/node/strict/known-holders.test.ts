@@ -19,7 +19,7 @@ function setUp() {
   return { known, events };
 }
 
-test("the lease holder cache emits one event for a first holder, and two when the holder changes", () => {
+test("the lease holder cache reports a change of holder as unregistered, then registered", () => {
   const { known, events } = setUp();
   known.record(X, holder(1), 10);
   known.record(X, holder(1), 20);

@@ -120,7 +120,7 @@ describe("a lease", () => {
     expect(a.stats().leases).toMatchObject({ held: 0, lost: 1 });
   });
 
-  test("leases lost together all abort their signals before any process exits", async () => {
+  test("when several leases are lost at once, all their signals abort before any holder exits", async () => {
     const { cutAll, shells, start } = setUp("together");
     const a = await start("a");
     const processes = [a.spawn(), a.spawn(), a.spawn()];
@@ -155,7 +155,7 @@ describe("a lease", () => {
   });
 
   test.each(["signal", "isHeld"])(
-    "a lease that expired during a stall shows as lost to the next handler (lease.%s)",
+    "the first handler to run after a long stall sees that the lease has expired (lease.%s)",
     async (what) => {
       const { shells, start } = setUp(`stall ${what}`);
       const [a, b] = [await start("a"), await start("b")];

@@ -37,12 +37,12 @@ describe("a lease record that no node wrote", () => {
     ],
   ];
 
-  test.each(wrongs)("a lease record is malformed if its holder field contains %s", (_what, value) => {
+  test.each(wrongs)("reading a lease record throws if its holder field is malformed: %s", (_what, value) => {
     expect(() => readHolder({ session: makeSessionId(OWNER, 1), token: 5, value })).toThrow(MalformedError);
   });
 
   test.each(wrongs)(
-    "a lease lookup fails with an unknown outcome if the stored holder field contains %s",
+    "a lease lookup fails with an unknown outcome if the stored holder is malformed: %s",
     async (what, value) => {
       const fixture = setUp(`vote with ${what}`);
       const a = await fixture.start("a");

@@ -37,7 +37,7 @@ test.each([
   ["onConnected", undefined],
   ["onConnectFailed", "(2 needed). The node is still connecting to 1. 2 cannot be reached."],
 ] as const)(
-  "a lease request waits for the result of slow connection attempts (event: %s)",
+  "a lease request waits until slow server connections succeed or fail (event: %s)",
   async (outcome, message) => {
     const { failure, shells, start, store } = setUp("slow connections");
     const open = (options: LeaseOpenOptions) => {

@@ -69,7 +69,7 @@ test("closing the client while it waits for an auth token leaves no socket or ti
   expect(await failure(client.channel("a").push("say", {}))).toMatchObject({ code: "CLOSED" });
 });
 
-test("client reconnects are spread over half a second, and over two seconds in an outage", async () => {
+test("the browser client's reconnect delay is random: up to 0.5 s, or 2 s during an outage", async () => {
   const { client, accept, attempt } = scripted();
   client.live("a").subscribe(ignore);
   const delays = async (before: () => Promise<{ close(): void }>) => {

@@ -8,26 +8,29 @@ test.each([
   { label: "too large in UTF-8", event: "say", input: { text: "€".repeat(400) }, message: /frameBytes/ },
   { label: "too deep", event: "say", input: { a: [[[[]]]] }, message: /payloadDepth is 4/ },
   { label: "named with too many bytes", event: "é".repeat(128), input: {}, message: /255 bytes/ },
-])("the browser client refuses to send an event that is $label", async ({ event, input, message }) => {
-  const { client, accept } = scripted();
-  const room = client.channel("a");
-  const bad = failure(room.push(event, input));
-  const good = { text: "x".repeat(900), a: [[[]]] };
-  void failure(room.push("say", good));
-  const socket = await accept({ limits: LIMITS });
-  expect(await bad).toMatchObject({
-    outcome: "none",
-    code: "INVALID_ARGUMENT",
-    message: expect.stringMatching(message),
-  });
-  expect(socket.frames.map(({ payload }) => payload)).toEqual([{}, good]);
-});
+])(
+  "the browser client refuses to send an event that exceeds a size or depth limit: $label",
+  async ({ event, input, message }) => {
+    const { client, accept } = scripted();
+    const room = client.channel("a");
+    const bad = failure(room.push(event, input));
+    const good = { text: "x".repeat(900), a: [[[]]] };
+    void failure(room.push("say", good));
+    const socket = await accept({ limits: LIMITS });
+    expect(await bad).toMatchObject({
+      outcome: "none",
+      code: "INVALID_ARGUMENT",
+      message: expect.stringMatching(message),
+    });
+    expect(socket.frames.map(({ payload }) => payload)).toEqual([{}, good]);
+  },
+);
 
 test.each([
   { label: "too large", params: { text: "x".repeat(200) }, reason: /joinBytes is 200/ },
   { label: "too deep", params: { a: [[[[]]]] }, reason: /payloadDepth/ },
 ])(
-  "the browser client leaves a topic whose new parameters are $label, and shows why",
+  "the browser client leaves a channel if its new join parameters exceed a limit: $label",
   async ({ params, reason }) => {
     const { client, accept } = scripted();
     const room = client.channel("a");
@@ -83,15 +86,18 @@ async function table(count: number, places: number, limits?: Partial<typeof LIMI
 test.each([
   { label: "announces its limits", limits: { channels: 2 }, joins: 2 },
   { label: "announces no limits", limits: undefined, joins: 6 },
-])("the browser client waits for a free channel slot on a server that $label", async ({ limits, joins }) => {
-  const { rows, stops, socket, serve, statuses } = await table(4, 2, limits);
-  await serve(5_000);
-  expect([statuses(), socket.frames.length]).toEqual(["live,live,refused,refused", joins]);
-  expect(rows[3]?.get().reason).toMatch(/limits\.channels/);
-  stops[0]?.();
-  await serve(1_100);
-  expect(statuses()).toMatch(/^stale,live,(live,refused|refused,live)$/);
-});
+])(
+  "at the channel limit, a client joins once it leaves another channel (server $label)",
+  async ({ limits, joins }) => {
+    const { rows, stops, socket, serve, statuses } = await table(4, 2, limits);
+    await serve(5_000);
+    expect([statuses(), socket.frames.length]).toEqual(["live,live,refused,refused", joins]);
+    expect(rows[3]?.get().reason).toMatch(/limits\.channels/);
+    stops[0]?.();
+    await serve(1_100);
+    expect(statuses()).toMatch(/^stale,live,(live,refused|refused,live)$/);
+  },
+);
 
 test("the browser client joins topics refused at the server's channel limit once slots are free again", async () => {
   const { server, serve, statuses } = await table(4, 1, {});
@@ -111,7 +117,7 @@ test("at the channel limit, the browser client leaves an unused topic to join a 
   expect(shown).toEqual(["live"]);
 });
 
-test("at the channel limit, an event for a new topic waits for a free slot", async () => {
+test("at the channel limit, an event for a new topic is sent once another channel is left", async () => {
   const { client, stops, serve } = await table(1, 1, { channels: 1 });
   const unlucky = failure(client.channel("a").push("say", {}));
   await serve(11_000);
@@ -141,7 +147,7 @@ test.each([
   { label: "events after a slow join", limits: { eventsPerSecond: 10 }, text: "", joinMs: 3_000, sent: 72 },
   { label: "bytes", limits: { bytesPerSecond: 1_000 }, text: "x".repeat(900), joinMs: 0, sent: 11 },
 ])(
-  "the browser client rejects a burst of $label far above the server's rate limit",
+  "the browser client rejects the part of a burst far above the server's rate limit: $label",
   async ({ limits, text, joinMs, sent }) => {
     const { client, attempt } = scripted();
     const room = client.channel("a");

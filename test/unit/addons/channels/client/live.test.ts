@@ -159,7 +159,7 @@ test("the browser client accepts an older state version once the server confirms
   expect(shown).toEqual(["live [1]", "stale [1]", "live []", "live [2]"]);
 });
 
-test("subscribing to a synced object's presence list keeps the browser client joined", async () => {
+test("the browser client stays subscribed to an object that has only a presence listener", async () => {
   const { client, accept } = scripted();
   const list = client.live("a");
   list.presence.subscribe(() => {});

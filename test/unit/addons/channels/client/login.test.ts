@@ -43,7 +43,7 @@ test("the browser client backs off after refused logins even if its token keeps 
   expect(waitedMs).toBeGreaterThanOrEqual(7_500);
 });
 
-test("the browser client keeps reporting a refused login unless all servers are down", async () => {
+test("the browser client's status stays 'refused' after a refused login until all servers fail", async () => {
   const { client, attempt } = scripted({}, ["ws://127.0.0.1:1", "ws://127.0.0.1:2"]);
   client.channel("a").subscribe(ignore);
   (await attempt()).refuse();
@@ -54,7 +54,7 @@ test("the browser client keeps reporting a refused login unless all servers are 
   expect(client.connection.get()).toEqual({ status: "connecting" });
 });
 
-test("the browser client remembers a refused login until reconnect(), even without listeners", async () => {
+test("the browser client's 'refused' login status outlasts its listeners, until reconnect()", async () => {
   const { client, attempt, sockets } = scripted();
   const unsubscribe = client.channel("a").subscribe(ignore);
   (await attempt()).refuse();
@@ -85,7 +85,7 @@ test("reconnect() connects immediately with a fresh token, even after close()", 
   expect(sockets[1]?.control[0]?.payload).toEqual(first.control[0]?.payload);
 });
 
-test("a connection listener that closes the client stops it from joining", async () => {
+test("the browser client joins no channel if a status listener closes it as it connects", async () => {
   const { client, attempt } = scripted();
   client.connection.subscribe(({ status }) => status === "connected" && client.close());
   client.channel("a").subscribe(ignore);
@@ -94,7 +94,7 @@ test("a connection listener that closes the client stops it from joining", async
   expect([socket.frames, socket.readyState, vi.getTimerCount()]).toEqual([[], 3, 0]);
 });
 
-test("the browser client renews its token before each expiry, even if token() fails or hangs first", async () => {
+test("the browser client renews its token before it expires, retrying if token() fails or hangs", async () => {
   const token = vi
     .fn<() => string | Promise<string>>(() => "third")
     .mockReturnValueOnce("first")
@@ -191,21 +191,24 @@ test.each([
   { label: "a renewed token", login: "ann.2" },
   { label: "a guest who gets a new id at each connection", login: "guest.1" },
   { label: "a server that does not name the user", login: undefined },
-])("the browser client sends its queued event after reconnecting with $label", async ({ login }) => {
-  const { client, accept } = scripted();
-  const room = client.channel("a");
-  room.subscribe(ignore);
-  (await accept({ login: "ann.1" })).close();
-  void failure(room.push("say", {}));
-  expect((await accept({ login })).sent("say")).toHaveLength(1);
-});
+])(
+  "the browser client sends an event queued while offline once it reconnects ($label)",
+  async ({ login }) => {
+    const { client, accept } = scripted();
+    const room = client.channel("a");
+    room.subscribe(ignore);
+    (await accept({ login: "ann.1" })).close();
+    void failure(room.push("say", {}));
+    expect((await accept({ login })).sent("say")).toHaveLength(1);
+  },
+);
 
 test.each([
   { label: "after reconnect()", callsReconnect: true, failures: 1, sent: 1 },
   { label: "if it woke an idle client", callsReconnect: false, failures: 0, sent: 1 },
   { label: "but not after an automatic retry", callsReconnect: false, failures: 1, sent: 0 },
 ])(
-  "the browser client sends a queued event as the newly logged-in user $label",
+  "an event queued just before a different user logs in is sent as that user: $label",
   async ({ callsReconnect, failures, sent }) => {
     const { client, accept, attempt } = scripted();
     const room = client.channel("a");
@@ -224,7 +227,7 @@ test.each([
   { label: "drops", ids: ["ann", "ann", "bob"], sent: 0 },
   { label: "sends", ids: ["ann", "ann", "guest1", "guest2"], sent: 1 },
 ])(
-  "with unchanged credentials, the browser client $label a queued event after the ids $ids",
+  "a change of user id drops queued events unless ids change often: $label them for $ids",
   async ({ ids, sent }) => {
     const { client, accept } = scripted();
     const room = client.channel("a");
@@ -236,7 +239,7 @@ test.each([
 );
 
 test.each(["same", undefined])(
-  "the browser client asks for no renewal while token() returns %s",
+  "the browser client sends no token renewal if token() returns no new token (%s)",
   async (token) => {
     const { client, accept } = scripted({ token: () => token });
     client.channel("a").subscribe(ignore);

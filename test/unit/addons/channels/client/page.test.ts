@@ -24,7 +24,7 @@ const WAKE_UPS = [
 ] as const;
 
 test.each(WAKE_UPS)(
-  "the browser client replaces a dead connection when the %s fires %s",
+  "the browser client replaces a dead connection when the page wakes up (%s event %s)",
   async (target, type) => {
     const { accept, fire, room, sockets } = inPage();
     const dead = await accept();
@@ -37,7 +37,7 @@ test.each(WAKE_UPS)(
 );
 
 test.each(WAKE_UPS)(
-  "the browser client skips its reconnect delay when the %s fires %s",
+  "the browser client skips its reconnect delay when the page wakes up (%s event %s)",
   async (target, type) => {
     const { accept, fire, sockets } = inPage();
     (await accept()).close();
@@ -60,7 +60,7 @@ test("the browser client keeps a connection that answers after a network change,
   expect([sockets.length, room.get().status, socket.sent("say").length]).toEqual([1, "live", 1]);
 });
 
-test("a page that becomes visible does not abort an opening WebSocket", async () => {
+test("the browser client keeps a WebSocket that is still connecting when the page becomes visible", async () => {
   const { attempt, fire, sockets } = inPage();
   await attempt();
   fire("document", "visibilitychange");

@@ -27,24 +27,27 @@ test.each([
     response: { reason: "unmatched topic" },
     reason: 'The server has no route for the topic "a".',
   },
-])("the browser client does not retry a refused join, and shows $label", async ({ response, reason }) => {
-  const { client, attempt } = scripted();
-  const room = client.channel("a", { code: 1 });
-  room.subscribe(ignore);
-  const pushed = failure(room.push("say", {}));
-  const socket = await attempt();
-  socket.open();
-  for (const passing of ["join crashed", "rate limited"]) {
-    socket.admit({ reason: passing }, "error");
-    await advance(1_000);
-  }
-  socket.admit(response, "error");
-  client.channel("a", { code: 1 });
-  const error = { outcome: "none", code: "REFUSED", message: reason };
-  expect([await pushed, await failure(room.push("say", {}))]).toMatchObject([error, error]);
-  await advance(10_000);
-  expect([room.get(), socket.frames.length]).toEqual([{ status: "refused", reason }, 3]);
-});
+])(
+  "the browser client does not retry a refused join, and reports the reason: $label",
+  async ({ response, reason }) => {
+    const { client, attempt } = scripted();
+    const room = client.channel("a", { code: 1 });
+    room.subscribe(ignore);
+    const pushed = failure(room.push("say", {}));
+    const socket = await attempt();
+    socket.open();
+    for (const passing of ["join crashed", "rate limited"]) {
+      socket.admit({ reason: passing }, "error");
+      await advance(1_000);
+    }
+    socket.admit(response, "error");
+    client.channel("a", { code: 1 });
+    const error = { outcome: "none", code: "REFUSED", message: reason };
+    expect([await pushed, await failure(room.push("say", {}))]).toMatchObject([error, error]);
+    await advance(10_000);
+    expect([room.get(), socket.frames.length]).toEqual([{ status: "refused", reason }, 3]);
+  },
+);
 
 type Refused = Awaited<ReturnType<typeof refusedRoom>>;
 
@@ -65,7 +68,7 @@ test.each<[string, (fixture: Refused) => unknown]>([
       socket.reply(socket.control.find(({ event }) => event === "renew"));
     },
   ],
-])("the browser client retries a refused join after %s", async (_, change) => {
+])("the browser client retries a refused channel join when something changes: %s", async (_, change) => {
   const fixture = await refusedRoom({ expiresInMs: 4_000 });
   await change(fixture);
   const pushed = fixture.room.push("say", {});
@@ -77,7 +80,7 @@ test.each<[string, (fixture: Refused) => unknown]>([
   expect([await pushed, fixture.statuses]).toEqual([1, ["refused", "live"]]);
 });
 
-test("the browser client retries a refused join once if a listener was added meanwhile", async () => {
+test("a listener added during a channel join causes one retry if that join is refused", async () => {
   const { client, socket } = await refusedRoom();
   const room = client.channel("b");
   const joins = () => socket.sent("phx_join").filter(({ topic }) => topic === "b").length;
@@ -94,17 +97,20 @@ test("the browser client retries a refused join once if a listener was added mea
 test.each<[string, (fixture: Refused, step: number) => unknown]>([
   ["remounts", ({ room }) => room.subscribe(ignore)()],
   ["changes its parameters", ({ client }, step) => client.channel("a", { step })],
-])("retries of a refused join are throttled when a page %s every 10 ms", async (_, render) => {
-  const fixture = await refusedRoom();
-  for (let step = 0; step < 1_000; step++) {
-    render(fixture, step);
-    await advance(10);
-    refuse(fixture.socket);
-  }
-  expect([fixture.socket.sent("phx_join").length, fixture.statuses]).toEqual([9, ["refused"]]);
-});
+])(
+  "the browser client throttles retries of a refused join on rapid re-renders (the page %s)",
+  async (_, render) => {
+    const fixture = await refusedRoom();
+    for (let step = 0; step < 1_000; step++) {
+      render(fixture, step);
+      await advance(10);
+      refuse(fixture.socket);
+    }
+    expect([fixture.socket.sent("phx_join").length, fixture.statuses]).toEqual([9, ["refused"]]);
+  },
+);
 
-test("a synced object's status stays 'refused' in the browser while retries are also refused", async () => {
+test("repeated refusals of an object subscription notify the browser's listeners only once", async () => {
   const { client, accept } = scripted();
   const list = client.live("a");
   const shown = vi.fn();
@@ -159,7 +165,7 @@ test("the browser client waits for pending replies before rejoining a channel wi
   expect(socket.sent("say").map(({ joinRef }) => joinRef)).toEqual([first?.ref, second?.ref]);
 });
 
-test("two UI components that pass different channel parameters at each render cause no rejoin", async () => {
+test("re-rendering two components with conflicting parameters for one channel causes no rejoin", async () => {
   const { client, accept } = scripted();
   const render = () => [1, 2].map((code) => client.channel("a", { code }, { rejoin: true }));
   render()[0]?.subscribe(ignore);
@@ -208,7 +214,7 @@ test("the browser client ends up joined with the latest parameters after rapid c
   expect(socket.sent("phx_join").at(-1)?.payload).toEqual({ step: 500 });
 });
 
-test("an event waiting for a rejoin is still sent if the rejoin becomes unnecessary", async () => {
+test("an event queued during a change of channel parameters is sent if the change is reverted", async () => {
   const { client, accept } = scripted();
   const room = client.channel("a", { code: 1 }, { rejoin: true });
   void failure(room.push("slow", {}));
@@ -283,7 +289,7 @@ test("channels that have listeners are joined again when a closed browser client
   expect(room.get().status).toBe("live");
 });
 
-test("pending requests reject with the reason when the login is refused twice", async () => {
+test("the browser client rejects pending requests with the server's reason after two refused logins", async () => {
   const { client, attempt } = scripted();
   const pushed = failure(client.channel("a").push("say", {}));
   for (let count = 0; count < 2; count++) (await attempt()).refuse("Log in.");
@@ -294,32 +300,38 @@ test.each([
   { label: "hides a refusal of old parameters", renewal: true, ticket: 2, shown: "stale" },
   { label: "shows a refusal of current parameters", renewal: true, ticket: 1, shown: "refused" },
   { label: "shows a removal despite new parameters", renewal: undefined, ticket: 2, shown: "refused" },
-])("after a token renewal, the browser client $label", async ({ renewal, shown, ticket }) => {
-  const { client, accept } = scripted();
-  const statuses: string[] = [];
-  client.channel("a", { ticket: 1 }).subscribe(({ status }) => statuses.push(status));
-  const socket = await accept();
-  socket.push("reset", { _cursor: "c0" });
-  client.channel("a", { ticket });
-  socket.push("refused", { renewal });
-  socket.push("phx_close");
-  expect(statuses).toEqual(["live", shown]);
-  expect(socket.frames.slice(1).map(({ payload }) => payload)).toEqual(
-    shown === "stale" ? [{ ticket, since: "c0" }] : [],
-  );
-});
+])(
+  "on token renewal, the browser client rejoins only if outdated parameters were refused: $label",
+  async ({ renewal, shown, ticket }) => {
+    const { client, accept } = scripted();
+    const statuses: string[] = [];
+    client.channel("a", { ticket: 1 }).subscribe(({ status }) => statuses.push(status));
+    const socket = await accept();
+    socket.push("reset", { _cursor: "c0" });
+    client.channel("a", { ticket });
+    socket.push("refused", { renewal });
+    socket.push("phx_close");
+    expect(statuses).toEqual(["live", shown]);
+    expect(socket.frames.slice(1).map(({ payload }) => payload)).toEqual(
+      shown === "stale" ? [{ ticket, since: "c0" }] : [],
+    );
+  },
+);
 
 test.each([
   { label: "was rate limited", isAnswered: true },
   { label: "is unanswered", isAnswered: false },
-])("the browser client leaves its former join of a topic if the rejoin $label", async ({ isAnswered }) => {
-  const { client, accept } = scripted();
-  const stop = client.channel("a", { code: 1 }, { rejoin: true }).subscribe(ignore);
-  const socket = await accept();
-  client.channel("a", { code: 2 });
-  await advance(0);
-  stop();
-  if (isAnswered) socket.admit({ reason: "rate limited" }, "error");
-  await advance(1_000);
-  expect(socket.frames[2]).toMatchObject({ event: "phx_leave", joinRef: null });
-});
+])(
+  "unsubscribing during an unfinished rejoin still leaves the channel (the rejoin $label)",
+  async ({ isAnswered }) => {
+    const { client, accept } = scripted();
+    const stop = client.channel("a", { code: 1 }, { rejoin: true }).subscribe(ignore);
+    const socket = await accept();
+    client.channel("a", { code: 2 });
+    await advance(0);
+    stop();
+    if (isAnswered) socket.admit({ reason: "rate limited" }, "error");
+    await advance(1_000);
+    expect(socket.frames[2]).toMatchObject({ event: "phx_leave", joinRef: null });
+  },
+);

@@ -26,7 +26,7 @@ test("the browser client leaves a channel one second after its last listener is 
   expect(get().status).toBe("stale");
 });
 
-test("messages from an earlier join do not advance the browser client's history cursor", async () => {
+test("the browser client ignores channel messages addressed to a join that it has since replaced", async () => {
   const { client, accept, logged } = scripted();
   const heard: unknown[] = [];
   const room = client.channel("a");
@@ -57,7 +57,7 @@ test("messages from an earlier join do not advance the browser client's history 
   expect(logged).toHaveBeenCalledTimes(2);
 });
 
-test("the browser client refetches a message that arrived while its channel had no listener", async () => {
+test("the browser client fetches the messages it missed while a channel had no listener", async () => {
   const { client, accept } = scripted();
   const room = client.channel("a");
   const stop = room.on("said", ignore);
@@ -134,7 +134,7 @@ function mountList(room: { on(event: string, listener: (payload: object) => void
   return { heard, unmount };
 }
 
-test("a listener added late to a channel gets a 'reset' event before any message", async () => {
+test("a listener added to an already joined channel gets a 'reset' event before any message", async () => {
   const { client, accept } = scripted();
   const room = client.channel("a");
   const first = mountList(room);
@@ -175,7 +175,7 @@ test.each([
   { label: "a new message listener", events: ["said"], isStable: false },
   { label: "the same listeners", events: ["reset", "said"], isStable: true },
 ])(
-  "a UI component gets no duplicate events when it adds $label on every render",
+  "a UI component that resubscribes on every render gets no duplicate events ($label)",
   async ({ events, isStable }) => {
     const heard: unknown[] = [];
     const hear = (payload: object) => heard.push((payload as { n?: number }).n ?? "reset");
@@ -213,33 +213,30 @@ test("a remounted UI component receives the channel's recent messages again", as
 test.each([
   { label: "at once", loadMs: 10 },
   { label: "after a slow load", loadMs: 1_500 },
-])(
-  "a UI component that replaces its listeners $label on each reset loads ever more seldom",
-  async ({ loadMs }) => {
-    const load = vi.fn(() => void setTimeout(render, loadMs));
-    let render = ignore;
-    const { socket } = await openedRoom((room) => {
-      let stops: (() => void)[] = [];
-      render = () => {
-        for (const stop of stops) stop();
-        stops = [room.on("reset", () => load()), room.on("said", () => {})];
-      };
-      render();
-    });
-    const loads: number[] = [];
-    for (let n = 2; n < 22; n++) {
-      await advance(10_000);
-      socket.push("said", { n, _cursor: `c${n}` });
-      loads.push(load.mock.calls.length);
-    }
-    expect([loads[0], loads[4], loads[9], loads[19]]).toEqual([5, 6, 7, 7]);
-  },
-);
+])("'reset' events back off if each one makes a UI component resubscribe ($label)", async ({ loadMs }) => {
+  const load = vi.fn(() => void setTimeout(render, loadMs));
+  let render = ignore;
+  const { socket } = await openedRoom((room) => {
+    let stops: (() => void)[] = [];
+    render = () => {
+      for (const stop of stops) stop();
+      stops = [room.on("reset", () => load()), room.on("said", () => {})];
+    };
+    render();
+  });
+  const loads: number[] = [];
+  for (let n = 2; n < 22; n++) {
+    await advance(10_000);
+    socket.push("said", { n, _cursor: `c${n}` });
+    loads.push(load.mock.calls.length);
+  }
+  expect([loads[0], loads[4], loads[9], loads[19]]).toEqual([5, 6, 7, 7]);
+});
 
 test.each([
   { label: "in the same turn", gapMs: undefined },
   { label: "a moment later", gapMs: 50 },
-])("the last of many UI components that are remounted $label gets a reset event", async ({ gapMs }) => {
+])("a UI component gets recent messages after a burst of remounts (remounted $label)", async ({ gapMs }) => {
   let list = { heard: [] as unknown[], unmount: ignore };
   const { room } = await openedRoom((handle) => (list = mountList(handle)));
   for (const remounts of [2, 3, 10, 1]) {
@@ -254,7 +251,7 @@ test.each([
   }
 });
 
-test("a UI component that is remounted every three seconds never waits for its reset event", async () => {
+test("a UI component remounted every 3 s gets the channel's recent messages without delay", async () => {
   let list = { heard: [] as unknown[], unmount: ignore };
   const { room } = await openedRoom((handle) => (list = mountList(handle)));
   for (let count = 0; count < 10; count++) {
@@ -266,7 +263,7 @@ test("a UI component that is remounted every three seconds never waits for its r
   }
 });
 
-test("a replaced reset listener gets a reset event, and older listeners get the recent messages", async () => {
+test("replacing a channel's 'reset' listener replays recent messages to its existing listeners", async () => {
   const heard: unknown[] = [];
   let mount = () => ignore;
   let unmount = ignore;
@@ -282,7 +279,7 @@ test("a replaced reset listener gets a reset event, and older listeners get the 
   expect(heard).toEqual(["reset", 1, "reset", 1]);
 });
 
-test("a different UI component that replaces an often remounted one gets its reset without delay", async () => {
+test("frequent remounts of one UI component do not delay a different component's 'reset' event", async () => {
   let list = { heard: [] as unknown[], unmount: ignore };
   const { room } = await openedRoom((handle) => (list = mountList(handle)));
   for (let count = 0; count < 5; count++) {
@@ -298,7 +295,7 @@ test("a different UI component that replaces an often remounted one gets its res
   expect(loads).toBe(1);
 });
 
-test("a channel that got a reset event while it had no listener rejoins without a cursor", async () => {
+test("the browser client reloads recent messages if no listener received the server's 'reset'", async () => {
   let list = { heard: [] as unknown[], unmount: ignore };
   const { room, socket } = await openedRoom((handle) => (list = mountList(handle)));
   list.unmount();
@@ -308,7 +305,7 @@ test("a channel that got a reset event while it had no listener rejoins without 
   expect(socket.sent("phx_join").map(({ payload }) => payload)).toEqual([{ _recent: 5 }, { _recent: 5 }]);
 });
 
-test("a listener can request a channel's recent messages after the channel is joined", async () => {
+test("the browser client rejoins a channel when a new listener asks for its recent messages", async () => {
   const { client, accept } = scripted();
   client.channel("a").subscribe(ignore);
   const socket = await accept();
@@ -329,7 +326,7 @@ test("a listener can request a channel's recent messages after the channel is jo
   expect(() => client.channel("a", {}, { recent: -1 })).toThrow(/whole number/);
 });
 
-test("a client's channel becomes live again after a deploy that turns off presence for that channel", async () => {
+test("the browser client clears its presence list if the server sends none after a reconnect", async () => {
   const { client, accept } = scripted();
   const room = client.channel("a");
   room.subscribe(ignore);
@@ -341,7 +338,7 @@ test("a client's channel becomes live again after a deploy that turns off presen
   expect(room.get()).toEqual({ status: "live", value: {} });
 });
 
-test("a late listener's replay of recent messages includes the client's own broadcasts", async () => {
+test("recent messages replayed to a new listener include the client's own broadcasts", async () => {
   const { client, accept } = scripted();
   const room = client.channel("a", undefined, { recent: 2 });
   const first = mountList(room);

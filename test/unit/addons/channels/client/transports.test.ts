@@ -26,15 +26,18 @@ test.each<[string, (socket: ScriptedSocket) => unknown]>([
   ["is cut", (socket) => socket.close()],
   ["stays silent", () => advance(4_000)],
   ["receives text that is not a frame", (socket) => socket.onmessage({ data: "<html>" })],
-])("the browser client polls if a WebSocket opens and then %s", async (_label, fail) => {
-  const { attempt, room, state } = start();
-  const socket = await attempt();
-  socket.upgrade();
-  expect(state()).toEqual({ status: "connecting" });
-  await fail(socket);
-  await advance(1);
-  expect([state(), room.get().status]).toEqual([POLLING, "live"]);
-});
+])(
+  "the browser client falls back to long polling if a newly opened WebSocket fails: it %s",
+  async (_label, fail) => {
+    const { attempt, room, state } = start();
+    const socket = await attempt();
+    socket.upgrade();
+    expect(state()).toEqual({ status: "connecting" });
+    await fail(socket);
+    await advance(1);
+    expect([state(), room.get().status]).toEqual([POLLING, "live"]);
+  },
+);
 
 test("the browser client falls back to polling after three short-lived WebSockets", async () => {
   const { accept, attempt, polling, state } = start();
@@ -51,7 +54,7 @@ test("the browser client falls back to polling after three short-lived WebSocket
   expect(state()).toEqual(WEBSOCKET);
 });
 
-test("WebSockets that the server itself closes do not make the browser client poll", async () => {
+test("the browser client does not fall back to long polling when the server closes its WebSockets", async () => {
   const { accept, fetch } = start();
   for (let count = 0; count < 5; count++) (await accept()).close(1012);
   expect(fetch).not.toHaveBeenCalled();
@@ -94,29 +97,32 @@ test("a long-polling client switches to a WebSocket only after its pending event
 test.each([
   ["loses and repeats no broadcast", true, ["a", "b", "b", "c", "d"]],
   ["repeats no broadcast if the WebSocket lags", false, ["b", "c", "d"]],
-])("switching the browser client from polling to a WebSocket %s", async (_label, answers, expected) => {
-  const { attempt, polling, room } = await startPolling();
-  const heard: unknown[] = [];
-  room.on("said", ({ line }) => heard.push(line));
-  const socket = await attempt();
-  const say = (line: string) =>
-    socket.onmessage({ data: JSON.stringify([null, null, "a", "said", { line }]) });
-  socket.open();
-  await advance(1);
-  socket.reply(socket.control[1]);
-  for (const line of "abb") polling.broadcast("a", "said", { line });
-  socket.admit();
-  await advance(1_000);
-  polling.broadcast("a", "said", { line: "c" });
-  await advance(0);
-  for (const line of "bc") say(line);
-  if (answers) socket.reply(socket.control[2]);
-  await advance(2_000);
-  say("d");
-  expect(heard).toEqual(expected);
-});
+])(
+  "broadcasts arrive at most once during a switch from polling to a WebSocket: it %s",
+  async (_label, answers, expected) => {
+    const { attempt, polling, room } = await startPolling();
+    const heard: unknown[] = [];
+    room.on("said", ({ line }) => heard.push(line));
+    const socket = await attempt();
+    const say = (line: string) =>
+      socket.onmessage({ data: JSON.stringify([null, null, "a", "said", { line }]) });
+    socket.open();
+    await advance(1);
+    socket.reply(socket.control[1]);
+    for (const line of "abb") polling.broadcast("a", "said", { line });
+    socket.admit();
+    await advance(1_000);
+    polling.broadcast("a", "said", { line: "c" });
+    await advance(0);
+    for (const line of "bc") say(line);
+    if (answers) socket.reply(socket.control[2]);
+    await advance(2_000);
+    say("d");
+    expect(heard).toEqual(expected);
+  },
+);
 
-test("a slow request postpones the switch from polling to a WebSocket", async () => {
+test("the browser client keeps long polling instead of upgrading while a slow request is pending", async () => {
   const { attempt, polling, room, state } = await startPolling();
   const socket = await attempt();
   void failure(room.push("slow", {}));
@@ -201,18 +207,25 @@ test.each([
   ["with cookies if the server allows them", 0, "include"],
   ["with cookies after a passing network error", 1, "include"],
   ["without cookies if the server does not allow them", Number.POSITIVE_INFINITY, "same-origin"],
-])("a cross-origin page sends long-polling requests %s", async (_label, failures, credentials) => {
-  const { attempt, fetch, polling, state } = start();
-  vi.stubGlobal("origin", "http://localhost");
-  let remaining = failures;
-  fetch.mockImplementation((_url, init) =>
-    init.credentials === "include" && remaining-- > 0 ? Promise.reject(new TypeError()) : polling.serve(init),
-  );
-  (await attempt()).close();
-  await advance(1);
-  const used = fetch.mock.calls.flatMap(([, init]) => (init.method === "OPTIONS" ? [] : [init.credentials]));
-  expect([state(), [...new Set(used)]]).toEqual([POLLING, [credentials]]);
-});
+])(
+  "cross-origin long polling sends cookies only where allowed: requests go %s",
+  async (_label, failures, credentials) => {
+    const { attempt, fetch, polling, state } = start();
+    vi.stubGlobal("origin", "http://localhost");
+    let remaining = failures;
+    fetch.mockImplementation((_url, init) =>
+      init.credentials === "include" && remaining-- > 0
+        ? Promise.reject(new TypeError())
+        : polling.serve(init),
+    );
+    (await attempt()).close();
+    await advance(1);
+    const used = fetch.mock.calls.flatMap(([, init]) =>
+      init.method === "OPTIONS" ? [] : [init.credentials],
+    );
+    expect([state(), [...new Set(used)]]).toEqual([POLLING, [credentials]]);
+  },
+);
 
 test.each([
   [
@@ -221,7 +234,7 @@ test.each([
     { status: "refused", reason: "No." },
   ],
   ["an outage if the response body gives no reason", {}, { status: "connecting" }],
-])("a long-polling client treats HTTP status 403 as %s", async (_label, body, expected) => {
+])("a long-polling client interprets HTTP 403 by its response body: %s", async (_label, body, expected) => {
   const { attempt, polling, state } = start();
   polling.refusal = { status: 403, ...body };
   (await attempt()).close();
@@ -229,7 +242,7 @@ test.each([
   expect(state()).toEqual(expected);
 });
 
-test("switching from polling to a WebSocket does not mistake a repeated broadcast for a duplicate", async () => {
+test("two identical broadcasts both arrive during a switch from polling to a WebSocket", async () => {
   const { attempt, polling, room } = await startPolling();
   const heard = vi.fn();
   room.on("liked", heard);
@@ -262,7 +275,7 @@ async function startMove(prepare: (fixture: ReturnType<typeof start>) => unknown
   return { ...fixture, finish, socket };
 }
 
-test("switching from polling to a WebSocket neither loses nor repeats events for one user", async () => {
+test("direct messages to a user arrive exactly once during a switch from polling to a WebSocket", async () => {
   const { finish, polling, room, socket } = await startMove();
   const heard: unknown[] = [];
   room.on("said", ({ line }) => heard.push(line));
@@ -275,7 +288,7 @@ test("switching from polling to a WebSocket neither loses nor repeats events for
   expect(heard).toEqual(["a", "b", "c"]);
 });
 
-test("switching from polling to a WebSocket ignores the old join's patches of a live value", async () => {
+test("the browser client ignores polled state patches while it switches to a WebSocket", async () => {
   const { client, finish, polling, socket } = await startMove(({ client }) =>
     client.live("b").subscribe(ignore),
   );
@@ -289,16 +302,19 @@ test("switching from polling to a WebSocket ignores the old join's patches of a 
 test.each([
   { label: "succeeds once polling has left", isFreed: true, last: "live" },
   { label: "is reported if it persists", isFreed: false, last: "refused" },
-])("a join refused while switching to a WebSocket $label", async ({ isFreed, last }) => {
-  const { finish, polling, room, socket } = await startMove();
-  const statuses: string[] = [];
-  room.subscribe(({ status }) => statuses.push(status));
-  socket.admit({ reason: "refused" }, "error");
-  await finish();
-  for (let step = 0; step < 12; step++) {
-    await advance(500);
-    if (isFreed && polling.sent("phx_leave").length > 0) socket.admit();
-    else socket.admit({ reason: "refused" }, "error");
-  }
-  expect(statuses).toEqual([last]);
-});
+])(
+  "a join refused during a switch from polling to a WebSocket is retried: it $label",
+  async ({ isFreed, last }) => {
+    const { finish, polling, room, socket } = await startMove();
+    const statuses: string[] = [];
+    room.subscribe(({ status }) => statuses.push(status));
+    socket.admit({ reason: "refused" }, "error");
+    await finish();
+    for (let step = 0; step < 12; step++) {
+      await advance(500);
+      if (isFreed && polling.sent("phx_leave").length > 0) socket.admit();
+      else socket.admit({ reason: "refused" }, "error");
+    }
+    expect(statuses).toEqual([last]);
+  },
+);

@@ -106,7 +106,7 @@ describe("the timeline", () => {
       { keep: "none", notify: true },
       "no process keeps it. It was held by delhi and cairo",
     ],
-  ])("the dashboard timeline describes a name conflict in which %s", (_label, verdict, expected) => {
+  ])("the dashboard timeline describes the outcome of a name conflict: %s", (_label, verdict, expected) => {
     const contenders = ["delhi", "cairo"].map((city) => ({ pid: pidOf(city), node: nodeOf(city) }));
     timeline.add(builder.event("names", "clash", { name: "billing", contenders, verdict }));
     expect(words()).toEqual([`Clash over billing: ${expected}`]);

@@ -135,7 +135,7 @@ describe("full-node simulation", () => {
       const { traceHash, simulatedEventCount } = await runFullNodeSimulation(plan);
       expect(await runFullNodeSimulation(plan, { tracer: () => {} })).toMatchObject({
         traceHash,
-        eventCount: simulatedEventCount,
+        simulatedEventCount,
       });
       hashes.add(traceHash);
     }

@@ -58,7 +58,7 @@ export async function drain(
   const retire = async (): Promise<void> => {
     await untilLastNames();
     const wait = { operation: "drain", timeoutMs: Math.max(1, endsAtMs - monotonicNow(core.clock)) };
-    await core.requests.submit(wait, (request) => ({ kind: "retire", request }));
+    await shell.handOver(wait);
   };
   // A peer that has not acknowledged the handover by the deadline will find this node gone.
   const retired = retire().catch(() => {});

@@ -66,6 +66,8 @@ export class Shell {
   #subscriberCheck: SubscriberCheck | undefined;
   #phase: Phase = "claiming";
   #closing: Promise<void> | undefined;
+  /** The peers that have not confirmed that this node leaves. They may be stalled. */
+  #unconfirmed: readonly NodeId[] = [];
   #closedError = () => new BusClosedError();
 
   constructor(deps: NodeDependencies) {
@@ -127,7 +129,19 @@ export class Shell {
   /** Makes the node refuse new registrations and joins. */
   beginDrain(): void {
     this.#phase = "draining";
+    // The drain may end before the handover does, or even before it begins.
+    this.#unconfirmed = this.#peers;
     this.parts.leases?.refuseAll(() => new BusClosedError(DRAINING));
+  }
+
+  /** Hands over this node's work as an arbiter. The next arbiter must know every name that this node has just granted. Never rejects. */
+  async handOver(wait: WaitOptions): Promise<void> {
+    try {
+      await this.parts.core.requests.submit(wait, (request) => ({ kind: "retire", request }));
+      this.#unconfirmed = [];
+    } catch (error) {
+      if (error instanceof TimeoutError) this.#unconfirmed = error.lagging;
+    }
   }
 
   /** Calls `run` once, when the bus has reconnected and sending resumes. Returns a function that cancels the callback. */
@@ -225,6 +239,11 @@ export class Shell {
     return pingWitnesses(this.parts.core, { operation: "move", timeoutMs, signal });
   }
 
+  get #peers(): NodeId[] {
+    const { machine, self } = this.parts.core;
+    return machine.nodes().flatMap(({ id }) => (id === self ? [] : [id]));
+  }
+
   get #isJoined(): boolean {
     return this.#phase !== "claiming" && this.#phase !== "stopped";
   }
@@ -302,10 +321,7 @@ export class Shell {
     core.outbox.suspend();
     this.#outageWarning.cancel();
     this.#announceServer(epoch, serverId);
-    this.#reconnectWait.begin(
-      core.machine.nodes().flatMap(({ id }) => (id === core.self ? [] : [id])),
-      core.roundTrips.longestMs,
-    );
+    this.#reconnectWait.begin(this.#peers, core.roundTrips.longestMs);
   }
 
   /** Tells the state machines which server the node uses now. They pass that on to the peers. */
@@ -339,22 +355,6 @@ export class Shell {
           : "busClosed";
     this.parts.core.logger.error({ error }, "This node stops because of an error.");
     void this.close(kind, error);
-  }
-
-  /**
-   * Hands over this node's work as an arbiter. The next arbiter must know every name that this node has just granted.
-   *
-   * @returns the nodes that did not confirm it in time
-   */
-  async #handOver(): Promise<readonly NodeId[]> {
-    const timeoutMs = HAND_OVER_MS + HAND_OVER_ROUND_TRIPS * this.parts.core.roundTrips.longestMs;
-    const wait = { operation: "stop", timeoutMs };
-    try {
-      await this.parts.core.requests.submit(wait, (request) => ({ kind: "retire", request }));
-      return [];
-    } catch (error) {
-      return error instanceof TimeoutError ? error.lagging : [];
-    }
   }
 
   #endProcesses(): readonly LocalProcess[] {
@@ -395,12 +395,13 @@ export class Shell {
     const released = leases?.releaseAll(this.#closedError);
     core.calls.close(this.#closedError);
     await this.#reportExits(processes);
-    const lagging = handsOver ? await this.#handOver() : [];
+    const timeoutMs = HAND_OVER_MS + HAND_OVER_ROUND_TRIPS * core.roundTrips.longestMs;
+    if (handsOver) await this.handOver({ operation: "stop", timeoutMs });
     // Wait for the lease releases now, because nodes that wait for those names are notified over the bus.
     await released;
     this.#phase = "stopped";
     if (isKnown) {
-      inbox.reportLastCalls(lagging);
+      inbox.reportLastCalls(this.#unconfirmed);
       core.pump.feed({ kind: "goodbye" });
     }
     core.pump.close();

@@ -53,6 +53,26 @@ test.each([
   },
 );
 
+test.each<[string, (node: ClusterNode) => Promise<unknown>]>([
+  ["reaches its deadline", (node) => node.drain({ deadlineMs: 500 })],
+  ["has no time at all", (node) => node.drain({ deadlineMs: 0 })],
+  ["is cut short by stop()", (node) => Promise.all([node.drain(), node.stop()])],
+])("a caller paused during a drain that %s repeats its later calls elsewhere (V2)", async (_, leave) => {
+  const cluster = new ServiceCluster("short drain");
+  const clock = new ProcessClock(cluster.clock, () => 0);
+  const caller = await cluster.start("caller", {}, clock);
+  for (const name of "ab") await cluster.add(name, Echo);
+  clock.pause();
+  cluster.network.pause("caller");
+  await cluster.until(leave(cluster.server("a").node));
+  let answers = Promise.resolve<number[]>([]);
+  clock.resume(() => {
+    answers = Promise.all([1, 2, 3, 4].map((value) => caller.service(Echo).echo(value)));
+    cluster.network.resume("caller");
+  });
+  expect(await cluster.until(answers)).toEqual([1, 2, 3, 4]);
+});
+
 test.each([
   ["drain", "has called it", true, 5_100],
   ["close", "has called it", true, 5_100],

@@ -83,6 +83,8 @@ export class WaitingStarts {
   #onStopLoan: number = ON_STOP_LOAN.first;
   /** How many of them were woken by freed memory since the last review. */
   #wokenForOnStop = 0;
+  /** True if an object was loaded for an `onStop` since the last time that neither hooks nor starts waited. */
+  #hooksStartObjects = false;
   /** When a start in the queue was last woken, or the first one began to wait. */
   #progressAtMs = 0;
   /** Lasts until the queue is empty, because the rest of a burst would stall in the same way. */
@@ -110,9 +112,9 @@ export class WaitingStarts {
     return this.#stall !== undefined;
   }
 
-  /** True if a caller needs more stops at once. Not while a hook waits for a call, because each further hook may start objects too. */
+  /** True if a caller needs more stops at once. Not while hooks wait for objects that they start, because further ones would too. */
   get needsMoreStops(): boolean {
-    return this.hasOverdue && this.waitingStops.size === 0;
+    return this.hasOverdue && !(this.#hooksStartObjects && this.waitingStops.size > 0);
   }
 
   /** True if calls that an `onStop` waits for have used up their first loan. */
@@ -134,6 +136,10 @@ export class WaitingStarts {
   add(start: ObjectStart): Promise<boolean> {
     if (this.#queue.length === 0) this.#progressAtMs = monotonicNow(this.#clock);
     return new Promise((resolve) => this.#listOf(start).push({ start, resolve }));
+  }
+
+  markLoading(start: ObjectStart): void {
+    this.#hooksStartObjects ||= start.isForOnStop();
   }
 
   /** Forgets the loans once the node is back within its limit. */
@@ -182,6 +188,7 @@ export class WaitingStarts {
     this.#stall = undefined;
     this.hasOverdue = false;
     this.hasUrgent = false;
+    if (this.waitingStops.size === 0) this.#hooksStartObjects = false;
   }
 
   /** The calls of timers are marked on a guess, which is no reason for more than the first loan. */

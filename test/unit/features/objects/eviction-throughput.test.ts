@@ -13,6 +13,8 @@ interface Workload {
   readonly timeoutMs?: number;
   readonly callMs?: number;
   readonly stopMs?: number;
+  /** If true, `onStop` spends its time in a call to a process. */
+  readonly callsProcess?: boolean;
   /** What calls a session's archive, and how long that call takes. */
   readonly archive?: readonly [from: "onStop" | "timer", ms: number];
 }
@@ -21,6 +23,7 @@ async function openSessions({
   archive,
   burst,
   callMs = 0,
+  callsProcess = false,
   idle = 0,
   stopMs = 0,
   timeoutMs = 5_000,
@@ -31,6 +34,7 @@ async function openSessions({
   const record = (call: Promise<unknown>): Promise<void> =>
     call.then(() => "answered", String).then((outcome) => void seen.outcomes.add(outcome));
   const state = (): string => "x".repeat(10_000);
+  const writer = node.spawn(() => pause(shells.clock, stopMs), { concurrency: 1_000 });
   const Archive = defineObject("archive", {
     state,
     calls: {
@@ -50,7 +54,7 @@ async function openSessions({
     async onStop(self, why): Promise<void> {
       if (why !== "idle") return;
       if (archive?.[0] === "onStop") await record(self.object(Archive, self.key).add());
-      await pause(shells.clock, stopMs);
+      await (callsProcess ? node.call(writer.pid, self.key) : pause(shells.clock, stopMs));
     },
   });
   const store = memoryObjects();
@@ -70,6 +74,10 @@ test.each<[string, Workload]>([
   [
     "a timeout that allows only one round of evictions",
     { idle: 37, burst: 25, stopMs: 1_000, timeoutMs: 1_500 },
+  ],
+  [
+    "stop hooks that call a process, and time for only one round",
+    { idle: 37, burst: 25, stopMs: 1_000, timeoutMs: 1_500, callsProcess: true },
   ],
   ["slow calls whose objects just fit in memory", { burst: 43, callMs: 1_000, timeoutMs: 1_200 }],
   ["slow stop hooks that call an object", { burst: 87, stopMs: 3_000, archive: ["onStop", 0] }],

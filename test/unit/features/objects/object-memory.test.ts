@@ -262,18 +262,17 @@ describe("the eviction of objects with onStop", () => {
   });
 
   test.each([
-    ["lifts the limit on concurrent hooks", 0, 5],
-    ["keeps the limit on hooks while one waits for a call", 1, 2],
-  ])(
-    "a long wait for memory speeds up evictions unless onStop is blocked: an overdue start %s",
-    (_claim, hooks, count) => {
-      const { clock, evicted, memory, wait } = setUpFull({ hasOnStop: true });
-      if (hooks > 0) memory.starts.waitingStops.add({});
-      wait({ isOverdue: yes });
-      clock.advanceBy(50);
-      expect(evicted).toHaveLength(count);
-    },
-  );
+    ["lifts the limit on concurrent hooks", 0, yes, 5],
+    ["lifts the limit on hooks that wait for calls but start no objects", 1, no, 5],
+    ["keeps the limit on hooks while one waits for an object that it started", 1, yes, 2],
+  ])("an overdue start %s", (_claim, hooks, isForOnStop, count) => {
+    const { clock, evicted, memory, wait } = setUpFull({ hasOnStop: true });
+    if (hooks > 0) memory.starts.waitingStops.add({});
+    memory.starts.markLoading(fakeStart("callee", { isForOnStop }));
+    wait({ isOverdue: yes });
+    clock.advanceBy(50);
+    expect(evicted).toHaveLength(count);
+  });
 
   test("evictions pause while objects called by onStop hooks exceed the memory limit by over 1/8", () => {
     const { clock, evicted, fillTo, memory, wait } = setUpFull({ hasOnStop: true });

@@ -91,6 +91,7 @@ export class Loader {
         if (!(await memory.waitForRoom(start))) continue;
       }
       onFull?.(false);
+      memory.starts.markLoading(start);
       const timeouts = this.#timeouts.get(text) ?? 0;
       const pending = client.loads.submit({
         isRetry: failures > 0 || timeouts > 0,

@@ -1,4 +1,4 @@
-import type { Clock } from "../kernel/clock.ts";
+import { type Clock, nextMicrotask } from "../kernel/clock.ts";
 
 /**
  * Runs a node's end-of-turn work once per event-loop turn, in stages: first processes handle their messages, then the outbox is
@@ -36,7 +36,7 @@ export class TurnScheduler {
   flushEarly(): void {
     if (this.#hasFlushedEarly) return;
     this.#hasFlushedEarly = true;
-    void Promise.resolve().then(this.#flush);
+    nextMicrotask(this.#flush);
   }
 
   close(): void {

@@ -51,3 +51,36 @@ test("all calls after the first in one event-loop iteration are batched into one
   release();
   expect(await shells.until(Promise.all(answers))).toEqual([0, 1, 2, 3, 4, 5, 6, 7, 8, 9]);
 });
+
+test("a node flushes early only once in a turn, and again in the next turn", async () => {
+  const { a, echo, shells } = await start();
+  for (let turn = 0; turn < 2; turn += 1) {
+    const sent = a.stats().frames.sent;
+    for (let index = 0; index < 3; index += 1) {
+      // Each call is aborted before the next begins, so each is the only pending one.
+      const controller = new AbortController();
+      a.call(echo.pid, index, { signal: controller.signal }).catch(() => undefined);
+      await runMicrotasks();
+      controller.abort();
+    }
+    expect(a.stats().frames.sent).toBe(sent + 1);
+    await shells.run(0);
+  }
+});
+
+test("a call or reply waits for the end of the turn while another call is pending", async () => {
+  const { a, b, echo, release, shells } = await start();
+  const hanging = b.spawn(() => new Promise(() => undefined));
+  a.call(hanging.pid, 0).catch(() => undefined);
+  await shells.run(100);
+  const sentByA = a.stats().frames.sent;
+  const answer = a.call(echo.pid, 1);
+  await runMicrotasks();
+  expect(a.stats().frames.sent).toBe(sentByA);
+  await shells.run(100);
+  const sentByB = b.stats().frames.sent;
+  release();
+  await runMicrotasks();
+  expect(b.stats().frames.sent).toBe(sentByB);
+  expect(await shells.until(answer)).toBe(1);
+});

@@ -1,12 +1,15 @@
 import { execFileSync } from "node:child_process";
+import type { Dir } from "node:fs";
 import fs, { type FileHandle } from "node:fs/promises";
 import { syncBuiltinESMExports } from "node:module";
 import { tmpdir } from "node:os";
 import { basename, dirname, join } from "node:path";
-import { afterEach, beforeEach, describe, expect, test, vi } from "vitest";
+import { promisify } from "node:util";
+import { afterEach, beforeEach, describe, expect, onTestFinished, test, vi } from "vitest";
 import type { ObjectStore } from "../../../../src/features/objects/store.ts";
 import { fileObjects } from "../../../../src/index.ts";
 import { idOf, read, recordOf, take } from "../../../contract/objects-store/fixture.ts";
+import { fakeRealClock } from "../../../support/fake-real-clock.ts";
 
 const HOME = idOf("home");
 const OTHER = idOf("other");
@@ -29,7 +32,10 @@ function restore(): void {
 }
 
 /** Replaces a function of `node:fs/promises` for the store too. */
-function replace<K extends "open" | "rename" | "rm" | "writeFile">(name: K, stub: (typeof fs)[K]): void {
+function replace<K extends "open" | "opendir" | "rename" | "rm" | "writeFile">(
+  name: K,
+  stub: (typeof fs)[K],
+): void {
   vi.spyOn(fs, name).mockImplementation(stub as never);
   syncBuiltinESMExports();
 }
@@ -102,6 +108,56 @@ test("a paginated file store listing continues after its directory handle is clo
     cursors.map((after) => store.list?.("list", { prefix: "", limit: 20, after })),
   );
   expect([...(first?.keys ?? []), ...(rest?.keys ?? [])].sort()).toEqual(keys);
+});
+
+describe("directory handles of a file store listing", () => {
+  const handles = new Set<Dir>();
+  const list = (limit: number, after?: string) => store.list?.("list", { prefix: "", limit, after });
+
+  beforeEach(async () => {
+    const ids = [..."abcdefghijkl"].map((key) => idOf(key));
+    await Promise.all(ids.map(async (id) => store.save(id, (await take(store, id)).turn, 1, recordOf("x"))));
+    handles.clear();
+    replace("opendir", async (...given) => {
+      const handle = await real.opendir(...given);
+      const close = handle.close.bind(handle);
+      handles.add(handle);
+      vi.spyOn(handle, "close").mockImplementation(() => {
+        handles.delete(handle);
+        return promisify<void>(close)();
+      });
+      return handle;
+    });
+  });
+
+  test("a listing keeps one handle between its pages, and closes it after the last", async () => {
+    const first = await list(5);
+    const second = await list(5, first?.next);
+    expect(handles.size).toBe(1);
+    expect(await list(5, second?.next)).toMatchObject({ next: undefined });
+    expect(handles.size).toBe(0);
+  });
+
+  test("a failed listing closes its handle", async () => {
+    await expect(list(5, "0".repeat(64))).rejects.toThrow("Start it again");
+    replace("open", failWith("EMFILE"));
+    await expect(list(1)).rejects.toMatchObject({ code: "EMFILE" });
+    expect(handles.size).toBe(0);
+  });
+
+  test("abandoned listings keep at most eight handles, for one minute", async () => {
+    vi.useFakeTimers({ toFake: ["setTimeout", "clearTimeout"] });
+    onTestFinished(() => void vi.useRealTimers());
+    fakeRealClock();
+    await list(1);
+    await list(1);
+    expect(handles.size).toBe(1);
+    for (let limit = 2; limit <= 10; limit += 1) await list(limit);
+    vi.advanceTimersByTime(59_999);
+    expect(handles.size).toBe(8);
+    vi.advanceTimersByTime(1);
+    expect(handles.size).toBe(0);
+  });
 });
 
 describe("corrupt files in the file store", () => {

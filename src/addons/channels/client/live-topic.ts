@@ -1,5 +1,5 @@
 import type { Connection } from "./connection.ts";
-import { applyPatch, type Operation } from "./patch.ts";
+import { applyPatch, copyOf, type Operation } from "./patch.ts";
 import { randomId } from "./random-id.ts";
 import { State } from "./state.ts";
 import { HOLD_BACK_MS } from "./timing.ts";
@@ -28,6 +28,8 @@ export class LiveTopic extends Topic {
   };
   /** The server's last value in this join, to which its next patch applies. It may be held back. */
   #base: Versioned | undefined;
+  /** The page gets copies of the base's parts. If it sorted the base in place, patches would change the wrong items. */
+  readonly #copies = new WeakMap<object, object>();
   /** The version of the last value shown. */
   #version: string | undefined;
   #isHoldingBack = false;
@@ -100,6 +102,6 @@ export class LiveTopic extends Topic {
     this.joinTimer.clear();
     this.#isHoldingBack = false;
     this.#version = version;
-    this.#value.show({ status: "live", value });
+    this.#value.show({ status: "live", value: copyOf(value, this.#copies) });
   }
 }

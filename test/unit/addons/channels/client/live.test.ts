@@ -31,6 +31,16 @@ test("the browser client applies a patch to a new copy of the value, without mut
   expect(socket.sent("phx_join")).toHaveLength(1);
 });
 
+test("a page that sorts a live value in place does not misdirect later patches", async () => {
+  const { list, socket } = await liveList();
+  const todos = () => (list.get().value as { todos: object[] }).todos;
+  socket.push("value", { value: { todos: [{ text: "milk" }, { text: "eggs" }] }, version: "9.10" });
+  const [eggs] = todos().reverse();
+  socket.push("patch", { ops: [{ op: "add", path: "/todos/0/done", value: true }], version: "9.11" });
+  expect(todos()).toEqual([{ text: "milk", done: true }, { text: "eggs" }]);
+  expect(todos()[1]).toBe(eggs);
+});
+
 test("the browser client reconstructs each new state from the server's JSON patches", () => {
   const key = fc.constantFrom("a", "", "0", "-", "~1", "a/b", "length");
   const { json } = fc.letrec((tie) => ({

@@ -406,7 +406,8 @@ export class Channel implements ChannelView {
     if (definition.kind === "channel" && accepted !== undefined) {
       if (this.user.expiresMs !== undefined)
         this.#streams ??= new HandlerStreams(this.owner, () => this.#restart());
-      const context = () => contextOf(this, definition, this.#handlers, this.user, this.#streams?.onStream);
+      const onStream = this.#streams?.begin();
+      const context = () => contextOf(this, definition, this.#handlers, this.user, onStream);
       const result = runHandler(this, message, accepted, context);
       return andThen(result, (reply) => this.#reply(message, reply, startMs));
     }

@@ -2,6 +2,7 @@ import { createHash } from "node:crypto";
 import { encodeMeta } from "./channel-presence.ts";
 import type { ChannelOwner, ChannelView } from "./channel-types.ts";
 import type { AnyContext, AnyLiveVisit, ChannelDefinition } from "./definitions.ts";
+import type { OnStream } from "./handler-streams.ts";
 import type { JoinScope } from "./join-scope.ts";
 import { randomText } from "./system.ts";
 import type { User } from "./types.ts";
@@ -34,33 +35,32 @@ export function visitOf(channel: ChannelView, scope: JoinScope, user = channel.u
   };
 }
 
-/** @param onStream called when the application takes `signal` or `push`, with which its work can outlast the callback */
+/** @param onStream called when the application takes `signal` or calls `push`, with which its work can outlast the callback */
 export function contextOf(
   channel: ChannelView,
   definition: ChannelDefinition,
   scope: JoinScope,
   user: User,
-  onStream?: (user: User) => void,
+  onStream?: OnStream,
 ): AnyContext {
   const { owner, services, topic } = channel;
   const { emitter } = services;
   const target = { topic, definition };
   const { key, params, track } = visitOf(channel, scope, user);
-  const push = (event: string, payload: unknown) =>
-    emitter.emit(target, event, payload, (json) => scope.push(event, json));
   return {
     user,
     key,
     params,
     track,
     get signal() {
-      onStream?.(user);
+      onStream?.("signal");
       return scope.signal;
     },
-    get push() {
-      onStream?.(user);
-      return push;
-    },
+    push: (event: string, payload: unknown) =>
+      emitter.emit(target, event, payload, (json) => {
+        onStream?.("push");
+        return scope.push(event, json);
+      }),
     broadcast: (event: string, payload: unknown) => emitter.broadcast(target, event, payload),
     broadcastFrom: (event: string, payload: unknown) =>
       emitter.broadcast(target, event, payload, { receiver: owner, id: senderOf(owner) }),

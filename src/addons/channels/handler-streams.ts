@@ -2,6 +2,8 @@ import { isDeepStrictEqual } from "node:util";
 import type { ChannelOwner } from "./channel-types.ts";
 import type { User } from "./types.ts";
 
+export type OnStream = (use: "signal" | "push") => void;
+
 /**
  * What a channel's handlers may have left running with their `signal` or `push`. Unlike `join`, a handler cannot run again for a
  * renewed user, who may have lost the right to it. So the channel restarts, as after a reconnect.
@@ -10,24 +12,31 @@ export class HandlerStreams {
   readonly #owner: ChannelOwner;
   readonly #restart: () => void;
   /** A copy, because the application may change its user. */
-  #user: User | undefined;
+  #user: User;
+  /** Counts the renewals that have changed the user. */
+  #changes = 0;
+  #isSignalTaken = false;
 
   constructor(owner: ChannelOwner, restart: () => void) {
     this.#owner = owner;
     this.#restart = restart;
+    this.#user = { ...owner.user, expiresMs: 0 };
   }
 
-  /** A handler that began before a renewal may also start its stream after it. */
-  readonly onStream = (user: User): void => {
-    this.#user ??= { ...user };
-    if (user !== this.#owner.user) this.#check(user);
-  };
+  /** Call it before each handler. Most handlers that push have ended by the next renewal, so only a later push is a stream. */
+  begin(): OnStream {
+    const changes = this.#changes;
+    return (use) => {
+      this.#isSignalTaken ||= use === "signal";
+      if (changes !== this.#changes) this.#restart();
+    };
+  }
 
   renewed(): void {
-    if (this.#user !== undefined) this.#check(this.#user);
-  }
-
-  #check(user: User): void {
-    if (!isDeepStrictEqual({ ...user, expiresMs: 0 }, { ...this.#owner.user, expiresMs: 0 })) this.#restart();
+    const user = { ...this.#owner.user, expiresMs: 0 };
+    if (isDeepStrictEqual(user, this.#user)) return;
+    this.#user = user;
+    this.#changes += 1;
+    if (this.#isSignalTaken) this.#restart();
   }
 }

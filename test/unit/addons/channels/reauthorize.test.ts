@@ -288,14 +288,23 @@ describe("streams that event handlers start", () => {
     return client;
   }
 
-  test.each(["signal", "push"] as const)(
-    "a token renewal restarts a channel that uses context.%s only if the user's data changed",
-    async (name) => {
-      const { renew } = await follow((context) => context[name]);
-      expect([await renew("member"), await renew("guest")]).toEqual([[], restarted]);
-      expect(world.here.app.stats()).toMatchObject({ channels: 0, errors: 0 });
-    },
-  );
+  test("a channel whose handler took signal restarts only when a renewal changes the user", async () => {
+    const { renew } = await follow(({ signal }) => signal);
+    expect([await renew("member"), await renew("guest")]).toEqual([[], restarted]);
+    expect(world.here.app.stats()).toMatchObject({ channels: 0, errors: 0 });
+  });
+
+  test("a channel whose handler took push restarts only when that pushes to a changed user", async () => {
+    const pushes: Feed["push"][] = [];
+    const { renew, take } = await follow(({ push }) => pushes.push(push));
+    expect(await renew("member")).toEqual([]);
+    await pushes[0]?.("hello", {});
+    expect(await take()).toEqual([["hello", {}]]);
+    expect(await renew("guest")).toEqual([]);
+    await pushes[0]?.("hello", { secret: 1 });
+    expect(await take()).toEqual(restarted);
+    expect(world.here.app.stats()).toMatchObject({ channels: 0, errors: 0 });
+  });
 
   test("a token renewal that changes the user's role does not restart a broadcast-only channel", async () => {
     const { renew } = await follow(({ broadcast }) => broadcast("hello", {}));

@@ -26,7 +26,9 @@ export function connect<App extends { routes: { topic: string } } = UntypedApp>(
 
   const handleOf =
     (Kind: typeof RoomTopic | typeof LiveTopic) =>
-    (name: string, params?: Record<string, unknown>, asked?: RoomOptions) => {
+    (given: string, params?: Record<string, unknown>, asked?: RoomOptions) => {
+      // A page may pass an id that it has not loaded yet. The server closes a connection whose topic is not a string.
+      const name = String(given);
       let topic = topics.get(name)?.deref();
       if (!topic) {
         topic = new Kind(connection, name);

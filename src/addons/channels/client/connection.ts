@@ -351,7 +351,8 @@ export class Connection implements LinkOwner {
     if (this.#refusal) this.#refusal.retryAtMs = 0;
     // What was learned about WebSockets held for the former network.
     if (type === "online") this.#attempts = new Attempts(this.#attempts.endpoints);
-    if (type === "pagehide") {
+    if (type === "pagehide") this.#link?.cork();
+    else if (type === "left") {
       // An open connection would keep the page out of the back/forward cache. If the page returns, so do its timers.
       this.#retry(backoffMs(0), this.#isOpen ? CONNECTING : this.state.seen);
     } else if (this.#isOpen) {

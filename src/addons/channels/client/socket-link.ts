@@ -167,6 +167,11 @@ export class SocketLink {
     });
   }
 
+  /** `close` follows soon, and the page may not live to make a second request. */
+  cork(): void {
+    this.#transport?.cork?.();
+  }
+
   /** @param topics those that may be joined. Otherwise a polling client would stay present until its session expires. */
   close(topics: Iterable<string> = []): void {
     if (this.#isClosed) return;
@@ -181,11 +186,10 @@ export class SocketLink {
     const { token, webSocket } = this;
     const { protocol, host, pathname, search } = this.endpoint;
     const inHeader = token === undefined || HEADER_SAFE.test(token);
-    const query = new URLSearchParams({
-      ...this.options.params,
-      ...(inHeader ? {} : { token }),
-      vsn: "2.1.0",
-    });
+    const params = { ...this.options.params, ...(inHeader ? {} : { token }), vsn: "2.1.0" };
+    const query = new URLSearchParams(
+      Object.entries(params).flatMap(([name, value]) => pairsOf(name, value)),
+    );
     const url = (scheme: string, path: string) =>
       `${protocol.replace(/http|ws/, scheme)}//${host}${pathname.replace(/\/$/, "")}/${path}${search}${search ? "&" : "?"}${query}`;
     const headerToken = inHeader ? token : undefined;
@@ -279,4 +283,11 @@ export class SocketLink {
     this.close();
     this.owner.ended(this, code);
   }
+}
+
+/** Nests with brackets, like `phoenix`. A missing value is left out, since `connect` would take the text "null" for a real one. */
+function pairsOf(name: string, value: unknown): [string, string][] {
+  if (value === undefined) return [];
+  if (typeof value !== "object") return [[name, String(value)]];
+  return Object.entries(value ?? {}).flatMap(([key, part]) => pairsOf(`${name}[${key}]`, part));
 }

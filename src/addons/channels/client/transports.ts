@@ -5,6 +5,8 @@ import type { ConnectOptions } from "./types.ts";
 export interface Transport {
   readonly isOpen: boolean;
   send(text: string): void;
+  /** Keeps further frames until `close`. */
+  cork?(): void;
   /** @param farewell frames that free the server's resources, for a transport whose end the server does not see */
   close(farewell: readonly string[]): void;
 }
@@ -79,23 +81,30 @@ export class LongPoll implements Transport {
   /** Bounded by the timeouts of requests and of the heartbeat. */
   readonly #unsent: string[] = [];
   #posting: Promise<void> | undefined;
+  #isCorked = false;
   #session: string | undefined;
   #credentials: "include" | "same-origin" = "include";
 
   constructor(url: string, token: string | undefined, events: TransportEvents) {
     this.#url = url;
     this.#events = events;
-    this.#poll(token).catch(() => events.closed());
+    // A browser fails the poll of a page that is left. The farewell must still follow.
+    this.#poll(token).catch(() => this.#isCorked || events.closed());
   }
 
   send(text: string): void {
     this.#unsent.push(text);
-    this.#posting ??= this.#post().catch(() => this.#events.closed());
+    if (!this.#isCorked) this.#startPosting();
+  }
+
+  cork(): void {
+    this.#isCorked = true;
   }
 
   close(farewell: readonly string[]): void {
-    for (const text of farewell) this.send(text);
     this.#polls.abort();
+    this.#unsent.push(...farewell);
+    if (farewell.length > 0) this.#startPosting();
     // Like a WebSocket, it still delivers what was sent. If that fails, the session expires.
     if (farewell.length > 0)
       AbortSignal.timeout?.(CHECK_MS).addEventListener("abort", () => this.#posts.abort());
@@ -136,9 +145,13 @@ export class LongPoll implements Transport {
     });
   }
 
+  #startPosting(): void {
+    this.#posting ??= this.#post().catch(() => this.#events.closed());
+  }
+
   async #post(): Promise<void> {
-    // The frames of one task share a request.
-    await undefined;
+    // The frames of one task share a request. The last one cannot wait, because its page may be about to end.
+    if (!this.#polls.signal.aborted) await undefined;
     while (this.#unsent.length > 0) {
       let characters = 0;
       const end = this.#unsent.findIndex((text, index) => {

@@ -67,8 +67,8 @@ export interface RoomOptions extends HandleOptions {
 export interface ConnectOptions {
   /** Called before each connection attempt, and before the login expires. If it throws or hangs, it is called again later. */
   token?(): string | undefined | Promise<string | undefined>;
-  /** Sent in the URL. The server's `connect` gets them as `params`. */
-  params?: Record<string, string> | undefined;
+  /** Sent in the URL. The server's `connect` gets them as `params`, except those that are null or undefined. */
+  params?: Record<string, string | null | undefined> | undefined;
   /** The WebSocket class, such as that of `ws`. Default: the global one, or long polling if there is none. */
   transport?: (new (url: string, protocols?: string[]) => object) | undefined;
 }

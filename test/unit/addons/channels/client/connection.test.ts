@@ -30,6 +30,23 @@ test.each([
   expect((await attempt()).url).toBe(endpoint);
 });
 
+test("the browser client leaves out missing parameters, and gives nested ones brackets", async () => {
+  const params = { token: null, team: undefined, page: 0, user: { tags: ["a", "b"] } };
+  const { client, attempt } = scripted({ params: params as never });
+  client.live("a").subscribe(ignore);
+  expect(decodeURIComponent(new URL((await attempt()).url).search)).toBe(
+    "?page=0&user[tags][0]=a&user[tags][1]=b&vsn=2.1.0",
+  );
+});
+
+test.each([undefined, null, 42])("the browser client joins the topic %s as a string", async (topic) => {
+  const { client, accept } = scripted();
+  const room = client.channel(topic as unknown as string);
+  room.subscribe(ignore);
+  expect((await accept()).frames).toMatchObject([{ topic: String(topic) }]);
+  expect(room.get().status).toBe("live");
+});
+
 test("the browser client throws for an invalid URL", () => {
   for (const url of [[], "localhost:3000", "http://"]) expect(() => connect(url)).toThrow(TypeError);
 });

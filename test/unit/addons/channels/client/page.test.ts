@@ -1,11 +1,13 @@
 import { getEventListeners } from "node:events";
 import { expect, test, vi } from "vitest";
+import type { ConnectOptions } from "../../../../../src/channels-client.ts";
+import { ScriptedPolling } from "./scripted-polling.ts";
 import { advance, failure, scripted } from "./scripted-server.ts";
 
 const ignore = () => {};
 
-function inPage() {
-  const fixture = scripted();
+function inPage(options?: ConnectOptions) {
+  const fixture = scripted(options);
   const page = { window: new EventTarget(), document: new EventTarget() };
   vi.stubGlobal("window", page.window);
   vi.stubGlobal("document", page.document);
@@ -13,7 +15,7 @@ function inPage() {
   const fire = (target: keyof typeof page, type: string) => page[target].dispatchEvent(new Event(type));
   const listeners = () =>
     getEventListeners(page.window, "online").length + getEventListeners(page.document, "resume").length;
-  return { ...fixture, room, fire, listeners, unsubscribe: room.subscribe(ignore) };
+  return { ...fixture, page, room, fire, listeners, unsubscribe: room.subscribe(ignore) };
 }
 
 const WAKE_UPS = [
@@ -76,6 +78,56 @@ test("the browser client closes its connection when the page is left, and reconn
   fire("window", "pageshow");
   await accept();
   expect(room.get().status).toBe("live");
+});
+
+/** Leaves a page that pushes in its own listeners. Like a browser, it runs microtasks before the next event. */
+async function leave({ fire, page, room }: ReturnType<typeof inPage>, events: readonly string[]) {
+  Object.assign(page.document, { visibilityState: "visible" });
+  for (const type of events)
+    page.window.addEventListener(type, () => void failure(room.push("say", { type })));
+  for (const type of events) {
+    if (type === "visibilitychange") {
+      Object.assign(page.document, { visibilityState: "hidden" });
+      fire("document", type);
+    }
+    fire("window", type);
+    await new Promise((resolve) => process.nextTick(resolve));
+  }
+}
+
+test.each([
+  ["pagehide", "visibilitychange"],
+  ["visibilitychange", "pagehide"],
+])("a page that is left can push at %s and then at %s", async (...events) => {
+  const fixture = inPage();
+  const socket = await fixture.accept();
+  await leave(fixture, events);
+  expect(socket.sent("say").map(({ payload }) => payload["type"])).toEqual(events);
+  expect(socket.readyState).toBe(3);
+});
+
+test("the browser client closes its connection after a pagehide without a visibilitychange", async () => {
+  const fixture = inPage();
+  const socket = await fixture.accept();
+  await leave(fixture, ["pagehide"]);
+  await advance(0);
+  expect([socket.sent("say").length, socket.readyState]).toEqual([1, 3]);
+});
+
+test("a polling page sends its last pushes and its leaves in one request that outlives it", async () => {
+  vi.stubGlobal("WebSocket", undefined);
+  const fixture = inPage({ transport: undefined });
+  const server = new ScriptedPolling(fixture.fetch);
+  await advance(100);
+  // Chromium fails the running poll when it navigates.
+  let failPoll = ignore;
+  fixture.fetch.mockReturnValueOnce(new Promise((_, reject) => (failPoll = reject)));
+  server.broadcast("a", "said", {});
+  await advance(0);
+  failPoll();
+  await leave(fixture, ["pagehide", "visibilitychange"]);
+  expect(server.batches.at(-1)?.map((frame) => frame[3])).toEqual(["say", "say", "phx_leave"]);
+  expect(fixture.fetch.mock.lastCall?.[1].keepalive).toBe(true);
 });
 
 test("a closed browser client leaves no listener on the page", async () => {

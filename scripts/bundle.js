@@ -40,6 +40,7 @@ await build({
     skipInside(),
     redirectChannelPackages(),
     keepModuleUrls(),
+    dropUnusedHelper(),
   ],
   output: {
     dir: DIST,
@@ -209,5 +210,20 @@ function keepModuleUrls() {
       ),
       map: null,
     }),
+  };
+}
+
+/**
+ * Without tree-shaking, every file imports the helper of `keepNames`. The browser client would load a file that it does not use.
+ *
+ * @returns {import("rolldown").Plugin}
+ */
+function dropUnusedHelper() {
+  return {
+    name: "drop-unused-helper",
+    renderChunk: (code) =>
+      code.split("__name").length === 2
+        ? { code: code.replace(/^import \{ __name \} from ".+";$/m, ""), map: null }
+        : null,
   };
 }

@@ -177,7 +177,7 @@ export class Connection implements LinkOwner {
   release(): void {
     if (!this.#unwatchPage) return;
     this.#unusedTimer.set(UNUSED_MS, () => {
-      if (this.members.size > 0 || !this.state.subscribers.isEmpty) return;
+      if (this.members.size > 0 || this.state.subscribers.entries.size > 0) return;
       this.#stop();
       if (!this.#refusal) this.#tell(IDLE);
     });
@@ -351,7 +351,7 @@ export class Connection implements LinkOwner {
     if (this.#refusal) this.#refusal.retryAtMs = 0;
     // What was learned about WebSockets held for the former network.
     if (type === "online") this.#attempts = new Attempts(this.#attempts.endpoints);
-    if (type === "pagehide") this.#link?.cork();
+    if (type === "pagehide") this.#link?.transport?.cork?.();
     else if (type === "left") {
       // An open connection would keep the page out of the back/forward cache. If the page returns, so do its timers.
       this.#retry(backoffMs(0), this.#isOpen ? CONNECTING : this.state.seen);

@@ -1,5 +1,4 @@
-import type { Connection } from "./connection.ts";
-import { applyPatch, copyOf, type Operation } from "./patch.ts";
+import { applyPatch, type Operation } from "./patch.ts";
 import { randomId } from "./random-id.ts";
 import { State } from "./state.ts";
 import { HOLD_BACK_MS } from "./timing.ts";
@@ -14,6 +13,8 @@ interface Versioned {
 /** The topic of a `live` route: a value that patches change, and the object's calls. */
 export class LiveTopic extends Topic {
   readonly #value = new State<unknown>(this.use);
+  protected override readonly states = [this.presence, this.#value];
+  readonly isRoom = false;
   readonly handle = {
     ...this.#value.store,
     presence: this.presence.store,
@@ -33,11 +34,6 @@ export class LiveTopic extends Topic {
   /** The version of the last value shown. */
   #version: string | undefined;
   #isHoldingBack = false;
-
-  constructor(connection: Connection, name: string) {
-    super(connection, name, false);
-    this.states.push(this.#value);
-  }
 
   protected joinParams(): object {
     // A server of 0.2.0, which tells no limits, would pass it on to `join`.
@@ -102,6 +98,17 @@ export class LiveTopic extends Topic {
     this.joinTimer.clear();
     this.#isHoldingBack = false;
     this.#version = version;
-    this.#value.show({ status: "live", value: copyOf(value, this.#copies) });
+    this.#value.showLive(this.#copy(value));
+  }
+
+  /** A part that has not changed keeps its copy, so that a page can skip it. */
+  #copy(part: unknown): unknown {
+    if (typeof part !== "object" || !part) return part;
+    if (!this.#copies.has(part)) {
+      const copy = (Array.isArray(part) ? [...part] : { ...part }) as Record<string, unknown>;
+      for (const key of Object.keys(copy)) copy[key] = this.#copy(copy[key]);
+      this.#copies.set(part, copy);
+    }
+    return this.#copies.get(part);
   }
 }

@@ -42,7 +42,7 @@ export class Overlap {
   merge(): Frame[] {
     // Otherwise copies may still come.
     if (this.#step !== "complete") return this.#frames;
-    const missed = [...this.#polled];
+    const missed = this.#polled;
     const texts = missed.map(textOf);
     for (const frame of this.#frames) {
       const index = texts.lastIndexOf(textOf(frame));

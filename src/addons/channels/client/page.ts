@@ -5,13 +5,10 @@ interface Page {
   readonly document?: Partial<EventTarget> & { readonly visibilityState?: string };
 }
 
-const METHODS = ["removeEventListener", "addEventListener"] as const;
-type Method = (typeof METHODS)[number];
+type Method = "addEventListener" | "removeEventListener";
 
 /** Chromium does not always fire `visibilitychange` when a frozen page resumes. */
 const EVENTS = ["online", "offline", "pagehide", "pageshow", "visibilitychange", "resume"];
-/** A page that is left gets both, in either order. Its own listeners may still push. */
-const LAST_EVENTS = ["pagehide", "visibilitychange"];
 
 /**
  * Reports the events after which a connection may be dead, or possible again. Outside a browser there are none. Each `pagehide` is
@@ -24,17 +21,16 @@ export function watchPage(onEvent: (type: string) => void): () => void {
   const { window = globalThis as Page["window"], document } = globalThis as Page;
   const timer = new Timer();
   let isLeaving = false;
+  // A page that is left gets `pagehide` and `visibilitychange`, in either order.
   const isLastEvent = (): boolean => isLeaving && document?.visibilityState !== "visible";
   const leave = (): void => {
     isLeaving = false;
     timer.clear();
     onEvent("left");
   };
-  const lastListener = (): void => {
-    if (isLastEvent()) leave();
-  };
+  const last = () => isLastEvent() && leave();
   const eachLast = (method: Method): void => {
-    for (const type of LAST_EVENTS) window?.[method]?.(type, lastListener);
+    for (const type of ["pagehide", "visibilitychange"]) window?.[method]?.(type, last);
   };
   const listener = ({ type }: Event): void => {
     if (type === "pagehide") {
@@ -43,7 +39,7 @@ export function watchPage(onEvent: (type: string) => void): () => void {
       timer.set(0, leave);
     }
     // Adding it again puts it behind the listeners that the page has added since.
-    if (!isLastEvent()) for (const method of METHODS) eachLast(method);
+    if (!isLastEvent()) (["removeEventListener", "addEventListener"] as const).forEach(eachLast);
     if (type !== "visibilitychange" || document?.visibilityState !== "hidden") onEvent(type);
   };
   const each = (method: Method): void => {

@@ -35,15 +35,3 @@ function apply(part: unknown, [token, ...rest]: readonly string[], operation: Op
   if (op === "remove") delete copy[key];
   return copy;
 }
-
-/** Returns a deep copy of a JSON value. A part that was copied before keeps its copy, so that a page can skip what has not changed. */
-export function copyOf(value: unknown, copies: WeakMap<object, object>): unknown {
-  if (typeof value !== "object" || value === null) return value;
-  let copy = copies.get(value);
-  if (copy) return copy;
-  copy = Array.isArray(value)
-    ? value.map((part) => copyOf(part, copies))
-    : Object.fromEntries(Object.entries(value).map(([key, part]) => [key, copyOf(part, copies)]));
-  copies.set(value, copy);
-  return copy;
-}

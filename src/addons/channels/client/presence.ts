@@ -16,14 +16,14 @@ export class PresenceList extends State<Presences> {
 
   /** The client may see the topic. An earlier join's list stays stale until the new one arrives. */
   admitted(): void {
-    if (!this.isTracked) this.show({ status: "live", value: this.seen.value ?? {} });
+    if (!this.isTracked) this.showLive(this.seen.value ?? {});
   }
 
   /** This join's list has not come, so the route has lost its `presence` in a deploy. */
   overdue(): void {
     if (!this.#earlyDiffs) return;
     this.isTracked = false;
-    this.show({ status: "live", value: {} });
+    this.showLive({});
   }
 
   receive(event: "presence_state" | "presence_diff", payload: object): void {
@@ -31,9 +31,9 @@ export class PresenceList extends State<Presences> {
       const value = (this.#earlyDiffs ?? []).reduce(applyDiff, payload as Presences);
       this.isTracked = true;
       this.#earlyDiffs = undefined;
-      this.show({ status: "live", value });
+      this.showLive(value);
     } else if (this.#earlyDiffs) this.#earlyDiffs.push(payload as Diff);
-    else this.show({ status: "live", value: applyDiff(this.seen.value ?? {}, payload as Diff) });
+    else this.showLive(applyDiff(this.seen.value ?? {}, payload as Diff));
   }
 }
 

@@ -34,14 +34,8 @@ export class Requests {
   /** Requests that await their reply in this join, by ref. */
   readonly #sent = new Map<string | null, Request>();
 
-  /**
-   * @param repeats true for object calls, which have ids and are therefore safe to repeat
-   * @param refusal gives the reason why the topic is not joined, if the server has told one
-   */
-  constructor(
-    private readonly repeats: boolean,
-    private readonly refusal: () => string | undefined,
-  ) {}
+  /** @param refusal gives the reason why the topic is not joined, if the server has told one */
+  constructor(private readonly refusal: () => string | undefined) {}
 
   get isReplyDue(): boolean {
     return this.#sent.size > 0;
@@ -118,11 +112,15 @@ export class Requests {
     else request.settle(new ChannelError(request.isRepeat ? "unknown" : outcome, code, message));
   }
 
-  /** The join has ended, so no reply will come. Queues sent calls again, and rejects sent pushes. */
-  interrupt(): void {
+  /**
+   * The join has ended, so no reply will come. Queues sent calls again, and rejects sent pushes.
+   *
+   * @param repeats true for object calls, which have ids and are therefore safe to repeat
+   */
+  interrupt(repeats: boolean): void {
     for (const request of this.#sent.values()) {
       request.frame = undefined;
-      if (!this.repeats) fail(request, "DISCONNECTED", "The channel was disconnected before the reply.");
+      if (!repeats) fail(request, "DISCONNECTED", "The channel was disconnected before the reply.");
     }
     this.#sent.clear();
     this.#unsent = new Set(this.#pending);

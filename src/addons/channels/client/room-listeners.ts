@@ -1,5 +1,5 @@
-import { Damper } from "./damper.ts";
 import { notify } from "./listeners.ts";
+import { Damper } from "./timing.ts";
 
 /**
  * A new `reset` listener that replaces one with the same code is a remounted component, or an effect that runs at every render.

@@ -1,4 +1,3 @@
-import type { Connection } from "./connection.ts";
 import { type Message, RoomListeners } from "./room-listeners.ts";
 import { Topic } from "./topic.ts";
 
@@ -7,6 +6,7 @@ const PRESENCE_MS = 3_000;
 
 /** The topic of a `channel` route: its events, and the position in its history. */
 export class RoomTopic extends Topic {
+  readonly isRoom = true;
   readonly handle = {
     ...this.presence.store,
     on: (event: string, listener: (payload: object) => void) =>
@@ -20,10 +20,6 @@ export class RoomTopic extends Topic {
   /** The most recent messages that any caller has asked for, and the number that the last join asked for. */
   #recent = 0;
   #sentRecent = 0;
-
-  constructor(connection: Connection, name: string) {
-    super(connection, name, true);
-  }
 
   /** @throws TypeError */
   askForRecent(count: number): void {

@@ -1,4 +1,3 @@
-import { bytesOf, frameProblem } from "./frame-check.ts";
 import { Budget, CHECK_MS, HEARTBEAT_MS, MIN_RENEWAL_MS, renewalMs, stopwatch, Timer } from "./timing.ts";
 import {
   LongPoll,
@@ -50,6 +49,8 @@ interface Response {
 type OnReply = (response: Response, isOk: boolean) => void;
 
 const CONTROL_TOPIC = "phoenix";
+/** The server closes a connection that sends a longer event name. */
+const EVENT_BYTES = 255;
 /** The token goes in a subprotocol or a header. Only these characters are valid in both: `?` can encode as `/`. */
 const HEADER_SAFE = /^[!->@-~]+$/;
 
@@ -72,6 +73,7 @@ export class SocketLink {
   /** The size of the largest frame that it has sent. */
   largestBytes = 0;
   readonly isPolling: boolean;
+  transport: Transport | undefined;
   /** The part of the server's budget that joins and leaves may use. */
   readonly joinBudget = new Budget();
   /** The callbacks of frames that await a reply, by ref. */
@@ -80,7 +82,6 @@ export class SocketLink {
   readonly #deadline = new Timer();
   readonly #heartbeat = new Timer();
   readonly #renewal = new Timer();
-  #transport: Transport | undefined;
   #lastRef = 0;
   #isClosed = false;
 
@@ -95,7 +96,7 @@ export class SocketLink {
   }
 
   get isOpen(): boolean {
-    return !this.#isClosed && this.#transport?.isOpen === true;
+    return !this.#isClosed && this.transport?.isOpen === true;
   }
 
   /** How long the server would keep the next event waiting. */
@@ -122,7 +123,7 @@ export class SocketLink {
       this.token = (await this.options.token?.()) ?? undefined;
       if (this.#isClosed || !isWorthTrying(this.token)) return this.#end();
       enter("opening");
-      this.#transport = this.#dial({
+      this.transport = this.#dial({
         opened: () => {
           if (this.#isClosed) return;
           enter("greeting");
@@ -151,7 +152,7 @@ export class SocketLink {
     if (this.limits && topic !== CONTROL_TOPIC)
       this.#budget.spend(Math.max(this.eventMs, (bytes * 1_000) / this.limits.bytesPerSecond));
     this.#unanswered.set(ref, onReply);
-    this.#transport?.send(text);
+    this.transport?.send(text);
     return { ref, bytes };
   }
 
@@ -167,17 +168,12 @@ export class SocketLink {
     });
   }
 
-  /** `close` follows soon, and the page may not live to make a second request. */
-  cork(): void {
-    this.#transport?.cork?.();
-  }
-
   /** @param topics those that may be joined. Otherwise a polling client would stay present until its session expires. */
   close(topics: Iterable<string> = []): void {
     if (this.#isClosed) return;
     this.#isClosed = true;
     for (const timer of [this.#deadline, this.#heartbeat, this.#renewal]) timer.clear();
-    this.#transport?.close(
+    this.transport?.close(
       Array.from(topics, (topic) => JSON.stringify([null, null, topic, "phx_leave", {}])),
     );
   }
@@ -186,9 +182,8 @@ export class SocketLink {
     const { token, webSocket } = this;
     const { protocol, host, pathname, search } = this.endpoint;
     const inHeader = token === undefined || HEADER_SAFE.test(token);
-    const params = { ...this.options.params, ...(inHeader ? {} : { token }), vsn: "2.1.0" };
     const query = new URLSearchParams(
-      Object.entries(params).flatMap(([name, value]) => pairsOf(name, value)),
+      pairsOf({ ...this.options.params, ...(!inHeader && { token }), vsn: "2.1.0" }),
     );
     const url = (scheme: string, path: string) =>
       `${protocol.replace(/http|ws/, scheme)}//${host}${pathname.replace(/\/$/, "")}/${path}${search}${search ? "&" : "?"}${query}`;
@@ -286,8 +281,35 @@ export class SocketLink {
 }
 
 /** Nests with brackets, like `phoenix`. A missing value is left out, since `connect` would take the text "null" for a real one. */
-function pairsOf(name: string, value: unknown): [string, string][] {
-  if (value === undefined) return [];
-  if (typeof value !== "object") return [[name, String(value)]];
-  return Object.entries(value ?? {}).flatMap(([key, part]) => pairsOf(`${name}[${key}]`, part));
+function pairsOf(params: object, parent?: string): [string, string][] {
+  return Object.entries(params).flatMap(([key, value]) => {
+    const name = parent ? `${parent}[${key}]` : key;
+    return typeof (value ?? {}) === "object" ? pairsOf(value ?? {}, name) : [[name, value]];
+  });
+}
+
+const bytesOf = (text: string): number => new TextEncoder().encode(text).length;
+
+/** Returns why the server would not accept a frame of this size, or undefined if it would. */
+function frameProblem(
+  limits: ServerLimits | undefined,
+  event: string,
+  payload: object,
+  bytes: number,
+): string | undefined {
+  if (typeof event !== "string" || bytesOf(event) > EVENT_BYTES)
+    return `The event must be a string of at most ${EVENT_BYTES} bytes.`;
+  if (!limits) return undefined;
+  const what = event === "phx_join" ? "join" : "input";
+  const limit = what === "join" && limits.joinBytes <= limits.frameBytes ? "joinBytes" : "frameBytes";
+  if (bytes > limits[limit])
+    return `The ${what} is too large: ${bytes} bytes (limits.${limit} is ${limits[limit]}).`;
+  if (isDeeper(payload, limits.payloadDepth))
+    return `The ${what} is nested too deeply (limits.payloadDepth is ${limits.payloadDepth}).`;
+  return undefined;
+}
+
+function isDeeper(value: unknown, depth: number): boolean {
+  if (typeof value !== "object" || !value) return false;
+  return depth === 0 || Object.values(value).some((part) => isDeeper(part, depth - 1));
 }

@@ -50,6 +50,10 @@ export class State<T> extends Observable<Seen<T>> {
     return () => this.subscribers.emit(INITIAL, () => hasChanged && this.seen === INITIAL);
   }
 
+  showLive(value: T): void {
+    this.show({ status: "live", value });
+  }
+
   showStale(): void {
     this.show(this.seen.status === "refused" ? INITIAL : { ...this.seen, status: "stale" });
   }

@@ -1,11 +1,10 @@
 import { ChannelError } from "./channel-error.ts";
 import type { Connection, Frame, Member } from "./connection.ts";
-import { Damper } from "./damper.ts";
 import type { Joiner } from "./join-queue.ts";
 import { PresenceList } from "./presence.ts";
 import { type Reply, Requests } from "./requests.ts";
 import type { State, Use } from "./state.ts";
-import { backoffMs, JOIN_MS, LINGER_MS, STABLE_MS, stopwatch, Timer } from "./timing.ts";
+import { backoffMs, Damper, JOIN_MS, LINGER_MS, STABLE_MS, stopwatch, Timer } from "./timing.ts";
 
 const CLOSED = "The client is closed.";
 const TOO_MANY = "Too many topics are joined (limits.channels). This one joins when another is left.";
@@ -17,7 +16,7 @@ const TOO_MANY = "Too many topics are joined (limits.channels). This one joins w
 export abstract class Topic implements Member, Joiner {
   /** What the application gets. */
   abstract readonly handle: object;
-  readonly isRoom: boolean;
+  abstract readonly isRoom: boolean;
   /** True if new parameters replace a successful join. Otherwise pages that pass the time at each render would never stay joined. */
   rejoins = false;
   protected readonly connection: Connection;
@@ -57,11 +56,10 @@ export abstract class Topic implements Member, Joiner {
   #failures = 0;
   #joinedMs = stopwatch();
 
-  constructor(connection: Connection, name: string, isRoom: boolean) {
-    this.isRoom = isRoom;
+  constructor(connection: Connection, name: string) {
     this.connection = connection;
     this.#name = name;
-    this.#requests = new Requests(!isRoom, () => (connection.isOpen ? this.presence.seen.reason : undefined));
+    this.#requests = new Requests(() => (connection.isOpen ? this.presence.seen.reason : undefined));
   }
 
   get isIdle(): boolean {
@@ -330,7 +328,7 @@ export abstract class Topic implements Member, Joiner {
   #endJoin(state: "unused" | "waiting" | "refused"): void {
     this.#state = state;
     this.joinTimer.clear();
-    this.#requests.interrupt();
+    this.#requests.interrupt(!this.isRoom);
   }
 
   #showNotLive(): void {

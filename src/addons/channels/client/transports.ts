@@ -5,7 +5,7 @@ import type { ConnectOptions } from "./types.ts";
 export interface Transport {
   readonly isOpen: boolean;
   send(text: string): void;
-  /** Keeps further frames until `close`. */
+  /** Keeps further frames until `close`, because the page may not live to make a second request. */
   cork?(): void;
   /** @param farewell frames that free the server's resources, for a transport whose end the server does not see */
   close(farewell: readonly string[]): void;
@@ -103,12 +103,12 @@ export class LongPoll implements Transport {
 
   close(farewell: readonly string[]): void {
     this.#polls.abort();
-    this.#unsent.push(...farewell);
-    if (farewell.length > 0) this.#startPosting();
     // Like a WebSocket, it still delivers what was sent. If that fails, the session expires.
-    if (farewell.length > 0)
+    if (farewell.length > 0) {
+      this.#unsent.push(...farewell);
+      this.#startPosting();
       AbortSignal.timeout?.(CHECK_MS).addEventListener("abort", () => this.#posts.abort());
-    else this.#posts.abort();
+    } else this.#posts.abort();
   }
 
   async #poll(token: string | undefined): Promise<void> {

@@ -90,12 +90,20 @@ export class Acquisition extends Command {
       askOneFirst: oneFirst,
       links: oneFirst ? serverOrderFor(name, links) : links,
       onRound: () => this.wakeAfter(core.requestMs, () => this.#onLost(ballot)),
+      onResult: (link, result) => this.#noteSpace(link, result),
       onWon: (won) => this.#onWon(ballot, won),
       onLost: () => this.#onLost(ballot),
       onLate: (link, session) => this.port.held.onLateReply({ name, claim }, link, session),
     });
     this.#ballot = ballot;
     ballot.begin();
+  }
+
+  #noteSpace(link: ServerLink, result: AcquireResult): void {
+    if (result.kind === "full") {
+      this.fullServers ??= new Map();
+      this.fullServers.set(link, result.reason);
+    } else this.fullServers?.delete(link);
   }
 
   #releaseSlot(): void {
@@ -126,8 +134,6 @@ export class Acquisition extends Command {
     this.cancelWake();
     ballot.giveUp(false);
     this.#releaseSlot();
-    const full = results.filter((result) => result.kind === "full");
-    this.fullServers = full[0] && { servers: full.length, reason: full[0].reason };
     for (const result of results) if (result.kind === "held") this.port.core.sawToken(result.vote.token);
     if (results.some(({ kind }) => kind === "exhausted")) this.refuse({ kind: "exhausted" });
     else if (this.#options.wait && results.length > 0) this.#waitInQueue(results);

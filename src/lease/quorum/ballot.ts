@@ -23,11 +23,13 @@ interface BallotOptions {
   readonly links: readonly ServerLink[];
   /**
    * If true, asks only the first server, and the others after it has granted its vote. Only the contender that gets this vote
-   * asks for more, so contenders do not split the votes.
+   * asks for more, so contenders do not split the votes. A full server grants to no contender, so the next one takes its place.
    */
   readonly askOneFirst: boolean;
-  /** Called before each round of requests. A ballot has up to three: the first server, the others, and the confirmation. */
+  /** Called before each round of requests. The rounds are: one server at a time, the others, and the confirmation. */
   onRound(): void;
+  /** Called with each server's result, even after the ballot has ended. */
+  onResult(link: ServerLink, result: AcquireResult): void;
   onWon(won: BallotWin): void;
   /** Called when the ballot can no longer be won. Not called after `giveUp`. */
   onLost(): void;
@@ -99,6 +101,7 @@ export class Ballot {
       if (this.#state !== "asking") return;
       each.link.acquire(this.#options.item, (result) => {
         each.result = result ?? { kind: "unknown" };
+        if (result !== undefined) this.#options.onResult(each.link, result);
         if (result?.kind === "granted") this.#options.core.sawToken(result.token);
         if (this.#state === "asking") this.#countVotes();
         else if (this.#state === "won") this.#options.onLate(each.link, this.#sessionOf(each));
@@ -121,7 +124,9 @@ export class Ballot {
       return;
     }
     const open = this.#requests.filter(({ result }) => result === undefined).length;
-    if (open === 0 || granted.length + open + this.#unaskedLinks.length < core.majority) this.#lose();
+    if (granted.length + open + this.#unaskedLinks.length < core.majority) this.#lose();
+    else if (this.#requests.every(({ result }) => result?.kind === "full")) this.#askNext(1);
+    else if (open === 0) this.#lose();
   }
 
   #confirm(granted: readonly VoteRequest[]): void {

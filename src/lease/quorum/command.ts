@@ -4,7 +4,7 @@ import type { HeldNames } from "./held-names.ts";
 import type { HolderQueries } from "./holder-queries.ts";
 import { connectedAtMs, quorumExpectedAtMs, quorumOf } from "./quorum-status.ts";
 import type { ServerLink } from "./server-link.ts";
-import type { FailingServers, Refusal } from "./types.ts";
+import type { Refusal } from "./types.ts";
 import type { BallotWindow } from "./window.ts";
 
 /** How long a command waits for a majority to respond, in multiples of `requestMs`. */
@@ -39,8 +39,8 @@ export abstract class Command {
   #hasEnded = false;
   /** True if the last attempt could not determine whether the name is held. */
   protected isIndeterminate = false;
-  /** Set if servers were out of space at the last attempt. The command keeps trying, because space may become free. */
-  protected fullServers: FailingServers | undefined;
+  /** The servers that were out of space when last asked, with their messages. The command keeps trying: space may become free. */
+  protected fullServers: Map<ServerLink, string> | undefined;
   /** If true, the command waits for a quorum until its own timeout. Otherwise it is refused after a shorter time. */
   protected waitsForQuorum = false;
   /** True while too few servers are usable or replying. */
@@ -196,12 +196,13 @@ export abstract class Command {
     const { core, links } = this.port;
     const answering = this.usable().filter((link) => link.answersSince(this.#begunMs));
     // A command that waits for a name times out because the name is held, however slow the servers are.
-    const reached = answering.filter((link) => this.waitsForQuorum || !link.isTooSlow).length;
-    if (reached < core.majority) return { kind: "noQuorum", ...quorumOf(core, links, reached) };
-    if (this.fullServers !== undefined) {
-      const others = Math.max(0, reached - this.fullServers.servers);
-      return { kind: "noQuorum", ...quorumOf(core, links, others), refusing: this.fullServers };
-    }
-    return this.isIndeterminate ? { kind: "indeterminate" } : { kind: "timeout" };
+    const inTime = answering.filter((link) => this.waitsForQuorum || !link.isTooSlow);
+    const full = inTime.flatMap((link) => this.fullServers?.get(link) ?? []);
+    const reached = inTime.length - full.length;
+    if (reached >= core.majority) return { kind: this.isIndeterminate ? "indeterminate" : "timeout" };
+    const quorum = quorumOf(core, links, inTime.length);
+    if (full[0] === undefined) return { kind: "noQuorum", ...quorum };
+    const refusing = { servers: full.length + (quorum.refusing?.servers ?? 0), reason: full[0] };
+    return { kind: "noQuorum", ...quorum, reached, refusing };
   }
 }

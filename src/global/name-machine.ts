@@ -413,9 +413,9 @@ export class NameMachine {
     return new NameTable(port, budget);
   }
 
-  #emitClash({ name, settled }: NamePut): void {
+  #emitClash({ name, settled, supersedes }: NamePut): void {
     if (settled !== undefined && this.#seenClashes.addIfNew(settled) && this.watched)
-      this.#event(clashEvent(name, settled));
+      this.#event(clashEvent(name, settled, supersedes));
   }
 
   #event(event: NameEvent): void {
@@ -445,7 +445,8 @@ function toReason(end: NameEnd): UnregisterReason {
   return end.kind === "ended" ? end.reason : end;
 }
 
-function clashEvent(name: string, settled: SettledClash): NameEvent {
+/** @param supersedes of the write that commits the verdict. It lists the losers last, and tells whether they are notified. */
+function clashEvent(name: string, settled: SettledClash, supersedes: NamePut["supersedes"]): NameEvent {
   const contenders: Contender[] = settled.contenders.map(({ pid, meta, stamp, revision }) => {
     const node = nodeOfPid(pid);
     const remoteRevision = `${node}:${revision}`;
@@ -456,7 +457,7 @@ function clashEvent(name: string, settled: SettledClash): NameEvent {
   });
   const verdict: Verdict =
     settled.winner === undefined || settled.losers === "none"
-      ? { keep: "none", notify: true }
+      ? { keep: "none", notify: supersedes.at(-1)?.how !== "clashDropped" }
       : { keep: settled.winner, losers: settled.losers };
   return { kind: "clash", name, contenders, verdict };
 }

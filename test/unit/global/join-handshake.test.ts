@@ -1,0 +1,222 @@
+import { expect, test } from "vitest";
+import { type Candidate, chooseArbiters } from "../../../src/global/arbiter-choice.ts";
+import { ArbiterMembership } from "../../../src/global/arbiter-membership.ts";
+import { LOST_NODE_NOTICE_MS } from "../../../src/global/limits.ts";
+import type { ArbiterMembershipMessage } from "../../../src/global/messages.ts";
+import { hashText } from "../../../src/kernel/hash.ts";
+import { makeIncarnation, makeNodeId, type NodeId } from "../../../src/kernel/ids.ts";
+import { nodeNamed } from "./entries.ts";
+import { FakeNameContext } from "./fake-name-context.ts";
+
+const [self, a, b, c] = [nodeNamed("s"), nodeNamed("a"), nodeNamed("b"), nodeNamed("c")];
+
+function digestOf(...nodes: NodeId[]): number {
+  return nodes.reduce((sum, node) => (sum + hashText(node)) >>> 0, 0);
+}
+
+/** A node that has just met these peers. Actions return the messages that they caused. */
+function setUp(peers: readonly NodeId[], isStarting = false) {
+  const context = new FakeNameContext(self);
+  const state = { isStarting, oldestOpenView: Number.POSITIVE_INFINITY };
+  Object.assign(context.node, { isStarting: () => state.isStarting });
+  const membership = new ArbiterMembership(context, () => state.oldestOpenView);
+  const sent = () => context.sent.splice(0).map(([to, message]) => ({ to, ...message }));
+  const receive = (from: NodeId, kind: string, fields = {}, nowMs = 0) => {
+    const plain = { session: 99, position: 0, peers: [] };
+    membership.message(from, { kind, ...plain, ...fields } as unknown as ArbiterMembershipMessage, nowMs);
+    return sent();
+  };
+  const tick = (nowMs: number) => {
+    membership.tick(nowMs);
+    return sent().map(({ kind, to }) => `${kind} ${to[0]}`);
+  };
+  for (const peer of peers) membership.peerUp(peer, 0);
+  sent();
+  return { context, membership, receive, sent, state, tick };
+}
+
+test.each([
+  ["active", [a]],
+  ["joining", [a, b, c]],
+] as const)(
+  "coordinators with equal weights are ordered by node id on every node (%s)",
+  (status, expected) => {
+    const candidate = (id: NodeId): Candidate => ({ id, hash: 1, status });
+    for (const own of [a, b, c]) {
+      const peers = new Map([c, a, b].filter((id) => id !== own).map((id) => [id, candidate(id)]));
+      expect(chooseArbiters("x", candidate(own), peers, new Set())).toEqual(expected);
+    }
+  },
+);
+
+test("a joining node reports the peers whose reply or log it still needs", () => {
+  const { context, membership, receive } = setUp([a, b, c]);
+  receive(b, "joinAck", { position: 3 });
+  receive(c, "joinAck");
+  expect(membership.waitingFor()).toEqual([a, b]);
+  receive(b, "joinAck", { position: 9 });
+  context.recorded.positions.set(b, 3);
+  expect(membership.waitingFor()).toEqual([a]);
+});
+
+test("a joining node waits for a peer's snapshot even if that peer's log is empty", () => {
+  const { context, membership, receive } = setUp([a]);
+  Object.assign(context.log, { isSynced: () => false });
+  expect([receive(a, "joinAck"), membership.joined]).toEqual([[], false]);
+});
+
+test.each([
+  { when: "a peer died before replying", lost: b, startedMs: 2, isStarting: true, joined: true },
+  { when: "a peer died after replying", lost: a, startedMs: 2, isStarting: true, joined: false },
+  { when: "the silent node is older", lost: b, startedMs: 0, isStarting: true, joined: false },
+  { when: "the start is over", lost: b, startedMs: 2, isStarting: false, joined: false },
+])("a starting node skips a silent node only in a crash loop ($when)", (given) => {
+  const silent = makeNodeId("z", makeIncarnation(given.startedMs, [1, 1]));
+  const { membership, receive } = setUp([a, b, silent], given.isStarting);
+  for (const node of given.lost === a ? [a, b] : [a]) receive(node, "joinAck");
+  membership.peerDown(given.lost);
+  expect([membership.joined, membership.waitingFor()]).toEqual([given.joined, given.joined ? [] : [silent]]);
+});
+
+test("a node ignores membership messages from a node that it has not met", () => {
+  const { membership, receive } = setUp([]);
+  membership.claimedBy(a);
+  expect([receive(a, "joinAsk"), receive(a, "leaving"), membership.view]).toEqual([[], [], 0]);
+});
+
+test.each([
+  { ask: "an older release's request", fields: {}, peers: [b] },
+  { ask: "a differing checksum", fields: { digest: 1 }, peers: undefined },
+  { ask: "a request for the list", fields: { digest: 1, wantsList: true }, peers: [b] },
+  { ask: "an equal checksum", fields: { digest: digestOf(self, a, b), wantsList: true }, peers: undefined },
+  { ask: "a starting node", fields: { digest: 1, wantsList: true, withSuspects: true }, peers: [b, c] },
+])("a node lists its peers for a joining node only when needed ($ask)", ({ fields, peers }) => {
+  const leaver = nodeNamed("l");
+  const { context, membership, receive } = setUp([a, b, c, leaver]);
+  receive(leaver, "leaving");
+  context.suspects.add(c);
+  membership.suspicionChanged();
+  const digest = digestOf(self, a, ...(peers ?? [b]));
+  expect(receive(a, "joinAsk", fields)).toMatchObject([
+    { kind: "joinAck", digest, peers: peers ?? [], omitsPeers: peers === undefined },
+  ]);
+});
+
+test.each([true, false])("a node counts suspected peers only while it starts (%s)", (isStarting) => {
+  const { context, membership, sent } = setUp([a], isStarting);
+  context.suspects.add(b);
+  membership.peerUp(b, 0);
+  const digest = isStarting ? digestOf(self, a, b) : digestOf(self, a);
+  expect(sent()).toMatchObject([{ kind: "joinAsk", digest, withSuspects: isStarting, wantsList: false }]);
+});
+
+test("a leaving node omits itself from its membership checksum, and leaves only once", () => {
+  const { membership, receive, sent } = setUp([a]);
+  for (const nowMs of [0, 1]) membership.leave(nowMs);
+  expect([sent(), membership.view]).toMatchObject([[{ kind: "leaving" }], 2]);
+  expect(receive(a, "joinAsk")).toMatchObject([{ digest: digestOf(a) }]);
+});
+
+test("a peer becomes a full coordinator only after its latest join request was acknowledged", () => {
+  const { membership, receive } = setUp([a]);
+  const announce = (session: number) => {
+    receive(a, "active", { session });
+    return membership.isActive(a);
+  };
+  expect(announce(5)).toBe(false);
+  receive(a, "joinAsk", { session: 5 });
+  expect([announce(4), announce(5), membership.isLeaving(a)]).toEqual([false, true, false]);
+  receive(a, "leaving");
+  expect([announce(5), membership.isLeaving(a), membership.isLeaving(b)]).toEqual([false, true, false]);
+});
+
+test("a node tells a peer that it has joined only once that is true", () => {
+  const { context, receive } = setUp([a, b]);
+  receive(a, "joinAck");
+  expect(receive(a, "activeAsk")).toEqual([]);
+  context.suspects.add(b);
+  expect(receive(b, "activeAsk")).toMatchObject([{ to: a, kind: "active" }]);
+  expect(receive(a, "activeAsk", { session: 7 })).toMatchObject([{ to: a, kind: "active", session: 7 }]);
+  context.suspects.clear();
+  expect(receive(a, "activeAsk")).toEqual([]);
+});
+
+test("a node repeats only the unfinished half of a join handshake", () => {
+  const { context, membership, receive, tick } = setUp([a, b]);
+  for (const node of [a, b]) receive(node, "joinAsk", { session: 5 });
+  receive(a, "joinAck");
+  receive(b, "active");
+  expect([299, 300].map(tick)).toEqual([[], ["activeAsk a", "joinAsk b"]]);
+  membership.tick(900);
+  expect(context.sentTo(a)).toMatchObject([{ kind: "activeAsk", session: 5 }]);
+  receive(a, "active");
+  receive(b, "joinAck");
+  expect(tick(60_000)).toEqual([]);
+});
+
+test("a joining peer is told of lost nodes at a limited rate, and only after a loss", () => {
+  const { context, membership, receive, tick } = setUp([a, b, c]);
+  receive(a, "joinAsk");
+  membership.peerDown(b);
+  expect(tick(0)).toEqual(["joinAck a"]);
+  membership.peerDown(c);
+  const times = [LOST_NODE_NOTICE_MS - 1, LOST_NODE_NOTICE_MS, 2 * LOST_NODE_NOTICE_MS];
+  expect(times.map(tick)).toEqual([[], ["joinAck a"], []]);
+  context.suspects.add(a);
+  membership.suspicionChanged();
+  expect(tick(2 * LOST_NODE_NOTICE_MS)).toEqual([]);
+});
+
+test("a node compares memberships again as soon as its start is over", () => {
+  const { receive, state, tick } = setUp([a], true);
+  receive(a, "joinAsk");
+  receive(a, "active");
+  expect(receive(a, "joinAck", { digest: 1, omitsPeers: true })).toMatchObject([{ kind: "joinAsk" }]);
+  expect(tick(1)).toEqual([]);
+  state.isStarting = false;
+  expect([2, 3].map(tick)).toEqual([["joinAsk a"], []]);
+});
+
+test("a repeated leave notice is acknowledged without waiting for newer name requests", () => {
+  const { membership, receive, state } = setUp([a]);
+  receive(a, "leaving");
+  state.oldestOpenView = membership.view;
+  expect(receive(a, "leaving")).toMatchObject([{ kind: "leaveAck" }]);
+});
+
+test("a leaving node remembers that a reconnected peer has asked it for names", () => {
+  const { membership, receive } = setUp([a]);
+  membership.claimedBy(a);
+  membership.peerUp(a, 0);
+  membership.leave(0);
+  const sync = receive(a, "leaveAck", { position: 4 }).at(-1);
+  expect(sync).toMatchObject({ kind: "leaveSync", positions: [{ node: a, position: 4 }] });
+});
+
+test("a node confirms a peer's leave once, when the log that it lacks goes down", () => {
+  const { membership, receive, sent } = setUp([a, b]);
+  expect(receive(a, "leaveSync", { positions: [{ node: b, position: 1 }] })).toEqual([]);
+  membership.peerDown(b);
+  membership.review();
+  expect(sent()).toMatchObject([{ to: a, kind: "leaveSynced" }]);
+});
+
+test.each([
+  ["the notice", 500, 0],
+  ["the reported duration", 900, 500],
+])(
+  "a peer lists the logs changed since one round trip before a leave (dated by %s)",
+  (_by, atMs, elapsedMs) => {
+    const { context, membership, receive } = setUp([a, b, c]);
+    Object.assign(context.node, { roundTripMs: () => 20 });
+    context.recorded.positions.set(self, 3);
+    membership.logAdvanced(b, 479);
+    membership.logAdvanced(c, 480);
+    membership.logAdvanced(a, 480);
+    receive(a, "leaving", {}, atMs);
+    const summary = { digest: 1, needed: 9, elapsedMs };
+    expect(receive(a, "leaveSync", { positions: [], summary }, 1_000)).toMatchObject([
+      { kind: "leaveAck", position: 3, applied: { positions: [{ node: self }, { node: c }] } },
+    ]);
+  },
+);

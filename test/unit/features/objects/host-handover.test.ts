@@ -1,0 +1,143 @@
+import { expect, test, vi } from "vitest";
+import { asViewed, isViewed } from "../../../../src/features/objects/host/activation/record.ts";
+import { Handover } from "../../../../src/features/objects/host/handover.ts";
+import { HandoverStates } from "../../../../src/features/objects/host/handover-states.ts";
+import { IdleSweeper } from "../../../../src/features/objects/host/idle-sweeper.ts";
+import { BusClosedError } from "../../../../src/kernel/errors.ts";
+import { hang } from "./host-fakes.ts";
+import { setUpMemory, yes } from "./memory-fakes.ts";
+
+const RECORD = { version: 1, state: new Uint8Array(1_000) };
+const TWO = [
+  ["a", RECORD],
+  ["b", asViewed(RECORD)],
+] as const;
+
+function setUp({
+  isDraining = true,
+  store = undefined as object | undefined,
+  next = "next",
+  isOwned = true,
+} = {}) {
+  const call = vi.fn(async (..._given: unknown[]): Promise<void> => undefined);
+  const [warn, onTaken] = [vi.fn(), vi.fn()];
+  const table = { size: 0, handed: { size: 0 }, reload: vi.fn(), receiveState: vi.fn() };
+  const handover = new Handover({
+    cluster: {
+      ...{ call, callMs: 300, messageLimit: { bytes: 10_000 }, logger: { warn } },
+      ...{ drainDeadline: { isSet: isDraining }, memory: { fitsStoreless: () => true } },
+    },
+    ...{ settings: { type: "t", definition: {}, store }, pid: "self", table, onTaken },
+    ownership: {
+      moveScale: 2,
+      isClosing: () => false,
+      acquire: (_: number, waiter: { notify(isOwned: boolean): void }) => waiter.notify(isOwned) ?? true,
+    },
+    placement: { assignedTo: () => (next === "" ? undefined : { pid: next }), otherOwnerOf: () => undefined },
+  } as never);
+  const warnings = () =>
+    warn.mock.calls.map(([{ objects }, message]) => `${objects}: ${message.slice(0, 15)}`);
+  return { call, handover, onTaken, table, warnings };
+}
+
+const closed = () => Promise.reject(new BusClosedError());
+
+test.each<[string, boolean, () => Promise<void>, string[]]>([
+  ["no warning if they arrive", true, async () => undefined, []],
+  ["the drain's warning if they are unconfirmed", true, hang, ["2: The drain ended"]],
+  ["the drain's warning if it closes the bus", true, closed, ["2: The drain ended"]],
+  ["one warning if the send fails", true, () => Promise.reject(new Error("no")), ["2: Objects in memo"]],
+  ["one warning if the node stops without a drain", false, closed, ["2: Objects in memo"]],
+])("handed-over states cause %s", async (_, isDraining, send, expected) => {
+  const { call, handover, warnings } = setUp({ isDraining });
+  call.mockImplementation(send);
+  void handover.handOver(1, TWO, undefined);
+  await new Promise(setImmediate);
+  handover.reportUnsent();
+  expect([warnings(), call.mock.lastCall?.[2]]).toEqual([expected, { timeoutMs: 600 }]);
+});
+
+test.each([
+  ["a drain", {}, ["5: The drain ended"]],
+  ["a stop", { isDraining: false }, []],
+  ["a drain with a store", { store: {} }, []],
+])(
+  "objects that are left behind are logged only after a drain without a store: %s",
+  (_, options, expected) => {
+    const { handover, table, warnings } = setUp(options);
+    Object.assign(table, { size: 2, handed: { size: 3 } });
+    handover.reportUnsent();
+    expect(warnings()).toEqual(expected);
+  },
+);
+
+test.each([
+  ["next", 1],
+  ["self", 0],
+  ["", 0],
+])("a host that does not get a shard forwards its states only to another host (%j)", (next, sends) => {
+  const { call, handover, onTaken } = setUp({ next, isOwned: false });
+  handover.receive(1, TWO);
+  handover.released(1);
+  expect([call.mock.calls.length, onTaken.mock.calls]).toEqual([sends, []]);
+});
+
+test.each([
+  [undefined, []],
+  [{}, [[1]]],
+])(
+  "a host that receives a shard copies its states, and reloads stored ones (store: %j)",
+  (store, reloads) => {
+    const { handover, onTaken, table } = setUp({ store });
+    handover.receive(1, TWO);
+    const records = table.receiveState.mock.calls.map(([, record]) => [
+      isViewed(record),
+      record.state === RECORD.state,
+    ]);
+    expect([table.reload.mock.calls, onTaken.mock.calls]).toEqual([reloads, [[1]]]);
+    expect(records).toEqual([
+      [false, false],
+      [true, false],
+    ]);
+  },
+);
+
+test("a full node evicts only the handed-over states that were merely viewed", () => {
+  const { memory } = setUpMemory();
+  const states = new HandoverStates(memory);
+  for (const key of ["viewed", "changed later", "deleted"]) states.set(1, key, [asViewed(RECORD)], -60_000);
+  states.set(1, "changed later", [RECORD], -60_000);
+  states.delete(1, "deleted");
+  states.set(1, "deleted", [RECORD], -60_000);
+  states.set(2, "mixed", [asViewed(RECORD), RECORD], -60_000);
+  expect(states.size).toBe(4);
+  memory.viewed.evict("storeless", 10, yes);
+  expect([[...states.keysOf(1)], states.size]).toEqual([["changed later", "deleted"], 3]);
+  expect([
+    states.expire(-60_001, () => false),
+    states.expire(-60_000, () => false),
+    memory.storelessBytes,
+  ]).toEqual([0, 3, 0]);
+});
+
+test("an unused handed-over state expires with one warning, but not while its shard closes", () => {
+  const { clock, memory } = setUpMemory();
+  const [handed, warn, closing] = [new HandoverStates(memory), vi.fn(), new Set([2])];
+  const host = {
+    cluster: { clock, logger: { warn } },
+    type: "t",
+    definition: { idleMs: 100 },
+    isClosing: (shard: number) => closing.has(shard),
+  };
+  for (const shard of [1, 2]) handed.set(shard, "a", [RECORD], 0);
+  new IdleSweeper(host as never, { size: 0, handed, activationsIn: () => [] }).start();
+  const sizes = [99, 1, 9, 1].map((ms, step) => {
+    if (step === 2) closing.clear();
+    clock.advanceBy(ms);
+    return handed.size;
+  });
+  expect([sizes, clock.pending]).toEqual([[2, 1, 1, 0], 0]);
+  expect(warn.mock.calls).toEqual([
+    [{ object: "t", idleMs: 100 }, expect.stringContaining("its state was dropped")],
+  ]);
+});

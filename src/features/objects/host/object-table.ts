@@ -272,10 +272,6 @@ export class ObjectTable {
     this.#sweeper.stop();
   }
 
-  *[Symbol.iterator](): IterableIterator<Activation> {
-    for (let shard = 0; shard < SHARDS; shard += 1) yield* this.activationsIn(shard);
-  }
-
   #countStop(): void {
     this.#active -= 1;
     this.#host.cluster.counts.ends += 1;

@@ -112,12 +112,12 @@ export const channelRows: readonly Benchmark[] = [
     unit: "times the p99 without the flood",
     better: "less",
     wanted: { figure: 2 },
-    items: { full: 20_000, quick: 20 },
-    places: 3,
+    items: { full: 10_000, quick: 20 },
+    places: 4,
     rounds: 1,
     ours: {
       name: "rollcall",
-      does: "default limits. Each client broadcasts five times a second to a room of ten with presence, and times the reply. The flooding client has a process of its own, is in one of the rooms, and reconnects when it is closed",
+      does: "default limits. Each client broadcasts five times a second to a room of ten with presence, and times the reply. The flooding client has a process of its own, is in one of the rooms, and reconnects when it is closed. As a control, each flood first goes to a sink for half as long: a plain ws server in another process, which reads all of it",
       open: async (place) =>
         (await import("../channels/flood.ts")).floodedChat(
           place,

@@ -1,11 +1,11 @@
 import { once } from "node:events";
 import { createServer } from "node:http";
 import { setTimeout as pause } from "node:timers/promises";
-import { WebSocket } from "ws";
+import { WebSocket, WebSocketServer } from "ws";
 import { z } from "zod";
 import { createChannels } from "../../src/channels.ts";
 import { heapBytes } from "../benchmarks/memory.ts";
-import type { Part, Place } from "../contest.ts";
+import type { Findings, Part, Place, Round } from "../contest.ts";
 import { percentile } from "../statistics.ts";
 import { IDLE } from "./fan-out.ts";
 import { answer, ask } from "./requests.ts";
@@ -16,6 +16,8 @@ const SAY_EVERY_MS = 200;
 /** The default of `limits.eventsPerSecond`. */
 const SEND_EVERY_MS = 10;
 const WARM_UP_MS = 2_000;
+/** A control has no bursts or debts, so it needs less time than its flood. */
+const CONTROL_SHARE = 0.5;
 const MIB = 2 ** 20;
 
 const frameOf = (event: string, payload: object, topic = "room:0"): string =>
@@ -50,13 +52,29 @@ const FLOODS: Readonly<Record<string, () => Flood>> = {
   "20 connections": () => ({ ...sending(frameOf("tag", { tags: [] })), connections: 20 }),
 };
 
-/** The first place serves, the second has the clients that chat, and the third has the one that floods. */
+/** The first place serves, the second has the clients that chat, the third has the one that floods, and the fourth is a sink. */
 export async function floodedChat(place: Place, row: string, clients: number): Promise<Part> {
   if (place.index === 0) return serve(place, row);
-  const port = await ask<number>(place, `${row}.port`);
-  if (place.index === 1) await openChat(place, row, port, clients);
-  else answer<[string, number]>(place, `${row}.flood`, ([name, ms]) => flood(port, name, ms));
+  if (place.index === 1) await openChat(place, row, await ask<number>(place, `${row}.port`), clients);
+  else if (place.index === 2)
+    answer<[number, string, number]>(place, `${row}.flood`, ([port, name, ms]) => flood(port, name, ms));
+  else await openSink(place, row);
   return IDLE;
+}
+
+/** A flood at this server shows what the chat loses only by sharing the machine with the flooding process and a reader. */
+async function openSink(place: Place, row: string): Promise<void> {
+  const http = createServer();
+  const server = new WebSocketServer({ server: http });
+  server.on("connection", (socket) => socket.on("error", () => {}));
+  const port = await listen(http);
+  answer(place, `${row}.sink`, () => port);
+  place.keep({
+    async [Symbol.asyncDispose]() {
+      for (const socket of server.clients) socket.terminate();
+      http.close();
+    },
+  });
 }
 
 async function serve(place: Place, row: string): Promise<Part> {
@@ -88,36 +106,46 @@ async function serve(place: Place, row: string): Promise<Part> {
       http.close();
     },
   });
-  return {
-    ...IDLE,
-    async send({ items, number }) {
-      const ms = number === 0 ? Math.min(items, WARM_UP_MS) : items;
-      const beforeBytes = heapBytes();
-      let peakBytes = 0;
-      const sampling = setInterval(() => {
-        peakBytes = Math.max(peakBytes, process.memoryUsage.rss());
-      }, 100);
-      const extras: Record<string, number> = {};
-      const measure = async (label: string, name?: string): Promise<number> => {
-        const before = process.cpuUsage();
-        const flooding = name === undefined ? undefined : ask(place, `${row}.flood`, [name, ms]);
-        const [p99Ms] = await Promise.all([ask<number>(place, `${row}.chat`, ms), flooding]);
-        const { system, user } = process.cpuUsage(before);
-        extras[`p99 ${label}, ms`] = p99Ms;
-        extras[`server's CPU ${label}, %`] = (system + user) / ms / 10;
-        return p99Ms;
-      };
-      const aloneMs = await measure("without a flood");
-      let worstMs = 0;
-      // The warm-up has no floods, whose debts the users would take into the next round.
-      for (const name of number === 0 ? [] : Object.keys(FLOODS))
-        worstMs = Math.max(worstMs, await measure(`with ${name}`, name));
-      clearInterval(sampling);
-      extras["server's peak RSS, MiB"] = peakBytes / MIB;
-      extras["server's growth, MiB"] = Math.max(0, heapBytes() - beforeBytes) / MIB;
-      return { figure: worstMs / aloneMs, extras };
-    },
+  return { ...IDLE, send: (round) => measureRound(place, row, port, round) };
+}
+
+async function measureRound(place: Place, row: string, port: number, round: Round): Promise<Findings> {
+  const floodMs = round.number === 0 ? Math.min(round.items, WARM_UP_MS) : round.items;
+  const sinkPort = await ask<number>(place, `${row}.sink`);
+  const beforeBytes = heapBytes();
+  let peakBytes = 0;
+  const sampling = setInterval(() => {
+    peakBytes = Math.max(peakBytes, process.memoryUsage.rss());
+  }, 100);
+  const extras: Record<string, number> = {};
+  const chat = async (ms: number, target?: readonly [port: number, name: string]): Promise<number> => {
+    const flooding = target === undefined ? undefined : ask(place, `${row}.flood`, [...target, ms]);
+    const [p99Ms] = await Promise.all([ask<number>(place, `${row}.chat`, ms), flooding]);
+    return p99Ms;
   };
+  const measure = async (label: string, name?: string): Promise<number> => {
+    const before = process.cpuUsage();
+    const p99Ms = await chat(floodMs, name === undefined ? undefined : [port, name]);
+    const { system, user } = process.cpuUsage(before);
+    extras[`p99 ${label}, ms`] = p99Ms;
+    extras[`server's CPU ${label}, %`] = (system + user) / floodMs / 10;
+    return p99Ms;
+  };
+  const aloneMs = await measure("without a flood");
+  let [worstMs, worstToControl] = [0, 0];
+  // The warm-up has no floods, whose debts the users would take into the next round.
+  for (const name of round.number === 0 ? [] : Object.keys(FLOODS)) {
+    const controlMs = await chat(floodMs * CONTROL_SHARE, [sinkPort, name]);
+    const p99Ms = await measure(`with ${name}`, name);
+    extras[`p99 with ${name} at the sink, ms`] = controlMs;
+    worstMs = Math.max(worstMs, p99Ms);
+    worstToControl = Math.max(worstToControl, p99Ms / controlMs);
+  }
+  clearInterval(sampling);
+  extras["worst p99, times that with the same flood at the sink"] = worstToControl;
+  extras["server's peak RSS, MiB"] = peakBytes / MIB;
+  extras["server's growth, MiB"] = Math.max(0, heapBytes() - beforeBytes) / MIB;
+  return { figure: worstMs / aloneMs, extras };
 }
 
 function socketOf(port: number, user: string): WebSocket {

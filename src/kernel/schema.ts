@@ -185,7 +185,10 @@ export function readIssue(
   return {
     keys,
     original,
-    expected: redact(original, [valueAtPath(input, keys), ...valuesIn(issue)], input),
+    // On demand, because it searches the whole input.
+    get expected() {
+      return redact(original, [valueAtPath(input, keys), ...valuesIn(issue)], input);
+    },
   };
 }
 

@@ -18,6 +18,7 @@ export class RecordingTransport implements Transport {
   readonly unreadBytes = 0;
   readonly sent: Frame[] = [];
   readonly closes: string[] = [];
+  holdMs: number | undefined;
   isPaused = false;
 
   serve(): void {}
@@ -26,7 +27,8 @@ export class RecordingTransport implements Transport {
     this.sent.push(frame);
   }
 
-  close(cause: string): void {
+  close(cause: string, holdMs?: number): void {
+    this.holdMs = holdMs;
     this.closes.push(cause);
   }
 

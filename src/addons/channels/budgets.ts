@@ -36,14 +36,26 @@ const TIME = { nodeShare: 0.5, nodeBurstMs: 500, burstMs: 1_000, maxDebtMs: 5_00
 const EXCESS = {
   minPerSecond: 1_000,
   burstMs: 10_000,
-  /** The burst of a user whose connections were repeatedly closed for it. */
+  /** The burst of a connection that follows a flood. Another guest's burst of 3,000 small events still fits. */
+  mediumBurstMs: 2_500,
+  /** The burst while its account waits for admissions. */
   shortBurstMs: 200,
   frameMs: 0.02,
   busyFactor: 20,
 } as const;
 
-/** From the second flood in a short time, a user's connections wait for their admission while that user keeps the node busy or owes for large frames. */
-const FLOODS = { eachMs: 20_000, burstMs: 30_000, maxDebtMs: 60_000, admissionMs: 1_000 } as const;
+/**
+ * From the second flood in a short time, a user's connections wait for their admission while that user keeps the node busy or owes
+ * for large frames. That wait is short, because it hits all guests behind a proxy. The longer one hits only the client that floods
+ * again: it is not told of its close for `holdShare` of the debt.
+ */
+const FLOODS = {
+  eachMs: 20_000,
+  burstMs: 30_000,
+  maxDebtMs: 60_000,
+  admissionMs: 1_000,
+  holdShare: 0.2,
+} as const;
 const RENEWAL_BURST_MS = 3_000;
 const MAX_USER_ACCOUNTS = 10_000;
 /** V8 gives up from 80 % on. */
@@ -69,7 +81,7 @@ interface UserAccount {
   readonly time: Debt;
   /** The time that invalid inputs took. It holds back only frames with many values. */
   readonly invalid: Debt;
-  /** What its connections owed for large frames when they were closed for flooding. It delays only admissions. */
+  /** What its connections owed for large frames when they were closed for flooding. Its next connections start with that. */
   readonly large: Debt;
 }
 
@@ -136,6 +148,12 @@ export class NodeBudget {
     return (this.#accounts.get(name)?.invalid.ms(nowMs) ?? 0) - INVALID.burstMs;
   }
 
+  /** Returns the account, if one of its connections was recently closed for flooding. */
+  flooder(name: string, nowMs: number): UserAccount | undefined {
+    const account = this.#accounts.get(name);
+    return account !== undefined && account.floods.ms(nowMs) > 0 ? account : undefined;
+  }
+
   /** Counts processor time, if the account is open. */
   spend(name: string, ms: number, nowMs: number): void {
     this.#accounts.get(name)?.time.add(ms / TIME.nodeShare, nowMs, LARGE.burstMs);
@@ -178,6 +196,7 @@ export class ConnectionBudget {
   readonly node: NodeBudget;
   readonly #userId: string;
   readonly #account: string;
+  readonly #openedAfterFlood: boolean;
   readonly #events = new Debt();
   readonly #bytes = new Debt();
   readonly #large = new Debt();
@@ -194,6 +213,16 @@ export class ConnectionBudget {
     this.node = node;
     this.#userId = userId;
     this.#account = accountOf(userId, address);
+    const nowMs = monotonicMs();
+    const flooder = node.flooder(this.#account, nowMs);
+    this.#openedAfterFlood = flooder !== undefined;
+    // At most the burst, so that another guest's first large frame starts at once.
+    if (flooder !== undefined) this.#large.add(flooder.large.ms(nowMs), nowMs, LARGE.burstMs);
+  }
+
+  /** True while the account owes for a flood from before this connection. It keeps its rates, but gets smaller bursts. */
+  get followsFlood(): boolean {
+    return this.#openedAfterFlood && this.node.flooder(this.#account, monotonicMs()) !== undefined;
   }
 
   /** The wait of a frame behind so many others, by `eventsPerSecond` alone. */
@@ -252,7 +281,8 @@ export class ConnectionBudget {
     this.#excess.add((frames * factor * SECOND_MS) / Math.max(EXCESS.minPerSecond, eventsPerSecond), nowMs);
     const debtMs = this.#excess.ms(nowMs);
     if (debtMs <= EXCESS.shortBurstMs) return true;
-    return debtMs <= EXCESS.burstMs && this.node.admissionDelayMs(this.#account) === 0;
+    const burstMs = this.followsFlood ? EXCESS.mediumBurstMs : EXCESS.burstMs;
+    return debtMs <= burstMs && this.node.admissionDelayMs(this.#account) === 0;
   }
 
   /** A renewal runs `connect` and every `join`. It must not wait behind events, so it has a budget of its own. */
@@ -281,6 +311,12 @@ export class ConnectionBudget {
     const debtMs = Math.min(ms, values * INVALID.maxValueMs) / INVALID.share;
     this.node.open(this.#account).invalid.add(debtMs, nowMs, INVALID.maxDebtMs);
     this.node.spend(this.#account, bytes / LARGE.bytesPerMs, nowMs);
+  }
+
+  /** How long a client that floods now is left waiting for its close. It is 0 for an account's first flood. */
+  holdMs(): number {
+    const nowMs = monotonicMs();
+    return (this.node.flooder(this.#account, nowMs)?.floods.ms(nowMs) ?? 0) * FLOODS.holdShare;
   }
 
   onClosed(wasFlooding: boolean): void {

@@ -28,8 +28,8 @@ export interface Transport {
   /** Starts passing the client's frames to the connection. */
   serve(connection: ClientConnection): void;
   send(frame: Frame): void;
-  /** Called at most once. */
-  close(cause: CloseCause): void;
+  /** Called at most once. @param holdMs how long the client should not learn of it, so that it does not reconnect yet */
+  close(cause: CloseCause, holdMs?: number): void;
   /** Stops reading. Frames that were already read may still arrive. */
   pause(): void;
   resume(): void;
@@ -287,8 +287,9 @@ export class ClientConnection implements ChannelOwner, FrameQueueOwner {
         { outboundBytes: limits.outboundBytes },
         "A client was too slow and was disconnected (see limits.outboundBytes).",
       );
+    const holdMs = cause === "flooding" ? this.#budget.holdMs() : 0;
     this.closed();
-    this.#transport.close(cause);
+    this.#transport.close(cause, holdMs);
   }
 
   /** The transport has closed. Idempotent. */

@@ -1,14 +1,17 @@
 import type { Cancel } from "../../kernel/clock.ts";
 import { realClock } from "../../kernel/real-clock.ts";
 import type { ConnectionBudget } from "./budgets.ts";
-import { countValues, decodeHeader, type Header, type Incoming } from "./frame-scan.ts";
+import { countValues, type Header, type Incoming } from "./frame-scan.ts";
 import type { Services } from "./services.ts";
 import { monotonicMs } from "./system.ts";
-import { HEARTBEAT_TOPIC, MalformedFrameError } from "./wire.ts";
+import { decodeHeader, HEARTBEAT_TOPIC, MalformedFrameError } from "./wire.ts";
 
 /** Clients give up after 10 s, and should have the refusal by then. */
 const MAX_WAIT_MS = 9_700;
-/** A queue may always hold `ownBytes`. It may grow to `maxBytes` while all frame queues together hold less than `nodeBytes`. */
+/**
+ * A queue may always hold `ownBytes`. It may grow to `maxBytes` while all frame queues together hold less than `nodeBytes`, unless
+ * its account has just flooded.
+ */
 const QUEUE = {
   ownBytes: 512 * 1024,
   maxBytes: 16 * 2 ** 20,
@@ -151,8 +154,9 @@ export class FrameQueue {
   }
 
   get #isFull(): boolean {
-    const { node } = this.#budget;
-    return this.#queuedBytes >= (node.queuedBytes < QUEUE.nodeBytes ? QUEUE.maxBytes : QUEUE.ownBytes);
+    if (this.#queuedBytes < QUEUE.ownBytes) return false;
+    const { followsFlood, node } = this.#budget;
+    return followsFlood || this.#queuedBytes >= QUEUE.maxBytes || node.queuedBytes >= QUEUE.nodeBytes;
   }
 
   #add(arrival: Arrival): void {

@@ -1,5 +1,4 @@
 import type { ClientMessage } from "./messages.ts";
-import { decodeBinaryHeader, decodeText, MalformedFrameError } from "./wire.ts";
 
 // What can be known of a client's frame before its payload is parsed, which is the costly part.
 
@@ -9,21 +8,26 @@ export type Header = Omit<ClientMessage, "payload">;
 
 /** The items before the payload. */
 const HEADER_ITEMS = 4;
-const [QUOTE, COMMA, COLON, BRACKET, BACKSLASH, BRACE, END_BRACKET, END_BRACE] = Buffer.from('",:[\\{]}');
+const QUOTE = 0x22;
+const COMMA = 0x2c;
+const COLON = 0x3a;
+const BRACKET = 0x5b;
+const BACKSLASH = 0x5c;
+const END_BRACKET = 0x5d;
+const BRACE = 0x7b;
+const END_BRACE = 0x7d;
 /** The depth of the fields of a payload, and more items and nested values than a call has down to there. */
 const OUTLINE = { depth: 2, parts: 16 } as const;
 
-/** @throws MalformedFrameError */
-export function decodeHeader(frame: Incoming): Header {
-  if (typeof frame !== "string") return decodeBinaryHeader(frame);
+/** Returns the index of the comma before the payload, or -1. */
+export function endOfHeader(text: string): number {
   // Not a regular expression, which overflows the stack on a string of some megabytes.
-  for (let index = 0, items = 0; index < frame.length; index += 1) {
-    const code = frame.charCodeAt(index);
-    if (code === QUOTE) index = endOfString(frame, index);
-    else if (code === COMMA && ++items === HEADER_ITEMS)
-      return decodeText(`${frame.slice(0, index)},null]`, 0);
+  for (let index = 0, items = 0; index < text.length; index += 1) {
+    const code = text.charCodeAt(index);
+    if (code === QUOTE) index = endOfString(text, index);
+    else if (code === COMMA && ++items === HEADER_ITEMS) return index;
   }
-  throw new MalformedFrameError("A text frame must be a JSON array of five items.");
+  return -1;
 }
 
 /** Estimates the number of values and keys in a JSON text. The time to parse and validate it grows with them. */
@@ -35,6 +39,18 @@ export function countValues(text: string): number {
     else if (code === COMMA || code === COLON || code === BRACKET || code === BRACE) values += 1;
   }
   return values;
+}
+
+/** Reads the text, because to list the values of a large parsed object takes longer than to parse it. */
+export function nestsAtMost(text: string, maxDepth: number): boolean {
+  for (let index = 0, depth = 0; index < text.length; index += 1) {
+    const code = text.charCodeAt(index);
+    if (code < BRACKET) {
+      if (code === QUOTE) index = endOfString(text, index);
+    } else if (code === END_BRACKET || code === END_BRACE) depth -= 1;
+    else if ((code === BRACKET || code === BRACE) && ++depth > maxDepth) return false;
+  }
+  return true;
 }
 
 /** Decodes a payload with null in place of its nested values. Returns undefined if it is malformed or has many fields. */

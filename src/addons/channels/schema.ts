@@ -29,9 +29,10 @@ export function validate(schema: StandardSchema, value: unknown, path: Root): Va
 }
 
 function errorOf(issue: SchemaIssue | undefined, value: unknown, root: Root): InvalidArgumentError {
-  const { expected: redacted, keys, original } = readIssue(issue, value);
+  const read = readIssue(issue, value);
+  const { keys } = read;
   // The error about an input goes only to the client that sent it, and is not logged.
-  const expected = root === "input" ? original : redacted;
+  const expected = root === "input" ? read.original : read.expected;
   const path = root + formatPath(keys);
   const place = root === "input" ? path : root + showPath(keys);
   const message = `${place} is invalid: ${expected}`.slice(0, MAX_ISSUE_CHARS);

@@ -31,6 +31,8 @@ const MAX_CORKED_BYTES = 64 * 1024;
 const FRAME_HEADER_BYTES = 8;
 /** A flooding client is no longer read, so its close frame cannot arrive. It gets this long to read the server's. */
 const FLOODING_CLOSE_MS = 1_000;
+/** Node.js would read up to 2 MiB of one socket before it turns to the others. */
+const TURN_BYTES = 64 * 1024;
 /** After a round of writes, the next one waits as long as they took, within these bounds, and so has more frames per write. */
 const MIN_FLUSH_PAUSE_MS = 2;
 const MAX_FLUSH_PAUSE_MS = 100;
@@ -119,6 +121,9 @@ export class WebSocketTransport implements Transport {
   #connection: ClientConnection | undefined;
   #isCorked = false;
   #corkedBytes = 0;
+  #isPaused = false;
+  /** What was read since the other sockets were last given a turn. */
+  #turnBytes = 0;
   #lastReadMs = monotonicMs();
   /** What was read beyond the complete messages. */
   #unexplainedBytes = 0;
@@ -154,6 +159,7 @@ export class WebSocketTransport implements Transport {
     };
     // `ws` reports nothing for the fragments of a message, and any number of them can be empty.
     this.#socket.on("data", ({ length }: Buffer) => {
+      this.#takeTurns(length);
       const { frameBytes } = this.#group.limits;
       const bytes = this.#unexplainedBytes + length;
       this.#unexplainedBytes = Math.max(0, Math.min(bytes, frameBytes));
@@ -198,24 +204,43 @@ export class WebSocketTransport implements Transport {
     this.#closeIfSlow();
   }
 
-  close(cause: CloseCause): void {
+  close(cause: CloseCause, holdMs = 0): void {
     this.#cancelTimer?.();
     const { closeMs } = this.#group.limits;
+    if (holdMs > 0) {
+      this.#cancelTimer = realClock.after(Math.min(holdMs, closeMs), () => {
+        this.close(cause);
+        this.pause();
+      });
+      return;
+    }
     const waitMs = cause === "flooding" ? Math.min(closeMs, FLOODING_CLOSE_MS) : closeMs;
     this.#cancelTimer = realClock.after(waitMs, () => this.#webSocket.terminate());
     // The client's close frame must be read.
-    this.#webSocket.resume();
+    this.resume();
     this.#webSocket.close(CLOSE_CODES[cause], cause);
     this.flush();
   }
 
   pause(): void {
+    this.#isPaused = true;
     this.#webSocket.pause();
   }
 
   resume(): void {
+    this.#isPaused = false;
     this.#lastReadMs = monotonicMs();
     this.#webSocket.resume();
+  }
+
+  #takeTurns(bytes: number): void {
+    this.#turnBytes += bytes;
+    if (this.#turnBytes < TURN_BYTES) return;
+    this.#turnBytes = 0;
+    this.#webSocket.pause();
+    realClock.endOfTurn(() => {
+      if (!this.#isPaused) this.#webSocket.resume();
+    });
   }
 
   #cork(): void {

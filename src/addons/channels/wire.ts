@@ -1,4 +1,5 @@
 import { LimitExceededError } from "../../kernel/errors.ts";
+import { endOfHeader, type Header, type Incoming, nestsAtMost } from "./frame-scan.ts";
 import type { ClientMessage, Ref, ServerMessage } from "./messages.ts";
 
 // Version 2 of the Phoenix protocol. A text frame is the JSON array [join_ref, ref, topic, event, payload]. A client's binary frame
@@ -18,14 +19,15 @@ export class MalformedFrameError extends Error {
 
 /** @throws MalformedFrameError */
 export function decodeText(text: string, payloadDepth: number): ClientMessage {
+  // The frame's own array is one more level.
+  if (!nestsAtMost(text, payloadDepth + 1))
+    throw new MalformedFrameError(`A payload may be nested at most ${payloadDepth} levels deep.`);
   const parts = parse(text);
   if (!Array.isArray(parts) || parts.length !== 5)
     throw new MalformedFrameError("A text frame must be a JSON array of five items.");
   const [joinRef, ref, topic, event, payload] = parts as readonly unknown[];
   if (typeof topic !== "string" || typeof event !== "string")
     throw new MalformedFrameError("Topic and event must be strings.");
-  if (!nestsAtMost(payload, payloadDepth))
-    throw new MalformedFrameError(`A payload may be nested at most ${payloadDepth} levels deep.`);
   return { joinRef: checkRef(joinRef), ref: checkRef(ref), topic, event: checkHeader(event), payload };
 }
 
@@ -34,7 +36,15 @@ export function decodeText(text: string, payloadDepth: number): ClientMessage {
  *
  * @throws MalformedFrameError
  */
-export function decodeBinaryHeader(bytes: Uint8Array): Omit<ClientMessage, "payload"> {
+export function decodeHeader(frame: Incoming): Header {
+  if (typeof frame !== "string") return decodeBinaryHeader(frame);
+  const end = endOfHeader(frame);
+  if (end < 0) throw new MalformedFrameError("A text frame must be a JSON array of five items.");
+  return decodeText(`${frame.slice(0, end)},null]`, 0);
+}
+
+/** @throws MalformedFrameError */
+export function decodeBinaryHeader(bytes: Uint8Array): Header {
   if (bytes[0] !== BINARY_PUSH) throw new MalformedFrameError("A binary frame of a client must be a push.");
   const lengths = bytes.subarray(1, 5);
   if (lengths.length < 4) throw new MalformedFrameError("A binary frame is incomplete (lengths).");
@@ -119,11 +129,4 @@ function decodeUtf8(bytes: Uint8Array): string {
   } catch {
     throw new MalformedFrameError("The header of a binary frame must be UTF-8.");
   }
-}
-
-function nestsAtMost(value: unknown, depth: number): boolean {
-  if (typeof value !== "object" || value === null) return true;
-  if (depth === 0) return false;
-  for (const part of Object.values(value)) if (!nestsAtMost(part, depth - 1)) return false;
-  return true;
 }

@@ -2,7 +2,6 @@ import type { IncomingMessage } from "node:http";
 import { afterEach, beforeEach, describe, expect, test, vi } from "vitest";
 import { z } from "zod";
 import type { ClientConnection } from "../../../../src/addons/channels/connection.ts";
-import { countValues, decodeHeader } from "../../../../src/addons/channels/frame-scan.ts";
 import type { ChannelLimits } from "../../../../src/channels.ts";
 import { checked, defineObject } from "../../../../src/index.ts";
 import { realClock } from "../../../../src/kernel/real-clock.ts";
@@ -260,6 +259,41 @@ describe("clients that flood the server", () => {
     expect(served.clients.connectionCountOf("ann")).toBe(1);
   });
 
+  test("a client that floods again is disconnected sooner, and is told later", async () => {
+    await serve();
+    (await joined("ann")).connection.countExcess(11_000);
+    const [again, other] = [await joined("ann"), await joined("bob")];
+    again.send("any", {}, 3_000);
+    expect(again.transport.closes).toEqual([]);
+    again.send("any", {}, 1_000);
+    other.send("any", {}, 4_000);
+    expect([again.transport.closes, other.transport.closes]).toEqual([["flooding"], []]);
+    other.connection.countExcess(11_000);
+    expect([again.transport.holdMs, other.transport.holdMs]).toEqual([expect.closeTo(4_000, -3), 0]);
+  });
+
+  test("reconnecting after a flood gives no new burst of large frames", async () => {
+    await serve();
+    await addCrowd();
+    const flooder = await joined("guest");
+    flooder.send("any", UPLOAD, 45);
+    flooder.connection.countExcess(11_000);
+    const { replies, send, transport } = await joined("guest");
+    send("any", UPLOAD, 10);
+    expect([replies()["ok"], transport.isPaused]).toEqual([expect.toSatisfy((count) => count < 4), true]);
+    await vi.advanceTimersByTimeAsync(3_000);
+    expect([replies()["RATE_LIMITED"], transport.closes]).toEqual([undefined, []]);
+  });
+
+  test("a connection regains its bursts 20 s after its user's flood", async () => {
+    await serve();
+    (await joined("guest")).connection.countExcess(11_000);
+    const { send, transport } = await joined("guest");
+    await vi.advanceTimersByTimeAsync(20_000);
+    send("any", {}, 4_000);
+    expect(transport.closes).toEqual([]);
+  });
+
   test("on an idle node, flooding by one client does not throttle the same user's other clients", async () => {
     await serve();
     await addCrowd();
@@ -450,24 +484,5 @@ describe("a node at full capacity", () => {
     expect([await greedy.join("work:2"), await other.join("work:2")]).toEqual([{}, { ok: 1 }]);
     await vi.advanceTimersByTimeAsync(9_800);
     expect(greedy.replies()).toEqual({ "rate limited": 1 });
-  });
-});
-
-test.each([
-  ['{"a":[1,2,{}]}', 6],
-  ['["a,[{:"]', 1],
-  ['["\\",",","]', 2],
-  ['["\\\\",1,2]', 3],
-  ['["open,,', 1],
-])("estimating the number of JSON values in a frame ignores string contents: %s", (text, values) => {
-  expect(countValues(text)).toBe(values);
-});
-
-test("the header of a frame is decoded without its payload", () => {
-  expect(decodeHeader(' [null, "a,\\"b" ,"t","phx_\\u006aoin",{broken')).toMatchObject({
-    joinRef: null,
-    ref: 'a,"b',
-    topic: "t",
-    event: "phx_join",
   });
 });

@@ -154,6 +154,33 @@ test("pings, and fragments that never complete a message, count against a WebSoc
   expect(excess).toBe(101);
 });
 
+test("a WebSocket that has read 64 KiB lets other sockets read before it continues", () => {
+  webSocket.socket.emit("data", Buffer.alloc(32 * 1024));
+  expect(webSocket.isPaused).toBe(false);
+  webSocket.socket.emit("data", Buffer.alloc(32 * 1024));
+  expect(webSocket.isPaused).toBe(true);
+  vi.advanceTimersByTime(1);
+  expect(webSocket.isPaused).toBe(false);
+});
+
+test("a WebSocket that was paused during a large read stays paused", () => {
+  webSocket.socket.emit("data", Buffer.alloc(64 * 1024));
+  transport.pause();
+  vi.advanceTimersByTime(1);
+  expect(webSocket.isPaused).toBe(true);
+});
+
+test("a repeatedly flooding WebSocket gets its close frame after at most closeMs, unread", () => {
+  transport.close("flooding", 4_000);
+  transport.pause();
+  vi.advanceTimersByTime(99);
+  expect(webSocket.code).toBeUndefined();
+  vi.advanceTimersByTime(1);
+  expect(webSocket).toMatchObject({ code: 1008, isPaused: true });
+  vi.advanceTimersByTime(100);
+  expect(webSocket.isTerminated).toBe(true);
+});
+
 test("a WebSocket's idle timeout does not run while reading is paused", () => {
   connection.isPaused = true;
   vi.advanceTimersByTime(10_500);

@@ -54,6 +54,13 @@ describe("client frames", () => {
     expect(() => decodeText(nested(200_000), 10)).toThrow(MalformedFrameError);
   });
 
+  test("brackets in strings and in sibling values do not count as nesting", () => {
+    const payload = [{ a: '[{"[' }, {}, [], ["]]"]];
+    const frame = (value: unknown) => JSON.stringify(["[", "{", "t", "e", value]);
+    expect(decodeText(frame(payload), 2).payload).toEqual(payload);
+    expect(() => decodeText(frame([...payload, [{}]]), 2)).toThrow(MalformedFrameError);
+  });
+
   test("an empty message reference in a binary frame is decoded as null", () => {
     const frame = Buffer.from([0, 0, 1, 1, 1, 50, 116, 101, 9]);
     expect(decodeBinaryHeader(frame)).toEqual({ joinRef: null, ref: "2", topic: "t", event: "e" });

@@ -1,0 +1,35 @@
+import { expect, test } from "vitest";
+import { countValues } from "../../../../src/addons/channels/frame-scan.ts";
+import { validate } from "../../../../src/addons/channels/schema.ts";
+import { decodeHeader } from "../../../../src/addons/channels/wire.ts";
+
+test.each([
+  ['{"a":[1,2,{}]}', 6],
+  ['["a,[{:"]', 1],
+  ['["\\",",","]', 2],
+  ['["\\\\",1,2]', 3],
+  ['["open,,', 1],
+])("estimating the number of JSON values in a frame ignores string contents: %s", (text, values) => {
+  expect(countValues(text)).toBe(values);
+});
+
+test("the header of a frame is decoded without its payload", () => {
+  expect(decodeHeader(' [null, "a,\\"b" ,"t","phx_\\u006aoin",{broken')).toMatchObject({
+    joinRef: null,
+    ref: 'a,"b',
+    topic: "t",
+    event: "phx_join",
+  });
+});
+
+test("refusing a client's invalid input does not search all of its values", () => {
+  const issues = [{ message: "too long", path: ["tags"] }];
+  const schema = { "~standard": { version: 1, vendor: "test", validate: () => ({ issues }) } } as const;
+  let reads = 0;
+  const tags = Object.defineProperty(Array(1_000).fill(0), 999, { get: () => ++reads });
+  expect(validate(schema, { tags }, "input")).toHaveProperty(
+    "error.message",
+    "input.tags is invalid: too long",
+  );
+  expect(reads).toBe(0);
+});

@@ -122,12 +122,13 @@ interface Payload {
   readonly issues: { readonly code: string; readonly message?: string; readonly continue?: boolean }[];
 }
 
-type Run = (payload: Payload, context: unknown) => unknown;
+type Run = (payload: Payload, context: { readonly async?: boolean }) => unknown;
 
 /** The fields of a definition with schemas that run once for an input, and those that run for each of its items. */
 const RUN_ONCE = ["innerType", "in", "out", "left", "right", "options", "items"];
 const RUN_PER_ITEM = ["element", "rest", "catchall", "keyType", "valueType"];
 const SKIPPED = "The remaining items were not validated.";
+const END_LOOP = Symbol("end of the loop over the items");
 
 /** Copies a schema, so that the application's own stays as it is. */
 class ZodCopier {
@@ -150,9 +151,12 @@ class ZodCopier {
     for (const field of perItem) {
       // A copy of a key's schema would lose what `partialRecord` has changed in it.
       const item = field === "keyType" ? (def[field] as Zod) : this.copy(def[field] as Zod);
-      const value = withRun(item, (payload, context) =>
-        running !== undefined && this.#skipsRest(running) ? payload : item._zod.run(payload, context),
-      );
+      const value = withRun(item, (payload, context) => {
+        if (running === undefined || !this.#skipsRest(running)) return item._zod.run(payload, context);
+        // Even to skip the items takes zod long. An asynchronous run must go on, so that it awaits its promises.
+        if (context.async === false) throw END_LOOP;
+        return payload;
+      });
       changes[field] = { value, enumerable: true, writable: true, configurable: true };
     }
     if (Object.keys(changes).length === 0) return schema;
@@ -166,6 +170,9 @@ class ZodCopier {
       running = payload;
       try {
         return run(payload, context);
+      } catch (error) {
+        if (error !== END_LOOP) throw error;
+        return payload;
       } finally {
         running = outer;
       }

@@ -82,6 +82,13 @@ test("a zod refinement is not run on input whose validation stopped early", asyn
   expect(refine).not.toHaveBeenCalled();
 });
 
+test("zod validation does not read the rest of an array with many errors", async () => {
+  const get = vi.fn(() => 0);
+  const input = Object.defineProperty(many(0), COUNT - 1, { get });
+  expect((await validateUntilIssues(Tags, input)).issues).toBeDefined();
+  expect(get).not.toHaveBeenCalled();
+});
+
 test("zod 3 validation of a large input stops at the first error", async () => {
   const schema = z3.object({ tags: z3.array(z3.string()) });
   const all = await schema["~standard"].validate({ tags: many(0) });

@@ -482,15 +482,14 @@ describe.concurrent("programs that use the installed package", () => {
     describeWith(runtime, runtime, (command) => {
       test.each(["embedded", "NATS"])("a Bun or Deno node makes calls over the %s bus", async (bus) => {
         const address = bus === "NATS" ? nats.url : `${await freePort()}`;
-        const result = await resultOf(
-          command,
-          ...words,
-          "calls.mjs",
-          runtime,
-          address,
-          await archive.newFolder(),
-        );
+        const folder = await archive.newFolder();
+        const result = await resultOf(command, ...words, "calls.mjs", runtime, address, folder);
         expect(result).toEqual({ doubled: 42, counts: [1, 2] });
+      });
+
+      test("a Bun or Deno server serves channels over a WebSocket", async () => {
+        const result = await resultOf(command, ...words, "channels.mjs", nats.url);
+        expect(result).toMatchObject({ line: "ann: hi" });
       });
     });
 });

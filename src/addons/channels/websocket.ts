@@ -24,8 +24,9 @@ const TOO_LARGE_CODES = new Set<unknown>([
   "WS_ERR_UNSUPPORTED_MESSAGE_LENGTH",
   "WS_ERR_UNSUPPORTED_DATA_PAYLOAD_LENGTH",
 ]);
-const AS_TEXT = { binary: false };
-/** A corked socket is flushed early at this size. Larger writes save nothing, and would hold memory until the turn ends. */
+/** Bun replaces `ws` with its own WebSockets, which do not use the socket of the upgrade. */
+const HAS_RAW_SOCKETS = !("bun" in process.versions);
+/** A corked socket is flushed early at this size. Larger writes save nothing, and would hold memory until its turn in the round. */
 const MAX_CORKED_BYTES = 64 * 1024;
 /** The header of a client's frame has 6 to 14 bytes. */
 const FRAME_HEADER_BYTES = 8;
@@ -40,6 +41,8 @@ const MAX_FLUSH_PAUSE_MS = 100;
 const SLICE_MS = 1;
 /** In a turn that opened a WebSocket, writes take only this fraction of the time of the other work. */
 const OPENING_SHARE = 0.05;
+/** If this share of the WebSockets has opened during one round, the pause is this many times longer, so that the rest get in. */
+const SURGE = { share: 0.02, pauses: 10 } as const;
 
 /**
  * The state that the WebSockets of one application share. It flushes them in rounds, and spreads a long round over many turns of
@@ -52,9 +55,13 @@ export class WebSocketGroup {
   /** The rest of this round, last first. */
   #round: WebSocketTransport[] = [];
   #nextRound: WebSocketTransport[] = [];
+  /** The last frame that was sent, with its header. The receivers of a broadcast share it. */
+  #last: { readonly frame: Frame; readonly bytes: Buffer } | undefined;
   readonly #replying: WebSocketTransport[] = [];
   #isFlushDue = false;
   #hasOpened = false;
+  /** The number of WebSockets that have opened since the last round ended. */
+  #openedInRound = 0;
   /** How long the writes of this round have taken. */
   #roundMs = 0;
   #nextRoundAtMs = 0;
@@ -67,6 +74,12 @@ export class WebSocketGroup {
   opened(): void {
     this.size += 1;
     this.#hasOpened = true;
+    this.#openedInRound += 1;
+  }
+
+  withHeader(frame: Frame): Buffer {
+    if (this.#last?.frame !== frame) this.#last = { frame, bytes: encodeTextFrame(frame) };
+    return this.#last.bytes;
   }
 
   /** All frames that a socket gets until its flush take one system call. */
@@ -107,10 +120,31 @@ export class WebSocketGroup {
       nowMs = monotonicMs();
     } while (this.#round.length > 0 && nowMs - startMs <= sliceMs);
     this.#roundMs += nowMs - startMs;
-    if (this.#round.length === 0) this.#nextRoundAtMs = nowMs + Math.min(this.#roundMs, MAX_FLUSH_PAUSE_MS);
+    if (this.#round.length === 0) this.#endRound(nowMs);
     this.#isFlushDue = false;
     if (this.#round.length + this.#nextRound.length > 0) this.#planFlush();
   };
+
+  #endRound(nowMs: number): void {
+    const isSurge = this.#openedInRound > this.size * SURGE.share;
+    this.#nextRoundAtMs = nowMs + Math.min(this.#roundMs, MAX_FLUSH_PAUSE_MS) * (isSurge ? SURGE.pauses : 1);
+    this.#openedInRound = 0;
+    this.#last = undefined;
+  }
+}
+
+/** RFC 6455, section 5.2: a final, unmasked text frame. */
+function encodeTextFrame(frame: Frame): Buffer {
+  const length = Buffer.byteLength(frame);
+  const start = length < 126 ? 2 : length < 2 ** 16 ? 4 : 10;
+  const bytes = Buffer.allocUnsafe(start + length);
+  bytes[0] = 0x81;
+  bytes[1] = start === 2 ? length : start === 4 ? 126 : 127;
+  if (start === 4) bytes.writeUInt16BE(length, 2);
+  else if (start === 10) bytes.writeBigUInt64BE(BigInt(length), 2);
+  if (typeof frame === "string") bytes.write(frame, start);
+  else bytes.set(frame, start);
+  return bytes;
 }
 
 /** Carries frames over one WebSocket. */
@@ -186,9 +220,13 @@ export class WebSocketTransport implements Transport {
   }
 
   send(frame: Frame): void {
+    if (this.#webSocket.readyState !== this.#webSocket.OPEN) return;
     this.#cork();
-    this.#webSocket.send(frame, AS_TEXT);
-    this.#corkedBytes += frame.length;
+    // `ws` would make a header and two writes for each receiver. Without compression it queues nothing, so the order holds.
+    const bytes = HAS_RAW_SOCKETS ? this.#group.withHeader(frame) : undefined;
+    if (bytes === undefined) this.#webSocket.send(frame, { binary: false });
+    else this.#socket.write(bytes);
+    this.#corkedBytes += (bytes ?? frame).length;
     if (this.#corkedBytes < MAX_CORKED_BYTES) return;
     this.#corkedBytes = 0;
     this.#socket.uncork();

@@ -10,12 +10,16 @@ import { fakeRealClock } from "../../../support/fake-real-clock.ts";
 
 /** A fake WebSocket whose client answers a close frame. The server sees the answer only while it is reading. */
 class FakeWebSocket extends EventEmitter {
+  readonly OPEN = 1;
+  readyState = 1;
+  readonly written: Buffer[] = [];
   /** The number of frames in each write. */
   readonly writes: number[] = [];
   readonly socket = new Duplex({
     read() {},
     writev: (chunks, done) => {
       this.writes.push(chunks.length);
+      this.written.push(...chunks.map(({ chunk }) => chunk));
       done();
     },
   });
@@ -23,10 +27,6 @@ class FakeWebSocket extends EventEmitter {
   isPaused = false;
   isTerminated = false;
   code: number | undefined;
-
-  send(frame: string): void {
-    this.socket.write(frame);
-  }
 
   pause(): void {
     this.isPaused = true;
@@ -88,12 +88,34 @@ test("WebSocket frames from one event loop turn are sent in one write", () => {
   expect(webSocket.writes).toEqual([3]);
 });
 
+test.each([
+  [125, "817d"],
+  [126, "817e007e"],
+  [65_535, "817effff"],
+  [65_536, "817f0000000000010000"],
+])("a text of %i bytes is sent with the WebSocket header %s", (bytes, header) => {
+  const text = `é${"a".repeat(bytes - 2)}`;
+  transport.send(text);
+  transport.send(Buffer.from(text));
+  transport.flush();
+  const expected = header + Buffer.from(text).toString("hex");
+  expect(webSocket.written.map((frame) => frame.toString("hex"))).toEqual([expected, expected]);
+});
+
+test("no frame is written to a WebSocket that is closing", () => {
+  webSocket.readyState = 2;
+  transport.send("late");
+  transport.flush();
+  expect(webSocket.written).toEqual([]);
+});
+
 /** Sends a frame to each of 100 WebSockets, whose writes take 0.25 ms each. Turns of the event loop run only when asked. */
 function broadcastToCrowd() {
   let nowMs = 0;
   const due: (() => void)[] = [];
   vi.spyOn(realClock as Required<typeof realClock>, "monotonicMs").mockImplementation(() => nowMs);
   vi.spyOn(realClock, "endOfTurn").mockImplementation((run) => void due.push(run));
+  const after = vi.spyOn(realClock, "after");
   const group = new WebSocketGroup(checkLimits({}));
   const written: number[] = [];
   const open = (index: number) => {
@@ -115,7 +137,7 @@ function broadcastToCrowd() {
     return written.splice(0);
   };
   for (const { each } of crowd) each.send("broadcast");
-  return { crowd, open, endTurn, first: endTurn() };
+  return { after, crowd, open, endTurn, first: endTurn() };
 }
 
 test("a broadcast to many WebSockets is written over many turns of the event loop", () => {
@@ -131,6 +153,19 @@ test("broadcasts get half of a busy event loop turn, but less when a new WebSock
   open(100);
   expect(endTurn(4)).toHaveLength(1);
   expect(endTurn(4)).toHaveLength(17);
+});
+
+test("broadcasts pause ten times as long after a round in which many WebSockets connected", () => {
+  const { after, crowd, endTurn } = broadcastToCrowd();
+  const pauseAfterRound = (): number | undefined => {
+    while (endTurn().length > 0);
+    for (const { each } of crowd) each.send("broadcast");
+    return after.mock.lastCall?.[0];
+  };
+  expect(pauseAfterRound()).toBe(250);
+  endTurn(250);
+  after.mock.lastCall?.[1]();
+  expect(pauseAfterRound()).toBe(25);
 });
 
 test("a WebSocket's reply does not wait for the broadcasts to other WebSockets", () => {

@@ -112,13 +112,13 @@ export class HostLink {
         failed.push(pid as Pid);
         if (shard === undefined && this.#readers.some((reader) => !failed.includes(reader))) continue;
         if (failed.length >= STORE_TRIES) throw new CallFailedError(pid as Pid, new Error(reason), operation);
-        await pause(clock, STORE_RETRY_MS);
+        await pause(clock, STORE_RETRY_MS, signal);
         continue;
       }
       // With `together`, only the hosts know the right shard.
       const isCorrected = tries === 0 && reply.shard !== undefined && reply.shard !== shard;
       shard = reply.shard ?? shard;
-      if (!isCorrected) await pause(clock, reply === LOST ? NO_ROOM_RETRY_MS : RETRY_MS);
+      if (!isCorrected) await pause(clock, reply === LOST ? NO_ROOM_RETRY_MS : RETRY_MS, signal);
     }
     const outcome = request.kind === "change" ? " It may have happened." : "";
     throw new TimeoutError(operation, timeoutMs, [], `${reason ? ` ${reason}` : ""}${outcome}`, blockedBy);

@@ -1,0 +1,74 @@
+import { expect, test } from "vitest";
+import { z } from "zod";
+import type { Context, User } from "../../../../src/channels.ts";
+import { ok, twoServers } from "../../../support/channels-joins.ts";
+
+type Feed = Context<User, { news: Record<string, unknown> }>;
+
+/** A token is a role and a number. */
+const userWith = (token = "") => ({ id: "ann", role: token.split(" ")[0], expiresMs: Date.now() + 60_000 });
+const world = twoServers({ connect: ({ token }) => userWith(token) });
+const Any = z.looseObject({});
+const RESTARTED = [["phx_error", { reason: "crashed" }]];
+
+/** Joins as a member, whose first event comes before any renewal. */
+async function joinFeed() {
+  const contexts: Feed[] = [];
+  world.here.app.channel("feed", {
+    join: () => true,
+    accepts: { ping: Any, follow: Any, watch: Any },
+    emits: { news: Any },
+    on: {
+      ping() {},
+      follow: (_input, context) => void contexts.push(context),
+      watch: (_input, { signal }) => signal.throwIfAborted(),
+    },
+  });
+  const { push, send, take } = await world.join("feed", { user: userWith("member") });
+  const ask = async (event: string): Promise<void> => {
+    push(event);
+    expect(await take()).toEqual([ok()]);
+  };
+  /** Returns the frames that follow the reply to the renewal. */
+  const renew = async (token: string) => {
+    send(null, "9", "phoenix", "renew", { token });
+    const [reply, ...frames] = await take();
+    expect(reply).toMatchObject(ok());
+    return frames;
+  };
+  const pushNews = async () => {
+    await contexts[0]?.push("news", {});
+    return take();
+  };
+  await ask("ping");
+  return { ask, pushNews, renew };
+}
+
+test("a stream that starts after a role change survives renewals of the new role", async () => {
+  const { ask, pushNews, renew } = await joinFeed();
+  await renew("admin 1");
+  await ask("follow");
+  await ask("watch");
+  expect([await renew("admin 2"), await pushNews()]).toEqual([[], [["news", {}]]]);
+});
+
+test("a handler's signal restarts the channel when a user returns to the first role", async () => {
+  const { ask, renew } = await joinFeed();
+  await renew("admin 1");
+  await ask("watch");
+  expect(await renew("member 2")).toEqual(RESTARTED);
+});
+
+test("a handler's push restarts the channel when a user returns to the first role", async () => {
+  const { ask, pushNews, renew } = await joinFeed();
+  await renew("admin 1");
+  await ask("follow");
+  expect([await renew("member 2"), await pushNews()]).toEqual([[], RESTARTED]);
+});
+
+test("a handler's signal restarts the channel even if a stream has pushed since", async () => {
+  const { ask, pushNews, renew } = await joinFeed();
+  await ask("watch");
+  await ask("follow");
+  expect([await pushNews(), await renew("guest 1")]).toEqual([[["news", {}]], RESTARTED]);
+});

@@ -10,7 +10,7 @@ import { decodeHeader, HEARTBEAT_TOPIC, MalformedFrameError } from "./wire.ts";
 const MAX_WAIT_MS = 9_700;
 /**
  * A queue may always hold `ownBytes`. It may grow to `maxBytes` while all frame queues together hold less than `nodeBytes`, unless
- * its account has just flooded.
+ * its account has just flooded. Slow handlers lift that exception, because another guest may have been the one who flooded.
  */
 const QUEUE = {
   ownBytes: 512 * 1024,
@@ -81,6 +81,8 @@ export class FrameQueue {
   #sliceEndedAtMs = 0;
   /** From then on a full queue refuses frames instead of pausing. Undefined until the present backlog first pauses. */
   #pausesEndAtMs: number | undefined;
+  /** True if a pause of the present backlog ran out while handlers held it up. */
+  #waitsForHandlers = false;
   #cancelWait: Cancel | undefined;
   #cancelPause: Cancel | undefined;
 
@@ -156,7 +158,8 @@ export class FrameQueue {
   get #isFull(): boolean {
     if (this.#queuedBytes < QUEUE.ownBytes) return false;
     const { followsFlood, node } = this.#budget;
-    return followsFlood || this.#queuedBytes >= QUEUE.maxBytes || node.queuedBytes >= QUEUE.nodeBytes;
+    if (followsFlood && !this.#waitsForHandlers) return true;
+    return this.#queuedBytes >= QUEUE.maxBytes || node.queuedBytes >= QUEUE.nodeBytes;
   }
 
   #add(arrival: Arrival): void {
@@ -256,7 +259,10 @@ export class FrameQueue {
     if (arrival === undefined) return;
     this.#shifted += 1;
     this.#countQueued(arrival, -1);
-    if (this.#queue.length === 0) this.#pausesEndAtMs = undefined;
+    if (this.#queue.length === 0) {
+      this.#pausesEndAtMs = undefined;
+      this.#waitsForHandlers = false;
+    }
     if (this.isPaused && !this.#isFull) this.#resume();
   }
 
@@ -273,6 +279,7 @@ export class FrameQueue {
     this.#pausesEndAtMs ??= nowMs + MAX_WAIT_MS;
     this.#cancelPause = realClock.after(MAX_PAUSE_MS, () => {
       this.#pausesEndAtMs = 0;
+      this.#waitsForHandlers = this.#owner.isOverloaded;
       this.#resume();
     });
     this.#reader.pause();

@@ -285,6 +285,18 @@ describe("clients that flood the server", () => {
     expect([replies()["RATE_LIMITED"], transport.closes]).toEqual([undefined, []]);
   });
 
+  test("an upload waits for slow handlers, also after another guest's flood", async () => {
+    await serve();
+    (await joined("guest")).connection.countExcess(11_000);
+    const { replies, send, transport } = await joined("guest");
+    for (let sent = 0, ms = 0; ms < 8_000; ms += 100) {
+      for (; sent < 15 && !transport.isPaused; sent += 1) send("hold", UPLOAD);
+      await vi.advanceTimersByTimeAsync(100);
+      if (ms >= 1_500) held.shift()?.();
+    }
+    expect(replies()).toEqual({ ok: 15 });
+  });
+
   test("a connection regains its bursts 20 s after its user's flood", async () => {
     await serve();
     (await joined("guest")).connection.countExcess(11_000);

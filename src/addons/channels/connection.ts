@@ -27,7 +27,8 @@ export interface Transport {
   readonly unreadBytes: number;
   /** Starts passing the client's frames to the connection. */
   serve(connection: ClientConnection): void;
-  send(frame: Frame): void;
+  /** @param isReply true if the client is waiting for this frame */
+  send(frame: Frame, isReply?: boolean): void;
   /** Called at most once. @param holdMs how long the client should not learn of it, so that it does not reconnect yet */
   close(cause: CloseCause, holdMs?: number): void;
   /** Stops reading. Frames that were already read may still arrive. */
@@ -195,11 +196,11 @@ export class ClientConnection implements ChannelOwner, FrameQueueOwner {
     else this.#refuse(header, "rate", header.event === "phx_join" ? JOIN_RATE_LIMITED : RATE_LIMITED);
   }
 
-  send(frame: Frame): void {
+  send(frame: Frame, isReply = false): void {
     if (this.#phase === "closed" || this.#closeIfExpired()) return;
     if (this.#backlogs?.some((backlog) => backlog.isDelivering()) === false) return;
     this.#budget.onSent(frame);
-    this.#transport.send(frame);
+    this.#transport.send(frame, isReply);
   }
 
   isRevoked(): boolean {
@@ -366,7 +367,7 @@ export class ClientConnection implements ChannelOwner, FrameQueueOwner {
   }
 
   #reply({ joinRef, ref, topic }: Header, reply: Reply): void {
-    this.send(encode({ kind: "reply", joinRef, ref, topic, ...reply }));
+    this.send(encode({ kind: "reply", joinRef, ref, topic, ...reply }), true);
   }
 
   #armExpiry(expiresMs: number): void {
@@ -401,7 +402,7 @@ export class ClientConnection implements ChannelOwner, FrameQueueOwner {
   #carryOut(effect: SessionEffect): void {
     switch (effect.kind) {
       case "send":
-        this.send(encode(effect.message));
+        this.send(encode(effect.message), effect.message.kind === "reply");
         break;
       case "count":
         this.#count(effect.refusal);

@@ -41,8 +41,11 @@ const MAX_FLUSH_PAUSE_MS = 100;
 const SLICE_MS = 1;
 /** In a turn that opened a WebSocket, writes take only this fraction of the time of the other work. */
 const OPENING_SHARE = 0.05;
-/** If this share of the WebSockets has opened during one round, the pause is this many times longer, so that the rest get in. */
-const SURGE = { share: 0.02, pauses: 10 } as const;
+/**
+ * If this share of the WebSockets has opened during one round, the pause is this many times longer, so that the rest get in. In a
+ * small application one visitor is such a share, so there is a minimum.
+ */
+const SURGE = { share: 0.02, minOpened: 10, pauses: 10 } as const;
 
 /**
  * The state that the WebSockets of one application share. It flushes them in rounds, and spreads a long round over many turns of
@@ -126,7 +129,7 @@ export class WebSocketGroup {
   };
 
   #endRound(nowMs: number): void {
-    const isSurge = this.#openedInRound > this.size * SURGE.share;
+    const isSurge = this.#openedInRound > Math.max(this.size * SURGE.share, SURGE.minOpened);
     this.#nextRoundAtMs = nowMs + Math.min(this.#roundMs, MAX_FLUSH_PAUSE_MS) * (isSurge ? SURGE.pauses : 1);
     this.#openedInRound = 0;
     this.#last = undefined;
@@ -145,6 +148,14 @@ function encodeTextFrame(frame: Frame): Buffer {
   if (typeof frame === "string") bytes.write(frame, start);
   else bytes.set(frame, start);
   return bytes;
+}
+
+/** A small Buffer keeps its whole pool of 8 KiB alive. A slow client's frames would hold hundreds of times `outboundBytes`. */
+function unpooled(bytes: Buffer): Buffer {
+  if (bytes.length === bytes.buffer.byteLength) return bytes;
+  const copy = Buffer.allocUnsafeSlow(bytes.length);
+  copy.set(bytes);
+  return copy;
 }
 
 /** Carries frames over one WebSocket. */
@@ -219,13 +230,14 @@ export class WebSocketTransport implements Transport {
       });
   }
 
-  send(frame: Frame): void {
+  send(frame: Frame, isReply = false): void {
     if (this.#webSocket.readyState !== this.#webSocket.OPEN) return;
     this.#cork();
+    if (isReply) this.#group.flushThisTurn(this);
     // `ws` would make a header and two writes for each receiver. Without compression it queues nothing, so the order holds.
     const bytes = HAS_RAW_SOCKETS ? this.#group.withHeader(frame) : undefined;
     if (bytes === undefined) this.#webSocket.send(frame, { binary: false });
-    else this.#socket.write(bytes);
+    else this.#socket.write(this.unreadBytes > this.#corkedBytes ? unpooled(bytes) : bytes);
     this.#corkedBytes += (bytes ?? frame).length;
     if (this.#corkedBytes < MAX_CORKED_BYTES) return;
     this.#corkedBytes = 0;

@@ -1,5 +1,6 @@
 import { afterEach, beforeEach, describe, expect, test, vi } from "vitest";
 import { z } from "zod";
+import type { Transport } from "../../../../src/addons/channels/connection.ts";
 import type { Context, User } from "../../../../src/channels.ts";
 import { type ClusterNode, checked, defineObject } from "../../../../src/index.ts";
 import { type Served, serveWithoutSockets } from "../../../support/channels-connection.ts";
@@ -51,6 +52,16 @@ describe("joins", () => {
     await serveWithoutSockets(b).app.to("room:1").broadcast("said", { n: 1 });
     await shells.run(100);
     expect(transport.take().slice(1)).toEqual([[null, null, "room:1", "said", { n: 1 }]]);
+  });
+
+  test("a connection tells its transport which frames are replies", async () => {
+    const { send, transport } = here.connect();
+    using sent = vi.spyOn(transport as Transport, "send");
+    send("1", "1", "room:1", "phx_join", {});
+    await shells.run(200);
+    await here.app.to("room:1").broadcast("said", {});
+    expect(transport.takeEvents()).toEqual(["phx_reply", "said"]);
+    expect(sent.mock.calls.map(([, isReply]) => isReply)).toEqual([true, false]);
   });
 
   test("concurrent channel joins wait for replication in batches, not once per topic", async () => {

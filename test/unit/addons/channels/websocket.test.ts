@@ -174,6 +174,37 @@ test("a WebSocket's reply does not wait for the broadcasts to other WebSockets",
   expect(endTurn()).toContain(99);
 });
 
+test("an asynchronous handler's reply does not wait for the broadcasts either", () => {
+  const { crowd, endTurn } = broadcastToCrowd();
+  crowd[99]?.each.send("reply", true);
+  expect(endTurn()).toContain(99);
+});
+
+test("a few new WebSockets do not lengthen the pause of a small application", () => {
+  const { after, crowd, endTurn, open } = broadcastToCrowd();
+  const broadcast = (): void => {
+    for (const { each } of crowd) each.send("broadcast");
+  };
+  while (endTurn().length > 0);
+  endTurn(250);
+  for (const index of [100, 101, 102]) open(index);
+  broadcast();
+  while (endTurn().length > 0);
+  broadcast();
+  expect(after.mock.lastCall?.[0]).toBe(25);
+});
+
+test("frames that wait for a slow client keep no shared buffer alive", () => {
+  webSocket.bufferedAmount = 1_000;
+  transport.send("a");
+  transport.send(Buffer.from("b"));
+  transport.flush();
+  expect(webSocket.written.map((frame) => [frame.toString("hex"), frame.buffer.byteLength])).toEqual([
+    ["810161", 3],
+    ["810162", 3],
+  ]);
+});
+
 test("a WebSocket client that sends pings but never reads is disconnected as too slow", () => {
   webSocket.bufferedAmount = 8_193;
   webSocket.emit("ping");

@@ -123,11 +123,15 @@ export function checkShare(
  *
  * @param group the group that the message was published to, if any
  */
-export type MessageFilter = (
-  delivery: { readonly from: Pid | undefined; readonly message: unknown },
-  scope?: string,
-  group?: string,
-) => boolean;
+export interface MessageFilter {
+  (
+    delivery: { readonly from: Pid | undefined; readonly message: unknown },
+    scope?: string,
+    group?: string,
+  ): boolean;
+  /** Called if the mailbox has no room for the message that the filter has just accepted. */
+  onDropped?(): void;
+}
 
 /** Adds a filter to the options of `spawn`. */
 export function withFilter<const O extends object>(options: O, filter: MessageFilter): O {

@@ -86,6 +86,7 @@ export class ProcessTable {
       this.#counts.messages.undelivered += 1;
       delivery.reply?.fail(NO_SUCH_PROCESS);
     } else if (process.deliver(delivery)) this.#counts.messages.delivered += 1;
+    else process.settings.filter?.onDropped?.();
   }
 
   /** Returns the local process. Undefined if the pid belongs to another node or the process has exited. */

@@ -1,5 +1,5 @@
 import type { PubSub, Subscription } from "../../index.ts";
-import { asInternal, withFilter } from "../../kernel/internal.ts";
+import { asInternal, type MessageFilter, withFilter } from "../../kernel/internal.ts";
 
 /** Messages that came before a `disconnect`, and have not reached the clients yet. */
 export interface Backlog {
@@ -19,7 +19,7 @@ interface InboxOptions {
 export class TopicInbox {
   readonly subscription: Subscription;
   #arrived = 0;
-  /** Includes the dropped messages, and the one that is being handled. */
+  /** Includes the message that is being handled. */
   #taken = 0;
   #isHandling = false;
   /** In the order of their counts. */
@@ -32,13 +32,14 @@ export class TopicInbox {
     listener: (message: unknown, missed: number) => void,
     { onArrival, ...options }: InboxOptions,
   ) {
-    const counted = withFilter(asInternal(options), (delivery) => {
+    const count: MessageFilter = (delivery) => {
       onArrival?.(delivery.message);
       this.#arrived += 1;
       return true;
-    });
+    };
+    count.onDropped = () => (this.#arrived -= 1);
     const handle = (message: unknown, { missed }: { readonly missed: number }): void => {
-      this.#taken += 1 + missed;
+      this.#taken += 1;
       this.#isHandling = true;
       try {
         listener(message, missed);
@@ -48,7 +49,7 @@ export class TopicInbox {
           this.#waiting.shift()?.[1]();
       }
     };
-    this.subscription = pubsub.subscribe(topic, handle, counted);
+    this.subscription = pubsub.subscribe(topic, handle, withFilter(asInternal(options), count));
   }
 
   /** Returns the messages that are queued now, if there are any. */

@@ -86,6 +86,14 @@ describe("disconnect() in a topic that has dropped broadcasts", () => {
     expect(await there()).toEqual(closedAfter([]));
   });
 
+  test("a connection closes at once if the last broadcasts were dropped", async () => {
+    const { app, say, there } = await start(false);
+    await say(numbers(3 * MAILBOX));
+    expect((await there()).lines.length).toBeLessThan(3 * MAILBOX);
+    app.disconnect("ann");
+    expect(await there()).toEqual(closedAfter([]));
+  });
+
   test("a user gets the earlier broadcasts, but no later ones", async () => {
     const { app, say, there } = await start(false);
     await say(numbers(3 * MAILBOX));

@@ -9,6 +9,7 @@ type Method = "addEventListener" | "removeEventListener";
 
 /** Chromium does not always fire `visibilitychange` when a frozen page resumes. */
 const EVENTS = ["online", "offline", "pagehide", "pageshow", "visibilitychange", "resume"];
+const CAPTURE = { capture: true };
 
 /**
  * Reports the events after which a connection may be dead, or possible again. Outside a browser there are none. Each `pagehide` is
@@ -21,14 +22,13 @@ export function watchPage(onEvent: (type: string) => void): () => void {
   const { window = globalThis as Page["window"], document } = globalThis as Page;
   const timer = new Timer();
   let isLeaving = false;
-  // A page that is left gets `pagehide` and `visibilitychange`, in either order.
-  const isLastEvent = (): boolean => isLeaving && document?.visibilityState !== "visible";
   const leave = (): void => {
     isLeaving = false;
     timer.clear();
     onEvent("left");
   };
-  const last = () => isLastEvent() && leave();
+  // A page that is left gets `pagehide` and `visibilitychange`, in either order.
+  const last = () => isLeaving && document?.visibilityState !== "visible" && leave();
   const eachLast = (method: Method): void => {
     for (const type of ["pagehide", "visibilitychange"]) window?.[method]?.(type, last);
   };
@@ -38,12 +38,13 @@ export function watchPage(onEvent: (type: string) => void): () => void {
       // Older versions of Safari fire no `visibilitychange` when a page is left.
       timer.set(0, leave);
     }
-    // Adding it again puts it behind the listeners that the page has added since.
-    if (!isLastEvent()) (["removeEventListener", "addEventListener"] as const).forEach(eachLast);
+    // Adding it again puts it behind the listeners that the page has added since. That works only in the capture phase.
+    (["removeEventListener", "addEventListener"] as const).forEach(eachLast);
     if (type !== "visibilitychange" || document?.visibilityState !== "hidden") onEvent(type);
   };
   const each = (method: Method): void => {
-    for (const target of [window, document]) for (const type of EVENTS) target?.[method]?.(type, listener);
+    for (const target of [window, document])
+      for (const type of EVENTS) target?.[method]?.(type, listener, CAPTURE);
     eachLast(method);
     timer.clear();
   };

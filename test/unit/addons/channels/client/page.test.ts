@@ -6,15 +6,36 @@ import { advance, failure, scripted } from "./scripted-server.ts";
 
 const ignore = () => {};
 
+/** Like a browser's targets, and unlike those of Node.js, it runs capturing listeners first, in a phase of their own. */
+class PageTarget extends EventTarget {
+  readonly capturing = new EventTarget();
+
+  override addEventListener(...[type, listener, options]: Parameters<EventTarget["addEventListener"]>): void {
+    super.addEventListener.call(Object(options).capture ? this.capturing : this, type, listener);
+  }
+
+  override removeEventListener(
+    ...[type, listener, options]: Parameters<EventTarget["removeEventListener"]>
+  ): void {
+    super.removeEventListener.call(Object(options).capture ? this.capturing : this, type, listener);
+  }
+
+  override dispatchEvent(event: Event): boolean {
+    this.capturing.dispatchEvent(event);
+    return super.dispatchEvent(event);
+  }
+}
+
 function inPage(options?: ConnectOptions) {
   const fixture = scripted(options);
-  const page = { window: new EventTarget(), document: new EventTarget() };
+  const page = { window: new PageTarget(), document: new PageTarget() };
   vi.stubGlobal("window", page.window);
   vi.stubGlobal("document", page.document);
   const room = fixture.client.channel("a");
   const fire = (target: keyof typeof page, type: string) => page[target].dispatchEvent(new Event(type));
   const listeners = () =>
-    getEventListeners(page.window, "online").length + getEventListeners(page.document, "resume").length;
+    getEventListeners(page.window.capturing, "online").length +
+    getEventListeners(page.document.capturing, "resume").length;
   return { ...fixture, page, room, fire, listeners, unsubscribe: room.subscribe(ignore) };
 }
 

@@ -1,8 +1,9 @@
 import { expect, test } from "vitest";
-import { memberDrop, memberPut } from "../../../src/groups/group-ops.ts";
+import { type GroupOperation, memberDrop, memberPut } from "../../../src/groups/group-ops.ts";
 import { MalformedError } from "../../../src/kernel/malformed.ts";
 import { pack } from "../../../src/kernel/msgpack.ts";
 import { Value } from "../../../src/kernel/value.ts";
+import { operation as logOperation } from "../../../src/machine/operations.ts";
 import { defineMessages, type MessageOf } from "../../../src/wire/schema.ts";
 import { metaOf } from "./meta.ts";
 
@@ -29,6 +30,20 @@ test.each<[string, MessageOf<typeof operations>]>([
 });
 
 const meta = metaOf("m").bytes;
+
+// Nodes of earlier releases read and write these, so codes and the order of fields are fixed.
+test.each<[string, GroupOperation, unknown[]]>([
+  [
+    "a join",
+    { kind: "memberPut", group: "g", serial: 7, meta: Value.copyOf(meta), joins: 2 },
+    [3, "g", 7, Uint8Array.from(meta), 2],
+  ],
+  ["a leave", { kind: "memberDrop", group: "g", serial: 7 }, [4, "g", 7]],
+  ["an exit", { kind: "exit", serial: 7, reason: { kind: "killed" } }, [2, 7, [1]]],
+])("the wire format of %s in a group is unchanged", (_label, operation, wire) => {
+  expect(logOperation.write(operation)).toEqual(wire);
+  expect(logOperation.read(wire)).toEqual(operation);
+});
 
 test.each([
   ["a join count of 0", [1, "g", 1, meta, 0]],

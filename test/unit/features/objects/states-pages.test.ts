@@ -6,7 +6,7 @@ import type { StateRequest } from "../../../../src/features/objects/states/proto
 import type { States } from "../../../../src/features/objects/states/types.ts";
 import type { Key } from "../../../../src/features/objects/store.ts";
 import { pause } from "../../../../src/kernel/clock.ts";
-import { collect, done, hostOf, nodeOf, pidOf, scriptStates } from "./states-fakes.ts";
+import { collect, done, hostOf, MIB, nodeOf, pidOf, scriptStates } from "./states-fakes.ts";
 
 type ListRequest = Extract<StateRequest, { kind: "list" }>;
 
@@ -127,6 +127,24 @@ test("an export asks for pages of 1,000 keys with its prefix", async () => {
   await collect(states.export({ prefix: "p" }));
   expect(asked).toMatchObject([{ timeoutMs: 30_000, request: { query: { prefix: "p", limit: 1_000 } } }]);
 });
+
+test.each([true, false])(
+  "an export limits the size of concurrent reads, and reads a larger state alone (stored: %s)",
+  async (isStored) => {
+    const { asked, shells, states } = scriptStates([hostOf("a", { isStored })], (request, _host, index) => {
+      if (request.kind !== "read") return done({ keys: index === 0 ? ["a", "b", "c"] : [] });
+      return request.key === "b" && request.maxBytes !== undefined ? { kind: "large" } : done(RECORD);
+    });
+    const lines = await shells.until(collect(states.export()));
+    expect(lines.map((line) => JSON.parse(line).key)).toEqual(["a", "b", "c"]);
+    expect(asked.map(({ request }) => request).filter(({ kind }) => kind === "read")).toEqual([
+      { kind: "read", key: "a" },
+      { kind: "read", key: "b", maxBytes: 16 * MIB },
+      { kind: "read", key: "c", maxBytes: 16 * MIB },
+      { kind: "read", key: "b" },
+    ]);
+  },
+);
 
 test.each([
   ["", "changed", 1],

@@ -77,14 +77,25 @@ export const SERVICES: readonly Mutant[] = [
     'if (this.#phase !== "open" && this.places.running === 0) this.#idle.resolve();',
     "",
   ),
-  defineMutant(
-    "a drain does not wait until the callers have heard of it",
-    [INVARIANT_ZERO_DOWNTIME_RESTART],
-    300,
-    "src/node/drain.ts",
-    "Promise.all([retired, finish()])",
-    "pollUntilDone(shell.parts, isIdle, deadlineMs)",
-  ),
+  {
+    name: "services: a drain does not wait until the callers have heard of it",
+    tier: "services",
+    edits: [
+      {
+        file: "src/node/drain.ts",
+        find: "Promise.all([retired, finish()])",
+        replace: "pollUntilDone(shell.parts, isIdle, deadlineMs)",
+      },
+      // With this report, the callers would repeat their late calls elsewhere, and nothing would fail.
+      {
+        file: "src/node/shell.ts",
+        find: "reportLastCalls(this.#unconfirmed)",
+        replace: "reportLastCalls([])",
+      },
+    ],
+    detectedBy: [INVARIANT_ZERO_DOWNTIME_RESTART],
+    seeds: 300,
+  },
   defineMutant(
     "a read is never repeated",
     [INVARIANT_READS_SURVIVE_CRASHES],

@@ -20,7 +20,8 @@ function claimsIn(path: string): readonly string[] {
     .filter((file) => file.endsWith(".test.ts"))
     .map((file) => readFileSync(join(folder, file), "utf8"))
     .join("\n");
-  return [...sources.matchAll(/["`]((?:[A-Z]\d+, )*[A-Z]\d+): /g)].flatMap(([, ids = ""]) => ids.split(", "));
+  const endsOfTitles = sources.matchAll(/ \(((?:[A-Z]\d+, )*[A-Z]\d+)\)["`]/g);
+  return [...endsOfTitles].flatMap(([, ids = ""]) => ids.split(", "));
 }
 
 test("each documented guarantee has a test on real servers that is named after it", () => {

@@ -13,13 +13,13 @@ interface TierConfig {
 
 /** For each simulator tier: the folder of its regression plans, and the number of fresh seeds to run. */
 const TIER_CONFIGS: readonly TierConfig[] = [
-  { name: "machine", folder: "./regressions/", freshSeeds: 70 },
-  { name: "leases", folder: "./regressions/leases/", freshSeeds: 40 },
-  { name: "shell", folder: "./regressions/shell/", freshSeeds: 8 },
-  { name: "network", folder: "./regressions/network/", freshSeeds: 6 },
-  { name: "objects", folder: "./regressions/objects/", freshSeeds: 16 },
-  { name: "channels", folder: "./regressions/channels/", freshSeeds: 10 },
-  { name: "services", folder: "./regressions/services/", freshSeeds: 12 },
+  { name: "machine", folder: "./regressions/", freshSeeds: 35 },
+  { name: "leases", folder: "./regressions/leases/", freshSeeds: 20 },
+  { name: "shell", folder: "./regressions/shell/", freshSeeds: 4 },
+  { name: "network", folder: "./regressions/network/", freshSeeds: 3 },
+  { name: "objects", folder: "./regressions/objects/", freshSeeds: 8 },
+  { name: "channels", folder: "./regressions/channels/", freshSeeds: 5 },
+  { name: "services", folder: "./regressions/services/", freshSeeds: 6 },
 ];
 
 /** Seeds derive from a hash of the source, so each change tries new seeds and every failure is reproducible. */

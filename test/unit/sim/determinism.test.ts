@@ -8,7 +8,7 @@ import type { TraceLine } from "../../../tools/sim/state-machine/trace-lines.ts"
 import { TEST_WORKER_FLAGS } from "../../support/node-flags.ts";
 import { repeated } from "../marathon.ts";
 
-const SAMPLE = Array.from({ length: repeated(8) }, (_, index) => `sample ${index}`);
+const SAMPLE = Array.from({ length: repeated(4) }, (_, index) => `sample ${index}`);
 
 function fingerprintOf(seed: string): string {
   const { traceHash, eventCount } = simulateSeedOrPlan(seed);

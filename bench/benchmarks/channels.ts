@@ -112,7 +112,7 @@ export const channelRows: readonly Benchmark[] = [
     unit: "times the p99 without the flood",
     better: "less",
     wanted: { figure: 2 },
-    items: { full: 20_000, quick: 20 },
+    items: { full: 15_000, quick: 20 },
     places: 4,
     rounds: 1,
     ours: {

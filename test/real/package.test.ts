@@ -403,6 +403,7 @@ describe("channels in a browser", () => {
 
 describe.concurrent("programs that use the installed package", () => {
   /** Kills a hung program before the test runner times out and leaks it. */
+  const CHATTED = { line: "ann: hi", codes: [1007, 1009, 1012] };
   const PROGRAM_MS = 300_000;
   const STORED = { items: ["milk", "tea"], alarms: ["home"] };
 
@@ -464,7 +465,7 @@ describe.concurrent("programs that use the installed package", () => {
   });
 
   test("rollcall/channels serves a chat, and drains with its node", async () => {
-    expect(await node("channels.mjs", nats.url)).toEqual({ line: "ann: hi", code: 1012 });
+    expect(await node("channels.mjs", nats.url)).toEqual(CHATTED);
   });
 
   test("rollcall/channels/client loads outside a browser", async () => {
@@ -489,7 +490,7 @@ describe.concurrent("programs that use the installed package", () => {
 
       test("a Bun or Deno server serves channels over a WebSocket", async () => {
         const result = await resultOf(command, ...words, "channels.mjs", nats.url);
-        expect(result).toMatchObject({ line: "ann: hi" });
+        expect(result).toEqual(CHATTED);
       });
     });
 });

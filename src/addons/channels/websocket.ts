@@ -24,7 +24,7 @@ const TOO_LARGE_CODES = new Set<unknown>([
   "WS_ERR_UNSUPPORTED_MESSAGE_LENGTH",
   "WS_ERR_UNSUPPORTED_DATA_PAYLOAD_LENGTH",
 ]);
-/** Bun replaces `ws` with its own WebSockets, which do not use the socket of the upgrade. */
+/** Bun replaces `ws` with its own WebSockets, which do not use the socket of the upgrade, cannot pause, and ignore `maxPayload`. */
 const HAS_RAW_SOCKETS = !("bun" in process.versions);
 /** A corked socket is flushed early at this size. Larger writes save nothing, and would hold memory until its turn in the round. */
 const MAX_CORKED_BYTES = 64 * 1024;
@@ -215,7 +215,8 @@ export class WebSocketTransport implements Transport {
         this.#lastReadMs = monotonicMs();
         this.#group.flushThisTurn(this);
         this.#unexplainedBytes -= data.length + FRAME_HEADER_BYTES;
-        connection.receive(isBinary ? data : data.toString());
+        if (data.length > this.#group.limits.frameBytes) connection.close("tooLarge");
+        else connection.receive(isBinary ? data : data.toString());
       })
       .on("ping", onControlFrame)
       .on("pong", onControlFrame)
@@ -274,13 +275,13 @@ export class WebSocketTransport implements Transport {
 
   pause(): void {
     this.#isPaused = true;
-    this.#webSocket.pause();
+    if (HAS_RAW_SOCKETS) this.#webSocket.pause();
   }
 
   resume(): void {
     this.#isPaused = false;
     this.#lastReadMs = monotonicMs();
-    this.#webSocket.resume();
+    if (HAS_RAW_SOCKETS) this.#webSocket.resume();
   }
 
   #takeTurns(bytes: number): void {

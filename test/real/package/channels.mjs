@@ -18,8 +18,22 @@ createChannels(node, { connect: ({ token }) => ({ id: token }) })
   })
   .attach(server);
 
-const socket = new WebSocket(`ws://127.0.0.1:${server.address().port}/socket/websocket?vsn=2.0.0&token=ann`);
-await once(socket, "open");
+async function open() {
+  const socket = new WebSocket(
+    `ws://127.0.0.1:${server.address().port}/socket/websocket?vsn=2.0.0&token=ann`,
+  );
+  await once(socket, "open");
+  return socket;
+}
+
+const codes = [];
+for (const frame of ["not JSON", "x".repeat(300_000)]) {
+  const sender = await open();
+  sender.send(frame);
+  codes.push((await once(sender, "close"))[0]);
+}
+
+const socket = await open();
 const send = (event, payload) => socket.send(JSON.stringify(["1", event, "room:1", event, payload]));
 send("phx_join", {});
 const line = await new Promise((resolve) =>
@@ -32,4 +46,4 @@ const line = await new Promise((resolve) =>
 // The program must end by itself.
 const [[code]] = await Promise.all([once(socket, "close"), node.drain()]);
 server.close();
-console.log(JSON.stringify({ line, code }));
+console.log(JSON.stringify({ line, codes: [...codes, code] }));

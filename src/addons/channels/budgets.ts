@@ -83,6 +83,8 @@ interface UserAccount {
   readonly invalid: Debt;
   /** What its connections owed for large frames when they were closed for flooding. Its next connections start with that. */
   readonly large: Debt;
+  /** The time to read the rest of oversized frames, with the share and burst of `invalid`. */
+  readonly discarded: Debt;
 }
 
 /** Guests have one id, and clients behind a proxy have one address. Only those who share both share an account. */
@@ -165,6 +167,7 @@ export class NodeBudget {
       time: new Debt(),
       invalid: new Debt(),
       large: new Debt(),
+      discarded: new Debt(),
     };
     this.#accounts.delete(name);
     this.#accounts.set(name, account);
@@ -283,6 +286,15 @@ export class ConnectionBudget {
     if (debtMs <= EXCESS.shortBurstMs) return true;
     const burstMs = this.followsFlood ? EXCESS.mediumBurstMs : EXCESS.burstMs;
     return debtMs <= burstMs && this.node.admissionDelayMs(this.#account) === 0;
+  }
+
+  /** Returns false if the account has had too much read in vain. Its client then waits `closeMs` for the end of the connection. */
+  takeDiscarded(bytes: number): boolean {
+    const nowMs = monotonicMs();
+    const { discarded } = this.node.open(this.#account);
+    if (discarded.ms(nowMs) > INVALID.burstMs) return false;
+    discarded.add(bytes / LARGE.bytesPerMs / INVALID.share, nowMs);
+    return true;
   }
 
   /** A renewal runs `connect` and every `join`. It must not wait behind events, so it has a budget of its own. */

@@ -170,6 +170,11 @@ export class ClientConnection implements ChannelOwner, FrameQueueOwner {
     this.#frames.countExcess(frames);
   }
 
+  /** Counts what is read only to reach the client's close. Returns false if reading should stop. */
+  mayDiscard(bytes: number): boolean {
+    return this.#budget.takeDiscarded(bytes);
+  }
+
   process({ atMs, bytes, frame, header, isJoin, values }: Arrival): boolean {
     if (this.#closeIfExpired()) return true;
     const { limits } = this.#services;

@@ -167,6 +167,8 @@ export class WebSocketTransport implements Transport {
   #isCorked = false;
   #corkedBytes = 0;
   #isPaused = false;
+  /** After an error `ws` parses nothing more. The rest is still read, because the client's close comes behind it. */
+  #isDiscarding = false;
   /** What was read since the other sockets were last given a turn. */
   #turnBytes = 0;
   #lastReadMs = monotonicMs();
@@ -199,12 +201,17 @@ export class WebSocketTransport implements Transport {
       this.#lastReadMs = monotonicMs();
       // `ws` answers each ping, also to a client that does not read.
       this.#cork();
+      this.#group.flushThisTurn(this);
       this.#closeIfSlow();
       connection.countExcess(1);
     };
     // `ws` reports nothing for the fragments of a message, and any number of them can be empty.
     this.#socket.on("data", ({ length }: Buffer) => {
       this.#takeTurns(length);
+      if (this.#isDiscarding) {
+        if (!connection.mayDiscard(length)) this.pause();
+        return;
+      }
       const { frameBytes } = this.#group.limits;
       const bytes = this.#unexplainedBytes + length;
       this.#unexplainedBytes = Math.max(0, Math.min(bytes, frameBytes));
@@ -221,9 +228,10 @@ export class WebSocketTransport implements Transport {
       .on("ping", onControlFrame)
       .on("pong", onControlFrame)
       // `ws` has already sent its close frame.
-      .on("error", ({ code }: NodeJS.ErrnoException) =>
-        connection.close(TOO_LARGE_CODES.has(code) ? "tooLarge" : "malformed"),
-      )
+      .on("error", ({ code }: NodeJS.ErrnoException) => {
+        this.#isDiscarding = true;
+        connection.close(TOO_LARGE_CODES.has(code) ? "tooLarge" : "malformed");
+      })
       .on("close", () => {
         this.#group.size -= 1;
         this.#cancelTimer?.();

@@ -1,5 +1,5 @@
 import { once } from "node:events";
-import { connect as connectTcp } from "node:net";
+import { connect as connectTcp, type Socket } from "node:net";
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
 import { type ConnectRequest, createChannels, type User } from "../../../../src/channels.ts";
 import { createPubSub } from "../../../../src/index.ts";
@@ -231,6 +231,15 @@ describe("channel WebSocket connections", () => {
     client.send("1", "2", "room:1", "echo", { text: "x".repeat(1_000) });
     expect((await client.whenClosed()).code).toBe(1009);
     expect(app.stats()).toMatchObject({ channels: 0, closed: { tooLarge: 1 } });
+  });
+
+  test("the server reads past a frame of 20 MB, so that its sender can confirm the close", async () => {
+    const { url } = await fixture.start();
+    await using client = await joined(url);
+    const errors: unknown[] = [];
+    (Reflect.get(client.socket, "_socket") as Socket).on("error", (error) => errors.push(error));
+    client.socket.send("x".repeat(20_000_000));
+    expect([(await client.whenClosed()).code, errors]).toEqual([1009, []]);
   });
 
   test("a channel WebSocket whose client does not read is closed before its buffer grows large", async () => {

@@ -180,6 +180,12 @@ test("an asynchronous handler's reply does not wait for the broadcasts either", 
   expect(endTurn()).toContain(99);
 });
 
+test("a pong does not wait for the broadcasts to other WebSockets", () => {
+  const { crowd, endTurn } = broadcastToCrowd();
+  crowd[99]?.client.emit("ping");
+  expect(endTurn()).toContain(99);
+});
+
 test("a few new WebSockets do not lengthen the pause of a small application", () => {
   const { after, crowd, endTurn, open } = broadcastToCrowd();
   const broadcast = (): void => {
@@ -218,6 +224,18 @@ test("pings, and fragments that never complete a message, count against a WebSoc
   expect(excess).toBe(1);
   webSocket.socket.emit("data", Buffer.alloc(800));
   expect(excess).toBe(101);
+});
+
+test("the rest of an oversized frame is read only while the budget allows", () => {
+  const answers = [true, false];
+  Object.assign(connection, { mayDiscard: () => answers.shift() });
+  webSocket.emit("error", { code: "WS_ERR_UNSUPPORTED_MESSAGE_LENGTH" });
+  const pauses = [1, 2].map(() => {
+    webSocket.socket.emit("data", Buffer.alloc(2 ** 20));
+    vi.advanceTimersByTime(1);
+    return webSocket.isPaused;
+  });
+  expect([pauses, excess]).toEqual([[false, true], 0]);
 });
 
 test("a WebSocket that has read 64 KiB lets other sockets read before it continues", () => {

@@ -41,7 +41,8 @@ const EXCESS = {
   /** The burst while its account waits for admissions. */
   shortBurstMs: 200,
   frameMs: 0.02,
-  busyFactor: 20,
+  /** Each frame counts so many times if its connection takes others' time, or has just sent a large frame that can never work. */
+  factor: 20,
 } as const;
 
 /**
@@ -211,6 +212,7 @@ export class ConnectionBudget {
   /** What was sent to this client alone since its last join. */
   #sentBytes = 0;
   #joinedAtMs = 0;
+  #invalidUntilMs = 0;
 
   constructor(node: NodeBudget, userId: string, address?: string) {
     this.node = node;
@@ -279,7 +281,7 @@ export class ConnectionBudget {
   /** Returns false if the client sends so much in vain that it must be closed. */
   takeExcess(frames: number, nowMs: number): boolean {
     const { eventsPerSecond } = this.node.limits;
-    const factor = this.#takesOthersTime(nowMs) ? EXCESS.busyFactor : 1;
+    const factor = nowMs < this.#invalidUntilMs || this.#takesOthersTime(nowMs) ? EXCESS.factor : 1;
     this.spend(frames * EXCESS.frameMs, nowMs);
     this.#excess.add((frames * factor * SECOND_MS) / Math.max(EXCESS.minPerSecond, eventsPerSecond), nowMs);
     const debtMs = this.#excess.ms(nowMs);
@@ -315,10 +317,11 @@ export class ConnectionBudget {
   }
 
   /** @param ms at least the time of the validation, which may have run later than the frame began, or on another node */
-  onInvalid(values: number, ms: number): void {
+  onInvalid(frameBytes: number, values: number, ms: number): void {
+    const nowMs = monotonicMs();
+    if (frameBytes > LARGE.freeBytes) this.#invalidUntilMs = nowMs + EXCESS.burstMs;
     const bytes = (values - LARGE.freeValues) * LARGE.invalidValueBytes;
     if (bytes <= 0) return;
-    const nowMs = monotonicMs();
     this.#addLarge(this.#large, bytes, nowMs);
     const debtMs = Math.min(ms, values * INVALID.maxValueMs) / INVALID.share;
     this.node.open(this.#account).invalid.add(debtMs, nowMs, INVALID.maxDebtMs);

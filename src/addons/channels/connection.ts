@@ -179,6 +179,7 @@ export class ClientConnection implements ChannelOwner, FrameQueueOwner {
     if (this.#closeIfExpired()) return true;
     const { limits } = this.#services;
     if (typeof frame !== "string") {
+      this.#budget.onInvalid(bytes, 0, 0);
       this.#refuse(header, "event", BINARY_REPLY.json);
       return false;
     }
@@ -222,8 +223,8 @@ export class ClientConnection implements ChannelOwner, FrameQueueOwner {
     }
   }
 
-  onInvalid({ values = 0 }: ClientMessage, ms: number): void {
-    this.#budget.onInvalid(values, ms);
+  onInvalid({ values = 0, weight = 1 }: ClientMessage, ms: number): void {
+    this.#budget.onInvalid((weight - 1) * 1_024, values, ms);
   }
 
   report(input: SessionInput): void {

@@ -225,7 +225,7 @@ export class FrameQueue {
     this.#budget.take(arrival, nowMs);
     if (this.#owner.process(arrival)) return;
     this.#budget.refund(nowMs);
-    this.countExcess(1);
+    this.countExcess(1 + arrival.bytes / EXCESS_BYTES);
   }
 
   #refuse({ bytes, frame, header }: Arrival): void {

@@ -1,0 +1,91 @@
+import { afterEach, beforeEach, expect, test, vi } from "vitest";
+import { z } from "zod";
+import { type Served, serveWithoutSockets } from "../../../support/channels-connection.ts";
+import { fakeRealClock } from "../../../support/fake-real-clock.ts";
+import { Shells } from "../../../support/shells.ts";
+
+const frameOf = (event: string, payload: object): string =>
+  JSON.stringify(["1", "2", "notes", event, payload]);
+const BINARY = new Uint8Array(250_000);
+const VALID = frameOf("save", { text: "x".repeat(250_000) });
+const INVALID = frameOf("save", { other: "x".repeat(250_000) });
+const SMALL = frameOf("save", { text: "" });
+const MEGABYTE = 1_000_000;
+
+let shells: Shells;
+let served: Served;
+
+beforeEach(async () => {
+  shells = new Shells("wasted-frames");
+  const node = await shells.start("a");
+  vi.useFakeTimers({ toFake: ["setTimeout", "clearTimeout", "performance", "Date"] });
+  fakeRealClock();
+  served = serveWithoutSockets(node);
+  served.app.channel("notes", {
+    join: () => true,
+    accepts: { save: z.object({ text: z.string() }) },
+    on: { save() {} },
+  });
+});
+
+afterEach(() => {
+  vi.useRealTimers();
+});
+
+async function joinAsGuest() {
+  const { connection, transport } = served.connect({ id: "guest" });
+  /** Returns how many frames were sent before the connection closed. */
+  const send = (frame: string | Uint8Array, times = 1): number => {
+    let sent = 0;
+    for (; sent < times && !connection.isClosed; sent += 1) connection.receive(frame);
+    return sent;
+  };
+  send(frameOf("phx_join", {}));
+  await shells.run(200);
+  await vi.advanceTimersByTimeAsync(10);
+  transport.take();
+  const countOk = (): number => transport.take().filter((frame) => Object(frame[4]).status === "ok").length;
+  return { connection, countOk, send, transport };
+}
+
+test("a client that keeps sending large binary frames is closed after a few", async () => {
+  const first = await joinAsGuest();
+  expect([first.send(BINARY, 50), first.transport.closes]).toEqual([9, ["flooding"]]);
+  const again = await joinAsGuest();
+  expect([again.send(BINARY, 50), again.transport.holdMs]).toEqual([3, expect.closeTo(4_000, -3)]);
+});
+
+test("refused frames count twentyfold for 10 s after a large invalid one", async () => {
+  const [early, late] = [await joinAsGuest(), await joinAsGuest()];
+  for (const { send } of [early, late]) send(INVALID);
+  early.send(SMALL, 2_000);
+  await vi.advanceTimersByTimeAsync(10_000);
+  late.send(SMALL, 2_000);
+  expect([early.transport.closes, late.transport.closes]).toEqual([["flooding"], []]);
+});
+
+test("a guest's large invalid frames do not count against another guest", async () => {
+  const before = await joinAsGuest();
+  (await joinAsGuest()).send(BINARY, 50);
+  for (const { countOk, send, transport } of [before, await joinAsGuest()]) {
+    send(VALID);
+    send(SMALL, 2_000);
+    await vi.advanceTimersByTimeAsync(10_000);
+    expect([countOk(), transport.closes]).toEqual([1_070, []]);
+  }
+});
+
+test("an upload goes on although half of its frames are invalid", async () => {
+  const { countOk, send, transport } = await joinAsGuest();
+  for (let pair = 0; pair < 20; pair += 1) for (const frame of [INVALID, VALID]) send(frame);
+  await vi.advanceTimersByTimeAsync(1_000);
+  expect([countOk(), transport.closes]).toEqual([20, []]);
+});
+
+test("reconnecting does not raise how much of oversized frames is read", async () => {
+  const [first, second] = [await joinAsGuest(), await joinAsGuest()];
+  const answers = [first, first, second].map(({ connection }) => connection.mayDiscard(20 * MEGABYTE));
+  expect(answers).toEqual([true, true, false]);
+  await vi.advanceTimersByTimeAsync(1_000);
+  expect(second.connection.mayDiscard(MEGABYTE)).toBe(true);
+});

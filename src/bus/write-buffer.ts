@@ -28,6 +28,21 @@ export class WriteBuffer {
     this.#end += this.#buffer.write(line, this.#end);
   }
 
+  /** For a few ASCII characters, a loop is faster than joining them into a line and a native call. */
+  shortText(text: string): void {
+    this.#reserve(text.length);
+    const buffer = this.#buffer;
+    const start = this.#end;
+    let units = 0;
+    for (let index = 0; index < text.length; index += 1) {
+      const unit = text.charCodeAt(index);
+      units |= unit;
+      buffer[start + index] = unit;
+    }
+    if (units < 0x80) this.#end += text.length;
+    else this.utf8Line(text);
+  }
+
   /** Appends a payload followed by CRLF. */
   body(bytes: Uint8Array): void {
     this.#reserve(bytes.length + 2);

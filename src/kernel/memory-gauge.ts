@@ -59,7 +59,7 @@ export class MemoryGauge {
   get pressure(): number {
     const reading = this.#source.read();
     if (reading !== this.#last) this.#update(reading, false);
-    const countedBytes = this.#countedBytes;
+    const countedBytes = this.#countedBytes();
     this.borrowedBytes = this.#budgets.reduce(
       (sum, budget) => sum + Math.max(0, budget.used - (budget.evictableBytes?.() ?? 0) - budget.bytes),
       0,
@@ -73,7 +73,7 @@ export class MemoryGauge {
     return (fraction / FULL) ** STEEPNESS;
   }
 
-  get #countedBytes(): number {
+  #countedBytes(): number {
     return this.#budgets.reduce((sum, { used }) => sum + used, 0);
   }
 
@@ -81,7 +81,7 @@ export class MemoryGauge {
   #update(reading: readonly MemoryUse[], isCollected: boolean): void {
     for (const [index, { usedBytes }] of reading.entries())
       if (isCollected || usedBytes < (this.#last[index]?.usedBytes ?? 0))
-        this.#uncountedBytes[index] = usedBytes - this.#countedBytes;
+        this.#uncountedBytes[index] = usedBytes - this.#countedBytes();
     this.#last = reading;
   }
 }

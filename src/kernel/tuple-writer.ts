@@ -35,8 +35,7 @@ export class TupleWriter {
     else if (item instanceof Uint8Array) {
       this.#sized(0xc4, item.length);
       this.#copy(item);
-    } else if (Object.getPrototypeOf(item) === Object.prototype)
-      this.#object(item as Readonly<Record<string, unknown>>);
+    } else if (item.constructor === Object) this.#object(item as Readonly<Record<string, unknown>>);
     else this.#copy(pack(item));
   }
 

@@ -1,6 +1,7 @@
 import { NodeDownError, NoSuchNameError, NoSuchProcessError } from "../kernel/errors.ts";
 import { makePid, type NodeId, nodeOfPid, type Pid, serialOfPid } from "../kernel/ids.ts";
 import { isInternal } from "../kernel/internal.ts";
+import { PidParser } from "../kernel/pid-parser.ts";
 import { Envelope, Value } from "../kernel/value.ts";
 import type { PendingCall } from "../runtime/calls.ts";
 import { Delivery } from "../runtime/delivery.ts";
@@ -33,6 +34,7 @@ const NO_CALLER: Caller = { from: undefined, chain: undefined, span: undefined, 
 export class Messaging {
   readonly #core: NodeCore;
   readonly #strict: StrictMessaging;
+  readonly #callees = new PidParser();
   /** Caches the stream of the last remote send, because the next send often goes to the same process. */
   #lastStream: { readonly to: Pid; readonly from: Pid | undefined; readonly stream: Stream } | undefined;
 
@@ -215,8 +217,7 @@ export class Messaging {
     holding: ScopedName | undefined,
   ): PendingCall {
     const { calls, machine, message, processes, self } = this.#core;
-    const node = nodeOfPid(pid);
-    const serial = serialOfPid(pid);
+    const { node, serial } = this.#callees.parse(pid);
     const process = node === self ? processes.get(serial) : undefined;
     if (!machine.isUp(node)) throw markNotStarted(new NodeDownError(node));
     if ((node === self && process === undefined) || !Number.isSafeInteger(serial))

@@ -100,7 +100,7 @@ export class Callbacks {
 
   /** Warns if a callback's promise stays pending for too long. */
   watch(site: CallbackSite, promise: Promise<unknown>): void {
-    const pending = { site, promise, sinceMs: this.#nowMs, isReported: false };
+    const pending = { site, promise, sinceMs: this.#nowMs(), isReported: false };
     const settled = (): void => void this.#pending.delete(pending);
     this.#pending.add(pending);
     promise.then(settled, settled);
@@ -111,15 +111,15 @@ export class Callbacks {
   /** Called when a call is queued at a site. Explains a blocked call now, because a short timeout may end before the next check. */
   onCallQueued(site: CallbackSite, call: BlockedCall): void {
     const pending = this.#blocking.size === 0 ? undefined : this.#blocking.get(site);
-    if (pending !== undefined && this.#pending.has(pending)) explain(pending, [call], this.#nowMs);
+    if (pending !== undefined && this.#pending.has(pending)) explain(pending, [call], this.#nowMs());
   }
 
-  get #nowMs(): number {
+  #nowMs(): number {
     return monotonicNow(this.#clock);
   }
 
   #check(): void {
-    const nowMs = this.#nowMs;
+    const nowMs = this.#nowMs();
     this.#blocking.clear();
     for (const pending of this.#pending) {
       const { isReported, sinceMs, site } = pending;

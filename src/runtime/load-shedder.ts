@@ -94,7 +94,7 @@ export class LoadShedder {
   /** Records that an item has to wait in a queue that was empty. */
   filled(nowMs: number): void {
     this.#busySinceMs = nowMs;
-    if (nowMs - this.#emptiedAtMs <= WINDOW_MS + this.#itemMs) return;
+    if (nowMs - this.#emptiedAtMs <= WINDOW_MS + this.#itemMs()) return;
     this.#missed.clear();
     this.#missedByImpatient.clear();
   }
@@ -131,7 +131,7 @@ export class LoadShedder {
       return true;
     }
     const leftMs = expiresAtMs - nowMs;
-    const runMs = 1.25 * this.#itemMs * parallel;
+    const runMs = 1.25 * this.#itemMs() * parallel;
     // The margin covers the reply's trip back, a save, and handlers that are slower than average. A queue that is about to run
     // empty gains nothing from it.
     const marginMs = Math.min(0.15 * timeoutMs, this.waitMs(queued));
@@ -198,10 +198,10 @@ export class LoadShedder {
 
   /** The estimated wait behind this many items. */
   waitMs(items: number): number {
-    return items * this.#itemMs;
+    return items * this.#itemMs();
   }
 
-  get #itemMs(): number {
+  #itemMs(): number {
     return Math.min(this.#lastMs, this.#previousMs);
   }
 }

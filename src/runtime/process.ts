@@ -82,16 +82,16 @@ export class LocalProcess implements Process, Runnable {
 
   /** True if no message is queued or being handled. */
   get idle(): boolean {
-    return this.queuedMessages === 0 && this.#handling === 0;
+    return this.queuedMessages === 0 && this.#handling() === 0;
   }
 
   /** True if the user has spawned an `async` handler, and its `concurrency` holds messages back. */
-  get #isBehindAsync(): boolean {
+  #isBehindAsync(): boolean {
     const { concurrency, describe, filter, handler, isPrivate } = this.settings;
     if (describe !== undefined || filter !== undefined || isPrivate === true) return false;
     // A call is also refused at the front of the mailbox, just after one handler has finished.
     return (
-      (this.#running !== undefined || types.isAsyncFunction(handler)) && this.#handling + 1 >= concurrency
+      (this.#running !== undefined || types.isAsyncFunction(handler)) && this.#handling() + 1 >= concurrency
     );
   }
 
@@ -103,7 +103,7 @@ export class LocalProcess implements Process, Runnable {
     this.#mailbox?.readGauges(gauges, [this.#current, ...(this.#running ?? [])].flat());
   }
 
-  get #handling(): number {
+  #handling(): number {
     return this.#running?.size ?? 0;
   }
 
@@ -145,7 +145,7 @@ export class LocalProcess implements Process, Runnable {
     if (!mailbox.hasAmpleRoom(delivery, mailboxBytes) && !this.#makeRoom(mailbox, delivery)) return false;
     if (delivery.reply === undefined) mailbox.push(delivery);
     else if (!this.#queueCall(mailbox, delivery, delivery.reply)) return false;
-    if (!this.queued && this.#handling < this.settings.concurrency) this.#schedule();
+    if (!this.queued && this.#handling() < this.settings.concurrency) this.#schedule();
     return true;
   }
 
@@ -275,7 +275,7 @@ export class LocalProcess implements Process, Runnable {
   /** Slow path for a mailbox that is filling up. Returns false if it is full: the message is then dropped or the call refused. */
   #makeRoom(mailbox: Mailbox, delivery: Delivery): boolean {
     const { inbound, mailboxBytes } = this.#host;
-    if (this.#handling < this.settings.concurrency) this.#host.runQueue.extendBudget();
+    if (this.#handling() < this.settings.concurrency) this.#host.runQueue.extendBudget();
     if (mailbox.limitReached(delivery, mailboxBytes) === undefined) return true;
     // Calls mostly expire in arrival order, so scan the queue only if the first call has expired.
     if (mailbox.first?.reply?.isAbandoned(this.#host.nowMs()) === true) this.#removeExpired(mailbox);
@@ -284,7 +284,7 @@ export class LocalProcess implements Process, Runnable {
     const allowed =
       limit === "mailbox" ? this.settings.mailbox : { mailboxBytes, inboundBytes: inbound }[limit].bytes;
     mailbox.noteDropped();
-    const isBehindAsync = limit !== "inboundBytes" && this.#isBehindAsync;
+    const isBehindAsync = limit !== "inboundBytes" && this.#isBehindAsync();
     delivery.reply?.fail({ cause: "mailboxFull", limit, allowed, isBehindAsync });
     this.#host.mailboxFull(this, limit, allowed, delivery, isBehindAsync);
     return false;
@@ -295,14 +295,14 @@ export class LocalProcess implements Process, Runnable {
     // Rollcall's own processes only forward calls. The queues of objects have their own load shedders.
     if (this.isInternal) return true;
     const { calls, length } = mailbox;
-    const isBusy = length > 0 || this.#handling >= this.settings.concurrency;
+    const isBusy = length > 0 || this.#handling() >= this.settings.concurrency;
     if (isBusy) this.#shedder ??= new LoadShedder();
     if (length === 0) this.#shedder?.filled(this.#host.nowMs());
     const hasTime = this.#host.runQueue.admits(reply);
     const isAdmitted =
       hasTime &&
       (!isBusy || this.#shedder?.admits(reply, this.#host.nowMs(), calls, length - calls) === true);
-    if (!isAdmitted) this.#shed(delivery, reply, hasTime && this.#isBehindAsync);
+    if (!isAdmitted) this.#shed(delivery, reply, hasTime && this.#isBehindAsync());
     else if (isBusy) this.#sweepLater();
     return isAdmitted;
   }
@@ -311,14 +311,14 @@ export class LocalProcess implements Process, Runnable {
   #mayBegin(mailbox: Mailbox, delivery: Delivery, reply: ReplyTo): boolean {
     const nowMs = this.#host.nowMs();
     const shedder = this.#shedder;
-    const parallel = this.#handling + 1;
+    const parallel = this.#handling() + 1;
     let mayBegin = !this.#expire(reply, nowMs);
     if (mayBegin && !this.isInternal) {
       const isInTime = shedder?.mayBegin(reply, nowMs, parallel, mailbox.length) !== false;
       mayBegin = isInTime && this.#host.runQueue.mayBegin(reply);
       if (!mayBegin) {
         this.#host.runQueue.skipped(reply);
-        this.#shed(delivery, reply, !isInTime && this.#isBehindAsync);
+        this.#shed(delivery, reply, !isInTime && this.#isBehindAsync());
       }
     }
     if (mayBegin || mailbox.calls === 0) this.#measure(mailbox, nowMs);
@@ -326,7 +326,7 @@ export class LocalProcess implements Process, Runnable {
   }
 
   #measure(mailbox: Mailbox, nowMs: number): void {
-    this.#shedder?.started(nowMs, this.#started - this.#measured, Math.max(1, this.#handling));
+    this.#shedder?.started(nowMs, this.#started - this.#measured, Math.max(1, this.#handling()));
     this.#measured = this.#started;
     if (mailbox.calls === 0) this.#shedder?.emptied(nowMs);
   }
@@ -371,12 +371,12 @@ export class LocalProcess implements Process, Runnable {
     const cycle = this.settings.concurrency === 1 ? findCallCycle(chain, this.pid, message) : undefined;
     if (cycle === undefined) return;
     this.#host.after(cycleGraceMs(chain, reply.expiresAtMs - this.#host.nowMs()), () => {
-      if (this.#handling > 0 && this.#started === message) reply.fail({ cause: "circle", circle: cycle });
+      if (this.#handling() > 0 && this.#started === message) reply.fail({ cause: "circle", circle: cycle });
     });
   }
 
   #canRun(): boolean {
-    if (this.queuedMessages === 0 || this.#handling >= this.settings.concurrency) return false;
+    if (this.queuedMessages === 0 || this.#handling() >= this.settings.concurrency) return false;
     // A deferred mailbox still runs when it is over half full, to leave room for the messages that arrive in this turn.
     return !this.#isDeferred || this.queuedMessages > this.settings.mailbox / 2;
   }
@@ -438,7 +438,7 @@ export class LocalProcess implements Process, Runnable {
     // A singleton's running call may be blocked by its `start`.
     if (this.settings.describe !== undefined)
       for (const [{ reply }] of this.#running ?? []) if (reply !== undefined) yield reply;
-    const isBlocked = (this.#mailbox?.calls ?? 0) > 0 && this.#handling >= this.settings.concurrency;
+    const isBlocked = (this.#mailbox?.calls ?? 0) > 0 && this.#handling() >= this.settings.concurrency;
     for (const { reply } of (isBlocked && this.#mailbox) || []) if (reply !== undefined) yield reply;
   }
 

@@ -58,7 +58,7 @@ export class RequestQueue {
 
   /** @returns true if the request may start immediately. Otherwise it is queued */
   admit(request: Queueable): boolean {
-    if (this.#queued.size === 0 && (request.weight === 0 || this.#hasRoom)) {
+    if (this.#queued.size === 0 && (request.weight === 0 || this.#hasRoom())) {
       this.#count(request);
       return true;
     }
@@ -82,7 +82,7 @@ export class RequestQueue {
     gauges.releases({ queuedRequests: this.#queued.size, requestWeight: this.#inFlightWeight });
   }
 
-  get #hasRoom(): boolean {
+  #hasRoom(): boolean {
     return this.#inFlightWeight < WINDOW_WEIGHT && this.#startedInTurn < WINDOW_WEIGHT;
   }
 
@@ -106,7 +106,7 @@ export class RequestQueue {
     if (this.#queued.size === 0) return;
     const nowMs = monotonicNow(this.#clock);
     let count = 0;
-    for (; this.#hasRoom; count += 1) {
+    for (; this.#hasRoom(); count += 1) {
       const request = this.#queued.get(this.#queued.firstKey() ?? 0);
       if (request === undefined) break;
       this.#queued.delete(request.id);

@@ -213,13 +213,13 @@ export class RunQueue {
 
   /** Whether a new call would get the CPU in time. */
   admits(call: CallDeadline): boolean {
-    return !this.#isBacklogged || this.#shedder.admits(call, this.#now(), 0, this.#waiting);
+    return !this.#isBacklogged || this.#shedder.admits(call, this.#now(), 0, this.#waiting());
   }
 
   /** Whether a call that may have waited for the CPU has enough time left. */
   mayBegin(call: CallDeadline): boolean {
     if (!this.#isBacklogged) return true;
-    const mayBegin = this.#shedder.mayBegin(call, this.#budget.nowMs, 1, this.#waiting);
+    const mayBegin = this.#shedder.mayBegin(call, this.#budget.nowMs, 1, this.#waiting());
     this.#hasBegun ||= mayBegin;
     return mayBegin;
   }
@@ -228,7 +228,7 @@ export class RunQueue {
   skipped(call: CallDeadline): void {
     if (!this.#isBacklogged) return;
     this.#hasBegun ??= false;
-    if (this.#shedder.waitMs(this.#waiting) > call.timeoutMs / 4) this.#shedder.expired(call, this.#now());
+    if (this.#shedder.waitMs(this.#waiting()) > call.timeoutMs / 4) this.#shedder.expired(call, this.#now());
   }
 
   /** Runs a function at the end of this turn, after all of the turn's messages have arrived. */
@@ -248,7 +248,7 @@ export class RunQueue {
   /** Resets the budget when a turn has ended. */
   renew(): void {
     this.#budget.renew();
-    if (this.#waiting === 0) return;
+    if (this.#waiting() === 0) return;
     if (!this.#isBacklogged) this.#shedder.filled(this.#now());
     this.#isBacklogged = true;
     this.#scheduleTurn();
@@ -256,12 +256,12 @@ export class RunQueue {
 
   /** Runs the ready callbacks while the budget lasts. */
   run(): void {
-    if (this.#isRunning || this.#waiting + this.#internal.length === 0) return;
+    if (this.#isRunning || this.#waiting() + this.#internal.length === 0) return;
     // Enter the context once for all callbacks of the run, which is cheaper than once per callback.
     inEmptyContext(this.#runReady);
   }
 
-  get #waiting(): number {
+  #waiting(): number {
     return this.#ready.length - this.#head + this.#tasks.length;
   }
 
@@ -304,12 +304,12 @@ export class RunQueue {
     }
     // Do not compact after every run, because a long queue of async callbacks is interrupted every few callbacks.
     if (2 * this.#head >= ready.length) {
-      ready.splice(0, this.#head);
+      this.#ready = ready.slice(this.#head);
       this.#head = 0;
     }
     this.#isRunning = false;
-    if (ready.length > 0) this.#scheduleTurn();
-    if (this.#waiting > 0 || !this.#isBacklogged) return;
+    if (this.#ready.length > 0) this.#scheduleTurn();
+    if (this.#waiting() > 0 || !this.#isBacklogged) return;
     this.#isBacklogged = false;
     this.#tasksAheadMs = 0;
     this.#shedder.emptied(this.#budget.nowMs);

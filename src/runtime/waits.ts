@@ -188,16 +188,16 @@ export class Waits {
   }
 
   hasRoom(bytes = WAIT_BYTES, share = 1): boolean {
-    return !this.#isFull && this.budget.hasRoom(bytes, share);
+    return !this.#isFull() && this.budget.hasRoom(bytes, share);
   }
 
   /** Returns the error for the limit that has been reached. */
   limitError(): LimitExceededError {
-    if (!this.#isFull) return this.budget.error("Waiting requests take too much memory");
+    if (!this.#isFull()) return this.budget.error("Waiting requests take too much memory");
     return new LimitExceededError(this.#limit, this.#allowed, "Too many requests are waiting");
   }
 
-  get #isFull(): boolean {
+  #isFull(): boolean {
     return this.#open.size >= this.#allowed;
   }
 

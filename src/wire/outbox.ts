@@ -192,7 +192,7 @@ export class Outbox {
    */
   sendCallNotice(node: NodeId, message: Uint8Array): boolean {
     const bytes = framingBytes(USER) + message.length;
-    if (bytes > this.#maxBody || !this.#limit.fitsEssential(bytes, node)) return false;
+    if (bytes > this.#maxBody() || !this.#limit.fitsEssential(bytes, node)) return false;
     this.sendTo(node, USER, message);
     return true;
   }
@@ -326,23 +326,23 @@ export class Outbox {
   }
 
   /** Maximum size of one frame's segments on the current connection. */
-  get #maxBody(): number {
+  #maxBody(): number {
     return Math.min(this.#options.connection.maxPayload, MAX_FRAME_BYTES) - OVERHEAD_BYTES;
   }
 
   #tooLarge(bytes: number): LimitExceededError {
-    return tooLargeForBus("The message", bytes, this.#maxBody);
+    return tooLargeForBus("The message", bytes, this.#maxBody());
   }
 
   /** @throws LimitExceededError if the message does not fit in a frame */
   #sizeOf(stream: Stream, message: Uint8Array): number {
     const bytes = framingBytes(stream) + message.length;
-    if (bytes > this.#maxBody) throw this.#tooLarge(bytes);
+    if (bytes > this.#maxBody()) throw this.#tooLarge(bytes);
     return bytes;
   }
 
   #fits(stream: Stream, message: Uint8Array): boolean {
-    return framingBytes(stream) + message.length <= this.#maxBody;
+    return framingBytes(stream) + message.length <= this.#maxBody();
   }
 
   #put(open: OutgoingFrame, stream: Stream, message: Uint8Array): void {
@@ -363,7 +363,7 @@ export class Outbox {
       return [];
     }
     this.#splitCount += 1;
-    const room = Math.min(FULL_FRAME_BYTES, this.#maxBody) - framingBytes(stream);
+    const room = Math.min(FULL_FRAME_BYTES, this.#maxBody()) - framingBytes(stream);
     const pieces = splitIntoPieces(message, this.#splitCount, room);
     if (pieces.length === 0) this.#options.onStateDropped(1, "large");
     return pieces;
@@ -371,7 +371,7 @@ export class Outbox {
 
   /** @returns the frame that the message was added to */
   #append(open: OutgoingFrame, stream: Stream, message: Uint8Array): OutgoingFrame {
-    const maxBytes = Math.min(FULL_FRAME_BYTES, this.#maxBody);
+    const maxBytes = Math.min(FULL_FRAME_BYTES, this.#maxBody());
     const isFull = open.bytes > 0 && open.bytes + framingBytes(stream) + message.length > maxBytes;
     const frame = isFull ? this.#rotateFrame(open) : open;
     if (this.#openBytes === 0) this.#options.onPending();
@@ -435,10 +435,10 @@ export class Outbox {
   #transmit(frame: OutgoingFrame): void {
     const { connection, writer } = this.#options;
     if (frame.bytes === 0) return;
-    if (frame.bytes > this.#maxBody) {
+    if (frame.bytes > this.#maxBody()) {
       // The frame was built when the bus had a higher payload limit.
       const cut = (stream: Stream, message: Uint8Array) => this.#split(frame.route, stream, message);
-      for (const part of frame.splitToFit(this.#maxBody, cut)) this.#transmit(part);
+      for (const part of frame.splitToFit(this.#maxBody(), cut)) this.#transmit(part);
       return;
     }
     if (frame.sequence === 0) {

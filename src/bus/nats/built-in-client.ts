@@ -125,10 +125,9 @@ export class BuiltInNatsClient implements Omit<NatsClient, "status"> {
   }
 
   publish(subject: string, data: Uint8Array, options?: { reply?: string }): void {
-    const reply = options?.reply === undefined ? "" : ` ${options.reply}`;
-    this.#link?.command(`PUB ${subject}${reply} ${data.length}\r\n`, data);
+    this.#link?.publish(subject, data, options?.reply);
     // A probe is not repeated, because it asks about the present.
-    if (reply === "") this.#next?.move.published(subject, data);
+    if (options?.reply === undefined) this.#next?.move.published(subject, data);
   }
 
   readLater(): void {

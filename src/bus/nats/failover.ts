@@ -65,7 +65,7 @@ async function reachesInbox(link: Link, inbox: string, clock: Clock, signal: Abo
   // The only possible message is "no responders".
   link.attach({ onMessage: giveUp, onRefusal: giveUp, onInfo() {}, onEnd() {} });
   link.command(`SUB ${inbox}.reach-reply 0\r\n`);
-  link.command(`PUB ${inbox}.reach ${inbox}.reach-reply 0\r\n`, new Uint8Array(0));
+  link.publish(`${inbox}.reach`, new Uint8Array(0), `${inbox}.reach-reply`);
   link.command("UNSUB 0\r\n");
   const cancel = clock.after(REACH_MS, giveUp);
   signal.addEventListener("abort", giveUp);

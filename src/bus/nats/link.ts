@@ -121,10 +121,26 @@ export class Link implements ServerSink {
   }
 
   /** Buffers a command. All commands of one turn are sent together. */
-  command(line: string, body?: Uint8Array): void {
+  command(line: string): void {
     if (this.#hasEnded) return;
     this.#out.utf8Line(line);
-    if (body !== undefined) this.#out.body(body);
+    this.#sendSoon();
+  }
+
+  /** Buffers a `PUB` command. */
+  publish(subject: string, body: Uint8Array, reply?: string): void {
+    if (this.#hasEnded) return;
+    const out = this.#out;
+    out.shortText("PUB ");
+    out.shortText(subject);
+    out.shortText(reply === undefined ? " " : ` ${reply} `);
+    out.shortText(String(body.length));
+    out.shortText("\r\n");
+    out.body(body);
+    this.#sendSoon();
+  }
+
+  #sendSoon(): void {
     if (this.#out.length >= FLUSH_BYTES) this.#send();
     else if (!this.#isSending) {
       this.#isSending = true;

@@ -151,7 +151,7 @@ export class ServerMove {
   }
 
   #sendMarker(link: Link): void {
-    link.command(`PUB ${this.#options.markerSubject} 0\r\n`, new Uint8Array(0));
+    link.publish(this.#options.markerSubject, new Uint8Array(0));
   }
 
   /** Runs step 3 once. It proves nothing if so much traffic passes meanwhile that some of that is not kept. */

@@ -42,7 +42,7 @@ export const SERVICES: readonly Mutant[] = [
     [INVARIANT_REJECTED_REQUESTS_NEVER_RUN],
     300,
     CALL,
-    "const isUnknown = this.#hasBegun ||",
+    "const isUnknown = this.#hasBegun() ||",
     "const isUnknown =",
   ),
   defineMutant(

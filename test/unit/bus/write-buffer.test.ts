@@ -12,3 +12,10 @@ test("later writes do not overwrite bytes that were already passed to the socket
   expect(taken.map(String)).toEqual(bodies.map((body) => `PUB\r\n${body}\r\n`));
   expect(buffer.length).toBe(0);
 });
+
+test("short texts are written as UTF-8, also when they are not ASCII", () => {
+  const buffer = new WriteBuffer();
+  const texts = ["PUB ", "café", "Ā", "", "😀", " 12\r\n"];
+  for (const text of texts) buffer.shortText(text);
+  expect(String(buffer.take())).toBe(texts.join(""));
+});

@@ -136,15 +136,15 @@ export class ServiceCall implements WaitingCall {
   reconsider(): void {
     if (this.#isDone) return;
     const { machine } = this.router.parts.core;
-    const nowMs = this.#nowMs;
+    const nowMs = this.#nowMs();
     const isCovered = this.#attempts.some(({ endpoint }) => !machine.isSuspect(endpoint.instance.node));
-    if (!isCovered && (this.#runs === 0 || this.#canRepeat)) this.#place(nowMs);
+    if (!isCovered && (this.#runs === 0 || this.#canRepeat())) this.#place(nowMs);
     else if (this.#attempts.length > 0) this.#stopWaiting(nowMs);
     else this.fail(this.#lastError);
   }
 
   takeTurn(endpoint: Endpoint<RemoteInstance>): void {
-    const nowMs = this.#nowMs;
+    const nowMs = this.#nowMs();
     const parallel =
       this.#settings.key === undefined ? this.router.outstanding : endpoint.instance.outstanding;
     if (nowMs >= this.expiresAtMs) this.expire();
@@ -159,8 +159,8 @@ export class ServiceCall implements WaitingCall {
   /** Repeats a slow read on another instance. Returns false if it may not be repeated, or no other instance has room. */
   repeatSlow(): boolean {
     const latest = this.#attempts.at(-1);
-    if (latest === undefined || this.#queue !== undefined || !this.#canRepeat) return false;
-    const nowMs = this.#nowMs;
+    if (latest === undefined || this.#queue !== undefined || !this.#canRepeat()) return false;
+    const nowMs = this.#nowMs();
     const { key } = this.#settings;
     // The last run is kept for the loss of a node, unless an instance has shown that it is alive, or no loss has been reported.
     const ageMs = nowMs - (this.expiresAtMs - this.timeoutMs);
@@ -175,8 +175,8 @@ export class ServiceCall implements WaitingCall {
   }
 
   expire(blockedBy?: string): void {
-    this.#queue?.expired(this, this.#nowMs);
-    const hint = this.#hasBegun
+    this.#queue?.expired(this, this.#nowMs());
+    const hint = this.#hasBegun()
       ? "It may have run."
       : this.#queue === undefined
         ? ""
@@ -189,7 +189,7 @@ export class ServiceCall implements WaitingCall {
   fail(error: unknown): void {
     if (this.#isDone) return;
     // An abort reason may be shared with calls that have begun.
-    const isUnknown = this.#hasBegun || error === this.#settings.signal?.reason;
+    const isUnknown = this.#hasBegun() || error === this.#settings.signal?.reason;
     this.#end();
     this.#reject(setOutcome(error, isUnknown ? "unknown" : "none"));
   }
@@ -198,16 +198,16 @@ export class ServiceCall implements WaitingCall {
     return this.#settings.isOneWay === true && this.#queue === this.router.heldBack;
   }
 
-  get #nowMs(): number {
+  #nowMs(): number {
     return this.router.parts.deadlines.nowMs();
   }
 
   /** A stream's generator starts only at the first pull. */
-  get #hasBegun(): boolean {
+  #hasBegun(): boolean {
     return this.#runs > 0 && !this.route.isStream;
   }
 
-  get #canRepeat(): boolean {
+  #canRepeat(): boolean {
     return this.#mayRepeat && this.route.isRead && this.#runs < MAX_RUNS;
   }
 
@@ -232,7 +232,7 @@ export class ServiceCall implements WaitingCall {
       if (this.#refusedBy !== undefined) queue = this.#queueOfUntried() ?? queue;
     } else {
       // A call waits for a suspect instance, because it may still be running earlier calls with this key.
-      const skipsSuspects = this.#canRepeat;
+      const skipsSuspects = this.#canRepeat();
       endpoint = route.pickByKey(
         key,
         (instance) => !(skipsSuspects && instance.isSuspect) && this.#isUntried(instance),
@@ -312,7 +312,7 @@ export class ServiceCall implements WaitingCall {
       (value) => this.#onAnswer(attempt, value),
       (error: unknown) => this.#onError(attempt, error),
     );
-    if (!this.#canRepeat || this.route.isStream) return;
+    if (!this.#canRepeat() || this.route.isStream) return;
     this.#watch(
       attempt,
       nowMs + Math.max(key === undefined ? 0 : KEYED_SLOW_MS, this.route.slowAfterMs * this.#runs),
@@ -343,7 +343,7 @@ export class ServiceCall implements WaitingCall {
 
   #onAnswer(attempt: Attempt, value: unknown): void {
     const { endpoint, sentAtMs } = attempt;
-    const nowMs = this.#nowMs;
+    const nowMs = this.#nowMs();
     if (!this.#detach(attempt, nowMs, true)) return;
     if (this.#settings.isOneWay !== true && !endpoint.isStuck(sentAtMs))
       this.route.recordAnswer(endpoint, nowMs - sentAtMs);
@@ -356,7 +356,7 @@ export class ServiceCall implements WaitingCall {
   #onError(attempt: Attempt, error: unknown): void {
     const { endpoint, sentAtMs } = attempt;
     const { instance } = endpoint;
-    const nowMs = this.#nowMs;
+    const nowMs = this.#nowMs();
     const isAborted = this.#settings.signal?.aborted === true && error === this.#settings.signal.reason;
     const isThrown = !isAborted && error instanceof CallFailedError;
     if (!this.#detach(attempt, nowMs, isThrown)) return;
@@ -396,18 +396,18 @@ export class ServiceCall implements WaitingCall {
     this.route.recordRefusal(endpoint, nowMs - sentAtMs);
     this.#refusedBy = [...(this.#refusedBy ?? []), instance];
     const isLast =
-      this.#refusedBy.length >= MAX_REFUSALS || (this.#settings.key !== undefined && !this.#canRepeat);
+      this.#refusedBy.length >= MAX_REFUSALS || (this.#settings.key !== undefined && !this.#canRepeat());
     return !isLast || this.#attempts.length > 0;
   }
 
   #end(): void {
     this.#isDone = true;
-    if (this.#wait !== undefined || this.#queue !== undefined) this.#stopWaiting(this.#nowMs);
+    if (this.#wait !== undefined || this.#queue !== undefined) this.#stopWaiting(this.#nowMs());
     this.router.remove(this, this.route);
     for (let attempt = this.#attempts.at(-1); attempt !== undefined; attempt = this.#attempts.at(-1)) {
       const { endpoint, pending, sentAtMs } = attempt;
-      this.#detach(attempt, this.#nowMs, false);
-      this.route.recordWithdrawn(endpoint, this.#nowMs - sentAtMs);
+      this.#detach(attempt, this.#nowMs(), false);
+      this.route.recordWithdrawn(endpoint, this.#nowMs() - sentAtMs);
       pending?.cancel();
       this.#closeStream(endpoint.instance);
       endpoint.instance.give();

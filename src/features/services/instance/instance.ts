@@ -192,7 +192,7 @@ export class Instance {
     this.#idle = deferred();
     void this.#idle.promise.then(earlier.resolve);
     groups.leave(groupOf(type.name), this.#worker.pid);
-    this.places.dismiss(CLOSING, this.#nowMs, phase === "draining" ? parts.core.self : undefined);
+    this.places.dismiss(CLOSING, this.#nowMs(), phase === "draining" ? parts.core.self : undefined);
     if (this.places.running === 0) this.#idle.resolve();
     return this.#idle.promise;
   }
@@ -204,7 +204,7 @@ export class Instance {
   /** Always uses the timer, so that the last method's answer is sent first. */
   #exitWithin(delayMs: number): void {
     const timer = this.#exitTimer;
-    if (!timer.isSet || this.#nowMs + delayMs < timer.dueAtMs) timer.set(delayMs);
+    if (!timer.isSet || this.#nowMs() + delayMs < timer.dueAtMs) timer.set(delayMs);
   }
 
   #onExit(): void {
@@ -212,7 +212,7 @@ export class Instance {
     this.#idle.resolve();
     this.#exitTimer.cancel();
     for (const timer of this.#reservationTimers.values()) timer.cancel();
-    this.places.dismiss(CLOSING, this.#nowMs);
+    this.places.dismiss(CLOSING, this.#nowMs());
     this.#control.exit();
     this.#options.parts.nodes.remove(this.#nodeWatcher, undefined);
     for (const node of this.#streams.keys()) this.#closeStreams(node, CLOSED_MESSAGE);
@@ -236,7 +236,7 @@ export class Instance {
     for (const stream of [...(this.#streams.get(node)?.values() ?? [])]) stream.close(why);
   }
 
-  get #nowMs(): number {
+  #nowMs(): number {
     return this.#options.contexts.nowMs();
   }
 
@@ -272,7 +272,7 @@ export class Instance {
   }
 
   readonly #givePlace = (): void => {
-    this.places.give(this.#nowMs);
+    this.places.give(this.#nowMs());
     if (this.#phase !== "open" && this.places.running === 0) this.#idle.resolve();
   };
 
@@ -291,12 +291,12 @@ export class Instance {
   ): unknown {
     const { contexts, metrics, parts, type } = this.#options;
     const { callbacks, tracer } = parts.core;
-    const startMs = this.#nowMs;
+    const startMs = this.#nowMs();
     const measured = metrics.method(method);
     const span = trace && tracer?.start({ kind: "handleCall", service: type.name, method }, trace.context);
     const end = (): void => {
       measured.calls.increment();
-      measured.latency.record(this.#nowMs - startMs);
+      measured.latency.record(this.#nowMs() - startMs);
       span?.end();
       onEnded?.();
     };
@@ -377,7 +377,7 @@ export class Instance {
     const node = this.#nodeOf(reply);
     if (control[0] === RESERVE)
       return this.#refuses(reply) ? CLOSING : this.#reserve(node, control[1], reply);
-    if (control[0] === RELEASE) return this.places.release(node, control[1], this.#nowMs);
+    if (control[0] === RELEASE) return this.places.release(node, control[1], this.#nowMs());
     const stream = this.#streams.get(node)?.get(control[1]);
     if (control[0] === KEEP) return stream?.keep();
     if (control[0] === CLOSE) return stream?.close("The reader has left this stream.");
@@ -389,7 +389,7 @@ export class Instance {
     const { core, deadlines } = this.#options.parts;
     const expire = (): void => {
       this.#reservationTimers.delete(node);
-      this.places.release(node, Number.POSITIVE_INFINITY, this.#nowMs);
+      this.places.release(node, Number.POSITIVE_INFINITY, this.#nowMs());
     };
     return new Promise((resolve) => {
       const grant = (places: number): void => {
@@ -402,7 +402,7 @@ export class Instance {
       this.places.wait(
         node,
         { wanted, grant, isAbandoned: (nowMs) => reply.isAbandoned(nowMs) },
-        this.#nowMs,
+        this.#nowMs(),
       );
     });
   }

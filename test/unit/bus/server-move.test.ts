@@ -20,8 +20,8 @@ class ScriptedLink {
     this.handlers = handlers;
   }
 
-  command(line: string): void {
-    if (line.startsWith(`PUB ${MARKER} `)) this.markers += 1;
+  publish(subject: string): void {
+    if (subject === MARKER) this.markers += 1;
   }
 
   async ping(): Promise<void> {}

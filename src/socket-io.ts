@@ -1,4 +1,5 @@
-export { adapterOf, createAdapter, type RollcallAdapter } from "./addons/socket-io/adapter.ts";
+export type { RollcallAdapter } from "./addons/socket-io/adapter.ts";
+export { adapterOf, createAdapter } from "./addons/socket-io/create-adapter.ts";
 export {
   createEmitter,
   type Emitter,

@@ -7,4 +7,4 @@ export {
   type SocketDetails,
 } from "./addons/socket-io/emitter.ts";
 export type { AdapterStats } from "./addons/socket-io/mesh.ts";
-export type { AdapterOptions, EmitterOptions } from "./addons/socket-io/options.ts";
+export type { AdapterOptions, EmitterOptions, Migration } from "./addons/socket-io/options.ts";

@@ -1,11 +1,18 @@
 import type { ClusterNode } from "../../index.ts";
-import { InvalidArgumentError } from "../../kernel/errors.ts";
+import { InvalidArgumentError, NotSupportedError } from "../../kernel/errors.ts";
 import { type Namespace, RollcallAdapter } from "./adapter.ts";
 import { Hub, type ServerOptions } from "./hub.ts";
+import { createOldAdapter, runBeside } from "./migration.ts";
 import { type AdapterOptions, parseOptions } from "./options.ts";
 
+interface Server {
+  readonly opts: ServerOptions;
+  adapter(...next: unknown[]): unknown;
+}
+
 /**
- * Returns the value for the `adapter` option of a Socket.IO 4 server. Servers on nodes of the same cluster then act as one.
+ * Returns the value for the `adapter` option of a server of Socket.IO 4.6 or later. Servers on nodes of the same cluster then act as one.
+ * With a Socket.IO that lacks what the adapter needs, `new Server()` or `io.adapter()` throws `NotSupportedError`.
  *
  * @throws InvalidArgumentError
  */
@@ -14,13 +21,27 @@ export function createAdapter(
   options?: AdapterOptions,
 ): (nsp: Namespace) => RollcallAdapter {
   const settings = parseOptions("createAdapter", node, options);
-  const hubs = new WeakMap<object, Hub>();
+  const { migration } = settings;
+  const servers = new WeakMap<object, { hub: Hub; oldAdapters: Set<() => Promise<void>> }>();
+  const attach = (server: Server) => {
+    // Events that come through the old adapter bypass the journal, so a recovered client could have missed some.
+    const { connectionStateRecovery: _, ...withoutRecovery } = server.opts;
+    const hub = new Hub(node, settings, migration ? withoutRecovery : server.opts);
+    const state = { hub, oldAdapters: new Set<() => Promise<void>>() };
+    servers.set(server, state);
+    beforeReplacement(server, () => {
+      servers.delete(server);
+      hub.leave();
+      for (const close of state.oldAdapters) void close();
+    });
+    return state;
+  };
   // Not an arrow function, because Socket.IO calls it with `new`.
   return function adapterFor(nsp) {
-    const { server } = nsp as Namespace & { server: { opts: ServerOptions } };
-    const hub = hubs.get(server) ?? new Hub(node, settings, server.opts);
-    hubs.set(server, hub);
-    return new RollcallAdapter(nsp, hub);
+    checkInternals(nsp);
+    const old = migration && createOldAdapter(nsp, migration);
+    const { hub, oldAdapters } = servers.get(nsp.server) ?? attach(nsp.server as Server);
+    return old ? runBeside(old, nsp, hub, oldAdapters) : new RollcallAdapter(nsp, hub);
   };
 }
 
@@ -33,4 +54,31 @@ export function adapterOf(of: { readonly adapter: unknown; readonly sockets: unk
     "(not shown)",
     "a Socket.IO server or namespace that uses createAdapter()",
   );
+}
+
+/** `io.adapter(next)` drops the current adapter without closing it, which would stay in the cluster as one more server. */
+function beforeReplacement(server: Server, leave: () => void): void {
+  const { adapter } = server;
+  server.adapter = (...next) => {
+    if (next.length === 0) return adapter.call(server);
+    if (next[0] === adapter.call(server)) return server;
+    server.adapter = adapter;
+    leave();
+    return adapter.apply(server, next);
+  };
+}
+
+/** Checks the private parts of Socket.IO that the adapter uses, except those of a socket, since none exists yet. */
+function checkInternals(nsp: Namespace): void {
+  const { _onServerSideEmit, _remove, server } = Object(nsp);
+  const missing = Object.entries({
+    "server.opts": server?.opts,
+    "server.encoder": server?.encoder,
+    "namespace._onServerSideEmit": _onServerSideEmit,
+    "namespace._remove": _remove,
+  }).flatMap(([name, part]) => (part ? [] : [name]));
+  if (missing.length > 0)
+    throw new NotSupportedError(
+      `This version of Socket.IO lacks ${missing.join(", ")}, which Rollcall's adapter needs. Install socket.io 4.6 or a later 4.x.`,
+    );
 }

@@ -21,15 +21,27 @@ export interface AdapterOptions extends EmitterOptions {
   readonly announce?: ((room: string, namespace: string) => boolean) | undefined;
   /** Total size of the events that are kept for connection state recovery. Default: 1/16 of the heap limit. */
   readonly recoveryBytes?: number | undefined;
+  /** Runs your previous adapter beside this one, to move a live site. No client recovers on a server with this option. */
+  readonly migration?: Migration | undefined;
+}
+
+export interface Migration {
+  /** The previous value of Socket.IO's `adapter` option. */
+  readonly from: ((nsp: never) => object) | (new (nsp: never) => object);
+  /** The server receives through both adapters. Use `old` until every server has this option, and then `rollcall`. */
+  readonly sendThrough: "old" | "rollcall";
 }
 
 export type Settings = Required<{
-  [K in Exclude<keyof AdapterOptions, "announce">]: NonNullable<AdapterOptions[K]>;
+  [K in Exclude<keyof AdapterOptions, "announce" | "migration">]: NonNullable<AdapterOptions[K]>;
 }> &
-  Pick<AdapterOptions, "announce">;
+  Pick<AdapterOptions, "announce" | "migration">;
 
 const EMITTER_KEYS = ["key", "bufferBytes", "peerTimeoutMs", "onError"];
-const KEYS = { createEmitter: EMITTER_KEYS, createAdapter: [...EMITTER_KEYS, "announce", "recoveryBytes"] };
+const KEYS = {
+  createEmitter: EMITTER_KEYS,
+  createAdapter: [...EMITTER_KEYS, "announce", "recoveryBytes", "migration"],
+};
 
 /** @throws InvalidArgumentError */
 export function parseOptions(
@@ -61,8 +73,19 @@ export function parseOptions(
     peerTimeoutMs,
     recoveryBytes,
     announce,
+    migration: options.migration === undefined ? undefined : parseMigration(options.migration),
     onError: report,
   };
+}
+
+function parseMigration(migration: Migration): Migration {
+  const { from, sendThrough } = Object(migration);
+  if (typeof from !== "function")
+    throw new InvalidArgumentError("options.migration.from", from, "your previous Socket.IO adapter");
+  checkKeys(migration, new Set(["from", "sendThrough"]), "createAdapter()", "options.migration.");
+  if (sendThrough !== "old" && sendThrough !== "rollcall")
+    throw new InvalidArgumentError("options.migration.sendThrough", sendThrough, '"old" or "rollcall"');
+  return { from, sendThrough };
 }
 
 function warnOnce(): (error: unknown) => void {

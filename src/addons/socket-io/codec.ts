@@ -1,62 +1,184 @@
-import { isAnyArrayBuffer } from "node:util/types";
-
 type Path = readonly string[];
+type Fields = Record<string, unknown>;
+
+/** What JSON loses travels beside it, by path. Version 0.2.0 ignores `values`, so `operation` must be usable without them. */
+interface Envelope {
+  operation: unknown;
+  readonly binaries: [Path, base64: string][];
+  readonly values: [Path, type: string, detail?: unknown][];
+}
+
+/** The fields that keep their types: rooms, and what the receiving server's parser is to judge. All others are JSON and binary data. */
+const TYPED_FIELDS = new Map<unknown, readonly number[]>([
+  ["emit", [2, 4]],
+  ["emitWithAck", [2, 4]],
+  ["part", [2]],
+  ["join", [2, 3]],
+  ["leave", [2, 3]],
+  ["joined", [2]],
+  ["disconnect", [2]],
+  ["fetch", [2]],
+]);
+/** The field with the arguments of an event. */
+const ARGUMENTS = 4;
+/** A `Map` or `Set` whose contents are deeper is taken to be cyclic. */
+const MAX_COLLECTION_DEPTH = 64;
 
 /**
- * Encodes an operation as one line of JSON. Like Socket.IO's parser, it calls `toJSON` and keeps binary values, which travel beside
- * the JSON with their paths.
+ * Encodes an operation as one line of JSON. Like Socket.IO's parser, it calls `toJSON` and keeps binary values.
  *
- * @throws for a cyclic value or a bigint
+ * @param acceptsBigint whether the receivers' parser can encode a bigint. It is called only for an event that has one.
+ * @throws for a cyclic value, and for a bigint that the receivers would fail on
  */
-export function encode(operation: readonly unknown[]): string {
-  if (!hasBinary(operation)) return JSON.stringify(operation);
-  const binaries: [Path, string][] = [];
-  return JSON.stringify({ operation: withoutBinary(operation, [], binaries), binaries });
-}
-
-/** Binary values come back as `Buffer`s. */
-export function decode<T extends readonly unknown[]>(line: string): T {
-  const parsed = JSON.parse(line) as T | { operation: T; binaries: [Path, string][] };
-  if (!("binaries" in parsed)) return parsed;
-  for (const [path, base64] of parsed.binaries) {
-    let parent: object = parsed.operation;
-    for (const key of path.slice(0, -1)) parent = Object.getOwnPropertyDescriptor(parent, key)?.value;
-    Object.defineProperty(parent, path.at(-1) ?? "", { value: Buffer.from(base64, "base64") });
-  }
-  return parsed.operation;
-}
-
-function hasBinary(value: unknown, isConverted = false): boolean {
-  if (typeof value !== "object" || value === null) return false;
-  if (Array.isArray(value)) {
-    for (const item of value) if (hasBinary(item)) return true;
-    return false;
-  }
-  if (ArrayBuffer.isView(value) || value instanceof ArrayBuffer) return true;
-  if (!isConverted && hasToJson(value)) return hasBinary(value.toJSON(), true);
-  for (const key in value) if (hasBinary((value as Record<string, unknown>)[key])) return true;
-  return false;
-}
-
-function withoutBinary(value: unknown, path: Path, binaries: [Path, string][], isConverted = false): unknown {
-  if (!hasBinary(value, isConverted)) return value;
-  if (ArrayBuffer.isView(value) || isAnyArrayBuffer(value)) {
-    const bytes = ArrayBuffer.isView(value)
-      ? Buffer.from(value.buffer, value.byteOffset, value.byteLength)
-      : Buffer.from(value);
-    return binaries.push([path, bytes.toString("base64")]);
-  }
-  if (Array.isArray(value))
-    return value.map((item, index) => withoutBinary(item, [...path, `${index}`], binaries));
-  if (!isConverted && hasToJson(value as object))
-    return withoutBinary((value as Date).toJSON(), path, binaries, true);
-  const fields = Object.entries(value as object).filter(([, field]) => typeof field !== "function");
-  return Object.fromEntries(
-    fields.map(([key, field]) => [key, withoutBinary(field, [...path, key], binaries)]),
+export function encode(operation: readonly unknown[], acceptsBigint?: () => boolean): string {
+  const typed = TYPED_FIELDS.get(operation[0]);
+  if (operation.every((field, index) => isPlain(field, typed?.includes(index) === true)))
+    return JSON.stringify(operation);
+  const envelope: Envelope = { operation, binaries: [], values: [] };
+  envelope.operation = operation.map((field, index) => {
+    const isTyped = typed?.includes(index) === true;
+    const keepsBigint = (): boolean => isTyped && (index !== ARGUMENTS || acceptsBigint?.() === true);
+    return split(field, [`${index}`], { envelope, isTyped, keepsBigint, depthLeft: Infinity });
+  });
+  return JSON.stringify(
+    envelope.binaries.length + envelope.values.length > 0 ? envelope : envelope.operation,
   );
 }
 
-function hasToJson(value: object): value is { toJSON(): unknown } {
+/** Outside the fields that keep their types, binary values come back as `Buffer`s. */
+export function decode<T extends readonly unknown[]>(line: string): T {
+  const parsed = JSON.parse(line) as T | Envelope;
+  return "binaries" in parsed ? (unpack(parsed) as T) : parsed;
+}
+
+/** True if `JSON.stringify` is enough. */
+function isPlain(value: unknown, isTyped: boolean): boolean {
+  if (typeof value === "string") return true;
+  if (typeof value === "number") return !isTyped || (Number.isFinite(value) && !Object.is(value, -0));
+  if (typeof value !== "object") return !isTyped || typeof value === "boolean";
+  if (value === null) return true;
+  if (hasToJson(value)) return false;
+  if (Array.isArray(value)) {
+    for (let index = 0; index < value.length; index += 1) if (!isPlain(value[index], isTyped)) return false;
+    return true;
+  }
+  if (value.constructor !== Object && (isBinary(value) || (isTyped && isBuiltIn(value)))) return false;
+  for (const key in value) {
+    // biome-ignore lint/suspicious/noPrototypeBuiltins: V8 optimizes this form inside for-in, and not Object.hasOwn
+    const isOwn = Object.prototype.hasOwnProperty.call(value, key);
+    if (isOwn && !isPlain((value as Fields)[key], isTyped)) return false;
+  }
+  return true;
+}
+
+interface Walk {
+  readonly envelope: Envelope;
+  readonly isTyped: boolean;
+  /** Finite inside a `Map` or `Set`. */
+  readonly depthLeft: number;
+  keepsBigint(): boolean;
+}
+
+/** Returns the JSON form of the value, and adds the rest to the envelope, children first. */
+function split(value: unknown, path: Path, walk: Walk, isConverted = false): unknown {
+  const { depthLeft, envelope, isTyped } = walk;
+  if (path.length > depthLeft) throw new RangeError("The value is nested too deeply.");
+  const keep = (json: unknown, type: string, detail?: unknown): unknown => {
+    if (isTyped) envelope.values.push([path, type, detail]);
+    return json;
+  };
+  if (typeof value === "bigint") return walk.keepsBigint() ? keep(`${value}`, "bigint") : value;
+  if (typeof value === "symbol") return keep(value, "symbol", value.description);
+  if (value === undefined) return keep(value, "undefined");
+  // Inside a collection, only this function looks at objects, so that a cycle ends at the depth limit.
+  if ((depthLeft === Infinity || typeof value !== "object") && isPlain(value, isTyped)) return value;
+  if (typeof value === "number") return keep(value, "number", value === 0 ? "-0" : `${value}`);
+  if (typeof value !== "object" || value === null) return value;
+  if (isBinary(value)) {
+    const bytes = ArrayBuffer.isView(value)
+      ? Buffer.from(value.buffer, value.byteOffset, value.byteLength)
+      : Buffer.from(value);
+    const json = envelope.binaries.push([path, bytes.toString("base64")]);
+    return Buffer.isBuffer(value) ? json : keep(json, "binary", value[Symbol.toStringTag as never]);
+  }
+  if (!isConverted && hasToJson(value)) {
+    const json = value.toJSON(path.at(-1));
+    return isStandardDate(value) ? keep(json, "Date", value.getTime()) : split(json, path, walk, true);
+  }
+  if (Array.isArray(value))
+    return Array.from(value, (item, index) => split(item, [...path, `${index}`], walk));
+  const json = Object.fromEntries(
+    Object.entries(value)
+      .filter(([, field]) => typeof field !== "function")
+      .map(([key, field]) => [key, split(field, [...path, key], walk)]),
+  );
+  if (!isTyped || !isBuiltIn(value)) return json;
+  if (value instanceof RegExp) return keep(json, "RegExp", [value.source, value.flags]);
+  if (value instanceof Error) return keep(json, "Error", [`${value.name}`, `${value.message}`]);
+  try {
+    const items: Envelope = { operation: [], binaries: [], values: [] };
+    const inner = { envelope: items, isTyped, keepsBigint: () => true };
+    const depth = Math.min(depthLeft - path.length, MAX_COLLECTION_DEPTH);
+    items.operation = split([...value], [], { ...inner, depthLeft: depth });
+    return keep(json, value instanceof Map ? "Map" : "Set", items);
+  } catch (error) {
+    // The default parser does not look inside, so the contents must not fail the event.
+    if (depthLeft < Infinity) throw error;
+    return json;
+  }
+}
+
+function unpack({ binaries, operation, values = [] }: Envelope): unknown {
+  const replace = (path: Path, change: (json: unknown) => unknown): void => {
+    const own = (parent: unknown, key: string): unknown =>
+      Object.getOwnPropertyDescriptor(parent, key)?.value;
+    const [parent, key] = [path.slice(0, -1).reduce(own, operation), path.at(-1) ?? ""];
+    const value = change(own(parent, key));
+    Object.defineProperty(parent, key, { value, configurable: true, enumerable: true, writable: true });
+  };
+  for (const [path, base64] of binaries) replace(path, () => Buffer.from(base64, "base64"));
+  for (const [path, type, detail] of values) replace(path, (json) => revive(type, detail as never, json));
+  return operation;
+}
+
+function revive(type: string, detail: string & [string, string] & Envelope, json: unknown): unknown {
+  // The default parser sends an object's own fields in their order, whatever its class.
+  const withFields = (object: object): object => {
+    for (const key of Object.keys(json as Fields)) delete (object as Fields)[key];
+    return Object.defineProperties(object, Object.getOwnPropertyDescriptors(json));
+  };
+  if (type === "undefined") return undefined;
+  if (type === "number") return Number(detail);
+  if (type === "bigint") return BigInt(json as string);
+  if (type === "symbol") return Symbol.for(detail);
+  if (type === "Date") return new Date(detail ?? Number.NaN);
+  if (type === "RegExp") return withFields(new RegExp(detail[0], detail[1]));
+  if (type === "Map") return withFields(new Map(unpack(detail) as []));
+  if (type === "Set") return withFields(new Set(unpack(detail) as []));
+  if (type === "Error")
+    return withFields(
+      Object.defineProperty(new Error(detail[1]), "name", { value: detail[0], configurable: true }),
+    );
+  if (type !== "binary") return json;
+  const { buffer } = new Uint8Array(json as Buffer);
+  // A peer on a later version of Node.js may have more kinds of typed arrays.
+  const View = (globalThis as Fields)[detail] as (new (buffer: ArrayBuffer) => object) | undefined;
+  return View === undefined || View === (ArrayBuffer as unknown) ? buffer : new View(buffer);
+}
+
+const isBinary = (value: object): value is ArrayBuffer | ArrayBufferView =>
+  ArrayBuffer.isView(value) || value instanceof ArrayBuffer;
+
+const isBuiltIn = (value: object): value is Map<unknown, unknown> | Set<unknown> | RegExp | Error =>
+  value instanceof Map || value instanceof Set || value instanceof RegExp || value instanceof Error;
+
+/** A subclass with a text of its own travels as that text, which is what the default parser sends. */
+const isStandardDate = (value: object): value is Date =>
+  value instanceof Date &&
+  value.toJSON === Date.prototype.toJSON &&
+  value.toISOString === Date.prototype.toISOString;
+
+function hasToJson(value: object): value is { toJSON(key?: string): unknown } {
   return typeof (value as { toJSON?: unknown }).toJSON === "function";
 }
 
@@ -64,7 +186,7 @@ function hasToJson(value: object): value is { toJSON(): unknown } {
 export function encodableFields(value: unknown): unknown {
   const isEncodable = (field: unknown): boolean => {
     try {
-      return encode([field]) !== "";
+      return encode(["", field]) !== "";
     } catch {
       return false;
     }

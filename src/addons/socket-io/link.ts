@@ -7,10 +7,12 @@ const CHUNK_CHARS = 32_768;
 const WINDOW_BYTES = 4 * 2 ** 20;
 /** What a frame or a queued line counts besides its text. */
 const OVERHEAD_BYTES = 64;
-/** How long without a frame until the peer is asked for its position: while data is unacknowledged, and otherwise. */
-const PROBE_MS = { busy: 250, idle: 2_000 } as const;
+/** How often the peer is asked for its position while something is unacknowledged or missing. An idle link sends nothing. */
+const PROBE_MS = 250;
 /** Assumed upper bound on the difference between the rates of two clocks. */
 const CLOCK_DRIFT = 0.0005;
+/** After a silence, a frame that seems late by up to this much is taken to be late. Beyond it, the clocks are taken to have drifted. */
+const LATENESS_MS = 20;
 
 /**
  * The first three fields describe the sender's stream, and the next three what it has received of the peer's. `resendRound` echoes the
@@ -36,12 +38,13 @@ export class PeerLink {
   bytes = 0;
   /** When the last frame arrived that showed no gap. */
   caughtUpAtMs: number;
-  /** Add it to a time on the peer's clock to get a lower bound on this side's clock. The error is the fastest one-way latency. */
+  /** Add it to a time on the peer's clock to get this side's. On a busy link, the result is early by the fastest one-way latency. */
   peerToLocalMs = 0;
   readonly #owner: LinkOwner;
   #out = newStream(0);
-  #in = { epoch: 0, next: 0, partial: "", unackedBytes: 0, resendRound: -1 };
+  #in = newIncoming(0);
   #clock: { offsetMs: number; atMs: number } | undefined;
+  #roundTripMs: number | undefined;
   #probedAtMs = 0;
 
   constructor(owner: LinkOwner, nowMs: number) {
@@ -79,8 +82,9 @@ export class PeerLink {
 
   tick(nowMs: number): void {
     this.flush(nowMs);
-    const isProbeDue =
-      nowMs - this.#probedAtMs >= (this.#out.chunks.length > 0 ? PROBE_MS.busy : PROBE_MS.idle);
+    // A peer whose stream this side has forgotten has nothing unacknowledged, so the side that sees a gap must ask too.
+    const isIdle = this.#out.isKnown && this.#out.chunks.length === 0 && this.#in.next >= this.#in.sent;
+    const isProbeDue = !isIdle && nowMs - this.#probedAtMs >= PROBE_MS;
     if (isProbeDue) this.#probedAtMs = nowMs;
     if (isProbeDue || this.#in.unackedBytes > 0) this.#transmit(nowMs, isProbeDue ? "" : undefined);
   }
@@ -89,17 +93,15 @@ export class PeerLink {
     [epoch, seq, round, ackEpoch, ack, resendRound, clockMs, clockOffsetMs, text]: Frame,
     nowMs: number,
   ): void {
-    const earlierMs = this.#clock
-      ? this.#clock.offsetMs - (nowMs - this.#clock.atMs) * CLOCK_DRIFT
-      : -Infinity;
-    this.#clock = { offsetMs: Math.max(earlierMs, clockMs - nowMs), atMs: nowMs };
-    this.peerToLocalMs = clockOffsetMs;
+    const isAnswer = ackEpoch === this.#out.epoch && (ack > this.#out.acked || !this.#out.isKnown);
+    this.#compareClocks(clockMs, clockOffsetMs, isAnswer, nowMs);
     if (epoch > this.#in.epoch) {
       if (this.#in.epoch > 0) this.#owner.onBroken("incoming");
-      this.#in = { epoch, next: 0, partial: "", unackedBytes: 0, resendRound: -1 };
+      this.#in = newIncoming(epoch);
     }
     if (ackEpoch === this.#out.epoch) this.#acknowledged(ack, resendRound, nowMs);
     const incoming = this.#in;
+    incoming.sent = seq;
     if (seq > incoming.next) incoming.resendRound = round;
     else this.caughtUpAtMs = nowMs;
     if (text && seq === incoming.next) this.#read(text);
@@ -113,6 +115,25 @@ export class PeerLink {
     const chunkBytes = sumOf(chunks, sizeOf);
     gauges.counts({ bufferBytes: this.bytes, inFlightBytes });
     gauges.holds({ bufferBytes: chunkBytes + rest.length + sumOf(lines, sizeOf), inFlightBytes: chunkBytes });
+  }
+
+  /**
+   * Frames to the peer give a lower bound on the offset, which it reports. Frames from it give an upper bound. After a silence, the
+   * report is as old as the silence and the clocks may have drifted, so it counts only as far as this frame agrees with it.
+   *
+   * @param isAnswer the peer has just heard from this side, so its report is fresh
+   */
+  #compareClocks(clockMs: number, reportedMs: number, isAnswer: boolean, nowMs: number): void {
+    const earlierMs = this.#clock
+      ? this.#clock.offsetMs - (nowMs - this.#clock.atMs) * CLOCK_DRIFT
+      : -Infinity;
+    this.#clock = { offsetMs: Math.max(earlierMs, clockMs - nowMs), atMs: nowMs };
+    const upperMs = -this.#clock.offsetMs;
+    if (isAnswer) this.#roundTripMs = Math.max(0, upperMs - reportedMs);
+    this.peerToLocalMs =
+      reportedMs > upperMs
+        ? upperMs - (this.#roundTripMs ?? 0)
+        : Math.max(reportedMs, upperMs - (this.#roundTripMs ?? Infinity) - LATENESS_MS);
   }
 
   #read(text: string): void {
@@ -130,6 +151,7 @@ export class PeerLink {
 
   #acknowledged(ack: number, resendRound: number, nowMs: number): void {
     const out = this.#out;
+    out.isKnown = true;
     if (ack < out.acked) {
       this.#owner.onBroken("outgoing");
       return;
@@ -181,11 +203,18 @@ export class PeerLink {
   }
 }
 
+/** `next` chunks have been read, of the `sent` that the peer's last frame spoke of. */
+function newIncoming(epoch: number) {
+  return { epoch, next: 0, sent: 0, partial: "", unackedBytes: 0, resendRound: -1 };
+}
+
 /** `chunks` are unacknowledged and follow the `acked` earlier ones; `sent` of them were sent. `rest` is the uncut end of a long line. */
 function newStream(epoch: number) {
   const lines = new BoundedQueue<string>({ name: "bufferBytes", items: Number.MAX_SAFE_INTEGER });
   return {
     epoch,
+    /** The peer has confirmed the epoch. */
+    isKnown: false,
     round: 0,
     acked: 0,
     sent: 0,

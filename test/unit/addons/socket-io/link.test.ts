@@ -11,7 +11,9 @@ function pair(lose: () => boolean = () => false, skewMs = 0) {
       outbox: [] as Frame[],
       lines: [] as string[],
       broken: [] as string[],
-      now: () => nowMs + offsetMs,
+      frames: 0,
+      offsetMs,
+      now: (): number => nowMs + state.offsetMs,
     };
     const open = () =>
       new PeerLink(
@@ -36,10 +38,11 @@ function pair(lose: () => boolean = () => false, skewMs = 0) {
       ] as const) {
         from.link.tick(from.now());
         nowMs += 50;
+        from.frames += from.outbox.length;
         for (const frame of from.outbox.splice(0)) to.link.receive(frame, to.now());
       }
   };
-  return { a, b, step };
+  return { a, b, step, skip: (ms: number) => (nowMs += ms) };
 }
 
 test("a Socket.IO adapter link delivers messages once and in order, whichever frames are lost", () => {
@@ -96,6 +99,61 @@ test("a peer's timestamp is never overestimated when converted to local time", (
   expect(a.link.peerToLocalMs).toBeLessThanOrEqual(-3_600_000);
   expect(a.link.peerToLocalMs).toBeGreaterThan(-3_600_060);
 });
+
+test("an idle link between Socket.IO adapters sends nothing", () => {
+  const { a, b, step } = pair();
+  a.link.write("one");
+  step(10);
+  const before = [a.frames, b.frames];
+  step(1_000);
+  expect([b.lines, a.frames, b.frames]).toEqual([["one"], ...before]);
+});
+
+test("an idle Socket.IO server notices that its peer has forgotten it, whichever frames are lost", () => {
+  for (let losses = 0; losses < 2 ** 7; losses += 1) {
+    let left = 0;
+    const lose = (): boolean => {
+      const isLost = left % 2 === 1;
+      left >>= 1;
+      return isLost;
+    };
+    const { a, b, step } = pair(lose);
+    a.link.write("rooms");
+    step(10);
+    // Like an emitter, the peer has nothing to write.
+    b.link = b.open();
+    b.link.restart(2);
+    left = losses;
+    step(50);
+    expect(new Set(a.broken)).toEqual(new Set(["incoming", "outgoing"]));
+  }
+});
+
+test.for([
+  { hours: 3, driftMs: 0, delayMs: 15, min: -50, max: -50 },
+  { hours: 3, driftMs: 2_000, delayMs: 0, min: -70, max: 0 },
+  { hours: 3, driftMs: -2_000, delayMs: 0, min: -70, max: 0 },
+  { hours: 0.005, driftMs: 0, delayMs: 5_000, min: -51, max: -50 },
+])(
+  "a peer's time is converted after $hours idle hours, with a drift of $driftMs ms and a delay of $delayMs ms",
+  ({ delayMs, driftMs, hours, max, min }) => {
+    const { a, b, skip, step } = pair(undefined, 1_000_000);
+    step(10);
+    skip(hours * 3_600_000);
+    b.offsetMs += driftMs;
+    for (const line of ["one", "two"]) {
+      b.link.write(line);
+      b.link.flush(b.now());
+    }
+    skip(50 + delayMs);
+    expect(b.outbox).toHaveLength(2);
+    for (const frame of b.outbox) {
+      a.link.receive(frame, a.now());
+      expect(a.link.peerToLocalMs + b.offsetMs).toBeGreaterThanOrEqual(min);
+      expect(a.link.peerToLocalMs + b.offsetMs).toBeLessThanOrEqual(max);
+    }
+  },
+);
 
 test("the Socket.IO adapter encodes values as JSON, and preserves binary data", () => {
   class Point {

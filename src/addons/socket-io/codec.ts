@@ -32,14 +32,16 @@ const MAX_COLLECTION_DEPTH = 64;
  */
 export function encode(operation: readonly unknown[], acceptsBigint?: () => boolean): string {
   const typed = TYPED_FIELDS.get(operation[0]);
-  if (operation.every((field, index) => isPlain(field, typed?.includes(index) === true)))
-    return JSON.stringify(operation);
-  const envelope: Envelope = { operation, binaries: [], values: [] };
-  envelope.operation = operation.map((field, index) => {
+  let envelope: Envelope | undefined;
+  for (let index = 0; index < operation.length; index += 1) {
     const isTyped = typed?.includes(index) === true;
+    if (isPlain(operation[index], isTyped)) continue;
+    envelope ??= { operation: [...operation], binaries: [], values: [] };
     const keepsBigint = (): boolean => isTyped && (index !== ARGUMENTS || acceptsBigint?.() === true);
-    return split(field, [`${index}`], { envelope, isTyped, keepsBigint, depthLeft: Infinity });
-  });
+    const walk = { envelope, path: [`${index}`], isTyped, keepsBigint, depthLeft: Infinity };
+    (envelope.operation as unknown[])[index] = split(operation[index], walk);
+  }
+  if (envelope === undefined) return JSON.stringify(operation);
   return JSON.stringify(
     envelope.binaries.length + envelope.values.length > 0 ? envelope : envelope.operation,
   );
@@ -73,6 +75,8 @@ function isPlain(value: unknown, isTyped: boolean): boolean {
 
 interface Walk {
   readonly envelope: Envelope;
+  /** Of the current value. */
+  readonly path: string[];
   readonly isTyped: boolean;
   /** Finite inside a `Map` or `Set`. */
   readonly depthLeft: number;
@@ -80,47 +84,44 @@ interface Walk {
 }
 
 /** Returns the JSON form of the value, and adds the rest to the envelope, children first. */
-function split(value: unknown, path: Path, walk: Walk, isConverted = false): unknown {
-  const { depthLeft, envelope, isTyped } = walk;
+function split(value: unknown, walk: Walk, isConverted = false): unknown {
+  const { depthLeft, envelope, isTyped, path } = walk;
+  if (typeof value !== "object" || value === null) {
+    if (isPlain(value, isTyped) || typeof value === "function") return value;
+    if (typeof value === "bigint") return walk.keepsBigint() ? keep(walk, `${value}`, "bigint") : value;
+    if (typeof value === "number") return keep(walk, value, "number", value === 0 ? "-0" : `${value}`);
+    return keep(walk, value, typeof value, (value as symbol | undefined)?.description);
+  }
   if (path.length > depthLeft) throw new RangeError("The value is nested too deeply.");
-  const keep = (json: unknown, type: string, detail?: unknown): unknown => {
-    if (isTyped) envelope.values.push([path, type, detail]);
-    return json;
-  };
-  if (typeof value === "bigint") return walk.keepsBigint() ? keep(`${value}`, "bigint") : value;
-  if (typeof value === "symbol") return keep(value, "symbol", value.description);
-  if (value === undefined) return keep(value, "undefined");
   // Inside a collection, only this function looks at objects, so that a cycle ends at the depth limit.
-  if ((depthLeft === Infinity || typeof value !== "object") && isPlain(value, isTyped)) return value;
-  if (typeof value === "number") return keep(value, "number", value === 0 ? "-0" : `${value}`);
-  if (typeof value !== "object" || value === null) return value;
+  if (depthLeft === Infinity && isPlain(value, isTyped)) return value;
   if (isBinary(value)) {
     const bytes = ArrayBuffer.isView(value)
       ? Buffer.from(value.buffer, value.byteOffset, value.byteLength)
       : Buffer.from(value);
-    const json = envelope.binaries.push([path, bytes.toString("base64")]);
-    return Buffer.isBuffer(value) ? json : keep(json, "binary", value[Symbol.toStringTag as never]);
+    const json = envelope.binaries.push([[...path], bytes.toString("base64")]);
+    return Buffer.isBuffer(value) ? json : keep(walk, json, "binary", value[Symbol.toStringTag as never]);
   }
   if (!isConverted && hasToJson(value)) {
     const json = value.toJSON(path.at(-1));
-    return isStandardDate(value) ? keep(json, "Date", value.getTime()) : split(json, path, walk, true);
+    return isStandardDate(value) ? keep(walk, json, "Date", value.getTime()) : split(json, walk, true);
   }
-  if (Array.isArray(value))
-    return Array.from(value, (item, index) => split(item, [...path, `${index}`], walk));
-  const json = Object.fromEntries(
-    Object.entries(value)
-      .filter(([, field]) => typeof field !== "function")
-      .map(([key, field]) => [key, split(field, [...path, key], walk)]),
-  );
+  const json = (Array.isArray(value) ? [...value] : { ...value }) as Fields;
+  for (const key of Array.isArray(json) ? json.keys() : Object.keys(json)) {
+    const field = json[key];
+    path.push(`${key}`);
+    json[key] = typeof field === "function" ? undefined : split(field, walk);
+    path.pop();
+  }
   if (!isTyped || !isBuiltIn(value)) return json;
-  if (value instanceof RegExp) return keep(json, "RegExp", [value.source, value.flags]);
-  if (value instanceof Error) return keep(json, "Error", [`${value.name}`, `${value.message}`]);
+  if (value instanceof RegExp) return keep(walk, json, "RegExp", [value.source, value.flags]);
+  if (value instanceof Error) return keep(walk, json, "Error", [`${value.name}`, `${value.message}`]);
   try {
     const items: Envelope = { operation: [], binaries: [], values: [] };
-    const inner = { envelope: items, isTyped, keepsBigint: () => true };
+    const inner = { envelope: items, path: [], isTyped, keepsBigint: () => true };
     const depth = Math.min(depthLeft - path.length, MAX_COLLECTION_DEPTH);
-    items.operation = split([...value], [], { ...inner, depthLeft: depth });
-    return keep(json, value instanceof Map ? "Map" : "Set", items);
+    items.operation = split([...value], { ...inner, depthLeft: depth });
+    return keep(walk, json, value instanceof Map ? "Map" : "Set", items);
   } catch (error) {
     // The default parser does not look inside, so the contents must not fail the event.
     if (depthLeft < Infinity) throw error;
@@ -128,13 +129,19 @@ function split(value: unknown, path: Path, walk: Walk, isConverted = false): unk
   }
 }
 
+function keep({ envelope, isTyped, path }: Walk, json: unknown, type: string, detail?: unknown): unknown {
+  if (isTyped) envelope.values.push([[...path], type, detail]);
+  return json;
+}
+
 function unpack({ binaries, operation, values = [] }: Envelope): unknown {
   const replace = (path: Path, change: (json: unknown) => unknown): void => {
-    const own = (parent: unknown, key: string): unknown =>
-      Object.getOwnPropertyDescriptor(parent, key)?.value;
-    const [parent, key] = [path.slice(0, -1).reduce(own, operation), path.at(-1) ?? ""];
-    const value = change(own(parent, key));
-    Object.defineProperty(parent, key, { value, configurable: true, enumerable: true, writable: true });
+    const own = (parent: Fields, key = ""): unknown => (Object.hasOwn(parent, key) ? parent[key] : undefined);
+    let parent = operation as Fields;
+    for (let depth = 0; depth < path.length - 1; depth += 1) parent = own(parent, path[depth]) as Fields;
+    const key = path.at(-1) ?? "";
+    // Assigning to a missing "__proto__" would set the prototype.
+    if (key !== "__proto__" || Object.hasOwn(parent, key)) parent[key] = change(own(parent, key));
   };
   for (const [path, base64] of binaries) replace(path, () => Buffer.from(base64, "base64"));
   for (const [path, type, detail] of values) replace(path, (json) => revive(type, detail as never, json));

@@ -160,7 +160,7 @@ describeWith("node", "on the newest LTS release of Node.js", (node) => {
     ["http", () => [], { meta: { floor: 2 }, page: 200 }],
     ["socket-io", () => [], { answers: [42], servers: 1 }],
     ["otel", () => [], { answer: 42 }],
-    ["channels", () => [], { line: "ann: hi", code: 1012 }],
+    ["channels", () => [], { line: "ann: hi", codes: [1007, 1009, 1012] }],
     ["channels-client", () => [], { status: "stale" }],
     ["testing", () => [], { answer: 42, seeds: 1 }],
   ])(

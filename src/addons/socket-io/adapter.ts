@@ -2,13 +2,20 @@ import { Adapter, type BroadcastOptions, type Session as RestoredSession } from 
 import { nextMicrotask } from "../../kernel/clock.ts";
 import { getOrCreate } from "../../kernel/get-or-create.ts";
 import { realClock } from "../../kernel/real-clock.ts";
-import { EVENT, type Hub } from "./hub.ts";
-import type { Session } from "./journal.ts";
+import { EVENT, flagsOf, type Hub, type Packet, targetOf } from "./hub.ts";
 import type { AdapterStats } from "./mesh.ts";
-import type { Flags, Target } from "./router.ts";
+import type { Flags } from "./router.ts";
+import { type RefusalReason, roomsOf, type Session } from "./session.ts";
 
 export type Namespace = { readonly name: string; readonly server: object };
-type Packet = { readonly type: number; readonly data: unknown[]; readonly id?: number };
+
+export interface RecoveryStats {
+  /** Sockets and absent clients that can recover. */
+  readonly sessions: number;
+  readonly recoveryBytes: number;
+  /** How many clients asked this server to recover them and were refused, by reason. */
+  readonly refusedRecoveries: Partial<Record<RefusalReason, number>>;
+}
 
 /** The adapter of one namespace. Besides Socket.IO's interface, it counts sockets and rooms without asking other servers. */
 export class RollcallAdapter extends Adapter {
@@ -21,12 +28,13 @@ export class RollcallAdapter extends Adapter {
     this.#hub = hub;
     this.#name = nsp.name;
     this.#register();
-    // A lazy promise: a join costs a round trip only if it is awaited.
+    // A lazy promise: an awaited join is announced at once, and others are batched.
+    const announce = async (): Promise<void> => hub.mesh.flushSoon();
     this.#joined = {
       // biome-ignore lint/suspicious/noThenProperty: a native promise cannot tell whether it is awaited
-      then: (resolved, rejected) => hub.announced().then(resolved, rejected),
-      catch: (rejected) => hub.announced().catch(rejected),
-      finally: (settled) => hub.announced().finally(settled),
+      then: (resolved, rejected) => announce().then(resolved, rejected),
+      catch: (rejected) => announce().catch(rejected),
+      finally: (settled) => announce().finally(settled),
       [Symbol.toStringTag]: "Promise",
     };
   }
@@ -48,12 +56,13 @@ export class RollcallAdapter extends Adapter {
   }
 
   /** The figures of the whole server, not only of this namespace. */
-  stats(): AdapterStats & { readonly sessions: number; readonly recoveryBytes: number } {
+  stats(): AdapterStats & RecoveryStats {
     const { mesh, recovery } = this.#hub;
     return {
       ...mesh.stats(),
       sessions: recovery?.bySid.size ?? 0,
-      recoveryBytes: recovery?.journal.bytes ?? 0,
+      recoveryBytes: recovery?.bytes ?? 0,
+      refusedRecoveries: { ...recovery?.refused },
     };
   }
 
@@ -73,12 +82,12 @@ export class RollcallAdapter extends Adapter {
   override addAll(id: string, rooms: Set<string>): Promise<void> {
     // A socket can finish connecting after its dynamic namespace was closed.
     if (!this.sids.has(id)) this.#register();
-    for (const room of rooms) this.#hub.changed(this.#name, room);
+    for (const room of rooms) this.#hub.changed(this.#name, room, id);
     if (this.#hub.recovery !== undefined) this.#track(id, rooms);
     super.addAll(id, rooms);
     // Again, because a listener of "join-room" may have sent the announcement early.
     if (this.listenerCount("join-room") + this.listenerCount("create-room") > 0)
-      for (const room of rooms) this.#hub.changed(this.#name, room);
+      for (const room of rooms) this.#hub.changed(this.#name, room, id);
     return this.#joined;
   }
 
@@ -86,7 +95,7 @@ export class RollcallAdapter extends Adapter {
     const session = this.#sessionOf(id);
     if (session !== undefined) this.#hub.recovery?.change(session, "leave", room);
     super.del(id, room);
-    this.#hub.changed(this.#name, room);
+    this.#hub.changed(this.#name, room, id);
   }
 
   override delAll(id: string): void {
@@ -94,20 +103,17 @@ export class RollcallAdapter extends Adapter {
     const rooms = this.sids.get(id);
     if (session !== undefined) this.#hub.recovery?.abandon(session);
     super.delAll(id);
-    for (const room of [null, ...(rooms ?? [])]) this.#hub.changed(this.#name, room);
+    for (const room of [null, ...(rooms ?? [])]) this.#hub.changed(this.#name, room, id);
   }
 
   override broadcast(packet: Packet, options: BroadcastOptions): void {
     const hub = this.#hub;
     try {
-      const target = this.#targetOf(options);
-      const flags = flagsOf(options);
       const isLocal = options.flags?.local === true;
       // With recovery, `socket.emit` with an acknowledgement comes here too. Only this server can receive the answer.
       if (packet.id !== undefined || packet.type !== EVENT || (isLocal && hub.recovery === undefined))
         super.broadcast({ ...packet }, options);
-      else
-        hub.deliver(target, flags, packet.data, undefined, ...hub.emit(target, flags, packet.data, isLocal));
+      else hub.broadcast(this.#name, packet, options);
     } catch (error) {
       hub.settings.onError(error);
     }
@@ -131,7 +137,7 @@ export class RollcallAdapter extends Adapter {
       const request = flags?.local
         ? undefined
         : this.#hub.emitWithAck(
-            this.#targetOf(options),
+            targetOf(this.#name, options),
             { ...flagsOf(options), timeout: flags?.timeout },
             packet.data,
             onAck,
@@ -153,7 +159,7 @@ export class RollcallAdapter extends Adapter {
   override async fetchSockets(options: BroadcastOptions): Promise<unknown[]> {
     const remote = options.flags?.local
       ? []
-      : this.#hub.fetchSockets(this.#targetOf(options), options.flags?.timeout);
+      : this.#hub.fetchSockets(targetOf(this.#name, options), options.flags?.timeout);
     return (await Promise.all([super.fetchSockets(options), remote])).flat();
   }
 
@@ -189,7 +195,7 @@ export class RollcallAdapter extends Adapter {
     return {
       sid: session.sid,
       pid,
-      rooms: recovery?.journal.roomsOf(session),
+      rooms: roomsOf(session),
       data: session.data,
       // Socket.IO would send them before the middlewares have accepted the client.
       missedPackets: [],
@@ -204,13 +210,22 @@ export class RollcallAdapter extends Adapter {
     if (session !== undefined) for (const room of rooms) recovery?.change(session, "join", room);
     if (socket?.pid === undefined || session?.state === "connected") return;
     const missed = session && recovery?.resume(session);
-    for (const data of missed ?? []) socket.packet({ type: EVENT, data });
+    for (const data of missed ?? []) this.#hub.guard(() => socket.packet({ type: EVENT, data }));
     if (missed !== undefined) return;
     if (socket.recovered) {
       // The client must not be told that it has recovered. The connection does not know this socket yet, and would not close it.
+      recovery?.refuse(socket.pid);
       socket.conn.close(true);
       nextMicrotask(() => socket._onclose("forced close"));
-    } else recovery?.open(this.#name, id, socket.pid, [...(this.sids.get(id) ?? []), ...rooms], "connected");
+      return;
+    }
+    const identity = {
+      namespace: this.#name,
+      sid: id,
+      pid: socket.pid,
+      parent: this.#hub.parentOf(this.nsp),
+    };
+    recovery?.open({ ...identity, state: "connected" }, [...(this.sids.get(id) ?? []), ...rooms]);
   }
 
   /** The session of a socket that exists on this server. */
@@ -224,7 +239,7 @@ export class RollcallAdapter extends Adapter {
     options: BroadcastOptions,
     argument: string[] | boolean,
   ): void {
-    const target = this.#targetOf(options);
+    const target = targetOf(this.#name, options);
     if (!options.flags?.local) this.#hub.guard(() => this.#hub.command(kind, target, argument));
     this.#hub.apply(kind, target, argument);
   }
@@ -237,12 +252,4 @@ export class RollcallAdapter extends Adapter {
   #serverCount(): number {
     return 1 + this.#hub.tables(this.#name).length;
   }
-
-  #targetOf({ except = [] as never, rooms }: BroadcastOptions): Target {
-    return [this.#name, [...rooms], [...except]];
-  }
-}
-
-function flagsOf({ flags }: BroadcastOptions): Flags {
-  return { volatile: flags?.volatile, compress: flags?.compress };
 }

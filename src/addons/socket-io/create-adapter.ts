@@ -74,6 +74,8 @@ function checkInternals(nsp: Namespace): void {
   const missing = Object.entries({
     "server.opts": server?.opts,
     "server.encoder": server?.encoder,
+    "server._nsps": server?._nsps,
+    "server.parentNsps": server?.parentNsps,
     "namespace._onServerSideEmit": _onServerSideEmit,
     "namespace._remove": _remove,
   }).flatMap(([name, part]) => (part ? [] : [name]));

@@ -3,11 +3,12 @@ import type { ClusterNode } from "../../index.ts";
 import { getOrCreate } from "../../kernel/get-or-create.ts";
 import { realClock } from "../../kernel/real-clock.ts";
 import { encodableFields, encode } from "./codec.ts";
-import type { Session } from "./journal.ts";
+import { EVERYBODY } from "./journal.ts";
 import { now, type Operation, type Peer } from "./mesh.ts";
 import type { Settings } from "./options.ts";
-import { type RecoveryHost, SessionRecovery } from "./recovery.ts";
-import { count, type Flags, type Room, type RoomCounts, Router, STALLED_MS, type Target } from "./router.ts";
+import { SessionRecovery } from "./recovery.ts";
+import { count, type Flags, type Room, type RoomCounts, Router, type Target } from "./router.ts";
+import type { RecoveryHost, Session } from "./session.ts";
 
 /** Socket.IO's packet type of an event. */
 export const EVENT = 2;
@@ -17,6 +18,13 @@ const BATCH_MS = 3;
 
 /** A closing server waits for a round of this length without emits or requests, for at most this many rounds. */
 const LINGER = { ms: 100, rounds: 10 } as const;
+
+/** The form of the ids that Socket.IO gives to sockets. */
+const SOCKET_ID = /^[\w-]{20}$/;
+/** A room that exists only during one broadcast, to leave out single sockets. */
+const SKIPPED = Symbol("skipped") as never;
+
+export type Packet = { readonly type: number; readonly data: unknown[]; readonly id?: number };
 
 /** The options of a Socket.IO server that recovery depends on. */
 export interface ServerOptions {
@@ -37,23 +45,28 @@ export class Hub extends Router implements RecoveryHost {
   readonly #startedAtMs = now();
   readonly #changed = new Map<string, Set<Room | null>>();
   #changedAtMs = 0;
-  #announced: Promise<void> | undefined;
+  /** The rooms that were announced, and since when this server has had each. */
+  readonly #rooms = new Map<string, Map<Room | null, number>>();
+  readonly #watchedParents = new Set<number>();
 
   constructor(node: ClusterNode, settings: Settings, options: ServerOptions) {
     super(node, settings, { isServer: true, isPartial: settings.announce !== undefined });
-    const { connectionStateRecovery, pingInterval = 25_000, pingTimeout = 20_000 } = options;
-    const ttlMs = connectionStateRecovery?.maxDisconnectionDuration;
+    const { connectionStateRecovery, pingInterval, pingTimeout } = options;
+    const ttlMs = connectionStateRecovery
+      ? durationOf(connectionStateRecovery.maxDisconnectionDuration, 120_000)
+      : 0;
     // A broken connection goes unnoticed until its ping times out.
-    const limits = ttlMs && {
-      ttlMs,
-      keepMs: ttlMs + pingInterval + pingTimeout,
-      bytes: settings.recoveryBytes,
-    };
-    this.recovery = limits ? new SessionRecovery(this, limits) : undefined;
+    const keepMs = ttlMs + durationOf(pingInterval, 25_000) + durationOf(pingTimeout, 20_000);
+    this.recovery = ttlMs > 0 ? new SessionRecovery(this, { ttlMs, keepMs }) : undefined;
   }
 
-  changed(namespace: string, room: Room | null): void {
-    if (this.mesh.isClosed || (room !== null && !this.isAnnounced(namespace, room))) return;
+  /** Announces a change of the room, or of the namespace if it is null. @param sid the socket that has joined or left */
+  changed(namespace: string, room: Room | null, sid?: string): void {
+    if (this.mesh.isClosed) return;
+    if (room !== null && !this.isAnnounced(namespace, room)) {
+      const isOthersId = room !== sid && typeof room === "string" && SOCKET_ID.test(room);
+      if (!isOthersId && !this.#rooms.get(namespace)?.has(room)) return;
+    }
     if (this.#changed.size === 0) {
       const previousMs = this.#changedAtMs;
       this.#changedAtMs = now();
@@ -63,26 +76,36 @@ export class Hub extends Router implements RecoveryHost {
     getOrCreate(this.#changed, namespace, () => new Set()).add(room);
   }
 
-  /** Resolves when the other servers know the rooms as they are now, or after `STALLED_MS`. All joins of one tick share it. */
-  announced(): Promise<void> {
-    this.#announced ??= Promise.resolve().then(async () => {
-      this.#announced = undefined;
-      const peers = this.mesh.reachable().filter(({ link }) => !link.isStalled(now(), STALLED_MS));
-      await this.mesh.ask(peers, "ping", [], STALLED_MS).catch(() => undefined);
-    });
-    return this.#announced;
+  override isLocalId(namespace: string, [room, ...others]: readonly Room[]): boolean {
+    if (others.length > 0 || typeof room !== "string" || !SOCKET_ID.test(room)) return false;
+    return [...(this.adapters.get(namespace) ?? [])].some(({ sids }) => sids.has(room));
   }
 
-  /** Delivers an event to the sockets of this server. @param sender undefined for this server */
+  /** Sends an event to the sockets of a namespace, which need not exist on this server. */
+  broadcast(namespace: string, { data }: Packet, options: BroadcastOptions): void {
+    const [target, flags] = [targetOf(namespace, options), flagsOf(options)];
+    const isLocal = options.flags?.local === true;
+    // No other server gets a local emit, so no cut may apply to it.
+    this.deliver(
+      target,
+      flags,
+      data,
+      isLocal ? "" : this.mesh.self,
+      ...this.emit(target, flags, data, isLocal),
+    );
+  }
+
+  /** Delivers an event to the sockets of this server. @param skipped sockets to leave out */
   deliver(
     target: Target,
     flags: Flags,
     data: readonly unknown[],
-    sender: string | undefined,
+    sender: string,
     seq: number,
     line: string,
+    skipped = flags.volatile ? undefined : this.recovery?.deferred.withhold(sender, target),
   ): void {
-    const offset = flags.volatile ? undefined : this.recovery?.record(target, sender, seq, line);
+    const offset = flags.volatile ? undefined : this.recovery?.record(target, sender, seq, line, skipped);
     for (const adapter of this.adapters.get(target[0]) ?? []) {
       // Socket.IO encodes a packet even if nobody gets it.
       if (
@@ -91,12 +114,48 @@ export class Hub extends Router implements RecoveryHost {
           : !target[1].some((room) => adapter.rooms.has(room as string))
       )
         continue;
-      local.broadcast.call(
-        adapter,
-        { type: EVENT, data: offset === undefined ? data : [...data, offset] },
-        optionsOf(target, flags),
-      );
+      const packet = { type: EVENT, data: offset === undefined ? data : [...data, offset] };
+      const options = optionsOf(target, flags);
+      if (skipped !== undefined) {
+        adapter.rooms.set(SKIPPED, skipped);
+        options.except?.add(SKIPPED);
+      }
+      try {
+        local.broadcast.call(adapter, packet, options);
+      } finally {
+        if (skipped !== undefined) adapter.rooms.delete(SKIPPED);
+      }
     }
+  }
+
+  /** The index of a dynamic namespace's parent, which is the same on all servers, or -1. */
+  parentOf(nsp: object): number {
+    return this.#parents().findIndex(({ children }) => children.has(nsp));
+  }
+
+  /** A parent namespace emits to its children. One whose clients are all away may not exist here, so it is emitted to separately. */
+  watchParent(index: number): void {
+    const parent = index < 0 || this.#watchedParents.has(index) ? undefined : this.#parents()[index];
+    const journal = this.recovery?.journal;
+    if (parent === undefined || journal === undefined) return;
+    this.#watchedParents.add(index);
+    const toAbsent = (packet: Packet, options: BroadcastOptions): void => {
+      for (const namespace of [...journal.namespaces()]) {
+        const [session] = journal.members(namespace, EVERYBODY) ?? [];
+        if (session?.parent === index && !parent.server._nsps.has(namespace) && !this.mesh.isClosed)
+          this.guard(() => this.broadcast(namespace, packet, options));
+      }
+    };
+    const [emit, broadcast] = [parent.emit.bind(parent), parent.adapter.broadcast.bind(parent.adapter)];
+    parent.emit = (...data: unknown[]) => {
+      const result = emit(...data);
+      if (typeof data.at(-1) !== "function") toAbsent({ type: EVENT, data }, { rooms: new Set() });
+      return result;
+    };
+    parent.adapter.broadcast = (packet: Packet, options: BroadcastOptions) => {
+      broadcast(packet, options);
+      toAbsent(packet, options);
+    };
   }
 
   /** Applies `socketsJoin`, `socketsLeave` or `disconnectSockets` on this server. */
@@ -114,7 +173,8 @@ export class Hub extends Router implements RecoveryHost {
     }
   }
 
-  closeSocket({ namespace, sid }: Session, isReturningHere: boolean): void {
+  /** Closes the socket of a session whose client has come back on another connection, or must reconnect. That parks the session. */
+  closeSocket({ namespace, sid }: Session, isReturningHere: boolean, graceMs = 1_000): void {
     for (const { nsp } of this.adapters.get(namespace) ?? []) {
       // `cleanupEmptyChildNamespaces` wraps `_remove`, and would discard the namespace that the new socket is connecting to.
       const { _remove } = nsp;
@@ -123,7 +183,7 @@ export class Hub extends Router implements RecoveryHost {
       this.guard(() => socket?._onclose("transport close"));
       nsp._remove = _remove;
       // The connection may be alive, if an attempt that its client gave up arrives late. Its other namespaces get time to recover first.
-      if (socket !== undefined) realClock.after(1_000, () => socket.conn.close());
+      if (socket !== undefined) realClock.after(graceMs, () => socket.conn.close());
     }
   }
 
@@ -132,7 +192,8 @@ export class Hub extends Router implements RecoveryHost {
     this.closed ??= (async () => {
       // `io.close()` closes the sockets of the other namespaces after it has called this.
       await Promise.resolve();
-      await this.recovery?.close().catch(this.settings.onError);
+      this.guard(() => this.#closeConnections());
+      await this.recovery?.handover.close().catch(this.settings.onError);
       // Async listeners of "disconnect" often emit after a query.
       for (
         let round = 0, lastId = -1;
@@ -162,21 +223,24 @@ export class Hub extends Router implements RecoveryHost {
 
   override onOpen(peer: Peer): void {
     super.onOpen(peer);
-    const all = new Map<string, Set<Room | null>>();
-    const add = (namespace: string, rooms: Iterable<Room>): void => {
-      const known = getOrCreate(all, namespace, () => new Set([null]));
-      for (const room of rooms) if (this.isAnnounced(namespace, room)) known.add(room);
-    };
-    for (const [namespace, adapters] of this.adapters)
-      for (const { rooms } of adapters) add(namespace, rooms.keys());
-    for (const session of this.recovery?.bySid.values() ?? [])
-      add(session.namespace, this.recovery?.journal.roomsOf(session) ?? []);
-    this.mesh.send(peer, JSON.stringify(["snapshot", 0, this.#startedAtMs, this.#countsOf(all)]));
+    const counts = Array.from(this.#rooms, ([namespace, rooms]): RoomCounts[number] => [
+      namespace,
+      Array.from(rooms, ([room, sinceMs]) => [room, this.#localCount(namespace, room), Math.floor(sinceMs)]),
+    ]);
+    this.mesh.send(peer, JSON.stringify(["snapshot", 0, this.#startedAtMs, counts]));
   }
 
   override beforeFlush(): void {
     if (this.#changed.size === 0) return;
-    const line = JSON.stringify(["rooms", 0, this.#changedAtMs, this.#countsOf(this.#changed)]);
+    const counts = Array.from(this.#changed, ([namespace, rooms]): RoomCounts[number] => {
+      const known = getOrCreate(this.#rooms, namespace, () => new Map());
+      const changes = Array.from(rooms, (room) => [room, this.#localCount(namespace, room)] as const);
+      for (const [room, sockets] of changes)
+        sockets < 0 ? known.delete(room) : getOrCreate(known, room, () => this.#changedAtMs);
+      if (known.size === 0) this.#rooms.delete(namespace);
+      return [namespace, changes];
+    });
+    const line = JSON.stringify(["rooms", 0, this.#changedAtMs, counts]);
     this.#changed.clear();
     for (const peer of this.mesh.all.values()) this.mesh.send(peer, line);
   }
@@ -198,15 +262,15 @@ export class Hub extends Router implements RecoveryHost {
       this.beforeFlush();
       if (kind === "join") this.mesh.send(peer, encode(["joined", 0, second]));
     } else if (kind === "release" || kind === "export" || kind === "adopt")
-      Promise.resolve(this.recovery?.answer(peer, operation)).then(reply).catch(this.settings.onError);
+      Promise.resolve(this.recovery?.handover.answer(peer, operation))
+        .then(reply)
+        .catch(this.settings.onError);
     else super.onOperation(peer, operation, line);
   }
 
   override onDraining(): Promise<unknown> {
-    if (this.closed === undefined && (this.recovery?.bySid.size ?? 0) > 0)
-      this.settings.onError(
-        new Error("The node drains before io.close(), so its clients cannot recover. Call io.close() first."),
-      );
+    // Some frameworks never call `io.close()`, and that of Socket.IO 4.6 does not close the adapter.
+    if (this.recovery !== undefined && this.mesh.liveServers().length > 0) return this.close();
     return this.closed ?? super.onDraining();
   }
 
@@ -217,6 +281,20 @@ export class Hub extends Router implements RecoveryHost {
   override onTick(nowMs: number): void {
     super.onTick(nowMs);
     this.recovery?.tick(nowMs);
+  }
+
+  #parents(): Adapter["nsp"][] {
+    const [main] = this.adapters.get("/") ?? [];
+    return [...(main?.nsp.server.parentNsps?.values() ?? [])];
+  }
+
+  /** Socket.IO closes them only when the adapter is done. Until then, their clients would get nothing and not reconnect. */
+  #closeConnections(): void {
+    const [main] = this.adapters.get("/") ?? [];
+    const engine = main?.nsp.server.engine;
+    const close = (connection: unknown): void => (connection as { close(): void }).close();
+    Object.values(engine?.clients ?? {}).forEach(close);
+    engine?.on("connection", close);
   }
 
   #collectAcks(peer: Peer, id: number, target: Target, flags: Flags, data: unknown[]): void {
@@ -255,13 +333,6 @@ export class Hub extends Router implements RecoveryHost {
       }));
   }
 
-  #countsOf(rooms: ReadonlyMap<string, ReadonlySet<Room | null>>): RoomCounts {
-    return Array.from(rooms, ([namespace, names]) => [
-      namespace,
-      Array.from(names, (room) => [room, this.#localCount(namespace, room)]),
-    ]);
-  }
-
   /** Returns -1 if this server needs no events of the room. */
   #localCount(namespace: string, room: Room | null): number {
     const adapters = this.adapters.get(namespace);
@@ -271,15 +342,30 @@ export class Hub extends Router implements RecoveryHost {
     const isNeeded =
       sockets > 0 ||
       (room === null && adapters) ||
-      this.recovery?.journal.members(namespace, room ?? undefined);
+      this.recovery?.journal.members(namespace, room ?? EVERYBODY);
     return isNeeded ? sockets : -1;
   }
+}
+
+export function targetOf(namespace: string, { except, rooms }: BroadcastOptions): Target {
+  return [namespace, [...rooms], except ? [...except] : []];
+}
+
+export function flagsOf({ flags }: BroadcastOptions): Flags {
+  return { volatile: flags?.volatile, compress: flags?.compress };
+}
+
+/** Socket.IO also takes a string, such as an environment variable, and Infinity, which JSON cannot carry. */
+function durationOf(value: unknown, defaultMs: number): number {
+  const ms = Number(value);
+  return Number.isNaN(ms) ? defaultMs : Math.min(ms, Number.MAX_SAFE_INTEGER);
 }
 
 function optionsOf([, rooms, except]: Target, flags: Flags = {}): BroadcastOptions {
   return {
     rooms: new Set(rooms),
-    except: except.length > 0 ? new Set(except) : undefined,
+    // The `broadcast` for uWebSockets.js needs it even if it is empty.
+    except: new Set(except),
     flags,
   } as BroadcastOptions;
 }

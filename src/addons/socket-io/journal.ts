@@ -1,14 +1,22 @@
 import { BoundedQueue } from "../../kernel/bounded-queue.ts";
 import { type Gauges, sumOf } from "../../kernel/gauges.ts";
 import { getOrCreate } from "../../kernel/get-or-create.ts";
+import { lowerBound } from "../../kernel/lower-bound.ts";
 import { type Room, sizeOf, type Target } from "./router.ts";
 
-/** The key of the events to a whole namespace. */
-const EVERYBODY = Symbol("everybody");
+/** The key of the events to a whole namespace. Not `undefined` or `null`, which Socket.IO takes as the names of rooms. */
+export const EVERYBODY = Symbol("everybody");
+export type Key = Room | typeof EVERYBODY;
+
+/** How many rooms that a session has left keep their events for it. A client that is further behind does not recover. */
+const MAX_LEFT_ROOMS = 32;
+
+/** The id of an emit for each sender. */
+export type Cut = Readonly<Record<string, number>>;
 
 /** One event that this server has delivered, or would have delivered to a disconnected client. */
 export interface Entry {
-  /** Its place in this journal. */
+  /** Its place in the journal that recorded it. */
   readonly position: number;
   /** What clients get as the last argument, and present when they reconnect. */
   readonly offset: string;
@@ -16,133 +24,116 @@ export interface Entry {
   /** The sender's id of the emit. */
   readonly seq: number;
   readonly atMs: number;
-  /** The encoded emit. Undefined once it has been evicted. */
+  /** The encoded emit. Without it, the entry is a marker: nothing up to here can be replayed. */
   line: string | undefined;
-  /** The sessions that `except` left out, resolved at the time of the emit. */
-  excluded?: ReadonlySet<string> | undefined;
-  /** The previous entry of each of its rooms. */
-  previous?: (readonly [RoomLog, Entry | undefined])[] | undefined;
+  /** The sessions that were left out, resolved at the time of the emit. */
+  excluded: ReadonlySet<string> | undefined;
+  /** The previous entry in the chain of each of its rooms. */
+  previous: (readonly [chain: unknown, Entry | undefined])[] | undefined;
 }
 
+/** The entries of a chain from `last` back to the position `after`. */
+export type Span = { readonly chain: unknown; readonly last: Entry; readonly after: number };
+
+/** A session's events on one server: a list with the newest first, or the entries of its spans between two cuts. */
+export type Part = Entry[] | { readonly spans: readonly Span[]; readonly after: Cut; readonly until: Cut };
+
 interface RoomLog {
-  readonly members: Set<Session>;
+  readonly members: Set<Member>;
   last: Entry | undefined;
 }
 
-/** A gapless list of a session's events. `base` is the offset of the event before them, if there is one. */
-export interface History {
-  readonly base: string | undefined;
-  readonly entries: readonly Entry[];
-}
-
-/** A socket that can be recovered. It stays in its rooms while its client is away, so that their events keep arriving. */
-export interface Session {
+/** What the journal knows of a session. */
+export interface Member {
   readonly namespace: string;
   readonly sid: string;
-  readonly pid: string;
-  /** The journal's position when the session came to this server. */
-  readonly start: number;
-  readonly startedAtMs: number;
-  /** The position at which it joined each room. */
-  readonly rooms: Map<Room | typeof EVERYBODY, number>;
-  /** Events up to this position cannot be replayed, because it has left their room. */
-  floor: number;
-  /** Its events on earlier servers. They include each sender's emits up to the id in `cut`. */
-  inherited: History;
-  cut?: Readonly<Record<string, number>>;
-  state: "connected" | "parked" | "moving" | "resuming";
-  data?: unknown;
-  expiresAtMs: number;
-  /** Resolves when it has stopped moving or resuming. Never rejects. */
-  settled?: Promise<unknown> | undefined;
-  /** While its socket is in the middlewares: the client's offset, and the function that resolves `settled`. */
-  resuming?: { readonly offset: string; end(): void } | undefined;
+  /** The journal's position and the time at which it joined each room. */
+  readonly rooms: Map<Key, { readonly position: number; readonly atMs: number }>;
+  /** Its events in the rooms that it has left. */
+  left: Span[];
+  /** Its events on earlier servers, newest first. They include each sender's emits up to the id in `cut`. */
+  inherited: readonly Part[];
+  cut: Cut;
 }
 
-/** The recent events of this server's sessions, indexed by room. It uses no clock or I/O. */
-export class Journal {
-  position = 0;
+/** The recent events of this server's sessions, in one chain per room. It uses no clock or I/O. */
+export class Journal<Session extends Member> {
   bytes = 0;
   readonly #tag: string;
   readonly #entries = new BoundedQueue<Entry>({ name: "recoveryBytes", items: Number.MAX_SAFE_INTEGER });
-  readonly #namespaces = new Map<string, Map<Room | typeof EVERYBODY, RoomLog>>();
-  #lossAt = 0;
+  readonly #namespaces = new Map<string, Map<Key, RoomLog>>();
+  #position = 0;
+  #loss: Entry | undefined;
 
   /** @param tag distinguishes its offsets from those of other servers */
   constructor(tag: string) {
     this.#tag = `${tag}.`;
   }
 
-  /** `room` undefined means the whole namespace. */
-  members(namespace: string, room?: Room): ReadonlySet<Session> | undefined {
-    return this.#namespaces.get(namespace)?.get(room ?? EVERYBODY)?.members;
+  namespaces(): Iterable<string> {
+    return this.#namespaces.keys();
   }
 
-  roomsOf(session: Session): Room[] {
-    return [...session.rooms.keys()].filter((room) => room !== EVERYBODY);
+  members(namespace: string, room: Key): ReadonlySet<Session> | undefined {
+    return this.#namespaces.get(namespace)?.get(room)?.members as Set<Session> | undefined;
   }
 
-  join(session: Session, room: Room | typeof EVERYBODY = EVERYBODY): void {
+  /** The sessions that the target selects. */
+  select(target: Target): Session[] {
+    const members = new Set(keysOf(target).flatMap((room) => [...(this.members(target[0], room) ?? [])]));
+    return [...members].filter(({ rooms }) => !target[2].some((room) => rooms.has(room)));
+  }
+
+  join(session: Session, room: Key, atMs: number): void {
     if (session.rooms.has(room)) return;
-    session.rooms.set(room, this.position);
+    session.rooms.set(room, { position: this.#position, atMs });
     const rooms = getOrCreate(this.#namespaces, session.namespace, () => new Map());
     getOrCreate(rooms, room, () => ({ members: new Set<Session>(), last: undefined })).members.add(session);
   }
 
-  leave(session: Session, room: Room | typeof EVERYBODY = EVERYBODY): void {
+  leave(session: Session, room: Key): void {
     const rooms = this.#namespaces.get(session.namespace);
     const log = rooms?.get(room);
     if (!log?.members.delete(session)) return;
-    const [last] = this.#walk(session, log, session.rooms.get(room) ?? 0);
-    session.floor = Math.max(session.floor, last?.position ?? 0);
+    const { left } = session;
+    if (left.push(...spansOf(log, log.last, session.rooms.get(room)?.position)) > MAX_LEFT_ROOMS) {
+      const { offset, position } = (left.sort(byPosition)[1] as Span).last;
+      left.splice(0, 2, ...spansOf(undefined, markerOf(offset, position + 0.5), 0));
+    }
     session.rooms.delete(room);
     if (log.members.size === 0) rooms?.delete(room);
     if (rooms?.size === 0) this.#namespaces.delete(session.namespace);
   }
 
-  /** Returns the offset of the event, or undefined if no session is in its rooms. */
+  /** Returns the offset of the event, or undefined if no session is in its rooms. @param skipped sockets to leave out besides `except` */
   record(
-    [namespace, rooms, except]: Target,
-    sender: string,
-    seq: number,
-    line: string,
-    atMs: number,
+    target: Target,
+    { atMs, line, sender, seq }: Pick<Entry, "sender" | "seq" | "line" | "atMs">,
+    skipped?: ReadonlySet<string>,
   ): string | undefined {
-    const known = this.#namespaces.get(namespace);
-    const logs = (rooms.length === 0 ? ([EVERYBODY] as const) : rooms).flatMap(
-      (room) => known?.get(room) ?? [],
-    );
+    const known = this.#namespaces.get(target[0]);
+    const logs = keysOf(target).flatMap((room) => known?.get(room) ?? []);
     if (logs.length === 0) return undefined;
-    const entry = this.append(undefined, sender, seq, line, atMs);
-    const excluded = except.flatMap((room) => Array.from(known?.get(room)?.members ?? [], ({ sid }) => sid));
-    if (excluded.length > 0) entry.excluded = new Set(excluded);
-    this.bytes += 32 * (entry.excluded?.size ?? 0);
-    entry.previous = logs.map((log) => [log, log.last]);
+    const sids = target[2].flatMap((room) => Array.from(known?.get(room)?.members ?? [], ({ sid }) => sid));
+    const excluded = sids.length > 0 ? new Set([...sids, ...(skipped ?? [])]) : skipped;
+    const position = ++this.#position;
+    const offset = this.#tag + position.toString(36);
+    const previous = logs.map((log) => [log, log.last] as const);
+    const entry = { position, offset, sender, seq, atMs, line, excluded, previous };
+    this.keep(entry);
     for (const log of logs) log.last = entry;
-    return entry.offset;
+    return offset;
   }
 
-  /** Keeps an event without adding it to any room. @param offset the one that an earlier server gave it */
-  append(offset: string | undefined, sender: string, seq: number, line: string, atMs: number): Entry {
-    const position = ++this.position;
-    const entry: Entry = {
-      position,
-      offset: offset ?? this.#offsetAt(position),
-      sender,
-      seq,
-      atMs,
-      line,
-      excluded: undefined,
-      previous: undefined,
-    };
+  /** Counts the entry, and evicts it in its turn. */
+  keep(entry: Entry): void {
     this.#entries.push(entry);
-    this.bytes += sizeOf(line);
-    return entry;
+    this.bytes += bytesOf(entry);
   }
 
   /** Events may be missing here, so no client that was at an earlier offset can recover. */
   markLoss(): void {
-    this.#lossAt = ++this.position;
+    this.#loss = markerOf(undefined, ++this.#position);
   }
 
   evict(beforeMs: number, maxBytes: number): void {
@@ -151,87 +142,86 @@ export class Journal {
       entry && (entry.atMs < beforeMs || this.bytes > maxBytes);
       entry = this.#entries.peek()
     ) {
-      this.bytes -= sizeOf(entry.line ?? "") + 32 * (entry.excluded?.size ?? 0);
-      // The entry stays in its rooms' chains as a marker of what can no longer be replayed.
+      this.bytes -= bytesOf(entry);
       entry.line = entry.previous = entry.excluded = undefined;
       this.#entries.shift();
     }
   }
 
-  /** The session's events after the offset. Undefined if any of them is no longer known. */
-  missed(session: Session, offset: string): readonly Entry[] | undefined {
-    const position = offset.startsWith(this.#tag) ? Number.parseInt(offset.slice(this.#tag.length), 36) : 0;
-    const { base, entries } = this.history(session, position <= this.position ? position : 0, Infinity);
-    const index = entries.findIndex((entry) => entry.offset === offset);
-    return offset === base || index >= 0 ? entries.slice(index + 1) : undefined;
+  /** The session's events on this server up to the cut, and those on earlier servers. */
+  partsOf({ cut, inherited, left, namespace, rooms }: Session, until: Cut = {}): Part[] {
+    const spans = [...left, ...spansOf(undefined, this.#loss, rooms.get(EVERYBODY)?.position)];
+    for (const [room, { position }] of rooms) {
+      const log = this.#namespaces.get(namespace)?.get(room);
+      spans.push(...spansOf(log, log?.last, position));
+    }
+    return [{ spans, after: cut, until }, ...inherited];
+  }
+
+  /** The session's events after the offset, oldest first. Undefined if any of them is no longer known. */
+  missed(session: Session, offset: string, until?: Cut): Entry[] | undefined {
+    const missed: Entry[] = [];
+    for (const entry of eventsOf(this.partsOf(session, until), session.sid)) {
+      if (entry.offset === offset) return missed.reverse();
+      if (entry.line === undefined) break;
+      missed.push(entry);
+    }
+    return undefined;
   }
 
   /**
    * Like `missed`, but each event is returned only once. The client buffers replayed events until the CONNECT packet behind them.
    * If the connection breaks in between, it keeps that buffer and presents the old offset again, so a second replay would double them.
    */
-  replay(session: Session, offset: string): readonly Entry[] | undefined {
+  replay(session: Session, offset: string): Entry[] | undefined {
     const missed = this.missed(session, offset);
-    const last = missed?.at(-1);
-    if (last === undefined) return missed;
-    if (last !== session.inherited.entries.at(-1)) session.floor = last.position;
-    session.inherited = { base: last.offset, entries: [] };
+    if (missed === undefined) return undefined;
+    session.left = spansOf(undefined, markerOf(missed.at(-1)?.offset ?? offset, ++this.#position), 0);
+    session.inherited = [];
     return missed;
-  }
-
-  /** The session's latest events after a position, as far back as they are complete, with at most `limit` from each room. */
-  history(session: Session, after: number, limit: number): History {
-    let floor = Math.max(after, session.floor, this.#lossAt);
-    const found = new Set<Entry>();
-    for (const [room, joinedAt] of session.rooms) {
-      let taken = 0;
-      for (const entry of this.#walk(
-        session,
-        this.#namespaces.get(session.namespace)?.get(room),
-        Math.max(floor, joinedAt),
-      )) {
-        if (entry.line === undefined || ++taken > limit) {
-          floor = entry.position;
-          break;
-        }
-        found.add(entry);
-      }
-    }
-    const entries = [...found]
-      .filter(({ position }) => position > floor)
-      .sort((a, b) => a.position - b.position);
-    if (floor > session.start) return { base: this.#offsetAt(floor), entries };
-    const { base, entries: inherited } = session.inherited;
-    const evicted = inherited.findLastIndex(({ line }) => line === undefined);
-    return {
-      base: inherited[evicted]?.offset ?? base,
-      entries: [...inherited.slice(evicted + 1), ...entries],
-    };
   }
 
   readGauges(gauges: Gauges): void {
     gauges.counts({ recoveryBytes: this.bytes });
-    for (const { excluded, line } of this.#entries)
-      gauges.holds({ recoveryBytes: sizeOf(line ?? "") + 32 * (excluded?.size ?? 0) });
+    gauges.holds({ recoveryBytes: sumOf(this.#entries, bytesOf) });
     for (const rooms of this.#namespaces.values())
       gauges.counts({ roomMembers: sumOf(rooms.values(), ({ members }) => Math.max(1, members.size)) });
   }
+}
 
-  /** Yields the session's events in one room after a position, newest first. */
-  *#walk(session: Session, log: RoomLog | undefined, after: number): Generator<Entry> {
-    for (
-      let entry = log?.last;
-      entry && entry.position > after;
-      entry = entry.previous?.find(([of]) => of === log)?.[1]
-    )
-      if (
-        !entry.line ||
-        (!entry.excluded?.has(session.sid) && entry.seq > (session.cut?.[entry.sender] ?? 0))
-      )
-        yield entry;
-  }
+export const keysOf = ([, rooms]: Target): readonly Key[] => (rooms.length === 0 ? [EVERYBODY] : rooms);
 
-  #offsetAt(position: number): string {
-    return this.#tag + position.toString(36);
+export const bytesOf = ({ excluded, line = "" }: Entry): number => sizeOf(line) + 32 * (excluded?.size ?? 0);
+
+/** @param offset undefined for a marker that no client can present */
+export function markerOf(offset: string | undefined, position = 0): Entry {
+  const none = { line: undefined, excluded: undefined, previous: undefined };
+  return { position, offset: offset as string, sender: "", seq: 0, atMs: 0, ...none };
+}
+
+/** Yields a session's events and markers, newest first. */
+export function* eventsOf(parts: readonly Part[], sid: string): Generator<Entry> {
+  for (const part of parts) yield* Array.isArray(part) ? part : merge(part, sid);
+}
+
+const byPosition = (a: Span, b: Span): number => a.last.position - b.last.position;
+
+function spansOf(chain: unknown, last: Entry | undefined, after = Infinity): Span[] {
+  return last !== undefined && last.position > after ? [{ chain, last, after }] : [];
+}
+
+function* merge({ after, spans, until }: Exclude<Part, Entry[]>, sid: string): Generator<Entry> {
+  const cursors = spans.toSorted(byPosition);
+  for (let span = cursors.pop(), newer: Entry | undefined; span; newer = span.last, span = cursors.pop()) {
+    const { chain, last } = span;
+    const { excluded, line, previous, sender, seq } = last;
+    const isOwn = !excluded?.has(sid) && seq > (after[sender] ?? 0) && seq <= (until[sender] ?? Infinity);
+    if (last !== newer && (isOwn || line === undefined)) yield last;
+    for (const next of spansOf(chain, previous?.find(([of]) => of === chain)?.[1], span.after))
+      cursors.splice(
+        lowerBound(cursors, (other) => byPosition(other, next) < 0),
+        0,
+        next,
+      );
   }
 }

@@ -36,8 +36,6 @@ export interface LinkOwner {
 export class PeerLink {
   /** The size of everything that is not acknowledged. */
   bytes = 0;
-  /** When the last frame arrived that showed no gap. */
-  caughtUpAtMs: number;
   /** Add it to a time on the peer's clock to get this side's. On a busy link, the result is early by the fastest one-way latency. */
   peerToLocalMs = 0;
   readonly #owner: LinkOwner;
@@ -47,9 +45,8 @@ export class PeerLink {
   #roundTripMs: number | undefined;
   #probedAtMs = 0;
 
-  constructor(owner: LinkOwner, nowMs: number) {
+  constructor(owner: LinkOwner) {
     this.#owner = owner;
-    this.caughtUpAtMs = nowMs;
   }
 
   /** Discards what is queued. @param epoch higher than all earlier ones of this process */
@@ -103,7 +100,6 @@ export class PeerLink {
     const incoming = this.#in;
     incoming.sent = seq;
     if (seq > incoming.next) incoming.resendRound = round;
-    else this.caughtUpAtMs = nowMs;
     if (text && seq === incoming.next) this.#read(text);
     if (text === "" || incoming.resendRound >= 0 || incoming.unackedBytes >= WINDOW_BYTES / 4)
       this.#transmit(nowMs, undefined);

@@ -20,11 +20,13 @@ const MAX_REQUESTS = 1_000_000;
 /** How many given-up peers are remembered, so that the return of one is recognized as a gap. */
 const MAX_EXPIRED = 1_000;
 
-/** `id` numbers a request, or is 0. Receivers ignore unknown kinds and extra fields, which later versions may add. */
+/** `id` numbers a sender's requests, emits and commands, or is 0. Receivers ignore unknown kinds and extra fields, which later versions may add. */
 export type Operation = readonly [kind: string, id: number, ...fields: unknown[]];
 
 /** The metadata of a group member. An emitter has neither flag. */
 export interface Role {
+  /** 2, or missing in release 0.2.0. */
+  readonly revision?: number;
   readonly isServer?: boolean;
   /** It has rooms that it does not announce. */
   readonly isPartial?: boolean;
@@ -40,7 +42,12 @@ export interface Peer {
   /** The size of the first operation of the current stream. */
   snapshotBytes: number;
   isHeard: boolean;
+  /** The highest id of its operations that has arrived. */
+  seenId: number;
 }
+
+/** False for a peer of 0.2.0. */
+export const isCurrent = ({ role }: Peer): boolean => role.revision !== undefined;
 
 export interface AdapterStats {
   /** Other servers that are reachable. */
@@ -75,6 +82,10 @@ export interface Request {
   hasLostPeer: boolean;
   /** Receives partial replies. */
   onPart?(value: unknown): void;
+  /** Returns true to finish without the other replies. */
+  onReply?: ((value: unknown) => boolean) | undefined;
+  /** `open` until it has finished. While `held`, it stays open without any peer to wait for, because more may be added. */
+  state: "held" | "open" | "done";
   finish(): void;
 }
 
@@ -86,6 +97,7 @@ export class Mesh {
   isClosed = false;
   /** Undefined if the node was stopping, in which case emits stay local. */
   readonly process: Process | undefined;
+  readonly self: string = "";
   readonly all = new Map<Pid, Peer>();
   readonly #node: ClusterNode;
   readonly #settings: Settings;
@@ -116,7 +128,8 @@ export class Mesh {
         ...asInternal({ mailbox: 1_000_000 }),
         onNotice: ({ kind }) => kind === "draining" && owner.onDraining(),
       });
-      node.groups.join(this.#group, this.process, { meta: role });
+      this.self = this.process.pid;
+      node.groups.join(this.#group, this.process, { meta: { ...role, revision: 2 } });
       this.process.signal.addEventListener("abort", () => this.#stopped());
       void this.#watch(this.process.signal).catch((error) => this.isClosed || settings.onError(error));
       realClock.after(0, () => this.#tick());
@@ -167,8 +180,8 @@ export class Mesh {
     this.send(peer, encode([kind, id, value]));
   }
 
-  /** Starts to wait for replies. The caller sends the operation. @throws LimitExceededError */
-  open(peers: Iterable<Peer>, timeoutMs: number, id = this.nextId()): Request {
+  /** Starts to wait for replies. The caller sends the operation. @param hold keeps it open @throws LimitExceededError */
+  open(peers: Iterable<Peer>, timeoutMs: number, id: number, hold?: Promise<void>): Request {
     if (this.#requests.size >= MAX_REQUESTS)
       throw new LimitExceededError(
         "requests",
@@ -182,6 +195,7 @@ export class Mesh {
       finish = () => {
         cancel();
         this.#requests.delete(id);
+        request.state = "done";
         resolve(request);
       };
     });
@@ -191,10 +205,15 @@ export class Mesh {
       replies: new Map(),
       done,
       hasLostPeer: false,
+      state: hold ? "held" : "open",
       finish,
     };
     this.#requests.set(id, request);
-    if (request.waiting.size === 0) finish();
+    void hold?.then(() => {
+      if (request.state === "held") request.state = "open";
+      finishIfAnswered(request);
+    });
+    finishIfAnswered(request);
     return request;
   }
 
@@ -204,10 +223,11 @@ export class Mesh {
     kind: string,
     fields: readonly unknown[] = [],
     timeoutMs = REQUEST_MS,
+    onReply?: Request["onReply"],
   ): Promise<Request> {
     const id = this.nextId();
     const line = encode([kind, id, ...fields]);
-    const { done } = this.open(peers, timeoutMs, id);
+    const { done } = Object.assign(this.open(peers, timeoutMs, id), { onReply });
     this.#owner.beforeFlush();
     for (const peer of peers) this.send(peer, line);
     return done;
@@ -241,6 +261,7 @@ export class Mesh {
     announce({ kind: "stopping", owner: this });
     this.isClosed = true;
     for (const peer of this.all.values()) this.#setStatus(peer, "away");
+    for (const request of this.#requests.values()) request.finish();
     this.all.clear();
     this.#servers = [];
     this.process?.exit();
@@ -305,12 +326,13 @@ export class Mesh {
     };
     const peer: Peer = {
       pid,
-      link: new PeerLink(owner, now()),
+      link: new PeerLink(owner),
       role: {},
       status,
       statusAtMs: now(),
       snapshotBytes: 0,
       isHeard: false,
+      seenId: 0,
     };
     this.all.set(pid, peer);
     if (status !== "gone") this.#restart(peer);
@@ -328,7 +350,7 @@ export class Mesh {
     for (const request of this.#requests.values()) {
       if (!request.waiting.delete(peer)) continue;
       request.hasLostPeer = true;
-      if (request.waiting.size === 0) request.finish();
+      finishIfAnswered(request);
     }
   }
 
@@ -361,13 +383,16 @@ export class Mesh {
     try {
       const operation = decode<Operation>(line);
       const [kind, id, value] = operation;
-      const request = kind === "reply" || kind === "part" ? this.#requests.get(id) : undefined;
+      const isAnswer = kind === "reply" || kind === "part";
+      const request = isAnswer ? this.#requests.get(id) : undefined;
+      if (!isAnswer && id > peer.seenId) peer.seenId = id;
       if (kind === "ping") this.reply(peer, id, this.#lastId);
       else if (kind === "part") request?.onPart?.(value);
       else if (kind !== "reply") this.#owner.onOperation(peer, operation, line);
       else if (request?.waiting.delete(peer)) {
         request.replies.set(peer, value);
-        if (request.waiting.size === 0) request.finish();
+        if (request.onReply?.(value)) request.finish();
+        finishIfAnswered(request);
       }
     } catch (error) {
       this.#settings.onError(error);
@@ -394,14 +419,15 @@ export class Mesh {
         nowMs - peer.statusAtMs >
         (peer.status === "gone" ? 2 * REQUEST_MS : this.#settings.peerTimeoutMs)
       ) {
-        if (peer.status === "away") {
-          this.#owner.onLoss();
-          evictOldest(this.#expired.set(peer.pid, true), MAX_EXPIRED);
-        }
+        if (peer.status === "away") evictOldest(this.#expired.set(peer.pid, true), MAX_EXPIRED);
         this.#setStatus(peer, "gone");
         this.all.delete(peer.pid);
       }
     }
     this.#owner.onTick(nowMs);
   }
+}
+
+function finishIfAnswered(request: Request): void {
+  if (request.state === "open" && request.waiting.size === 0) request.finish();
 }

@@ -19,7 +19,7 @@ export interface EmitterOptions {
 export interface AdapterOptions extends EmitterOptions {
   /** Return false for rooms that other servers should not track. Emits to these go to all servers. Use the same function everywhere. */
   readonly announce?: ((room: string, namespace: string) => boolean) | undefined;
-  /** Total size of the events that are kept for connection state recovery. Default: 1/16 of the heap limit. */
+  /** Total size of the events and the absent clients' data that are kept for connection state recovery. Default: 1/16 of the heap limit. */
   readonly recoveryBytes?: number | undefined;
   /** Runs your previous adapter beside this one, to move a live site. No client recovers on a server with this option. */
   readonly migration?: Migration | undefined;

@@ -4,6 +4,7 @@ import { exposeGauges, sumOf } from "../../kernel/gauges.ts";
 import { getOrCreate } from "../../kernel/get-or-create.ts";
 import { decode, encode } from "./codec.ts";
 import {
+  isCurrent,
   Mesh,
   type MeshOwner,
   now,
@@ -17,9 +18,11 @@ import type { Settings } from "./options.ts";
 
 /** How long emits are kept beyond the time up to which every server's joins are known. */
 const LATE_JOIN_MS = 3_000;
+/** While emits are kept, the other servers are asked this often to confirm that their joins have arrived. */
+const CONFIRM_MS = 2_000;
 /** The share of `bufferBytes` that those emits may take in addition. */
 const LATE_JOIN_SHARE = 1 / 8;
-/** An awaited join or a flush does not wait for a peer that has been silent this long. */
+/** A request for the latest rooms, or a flush, does not wait for a peer that has been silent this long. */
 export const STALLED_MS = 500;
 
 const CLOSED =
@@ -27,10 +30,10 @@ const CLOSED =
 
 /** Socket.IO's types say string, but any value works. Only strings and numbers are announced. */
 export type Room = string | number;
-/** Socket counts by room; `null` stands for the namespace itself. A count of 0 keeps a room routed, and -1 removes it. */
+/** Socket counts by room; `null` stands for the namespace itself. A count of 0 keeps a room routed, and -1 removes it. A snapshot also says since when the server has had each room. */
 export type RoomCounts = readonly (readonly [
   namespace: string,
-  rooms: readonly (readonly [Room | null, number])[],
+  rooms: readonly (readonly [Room | null, sockets: number, sinceMs?: number])[],
 ])[];
 
 /** The recipients of an operation. No rooms means every socket of the namespace. */
@@ -41,6 +44,13 @@ export type Flags = {
   readonly timeout?: number | undefined;
 };
 
+/** The kept emits and commands of a sender, with the id under which each went to the servers in question, and the last one not kept. */
+export interface RecentOperations {
+  readonly lastId: number;
+  readonly dropped: { readonly id: number; readonly atMs: number };
+  readonly operations: readonly (readonly [line: string, atMs: number, sentIds: Record<string, number>])[];
+}
+
 interface RemoteRooms {
   /** Undefined until the server's snapshot has arrived. Until then it gets everything. */
   namespaces: Map<string, Map<Room | null, number>> | undefined;
@@ -48,13 +58,17 @@ interface RemoteRooms {
   readonly joining: Map<Room, number>;
 }
 
+/** An emit, a request for sockets, or a command. */
 interface SentEmit {
+  readonly id: number;
   readonly atMs: number;
   readonly line: string;
   /** Shared between emits with the same route. */
   sentTo: readonly Peer[];
-  /** Decoded from `line` on demand, because keeping it for every emit costs much garbage collection. */
-  target: Target | undefined;
+  /** The id of the mark that followed it, for each server that got it late. */
+  lateIds: Map<Peer, number> | undefined;
+  /** Decoded from `line` on demand, because keeping it for every emit costs much garbage collection. Null for a command. */
+  target: Target | null | undefined;
   readonly request: Request | undefined;
 }
 
@@ -65,6 +79,10 @@ export class Router implements MeshOwner {
   readonly #remote = new WeakMap<Peer, RemoteRooms>();
   #sent: SentEmit[] = [];
   #sentBytes = 0;
+  #dropped = { id: 0, atMs: 0 };
+  #confirmedAtMs = 0;
+  #confirmAtMs = 0;
+  readonly #announced = new Map<number, Promise<void>>();
   /** The emits of this tick, since its last command. */
   readonly #fresh: SentEmit[] = [];
 
@@ -88,7 +106,7 @@ export class Router implements MeshOwner {
     const line = encode(["emit", id, target, flags, data]);
     if (isLocal) return [id, line];
     const peers = this.route(target);
-    this.#send(line, flags.volatile ? peers.filter(({ status }) => status === "up") : peers);
+    this.#send(id, line, flags.volatile ? peers.filter(({ status }) => status === "up") : peers);
     return [id, line];
   }
 
@@ -101,32 +119,59 @@ export class Router implements MeshOwner {
   ): Request {
     const id = this.mesh.nextId();
     const line = encode(["emitWithAck", id, target, flags, data]);
-    const peers = this.#routeRequest(target);
-    const request = Object.assign(this.mesh.open(peers, flags.timeout ?? 0, id), {
-      onPart: (values: unknown) => onAck((values as unknown[])[0]),
-    });
+    const request = this.#openRequest(target, flags.timeout ?? 0, id);
+    request.onPart = (values) => onAck((values as unknown[])[0]);
     // A server that is away gets the event when it returns, but is not waited for.
-    this.#send(line, [...peers, ...this.route(target).filter(({ status }) => status === "away")], request);
+    const away = this.route(target).filter(({ status }) => status === "away");
+    this.#send(id, line, [...request.waiting, ...away], request);
     return request;
   }
 
   /** Goes to all servers, so that it cannot miss a socket that has just joined the target. */
   command(kind: "join" | "leave" | "disconnect", target: Target, argument: readonly Room[] | boolean): void {
-    const line = encode([kind, 0, target, argument]);
     // So do the emits just before it. Forwarded late, they would find such a socket gone.
     for (const sent of this.#fresh.splice(0))
       for (const peer of this.mesh.liveServers()) this.#forward(sent, peer);
-    for (const peer of this.mesh.servers()) {
-      if (kind === "join") count(this.#roomsOf(peer).joining, argument as Room[], 1);
-      this.mesh.send(peer, line);
-    }
+    const id = this.mesh.nextId();
+    const line = encode([kind, id, target, argument]);
+    const peers = this.mesh.servers();
+    if (kind === "join") for (const peer of peers) count(this.#roomsOf(peer).joining, argument as Room[], 1);
+    this.#keep(id, line, peers, undefined).target = null;
   }
 
   /** @throws Error after the timeout */
   async fetchSockets(target: Target, timeoutMs = REQUEST_MS): Promise<unknown[]> {
-    const request = await this.mesh.ask(this.#routeRequest(target), "fetch", [target], timeoutMs);
-    if (request.waiting.size > 0) throw timeoutError(request.replies.size, request);
-    return [...request.replies.values()].flat();
+    const id = this.mesh.nextId();
+    const line = encode(["fetch", id, target]);
+    const request = this.#openRequest(target, timeoutMs, id);
+    this.#keep(id, line, [...request.waiting], request);
+    if ((await request.done).waiting.size > 0) throw timeoutError(request.replies.size, request);
+    const sockets = [...request.replies.values()].flat();
+    // The request itself is kept for some seconds.
+    request.replies.clear();
+    return sockets;
+  }
+
+  /** Resolves when this side and the other servers know each other's rooms as they are now, or after `waitMs`. Calls of one tick share it. */
+  announced(waitMs = STALLED_MS): Promise<void> {
+    return getOrCreate(this.#announced, waitMs, async () => {
+      await Promise.resolve();
+      this.#announced.delete(waitMs);
+      const peers = this.mesh.reachable().filter(({ link }) => !link.isStalled(now(), STALLED_MS));
+      await this.mesh.ask(peers, "ping", [], waitMs).catch(() => undefined);
+    });
+  }
+
+  /** @param seenIds the last id that each of some servers has received. What all of them have is left out. */
+  recent(seenIds: Readonly<Record<string, number>>): RecentOperations {
+    const origins = Object.entries(seenIds);
+    const operations = this.#sent.flatMap(({ atMs, id, lateIds, line, request, sentTo }) => {
+      const sentIds: Record<string, number> = {};
+      for (const peer of sentTo) if (peer.pid in seenIds) sentIds[peer.pid] = lateIds?.get(peer) ?? id;
+      const isSeen = origins.every(([pid, seenId]) => (sentIds[pid] ?? Infinity) <= seenId);
+      return isSeen || request ? [] : [[line, atMs, sentIds] as const];
+    });
+    return { lastId: this.mesh.nextId(), dropped: this.#dropped, operations };
   }
 
   /** A trailing function receives `(error, answers)`. */
@@ -174,10 +219,18 @@ export class Router implements MeshOwner {
       if (namespaces === undefined || (joining.size > 0 && rooms.some((room) => joining.has(room))))
         return true;
       if (known === undefined || rooms.length === 0) return known !== undefined;
+      const isPartial = peer.role.isPartial || this.settings.announce !== undefined;
+      if (isPartial && isCurrent(peer) && this.isLocalId(namespace, rooms))
+        return known.has(rooms[0] as Room);
       // Without the same `announce` function, any room may be one that the server keeps to itself.
       if (peer.role.isPartial && this.settings.announce === undefined) return true;
       return rooms.some((room) => known.has(room) || !this.isAnnounced(namespace, room));
     });
+  }
+
+  /** True if the only room is the id of a local socket. Servers announce such a room if their sockets join it, whatever `announce` says. */
+  isLocalId(_namespace: string, _rooms: readonly Room[]): boolean {
+    return false;
   }
 
   isAnnounced(namespace: string, room: unknown): boolean {
@@ -213,8 +266,9 @@ export class Router implements MeshOwner {
     this.#remote.get(peer)?.joining.clear();
   }
 
-  onOperation(peer: Peer, [kind, , first, second]: Operation, _line: string): void {
+  onOperation(peer: Peer, [kind, id, first, second]: Operation, _line: string): void {
     const remote = this.#roomsOf(peer);
+    if (kind === "recent") this.mesh.reply(peer, id, this.recent(first as Record<string, number>));
     if (kind === "joined") count(remote.joining, first as Room[], -1);
     if (kind !== "snapshot" && kind !== "rooms") return;
     // The peer has discarded its queue, and perhaps answers with it.
@@ -226,7 +280,7 @@ export class Router implements MeshOwner {
       if (known.size === 0) remote.namespaces.delete(namespace);
       else remote.namespaces.set(namespace, known);
     }
-    this.#forwardLate(peer, (first as number) + peer.link.peerToLocalMs, second as RoomCounts);
+    this.#forwardLate(peer, first as number, second as RoomCounts);
   }
 
   onDraining(): Promise<unknown> {
@@ -237,30 +291,42 @@ export class Router implements MeshOwner {
 
   beforeFlush(): void {}
 
+  /** A confirmation takes effect one round later, which leaves a server that was away the time to ask for the `recent` emits. */
   onTick(nowMs: number): void {
-    const knownUntilMs = Math.min(nowMs, ...this.mesh.servers().map(({ link }) => link.caughtUpAtMs));
-    this.#trim(knownUntilMs - LATE_JOIN_MS, this.settings.bufferBytes * LATE_JOIN_SHARE);
+    if (this.#sent.length === 0 || nowMs < this.#confirmAtMs) return;
+    this.#trim(this.#confirmedAtMs - LATE_JOIN_MS, Infinity);
+    const servers = this.mesh.servers();
+    if (this.#sent.length === 0 || servers.some(({ status }) => status !== "up")) return;
+    this.#confirmAtMs = Infinity;
+    const confirm = (request?: Request): void => {
+      if (request?.replies.size === servers.length) this.#confirmedAtMs = nowMs;
+      this.#confirmAtMs = now() + CONFIRM_MS;
+    };
+    void this.mesh.ask(servers, "ping").then(confirm, () => confirm());
   }
 
   /**
    * 1. A socket joins a room on the peer. 2. Its client makes this server emit to the room. 3. Only then does the announcement arrive.
    * So the emits since the join are sent now.
    */
-  #forwardLate(peer: Peer, joinedAtMs: number, changes: RoomCounts): void {
-    const first = this.#sent.findLastIndex(({ atMs }) => atMs < joinedAtMs) + 1;
+  #forwardLate(peer: Peer, changedAtMs: number, changes: RoomCounts): void {
+    const { peerToLocalMs } = peer.link;
+    const first = this.#sent.findLastIndex(({ atMs }) => atMs < changedAtMs + peerToLocalMs) + 1;
     if (first === this.#sent.length) return;
-    const joined = new Map(
-      changes.map(([name, rooms]) => [name, new Map(rooms.filter(([, sockets]) => sockets >= 0))]),
-    );
+    const timesOf = (rooms: RoomCounts[number][1]): Map<Room | null, number> =>
+      new Map(
+        rooms.map(([room, sockets, sinceMs = changedAtMs]) => [room, sockets < 0 ? Infinity : sinceMs]),
+      );
+    const joined = new Map(changes.map(([namespace, rooms]) => [namespace, timesOf(rooms)]));
     for (const sent of this.#sent.slice(first)) {
-      if (sent.sentTo.includes(peer)) continue;
+      if (sent.target === null || sent.sentTo.includes(peer)) continue;
       sent.target ??= decode<Operation>(sent.line)[2] as Target;
-      const { target } = sent;
-      const rooms = joined.get(target[0]);
-      if (rooms === undefined) continue;
+      const [namespace, rooms] = sent.target;
+      const had = (room: Room | null): boolean =>
+        (joined.get(namespace)?.get(room) ?? Infinity) + peerToLocalMs <= sent.atMs;
       const isRouted = (room: Room): boolean =>
-        rooms.has(room) || (rooms.has(null) && !this.isAnnounced(target[0], room));
-      if (target[1].length === 0 ? rooms.has(null) : target[1].some(isRouted)) this.#forward(sent, peer);
+        had(room) || (had(null) && !this.isAnnounced(namespace, room));
+      if (rooms.length === 0 ? had(null) : rooms.some(isRouted)) this.#forward(sent, peer);
     }
   }
 
@@ -268,31 +334,41 @@ export class Router implements MeshOwner {
     const { line, request, sentTo } = sent;
     if (sentTo.includes(peer)) return;
     sent.sentTo = [...sentTo, peer];
-    if (request !== undefined && request.waiting.size > 0) request.waiting.add(peer);
+    if (request !== undefined && request.state !== "done") request.waiting.add(peer);
     this.mesh.send(peer, line);
+    // The emit's own id is old, so it would not show whether the server has received it.
+    const id = this.mesh.nextId();
+    sent.lateIds = (sent.lateIds ?? new Map()).set(peer, id);
+    this.mesh.send(peer, `["mark",${id}]`);
   }
 
-  #routeRequest(target: Target): Peer[] {
-    // A room that no server is known to have may have been joined a moment ago.
+  /** Other servers may have a socket that joined a moment ago. So the request is held until they have sent their announcements. */
+  #openRequest(target: Target, timeoutMs: number, id: number): Request {
+    const live = this.mesh.liveServers();
     const isKnown = target[1].every((room) => this.socketCount(target[0], room) > 0);
-    return isKnown ? this.route(target).filter(({ status }) => status === "up") : this.mesh.liveServers();
+    const peers = isKnown ? this.route(target).filter(({ status }) => status === "up") : live;
+    const hold = peers.length < live.length ? this.announced(Math.min(STALLED_MS, timeoutMs / 2)) : undefined;
+    return this.mesh.open(peers, timeoutMs, id, hold);
   }
 
-  #send(line: string, peers: readonly Peer[], request?: Request): void {
-    if (this.mesh.isClosed) {
-      this.settings.onError(new Error(CLOSED));
-      return;
-    }
+  #send(id: number, line: string, peers: readonly Peer[], request?: Request): void {
+    if (this.mesh.isClosed) this.settings.onError(new Error(CLOSED));
+    else if (this.#fresh.push(this.#keep(id, line, peers, request)) === 1)
+      nextMicrotask(() => this.#fresh.splice(0));
+  }
+
+  /** Sends the operation, and keeps it for servers that turn out to need it too. */
+  #keep(id: number, line: string, peers: readonly Peer[], request: Request | undefined): SentEmit {
     for (const peer of peers) this.mesh.send(peer, line);
     const last = this.#sent.at(-1)?.sentTo;
     const sentTo =
       last?.length === peers.length && peers.every((peer, index) => peer === last[index]) ? last : peers;
-    const sent = { atMs: now(), line, sentTo, request, target: undefined };
+    const sent = { id, atMs: now(), line, sentTo, lateIds: undefined, request, target: undefined };
     this.#sent.push(sent);
-    if (this.#fresh.push(sent) === 1) nextMicrotask(() => this.#fresh.splice(0));
     this.#sentBytes += sizeOf(line);
     const maxBytes = this.settings.bufferBytes * LATE_JOIN_SHARE;
     if (this.#sentBytes > maxBytes) this.#trim(0, maxBytes / 2);
+    return sent;
   }
 
   #trim(beforeMs: number, maxBytes: number): void {
@@ -302,7 +378,10 @@ export class Router implements MeshOwner {
       this.#sentBytes -= sizeOf(line);
       dropped += 1;
     }
-    if (dropped > 0) this.#sent = this.#sent.slice(dropped);
+    if (dropped === 0) return;
+    const { atMs, id } = this.#sent[dropped - 1] as SentEmit;
+    this.#dropped = { id, atMs };
+    this.#sent = this.#sent.slice(dropped);
   }
 
   #roomsOf(peer: Peer): RemoteRooms {

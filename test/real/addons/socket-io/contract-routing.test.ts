@@ -1,7 +1,7 @@
 import { describe, expect, test } from "vitest";
 import { adapterOf } from "../../../../src/socket-io.ts";
 import { eventually, WAIT_TIMEOUT_MS } from "../../../support/eventually.ts";
-import { fixturePerTest, next, range, receivedFrom, roundTrip } from "./fixture.ts";
+import { fixturePerTest, next, range, receivedFrom, roundTrip, untilServersKnown } from "./fixture.ts";
 
 const fixture = fixturePerTest();
 
@@ -70,17 +70,25 @@ describe.concurrent("routing", () => {
     expect(await receivedFrom(a, guest)).toEqual([["bye"]]);
   });
 
-  test("an awaited Socket.IO join waits only for reachable servers", async () => {
-    const { a, b, proxy } = await delayedPair();
-    const guest = await fixture().guest(a);
-    const beganMs = performance.now();
-    await guest.socket.join("x");
-    // On a slow machine the join may have timed out.
-    if (performance.now() - beganMs < 400) expect(adapterOf(b.io).socketCount("x")).toBe(1);
+  test("an awaited Socket.IO join takes no round trip, and requests of other servers still find the socket", async () => {
+    const proxy = await fixture().proxy();
+    const [a, b, c] = await Promise.all([
+      fixture().site(),
+      fixture().site(),
+      fixture().site({ busPort: proxy.port }),
+    ]);
+    await untilServersKnown([a, b, c]);
+    await fixture().guest(b, ["x"]);
+    const guest = await fixture().guest(c);
     proxy.stall();
-    await guest.socket.join("y");
-    await expect(a.io.timeout(10).fetchSockets()).rejects.toThrow("only 0 responses received out of 1");
+    const nextTurn = new Promise((resolve) => setImmediate(resolve, "next turn"));
+    expect(await Promise.race([guest.socket.join("x"), nextTurn])).toBeUndefined();
+    const beganMs = performance.now();
+    const sockets = a.io.in("x").timeout(WAIT_TIMEOUT_MS).fetchSockets();
     proxy.heal();
+    const { length } = await sockets;
+    // On a slow machine the request may have stopped waiting for the announcement.
+    if (performance.now() - beganMs < 400) expect(length).toBe(2);
   });
 
   test.for(["both servers", "the receiver"])(

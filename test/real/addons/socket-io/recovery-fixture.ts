@@ -126,8 +126,8 @@ export class RecoveryFixture implements AsyncDisposable {
     await eventually(() => hosts.every(({ io }) => adapterOf(io).stats().servers === hosts.length - 1));
   }
 
-  async emitter(namespace = "/"): Promise<ReturnType<typeof createEmitter>> {
-    const emitter = createEmitter(await this.#node());
+  async emitter(namespace = "/", url = this.#url): Promise<ReturnType<typeof createEmitter>> {
+    const emitter = createEmitter(await this.#node(url));
     await eventually(() => emitter.of(namespace).socketCount("room") > 0);
     return emitter;
   }
@@ -185,10 +185,10 @@ export class RecoveryFixture implements AsyncDisposable {
     await Promise.all(this.#nodes.map((node) => node.stop()));
   }
 
-  async #node(): Promise<ClusterNode> {
+  async #node(url = this.#url): Promise<ClusterNode> {
     const node = await startNode({
       cluster: this.#cluster,
-      bus: natsBus({ servers: this.#url }),
+      bus: natsBus({ servers: url }),
       failureDetection: LONG_TIMEOUTS,
     });
     this.#nodes.push(node);

@@ -184,7 +184,56 @@ describe.concurrent("Socket.IO connection state recovery", () => {
   });
 });
 
+describe.concurrent("a sender that does not answer", () => {
+  test("Socket.IO clients recover without a stalled sender, and get its events once when it returns", async () => {
+    await using proxy = await TcpProxy.start(nats.port);
+    await using fixture = new RecoveryFixture(nats.url);
+    const [a, b] = await fixture.pair();
+    const [moving, away] = [await fixture.client(a), await fixture.client(a)];
+    fixture.stream((await fixture.emitter("/", `nats://127.0.0.1:${proxy.port}`)).to("room"));
+    await eventually(() => moving.numbers.size + away.numbers.size === 2);
+    proxy.stall();
+    await away.drop();
+    expect(await moving.move(b)).toBe(true);
+    await fixture.close(a);
+    proxy.heal();
+    await fixture.traffic();
+    expect(await away.connect(b)).toBe(true);
+    await fixture.expectComplete(moving, away);
+  });
+
+  test("a late socketsLeave() of a stalled sender ends only the Socket.IO sessions that it selects", async () => {
+    await using proxy = await TcpProxy.start(nats.port);
+    await using fixture = new RecoveryFixture(nats.url);
+    const [a, b] = await fixture.pair();
+    const [selected, other] = [await fixture.client(a), await fixture.client(a)];
+    const emitter = await fixture.emitter("/", `nats://127.0.0.1:${proxy.port}`);
+    proxy.stall();
+    emitter.in(selected.id).socketsLeave("room");
+    emitter.to(other.id).emit("note", "late");
+    expect(await Promise.all([selected.move(b), other.move(b)])).toEqual([true, true]);
+    proxy.heal();
+    await eventually(() => selected.socket.disconnected && other.notes.length === 1);
+    expect([await selected.move(b), other.socket.connected]).toEqual([false, true]);
+    expect(statsOf(b).refusedRecoveries).toEqual({ events: 1 });
+  });
+});
+
 describe.concurrent("a deploy", () => {
+  test("draining only the node hands Socket.IO sessions over, with their data as it was", async () => {
+    await using fixture = new RecoveryFixture(nats.url);
+    const [a, b] = await fixture.pair();
+    const client = await fixture.client(a);
+    const data = { seen: new Map([[1n, new Date(0)]]) };
+    socketOf(a, client).data = data;
+    fixture.stream(b);
+    await a.node.drain();
+    await eventually(() => client.socket.disconnected);
+    expect(await client.connect(b)).toBe(true);
+    expect(socketOf(b, client).data).toEqual(data);
+    await fixture.expectComplete(client);
+  });
+
   test("replacing all Socket.IO servers loses no session", async () => {
     await using fixture = new RecoveryFixture(nats.url);
     const old = await fixture.pair();
@@ -237,6 +286,18 @@ describe.concurrent("a deploy", () => {
 });
 
 describe.concurrent("recovery is refused", () => {
+  test("Socket.IO recovery is refused, with its reason, for data that is too large or cannot move", async () => {
+    await using fixture = new RecoveryFixture(nats.url, { adapter: { recoveryBytes: 50_000 } });
+    const [a, b] = await fixture.pair();
+    for (const data of [{ text: "x".repeat(60_000) }, { user: new (class User {})() }]) {
+      const client = await fixture.client(a);
+      socketOf(a, client).data = data;
+      expect(await client.move(b)).toBe(false);
+    }
+    expect(statsOf(b).refusedRecoveries).toEqual({ recoveryBytes: 1, data: 1 });
+    expect(String(fixture.errors)).toContain("its data cannot be copied");
+  });
+
   test("Socket.IO recovery is refused for an expired session, which leaks nothing", async () => {
     const server = { connectionStateRecovery: { maxDisconnectionDuration: 50 } };
     await using fixture = new RecoveryFixture(nats.url, {

@@ -1,31 +1,44 @@
 import { expect, test } from "vitest";
-import { Journal, type Session } from "../../../../src/addons/socket-io/journal.ts";
+import {
+  fromEventLists,
+  packArchive,
+  toEventLists,
+  unpackArchive,
+} from "../../../../src/addons/socket-io/archive.ts";
+import { EVERYBODY, eventsOf, Journal, type Member } from "../../../../src/addons/socket-io/journal.ts";
 
-/** Sets up a journal with one session in the rooms "a" and "b", whose client has received the event at `first`. */
+const memberOf = (sid: string): Member => ({
+  namespace: "/",
+  sid,
+  rooms: new Map(),
+  left: [],
+  inherited: [],
+  cut: {},
+});
+
+/** Sets up a journal with one session in the rooms "a" and "b". */
 function setUp() {
-  const journal = new Journal("here");
-  const session: Session = {
-    namespace: "/",
-    sid: "sid",
-    pid: "pid",
-    start: 0,
-    startedAtMs: 0,
-    rooms: new Map(),
-    floor: 0,
-    inherited: { base: undefined, entries: [] },
-    state: "parked",
-    expiresAtMs: 0,
-  };
-  for (const room of [undefined, "a", "b"]) journal.join(session, room);
+  const journal = new Journal<Member>("here");
+  const session = memberOf("sid");
+  for (const room of [EVERYBODY, "a", "b"] as const) journal.join(session, room, 0);
   let seq = 0;
   const emit = (line: string, rooms: string[] = [], except: string[] = []): string =>
-    journal.record(["/", rooms, except], "sender", ++seq, line, seq) ?? "";
+    journal.record(["/", rooms, except], { sender: "sender", seq: ++seq, line, atMs: seq }) ?? "";
   const missed = (offset: string) => journal.missed(session, offset)?.map(({ line }) => line);
-  const inherit = (...lines: string[]): void => {
-    const entries = lines.map((line) => journal.append(`there.${line}`, "", 0, line, 0));
-    session.inherited = { base: "there.0", entries };
+  const inherit = (line: string): void => {
+    const [, [parts = []]] = unpackArchive(
+      fromEventLists([[[`there.${line}`, line]], [["there.0", [0]]]]),
+      0,
+    );
+    session.inherited = parts;
   };
-  return { journal, session, emit, missed, inherit };
+  /** Moves the session to another journal, and returns what it has missed there. */
+  const moved = (offset: string, maxBytes: number, until = {}) => {
+    const archive = JSON.parse(JSON.stringify(packArchive([journal.partsOf(session, until)], maxBytes)));
+    const [, [inherited = []]] = unpackArchive(archive, 0);
+    return new Journal("there").missed({ ...memberOf("sid"), inherited }, offset)?.map(({ line }) => line);
+  };
+  return { journal, session, emit, missed, inherit, moved };
 }
 
 test("Socket.IO session recovery replays missed events once and in order", () => {
@@ -41,17 +54,17 @@ test("Socket.IO session recovery replays missed events once and in order", () =>
 
 test("Socket.IO session recovery does not replay a room's events from before the client joined it", () => {
   const { emit, journal, missed, session } = setUp();
-  journal.join({ ...session, sid: "other", rooms: new Map() }, "c");
+  journal.join(memberOf("other"), "c", 0);
   const first = emit("first");
   emit("before", ["c"]);
-  journal.join(session, "c");
+  journal.join(session, "c", 0);
   emit("after", ["c"]);
   expect(missed(first)).toEqual(["after"]);
 });
 
 test.each([
   ["an evicted event", "eviction"],
-  ["its departure from a room", "leaving"],
+  ["its departure from over 32 rooms", "leaving"],
   ["a lost event", "loss"],
 ])(
   "Socket.IO session recovery fails if the event history since the offset is incomplete: %s",
@@ -60,7 +73,12 @@ test.each([
     const first = emit("first");
     emit("second", ["a"]);
     if (cause === "eviction") journal.evict(3, Infinity);
-    else if (cause === "leaving") journal.leave(session, "a");
+    else if (cause === "leaving")
+      for (let room = 0; room < 40; room += 1) {
+        journal.join(session, `${room}`, 0);
+        emit("passing", [`${room}`]);
+        journal.leave(session, `${room}`);
+      }
     else journal.markLoss();
     const third = emit("third");
     emit("fourth");
@@ -104,8 +122,29 @@ test("a truncated Socket.IO event history reports the earliest offset from which
   emit("b2", ["b"]);
   emit("a2", ["a"]);
   emit("a3", ["a"]);
-  expect(journal.history(session, 0, 2)).toMatchObject({
-    base,
-    entries: [{ line: "b2" }, { line: "a2" }, { line: "a3" }],
-  });
+  const [events, [list]] = toEventLists([eventsOf(journal.partsOf(session), "sid")], 3);
+  expect([list?.[0], list?.[1].map((index) => events[index]?.[1])]).toEqual([base, ["b2", "a2", "a3"]]);
+});
+
+test("a moved Socket.IO session keeps its events up to the cut, also of a room that it has left", () => {
+  const { emit, journal, moved, session } = setUp();
+  journal.join(memberOf("other"), "a", 0);
+  const first = emit("first");
+  emit("a", ["a"]);
+  emit("excepted", ["a"], ["b"]);
+  emit("both", ["a", "b"]);
+  journal.leave(session, "a");
+  emit("after leaving", ["a"]);
+  emit("b", ["b"]);
+  emit("after the cut");
+  expect(moved(first, Infinity, { sender: 6 })).toEqual(["a", "both", "b"]);
+});
+
+test("a Socket.IO handover that exceeds its budget keeps the newest events, and never a gap", () => {
+  const { emit, moved } = setUp();
+  const offsets = Array.from({ length: 100 }, (_, index) => emit(`${index}`, ["a"]));
+  expect([moved(offsets[97] ?? "", 4_000), moved(offsets[50] ?? "", 4_000)]).toEqual([
+    ["98", "99"],
+    undefined,
+  ]);
 });

@@ -16,14 +16,11 @@ function pair(lose: () => boolean = () => false, skewMs = 0) {
       now: (): number => nowMs + state.offsetMs,
     };
     const open = () =>
-      new PeerLink(
-        {
-          transmit: (frame) => lose() || state.outbox.push(frame) > 0,
-          onLine: (line) => state.lines.push(line),
-          onBroken: (direction) => state.broken.push(direction),
-        },
-        0,
-      );
+      new PeerLink({
+        transmit: (frame) => lose() || state.outbox.push(frame) > 0,
+        onLine: (line) => state.lines.push(line),
+        onBroken: (direction) => state.broken.push(direction),
+      });
     const link = open();
     link.restart(1);
     return Object.assign(state, { link, open });

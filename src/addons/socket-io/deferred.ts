@@ -1,0 +1,170 @@
+import { getOrCreate } from "../../kernel/get-or-create.ts";
+import { decode } from "./codec.ts";
+import { type Cut, EVERYBODY, eventsOf, keysOf } from "./journal.ts";
+import { isCurrent, now, type Operation, type Peer, REQUEST_MS } from "./mesh.ts";
+import type { Flags, RecentOperations, Target } from "./router.ts";
+import type { RecoveryHost, Session, SessionTable } from "./session.ts";
+
+/** What a session may still have to get from a sender that did not answer when the session moved. */
+export interface Deferral {
+  readonly sender: string;
+  /** The server that the session was on, and the last id that it had from the sender. */
+  readonly origin: string;
+  readonly seenId: number;
+  /** The sender's last id in the session's events from before that server. */
+  readonly inheritedId: number;
+  /** An emit of the sender has arrived and was withheld, so the sender's death would leave a gap. */
+  isWithheld: boolean;
+}
+
+type Waiting = Map<Session, Deferral & { readonly untilMs: number }>;
+
+/**
+ * Lets sessions move while a sender is dead, busy or cut off. If the sender returns, it is asked for its recent emits, and the
+ * sessions get those that their old server had not received. Until then, its new emits are withheld from them to keep the order.
+ * If it stays away for `peerTimeoutMs`, a client that had stayed connected would have got nothing more either.
+ */
+export class DeferredSenders {
+  readonly #host: RecoveryHost;
+  readonly #recovery: SessionTable;
+  readonly #senders = new Map<string, Waiting>();
+  readonly #asked = new Set<Peer>();
+
+  constructor(host: RecoveryHost, recovery: SessionTable) {
+    this.#host = host;
+    this.#recovery = recovery;
+  }
+
+  /** Called when a session has moved here. Returns its cut, which also skips what has arrived from the deferred senders. */
+  add(session: Session, deferrals: readonly Deferral[], cut: Cut): Cut {
+    const { mesh, settings } = this.#host;
+    let own = cut;
+    for (const deferral of deferrals) {
+      const { seenId, sender } = deferral;
+      const lastId =
+        sender === mesh.self ? mesh.nextId() : (mesh.all.get(sender as Peer["pid"])?.seenId ?? 0);
+      for (const entry of lastId > seenId
+        ? eventsOf(this.#recovery.journal.partsOf(session), session.sid)
+        : [])
+        deferral.isWithheld ||= entry.sender === sender && entry.seq > seenId;
+      const waiting = getOrCreate(this.#senders, sender, () => new Map());
+      waiting.set(session, { ...deferral, untilMs: now() + settings.peerTimeoutMs });
+      own = { ...own, [sender]: lastId };
+    }
+    return own;
+  }
+
+  /** Removes the session. Returns its deferrals, and new ones for the senders that are `unheard` now. */
+  take(session: Session, unheard: readonly string[] = []): Deferral[] {
+    const { all, self: origin } = this.#host.mesh;
+    const deferrals = new Map<string, Deferral>();
+    for (const sender of unheard) {
+      const seenId = all.get(sender as Peer["pid"])?.seenId ?? 0;
+      deferrals.set(sender, {
+        sender,
+        origin,
+        seenId,
+        inheritedId: session.cut[sender] ?? 0,
+        isWithheld: false,
+      });
+    }
+    for (const [sender, waiting] of this.#senders) {
+      const earlier = waiting.get(session);
+      if (waiting.delete(session)) deferrals.set(sender, earlier as Deferral);
+    }
+    return [...deferrals.values()];
+  }
+
+  /** The sockets from which an emit of the sender is withheld. */
+  withhold(sender: string, target: Target): Set<string> | undefined {
+    const waiting = this.#senders.get(sender);
+    if (waiting === undefined) return undefined;
+    const sids = new Set<string>();
+    for (const session of this.#recovery.journal.select(target)) {
+      const deferral = waiting.get(session);
+      if (deferral === undefined) continue;
+      deferral.isWithheld = true;
+      sids.add(session.sid);
+    }
+    return sids;
+  }
+
+  tick(): void {
+    const { mesh } = this.#host;
+    for (const [sender, waiting] of this.#senders) {
+      const peer = mesh.all.get(sender as Peer["pid"]);
+      if (waiting.size === 0) this.#senders.delete(sender);
+      else if (sender === mesh.self)
+        this.#catchUp(waiting, new Map(waiting), this.#host.recent(originsOf(waiting)), 0);
+      else if (peer?.status === "up" && isCurrent(peer)) this.#ask(peer, waiting);
+      else
+        for (const [session, { isWithheld, untilMs }] of waiting) {
+          // A sender that has closed, or is of 0.2.0, cannot say what it has sent.
+          if (isWithheld || (peer && peer.status !== "away")) this.#end(session);
+          else if (untilMs < now()) waiting.delete(session);
+        }
+    }
+  }
+
+  #ask(peer: Peer, waiting: Waiting): void {
+    if (this.#asked.has(peer)) return;
+    this.#asked.add(peer);
+    const asked = new Map(waiting);
+    // The reply is handled synchronously, because the emits behind it must not be withheld.
+    const onReply = (recent: unknown): boolean => {
+      this.#catchUp(waiting, asked, recent as RecentOperations, peer.link.peerToLocalMs);
+      return true;
+    };
+    void this.#host.mesh
+      .ask([peer], "recent", [originsOf(asked)], 2 * REQUEST_MS, onReply)
+      .catch(this.#host.settings.onError)
+      .then(() => this.#asked.delete(peer));
+  }
+
+  #catchUp(waiting: Waiting, asked: Waiting, recent: RecentOperations, toLocalMs: number): void {
+    const { dropped, lastId, operations } = recent;
+    for (const [session, { seenId, sender }] of asked) {
+      if (!waiting.delete(session)) continue;
+      session.cut = { ...session.cut, [sender]: lastId };
+      const joinedAtMs = session.rooms.get(EVERYBODY)?.atMs ?? 0;
+      if (dropped.id > seenId && dropped.atMs + toLocalMs >= joinedAtMs) this.#end(session);
+    }
+    for (const [line, atMs, sentIds] of operations) {
+      const [kind, id, target, flags, data] = decode<Operation>(line) as [
+        string,
+        number,
+        Target,
+        Flags,
+        unknown[],
+      ];
+      const skipped = new Set<string>();
+      const due = this.#recovery.journal.select(target).filter((session) => {
+        const { inheritedId = Infinity, origin = "", seenId = 0 } = asked.get(session) ?? {};
+        const wasMember = keysOf(target).some(
+          (key) => (session.rooms.get(key)?.atMs ?? Infinity) <= atMs + toLocalMs,
+        );
+        const isDue = wasMember && id > inheritedId && (sentIds[origin] ?? Infinity) > seenId;
+        if (!isDue) skipped.add(session.sid);
+        return isDue;
+      });
+      // A `socketsJoin`, `socketsLeave` or `disconnectSockets` has lost its place among the emits.
+      if (kind !== "emit") for (const session of due) this.#end(session);
+      else if (due.length > 0 && !flags.volatile)
+        this.#host.guard(() => this.#host.deliver(target, flags, data, "", 1, line, skipped));
+    }
+  }
+
+  /** The session may have a gap. Its client reconnects, and is told that it has not recovered. */
+  #end(session: Session): void {
+    this.#recovery.drop(session, "events");
+    if (session.state === "connected") this.#host.closeSocket(session, false, 0);
+  }
+}
+
+/** The lowest `seenId` of each origin. */
+function originsOf(waiting: Waiting): Cut {
+  const origins: Record<string, number> = {};
+  for (const { origin, seenId } of waiting.values())
+    origins[origin] = Math.min(seenId, origins[origin] ?? seenId);
+  return origins;
+}

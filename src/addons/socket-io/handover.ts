@@ -1,0 +1,285 @@
+import { messageOf } from "../../kernel/errors.ts";
+import { Value } from "../../kernel/value.ts";
+import {
+  type Archive,
+  type EventLists,
+  fromEventLists,
+  packArchive,
+  toEventLists,
+  unpackArchive,
+} from "./archive.ts";
+import { encodableFields } from "./codec.ts";
+import type { Deferral, DeferredSenders } from "./deferred.ts";
+import { type Cut, EVERYBODY, eventsOf, markerOf } from "./journal.ts";
+import { isCurrent, now, type Operation, type Peer, REQUEST_MS, type Request } from "./mesh.ts";
+import { type Room, STALLED_MS } from "./router.ts";
+import {
+  type RecoveryHost,
+  type RefusalReason,
+  roomsOf,
+  type Session,
+  type SessionTable,
+} from "./session.ts";
+
+/** How long a handover may take. It may move the whole journal, and should end within the 30 s that Kubernetes grants. */
+const HANDOVER_MS = 20_000;
+/** The most that one message moves, of sessions or of events. Both servers stall while they encode and parse it. */
+const MAX_MESSAGE_BYTES = 64 * 2 ** 20;
+/** Servers of 0.2.0 take a list of events for each session: `total` for all sessions together, but at least `min` each. */
+const LIST_EVENTS = { total: 1_000_000, min: 64 } as const;
+/** How long a cut waits for a sender before it is deferred. */
+const CUT_MS = 1_000;
+/** How often a session is looked up, or a cut is taken, while servers come and go. */
+const ATTEMPTS = 4;
+/** The cut of a sender that has closed. */
+const ALL = Number.MAX_SAFE_INTEGER;
+
+/** `rooms` and `data` are JSON, for servers of 0.2.0. `copy` has both unchanged, as an encoded `Value`. */
+type SessionState = readonly [
+  ...[namespace: string, sid: string, pid: string, rooms: Room[], data: unknown, ttlMs: number],
+  ...[copy?: string, joinedAtMs?: number[], parent?: number],
+];
+type ExportRequest = [wanted: [pid: string, rooms: Room[]][], Cut, offset: string | null, silent?: string[]];
+/** A session that cannot move has no parts in the archive. */
+type Export = { readonly archive: Archive; readonly cut: Cut; readonly deferrals: Deferral[][] };
+
+/**
+ * Moves sessions when a client reconnects to another server, or when their server closes:
+ *
+ * 1. The new server joins the session's rooms, and then asks every sender for the id of its last emit: the cut.
+ * 2. The old server waits until it has received everything up to the cut, and sends the session's events up to it.
+ * 3. Every emit after the cut reaches the new server directly, so nothing is lost or repeated.
+ *
+ * A sender that does not answer is left to `DeferredSenders`.
+ */
+export class SessionHandover {
+  isClosing = false;
+  readonly #host: RecoveryHost;
+  readonly #recovery: SessionTable;
+  readonly #deferred: DeferredSenders;
+  readonly #maxBytes: number;
+  #hasWarned = false;
+
+  constructor(host: RecoveryHost, recovery: SessionTable, deferred: DeferredSenders) {
+    this.#deferred = deferred;
+    this.#host = host;
+    this.#recovery = recovery;
+    this.#maxBytes = Math.min(host.settings.bufferBytes / 2, MAX_MESSAGE_BYTES);
+  }
+
+  /** Answers a request of another server. */
+  async answer(peer: Peer, [kind, , ...fields]: Operation): Promise<unknown> {
+    if (kind === "export") return this.#export(peer, fields as ExportRequest);
+    if (kind === "adopt") return !this.isClosing && this.#pull(peer, fields[0] as SessionState[], null);
+    const [namespace, pid, isNew = false] = fields as [string, string, boolean?];
+    const session = await this.#recovery.release(namespace, pid);
+    return (session && this.#stateOf(session, isNew)) ?? (isNew && this.#recovery.reasons.get(pid));
+  }
+
+  /** Hands all sessions to another server. */
+  async close(): Promise<void> {
+    this.isClosing = true;
+    const { mesh } = this.#host;
+    const { bySid, parked } = this.#recovery;
+    await Promise.all(
+      Array.from(bySid.values(), ({ namespace, pid }) => this.#recovery.release(namespace, pid)),
+    );
+    if (parked.size === 0) return;
+    const { replies } = await mesh.ask(mesh.liveServers(), "ping", [], CUT_MS);
+    // Of the servers that answer, the newest is the least likely to be replaced next.
+    const peers = mesh.liveServers().sort((a, b) => b.statusAtMs - a.statusAtMs);
+    for (const peer of peers.sort((a, b) => Number(replies.has(b)) - Number(replies.has(a))))
+      for (const batch of this.#batches()) {
+        const states = batch.map((session) => this.#stateOf(session, isCurrent(peer))).filter(Boolean);
+        if ((await mesh.ask([peer], "adopt", [states], HANDOVER_MS)).waiting.size > 0) return;
+        if (peer.status !== "up") break;
+      }
+  }
+
+  /** Moves the session here if another server has it. It looks again if a handover was faster. */
+  async fetch(namespace: string, pid: string, offset: string): Promise<void> {
+    const { mesh } = this.#host;
+    const { byPid } = this.#recovery;
+    const isWanted = (): boolean => !byPid.has(pid) && !this.isClosing;
+    const isMoving = (): boolean => byPid.get(pid)?.state === "moving";
+    const untilMs = now() + REQUEST_MS;
+    for (let attempt = 0; attempt < ATTEMPTS && now() < untilMs; attempt += 1) {
+      if (isMoving()) await byPid.get(pid)?.settled;
+      if (!isWanted()) return;
+      const fields = [namespace, pid, true];
+      const request = await mesh.ask(mesh.liveServers(), "release", fields, REQUEST_MS, Array.isArray);
+      const [from, state] = [...request.replies].find(([, reply]) => Array.isArray(reply)) ?? [];
+      const reason = [...request.replies.values()].find((reply) => typeof reply === "string");
+      if (from && isWanted()) await this.#pull(from, [state as SessionState], offset);
+      else if (reason && isWanted()) this.#recovery.remember(pid, reason as RefusalReason);
+      if (!from && !request.hasLostPeer && !isMoving()) return;
+    }
+  }
+
+  *#batches(): Generator<Session[]> {
+    let [batch, bytes] = [[] as Session[], 0];
+    for (const [session, size] of this.#recovery.parked) {
+      if (batch.length > 0 && bytes + size > this.#maxBytes) {
+        yield batch;
+        [batch, bytes] = [[], 0];
+      }
+      batch.push(session);
+      bytes += size;
+    }
+    if (batch.length > 0) yield batch;
+  }
+
+  /** Drops a session that cannot move as it is. */
+  #stateOf(session: Session, isNew: boolean): SessionState | undefined {
+    const { data, expiresAtMs, namespace, parent, pid, sid } = session;
+    if (!this.#recovery.parked.has(session)) return undefined;
+    const head = [namespace, sid, pid, jsonRoomsOf(session)] as const;
+    if (!isNew) return [...head, encodableFields(data), expiresAtMs - now()];
+    // Only this process can address a room that is an object or a symbol.
+    const rooms = roomsOf(session).filter((room) => Object(room) !== room && typeof room !== "symbol");
+    const copy = copyOf({ data, rooms }, this.#maxBytes);
+    if (copy instanceof Error) {
+      if (!this.#hasWarned) this.#host.settings.onError(copy);
+      this.#hasWarned = true;
+      return void this.#recovery.drop(session, "data");
+    }
+    const joinedAtMs = ([EVERYBODY, ...rooms] as const).map((room) => session.rooms.get(room)?.atMs ?? 0);
+    return [
+      ...head,
+      null,
+      expiresAtMs - now(),
+      Buffer.from(copy.bytes).toString("base64"),
+      joinedAtMs,
+      parent,
+    ];
+  }
+
+  /** Never rejects. @param offset the client's, if it is known */
+  #pull(from: Peer, offered: readonly SessionState[], offset: string | null): Promise<void> {
+    const recovery = this.#recovery;
+    const states = offered.filter(([, , pid]) => !recovery.byPid.has(pid));
+    const moving = states.map(([namespace, sid, pid, json, plain, ttlMs, copy, times, parent = -1]) => {
+      const value = copy && Value.fromBytes(Buffer.from(copy, "base64")).mutableCopy();
+      const { data, rooms } = (value ?? { data: plain, rooms: json }) as { data: unknown; rooms: Room[] };
+      const joinedAtMs = times?.map((atMs) => atMs + from.link.peerToLocalMs);
+      const session = recovery.open({ namespace, sid, pid, parent, state: "moving" }, rooms, joinedAtMs);
+      return { session, data, ttlMs };
+    });
+    const wanted = states.map(([, , pid, rooms]): ExportRequest[0][number] => [pid, rooms]);
+    const adopt = (exported: Export | undefined): void => {
+      if (exported === undefined) return;
+      const [events, histories] = unpackArchive(exported.archive, now());
+      for (const entry of events) recovery.journal.keep(entry);
+      for (const [index, { data, session, ttlMs }] of moving.entries()) {
+        const inherited = histories[index] ?? [];
+        if (inherited.length === 0 || recovery.bySid.get(session.sid) !== session) continue;
+        const cut = this.#deferred.add(session, exported.deferrals[index] ?? [], exported.cut);
+        recovery.park(Object.assign(session, { cut, inherited }), data, ttlMs);
+      }
+      this.#deferred.tick();
+    };
+    const dropFailed = (): void => {
+      for (const { session } of moving) if (session.state === "moving") recovery.drop(session, "interrupted");
+    };
+    const moved = this.#import(from, wanted, offset)
+      .then(adopt)
+      .catch(this.#host.settings.onError)
+      .then(dropFailed);
+    for (const { session } of moving) session.settled = moved;
+    return moved;
+  }
+
+  /** Takes the cut, and asks the old server for the events up to it. */
+  async #import(from: Peer, wanted: ExportRequest[0], offset: string | null): Promise<Export | undefined> {
+    const { mesh } = this.#host;
+    for (let attempt = 0; attempt < ATTEMPTS && from.status === "up"; attempt += 1) {
+      const cut: Record<string, number> = { [mesh.self]: mesh.nextId() };
+      const peers = mesh.reachable();
+      const { hasLostPeer, replies, waiting } = await this.#ping(peers);
+      if (waiting.size > 0 && !peers.every(isCurrent)) return undefined;
+      // It is not known yet whether a lost sender has closed or is away.
+      if (hasLostPeer) continue;
+      for (const { pid, status } of mesh.all.values()) if (status === "gone") cut[pid] = ALL;
+      for (const [{ pid }, lastId] of replies) cut[pid] = lastId as number;
+      const asked = [...mesh.all.values()].filter((peer) => peer.status === "away" || peers.includes(peer));
+      const request: ExportRequest = [
+        wanted,
+        cut,
+        offset,
+        asked.flatMap(({ pid }) => (pid in cut ? [] : pid)),
+      ];
+      const answer = await mesh.ask([from], "export", request, offset === null ? HANDOVER_MS : REQUEST_MS);
+      const exported = answer.replies.get(from) as Export | EventLists | null | undefined;
+      if (exported === undefined || (exported !== null && "archive" in exported)) return exported;
+      if (exported !== null) return { archive: fromEventLists(exported), cut, deferrals: [] };
+    }
+    return undefined;
+  }
+
+  /** Senders of 0.2.0 cannot be deferred, so they get more time. */
+  #ping(peers: readonly Peer[]): Promise<Request> {
+    if (!peers.every(isCurrent)) return this.#host.mesh.ask(peers, "ping");
+    const responsive = peers.filter(({ link }) => !link.isStalled(now(), STALLED_MS));
+    return this.#host.mesh.ask(responsive, "ping", [], CUT_MS);
+  }
+
+  /** Drops the sessions and returns their events. Returns null, and keeps them, if the cut must be taken again. */
+  async #export(
+    to: Peer,
+    [wanted, taken, offset, silent]: ExportRequest,
+  ): Promise<Export | EventLists | null> {
+    const { mesh } = this.#host;
+    const { byPid, journal } = this.#recovery;
+    const { hasLostPeer, replies } = await this.#ping(
+      mesh.reachable().filter((p) => p !== to && p.pid in taken),
+    );
+    const cut: Record<string, number> = { [mesh.self]: mesh.nextId(), ...taken };
+    const unheard: string[] = [];
+    for (const pid of new Set([...mesh.all.keys(), ...Object.keys(taken), ...(silent ?? [])])) {
+      const peer = mesh.all.get(pid as Peer["pid"]);
+      if (peer?.status === "gone") cut[pid] ??= ALL;
+      if (pid === mesh.self || peer === to || peer?.status === "gone") continue;
+      if (peer ? replies.has(peer) : taken[pid] === ALL) continue;
+      // The servers disagree about a sender that has just come or gone, or the sender cannot be deferred.
+      const isKnown = pid in taken ? peer !== undefined && taken[pid] !== ALL : silent?.includes(pid);
+      if (hasLostPeer || (peer?.status === "up" ? !isKnown || !isCurrent(peer) : pid in taken && !isKnown))
+        return null;
+      delete cut[pid];
+      unheard.push(pid);
+    }
+    const sids = wanted.map(([pid]) => byPid.get(pid)?.sid);
+    const deferrals: Deferral[][] = [];
+    const histories = wanted.map(([pid, rooms], index) => {
+      const session = byPid.get(pid);
+      deferrals[index] = session?.state === "parked" ? this.#deferred.take(session, unheard) : [];
+      if (session?.state !== "parked") return [];
+      const missed = offset === null ? null : journal.missed(session, offset, cut);
+      const parts = missed ? [[...missed.reverse(), markerOf(offset ?? "")]] : journal.partsOf(session, cut);
+      // A `socketsJoin` or `socketsLeave` may have come since the other server got the rooms.
+      const isOutdated = JSON.stringify(rooms) !== JSON.stringify(jsonRoomsOf(session));
+      const isInterrupted = isOutdated || (silent === undefined && deferrals[index].length > 0);
+      const reason = missed === undefined ? "events" : isInterrupted ? "interrupted" : undefined;
+      this.#recovery.drop(session, reason);
+      return reason === undefined ? parts : [];
+    });
+    if (silent !== undefined) return { archive: packArchive(histories, this.#maxBytes), cut, deferrals };
+    const lists = histories.map((parts, index) =>
+      parts.length > 0 ? eventsOf(parts, sids[index] ?? "") : undefined,
+    );
+    return toEventLists(lists, Math.max(LIST_EVENTS.min, LIST_EVENTS.total / wanted.length));
+  }
+}
+
+/** Returns the reason if another server would not get the value as it is. */
+export function copyOf(value: unknown, bytes = Infinity): Value | Error {
+  try {
+    return Value.encode(value, { name: "bufferBytes", bytes }, "socket");
+  } catch (cause) {
+    const message = `A client cannot recover on another server, because its data cannot be copied: ${messageOf(cause)}`;
+    return new Error(message, { cause });
+  }
+}
+
+function jsonRoomsOf(session: Session): Room[] {
+  return roomsOf(session).filter((room) => typeof room === "string" || Number.isFinite(room));
+}

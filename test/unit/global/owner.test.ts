@@ -52,7 +52,7 @@ test.each<[SupersededHow, { serial: number; was: number }, object, object[]]>([
   ["clashNotify", { serial: 7, was: 0 }, { reason: CLASH }, [{ kind: "notify", notice: CLASH }]],
   ["clashFreed", { serial: 0, was: 7 }, { reason: NO_WINNER }, [{ notice: { kind: "nameClash" } }]],
   ["clashDropped", { serial: 0, was: 7 }, { reason: NO_WINNER }, []],
-])("a replaced name holder ends with the right reason and notice (%s by %o)", (how, by, reason, effects) => {
+])("a process that loses its name to another is told why (%s, row %#)", (how, by, reason, effects) => {
   const { context, hold, owner, retained, writes } = setUp();
   hold([], REGISTER, 5);
   context.recorded.apply(a, 4, { ...put("x", { supersedes: [{ owner: self, id: 1, how }] }), ...by });

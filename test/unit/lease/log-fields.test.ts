@@ -14,7 +14,7 @@ import { leaseTimes } from "../../../src/lease/settings.ts";
 const session = makeSessionId("a", 1);
 const value = Uint8Array.of(1);
 
-describe("marks of the lease log", () => {
+describe("checksums of the lease log", () => {
   function historyOf(...entries: (readonly [byte: number, writtenMs: number])[]): MarkHistory {
     const history = new MarkHistory();
     for (const [byte, writtenMs] of entries) history.extend(Uint8Array.of(byte), writtenMs);
@@ -26,10 +26,10 @@ describe("marks of the lease log", () => {
     ["is behind", historyOf([1, 10]).mark, "same"],
     ["has read the same entries", historyOf([1, 10], [2, 20]).mark, "same"],
     ["is ahead", historyOf([1, 10], [2, 20], [3, 30]).mark, "different"],
-    ["read another first entry", historyOf([9, 10], [2, 20]).mark, "different"],
-    ["read another timestamp", historyOf([1, 10], [2, 21]).mark, "different"],
+    ["read a different first entry", historyOf([9, 10], [2, 20]).mark, "different"],
+    ["read a different timestamp", historyOf([1, 10], [2, 21]).mark, "different"],
     ["has seen a later data loss", { ...LOG_START, epoch: 1 }, "different"],
-  ])("a lease log reader compares its log with a node that %s", (_label, mark, expected) => {
+  ])("a lease log reader can tell whether it agrees with a node that %s", (_label, mark, expected) => {
     expect(historyOf([1, 10], [2, 20]).compare(mark)).toBe(expected);
   });
 

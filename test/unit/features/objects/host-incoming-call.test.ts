@@ -190,7 +190,7 @@ test.each([
   [undefined, []],
   ["job", [9n]],
 ])(
-  "a finished call releases its arguments, and names its claim only if it has an id (%s)",
+  "a finished object call frees its arguments, and its reply has ownership details only if the call has an id (id: %s)",
   async (id, turn) => {
     const { events, metrics, perform } = setUp();
     const call = perform("add", id === undefined ? {} : { id });

@@ -4,6 +4,7 @@ import type { Pid } from "./ids.ts";
 const INTERNAL = Symbol.for("rollcall.internal");
 const FILTER = Symbol.for("rollcall.filter");
 const ONE_WAY = Symbol.for("rollcall.oneWay");
+const URGENT = Symbol.for("rollcall.urgent");
 const SEQUENCE = Symbol.for("rollcall.sequence");
 /** A method of a watch: see `confirmWatch`. */
 export const CONFIRM = Symbol.for("rollcall.confirm");
@@ -55,6 +56,15 @@ export function asOneWay<const O extends object>(options: O): O {
 
 export function isOneWay(options: object | undefined): boolean {
   return options !== undefined && ONE_WAY in options;
+}
+
+/** Marks the options of a send that is a request or its reply. Like a call that is alone, it leaves before the end of the turn. */
+export function asUrgent<const O extends object>(options: O): O {
+  return { ...options, [URGENT]: true };
+}
+
+export function isUrgent(options: object | undefined): boolean {
+  return options !== undefined && URGENT in options;
 }
 
 /** Calls with an `id` that one client makes to an object in order, and repeats if it loses their replies. */

@@ -1,6 +1,6 @@
 import { NodeDownError, NoSuchNameError, NoSuchProcessError } from "../kernel/errors.ts";
 import { makePid, type NodeId, nodeOfPid, type Pid, serialOfPid } from "../kernel/ids.ts";
-import { isInternal } from "../kernel/internal.ts";
+import { isInternal, isUrgent } from "../kernel/internal.ts";
 import { PidParser } from "../kernel/pid-parser.ts";
 import { Envelope, Value } from "../kernel/value.ts";
 import type { PendingCall } from "../runtime/calls.ts";
@@ -61,6 +61,7 @@ export class Messaging {
     const value = Value.encode(message, limit, "message");
     if (strict !== undefined) this.#strict.send(strict, value, from, span);
     else if (pid === undefined || !this.#deliver(pid, value, from, span)) counts.messages.undelivered += 1;
+    else if (isUrgent(options)) this.#core.turn.flushEarly();
   }
 
   /** Not `async`, so that it throws synchronously on invalid input and saves one promise per call. */

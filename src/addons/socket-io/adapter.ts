@@ -1,3 +1,4 @@
+import type { Writable } from "node:stream";
 import { Adapter, type BroadcastOptions, type Session as RestoredSession } from "socket.io-adapter";
 import { nextMicrotask } from "../../kernel/clock.ts";
 import { getOrCreate } from "../../kernel/get-or-create.ts";
@@ -82,6 +83,8 @@ export class RollcallAdapter extends Adapter {
   override addAll(id: string, rooms: Set<string>): Promise<void> {
     // A socket can finish connecting after its dynamic namespace was closed.
     if (!this.sids.has(id)) this.#register();
+    const connection = rooms.has(id) ? this.nsp.sockets.get(id)?.conn : undefined;
+    if (connection?.listeners("flush").includes(corkBatch) === false) connection.on("flush", corkBatch);
     for (const room of rooms) this.#hub.changed(this.#name, room, id);
     if (this.#hub.recovery !== undefined) this.#track(id, rooms);
     super.addAll(id, rooms);
@@ -252,4 +255,15 @@ export class RollcallAdapter extends Adapter {
   #serverCount(): number {
     return 1 + this.#hub.tables(this.#name).length;
   }
+}
+
+/** Engine.IO writes each packet of a batch to a WebSocket with a system call of its own. Corked, they take one. */
+function corkBatch(
+  this: { transport: { socket?: { _socket?: Partial<Writable> } } },
+  packets: unknown[],
+): void {
+  const stream = packets.length > 1 ? this.transport.socket?._socket : undefined;
+  if (stream?.cork === undefined) return;
+  stream.cork();
+  process.nextTick(() => stream.uncork?.());
 }

@@ -49,8 +49,8 @@ export class Hub extends Router implements RecoveryHost {
   readonly #rooms = new Map<string, Map<Room | null, number>>();
   readonly #watchedParents = new Set<number>();
 
-  constructor(node: ClusterNode, settings: Settings, options: ServerOptions) {
-    super(node, settings, { isServer: true, isPartial: settings.announce !== undefined });
+  constructor(node: ClusterNode, settings: Settings, options: ServerOptions, acceptsBigint: boolean) {
+    super(node, settings, { isServer: true, isPartial: settings.announce !== undefined, acceptsBigint });
     const { connectionStateRecovery, pingInterval, pingTimeout } = options;
     const ttlMs = connectionStateRecovery
       ? durationOf(connectionStateRecovery.maxDisconnectionDuration, 120_000)
@@ -251,7 +251,7 @@ export class Hub extends Router implements RecoveryHost {
     const reply = (value: unknown): void => this.mesh.reply(peer, id, value);
     if (kind === "emit") this.deliver(target, second as Flags, third as unknown[], peer.pid, id, line);
     else if (kind === "emitWithAck") this.#collectAcks(peer, id, target, second as Flags, third as unknown[]);
-    else if (kind === "fetch") this.#describeSockets(target).then(reply).catch(this.settings.onError);
+    else if (kind === "fetch") this.#replyWithSockets(target, reply).catch(this.settings.onError);
     else if (kind === "serverEmit") {
       const [adapter] = [...(this.adapters.get(first as string) ?? [])].reverse();
       if (adapter === undefined && id > 0) reply([]);
@@ -268,7 +268,7 @@ export class Hub extends Router implements RecoveryHost {
     else super.onOperation(peer, operation, line);
   }
 
-  override onDraining(): Promise<unknown> {
+  override onDraining(): Promise<void> {
     // Some frameworks never call `io.close()`, and that of Socket.IO 4.6 does not close the adapter.
     if (this.recovery !== undefined && this.mesh.liveServers().length > 0) return this.close();
     return this.closed ?? super.onDraining();
@@ -319,18 +319,24 @@ export class Hub extends Router implements RecoveryHost {
     else local.broadcastWithAck.call(adapter, packet, optionsOf(target, flags), update, onAck);
   }
 
-  async #describeSockets(target: Target): Promise<unknown[]> {
+  async #replyWithSockets(target: Target, reply: (sockets: unknown[]) => void): Promise<void> {
     const found = Array.from(this.adapters.get(target[0]) ?? [], (adapter) =>
       local.fetchSockets.call(adapter, optionsOf(target)),
     );
-    return (await Promise.all(found))
-      .flat()
-      .map(({ data, handshake: { sessionStore: _, ...handshake }, id, rooms }) => ({
+    const sockets = (await Promise.all(found)).flat();
+    const describe = (filter: (fields: unknown) => unknown): unknown[] =>
+      sockets.map(({ data, handshake: { sessionStore: _, ...handshake }, id, rooms }) => ({
         id,
-        handshake: encodableFields(handshake),
+        handshake: filter(handshake),
         rooms: [...rooms].filter((room) => typeof room !== "bigint"),
-        data: encodableFields(data),
+        data: filter(data),
       }));
+    try {
+      reply(describe((fields) => fields));
+    } catch {
+      // Filtering encodes each field once more, so it is done only after a failure.
+      reply(describe(encodableFields));
+    }
   }
 
   /** Returns -1 if this server needs no events of the room. */

@@ -11,8 +11,8 @@ const OVERHEAD_BYTES = 64;
 const PROBE_MS = 250;
 /** Assumed upper bound on the difference between the rates of two clocks. */
 const CLOCK_DRIFT = 0.0005;
-/** After a silence, a frame that seems late by up to this much is taken to be late. Beyond it, the clocks are taken to have drifted. */
-const LATENESS_MS = 20;
+/** After a silence of this length, the clocks may have drifted apart by 5 ms, and their offset counts as unknown. */
+const STALE_MS = 10_000;
 
 /**
  * The first three fields describe the sender's stream, and the next three what it has received of the peer's. `resendRound` echoes the
@@ -28,6 +28,8 @@ export interface LinkOwner {
   /** Returns false if the frame was not sent. */
   transmit(frame: Frame): boolean;
   onLine(line: string): void;
+  /** True if these lines cannot be handled without a current `peerToLocalMs`. */
+  needsClock(text: string): boolean;
   /** Either side has discarded lines. `incoming`: the peer has started a new stream. `outgoing`: it has forgotten ours. */
   onBroken(direction: "incoming" | "outgoing"): void;
 }
@@ -42,7 +44,7 @@ export class PeerLink {
   #out = newStream(0);
   #in = newIncoming(0);
   #clock: { offsetMs: number; atMs: number } | undefined;
-  #roundTripMs: number | undefined;
+  #isClockStale = false;
   #probedAtMs = 0;
 
   constructor(owner: LinkOwner) {
@@ -90,8 +92,10 @@ export class PeerLink {
     [epoch, seq, round, ackEpoch, ack, resendRound, clockMs, clockOffsetMs, text]: Frame,
     nowMs: number,
   ): void {
-    const isAnswer = ackEpoch === this.#out.epoch && (ack > this.#out.acked || !this.#out.isKnown);
-    this.#compareClocks(clockMs, clockOffsetMs, isAnswer, nowMs);
+    this.#compareClocks(clockMs, clockOffsetMs, nowMs);
+    // New acknowledgements and repeats show that the peer has just heard from this side, so its report is current.
+    if ((ackEpoch === this.#out.epoch && ack > this.#out.acked) || round > this.#in.round)
+      this.#isClockStale = false;
     if (epoch > this.#in.epoch) {
       if (this.#in.epoch > 0) this.#owner.onBroken("incoming");
       this.#in = newIncoming(epoch);
@@ -99,8 +103,11 @@ export class PeerLink {
     if (ackEpoch === this.#out.epoch) this.#acknowledged(ack, resendRound, nowMs);
     const incoming = this.#in;
     incoming.sent = seq;
-    if (seq > incoming.next) incoming.resendRound = round;
-    if (text && seq === incoming.next) this.#read(text);
+    incoming.round = round;
+    // A late frame looks the same as a drifted clock. Asking for the frame again takes the round trip that tells them apart.
+    if (seq > incoming.next || (text && this.#isClockStale && this.#owner.needsClock(text)))
+      incoming.resendRound = round;
+    else if (text && seq === incoming.next) this.#read(text);
     if (text === "" || incoming.resendRound >= 0 || incoming.unackedBytes >= WINDOW_BYTES / 4)
       this.#transmit(nowMs, undefined);
   }
@@ -113,23 +120,15 @@ export class PeerLink {
     gauges.holds({ bufferBytes: chunkBytes + rest.length + sumOf(lines, sizeOf), inFlightBytes: chunkBytes });
   }
 
-  /**
-   * Frames to the peer give a lower bound on the offset, which it reports. Frames from it give an upper bound. After a silence, the
-   * report is as old as the silence and the clocks may have drifted, so it counts only as far as this frame agrees with it.
-   *
-   * @param isAnswer the peer has just heard from this side, so its report is fresh
-   */
-  #compareClocks(clockMs: number, reportedMs: number, isAnswer: boolean, nowMs: number): void {
-    const earlierMs = this.#clock
-      ? this.#clock.offsetMs - (nowMs - this.#clock.atMs) * CLOCK_DRIFT
-      : -Infinity;
-    this.#clock = { offsetMs: Math.max(earlierMs, clockMs - nowMs), atMs: nowMs };
-    const upperMs = -this.#clock.offsetMs;
-    if (isAnswer) this.#roundTripMs = Math.max(0, upperMs - reportedMs);
-    this.peerToLocalMs =
-      reportedMs > upperMs
-        ? upperMs - (this.#roundTripMs ?? 0)
-        : Math.max(reportedMs, upperMs - (this.#roundTripMs ?? Infinity) - LATENESS_MS);
+  /** Frames to the peer give a lower bound on the offset, which it reports. Frames from it give an upper bound. */
+  #compareClocks(clockMs: number, reportedMs: number, nowMs: number): void {
+    const { atMs = nowMs, offsetMs = -Infinity } = this.#clock ?? {};
+    this.#isClockStale ||= nowMs - atMs > STALE_MS;
+    this.#clock = {
+      offsetMs: Math.max(offsetMs - (nowMs - atMs) * CLOCK_DRIFT, clockMs - nowMs),
+      atMs: nowMs,
+    };
+    this.peerToLocalMs = Math.min(reportedMs, -this.#clock.offsetMs);
   }
 
   #read(text: string): void {
@@ -201,7 +200,7 @@ export class PeerLink {
 
 /** `next` chunks have been read, of the `sent` that the peer's last frame spoke of. */
 function newIncoming(epoch: number) {
-  return { epoch, next: 0, sent: 0, partial: "", unackedBytes: 0, resendRound: -1 };
+  return { epoch, next: 0, sent: 0, round: 0, partial: "", unackedBytes: 0, resendRound: -1 };
 }
 
 /** `chunks` are unacknowledged and follow the `acked` earlier ones; `sent` of them were sent. `rest` is the uncut end of a long line. */

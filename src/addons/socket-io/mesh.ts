@@ -4,7 +4,7 @@ import { BusClosedError, LimitExceededError } from "../../kernel/errors.ts";
 import { evictOldest } from "../../kernel/evict-oldest.ts";
 import { announce, exposeGauges } from "../../kernel/gauges.ts";
 import { isPrivatePid } from "../../kernel/ids.ts";
-import { asInternal } from "../../kernel/internal.ts";
+import { asInternal, asUrgent } from "../../kernel/internal.ts";
 import { realClock } from "../../kernel/real-clock.ts";
 import { decode, encode } from "./codec.ts";
 import { type Frame, type LinkOwner, PeerLink } from "./link.ts";
@@ -30,6 +30,8 @@ export interface Role {
   readonly isServer?: boolean;
   /** It has rooms that it does not announce. */
   readonly isPartial?: boolean;
+  /** Its parser can encode a bigint. */
+  readonly acceptsBigint?: boolean;
 }
 
 /** Another server or emitter. `away`: unreachable, but it may return. `gone`: it has closed. */
@@ -63,6 +65,7 @@ export interface MeshOwner {
   /** A new stream to the peer has started. */
   onOpen(peer: Peer): void;
   onOperation(peer: Peer, operation: Operation, line: string): void;
+  needsClock: LinkOwner["needsClock"];
   /** Operations from some peer may have been lost for good. */
   onLoss(): void;
   /** The last chance to queue operations before frames are sent. */
@@ -112,6 +115,8 @@ export class Mesh {
   /** An upper bound on the bytes in all links. */
   #bytes = 0;
   #isFlushDue = false;
+  /** The next flush has a request or a reply. */
+  #isUrgent = false;
 
   constructor(node: ClusterNode, settings: Settings, role: Role, owner: MeshOwner) {
     this.#node = node;
@@ -177,6 +182,7 @@ export class Mesh {
   reply(peer: Peer, id: number, value: unknown, kind: "reply" | "part" = "reply"): void {
     // The asker must know of all room changes that precede the reply.
     this.#owner.beforeFlush();
+    this.#isUrgent = true;
     this.send(peer, encode([kind, id, value]));
   }
 
@@ -209,6 +215,7 @@ export class Mesh {
       finish,
     };
     this.#requests.set(id, request);
+    this.#isUrgent ||= this.#requests.size === 1;
     void hold?.then(() => {
       if (request.state === "held") request.state = "open";
       finishIfAnswered(request);
@@ -249,6 +256,7 @@ export class Mesh {
     this.#isFlushDue = false;
     const nowMs = now();
     for (const { link, status } of this.all.values()) if (status === "up") link.flush(nowMs);
+    this.#isUrgent = false;
   }
 
   stats(): AdapterStats {
@@ -322,6 +330,7 @@ export class Mesh {
     const owner: LinkOwner = {
       transmit: (frame) => this.#transmit(pid, frame),
       onLine: (line) => this.#handle(peer, line),
+      needsClock: (text) => this.#owner.needsClock(text),
       onBroken: (direction) => (direction === "incoming" ? this.#owner.onLoss() : this.#restart(peer)),
     };
     const peer: Peer = {
@@ -356,7 +365,8 @@ export class Mesh {
 
   #transmit(to: Pid, frame: Frame): boolean {
     try {
-      this.#node.send(to, frame, asInternal({ from: this.process }));
+      const options = asInternal({ from: this.process });
+      this.#node.send(to, frame, this.#isUrgent ? asUrgent(options) : options);
       return true;
     } catch (error) {
       // The link retries at the next tick, so a full outbound queue is not an error.

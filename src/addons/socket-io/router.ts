@@ -85,10 +85,17 @@ export class Router implements MeshOwner {
   readonly #announced = new Map<number, Promise<void>>();
   /** The emits of this tick, since its last command. */
   readonly #fresh: SentEmit[] = [];
+  readonly #acceptsBigint: () => boolean;
 
   constructor(node: ClusterNode, settings: Settings, role: Role) {
     this.settings = settings;
     this.mesh = new Mesh(node, settings, role, this);
+    this.#acceptsBigint = () => {
+      const roles = [role, ...this.mesh.servers().map((peer) => peer.role)].filter(
+        ({ isServer }) => isServer,
+      );
+      return roles.length > 0 && roles.every(({ acceptsBigint }) => acceptsBigint);
+    };
     exposeGauges(this.mesh, (gauges) => {
       gauges.counts({ sentBytes: this.#sentBytes });
       gauges.holds({ sentBytes: sumOf(this.#sent, ({ line }) => sizeOf(line)) });
@@ -103,7 +110,7 @@ export class Router implements MeshOwner {
     isLocal = false,
   ): readonly [id: number, line: string] {
     const id = this.mesh.nextId();
-    const line = encode(["emit", id, target, flags, data]);
+    const line = encode(["emit", id, target, flags, data], this.#acceptsBigint);
     if (isLocal) return [id, line];
     const peers = this.route(target);
     this.#send(id, line, flags.volatile ? peers.filter(({ status }) => status === "up") : peers);
@@ -118,7 +125,7 @@ export class Router implements MeshOwner {
     onAck: (value: unknown) => void,
   ): Request {
     const id = this.mesh.nextId();
-    const line = encode(["emitWithAck", id, target, flags, data]);
+    const line = encode(["emitWithAck", id, target, flags, data], this.#acceptsBigint);
     const request = this.#openRequest(target, flags.timeout ?? 0, id);
     request.onPart = (values) => onAck((values as unknown[])[0]);
     // A server that is away gets the event when it returns, but is not waited for.
@@ -283,8 +290,16 @@ export class Router implements MeshOwner {
     this.#forwardLate(peer, first as number, second as RoomCounts);
   }
 
-  onDraining(): Promise<unknown> {
-    return this.mesh.ask(this.mesh.liveServers(), "ping");
+  /** Waits as long as a backlog is being acknowledged. The drain has its own deadline. */
+  async onDraining(): Promise<void> {
+    const isSending = ({ link }: Peer): boolean => link.bytes > 0 && !link.isStalled(now(), REQUEST_MS);
+    for (let peers = this.mesh.liveServers(); peers.length > 0; )
+      peers = [...(await this.mesh.ask(peers, "ping")).waiting].filter(isSending);
+  }
+
+  /** The time of an announcement decides which kept emits are forwarded. */
+  needsClock(text: string): boolean {
+    return this.#sent.length > 0 && text.includes('["rooms",');
   }
 
   onLoss(): void {}

@@ -1,4 +1,4 @@
-import { describe, expect, test } from "vitest";
+import { describe, expect, test, vi } from "vitest";
 import { InvalidArgumentError } from "../../../../src/index.ts";
 import { adapterOf, createAdapter, createEmitter } from "../../../../src/socket-io.ts";
 import { eventually } from "../../../support/eventually.ts";
@@ -25,6 +25,17 @@ describe.concurrent("emits", () => {
       ["all", "union", "id", "others"],
       ["all", "union", "except", "others"],
     ]);
+  });
+
+  test("a burst of Socket.IO events takes two writes to a client's TCP socket", async () => {
+    const site = await fixture().site();
+    const guest = await fixture().guest(site);
+    await eventually(() => guest.socket.conn.transport.writable);
+    const stream = Reflect.get(guest.socket.conn.transport, "socket")._socket;
+    const writes = [vi.spyOn(stream, "_write"), vi.spyOn(stream, "_writev")];
+    for (const index of range(100)) site.io.emit("say", index);
+    await eventually(() => guest.heard.length === 100);
+    expect([guest.heard, writes.flatMap(({ mock }) => mock.calls).length]).toEqual([range(100), 2]);
   });
 
   test("Socket.IO emit flags and onAnyOutgoing work across servers", async () => {

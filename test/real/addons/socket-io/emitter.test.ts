@@ -1,7 +1,7 @@
 import { describe, expect, test } from "vitest";
 import { InvalidArgumentError, TimeoutError } from "../../../../src/index.ts";
-import { adapterOf } from "../../../../src/socket-io.ts";
-import { eventually } from "../../../support/eventually.ts";
+import { adapterOf, createEmitter } from "../../../../src/socket-io.ts";
+import { eventually, WAIT_TIMEOUT_MS } from "../../../support/eventually.ts";
 import { fixturePerTest, next, range, receivedFrom } from "./fixture.ts";
 
 const fixture = fixturePerTest();
@@ -38,6 +38,19 @@ describe.concurrent("an emitter", () => {
     expect(await burst("drain")).toBe("");
     await eventually(() => guest.heard.length === 60);
     expect(await burst("stop")).toContain("stopped before all emits were sent");
+  });
+
+  test("a drain waits for a Socket.IO emitter's backlog that takes longer than a request's timeout", async () => {
+    const guest = await fixture().guest(await fixture().site());
+    const proxy = await fixture().proxy();
+    const [node, errors] = [await fixture().node({ busPort: proxy.port }), [] as unknown[]];
+    const emitter = createEmitter(node, { onError: (error) => errors.push(error) });
+    await eventually(() => emitter.socketCount() === 1);
+    proxy.limitUpload(1_000_000);
+    for (const _ of range(110)) emitter.emit("say", "x".repeat(100_000));
+    await node.drain({ deadlineMs: WAIT_TIMEOUT_MS });
+    expect(errors).toEqual([]);
+    await eventually(() => guest.heard.length === 110);
   });
 
   test("a Socket.IO emitter receives acknowledgements without counting as a server", async () => {

@@ -19,7 +19,13 @@ const parser = {
 };
 
 test("a custom Socket.IO parser gets the same values from servers, emitters, acknowledgements and replays", async () => {
-  const value = { at: new Date(0), limit: Infinity, no: undefined, ids: new Map([[1, new Set([2])]]) };
+  const value = {
+    at: new Date(0),
+    limit: Infinity,
+    no: undefined,
+    big: 2n ** 60n,
+    ids: new Map([[1, new Set([2])]]),
+  };
   const [a, b] = await fixture().pair({ server: { parser, connectionStateRecovery: {} } });
   const { emitter, errors } = await fixture().emitter();
   const options = { parser, transports: ["websocket"], reconnection: false, forceNew: true };

@@ -10,6 +10,8 @@ function pair(lose: () => boolean = () => false, skewMs = 0) {
     const state = {
       outbox: [] as Frame[],
       lines: [] as string[],
+      /** `peerToLocalMs` at each line. */
+      conversions: [] as number[],
       broken: [] as string[],
       frames: 0,
       offsetMs,
@@ -18,7 +20,11 @@ function pair(lose: () => boolean = () => false, skewMs = 0) {
     const open = () =>
       new PeerLink({
         transmit: (frame) => lose() || state.outbox.push(frame) > 0,
-        onLine: (line) => state.lines.push(line),
+        onLine(line) {
+          state.lines.push(line);
+          state.conversions.push(link.peerToLocalMs);
+        },
+        needsClock: (text) => text.includes("joined"),
         onBroken: (direction) => state.broken.push(direction),
       });
     const link = open();
@@ -127,30 +133,40 @@ test("an idle Socket.IO server notices that its peer has forgotten it, whichever
 });
 
 test.for([
-  { hours: 3, driftMs: 0, delayMs: 15, min: -50, max: -50 },
-  { hours: 3, driftMs: 2_000, delayMs: 0, min: -70, max: 0 },
-  { hours: 3, driftMs: -2_000, delayMs: 0, min: -70, max: 0 },
-  { hours: 0.005, driftMs: 0, delayMs: 5_000, min: -51, max: -50 },
+  { hours: 3, driftMs: 0, delayMs: 500 },
+  { hours: 3, driftMs: 2_000, delayMs: 0 },
+  { hours: 3, driftMs: -2_000, delayMs: 0 },
+  { hours: 3, driftMs: -400, delayMs: 450 },
+  { hours: 0.001, driftMs: 0, delayMs: 5_000 },
 ])(
-  "a peer's time is converted after $hours idle hours, with a drift of $driftMs ms and a delay of $delayMs ms",
-  ({ delayMs, driftMs, hours, max, min }) => {
+  "the time of a join is converted after $hours idle hours, with a drift of $driftMs ms and a delay of $delayMs ms",
+  ({ delayMs, driftMs, hours }) => {
     const { a, b, skip, step } = pair(undefined, 1_000_000);
     step(10);
     skip(hours * 3_600_000);
     b.offsetMs += driftMs;
-    for (const line of ["one", "two"]) {
+    for (const line of ["before", "joined", "after"]) {
       b.link.write(line);
       b.link.flush(b.now());
     }
-    skip(50 + delayMs);
-    expect(b.outbox).toHaveLength(2);
-    for (const frame of b.outbox) {
-      a.link.receive(frame, a.now());
-      expect(a.link.peerToLocalMs + b.offsetMs).toBeGreaterThanOrEqual(min);
-      expect(a.link.peerToLocalMs + b.offsetMs).toBeLessThanOrEqual(max);
-    }
+    skip(delayMs);
+    step(5);
+    expect(a.lines).toEqual(["before", "joined", "after"]);
+    // Early by the 50 ms that a frame takes, and by the drift that is allowed for.
+    expect((a.conversions[1] ?? 0) + b.offsetMs).toBeGreaterThanOrEqual(-53);
+    expect((a.conversions[1] ?? 0) + b.offsetMs).toBeLessThanOrEqual(-50);
   },
 );
+
+test("a link between Socket.IO adapters delivers an event at once after a silence", () => {
+  const { a, b, skip, step } = pair();
+  step(10);
+  skip(3_600_000);
+  b.link.write("event");
+  b.link.flush(b.now());
+  for (const frame of b.outbox) a.link.receive(frame, a.now());
+  expect(a.lines).toEqual(["event"]);
+});
 
 test("the Socket.IO adapter encodes values as JSON, and preserves binary data", () => {
   class Point {

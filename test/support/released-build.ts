@@ -4,7 +4,6 @@ import { isAbsolute, join, resolve } from "node:path";
 import { build } from "rolldown";
 
 const COMMIT = "8e3af53";
-const ENTRY_POINTS = ["index", "channels", "channels-client"];
 
 /** Why release 0.2.0 cannot be built, or undefined if it can. */
 export function whyNoRelease(): string | undefined {
@@ -13,12 +12,12 @@ export function whyNoRelease(): string | undefined {
 }
 
 /**
- * Builds the node and the channels of release 0.2.0 from Git's history, once. They import this repository's packages.
+ * Builds the main entry point and some others of release 0.2.0 from Git's history, once. They import this repository's packages.
  *
  * @returns the folder of the entry points
  */
-export async function buildRelease(): Promise<string> {
-  const folder = resolve(".tmp", `release-${COMMIT}`);
+export async function buildRelease(...entryPoints: string[]): Promise<string> {
+  const folder = resolve(".tmp", ["release", COMMIT, ...entryPoints].join("-"));
   if (existsSync(folder)) return folder;
   mkdirSync(".tmp", { recursive: true });
   const sources = mkdtempSync(`${folder}-`);
@@ -26,7 +25,7 @@ export async function buildRelease(): Promise<string> {
     execFileSync("git", ["archive", "--output", join(sources, "src.tar"), COMMIT, "src"]);
     execFileSync("tar", ["-xf", "src.tar"], { cwd: sources });
     await build({
-      input: ENTRY_POINTS.map((name) => join(sources, "src", `${name}.ts`)),
+      input: ["index", ...entryPoints].map((name) => join(sources, "src", `${name}.ts`)),
       external: (id) => !id.startsWith(".") && !isAbsolute(id),
       platform: "node",
       transform: { target: "node20" },

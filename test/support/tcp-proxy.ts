@@ -95,6 +95,11 @@ export class TcpProxy implements AsyncDisposable {
     this.#state = "open";
   }
 
+  /** Stalls only the replies on the open connections. */
+  holdReplies(): void {
+    for (const { far } of this.#pairs) far.pause();
+  }
+
   /** Replies on the open connections arrive one chunk at a time, with this pause between them. */
   slowDown(pauseMs: number): void {
     for (const { far } of this.#pairs)

@@ -30,12 +30,11 @@ export class RollcallAdapter extends Adapter {
     this.#name = nsp.name;
     this.#register();
     // A lazy promise: an awaited join is announced at once, and others are batched.
-    const announce = async (): Promise<void> => hub.mesh.flushSoon();
     this.#joined = {
       // biome-ignore lint/suspicious/noThenProperty: a native promise cannot tell whether it is awaited
-      then: (resolved, rejected) => announce().then(resolved, rejected),
-      catch: (rejected) => announce().catch(rejected),
-      finally: (settled) => announce().finally(settled),
+      then: (resolved, rejected) => hub.announceJoin().then(resolved, rejected),
+      catch: (rejected) => hub.announceJoin().catch(rejected),
+      finally: (settled) => hub.announceJoin().finally(settled),
       [Symbol.toStringTag]: "Promise",
     };
   }
@@ -189,10 +188,10 @@ export class RollcallAdapter extends Adapter {
 
   override async restoreSession(pid: string, offset: string): Promise<RestoredSession> {
     const { recovery } = this.#hub;
-    const session = this.#hub.closed ? undefined : await recovery?.restore(this.#name, pid, offset);
+    const session = this.#hub.handedOver ? undefined : await recovery?.restore(this.#name, pid, offset);
     // A closing server starts no new session. It waits until the connection has closed, and the client then tries another server.
     if (session === undefined)
-      await this.#hub.closed?.then(() => new Promise<void>((resolve) => realClock.after(0, resolve)));
+      await this.#hub.handedOver?.then(() => new Promise<void>((resolve) => realClock.after(0, resolve)));
     // Socket.IO expects null, although its type does not say so.
     if (session === undefined) return null as never;
     return {
@@ -216,6 +215,7 @@ export class RollcallAdapter extends Adapter {
     for (const data of missed ?? []) this.#hub.guard(() => socket.packet({ type: EVENT, data }));
     if (missed !== undefined) return;
     if (socket.recovered) {
+      if (socket.conn.readyState !== "open") return;
       // The client must not be told that it has recovered. The connection does not know this socket yet, and would not close it.
       recovery?.refuse(socket.pid);
       socket.conn.close(true);

@@ -18,6 +18,7 @@ const TYPED_FIELDS = new Map<unknown, readonly number[]>([
   ["joined", [2]],
   ["disconnect", [2]],
   ["fetch", [2]],
+  ["withheld", [2]],
 ]);
 /** The field with the arguments of an event. */
 const ARGUMENTS = 4;
@@ -27,18 +28,17 @@ const MAX_COLLECTION_DEPTH = 64;
 /**
  * Encodes an operation as one line of JSON. Like Socket.IO's parser, it calls `toJSON` and keeps binary values.
  *
- * @param acceptsBigint whether the receivers' parser can encode a bigint. It is called only for an event that has one.
- * @throws for a cyclic value, and for a bigint that the receivers would fail on
+ * @param hasParser false if an event's arguments need no types, because the servers use the default parser
+ * @throws for a cyclic value, and for a bigint in a field without types
  */
-export function encode(operation: readonly unknown[], acceptsBigint?: () => boolean): string {
+export function encode(operation: readonly unknown[], hasParser = true): string {
   const typed = TYPED_FIELDS.get(operation[0]);
   let envelope: Envelope | undefined;
   for (let index = 0; index < operation.length; index += 1) {
-    const isTyped = typed?.includes(index) === true;
+    const isTyped = typed?.includes(index) === true && (hasParser || index !== ARGUMENTS);
     if (isPlain(operation[index], isTyped)) continue;
     envelope ??= { operation: [...operation], binaries: [], values: [] };
-    const keepsBigint = (): boolean => isTyped && (index !== ARGUMENTS || acceptsBigint?.() === true);
-    const walk = { envelope, path: [`${index}`], isTyped, keepsBigint, depthLeft: Infinity };
+    const walk = { envelope, path: [`${index}`], isTyped, depthLeft: Infinity };
     (envelope.operation as unknown[])[index] = split(operation[index], walk);
   }
   if (envelope === undefined) return JSON.stringify(operation);
@@ -80,7 +80,6 @@ interface Walk {
   readonly isTyped: boolean;
   /** Finite inside a `Map` or `Set`. */
   readonly depthLeft: number;
-  keepsBigint(): boolean;
 }
 
 /** Returns the JSON form of the value, and adds the rest to the envelope, children first. */
@@ -88,7 +87,7 @@ function split(value: unknown, walk: Walk, isConverted = false): unknown {
   const { depthLeft, envelope, isTyped, path } = walk;
   if (typeof value !== "object" || value === null) {
     if (isPlain(value, isTyped) || typeof value === "function") return value;
-    if (typeof value === "bigint") return walk.keepsBigint() ? keep(walk, `${value}`, "bigint") : value;
+    if (typeof value === "bigint") return keep(walk, `${value}`, "bigint");
     if (typeof value === "number") return keep(walk, value, "number", value === 0 ? "-0" : `${value}`);
     return keep(walk, value, typeof value, (value as symbol | undefined)?.description);
   }
@@ -118,12 +117,11 @@ function split(value: unknown, walk: Walk, isConverted = false): unknown {
   if (value instanceof Error) return keep(walk, json, "Error", [`${value.name}`, `${value.message}`]);
   try {
     const items: Envelope = { operation: [], binaries: [], values: [] };
-    const inner = { envelope: items, path: [], isTyped, keepsBigint: () => true };
     const depth = Math.min(depthLeft - path.length, MAX_COLLECTION_DEPTH);
-    items.operation = split([...value], { ...inner, depthLeft: depth });
+    items.operation = split([...value], { envelope: items, path: [], isTyped, depthLeft: depth });
     return keep(walk, json, value instanceof Map ? "Map" : "Set", items);
   } catch (error) {
-    // The default parser does not look inside, so the contents must not fail the event.
+    // A parser may not look inside, so the contents must not fail the event.
     if (depthLeft < Infinity) throw error;
     return json;
   }

@@ -1,13 +1,12 @@
 import type { ClusterNode } from "../../index.ts";
 import { InvalidArgumentError, NotSupportedError } from "../../kernel/errors.ts";
 import { type Namespace, RollcallAdapter } from "./adapter.ts";
-import { EVENT, Hub, type ServerOptions } from "./hub.ts";
+import { Hub, type ServerOptions } from "./hub.ts";
 import { createOldAdapter, runBeside } from "./migration.ts";
 import { type AdapterOptions, parseOptions } from "./options.ts";
 
 interface Server {
   readonly opts: ServerOptions;
-  readonly encoder: { encode(packet: object): unknown };
   adapter(...next: unknown[]): unknown;
 }
 
@@ -27,7 +26,7 @@ export function createAdapter(
   const attach = (server: Server) => {
     // Events that come through the old adapter bypass the journal, so a recovered client could have missed some.
     const { connectionStateRecovery: _, ...withoutRecovery } = server.opts;
-    const hub = new Hub(node, settings, migration ? withoutRecovery : server.opts, acceptsBigint(server));
+    const hub = new Hub(node, settings, migration ? withoutRecovery : server.opts);
     const state = { hub, oldAdapters: new Set<() => Promise<void>>() };
     servers.set(server, state);
     beforeReplacement(server, () => {
@@ -57,15 +56,6 @@ export function adapterOf(of: { readonly adapter: unknown; readonly sockets: unk
   );
 }
 
-function acceptsBigint({ encoder }: Server): boolean {
-  try {
-    encoder.encode({ type: EVENT, nsp: "/", data: ["", 1n] });
-    return true;
-  } catch {
-    return false;
-  }
-}
-
 /** `io.adapter(next)` drops the current adapter without closing it, which would stay in the cluster as one more server. */
 function beforeReplacement(server: Server, leave: () => void): void {
   const { adapter } = server;
@@ -83,7 +73,6 @@ function checkInternals(nsp: Namespace): void {
   const { _onServerSideEmit, _remove, server } = Object(nsp);
   const missing = Object.entries({
     "server.opts": server?.opts,
-    "server.encoder": server?.encoder,
     "server._nsps": server?._nsps,
     "server.parentNsps": server?.parentNsps,
     "namespace._onServerSideEmit": _onServerSideEmit,

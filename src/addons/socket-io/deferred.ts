@@ -1,5 +1,5 @@
 import { getOrCreate } from "../../kernel/get-or-create.ts";
-import { decode } from "./codec.ts";
+import { decode, encode } from "./codec.ts";
 import { type Cut, EVERYBODY, eventsOf, keysOf } from "./journal.ts";
 import { isCurrent, now, type Operation, type Peer, REQUEST_MS } from "./mesh.ts";
 import type { Flags, RecentOperations, Target } from "./router.ts";
@@ -29,6 +29,8 @@ export class DeferredSenders {
   readonly #recovery: SessionTable;
   readonly #senders = new Map<string, Waiting>();
   readonly #asked = new Set<Peer>();
+  /** Senders that may not know yet that sessions have moved away from here. */
+  readonly #unaware = new Set<string>();
 
   constructor(host: RecoveryHost, recovery: SessionTable) {
     this.#host = host;
@@ -59,7 +61,9 @@ export class DeferredSenders {
     const { all, self: origin } = this.#host.mesh;
     const deferrals = new Map<string, Deferral>();
     for (const sender of unheard) {
-      const seenId = all.get(sender as Peer["pid"])?.seenId ?? 0;
+      const peer = all.get(sender as Peer["pid"]);
+      const seenId = peer?.seenId ?? 0;
+      if (peer?.status === "up") this.#watch(peer);
       deferrals.set(sender, {
         sender,
         origin,
@@ -77,6 +81,15 @@ export class DeferredSenders {
 
   /** The sockets from which an emit of the sender is withheld. */
   withhold(sender: string, target: Target): Set<string> | undefined {
+    const { mesh } = this.#host;
+    // It may be meant for a session that has moved away. Its new server must learn of it, in case the sender dies now.
+    if (this.#unaware.has(sender))
+      for (const peer of mesh.servers()) mesh.send(peer, encode(["withheld", 0, target, sender]));
+    return this.markWithheld(sender, target);
+  }
+
+  /** Notes that an emit of the sender exists which the deferred sessions among its recipients have not got. Returns their sockets. */
+  markWithheld(sender: string, target: Target): Set<string> | undefined {
     const waiting = this.#senders.get(sender);
     if (waiting === undefined) return undefined;
     const sids = new Set<string>();
@@ -104,6 +117,16 @@ export class DeferredSenders {
           else if (untilMs < now()) waiting.delete(session);
         }
     }
+  }
+
+  #watch(peer: Peer): void {
+    if (this.#unaware.has(peer.pid)) return;
+    this.#unaware.add(peer.pid);
+    const { mesh, settings } = this.#host;
+    void mesh
+      .ask([peer], "ping", [], settings.peerTimeoutMs)
+      .catch(settings.onError)
+      .then(() => this.#unaware.delete(peer.pid));
   }
 
   #ask(peer: Peer, waiting: Waiting): void {

@@ -26,8 +26,9 @@ const SKIPPED = Symbol("skipped") as never;
 
 export type Packet = { readonly type: number; readonly data: unknown[]; readonly id?: number };
 
-/** The options of a Socket.IO server that recovery depends on. */
+/** The options of a Socket.IO server that the adapter depends on. */
 export interface ServerOptions {
+  readonly parser?: unknown;
   readonly connectionStateRecovery?: { readonly maxDisconnectionDuration: number };
   readonly pingInterval?: number;
   readonly pingTimeout?: number;
@@ -41,7 +42,9 @@ export class Hub extends Router implements RecoveryHost {
   readonly recovery: SessionRecovery | undefined;
   /** A dynamic namespace can briefly have two adapters, while it is removed and created again. */
   readonly adapters = new Map<string, Set<Adapter>>();
-  closed: Promise<void> | undefined;
+  /** Set when the server has begun to send its clients away. */
+  handedOver: Promise<void> | undefined;
+  #closed: Promise<void> | undefined;
   readonly #startedAtMs = now();
   readonly #changed = new Map<string, Set<Room | null>>();
   #changedAtMs = 0;
@@ -49,8 +52,9 @@ export class Hub extends Router implements RecoveryHost {
   readonly #rooms = new Map<string, Map<Room | null, number>>();
   readonly #watchedParents = new Set<number>();
 
-  constructor(node: ClusterNode, settings: Settings, options: ServerOptions, acceptsBigint: boolean) {
-    super(node, settings, { isServer: true, isPartial: settings.announce !== undefined, acceptsBigint });
+  constructor(node: ClusterNode, settings: Settings, options: ServerOptions) {
+    const hasParser = options.parser !== undefined;
+    super(node, settings, { isServer: true, isPartial: settings.announce !== undefined, hasParser });
     const { connectionStateRecovery, pingInterval, pingTimeout } = options;
     const ttlMs = connectionStateRecovery
       ? durationOf(connectionStateRecovery.maxDisconnectionDuration, 120_000)
@@ -189,11 +193,8 @@ export class Hub extends Router implements RecoveryHost {
 
   /** Hands the sessions over, and waits until the other servers have received everything. */
   close(): Promise<void> {
-    this.closed ??= (async () => {
-      // `io.close()` closes the sockets of the other namespaces after it has called this.
-      await Promise.resolve();
-      this.guard(() => this.#closeConnections());
-      await this.recovery?.handover.close().catch(this.settings.onError);
+    this.#closed ??= (async () => {
+      await this.#handOver();
       // Async listeners of "disconnect" often emit after a query.
       for (
         let round = 0, lastId = -1;
@@ -207,7 +208,7 @@ export class Hub extends Router implements RecoveryHost {
       await this.mesh.ask(this.mesh.liveServers(), "ping").catch(this.settings.onError);
       this.leave();
     })();
-    return this.closed;
+    return this.#closed;
   }
 
   override socketCount(namespace: string, room: Room | null): number {
@@ -261,17 +262,21 @@ export class Hub extends Router implements RecoveryHost {
       this.guard(() => this.apply(kind, target, second as Room[]));
       this.beforeFlush();
       if (kind === "join") this.mesh.send(peer, encode(["joined", 0, second]));
-    } else if (kind === "release" || kind === "export" || kind === "adopt")
+    } else if (kind === "withheld")
+      // The session may have come in the same frame, and is adopted in a microtask.
+      realClock.endOfTurn(() => this.recovery?.deferred.markWithheld(second as string, target));
+    else if (kind === "release" || kind === "export" || kind === "adopt")
       Promise.resolve(this.recovery?.handover.answer(peer, operation))
         .then(reply)
         .catch(this.settings.onError);
     else super.onOperation(peer, operation, line);
   }
 
-  override onDraining(): Promise<void> {
+  /** The server stays in the group, because work that finishes during the drain may still emit. */
+  override async onDraining(): Promise<void> {
     // Some frameworks never call `io.close()`, and that of Socket.IO 4.6 does not close the adapter.
-    if (this.recovery !== undefined && this.mesh.liveServers().length > 0) return this.close();
-    return this.closed ?? super.onDraining();
+    if (this.recovery !== undefined && this.mesh.liveServers().length > 0) await this.#handOver();
+    await (this.#closed ?? super.onDraining());
   }
 
   override onLoss(): void {
@@ -288,13 +293,24 @@ export class Hub extends Router implements RecoveryHost {
     return [...(main?.nsp.server.parentNsps?.values() ?? [])];
   }
 
+  #handOver(): Promise<void> {
+    this.handedOver ??= (async () => {
+      // `io.close()` closes the sockets of the other namespaces after it has called the main one's adapter.
+      await Promise.resolve();
+      this.guard(() => this.#closeConnections());
+      await this.recovery?.handover.close().catch(this.settings.onError);
+    })();
+    return this.handedOver;
+  }
+
   /** Socket.IO closes them only when the adapter is done. Until then, their clients would get nothing and not reconnect. */
   #closeConnections(): void {
     const [main] = this.adapters.get("/") ?? [];
     const engine = main?.nsp.server.engine;
     const close = (connection: unknown): void => (connection as { close(): void }).close();
     Object.values(engine?.clients ?? {}).forEach(close);
-    engine?.on("connection", close);
+    // A server that outlives its node serves clients on its own.
+    engine?.on("connection", (connection: unknown) => this.mesh.isClosed || close(connection));
   }
 
   #collectAcks(peer: Peer, id: number, target: Target, flags: Flags, data: unknown[]): void {

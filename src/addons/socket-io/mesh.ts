@@ -30,8 +30,8 @@ export interface Role {
   readonly isServer?: boolean;
   /** It has rooms that it does not announce. */
   readonly isPartial?: boolean;
-  /** Its parser can encode a bigint. */
-  readonly acceptsBigint?: boolean;
+  /** It has a custom parser, which may keep more than JSON and binary data. */
+  readonly hasParser?: boolean;
 }
 
 /** Another server or emitter. `away`: unreachable, but it may return. `gone`: it has closed. */
@@ -201,7 +201,8 @@ export class Mesh {
       finish = () => {
         cancel();
         this.#requests.delete(id);
-        request.state = "done";
+        // The router keeps the request for some seconds, and should not keep the answers.
+        Object.assign(request, { state: "done", onPart: undefined });
         resolve(request);
       };
     });

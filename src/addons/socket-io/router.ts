@@ -85,17 +85,12 @@ export class Router implements MeshOwner {
   readonly #announced = new Map<number, Promise<void>>();
   /** The emits of this tick, since its last command. */
   readonly #fresh: SentEmit[] = [];
-  readonly #acceptsBigint: () => boolean;
+  readonly #hasParser: () => boolean;
 
   constructor(node: ClusterNode, settings: Settings, role: Role) {
     this.settings = settings;
     this.mesh = new Mesh(node, settings, role, this);
-    this.#acceptsBigint = () => {
-      const roles = [role, ...this.mesh.servers().map((peer) => peer.role)].filter(
-        ({ isServer }) => isServer,
-      );
-      return roles.length > 0 && roles.every(({ acceptsBigint }) => acceptsBigint);
-    };
+    this.#hasParser = () => role.hasParser ?? this.mesh.servers().some((peer) => peer.role.hasParser);
     exposeGauges(this.mesh, (gauges) => {
       gauges.counts({ sentBytes: this.#sentBytes });
       gauges.holds({ sentBytes: sumOf(this.#sent, ({ line }) => sizeOf(line)) });
@@ -110,7 +105,7 @@ export class Router implements MeshOwner {
     isLocal = false,
   ): readonly [id: number, line: string] {
     const id = this.mesh.nextId();
-    const line = encode(["emit", id, target, flags, data], this.#acceptsBigint);
+    const line = encode(["emit", id, target, flags, data], this.#hasParser());
     if (isLocal) return [id, line];
     const peers = this.route(target);
     this.#send(id, line, flags.volatile ? peers.filter(({ status }) => status === "up") : peers);
@@ -125,7 +120,7 @@ export class Router implements MeshOwner {
     onAck: (value: unknown) => void,
   ): Request {
     const id = this.mesh.nextId();
-    const line = encode(["emitWithAck", id, target, flags, data], this.#acceptsBigint);
+    const line = encode(["emitWithAck", id, target, flags, data], this.#hasParser());
     const request = this.#openRequest(target, flags.timeout ?? 0, id);
     request.onPart = (values) => onAck((values as unknown[])[0]);
     // A server that is away gets the event when it returns, but is not waited for.
@@ -142,7 +137,12 @@ export class Router implements MeshOwner {
     const id = this.mesh.nextId();
     const line = encode([kind, id, target, argument]);
     const peers = this.mesh.servers();
-    if (kind === "join") for (const peer of peers) count(this.#roomsOf(peer).joining, argument as Room[], 1);
+    // Other rooms, such as objects, would not match the answer, and are routed to all servers anyway.
+    const joined =
+      kind === "join"
+        ? (argument as Room[]).filter((room) => typeof room === "string" || Number.isFinite(room))
+        : [];
+    for (const peer of peers) count(this.#roomsOf(peer).joining, joined, 1);
     this.#keep(id, line, peers, undefined).target = null;
   }
 
@@ -152,11 +152,11 @@ export class Router implements MeshOwner {
     const line = encode(["fetch", id, target]);
     const request = this.#openRequest(target, timeoutMs, id);
     this.#keep(id, line, [...request.waiting], request);
-    if ((await request.done).waiting.size > 0) throw timeoutError(request.replies.size, request);
-    const sockets = [...request.replies.values()].flat();
+    const replies = [...(await request.done).replies.values()];
     // The request itself is kept for some seconds.
     request.replies.clear();
-    return sockets;
+    if (request.waiting.size > 0) throw timeoutError(replies.length, request);
+    return replies.flat();
   }
 
   /** Resolves when this side and the other servers know each other's rooms as they are now, or after `waitMs`. Calls of one tick share it. */
@@ -164,9 +164,15 @@ export class Router implements MeshOwner {
     return getOrCreate(this.#announced, waitMs, async () => {
       await Promise.resolve();
       this.#announced.delete(waitMs);
-      const peers = this.mesh.reachable().filter(({ link }) => !link.isStalled(now(), STALLED_MS));
-      await this.mesh.ask(peers, "ping", [], waitMs).catch(() => undefined);
+      await this.#ping(this.mesh.liveServers(), waitMs);
     });
+  }
+
+  /** Sends the announcement of a join now. Peers of 0.2.0 do not hold their requests for it, so they are waited for. */
+  async announceJoin(): Promise<void> {
+    this.mesh.flushSoon();
+    const old = this.mesh.reachable().filter((peer) => !isCurrent(peer));
+    if (old.length > 0) await this.#ping(old, STALLED_MS);
   }
 
   /** @param seenIds the last id that each of some servers has received. What all of them have is left out. */
@@ -334,7 +340,7 @@ export class Router implements MeshOwner {
       );
     const joined = new Map(changes.map(([namespace, rooms]) => [namespace, timesOf(rooms)]));
     for (const sent of this.#sent.slice(first)) {
-      if (sent.target === null || sent.sentTo.includes(peer)) continue;
+      if (sent.target === null || wasSentTo(sent, peer)) continue;
       sent.target ??= decode<Operation>(sent.line)[2] as Target;
       const [namespace, rooms] = sent.target;
       const had = (room: Room | null): boolean =>
@@ -345,9 +351,14 @@ export class Router implements MeshOwner {
     }
   }
 
+  #ping(peers: readonly Peer[], waitMs: number): Promise<unknown> {
+    const responsive = peers.filter(({ link }) => !link.isStalled(now(), STALLED_MS));
+    return this.mesh.ask(responsive, "ping", [], waitMs).catch(() => undefined);
+  }
+
   #forward(sent: SentEmit, peer: Peer): void {
     const { line, request, sentTo } = sent;
-    if (sentTo.includes(peer)) return;
+    if (wasSentTo(sent, peer)) return;
     sent.sentTo = [...sentTo, peer];
     if (request !== undefined && request.state !== "done") request.waiting.add(peer);
     this.mesh.send(peer, line);
@@ -403,6 +414,9 @@ export class Router implements MeshOwner {
     return getOrCreate(this.#remote, peer, () => ({ namespaces: undefined, joining: new Map() }));
   }
 }
+
+/** By pid, because a server that returns after `peerTimeoutMs` is a new `Peer`. */
+const wasSentTo = ({ sentTo }: SentEmit, { pid }: Peer): boolean => sentTo.some((peer) => peer.pid === pid);
 
 /** An estimate of the memory of a kept emit. */
 export const sizeOf = (line: string): number => line.length + 384;

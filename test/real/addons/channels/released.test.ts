@@ -76,7 +76,7 @@ describeUnless(whyNoRelease(), "release 0.2.0", () => {
   const versions = { current, "0.2.0": current };
 
   beforeAll(async () => {
-    const folder = await buildRelease();
+    const folder = await buildRelease("channels", "channels-client");
     const modules = ["index", "channels", "channels-client"].map((name) => import(`${folder}/${name}.js`));
     versions["0.2.0"] = Object.assign({}, ...(await Promise.all(modules)));
   });

@@ -40,7 +40,7 @@ test("setting the same adapter again keeps its sockets", async () => {
   expect(await receivedFrom(a, guest)).toEqual([["hello"]]);
 });
 
-test.for(["opts", "encoder", "_onServerSideEmit", "_remove"])(
+test.for(["opts", "parentNsps", "_onServerSideEmit", "_remove"])(
   "a Socket.IO without %s is refused before it joins the cluster",
   async (part) => {
     const node = await fixture().node();

@@ -25,7 +25,7 @@ const GRACE = {
 const isAlone = ({ io }: TestServer): boolean => adapterOf(io).stats().servers === 0;
 
 /** Starts a sender, and a client whose server is cut off from the bus until `heal()`. */
-async function cutOff(adapter: NonNullable<TestServerOptions["adapter"]>) {
+async function cutOff(adapter: NonNullable<TestServerOptions["adapter"]>, before: readonly string[] = []) {
   const proxy = await fixture().proxy();
   const failureDetection = GRACE.longer;
   const [a, b] = await fixture().pair(
@@ -33,6 +33,8 @@ async function cutOff(adapter: NonNullable<TestServerOptions["adapter"]>) {
     { busPort: proxy.port, failureDetection },
   );
   const guest = await fixture().guest(b);
+  for (const text of before) a.io.emit("say", text);
+  await eventually(() => guest.heard.length === before.length);
   proxy.cut();
   await eventually(() => isAlone(a));
   const heal = async (): Promise<void> => {
@@ -149,14 +151,14 @@ describe.concurrent("faults", () => {
   });
 
   test("a Socket.IO server can rejoin after being unreachable for longer than peerTimeoutMs", async () => {
-    const { a, guest, heal } = await cutOff({ peerTimeoutMs: 200 });
+    const { a, guest, heal } = await cutOff({ peerTimeoutMs: 200 }, ["before"]);
     a.io.emit("say", "may be lost");
     await eventually(() => adapterOf(a.io).stats().bufferedBytes === 0);
     await heal();
     await roundTrip(a);
     a.io.to(guest.socket.id).emit("say", "back");
     await receivedFrom(a, guest);
-    expect(guest.heard.filter((text) => text !== "may be lost")).toEqual(["back"]);
+    expect(guest.heard.filter((text) => text !== "may be lost")).toEqual(["before", "back"]);
     expect(adapterOf(a.io).socketCount()).toBe(1);
   });
 });

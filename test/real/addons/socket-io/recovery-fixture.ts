@@ -6,7 +6,12 @@ import { Server, type ServerOptions, type Socket } from "socket.io";
 import { type Socket as ClientSocket, io as connect } from "socket.io-client";
 import { expect } from "vitest";
 import { type ClusterNode, natsBus, startNode } from "../../../../src/index.ts";
-import { type AdapterOptions, adapterOf, createAdapter, createEmitter } from "../../../../src/socket-io.ts";
+import {
+  type AdapterOptions,
+  type adapterOf,
+  createAdapter,
+  createEmitter,
+} from "../../../../src/socket-io.ts";
 import { eventually, WAIT_TIMEOUT_MS } from "../../../support/eventually.ts";
 
 /** Long timeouts, so that no node is declared down on a busy machine. */
@@ -15,6 +20,11 @@ const LONG_TIMEOUTS = {
   disconnectGraceMs: 60_000,
   busGraceMs: WAIT_TIMEOUT_MS,
 };
+
+const CURRENT = { createAdapter, natsBus, startNode };
+
+/** `adapterOf` refuses the adapter of another version. */
+export const adapterIn = (io: Server) => io.sockets.adapter as ReturnType<typeof adapterOf>;
 
 export interface Host {
   readonly io: Server;
@@ -25,6 +35,7 @@ export interface Host {
 interface RecoveryOptions {
   readonly server?: Partial<ServerOptions>;
   readonly adapter?: AdapterOptions;
+  readonly failureDetection?: Partial<typeof LONG_TIMEOUTS>;
 }
 
 type Sender = { emit(event: string, sender: number, count: number): unknown };
@@ -100,10 +111,11 @@ export class RecoveryFixture implements AsyncDisposable {
     this.#options = options;
   }
 
-  async server(): Promise<Host> {
-    const node = await this.#node();
+  /** @param library another version of Rollcall */
+  async server(library = CURRENT): Promise<Host> {
+    const node = await this.#node(this.#url, library);
     const http = createServer();
-    const adapter = createAdapter(node, {
+    const adapter = library.createAdapter(node, {
       onError: (error) => this.errors.push(error),
       ...this.#options.adapter,
     });
@@ -123,7 +135,7 @@ export class RecoveryFixture implements AsyncDisposable {
 
   async linked(): Promise<void> {
     const hosts = [...this.#hosts];
-    await eventually(() => hosts.every(({ io }) => adapterOf(io).stats().servers === hosts.length - 1));
+    await eventually(() => hosts.every(({ io }) => adapterIn(io).stats().servers === hosts.length - 1));
   }
 
   async emitter(namespace = "/", url = this.#url): Promise<ReturnType<typeof createEmitter>> {
@@ -137,7 +149,7 @@ export class RecoveryFixture implements AsyncDisposable {
     const client = new Client(namespace);
     this.#clients.push(client);
     await client.connect(to);
-    await Promise.all(Array.from(this.#hosts, ({ io }) => adapterOf(io).allRooms()));
+    await Promise.all(Array.from(this.#hosts, ({ io }) => adapterIn(io).allRooms()));
     return client;
   }
 
@@ -185,11 +197,11 @@ export class RecoveryFixture implements AsyncDisposable {
     await Promise.all(this.#nodes.map((node) => node.stop()));
   }
 
-  async #node(url = this.#url): Promise<ClusterNode> {
-    const node = await startNode({
+  async #node(url: string, library = CURRENT): Promise<ClusterNode> {
+    const node = await library.startNode({
       cluster: this.#cluster,
-      bus: natsBus({ servers: url }),
-      failureDetection: LONG_TIMEOUTS,
+      bus: library.natsBus({ servers: url }),
+      failureDetection: { ...LONG_TIMEOUTS, ...this.#options.failureDetection },
     });
     this.#nodes.push(node);
     return node;

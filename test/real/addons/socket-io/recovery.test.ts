@@ -1,3 +1,4 @@
+import { setTimeout as sleep } from "node:timers/promises";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { adapterOf } from "../../../../src/socket-io.ts";
 import { eventually } from "../../../support/eventually.ts";
@@ -217,9 +218,44 @@ describe.concurrent("a sender that does not answer", () => {
     expect([await selected.move(b), other.socket.connected]).toEqual([false, true]);
     expect(statsOf(b).refusedRecoveries).toEqual({ events: 1 });
   });
+
+  test("a Socket.IO session ends if a sender dies after an emit that reached only its old server", async () => {
+    await using proxy = await TcpProxy.start(nats.port);
+    await using fixture = new RecoveryFixture(nats.url, { failureDetection: { disconnectGraceMs: 200 } });
+    const [a, b] = await fixture.pair();
+    const [moving, staying] = [await fixture.client(a), await fixture.client(a)];
+    const emitter = await fixture.emitter("/", `nats://127.0.0.1:${proxy.port}`);
+    await emitter.flushed();
+    proxy.holdReplies();
+    expect(await moving.move(b)).toBe(true);
+    emitter.to("room").emit("note", "last");
+    await eventually(() => staying.notes.length === 1);
+    proxy.cut();
+    await eventually(() => moving.socket.disconnected);
+    expect([moving.notes, await moving.move(b)]).toEqual([[], false]);
+  });
 });
 
 describe.concurrent("a deploy", () => {
+  test("work that finishes during a drain still emits to the Socket.IO clients that have moved", async () => {
+    await using fixture = new RecoveryFixture(nats.url);
+    const [a, b] = await fixture.pair();
+    const client = await fixture.client(a);
+    const finish = async (): Promise<void> => {
+      await eventually(() => client.socket.disconnected);
+      await client.connect(b);
+      // Longer than a closing server waits for further emits.
+      await sleep(1_200);
+      a.io.to("room").emit("note", "done");
+    };
+    a.node.spawn(() => undefined, { onNotice: ({ kind }) => kind === "draining" && finish() });
+    await a.node.drain();
+    await flushed(b);
+    expect([client.socket.recovered, fixture.errors]).toEqual([true, []]);
+    await eventually(() => client.notes.length === 1);
+    expect(await client.move(a)).toBe(false);
+  });
+
   test("draining only the node hands Socket.IO sessions over, with their data as it was", async () => {
     await using fixture = new RecoveryFixture(nats.url);
     const [a, b] = await fixture.pair();

@@ -5,8 +5,8 @@ import { decode, encodableFields, encode } from "../../../../src/addons/socket-i
 
 const TARGET = ["/", [], []];
 const emitOf = (value: unknown): unknown[] => ["emit", 1, TARGET, {}, ["say", value]];
-const arrived = (value: unknown, acceptsBigint = false): unknown =>
-  decode<unknown[][]>(encode(emitOf(value), () => acceptsBigint))[4]?.[1];
+const arrived = (value: unknown, hasParser = false): unknown =>
+  decode<unknown[][]>(encode(emitOf(value), hasParser))[4]?.[1];
 
 const { encoder } = new Server();
 /** What the default parser sends to a client. */
@@ -79,15 +79,20 @@ test("the default parser sends the same for a value from another Socket.IO serve
     ),
   }));
   fc.assert(
-    fc.property(tree, (value) => void expect(sent(arrived(value))).toEqual(sent(value))),
+    fc.property(tree, (value) => {
+      for (const hasParser of [false, true]) expect(sent(arrived(value, hasParser))).toEqual(sent(value));
+    }),
     { numRuns: 300, seed: 1 },
   );
 });
 
-test("a bigint is sent only to Socket.IO servers whose parser accepts it", () => {
+test("a bigint is sent only to Socket.IO servers with a custom parser", () => {
   expect(() => arrived({ big: 1n })).toThrow("BigInt");
-  expect(() => encode(emitOf(1n))).toThrow("BigInt");
   expect(arrived({ big: 1n }, true)).toEqual({ big: 1n });
+});
+
+test("the contents of a Map stay on the sender if Socket.IO's default parser would not send them", () => {
+  expect(encode(emitOf(new Map([[1, 2]])), false)).toBe(JSON.stringify(emitOf({})));
 });
 
 test("a Socket.IO server of 0.2.0, which ignores the types, reads JSON and binary data", () => {

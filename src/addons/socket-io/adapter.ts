@@ -23,6 +23,8 @@ export class RollcallAdapter extends Adapter {
   readonly #hub: Hub;
   readonly #name: string;
   readonly #joined: Promise<void>;
+  /** Sockets that have finished connecting. After `leaveAll()`, such a socket starts a new session. */
+  readonly #tracked = new WeakSet<object>();
 
   constructor(nsp: Namespace, hub: Hub) {
     super(nsp);
@@ -211,11 +213,13 @@ export class RollcallAdapter extends Adapter {
     const session = this.#sessionOf(id);
     if (session !== undefined) for (const room of rooms) recovery?.change(session, "join", room);
     if (socket?.pid === undefined || session?.state === "connected") return;
+    const isNew = !this.#tracked.has(socket);
+    this.#tracked.add(socket);
     const missed = session && recovery?.resume(session);
     for (const data of missed ?? []) this.#hub.guard(() => socket.packet({ type: EVENT, data }));
     if (missed !== undefined) return;
-    if (socket.recovered) {
-      if (socket.conn.readyState !== "open") return;
+    if (socket.conn.readyState !== "open") return;
+    if (socket.recovered && isNew) {
       // The client must not be told that it has recovered. The connection does not know this socket yet, and would not close it.
       recovery?.refuse(socket.pid);
       socket.conn.close(true);

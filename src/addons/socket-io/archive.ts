@@ -4,7 +4,13 @@ import { bytesOf, type Cut, type Entry, markerOf, type Part } from "./journal.ts
 /** Entries, chains and cuts refer to each other by their indexes. */
 type Row = readonly [
   ...[position: number, offset: string | null],
-  ...[line?: string, sender?: string, seq?: number, excluded?: string[], previous?: [number, number][]],
+  ...[
+    line?: string | null,
+    sender?: string,
+    seq?: number,
+    excluded?: string[],
+    previous?: [number, number][],
+  ],
 ];
 type PackedPart =
   | number[]
@@ -43,7 +49,7 @@ export function packArchive(histories: readonly (readonly Part[])[], maxBytes: n
   // The loop also visits the entries that it adds.
   for (const entry of entries.keys()) {
     const { excluded = [], line, offset = null, position, previous = [], sender, seq } = entry;
-    if (line === undefined || bytes + bytesOf(entry) > maxBytes) {
+    if ((line ?? entry.excluded) === undefined || bytes + bytesOf(entry) > maxBytes) {
       rows.push([position, offset]);
       continue;
     }
@@ -51,7 +57,7 @@ export function packArchive(histories: readonly (readonly Part[])[], maxBytes: n
     const links = previous.flatMap(([chain, earlier]): [number, number][] =>
       earlier && chains.has(chain) ? [[indexIn(chains, chain), indexIn(entries, earlier)]] : [],
     );
-    rows.push([position, offset, line, sender, seq, [...excluded], links]);
+    rows.push([position, offset, line ?? null, sender, seq, [...excluded], links]);
   }
   return [rows, [...cuts.keys()], packed];
 }
@@ -60,7 +66,8 @@ export function packArchive(histories: readonly (readonly Part[])[], maxBytes: n
 export function unpackArchive([rows, cuts, histories]: Archive, atMs: number): [Entry[], Part[][]] {
   const entries = rows.map(([position, offset, line, sender = "", seq = 0, excluded]): Entry => {
     const marker = markerOf(offset ?? undefined, position);
-    return { ...marker, sender, seq, atMs, line, excluded: excluded?.length ? new Set(excluded) : undefined };
+    const skipped = excluded?.length ? new Set(excluded) : undefined;
+    return { ...marker, sender, seq, atMs, line: line ?? undefined, excluded: skipped };
   });
   const at = (index: number): Entry => entries[index] as Entry;
   for (const [index, row] of rows.entries())

@@ -1,3 +1,4 @@
+import { isDeepStrictEqual } from "node:util";
 import { messageOf } from "../../kernel/errors.ts";
 import { Value } from "../../kernel/value.ts";
 import {
@@ -8,7 +9,7 @@ import {
   toEventLists,
   unpackArchive,
 } from "./archive.ts";
-import { encodableFields } from "./codec.ts";
+import { decode, encodableFields, encode } from "./codec.ts";
 import type { Deferral, DeferredSenders } from "./deferred.ts";
 import { type Cut, EVERYBODY, eventsOf, markerOf } from "./journal.ts";
 import { isCurrent, now, type Operation, type Peer, REQUEST_MS, type Request } from "./mesh.ts";
@@ -34,7 +35,7 @@ const ATTEMPTS = 4;
 /** The cut of a sender that has closed. */
 const ALL = Number.MAX_SAFE_INTEGER;
 
-/** `rooms` and `data` are JSON, for servers of 0.2.0. `copy` has both unchanged, as an encoded `Value`. */
+/** `rooms` and `data` are JSON, for servers of 0.2.0. `copy` has both unchanged, as text from `textOf`. */
 type SessionState = readonly [
   ...[namespace: string, sid: string, pid: string, rooms: Room[], data: unknown, ttlMs: number],
   ...[copy?: string, joinedAtMs?: number[], parent?: number],
@@ -99,15 +100,21 @@ export class SessionHandover {
   /** Moves the session here if another server has it. It looks again if a handover was faster. */
   async fetch(namespace: string, pid: string, offset: string): Promise<void> {
     const { mesh } = this.#host;
-    const { byPid } = this.#recovery;
-    const isWanted = (): boolean => !byPid.has(pid) && !this.isClosing;
+    const { byPid, reasons } = this.#recovery;
+    const isWanted = (): boolean => !byPid.has(pid) && !this.isClosing && !hasEnded(reasons.get(pid));
     const isMoving = (): boolean => byPid.get(pid)?.state === "moving";
     const untilMs = now() + REQUEST_MS;
     for (let attempt = 0; attempt < ATTEMPTS && now() < untilMs; attempt += 1) {
       if (isMoving()) await byPid.get(pid)?.settled;
       if (!isWanted()) return;
       const fields = [namespace, pid, true];
-      const request = await mesh.ask(mesh.liveServers(), "release", fields, REQUEST_MS, Array.isArray);
+      const request = await mesh.ask(
+        mesh.liveServers(),
+        "release",
+        fields,
+        REQUEST_MS,
+        (reply) => Array.isArray(reply) || hasEnded(reply),
+      );
       const [from, state] = [...request.replies].find(([, reply]) => Array.isArray(reply)) ?? [];
       const reason = [...request.replies.values()].find((reply) => typeof reply === "string");
       if (from && isWanted()) await this.#pull(from, [state as SessionState], offset);
@@ -137,21 +144,14 @@ export class SessionHandover {
     if (!isNew) return [...head, encodableFields(data), expiresAtMs - now()];
     // Only this process can address a room that is an object or a symbol.
     const rooms = roomsOf(session).filter((room) => Object(room) !== room && typeof room !== "symbol");
-    const copy = copyOf({ data, rooms }, this.#maxBytes);
+    const copy = textOf({ data, rooms }, this.#maxBytes);
     if (copy instanceof Error) {
       if (!this.#hasWarned) this.#host.settings.onError(copy);
       this.#hasWarned = true;
       return void this.#recovery.drop(session, "data");
     }
     const joinedAtMs = ([EVERYBODY, ...rooms] as const).map((room) => session.rooms.get(room)?.atMs ?? 0);
-    return [
-      ...head,
-      null,
-      expiresAtMs - now(),
-      Buffer.from(copy.bytes).toString("base64"),
-      joinedAtMs,
-      parent,
-    ];
+    return [...head, null, expiresAtMs - now(), copy, joinedAtMs, parent];
   }
 
   /** Never rejects. @param offset the client's, if it is known */
@@ -159,7 +159,7 @@ export class SessionHandover {
     const recovery = this.#recovery;
     const states = offered.filter(([, , pid]) => !recovery.byPid.has(pid));
     const moving = states.map(([namespace, sid, pid, json, plain, ttlMs, copy, times, parent = -1]) => {
-      const value = copy && Value.fromBytes(Buffer.from(copy, "base64")).mutableCopy();
+      const value = copy && fromText(copy);
       const { data, rooms } = (value ?? { data: plain, rooms: json }) as { data: unknown; rooms: Room[] };
       const joinedAtMs = times?.map((atMs) => atMs + from.link.peerToLocalMs);
       const session = recovery.open({ namespace, sid, pid, parent, state: "moving" }, rooms, joinedAtMs);
@@ -279,6 +279,24 @@ export function copyOf(value: unknown, bytes = Infinity): Value | Error {
     return new Error(message, { cause });
   }
 }
+
+/** A `Value` in base64, or else a line that decodes to the same. `Value` refuses a string that is cut inside an emoji, for example. */
+function textOf(value: unknown, bytes: number): string | Error {
+  const copy = copyOf(value, bytes);
+  if (!(copy instanceof Error)) return Buffer.from(copy.bytes).toString("base64");
+  try {
+    const line = encode(["part", 0, value]);
+    return line.length <= bytes && isDeepStrictEqual(fromText(line), value) ? line : copy;
+  } catch {
+    return copy;
+  }
+}
+
+const fromText = (text: string): unknown =>
+  /^[[{]/.test(text) ? decode(text)[2] : Value.fromBytes(Buffer.from(text, "base64")).mutableCopy();
+
+/** True for a reason that rules out that any server has the session. An interrupted move may have left it on the old one. */
+const hasEnded = (reason: unknown): boolean => typeof reason === "string" && reason !== "interrupted";
 
 function jsonRoomsOf(session: Session): Room[] {
   return roomsOf(session).filter((room) => typeof room === "string" || Number.isFinite(room));

@@ -1,3 +1,4 @@
+import type { EventEmitter } from "node:events";
 import { Adapter, type BroadcastOptions } from "socket.io-adapter";
 import type { ClusterNode } from "../../index.ts";
 import { getOrCreate } from "../../kernel/get-or-create.ts";
@@ -187,7 +188,7 @@ export class Hub extends Router implements RecoveryHost {
       this.guard(() => socket?._onclose("transport close"));
       nsp._remove = _remove;
       // The connection may be alive, if an attempt that its client gave up arrives late. Its other namespaces get time to recover first.
-      if (socket !== undefined) realClock.after(graceMs, () => socket.conn.close());
+      if (socket !== undefined) realClock.after(graceMs, () => closeConnection(socket.conn));
     }
   }
 
@@ -307,10 +308,9 @@ export class Hub extends Router implements RecoveryHost {
   #closeConnections(): void {
     const [main] = this.adapters.get("/") ?? [];
     const engine = main?.nsp.server.engine;
-    const close = (connection: unknown): void => (connection as { close(): void }).close();
-    Object.values(engine?.clients ?? {}).forEach(close);
+    Object.values(engine?.clients ?? {}).forEach(closeConnection);
     // A server that outlives its node serves clients on its own.
-    engine?.on("connection", (connection: unknown) => this.mesh.isClosed || close(connection));
+    engine?.on("connection", (connection: unknown) => this.mesh.isClosed || closeConnection(connection));
   }
 
   #collectAcks(peer: Peer, id: number, target: Target, flags: Flags, data: unknown[]): void {
@@ -375,6 +375,14 @@ export function targetOf(namespace: string, { except, rooms }: BroadcastOptions)
 
 export function flagsOf({ flags }: BroadcastOptions): Flags {
   return { volatile: flags?.volatile, compress: flags?.compress };
+}
+
+/** Sends what is buffered first. Without `discard`, Engine.IO keeps the process alive for 30 s to tell a polling client. */
+function closeConnection(connection: unknown): void {
+  const socket = connection as { writeBuffer?: unknown[]; close(discard: boolean): void } & EventEmitter;
+  const isWaiting = (socket.writeBuffer?.length ?? 0) > 0;
+  if (isWaiting) socket.prependOnceListener("drain", () => socket.close(true));
+  socket.close(!isWaiting);
 }
 
 /** Socket.IO also takes a string, such as an environment variable, and Infinity, which JSON cannot carry. */

@@ -96,7 +96,10 @@ export class Journal<Session extends Member> {
     const log = rooms?.get(room);
     if (!log?.members.delete(session)) return;
     const { left } = session;
-    if (left.push(...spansOf(log, log.last, session.rooms.get(room)?.position)) > MAX_LEFT_ROOMS) {
+    const joined = session.rooms.get(room)?.position ?? 0;
+    let { last } = log;
+    while (last && last.position > joined && last.excluded?.has(session.sid)) last = previousIn(log, last);
+    if (left.push(...spansOf(log, last, joined)) > MAX_LEFT_ROOMS) {
       const { offset, position } = (left.sort(byPosition)[1] as Span).last;
       left.splice(0, 2, ...spansOf(undefined, markerOf(offset, position + 0.5), 0));
     }
@@ -143,7 +146,7 @@ export class Journal<Session extends Member> {
       entry = this.#entries.peek()
     ) {
       this.bytes -= bytesOf(entry);
-      entry.line = entry.previous = entry.excluded = undefined;
+      turnIntoMarker(entry);
       this.#entries.shift();
     }
   }
@@ -204,6 +207,23 @@ export function* eventsOf(parts: readonly Part[], sid: string): Generator<Entry>
   for (const part of parts) yield* Array.isArray(part) ? part : merge(part, sid);
 }
 
+const previousIn = (chain: unknown, { previous }: Entry): Entry | undefined =>
+  previous?.find(([of]) => of === chain)?.[1];
+
+/**
+ * An evicted event is no gap for the one session that it left out, which is usually its sender. So it keeps a link to the last event
+ * before it that did not leave that session out. The link ends in a new marker, so that evicted entries form no long chain.
+ */
+function turnIntoMarker(entry: Entry): void {
+  entry.line = undefined;
+  if (entry.excluded?.size !== 1) entry.excluded = entry.previous = undefined;
+  const [sid = ""] = entry.excluded ?? [];
+  entry.previous = entry.previous?.map(([chain, before]) => {
+    if (before?.line === undefined && before?.excluded?.has(sid)) return [chain, previousIn(chain, before)];
+    return [chain, before && markerOf(before.offset, before.position)];
+  });
+}
+
 const byPosition = (a: Span, b: Span): number => a.last.position - b.last.position;
 
 function spansOf(chain: unknown, last: Entry | undefined, after = Infinity): Span[] {
@@ -214,10 +234,10 @@ function* merge({ after, spans, until }: Exclude<Part, Entry[]>, sid: string): G
   const cursors = spans.toSorted(byPosition);
   for (let span = cursors.pop(), newer: Entry | undefined; span; newer = span.last, span = cursors.pop()) {
     const { chain, last } = span;
-    const { excluded, line, previous, sender, seq } = last;
-    const isOwn = !excluded?.has(sid) && seq > (after[sender] ?? 0) && seq <= (until[sender] ?? Infinity);
-    if (last !== newer && (isOwn || line === undefined)) yield last;
-    for (const next of spansOf(chain, previous?.find(([of]) => of === chain)?.[1], span.after))
+    const { excluded, line, sender, seq } = last;
+    const isInCuts = seq > (after[sender] ?? 0) && seq <= (until[sender] ?? Infinity);
+    if (last !== newer && !excluded?.has(sid) && (isInCuts || line === undefined)) yield last;
+    for (const next of spansOf(chain, previousIn(chain, last), span.after))
       cursors.splice(
         lowerBound(cursors, (other) => byPosition(other, next) < 0),
         0,

@@ -56,6 +56,9 @@ export class SessionRecovery implements SessionTable {
   ): Session {
     const history = { rooms: new Map(), left: [], inherited: [], cut: {} };
     const session: Session = { namespace, sid, pid, parent, state, expiresAtMs: 0, ...history };
+    // An application can give its sockets ids of its own, such as the user's.
+    const earlier = this.bySid.get(sid);
+    if (earlier !== undefined) this.drop(earlier, "disconnected");
     this.bySid.set(sid, session);
     this.byPid.set(pid, session);
     this.reasons.delete(pid);
@@ -70,7 +73,7 @@ export class SessionRecovery implements SessionTable {
     this.#host.changed(session.namespace, room === EVERYBODY ? null : room, session.sid);
   }
 
-  /** @param reason undefined if the session has moved, or its client will not ask for it */
+  /** @param reason undefined if the session has moved */
   drop(session: Session, reason?: RefusalReason): void {
     if (this.bySid.get(session.sid) !== session) return;
     for (const room of [...session.rooms.keys()]) this.change(session, "leave", room);
@@ -99,7 +102,7 @@ export class SessionRecovery implements SessionTable {
   /** Its socket has left all rooms. A client that did not get past the middlewares was sent nothing, so it may try again. */
   abandon(session: Session): void {
     if (session.state === "resuming") this.park(session, session.data, session.expiresAtMs - now());
-    else this.drop(session);
+    else this.drop(session, "disconnected");
   }
 
   /** Applies `socketsJoin`, `socketsLeave` or `disconnectSockets` to the sessions whose clients are away. */

@@ -112,8 +112,8 @@ export class RecoveryFixture implements AsyncDisposable {
   }
 
   /** @param library another version of Rollcall */
-  async server(library = CURRENT): Promise<Host> {
-    const node = await this.#node(this.#url, library);
+  async server(library = CURRENT, url = this.#url): Promise<Host> {
+    const node = await this.#node(url, library);
     const http = createServer();
     const adapter = library.createAdapter(node, {
       onError: (error) => this.errors.push(error),

@@ -94,6 +94,28 @@ test("an idle Socket.IO client can recover its session after its last event was 
   expect([missed(first), journal.bytes]).toEqual([[], 0]);
 });
 
+test("a Socket.IO client's own evicted broadcasts are no gap, but an evicted event before them is", () => {
+  const { emit, journal, missed, moved, session } = setUp();
+  journal.join(session, "sid", 0);
+  const first = emit("first");
+  const second = emit("second");
+  for (const line of ["own", "own again"]) emit(line, [], ["sid"]);
+  journal.evict(Infinity, 0);
+  expect([missed(second), moved(second, Infinity)]).toEqual([[], []]);
+  expect([missed(first), moved(first, Infinity)]).toEqual([undefined, undefined]);
+});
+
+test("rooms in which a Socket.IO client only broadcast do not count towards the rooms that it may leave", () => {
+  const { emit, journal, missed, session } = setUp();
+  const first = emit("first");
+  for (let room = 0; room < 40; room += 1) {
+    journal.join(session, `${room}`, 0);
+    emit("own", [`${room}`], ["a"]);
+    journal.leave(session, `${room}`);
+  }
+  expect(missed(first)).toEqual([]);
+});
+
 test("Socket.IO session recovery does not replay an event twice after the session moves to another node", () => {
   const { emit, inherit, missed, session } = setUp();
   emit("1");

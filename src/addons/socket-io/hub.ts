@@ -1,4 +1,3 @@
-import type { EventEmitter } from "node:events";
 import { Adapter, type BroadcastOptions } from "socket.io-adapter";
 import type { ClusterNode } from "../../index.ts";
 import { getOrCreate } from "../../kernel/get-or-create.ts";
@@ -26,6 +25,13 @@ const SOCKET_ID = /^[\w-]{20}$/;
 const SKIPPED = Symbol("skipped") as never;
 
 export type Packet = { readonly type: number; readonly data: unknown[]; readonly id?: number };
+
+/** An Engine.IO socket. */
+interface Connection {
+  readonly writeBuffer?: readonly unknown[];
+  close(discard: boolean): void;
+  prependOnceListener(event: "drain", listener: () => void): void;
+}
 
 /** The options of a Socket.IO server that the adapter depends on. */
 export interface ServerOptions {
@@ -308,9 +314,9 @@ export class Hub extends Router implements RecoveryHost {
   #closeConnections(): void {
     const [main] = this.adapters.get("/") ?? [];
     const engine = main?.nsp.server.engine;
-    Object.values(engine?.clients ?? {}).forEach(closeConnection);
+    Object.values<Connection>(engine?.clients ?? {}).forEach(closeConnection);
     // A server that outlives its node serves clients on its own.
-    engine?.on("connection", (connection: unknown) => this.mesh.isClosed || closeConnection(connection));
+    engine?.on("connection", (connection: Connection) => this.mesh.isClosed || closeConnection(connection));
   }
 
   #collectAcks(peer: Peer, id: number, target: Target, flags: Flags, data: unknown[]): void {
@@ -378,8 +384,7 @@ export function flagsOf({ flags }: BroadcastOptions): Flags {
 }
 
 /** Sends what is buffered first. Without `discard`, Engine.IO keeps the process alive for 30 s to tell a polling client. */
-function closeConnection(connection: unknown): void {
-  const socket = connection as { writeBuffer?: unknown[]; close(discard: boolean): void } & EventEmitter;
+function closeConnection(socket: Connection): void {
   const isWaiting = (socket.writeBuffer?.length ?? 0) > 0;
   if (isWaiting) socket.prependOnceListener("drain", () => socket.close(true));
   socket.close(!isWaiting);

@@ -84,7 +84,7 @@ export interface Request {
   /** A peer became unreachable before it replied. */
   hasLostPeer: boolean;
   /** Receives partial replies. */
-  onPart?(value: unknown): void;
+  onPart?: ((value: unknown) => void) | undefined;
   /** Returns true to finish without the other replies. */
   onReply?: ((value: unknown) => boolean) | undefined;
   /** `open` until it has finished. While `held`, it stays open without any peer to wait for, because more may be added. */
@@ -201,8 +201,7 @@ export class Mesh {
       finish = () => {
         cancel();
         this.#requests.delete(id);
-        // The router keeps the request for some seconds, and should not keep the answers.
-        Object.assign(request, { state: "done", onPart: undefined });
+        request.state = "done";
         resolve(request);
       };
     });

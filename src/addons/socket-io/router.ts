@@ -123,6 +123,8 @@ export class Router implements MeshOwner {
     const line = encode(["emitWithAck", id, target, flags, data], this.#hasParser());
     const request = this.#openRequest(target, flags.timeout ?? 0, id);
     request.onPart = (values) => onAck((values as unknown[])[0]);
+    // The request is kept for some seconds, and would keep the answers through the callback.
+    void request.done.then(() => (request.onPart = undefined));
     // A server that is away gets the event when it returns, but is not waited for.
     const away = this.route(target).filter(({ status }) => status === "away");
     this.#send(id, line, [...request.waiting, ...away], request);

@@ -91,27 +91,17 @@ export class AvailableAcquirer implements NameAcquirer {
   }
 
   async acquire(process: Process, signal: AbortSignal): Promise<HeldName> {
-    const { meta, name, scope, waits } = this.#options;
-    for (;;) {
-      try {
-        await scope.names.register(name, process, { meta, signal });
-        return this.#hold(process);
-      } catch (error) {
-        const isRetryable = error instanceof NameTakenError || error instanceof TimeoutError;
-        if (!waits || !isRetryable || signal.aborted) throw error;
-        if (error instanceof NameTakenError) await this.#untilFree(error, signal);
-      }
+    const { meta, name, say, scope, waits } = this.#options;
+    try {
+      // First without `wait`, to learn who holds the name.
+      await scope.names.register(name, process, { meta, signal });
+    } catch (error) {
+      if (!waits || !(error instanceof NameTakenError || error instanceof TimeoutError)) throw error;
+      if (error instanceof NameTakenError)
+        say(`Waiting for the name ${JSON.stringify(name)}. It is held by ${error.holder}.`);
+      await scope.names.register(name, process, { meta, signal, wait: true, timeoutMs: MAX_TIMER_MS });
     }
-  }
-
-  async #untilFree({ holder }: NameTakenError, signal: AbortSignal): Promise<void> {
-    const { name, say, scope } = this.#options;
-    say(`Waiting for the name ${JSON.stringify(name)}. It is held by ${holder}.`);
-    // This node may not have received the conflicting registration yet, so wait for it before watching for its removal.
-    await scope.names.waitFor(name, { timeoutMs: CHECK_EVERY_MS, signal }).catch(() => undefined);
-    for await (const _ of scope.names.watch(name, { signal })) {
-      if (scope.names.whereis(name) === undefined) return;
-    }
+    return this.#hold(process);
   }
 
   #hold(process: Process): HeldName {

@@ -5,6 +5,7 @@ import {
   createPresence,
   createPubSub,
   defineObject,
+  defineService,
   LimitExceededError,
   type NodeOptions,
   TimeoutError,
@@ -21,6 +22,7 @@ const Cart = defineObject("cart", {
   reads: { size: (state) => state },
 });
 const Unhosted = defineObject("unhosted", { state: () => 0, calls: { add: () => 1 } });
+const Pricing = defineService("pricing", { calls: { book: () => 1 }, reads: { quote: () => 1 } });
 
 /** Returns a node that gets no answer from its peer, which holds the name "held" and hosts carts, or from its lease server. */
 async function startStalled(limits: NodeOptions["limits"] = {}) {
@@ -29,6 +31,7 @@ async function startStalled(limits: NodeOptions["limits"] = {}) {
   const node = await shells.start("a", { leases, limits });
   const peer = await shells.start("b");
   peer.host(Cart);
+  peer.serve(Pricing);
   await shells.until(peer.names.register("held", peer.spawn()));
   await shells.until(node.object(Cart, "ann").add());
   await shells.run(200);
@@ -66,6 +69,8 @@ const METHODS: Readonly<Record<string, Begin>> = {
   "strictNames.lookup": (node, options) => node.strictNames.lookup("x", options),
   "an object call": (node, options) => node.object(Cart, "ann", options).add(),
   "an object call without a host": (node, options) => node.object(Unhosted, "ann", options).add(),
+  "a service call": (node, options) => node.service(Pricing, options).book(),
+  "a service read": (node, options) => node.service(Pricing, options).quote(),
   "states.list": (node, options) => node.states(Cart).list(options),
   "states.get": (node, options) => node.states(Cart).get("ann", options),
   "states.delete": (node, options) => node.states(Cart).delete("ann", options),

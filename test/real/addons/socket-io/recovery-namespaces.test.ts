@@ -1,0 +1,65 @@
+import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import { eventually } from "../../../support/eventually.ts";
+import { NatsServer } from "../../../support/nats-server.ts";
+import { type Host, RecoveryFixture, welcome } from "./recovery-fixture.ts";
+
+let nats: NatsServer;
+beforeAll(async () => {
+  nats = await NatsServer.start();
+});
+afterAll(() => nats[Symbol.asyncDispose]());
+
+const WITH_CLEANUP = { server: { cleanupEmptyChildNamespaces: true } };
+
+function parentsOf({ io }: Host) {
+  return {
+    shops: io.of(/^\/shop-/).on("connection", welcome),
+    teams: io.of(/^\/team-/).on("connection", welcome),
+  };
+}
+
+describe.concurrent("a parent namespace", () => {
+  test("a Socket.IO parent namespace emits to absent clients whose namespace was removed", async () => {
+    await using fixture = new RecoveryFixture(nats.url, WITH_CLEANUP);
+    const host = await fixture.server();
+    const { shops, teams } = parentsOf(host);
+    await fixture.client(host, "/shop-1");
+    const client = await fixture.client(host, "/team-1");
+    await client.drop();
+    await eventually(() => !host.io._nsps.has("/team-1"));
+    teams.emit("note", "all teams");
+    teams.to("room").emit("note", "its room");
+    teams.to("other").emit("note", "another room");
+    teams.except("room").emit("note", "excepted");
+    teams.volatile.emit("note", "volatile");
+    shops.emit("note", "another parent");
+    expect(await client.connect(host)).toBe(true);
+    expect(client.notes).toEqual(["all teams", "its room"]);
+  });
+
+  test("a Socket.IO parent namespace emits once to an absent client whose namespace still exists", async () => {
+    await using fixture = new RecoveryFixture(nats.url, WITH_CLEANUP);
+    const host = await fixture.server();
+    const { teams } = parentsOf(host);
+    const [client] = [await fixture.client(host, "/team-1"), await fixture.client(host, "/team-1")];
+    await client.drop();
+    await eventually(() => host.io.of("/team-1").sockets.size === 1);
+    teams.emit("note", "all teams");
+    teams.to("room").emit("note", "its room");
+    expect(await client.connect(host)).toBe(true);
+    expect(client.notes).toEqual(["all teams", "its room"]);
+  });
+
+  test("a Socket.IO parent namespace emits to a session that another server handed over", async () => {
+    await using fixture = new RecoveryFixture(nats.url, WITH_CLEANUP);
+    const [a, b] = await fixture.pair();
+    parentsOf(a);
+    const { teams } = parentsOf(b);
+    const client = await fixture.client(a, "/team-1");
+    await fixture.close(a);
+    expect(b.io._nsps.has("/team-1")).toBe(false);
+    teams.emit("note", "after the deploy");
+    expect(await client.move(b)).toBe(true);
+    expect(client.notes).toEqual(["after the deploy"]);
+  });
+});

@@ -1,0 +1,196 @@
+import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import { adapterOf } from "../../../../src/socket-io.ts";
+import { eventually, pause } from "../../../support/eventually.ts";
+import { NatsServer } from "../../../support/nats-server.ts";
+import { TcpProxy } from "../../../support/tcp-proxy.ts";
+import { dropAndWait, flushed, type Host, RecoveryFixture, socketOf } from "./recovery-fixture.ts";
+
+let nats: NatsServer;
+beforeAll(async () => {
+  nats = await NatsServer.start();
+});
+afterAll(() => nats[Symbol.asyncDispose]());
+
+/** Long enough for a session to outlast a reconnect or a handover. */
+const DURATION_MS = 1_500;
+
+const statsOf = ({ io }: Host) => adapterOf(io).stats();
+
+const lasting = (duration: unknown) => ({
+  server: {
+    connectionStateRecovery: { maxDisconnectionDuration: duration as number, skipMiddlewares: false },
+  },
+});
+
+/** Resolves with the `next` function of the first recovered socket. Other sockets pass. */
+function holdInMiddleware({ io }: Host): Promise<(error?: Error) => void> {
+  let isHeld = false;
+  return new Promise((resolve) =>
+    io.use((socket, next) => {
+      if (isHeld || !socket.recovered) return next();
+      isHeld = true;
+      resolve(next);
+    }),
+  );
+}
+
+describe.concurrent("the duration of a session", () => {
+  test("an expired Socket.IO session is counted as expired by the server that refuses it", async () => {
+    await using fixture = new RecoveryFixture(nats.url, lasting(1));
+    const [a, b] = await fixture.pair();
+    const [staying, moving] = [await fixture.client(a), await fixture.client(a)];
+    for (const client of [staying, moving]) await client.drop();
+    await eventually(() => statsOf(a).sessions === 0);
+    expect([await staying.connect(a), await moving.connect(b)]).toEqual([false, false]);
+    for (const host of [a, b]) expect(statsOf(host).refusedRecoveries).toEqual({ expired: 1 });
+  });
+
+  test("a Socket.IO session still expires after a handover", async () => {
+    await using fixture = new RecoveryFixture(nats.url, lasting(DURATION_MS));
+    const [a, b] = await fixture.pair();
+    const client = await fixture.client(a);
+    await fixture.close(a);
+    await pause(DURATION_MS + 10);
+    expect(await client.move(b)).toBe(false);
+  });
+
+  test("a reconnect that a middleware rejects does not extend a Socket.IO session", async () => {
+    await using fixture = new RecoveryFixture(nats.url, lasting(DURATION_MS));
+    const host = await fixture.server();
+    const held = holdInMiddleware(host);
+    await using proxy = await TcpProxy.start(host.port);
+    const client = await fixture.client(proxy);
+    // The server does not see the drop, so the duration starts only when the client is back.
+    proxy.hideClientCloses();
+    proxy.stall();
+    await client.drop();
+    client.dial(host);
+    const next = await held;
+    await pause(DURATION_MS + 10);
+    const rejected = new Promise((resolve) => client.socket.once("connect_error", resolve));
+    next(new Error("not now"));
+    await rejected;
+    expect(await client.move(host)).toBe(false);
+    expect(statsOf(host).refusedRecoveries).toEqual({ expired: 1 });
+  });
+
+  test("a Socket.IO session expires if maxDisconnectionDuration is a string", async () => {
+    await using fixture = new RecoveryFixture(nats.url, lasting("1"));
+    const host = await fixture.server();
+    const client = await fixture.client(host);
+    await dropAndWait(client, host);
+    await pause(10);
+    expect(await client.connect(host)).toBe(false);
+    expect(statsOf(host).refusedRecoveries).toEqual({ expired: 1 });
+  });
+
+  test.for(["600000", Infinity])(
+    "a Socket.IO client recovers on any server if maxDisconnectionDuration is %o",
+    async (duration) => {
+      await using fixture = new RecoveryFixture(nats.url, lasting(duration));
+      const [a, b] = await fixture.pair();
+      const client = await fixture.client(a);
+      for (const [round, to] of [a, b].entries()) {
+        await dropAndWait(client, a);
+        a.io.emit("note", round);
+        expect(await client.connect(to)).toBe(true);
+      }
+      expect(client.notes).toEqual([0, 1]);
+    },
+  );
+});
+
+describe.concurrent("the reason of a refusal", () => {
+  test("a Socket.IO session that disconnectSockets() ended is counted as disconnected", async () => {
+    await using fixture = new RecoveryFixture(nats.url);
+    const [a, b] = await fixture.pair();
+    const [staying, moving, spared] = [
+      await fixture.client(a),
+      await fixture.client(a),
+      await fixture.client(a),
+    ];
+    for (const client of [staying, moving, spared]) await dropAndWait(client, a);
+    b.io.except(spared.id).disconnectSockets();
+    await flushed(b);
+    expect([await staying.connect(a), await moving.connect(b), await spared.connect(b)]).toEqual([
+      false,
+      false,
+      true,
+    ]);
+    for (const host of [a, b]) expect(statsOf(host).refusedRecoveries).toEqual({ disconnected: 1 });
+  });
+
+  test("a Socket.IO session is counted as unknown if its server stopped or closed last", async () => {
+    await using fixture = new RecoveryFixture(nats.url);
+    const [stopped, last] = await fixture.pair();
+    const clients = [await fixture.client(stopped), await fixture.client(last)];
+    await stopped.node.stop();
+    await eventually(() => statsOf(last).servers === 0);
+    await fixture.close(last);
+    const fresh = await fixture.server();
+    for (const client of clients) expect(await client.move(fresh)).toBe(false);
+    expect(statsOf(fresh).refusedRecoveries).toEqual({ unknown: 2 });
+  });
+
+  test("a Socket.IO session is counted as interrupted if its rooms change while it moves", async () => {
+    await using fixture = new RecoveryFixture(nats.url);
+    const [a, b] = await fixture.pair();
+    await using proxy = await TcpProxy.start(a.port);
+    const client = await fixture.client(proxy);
+    // The old socket closes when the new server asks for its rooms. The join comes before that server asks for the events.
+    socketOf(a, client).on("disconnect", () => setImmediate(() => a.io.local.socketsJoin("late")));
+    proxy.hideClientCloses();
+    proxy.stall();
+    expect(await client.move(b)).toBe(false);
+    expect(statsOf(b).refusedRecoveries).toEqual({ interrupted: 1 });
+  });
+
+  test.for([
+    ["socketsJoin", "other"],
+    ["socketsLeave", "room"],
+  ] as const)("%s() interrupts a Socket.IO recovery that is in the middlewares", async ([command, room]) => {
+    await using fixture = new RecoveryFixture(nats.url, lasting(undefined));
+    const host = await fixture.server();
+    const held = holdInMiddleware(host);
+    const client = await fixture.client(host);
+    await client.drop();
+    client.dial(host);
+    const next = await held;
+    host.io[command](room);
+    next();
+    await eventually(() => client.socket.connected || client.socket.io.engine.readyState === "closed");
+    expect(client.socket.connected).toBe(false);
+    expect(statsOf(host).refusedRecoveries).toEqual({ interrupted: 1 });
+    expect(await client.connect(host)).toBe(false);
+  });
+
+  test("a command that changes no room does not interrupt a Socket.IO recovery", async () => {
+    await using fixture = new RecoveryFixture(nats.url, lasting(undefined));
+    const host = await fixture.server();
+    const held = holdInMiddleware(host);
+    const client = await fixture.client(host);
+    await client.drop();
+    client.dial(host);
+    const next = await held;
+    host.io.socketsJoin("room");
+    host.io.socketsLeave("other");
+    next();
+    await eventually(() => client.socket.connected || client.socket.io.engine.readyState === "closed");
+    expect([client.socket.connected, client.socket.recovered]).toEqual([true, true]);
+  });
+
+  test("the oldest Socket.IO sessions give way when absent clients' data exceeds recoveryBytes", async () => {
+    const recoveryBytes = 100_000;
+    await using fixture = new RecoveryFixture(nats.url, { adapter: { recoveryBytes } });
+    const host = await fixture.server();
+    const clients = await Promise.all([1, 2, 3].map(() => fixture.client(host)));
+    for (const client of clients) {
+      socketOf(host, client).data = { draft: Buffer.alloc(40_000) };
+      await dropAndWait(client, host);
+    }
+    expect(statsOf(host).recoveryBytes).toBeGreaterThan(80_000);
+    expect(statsOf(host).recoveryBytes).toBeLessThanOrEqual(recoveryBytes);
+    expect(await Promise.all(clients.map((client) => client.connect(host)))).toEqual([false, true, true]);
+    expect(statsOf(host).refusedRecoveries).toEqual({ recoveryBytes: 1 });
+  });
+});

@@ -88,8 +88,11 @@ const resolve = {
   alias: [...ENTRY_POINTS].map(([name, replacement]) => ({ find: new RegExp(`^${name}$`), replacement })),
 };
 
-/** Node.js loads built files itself, which saves their transformation and the module runner's indirect calls. */
-const server = { deps: { external: [new RegExp(`^${ROOT.replaceAll(/[^\w/]/g, "\\$&")}(build|dist)/`)] } };
+const BUILT_FILES = new RegExp(`^${ROOT.replaceAll(/[^\w/]/g, "\\$&")}(build|dist)/`);
+const MUTANT_BUNDLES = /\/rollcall-mutants-[^/]+\/[^/]+\.mjs$/;
+
+/** Node.js loads these files itself, which saves their transformation and the module runner's indirect calls. */
+const server = { deps: { external: [BUILT_FILES, MUTANT_BUNDLES] } };
 
 const setupFiles = ["test/support/leak-hooks.ts"];
 

@@ -1,3 +1,5 @@
+import { relative } from "node:path";
+
 /** What is read of the report that the test runner writes with `--reporter=json`. */
 export interface Report {
   readonly numPassedTests: number;
@@ -6,7 +8,11 @@ export interface Report {
     readonly name: string;
     readonly status: string;
     readonly message?: string;
-    readonly assertionResults: readonly { readonly status: string; readonly fullName: string }[];
+    readonly assertionResults: readonly {
+      readonly status: string;
+      readonly fullName: string;
+      readonly failureMessages?: readonly string[] | null;
+    }[];
   }[];
 }
 
@@ -34,4 +40,19 @@ export function count(report: Report): Count {
       .map(({ fullName }) => fullName),
     broken,
   };
+}
+
+/** Two lines for each failure: the file and the test's name, then the first line of the error. */
+export function failureLines({ testResults }: Report): readonly string[] {
+  const describe = (title: string, message = ""): readonly string[] => [
+    `FAILED ${title}`,
+    `  ${message.trim().split("\n", 1)[0] || "(no message)"}`,
+  ];
+  return testResults.flatMap(({ assertionResults, message, name, status }) => {
+    const file = relative(process.cwd(), name);
+    const failed = assertionResults.filter((test) => test.status === "failed");
+    if (status === "failed" && failed.length === 0)
+      return describe(`${file}, before or around its tests`, message);
+    return failed.flatMap((test) => describe(`${file} > ${test.fullName}`, test.failureMessages?.[0]));
+  });
 }

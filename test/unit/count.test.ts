@@ -1,4 +1,8 @@
-import { expect, test } from "vitest";
+import { spawnSync } from "node:child_process";
+import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join, resolve } from "node:path";
+import { expect, onTestFinished, test } from "vitest";
 import { count, type Report } from "../../scripts/count.ts";
 import { skippedLines, skippedTitle } from "../../scripts/skipped.ts";
 
@@ -41,4 +45,38 @@ test("skipped tests are counted by their reason", () => {
     "2 skipped: weed is not installed",
     "1 skipped: left out by a filter, a failed hook or the test itself",
   ]);
+});
+
+test("the summary names each failure and its first line just before the totals", () => {
+  const assertionResults = [
+    { status: "passed", fullName: "saves", failureMessages: [] },
+    {
+      status: "failed",
+      fullName: "store reads",
+      failureMessages: ["Error: lost\n    at read", "Error: later"],
+    },
+    { status: "skipped", fullName: "lists", failureMessages: [] },
+  ];
+  const report: Report = {
+    numPassedTests: 1,
+    numFailedTests: 1,
+    testResults: [
+      { name: resolve("test/a.test.ts"), status: "failed", assertionResults },
+      { name: resolve("test/b.test.ts"), status: "failed", message: "No module\nmore", assertionResults: [] },
+    ],
+  };
+  const folder = mkdtempSync(join(tmpdir(), "rollcall-summary-"));
+  onTestFinished(() => rmSync(folder, { recursive: true }));
+  writeFileSync(join(folder, "report.json"), JSON.stringify(report));
+  const words = ["--import", "tsx", "scripts/summarize.ts", join(folder, "report.json")];
+  const { status, stdout } = spawnSync(process.execPath, words, { encoding: "utf8" });
+  expect(stdout.split("\n").slice(1)).toEqual([
+    "FAILED test/a.test.ts > store reads",
+    "  Error: lost",
+    "FAILED test/b.test.ts, before or around its tests",
+    "  No module",
+    "1 passed, 2 failed",
+    "",
+  ]);
+  expect(status).toBe(1);
 });

@@ -15,6 +15,7 @@ import type {
 import { DamageCollector } from "./damage.ts";
 import { entriesByObject, entryName, obsoleteEntries } from "./file/alarm-entry.ts";
 import {
+  fewNamesIn,
   hasEntries,
   hashOf,
   makeFolder,
@@ -29,11 +30,14 @@ import { KeyLister } from "./file/key-lister.ts";
 import { FIRST_MARK, markName, obsoleteStateFiles } from "./file/mark.ts";
 import { ObjectFolder } from "./file/object-folder.ts";
 import { checkType, decodeKey, encodeId, TAKES_ANY_KEY } from "./id.ts";
+import { extendWhileReceiving } from "./request.ts";
 
 /** Limit on concurrent operations. Each has one file open, and most systems allow a process 1,024. Node.js works on 4 at a time. */
 const MAX_CONCURRENT = 64;
 /** Number of folders that `dueShards` has open at once. */
 const MAX_OPEN_FOLDERS = 16;
+/** A type's folder has an entry for every object. Above this many, `dueShards` tries each alarm folder instead of listing them. */
+const MAX_LISTED_NAMES = 1_000;
 /** Maximum number of times a claim or save starts over because another writer was faster. */
 const MAX_ROUNDS = 1_000;
 
@@ -99,12 +103,15 @@ class FileObjects implements ObjectStore {
   /** Returns every shard that has an alarm entry. Entries have no due time, and reading it from the mark files is left to `due`. */
   dueShards(type: string, _beforeMs: number, request?: StoreRequest): Promise<readonly number[]> {
     return this.#semaphore.run(request?.signal, async () => {
-      // Avoid listing the type's folder, which has an entry for every object.
       const folder = this.#folderOfType(type);
+      const names = await fewNamesIn(folder, MAX_LISTED_NAMES).catch(() => undefined);
       const shards: number[] = [];
       let next = 0;
+      // Opening all alarm folders takes many turns of the event loop, and on a busy machine each turn waits for a CPU.
+      if (request !== undefined) extendWhileReceiving(request, () => next);
       const checkShards = async (): Promise<void> => {
         for (let shard = next++; shard < SHARDS; shard = next++) {
+          if (names?.has(alarmFolderName(shard)) === false) continue;
           // Include a shard that cannot be read, so that `due` reports the error.
           if (await hasEntries(alarmFolder(folder, shard)).catch(() => true)) shards.push(shard);
         }
@@ -242,7 +249,11 @@ class FileObjects implements ObjectStore {
 }
 
 function alarmFolder(folder: string, shard: number): string {
-  return join(folder, `alarms-${shard}`);
+  return join(folder, alarmFolderName(shard));
+}
+
+function alarmFolderName(shard: number): string {
+  return `alarms-${shard}`;
 }
 
 function tooManyRounds({ path }: ObjectFolder): Error {

@@ -1,5 +1,5 @@
 import { execFileSync } from "node:child_process";
-import type { Dir } from "node:fs";
+import { type Dir, mkdirSync } from "node:fs";
 import fs, { type FileHandle } from "node:fs/promises";
 import { syncBuiltinESMExports } from "node:module";
 import { tmpdir } from "node:os";
@@ -314,4 +314,33 @@ test("the file store handles the file system errors of Windows", async () => {
   const { turn } = await take(store, HOME);
   for (const seq of [1, 2]) expect(await store.save(HOME, turn, seq, recordOf(`${seq}`, 5))).toBe("saved");
   expect(await read(store, HOME)).toBe("2");
+});
+
+describe("the file store's search for shards with alarms", () => {
+  test("the search opens only existing alarm folders when a type has few objects", async () => {
+    const opened: string[] = [];
+    replace("opendir", (path, options) => {
+      opened.push(basename(String(path)));
+      return real.opendir(path, options);
+    });
+    expect(await store.dueShards?.("list", 10)).toEqual([]);
+    await saveBoth();
+    expect(await store.dueShards?.("list", 10)).toEqual([7]);
+    expect(opened.filter((name) => name.startsWith("alarms"))).toEqual(["alarms-7"]);
+  });
+
+  test("the search among many objects extends its deadline only while it makes progress", async () => {
+    const typeFolder = dirname((await saveBoth()).object);
+    for (let index = 0; index < 1_000; index += 1) mkdirSync(join(typeFolder, `object-${index}`));
+    let isProgressing = (): boolean => false;
+    const found = await store.dueShards?.("list", 10, {
+      timeoutMs: 5_000,
+      signal: new AbortController().signal,
+      extendWhile(given) {
+        isProgressing = given;
+      },
+    });
+    expect(found).toEqual([7]);
+    expect([isProgressing(), isProgressing()]).toEqual([true, false]);
+  });
 });

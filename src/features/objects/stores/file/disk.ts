@@ -42,6 +42,16 @@ export function openFolder(folder: string): Promise<Dir | undefined> {
   return ignoreCodes(opendir(folder, { bufferSize: 256 }), "ENOENT");
 }
 
+/** @returns the names in a folder, none if it is missing, or undefined if there are more than `max` */
+export async function fewNamesIn(folder: string, max: number): Promise<ReadonlySet<string> | undefined> {
+  const names = new Set<string>();
+  for await (const { name } of (await openFolder(folder)) ?? []) {
+    if (names.size === max) return undefined;
+    names.add(name);
+  }
+  return names;
+}
+
 /** True if the folder exists and is not empty. Reads at most one name. */
 export async function hasEntries(folder: string): Promise<boolean> {
   const entries = await ignoreCodes(opendir(folder, { bufferSize: 1 }), "ENOENT");

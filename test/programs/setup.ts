@@ -1,7 +1,7 @@
 import { cpSync, existsSync, readFileSync, writeFileSync } from "node:fs";
 import { basename, dirname, join, relative, resolve } from "node:path";
 import { fileURLToPath, pathToFileURL } from "node:url";
-import { build, type Plugin } from "vite";
+import { build, type Plugin, parseSync } from "vite";
 import type { TestProject } from "vitest/node";
 import { compile } from "../../scripts/compile.ts";
 import { IS_BUILT, isPublicOnly } from "../../scripts/test-target.ts";
@@ -36,6 +36,13 @@ const STARTED_OFTEN = [
 /** The programs in `dist` that are bundled for tests. `package.test.ts` runs them unbundled. */
 const SHIPPED = ["cli/main", "cli/watchdog", "tools/sim/cli/main", "tools/demo/main", "tools/demo/node"];
 
+interface Paths {
+  readonly from: string;
+  readonly to: string;
+  /** The compiled `cached-loader.ts`. */
+  readonly loader: string;
+}
+
 /**
  * Compiles the test programs once for all tests. A process that compiles its own sources takes three times as long to
  * start.
@@ -49,26 +56,79 @@ export default async function setup(project: TestProject): Promise<() => void> {
     cpSync(page, join(compiled.folder, page), { recursive: true });
   const onDist = STARTED_OFTEN.filter((program) => IS_BUILT && isPublicOnly(resolve(`${program}.ts`)));
   const onModules = STARTED_OFTEN.filter((program) => !onDist.includes(program));
-  await bundle(onDist, compiled.folder, compiled.folder, entryPointsFromDist(compiled.folder));
-  await bundle(onModules, compiled.folder, compiled.folder);
+  const loader = join(compiled.folder, "test/programs/cached-loader.js");
+  const inPlace = { from: compiled.folder, to: compiled.folder, loader };
+  await bundle(onDist, inPlace, entryPointsFromDist(compiled.folder));
+  await bundle(onModules, inPlace);
   // Most test files can run without a build.
-  if (existsSync(join(DIST, ".built-of"))) await bundle(SHIPPED, DIST, join(compiled.folder, "dist"));
+  if (existsSync(join(DIST, ".built-of")))
+    await bundle(SHIPPED, { from: DIST, to: join(compiled.folder, "dist"), loader });
   project.provide("programs", compiled.folder);
   project.provide("isBuilt", IS_BUILT);
   return () => compiled[Symbol.dispose]();
 }
 
-/** Bundles programs with their imports, because resolving hundreds of modules takes longer than running them. */
-async function bundle(programs: readonly string[], from: string, to: string, plugin?: Plugin): Promise<void> {
+/**
+ * Bundles programs with their imports, because resolving hundreds of modules takes longer than running them. Each
+ * program's own file then only starts its bundle, through `cached-loader.ts`.
+ */
+async function bundle(
+  programs: readonly string[],
+  { from, to, loader }: Paths,
+  plugin?: Plugin,
+): Promise<void> {
   if (programs.length === 0) return;
   const input = Object.fromEntries(programs.map((program) => [program, join(from, `${program}.js`)]));
+  const output = {
+    format: "cjs",
+    strict: true,
+    dynamicImportInCjs: false,
+    entryFileNames: "[name].cjs",
+    chunkFileNames: "assets/[name]-[hash].cjs",
+  } as const;
   await build({
     configFile: false,
     logLevel: "error",
+    define: { "import.meta.resolve": "__importMetaResolve" },
     ssr: { noExternal: true, external: ["pg"] },
-    plugins: [plugin, keepModuleUrls(from, to)],
-    build: { ssr: true, outDir: to, emptyOutDir: false, target: "node20", rolldownOptions: { input } },
+    plugins: [plugin, keepModuleUrls(from, to), wrapTopLevelAwait(Object.values(input))],
+    build: {
+      ssr: true,
+      outDir: to,
+      emptyOutDir: false,
+      target: "node20",
+      rolldownOptions: { input, output },
+    },
   });
+  for (const program of programs)
+    writeFileSync(
+      join(to, `${program}.js`),
+      `import { runCached } from ${JSON.stringify(pathToFileURL(loader).href)};
+await runCached(${JSON.stringify(join(to, `${program}.cjs`))}, import.meta.resolve);
+`,
+    );
+}
+
+/** CommonJS has no top-level `await`, so a program's code moves into an async function, whose promise it exports. */
+function wrapTopLevelAwait(programs: readonly string[]): Plugin {
+  return {
+    name: "wrap-top-level-await",
+    load: {
+      filter: { id: [...programs] },
+      handler(id) {
+        const code = readFileSync(id, "utf8").replace(/^#!.*/, "");
+        const statements = parseSync(id, code).program.body.map(({ start, end }) => code.slice(start, end));
+        const isImport = (statement: string): boolean => /^import\s/.test(statement);
+        const body = statements.filter((text) => !isImport(text)).map((text) => text.replace(/^export /, ""));
+        return [
+          ...statements.filter(isImport),
+          "export const finished = (async () => {",
+          ...body,
+          "})();",
+        ].join("\n");
+      },
+    },
+  };
 }
 
 function entryPointsFromDist(compiled: string): Plugin {

@@ -92,16 +92,18 @@ export class AvailableAcquirer implements NameAcquirer {
 
   async acquire(process: Process, signal: AbortSignal): Promise<HeldName> {
     const { meta, name, say, scope, waits } = this.#options;
-    try {
-      // First without `wait`, to learn who holds the name.
-      await scope.names.register(name, process, { meta, signal });
-    } catch (error) {
-      if (!waits || !(error instanceof NameTakenError || error instanceof TimeoutError)) throw error;
-      if (error instanceof NameTakenError)
-        say(`Waiting for the name ${JSON.stringify(name)}. It is held by ${error.holder}.`);
-      await scope.names.register(name, process, { meta, signal, wait: true, timeoutMs: MAX_TIMER_MS });
+    // The first attempt does not wait, to learn who holds the name. A wait ends after `MAX_TIMER_MS`, and is then repeated.
+    for (let wait = {}; ; wait = { wait: true, timeoutMs: MAX_TIMER_MS }) {
+      try {
+        await scope.names.register(name, process, { meta, signal, ...wait });
+        return this.#hold(process);
+      } catch (error) {
+        const isRetryable = error instanceof NameTakenError || error instanceof TimeoutError;
+        if (!waits || !isRetryable || signal.aborted) throw error;
+        if (error instanceof NameTakenError)
+          say(`Waiting for the name ${JSON.stringify(name)}. It is held by ${error.holder}.`);
+      }
     }
-    return this.#hold(process);
   }
 
   #hold(process: Process): HeldName {

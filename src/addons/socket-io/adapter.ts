@@ -217,7 +217,13 @@ export class RollcallAdapter extends Adapter {
     this.#tracked.add(socket);
     const missed = session && recovery?.resume(session);
     for (const data of missed ?? []) this.#hub.guard(() => socket.packet({ type: EVENT, data }));
-    if (missed !== undefined) return;
+    if (missed !== undefined) {
+      // The `addAll` for uWebSockets.js subscribes a socket only if it is new and known, and a recovered one joins before it is known.
+      const restored = this.sids.get(id) ?? rooms;
+      this.sids.delete(id);
+      super.addAll(id, new Set(restored));
+      return;
+    }
     if (socket.conn.readyState !== "open") return;
     if (socket.recovered && isNew) {
       // The client must not be told that it has recovered. The connection does not know this socket yet, and would not close it.

@@ -157,7 +157,7 @@ export class SessionHandover {
   /** Never rejects. @param offset the client's, if it is known */
   #pull(from: Peer, offered: readonly SessionState[], offset: string | null): Promise<void> {
     const recovery = this.#recovery;
-    const states = offered.filter(([, , pid]) => !recovery.byPid.has(pid));
+    const states = offered.filter(([, sid, pid]) => !recovery.byPid.has(pid) && !recovery.bySid.has(sid));
     const moving = states.map(([namespace, sid, pid, json, plain, ttlMs, copy, times, parent = -1]) => {
       const value = copy && fromText(copy);
       const { data, rooms } = (value ?? { data: plain, rooms: json }) as { data: unknown; rooms: Room[] };

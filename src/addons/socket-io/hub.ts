@@ -19,6 +19,9 @@ const BATCH_MS = 3;
 /** A closing server waits for a round of this length without emits or requests, for at most this many rounds. */
 const LINGER = { ms: 100, rounds: 10 } as const;
 
+/** After this time, a closing server starts no further wait for its backlog. Kubernetes grants 30 s. */
+const BACKLOG_MS = 20_000;
+
 /** The form of the ids that Socket.IO gives to sockets. */
 const SOCKET_ID = /^[\w-]{20}$/;
 /** A room that exists only during one broadcast, to leave out single sockets. */
@@ -202,17 +205,7 @@ export class Hub extends Router implements RecoveryHost {
   close(): Promise<void> {
     this.#closed ??= (async () => {
       await this.#handOver();
-      // Async listeners of "disconnect" often emit after a query.
-      for (
-        let round = 0, lastId = -1;
-        round < LINGER.rounds && this.mesh.liveServers().length > 0;
-        round += 1
-      ) {
-        if (this.mesh.nextId() === lastId + 1) break;
-        lastId = this.mesh.nextId();
-        await new Promise<void>((resolve) => realClock.after(LINGER.ms, resolve));
-      }
-      await this.mesh.ask(this.mesh.liveServers(), "ping").catch(this.settings.onError);
+      await this.sendBacklog(now() + BACKLOG_MS).catch(this.settings.onError);
       this.leave();
     })();
     return this.#closed;
@@ -306,6 +299,16 @@ export class Hub extends Router implements RecoveryHost {
       await Promise.resolve();
       this.guard(() => this.#closeConnections());
       await this.recovery?.handover.close().catch(this.settings.onError);
+      // Async listeners of "disconnect" often emit after a query.
+      for (
+        let round = 0, lastId = -1;
+        round < LINGER.rounds && this.mesh.liveServers().length > 0;
+        round += 1
+      ) {
+        if (this.mesh.nextId() === lastId + 1) break;
+        lastId = this.mesh.nextId();
+        await new Promise<void>((resolve) => realClock.after(LINGER.ms, resolve));
+      }
     })();
     return this.handedOver;
   }

@@ -298,10 +298,16 @@ export class Router implements MeshOwner {
     this.#forwardLate(peer, first as number, second as RoomCounts);
   }
 
-  /** Waits as long as a backlog is being acknowledged. The drain has its own deadline. */
-  async onDraining(): Promise<void> {
-    const isSending = ({ link }: Peer): boolean => link.bytes > 0 && !link.isStalled(now(), REQUEST_MS);
-    for (let peers = this.mesh.liveServers(); peers.length > 0; )
+  /** The drain has its own deadline. */
+  onDraining(): Promise<void> {
+    return this.sendBacklog(Infinity);
+  }
+
+  /** Waits until the reachable servers have everything, as long as they keep acknowledging it. */
+  async sendBacklog(untilMs: number): Promise<void> {
+    const isSending = ({ link }: Peer): boolean =>
+      link.bytes > 0 && !link.isStalled(now(), REQUEST_MS - STALLED_MS);
+    for (let peers = this.mesh.liveServers(); peers.length > 0 && now() < untilMs; )
       peers = [...(await this.mesh.ask(peers, "ping")).waiting].filter(isSending);
   }
 

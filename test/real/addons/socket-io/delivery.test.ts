@@ -1,6 +1,7 @@
 import { Server } from "socket.io";
 import { expect, test } from "vitest";
-import { fixturePerTest, receivedFrom, roundTrip, type TestServer } from "./fixture.ts";
+import { eventually } from "../../../support/eventually.ts";
+import { fixturePerTest, next, receivedFrom, roundTrip, type TestServer } from "./fixture.ts";
 
 const fixture = fixturePerTest();
 
@@ -81,4 +82,19 @@ test("local and remote Socket.IO emits reach clients through the broadcast for u
   // Socket.IO sends the emits with `except` to each socket itself.
   expect(published).toHaveLength(6);
   expect([...a.errors, ...b.errors]).toEqual([]);
+});
+
+test("a recovered Socket.IO client gets broadcasts through uWebSockets.js", async () => {
+  const site = await fixture().site({ server: { connectionStateRecovery: {} } });
+  imitateUWebSockets(site);
+  const { client, heard } = await fixture().guest(site, ["x"]);
+  site.io.emit("say", "before");
+  await eventually(() => heard.length === 1);
+  client.io.engine.close();
+  await eventually(() => site.io.sockets.sockets.size === 0);
+  await next(client.connect(), "connect");
+  site.io.emit("say", "to all");
+  site.io.to("x").emit("say", "to x");
+  await site.io.sockets.sockets.get(client.id ?? "")?.emitWithAck("ask");
+  expect([client.recovered, heard]).toEqual([true, ["before", "to all", "to x"]]);
 });

@@ -256,6 +256,17 @@ describe.concurrent("a deploy", () => {
     expect(await client.move(a)).toBe(false);
   });
 
+  test("draining only the node waits for an async disconnect listener's emit", async () => {
+    await using fixture = new RecoveryFixture(nats.url);
+    const [a, b] = await fixture.pair();
+    const [leaving, staying] = [await fixture.client(a), await fixture.client(b)];
+    // Timers fire in the order of their deadlines, so this one precedes the end of the server's 100 ms.
+    socketOf(a, leaving).on("disconnect", () => setTimeout(() => a.io.to("room").emit("note", "left"), 90));
+    await a.node.drain();
+    await eventually(() => staying.notes.length === 1);
+    expect([staying.notes, fixture.errors]).toEqual([["left"], []]);
+  });
+
   test("draining only the node hands Socket.IO sessions over, with their data as it was", async () => {
     await using fixture = new RecoveryFixture(nats.url);
     const [a, b] = await fixture.pair();

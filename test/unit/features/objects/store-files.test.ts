@@ -99,11 +99,12 @@ test.each([
   expect(close).toHaveBeenCalledOnce();
 });
 
-test("the file store looks for alarms in each shard once, 16 at a time", async () => {
+test("a file store that cannot list a type looks for alarms in each shard once, 16 at a time", async () => {
   const { store, type } = await setUp();
   const opened: string[] = [];
   const gate = settle();
   replaceFs("opendir", async (path) => {
+    if (path === type) return failWith("EIO")();
     opened.push(relative(type, `${path}`));
     await gate;
     return failWith(/-(0|1023)$/.test(`${path}`) ? "EIO" : "ENOENT")();

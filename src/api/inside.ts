@@ -6,7 +6,7 @@
 export { displayHostMeta, groupOf, hostMetaOf, typeOfGroup } from "../features/objects/host-meta.ts";
 export { keyOfInput, textOfKey } from "../features/objects/shards.ts";
 export { EMPTY_INPUT, isEmptyImport } from "../features/objects/states/import.ts";
-export { isCandidateStatus, singletonOfGroup } from "../features/singleton/singleton.ts";
+export { isCandidateStatus, singletonOfGroup } from "../features/singleton/singleton-group.ts";
 export { EMBEDDED_TTL_MS } from "../lease/embedded.ts";
 export { MAX_SERVERS } from "../lease/limits.ts";
 export { majorityOf } from "../lease/settings.ts";

@@ -8,7 +8,7 @@ import {
 } from "../features/objects/host-report.ts";
 import { REPORT } from "../features/objects/messages.ts";
 import { hasBit, SHARDS } from "../features/objects/shards.ts";
-import { type CandidateStatus, singletonOfGroup } from "../features/singleton/singleton.ts";
+import { type CandidateStatus, singletonOfGroup } from "../features/singleton/singleton-group.ts";
 import { compareText, type NodeId } from "../kernel/ids.ts";
 import { asInternal, UNHOSTED_GROUP } from "../kernel/internal.ts";
 import { isText } from "../kernel/text.ts";

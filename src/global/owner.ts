@@ -1,11 +1,12 @@
 import type { ExitReason } from "../kernel/exit-reason.ts";
 import { HashTable } from "../kernel/hash-table.ts";
-import { makePid, nodeOfPid, type Pid, serialOfPid } from "../kernel/ids.ts";
+import { nodeOfPid, type Pid, serialOfPid } from "../kernel/ids.ts";
 import { Value } from "../kernel/value.ts";
 import { collectSuperseded, inheritSuperseded, mergeSuperseded, splitSuperseded } from "./causality.ts";
 import type { Claimer, ClaimResult } from "./claimer.ts";
 import type { NameContext } from "./context.ts";
 import { MAX_QUEUED_PER_NAME } from "./limits.ts";
+import { endOfLoser, informLoser } from "./loser.ts";
 import type { Command, Outcome } from "./messages.ts";
 import { type EntryRef, type NameEntry, pidOf, toSuccessor } from "./name-entry.ts";
 import type { NameEnd, NamePut, SettledClash, Successor, Superseded, SupersededHow } from "./name-ops.ts";
@@ -420,33 +421,10 @@ export class Owner {
   }
 
   #yieldTo(entry: NameEntry, by: NameEntry, how: SupersededHow): void {
-    const { name } = entry;
-    const { scope } = this.#context.log;
-    const pid = pidOf(entry);
     const winner = by.serial === 0 ? undefined : pidOf(by);
-    const clash: ExitReason = { kind: "nameClash", name, winner };
-    const reason: NameEnd =
-      how === "takenOver"
-        ? winner === undefined
-          ? { kind: "released" }
-          : { kind: "takenOver", by: winner }
-        : { kind: "ended", reason: clash };
-    this.#setResolver(name, 0);
-    this.#end(entry, reason, by.serial === 0 ? undefined : toSuccessor(by));
-    if (how === "clashExit") this.#context.emit({ kind: "exit", pid, reason: clash });
-    else if (how === "clashNotify" || how === "clashFreed") {
-      this.#notify(
-        pid,
-        winner === undefined
-          ? { kind: "nameClash", name, scope }
-          : { kind: "nameClash", name, scope, winner },
-      );
-    } else if (how === "takenOver") {
-      // The new holder may already have released the name by the time this node learns of the takeover.
-      const newHolder = winner ?? (by.was === 0 ? undefined : makePid(by.owner, by.was));
-      if (newHolder !== undefined && newHolder !== pid)
-        this.#notify(pid, { kind: "nameTakenOver", name, scope, by: newHolder });
-    }
+    this.#setResolver(entry.name, 0);
+    this.#end(entry, endOfLoser(entry.name, winner, how), by.serial === 0 ? undefined : toSuccessor(by));
+    informLoser(this.#context, pidOf(entry), by, how);
   }
 
   #finish(task: Task, outcome: Outcome, resolverKept = false): void {

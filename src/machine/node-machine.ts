@@ -16,6 +16,7 @@ import { type MonitorEffect, type MonitorInput, Monitors } from "../monitor/watc
 import type { LogSizes } from "../replication/limits.ts";
 import type { Piece } from "../wire/pieces.ts";
 import { type MemoryLimits, ScopeBudgets } from "./budgets.ts";
+import { PendingDowns } from "./pending-downs.ts";
 import { PieceAssembler } from "./piece-assembler.ts";
 import { type ClusterMessage, mayOvertake, PROTOCOL_VERSIONS } from "./protocol.ts";
 import { DEFAULT_SCOPE, ScopeSet } from "./scope-set.ts";
@@ -39,8 +40,6 @@ interface NodeMachineOptions {
 /** Shared result for steps without effects, such as most ticks. */
 const NONE: readonly NodeEffect[] = [];
 
-type DownEffect = Extract<NodeEffect, { kind: "down" }>;
-
 /**
  * Top-level state machine of a node, combining membership, monitors and scopes. Its own job is ordering: which messages must not
  * overtake a log write, and when a `down` is emitted.
@@ -55,13 +54,7 @@ export class NodeMachine implements NodeMachinePort {
   readonly #monitors: Monitors;
   readonly #scopes: ScopeSet;
   readonly #pieces = new PieceAssembler();
-  /**
-   * Held-back `down` effects, by node. If a log message is lost, a process's exit can be reported before its names and
-   * memberships are removed here. A monitor fires only once the tables no longer contain the process.
-   */
-  readonly #heldDowns = new Map<NodeId, DownEffect[]>();
-  /** `down` effects to emit at the end of this step, provided that the tables no longer contain their processes. */
-  #downs: DownEffect[] = [];
+  readonly #downs = new PendingDowns();
   #effects: NodeEffect[] = [];
   #now: Now = { monotonicMs: 0, wallMs: 0 };
   #busConnected = false;
@@ -179,7 +172,7 @@ export class NodeMachine implements NodeMachinePort {
     this.#now = now;
     this.#handleInput(input);
     this.#scopes.review(now);
-    if (this.#downs.length > 0) this.#emitDowns();
+    this.#downs.emit(this.#scopes, this.#emit);
     if (!this.#ready && this.#discovered && this.#scopes.isLoaded(DEFAULT_SCOPE)) {
       this.#ready = true;
       this.#emit({ kind: "ready" });
@@ -228,12 +221,7 @@ export class NodeMachine implements NodeMachinePort {
         return;
       case "demonitor":
         this.#stepMonitors({ kind: "unwatch", monitor: input.monitor });
-        // The monitor may already have fired, with its `down` still held back.
-        for (const [node, downs] of this.#heldDowns)
-          this.#heldDowns.set(
-            node,
-            downs.filter(({ monitor }) => monitor !== input.monitor),
-          );
+        this.#downs.cancel(input.monitor);
         return;
       case "openScope":
         this.#scopes.open(input.scope, input.request, input.resolver, this.#now);
@@ -270,7 +258,7 @@ export class NodeMachine implements NodeMachinePort {
         this.#stepMembership(input);
         this.#scopes.tick(this.#now);
         this.#stepMonitors(input);
-        for (const node of this.#heldDowns.keys()) this.#recheckDowns(node);
+        this.#downs.recheckAll();
         return;
       case "busConnected":
         this.#busConnected = true;
@@ -321,7 +309,7 @@ export class NodeMachine implements NodeMachinePort {
     if (!this.#hlc.observe(stamp, this.#now)) this.#stampsRefused += 1;
     this.#stepMembership({ kind: "heard", from });
     for (const message of messages) this.#message(from, message);
-    this.#recheckDowns(from);
+    this.#downs.recheck(from);
   }
 
   #message(from: NodeId, message: ClusterMessage): void {
@@ -463,7 +451,7 @@ export class NodeMachine implements NodeMachinePort {
     const reason: ExitReason = { kind: "nodeDown", node, cause };
     this.#pieces.drop(node);
     this.#scopes.peerDown(node, reason, this.#now);
-    this.#recheckDowns(node);
+    this.#downs.recheck(node);
     const view: NodeView = { id: node, name: nameOfNode(node), state: "suspect", scopes: [] };
     this.#emit({ kind: "nodeEvent", event: { kind: "down", node: view, reason } });
     this.#stepMonitors({ kind: "peerDown", node, cause });
@@ -475,26 +463,6 @@ export class NodeMachine implements NodeMachinePort {
 
   #onMonitorEffect(effect: MonitorEffect): void {
     if (effect.kind === "send") this.#emit(effect);
-    else this.#downs.push({ kind: "down", monitor: effect.monitor, down: effect.down });
-  }
-
-  /** Rechecks the node's held-back `down` effects, because its table entries may have changed. */
-  #recheckDowns(node: NodeId): void {
-    const early = this.#heldDowns.get(node);
-    if (early === undefined) return;
-    this.#heldDowns.delete(node);
-    this.#downs = [...early, ...this.#downs];
-  }
-
-  #emitDowns(): void {
-    const downs = this.#downs;
-    this.#downs = [];
-    for (const effect of downs) {
-      const { pid, node } = effect.down;
-      const early = this.#heldDowns.get(node);
-      if (pid === undefined || !this.#scopes.hasEntriesOf(pid)) this.#emit(effect);
-      else if (early === undefined) this.#heldDowns.set(node, [effect]);
-      else early.push(effect);
-    }
+    else this.#downs.add({ kind: "down", monitor: effect.monitor, down: effect.down });
   }
 }

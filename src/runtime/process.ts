@@ -10,8 +10,8 @@ import { isCausedByAbort } from "./call-signal.ts";
 import type { BlockedCall, CallbackName, CallbackSite } from "./callbacks.ts";
 import type { Delivery } from "./delivery.ts";
 import { MessageContext } from "./handler-context.ts";
-import { LoadShedder } from "./load-shedder.ts";
-import { EXPIRED, Mailbox, SWEEP_MS } from "./mailbox.ts";
+import { EXPIRED, Mailbox } from "./mailbox.ts";
+import { MailboxAdmission } from "./mailbox-admission.ts";
 import { ProcessHandle } from "./process-handle.ts";
 import type { ProcessHost, ProcessSettings } from "./process-types.ts";
 import { type ReplyTo, undelivered } from "./reply.ts";
@@ -37,12 +37,9 @@ export class LocalProcess implements Process, Runnable {
   #reason: ExitReason | undefined;
   // These are allocated lazily: a process that only holds a name needs none of them, and there may be a million such processes.
   #mailbox: Mailbox | undefined;
-  /** Created when a call first has to wait. */
-  #shedder: LoadShedder | undefined;
-  /** How many messages have started. `#measured` is the value that was last reported to the load shedder. */
-  #started = 0;
-  #measured = 0;
-  #isSweepDue = false;
+  #admission: MailboxAdmission<LocalProcess> | undefined;
+  /** How many messages have started. */
+  started = 0;
   /** Deliveries whose handler returned a promise that has not settled. Boxed, because a shared one may run twice at once. */
   #running: Set<readonly [Delivery]> | undefined;
   /** The delivery whose handler is running synchronously right now. */
@@ -82,16 +79,16 @@ export class LocalProcess implements Process, Runnable {
 
   /** True if no message is queued or being handled. */
   get idle(): boolean {
-    return this.queuedMessages === 0 && this.#handling() === 0;
+    return this.queuedMessages === 0 && this.handling() === 0;
   }
 
   /** True if the user has spawned an `async` handler, and its `concurrency` holds messages back. */
-  #isBehindAsync(): boolean {
+  isBehindAsync(): boolean {
     const { concurrency, describe, filter, handler, isPrivate } = this.settings;
     if (describe !== undefined || filter !== undefined || isPrivate === true) return false;
     // A call is also refused at the front of the mailbox, just after one handler has finished.
     return (
-      (this.#running !== undefined || types.isAsyncFunction(handler)) && this.#handling() + 1 >= concurrency
+      (this.#running !== undefined || types.isAsyncFunction(handler)) && this.handling() + 1 >= concurrency
     );
   }
 
@@ -103,7 +100,7 @@ export class LocalProcess implements Process, Runnable {
     this.#mailbox?.readGauges(gauges, [this.#current, ...(this.#running ?? [])].flat());
   }
 
-  #handling(): number {
+  handling(): number {
     return this.#running?.size ?? 0;
   }
 
@@ -142,10 +139,11 @@ export class LocalProcess implements Process, Runnable {
   deliver(delivery: Delivery): boolean {
     const { mailboxBytes } = this.#host;
     const mailbox = this.#mailbox ?? this.#openMailbox();
-    if (!mailbox.hasAmpleRoom(delivery, mailboxBytes) && !this.#makeRoom(mailbox, delivery)) return false;
+    if (!mailbox.hasAmpleRoom(delivery, mailboxBytes) && !this.#admit().makeRoom(mailbox, delivery))
+      return false;
     if (delivery.reply === undefined) mailbox.push(delivery);
     else if (!this.#queueCall(mailbox, delivery, delivery.reply)) return false;
-    if (!this.queued && this.#handling() < this.settings.concurrency) this.#schedule();
+    if (!this.queued && this.handling() < this.settings.concurrency) this.#schedule();
     return true;
   }
 
@@ -163,7 +161,7 @@ export class LocalProcess implements Process, Runnable {
   callChain(): CallChain | undefined {
     const [first, second] = this.#current === undefined ? (this.#running ?? []) : [[this.#current]];
     if (first === undefined || second !== undefined) return undefined;
-    const caller = { pid: this.pid, message: this.#started };
+    const caller = { pid: this.pid, message: this.started };
     return extendChain(first[0]?.chain, caller, this.#current !== undefined);
   }
 
@@ -264,7 +262,7 @@ export class LocalProcess implements Process, Runnable {
   }
 
   #queueCall(mailbox: Mailbox, delivery: Delivery, reply: ReplyTo): boolean {
-    if (!this.#admits(mailbox, delivery, reply)) return false;
+    if (!this.#admit().admits(mailbox, delivery, reply)) return false;
     mailbox.push(delivery);
     if (this.#site !== undefined) this.#host.callbacks.onCallQueued(this.#site, reply);
     if (delivery.isLate && !this.#isDeferred) this.#deferToEndOfTurn();
@@ -272,111 +270,23 @@ export class LocalProcess implements Process, Runnable {
     return true;
   }
 
-  /** Slow path for a mailbox that is filling up. Returns false if it is full: the message is then dropped or the call refused. */
-  #makeRoom(mailbox: Mailbox, delivery: Delivery): boolean {
-    const { inbound, mailboxBytes } = this.#host;
-    if (this.#handling() < this.settings.concurrency) this.#host.runQueue.extendBudget();
-    if (mailbox.limitReached(delivery, mailboxBytes) === undefined) return true;
-    // Calls mostly expire in arrival order, so scan the queue only if the first call has expired.
-    if (mailbox.first?.reply?.isAbandoned(this.#host.nowMs()) === true) this.#removeExpired(mailbox);
-    const limit = mailbox.limitReached(delivery, mailboxBytes);
-    if (limit === undefined) return true;
-    const allowed =
-      limit === "mailbox" ? this.settings.mailbox : { mailboxBytes, inboundBytes: inbound }[limit].bytes;
-    mailbox.noteDropped();
-    const isBehindAsync = limit !== "inboundBytes" && this.#isBehindAsync();
-    delivery.reply?.fail({ cause: "mailboxFull", limit, allowed, isBehindAsync });
-    this.#host.mailboxFull(this, limit, allowed, delivery, isBehindAsync);
-    return false;
-  }
-
-  /** Returns false, and refuses the call, if it would wait too long. */
-  #admits(mailbox: Mailbox, delivery: Delivery, reply: ReplyTo): boolean {
-    // Rollcall's own processes only forward calls. The queues of objects have their own load shedders.
-    if (this.isInternal) return true;
-    const { calls, length } = mailbox;
-    const isBusy = length > 0 || this.#handling() >= this.settings.concurrency;
-    if (isBusy) this.#shedder ??= new LoadShedder();
-    if (length === 0) this.#shedder?.filled(this.#host.nowMs());
-    const hasTime = this.#host.runQueue.admits(reply);
-    const isAdmitted =
-      hasTime &&
-      (!isBusy || this.#shedder?.admits(reply, this.#host.nowMs(), calls, length - calls) === true);
-    if (!isAdmitted) this.#shed(delivery, reply, hasTime && this.#isBehindAsync());
-    else if (isBusy) this.#sweepLater();
-    return isAdmitted;
-  }
-
-  /** True if the call at the front of the mailbox may start. Otherwise it has been refused or has expired. */
-  #mayBegin(mailbox: Mailbox, delivery: Delivery, reply: ReplyTo): boolean {
-    const nowMs = this.#host.nowMs();
-    const shedder = this.#shedder;
-    const parallel = this.#handling() + 1;
-    let mayBegin = !this.#expire(reply, nowMs);
-    if (mayBegin && !this.isInternal) {
-      const isInTime = shedder?.mayBegin(reply, nowMs, parallel, mailbox.length) !== false;
-      mayBegin = isInTime && this.#host.runQueue.mayBegin(reply);
-      if (!mayBegin) {
-        this.#host.runQueue.skipped(reply);
-        this.#shed(delivery, reply, !isInTime && this.#isBehindAsync());
-      }
-    }
-    if (mayBegin || mailbox.calls === 0) this.#measure(mailbox, nowMs);
-    return mayBegin;
-  }
-
-  #measure(mailbox: Mailbox, nowMs: number): void {
-    this.#shedder?.started(nowMs, this.#started - this.#measured, Math.max(1, this.#handling()));
-    this.#measured = this.#started;
-    if (mailbox.calls === 0) this.#shedder?.emptied(nowMs);
-  }
-
-  #shed(delivery: Delivery, reply: ReplyTo, isBehindAsync: boolean): void {
-    const allowed = Math.ceil(reply.timeoutMs);
-    reply.fail({ cause: "mailboxFull", limit: "timeoutMs", allowed, isBehindAsync });
-    this.#host.shed(this, delivery, isBehindAsync);
-  }
-
-  /** Returns true, and counts the call as expired, if its caller has given up. */
-  #expire(reply: ReplyTo, nowMs: number): boolean {
-    if (reply.begin(nowMs)) return false;
-    this.#shedder?.expired(reply, nowMs);
-    this.#host.runQueue.skipped(reply);
-    this.#host.expired();
-    return true;
-  }
-
-  #removeExpired(mailbox: Mailbox): void {
-    const nowMs = this.#host.nowMs();
-    mailbox.removeCalls(({ reply }) => reply !== undefined && this.#expire(reply, nowMs));
-  }
-
-  #sweepLater(): void {
-    if (this.#isSweepDue) return;
-    this.#isSweepDue = true;
-    this.#host.after(SWEEP_MS, () => {
-      this.#isSweepDue = false;
-      const mailbox = this.#mailbox;
-      if (mailbox === undefined || mailbox.calls === 0) return;
-      this.#removeExpired(mailbox);
-      // Measure here too, because behind many one-way messages a call may never reach the front.
-      if (this.#started > this.#measured || mailbox.calls === 0) this.#measure(mailbox, this.#host.nowMs());
-      this.#sweepLater();
-    });
+  #admit(): MailboxAdmission<LocalProcess> {
+    this.#admission ??= new MailboxAdmission<LocalProcess>(this.#host, this);
+    return this.#admission;
   }
 
   /** Detects a deadlock: refuses a call that is queued behind the very handler that waits for its reply. */
   #detectCycle(reply: ReplyTo, chain: CallChain): void {
-    const message = this.#started;
+    const message = this.started;
     const cycle = this.settings.concurrency === 1 ? findCallCycle(chain, this.pid, message) : undefined;
     if (cycle === undefined) return;
     this.#host.after(cycleGraceMs(chain, reply.expiresAtMs - this.#host.nowMs()), () => {
-      if (this.#handling() > 0 && this.#started === message) reply.fail({ cause: "circle", circle: cycle });
+      if (this.handling() > 0 && this.started === message) reply.fail({ cause: "circle", circle: cycle });
     });
   }
 
   #canRun(): boolean {
-    if (this.queuedMessages === 0 || this.#handling() >= this.settings.concurrency) return false;
+    if (this.queuedMessages === 0 || this.handling() >= this.settings.concurrency) return false;
     // A deferred mailbox still runs when it is over half full, to leave room for the messages that arrive in this turn.
     return !this.#isDeferred || this.queuedMessages > this.settings.mailbox / 2;
   }
@@ -385,8 +295,8 @@ export class LocalProcess implements Process, Runnable {
   #handle(mailbox: Mailbox, delivery: Delivery): boolean {
     const { handler } = this.settings;
     const { reply } = delivery;
-    if (reply !== undefined && !this.#mayBegin(mailbox, delivery, reply)) return false;
-    this.#started += 1;
+    if (reply !== undefined && !this.#admit().mayBegin(mailbox, delivery, reply)) return false;
+    this.started += 1;
     this.#host.beforeHandler();
     const token = delivery.strictKey === undefined ? undefined : this.#host.tokenOf(this, delivery.strictKey);
     if (!this.alive || (delivery.strictKey !== undefined && token === undefined)) {
@@ -438,7 +348,7 @@ export class LocalProcess implements Process, Runnable {
     // A singleton's running call may be blocked by its `start`.
     if (this.settings.describe !== undefined)
       for (const [{ reply }] of this.#running ?? []) if (reply !== undefined) yield reply;
-    const isBlocked = (this.#mailbox?.calls ?? 0) > 0 && this.#handling() >= this.settings.concurrency;
+    const isBlocked = (this.#mailbox?.calls ?? 0) > 0 && this.handling() >= this.settings.concurrency;
     for (const { reply } of (isBlocked && this.#mailbox) || []) if (reply !== undefined) yield reply;
   }
 

@@ -1,56 +1,20 @@
-import type { BusConnection } from "../bus/port.ts";
 import type { LimitExceededError } from "../kernel/errors.ts";
 import { type Gauges, sumOf } from "../kernel/gauges.ts";
-import type { Stamp } from "../kernel/hlc.ts";
 import type { NodeId } from "../kernel/ids.ts";
-import { FlowControl, type FlowOptions } from "./flow-control.ts";
+import { FlowControl } from "./flow-control.ts";
 import { FlushWindow } from "./flush-window.ts";
-import {
-  FLOW,
-  type FrameWriter,
-  MAX_FRAME_BYTES,
-  OVERHEAD_BYTES,
-  STATE,
-  type Stream,
-  USER,
-} from "./frame.ts";
+import { FLOW, MAX_FRAME_BYTES, OVERHEAD_BYTES, STATE, type Stream, USER } from "./frame.ts";
 import { OutboundLimit } from "./outbound-limit.ts";
+import type { OutboxOptions } from "./outbox-options.ts";
 import { framingBytes, OutgoingFrame, type Route } from "./outgoing-frame.ts";
 import { tooLargeForBus } from "./payload-limit.ts";
 import { splitIntoPieces } from "./pieces.ts";
-import type { Subjects } from "./subjects.ts";
 
 /** A frame of this size is sent immediately. Larger frames save nothing more, and delay the frames behind them. */
 const FULL_FRAME_BYTES = 64 * 1024;
 
 /** Maximum number of cached routes. */
 const MAX_CACHED_ROUTES = 4_096;
-
-/**
- * Why a message was dropped: no connection, a full queue, too large for the bus even in pieces, or too large for a node of the
- * first version, which cannot reassemble pieces.
- */
-type DropReason = "away" | "full" | "large" | "largeForOld";
-
-export interface OutboxOptions extends FlowOptions {
-  readonly connection: BusConnection;
-  readonly subjects: Subjects;
-  readonly writer: FrameWriter;
-  readonly outboundBytes: number;
-  stamp(): Stamp;
-  /** True if the node can reassemble messages sent in pieces. */
-  takesPieces(node: NodeId): boolean;
-  /** Used to make the state machines send their pending messages. */
-  readonly pump: { feed(input: { readonly kind: "flush" }): void };
-  /** Called when state messages are dropped. Log replication repairs the loss. */
-  onStateDropped(messages: number, why: DropReason): void;
-  /** Called when user messages are dropped because their node is down, or the bus's payload limit has shrunk. */
-  onUserDropped(messages: number, why: "gone" | "large"): void;
-  /** Called when a published message skips this node because its queue is full. */
-  onSkipped(node: NodeId): void;
-  /** Called when a call or reply is dropped because it is now too large, so that the waiting caller can be notified. */
-  onCallDropped(to: NodeId, message: Uint8Array, error: LimitExceededError): void;
-}
 
 /**
  * Batches this node's outgoing messages into one frame per destination and event-loop turn.

@@ -1,4 +1,3 @@
-import { createHash } from "node:crypto";
 import type { ClusterNode } from "../../api/cluster-node.ts";
 import type { Notice } from "../../global/types.ts";
 import { MAX_TIMER_MS, monotonicNow, pause, untilAborted, waitAtMost } from "../../kernel/clock.ts";
@@ -15,8 +14,7 @@ import { asInternal } from "../../kernel/internal.ts";
 import { printAs } from "../../kernel/print.ts";
 import { quote } from "../../kernel/quote.ts";
 import { exponentialBackoff } from "../../kernel/random.ts";
-import { checkText, isText } from "../../kernel/text.ts";
-import { looseFields } from "../../kernel/unknown-fields.ts";
+import { checkText } from "../../kernel/text.ts";
 import { abortInEmptyContext } from "../../kernel/user-code.ts";
 import { Envelope, Value } from "../../kernel/value.ts";
 import { checkSpawnOptions } from "../../node/arguments.ts";
@@ -26,6 +24,7 @@ import { SLOW_LINK_BYTES_PER_MS } from "../../replication/limits.ts";
 import { checkFunction, checkMethodOptions, keysOf } from "../../runtime/option-checks.ts";
 import type { Process } from "../../runtime/types.ts";
 import { type Deferred, deferred } from "../../runtime/waits.ts";
+import { type CandidateStatus, checkSameStrictness, groupOf, isCandidateStatus } from "./singleton-group.ts";
 import { SingletonResolver, watchName } from "./singleton-name.ts";
 import { SingletonRun } from "./singleton-run.ts";
 import type { Role, Singleton, SingletonOptions, Started } from "./types.ts";
@@ -63,50 +62,12 @@ const MAX_ERROR_CHARS = 500;
 /** Thrown when Rollcall times out `start`, as opposed to a `TimeoutError` that `start` itself throws. */
 class StartTimeoutError extends TimeoutError {}
 
-/** The status that each candidate publishes as its metadata in the singleton's group. */
-export interface CandidateStatus {
-  readonly strict: boolean;
-  /** True if the candidate holds the name and its job is running. */
-  readonly runs: boolean;
-  /** True if the candidate has state to hand over to the next holder. */
-  readonly hands: boolean;
-  /** The reason why the candidate's last start failed. */
-  readonly failed: string | undefined;
-  /** The size of the state, if `hands` is true. Earlier versions do not set it. */
-  readonly stateBytes?: number;
-}
-
-/** Tells candidates from other members of their group, which any process or HTTP session may have joined. */
-export function isCandidateStatus(meta: unknown): meta is CandidateStatus {
-  const { hands, runs, strict } = looseFields<keyof CandidateStatus>(meta);
-  return [hands, runs, strict].every((flag) => typeof flag === "boolean");
-}
-
 /** A handle to the singleton's name while this node holds it. */
 interface HeldName {
   /** Set only for a `strict` singleton. */
   readonly lease: Lease | undefined;
   readonly lost: AbortSignal;
   release(): Promise<void>;
-}
-
-/** The candidates for a singleton are members of a group, named with this prefix and the singleton's name. */
-const GROUP_PREFIX = "singleton:";
-
-/** This many four-byte characters fit into a group name together with the prefix and a hash. */
-const MAX_NAME_CHARS = 100;
-
-/** Returns the singleton's group name. A name that leaves no room for the prefix is shortened. */
-function groupOf(name: string): string {
-  const group: unknown = GROUP_PREFIX + name;
-  if (isText(group)) return group;
-  const hash = createHash("sha256").update(name).digest("base64url");
-  return `${GROUP_PREFIX}${[...name].slice(0, MAX_NAME_CHARS).join("")}…${hash}`;
-}
-
-/** Returns the singleton name in a group name, or undefined if the group does not belong to a singleton. */
-export function singletonOfGroup(group: string): string | undefined {
-  return group.startsWith(GROUP_PREFIX) ? group.slice(GROUP_PREFIX.length) : undefined;
 }
 
 /** @throws InvalidArgumentError, also if another node uses a different `strict` option; BusClosedError */
@@ -127,20 +88,6 @@ export function openSingleton<T>(
   if (strict) node.strictNames.whereis(name);
   checkSameStrictness(node, name, strict);
   return new Candidate(node, core, name, start, strict, runsServiceMethod);
-}
-
-/** Throws if another candidate uses a different `strict` option. There would be two names, and one instance would run for each. */
-function checkSameStrictness(node: ClusterNode, name: string, strict: boolean): void {
-  for (const other of node.groups.members(groupOf(name))) {
-    if (!isCandidateStatus(other.meta) || other.meta.strict === strict) continue;
-    const theirs = other.meta.strict;
-    throw new InvalidArgumentError(
-      "strict",
-      strict,
-      `${theirs}, as on ${other.node}`,
-      `Node ${other.node} runs the singleton ${quote(name)} with strict: ${theirs}. All nodes must do the same.`,
-    );
-  }
 }
 
 class Candidate<T> implements Singleton {

@@ -1,5 +1,6 @@
+import { ByteBudget } from "../../kernel/byte-budget.ts";
 import { monotonicNow } from "../../kernel/clock.ts";
-import { LimitExceededError, NoLeasesError, NoSuchNameError } from "../../kernel/errors.ts";
+import { NoLeasesError, NoSuchNameError } from "../../kernel/errors.ts";
 import { exposeGauges, sumOf } from "../../kernel/gauges.ts";
 import { nodeOfPid, type Pid } from "../../kernel/ids.ts";
 import { exponentialBackoff } from "../../kernel/random.ts";
@@ -59,14 +60,15 @@ export class StrictMessaging {
   readonly #messaging: PidMessaging;
   /** Messages that wait for the lookup of their recipient, by the key of the strict name. */
   readonly #queued = new Map<string, QueuedMessage[]>();
-  #queuedBytes = 0;
+  readonly #budget: ByteBudget;
 
   constructor(core: NodeCore, leases: Leases | undefined, messaging: PidMessaging) {
     this.#core = core;
     this.#leases = leases;
     this.#messaging = messaging;
+    this.#budget = new ByteBudget("outboundBytes", core.limits.outboundBytes);
     exposeGauges(core, (gauges) => {
-      gauges.counts({ strictQueueBytes: this.#queuedBytes });
+      gauges.counts({ strictQueueBytes: this.#budget.used });
       gauges.holds({
         strictQueueBytes: sumOf(
           [...this.#queued.values()].flat(),
@@ -92,13 +94,11 @@ export class StrictMessaging {
       this.#deliver(holder, { value, from, span }, to);
       return;
     }
-    const { outboundBytes } = this.#core.limits;
     const length = QUEUED_BYTES + value.bytes.length;
-    if (this.#queuedBytes + length > outboundBytes) {
-      const what = "Too many messages are waiting for the lookup of a strict name";
-      throw new LimitExceededError("outboundBytes", outboundBytes, what);
-    }
-    this.#queuedBytes += length;
+    // Unlike `hasRoom`, this refuses an oversized message even if nothing is queued.
+    if (!this.#budget.allows(this.#budget.used + length))
+      throw this.#budget.error("Too many messages are waiting for the lookup of a strict name");
+    this.#budget.take(length);
     if (queue !== undefined) queue.push({ value, from, span });
     else {
       this.#queued.set(key, [{ value, from, span }]);
@@ -147,7 +147,7 @@ export class StrictMessaging {
     const queue = this.#queued.get(key) ?? [];
     this.#queued.delete(key);
     for (const queued of queue) {
-      this.#queuedBytes -= QUEUED_BYTES + queued.value.bytes.length;
+      this.#budget.release(QUEUED_BYTES + queued.value.bytes.length);
       if (holder === undefined) this.#core.counts.messages.undelivered += 1;
       else this.#deliverQueued(holder.pid, queued, to);
     }

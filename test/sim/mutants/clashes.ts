@@ -34,8 +34,8 @@ export const CLASHES: readonly Mutant[] = [
     name: "the process that loses a name clash is not terminated",
     edits: [
       {
-        file: "src/global/owner.ts",
-        find: 'if (how === "clashExit") this.#context.emit({ kind: "exit", pid, reason: clash });',
+        file: "src/global/loser.ts",
+        find: 'if (how === "clashExit") context.emit({ kind: "exit", pid, reason: { kind: "nameClash", name, winner } });',
         replace: 'if (how === "clashExit") void 0;',
       },
     ],
@@ -46,7 +46,7 @@ export const CLASHES: readonly Mutant[] = [
     name: "the process that loses a name clash is not notified",
     edits: [
       {
-        file: "src/global/owner.ts",
+        file: "src/global/loser.ts",
         find: 'else if (how === "clashNotify" || how === "clashFreed") {',
         replace: 'else if (how === "clashFreed") {',
       },

@@ -279,8 +279,8 @@ export const NAMES: readonly Mutant[] = [
     name: "a process is not notified when its name is taken over",
     edits: [
       {
-        file: "src/global/owner.ts",
-        find: 'this.#notify(pid, { kind: "nameTakenOver", name, scope, by: newHolder });',
+        file: "src/global/loser.ts",
+        find: 'notify({ kind: "nameTakenOver", name, scope, by: newHolder });',
         replace: "void newHolder;",
       },
     ],

@@ -8,8 +8,8 @@ export const PUBLIC_API: readonly Mutant[] = [
     edits: [
       {
         file: "src/runtime/process.ts",
-        find: "if (!this.queued && this.#handling() < this.settings.concurrency)",
-        replace: "if (!this.queued && this.#handling() === 0)",
+        find: "if (!this.queued && this.handling() < this.settings.concurrency)",
+        replace: "if (!this.queued && this.handling() === 0)",
       },
     ],
     detectedBy: ["a message does not wait while a handler slot is free"],

@@ -48,8 +48,8 @@ export const SHELL: readonly Mutant[] = [
     edits: [
       {
         file: "src/runtime/process.ts",
-        find: "this.#handling() >= this.settings.concurrency) return false;",
-        replace: "this.#handling() > this.settings.concurrency) return false;",
+        find: "this.handling() >= this.settings.concurrency) return false;",
+        replace: "this.handling() > this.settings.concurrency) return false;",
       },
     ],
     detectedBy: ["no more handlers at once than `concurrency`"],
@@ -389,8 +389,8 @@ export const SHELL: readonly Mutant[] = [
     edits: [
       {
         file: "src/runtime/process.ts",
-        find: "if (this.#handling() > 0 && this.#started === message)",
-        replace: "if (this.#handling() > 0)",
+        find: "if (this.handling() > 0 && this.started === message)",
+        replace: "if (this.handling() > 0)",
       },
     ],
     detectedBy: ["a call cycle is reported only while the callee is blocked in it"],

@@ -95,7 +95,7 @@ export const SURVIVORS: readonly Survivor[] = [
       "two monitored processes on one node that exit in turn: the first exit notification arrives before its log entry, which then arrives in one frame with the second exit",
     edits: [
       {
-        file: "src/machine/node-machine.ts",
+        file: "src/machine/pending-downs.ts",
         find: "this.#downs = [...early, ...this.#downs];",
         replace: "this.#downs = early;",
       },

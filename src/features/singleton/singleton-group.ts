@@ -1,0 +1,58 @@
+import { createHash } from "node:crypto";
+import type { ClusterNode } from "../../api/cluster-node.ts";
+import { InvalidArgumentError } from "../../kernel/errors.ts";
+import { quote } from "../../kernel/quote.ts";
+import { isText } from "../../kernel/text.ts";
+import { looseFields } from "../../kernel/unknown-fields.ts";
+
+/** The status that each candidate publishes as its metadata in the singleton's group. */
+export interface CandidateStatus {
+  readonly strict: boolean;
+  /** True if the candidate holds the name and its job is running. */
+  readonly runs: boolean;
+  /** True if the candidate has state to hand over to the next holder. */
+  readonly hands: boolean;
+  /** The reason why the candidate's last start failed. */
+  readonly failed: string | undefined;
+  /** The size of the state, if `hands` is true. Earlier versions do not set it. */
+  readonly stateBytes?: number;
+}
+
+/** Tells candidates from other members of their group, which any process or HTTP session may have joined. */
+export function isCandidateStatus(meta: unknown): meta is CandidateStatus {
+  const { hands, runs, strict } = looseFields<keyof CandidateStatus>(meta);
+  return [hands, runs, strict].every((flag) => typeof flag === "boolean");
+}
+
+/** The candidates for a singleton are members of a group, named with this prefix and the singleton's name. */
+const GROUP_PREFIX = "singleton:";
+
+/** This many four-byte characters fit into a group name together with the prefix and a hash. */
+const MAX_NAME_CHARS = 100;
+
+/** Returns the singleton's group name. A name that leaves no room for the prefix is shortened. */
+export function groupOf(name: string): string {
+  const group: unknown = GROUP_PREFIX + name;
+  if (isText(group)) return group;
+  const hash = createHash("sha256").update(name).digest("base64url");
+  return `${GROUP_PREFIX}${[...name].slice(0, MAX_NAME_CHARS).join("")}…${hash}`;
+}
+
+/** Returns the singleton name in a group name, or undefined if the group does not belong to a singleton. */
+export function singletonOfGroup(group: string): string | undefined {
+  return group.startsWith(GROUP_PREFIX) ? group.slice(GROUP_PREFIX.length) : undefined;
+}
+
+/** Throws if another candidate uses a different `strict` option. There would be two names, and one instance would run for each. */
+export function checkSameStrictness(node: ClusterNode, name: string, strict: boolean): void {
+  for (const other of node.groups.members(groupOf(name))) {
+    if (!isCandidateStatus(other.meta) || other.meta.strict === strict) continue;
+    const theirs = other.meta.strict;
+    throw new InvalidArgumentError(
+      "strict",
+      strict,
+      `${theirs}, as on ${other.node}`,
+      `Node ${other.node} runs the singleton ${quote(name)} with strict: ${theirs}. All nodes must do the same.`,
+    );
+  }
+}

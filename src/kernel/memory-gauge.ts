@@ -2,6 +2,8 @@
 export interface MemoryUse {
   readonly usedBytes: number;
   readonly limitBytes: number;
+  /** New objects, which are not in `usedBytes` until they have survived a collection. */
+  readonly youngBytes?: number;
 }
 
 /** The memory of the OS process: real in production, and scripted in tests. */
@@ -65,8 +67,11 @@ export class MemoryGauge {
       0,
     );
     let fraction = 0;
-    for (const [index, { limitBytes, usedBytes }] of reading.entries()) {
-      const estimatedBytes = Math.min(usedBytes, (this.#uncountedBytes[index] ?? 0) + countedBytes);
+    for (const [index, { limitBytes, usedBytes, youngBytes = 0 }] of reading.entries()) {
+      const estimatedBytes = Math.min(
+        usedBytes + youngBytes,
+        (this.#uncountedBytes[index] ?? 0) + countedBytes,
+      );
       // V8 collects before garbage has filled half of the free memory, so at least this much is live, whatever the estimate says.
       fraction = Math.max(fraction, Math.max(estimatedBytes, 2 * usedBytes - limitBytes) / limitBytes);
     }
@@ -79,9 +84,13 @@ export class MemoryGauge {
 
   /** A fall in use also shows a collection. That matters while synchronous code keeps `afterCollection` from being called. */
   #update(reading: readonly MemoryUse[], isCollected: boolean): void {
-    for (const [index, { usedBytes }] of reading.entries())
-      if (isCollected || usedBytes < (this.#last[index]?.usedBytes ?? 0))
-        this.#uncountedBytes[index] = usedBytes - this.#countedBytes();
+    for (const [index, { usedBytes, youngBytes = 0 }] of reading.entries()) {
+      if (!isCollected && usedBytes >= (this.#last[index]?.usedBytes ?? 0)) continue;
+      // Any part of the young generation may be garbage, so the estimate changes only as far as it must.
+      const leastBytes = usedBytes - this.#countedBytes();
+      const earlierBytes = this.#uncountedBytes[index] ?? 0;
+      this.#uncountedBytes[index] = Math.max(leastBytes, Math.min(earlierBytes, leastBytes + youngBytes));
+    }
     this.#last = reading;
   }
 }

@@ -1,6 +1,6 @@
 import { readFileSync } from "node:fs";
 import { freemem, totalmem } from "node:os";
-import { getHeapSpaceStatistics, getHeapStatistics, type HeapInfo } from "node:v8";
+import { getHeapSpaceStatistics, getHeapStatistics, type HeapSpaceInfo } from "node:v8";
 import { resourceLimits } from "node:worker_threads";
 import { monotonicNow } from "./clock.ts";
 import { sumOf } from "./gauges.ts";
@@ -14,6 +14,11 @@ const MIB = 2 ** 20;
 const YOUNG = { share: 0.1, bytes: 192 * MIB } as const;
 /** The young generation has three spaces of `--max-semi-space-size`. */
 const SEMI_SPACES = 3;
+/**
+ * How full the heap's pages are. Above `normal`, the gauge's own margin covers the rest. Below `worst`, the rest consists of holes,
+ * which V8 removes before it gives up.
+ */
+const PAGE_USE = { normal: 0.85, worst: 2 / 3 } as const;
 
 /** Where a container sees its own memory, with cgroups of version 2 and 1. */
 const CGROUP_FILES = ["/sys/fs/cgroup/memory.stat", "/sys/fs/cgroup/memory/memory.stat"];
@@ -24,7 +29,7 @@ const CGROUP_FILES = ["/sys/fs/cgroup/memory.stat", "/sys/fs/cgroup/memory/memor
  */
 export class ProcessMemory implements MemorySource {
   readonly #collections = new FinalizationRegistry<() => void>((run) => run());
-  readonly #oldLimitBytes = oldGenerationLimit(getHeapStatistics().heap_size_limit);
+  readonly #oldGeneration = new OldGeneration();
   readonly #machineBytes = Math.min(
     askSystem(totalmem),
     process.constrainedMemory?.() || Number.POSITIVE_INFINITY,
@@ -54,10 +59,7 @@ export class ProcessMemory implements MemorySource {
       this.#machineBytes,
       processBytes + Math.max(0, Math.min(freeBytes, containerFreeBytes)),
     );
-    this.#reading = [
-      { usedBytes: oldGenerationBytes(heap), limitBytes: this.#oldLimitBytes },
-      { usedBytes: processBytes, limitBytes },
-    ];
+    this.#reading = [this.#oldGeneration.read(heap), { usedBytes: processBytes, limitBytes }];
     this.#readAtMs = monotonicNow(realClock);
     return this.#reading;
   }
@@ -94,13 +96,36 @@ function askSystem(bytes: () => number): number {
   }
 }
 
-function oldGenerationBytes({ used_heap_size: usedBytes }: HeapInfo): number {
+/** V8 applies its limit to whole pages. Strings of 90 kB leave a third of each page empty, so that less of them fits. */
+export class OldGeneration {
+  readonly #pageLimitBytes: number;
+  #pageBytes = 0;
+  /** The most that the present pages have held. The holes that a collection leaves in them can be filled again. */
+  #peakBytes = 0;
+
+  constructor(pageLimitBytes = oldGenerationLimit(getHeapStatistics().heap_size_limit)) {
+    this.#pageLimitBytes = pageLimitBytes;
+  }
+
+  read(heap = getHeapStatistics(), spaces = heapSpaces()): Required<MemoryUse> {
+    const old = spaces.filter(({ space_name: name }) => !name.startsWith("new_"));
+    const usedBytes = sumOf(old, (space) => space.space_used_size) || heap.used_heap_size;
+    const pageBytes = sumOf(old, (space) => space.space_size) || usedBytes;
+    if (pageBytes < this.#pageBytes) this.#peakBytes *= pageBytes / this.#pageBytes;
+    this.#peakBytes = Math.max(this.#peakBytes, usedBytes);
+    this.#pageBytes = pageBytes;
+    const pageUse = Math.max(PAGE_USE.worst, this.#peakBytes / pageBytes);
+    const limitBytes = this.#pageLimitBytes * Math.min(1, pageUse / PAGE_USE.normal);
+    return { usedBytes, limitBytes, youngBytes: Math.max(0, heap.used_heap_size - usedBytes) };
+  }
+}
+
+function heapSpaces(): HeapSpaceInfo[] {
   try {
-    const old = getHeapSpaceStatistics().filter(({ space_name: name }) => !name.startsWith("new_"));
-    return old.reduce((sum, space) => sum + space.space_used_size, 0) || usedBytes;
+    return getHeapSpaceStatistics();
   } catch {
     // Bun has no statistics of spaces.
-    return usedBytes;
+    return [];
   }
 }
 

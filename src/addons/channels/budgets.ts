@@ -1,8 +1,8 @@
-import { getHeapStatistics } from "node:v8";
 import { evictOldest } from "../../kernel/evict-oldest.ts";
-import { oldGenerationLimit } from "../../kernel/process-memory.ts";
+import { OldGeneration } from "../../kernel/process-memory.ts";
 import type { ChannelLimits } from "./limits.ts";
 import type { Frame } from "./messages.ts";
+import { SlowLane } from "./slow-lane.ts";
 import { monotonicMs } from "./system.ts";
 
 const SECOND_MS = 1_000;
@@ -113,6 +113,7 @@ export class NodeBudget {
   readonly limits: ChannelLimits;
   readonly population: Population;
   readonly time = new Debt();
+  readonly slowLane = new SlowLane();
   /** The size of the frames that wait in all frame queues. */
   queuedBytes = 0;
   /** Each connection counts itself in `served` once per round, when it is sent a frame. A round lasts at least a second. */
@@ -122,6 +123,7 @@ export class NodeBudget {
   #roundEndsAtMs = 0;
   /** Only users that have flooded or sent large frames, the most recent last. */
   readonly #accounts = new Map<string, UserAccount>();
+  readonly #oldGeneration = new OldGeneration();
   #heap = { isShort: false, readAtMs: Number.NEGATIVE_INFINITY };
 
   constructor(limits: ChannelLimits, population: Population) {
@@ -187,8 +189,8 @@ export class NodeBudget {
 
   isMemoryShort(nowMs: number): boolean {
     if (nowMs - this.#heap.readAtMs >= HEAP.readEveryMs) {
-      const { heap_size_limit: limitBytes, used_heap_size: usedBytes } = getHeapStatistics();
-      const isShort = usedBytes > HEAP.shortFraction * oldGenerationLimit(limitBytes);
+      const { limitBytes, usedBytes, youngBytes } = this.#oldGeneration.read();
+      const isShort = usedBytes + youngBytes > HEAP.shortFraction * limitBytes;
       this.#heap = { isShort, readAtMs: nowMs };
     }
     return this.#heap.isShort;
@@ -267,6 +269,17 @@ export class ConnectionBudget {
   /** Takes back the event of a frame that started no work, so that refused joins do not delay the topics that work. */
   refund(nowMs: number): void {
     this.#events.add(-this.#eventMs, nowMs);
+  }
+
+  /** True if the next frame must wait for a slice of the slow lane. */
+  isInSlowLane(nowMs: number): boolean {
+    return this.node.slowLane.holds(this.#account, nowMs);
+  }
+
+  /** Charges the time of a frame that has left the queue. */
+  spendOnFrame(ms: number, startMs: number): void {
+    this.spend(ms, startMs);
+    this.node.slowLane.spend(this.#account, ms, startMs);
   }
 
   /** Charges processor time. Users have equal shares, and so have the connections of one user. */

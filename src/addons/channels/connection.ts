@@ -2,6 +2,7 @@ import { type Cancel, nextMicrotask } from "../../kernel/clock.ts";
 import { InvalidArgumentError, invariant, LimitExceededError } from "../../kernel/errors.ts";
 import { exposeGauges } from "../../kernel/gauges.ts";
 import { realClock } from "../../kernel/real-clock.ts";
+import { inEmptyContext } from "../../kernel/user-code.ts";
 import { ConnectionBudget, type NodeBudget } from "./budgets.ts";
 import { Channel } from "./channel.ts";
 import type { ChannelOwner } from "./channel-types.ts";
@@ -251,7 +252,8 @@ export class ClientConnection implements ChannelOwner, FrameQueueOwner {
 
   /** Closes the connection when its events are answered and the replies are sent, or after `timeoutMs`. */
   drain(timeoutMs: number): void {
-    this.#frames.flush();
+    // One loop drains many users, whose handlers must not share an async context.
+    void inEmptyContext(() => this.#frames.flush());
     if (this.#phase !== "open" || this.#backlogs !== undefined) return;
     this.#phase = "draining";
     this.#frames.close();

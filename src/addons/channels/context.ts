@@ -13,25 +13,44 @@ import type { User } from "./types.ts";
 const SENDER_BYTES = 9;
 const senders = new WeakMap<ChannelOwner, string>();
 
+const READ_SIGNAL = Symbol("readSignal");
+/**
+ * All contexts share this getter. V8 puts the getter of an object literal into the old generation, where it keeps all that the event
+ * refers to alive until the next full collection. That makes each minor collection several times longer.
+ */
+const SIGNAL = {
+  configurable: true,
+  enumerable: true,
+  get(this: { [READ_SIGNAL](): AbortSignal }): AbortSignal {
+    return this[READ_SIGNAL]();
+  },
+};
+
+function withSignal<T extends object>(
+  fields: T,
+  read: () => AbortSignal,
+): T & { readonly signal: AbortSignal } {
+  // Unless it is configurable, a proxy that wraps the functions of a context throws.
+  Object.defineProperty(fields, READ_SIGNAL, { value: read, configurable: true });
+  return Object.defineProperty(fields, "signal", SIGNAL) as T & { readonly signal: AbortSignal };
+}
+
 export function visitOf(channel: ChannelView, scope: JoinScope, user = channel.user): AnyLiveVisit {
-  const { definition, key, params, services, topic } = channel;
-  return {
-    user,
-    key,
-    params,
-    get signal() {
-      return scope.signal;
-    },
-    track: (meta) => {
-      try {
-        const json = encodeMeta(definition.presence, meta);
-        if (scope.hasAgreed) channel.track(json);
-        else scope.meta = json;
-      } catch (error) {
-        services.emitter.reportOwn({ topic, error }, "Cannot track a presence.");
-        throw error;
-      }
-    },
+  const { key, params } = channel;
+  return withSignal({ user, key, params, track: trackOf(channel, scope) }, () => scope.signal);
+}
+
+function trackOf(channel: ChannelView, scope: JoinScope): AnyLiveVisit["track"] {
+  const { definition, services, topic } = channel;
+  return (meta) => {
+    try {
+      const json = encodeMeta(definition.presence, meta);
+      if (scope.hasAgreed) channel.track(json);
+      else scope.meta = json;
+    } catch (error) {
+      services.emitter.reportOwn({ topic, error }, "Cannot track a presence.");
+      throw error;
+    }
   };
 }
 
@@ -43,19 +62,14 @@ export function contextOf(
   user: User,
   onStream?: OnStream,
 ): AnyContext {
-  const { owner, services, topic } = channel;
+  const { key, owner, params, services, topic } = channel;
   const { emitter } = services;
   const target = { topic, definition };
-  const { key, params, track } = visitOf(channel, scope, user);
-  return {
+  const fields = {
     user,
     key,
     params,
-    track,
-    get signal() {
-      onStream?.("signal");
-      return scope.signal;
-    },
+    track: trackOf(channel, scope),
     push: (event: string, payload: unknown) =>
       emitter.emit(target, event, payload, (json) => {
         onStream?.("push");
@@ -65,6 +79,10 @@ export function contextOf(
     broadcastFrom: (event: string, payload: unknown) =>
       emitter.broadcast(target, event, payload, { receiver: owner, id: senderOf(owner) }),
   };
+  return withSignal(fields, () => {
+    onStream?.("signal");
+    return scope.signal;
+  });
 }
 
 /** Names a client in histories, also after it has reconnected. With the user's id in it, no other user can claim it. */

@@ -127,12 +127,13 @@ export class FrameQueue {
     this.#cancelWait?.();
     this.isRunning = true;
     while (this.#queue.length > 0) {
-      if (this.#sliceMs >= SLICE_MS && monotonicMs() - this.#sliceEndedAtMs < SLICE_MS) {
-        realClock.endOfTurn(() => {
-          this.isRunning = false;
-          this.#sliceMs = 0;
-          this.proceed();
-        });
+      const nowMs = monotonicMs();
+      if (this.#budget.isInSlowLane(nowMs)) {
+        this.#budget.node.slowLane.add(() => this.#startSlice());
+        return;
+      }
+      if (this.#sliceMs >= SLICE_MS && nowMs - this.#sliceEndedAtMs < SLICE_MS) {
+        realClock.endOfTurn(() => this.#startSlice());
         return;
       }
       if (!this.#step()) break;
@@ -160,6 +161,12 @@ export class FrameQueue {
     const { followsFlood, node } = this.#budget;
     if (followsFlood && !this.#waitsForHandlers) return true;
     return this.#queuedBytes >= QUEUE.maxBytes || node.queuedBytes >= QUEUE.nodeBytes;
+  }
+
+  #startSlice(): void {
+    this.isRunning = false;
+    this.#sliceMs = 0;
+    this.proceed();
   }
 
   #add(arrival: Arrival): void {
@@ -215,7 +222,7 @@ export class FrameQueue {
       this.#fail(error);
     }
     const endMs = monotonicMs();
-    this.#budget.spend(endMs - startMs, startMs);
+    this.#budget.spendOnFrame(endMs - startMs, startMs);
     this.#sliceMs = (startMs - this.#sliceEndedAtMs < SLICE_MS ? this.#sliceMs : 0) + endMs - startMs;
     this.#sliceEndedAtMs = endMs;
     return true;

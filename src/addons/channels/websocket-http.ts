@@ -5,7 +5,7 @@ import { realClock } from "../../kernel/real-clock.ts";
 import type { Clients } from "./clients.ts";
 import type { ChannelLimits } from "./limits.ts";
 import { headerOf, isCurrentClient, tokenOfProtocols } from "./request.ts";
-import { WebSocketGroup, WebSocketTransport } from "./websocket.ts";
+import { HAS_RAW_SOCKETS, WebSocketGroup, WebSocketTransport } from "./websocket.ts";
 import { encode, HEARTBEAT_TOPIC } from "./wire.ts";
 
 const PROTOCOL = "phoenix";
@@ -23,6 +23,8 @@ export class WebSocketHttp {
     this.#server = new WebSocketServer({
       noServer: true,
       clientTracking: false,
+      // `ws` would cut a connection at 60 unwritten pongs. That counts as no flood, so the client could reconnect and go on.
+      autoPong: !HAS_RAW_SOCKETS,
       maxPayload: limits.frameBytes,
       // A client that offers subprotocols closes unless the server selects one.
       handleProtocols: (offered) => (offered.has(PROTOCOL) ? PROTOCOL : false),

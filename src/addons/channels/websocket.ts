@@ -25,13 +25,15 @@ const TOO_LARGE_CODES = new Set<unknown>([
   "WS_ERR_UNSUPPORTED_DATA_PAYLOAD_LENGTH",
 ]);
 /** Bun replaces `ws` with its own WebSockets, which do not use the socket of the upgrade, cannot pause, and ignore `maxPayload`. */
-const HAS_RAW_SOCKETS = !("bun" in process.versions);
+export const HAS_RAW_SOCKETS = !("bun" in process.versions);
 /** A corked socket is flushed early at this size. Larger writes save nothing, and would hold memory until its turn in the round. */
 const MAX_CORKED_BYTES = 64 * 1024;
 /** The header of a client's frame has 6 to 14 bytes. */
 const FRAME_HEADER_BYTES = 8;
 /** A flooding client is no longer read, so its close frame cannot arrive. It gets this long to read the server's. */
 const FLOODING_CLOSE_MS = 1_000;
+/** Of further pings only the last is answered, as RFC 6455 allows in section 5.5.3. A pong takes far more memory than its size. */
+const MAX_UNWRITTEN_PONGS = 60;
 /** Node.js would read up to 2 MiB of one socket before it turns to the others. */
 const TURN_BYTES = 64 * 1024;
 /** After a round of writes, the next one waits as long as they took, within these bounds, and so has more frames per write. */
@@ -93,11 +95,12 @@ export class WebSocketGroup {
 
   /** A reply waits for no round. Otherwise each step of a client's reconnect would wait for all other clients' broadcasts. */
   flushThisTurn(transport: WebSocketTransport): void {
-    if (this.#replying.push(transport) > 1) return;
-    realClock.endOfTurn(() => {
-      for (const each of this.#replying.splice(0)) each.flush();
-    });
+    if (this.#replying.push(transport) === 1) realClock.endOfTurn(this.#flushReplies);
   }
+
+  readonly #flushReplies = (): void => {
+    for (const each of this.#replying.splice(0)) each.flush();
+  };
 
   #planFlush(): void {
     this.#isFlushDue = true;
@@ -108,6 +111,8 @@ export class WebSocketGroup {
   }
 
   readonly #flushSlice = (): void => {
+    // A slice that was planned in the last turn comes before this turn's replies.
+    this.#flushReplies();
     const startMs = monotonicMs();
     const otherMs = startMs - this.#otherWorkSinceMs;
     const sliceMs = this.#hasOpened ? otherMs * OPENING_SHARE : Math.max(otherMs, SLICE_MS);
@@ -174,6 +179,9 @@ export class WebSocketTransport implements Transport {
   #lastReadMs = monotonicMs();
   /** What was read beyond the complete messages. */
   #unexplainedBytes = 0;
+  #unwrittenPongs = 0;
+  /** The data of the last ping, if it is not answered yet. */
+  #lastPing: Buffer | undefined;
   /** Cancels the idle timer or, once closing, the wait for the client's close frame. */
   #cancelTimer: Cancel | undefined;
 
@@ -199,9 +207,6 @@ export class WebSocketTransport implements Transport {
     this.#armIdle(this.#group.limits.idleMs);
     const onControlFrame = (): void => {
       this.#lastReadMs = monotonicMs();
-      // `ws` answers each ping, also to a client that does not read.
-      this.#cork();
-      this.#group.flushThisTurn(this);
       this.#closeIfSlow();
       connection.countExcess(1);
     };
@@ -220,12 +225,17 @@ export class WebSocketTransport implements Transport {
     this.#webSocket
       .on("message", (data: Buffer, isBinary: boolean) => {
         this.#lastReadMs = monotonicMs();
-        this.#group.flushThisTurn(this);
         this.#unexplainedBytes -= data.length + FRAME_HEADER_BYTES;
         if (data.length > this.#group.limits.frameBytes) connection.close("tooLarge");
         else connection.receive(isBinary ? data : data.toString());
+        // Last, so that the write follows the slice of the slow lane, if the frame waits for that.
+        this.#group.flushThisTurn(this);
       })
-      .on("ping", onControlFrame)
+      .on("ping", (data: Buffer) => {
+        // Bun answers by itself.
+        if (HAS_RAW_SOCKETS) this.#pong(data);
+        onControlFrame();
+      })
       .on("pong", onControlFrame)
       // `ws` has already sent its close frame.
       .on("error", ({ code }: NodeJS.ErrnoException) => {
@@ -290,6 +300,19 @@ export class WebSocketTransport implements Transport {
     this.#isPaused = false;
     this.#lastReadMs = monotonicMs();
     if (HAS_RAW_SOCKETS) this.#webSocket.resume();
+  }
+
+  #pong(data: Buffer): void {
+    if (this.#webSocket.readyState !== this.#webSocket.OPEN) return;
+    this.#lastPing = this.#unwrittenPongs < MAX_UNWRITTEN_PONGS ? undefined : data;
+    if (this.#lastPing !== undefined) return;
+    this.#unwrittenPongs += 1;
+    this.#cork();
+    this.#group.flushThisTurn(this);
+    this.#webSocket.pong(data, false, () => {
+      this.#unwrittenPongs -= 1;
+      if (this.#lastPing !== undefined) this.#pong(this.#lastPing);
+    });
   }
 
   #takeTurns(bytes: number): void {

@@ -5,7 +5,7 @@ import { describe, expect, onTestFinished, test } from "vitest";
 import { launch } from "../../../src/api/launch.ts";
 import { type ClusterNode, defineObject, memoryObjects, type NodeOptions } from "../../../src/index.ts";
 import { MemoryGauge, type MemorySource, type MemoryUse } from "../../../src/kernel/memory-gauge.ts";
-import { containerBytes, oldGenerationLimit } from "../../../src/kernel/process-memory.ts";
+import { containerBytes, OldGeneration, oldGenerationLimit } from "../../../src/kernel/process-memory.ts";
 import { SeededRandom } from "../../../src/kernel/random.ts";
 import { parseOptions } from "../../../src/node/options.ts";
 import { Shells } from "../../support/shells.ts";
@@ -22,8 +22,9 @@ class ScriptedMemory implements MemorySource {
     this.use(0.1);
   }
 
-  use(heap: number, machine = 0.1): void {
-    this.#reading = [heap, machine].map((part) => ({
+  use(heap: number, machine = 0.1, young = 0): void {
+    this.#reading = [heap, machine].map((part, index) => ({
+      youngBytes: index === 0 ? young * LIMIT_BYTES : 0,
       usedBytes: part * LIMIT_BYTES,
       limitBytes: LIMIT_BYTES,
     }));
@@ -50,6 +51,64 @@ describe("estimating memory pressure", () => {
     gauge.track(budget);
     return { budget, gauge, memory };
   }
+
+  // Each reading is the used bytes and the size of the pages.
+  test.each([
+    ["the estimate of usable heap is not lowered when V8's heap pages are full", [[95, 100]], 850],
+    ["heap fragmentation lowers the estimate of usable heap", [[75, 100]], 750],
+    ["even extreme heap fragmentation lowers the estimate of usable heap by at most 22%", [[10, 100]], 667],
+    [
+      "heap space just freed by garbage collection is not mistaken for fragmentation",
+      [
+        [95, 100],
+        [50, 100],
+      ],
+      850,
+    ],
+    [
+      "heap fragmentation is still detected after the heap shrinks and grows again",
+      [
+        [95, 100],
+        [10, 11],
+        [75, 100],
+      ],
+      750,
+    ],
+  ])("%s", (_name, readings, limitBytes) => {
+    const generation = new OldGeneration(850);
+    const uses = readings.map(([usedBytes = 0, pageBytes]) =>
+      generation.read(
+        { used_heap_size: usedBytes + 5 } as never,
+        [
+          { space_name: "old_space", space_size: pageBytes, space_used_size: usedBytes },
+          { space_name: "new_space", space_size: 100, space_used_size: 5 },
+        ] as never,
+      ),
+    );
+    expect(uses.at(-1)).toEqual({
+      usedBytes: readings.at(-1)?.[0],
+      youngBytes: 5,
+      limitBytes: expect.closeTo(limitBytes, 0),
+    });
+  });
+
+  test("garbage in the young generation does not count as memory in use", () => {
+    const { gauge, memory } = setUp();
+    memory.collect(0.6);
+    memory.use(0.59, 0.1, 0.3);
+    expect(gauge.pressure).toBeLessThan(0.6);
+  });
+
+  test("queued messages count as used memory even while in V8's young generation", () => {
+    const { budget, gauge, memory } = setUp();
+    memory.collect(0.5);
+    memory.use(0.5, 0.1, 0.3);
+    expect(gauge.pressure).toBeLessThan(1);
+    budget.used = 0.3 * LIMIT_BYTES;
+    expect(gauge.pressure).toBeGreaterThan(1);
+    memory.use(0.49, 0.1, 0.3);
+    expect(gauge.pressure).toBeGreaterThan(1);
+  });
 
   test("a node considers itself low on memory at 75% of the heap limit or of system memory", () => {
     const { gauge, memory } = setUp();
@@ -80,7 +139,7 @@ describe("estimating memory pressure", () => {
     expect(gauge.pressure).toBeLessThan(0.6);
   });
 
-  test("a node takes a drop in memory usage to mean that garbage was just collected", () => {
+  test("a node updates its estimate of live memory when falling usage reveals a garbage collection", () => {
     const { gauge, memory } = setUp();
     memory.use(0.8);
     expect(gauge.pressure).toBeLessThan(1);
@@ -90,19 +149,24 @@ describe("estimating memory pressure", () => {
 });
 
 test.each([
-  ["--max-old-space-size=128", 176, 128],
-  ["--max_old_space_size=64 --max-old-space-size=128", 320, 128],
-  ["--max-semi-space-size=64", 1_216, 1_024],
-  ["", 1_000, 900],
-  ["--max-old-space-size-percentage=1", 433, 241],
-])("Node.js flags %j and a %i MiB heap give an old-generation limit of %i MiB", (flags, heapMib, oldMib) => {
+  ["from --max-old-space-size", "--max-old-space-size=128", 176, 128],
+  [
+    "from the last of two --max-old-space-size flags",
+    "--max_old_space_size=64 --max-old-space-size=128",
+    320,
+    128,
+  ],
+  ["from --max-semi-space-size", "--max-semi-space-size=64", 1_216, 1_024],
+  ["without Node.js flags", "", 1_000, 900],
+  ["with --max-old-space-size-percentage", "--max-old-space-size-percentage=1", 433, 241],
+])("V8's old-generation size limit is computed correctly %s", (_label, flags, heapMib, oldMib) => {
   expect(oldGenerationLimit(heapMib * MIB, flags)).toBe(oldMib * MIB);
 });
 
 test.each([
-  ["anon 900\nshmem 100\nfile 9000\ninactive_anon 5\n", 1_000],
-  ["cache 9000\nrss 7\ntotal_rss 2000\ntotal_rss_huge 0\n", 2_000],
-])("a container's memory usage excludes the file cache (cgroup memory.stat: %j)", (text, bytes) => {
+  ["cgroup v2", "anon 900\nshmem 100\nfile 9000\ninactive_anon 5\n", 1_000],
+  ["cgroup v1", "cache 9000\nrss 7\ntotal_rss 2000\ntotal_rss_huge 0\n", 2_000],
+])("a container's memory usage excludes the file cache (%s)", (_label, text, bytes) => {
   const folder = mkdtempSync(join(tmpdir(), "cgroup-"));
   onTestFinished(() => rmSync(folder, { recursive: true }));
   const files = [join(folder, "missing"), join(folder, "memory.stat")] as const;
@@ -163,53 +227,50 @@ describe.each([
   ["inboundBytes", "calls to a process", callsToProcess],
   [
     "pendingBytes",
-    "calls to an object without a host",
+    "calls to an object that no node hosts",
     (node) => () => node.object(Note, "one", { timeoutMs: 60_000 }).hang(TEXT),
   ],
-  ["tableBytes", "names", names],
+  ["tableBytes", "registered names", names],
   ["objectBytes", "objects without a store", objects],
-] as const satisfies [string, string, Filler][])(
-  "the default %s limit, filled with %s",
-  (limit, _what, filler: Filler) => {
-    async function setUp(limits?: NodeOptions["limits"]) {
-      const { memory, node, shells } = await start(limit, limits);
-      const add = filler(node);
-      let added = 0;
-      const refusalsOf = async (count: number) => {
-        const refusals = new Set<string>();
-        for (const end = added + count; added < end; added += 1) {
-          Promise.resolve(add(added)).catch((error) => refusals.add(error.limit));
-          await shells.run(1);
-        }
-        await shells.run(50);
-        return [...refusals];
-      };
-      return { memory, refusalsOf };
-    }
+] as const satisfies [string, string, Filler][])("the %s limit on %s", (limit, _what, filler: Filler) => {
+  async function setUp(limits?: NodeOptions["limits"]) {
+    const { memory, node, shells } = await start(limit, limits);
+    const add = filler(node);
+    let added = 0;
+    const refusalsOf = async (count: number) => {
+      const refusals = new Set<string>();
+      for (const end = added + count; added < end; added += 1) {
+        Promise.resolve(add(added)).catch((error) => refusals.add(error.limit));
+        await shells.run(1);
+      }
+      await shells.run(50);
+      return [...refusals];
+    };
+    return { memory, refusalsOf };
+  }
 
-    test("a default queue size limit refuses data only while the process is low on memory", async () => {
-      const { memory, refusalsOf } = await setUp();
-      memory.collect(0.6);
-      expect(await refusalsOf(100)).toEqual([]);
-      memory.collect(0.78);
-      expect(await refusalsOf(2)).toEqual([limit]);
-      memory.collect(0.6);
-      expect(await refusalsOf(2)).toEqual([]);
-    });
+  test("by default, the limit is enforced only while memory is low", async () => {
+    const { memory, refusalsOf } = await setUp();
+    memory.collect(0.6);
+    expect(await refusalsOf(100)).toEqual([]);
+    memory.collect(0.78);
+    expect(await refusalsOf(2)).toEqual([limit]);
+    memory.collect(0.6);
+    expect(await refusalsOf(2)).toEqual([]);
+  });
 
-    test("a queue still accepts a small amount of data when memory is low", async () => {
-      const { memory, refusalsOf } = await setUp();
-      memory.collect(0.9);
-      expect(await refusalsOf(8)).toEqual([]);
-      expect(await refusalsOf(30)).toEqual([limit]);
-    });
+  test("by default, a small amount of data is accepted even when memory is low", async () => {
+    const { memory, refusalsOf } = await setUp();
+    memory.collect(0.9);
+    expect(await refusalsOf(8)).toEqual([]);
+    expect(await refusalsOf(30)).toEqual([limit]);
+  });
 
-    test("an explicit byte limit applies even when memory is plentiful", async () => {
-      const { refusalsOf } = await setUp({ [limit]: 100_000 });
-      expect(await refusalsOf(38)).toEqual([limit]);
-    });
-  },
-);
+  test("a limit set by the user is enforced even when memory is plentiful", async () => {
+    const { refusalsOf } = await setUp({ [limit]: 100_000 });
+    expect(await refusalsOf(38)).toEqual([limit]);
+  });
+});
 
 test("a slow process's full mailbox does not block messages to a fast process", async () => {
   const { memory, node, shells } = await start("inboundBytes");
@@ -221,7 +282,7 @@ test("a slow process's full mailbox does not block messages to a fast process", 
   expect(await shells.until(node.call(quick, TEXT))).toBe("answer");
 });
 
-test("when memory is low, a very large mailbox causes group joins to be refused", async () => {
+test("joining a group is refused while a mailbox backlog leaves the node low on memory", async () => {
   const { memory, node } = await start("inboundBytes", {}, "tableBytes");
   const join = () => node.groups.join("g", node.spawn(), { meta: TEXT });
   const stuck = node.spawn(() => NEVER);
@@ -233,7 +294,7 @@ test("when memory is low, a very large mailbox causes group joins to be refused"
   expect(join).not.toThrow();
 });
 
-test("queued name operations are refused before they use up the memory that calls need", async () => {
+test("a flood of name registrations is refused early enough to leave memory for calls", async () => {
   const { memory, node, shells } = await start("pendingBytes");
   const holder = node.spawn(() => "answer");
   const register = (index: number) =>

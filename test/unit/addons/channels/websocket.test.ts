@@ -41,6 +41,10 @@ class FakeWebSocket extends EventEmitter {
     queueMicrotask(() => this.isPaused || this.emit("close"));
   }
 
+  pong(data: Buffer, _mask: boolean, written: () => void): void {
+    this.socket.write(data, written);
+  }
+
   terminate(): void {
     this.isTerminated = true;
     this.emit("close");
@@ -93,7 +97,7 @@ test.each([
   [126, "817e007e"],
   [65_535, "817effff"],
   [65_536, "817f0000000000010000"],
-])("a text of %i bytes is sent with the WebSocket header %s", (bytes, header) => {
+])("a WebSocket text frame of %i bytes has the correct length header", (bytes, header) => {
   const text = `é${"a".repeat(bytes - 2)}`;
   transport.send(text);
   transport.send(Buffer.from(text));
@@ -147,7 +151,7 @@ test("a broadcast to many WebSockets is written over many turns of the event loo
   expect(turns.flat()).toEqual([...Array(100).keys()]);
 });
 
-test("broadcasts get half of a busy event loop turn, but less when a new WebSocket connects", () => {
+test("a busy server spends less time writing broadcasts while a new WebSocket is connecting", () => {
   const { endTurn, open } = broadcastToCrowd();
   expect(endTurn(4)).toHaveLength(17);
   open(100);
@@ -155,7 +159,7 @@ test("broadcasts get half of a busy event loop turn, but less when a new WebSock
   expect(endTurn(4)).toHaveLength(17);
 });
 
-test("broadcasts pause ten times as long after a round in which many WebSockets connected", () => {
+test("the server writes broadcasts less often for a short time after many WebSockets connect", () => {
   const { after, crowd, endTurn } = broadcastToCrowd();
   const pauseAfterRound = (): number | undefined => {
     while (endTurn().length > 0);
@@ -174,7 +178,13 @@ test("a WebSocket's reply does not wait for the broadcasts to other WebSockets",
   expect(endTurn()).toContain(99);
 });
 
-test("an asynchronous handler's reply does not wait for the broadcasts either", () => {
+test("a reply to one client is written ahead of broadcasts already queued for other clients", () => {
+  const { crowd, endTurn } = broadcastToCrowd();
+  crowd[99]?.each.send("reply", true);
+  expect(endTurn()[0]).toBe(99);
+});
+
+test("an asynchronous handler's reply does not wait for the broadcasts to other WebSockets", () => {
   const { crowd, endTurn } = broadcastToCrowd();
   crowd[99]?.each.send("reply", true);
   expect(endTurn()).toContain(99);
@@ -182,11 +192,11 @@ test("an asynchronous handler's reply does not wait for the broadcasts either", 
 
 test("a pong does not wait for the broadcasts to other WebSockets", () => {
   const { crowd, endTurn } = broadcastToCrowd();
-  crowd[99]?.client.emit("ping");
+  crowd[99]?.client.emit("ping", Buffer.from("a"));
   expect(endTurn()).toContain(99);
 });
 
-test("a few new WebSockets do not lengthen the pause of a small application", () => {
+test("the server does not slow its broadcast writes when only a few WebSockets connect", () => {
   const { after, crowd, endTurn, open } = broadcastToCrowd();
   const broadcast = (): void => {
     for (const { each } of crowd) each.send("broadcast");
@@ -200,7 +210,7 @@ test("a few new WebSockets do not lengthen the pause of a small application", ()
   expect(after.mock.lastCall?.[0]).toBe(25);
 });
 
-test("frames that wait for a slow client keep no shared buffer alive", () => {
+test("frames queued for a slow client are copied, so that they do not retain a larger pooled buffer", () => {
   webSocket.bufferedAmount = 1_000;
   transport.send("a");
   transport.send(Buffer.from("b"));
@@ -213,12 +223,12 @@ test("frames that wait for a slow client keep no shared buffer alive", () => {
 
 test("a WebSocket client that sends pings but never reads is disconnected as too slow", () => {
   webSocket.bufferedAmount = 8_193;
-  webSocket.emit("ping");
+  webSocket.emit("ping", Buffer.from("a"));
   expect(closes).toEqual(["slow"]);
 });
 
 test("pings, and fragments that never complete a message, count against a WebSocket's rate limit", () => {
-  webSocket.emit("ping");
+  webSocket.emit("ping", Buffer.from("a"));
   expect(excess).toBe(1);
   webSocket.socket.emit("data", Buffer.alloc(256 * 1024));
   expect(excess).toBe(1);
@@ -226,7 +236,7 @@ test("pings, and fragments that never complete a message, count against a WebSoc
   expect(excess).toBe(101);
 });
 
-test("the rest of an oversized frame is read only while the budget allows", () => {
+test("the server stops reading an oversized frame once it has discarded too much data from that client", () => {
   const answers = [true, false];
   Object.assign(connection, { mayDiscard: () => answers.shift() });
   webSocket.emit("error", { code: "WS_ERR_UNSUPPORTED_MESSAGE_LENGTH" });
@@ -247,14 +257,14 @@ test("a WebSocket that has read 64 KiB lets other sockets read before it continu
   expect(webSocket.isPaused).toBe(false);
 });
 
-test("a WebSocket that was paused during a large read stays paused", () => {
+test("a paused WebSocket is not resumed by the end of its short break after a large read", () => {
   webSocket.socket.emit("data", Buffer.alloc(64 * 1024));
   transport.pause();
   vi.advanceTimersByTime(1);
   expect(webSocket.isPaused).toBe(true);
 });
 
-test("a repeatedly flooding WebSocket gets its close frame after at most closeMs, unread", () => {
+test("the server delays closing a flooding client's WebSocket by no more than the close timeout", () => {
   transport.close("flooding", 4_000);
   transport.pause();
   vi.advanceTimersByTime(99);

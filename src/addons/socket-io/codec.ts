@@ -29,9 +29,10 @@ const MAX_COLLECTION_DEPTH = 64;
  * Encodes an operation as one line of JSON. Like Socket.IO's parser, it calls `toJSON` and keeps binary values.
  *
  * @param hasParser false if an event's arguments need no types, because the servers use the default parser
- * @throws for a cyclic value, and for a bigint in a field without types
+ * @param lacksBigints true if the servers' custom parser cannot encode a bigint
+ * @throws for a cyclic value, and for a bigint in a field without types or that the parser lacks
  */
-export function encode(operation: readonly unknown[], hasParser = true): string {
+export function encode(operation: readonly unknown[], hasParser = true, lacksBigints = false): string {
   const typed = TYPED_FIELDS.get(operation[0]);
   let envelope: Envelope | undefined;
   for (let index = 0; index < operation.length; index += 1) {
@@ -42,6 +43,11 @@ export function encode(operation: readonly unknown[], hasParser = true): string 
     (envelope.operation as unknown[])[index] = split(operation[index], walk);
   }
   if (envelope === undefined) return JSON.stringify(operation);
+  if (
+    lacksBigints &&
+    envelope.values.some(([[field], type]) => type === "bigint" && field === `${ARGUMENTS}`)
+  )
+    throw new TypeError("The Socket.IO parser cannot encode a BigInt. Send it as a string.");
   return JSON.stringify(
     envelope.binaries.length + envelope.values.length > 0 ? envelope : envelope.operation,
   );

@@ -1,3 +1,4 @@
+import { evictOldest } from "../../kernel/evict-oldest.ts";
 import { getOrCreate } from "../../kernel/get-or-create.ts";
 import { decode, encode } from "./codec.ts";
 import { type Cut, EVERYBODY, eventsOf, keysOf } from "./journal.ts";
@@ -5,10 +6,15 @@ import { isCurrent, now, type Operation, type Peer, REQUEST_MS } from "./mesh.ts
 import type { Flags, RecentOperations, Target } from "./router.ts";
 import type { RecoveryHost, Session, SessionTable } from "./session.ts";
 
+/** How long a session with a withheld emit waits for an away sender. One that returns can be heard before it is a member again. */
+const RETURN_MS = 1_000;
+/** How many unaware senders are remembered. Dead ones never answer. */
+const MAX_UNAWARE = 1_000;
+
 /** What a session may still have to get from a sender that did not answer when the session moved. */
 export interface Deferral {
   readonly sender: string;
-  /** The server that the session was on, and the last id that it had from the sender. */
+  /** The server that the session was on, and the last id that it had from the sender. Empty if no server knew the sender. */
   readonly origin: string;
   readonly seenId: number;
   /** The sender's last id in the session's events from before that server. */
@@ -17,7 +23,7 @@ export interface Deferral {
   isWithheld: boolean;
 }
 
-type Waiting = Map<Session, Deferral & { readonly untilMs: number }>;
+type Waiting = Map<Session, Deferral & { untilMs: number }>;
 
 /**
  * Lets sessions move while a sender is dead, busy or cut off. If the sender returns, it is asked for its recent emits, and the
@@ -29,8 +35,8 @@ export class DeferredSenders {
   readonly #recovery: SessionTable;
   readonly #senders = new Map<string, Waiting>();
   readonly #asked = new Set<Peer>();
-  /** Senders that may not know yet that sessions have moved away from here. */
-  readonly #unaware = new Set<string>();
+  /** Senders that may not know yet that sessions have moved away from here. True while one is being asked. */
+  readonly #unaware = new Map<string, boolean>();
 
   constructor(host: RecoveryHost, recovery: SessionTable) {
     this.#host = host;
@@ -50,10 +56,22 @@ export class DeferredSenders {
         : [])
         deferral.isWithheld ||= entry.sender === sender && entry.seq > seenId;
       const waiting = getOrCreate(this.#senders, sender, () => new Map());
-      waiting.set(session, { ...deferral, untilMs: now() + settings.peerTimeoutMs });
+      waiting.set(session, {
+        ...deferral,
+        untilMs: now() + (deferral.isWithheld ? RETURN_MS : settings.peerTimeoutMs),
+      });
       own = { ...own, [sender]: lastId };
     }
     return own;
+  }
+
+  /** The sender has emitted without knowing this server. Defers it for the sessions that have moved here since, with a cut that lacks it. */
+  addUnknown({ pid: sender, seenId }: Peer, sinceMs: number): void {
+    const deferral = { sender, origin: "", seenId, inheritedId: seenId, isWithheld: false };
+    for (const session of this.#recovery.bySid.values())
+      if ((session.movedAtMs ?? -Infinity) >= sinceMs && !(sender in session.cut))
+        session.cut = this.add(session, [deferral], session.cut);
+    this.tick();
   }
 
   /** Removes the session. Returns its deferrals, and new ones for the senders that are `unheard` now. */
@@ -61,9 +79,8 @@ export class DeferredSenders {
     const { all, self: origin } = this.#host.mesh;
     const deferrals = new Map<string, Deferral>();
     for (const sender of unheard) {
-      const peer = all.get(sender as Peer["pid"]);
-      const seenId = peer?.seenId ?? 0;
-      if (peer?.status === "up") this.#watch(peer);
+      const seenId = all.get(sender as Peer["pid"])?.seenId ?? 0;
+      evictOldest(this.#unaware.set(sender, false), MAX_UNAWARE);
       deferrals.set(sender, {
         sender,
         origin,
@@ -81,11 +98,15 @@ export class DeferredSenders {
 
   /** The sockets from which an emit of the sender is withheld. */
   withhold(sender: string, target: Target): Set<string> | undefined {
-    const { mesh } = this.#host;
-    // It may be meant for a session that has moved away. Its new server must learn of it, in case the sender dies now.
-    if (this.#unaware.has(sender))
-      for (const peer of mesh.servers()) mesh.send(peer, encode(["withheld", 0, target, sender]));
+    if (this.#unaware.has(sender)) this.#report(sender, target);
     return this.markWithheld(sender, target);
+  }
+
+  /** A deferred sender's `socketsJoin`, `socketsLeave` or `disconnectSockets` overtakes its withheld emits, so it ends those sessions. */
+  command(sender: string, target: Target, apply: () => void): void {
+    const late = Array.from(this.withhold(sender, target) ?? [], (sid) => this.#recovery.bySid.get(sid));
+    apply();
+    for (const session of late) this.#end(session as Session);
   }
 
   /** Notes that an emit of the sender exists which the deferred sessions among its recipients have not got. Returns their sockets. */
@@ -96,6 +117,7 @@ export class DeferredSenders {
     for (const session of this.#recovery.journal.select(target)) {
       const deferral = waiting.get(session);
       if (deferral === undefined) continue;
+      if (!deferral.isWithheld) deferral.untilMs = now() + RETURN_MS;
       deferral.isWithheld = true;
       sids.add(session.sid);
     }
@@ -113,20 +135,23 @@ export class DeferredSenders {
       else
         for (const [session, { isWithheld, untilMs }] of waiting) {
           // A sender that has closed, or is of 0.2.0, cannot say what it has sent.
-          if (isWithheld || (peer && peer.status !== "away")) this.#end(session);
+          if ((isWithheld && untilMs < now()) || (peer && peer.status !== "away")) this.#end(session);
           else if (untilMs < now()) waiting.delete(session);
         }
     }
   }
 
-  #watch(peer: Peer): void {
-    if (this.#unaware.has(peer.pid)) return;
-    this.#unaware.add(peer.pid);
+  /** The operation may be meant for a session that has moved away. Its new server must learn of it, in case the sender dies now. */
+  #report(sender: string, target: Target): void {
     const { mesh, settings } = this.#host;
-    void mesh
-      .ask([peer], "ping", [], settings.peerTimeoutMs)
-      .catch(settings.onError)
-      .then(() => this.#unaware.delete(peer.pid));
+    for (const peer of mesh.servers()) mesh.send(peer, encode(["withheld", 0, target, sender]));
+    if (this.#unaware.get(sender)) return;
+    this.#unaware.set(sender, true);
+    const peer = mesh.all.get(sender as Peer["pid"]);
+    mesh.ask(peer === undefined ? [] : [peer], "ping").then(({ replies }) => {
+      if (replies.size > 0 && this.#unaware.get(sender)) this.#unaware.delete(sender);
+      else this.#unaware.set(sender, false);
+    }, settings.onError);
   }
 
   #ask(peer: Peer, waiting: Waiting): void {
@@ -170,9 +195,12 @@ export class DeferredSenders {
         if (!isDue) skipped.add(session.sid);
         return isDue;
       });
-      // A `socketsJoin`, `socketsLeave` or `disconnectSockets` has lost its place among the emits.
-      if (kind !== "emit") for (const session of due) this.#end(session);
-      else if (due.length > 0 && !flags.volatile)
+      for (const session of due) {
+        // A command has lost its place among the emits. An emit may have come through an earlier server that has forgotten its sender.
+        const isInDoubt = asked.get(session)?.origin === "" && atMs + toLocalMs <= (session.movedAtMs ?? 0);
+        if (kind !== "emit" || (isInDoubt && !flags.volatile)) this.#end(session);
+      }
+      if (kind === "emit" && due.length > 0 && !flags.volatile)
         this.#host.guard(() => this.#host.deliver(target, flags, data, "", 1, line, skipped));
     }
   }

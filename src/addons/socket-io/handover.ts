@@ -11,7 +11,7 @@ import {
 } from "./archive.ts";
 import { decode, encodableFields, encode } from "./codec.ts";
 import type { Deferral, DeferredSenders } from "./deferred.ts";
-import { type Cut, EVERYBODY, eventsOf, markerOf } from "./journal.ts";
+import { type Cut, EVERYBODY, eventsOf, LOCAL, markerOf } from "./journal.ts";
 import { isCurrent, now, type Operation, type Peer, REQUEST_MS, type Request } from "./mesh.ts";
 import { type Room, STALLED_MS } from "./router.ts";
 import {
@@ -38,7 +38,7 @@ const ALL = Number.MAX_SAFE_INTEGER;
 /** `rooms` and `data` are JSON, for servers of 0.2.0. `copy` has both unchanged, as text from `textOf`. */
 type SessionState = readonly [
   ...[namespace: string, sid: string, pid: string, rooms: Room[], data: unknown, ttlMs: number],
-  ...[copy?: string, joinedAtMs?: number[], parent?: number],
+  ...[copy?: string, joinedAtMs?: number[], parent?: number, position?: number],
 ];
 type ExportRequest = [wanted: [pid: string, rooms: Room[]][], Cut, offset: string | null, silent?: string[]];
 /** A session that cannot move has no parts in the archive. */
@@ -71,7 +71,11 @@ export class SessionHandover {
   /** Answers a request of another server. */
   async answer(peer: Peer, [kind, , ...fields]: Operation): Promise<unknown> {
     if (kind === "export") return this.#export(peer, fields as ExportRequest);
-    if (kind === "adopt") return !this.isClosing && this.#pull(peer, fields[0] as SessionState[], null);
+    if (kind === "adopt") {
+      const [states, reasons = []] = fields as [SessionState[], [string, RefusalReason][]?];
+      for (const [pid, reason] of reasons) if (hasEnded(reason)) this.#recovery.remember(pid, reason);
+      return !this.isClosing && this.#pull(peer, states, null);
+    }
     const [namespace, pid, isNew = false] = fields as [string, string, boolean?];
     const session = await this.#recovery.release(namespace, pid);
     return (session && this.#stateOf(session, isNew)) ?? (isNew && this.#recovery.reasons.get(pid));
@@ -81,7 +85,7 @@ export class SessionHandover {
   async close(): Promise<void> {
     this.isClosing = true;
     const { mesh } = this.#host;
-    const { bySid, parked } = this.#recovery;
+    const { bySid, parked, reasons } = this.#recovery;
     await Promise.all(
       Array.from(bySid.values(), ({ namespace, pid }) => this.#recovery.release(namespace, pid)),
     );
@@ -89,12 +93,17 @@ export class SessionHandover {
     const { replies } = await mesh.ask(mesh.liveServers(), "ping", [], CUT_MS);
     // Of the servers that answer, the newest is the least likely to be replaced next.
     const peers = mesh.liveServers().sort((a, b) => b.statusAtMs - a.statusAtMs);
-    for (const peer of peers.sort((a, b) => Number(replies.has(b)) - Number(replies.has(a))))
+    for (const peer of peers.sort((a, b) => Number(replies.has(b)) - Number(replies.has(a)))) {
+      const sent = new Set<string>();
       for (const batch of this.#batches()) {
         const states = batch.map((session) => this.#stateOf(session, isCurrent(peer))).filter(Boolean);
-        if ((await mesh.ask([peer], "adopt", [states], HANDOVER_MS)).waiting.size > 0) return;
+        // `#stateOf` may have added reasons.
+        const unsent = [...reasons].filter(([pid]) => !sent.has(pid));
+        for (const [pid] of unsent) sent.add(pid);
+        if ((await mesh.ask([peer], "adopt", [states, unsent], HANDOVER_MS)).waiting.size > 0) return;
         if (peer.status !== "up") break;
       }
+    }
   }
 
   /** Moves the session here if another server has it. It looks again if a handover was faster. */
@@ -151,7 +160,7 @@ export class SessionHandover {
       return void this.#recovery.drop(session, "data");
     }
     const joinedAtMs = ([EVERYBODY, ...rooms] as const).map((room) => session.rooms.get(room)?.atMs ?? 0);
-    return [...head, null, expiresAtMs - now(), copy, joinedAtMs, parent];
+    return [...head, null, expiresAtMs - now(), copy, joinedAtMs, parent, this.#recovery.journal.position];
   }
 
   /** Never rejects. @param offset the client's, if it is known */
@@ -173,8 +182,11 @@ export class SessionHandover {
       for (const [index, { data, session, ttlMs }] of moving.entries()) {
         const inherited = histories[index] ?? [];
         if (inherited.length === 0 || recovery.bySid.get(session.sid) !== session) continue;
-        const cut = this.#deferred.add(session, exported.deferrals[index] ?? [], exported.cut);
-        recovery.park(Object.assign(session, { cut, inherited }), data, ttlMs);
+        const repeated = recovery.journal.lastRepeated(session, inherited, states[index]?.[9]);
+        if (repeated === undefined) continue;
+        const taken = repeated > 0 ? { ...exported.cut, [LOCAL]: repeated } : exported.cut;
+        const cut = this.#deferred.add(session, exported.deferrals[index] ?? [], taken);
+        recovery.park(Object.assign(session, { cut, inherited, movedAtMs: now() }), data, ttlMs);
       }
       this.#deferred.tick();
     };

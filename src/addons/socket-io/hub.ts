@@ -3,7 +3,7 @@ import type { ClusterNode } from "../../index.ts";
 import { getOrCreate } from "../../kernel/get-or-create.ts";
 import { realClock } from "../../kernel/real-clock.ts";
 import { encodableFields, encode } from "./codec.ts";
-import { EVERYBODY } from "./journal.ts";
+import { EVERYBODY, LOCAL } from "./journal.ts";
 import { now, type Operation, type Peer } from "./mesh.ts";
 import type { Settings } from "./options.ts";
 import { SessionRecovery } from "./recovery.ts";
@@ -55,7 +55,6 @@ export class Hub extends Router implements RecoveryHost {
   /** Set when the server has begun to send its clients away. */
   handedOver: Promise<void> | undefined;
   #closed: Promise<void> | undefined;
-  readonly #startedAtMs = now();
   readonly #changed = new Map<string, Set<Room | null>>();
   #changedAtMs = 0;
   /** The rooms that were announced, and since when this server has had each. */
@@ -63,8 +62,10 @@ export class Hub extends Router implements RecoveryHost {
   readonly #watchedParents = new Set<number>();
 
   constructor(node: ClusterNode, settings: Settings, options: ServerOptions) {
-    const hasParser = options.parser !== undefined;
-    super(node, settings, { isServer: true, isPartial: settings.announce !== undefined, hasParser });
+    const { parser } = options;
+    // A parser with a schema refuses both.
+    const values = { hasParser: parser !== undefined, lacksBigints: takes(parser, 1) && !takes(parser, 1n) };
+    super(node, settings, { isServer: true, isPartial: settings.announce !== undefined, ...values });
     const { connectionStateRecovery, pingInterval, pingTimeout } = options;
     const ttlMs = connectionStateRecovery
       ? durationOf(connectionStateRecovery.maxDisconnectionDuration, 120_000)
@@ -99,12 +100,12 @@ export class Hub extends Router implements RecoveryHost {
   broadcast(namespace: string, { data }: Packet, options: BroadcastOptions): void {
     const [target, flags] = [targetOf(namespace, options), flagsOf(options)];
     const isLocal = options.flags?.local === true;
-    // No other server gets a local emit, so no cut may apply to it.
+    // No other server gets a local emit, so this server's cut must not apply to it.
     this.deliver(
       target,
       flags,
       data,
-      isLocal ? "" : this.mesh.self,
+      isLocal ? LOCAL : this.mesh.self,
       ...this.emit(target, flags, data, isLocal),
     );
   }
@@ -228,7 +229,7 @@ export class Hub extends Router implements RecoveryHost {
       namespace,
       Array.from(rooms, ([room, sinceMs]) => [room, this.#localCount(namespace, room), Math.floor(sinceMs)]),
     ]);
-    this.mesh.send(peer, JSON.stringify(["snapshot", 0, this.#startedAtMs, counts]));
+    this.mesh.send(peer, JSON.stringify(["snapshot", 0, this.startedAtMs, counts]));
   }
 
   override beforeFlush(): void {
@@ -259,10 +260,14 @@ export class Hub extends Router implements RecoveryHost {
       const ack = id > 0 ? [(...values: unknown[]) => this.guard(() => reply([values.slice(0, 1)]))] : [];
       adapter?.nsp._onServerSideEmit([...(second as unknown[]), ...ack]);
     } else if (kind === "join" || kind === "leave" || kind === "disconnect") {
-      this.guard(() => this.apply(kind, target, second as Room[]));
+      const apply = (): void => this.guard(() => this.apply(kind, target, second as Room[]));
+      if (this.recovery === undefined) apply();
+      else this.recovery.deferred.command(peer.pid, target, apply);
       this.beforeFlush();
       if (kind === "join") this.mesh.send(peer, encode(["joined", 0, second]));
-    } else if (kind === "withheld")
+    } else if (kind === "earlier")
+      this.recovery?.deferred.addUnknown(peer, (first as number) + peer.link.peerToLocalMs);
+    else if (kind === "withheld")
       // The session may have come in the same frame, and is adopted in a microtask.
       realClock.endOfTurn(() => this.recovery?.deferred.markWithheld(second as string, target));
     else if (kind === "release" || kind === "export" || kind === "adopt")
@@ -305,7 +310,7 @@ export class Hub extends Router implements RecoveryHost {
         round < LINGER.rounds && this.mesh.liveServers().length > 0;
         round += 1
       ) {
-        if (this.mesh.nextId() === lastId + 1) break;
+        if (this.mesh.nextId() === lastId + 1 && this.mesh.stats().pendingRequests === 0) break;
         lastId = this.mesh.nextId();
         await new Promise<void>((resolve) => realClock.after(LINGER.ms, resolve));
       }
@@ -384,6 +389,14 @@ export function targetOf(namespace: string, { except, rooms }: BroadcastOptions)
 
 export function flagsOf({ flags }: BroadcastOptions): Flags {
   return { volatile: flags?.volatile, compress: flags?.compress };
+}
+
+function takes(parser: unknown, value: unknown): boolean {
+  try {
+    return Boolean(new (Object(parser).Encoder)().encode({ type: EVENT, nsp: "/", data: ["probe", value] }));
+  } catch {
+    return false;
+  }
 }
 
 /** Sends what is buffered first. Without `discard`, Engine.IO keeps the process alive for 30 s to tell a polling client. */

@@ -8,6 +8,9 @@ import { type Room, sizeOf, type Target } from "./router.ts";
 export const EVERYBODY = Symbol("everybody");
 export type Key = Room | typeof EVERYBODY;
 
+/** The sender of `io.local` emits. */
+export const LOCAL = "local";
+
 /** How many rooms that a session has left keep their events for it. A client that is further behind does not recover. */
 const MAX_LEFT_ROOMS = 32;
 
@@ -59,10 +62,11 @@ export interface Member {
 /** The recent events of this server's sessions, in one chain per room. It uses no clock or I/O. */
 export class Journal<Session extends Member> {
   bytes = 0;
+  position = 0;
   readonly #tag: string;
   readonly #entries = new BoundedQueue<Entry>({ name: "recoveryBytes", items: Number.MAX_SAFE_INTEGER });
   readonly #namespaces = new Map<string, Map<Key, RoomLog>>();
-  #position = 0;
+  #localPosition = 0;
   #loss: Entry | undefined;
 
   /** @param tag distinguishes its offsets from those of other servers */
@@ -86,7 +90,7 @@ export class Journal<Session extends Member> {
 
   join(session: Session, room: Key, atMs: number): void {
     if (session.rooms.has(room)) return;
-    session.rooms.set(room, { position: this.#position, atMs });
+    session.rooms.set(room, { position: this.position, atMs });
     const rooms = getOrCreate(this.#namespaces, session.namespace, () => new Map());
     getOrCreate(rooms, room, () => ({ members: new Set<Session>(), last: undefined })).members.add(session);
   }
@@ -119,7 +123,8 @@ export class Journal<Session extends Member> {
     if (logs.length === 0) return undefined;
     const sids = target[2].flatMap((room) => Array.from(known?.get(room)?.members ?? [], ({ sid }) => sid));
     const excluded = sids.length > 0 ? new Set([...sids, ...(skipped ?? [])]) : skipped;
-    const position = ++this.#position;
+    const position = ++this.position;
+    if (sender === LOCAL) this.#localPosition = position;
     const offset = this.#tag + position.toString(36);
     const previous = logs.map((log) => [log, log.last] as const);
     const entry = { position, offset, sender, seq, atMs, line, excluded, previous };
@@ -136,7 +141,7 @@ export class Journal<Session extends Member> {
 
   /** Events may be missing here, so no client that was at an earlier offset can recover. */
   markLoss(): void {
-    this.#loss = markerOf(undefined, ++this.#position);
+    this.#loss = markerOf(undefined, ++this.position);
   }
 
   evict(beforeMs: number, maxBytes: number): void {
@@ -179,9 +184,22 @@ export class Journal<Session extends Member> {
   replay(session: Session, offset: string): Entry[] | undefined {
     const missed = this.missed(session, offset);
     if (missed === undefined) return undefined;
-    session.left = spansOf(undefined, markerOf(missed.at(-1)?.offset ?? offset, ++this.#position), 0);
+    session.left = spansOf(undefined, markerOf(missed.at(-1)?.offset ?? offset, ++this.position), 0);
     session.inherited = [];
     return missed;
+  }
+
+  /**
+   * Servers often pass on one feed with `io.local`, and both record it while a session moves. Returns the id up to which the local emits
+   * here repeat those of the old server since its position `offered`. Undefined if the repeats are mixed with other local emits.
+   */
+  lastRepeated(session: Session, [old = []]: Part[], offered = Infinity): number | undefined {
+    if (this.#localPosition <= (session.rooms.get(EVERYBODY)?.position ?? 0)) return 0;
+    const withoutId = ({ line = "" }: Entry): string => line.replace(/\d+/, "");
+    const lines = localsOf([old], session.sid, offered).map(withoutId);
+    const own = localsOf(this.partsOf(session), session.sid, 0);
+    const repeats = own.filter((entry) => lines.splice(0, lines.indexOf(withoutId(entry)) + 1).length > 0);
+    return repeats.at(-1) === own[repeats.length - 1] ? (repeats.at(-1)?.seq ?? 0) : undefined;
   }
 
   readGauges(gauges: Gauges): void {
@@ -205,6 +223,16 @@ export function markerOf(offset: string | undefined, position = 0): Entry {
 /** Yields a session's events and markers, newest first. */
 export function* eventsOf(parts: readonly Part[], sid: string): Generator<Entry> {
   for (const part of parts) yield* Array.isArray(part) ? part : merge(part, sid);
+}
+
+/** The `io.local` emits behind a position, oldest first. */
+function localsOf(parts: readonly Part[], sid: string, after: number): Entry[] {
+  const entries: Entry[] = [];
+  for (const entry of eventsOf(parts, sid)) {
+    if (entry.position <= after) break;
+    if (entry.sender === LOCAL) entries.push(entry);
+  }
+  return entries.reverse();
 }
 
 const previousIn = (chain: unknown, { previous }: Entry): Entry | undefined =>

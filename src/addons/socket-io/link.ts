@@ -105,11 +105,17 @@ export class PeerLink {
     incoming.sent = seq;
     incoming.round = round;
     // A late frame looks the same as a drifted clock. Asking for the frame again takes the round trip that tells them apart.
-    if (seq > incoming.next || (text && this.#isClockStale && this.#owner.needsClock(text)))
+    if (seq > incoming.next || (text && this.#isClockStale && this.#owner.needsClock(text))) {
       incoming.resendRound = round;
-    else if (text && seq === incoming.next) this.#read(text);
+      if (text && seq === incoming.next + incoming.held.length) incoming.held.push(text);
+    } else if (text && seq === incoming.next) this.#read(text);
     if (text === "" || incoming.resendRound >= 0 || incoming.unackedBytes >= WINDOW_BYTES / 4)
       this.#transmit(nowMs, undefined);
+  }
+
+  /** Reads the frames that were asked for again because of the clock. For a peer that may never repeat them. */
+  readHeld(): void {
+    while (this.#in.held[0] !== undefined) this.#read(this.#in.held[0]);
   }
 
   readGauges(gauges: Gauges): void {
@@ -134,6 +140,7 @@ export class PeerLink {
   #read(text: string): void {
     const incoming = this.#in;
     incoming.next += 1;
+    incoming.held.shift();
     incoming.unackedBytes += text.length + OVERHEAD_BYTES;
     let start = 0;
     for (let end = text.indexOf("\n"); end >= 0; start = end + 1, end = text.indexOf("\n", start)) {
@@ -198,9 +205,18 @@ export class PeerLink {
   }
 }
 
-/** `next` chunks have been read, of the `sent` that the peer's last frame spoke of. */
+/** `next` chunks have been read, of the `sent` that the peer's last frame spoke of. The `held` ones come next. */
 function newIncoming(epoch: number) {
-  return { epoch, next: 0, sent: 0, round: 0, partial: "", unackedBytes: 0, resendRound: -1 };
+  return {
+    epoch,
+    next: 0,
+    sent: 0,
+    round: 0,
+    held: [] as string[],
+    partial: "",
+    unackedBytes: 0,
+    resendRound: -1,
+  };
 }
 
 /** `chunks` are unacknowledged and follow the `acked` earlier ones; `sent` of them were sent. `rest` is the uncut end of a long line. */

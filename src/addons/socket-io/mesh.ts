@@ -32,6 +32,7 @@ export interface Role {
   readonly isPartial?: boolean;
   /** It has a custom parser, which may keep more than JSON and binary data. */
   readonly hasParser?: boolean;
+  readonly lacksBigints?: boolean;
 }
 
 /** Another server or emitter. `away`: unreachable, but it may return. `gone`: it has closed. */
@@ -330,7 +331,7 @@ export class Mesh {
     const owner: LinkOwner = {
       transmit: (frame) => this.#transmit(pid, frame),
       onLine: (line) => this.#handle(peer, line),
-      needsClock: (text) => this.#owner.needsClock(text),
+      needsClock: (text) => peer.status === "up" && this.#owner.needsClock(text),
       onBroken: (direction) => (direction === "incoming" ? this.#owner.onLoss() : this.#restart(peer)),
     };
     const peer: Peer = {
@@ -412,6 +413,7 @@ export class Mesh {
   async #watch(signal: AbortSignal): Promise<void> {
     for await (const event of this.#node.groups.watch(this.#group, { signal })) {
       this.servers();
+      for (const { link, status } of this.all.values()) if (status !== "up") link.readHeld();
       if (event.kind !== "left" || this.isClosed || event.member.pid === this.process?.pid) continue;
       const { member, reason } = event;
       if (reason.kind !== "nodeDown" || reason.cause === "left")

@@ -76,6 +76,7 @@ interface SentEmit {
 export class Router implements MeshOwner {
   readonly mesh: Mesh;
   readonly settings: Settings;
+  protected readonly startedAtMs = now();
   readonly #remote = new WeakMap<Peer, RemoteRooms>();
   #sent: SentEmit[] = [];
   #sentBytes = 0;
@@ -85,12 +86,14 @@ export class Router implements MeshOwner {
   readonly #announced = new Map<number, Promise<void>>();
   /** The emits of this tick, since its last command. */
   readonly #fresh: SentEmit[] = [];
-  readonly #hasParser: () => boolean;
+  readonly #encodeEvent: (operation: Operation) => string;
 
   constructor(node: ClusterNode, settings: Settings, role: Role) {
     this.settings = settings;
     this.mesh = new Mesh(node, settings, role, this);
-    this.#hasParser = () => role.hasParser ?? this.mesh.servers().some((peer) => peer.role.hasParser);
+    const has = (flag: "hasParser" | "lacksBigints"): boolean =>
+      role[flag] ?? this.mesh.servers().some((peer) => peer.role[flag]);
+    this.#encodeEvent = (operation) => encode(operation, has("hasParser"), has("lacksBigints"));
     exposeGauges(this.mesh, (gauges) => {
       gauges.counts({ sentBytes: this.#sentBytes });
       gauges.holds({ sentBytes: sumOf(this.#sent, ({ line }) => sizeOf(line)) });
@@ -105,7 +108,7 @@ export class Router implements MeshOwner {
     isLocal = false,
   ): readonly [id: number, line: string] {
     const id = this.mesh.nextId();
-    const line = encode(["emit", id, target, flags, data], this.#hasParser());
+    const line = this.#encodeEvent(["emit", id, target, flags, data]);
     if (isLocal) return [id, line];
     const peers = this.route(target);
     this.#send(id, line, flags.volatile ? peers.filter(({ status }) => status === "up") : peers);
@@ -120,7 +123,7 @@ export class Router implements MeshOwner {
     onAck: (value: unknown) => void,
   ): Request {
     const id = this.mesh.nextId();
-    const line = encode(["emitWithAck", id, target, flags, data], this.#hasParser());
+    const line = this.#encodeEvent(["emitWithAck", id, target, flags, data]);
     const request = this.#openRequest(target, flags.timeout ?? 0, id);
     request.onPart = (values) => onAck((values as unknown[])[0]);
     // The request is kept for some seconds, and would keep the answers through the callback.
@@ -279,6 +282,8 @@ export class Router implements MeshOwner {
 
   onOpen(peer: Peer): void {
     this.#remote.get(peer)?.joining.clear();
+    // Sessions may have moved to the peer in a cut that left this sender out.
+    if (this.#sent.length + this.#dropped.id > 0) this.mesh.send(peer, `["earlier",0,${this.startedAtMs}]`);
   }
 
   onOperation(peer: Peer, [kind, id, first, second]: Operation, _line: string): void {

@@ -30,7 +30,7 @@ describe.concurrent("closing", () => {
     await closed;
   });
 
-  test("a closing Socket.IO server turns new clients away", async () => {
+  test("a Socket.IO server that is closing refuses new clients", async () => {
     const { site, proxy } = await besideHungServer();
     const closed = site.io.close();
     const { client } = fixture().client(site.port);

@@ -27,7 +27,7 @@ describe.concurrent("emits", () => {
     ]);
   });
 
-  test("a burst of Socket.IO events takes two writes to a client's TCP socket", async () => {
+  test("a burst of 100 Socket.IO events is batched into two TCP writes to the client", async () => {
     const site = await fixture().site();
     const guest = await fixture().guest(site);
     await eventually(() => guest.socket.conn.transport.writable);
@@ -136,6 +136,18 @@ describe.concurrent("emits", () => {
     expect(await receivedFrom(b, staying)).toEqual([[1]]);
     a.io.emit("say", "late");
     expect(String(a.errors)).toContain("did not reach other servers");
+  });
+
+  test("a closing Socket.IO server waits for a disconnect listener's slow request to another server", async () => {
+    const [a, b] = await fixture().pair();
+    const [leaving, staying] = [await fixture().guest(a), await fixture().guest(b)];
+    // This is longer than the 100 ms without emits that end the wait.
+    b.io.on("slow", (reply: (answer: string) => void) => void setTimeout(reply, 250, "answer"));
+    leaving.socket.on("disconnect", async () =>
+      a.io.emit("say", ...(await a.io.serverSideEmitWithAck("slow"))),
+    );
+    await a.io.close();
+    expect(await receivedFrom(b, staying)).toEqual([["answer"]]);
   });
 
   test("io.close() delivers pending emits before it closes", async () => {

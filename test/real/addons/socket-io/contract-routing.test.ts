@@ -43,7 +43,7 @@ describe.concurrent("routing", () => {
     expect([await answers, (await sockets).length]).toEqual([[guest.socket.id], 1]);
   });
 
-  test("a Socket.IO emit reaches a new remote socket before the sending server has learned of it", async () => {
+  test("a Socket.IO emit reaches a newly connected socket that the emitting server does not know yet", async () => {
     const { a, b, proxy } = await delayedPair();
     proxy.stall();
     b.io.of("/new");
@@ -70,7 +70,7 @@ describe.concurrent("routing", () => {
     expect(await receivedFrom(a, guest)).toEqual([["bye"]]);
   });
 
-  test("an awaited Socket.IO join takes no round trip, and requests of other servers still find the socket", async () => {
+  test("a Socket.IO room join resolves without a round trip, yet other servers' queries find the socket", async () => {
     const proxy = await fixture().proxy();
     const [a, b, c] = await Promise.all([
       fixture().site(),
@@ -92,7 +92,7 @@ describe.concurrent("routing", () => {
   });
 
   test.for(["both servers", "the receiver"])(
-    "Socket.IO emits reach rooms that the announce option hides from other servers: set on %s",
+    "Socket.IO emits reach a room whose membership is not replicated (replication filter on %s)",
     async (where) => {
       const partial = { adapter: { announce: (room: string) => room.startsWith("chat:") } };
       const [a, b] = await fixture().pair(where === "both servers" ? partial : {}, partial);

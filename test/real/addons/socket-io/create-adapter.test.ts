@@ -8,7 +8,7 @@ import { fixturePerTest, receivedFrom, untilServersKnown } from "./fixture.ts";
 
 const fixture = fixturePerTest();
 
-test("a replaced adapter leaves the cluster and keeps connections open", async () => {
+test("replacing a Socket.IO server's adapter removes the old adapter from the cluster without disconnecting clients", async () => {
   const [a, b] = await fixture().pair();
   const { client, socket } = await fixture().guest(b);
   const members = () => a.node.groups.members("socket.io:default").map(({ pid }) => pid);
@@ -22,7 +22,7 @@ test("a replaced adapter leaves the cluster and keeps connections open", async (
   expect(await socket.emitWithAck("ask")).toBe(client.id);
 });
 
-test("an adapter leaves for one of another kind, and can be set again", async () => {
+test("a Socket.IO server can switch to the default adapter and back to the cluster adapter", async () => {
   const [a, b] = await fixture().pair();
   const first = b.io.adapter();
   b.io.adapter(Adapter);
@@ -31,7 +31,7 @@ test("an adapter leaves for one of another kind, and can be set again", async ()
   await untilServersKnown([a, b]);
 });
 
-test("setting the same adapter again keeps its sockets", async () => {
+test("setting the same adapter on a Socket.IO server again keeps its sockets connected", async () => {
   const [a, b] = await fixture().pair();
   const guest = await fixture().guest(b);
   expect(b.io.adapter(b.io.adapter() as never)).toBe(b.io);
@@ -41,7 +41,7 @@ test("setting the same adapter again keeps its sockets", async () => {
 });
 
 test.for(["opts", "parentNsps", "_onServerSideEmit", "_remove"])(
-  "a Socket.IO without %s is refused before it joins the cluster",
+  "the adapter refuses a Socket.IO version that lacks the internal property %s",
   async (part) => {
     const node = await fixture().node();
     const io = new Server();

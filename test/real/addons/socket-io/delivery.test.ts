@@ -37,7 +37,7 @@ function imitateUWebSockets({ io }: TestServer): unknown[] {
   return published;
 }
 
-test("socket.emit() to an unannounced Socket.IO socket is not sent to other servers", async () => {
+test("socket.emit() to a local Socket.IO client is not forwarded to other servers", async () => {
   const [a, b] = await fixture().pair(LARGE_SITE);
   const guest = await fixture().guest(a);
   const [before, text] = [b.traffic.bytes, "x".repeat(200_000)];
@@ -47,7 +47,7 @@ test("socket.emit() to an unannounced Socket.IO socket is not sent to other serv
   expect(b.traffic.bytes - before).toBeLessThan(text.length);
 });
 
-test("an emit to a Socket.IO socket's id reaches a remote socket that joined that room", async () => {
+test("an emit to a Socket.IO socket id also reaches remote sockets in the room of that name", async () => {
   const [a, b] = await fixture().pair(LARGE_SITE);
   const owner = await fixture().guest(a);
   const follower = await fixture().guest(b, [owner.socket.id]);
@@ -55,7 +55,7 @@ test("an emit to a Socket.IO socket's id reaches a remote socket that joined tha
   expect(await receivedFrom(a, owner, follower)).toEqual([["both"], ["both"]]);
 });
 
-test("a Socket.IO emit to a room that socketsJoin() has just filled stays ahead of later emits", async () => {
+test("a Socket.IO room emit right after socketsJoin() arrives before later emits", async () => {
   const [a, b] = await fixture().pair();
   const guest = await fixture().guest(b);
   a.io.socketsJoin("x");
@@ -65,7 +65,7 @@ test("a Socket.IO emit to a room that socketsJoin() has just filled stays ahead 
 });
 
 // The patch applies to the whole process, so no test of this file may be concurrent.
-test("local and remote Socket.IO emits reach clients through the broadcast for uWebSockets.js", async () => {
+test("local and remote Socket.IO emits reach the clients of a server that runs on uWebSockets.js", async () => {
   const [a, b] = await fixture().pair();
   const published = imitateUWebSockets(a);
   const guests = [await fixture().guest(a, ["x"]), await fixture().guest(a)];
@@ -84,7 +84,7 @@ test("local and remote Socket.IO emits reach clients through the broadcast for u
   expect([...a.errors, ...b.errors]).toEqual([]);
 });
 
-test("a recovered Socket.IO client gets broadcasts through uWebSockets.js", async () => {
+test("a Socket.IO client on a uWebSockets.js server still gets broadcasts after recovering its session", async () => {
   const site = await fixture().site({ server: { connectionStateRecovery: {} } });
   imitateUWebSockets(site);
   const { client, heard } = await fixture().guest(site, ["x"]);

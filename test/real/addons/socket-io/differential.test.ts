@@ -129,7 +129,7 @@ const batches = range(Math.ceil((LAST - FIRST + 1) / BATCH)).map((index) => {
 });
 
 test.each(batches)(
-  "three servers behave like one with Socket.IO's own adapter (seeds $first to $last)",
+  "three clustered Socket.IO servers behave like a single server under random operations (seeds $first to $last)",
   async ({ first, last }) => {
     const cluster = await fixture().trio({ server: { connectionStateRecovery: {} } });
     const reference = await startReference();

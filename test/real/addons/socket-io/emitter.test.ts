@@ -40,7 +40,7 @@ describe.concurrent("an emitter", () => {
     expect(await burst("stop")).toContain("stopped before all emits were sent");
   });
 
-  test("a drain waits for a Socket.IO emitter's backlog that takes longer than a request's timeout", async () => {
+  test("a draining node waits until its Socket.IO emitter has sent a large backlog over a slow link", async () => {
     const guest = await fixture().guest(await fixture().site());
     const proxy = await fixture().proxy();
     const [node, errors] = [await fixture().node({ busPort: proxy.port }), [] as unknown[]];

@@ -68,7 +68,7 @@ describe.concurrent("faults", () => {
   });
 
   test.for(["shorter", "longer"] as const)(
-    "no Socket.IO emit is lost during a NATS outage: one %s than the grace period",
+    "no Socket.IO emit is lost during a NATS outage %s than the failure detector's grace period",
     async (length) => {
       const nats = fixture().own(await NatsServer.start());
       const [a, b] = await fixture().pair({ busPort: nats.port, failureDetection: GRACE[length] });
@@ -122,7 +122,7 @@ describe.concurrent("faults", () => {
     expect(await receivedFrom(a, guest)).toEqual([["kept"]]);
   });
 
-  test("emitWithAck is buffered for an unreachable Socket.IO server", async () => {
+  test("a Socket.IO emitWithAck() is buffered for an unreachable server and delivered when it returns", async () => {
     const { a, guest, heal } = await cutOff({});
     expect(await a.io.timeout(WAIT_TIMEOUT_MS).emitWithAck("say", "asked")).toEqual([]);
     await heal();
@@ -150,7 +150,7 @@ describe.concurrent("faults", () => {
     expect(guest.heard).toEqual(range(501).slice(-guest.heard.length));
   });
 
-  test("a Socket.IO server can rejoin after being unreachable for longer than peerTimeoutMs", async () => {
+  test("a Socket.IO server gets emits again after being unreachable for longer than the peer timeout", async () => {
     const { a, guest, heal } = await cutOff({ peerTimeoutMs: 200 }, ["before"]);
     a.io.emit("say", "may be lost");
     await eventually(() => adapterOf(a.io).stats().bufferedBytes === 0);

@@ -60,39 +60,46 @@ describe.for<Kind>(["plain", "sharded", "streams"])("beside the %s Redis adapter
     [0, 1],
     [1, 2],
     [2, 3],
-  ])("servers of steps %i and %i act as one", async (steps) => {
-    const sites = await Promise.all(steps.map((step) => start(kind, step)));
-    for (const { io } of sites) await eventually(async () => (await io.sockets.adapter.serverCount()) === 2);
-    const guests = await Promise.all(sites.map((site) => fixture().guest(site, ["room"])));
-    const ids = guests.map(({ client }) => client.id).sort();
-    const inRoom = (room: string) => guests.filter(({ socket }) => socket.rooms.has(room)).length;
-    for (const [index, site] of sites.entries()) site.io.on("who", (answer) => answer(index));
-    await Promise.all(sites.map(({ subscribed }) => subscribed()));
+  ])(
+    "Socket.IO servers in stages %i and %i of a migration from the Redis adapter work as one cluster",
+    async (steps) => {
+      const sites = await Promise.all(steps.map((step) => start(kind, step)));
+      for (const { io } of sites)
+        await eventually(async () => (await io.sockets.adapter.serverCount()) === 2);
+      const guests = await Promise.all(sites.map((site) => fixture().guest(site, ["room"])));
+      const ids = guests.map(({ client }) => client.id).sort();
+      const inRoom = (room: string) => guests.filter(({ socket }) => socket.rooms.has(room)).length;
+      for (const [index, site] of sites.entries()) site.io.on("who", (answer) => answer(index));
+      await Promise.all(sites.map(({ subscribed }) => subscribed()));
 
-    for (const [index, site] of sites.entries()) {
-      const { io } = site;
-      await flush(site, guests);
-      io.emit("say", "all");
-      io.to("room").emit("say", "room");
-      io.except("room").emit("say", "nobody");
-      await flush(site, guests);
-      for (const { heard } of guests) expect(heard.splice(0)).toEqual(["all", "room"]);
-      expect((await io.fetchSockets()).map(({ id }) => id).sort()).toEqual(ids);
-      expect((await io.timeout(WAIT_TIMEOUT_MS).emitWithAck("ask")).sort()).toEqual(ids);
-      expect(await io.serverSideEmitWithAck("who")).toEqual([1 - index]);
-      io.socketsJoin("new");
-      await eventually(() => inRoom("new") === 2);
-      io.socketsLeave("new");
-      await eventually(() => inRoom("new") === 0);
-    }
-    sites[1]?.io.disconnectSockets();
-    await eventually(() => guests.every(({ client }) => client.disconnected));
-    expect(sites.flatMap(({ errors }) => errors)).toEqual([]);
-  });
+      for (const [index, site] of sites.entries()) {
+        const { io } = site;
+        await flush(site, guests);
+        io.emit("say", "all");
+        io.to("room").emit("say", "room");
+        io.except("room").emit("say", "nobody");
+        io.local.emit("say", "local");
+        await eventually(() => guests[index]?.heard.includes("local") === true);
+        guests[index]?.heard.splice(guests[index].heard.indexOf("local"), 1);
+        await flush(site, guests);
+        for (const { heard } of guests) expect(heard.splice(0)).toEqual(["all", "room"]);
+        expect((await io.fetchSockets()).map(({ id }) => id).sort()).toEqual(ids);
+        expect((await io.timeout(WAIT_TIMEOUT_MS).emitWithAck("ask")).sort()).toEqual(ids);
+        expect(await io.serverSideEmitWithAck("who")).toEqual([1 - index]);
+        io.socketsJoin("new");
+        await eventually(() => inRoom("new") === 2);
+        io.socketsLeave("new");
+        await eventually(() => inRoom("new") === 0);
+      }
+      sites[1]?.io.disconnectSockets();
+      await eventually(() => guests.every(({ client }) => client.disconnected));
+      expect(sites.flatMap(({ errors }) => errors)).toEqual([]);
+    },
+  );
 });
 
 test.for<Step>([1, 2])(
-  "a client that missed an event from Redis does not recover in step %i",
+  "in stage %i of a migration from Socket.IO's Redis adapter, a client that missed a Redis event cannot recover",
   async (step) => {
     const server = { connectionStateRecovery: {} };
     const [site, sender] = await Promise.all([start("plain", step, server), start("plain", 1, server)]);
@@ -109,7 +116,7 @@ test.for<Step>([1, 2])(
   },
 );
 
-test("the old adapter closes with its namespace, its server or its replacement", async () => {
+test("during a Socket.IO adapter migration, the old adapter is closed together with the new one", async () => {
   const calls: string[] = [];
   class Old extends Adapter {
     override init = () => void calls.push(`init ${this.nsp.name}`);
@@ -129,7 +136,7 @@ test("the old adapter closes with its namespace, its server or its replacement",
   expect(errors).toHaveLength(4);
 });
 
-test("a wrong migration option is refused before the server joins the cluster", async () => {
+test("the Socket.IO adapter rejects an invalid migration option before joining the cluster", async () => {
   const node = await fixture().node();
   for (const migration of [
     null,

@@ -19,7 +19,7 @@ function parentsOf({ io }: Host) {
 }
 
 describe.concurrent("a parent namespace", () => {
-  test("a Socket.IO parent namespace emits to absent clients whose namespace was removed", async () => {
+  test("a Socket.IO parent namespace's emits are replayed to an offline client whose child namespace was removed", async () => {
     await using fixture = new RecoveryFixture(nats.url, WITH_CLEANUP);
     const host = await fixture.server();
     const { shops, teams } = parentsOf(host);
@@ -37,7 +37,7 @@ describe.concurrent("a parent namespace", () => {
     expect(client.notes).toEqual(["all teams", "its room"]);
   });
 
-  test("a Socket.IO parent namespace emits once to an absent client whose namespace still exists", async () => {
+  test("a Socket.IO parent namespace's emits are replayed only once to a reconnecting client", async () => {
     await using fixture = new RecoveryFixture(nats.url, WITH_CLEANUP);
     const host = await fixture.server();
     const { teams } = parentsOf(host);
@@ -50,7 +50,7 @@ describe.concurrent("a parent namespace", () => {
     expect(client.notes).toEqual(["all teams", "its room"]);
   });
 
-  test("a Socket.IO parent namespace emits to a session that another server handed over", async () => {
+  test("a Socket.IO parent namespace's emits are replayed to a client whose previous server shut down", async () => {
     await using fixture = new RecoveryFixture(nats.url, WITH_CLEANUP);
     const [a, b] = await fixture.pair();
     parentsOf(a);

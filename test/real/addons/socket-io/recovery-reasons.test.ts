@@ -35,7 +35,7 @@ function holdInMiddleware({ io }: Host): Promise<(error?: Error) => void> {
 }
 
 describe.concurrent("the duration of a session", () => {
-  test("an expired Socket.IO session is counted as expired by the server that refuses it", async () => {
+  test('a Socket.IO server that refuses to recover an expired session records "expired" as the reason', async () => {
     await using fixture = new RecoveryFixture(nats.url, lasting(1));
     const [a, b] = await fixture.pair();
     const [staying, moving] = [await fixture.client(a), await fixture.client(a)];
@@ -45,7 +45,7 @@ describe.concurrent("the duration of a session", () => {
     for (const host of [a, b]) expect(statsOf(host).refusedRecoveries).toEqual({ expired: 1 });
   });
 
-  test("a Socket.IO session still expires after a handover", async () => {
+  test("a Socket.IO session still expires after a closing server transfers it to another server", async () => {
     await using fixture = new RecoveryFixture(nats.url, lasting(DURATION_MS));
     const [a, b] = await fixture.pair();
     const client = await fixture.client(a);
@@ -74,7 +74,7 @@ describe.concurrent("the duration of a session", () => {
     expect(statsOf(host).refusedRecoveries).toEqual({ expired: 1 });
   });
 
-  test("a Socket.IO session expires if maxDisconnectionDuration is a string", async () => {
+  test("a Socket.IO session still expires when maxDisconnectionDuration is given as a string", async () => {
     await using fixture = new RecoveryFixture(nats.url, lasting("1"));
     const host = await fixture.server();
     const client = await fixture.client(host);
@@ -85,7 +85,7 @@ describe.concurrent("the duration of a session", () => {
   });
 
   test.for(["600000", Infinity])(
-    "a Socket.IO client recovers on any server if maxDisconnectionDuration is %o",
+    "a Socket.IO client recovers its session on any server if maxDisconnectionDuration is %o",
     async (duration) => {
       await using fixture = new RecoveryFixture(nats.url, lasting(duration));
       const [a, b] = await fixture.pair();
@@ -101,7 +101,7 @@ describe.concurrent("the duration of a session", () => {
 });
 
 describe.concurrent("the reason of a refusal", () => {
-  test("a Socket.IO session that disconnectSockets() ended is counted as disconnected", async () => {
+  test('a Socket.IO recovery refused because of disconnectSockets() is recorded with the reason "disconnected"', async () => {
     await using fixture = new RecoveryFixture(nats.url);
     const [a, b] = await fixture.pair();
     const [staying, moving, spared] = [
@@ -120,7 +120,17 @@ describe.concurrent("the reason of a refusal", () => {
     for (const host of [a, b]) expect(statsOf(host).refusedRecoveries).toEqual({ disconnected: 1 });
   });
 
-  test("a Socket.IO session is counted as unknown if its server stopped or closed last", async () => {
+  test("a Socket.IO server records why it cannot recover a session that a closing server could not transfer", async () => {
+    await using fixture = new RecoveryFixture(nats.url);
+    const [a, b] = await fixture.pair();
+    const client = await fixture.client(a);
+    socketOf(a, client).data = { user: new (class User {})() };
+    await fixture.close(a);
+    expect(await client.move(b)).toBe(false);
+    expect(statsOf(b).refusedRecoveries).toEqual({ data: 1 });
+  });
+
+  test('recovering a Socket.IO session that no server has any more is refused with the reason "unknown"', async () => {
     await using fixture = new RecoveryFixture(nats.url);
     const [stopped, last] = await fixture.pair();
     const clients = [await fixture.client(stopped), await fixture.client(last)];
@@ -132,7 +142,7 @@ describe.concurrent("the reason of a refusal", () => {
     expect(statsOf(fresh).refusedRecoveries).toEqual({ unknown: 2 });
   });
 
-  test("a Socket.IO session is counted as interrupted if its rooms change while it moves", async () => {
+  test("Socket.IO session recovery is refused if the session's rooms change while it moves between servers", async () => {
     await using fixture = new RecoveryFixture(nats.url);
     const [a, b] = await fixture.pair();
     await using proxy = await TcpProxy.start(a.port);
@@ -148,23 +158,26 @@ describe.concurrent("the reason of a refusal", () => {
   test.for([
     ["socketsJoin", "other"],
     ["socketsLeave", "room"],
-  ] as const)("%s() interrupts a Socket.IO recovery that is in the middlewares", async ([command, room]) => {
-    await using fixture = new RecoveryFixture(nats.url, lasting(undefined));
-    const host = await fixture.server();
-    const held = holdInMiddleware(host);
-    const client = await fixture.client(host);
-    await client.drop();
-    client.dial(host);
-    const next = await held;
-    host.io[command](room);
-    next();
-    await eventually(() => client.socket.connected || client.socket.io.engine.readyState === "closed");
-    expect(client.socket.connected).toBe(false);
-    expect(statsOf(host).refusedRecoveries).toEqual({ interrupted: 1 });
-    expect(await client.connect(host)).toBe(false);
-  });
+  ] as const)(
+    "%s() aborts a Socket.IO session recovery that is still waiting in middleware",
+    async ([command, room]) => {
+      await using fixture = new RecoveryFixture(nats.url, lasting(undefined));
+      const host = await fixture.server();
+      const held = holdInMiddleware(host);
+      const client = await fixture.client(host);
+      await client.drop();
+      client.dial(host);
+      const next = await held;
+      host.io[command](room);
+      next();
+      await eventually(() => client.socket.connected || client.socket.io.engine.readyState === "closed");
+      expect(client.socket.connected).toBe(false);
+      expect(statsOf(host).refusedRecoveries).toEqual({ interrupted: 1 });
+      expect(await client.connect(host)).toBe(false);
+    },
+  );
 
-  test("a command that changes no room does not interrupt a Socket.IO recovery", async () => {
+  test("a socketsJoin() or socketsLeave() that changes nothing does not abort a Socket.IO session recovery", async () => {
     await using fixture = new RecoveryFixture(nats.url, lasting(undefined));
     const host = await fixture.server();
     const held = holdInMiddleware(host);
@@ -179,7 +192,7 @@ describe.concurrent("the reason of a refusal", () => {
     expect([client.socket.connected, client.socket.recovered]).toEqual([true, true]);
   });
 
-  test("the oldest Socket.IO sessions give way when absent clients' data exceeds recoveryBytes", async () => {
+  test("the oldest Socket.IO sessions are evicted when offline clients' data exceeds the memory limit", async () => {
     const recoveryBytes = 100_000;
     await using fixture = new RecoveryFixture(nats.url, { adapter: { recoveryBytes } });
     const host = await fixture.server();

@@ -1,8 +1,9 @@
 import { describe, expect, test } from "vitest";
 import { type Bus, natsBus, startNode } from "../../../../src/index.ts";
+import { incarnationOf } from "../../../../src/kernel/ids.ts";
 import { type AdapterOptions, adapterOf, createEmitter } from "../../../../src/socket-io.ts";
 import { eventually, pause, WAIT_TIMEOUT_MS } from "../../../support/eventually.ts";
-import { fixturePerTest, receivedFrom, roundTrip, type TestServer } from "./fixture.ts";
+import { fixturePerTest, receivedFrom, roundTrip, type TestServer, untilServersKnown } from "./fixture.ts";
 import { Client, dropAndWait, welcome } from "./recovery-fixture.ts";
 
 const fixture = fixturePerTest();
@@ -23,20 +24,26 @@ async function clientOf(site: TestServer): Promise<Client> {
   return client;
 }
 
-/** An emitter behind a proxy. While `isDeaf`, it still sends, but receives nothing and so answers nothing. */
+/** An emitter behind a proxy. While `isDeaf`, it still sends, but receives nothing and so answers nothing. Nothing reaches `misses`. */
 async function worker(...sites: TestServer[]) {
   const proxy = await fixture().proxy();
   const nats = natsBus({ servers: `nats://127.0.0.1:${proxy.port}` });
-  const fault = { isDeaf: false };
+  const fault = { isDeaf: false, misses: undefined as TestServer | undefined };
   const bus: Bus = {
     kind: nats.kind,
-    connect: (connection) =>
-      nats.connect({
+    async connect(connection) {
+      const opened = await nats.connect({
         ...connection,
         onMessage(subject, data) {
           if (!fault.isDeaf) connection.onMessage(subject, data);
         },
-      }),
+      });
+      const publish = opened.publish.bind(opened);
+      const isLost = (subject: string) =>
+        fault.misses && subject.includes(`.${incarnationOf(fault.misses.node.id)}.`);
+      opened.publish = (subject, data) => isLost(subject) || publish(subject, data);
+      return opened;
+    },
   };
   const failureDetection = { discoveryMs: 20, deadAfterMs: WAIT_TIMEOUT_MS, busGraceMs: WAIT_TIMEOUT_MS };
   const node = await startNode({ cluster: fixture().cluster, bus, failureDetection });
@@ -56,7 +63,7 @@ async function worker(...sites: TestServer[]) {
 }
 
 describe.concurrent("a sender that dies or stalls", () => {
-  test("a killed emitter does not keep Socket.IO clients from recovering across a deploy", async () => {
+  test("a Socket.IO client recovers its session after a server shutdown, even if an emitter was killed", async () => {
     const [a, b] = await servers();
     const client = await clientOf(a);
     const { emitter, kill } = await worker(a, b);
@@ -69,7 +76,7 @@ describe.concurrent("a sender that dies or stalls", () => {
     expect(client.notes).toEqual(["its last emit"]);
   });
 
-  test("quiet Socket.IO clients still recover after peerTimeoutMs has passed for a killed emitter", async () => {
+  test("idle Socket.IO clients can still recover their sessions after a killed emitter has timed out", async () => {
     const peerTimeoutMs = 100;
     const [a, b] = await servers({ peerTimeoutMs });
     const [staying, moving] = [await clientOf(a), await clientOf(a)];
@@ -79,7 +86,7 @@ describe.concurrent("a sender that dies or stalls", () => {
     expect([await staying.move(a), await moving.move(b)]).toEqual([true, true]);
   });
 
-  test("a recovered Socket.IO client is disconnected if a sender dies while its event is withheld", async () => {
+  test("a recovered Socket.IO client is disconnected if an emitter dies before its missed event can be delivered", async () => {
     const [a, b] = await servers();
     const [moving, resident] = [await clientOf(a), await clientOf(b)];
     const { emitter, fault, kill } = await worker(a, b);
@@ -93,7 +100,7 @@ describe.concurrent("a sender that dies or stalls", () => {
     expect(adapterOf(b.io).stats().refusedRecoveries).toEqual({ events: 1 });
   });
 
-  test("a stalled sender's late events skip a Socket.IO client that joined their room afterwards", async () => {
+  test("a Socket.IO client does not get delayed events that were emitted before it joined the room", async () => {
     const [a, b] = await servers();
     const client = await clientOf(a);
     const { emitter, proxy } = await worker(a, b);
@@ -108,6 +115,87 @@ describe.concurrent("a sender that dies or stalls", () => {
   });
 });
 
+describe.concurrent("an operation that a moved session lacks", () => {
+  test("when a long-disconnected Socket.IO emitter returns, only clients that missed its event are disconnected", async () => {
+    const [first, second] = await servers();
+    await clientOf(first);
+    const { emitter, fault, kill, proxy } = await worker(first, second);
+    // The emitter keeps its emits while a server does not answer.
+    fault.misses = second;
+    await kill();
+    const options = { server: { connectionStateRecovery: {} } };
+    const [a, b] = await Promise.all([fixture().site(options), fixture().site(options)]);
+    for (const { io } of [a, b]) io.on("connection", welcome);
+    await untilServersKnown([first, second, a, b]);
+    const [staying, missing, other] = [await clientOf(a), await clientOf(a), await clientOf(a)];
+    emitter.to([staying.id, missing.id]).emit("note", "before");
+    expect([await missing.move(b), await other.move(b)]).toEqual([true, true]);
+    proxy.heal();
+    await eventually(() => staying.notes.length === 1 && missing.socket.disconnected);
+    emitter.to("room").emit("note", "after");
+    await eventually(() => other.notes.includes("after"));
+    expect([await missing.connect(b), other.socket.connected]).toEqual([false, true]);
+    expect(adapterOf(b.io).stats().refusedRecoveries).toEqual({ events: 1 });
+  });
+
+  test.for([
+    ["an unreachable emitter's event", true],
+    ["a dying emitter's disconnectSockets()", false],
+  ] as const)(
+    "a Socket.IO client that switched servers is disconnected if %s reaches only its old server",
+    async ([, isAway]) => {
+      const [a, b] = await servers();
+      const [staying, missing, other] = [await clientOf(a), await clientOf(a), await clientOf(a)];
+      const { emitter, fault, kill, proxy } = await worker(a, b);
+      if (isAway) await kill();
+      else fault.isDeaf = true;
+      fault.misses = b;
+      expect(await Promise.all([missing.move(b), other.move(b)])).toEqual([true, true]);
+      proxy.heal();
+      const target = emitter.to([staying.id, missing.id]);
+      if (isAway) target.emit("note", "last");
+      else target.disconnectSockets();
+      await eventually(() => staying.notes.length === 1 || staying.socket.disconnected);
+      await kill();
+      await eventually(() => missing.socket.disconnected);
+      expect([await missing.connect(b), other.socket.connected]).toEqual([false, true]);
+      expect(adapterOf(b.io).stats().refusedRecoveries).toEqual({ events: 1 });
+    },
+  );
+
+  test("a Socket.IO client that switched servers is disconnected if a delayed socketsLeave() overtakes a room emit", async () => {
+    const [a, b] = await servers();
+    const client = await clientOf(a);
+    const { emitter, proxy } = await worker(a, b);
+    proxy.stall();
+    emitter.to("room").emit("note", "the room closes");
+    emitter.in("room").socketsLeave("room");
+    expect(await client.move(b)).toBe(true);
+    proxy.heal();
+    await eventually(() => client.socket.disconnected);
+    expect(await client.connect(b)).toBe(false);
+  });
+});
+
+describe.concurrent("io.local emits while a client changes servers", () => {
+  test.for([
+    ["identical local emits arrive only once", ["feed", "feed"], ["feed", "feed"], ["feed", "feed"]],
+    ["differing local emits from both servers arrive", ["old"], ["new"], ["old", "new"]],
+    ["a duplicate emit after a new one aborts recovery", ["feed"], ["new", "feed"], undefined],
+  ] as const)("while a Socket.IO client switches servers, %s", async ([, onOld, onNew, notes]) => {
+    const [a, b] = await servers();
+    const client = await clientOf(a);
+    // The move waits for this sender.
+    (await worker(a, b)).proxy.stall();
+    const moved = client.move(b);
+    await eventually(() => adapterOf(b.io).stats().sessions === 1);
+    for (const note of onOld) a.io.local.emit("note", note);
+    for (const note of onNew) b.io.local.emit("note", note);
+    expect([await moved, client.notes]).toEqual([notes !== undefined, notes ?? []]);
+    expect(adapterOf(b.io).stats().refusedRecoveries).toEqual(notes ? {} : { interrupted: 1 });
+  });
+});
+
 describe.concurrent("a sender whose buffer overflows", () => {
   const bufferBytes = 20_000;
 
@@ -116,7 +204,7 @@ describe.concurrent("a sender whose buffer overflows", () => {
     expect(adapterOf(io).stats().overflows).toBe(1);
   }
 
-  test("a Socket.IO client recovers again once it has had an event after a buffer overflow", async () => {
+  test("Socket.IO session recovery works again once a client receives an event after a buffer overflow", async () => {
     const [a, b] = await servers({ bufferBytes });
     const [staying, moving] = [await clientOf(a), await clientOf(a)];
     overflow(b);
@@ -129,7 +217,7 @@ describe.concurrent("a sender whose buffer overflows", () => {
     for (const { notes } of [staying, moving]) expect(notes).toEqual(["after the overflow", "missed"]);
   });
 
-  test("a buffer overflow does not bring a Socket.IO client events from before its join", async () => {
+  test("after a buffer overflow, a Socket.IO client gets no room events from before it joined", async () => {
     const [a, b] = await fixture().pair({}, { adapter: { bufferBytes } });
     a.io.to("staff").emit("say", "before the join");
     await roundTrip(a);

@@ -11,7 +11,7 @@ beforeAll(async () => {
 afterAll(() => nats[Symbol.asyncDispose]());
 
 describe.concurrent("Socket.IO recovery and what applications do with their sockets", () => {
-  test("a recovered socket stays connected after leaveAll(), and can recover again", async () => {
+  test("a recovered Socket.IO socket stays connected after leaving all rooms, and can recover again", async () => {
     await using fixture = new RecoveryFixture(nats.url);
     const [a, b] = await fixture.pair();
     const client = await fixture.client(a);
@@ -26,7 +26,7 @@ describe.concurrent("Socket.IO recovery and what applications do with their sock
     expect([...socketOf(a, client).rooms]).toEqual([client.id, "other"]);
   });
 
-  test("data with a string that is cut inside an emoji moves to another server", async () => {
+  test("Socket.IO session recovery on another server preserves socket data that contains half an emoji", async () => {
     await using fixture = new RecoveryFixture(nats.url);
     const [a, b] = await fixture.pair();
     const client = await fixture.client(a);
@@ -36,7 +36,7 @@ describe.concurrent("Socket.IO recovery and what applications do with their sock
     expect(socketOf(b, client).data).toEqual(data);
   });
 
-  test("a new socket with the id of an absent client replaces its session", async () => {
+  test("a new Socket.IO socket that reuses an offline client's id replaces that client's session", async () => {
     await using fixture = new RecoveryFixture(nats.url);
     const host = await fixture.server();
     host.io.use((socket, next) => {
@@ -50,7 +50,7 @@ describe.concurrent("Socket.IO recovery and what applications do with their sock
     expect(adapterIn(host.io).stats().refusedRecoveries).toEqual({ disconnected: 1 });
   });
 
-  test("a client that has logged out connects again without a request to a stalled server", async () => {
+  test("reconnecting after a deliberate Socket.IO disconnect does not wait for a stalled server", async () => {
     await using proxy = await TcpProxy.start(nats.port);
     await using fixture = new RecoveryFixture(nats.url);
     const [host] = await Promise.all([
@@ -69,7 +69,7 @@ describe.concurrent("Socket.IO recovery and what applications do with their sock
     expect(first).toBeNull();
   });
 
-  test("a closing server does not wait for a polling client to ask again", async () => {
+  test("a closing Socket.IO server does not wait for a long-polling client's next request", async () => {
     await using fixture = new RecoveryFixture(nats.url);
     const [a] = await fixture.pair();
     await fetch(`http://127.0.0.1:${a.port}/socket.io/?EIO=4&transport=polling`).then((reply) =>

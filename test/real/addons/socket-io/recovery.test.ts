@@ -186,7 +186,7 @@ describe.concurrent("Socket.IO connection state recovery", () => {
 });
 
 describe.concurrent("a sender that does not answer", () => {
-  test("Socket.IO clients recover without a stalled sender, and get its events once when it returns", async () => {
+  test("Socket.IO clients recover their sessions while an emitter is stalled, and later get its events once", async () => {
     await using proxy = await TcpProxy.start(nats.port);
     await using fixture = new RecoveryFixture(nats.url);
     const [a, b] = await fixture.pair();
@@ -203,7 +203,7 @@ describe.concurrent("a sender that does not answer", () => {
     await fixture.expectComplete(moving, away);
   });
 
-  test("a late socketsLeave() of a stalled sender ends only the Socket.IO sessions that it selects", async () => {
+  test("a delayed socketsLeave() disconnects only the recovered Socket.IO clients that it targets", async () => {
     await using proxy = await TcpProxy.start(nats.port);
     await using fixture = new RecoveryFixture(nats.url);
     const [a, b] = await fixture.pair();
@@ -219,7 +219,7 @@ describe.concurrent("a sender that does not answer", () => {
     expect(statsOf(b).refusedRecoveries).toEqual({ events: 1 });
   });
 
-  test("a Socket.IO session ends if a sender dies after an emit that reached only its old server", async () => {
+  test("a Socket.IO client that switched servers is disconnected if a dying emitter's event reached only its old server", async () => {
     await using proxy = await TcpProxy.start(nats.port);
     await using fixture = new RecoveryFixture(nats.url, { failureDetection: { disconnectGraceMs: 200 } });
     const [a, b] = await fixture.pair();
@@ -237,7 +237,7 @@ describe.concurrent("a sender that does not answer", () => {
 });
 
 describe.concurrent("a deploy", () => {
-  test("work that finishes during a drain still emits to the Socket.IO clients that have moved", async () => {
+  test("a draining node's Socket.IO emits still reach clients that have moved to another server", async () => {
     await using fixture = new RecoveryFixture(nats.url);
     const [a, b] = await fixture.pair();
     const client = await fixture.client(a);
@@ -256,7 +256,7 @@ describe.concurrent("a deploy", () => {
     expect(await client.move(a)).toBe(false);
   });
 
-  test("draining only the node waits for an async disconnect listener's emit", async () => {
+  test("a draining node waits for an emit from an asynchronous Socket.IO disconnect listener", async () => {
     await using fixture = new RecoveryFixture(nats.url);
     const [a, b] = await fixture.pair();
     const [leaving, staying] = [await fixture.client(a), await fixture.client(b)];
@@ -267,7 +267,7 @@ describe.concurrent("a deploy", () => {
     expect([staying.notes, fixture.errors]).toEqual([["left"], []]);
   });
 
-  test("draining only the node hands Socket.IO sessions over, with their data as it was", async () => {
+  test("a draining node transfers its Socket.IO sessions to another server with their data intact", async () => {
     await using fixture = new RecoveryFixture(nats.url);
     const [a, b] = await fixture.pair();
     const client = await fixture.client(a);
@@ -333,7 +333,7 @@ describe.concurrent("a deploy", () => {
 });
 
 describe.concurrent("recovery is refused", () => {
-  test("Socket.IO recovery is refused, with its reason, for data that is too large or cannot move", async () => {
+  test("Socket.IO session recovery is refused if the socket's data is too large or cannot be serialized", async () => {
     await using fixture = new RecoveryFixture(nats.url, { adapter: { recoveryBytes: 50_000 } });
     const [a, b] = await fixture.pair();
     for (const data of [{ text: "x".repeat(60_000) }, { user: new (class User {})() }]) {
@@ -361,7 +361,7 @@ describe.concurrent("recovery is refused", () => {
     expect(client.notes).toEqual([]);
   });
 
-  test("Socket.IO recovery is refused when missed events exceed recoveryBytes", async () => {
+  test("Socket.IO session recovery is refused when the missed events exceed the memory limit", async () => {
     await using fixture = new RecoveryFixture(nats.url, {
       ...WITH_MIDDLEWARES,
       adapter: { recoveryBytes: 5_000 },

@@ -14,7 +14,7 @@ describeUnless(whyNoRelease(), "Socket.IO servers of release 0.2.0 and of this v
   });
   afterAll(() => nats[Symbol.asyncDispose]());
 
-  test("an old server counts a socket as soon as its awaited join has resolved on a new one", async () => {
+  test("a Socket.IO server with the previous adapter release sees a room join made on a current server", async () => {
     await using fixture = new RecoveryFixture(nats.url);
     const [old, current] = await Promise.all([fixture.server(release), fixture.server()]);
     await fixture.linked();
@@ -22,7 +22,7 @@ describeUnless(whyNoRelease(), "Socket.IO servers of release 0.2.0 and of this v
     expect(adapterIn(old.io).socketCount("new room")).toBe(1);
   });
 
-  test("a client recovers in both directions, and across the old server's shutdown", async () => {
+  test("a Socket.IO client recovers its session between servers with the previous and current adapter releases", async () => {
     await using fixture = new RecoveryFixture(nats.url);
     const [old, current] = await Promise.all([fixture.server(release), fixture.server()]);
     await fixture.linked();

@@ -18,7 +18,7 @@ const parser = {
   },
 };
 
-test("a custom Socket.IO parser gets the same values from servers, emitters, acknowledgements and replays", async () => {
+test("a custom Socket.IO parser receives Dates, Maps and bigints from other servers unchanged", async () => {
   const value = {
     at: new Date(0),
     limit: Infinity,
@@ -49,4 +49,23 @@ test("a custom Socket.IO parser gets the same values from servers, emitters, ack
   await eventually(() => heard.length === 3);
   expect(heard).toStrictEqual([value, value, value]);
   expect([a.errors, b.errors, errors]).toEqual([[], [], []]);
+});
+
+test("a Socket.IO emit that a custom parser cannot encode reports an error only on the sender", async () => {
+  class Encoder {
+    encode = (packet: unknown): Buffer[] => [serialize(JSON.parse(JSON.stringify(packet)))];
+  }
+  const [a, b] = await fixture().pair({ server: { parser: { ...parser, Encoder } } });
+  const { emitter, errors } = await fixture().emitter();
+  const client = openClient(`http://127.0.0.1:${b.port}`, {
+    parser,
+    transports: ["websocket"],
+    forceNew: true,
+  });
+  onTestFinished(() => void client.close());
+  await next(client, "connect");
+  await roundTrip(a);
+  for (const sender of [a.io, emitter]) sender.emit("say", { big: 1n });
+  await Promise.all([roundTrip(a), emitter.flushed()]);
+  expect([a.errors, errors, b.errors]).toEqual([[expect.any(TypeError)], [expect.any(TypeError)], []]);
 });

@@ -25,7 +25,7 @@ function setUp() {
   return { journal, emit, open };
 }
 
-test("a Socket.IO event is replayed neither to excepted sessions nor to skipped ones", () => {
+test("Socket.IO session recovery does not replay a broadcast to clients that were excluded from it", () => {
   const { emit, journal, open } = setUp();
   const clients = ["excepted", "skipped", "other"].map((sid) => open(sid));
   emit("without except", [], [], new Set(["skipped"]));
@@ -36,7 +36,7 @@ test("a Socket.IO event is replayed neither to excepted sessions nor to skipped 
   expect(missed).toEqual([["without except"], [], ["without except", "with except"]]);
 });
 
-test("a Socket.IO handover keeps a busy room's events, however many quiet sessions move with it", () => {
+test("a busy Socket.IO session keeps its missed events when it changes servers together with 4,000 idle sessions", () => {
   const { emit, journal, open } = setUp();
   const quiet = Array.from({ length: 4_000 }, (_, index) => open(`quiet ${index}`));
   const busy = open("busy", "feed");

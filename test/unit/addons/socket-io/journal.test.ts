@@ -63,28 +63,25 @@ test("Socket.IO session recovery does not replay a room's events from before the
 });
 
 test.each([
-  ["an evicted event", "eviction"],
-  ["its departure from over 32 rooms", "leaving"],
-  ["a lost event", "loss"],
-])(
-  "Socket.IO session recovery fails if the event history since the offset is incomplete: %s",
-  (_label, cause) => {
-    const { emit, journal, missed, session } = setUp();
-    const first = emit("first");
-    emit("second", ["a"]);
-    if (cause === "eviction") journal.evict(3, Infinity);
-    else if (cause === "leaving")
-      for (let room = 0; room < 40; room += 1) {
-        journal.join(session, `${room}`, 0);
-        emit("passing", [`${room}`]);
-        journal.leave(session, `${room}`);
-      }
-    else journal.markLoss();
-    const third = emit("third");
-    emit("fourth");
-    expect([missed(first), missed(third)]).toEqual([undefined, ["fourth"]]);
-  },
-);
+  ["an event that it missed was evicted from the history", "eviction"],
+  ["it has left more than 32 rooms since its last received event", "leaving"],
+  ["an event that it missed may have been lost", "loss"],
+])("a Socket.IO session is not recovered if %s", (_label, cause) => {
+  const { emit, journal, missed, session } = setUp();
+  const first = emit("first");
+  emit("second", ["a"]);
+  if (cause === "eviction") journal.evict(3, Infinity);
+  else if (cause === "leaving")
+    for (let room = 0; room < 40; room += 1) {
+      journal.join(session, `${room}`, 0);
+      emit("passing", [`${room}`]);
+      journal.leave(session, `${room}`);
+    }
+  else journal.markLoss();
+  const third = emit("third");
+  emit("fourth");
+  expect([missed(first), missed(third)]).toEqual([undefined, ["fourth"]]);
+});
 
 test("an idle Socket.IO client can recover its session after its last event was evicted", () => {
   const { emit, journal, missed } = setUp();
@@ -94,7 +91,7 @@ test("an idle Socket.IO client can recover its session after its last event was 
   expect([missed(first), journal.bytes]).toEqual([[], 0]);
 });
 
-test("a Socket.IO client's own evicted broadcasts are no gap, but an evicted event before them is", () => {
+test("a Socket.IO client can still recover its session if only its own broadcasts were evicted from the history", () => {
   const { emit, journal, missed, moved, session } = setUp();
   journal.join(session, "sid", 0);
   const first = emit("first");
@@ -105,7 +102,7 @@ test("a Socket.IO client's own evicted broadcasts are no gap, but an evicted eve
   expect([missed(first), moved(first, Infinity)]).toEqual([undefined, undefined]);
 });
 
-test("rooms in which a Socket.IO client only broadcast do not count towards the rooms that it may leave", () => {
+test("a Socket.IO client can recover its session after leaving 40 rooms that sent it nothing", () => {
   const { emit, journal, missed, session } = setUp();
   const first = emit("first");
   for (let room = 0; room < 40; room += 1) {
@@ -148,7 +145,7 @@ test("a truncated Socket.IO event history reports the earliest offset from which
   expect([list?.[0], list?.[1].map((index) => events[index]?.[1])]).toEqual([base, ["b2", "a2", "a3"]]);
 });
 
-test("a moved Socket.IO session keeps its events up to the cut, also of a room that it has left", () => {
+test("a Socket.IO session that changes servers keeps its missed events, even from rooms that it has since left", () => {
   const { emit, journal, moved, session } = setUp();
   journal.join(memberOf("other"), "a", 0);
   const first = emit("first");
@@ -162,7 +159,7 @@ test("a moved Socket.IO session keeps its events up to the cut, also of a room t
   expect(moved(first, Infinity, { sender: 6 })).toEqual(["a", "both", "b"]);
 });
 
-test("a Socket.IO handover that exceeds its budget keeps the newest events, and never a gap", () => {
+test("a Socket.IO session that changes servers keeps only its newest events if its history is too large", () => {
   const { emit, moved } = setUp();
   const offsets = Array.from({ length: 100 }, (_, index) => emit(`${index}`, ["a"]));
   expect([moved(offsets[97] ?? "", 4_000), moved(offsets[50] ?? "", 4_000)]).toEqual([

@@ -96,7 +96,7 @@ test("a Socket.IO server notices when its peer has reset the connection between 
   expect([b.lines.length, a.broken[0]]).toEqual([2, "outgoing"]);
 });
 
-test("a peer's timestamp is never overestimated when converted to local time", () => {
+test("a Socket.IO server errs on the early side when it converts a peer's timestamp to local time", () => {
   const { a, step } = pair(undefined, 3_600_000);
   step(50);
   expect(a.link.peerToLocalMs).toBeLessThanOrEqual(-3_600_000);
@@ -133,14 +133,14 @@ test("an idle Socket.IO server notices that its peer has forgotten it, whichever
 });
 
 test.for([
-  { hours: 3, driftMs: 0, delayMs: 500 },
-  { hours: 3, driftMs: 2_000, delayMs: 0 },
-  { hours: 3, driftMs: -2_000, delayMs: 0 },
-  { hours: 3, driftMs: -400, delayMs: 450 },
-  { hours: 0.001, driftMs: 0, delayMs: 5_000 },
-])(
-  "the time of a join is converted after $hours idle hours, with a drift of $driftMs ms and a delay of $delayMs ms",
-  ({ delayMs, driftMs, hours }) => {
+  ["a network delay after hours of silence", { hours: 3, driftMs: 0, delayMs: 500 }],
+  ["the peer's clock running fast", { hours: 3, driftMs: 2_000, delayMs: 0 }],
+  ["the peer's clock running slow", { hours: 3, driftMs: -2_000, delayMs: 0 }],
+  ["both clock drift and network delay", { hours: 3, driftMs: -400, delayMs: 450 }],
+  ["a five-second network delay", { hours: 0.001, driftMs: 0, delayMs: 5_000 }],
+] as const)(
+  "a Socket.IO server converts a peer's timestamp to local time accurately despite %s",
+  ([, { delayMs, driftMs, hours }]) => {
     const { a, b, skip, step } = pair(undefined, 1_000_000);
     step(10);
     skip(hours * 3_600_000);
@@ -158,7 +158,7 @@ test.for([
   },
 );
 
-test("a link between Socket.IO adapters delivers an event at once after a silence", () => {
+test("a link between Socket.IO adapters delivers an event immediately, even after an idle hour", () => {
   const { a, b, skip, step } = pair();
   step(10);
   skip(3_600_000);
@@ -167,6 +167,24 @@ test("a link between Socket.IO adapters delivers an event at once after a silenc
   for (const frame of b.outbox) a.link.receive(frame, a.now());
   expect(a.lines).toEqual(["event"]);
 });
+
+test.for([0, 5])(
+  "messages that a Socket.IO server held back are delivered exactly once if their sender stops %i ticks later",
+  (ticks) => {
+    const { a, b, skip, step } = pair();
+    step(10);
+    skip(3_600_000);
+    for (const line of ["joined", "event"]) {
+      b.link.write(line);
+      b.link.flush(b.now());
+    }
+    for (const frame of b.outbox.splice(0)) a.link.receive(frame, a.now());
+    expect(a.lines).toEqual([]);
+    step(ticks);
+    a.link.readHeld();
+    expect(a.lines).toEqual(["joined", "event"]);
+  },
+);
 
 test("the Socket.IO adapter encodes values as JSON, and preserves binary data", () => {
   class Point {

@@ -32,17 +32,20 @@ const KEPT = [
   new Map<unknown, unknown>([[{ key: 1n }, new Set([new Date(1), Buffer.of(2)])]]),
 ];
 
-test.for(["emit", "emitWithAck"])("the arguments of a Socket.IO %s keep their types", (kind) => {
-  const operation = [kind, 1, TARGET, {}, [...KEPT, { ...KEPT }]];
-  expect(decode(encode(operation))).toStrictEqual(operation);
-});
+test.for(["emit", "emitWithAck"])(
+  "the arguments of a Socket.IO %s keep their JavaScript types when sent to another server",
+  (kind) => {
+    const operation = [kind, 1, TARGET, {}, [...KEPT, { ...KEPT }]];
+    expect(decode(encode(operation))).toStrictEqual(operation);
+  },
+);
 
-test("a Socket.IO acknowledgement keeps its types", () => {
+test("the values in a Socket.IO acknowledgement keep their JavaScript types when sent to another server", () => {
   const operation = ["part", 1, [[...KEPT, 2n ** 70n]]];
   expect(decode(encode(operation))).toStrictEqual(operation);
 });
 
-test("Socket.IO rooms that JSON lacks arrive as themselves", () => {
+test("Socket.IO room names that JSON cannot represent, such as NaN, reach other servers unchanged", () => {
   const rooms = [undefined, null, Number.NaN, Infinity, 1n, 1, "1", Symbol.for("x")];
   const target = ["/", rooms, rooms];
   for (const operation of [
@@ -53,7 +56,7 @@ test("Socket.IO rooms that JSON lacks arrive as themselves", () => {
     expect(decode(encode(operation))).toStrictEqual(operation);
 });
 
-test("the default parser sends the same for a value from another Socket.IO server", () => {
+test("a Socket.IO client receives the same data whether it was emitted on its own server or another", () => {
   class LocalDate extends Date {
     override toISOString = (): string => "today";
   }
@@ -86,16 +89,16 @@ test("the default parser sends the same for a value from another Socket.IO serve
   );
 });
 
-test("a bigint is sent only to Socket.IO servers with a custom parser", () => {
+test("emitting a bigint to other Socket.IO servers throws unless a custom parser is configured", () => {
   expect(() => arrived({ big: 1n })).toThrow("BigInt");
   expect(arrived({ big: 1n }, true)).toEqual({ big: 1n });
 });
 
-test("the contents of a Map stay on the sender if Socket.IO's default parser would not send them", () => {
+test("with Socket.IO's default parser, a Map is sent to other servers as an empty object", () => {
   expect(encode(emitOf(new Map([[1, 2]])), false)).toBe(JSON.stringify(emitOf({})));
 });
 
-test("a Socket.IO server of 0.2.0, which ignores the types, reads JSON and binary data", () => {
+test("Socket.IO broadcasts stay readable by servers that run version 0.2.0 of this adapter", () => {
   const value = {
     at: new Date(0),
     no: undefined,
@@ -107,7 +110,7 @@ test("a Socket.IO server of 0.2.0, which ignores the types, reads JSON and binar
   expect(JSON.parse(encode(emitOf(new Date(0)))).binaries).toEqual([]);
 });
 
-test("Socket.IO answers and server-side emits stay JSON and binary data", () => {
+test("serverSideEmit arguments and replies between Socket.IO servers are converted to JSON, except for binary data", () => {
   const value = {
     at: new Date(0),
     no: undefined,

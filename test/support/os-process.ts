@@ -61,7 +61,10 @@ export class OsProcess implements AsyncDisposable {
       isOver = true;
     });
     await eventually(() => isSaid() || isOver, { what: () => `${words} in ${this.output}` });
-    if (!isSaid()) throw new Error(`it has ended, and said ${this.output}, not ${words}`);
+    if (isSaid()) return;
+    // The summary of a test run shows only the first line, and a program's last line usually has the cause.
+    const lastLine = this.output.trimEnd().split("\n").at(-1);
+    throw new Error(`The process exited without printing ${words}. Last line: ${lastLine}\n${this.output}`);
   }
 
   type(line: string): void {

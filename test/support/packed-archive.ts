@@ -1,28 +1,40 @@
 import { execFile } from "node:child_process";
-import { mkdir, mkdtemp, rm, symlink, writeFile } from "node:fs/promises";
+import { existsSync } from "node:fs";
+import { mkdir, mkdtemp, rename, rm, symlink, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
+import { inject } from "vitest";
 import manifest from "../../package.json" with { type: "json" };
 
 const run = promisify(execFile);
 const ROOT = fileURLToPath(new URL("../../", import.meta.url));
+const FILE_NAME = `rollcall-${manifest.version}.tgz`;
+
+/** Returns the path of the archive. Runs `npm pack` unless another test file of this run has done so. */
+async function packOnce(): Promise<string> {
+  const file = join(inject("programs"), FILE_NAME);
+  if (existsSync(file)) return file;
+  // Workers may pack at the same time, and none must see a partial archive.
+  const draft = await mkdtemp(`${file}-`);
+  await run("npm", ["pack", "--ignore-scripts", "--pack-destination", draft], { cwd: ROOT });
+  await rename(join(draft, FILE_NAME), file);
+  return file;
+}
 
 /** The result of `npm pack`, and temporary projects that have it installed. */
 export class PackedArchive {
   readonly file: string;
   readonly #folder: string;
 
-  private constructor(folder: string) {
+  private constructor(file: string, folder: string) {
     this.#folder = folder;
-    this.file = join(folder, `rollcall-${manifest.version}.tgz`);
+    this.file = file;
   }
 
   static async create(): Promise<PackedArchive> {
-    const folder = await mkdtemp(join(tmpdir(), "rollcall-package-"));
-    await run("npm", ["pack", "--ignore-scripts", "--pack-destination", folder], { cwd: ROOT });
-    return new PackedArchive(folder);
+    return new PackedArchive(await packOnce(), await mkdtemp(join(tmpdir(), "rollcall-package-")));
   }
 
   newFolder(): Promise<string> {

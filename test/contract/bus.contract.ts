@@ -153,7 +153,7 @@ function describeProbes(connect: Connect, pair: Pair, get: Get): void {
     expect(a.noResponders).toEqual(["p.nobody"]);
   });
 
-  test("a liveness probe gets no reply if its bus subject has a subscriber", async () => {
+  test("a liveness probe of a bus subject with a subscriber reports nothing, and is not delivered as a message", async () => {
     const [a, b] = await pair();
     await b.listen("p.b", "p.*");
     a.connection.probe("p.b");

@@ -32,14 +32,14 @@ class OutputFolder implements Disposable {
 
 // Runs concurrently, because each round waits for twelve seconds.
 describe.concurrent("the availability-versus-consistency example", () => {
-  test("the npm script of the availability-versus-consistency example runs the built package", () => {
+  test("the npm script that starts the network partition example runs the built package", () => {
     const { scripts } = JSON.parse(readFileSync("package.json", "utf8")) as { scripts: object };
     expect(scripts).toMatchObject({
       "example:ap-and-cp": `npm run --silent build && tsx ${COMMAND.join(" ")}`,
     });
   });
 
-  test("the availability-versus-consistency example prints and saves a partition timeline for both modes", async () => {
+  test("the network partition example prints and saves a timeline for both its AP and CP modes", async () => {
     using out = new OutputFolder();
     await using example = new OsProcess([...AS_SCRIPT, "--once", "--out", out.path]);
     expect(await example.ended(), example.output).toBe(0);
@@ -64,7 +64,7 @@ describe.concurrent("the availability-versus-consistency example", () => {
     for (const { token } of cp.holdings) expect(example.output).toContain(`with token ${token}`);
   });
 
-  test("in the example's consistent mode, a partition does not stop a job on the majority side", async () => {
+  test("in the network partition example, a job that holds a lease keeps running on the majority side", async () => {
     using out = new OutputFolder();
     await using example = new OsProcess([programOf(MAIN), "--out", out.path]);
     await example.says("Round 3");
@@ -78,7 +78,7 @@ describe.concurrent("the availability-versus-consistency example", () => {
     if (cp.stallMs < STALL_MS) expect(cp.holdings).toMatchObject([{ end: "stillRunning" }]);
   });
 
-  test("the availability-versus-consistency example prints its usage on an unknown option", async () => {
+  test("the network partition example prints its usage when given an unknown option", async () => {
     await using example = new OsProcess([programOf(MAIN), "--twice"]);
     expect([await example.ended(), example.output]).toEqual([
       2,

@@ -153,7 +153,7 @@ describe("the API reference", () => {
     expect(names.filter((name) => !isDocumented(name, USERS_PAGES))).toEqual([]);
   });
 
-  test("the API reference covers every method, option and statistic of lease-backed names", () => {
+  test("the API reference covers every method, option and statistic of the lease API", () => {
     const strictNames = section("Strict names");
     const documented = [...Object.keys(LEASE), ...Object.keys(STRICT_REGISTER)];
     expect(documented.filter((name) => !isDocumented(name, strictNames))).toEqual([]);

@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { promisify } from "node:util";
 import { expect, onTestFinished, test } from "vitest";
 
-test("`bench:growth --quick --docs` writes a table and a plot of five benchmarks at three sizes", async () => {
+test("the scaling benchmark writes a table and a plot of five workloads at three sizes", async () => {
   const folder = await mkdtemp(join(tmpdir(), "growth-"));
   onTestFinished(() => rm(folder, { recursive: true }));
   const page = join(folder, "benchmarks.md");

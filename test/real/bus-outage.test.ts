@@ -47,7 +47,7 @@ function monitorOtherNodes(workers: readonly Worker[]): (worker: Worker) => Prom
 
 /** Defines the tests that apply to every bus outage that is not a partition. */
 function testNothingIsLost(workers: () => readonly Worker[], reports: () => readonly LoadReport[]): void {
-  test("a bus outage fires no monitor and marks no node as down", () => {
+  test("a NATS outage does not cause any process or node to be reported as down", () => {
     for (const worker of workers()) {
       expect(worker.seen("node").map(({ event }) => event.kind)).toContain("state");
       expect(worker.seen("down")).toEqual([]);
@@ -63,7 +63,7 @@ function testNothingIsLost(workers: () => readonly Worker[], reports: () => read
     await expectAllGroupMembers(workers(), reports());
   });
 
-  test("a bus outage causes no name conflict", () => {
+  test("a NATS outage causes no conflict between registered names", () => {
     for (const worker of workers()) expect(worker.seen("resolving")).toEqual([]);
   });
 }

@@ -69,7 +69,7 @@ const FIRST = "data:text/javascript,Object.prototype.extend = function () { retu
 
 // Runs concurrently, because each case mostly waits for its nodes to find each other.
 test.concurrent.each<[string, string, readonly string[]]>([
-  ["built-in prototypes are unchanged", "none", []],
+  ["nothing is modified (control case)", "none", []],
   ["Object.prototype has extra methods", "added", []],
   ["Object.prototype was extended before any import", "none", ["--import", FIRST]],
   ["the common prototypes are frozen", "frozen", []],

@@ -49,7 +49,7 @@ test("leaving a group reports when the process was not a member", async () => {
   expect(await a.node.leave("mine", [other, member])).toBe(true);
 });
 
-test("a remote group member is listed in the members, but not in the local members", async () => {
+test("a process on another node is listed among a group's members, but not its local members", async () => {
   const pid = await a.node.spawn();
   await a.node.join("shown", pid, { meta: "of a" });
   await agree([b, c], (worker) => worker.node.members("shown"), await a.node.members("shown"));
@@ -136,7 +136,7 @@ test("watching all groups yields a snapshot, then changes until the watch is clo
   expect(a.seen("group", (seen) => seen.watch === watch).length).toBe(2);
 });
 
-test("publish returns the member count, and delivers once to each member", async () => {
+test("publishing to a process group delivers once to each member, and returns the member count", async () => {
   const pids = new Map<Worker, Pid>();
   for (const worker of all) pids.set(worker, await worker.node.spawn("record"));
   for (const [worker, pid] of pids) await worker.node.join("readers", [pid, pid]);
@@ -158,7 +158,7 @@ test("publish returns the member count, and delivers once to each member", async
   expect((await c.node.received(pids.get(c) ?? own)).at(-1)?.from).toBe(own);
 });
 
-test("multicall collects a group's replies, and each failure with its reason", async () => {
+test("calling all members of a process group collects the replies, and the reason for each failure", async () => {
   const [answers, throws, hangs] = [
     await a.node.spawn("echo"),
     await b.node.spawn("throw"),

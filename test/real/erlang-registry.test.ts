@@ -63,7 +63,7 @@ test("messages sent to a name from two nodes reach its holder on a third", async
   ]);
 });
 
-test("a call to an unregistered name fails, and a send to it is counted as undelivered", async () => {
+test("a call to an unregistered name fails, and a message to it is counted as undelivered", async () => {
   await expect(a.node.call({ name: "free" }, 1)).rejects.toMatchObject({
     code: "NO_SUCH_NAME",
     missingName: "free",

@@ -41,7 +41,7 @@ describe("in-memory lease servers", () => {
     expect(second.token).toBeGreaterThan(first.token);
   });
 
-  test("a node cut off from the lease majority loses its name before another node gets it", async () => {
+  test("a node cut off from most lease servers loses its lease before another node gets it", async () => {
     const first = await a.strictNames.register("x", a.spawn());
     const waiting = b.strictNames.register("x", b.spawn(), { wait: true });
     await eventually(() => b.stats().leases.waiting === 1);

@@ -86,7 +86,7 @@ const GENERATED = "js export this const try catch finally void true false if awa
 
 // TypeScript 7.0.2 turns the property in `{ Bucket: name }` into `_a` inside a private method of `class Bucket`. Other
 // tests would miss that, because they use another compiler.
-test("the compiled code contains no identifier that is missing from its source", async () => {
+test("compiling the TypeScript sources introduces no unexpected identifiers", async () => {
   const namesIn = (code: string): readonly string[] => code.match(/\b[A-Za-z_]\w*/g) ?? [];
   // The build embeds other files into this one.
   const isCompiled = (file: string): boolean =>
@@ -452,27 +452,27 @@ describe.concurrent("programs that use the installed package", () => {
     expect(await node("context.mjs", nats.url)).toEqual(["none", "none"]);
   });
 
-  test("rollcall/http serves registered names and the dashboard", async () => {
+  test("the installed package's HTTP add-on serves registered names and the dashboard", async () => {
     expect(await node("http.mjs", nats.url)).toEqual({ meta: { floor: 2 }, page: 200 });
   });
 
-  test("rollcall/socket.io connects two servers", async () => {
+  test("the installed package's Socket.IO adapter connects two servers", async () => {
     expect(await node("socket-io.mjs", nats.url)).toEqual({ answers: [42], servers: 1 });
   });
 
-  test("rollcall/otel works without an OpenTelemetry SDK", async () => {
+  test("the installed package's OpenTelemetry add-on works without an OpenTelemetry SDK", async () => {
     expect(await node("otel.mjs", nats.url)).toEqual({ answer: 42 });
   });
 
-  test("rollcall/channels serves a chat, and drains with its node", async () => {
+  test("the installed package's channel server runs a chat, and shuts down when its node drains", async () => {
     expect(await node("channels.mjs", nats.url)).toEqual(CHATTED);
   });
 
-  test("rollcall/channels/client loads outside a browser", async () => {
+  test("the installed package's browser client for channels also loads in Node.js", async () => {
     expect(await node("channels-client.mjs")).toEqual({ status: "stale" });
   });
 
-  test("rollcall/testing simulates a cluster", async () => {
+  test("the installed package's testing module runs a simulated cluster", async () => {
     expect(await node("testing.mjs")).toEqual({ answer: 42, seeds: 1 });
   });
 
@@ -481,12 +481,15 @@ describe.concurrent("programs that use the installed package", () => {
     ["deno", "run", "--allow-all", "--cached-only", "--node-modules-dir=manual"],
   ] as const)
     describeWith(runtime, runtime, (command) => {
-      test.each(["embedded", "NATS"])("a Bun or Deno node makes calls over the %s bus", async (bus) => {
-        const address = bus === "NATS" ? nats.url : `${await freePort()}`;
-        const folder = await archive.newFolder();
-        const result = await resultOf(command, ...words, "calls.mjs", runtime, address, folder);
-        expect(result).toEqual({ doubled: 42, counts: [1, 2] });
-      });
+      test.each(["embedded", "NATS"])(
+        "a cluster node running on Bun or Deno makes calls over the %s bus",
+        async (bus) => {
+          const address = bus === "NATS" ? nats.url : `${await freePort()}`;
+          const folder = await archive.newFolder();
+          const result = await resultOf(command, ...words, "calls.mjs", runtime, address, folder);
+          expect(result).toEqual({ doubled: 42, counts: [1, 2] });
+        },
+      );
 
       test("a Bun or Deno server serves channels over a WebSocket", async () => {
         const result = await resultOf(command, ...words, "channels.mjs", nats.url);

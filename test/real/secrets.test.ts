@@ -232,7 +232,7 @@ const importLine = (line: string) => served.node.states("account").import(line);
 const KEYS = [SECRET, `${PIN}`, "swordfish@example.com", `a:${SECRET}.b`, "swordfish".repeat(3)];
 
 test.each<Place>([
-  ["a checked call", (record) => account().record(record)],
+  ["a call checked by a schema", (record) => account().record(record)],
   [
     "arguments that cannot be encoded",
     (record) => account().echoing({ [Object.keys(record)[0] ?? ""]: { expires: Symbol() } }),
@@ -254,7 +254,7 @@ test.each<Place>([
       return rollcall.createPubSub(served.node, { messages }).broadcast("t", record);
     },
   ],
-  ["a value for browsers", (record) => toJson(record, "payload")],
+  ["a value sent to browsers as JSON", (record) => toJson(record, "payload")],
 ])("the validation error for %s hides map keys that may be user data", async (_, use) => {
   for (const key of KEYS) {
     const refuse = async () => use({ [key]: { expires: new Date(0) } } as never);
@@ -300,15 +300,18 @@ test.each([
   ["an object", { message: { password: SECRET } }],
   ["an array of 1 item", [SECRET]],
   ["an instance of Login", VALUES.at(-1)],
-])("trace spans record only the message, code or type of a thrown object: %s", async (text, thrown) => {
-  const callee = served.node.spawn(() => Promise.reject(thrown));
-  exporter.reset();
-  await expect(served.node.call(callee, 1)).rejects.toThrow(text);
-  await vi.waitFor(() => expect(exporter.getFinishedSpans()).toHaveLength(2));
-  lines.length = 0;
-  for (const span of exporter.getFinishedSpans()) expect(span.status.message).toContain(text);
-  expect(printed(undefined)).not.toMatch(LEAK);
-});
+])(
+  "a trace span records a thrown object only as the summary '%s', without its other fields",
+  async (text, thrown) => {
+    const callee = served.node.spawn(() => Promise.reject(thrown));
+    exporter.reset();
+    await expect(served.node.call(callee, 1)).rejects.toThrow(text);
+    await vi.waitFor(() => expect(exporter.getFinishedSpans()).toHaveLength(2));
+    lines.length = 0;
+    for (const span of exporter.getFinishedSpans()) expect(span.status.message).toContain(text);
+    expect(printed(undefined)).not.toMatch(LEAK);
+  },
+);
 
 test("the HTTP service does not echo a rejected request body", async () => {
   const start = '{"to":{"object":"account","key":"a"},"message":';
@@ -326,15 +329,15 @@ test("the HTTP service does not echo a rejected request body", async () => {
 });
 
 test.each([
-  ["nodes", `--password=${SECRET}`],
-  ["nodes", `-p${SECRET}`],
-  [`nats://shop:${SECRET}@127.0.0.1:1`],
-  ["nodes", "--nats", `nats://shop:${SECRET}:127.0.0.1:1`],
-  ["nodes", `${SECRET}\ufffd`],
-  ["call", "x", "1", "--timeout-ms", `password=${SECRET}`],
-  ["completion", `password=${SECRET}`],
-  ["join", "group", "--meta", '{"a":swordfish}'],
-])("command line errors do not reveal secrets in the arguments: %s %s", async (...words) => {
+  ["an unknown flag", "nodes", `--password=${SECRET}`],
+  ["an unknown short flag", "nodes", `-p${SECRET}`],
+  ["a URL given as the command", `nats://shop:${SECRET}@127.0.0.1:1`],
+  ["a malformed NATS URL", "nodes", "--nats", `nats://shop:${SECRET}:127.0.0.1:1`],
+  ["an argument that is not UTF-8", "nodes", `${SECRET}\ufffd`],
+  ["an invalid number", "call", "x", "1", "--timeout-ms", `password=${SECRET}`],
+  ["an unknown shell name", "completion", `password=${SECRET}`],
+  ["invalid JSON", "join", "group", "--meta", '{"a":swordfish}'],
+])("a command line error does not reveal a secret in %s", async (_, ...words) => {
   const { code, stderr, stdout } = await rollcallInProcess(words, {
     ROLLCALL_BUS_PORT: String(await freePort()),
   });
@@ -363,13 +366,16 @@ test("unusual host names in server URLs are accepted and kept distinct", () => {
 });
 
 test.each<Place>([
-  ["NATS", (host) => startWith(`nats://${host}127.0.0.1:1`)],
-  ["NATS, from a token with a comma", (host) => startWith(`nats://${host},x@127.0.0.1:1`)],
-  ["Redis", (host) => redisObjects(`redis://${host}127.0.0.1:1`).claim(OBJECT, undefined)],
-  ["NATS, from a bare token", (host) => startWith(host)],
-  ["Redis, from a bare password", (host) => redisObjects(host).claim(OBJECT, undefined)],
+  ["a NATS URL that lacks its @", (host) => startWith(`nats://${host}127.0.0.1:1`)],
+  ["a NATS URL whose token contains a comma", (host) => startWith(`nats://${host},x@127.0.0.1:1`)],
   [
-    "a probe of NATS",
+    "a Redis URL that lacks its @",
+    (host) => redisObjects(`redis://${host}127.0.0.1:1`).claim(OBJECT, undefined),
+  ],
+  ["a token given as the NATS URL", (host) => startWith(host)],
+  ["a password given as the Redis URL", (host) => redisObjects(host).claim(OBJECT, undefined)],
+  [
+    "a host probed for a NATS greeting",
     async (host) => {
       const { signal } = new AbortController();
       throw await readGreeting({ host, port: 1, timeoutMs: 5_000, clock: realClock, signal });
@@ -446,9 +452,12 @@ test.each([
   ['must be an email (was "abcdefghijk...")', "abcdefghijklmnop", 'must be an email (was "(hidden)...")'],
   ["must be positive, not 0", 0, "must be positive, not 0"],
   ["hunter2-x is too weak", { password: "hunter2-x" }, "(hidden) is too weak"],
-])("the rejected input is redacted from the validation message: %s", (message, value, expected) => {
-  expect(redact(message, value)).toBe(expected);
-});
+])(
+  "redacting the validation message '%s' for the rejected input %j gives '%s'",
+  (message, value, expected) => {
+    expect(redact(message, value)).toBe(expected);
+  },
+);
 
 test.each([
   ["Your password must have 12 characters", "password"],

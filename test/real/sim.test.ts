@@ -157,7 +157,7 @@ const untimed = (summary: SimulationSummary): unknown =>
   JSON.parse(JSON.stringify({ ...summary, elapsedMs: 0, seedsPerSecond: 0 }));
 
 test.each(NAMES)(
-  "the simulator (%s mode) gives the same summary in several processes as in one",
+  "the '%s' simulation suite gives the same summary whether it runs in one process or several",
   async (name) => {
     const { cliArguments } = SIMULATORS[name];
     const { code, stdout } = await run(
@@ -181,20 +181,23 @@ test.each(NAMES)(
   },
 );
 
-test.each(NAMES)("the simulator (%s mode) gives the same run for one seed in two processes", async (name) => {
-  const hashOf = (seed: string) =>
-    callWithNamedSimulator(name, async (tier) => (await tier.runPlan(tier.generatePlan(seed))).traceHash);
-  const { code, stdout } = await run(...SIMULATORS[name].cliArguments, "--seed", "s7", "--json");
-  expect(code).toBe(0);
-  expect(JSON.parse(stdout)).toEqual({
-    tier: name,
-    seed: "s7",
-    events: expect.any(Number),
-    hash: await hashOf("s7"),
-    marks: expect.arrayContaining([expect.any(String)]),
-  });
-  expect(await hashOf("s8")).not.toBe(await hashOf("s7"));
-});
+test.each(NAMES)(
+  "the simulation suite '%s' gives the same run for one seed in two processes",
+  async (name) => {
+    const hashOf = (seed: string) =>
+      callWithNamedSimulator(name, async (tier) => (await tier.runPlan(tier.generatePlan(seed))).traceHash);
+    const { code, stdout } = await run(...SIMULATORS[name].cliArguments, "--seed", "s7", "--json");
+    expect(code).toBe(0);
+    expect(JSON.parse(stdout)).toEqual({
+      tier: name,
+      seed: "s7",
+      events: expect.any(Number),
+      hash: await hashOf("s7"),
+      marks: expect.arrayContaining([expect.any(String)]),
+    });
+    expect(await hashOf("s8")).not.toBe(await hashOf("s7"));
+  },
+);
 
 const LATE = { plan: TOO_LATE, invariant: "all nodes find each other", seen: /sees n0@/, kinds: ["crash"] };
 const SLOW = {
@@ -209,7 +212,7 @@ test.each([
   { name: "shell", fault: "crash", ...LATE },
   { name: "leases", fault: "clock runs at 0.3", ...SLOW },
 ] as const)(
-  "the simulator ($name mode) shrinks a failing scenario to a smaller one with the same failure",
+  "the simulation suite $name shrinks a failing scenario to a smaller one with the same failure",
   async ({ fault, invariant, kinds, name, plan, seen }) => {
     const expectReport = async <P extends BaseTestPlan>(tier: Simulator<P>): Promise<void> => {
       const report = await buildFailureReport(tier.parsePlan(JSON.stringify(plan)), tier);
@@ -248,7 +251,7 @@ test("the simulator reports a failing scenario and exits with 1", async () => {
   expect(SIMULATORS.leases.parsePlan(JSON.stringify(plan)).seed).toBe(TOO_SLOW.seed);
 });
 
-test("the simulator explains that it draws no diagram for a scenario that passes", async () => {
+test("the simulator says that it writes no failure diagram when a scenario passes", async () => {
   const { code, stderr } = await run("--seed", "s1", "--svg", join(folder, "passes.svg"));
   expect(code).toBe(0);
   expect(stderr).toMatch(/passes\.svg was not written, because only failing runs are drawn\.$/m);

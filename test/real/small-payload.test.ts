@@ -43,7 +43,7 @@ describe.each([
 ])("on a server with a max_payload of %s", (title, maxPayload, metaBytes) => {
   const limits = { metadataBytes: 1_048_576 };
 
-  test(`writes replicate to existing and new nodes despite a ${title} message limit`, async () => {
+  test(`writes replicate to existing and new nodes when NATS limits messages to ${title}`, async () => {
     const { start } = await serverWith(`max_payload: ${maxPayload}`);
     const [a, b] = [await start("a", limits), await start("b", limits)];
     const meta = "m".repeat(metaBytes);
@@ -74,7 +74,7 @@ describe.each([
     for (const node of [a, b, c]) expect(node.stats().messages.stateDropped).toBe(0);
   });
 
-  test(`monitors receive long exit reasons despite a ${title} message limit`, async () => {
+  test(`process monitors receive long exit reasons when NATS limits messages to ${title}`, async () => {
     const { start } = await serverWith(`max_payload: ${maxPayload}`);
     const [a, b] = [await start("a"), await start("b")];
     const processes = Array.from({ length: 200 }, () => a.spawn());

@@ -9,7 +9,7 @@ import { RedisServer } from "../support/redis-server.ts";
 /** Long enough that the lease does not expire only because the machine is busy with other tests. */
 const TTL_MS = 5_000;
 
-test("lease-backed names can be granted, renewed, refused and looked up during a bus outage", async () => {
+test("Redis leases can be granted, renewed, refused and looked up during a NATS outage", async () => {
   const [nats, ...redis] = await Promise.all([
     NatsServer.start(),
     ...Array.from({ length: 3 }, () => RedisServer.start()),

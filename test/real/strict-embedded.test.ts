@@ -5,7 +5,7 @@ import { Journal } from "../support/cli/journal.ts";
 import { eventually, pause } from "../support/eventually.ts";
 import { freePort } from "../support/free-port.ts";
 
-test.concurrent("lease-backed names work on the embedded bus, and survive the exit of its host", async () => {
+test.concurrent("leases on the embedded message broker survive the exit of the node that hosts the broker", async () => {
   const bus = embeddedBus({ port: await freePort() });
   const start = (name: string) => startNode({ cluster: "strict", name, bus });
   const host = await start("host");
@@ -26,7 +26,7 @@ test.concurrent("lease-backed names work on the embedded bus, and survive the ex
   expect(second.token).toBeGreaterThan(first.token);
 });
 
-test.concurrent("a lease-backed singleton keeps its state when its node leaves, even if that node hosts the embedded bus", async () => {
+test.concurrent("a cluster singleton keeps its state when its node leaves, even if that node hosts the embedded broker", async () => {
   const bus = embeddedBus({ port: await freePort() });
   const starts: unknown[] = [];
   const stand = async (name: string): Promise<ClusterNode> => {

@@ -55,7 +55,7 @@ describe("loss of the lease server majority", () => {
     // The first comes back with its data.
     ["JetStream: both killed", onJetstream, JETSTREAM, ["SIGKILL", "SIGKILL"]],
   ] as const satisfies readonly (readonly [string, Start, ServerCounts, FaultSignals])[])(
-    "no lease is kept or granted while two of three lease servers are down (%s) (C3, C4)",
+    "no lease is kept or granted while two of three lease servers are down (%s) (guarantees C3, C4)",
     async (_what, start, reach, signals) => {
       await using stage = await start();
       const [a, b] = stage.cluster.running;

@@ -7,7 +7,7 @@ const TTL_MS = 15_000;
 const PLAN = planStorm(45, { acquisitions: 50, takeovers: 5 });
 
 test(
-  `JetStream leases stay exclusive despite crashes and pauses (STORM_SEED=${PLAN.seed}) (C1, C2, C3)`,
+  `JetStream leases stay exclusive despite crashes and pauses (STORM_SEED=${PLAN.seed}) (guarantees C1, C2, C3)`,
   async () => {
     expect.hasAssertions();
     await using fixture = await JetstreamStormFixture.start(TTL_MS);

@@ -7,7 +7,7 @@ const TTL_MS = 1_000;
 const PLAN = planStorm(15, { acquisitions: 50, takeovers: 5 });
 
 test(
-  `Redis leases stay exclusive despite crashes and pauses (STORM_SEED=${PLAN.seed}) (C1, C2, C3)`,
+  `Redis leases stay exclusive despite crashes and pauses (STORM_SEED=${PLAN.seed}) (guarantees C1, C2, C3)`,
   async () => {
     expect.hasAssertions();
     await using fixture = await RedisStormFixture.start(TTL_MS);

@@ -11,9 +11,9 @@ test("tests that import only the public API run against the built bundle by defa
 });
 
 test.each([
-  ["a helper imports only the public API", "../support/service-fixture.ts", true],
-  ["a helper imports internal modules", "../support/shells.ts", false],
-  ["a test file imports internal modules", "../unit/features/objects/alarms.test.ts", false],
-])("the test setup tells whether a file imports only the public API: %s", (_label, file, expected) => {
+  ["yes for a helper without internal imports", "../support/service-fixture.ts", true],
+  ["no for a helper that imports internal modules", "../support/shells.ts", false],
+  ["no for a test file that imports internal modules", "../unit/features/objects/alarms.test.ts", false],
+])("the test setup detects whether a file imports only the public API: %s", (_label, file, expected) => {
   expect(isPublicOnly(fileURLToPath(new URL(file, import.meta.url)))).toBe(expected);
 });

@@ -67,7 +67,7 @@ describe("rollcall/testing, as a program imports it", () => {
     return program.output;
   };
 
-  test("rollcall/testing gives identical runs for one seed in two processes, and different runs for another", async () => {
+  test("the simulation test kit gives identical runs for the same seed, and different runs for another", async () => {
     const run = (name: string, seed: string) => outputOf(programs.run(name, SHOP, seed), "done");
     const [first, again, other] = await Promise.all([
       run("first", "5"),
@@ -81,7 +81,7 @@ describe("rollcall/testing, as a program imports it", () => {
     expect(other).not.toBe(first);
   });
 
-  test("rollcall/testing forbids real time during a simulation, and restores it afterwards", async () => {
+  test("the simulation test kit forbids real timers during a simulation, and restores them afterwards", async () => {
     const output = await outputOf(programs.run("leak", LEAK), "real again");
     expect(output).toBe(
       "true SIMULATION_FAILED 1 node:timers/promises setTimeout in a simulation. Use the time and random numbers of the simulation instead.\nreal again\n",

@@ -7,19 +7,26 @@ import { callWithNamedSimulator, type SimulatorName } from "../../tools/sim/simu
 
 interface TierConfig {
   readonly name: SimulatorName;
+  /** What is simulated, for test titles. */
+  readonly subject: string;
   readonly folder: string;
   readonly freshSeeds: number;
 }
 
 /** For each simulator tier: the folder of its regression plans, and the number of fresh seeds to run. */
 const TIER_CONFIGS: readonly TierConfig[] = [
-  { name: "machine", folder: "./regressions/", freshSeeds: 35 },
-  { name: "leases", folder: "./regressions/leases/", freshSeeds: 20 },
-  { name: "shell", folder: "./regressions/shell/", freshSeeds: 4 },
-  { name: "network", folder: "./regressions/network/", freshSeeds: 3 },
-  { name: "objects", folder: "./regressions/objects/", freshSeeds: 8 },
-  { name: "channels", folder: "./regressions/channels/", freshSeeds: 5 },
-  { name: "services", folder: "./regressions/services/", freshSeeds: 6 },
+  { name: "machine", subject: "the cluster protocol", folder: "./regressions/", freshSeeds: 35 },
+  { name: "leases", subject: "leases", folder: "./regressions/leases/", freshSeeds: 20 },
+  { name: "shell", subject: "complete nodes", folder: "./regressions/shell/", freshSeeds: 4 },
+  {
+    name: "network",
+    subject: "nodes on several bus servers",
+    folder: "./regressions/network/",
+    freshSeeds: 3,
+  },
+  { name: "objects", subject: "durable objects", folder: "./regressions/objects/", freshSeeds: 8 },
+  { name: "channels", subject: "channels to browsers", folder: "./regressions/channels/", freshSeeds: 5 },
+  { name: "services", subject: "service calls", folder: "./regressions/services/", freshSeeds: 6 },
 ];
 
 /** Seeds derive from a hash of the source, so each change tries new seeds and every failure is reproducible. */
@@ -41,7 +48,7 @@ async function replayPlan<P extends BaseTestPlan>(
   expect((await runPlan(parsePlan(text))).violation).toBeUndefined();
 }
 
-describe.each(TIER_CONFIGS)("simulation suite $name", ({ name, folder, freshSeeds }) => {
+describe.each(TIER_CONFIGS)("simulation of $subject", ({ name, folder, freshSeeds }) => {
   test("the simulation violates no invariant on new seeds derived from a hash of the source code", async () => {
     await callWithNamedSimulator(name, (tier) => runFreshSeeds(tier, freshSeeds));
   });

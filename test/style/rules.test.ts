@@ -80,7 +80,7 @@ describe("the repository follows its style rules", () => {
     expect(SIDEWAYS.filter(({ from, to, reason }) => !isNeeded(from, to) || reason === "")).toEqual([]);
   });
 
-  test("the library imports only required dependencies, and only its programs import optional ones", () => {
+  test("optional dependencies are imported only by the CLI, the tools, and the channels and HTTP add-ons", () => {
     const manifest = JSON.parse(readFileSync(join(root, "package.json"), "utf8")) as Partial<
       Record<"dependencies" | "peerDependencies" | "optionalDependencies", Record<string, string>>
     >;

@@ -47,7 +47,7 @@ test("skipped tests are counted by their reason", () => {
   ]);
 });
 
-test("the summary names each failure and its first line just before the totals", () => {
+test("the test run summary lists each failed test and the first line of its error just before the totals", () => {
   const assertionResults = [
     { status: "passed", fullName: "saves", failureMessages: [] },
     {

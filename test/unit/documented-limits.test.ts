@@ -154,42 +154,62 @@ const never = (): Promise<never> => new Promise(() => undefined);
 const stillWaiting = ({ sim }: Fixture, calls: Promise<unknown>) => Promise.race([calls, sim.sleep(1_000)]);
 
 const ROWS: readonly Row[] = [
-  ["a cluster name", 512, (size) => parseOptions({ cluster: text(size) })],
-  ["a node name", 128, (size, { sim }) => sim.start(letters(size))],
-  ["a registered name", 512, (size, fixture) => register(fixture, text(size))],
+  ["byte size of a cluster name", 512, (size) => parseOptions({ cluster: text(size) })],
+  ["length of a node name", 128, (size, { sim }) => sim.start(letters(size))],
+  ["byte size of a registered name", 512, (size, fixture) => register(fixture, text(size))],
   [
-    "a lease-backed name",
+    "byte size of a lease-backed name",
     512,
     (size, fixture) => registerStrictly(fixture, text(size), undefined, text(512)),
   ],
-  ["a namespace's name", 512, (size, fixture) => registerStrictly(fixture, "x", undefined, text(size))],
-  ["a process group's name", 512, (size, fixture) => publish(fixture, text(size), "hello")],
-  ["a singleton's name", 512, (size, fixture) => handOver(fixture, text(size), "x")],
-  ["a lease-backed singleton's name", 512, (size, fixture) => handOver(fixture, text(size), "x", true)],
-  ["a pub-sub's name", 64, (size, fixture) => broadcast(fixture, letters(size), text(400), "hello")],
-  ["a topic", 400, (size, fixture) => broadcast(fixture, letters(64), text(size), "hello")],
-  ["a presence topic", 400, (size, fixture) => track(fixture, text(size), "x")],
-  ["a presence key", 512, (size, fixture) => track(fixture, "x", text(size))],
-  ["an object type", 200, (size, fixture) => saveAndMove(fixture, typeNamed(text(size)), text(512))],
-  ["an object type called without its definition", 200, (size) => objectNamed(text(size))],
-  ["an object key", 512, (size, fixture) => saveAndMove(fixture, Box, text(size))],
   [
-    "an object key that starts like JSON",
+    "byte size of a namespace's name",
+    512,
+    (size, fixture) => registerStrictly(fixture, "x", undefined, text(size)),
+  ],
+  ["byte size of a process group's name", 512, (size, fixture) => publish(fixture, text(size), "hello")],
+  ["byte size of a singleton's name", 512, (size, fixture) => handOver(fixture, text(size), "x")],
+  [
+    "byte size of a lease-backed singleton's name",
+    512,
+    (size, fixture) => handOver(fixture, text(size), "x", true),
+  ],
+  [
+    "length of a pub-sub instance's name",
+    64,
+    (size, fixture) => broadcast(fixture, letters(size), text(400), "hello"),
+  ],
+  [
+    "byte size of a pub-sub topic",
+    400,
+    (size, fixture) => broadcast(fixture, letters(64), text(size), "hello"),
+  ],
+  ["byte size of a presence topic", 400, (size, fixture) => track(fixture, text(size), "x")],
+  ["byte size of a presence key", 512, (size, fixture) => track(fixture, "x", text(size))],
+  [
+    "byte size of an object type's name",
+    200,
+    (size, fixture) => saveAndMove(fixture, typeNamed(text(size)), text(512)),
+  ],
+  ["byte size of a type name given to objectNamed()", 200, (size) => objectNamed(text(size))],
+  ["byte size of an object key", 512, (size, fixture) => saveAndMove(fixture, Box, text(size))],
+  [
+    "byte size of an object key that starts like JSON",
     512,
     (size, fixture) => saveAndMove(fixture, Box, `[${text(size - 1)}`),
   ],
   [
-    "an object key given as an array",
+    "byte size of an object key given as an array",
     512,
     (size, fixture) => saveAndMove(fixture, Box, ["a", "", text(size - 1)]),
   ],
   [
-    "a stored object key as JSON",
+    "byte size of an object key after JSON escaping",
     1_024,
     (size, fixture) => saveAndMove(fixture, Box, "\n".repeat(size - 514) + letters(1_026 - size)),
   ],
   [
-    "the parts of an object key",
+    "number of elements in an object's array key",
     512,
     (size, { a }) =>
       a.object(
@@ -197,20 +217,44 @@ const ROWS: readonly Row[] = [
         Array.from({ length: size }, () => ""),
       ),
   ],
-  ["a call's id", 512, (size, fixture) => saveAndMove(fixture, Box, "x", text(size))],
-  ["a name's metadata", METADATA, (size, fixture) => register(fixture, text(512), encodedIn(size))],
+  ["byte size of an object call's id", 512, (size, fixture) => saveAndMove(fixture, Box, "x", text(size))],
   [
-    "a lease-backed name's metadata",
+    "byte size of a name's metadata",
+    METADATA,
+    (size, fixture) => register(fixture, text(512), encodedIn(size)),
+  ],
+  [
+    "byte size of a lease-backed name's metadata",
     METADATA,
     (size, fixture) => registerStrictly(fixture, "x", encodedIn(size)),
   ],
-  ["a group member's metadata", METADATA, (size, fixture) => publish(fixture, "x", "hello", encodedIn(size))],
-  ["a published message", MESSAGE, (size, fixture) => publish(fixture, text(512), encodedIn(size))],
-  ["a broadcast message", MESSAGE, (size, fixture) => broadcast(fixture, "x", text(400), encodedIn(size))],
-  ["a call's message", MESSAGE, (size, { a, b }) => b.call(a.spawn(() => 1).pid, encodedIn(size))],
-  ["a call's answer", MESSAGE, (size, { a, b }) => b.call(a.spawn(() => encodedIn(size)).pid, "?")],
   [
-    "the arguments of an object call",
+    "byte size of a group member's metadata",
+    METADATA,
+    (size, fixture) => publish(fixture, "x", "hello", encodedIn(size)),
+  ],
+  [
+    "byte size of a published message",
+    MESSAGE,
+    (size, fixture) => publish(fixture, text(512), encodedIn(size)),
+  ],
+  [
+    "byte size of a broadcast message",
+    MESSAGE,
+    (size, fixture) => broadcast(fixture, "x", text(400), encodedIn(size)),
+  ],
+  [
+    "byte size of a request to a process",
+    MESSAGE,
+    (size, { a, b }) => b.call(a.spawn(() => 1).pid, encodedIn(size)),
+  ],
+  [
+    "byte size of a process's reply",
+    MESSAGE,
+    (size, { a, b }) => b.call(a.spawn(() => encodedIn(size)).pid, "?"),
+  ],
+  [
+    "byte size of the arguments of an object call",
     MESSAGE,
     (size, { a, b }) => {
       a.host(Box);
@@ -218,7 +262,7 @@ const ROWS: readonly Row[] = [
     },
   ],
   [
-    "an object's answer",
+    "byte size of an object's reply",
     MESSAGE,
     (size, { a, b }) => {
       a.host(Box);
@@ -226,16 +270,20 @@ const ROWS: readonly Row[] = [
     },
   ],
   [
-    "the result of an object's read method",
+    "byte size of the result of an object's read method",
     MESSAGE,
     (size, { a, b }) => {
       a.host(Box);
       return b.object(Box, "x").text(size);
     },
   ],
-  ["a singleton's result", MESSAGE, (size, fixture) => handOver(fixture, "x", encodedIn(size))],
   [
-    "an object state",
+    "byte size of the state that a singleton hands over",
+    MESSAGE,
+    (size, fixture) => handOver(fixture, "x", encodedIn(size)),
+  ],
+  [
+    "byte size of an object's state",
     16 * KIB * KIB,
     async (size, { a, b, sim }) => {
       const first = a.host(Box, { store: sim.objects });
@@ -245,9 +293,9 @@ const ROWS: readonly Row[] = [
       expect(await a.object(Box, "x").length()).toBe(size - 5);
     },
   ],
-  ["the depth of a message", 200, (size, fixture) => publish(fixture, "x", nested(size), nested(200))],
+  ["nesting depth of a message", 200, (size, fixture) => publish(fixture, "x", nested(size), nested(200))],
   [
-    "the depth of a state",
+    "nesting depth of an object's state",
     200,
     (size, { a }) => {
       a.host(Box);
@@ -255,7 +303,7 @@ const ROWS: readonly Row[] = [
     },
   ],
   [
-    "a timeout",
+    "timeout in milliseconds",
     2 ** 31 - 1,
     (size, { a }) =>
       a.call(
@@ -264,26 +312,26 @@ const ROWS: readonly Row[] = [
         { timeoutMs: size },
       ),
   ],
-  ["a Redis namespace", 64, (size) => redisLeases("localhost", { namespace: letters(size) })],
-  ["ttlMs on Redis", 600_000, (size) => redisLeases("localhost", { ttlMs: size })],
-  ["a JetStream bucket", 64, (size) => jetstreamLeases({ bucket: letters(size) })],
-  ["ttlMs on JetStream", 600_000, (size) => jetstreamLeases({ ttlMs: size })],
-  ["open namespaces", 256, (size, { a }) => times(size - 1, (index) => a.scope(`scope ${index}`))],
-  ["processes", 3, (size, { a }) => times(size, () => a.spawn()), { processes: 3 }],
+  ["length of a Redis namespace", 64, (size) => redisLeases("localhost", { namespace: letters(size) })],
+  ["Redis lease TTL in milliseconds", 600_000, (size) => redisLeases("localhost", { ttlMs: size })],
+  ["length of a JetStream bucket name", 64, (size) => jetstreamLeases({ bucket: letters(size) })],
+  ["JetStream lease TTL in milliseconds", 600_000, (size) => jetstreamLeases({ ttlMs: size })],
+  ["number of open namespaces", 256, (size, { a }) => times(size - 1, (index) => a.scope(`scope ${index}`))],
+  ["number of processes on a node", 3, (size, { a }) => times(size, () => a.spawn()), { processes: 3 }],
   [
-    "namesPerNode",
+    "number of names registered by a node",
     3,
     (size, { a }) => times(size, (index) => a.names.register(`${index}`, a.spawn())),
     { namesPerNode: 3 },
   ],
   [
-    "leases",
+    "number of held leases",
     3,
     (size, { a }) => times(size, (index) => a.strictNames.register(`${index}`, a.spawn())),
     { leases: 3 },
   ],
   [
-    "leaseWaiters",
+    "number of requests waiting for a lease",
     3,
     async (size, fixture) => {
       const { a, b } = fixture;
@@ -295,16 +343,21 @@ const ROWS: readonly Row[] = [
     },
     { leaseWaiters: 3 },
   ],
-  ["monitors", 3, (size, { a }) => times(size, () => a.monitor(a.spawn())), { monitors: 3 }],
-  ["watches", 3, (size, { a }) => times(size, () => a.names.watch()), { watches: 3 }],
   [
-    "subscriptions",
+    "number of process monitors",
+    3,
+    (size, { a }) => times(size, () => a.monitor(a.spawn())),
+    { monitors: 3 },
+  ],
+  ["number of change watchers", 3, (size, { a }) => times(size, () => a.names.watch()), { watches: 3 }],
+  [
+    "number of pub-sub subscriptions",
     3,
     (size, { a }) => times(size, () => createPubSub(a).subscribe("x", () => {})),
     { subscriptions: 3 },
   ],
   [
-    "pendingCalls",
+    "number of unanswered calls",
     3,
     (size, fixture) =>
       stillWaiting(
@@ -314,7 +367,7 @@ const ROWS: readonly Row[] = [
     { pendingCalls: 3 },
   ],
   [
-    "pendingRequests",
+    "number of pending requests",
     3,
     (size, fixture) =>
       stillWaiting(
@@ -324,7 +377,7 @@ const ROWS: readonly Row[] = [
     { pendingRequests: 3 },
   ],
   [
-    "the messages in a mailbox",
+    "number of messages in a mailbox",
     3,
     async (size, fixture) => {
       const busy = fixture.a.spawn(never);
@@ -338,7 +391,7 @@ const ROWS: readonly Row[] = [
     { mailbox: 3 },
   ],
   [
-    "maxObjects",
+    "number of active objects on a node",
     3,
     (size, { a, b }) => {
       a.host(Box, { maxObjects: 3 });
@@ -371,7 +424,7 @@ async function outcomeOf([, , use, limits]: Row, size: number): Promise<string> 
 }
 
 test.each(ROWS.map((row) => [row[0], row[1], row] as const))(
-  "the documented limit for %s is exact: %d is accepted, and one more is refused",
+  "the limit on the %s is enforced at exactly %d",
   async (_what, limit, row) => {
     expect(await outcomeOf(row, limit)).toBe("accepted");
     const number = limit === 16 * KIB * KIB ? "16 MiB" : limit;

@@ -20,7 +20,7 @@ function claimsIn(path: string): readonly string[] {
     .filter((file) => file.endsWith(".test.ts"))
     .map((file) => readFileSync(join(folder, file), "utf8"))
     .join("\n");
-  const endsOfTitles = sources.matchAll(/ \(((?:[A-Z]\d+, )*[A-Z]\d+)\)["`]/g);
+  const endsOfTitles = sources.matchAll(/ \(guarantees? ((?:[A-Z]\d+, )*[A-Z]\d+)\)["`]/g);
   return [...endsOfTitles].flatMap(([, ids = ""]) => ids.split(", "));
 }
 

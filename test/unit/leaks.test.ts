@@ -16,7 +16,7 @@ async function setUp() {
   return { node, shells, core: partsOf(node).core, leaks: () => check.leaks([], 0) };
 }
 
-test("the leak check reports a byte counter that differs from a recount", async () => {
+test("the leak check reports a node's memory counter that differs from the recomputed size of its data", async () => {
   const { core, leaks, node, shells } = await setUp();
   await shells.until(node.names.register("name", node.spawn()));
   expect(await leaks()).toEqual([]);
@@ -38,7 +38,7 @@ test("the leak check reports bytes that a stopped node has not released", async 
   expect(found).toEqual([`node ${node.id}: inboundBytes is 7 after the stop`]);
 });
 
-test("the leak check detects a wrong counter even if shutdown resets it", async () => {
+test("the leak check detects a wrong memory counter even if shutdown resets it", async () => {
   const check = new LeakCheck();
   const owner = { counted: 1 };
   check.onEvent({ kind: "started", owner, name: "app" });

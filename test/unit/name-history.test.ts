@@ -90,7 +90,7 @@ describe("lease history checker", () => {
       /none of/,
     ],
     [
-      "a refusal that names a former holder",
+      "a refused registration that reports a former holder as the current one",
       [
         [3, asks(3, 9.5)],
         [3, { kind: "taken", id: 3, by: "pid 1", atMs: 12 }],
@@ -142,7 +142,7 @@ describe("lease history checker", () => {
     expect([record.acquisitions, record.takeovers]).toEqual([2, 1]);
   });
 
-  test("lease history checker lets a lookup return a client whose request is later refused", () => {
+  test("lease history checker lets a lookup name a client still acquiring the lease, even if it later fails", () => {
     const refused: readonly ClientNote[] = [
       [3, asks(3, 9.1)],
       [4, { kind: "found", pid: "pid 3", token: 10.5, fromMs: 9.2, toMs: 9.8 }],

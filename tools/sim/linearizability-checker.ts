@@ -38,7 +38,7 @@ export interface NonLinearizableHistory {
   readonly unorderableOperations: readonly TimedRegistryOperation[];
 }
 
-/** The search aborts after visiting this many states. */
+/** By default, the search aborts after visiting this many states. */
 const MAX_SEARCH_STATES = 200_000;
 
 /** The history has too many concurrent operations to check within the search limit. */
@@ -48,13 +48,14 @@ export class SearchLimitError extends Error {}
  * Searches for a sequential order of one name's history that respects real-time order and matches every result.
  *
  * @returns undefined if the history is linearizable
- * @throws SearchLimitError if the search visits too many states
+ * @throws SearchLimitError if the search visits more than `maxStates` states
  */
 export function findLinearizabilityViolation(
   history: readonly TimedRegistryOperation[],
+  maxStates = MAX_SEARCH_STATES,
 ): NonLinearizableHistory | undefined {
   const operations = [...history].sort((left, right) => left.beganMs - right.beganMs);
-  const search = new LinearizationSearch(operations);
+  const search = new LinearizationSearch(operations, maxStates);
   return search.run() ? undefined : search.longestPartialOrdering;
 }
 
@@ -63,6 +64,7 @@ type NameHolderToken = number;
 
 class LinearizationSearch {
   readonly #operations: readonly TimedRegistryOperation[];
+  readonly #maxStates: number;
   readonly #isOrderedByOperationIndex: boolean[];
   readonly #visitedStates = new Set<string>();
   readonly #linearizedOperations: TimedRegistryOperation[] = [];
@@ -70,8 +72,9 @@ class LinearizationSearch {
   #remainingOperationCount: number;
   longestPartialOrdering: NonLinearizableHistory = { longestValidOrder: [], unorderableOperations: [] };
 
-  constructor(operations: readonly TimedRegistryOperation[]) {
+  constructor(operations: readonly TimedRegistryOperation[], maxStates: number) {
     this.#operations = operations;
+    this.#maxStates = maxStates;
     this.#isOrderedByOperationIndex = operations.map(() => false);
     this.#remainingOperationCount = operations.filter(
       ({ endedMs }) => endedMs !== Number.POSITIVE_INFINITY,
@@ -143,8 +146,8 @@ class LinearizationSearch {
     }
     const key = `${state} ${start} ${done.join()}`;
     if (this.#visitedStates.has(key)) return false;
-    if (this.#visitedStates.size >= MAX_SEARCH_STATES)
-      throw new SearchLimitError(`more than ${MAX_SEARCH_STATES} states`);
+    if (this.#visitedStates.size >= this.#maxStates)
+      throw new SearchLimitError(`more than ${this.#maxStates} states`);
     this.#visitedStates.add(key);
     return true;
   }

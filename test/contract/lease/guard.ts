@@ -15,7 +15,7 @@ export function describeGuard(get: Get): void {
     member.connection += 1;
   };
 
-  test.concurrent("a lease server that gets no request for half a TTL temporarily stops granting leases", async () => {
+  test.concurrent("a lease server suspends new grants after half a TTL without any request", async () => {
     const { ttlMs, harness } = get();
     if (harness.dataLoss === undefined) return;
     const a = await get().member("a");
@@ -31,7 +31,7 @@ export function describeGuard(get: Get): void {
     expect(await (await get().member("b")).take("x")).toBeGreaterThan(token);
   });
 
-  test.concurrent("a lease server suspended by inactivity grants leases again once all clients renew", async () => {
+  test.concurrent("an idle lease server that suspended grants resumes as soon as all clients have renewed", async () => {
     const { ttlMs, harness } = get();
     const [a, b] = [await get().member("a"), await get().member("b")];
     const token = await a.take("x");
@@ -42,7 +42,7 @@ export function describeGuard(get: Get): void {
     expect(await b.acquire("y")).toMatchObject({ kind: "granted" });
   });
 
-  test.concurrent("a lease server suspended by inactivity grants nothing while one client has yet to renew", async () => {
+  test.concurrent("an idle lease server that suspended grants does not resume early while one client has not renewed", async () => {
     const { ttlMs, harness } = get();
     if (harness.dataLoss === undefined) return;
     const [a, silent, leaving] = [await get().member("a"), await get().member("b"), await get().member("c")];
@@ -69,7 +69,7 @@ export function describeGuard(get: Get): void {
   ] as const;
 
   test.concurrent.each(losses)(
-    "after being %s, a lease server serves only once told a minimum fencing token",
+    "after being %s, a lease server grants nothing until it has waited and received a minimum fencing token",
     async (...[how, empty, lose]) => {
       const { harness } = get();
       if (harness.dataLoss === undefined) return;
@@ -92,7 +92,7 @@ export function describeGuard(get: Get): void {
     },
   );
 
-  test.concurrent("a lease server ignores a recovery request that was meant for its previous restart", async () => {
+  test.concurrent("a lease server rejects a recovery request that was issued before its latest restart", async () => {
     const { harness } = get();
     if (harness.dataLoss === undefined) return;
     const a = await get().member("a");

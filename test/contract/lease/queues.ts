@@ -15,7 +15,7 @@ export function describeQueues(get: Get): void {
     expect(await c.acquire("y", waiting())).toMatchObject({ kind: "granted" });
   });
 
-  test("a client waiting for a lease can lower its queue priority, but cannot raise it", async () => {
+  test("a client waiting for a lease can move back in the wait queue, but not forward", async () => {
     const [a, b, c] = [await get().member("a"), await get().member("b"), await get().member("c")];
     await a.take("x");
     await b.acquire("x", waiting());
@@ -64,7 +64,7 @@ export function describeQueues(get: Get): void {
     expect(await b.acquire("x", waiting(1))).toMatchObject({ kind: "held", ticket: 1, ahead: 0 });
   });
 
-  test("a waiting client that does not claim a freed lease in time loses its turn to the next one", async () => {
+  test("a client that misses its turn for a lease is skipped, even if it queued several requests", async () => {
     const [a, b, c] = [await get().member("a"), await get().member("b"), await get().member("c")];
     await a.take("x");
     for (const claim of [1, 2, 3]) await b.acquire("x", { claim, ticket: 0 });
@@ -83,7 +83,7 @@ export function describeQueues(get: Get): void {
     });
   });
 
-  test("a client can still claim a lease after its reservation expires, if nobody else has tried", async () => {
+  test("the first waiting client can still take a free lease late, if no other client has asked", async () => {
     const [a, b, c] = [await get().member("a"), await get().member("b"), await get().member("c")];
     await a.take("x");
     await b.acquire("x", waiting());

@@ -29,7 +29,7 @@ export function describeFirstUse(get: Get): void {
     expect(await member.take("x")).toBe(5_001);
   });
 
-  test("an uninitialized lease server ignores an initialization request with the wrong id", async () => {
+  test("an empty lease server ignores an initialization request that carries the wrong id", async () => {
     if (get().harness.dataLoss === undefined) return;
     const peer = await get().peer("a");
     const recover = { kind: "recover", guard: "another", floor: 7, first: true } as const;
@@ -65,7 +65,7 @@ export function describeSessions(get: Get): void {
     expect(await b.acquire("x")).toMatchObject({ kind: "granted" });
   });
 
-  test.concurrent("a new lease lasts a full TTL, even if its session was last renewed long before", async () => {
+  test.concurrent("acquiring a lease also renews the TTL of the client's session", async () => {
     const { harness, ttlMs } = get();
     if (harness.store.servers.length === 1) return;
     const [a, b] = [await get().member("a"), await get().member("b")];
@@ -79,7 +79,7 @@ export function describeSessions(get: Get): void {
     expect(await a.read("y")).toMatchObject({ kind: "vote" });
   });
 
-  test.concurrent("the lease server's reported time advances between two renewals", async () => {
+  test.concurrent("a lease server's renewal replies carry a server timestamp that advances with time", async () => {
     const a = await get().member("a");
     const first = await a.renew();
     await get().pass(get().ttlMs / 2);

@@ -37,7 +37,7 @@ export function describeVotes(get: Get): void {
     expect(await b.acquire("x")).toMatchObject({ kind: "granted" });
   });
 
-  test("a lease server refuses to store a client's lease while another client holds the same name", async () => {
+  test("a lease server refuses to replicate a lease that it has already granted to another client", async () => {
     const [a, b] = [await get().member("a"), await get().member("b")];
     expect(await a.confirm("x", 200, "attach")).toBe("stored");
     expect(await a.confirm("x", 200, "attach")).toBe("stored");
@@ -111,7 +111,7 @@ export function describeTokens(get: Get): void {
     expect((await a.read("x")) as { vote?: object }).toMatchObject({ vote: { claim: 1 } });
   });
 
-  test("a lease server's fencing tokens keep rising after it stores a lease with an older token", async () => {
+  test("replicating a lease with a lower fencing token does not lower a server's later tokens", async () => {
     const [a, b] = [await get().member("a"), await get().member("b")];
     await a.take("x", { proposal: 5_000 });
     await a.release("x");

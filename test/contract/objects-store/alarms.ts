@@ -35,7 +35,7 @@ export function describeAlarms(test: StoreTest): void {
     expect(await store.due("room", 11, EVER, 10)).toEqual([]);
   });
 
-  test("an object that moves to another shard keeps its state and its alarm", async ({ store }) => {
+  test("a durable object that moves to another shard keeps its state and its alarm", async ({ store }) => {
     const [former, latter] = [idOf("a", { shard: 1 }), idOf("a", { shard: 2 })];
     const find = async () => [
       ...(await store.due("list", 1, EVER, 10)),
@@ -82,7 +82,7 @@ export function describeAlarms(test: StoreTest): void {
     expect(await store.dueShards("list", 101)).toContain(500);
   });
 
-  test("an object's stored alarm time is unchanged by a change of owner or a rejected save", async ({
+  test("a rejected save or a change of owner leaves a durable object's stored alarm unchanged", async ({
     store,
   }) => {
     const former = await take(store, idOf("a"));

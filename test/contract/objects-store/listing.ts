@@ -55,7 +55,7 @@ export function describeListing(test: StoreTest): void {
       expect(await listAll([store], 1_000, "", "l*")).toStrictEqual(['"other"']);
     });
 
-    test("reading an object from the store does not take ownership from its current owner", async ({
+    test("reading a durable object's stored state does not take ownership from its current owner", async ({
       clients: [owner, reader],
     }) => {
       const id = idOf("a");

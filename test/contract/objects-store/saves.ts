@@ -24,7 +24,9 @@ export function describeSaves(test: StoreTest): void {
     expect(await read(store, ID)).toBe("tenth");
   });
 
-  test("save sequence numbers restart each time an object gets a new owner", async ({ store }) => {
+  test("the object store accepts a lower save sequence number from an object's new owner", async ({
+    store,
+  }) => {
     const former = await take(store, ID);
     await store.save(ID, former.turn, 5, recordOf("fifth"));
     const latest = await take(store, ID);

@@ -5,13 +5,13 @@ import { idOf, read, recordOf, type StoreTest, take } from "./fixture.ts";
 const ID = idOf("home");
 
 export function describeTurns(test: StoreTest): void {
-  test("taking ownership of an object that was never saved returns no state", async ({ store }) => {
+  test("taking ownership of a durable object that was never saved returns no state", async ({ store }) => {
     const { record, turn } = await take(store, ID);
     expect(record).toBeUndefined();
     expect(turn).toBeTypeOf("bigint");
   });
 
-  test("taking ownership of an object returns its last saved state, whichever client saved it", async ({
+  test("taking ownership of a durable object returns its last saved state, whichever client saved it", async ({
     clients,
   }) => {
     const [one, other] = clients;
@@ -23,7 +23,7 @@ export function describeTurns(test: StoreTest): void {
     expect(await read(one, ID)).toBe("milk");
   });
 
-  test("object store gives each new owner of an object a unique number, even after deletion", async ({
+  test("the object store never reuses an object's ownership epoch, even after the object is deleted", async ({
     clients,
   }) => {
     const turns: bigint[] = [];
@@ -38,7 +38,7 @@ export function describeTurns(test: StoreTest): void {
     expect(new Set(turns).size).toBe(12);
   });
 
-  test("only one client can save an object after several take ownership concurrently", async ({
+  test("only one client can save a durable object after several take ownership concurrently", async ({
     clients,
   }) => {
     const claims = await Promise.all([...clients, ...clients, ...clients].map((client) => take(client, ID)));
@@ -49,7 +49,7 @@ export function describeTurns(test: StoreTest): void {
     expect(await read(clients[0], ID)).toBe(`${claims[results.indexOf("saved")]?.turn}`);
   });
 
-  test("taking ownership of an object immediately blocks saves and deletions by the previous owner", async ({
+  test("taking ownership of a durable object immediately blocks saves and deletions by the previous owner", async ({
     clients,
   }) => {
     const [one, other] = clients;
@@ -63,7 +63,7 @@ export function describeTurns(test: StoreTest): void {
     expect(await read(one, ID)).toBe("after");
   });
 
-  test("a previous owner cannot restore an object that the new owner deleted", async ({ store }) => {
+  test("a previous owner cannot restore a durable object that the new owner deleted", async ({ store }) => {
     const former = await take(store, ID);
     await store.save(ID, former.turn, 1, recordOf("before"));
     const latest = await take(store, ID);

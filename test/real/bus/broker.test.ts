@@ -297,7 +297,7 @@ describe("the embedded broker with misbehaving clients", () => {
 });
 
 describe("disconnect advisories of the embedded broker", () => {
-  test("the embedded broker announces no disconnect for a client that has a newer connection", async () => {
+  test("the embedded NATS broker reports a client as gone only when its last connection closes", async () => {
     const host = await startHost();
     const [first, second] = [await connectClient("peer@1"), await connectClient("peer@1")];
     const other = await connectClient("other@1");

@@ -126,7 +126,7 @@ describe("when the host of the embedded bus closes", () => {
     expect(await child.ended()).toBe(0);
   });
 
-  test("a node that stops hosting the embedded broker and reconnects is not reported as down", async () => {
+  test("a node whose embedded NATS broker closes is not reported as down if the node reconnects", async () => {
     const port = await freePort();
     const [host, b] = [await connectMember(port, "host@1"), await connectMember(port, "b@1")];
     await host.connection.close();
@@ -202,7 +202,7 @@ describe("an embedded bus port that is in use", () => {
   });
 });
 
-test("when the embedded broker's host closes, exactly one other node takes over with its state", async () => {
+test("when the node hosting the embedded broker closes, exactly one other node takes over with its state", async () => {
   const port = await freePort();
   const legacies: (string | undefined)[] = [];
   const serving = embeddedBusWithLimits(port, {}, (legacy) => {

@@ -107,7 +107,7 @@ describe("state tracking of a NATS connection", () => {
     expect([client.published, peer.calls]).toEqual([[], []]);
   });
 
-  test("the bus stays connected when the NATS server only updates its info", () => {
+  test("the NATS adapter adopts a new max_payload from a server INFO message without disconnecting", () => {
     client.info = { ...infoOf(1), max_payload: 2_000 };
     expect(peer.publish("t.y", "x")).toBe(true);
     expect([peer.connection.maxPayload, peer.connection.epoch]).toEqual([2_000, 1]);
@@ -125,7 +125,7 @@ describe("state tracking of a NATS connection", () => {
     ]);
   });
 
-  test("the bus infers a missed disconnect when the NATS client silently reconnects", async () => {
+  test("the NATS adapter reports a disconnect even if the client library reconnected without an event", async () => {
     client.info = infoOf(7, "T");
     client.deliver("t.x", "t.x", "first");
     expect(peer.calls.map((call) => (call.kind === "status" ? call.status.kind : call.kind))).toEqual([
@@ -147,7 +147,7 @@ describe("state tracking of a NATS connection", () => {
     expect(peer.calls).toEqual([{ kind: "status", status: { kind: "disconnected" } }]);
   });
 
-  test("a disconnect rejects a flush that the NATS client leaves pending", async () => {
+  test("the NATS adapter rejects a pending flush when its connection drops", async () => {
     const flush = peer.connection.flush();
     await Promise.all([
       expect(flush).rejects.toMatchObject({ code: "BUS_CLOSED" }),
@@ -188,7 +188,7 @@ describe("liveness probe replies and disconnect events", () => {
     expect(peer.noResponders).toEqual([]);
   });
 
-  test("the bus ignores NATS disconnect events that are malformed or about itself", () => {
+  test("the bus ignores NATS disconnect events that are malformed or about its own connection", () => {
     for (const text of ['{"client":{"name":"me@1"}}', '{"client":{}}', "{", "[]", '{"client":{"name":""}}']) {
       client.deliver("adv", "adv", text);
     }

@@ -131,7 +131,7 @@ describe("a connection to a NATS server that announces its shutdown", () => {
     expect(mover.statusKinds).toEqual(["warning", "disconnected", "connected"]);
   });
 
-  test("a client switching NATS servers keeps the old connection until peers reply on the new one", async () => {
+  test("a client switching NATS servers keeps its old connection until peers answer on the new one", async () => {
     const { beginOverlap, endOverlap, exchange, mover, pings } = await startMover();
     await beginOverlap();
     endOverlap("in");
@@ -175,7 +175,7 @@ describe("a connection to a NATS server that announces its shutdown", () => {
     expect(mover.statusKinds.filter((kind) => kind !== "stopping")).toEqual(["warning"]);
   });
 
-  test("a client leaving a NATS server skips a replacement that has no route to that server", async () => {
+  test("a client leaving a NATS server does not switch to a server that has no cluster route to the old one", async () => {
     const { first, second } = await startPair();
     const unrouted = keep(await NatsServer.start());
     const proxies = await Promise.all([0, 1].map(async () => keep(await TcpProxy.start(first.port))));
@@ -275,7 +275,7 @@ describe("nodes on a NATS server that announces its shutdown", () => {
     ["old", 0],
     ["new", 1],
   ])(
-    "no message is lost if a cluster link stalls while a client switches NATS servers: %s server",
+    "a client switching NATS servers loses no message even if a cluster route from its %s server stalls",
     async (_, stalled) => {
       const cluster = keep(await startNatsCluster({ size: 3, proxied: true, config }));
       const [first = expect.unreachable(), second = expect.unreachable(), third = expect.unreachable()] =
@@ -299,9 +299,9 @@ describe("nodes on a NATS server that announces its shutdown", () => {
   );
 
   test.each([
-    ["the stopping server is declared down at once", 0],
-    ["a third server does not delay the switch", 2],
-  ])("a node can switch NATS servers although a peer has died: a dead peer on %s", async (_, victimAt) => {
+    ["on the stopping server, and is declared down at once", 0],
+    ["on a third server, and is not yet declared down", 2],
+  ])("a node switches NATS servers without waiting for a dead peer: the peer was %s", async (_, victimAt) => {
     const cluster = keep(await startNatsCluster({ size: 3, config }));
     const [first = expect.unreachable(), second = expect.unreachable()] = cluster.servers;
     await untilRouted(cluster.servers);

@@ -168,7 +168,7 @@ describe("two nodes on one user-supplied connection", () => {
     ["nats 2", connectV2],
     ["nats 3", connectV3],
   ])(
-    "two nodes can share one NATS connection only if it echoes its own messages (%s)",
+    "two nodes can share one NATS connection unless it has noEcho set (client library: %s)",
     async (_name, connect) => {
       const server = keep(await NatsServer.start());
       for (const noEcho of [false, true]) {

@@ -198,7 +198,7 @@ describe.concurrent("a NATS server discovered through the cluster", () => {
     expect(await failOver("localhost", forName, "127.0.0.1", forAddress)).toEqual([]);
   });
 
-  test("failover to a discovered NATS server accepts a certificate for the seed server's host", async () => {
+  test("failover to a discovered NATS server accepts a certificate for the configured server's host name", async () => {
     expect(await failOver("localhost", forName, "127.0.0.1", forName)).toEqual([]);
     expect(await failOver("127.0.0.1", forAddress, "localhost", forAddress)).toEqual([]);
   });
@@ -209,7 +209,7 @@ describe.concurrent("a NATS server discovered through the cluster", () => {
     ]);
   });
 
-  test("the seed host name stays valid for TLS on NATS servers found via other discovered servers", () => {
+  test("a NATS server discovered indirectly may present a certificate for the configured host name", () => {
     const list = new ServerList(checkNatsOptions({ servers: "nats.example." }).servers);
     for (const urls of [["10.0.0.1:4222"], ["10.0.0.2:4222"]]) {
       const [next] = list.inOrder();

@@ -43,7 +43,7 @@ describe("VirtualClock", () => {
     expect(clock.nextAtMs).toBeUndefined();
   });
 
-  test("VirtualClock runs deferred callbacks before the next timer that is due at the same time", () => {
+  test("the virtual clock runs a timer's deferred callbacks before the next timer due at the same time", () => {
     const clock = new VirtualClock();
     const order: string[] = [];
     clock.after(1, () => {
@@ -58,7 +58,7 @@ describe("VirtualClock", () => {
     expect(order).toEqual(["first", "end at 1", "end of the end", "second"]);
   });
 
-  test("one VirtualClock step runs a timer and the callbacks that the timer deferred", () => {
+  test("one step of the virtual clock runs a timer together with the callbacks that it deferred", () => {
     const clock = new VirtualClock();
     const order: string[] = [];
     clock.after(1, () => clock.endOfTurn(() => order.push("end")));
@@ -66,7 +66,7 @@ describe("VirtualClock", () => {
     expect(order).toEqual(["end"]);
   });
 
-  test("VirtualClock's next step runs a pending deferred callback before any timer", () => {
+  test("the virtual clock runs a pending deferred callback before any timer", () => {
     const clock = new VirtualClock();
     const order: string[] = [];
     clock.endOfTurn(() => order.push("end"));

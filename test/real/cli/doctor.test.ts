@@ -33,7 +33,7 @@ function reportOf({ code, stderr, stdout }: Ended): Report {
   return { code, findings, lines: findings.map(({ check, level, what }) => `${level} ${check}: ${what}`) };
 }
 
-test("`doctor` finds no fault in a healthy cluster, and does not write to empty lease servers", async () => {
+test("the `doctor` diagnostic command passes a healthy cluster without writing to its empty lease servers", async () => {
   await using nats = await NatsServer.start();
   await using a = await RedisServer.start();
   await using b = await RedisServer.start();

@@ -6,7 +6,7 @@ import { NatsServer } from "../../support/nats-server.ts";
 
 const run = promisify(execFile);
 
-test("lease-backed names work on a single JetStream server without configuring a replica count", async () => {
+test("the CLI gets leases from a single JetStream server without a configured replica count", async () => {
   await using nats = await NatsServer.start({ jetstream: true });
   const { HOME = "", PATH = "" } = process.env;
   const leases = { ROLLCALL_LEASE_TTL_MS: "3000", ROLLCALL_LEASE_MAX_BYTES: "1000000" };

@@ -35,7 +35,7 @@ afterAll(async () => {
 const run = (...words: readonly string[]) => rollcall(words, shop.variables);
 const here = (...words: readonly string[]) => rollcallInProcess(words, shop.variables);
 
-test("the `call` and `send` commands reach objects by type and key", async () => {
+test("the CLI's `call` and `send` commands reach durable objects by type and key", async () => {
   expect(await run("call", "home", '{"call":"add","args":["milk"]}', "--object", "list")).toMatchObject({
     code: 0,
     stdout: "1\n",
@@ -70,7 +70,7 @@ test("the command line accepts 512-byte object keys, and treats a malformed arra
   });
 });
 
-test("the `send` command reaches the holder of a name", async () => {
+test("the CLI's `send` command delivers a message to the process registered under a name", async () => {
   const heard: unknown[] = [];
   const printer = shop.node.spawn((message) => void heard.push(message));
   await shop.node.names.register("printer", printer);
@@ -84,7 +84,7 @@ test("the `send` command reaches the holder of a name", async () => {
   printer.exit();
 });
 
-test("`doctor` reports an object that repeatedly fails to start", async () => {
+test("the `doctor` diagnostic command reports a durable object that repeatedly fails to start", async () => {
   const failing = async () => {
     await shop.node
       .object(List, "broken")
@@ -99,7 +99,7 @@ test("`doctor` reports an object that repeatedly fails to start", async () => {
   expect(stdout).toMatch(/The object "broken" of type "list" could not start \d times in a row/);
 });
 
-test("`send --strict` reaches the holder of a lease-backed name", async () => {
+test("the CLI's `send --strict` delivers a message to the process that holds the named lease", async () => {
   const port = await freePort();
   await using node = await startNode({ cluster: "strict", bus: embeddedBus({ port }) });
   const variables = { ROLLCALL_BUS_PORT: String(port), ROLLCALL_CLUSTER: "strict" };
@@ -113,7 +113,7 @@ test("`send --strict` reaches the holder of a lease-backed name", async () => {
   expect((await rollcallInProcess(["send", "nobody", "go", "--strict"], variables)).code).toBe(3);
 });
 
-test("the `objects` command lists types with their hosts, and objects that fail to start", async () => {
+test("the CLI lists durable object types with their nodes, and objects that fail to start", async () => {
   await shop.node.object(List, "home").add("eggs");
   const { shards } = shop.node.stats().objects;
   const { code, stderr, stdout } = await run("objects");

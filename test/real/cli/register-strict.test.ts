@@ -26,7 +26,7 @@ test("of three CLI instances competing for a lease, only one runs the job at a t
   expect(journal.lines.some(({ kind }) => kind === "asked")).toBe(false);
 });
 
-test("a paused lease holder's job is killed before another CLI instance starts the job", async () => {
+test("if the CLI instance that holds a lease is paused, its job is killed before another instance starts the job", async () => {
   await using fixture = await RunnerFixture.start(TTL_MS);
   const { journal } = fixture;
   for (const name of NAMES) fixture.run(name, { ...STRICT, mode: "stubborn" });
@@ -45,7 +45,7 @@ test("a paused lease holder's job is killed before another CLI instance starts t
   expect(journal.overlaps).toStrictEqual([]);
 });
 
-test("`register --again` reruns its job after it regains a lost lease", async () => {
+test("the CLI's job runner, given --again, restarts its job after regaining a lost lease", async () => {
   await using fixture = await RunnerFixture.start(TTL_MS);
   const { journal } = fixture;
   fixture.run("one", { flags: ["--strict", "--again"] });
@@ -63,7 +63,7 @@ test("`register --again` reruns its job after it regains a lost lease", async ()
   expect(journal.overlaps).toStrictEqual([]);
 });
 
-test("killing the CLI's watchdog process stops the supervised job and frees its lease", async () => {
+test("killing the watchdog process that supervises a CLI job stops the job, and another instance gets the lease", async () => {
   await using fixture = await RunnerFixture.start(TTL_MS);
   const { journal } = fixture;
   for (const name of NAMES.slice(0, 2)) fixture.run(name, { ...STRICT, mode: "stubborn" });
@@ -99,7 +99,7 @@ test("the CLI stops its job before the lease expires when most lease servers are
   expect(kinds).toStrictEqual(["start", "asked", "end"]);
 });
 
-test("`register --no-wait` exits with 5 and runs nothing if the name is held", async () => {
+test("the CLI's job runner, given --no-wait, exits with 5 if another process holds the lease", async () => {
   await using fixture = await RunnerFixture.start(TTL_MS);
   const { journal } = fixture;
   fixture.run("one", STRICT);

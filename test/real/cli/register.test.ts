@@ -7,7 +7,7 @@ import { eventually } from "../../support/eventually.ts";
 import { freePort } from "../../support/free-port.ts";
 import { NatsServer } from "../../support/nats-server.ts";
 
-test("killing `rollcall register` kills its command, and another instance takes over the name", async () => {
+test("killing the CLI's job runner kills its job, and a standby runner takes over", async () => {
   await using fixture = await RunnerFixture.start();
   const { journal } = fixture;
   const first = await fixture.startInOrder(["one", "two", "three"], "stubborn");
@@ -18,7 +18,7 @@ test("killing `rollcall register` kills its command, and another instance takes 
   expect(journal.overlaps).toStrictEqual([]);
 });
 
-test("the command of a hung `rollcall register` is stopped before the node is declared dead", async () => {
+test("the job of a hung CLI job runner is stopped before a standby runner starts it", async () => {
   await using fixture = await RunnerFixture.start();
   const { journal } = fixture;
   const first = await fixture.startInOrder(["one", "two"], "stubborn");
@@ -28,7 +28,7 @@ test("the command of a hung `rollcall register` is stopped before the node is de
   expect(journal.overlaps).toStrictEqual([]);
 });
 
-test("`rollcall register` forwards SIGTERM to its command, and holds the name until that exits", async () => {
+test("the CLI's job runner forwards SIGTERM to its job, and stays registered until the job exits", async () => {
   await using fixture = await RunnerFixture.start();
   const { journal } = fixture;
   const first = await fixture.startInOrder(["one", "two"], "slow");
@@ -40,7 +40,7 @@ test("`rollcall register` forwards SIGTERM to its command, and holds the name un
   expect(journal.overlaps).toStrictEqual([]);
 });
 
-test("`rollcall register` terminates its command and exits with 5 when it loses the name", async () => {
+test("the CLI's job runner stops its job and exits with 5 when it loses its registered name", async () => {
   await using fixture = await RunnerFixture.start();
   const { journal } = fixture;
   const bus = natsBus({ servers: fixture.variables["NATS_URL"] ?? "" });
@@ -61,7 +61,7 @@ test("`rollcall register` terminates its command and exits with 5 when it loses 
   }
 });
 
-test("subprocesses of a `rollcall register` job exit when the job or `register` itself exits", async () => {
+test("killing the CLI's job runner also ends the subprocesses of its job", async () => {
   const script = "sleep 300 & echo $!; sleep 300 & echo $!; wait";
   const variables = { ROLLCALL_BUS_PORT: String(await freePort()) };
   await using runner = new Cli(["register", "job", "--", "sh", "-c", script], variables);
@@ -89,17 +89,14 @@ test.each<[string, readonly string[], number, string]>([
     0,
     "a b|$HOME|--json|;|",
   ],
-])(
-  "`rollcall register` runs its command like a shell wrapper: it %s",
-  async (_what, command, code, words) => {
-    const variables = { ROLLCALL_BUS_PORT: String(await freePort()), ROLLCALL_FENCING_TOKEN: "stale" };
-    const ended = await rollcall(["register", "a b", "--", ...command], variables);
-    expect(ended).toMatchObject({ code });
-    expect(ended.stdout + ended.stderr).toContain(words);
-  },
-);
+])("like a shell wrapper, the CLI's job runner %s", async (_what, command, code, words) => {
+  const variables = { ROLLCALL_BUS_PORT: String(await freePort()), ROLLCALL_FENCING_TOKEN: "stale" };
+  const ended = await rollcall(["register", "a b", "--", ...command], variables);
+  expect(ended).toMatchObject({ code });
+  expect(ended.stdout + ended.stderr).toContain(words);
+});
 
-test("`rollcall register` forwards stdin to its job, and a standby instance exits on Ctrl-C", async () => {
+test("the CLI's job runner forwards stdin to its job, and a standby runner exits on Ctrl-C", async () => {
   await using nats = await NatsServer.start();
   const variables = { NATS_URL: nats.url };
   await using holder = new Cli(["register", "job", "--", "cat"], variables);

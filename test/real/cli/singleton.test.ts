@@ -13,7 +13,7 @@ afterEach(() => {
   process.execArgv.splice(-2);
 });
 
-test("the watchdog of a job's previous run does not kill the restarted job", async () => {
+test("when the CLI restarts a job, the first run's watchdog process does not kill the second run", async () => {
   await using node = await startNode({ cluster: "rounds", bus: embeddedBus({ port: await freePort() }) });
   let round = 0;
   // The name is lost in the first round and reacquired at once, before the pipe to the first watchdog is seen to close.

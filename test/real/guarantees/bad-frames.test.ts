@@ -28,8 +28,8 @@ let b: Worker;
 let c: Worker;
 
 describe.each([
-  ["with a secret", SECRET],
-  ["without a secret", undefined],
+  ["in a cluster with a shared secret", SECRET],
+  ["in a cluster without a shared secret", undefined],
 ] as const)("%s", (_title, secret) => {
   beforeAll(async () => {
     const node = { cluster: "hostile", ...(secret === undefined ? {} : { secret }) };
@@ -54,7 +54,7 @@ describe.each([
     await cluster[Symbol.asyncDispose]();
   });
 
-  test("garbage on every subject of the cluster is dropped and counted (X1)", async () => {
+  test("garbage on every subject of the cluster is dropped and counted (guarantee X1)", async () => {
     const random = new SeededRandom("garbage");
     const before = await droppedBy(cluster.running);
     const present = cluster.running.map((worker) => cluster.id(worker).replace("@", "."));
@@ -71,7 +71,7 @@ describe.each([
     await eventually(async () => (await droppedBy(cluster.running)).malformed >= expected);
   });
 
-  test("truncated and corrupted bus frames are dropped (X1)", async () => {
+  test("truncated and corrupted bus frames are dropped (guarantee X1)", async () => {
     const before = totalOf(await droppedBy(cluster.running));
     for (const { subject, data } of sample(observer.messages, 60)) {
       for (const length of [10, 37, 38, data.length >> 1, data.length - 1])
@@ -86,7 +86,7 @@ describe.each([
     await eventually(async () => totalOf(await droppedBy(cluster.running)) > before + 60);
   });
 
-  test("oversized frames and frames from another version or cluster are dropped (X1)", async () => {
+  test("oversized frames and frames from another version or cluster are dropped (guarantee X1)", async () => {
     const before = await droppedBy(cluster.running);
     const all = toAll();
     observer.publish(all.subject, Buffer.concat([all.data, Buffer.alloc(HUGE_BYTES)]));
@@ -101,7 +101,7 @@ describe.each([
     });
   });
 
-  test("replayed bus frames do not restore removed names or group members (X1)", async () => {
+  test("replayed bus frames do not restore removed names or group members (guarantee X1)", async () => {
     const pid = await c.node.spawn();
     const captured = observer.messages.length;
     await c.node.register("revenant", pid);
@@ -131,7 +131,7 @@ describe.each([
     }
   });
 
-  test("a frame published on another sender's subject is dropped (X1)", async () => {
+  test("a frame published on another sender's subject is dropped (guarantee X1)", async () => {
     const before = await droppedBy(cluster.running);
     const { subject, data } = toAll();
     const sender = subject.slice(subject.lastIndexOf(".") + 1);
@@ -142,7 +142,7 @@ describe.each([
     await eventually(async () => (await droppedBy(cluster.running))[cause] >= before[cause] + 2);
   });
 
-  test("messages from outside the cluster change no names or groups (X1)", async () => {
+  test("messages from outside the cluster change no names or groups (guarantee X1)", async () => {
     const before = { names: await a.node.names(), groups: await a.node.groups() };
     const random = new SeededRandom("stranger");
     let said = 0;

@@ -34,31 +34,34 @@ afterAll(async () => {
 test.each([
   ["another secret", "not the secret of the others"],
   ["no secret", ""],
-])("a node with %s cannot join the cluster or exchange data with it (X1)", async (_title, secret) => {
-  const before = await droppedBy(cluster.running);
-  const bus = natsBus({ servers: cluster.server.url });
-  const options = {
-    cluster: "hostile",
-    name: "outsider",
-    bus,
-    logger: SILENT,
-    ...(secret === "" ? {} : { secret }),
-  };
-  await using outsider = await startNode({ ...options, failureDetection: { discoveryMs: 500 } });
-  const pid = outsider.spawn();
-  await outsider.names.register("outside", pid);
-  outsider.groups.join("outside", pid);
-  await a.node.register("inside", await a.node.spawn());
-  await eventually(() => outsider.stats().frames.dropped.mac > 0);
-  await eventually(async () => (await droppedBy(cluster.running)).mac > before.mac);
-  expect(outsider.nodes().length).toBe(1);
-  expect(outsider.names.whereis("inside")).toBe(undefined);
-  await agree([a, b, c], (worker) => holderOf(worker, "outside"), undefined);
-  await agree([a, b, c], (worker) => pidsIn(worker, "outside"), []);
-  await a.node.unregister("inside");
-});
+])(
+  "a node with %s cannot join the cluster or exchange data with it (guarantee X1)",
+  async (_title, secret) => {
+    const before = await droppedBy(cluster.running);
+    const bus = natsBus({ servers: cluster.server.url });
+    const options = {
+      cluster: "hostile",
+      name: "outsider",
+      bus,
+      logger: SILENT,
+      ...(secret === "" ? {} : { secret }),
+    };
+    await using outsider = await startNode({ ...options, failureDetection: { discoveryMs: 500 } });
+    const pid = outsider.spawn();
+    await outsider.names.register("outside", pid);
+    outsider.groups.join("outside", pid);
+    await a.node.register("inside", await a.node.spawn());
+    await eventually(() => outsider.stats().frames.dropped.mac > 0);
+    await eventually(async () => (await droppedBy(cluster.running)).mac > before.mac);
+    expect(outsider.nodes().length).toBe(1);
+    expect(outsider.names.whereis("inside")).toBe(undefined);
+    await agree([a, b, c], (worker) => holderOf(worker, "outside"), undefined);
+    await agree([a, b, c], (worker) => pidsIn(worker, "outside"), []);
+    await a.node.unregister("inside");
+  },
+);
 
-test("a name, group or namespace may be any Unicode string of up to 512 bytes (X1)", async () => {
+test("a name, group or namespace may be any Unicode string of up to 512 bytes (guarantee X1)", async () => {
   const hostile = [
     ...[
       "__proto__",
@@ -112,7 +115,7 @@ test("a name, group or namespace may be any Unicode string of up to 512 bytes (X
   await agree([a, b, c], (worker) => worker.node.groups(), []);
 });
 
-test("invalid arguments throw a typed error before any side effect (X1)", async () => {
+test("invalid arguments throw a typed error before any side effect (guarantee X1)", async () => {
   const pid = local.spawn();
   const before = JSON.stringify(local.stats().cluster["tables.names"]);
   const badTexts: unknown[] = ["", "x".repeat(513), "\ud800", 1, null, undefined, {}, ["a"]];

@@ -36,7 +36,7 @@ beforeAll(async () => {
 });
 afterAll(() => cluster[Symbol.asyncDispose]());
 
-test("all nodes converge after random writes, exits, restarts and partitions (A5, G1)", async () => {
+test("all nodes converge after random writes, exits, restarts and partitions (guarantees A5, G1)", async () => {
   const storm = new Storm(cluster, "storm 1");
   for (let step = 0; step < STEPS; step += 1) {
     storm.step();

@@ -9,7 +9,7 @@ test.each([
   ["Fault by fault", 26],
   ["Services", 12],
   ["Objects and singletons", 25],
-])("the guarantees table '%s' in the docs cites only existing test files", (heading, least) => {
+])('the "%s" table of documented guarantees cites only test files that exist', (heading, least) => {
   const [, section = ""] = new RegExp(`\n## ${heading}\n([\\s\\S]*?)\n## `).exec(TESTS) ?? [];
   const rows = section.split("\n").filter((line) => /^\| .* \|$/.test(line));
   const tests = rows.flatMap((row) => [...(row.split(" | ").at(-1) ?? "").matchAll(/`([a-z]+\/[a-z/-]+)`/g)]);

@@ -20,14 +20,14 @@ beforeEach(() => cluster.forget());
 afterEach(() => cluster.checkBugs());
 afterAll(() => cluster[Symbol.asyncDispose]());
 
-test("a group join takes effect locally at once, and replicates to all nodes (G1)", async () => {
+test("a group join takes effect locally at once, and replicates to all nodes (guarantee G1)", async () => {
   const [first, second] = [await a.node.spawn(), await b.node.spawn()];
   expect(await a.node.joinAndLook("local", first)).toMatchObject([{ pid: first, joins: 1 }]);
   await b.node.join("local", second);
   await agree([a, b, c], (worker) => pidsIn(worker, "local"), [first, second].sort());
 });
 
-test("adding several processes to a group adds none if one of them is remote (G1)", async () => {
+test("adding several processes to a group adds none if one of them is remote (guarantee G1)", async () => {
   const [mine, theirs] = [await a.node.spawn(), await b.node.spawn()];
   await expect(a.node.join("foreign", theirs)).rejects.toMatchObject({ code: "NOT_LOCAL", pid: theirs });
   await expect(a.node.join("foreign", [mine, theirs])).rejects.toMatchObject({ code: "NOT_LOCAL" });
@@ -35,7 +35,7 @@ test("adding several processes to a group adds none if one of them is remote (G1
   await agree([a, b, c], (worker) => pidsIn(worker, "foreign"), [theirs]);
 });
 
-test("group memberships converge on all nodes despite lost messages (G1)", async () => {
+test("group memberships converge on all nodes despite lost messages (guarantee G1)", async () => {
   const [stays, leaves, joins] = await a.node.spawnMany(3);
   const theirs = await b.node.spawn();
   if (stays === undefined || leaves === undefined || joins === undefined)
@@ -51,7 +51,7 @@ test("group memberships converge on all nodes despite lost messages (G1)", async
   await agree([a, b, c], (worker) => pidsIn(worker, "union"), [stays, joins, theirs].sort());
 });
 
-test("messages between two processes arrive once and in order, however they are addressed (G2)", async () => {
+test("messages between two processes arrive once and in order, however they are addressed (guarantee G2)", async () => {
   const target = await makeTarget("ordered");
   const count = 2_000;
   const answered = await Promise.all([
@@ -66,7 +66,7 @@ test("messages between two processes arrive once and in order, however they are 
   expect(numbersFrom(received, target.ofC)).toStrictEqual(all);
 });
 
-test("messages stay in order and are not duplicated when the sender's bus connection drops (G2)", async () => {
+test("messages stay in order and are not duplicated when the sender's bus connection drops (guarantee G2)", async () => {
   const target = await makeTarget("dropped");
   const count = 20_000;
   let isSending = true;
@@ -89,7 +89,7 @@ test("messages stay in order and are not duplicated when the sender's bus connec
   expect((await a.node.stats()).reconnects).toBeGreaterThan(0);
 });
 
-test("publishing to a group sends one bus message per node, not one per member (G3)", async () => {
+test("publishing to a group sends one bus message per node, not one per member (guarantee G3)", async () => {
   await using observer = await BusObserver.start(cluster.server.url);
   const [near, far, alone] = [
     await a.node.spawnMany(20, "record"),

@@ -37,7 +37,7 @@ describe("with small limits", () => {
 
   const over = (limit: keyof typeof LIMITS) => ({ code: "LIMIT_EXCEEDED", limit, allowed: LIMITS[limit] });
 
-  test("the metadataBytes limit bounds the metadata of registered names and group members (X2)", async () => {
+  test("the metadataBytes limit bounds the metadata of registered names and group members (guarantee X2)", async () => {
     const pid = await a.node.spawn();
     const meta = "m".repeat(LIMITS.metadataBytes);
     await expect(a.node.register("heavy", pid, { meta })).rejects.toMatchObject(over("metadataBytes"));
@@ -52,7 +52,7 @@ describe("with small limits", () => {
     await a.node.exit(pid);
   });
 
-  test("the messageBytes limit bounds the size of messages, calls and replies (X2)", async () => {
+  test("the messageBytes limit bounds the size of messages, calls and replies (guarantee X2)", async () => {
     const [echo, far] = [await a.node.spawn("echo"), await b.node.spawn("record")];
     const message = "m".repeat(LIMITS.messageBytes);
     await expect(a.node.send(far, message)).rejects.toMatchObject(over("messageBytes"));
@@ -64,7 +64,7 @@ describe("with small limits", () => {
     await b.node.exit(far);
   });
 
-  test("the namesPerNode limit applies to the node of the named process, whoever registers it (X2)", async () => {
+  test("a node's limit on registered names also counts names that other nodes register for its processes (guarantee X2)", async () => {
     const pid = await c.node.spawn();
     const first = await c.node.raceMany("limited-", 30, pid);
     const second = await a.node.raceMany("limited-also-", 30, pid);
@@ -80,7 +80,7 @@ describe("with small limits", () => {
     await c.node.exit(next);
   });
 
-  test("a full mailbox drops messages and counts them, and refuses calls (X2)", async () => {
+  test("a full mailbox drops messages and counts them, and refuses calls (guarantee X2)", async () => {
     const pid = await b.node.spawn("hang", { mailbox: 10 });
     const full = async (): Promise<number> => (await b.node.stats()).messages.mailboxFull;
     expect(await a.node.sendMany(pid, 50)).toStrictEqual({ taken: 50 });
@@ -98,7 +98,7 @@ describe("with small limits", () => {
     await b.node.exit(pid);
   });
 
-  test("a watcher gets a fresh snapshot when its event queue overflows (X2)", async () => {
+  test("a watcher gets a fresh snapshot when its event queue overflows (guarantee X2)", async () => {
     const pid = await b.node.spawn();
     await a.node.watchNamesLazily();
     expect(await a.node.readNames(1)).toMatchObject([{ kind: "state" }]);
@@ -115,7 +115,7 @@ describe("with small limits", () => {
     await b.node.exit(pid);
   });
 
-  test("the outboundBytes limit bounds the send buffer during a bus outage (X2)", async () => {
+  test("the outboundBytes limit bounds the send buffer during a bus outage (guarantee X2)", async () => {
     const pid = await b.node.spawn("record");
     cluster.proxy(a).cut();
     await eventually(
@@ -138,7 +138,7 @@ describe("with small limits", () => {
     await b.node.exit(pid);
   });
 
-  test("a node limits its number of processes, monitors, watches and namespaces (X2)", async () => {
+  test("a node limits its number of processes, monitors, watches and namespaces (guarantee X2)", async () => {
     const pids: Pid[] = [];
     await expect(spawnUntilRefused(pids)).rejects.toMatchObject(over("processes"));
     expect((await a.node.stats()).processes).toBe(LIMITS.processes);
@@ -157,7 +157,7 @@ describe("with small limits", () => {
     await expect(a.node.openScope("fourth")).rejects.toMatchObject(over("scopes"));
   });
 
-  test("every wait has a default timeout, and the number of pending requests is bounded (X2)", async () => {
+  test("every wait has a default timeout, and the number of pending requests is bounded (guarantee X2)", async () => {
     const pid = await c.node.spawn("hang", { concurrency: 100 });
     await expect(a.node.call(pid, 1)).rejects.toMatchObject({ code: "TIMEOUT", timeoutMs: LIMITS.callMs });
     const calls = Array.from({ length: LIMITS.pendingCalls + 5 }, () =>
@@ -192,7 +192,7 @@ describe("node shutdown", () => {
   });
   afterAll(() => cluster[Symbol.asyncDispose]());
 
-  test("stopping a node ends all pending operations and rejects later calls (X3)", async () => {
+  test("stopping a node ends all pending operations and rejects later calls (guarantee X3)", async () => {
     await useAll(c);
     const hang = await b.node.spawn("hang");
     const waits = [c.node.waitFor("never there"), c.node.call(hang, 1), c.node.call({ name: "far" }, 1)];
@@ -210,7 +210,7 @@ describe("node shutdown", () => {
   });
 
   test.each(["connected", "cut off"] as const)(
-    "stopping a node that is %s leaks no timer or socket (X3)",
+    "stopping a node that is %s leaks no timer or socket (guarantee X3)",
     async (how) => {
       const worker = how === "connected" ? a : b;
       await cluster.stopNode(worker);

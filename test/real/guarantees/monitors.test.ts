@@ -32,7 +32,7 @@ describe("monitors with short timeouts and injected network faults", () => {
   afterEach(() => cluster.checkBugs());
   afterAll(() => cluster[Symbol.asyncDispose]());
 
-  test("every monitor reports a process's exit exactly once, with the reason (M1)", async () => {
+  test("every monitor reports a process's exit exactly once, with the reason (guarantee M1)", async () => {
     const pid = await c.node.spawn();
     const monitors = new Map<Worker, readonly number[]>();
     for (const worker of [a, b, c]) {
@@ -56,7 +56,7 @@ describe("monitors with short timeouts and injected network faults", () => {
     }
   });
 
-  test("a monitor on a process that is already dead fires immediately (M1)", async () => {
+  test("a monitor on a process that is already dead fires immediately (guarantee M1)", async () => {
     const dead = await c.node.spawn();
     await c.node.exit(dead);
     const neverWas = `${cluster.id(c)}/zzzz` as Pid;
@@ -71,7 +71,7 @@ describe("monitors with short timeouts and injected network faults", () => {
     await downOf(a, await a.node.monitor(gone));
   });
 
-  test("a monitor distinguishes a process on a restarted node from its predecessor (M1)", async () => {
+  test("a monitor distinguishes a process on a restarted node from its predecessor (guarantee M1)", async () => {
     const old = await c.node.spawn();
     const [onPid, onNode] = [await a.node.monitor(old), await a.node.monitor({ node: cluster.id(c) })];
     const former = cluster.id(c);
@@ -92,7 +92,7 @@ describe("monitors with short timeouts and injected network faults", () => {
   });
 
   test.each(["watcher", "watched"] as const)(
-    "a monitor gets the real exit reason after the disconnected %s node reconnects (M1)",
+    "a monitor reports the real reason of an exit that happened while the %s node was briefly disconnected (guarantee M1)",
     async (who) => {
       const cut = who === "watcher" ? a : c;
       const [dies, lives] = await c.node.spawnMany(2);
@@ -109,7 +109,7 @@ describe("monitors with short timeouts and injected network faults", () => {
     },
   );
 
-  test("a process can be monitored again after its unreachable node returns (M1)", async () => {
+  test("a process can be monitored again after its unreachable node returns (guarantee M1)", async () => {
     const pid = await c.node.spawn("echo");
     const first = await a.node.monitor(pid);
     await frozen(c, async () => {
@@ -129,7 +129,7 @@ describe("monitors with short timeouts and injected network faults", () => {
     expect(a.seen("down", ({ monitor }) => monitor === first).length).toBe(1);
   });
 
-  test("stopping a node does not fire its own monitors (M1)", async () => {
+  test("stopping a node sends no exit notifications to its own process monitors (guarantee M1)", async () => {
     const pid = await b.node.spawn();
     const [onOwn, onOther] = [await c.node.monitor(await c.node.spawn()), await c.node.monitor(pid)];
     await restart(c);
@@ -138,7 +138,7 @@ describe("monitors with short timeouts and injected network faults", () => {
     expect(c.seen("down", ({ monitor }) => monitor === onOwn || monitor === onOther)).toStrictEqual([]);
   });
 
-  test("all nodes learn of a clean node exit from its goodbye message (M2)", async () => {
+  test("all nodes learn of a clean node exit from its goodbye message (guarantee M2)", async () => {
     const id = cluster.id(c);
     await cluster.stopNode(c);
     for (const worker of [a, b]) {
@@ -149,7 +149,7 @@ describe("monitors with short timeouts and injected network faults", () => {
     await cluster.allUp();
   });
 
-  test("a killed node is detected by its broken connection, and its monitors fire (M2)", async () => {
+  test("a killed node is detected by its broken connection, and its monitors fire (guarantee M2)", async () => {
     const d = await cluster.add("d");
     const pid = await d.node.spawn();
     await d.node.register("of d", pid);
@@ -179,7 +179,7 @@ describe("monitors with short timeouts and injected network faults", () => {
   });
 
   test.each(["hung", "cut off"] as const)(
-    "a %s node is declared down, and later rejoins with its names and groups (M2)",
+    "a %s node is declared down, and later rejoins with its names and groups (guarantee M2)",
     async (how) => {
       const id = cluster.id(c);
       const pid = await c.node.spawn("echo");
@@ -216,7 +216,7 @@ describe("monitors with short timeouts and injected network faults", () => {
     },
   );
 
-  test("a node suspected of failure keeps its names and groups if it answers in time (M2)", async () => {
+  test("a node suspected of failure keeps its names and groups if it answers in time (guarantee M2)", async () => {
     const pid = await c.node.spawn();
     await c.node.register("suspected", pid);
     await c.node.settled();
@@ -235,7 +235,7 @@ describe("monitors with short timeouts and injected network faults", () => {
   });
 
   test.each(["is stopped", "blocks its event loop"] as const)(
-    "a node does not declare its peers dead after its own pause: it %s (M2)",
+    "a node does not declare its peers dead after it %s for longer than the failure timeout (guarantee M2)",
     async (how) => {
       const pid = await c.node.spawn();
       await c.node.register("outlived", pid);
@@ -253,7 +253,7 @@ describe("monitors with short timeouts and injected network faults", () => {
     },
   );
 
-  test("a call to a process known to be dead rejects immediately (M4)", async () => {
+  test("a call to a process known to be dead rejects immediately (guarantee M4)", async () => {
     const [dead, ofGone] = [await c.node.spawn("echo"), await c.node.spawn("echo")];
     await c.node.exit(dead);
     await expect(a.node.call(dead, 1, { timeoutMs: 20_000 })).rejects.toMatchObject({
@@ -269,7 +269,7 @@ describe("monitors with short timeouts and injected network faults", () => {
     await expect(a.node.call({ name: "no such" }, 1)).rejects.toMatchObject({ code: "NO_SUCH_NAME" });
   });
 
-  test("a pending call rejects when the callee or its node exits (M4)", async () => {
+  test("a pending call rejects when the callee or its node exits (guarantee M4)", async () => {
     const d = await cluster.add("d");
     const [ends, killed] = [await d.node.spawn("hang"), await d.node.spawn("hang")];
     const [first, second] = [
@@ -284,7 +284,7 @@ describe("monitors with short timeouts and injected network faults", () => {
     await expect(second).rejects.toMatchObject({ code: "NODE_DOWN", node: id });
   });
 
-  test("a send to a dead process is counted as undelivered (M4)", async () => {
+  test("a send to a dead process is counted as undelivered (guarantee M4)", async () => {
     const [local, remote] = [await a.node.spawn(), await c.node.spawn()];
     await a.node.exit(local);
     await c.node.exit(remote);
@@ -301,7 +301,7 @@ describe("a bus outage shorter than busGraceMs", () => {
   // A long grace period, so that the outage stays within it on a busy machine.
   const node = { failureDetection: { disconnectGraceMs: 200, busGraceMs: 120_000 } };
 
-  test("no node is declared down during a brief bus restart (M3)", async () => {
+  test("no node is declared down during a brief bus restart (guarantee M3)", async () => {
     await using whole = await WorkerCluster.start(3, { node });
     [a, b, c] = whole.workers;
     const [stays, ends, leaves] = await c.node.spawnMany(3);

@@ -24,13 +24,13 @@ describe("on three OS processes and a real nats-server", () => {
   afterEach(() => cluster.checkBugs());
   afterAll(() => cluster[Symbol.asyncDispose]());
 
-  test("when nodes race to register a name, one wins and the others get NameTakenError (A1)", async () => {
+  test("when nodes race to register a name, one wins and the others get NameTakenError (guarantee A1)", async () => {
     const racers = await makeRacers([a, b, c]);
     for (let round = 0; round < 4; round += 1) await race(racers, "raced-", 100);
     await expectNoClash([a, b, c]);
   });
 
-  test("a race for a name has one winner while nodes join and leave gracefully (A1)", async () => {
+  test("a race for a name has one winner while nodes join and leave gracefully (guarantee A1)", async () => {
     const racers = await makeRacers([a, b, c]);
     const visitor = cluster.addWorker("visitor");
     let isVisited = true;
@@ -51,7 +51,7 @@ describe("on three OS processes and a real nats-server", () => {
     await expectNoClash([a, b, c]);
   });
 
-  test("a completed registration is immediately visible to the caller, even for a remote process (A2)", async () => {
+  test("a completed registration is immediately visible to the caller, even for a remote process (guarantee A2)", async () => {
     for (let round = 0; round < 10; round += 1) {
       const [caller, owner, third] = round % 2 === 0 ? [a, b, c] : [c, a, b];
       const [pid, other] = await owner.node.spawnMany(2);
@@ -74,13 +74,13 @@ describe("on three OS processes and a real nats-server", () => {
     }
   });
 
-  test("a registration soon becomes visible on every connected node (A2)", async () => {
+  test("a registration soon becomes visible on every connected node (guarantee A2)", async () => {
     const pid = await a.node.spawn();
     await a.node.register("soon", pid);
     await agree([a, b, c], (worker) => holderOf(worker, "soon"), pid);
   });
 
-  test("waiting for replication resolves when every live node has applied this node's writes (A2)", async () => {
+  test("waiting for replication resolves when every live node has applied this node's writes (guarantee A2)", async () => {
     const [pid, foreign] = [await a.node.spawn(), await b.node.spawn()];
     await a.node.registerMany("settled-", 300, pid, 1);
     await a.node.register("settled foreign", foreign, { meta: 1 });
@@ -101,7 +101,7 @@ describe("on three OS processes and a real nats-server", () => {
     await a.node.exit(pid);
   });
 
-  test("an exited process loses its name immediately on its node, and soon on the others (A5)", async () => {
+  test("an exited process loses its name immediately on its node, and soon on the others (guarantee A5)", async () => {
     const names = ["exits-1", "exits-2"];
     const groups = ["exits-1", "exits-2"];
     const pid = await c.node.spawn();
@@ -126,7 +126,7 @@ describe("on three OS processes and a real nats-server", () => {
     await a.node.unwatch(watch);
   });
 
-  test("every node purges a killed node's names, and its restart restores none of them (A5)", async () => {
+  test("every node purges a killed node's names, and its restart restores none of them (guarantee A5)", async () => {
     const d = await cluster.add("d");
     const pid = await d.node.spawn();
     await d.node.registerMany("killed-", 50, pid);
@@ -166,7 +166,7 @@ describe("with nodes that hang", () => {
   afterAll(() => cluster[Symbol.asyncDispose]());
 
   // `test/unit/cluster/arbiters.test.ts` checks in virtual time how long a hung or missing node is waited for.
-  test("registering names still succeeds while one node hangs (A4)", async () => {
+  test("registering names still succeeds while one node hangs (guarantee A4)", async () => {
     const pid = await a.node.spawn();
     c.signal("SIGSTOP");
     await Promise.all(Array.from({ length: 40 }, (_, index) => a.node.register(`hung-${index}`, pid)));
@@ -174,7 +174,7 @@ describe("with nodes that hang", () => {
     await agree([a, b, c], async (worker) => (await worker.node.namesOf(pid)).length, 40);
   });
 
-  test("a registration for a process on a hung node blocks no other registration (A4)", async () => {
+  test("a registration for a process on a hung node blocks no other registration (guarantee A4)", async () => {
     const [mine, theirs] = [await a.node.spawn(), await c.node.spawn()];
     await a.node.watchNodes();
     c.signal("SIGSTOP");
@@ -192,7 +192,7 @@ describe("with nodes that hang", () => {
     await agree([a, b, c], (worker) => holderOf(worker, "waits"), undefined);
   });
 
-  test("waiting for replication blocks on an unresponsive node until that node is declared down (A2)", async () => {
+  test("waiting for replication blocks on an unresponsive node until that node is declared down (guarantee A2)", async () => {
     const pid = await a.node.spawn();
     c.signal("SIGSTOP");
     try {
@@ -210,7 +210,7 @@ describe("with nodes that hang", () => {
     await agree([a, b, c], (worker) => holderOf(worker, "lags"), pid);
   });
 
-  test("a disconnected node registers names locally, and replicates them after reconnecting (A4)", async () => {
+  test("a disconnected node registers names locally, and replicates them after reconnecting (guarantee A4)", async () => {
     const pid = await a.node.spawn();
     cluster.proxy(a).cut();
     await a.node.registerMany("alone-", 20, pid);

@@ -89,9 +89,12 @@ function violationsIn(entries: readonly string[], attempts: readonly Attempt[]):
   });
 }
 
-test.concurrent.for(["plain", "strict"])(
-  "objects in %s mode apply each acknowledged change once across a partition (O1, O2, O3)",
-  async (kind, { expect }) => {
+test.concurrent.for([
+  ["durable objects without leases", "plain"],
+  ["durable objects with leases", "strict"],
+] as const)(
+  "%s apply each acknowledged write exactly once across a network partition (guarantees O1, O2, O3)",
+  async ([, kind], { expect }) => {
     await using cluster = await SplitCluster.start(`ledgers-${kind}`, redis);
     const nodes = [await cluster.startNode("a", "left"), await cluster.startNode("b", "right")] as const;
     const [a, b] = nodes;
@@ -126,7 +129,7 @@ test.concurrent.for(["plain", "strict"])(
 );
 
 test.concurrent.for(["drains", "closes its host", "stops and restarts"])(
-  "object changes made in a partition survive the shutdown of their host: the node %s (O4)",
+  "writes made to a durable object during a partition survive when its node %s (guarantee O4)",
   async (ending, { expect }) => {
     const name = ending.replaceAll(" ", "-");
     await using cluster = await SplitCluster.start(name, redis);
@@ -161,9 +164,12 @@ test.concurrent.for(["drains", "closes its host", "stops and restarts"])(
   },
 );
 
-test.concurrent.for(["plain", "strict"])(
-  "in %s mode, an alarm set during a partition fires after its node shuts down (O5)",
-  async (kind, { expect }) => {
+test.concurrent.for([
+  ["durable objects without leases", "plain"],
+  ["durable objects with leases", "strict"],
+] as const)(
+  "alarms that %s set during a partition still fire after their node shuts down (guarantee O5)",
+  async ([, kind], { expect }) => {
     await using cluster = await SplitCluster.start(`alarms-${kind}`, redis);
     const [a, b] = [await cluster.startNode("a", "left"), await cluster.startNode("b", "right")];
     const rung = new Set<unknown>();
@@ -207,7 +213,7 @@ function runSingleton(nodes: readonly ClusterNode[], strict: boolean) {
   return { runs, running, overlaps };
 }
 
-test.concurrent("a singleton without a lease runs on both sides of a partition until it heals (S1)", async ({
+test.concurrent("a cluster singleton without a lease runs on both sides of a partition until it heals (guarantee S1)", async ({
   expect,
 }) => {
   await using cluster = await SplitCluster.start("plain-singleton", redis);
@@ -226,7 +232,7 @@ test.concurrent("a singleton without a lease runs on both sides of a partition u
   });
 });
 
-test.concurrent("a lease-backed singleton never runs on two nodes at once during a partition (S2)", async ({
+test.concurrent("a cluster singleton with a lease never runs on two nodes at once during a partition (guarantee S2)", async ({
   expect,
 }) => {
   await using cluster = await SplitCluster.start("strict-singleton", redis);

@@ -105,7 +105,7 @@ describe("a partition that isolates one of three nodes, and then heals", () => {
     for (const scope of SCOPE_NAMES) await allSettled(scope, contenders(scope).first);
   });
 
-  test("both sides of a partition can still register names (A3)", () => {
+  test("both sides of a partition can still register names (guarantee A3)", () => {
     const { first, second } = contenders("default");
     expect(before.ofA).toMatchObject({ n: first, left, kept: before.kept });
     expect(before.ofC).toMatchObject({ n: second });
@@ -113,7 +113,7 @@ describe("a partition that isolates one of three nodes, and then heals", () => {
     expect(before.ofC).not.toHaveProperty("kept");
   });
 
-  test("after a partition heals, all nodes agree and have every non-conflicting name (A3)", async () => {
+  test("after a partition heals, all nodes agree and have every non-conflicting name (guarantee A3)", async () => {
     for (const scope of SCOPE_NAMES) {
       await agree([a, b, c], async (worker) => await worker.in(scope).names(), await b.in(scope).names());
     }
@@ -121,7 +121,7 @@ describe("a partition that isolates one of three nodes, and then heals", () => {
     expect(await c.node.count()).toBe(MANY + 4);
   });
 
-  test("the conflict resolver runs once per duplicate name, and receives the holders oldest first (A3)", () => {
+  test("the conflict resolver runs once per duplicate name, and receives the holders oldest first (guarantee A3)", () => {
     const runs = [a, b, c].flatMap((worker) => worker.seen("resolving"));
     for (const scope of SCOPE_NAMES) {
       const { first, second } = contenders(scope);
@@ -137,19 +137,19 @@ describe("a partition that isolates one of three nodes, and then heals", () => {
     }
   });
 
-  test("after a partition heals, all nodes have the joins and leaves of both sides (G1)", async () => {
+  test("after a partition heals, all nodes have the joins and leaves of both sides (guarantee G1)", async () => {
     expect(members.length).toBe(3);
     await agree([a, b, c], (worker) => pidsIn(worker, "union"), members);
   });
 
-  test("a name with the same holder on both sides of a partition is not a conflict (A3)", async () => {
+  test("a name registered to the same process on both sides of a partition causes no conflict (guarantee A3)", async () => {
     const runs = [a, b, c].flatMap((worker) => worker.seen("resolving"));
     expect(runs.filter(({ clash }) => clash.name === "kept")).toStrictEqual([]);
     expect(before.kept).toBeDefined();
     await agree([a, b, c], (worker) => holderOf(worker, "kept"), before.kept);
   });
 
-  test("the losers of a name conflict exit with a reason that identifies the winner (A3)", async () => {
+  test("the losers of a name conflict exit with a reason that identifies the winner (guarantee A3)", async () => {
     for (const scope of ["default", "newest", "most"] as const) {
       const { first, second } = contenders(scope);
       const [winner, loser] = scope === "default" ? [first, second] : [second, first];
@@ -166,7 +166,7 @@ describe("a partition that isolates one of three nodes, and then heals", () => {
     );
   });
 
-  test("in notify mode, the losers of a name conflict stay alive and learn the winner (A3)", async () => {
+  test("processes that lose a name conflict can be notified of the winner instead of being terminated (guarantee A3)", async () => {
     for (const scope of ["told", "merged"] as const) {
       const { first, second } = contenders(scope);
       const winner = await holderOf(b, "n", scope);
@@ -181,7 +181,7 @@ describe("a partition that isolates one of three nodes, and then heals", () => {
     }
   });
 
-  test("a disputed name is freed if the conflict resolver picks no winner (A3)", async () => {
+  test("a disputed name is freed if the conflict resolver picks no winner (guarantee A3)", async () => {
     const { first, second } = contenders("freed");
     await agree([a, b, c], (worker) => holderOf(worker, "n", "freed"), undefined);
     for (const [worker, own] of [
@@ -196,7 +196,7 @@ describe("a partition that isolates one of three nodes, and then heals", () => {
     await b.in("freed").register("n", await b.node.spawn());
   });
 
-  test("metadata returned by a conflict resolver becomes the winner's metadata on all nodes (A3)", async () => {
+  test("metadata returned by a conflict resolver becomes the winner's metadata on all nodes (guarantee A3)", async () => {
     const { second } = contenders("merged");
     await agree(
       [a, b, c],
@@ -213,7 +213,7 @@ describe("a partition that isolates one of three nodes, and then heals", () => {
     ["returns an invalid result", "junk"],
     ["never returns", "never"],
   ] as const)(
-    "if a name conflict resolver %s, the default winner is used and the error is logged (A3)",
+    "if a name conflict resolver %s, the default winner is used and the error is logged (guarantee A3)",
     async (_label, scope) => {
       const { first, second } = contenders(scope);
       await agree([a, b, c], (worker) => holderOf(worker, "n", scope), first);
@@ -229,7 +229,7 @@ describe("a partition that isolates one of three nodes, and then heals", () => {
 });
 
 describe("a partition into three single nodes", () => {
-  test("all nodes agree on a disputed name's holder after a three-way partition heals (A3)", async () => {
+  test("all nodes agree on a disputed name's holder after a three-way partition heals (guarantee A3)", async () => {
     cluster.forget();
     const held = await splitInThree("three", undefined);
     cluster.heal();
@@ -245,7 +245,7 @@ describe("a partition into three single nodes", () => {
     expect(losers, "each loser lost in one clash").toBe(2);
   });
 
-  test("if the node running a conflict resolver dies, the other nodes resolve the conflict (A3)", async () => {
+  test("if the node running a conflict resolver dies, the other nodes resolve the conflict (guarantee A3)", async () => {
     cluster.forget();
     const held = await splitInThree("orphaned", "never");
     cluster.heal();

@@ -19,7 +19,7 @@ import { type Job, SERVICE } from "../../support/services/jobs.ts";
 
 const newCluster = sharedJobHosts();
 
-test.concurrent("a service's stream delivers every value once and in order across a NATS restart (V10)", async () => {
+test.concurrent("a service's stream delivers every value once and in order across a NATS restart (guarantee V10)", async () => {
   await using server = await NatsServer.start();
   // The two nodes reconnect at different times, which must not count as the death of the later one.
   await using cluster = newCluster({ server, failureDetection: { disconnectGraceMs: NEVER_MS } });
@@ -45,7 +45,7 @@ test.concurrent("a service's stream delivers every value once and in order acros
   expect(await cluster.runs()).toStrictEqual(["call", "stream"]);
 });
 
-test.concurrent("a call is not retried if the service instance running it is killed (V1)", async () => {
+test.concurrent("a call is not retried if the service instance running it is killed (guarantee V1)", async () => {
   await using cluster = newCluster();
   const caller = await cluster.caller();
   const a = await cluster.serveAlone("a", { concurrency: 1 });
@@ -61,7 +61,7 @@ test.concurrent("a call is not retried if the service instance running it is kil
   expect(await cluster.runs()).toStrictEqual(["later", "running", "waiting"]);
 });
 
-test.concurrent("no request fails while service instances are gracefully replaced under load (V2)", async () => {
+test.concurrent("no request fails while service instances are gracefully replaced under load (guarantee V2)", async () => {
   await using cluster = newCluster();
   const jobs = jobsOf(await cluster.caller());
   const a = await cluster.serveAlone("a");
@@ -102,7 +102,7 @@ test.concurrent("no request fails while service instances are gracefully replace
   expect(await stopLoad()).toStrictEqual([]);
 });
 
-test.concurrent("a service's stream throws if it is still open when its node's drain deadline passes (V2)", async () => {
+test.concurrent("a service's stream throws if it is still open when its node's drain deadline passes (guarantee V2)", async () => {
   await using cluster = newCluster({ limits: { drainMs: 100 } });
   const jobs = jobsOf(await cluster.caller());
   const a = await cluster.serveAlone("a");
@@ -114,7 +114,7 @@ test.concurrent.each([
   ["down after SIGKILL", "SIGKILL", {}],
   ["suspected of failure after SIGSTOP", "SIGSTOP", { heartbeatMs: 300, suspectAfterMs: 1_200 }],
 ] as const)(
-  "only read-only calls are retried elsewhere when a service's node is %s (V3)",
+  "only read-only calls are retried elsewhere when a service's node is %s (guarantee V3)",
   async (_, signal, failureDetection) => {
     await using cluster = newCluster({ failureDetection });
     const jobs = jobsOf(await cluster.caller());
@@ -138,7 +138,7 @@ test.concurrent.each([
   },
 );
 
-test.concurrent("a read-only call that crashes service instances is tried at most three times (V3)", async () => {
+test.concurrent("a read-only call that crashes service instances is tried at most three times (guarantee V3)", async () => {
   await using cluster = newCluster();
   const jobs = jobsOf(await cluster.caller());
   const instances = await Promise.all(["a", "b", "c", "d"].map((name) => cluster.serveAlone(name)));
@@ -150,7 +150,7 @@ test.concurrent("a read-only call that crashes service instances is tried at mos
   ]);
 });
 
-test.concurrent("a paused service instance gets few calls, and its normal share after it resumes (V4)", async () => {
+test.concurrent("a paused service instance gets few calls, and its normal share after it resumes (guarantee V4)", async () => {
   await using cluster = newCluster();
   const jobs = jobsOf(await cluster.caller());
   const [a] = await Promise.all([cluster.serveAlone("a"), cluster.serve("b")]);
@@ -169,7 +169,7 @@ test.concurrent("a paused service instance gets few calls, and its normal share 
   await eventually(hasItsShare);
 });
 
-test.concurrent("all callers route a key to the same service instance, even across restarts (V6)", async () => {
+test.concurrent("all callers route a key to the same service instance, even across restarts (guarantee V6)", async () => {
   await using cluster = newCluster();
   const [first, second] = await Promise.all([cluster.caller(), cluster.caller()]);
   const [a] = await Promise.all([cluster.serveAlone("a"), cluster.serve("b"), cluster.serve("c")]);
@@ -193,7 +193,7 @@ test.concurrent("all callers route a key to the same service instance, even acro
   expect(Math.abs(moved.length / keys.length - 1 / 4)).toBeLessThan(1 / 8);
 });
 
-test.concurrent("a service's running calls and streams are aborted when their caller is killed (V9)", async () => {
+test.concurrent("a service's running calls and streams are aborted when their caller is killed (guarantee V9)", async () => {
   await using cluster = newCluster();
   const [a, caller] = await Promise.all([cluster.serve("a"), cluster.node("caller")]);
   await caller.run("callAndStream", untilAborted("call"), untilAborted("stream"));
@@ -204,7 +204,7 @@ test.concurrent("a service's running calls and streams are aborted when their ca
   await a.saw("ended", "call", "stream");
 });
 
-test.concurrent("a stream throws instead of restarting elsewhere when its service instance is killed (V10)", async () => {
+test.concurrent("a stream throws instead of restarting elsewhere when its service instance is killed (guarantee V10)", async () => {
   await using cluster = newCluster();
   const jobs = jobsOf(await cluster.caller());
   const a = await cluster.serveAlone("a");
@@ -219,7 +219,7 @@ test.concurrent("a stream throws instead of restarting elsewhere when its servic
   expect(await cluster.runs()).toStrictEqual(["stream"]);
 });
 
-test.concurrent("service calls and streams leak nothing on the calling or serving node, however they end (V12)", async () => {
+test.concurrent("service calls and streams leak nothing on the calling or serving node, however they end (guarantee V12)", async () => {
   await using cluster = newCluster();
   const caller = await cluster.caller();
   const { signal } = new AbortController();

@@ -21,7 +21,7 @@ async function untilBusy(instance: RemoteNode): Promise<void> {
   await eventually(async () => ((await instance.run("stats")).node.services[SERVICE]?.busy ?? 0) > 0);
 }
 
-test.concurrent("calls wait rather than exceed a service instance's concurrency limit (V5)", async () => {
+test.concurrent("calls wait rather than exceed a service instance's concurrency limit (guarantee V5)", async () => {
   await using cluster = newCluster();
   const callers = await Promise.all([cluster.caller(), cluster.caller()]);
   const a = await cluster.serve("a", { concurrency: 2 });
@@ -36,7 +36,7 @@ test.concurrent("calls wait rather than exceed a service instance's concurrency 
   expect([(await a.run("stats")).peak, (await b.run("stats")).peak]).toStrictEqual([2, 1]);
 });
 
-test.concurrent("a caller is not starved by another caller that keeps the only service instance busy (V5)", async () => {
+test.concurrent("a caller is not starved by another caller that keeps the only service instance busy (guarantee V5)", async () => {
   await using cluster = newCluster();
   const [greedy, modest] = await Promise.all([cluster.caller(), cluster.caller()]);
   const a = await cluster.serve("a", { concurrency: 1 });
@@ -46,7 +46,7 @@ test.concurrent("a caller is not starved by another caller that keeps the only s
   expect([await stopLoad(), (await a.run("stats")).peak]).toStrictEqual([[], 1]);
 });
 
-test.concurrent("an aborted service method counts toward the concurrency limit until it returns (V5)", async () => {
+test.concurrent("an aborted service method counts toward the concurrency limit until it returns (guarantee V5)", async () => {
   await using cluster = newCluster();
   const caller = await cluster.caller();
   const a = await cluster.serve("a", { concurrency: 1 });
@@ -62,7 +62,7 @@ test.concurrent("an aborted service method counts toward the concurrency limit u
   expect(await second).toBe("a");
 });
 
-test.concurrent("a call routed by key waits for its busy instance, even if another is idle (V6)", async () => {
+test.concurrent("a call routed by key waits for that key's busy service instance, even if another instance is idle (guarantee V6)", async () => {
   await using cluster = newCluster();
   const caller = await cluster.caller();
   const instances = await Promise.all(["a", "b"].map((name) => cluster.serve(name, { concurrency: 1 })));
@@ -74,7 +74,7 @@ test.concurrent("a call routed by key waits for its busy instance, even if anoth
   expect(await Promise.all(calls)).toStrictEqual([owner, owner]);
 });
 
-test.concurrent("a call to a service without instances waits for one until it times out (V7)", async () => {
+test.concurrent("a call to a service without instances waits for one until it times out (guarantee V7)", async () => {
   await using cluster = newCluster();
   const caller = await cluster.caller();
   const waiting = jobsOf(caller).write({ id: "waiting" });
@@ -88,7 +88,7 @@ test.concurrent("a call to a service without instances waits for one until it ti
   expect(await cluster.runs()).toStrictEqual(["waiting"]);
 });
 
-test.concurrent("calls to a new service method go only to instances that have it (V8)", async () => {
+test.concurrent("calls to a new service method go only to instances that have it (guarantee V8)", async () => {
   await using cluster = newCluster();
   const caller = await cluster.caller();
   const old = await cluster.serve("old", { isOld: true });
@@ -105,7 +105,7 @@ test.concurrent("calls to a new service method go only to instances that have it
   expect(old.ids("began")).toStrictEqual(["known"]);
 });
 
-test.concurrent("a service method is aborted when its caller cancels, times out or stops reading (V9)", async () => {
+test.concurrent("a service method is aborted when its caller cancels, times out or stops reading (guarantee V9)", async () => {
   await using cluster = newCluster();
   const caller = await cluster.caller();
   const a = await cluster.serve("a");
@@ -126,7 +126,7 @@ test.concurrent("a service method is aborted when its caller cancels, times out 
   expect(a.ids("aborted")).not.toContain("answered");
 });
 
-test.concurrent("a service's stream sends each value immediately, and applies backpressure (V10)", async () => {
+test.concurrent("a service's stream sends each value immediately, and applies backpressure (guarantee V10)", async () => {
   await using cluster = newCluster();
   const jobs = jobsOf(await cluster.caller());
   const a = await cluster.serve("a");
@@ -141,7 +141,7 @@ test.concurrent("a service's stream sends each value immediately, and applies ba
   await expect(readAll(jobs.count({ id: "huge" }, 1, 600 * KIB))).rejects.toThrow("messageBytes");
 });
 
-test.concurrent("a read-only service call that throws is not retried (V11)", async () => {
+test.concurrent("a read-only service call that throws is not retried (guarantee V11)", async () => {
   await using cluster = newCluster();
   const jobs = jobsOf(await cluster.caller());
   await cluster.serve("a");
@@ -157,7 +157,7 @@ test.concurrent("a read-only service call that throws is not retried (V11)", asy
   expect((await cluster.runs()).length).toBeLessThanOrEqual(51 + 5 + 20);
 });
 
-test.concurrent("retries of slow service reads are capped at 10% of requests plus 20 (V11)", async () => {
+test.concurrent("slow read-only service calls are retried at most 20 times plus 10% of the number of calls (guarantee V11)", async () => {
   await using cluster = newCluster();
   const jobs = jobsOf(await cluster.caller());
   const [a, b] = await Promise.all([cluster.serve("a"), cluster.serve("b")]);

@@ -8,7 +8,7 @@ const MANY = 10_000;
 
 // `test/unit/lease/quorum.test.ts` and `contention.test.ts` check renewal cost and takeover time in virtual time.
 // `test/real/drivers/redis/leases-cost.test.ts` checks what a renewal costs Redis.
-test("a node takes over all 10,000 lease-backed names of a killed node (C4)", async () => {
+test("a node takes over all 10,000 leases of a killed node (guarantee C4)", async () => {
   await using strict = await StrictCluster.start(2, TTL_MS);
   const { cluster } = strict;
   const [doomed, heir] = cluster.workers;

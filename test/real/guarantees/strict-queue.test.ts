@@ -43,7 +43,7 @@ function servedOneAtATime(holdings: readonly Holding[]): readonly number[] {
   return inOrder.map(([place]) => place);
 }
 
-test("16 clients waiting for one lease get it one at a time, in order (C1, C5)", async () => {
+test("16 clients waiting for one lease get it one at a time, in order (guarantees C1, C5)", async () => {
   const { workers } = strict.cluster;
   const first = await workers[0].node.strictRegister("x", undefined);
   const contending: Promise<Holding>[] = [];
@@ -60,7 +60,7 @@ test("16 clients waiting for one lease get it one at a time, in order (C1, C5)",
   await strict.cluster.checkBugs();
 });
 
-test("a waiting process is skipped if it dies just as the lease becomes free (C5)", async () => {
+test("a waiting process is skipped if it dies just as the lease becomes free (guarantee C5)", async () => {
   const [holder, next, last, doomed] = strict.cluster.workers;
   await holder.node.strictRegister("y", undefined);
   // If this waiter gets the name, it holds it until it is killed.

@@ -16,7 +16,7 @@ const own = ownedPerTest();
 
 describe.concurrent("a stalled holder of a lease-backed name", () => {
   test.each([1, 3])(
-    "a stalled process learns that it lost its lease before handling messages (servers: %i) (C1, C2)",
+    "a stalled process learns that it lost its lease before handling messages, with %i lease server(s) (guarantees C1, C2)",
     async (servers) => {
       const resource = own(await FencedResource.start());
       const strict = own(await StrictCluster.start(2, TTL_MS, {}, servers));
@@ -57,7 +57,7 @@ describe.concurrent("a stalled holder of a lease-backed name", () => {
 });
 
 // `test/unit/lease/contention.test.ts` checks in virtual time that this takes at most one TTL plus a second.
-test.concurrent("a killed process's lease goes to another node, with a higher fencing token (C1, C2)", async () => {
+test.concurrent("a killed process's lease goes to another node, with a higher fencing token (guarantees C1, C2)", async () => {
   const strict = own(await StrictCluster.start(2, TTL_MS));
   const [doomed, heir] = strict.cluster.workers;
   const { token } = await doomed.node.strictRegister("x", undefined);

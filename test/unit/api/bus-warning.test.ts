@@ -6,7 +6,7 @@ import { InvalidArgumentError } from "../../../src/kernel/errors.ts";
 const nowhere = (): boolean => false;
 
 test.each([
-  ["does not warn about a missing NATS URL in an empty environment", {}, false, undefined],
+  ["does not warn about a missing NATS URL when no environment variables are set", {}, false, undefined],
   [
     "does not warn about a blank NATS URL in development",
     { NODE_ENV: "development", NATS_URL: " " },
@@ -26,7 +26,7 @@ test.each([
     /startNode was given no bus\. Set NATS_URL and pass/,
   ],
   [
-    "warns in production if the message bus relies on an unset NATS_URL",
+    "warns in production if its message bus is configured from NATS_URL, but that is unset",
     { NODE_ENV: "production" },
     true,
     /: NATS_URL is not set\. If all nodes/,
@@ -37,14 +37,11 @@ test.each([
     false,
     /Nodes on other machines cannot find this node/,
   ],
-])(
-  "a node warns at startup only if it probably needs NATS but is not using it: %s",
-  (_label, environment, isGiven, expected) => {
-    const warning = busWarning(environment, isGiven, nowhere);
-    if (expected === undefined) expect(warning).toBeUndefined();
-    else expect(warning).toMatch(expected);
-  },
-);
+])("a starting node %s", (_label, environment, isGiven, expected) => {
+  const warning = busWarning(environment, isGiven, nowhere);
+  if (expected === undefined) expect(warning).toBeUndefined();
+  else expect(warning).toMatch(expected);
+});
 
 test("a Docker container is detected by its /.dockerenv file", () => {
   expect(busWarning({}, false, (path) => path === "/.dockerenv")).toMatch(/no bus/);

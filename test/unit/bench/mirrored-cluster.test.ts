@@ -6,7 +6,7 @@ const NODES = 12;
 const SETTLING_MS = 20_000;
 const MEASURED_MS = 200_000;
 
-test("a node receives about as many frames in the benchmark's mock cluster as in a simulated one", () => {
+test("the benchmark's mock cluster sends a node about as much traffic as a fully simulated cluster does", () => {
   const whole = new MachineCluster({ seed: "idle" });
   whole.startMany(Array.from({ length: NODES }, (_, index) => `n${index}`));
   whole.run(SETTLING_MS);

@@ -24,7 +24,7 @@ test.each([
     "nats:4222,nats-2:4222,Nats:1,localhost:4222,nats.internal:4222,[::1]:4222",
   ],
   ["nats://token@a:1,token@b:1", "a:1,b:1"],
-])("the server address NATS_URL=%s is displayed as %s", (url, labels) => {
+])("the NATS address %j is displayed without any possible password", (url, labels) => {
   expect(natsLabels(url)).toBe(labels);
 });
 
@@ -35,6 +35,6 @@ test.each([
   ["redis://cache/2", "cache:6379/2"],
   ["cache.internal", "cache.internal:6379"],
   ["[::1]", "[::1]:6379"],
-])("the Redis server %s is shown as %s", (url, text) => {
+])("the Redis address %j is displayed without any possible password", (url, text) => {
   expect(parseRedisAddress(url)?.text).toBe(text);
 });

@@ -73,7 +73,7 @@ async function untilConfirming() {
   return moving;
 }
 
-describe("test messages during a server switch", () => {
+describe("testing a new NATS server before switching to it", () => {
   test("moving to another NATS server is abandoned if no test message gets through in 4.5 s", async () => {
     const { isOver, move, run, to } = beginMove();
     await run(4_499);
@@ -106,7 +106,7 @@ describe("test messages during a server switch", () => {
   });
 });
 
-test("a switch between NATS servers does not finish until an unresponsive peer answers a ping", async () => {
+test("a node finishes switching NATS servers only once its peers have answered a ping", async () => {
   const { isOver, reply } = await untilConfirming();
   for (let pings = 0; pings < 10; pings += 1) await reply(undefined);
   expect(isOver()).toBe(false);
@@ -115,12 +115,12 @@ test("a switch between NATS servers does not finish until an unresponsive peer a
 });
 
 describe.each([
-  { direction: "published", limitMib: 8 },
-  { direction: "received", limitMib: 32 },
-] as const)("$direction messages", ({ direction, limitMib }) => {
+  ["published", 8],
+  ["received", 32],
+] as const)("buffering of %s messages", (direction, limitMib) => {
   const numbers = (from: number, count: number) => Array.from({ length: count }, (_, at) => `${from + at}`);
 
-  test(`a switch between NATS servers buffers only the last ${limitMib} MiB of messages, in order`, async () => {
+  test(`a node that is switching NATS servers buffers only the newest ${limitMib} MiB of messages`, async () => {
     const moving = await untilConfirming();
     for (const subject of numbers(0, limitMib + 5)) moving[direction](subject, LARGE);
     expect(moving.move.finish()[direction].map(({ subject }) => subject)).toEqual(numbers(5, limitMib));
@@ -133,7 +133,7 @@ describe.each([
     expect(moving.move.finish()[direction][0]?.subject).toBe("1");
   });
 
-  test("a switch between NATS servers pings the other nodes again if its message buffer overflows", async () => {
+  test("a node whose buffer overflows while switching NATS servers checks its peers again before finishing", async () => {
     const moving = await untilConfirming();
     for (const subject of numbers(0, limitMib + 1)) moving[direction](subject, LARGE);
     await moving.reply([]);

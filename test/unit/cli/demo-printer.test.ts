@@ -76,12 +76,12 @@ describe("the demo's output", () => {
 
 describe("colour", () => {
   test.each([
-    ["yes on a terminal", true, {}, true],
-    ["not for a file or pipe", undefined, {}, false],
-    ["not if NO_COLOR is set", true, { NO_COLOR: "1" }, false],
-    ["yes if NO_COLOR is empty", true, { NO_COLOR: "" }, true],
-    ["not on a terminal without colour support", true, { TERM: "dumb" }, false],
-  ])("demo output chooses whether to use colour: %s", (_title, isTTY, environment, colour) => {
+    ["uses colour on a terminal", true, {}, true],
+    ["has no colour in a file or pipe", undefined, {}, false],
+    ["has no colour if NO_COLOR is set", true, { NO_COLOR: "1" }, false],
+    ["still uses colour if NO_COLOR is empty", true, { NO_COLOR: "" }, true],
+    ["has no colour on a terminal without colour support", true, { TERM: "dumb" }, false],
+  ])("demo output %s", (_title, isTTY, environment, colour) => {
     expect(createTerminalOutput({ isTTY } as NodeJS.WriteStream, environment).supportsColour).toBe(colour);
   });
 });

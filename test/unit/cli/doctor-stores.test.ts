@@ -31,7 +31,7 @@ async function start(seed: string, overrides: Partial<ObjectStore> = {}) {
   };
 }
 
-test("the doctor command reports an unreachable store once, until it recovers", async () => {
+test("the doctor command reports an unreachable object store as a single problem, which clears after recovery", async () => {
   const { call, findings, shells, store } = await start("unreachable");
   expect(await findings()).toEqual([]);
   store.refuse();
@@ -61,7 +61,7 @@ test.each([
   // The first host has never loaded an object, so it passes the call on to the second.
   ["claim", "load of a, b"],
 ])(
-  "the doctor command reports an object store that fails only one kind of operation: %s",
+  "the doctor command reports an object store in which only the %s() method fails",
   async (method, request) => {
     const { call, findings } = await start("partly", {
       [method]: () => Promise.reject(new Error("read-only")),

@@ -21,7 +21,7 @@ const badIn = (seen: readonly RedisProbe[]): readonly string[] =>
     .findings.filter(({ level }) => level !== "ok")
     .map(({ level, what }) => `${level}: ${what}`);
 
-describe("the doctor", () => {
+describe("the doctor command", () => {
   test("the doctor command finds no problem with three healthy lease servers", () => {
     const report = evaluateProbes(["a", "b", "c"].map((address) => well(address)));
     expect(report.isUsed).toBe(true);
@@ -36,7 +36,7 @@ describe("the doctor", () => {
     ],
     ["one unresponsive lease server", [well("a"), well("b"), silent("c")], /^warn: Redis c does not answer/],
     [
-      "a server that the library would refuse",
+      "a server that is unsuitable for storing leases",
       [well("a"), well("b"), well("c", { refusal: "The server is a replica. Use its primary" })],
       /^fail: Redis c: The server is a replica\.$/,
     ],
@@ -81,7 +81,7 @@ describe("the doctor", () => {
       [well("a", { clock: { aheadMs: 61_000, withinMs: 10 } })],
       /^fail: The clock of Redis a is 61000 ms ahead/,
     ],
-  ])("the doctor command reports a problem with the Redis lease servers: %s", (_what, seen, finding) => {
+  ])("the check of Redis lease servers reports %s", (_what, seen, finding) => {
     const all = badIn(seen);
     expect(all.filter((line) => finding.test(line))).toHaveLength(1);
   });
@@ -90,7 +90,7 @@ describe("the doctor", () => {
     expect(badIn([well("a", { clock: { aheadMs: 1_200, withinMs: 300 } })]).join()).not.toContain("clock");
   });
 
-  test("the doctor command considers leases in use only if most servers hold lease data", () => {
+  test("the doctor command concludes that the cluster uses leases only if most Redis servers hold lease data", () => {
     const none = (address: string) => well(address, { state: "none" });
     expect(evaluateProbes([well("a"), none("b"), none("c")]).isUsed).toBe(false);
     expect(evaluateProbes([well("a"), well("b"), none("c")]).isUsed).toBe(true);
@@ -133,7 +133,7 @@ describe("the doctor", () => {
     ["128.0.0.1 as a remote address", "128.0.0.1", false],
     ["127.0.0.1.example.com as a remote address", "127.0.0.1.example.com", false],
     ['the host name "redis" as a remote address', "redis", false],
-  ])("the doctor command tells loopback addresses from remote ones: %s", (_label, host, is) => {
+  ])("the doctor command classifies %s", (_label, host, is) => {
     expect(isLoopback(host)).toBe(is);
   });
 });

@@ -91,39 +91,51 @@ describe("environment variables", () => {
     );
   });
 
-  test.each<[string, string, string]>([
-    ["ROLLCALL_CLUSTER", "x".repeat(600), "512 bytes"],
-    ["ROLLCALL_NODE", "a/b", "letters"],
-    ["ROLLCALL_PROBE_PORT", "tcp://10.0.0.1:4790", "65535"],
-    ["ROLLCALL_BUS_PORT", "65536", "65535"],
-    ["ROLLCALL_BUS_PORT", "1e3", "65535"],
-    ["NATS_URL", " , ", "nats://127.0.0.1:4222"],
-    ["NATS_URL", "http://a", "nats://127.0.0.1:4222"],
-    ["REDIS_URLS", "redis://a,redis://b", "odd number"],
-    ["REDIS_URLS", "redis://a,redis://b", "You gave 2"],
-    ["REDIS_URLS", "redis://a,redis://b,redis://a:6379", "different servers"],
-    ["REDIS_URLS", "redis://a,redis://b,redis://A:6379", "Server 3 is listed twice: a:6379"],
-    ["REDIS_URLS", "redis://a,redis://b:x,c", "Server 2: The port must be a number from 1 to 65535"],
-    ["ROLLCALL_LEASES", "etcd", "jetstream"],
-    ["ROLLCALL_LEASES", "redis", "REDIS_URLS"],
-    ["ROLLCALL_LEASES", "jetstream", "NATS_URL"],
-    ["ROLLCALL_LEASE_TTL_MS", "10s", "milliseconds"],
-    ["ROLLCALL_LEASE_TTL_MS", "49", "50"],
-    ["ROLLCALL_LEASE_NAMESPACE", "a b", "letters"],
-    ["ROLLCALL_LEASE_REPLICAS", "2", "1, 3 or 5"],
-    ["ROLLCALL_LEASE_MAX_BYTES", "65535", "from 65536"],
-    ["LOG_LEVEL", "loud", "debug, info, warn, error, silent"],
-  ])(
-    "the invalid environment setting %s=%j gives a one-line error that says what is expected",
-    (name, value, takes) => {
-      const { exitCode, message } = failureOf({ [name]: value });
-      expect(exitCode).toBe(2);
-      expect(message).toMatch(new RegExp(`^${name} is ("|a string of)`));
-      expect(message).toContain(`. It must be `);
-      expect(message).toContain(takes);
-      expect(message).not.toContain("\n");
-    },
-  );
+  test.each<[string, string, string, string]>([
+    ["a 600-byte ROLLCALL_CLUSTER", "ROLLCALL_CLUSTER", "x".repeat(600), "512 bytes"],
+    ["a ROLLCALL_NODE with a slash", "ROLLCALL_NODE", "a/b", "letters"],
+    ["a URL in ROLLCALL_PROBE_PORT", "ROLLCALL_PROBE_PORT", "tcp://10.0.0.1:4790", "65535"],
+    ["a ROLLCALL_BUS_PORT above 65535", "ROLLCALL_BUS_PORT", "65536", "65535"],
+    ["a ROLLCALL_BUS_PORT in exponent notation", "ROLLCALL_BUS_PORT", "1e3", "65535"],
+    ["a NATS_URL that lists no server", "NATS_URL", " , ", "nats://127.0.0.1:4222"],
+    ["an HTTP address in NATS_URL", "NATS_URL", "http://a", "nats://127.0.0.1:4222"],
+    ["an even number of servers in REDIS_URLS", "REDIS_URLS", "redis://a,redis://b", "odd number"],
+    ["a REDIS_URLS with two servers", "REDIS_URLS", "redis://a,redis://b", "You gave 2"],
+    [
+      "a duplicate server in REDIS_URLS",
+      "REDIS_URLS",
+      "redis://a,redis://b,redis://a:6379",
+      "different servers",
+    ],
+    [
+      "a server repeated in upper case in REDIS_URLS",
+      "REDIS_URLS",
+      "redis://a,redis://b,redis://A:6379",
+      "Server 3 is listed twice: a:6379",
+    ],
+    [
+      "a non-numeric port in REDIS_URLS",
+      "REDIS_URLS",
+      "redis://a,redis://b:x,c",
+      "Server 2: The port must be a number from 1 to 65535",
+    ],
+    ["an unknown store in ROLLCALL_LEASES", "ROLLCALL_LEASES", "etcd", "jetstream"],
+    ["ROLLCALL_LEASES=redis without REDIS_URLS", "ROLLCALL_LEASES", "redis", "REDIS_URLS"],
+    ["ROLLCALL_LEASES=jetstream without NATS_URL", "ROLLCALL_LEASES", "jetstream", "NATS_URL"],
+    ["a ROLLCALL_LEASE_TTL_MS with a unit suffix", "ROLLCALL_LEASE_TTL_MS", "10s", "milliseconds"],
+    ["a ROLLCALL_LEASE_TTL_MS below 50", "ROLLCALL_LEASE_TTL_MS", "49", "50"],
+    ["a ROLLCALL_LEASE_NAMESPACE with a space", "ROLLCALL_LEASE_NAMESPACE", "a b", "letters"],
+    ["an even ROLLCALL_LEASE_REPLICAS", "ROLLCALL_LEASE_REPLICAS", "2", "1, 3 or 5"],
+    ["a ROLLCALL_LEASE_MAX_BYTES below 65536", "ROLLCALL_LEASE_MAX_BYTES", "65535", "from 65536"],
+    ["an unknown LOG_LEVEL", "LOG_LEVEL", "loud", "debug, info, warn, error, silent"],
+  ])("the CLI rejects %s with a one-line explanation", (_label, name, value, takes) => {
+    const { exitCode, message } = failureOf({ [name]: value });
+    expect(exitCode).toBe(2);
+    expect(message).toMatch(new RegExp(`^${name} is ("|a string of)`));
+    expect(message).toContain(`. It must be `);
+    expect(message).toContain(takes);
+    expect(message).not.toContain("\n");
+  });
 
   test.each<[string, string]>([
     ["ROLLCALL_SECRET", "hunter2"],
@@ -131,7 +143,7 @@ describe("environment variables", () => {
     ["NATS_URL", "nats://me:hunter2@ho st"],
     ["REDIS_URLS", "redis://:hunter2@a,redis://b"],
     ["REDIS_URLS", "redis://a?password=hunter2"],
-  ])("the error for an invalid %s does not reveal secrets", (name, value) => {
+  ])("the error for the invalid setting %s=%j does not reveal the secret in it", (name, value) => {
     const { message } = failureOf({ [name]: value });
     expect(message).toContain(`${name} is a string of ${value.length} characters. It must be`);
     expect(message).not.toContain("hunter2");
@@ -142,13 +154,17 @@ describe("leases", () => {
   const redis = { REDIS_URLS: "redis://127.0.0.1:1" };
   const nats = { NATS_URL: "nats://127.0.0.1:1" };
 
-  test.each<[Record<string, string>, string | undefined]>([
-    [{}, undefined],
-    [redis, "redis"],
-    [nats, "jetstream"],
-    [{ ...redis, ...nats }, "redis"],
-    [{ ...redis, ...nats, ROLLCALL_LEASES: "jetstream" }, "jetstream"],
-  ])("the environment variables %j select the lease store %s", async (variables, kind) => {
+  test.each<[string, Record<string, string>, string | undefined]>([
+    ["no external store if no server URL is set", {}, undefined],
+    ["Redis if REDIS_URLS is set", redis, "redis"],
+    ["JetStream if only NATS_URL is set", nats, "jetstream"],
+    ["Redis if both REDIS_URLS and NATS_URL are set", { ...redis, ...nats }, "redis"],
+    [
+      "JetStream over Redis if ROLLCALL_LEASES is jetstream",
+      { ...redis, ...nats, ROLLCALL_LEASES: "jetstream" },
+      "jetstream",
+    ],
+  ])("a CLI command that needs leases chooses %s", async (_label, variables, kind) => {
     const environment = readEnvironment(variables);
     expect(leaseKindOf(environment)).toBe(kind);
     // The host of the embedded bus keeps the leases, so no store has to be opened.
@@ -157,7 +173,7 @@ describe("leases", () => {
     expect(await openLeases(environment, false)).toBeUndefined();
   });
 
-  test("the CLI uses JetStream for leases only when configured to", async () => {
+  test("a CLI command for which leases are optional uses JetStream only if ROLLCALL_LEASES asks for it", async () => {
     expect(await openLeases(readEnvironment(nats), undefined)).toBeUndefined();
     expect(await openLeases(readEnvironment(redis), undefined)).toMatchObject({ kind: "redis" });
     const asked = readEnvironment({ ...nats, ROLLCALL_LEASES: "jetstream" });

@@ -2,14 +2,14 @@ import { describe, expect, test } from "vitest";
 import { escapeText, formatJson, formatValue, jsonDocument } from "../../../src/cli/format-values.ts";
 
 describe("terminal output", () => {
-  test.each<[string, string]>([
-    ["plain, ünïcode 👍", "plain, ünïcode 👍"],
-    ["a\u001b[2Jb", "a\\u001b[2Jb"],
-    ["two\r\nlines", "two\\u000d\\u000alines"],
-    ["\u009b31m", "\\u009b31m"],
-    ["a\u202eb", "a\\u202eb"],
-    ["a\u2028b", "a\\u2028b"],
-  ])("terminal output prints %j as %j", (text, shown) => {
+  test.each<[string, string, string]>([
+    ["leaves accented letters and emoji unchanged", "plain, ünïcode 👍", "plain, ünïcode 👍"],
+    ["escapes an ANSI control sequence", "a\u001b[2Jb", "a\\u001b[2Jb"],
+    ["escapes line breaks", "two\r\nlines", "two\\u000d\\u000alines"],
+    ["escapes an 8-bit control character", "\u009b31m", "\\u009b31m"],
+    ["escapes a right-to-left override character", "a\u202eb", "a\\u202eb"],
+    ["escapes a Unicode line separator", "a\u2028b", "a\\u2028b"],
+  ])("the CLI %s when it prints text", (_label, text, shown) => {
     expect(escapeText(text)).toBe(shown);
     expect(JSON.parse(formatJson(text))).toBe(text);
   });

@@ -20,7 +20,7 @@ function startGuard(times = TIMES): {
   return { step, guard };
 }
 
-describe("the command watchdog", () => {
+describe("stopping a job when its lease ends", () => {
   test("the CLI's job watchdog leaves a job running while its lease deadline is far away", () => {
     const { step, guard } = startGuard();
     expect(step("tick", at(7_999))).toStrictEqual([]);
@@ -42,7 +42,7 @@ describe("the command watchdog", () => {
     expect(step("tick", at(14_900))).toStrictEqual([signal("SIGTERM"), signal("SIGKILL")]);
   });
 
-  test("a job keeps its grace period if its lease is renewed after the watchdog sent SIGTERM", () => {
+  test("a lease renewal after SIGTERM does not change when the watchdog sends SIGKILL", () => {
     const { step } = startGuard();
     expect(step("tick", at(8_000))).toStrictEqual([signal("SIGTERM")]);
     step({ kind: "deadline", deadline: at(60_000) }, at(8_001));
@@ -97,19 +97,16 @@ describe("the command watchdog", () => {
   });
 
   test.each<[string, GuardInput["kind"], number]>([
-    ["the lease deadline", "tick", 8_000],
-    ["the loss of its registered name", "lost", 1],
-  ])(
-    "the job watchdog reports that it stopped a job because the lease was lost (trigger: %s)",
-    (_what, input, ms) => {
-      const { step } = startGuard();
-      step(input, at(ms));
-      expect(step({ kind: "ended", code: 0, signal: null }, at(ms + 1))).toContainEqual({
-        kind: "report",
-        end: { code: 0, signal: null, isLost: true },
-      });
-    },
-  );
+    ["the lease was about to expire", "tick", 8_000],
+    ["the job lost its registered name", "lost", 1],
+  ])("the job watchdog reports a lost lease after it stops a job because %s", (_what, input, ms) => {
+    const { step } = startGuard();
+    step(input, at(ms));
+    expect(step({ kind: "ended", code: 0, signal: null }, at(ms + 1))).toContainEqual({
+      kind: "report",
+      end: { code: 0, signal: null, isLost: true },
+    });
+  });
 
   test("the CLI's job watchdog does not start a job whose lease is lost or about to expire", () => {
     const late = new Guard(TIMES, at(10_000));

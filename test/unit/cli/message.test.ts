@@ -22,7 +22,7 @@ test.each([
   ["lines of text around it", 'Order\n{"add":5}\nThanks'],
   ["two objects", '{"add":5}\n{"add":6}'],
   ["a comment before a very long object", `// ${"long ".repeat(9)}\n{"text":"${"x".repeat(100_000)}"}`],
-])("the CLI recognizes a message that is malformed JSON: %s", (_label, text) => {
+])("the CLI recognizes a message with %s as malformed JSON", (_label, text) => {
   expect(looksLikeJson(text)).toBe(true);
 });
 
@@ -38,8 +38,8 @@ test.each([
   ["a version number", "1.2.3"],
   ["digits with leading zeros", "007"],
   ["a sentence that contains JSON", 'order {"id":5} failed'],
-  ["a million comment openers", "/*".repeat(1_000_000)],
-])("the CLI does not mistake plain text for malformed JSON: %s", (_label, text) => {
+  ["a long run of comment markers", "/*".repeat(1_000_000)],
+])("the CLI does not mistake %s for malformed JSON", (_label, text) => {
   expect(looksLikeJson(text)).toBe(false);
 });
 

@@ -28,7 +28,7 @@ test("a partitioned node drops messages only from the other side, until the part
   expect(arriving()).toStrictEqual(subjects);
 });
 
-test("a simulated partition still passes on disconnect and no-responders notifications", async () => {
+test("a node in a simulated partition still receives the message bus's own status notifications", async () => {
   const { bus, wire, heard, connection, inner } = await connected();
   bus.blockNodes(["web.2"]);
   wire.onNoResponders("rc.x.node.web=2E2");

@@ -28,13 +28,13 @@ test("the CLI has exactly the commands that its reference documents", () => {
 describe.each(commands.map((command) => [command.name(), command] as const))(
   "the %s command",
   (name, command) => {
-    test("each CLI command has a description, and examples in its help", () => {
+    test("has a description, and examples in its help", () => {
       const help = helpOf(command);
       expect(command.description()).not.toBe("");
       expect(help).toMatch(new RegExp(`Examples:\n  \\$ rollcall ${name}`));
     });
 
-    test("every option of each CLI command is documented in the reference", () => {
+    test("has all of its options documented in the reference", () => {
       // A command's entry in the reference ends at the next command or heading.
       const entry = new RegExp(`\n(?:- )?\`rollcall ${name}\\b([\\s\\S]*?)(?=\n(?:##|- \`rollcall ))`);
       const [, section = ""] = entry.exec(REFERENCE) ?? [];
@@ -46,13 +46,13 @@ describe.each(commands.map((command) => [command.name(), command] as const))(
   },
 );
 
-test.each<[unknown, number]>([
-  [new Error("x"), 1],
-  [new InvalidArgumentError("a", 1, "b"), 2],
-  [new NoSuchNameError("x"), 3],
-  [new BusClosedError(), 4],
-  [new LeaseLostError("x", 1n), 5],
-])("the error %s gives the exit code %i", (error, code) => {
+test.each<[string, unknown, number]>([
+  ["1 after an unexpected error", new Error("x"), 1],
+  ["2 for an invalid argument", new InvalidArgumentError("a", 1, "b"), 2],
+  ["3 when a name is not registered", new NoSuchNameError("x"), 3],
+  ["4 when the message bus is closed", new BusClosedError(), 4],
+  ["5 when its lease is lost", new LeaseLostError("x", 1n), 5],
+])("the CLI exits with code %s", (_label, error, code) => {
   expect(exitCodeOf(error)).toBe(code);
 });
 

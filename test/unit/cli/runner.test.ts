@@ -40,7 +40,7 @@ class RunnerHarness {
   }
 }
 
-describe("the singleton runner", () => {
+describe("running a job under a cluster-wide lock", () => {
   test("the CLI's job runner exits with its job's exit code after releasing the registered name", () => {
     const harness = new RunnerHarness().running();
     expect(harness.ended(5, 7)).toStrictEqual([{ kind: "release" }]);
@@ -120,7 +120,7 @@ describe("the singleton runner", () => {
     expect(harness.at(9_999, { kind: "tick" })).toStrictEqual([]);
   });
 
-  test("the job runner kills the job and its watchdog if the watchdog misses the deadline", () => {
+  test("the job runner kills the job and its watchdog if the job still runs when its lease expires", () => {
     const harness = new RunnerHarness().running();
     expect(harness.at(9_949, { kind: "tick" })).toStrictEqual([]);
     expect(harness.runner.nextTickMs(at(9_949))).toBe(1);

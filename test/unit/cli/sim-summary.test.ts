@@ -22,7 +22,7 @@ const FAILED: SimulationSummary = {
 };
 
 test.each(Object.values(SIMULATORS))(
-  "missed coverage points fail a simulation only if it ran enough seeds ($name)",
+  "the $name simulator enforces scenario coverage only on runs with enough seeds",
   (tier) => {
     const tame = { ...GOOD, unreached: ["a clash of 3"] };
     expect(hasSeedBatchFailed({ ...tame, seeds: tier.minSeedsForCoverageCheck - 1 }, tier)).toBe(false);

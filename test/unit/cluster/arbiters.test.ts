@@ -12,7 +12,7 @@ function answered(node: MachineNode, requests: readonly number[]): boolean {
   return requests.every((request) => node.answers.get(request)?.kind === "registration");
 }
 
-describe("an unreachable coordinator node", () => {
+describe("when the node that approves a name is unreachable", () => {
   test("a hung coordinator node delays a name registration by at most the configured timeout", () => {
     const { cluster, nodes } = three("hangs");
     const [a, , c] = nodes as [MachineNode, MachineNode, MachineNode];
@@ -26,7 +26,7 @@ describe("an unreachable coordinator node", () => {
     expect(answered(a, requests)).toBe(true);
   });
 
-  test("a node that is down gets no more requests to grant names", () => {
+  test("registrations do not wait for a coordinator that has been declared down", () => {
     const { cluster, nodes } = three("down");
     const [a, , c] = nodes as [MachineNode, MachineNode, MachineNode];
     const pid = a.spawn();
@@ -37,7 +37,7 @@ describe("an unreachable coordinator node", () => {
     expect(answered(a, requests)).toBe(true);
   });
 
-  test("a disconnected node waits for a timeout before it registers a name on its own", () => {
+  test("a disconnected node waits for a timeout, then registers the name on its own", () => {
     const { cluster, nodes } = three("no-bus");
     const [a, b, c] = nodes as [MachineNode, MachineNode, MachineNode];
     const pid = a.spawn();
@@ -51,7 +51,7 @@ describe("an unreachable coordinator node", () => {
   });
 });
 
-describe("a hung node that holds names", () => {
+describe("while one node hangs", () => {
   /** Node c hangs. Each node is the arbiter of some of the names. */
   function hanging(holder: "b" | "c") {
     const { cluster, nodes } = three(`held by ${holder}`);
@@ -65,20 +65,20 @@ describe("a hung node that holds names", () => {
     return { a, cluster, held };
   }
 
-  test.each(["c", "b"] as const)(
-    "a hung node delays the refusal of a taken name by at most one timeout (holder on node %s)",
-    (holder) => {
-      const { a, cluster, held } = hanging(holder);
-      const requests = [a.spawn(), a.spawn(), a.spawn()].flatMap((pid) =>
-        NAMES.map((name) => a.register(name, pid)),
-      );
-      cluster.run(3_300);
-      for (const request of requests)
-        expect(a.answers.get(request)).toMatchObject({ error: { code: "NAME_TAKEN", holder: held } });
-    },
-  );
+  test.each([
+    ["the hung node", "c"],
+    ["a healthy node", "b"],
+  ] as const)("registering a name that is taken by %s is refused within one timeout", (_label, holder) => {
+    const { a, cluster, held } = hanging(holder);
+    const requests = [a.spawn(), a.spawn(), a.spawn()].flatMap((pid) =>
+      NAMES.map((name) => a.register(name, pid)),
+    );
+    cluster.run(3_300);
+    for (const request of requests)
+      expect(a.answers.get(request)).toMatchObject({ error: { code: "NAME_TAKEN", holder: held } });
+  });
 
-  test("a request for a name held on a hung node is refused only after a timeout", () => {
+  test("a request for a name held by the hung node waits for a timeout before it is refused", () => {
     const { a, cluster } = hanging("c");
     cluster.run(3_500);
     const pid = a.spawn();
@@ -87,7 +87,7 @@ describe("a hung node that holds names", () => {
     expect(requests.filter((request) => a.answers.has(request))).toEqual([]);
   });
 
-  test("names held on a hung node can be taken over within one coordinator timeout", () => {
+  test("names held on a hung node can be taken over by another node within one timeout", () => {
     const { a, cluster } = hanging("c");
     const pid = a.spawn();
     const requests = NAMES.map((name) => a.register(name, pid, { takeover: true }));
@@ -96,8 +96,8 @@ describe("a hung node that holds names", () => {
   });
 });
 
-describe("a node that hangs during its own registration", () => {
-  test("a node that hangs while registering a name blocks other requests only for a bounded time", () => {
+describe("a stalled registration", () => {
+  test("a node that hangs while registering a name does not block that name forever", () => {
     const { cluster, nodes } = three("granted");
     const [a, b, c] = nodes as [MachineNode, MachineNode, MachineNode];
     const [first, second] = [c.spawn(), a.spawn()];

@@ -38,7 +38,7 @@ function agree(cluster: MachineCluster, nodes: readonly MachineNode[], holder: P
 }
 
 describe("name conflict after a two-way partition heals", () => {
-  test("a name conflict is resolved once, on the node with the oldest registration", () => {
+  test("a name conflict is resolved exactly once, by the node that registered the name first", () => {
     const { cluster, nodes, older, newer } = meet("once");
     agree(cluster, nodes, older);
     expect(cluster.clashes[0]?.contenders.map(({ pid, meta }) => [pid, meta])).toEqual([
@@ -181,7 +181,7 @@ describe("name conflict after a two-way partition heals", () => {
     for (const node of nodes) expect(node.holder("x")).toBe(holder);
   });
 
-  test("another node resolves a name conflict if its coordinator dies midway", () => {
+  test("the remaining nodes agree on a name if the node resolving its conflict dies midway", () => {
     const { cluster, nodes, first, newer } = meet("dies");
     cluster.runUntil(() => cluster.clashes.length > 0, 20_000);
     first.kill();

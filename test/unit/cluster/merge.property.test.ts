@@ -109,7 +109,7 @@ test("all nodes converge to the correct names and groups in any message order (w
 /** Shrunk counterexamples that this property test found in the past. */
 const PAST_COUNTEREXAMPLES: [string, readonly ScriptEvent[]][] = [
   [
-    "an arbiter drops an unused grant whose release message was lost",
+    "the cancellation of an approved name registration is lost",
     [
       { kind: "join", node: 2, group: 0, pid: 0 },
       { kind: "register", node: 2, name: 0, pid: 10 },
@@ -122,7 +122,7 @@ const PAST_COUNTEREXAMPLES: [string, readonly ScriptEvent[]][] = [
     ],
   ],
   [
-    "a registration that arrives while a name conflict is being resolved is resolved too",
+    "a name is registered again while its conflict is being resolved",
     [
       { kind: "register", node: 2, name: 0, pid: 4 },
       { kind: "restart", node: 0 },
@@ -141,7 +141,7 @@ const PAST_COUNTEREXAMPLES: [string, readonly ScriptEvent[]][] = [
   ],
 ];
 
-test.each(PAST_COUNTEREXAMPLES)("all nodes converge in a regression scenario: %s", (_what, events) =>
+test.each(PAST_COUNTEREXAMPLES)("all nodes converge when %s", (_what, events) =>
   expectAgreementAfter(events),
 );
 

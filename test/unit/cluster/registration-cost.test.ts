@@ -84,9 +84,13 @@ beforeAll(() => {
   expect(meter.namesOnEachNode()).toEqual([MANY + MEASURED, MANY + MEASURED, MANY + MEASURED]);
 });
 
-test.each(["frames", "steps", "collections"] as const)(
-  `the cost of a registration (%s) is about the same with ${MANY} existing names as with ${FEW}`,
-  (kind) => {
+test.each([
+  ["network frames", "frames"],
+  ["state machine steps", "steps"],
+  ["Map and Set operations", "collections"],
+] as const)(
+  `registering a name takes about as many %s with ${MANY} existing names as with ${FEW}`,
+  (_unit, kind) => {
     expect(few[kind]).toBeGreaterThan(1);
     expect(many[kind]).toBeLessThan(few[kind] * 1.05);
   },

@@ -41,7 +41,7 @@ function openScope(node: MachineNode, scope: string): number {
   return node.request((request) => ({ kind: "openScope", request, scope, resolver: 0 }));
 }
 
-describe("registrations of one name that arrive out of order", () => {
+describe("reordered messages", () => {
   /** b takes over all names from a, while b's messages to a are delayed. */
   function takenOver(seed: string): ThreeNodes {
     const all = startThreeNodes(seed);
@@ -83,10 +83,10 @@ describe("registrations of one name that arrive out of order", () => {
   });
 });
 
-describe("a refusal that names no holder", () => {
+describe("refused registrations", () => {
   // 1. An arbiter refuses the claims that were queued behind a registration.
   // 2. That registration has already ended, so the refusal names no holder.
-  test("a name registration is retried and succeeds if it is refused with no holder given", () => {
+  test("a name registration is retried if a peer refuses it without naming a current holder", () => {
     const { cluster, nodes, pids } = startThreeNodes("nobody");
     const [a, b, c] = nodes;
     const asked = NAMES.map((name) => a.register(name, pids[0]));
@@ -129,7 +129,7 @@ describe("a cancelled name transfer", () => {
   });
 });
 
-describe("a name transfer whose owner exits before it is approved", () => {
+describe("transferring a name to another process", () => {
   // 1. a claims the name for its second process.
   // 2. Its first process, the holder, exits.
   // 3. b has not seen the exit and grants the claim. Neither the name nor its metadata is left to transfer.
@@ -152,7 +152,7 @@ describe("a name transfer whose owner exits before it is approved", () => {
   });
 });
 
-describe("log entries written in one event-loop turn", () => {
+describe("batching", () => {
   function effectsOf(node: MachineNode, cluster: MachineCluster, names: readonly string[], pid: Pid) {
     const meta = Value.undefined;
     return names.flatMap((name, index) => {
@@ -176,7 +176,7 @@ describe("log entries written in one event-loop turn", () => {
     expect(flushed).toMatchObject([{ kind: "broadcast", message: { kind: "operations" } }]);
   });
 
-  test("a node sends the release of a name before its next request for that name", () => {
+  test("a node that releases and re-registers a name tells its peers in that order", () => {
     const { cluster, nodes, pids } = startThreeNodes("ends first");
     const [a] = nodes;
     for (const name of NAMES) a.register(name, pids[0]);
@@ -194,12 +194,12 @@ describe("log entries written in one event-loop turn", () => {
   });
 });
 
-describe("a newly joined coordinator node", () => {
+describe("a newly joined node", () => {
   // 1. h, which holds the names, leaves.
   // 2. p joins, and never meets h.
   // 3. a still sees h as the holder and says so in its claims, so p waits for h's log.
   // 4. a learns that h has left, and sees the names as free.
-  test("a new node grants names without waiting for a node that has already left", () => {
+  test("a new node approves name registrations without waiting for a node that left before it joined", () => {
     const { cluster, nodes, pids } = startThreeNodes("never met");
     const [h, a, other] = nodes;
     for (const name of NAMES) h.register(name, pids[0]);
@@ -217,11 +217,11 @@ describe("a newly joined coordinator node", () => {
   });
 });
 
-describe("a namespace that is being opened", () => {
+describe("joining a namespace", () => {
   // 1. b opens a scope, and a, which has it open, is notified.
   // 2. a asks b to take over a name that a holds in that scope.
   // 3. b has not seen a in the scope yet, so it would act as the only arbiter and grant itself the name.
-  test("a node accepts name registrations from peers only after it has joined their namespace", () => {
+  test("a name takeover causes no conflict while the new holder's node is still joining the namespace", () => {
     const { cluster, nodes, pids } = startThreeNodes("opening");
     const [a, b] = nodes;
     const opened = openScope(a, "s");
@@ -287,12 +287,12 @@ describe("waiting for replication", () => {
   });
 });
 
-describe("a cancelled remote registration", () => {
+describe("registering a name for a process on another node", () => {
   // 1. a asks c to register one of c's processes.
   // 2. a is cut off, too briefly for any node to be declared down.
   // 3. a cancels the request, and the cancellation is lost.
   // 4. The partition heals. c holds, or is about to be granted, a name that no caller wants.
-  test("a cancelled name registration on another node is undone even if the cancellation message is lost", () => {
+  test("a cancelled registration is undone even if the cancellation message is lost", () => {
     const { cluster, nodes, pids } = startThreeNodes("given up");
     const [a, b, c] = nodes;
     cluster.silent = true;
@@ -316,37 +316,34 @@ describe("a cancelled remote registration", () => {
 
   // Here the partition lasts so long that each side declares the other down.
   test.each([
-    ["was cancelled during the partition", true],
-    ["failed because of the partition", false],
-  ])(
-    "an unconfirmed registration on another node is undone when the partition heals (it %s)",
-    (_, givenUp) => {
-      const { cluster, nodes, pids } = startThreeNodes("given up long ago");
-      const [a, b, c] = nodes;
-      cluster.slow(c, a, 500);
-      const requests = NAMES.map((name) => a.register(name, pids[2]));
-      cluster.run(100);
-      expect(NAMES.filter((name) => c.holder(name) === pids[2]).length).toBeGreaterThan(0);
-      cluster.partition([a], [b, c]);
-      for (const request of givenUp ? requests : []) a.feed({ kind: "abandon", request });
-      cluster.runUntil(() => a.machine.nodes().length === 1 && c.machine.nodes().length === 2, 20_000);
-      const kept = NAMES.filter((name) => c.holder(name) === pids[2]);
-      expect(kept.length).toBeGreaterThan(0);
-      const answers = requests.flatMap((request) => a.answers.get(request) ?? []);
-      expect(answers.length).toBe(givenUp ? 0 : NAMES.length);
-      for (const answer of answers) expect(answer).toMatchObject({ error: { code: "NODE_DOWN" } });
-      const [again] = kept;
-      if (again === undefined) throw new Error("c registered none");
-      c.register(again, pids[2]);
-      cluster.slow(c, a, 0);
-      cluster.heal();
-      cluster.run(20_000);
-      expect(cluster.clashes).toEqual([]);
-      for (const node of nodes) {
-        expect(node.machine.nodes().length).toBe(3);
-        // A name that another caller has registered since then must stay registered.
-        for (const name of NAMES) expect(node.holder(name)).toBe(name === again ? pids[2] : undefined);
-      }
-    },
-  );
+    ["was cancelled during a partition", true],
+    ["failed because of a partition", false],
+  ])("a registration that %s is undone once the partition heals", (_, givenUp) => {
+    const { cluster, nodes, pids } = startThreeNodes("given up long ago");
+    const [a, b, c] = nodes;
+    cluster.slow(c, a, 500);
+    const requests = NAMES.map((name) => a.register(name, pids[2]));
+    cluster.run(100);
+    expect(NAMES.filter((name) => c.holder(name) === pids[2]).length).toBeGreaterThan(0);
+    cluster.partition([a], [b, c]);
+    for (const request of givenUp ? requests : []) a.feed({ kind: "abandon", request });
+    cluster.runUntil(() => a.machine.nodes().length === 1 && c.machine.nodes().length === 2, 20_000);
+    const kept = NAMES.filter((name) => c.holder(name) === pids[2]);
+    expect(kept.length).toBeGreaterThan(0);
+    const answers = requests.flatMap((request) => a.answers.get(request) ?? []);
+    expect(answers.length).toBe(givenUp ? 0 : NAMES.length);
+    for (const answer of answers) expect(answer).toMatchObject({ error: { code: "NODE_DOWN" } });
+    const [again] = kept;
+    if (again === undefined) throw new Error("c registered none");
+    c.register(again, pids[2]);
+    cluster.slow(c, a, 0);
+    cluster.heal();
+    cluster.run(20_000);
+    expect(cluster.clashes).toEqual([]);
+    for (const node of nodes) {
+      expect(node.machine.nodes().length).toBe(3);
+      // A name that another caller has registered since then must stay registered.
+      for (const name of NAMES) expect(node.holder(name)).toBe(name === again ? pids[2] : undefined);
+    }
+  });
 });

@@ -12,9 +12,9 @@ const LEAVE: Readonly<Record<string, (node: ClusterNode) => Promise<void>>> = {
   stop: (node) => node.stop(),
 };
 
-describe("nodes race for many names while another node leaves", () => {
+describe("name races", () => {
   test.each(Object.keys(LEAVE))(
-    "concurrent registrations of a name have exactly one winner while a node leaves (%s)",
+    "concurrent registrations of a name have exactly one winner while another node leaves with %s()",
     async (how) => {
       const shells = new Shells(`leave by ${how}`);
       const racers = await shells.startAll("a", "b", "c", "d");

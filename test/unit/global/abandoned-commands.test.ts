@@ -2,9 +2,12 @@ import { expect, test } from "vitest";
 import { MIN_RETRY_MS } from "../../../src/kernel/retry-delay.ts";
 import { NameCluster } from "./name-cluster.ts";
 
-test.each(["a", "c"] as const)(
-  "a name is not registered if the requesting node (%s) cancels before the name is granted",
-  (caller) => {
+test.each([
+  ["local", "a"],
+  ["remote", "c"],
+] as const)(
+  "a name is not registered for a %s process if the request is cancelled before it is granted",
+  (_where, caller) => {
     using cluster = new NameCluster();
     const { a, b } = cluster;
     const name = cluster.nameAt(b);
@@ -128,9 +131,12 @@ test("a name request that arrives after its cancellation is not executed", () =>
   expect(a.holder("x")).toBeUndefined();
 });
 
-test.each(["abandoned", "failed"])(
-  "a name registration cut off by a partition is undone after it heals (request %s)",
-  (how) => {
+test.each([
+  ["was cancelled", "abandoned"],
+  ["failed", "failed"],
+])(
+  "a name registered by a request that %s during a partition is released once the partition heals",
+  (_label, how) => {
     using cluster = new NameCluster();
     const { a, b } = cluster;
     cluster.loseNext("response");

@@ -37,7 +37,7 @@ function leaving(peers = [a, b]) {
   return { ack, context, handover, sent, tick };
 }
 
-test("a leaving node repeats each step with its own backoff, only to peers that have not replied", () => {
+test("a leaving node resends its goodbye messages only to the peers that have not replied", () => {
   const { ack, handover, tick } = leaving();
   expect(ack(a)).toEqual([]);
   expect([399, 400, 999, 1_000].map(tick)).toEqual([[], ["leaving b"], [], ["leaving b"]]);
@@ -53,7 +53,7 @@ test("a leaving node ignores duplicate acknowledgements", () => {
   expect([ack(a), handover.isComplete]).toEqual([[], true]);
 });
 
-test("a peer that reconnects during a leave must acknowledge the leave again", () => {
+test("a peer that reconnects to a leaving node must acknowledge the leave again", () => {
   const { ack, context, handover, sent } = leaving([a]);
   ack(a);
   handover.add(a, 200);
@@ -64,14 +64,14 @@ test("a peer that reconnects during a leave must acknowledge the leave again", (
   expect(context.sentTo(a.id)).toMatchObject([{ positions: [{ node: a.id, position: 8 }] }]);
 });
 
-test("a leave continues when the last silent peer goes down", () => {
+test("a node goes on leaving the cluster when the last peer that has not replied goes down", () => {
   const { ack, handover, tick } = leaving();
   ack(a);
   handover.remove(b.id);
   expect([tick(100), handover.waitingFor()]).toEqual([["leaveSync a"], [a.id]]);
 });
 
-test("a leaving node has its peers read only the logs of live nodes that asked it for names", () => {
+test("a leaving node asks peers to replicate only the logs of live nodes that requested names from it", () => {
   const idle = peerNamed("i", false);
   const { ack, context, handover } = leaving([a, b, idle]);
   ack(b);
@@ -82,9 +82,17 @@ test("a leaving node has its peers read only the logs of live nodes that asked i
 });
 
 test.each([
-  [MAX_POSITIONS_WITHOUT_DIGEST, undefined],
-  [MANY.length, { digest: digestOf(MANY, 5), needed: MANY.length, elapsedMs: 51 }],
-])("a leaving node sends a checksum only in place of a long list (%d logs)", (count, summary) => {
+  [
+    "tells its peers how far to replicate each log if there are few logs",
+    MAX_POSITIONS_WITHOUT_DIGEST,
+    undefined,
+  ],
+  [
+    "sends its peers one checksum instead of a long list of log offsets",
+    MANY.length,
+    { digest: digestOf(MANY, 5), needed: MANY.length, elapsedMs: 51 },
+  ],
+])("a leaving node %s", (_claim, count, summary) => {
   const peers = MANY.slice(0, count);
   const { context, handover } = leaving(peers);
   for (const peer of peers) handover.acknowledged(peer, 5, undefined, 150.5);
@@ -93,9 +101,9 @@ test.each([
 });
 
 test.each([
-  ["matches", 0, [b]],
-  ["differs", 1, MANY],
-])("a peer gets only the offsets it lacks if its checksum of the others %s", (_label, error, expected) => {
+  ["only the offsets of the logs on which that peer is behind", 0, [b]],
+  ["the offsets of all logs if checksums cannot show where the peer is behind", 1, MANY],
+])("a leaving node sends a lagging peer %s", (_label, error, expected) => {
   const idle = peerNamed("i", false);
   const { ack, context, handover } = leaving([...MANY, idle]);
   for (const peer of [...MANY, idle]) ack(peer);
@@ -122,14 +130,14 @@ function comparing() {
   return { context, listed, logs };
 }
 
-test("a node with an empty log does not change the checksum of the logs", () => {
+test("two nodes' checksums of replication progress match even if only one knows a peer with an empty log", () => {
   const { logs } = comparing();
   expect(logs.compare([a, peerNamed("new")], { digest: digestOf([self, a], 5), needed: 5 }, 0)).toBe(
     undefined,
   );
 });
 
-test("a peer lists the logs that changed during a leave, unless the leaving node's list is as short", () => {
+test("a peer tells a leaving node which logs changed recently, but only if that shortens the exchange", () => {
   const { context, logs } = comparing();
   const peers = [{ ...a, changedAtMs: 9 }, { ...b, changedAtMs: 10 }, c];
   context.suspects.add(c.id);
@@ -139,7 +147,7 @@ test("a peer lists the logs that changed during a leave, unless the leaving node
   ]);
 });
 
-test("a peer lists the nodes that went down during a leave and have not returned", () => {
+test("a peer's replication report to a leaving node includes the nodes that have just gone down", () => {
   const { context, listed, logs } = comparing();
   context.nowMs = 10;
   for (const { id } of [a, b]) logs.peerDown(id);

@@ -18,7 +18,7 @@ const OLD_RELEASE_FIELDS = {
   summary: undefined,
 };
 
-describe("assigning names to coordinator nodes as nodes join and leave", () => {
+describe("name registry", () => {
   let sent: [NodeId, NameMessage][];
   let positions: Map<NodeId, number>;
   let suspects: Set<NodeId>;
@@ -112,7 +112,7 @@ describe("assigning names to coordinator nodes as nodes join and leave", () => {
     expect([sentTo(a, "active").length, sentTo(b, "active").length]).toEqual([1, 1]);
   });
 
-  test("a joining node waits to meet a cluster member that it has only heard of from a peer", () => {
+  test("a joining node waits for a handshake with a cluster member that it knows only from a peer", () => {
     membership.peerUp(a, 0);
     membership.message(
       a,
@@ -165,7 +165,7 @@ describe("assigning names to coordinator nodes as nodes join and leave", () => {
     expect(sentTo(a, "joinAsk").length).toBe(3);
   });
 
-  test("a node has left only after all peers acknowledge it and catch up on replication", () => {
+  test("a node finishes leaving only after all peers have acknowledged its leave and caught up on replication", () => {
     meet(a);
     meet(b);
     membership.claimedBy(a);

@@ -45,14 +45,17 @@ test.each([
   ["another registration", a, { id: 2 }],
   ["another request", a, { claim: 2 }],
   ["another name", a, { name: "y" }],
-])("a name's coordinator ignores a confirmation that concerns %s", (_label, from, fields) => {
-  const { claim, confirm, recorded } = setUp();
-  recorded.apply(a, 1, put("x"));
-  claim(b);
-  expect([confirm(from, fields), confirm(a), confirm(a)]).toEqual([[], ["refused b"], []]);
-});
+])(
+  "a coordinator that asks whether a name is still held ignores a reply about %s",
+  (_label, from, fields) => {
+    const { claim, confirm, recorded } = setUp();
+    recorded.apply(a, 1, put("x"));
+    claim(b);
+    expect([confirm(from, fields), confirm(a), confirm(a)]).toEqual([[], ["refused b"], []]);
+  },
+);
 
-test("a name's coordinator asks the holder's node once for all waiting requests, then backs off", () => {
+test("a name's coordinator checks the holder with one message for all queued requests, and resends it with backoff", () => {
   const { claim, recorded, tick } = setUp();
   recorded.apply(a, 1, put("x"));
   expect([claim(b), claim(c)]).toEqual([["confirm a", "queued b"], ["queued c"]]);
@@ -60,7 +63,7 @@ test("a name's coordinator asks the holder's node once for all waiting requests,
   expect(times.map(tick)).toEqual([[], ["confirm a"], [], ["confirm a"]]);
 });
 
-test("a name's coordinator asks again when the holder's node registers the name anew", () => {
+test("a name's coordinator checks the holder again if the holder's node registers the name anew", () => {
   const { arbiter, claim, context, recorded } = setUp();
   recorded.apply(a, 1, put("x"));
   claim(b);
@@ -69,14 +72,14 @@ test("a name's coordinator asks again when the holder's node registers the name 
   expect(context.sent).toMatchObject([[a, { kind: "confirm", id: 2 }]]);
 });
 
-test("a name's coordinator refuses at once if its own node holds the name", () => {
+test("a name's coordinator refuses a request at once if its own node holds the name", () => {
   const { arbiter, claim, recorded } = setUp();
   recorded.apply(self, 1, put("x"));
   expect([claim(b), arbiter.size]).toEqual([["refused b"], 0]);
 });
 
 test.each(["confirms the holder", "hangs"])(
-  "a queued takeover is granted while other requests are refused (the holder's node %s)",
+  "of the requests queued for a held name, only a takeover succeeds when the holder's node %s",
   (how) => {
     const { claim, confirm, recorded, tick } = setUp();
     recorded.apply(a, 1, put("x"));
@@ -89,17 +92,20 @@ test.each(["confirms the holder", "hangs"])(
 );
 
 test.each([
-  ["a holder's confirmation", {}],
-  ["a log", AHEAD],
-])("a name's coordinator stops answering requests while %s is overdue", (_label, fields) => {
-  const { claim, recorded } = setUp();
-  if (fields !== AHEAD) recorded.apply(a, 1, put("x"));
-  claim(b, fields, 100);
-  const times = [100 + MIN_QUEUED_MS - 1, 100 + MIN_QUEUED_MS];
-  expect(times.map((nowMs) => claim(b, fields, nowMs))).toEqual([["queued b"], []]);
-});
+  ["the name's holder", {}],
+  ["replication", AHEAD],
+])(
+  "a name's coordinator stops sending 'still queued' replies once it has waited too long for %s",
+  (_label, fields) => {
+    const { claim, recorded } = setUp();
+    if (fields !== AHEAD) recorded.apply(a, 1, put("x"));
+    claim(b, fields, 100);
+    const times = [100 + MIN_QUEUED_MS - 1, 100 + MIN_QUEUED_MS];
+    expect(times.map((nowMs) => claim(b, fields, nowMs))).toEqual([["queued b"], []]);
+  },
+);
 
-test("a name request waits until the coordinator has read the log that the requester has seen", () => {
+test("a name request waits until the coordinator has replicated the registration that the requester has seen", () => {
   const { advance, claim } = setUp();
   expect([claim(b, AHEAD), advance(c, 5), advance(a, 4)]).toEqual([["queued b"], [], []]);
   expect(advance(a, 5)).toEqual(["granted b"]);
@@ -118,16 +124,16 @@ test("a request for a free name does not overtake an earlier queued request", ()
 });
 
 test.each([
-  [false, "granted b"],
-  [true, "queued b"],
-])("a coordinator waits for a down node only if it was just reported as the holder (%s)", (isBack, reply) => {
+  ["grants a name whose last known holder is on a down node", false, "granted b"],
+  ["delays granting the name if a peer has just seen it held on a supposedly down node", true, "queued b"],
+])("a name's coordinator %s", (_label, isBack, reply) => {
   const { claim, claimer, context } = setUp();
   context.gone.add(a);
   claimer.hasUnknownHolder.mockReturnValue(isBack);
   expect(claim(b, AHEAD)).toEqual([reply]);
 });
 
-test("a cancellation frees only the reservation of the same node and request", () => {
+test("a reserved name is freed only by a cancellation of the request that reserved it", () => {
   const { arbiter, claim, sent } = setUp();
   claim(a);
   claim(b);
@@ -153,7 +159,7 @@ test("a name's coordinator drops the queued requests of a node that goes down", 
   expect(sent()).toEqual(["granted c"]);
 });
 
-test("a coordinator asks again about a holder whose node has reconnected", () => {
+test("a name's coordinator checks the holder again after the holder's node has reconnected", () => {
   for (const isAwaitingLog of [false, true]) {
     const { arbiter, claim, confirm, recorded, sent } = setUp();
     recorded.apply(a, 1, put("x"));
@@ -166,7 +172,7 @@ test("a coordinator asks again about a holder whose node has reconnected", () =>
   }
 });
 
-test("a coordinator checks an unused reservation one timeout after its last confirmation", () => {
+test("a coordinator periodically asks the node that reserved a name whether it still wants the name", () => {
   const { claim, confirm, tick } = setUp();
   claim(a, {}, 100);
   const checksAfter = (startMs: number) =>
@@ -176,7 +182,7 @@ test("a coordinator checks an unused reservation one timeout after its last conf
   expect(checksAfter(10_000)).toEqual([[], [], [], ["confirm a"]]);
 });
 
-test("a coordinator frees a closed reservation at once if it has read the requester's log", () => {
+test("a reserved name goes to the next requester as soon as the first is known to have given up", () => {
   const { claim, confirm, recorded } = setUp();
   claim(a);
   claim(b);
@@ -185,9 +191,9 @@ test("a coordinator frees a closed reservation at once if it has read the reques
 });
 
 test.each([
-  ["reservation", {}],
-  ["queued request", AHEAD],
-])("a coordinator keeps its own node's %s only while that request is open", (_label, fields) => {
+  ["a name reservation", {}],
+  ["a queued name request", AHEAD],
+])("a coordinator drops %s made by its own node once that node stops asking", (_label, fields) => {
   const { arbiter, claim, claimer, tick } = setUp();
   claim(self, fields);
   expect([tick(TIMEOUT_MS), arbiter.size]).toEqual([[], 1]);
@@ -196,7 +202,7 @@ test.each([
   expect(retainedBy(arbiter, ["FakeNameContext", "Arbiter.#claimer"])).toEqual([]);
 });
 
-test("a coordinator keeps a distant node's queued request for four round trips", () => {
+test("a coordinator keeps a distant node's queued name request for four round trips", () => {
   const { arbiter, claim, context, tick } = setUp();
   Object.assign(context.node, { roundTripMs: () => TIMEOUT_MS });
   claim(b, AHEAD);
@@ -206,7 +212,7 @@ test("a coordinator keeps a distant node's queued request for four round trips",
   expect(arbiter.size).toBe(0);
 });
 
-test("a granted takeover lists the holder, what it replaced, and recently ended registrations", () => {
+test("a coordinator that grants a name takeover tells the requester about the name's current and earlier holders", () => {
   const { arbiter, context, recorded } = setUp();
   const replaced = { owner: self, id: 3, how: "clashExit" } as const;
   recorded.apply(c, 1, put("x"));

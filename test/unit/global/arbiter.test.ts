@@ -7,7 +7,7 @@ import { FakeNameContext, OPEN_CLAIMS } from "./fake-name-context.ts";
 
 const [self, a, b] = [nodeNamed("s"), nodeNamed("a"), nodeNamed("b")];
 
-describe("the coordinator node that grants or refuses a name", () => {
+describe("name registry", () => {
   let context: FakeNameContext;
   let recorded: RecordedTable;
   let sent: [NodeId, NameMessage][];

@@ -44,13 +44,16 @@ test.each([
   { peer: "distant", roundTripMs: TIMEOUT_MS, overdueMs: 4 * TIMEOUT_MS },
   { peer: "distant and suspected", roundTripMs: TIMEOUT_MS, overdueMs: TIMEOUT_MS },
   { peer: "distant and disconnected", roundTripMs: TIMEOUT_MS, overdueMs: TIMEOUT_MS },
-])("a name request to a $peer peer is overdue after $overdueMs ms", ({ peer, roundTripMs, overdueMs }) => {
-  const context = new FakeNameContext();
-  if (peer.endsWith("suspected")) context.suspects.add(a);
-  const busConnected = () => !peer.endsWith("disconnected");
-  Object.assign(context.node, { roundTripMs: () => roundTripMs, busConnected });
-  expect([overdueMs - 1, overdueMs].map((ms) => isOverdue(context, a, ms))).toEqual([false, true]);
-});
+])(
+  "a node waits $overdueMs ms for the reply to a name request from a peer that is $peer",
+  ({ peer, roundTripMs, overdueMs }) => {
+    const context = new FakeNameContext();
+    if (peer.endsWith("suspected")) context.suspects.add(a);
+    const busConnected = () => !peer.endsWith("disconnected");
+    Object.assign(context.node, { roundTripMs: () => roundTripMs, busConnected });
+    expect([overdueMs - 1, overdueMs].map((ms) => isOverdue(context, a, ms))).toEqual([false, true]);
+  },
+);
 
 test("a name operation gives up on a suspected peer after exactly one timeout", () => {
   const context = new FakeNameContext();
@@ -60,7 +63,7 @@ test("a name operation gives up on a suspected peer after exactly one timeout", 
   expect(timedOut).toEqual([true, false, false]);
 });
 
-test("a refused name request releases the reservations that it already has", () => {
+test("a name request that one coordinator refuses releases its reservations on the others", () => {
   const { begin, claimer, ended, reply } = setUp();
   const holder = makePid(c, 1);
   begin();
@@ -69,7 +72,7 @@ test("a refused name request releases the reservations that it already has", () 
   expect([ended.mock.calls, claimer.size]).toEqual([[[{ sinceMs: 0 }, { kind: "refused", holder }]], 0]);
 });
 
-test("a cancelled name request releases its reservations once, also on its own node", () => {
+test("cancelling a name request twice releases each of its local and remote reservations only once", () => {
   const { arbiter, begin, claimer, ended, reply, sent } = setUp([self, a, b]);
   const open = begin();
   reply(self, "granted");
@@ -112,13 +115,16 @@ test("a name request starts afresh when a coordinator that has granted it goes d
 test.each([
   [0, [300, 900, 1_500, 2_100, 2_700]],
   [400, [800, 1_600, 2_400]],
-])("a name request's backoff is capped within its timeout (round trip %d ms)", (roundTripMs, expected) => {
-  const { begin, context, tick } = setUp();
-  Object.assign(context.node, { roundTripMs: () => roundTripMs });
-  begin();
-  const times = Array.from({ length: TIMEOUT_MS / 100 }, (_, index) => 100 * index);
-  expect(times.filter((nowMs) => tick(nowMs).length > 0)).toEqual(expected);
-});
+])(
+  "a name request's backoff is capped so that several retries fit in its timeout (round trip %d ms)",
+  (roundTripMs, expected) => {
+    const { begin, context, tick } = setUp();
+    Object.assign(context.node, { roundTripMs: () => roundTripMs });
+    begin();
+    const times = Array.from({ length: TIMEOUT_MS / 100 }, (_, index) => 100 * index);
+    expect(times.filter((nowMs) => tick(nowMs).length > 0)).toEqual(expected);
+  },
+);
 
 test("each coordinator of a name request gets a fresh backoff and a full timeout", () => {
   const { begin, reply, tick } = setUp();
@@ -129,14 +135,17 @@ test("each coordinator of a name request gets a fresh backoff and a full timeout
   expect(tick(1_000 + TIMEOUT_MS)).toEqual(["claimReleased a", "claimReleased b", "claim a"]);
 });
 
-test("a name request that is queued on its own node is neither resent nor timed out", () => {
+test("a name request that a node sends to itself is never resent and never times out", () => {
   const { arbiter, begin, claimer, tick } = setUp([self]);
   begin();
   expect([tick(2 * TIMEOUT_MS), claimer.isOpen(1)]).toEqual([[], true]);
   expect(arbiter.handleClaim).toHaveBeenCalledOnce();
 });
 
-test.each([false, true])("a name request lists remote holders, unless it is a takeover (%s)", (takeover) => {
+test.each([
+  ["an ordinary name request tells", false],
+  ["a name takeover request does not tell", true],
+])("%s the coordinator which other nodes are known to hold the name", (_claim, takeover) => {
   const { arbiter, begin, context, reply } = setUp([a, self]);
   context.recorded.apply(self, 1, put("x"));
   context.recorded.apply(c, 4, put("x"));
@@ -147,7 +156,7 @@ test.each([false, true])("a name request lists remote holders, unless it is a ta
   expect(arbiter.handleClaim.mock.calls).toMatchObject([[{ from: self, takeover, seen }, 0]]);
 });
 
-test("a request that has waited for a hung holder is refused locally, but a takeover is not", () => {
+test("when a name's holder has been unresponsive for too long, registering fails but a takeover goes ahead", () => {
   const { begin, claimer, context, ended } = setUp();
   context.recorded.apply(c, 1, put("x", { serial: 3 }));
   context.suspects.add(c);
@@ -158,9 +167,9 @@ test("a request that has waited for a hung holder is refused locally, but a take
 });
 
 test.each([
-  ["its own round trip once it is met", true, TIMEOUT_MS],
-  ["the reporting node's round trip until it is met", false, 4 * TIMEOUT_MS],
-])("the wait for a reported name holder uses %s", (_label, isMet, waitMs) => {
+  ["the latency to a known holder", true, TIMEOUT_MS],
+  ["that peer's latency if the holder is unknown", false, 4 * TIMEOUT_MS],
+])("how long a node trusts a peer's report of a name's holder depends on %s", (_label, isMet, waitMs) => {
   const { claimer, context } = setUp();
   Object.assign(context.log, { follows: () => isMet });
   Object.assign(context.node, { roundTripMs: (node: NodeId) => (node === a ? TIMEOUT_MS : 0) });
@@ -168,7 +177,7 @@ test.each([
   expect([9, 10].map((ms) => claimer.hasUnknownHolder("x", waitMs + ms))).toEqual([true, false]);
 });
 
-test("a node remembers a limited number of names whose holders it has not met", () => {
+test("a node remembers a limited number of names that are reportedly held on unknown nodes", () => {
   const { claimer } = setUp();
   const holder = { owner: c, id: 5 };
   for (let index = 0; index <= MAX_UNKNOWN_HOLDERS; index += 1)

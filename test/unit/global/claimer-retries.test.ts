@@ -75,7 +75,7 @@ test("a node skips an unresponsive name coordinator only temporarily", () => {
   expect(begin().skipped.size).toBe(0);
 });
 
-test("registering a name waits until its reported holder is replicated, unless it is a takeover", () => {
+test("a node that hears that a name is taken waits for replication before it requests the name", () => {
   for (const isRead of [true, false]) {
     const { context, begin, claimer, tick, timeoutMs } = setUp();
     claimer.noteUnknownHolder("x", { owner: c, id: 5 }, a, 0);

@@ -33,7 +33,7 @@ test("finding the oldest membership version in use does not scan all pending nam
   expect(looks).toBe(1);
 });
 
-test("a membership version counts as in use until its name requests are withdrawn", () => {
+test("a node tracks the oldest membership version that its pending name requests still depend on", () => {
   const { membership, claimer, begin } = claiming();
   claimer.noteUnknownHolder("waits", { owner: nodeNamed("unmet"), id: 5 }, nodeNamed("loser"), 0);
   const [waits, asks] = [begin("waits"), begin("asks")];

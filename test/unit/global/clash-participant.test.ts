@@ -91,7 +91,7 @@ test("only the node that has locked a registration can commit the result of its 
   expect(receive(c, "promise", "other")).toBe("promised");
 });
 
-test("a repeated commit of a name conflict is acknowledged only if it is already fully applied", () => {
+test("a node acknowledges a resent name conflict result only if it has already applied all of it", () => {
   const { entry, pin, receive } = promised();
   entry.supersedes.push({ owner: b, id: 4 }, { owner: c, id: 4 }, { owner: b, id: 5 });
   expect(receive(c, "pin", "other")).toBe(false);

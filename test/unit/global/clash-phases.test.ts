@@ -48,7 +48,7 @@ function setUp(younger = put("x", { atMs: 2 })) {
 }
 
 test.each([
-  ["out of turn", b, {}],
+  ["by a node that it has not asked yet", b, {}],
   ["for another registration", a, { id: 2 }],
 ])("a name conflict's coordinator ignores a lock that is granted %s", (_label, from, fields) => {
   const { receive } = setUp();
@@ -56,25 +56,28 @@ test.each([
 });
 
 test.each([
-  ["promised", ["unpromise b"]],
-  ["busy", []],
-  ["gone", []],
-])("a late reply (%s) about an earlier name conflict leaves no lock behind", (kind, expected) => {
+  ["releases a lock that is granted late", "promised", ["unpromise b"]],
+  ["ignores a late 'already locked' reply", "busy", []],
+  ["ignores a late 'registration is gone' reply", "gone", []],
+])("a coordinator %s for an earlier name conflict", (_claim, kind, expected) => {
   const { receive } = setUp();
   expect(receive(b, "promised", { clash: "earlier", status: { kind } })).toEqual(expected);
 });
 
-test.each(["busy", "gone"])("a name conflict is retried with backoff while a competitor is %s", (kind) => {
-  const { receive, tick } = setUp();
-  receive(a, "promised");
-  expect(receive(b, "promised", { status: { kind } }, 100)).toEqual(RELEASED);
-  expect(receive(a, "promised", {}, 100)).toEqual([]);
-  expect([399, 400].map(tick)).toEqual([[], [...RELEASED, "promise a"]]);
-  receive(a, "promised", { clash: `${a}:2`, status: { kind } }, 500);
-  expect([1_099, 1_100].map(tick)).toEqual([[], [...RELEASED, "promise a"]]);
-});
+test.each(["busy", "gone"])(
+  "resolving a name conflict is retried with backoff while a registration to be locked is %s",
+  (kind) => {
+    const { receive, tick } = setUp();
+    receive(a, "promised");
+    expect(receive(b, "promised", { status: { kind } }, 100)).toEqual(RELEASED);
+    expect(receive(a, "promised", {}, 100)).toEqual([]);
+    expect([399, 400].map(tick)).toEqual([[], [...RELEASED, "promise a"]]);
+    receive(a, "promised", { clash: `${a}:2`, status: { kind } }, 500);
+    expect([1_099, 1_100].map(tick)).toEqual([[], [...RELEASED, "promise a"]]);
+  },
+);
 
-test("each attempt to lock a name conflict sends three requests, and waits twice as long", () => {
+test("a name conflict's coordinator sends an unanswered lock request three times with backoff, then starts over", () => {
   const { tick } = setUp();
   const steps = Array.from({ length: 66 }, (_, index) => 100 * (index + 1))
     .map((nowMs) => `${nowMs} ${tick(nowMs).at(-1)}`)
@@ -85,7 +88,7 @@ test("each attempt to lock a name conflict sends three requests, and waits twice
   ]);
 });
 
-test("a name conflict's retries are paced by its most distant competitor", () => {
+test("the retry delay of a name conflict follows the round trip to the most distant competing node", () => {
   const { apply, context, receive, tick } = setUp();
   Object.assign(context.node, { roundTripMs: (node: NodeId) => (node === b ? 500 : 0) });
   expect(apply(c, 1, put("x", { atMs: 3 }))).toEqual([...RELEASED, "promise a"]);
@@ -94,14 +97,14 @@ test("a name conflict's retries are paced by its most distant competitor", () =>
 });
 
 test.each([
-  ["the other competitor exits", b, drop("x")],
-  ["an older competitor appears", c, put("x", { atMs: 0 })],
-])("a coordinator releases its locks and stops when %s", (_label, node, operation) => {
+  ["the other competing process exits", b, drop("x")],
+  ["an older registration appears", c, put("x", { atMs: 0 })],
+])("a name conflict's coordinator releases its locks and stops when %s", (_label, node, operation) => {
   const { apply, coordinator } = setUp();
   expect([apply(node, 2, operation), coordinator.size]).toEqual([RELEASED, 0]);
 });
 
-test("a name conflict starts again if a competitor is replaced just before the resolver runs", () => {
+test("resolving a name conflict starts over if a registration is replaced just before the resolver runs", () => {
   const { context, receive, recorded } = setUp();
   receive(a, "promised");
   recorded.apply(b, 2, put("x", { atMs: 3 }));
@@ -109,9 +112,9 @@ test("a name conflict starts again if a competitor is replaced just before the r
 });
 
 test.each([
-  ["a competitor's own log", { position: 2 }, b],
-  ["a log that a competitor has read", { known: [{ owner: c, sequence: 2 }] }, c],
-])("a conflict resolver waits for %s, unless that node is down", (_label, fields, awaited) => {
+  ["a competing node's updates", { position: 2 }, b],
+  ["third-party updates that a competing node has seen", { known: [{ owner: c, sequence: 2 }] }, c],
+])("resolving a name conflict waits for %s, unless their source goes down", (_label, fields, awaited) => {
   const { context, receive, tick } = setUp();
   receive(a, "promised");
   receive(b, "promised", fields);
@@ -131,7 +134,7 @@ test("a conflict resolver's timeout counts from its call, and its late result is
   expect([sent(), context.counts]).toMatchObject([[], { resolverTimeouts: 1, resolverFailures: 1 }]);
 });
 
-test("a name conflict's commit carries the current revisions and what the loser had replaced", () => {
+test("the commit message of a name conflict describes the competing registrations in their latest state", () => {
   const replaced = { owner: c, id: 9, how: "takenOver" } as const;
   const { apply, context, coordinator, lockAll } = setUp();
   apply(b, 2, put("x", { id: 1, atMs: 2, meta: "new", supersedes: [replaced] }));
@@ -156,18 +159,15 @@ test("a name conflict's commit is resent until it is acknowledged, and counted o
 });
 
 test.each([
-  ["the verdict", B_WINS, 1, []],
-  ["a newer registration", { ...B_WINS, id: 0 }, 0, RELEASED],
-])(
-  "a name conflict counts as committed only if the winner's log has it (%s)",
-  (_label, entry, pins, sent) => {
-    const { apply, chooseB, context, coordinator } = setUp();
-    chooseB();
-    expect([apply(b, 2, entry), context.counts.pins, coordinator.size]).toEqual([sent, pins, 0]);
-  },
-);
+  ["counts as committed once it appears in the winner's log", B_WINS, 1, []],
+  ["is discarded if the winner's log shows a newer registration instead", { ...B_WINS, id: 0 }, 0, RELEASED],
+])("a name conflict's result %s", (_label, entry, pins, sent) => {
+  const { apply, chooseB, context, coordinator } = setUp();
+  chooseB();
+  expect([apply(b, 2, entry), context.counts.pins, coordinator.size]).toEqual([sent, pins, 0]);
+});
 
-test("a decision to free a name is counted, and discarded if the own registration was replaced", () => {
+test("a conflict resolver's decision to free a name is discarded if the coordinator's registration has changed meanwhile", () => {
   for (const isReplaced of [false, true]) {
     const { apply, context, coordinator, lockAll, owner, sent } = setUp();
     lockAll();
@@ -179,7 +179,7 @@ test("a decision to free a name is counted, and discarded if the own registratio
   }
 });
 
-test("a coordinator keeps a lock only for the name conflict that it is deciding", () => {
+test("a coordinator releases a lock left over from an earlier name conflict when the locked node asks", () => {
   const { receive } = setUp();
   const replies = [FIRST, "earlier"].map((clash) => receive(b, "promiseCheck", { clash }));
   expect(replies).toEqual([[], ["unpromise b"]]);
@@ -202,7 +202,7 @@ test("a coordinator forgets a committed name conflict when the loser's node goes
   expect(retained()).toEqual([]);
 });
 
-test("a lock's reply tells the coordinator how far to read each competitor's log", () => {
+test("a node that grants a lock for a name conflict tells the coordinator which updates to replicate first", () => {
   const { context, owner, recorded } = setUp();
   const participant = new ClashParticipant(context, owner as never);
   recorded.apply(a, 6, put("y"));

@@ -49,9 +49,12 @@ describe("name conflict verdicts", () => {
     expect(cluster.holders("x")).toEqual([older, older, older]);
   });
 
-  test.each([0, 1] as const)(
-    "when process %d wins a name conflict, the loser exits and each watcher is notified once",
-    (index) => {
+  test.each([
+    ["older", 0],
+    ["newer", 1],
+  ] as const)(
+    "when the %s registration wins a name conflict, the loser exits and each watcher is notified once",
+    (_age, index) => {
       using cluster = new NameCluster();
       const { a, b } = cluster;
       const pids = contenders(cluster, b, a);
@@ -159,10 +162,13 @@ describe("name conflict verdicts", () => {
   });
 });
 
-describe("changes while a name conflict is being resolved", () => {
-  test.each([0, 1] as const)(
-    "a name conflict terminates no process if the chosen winner (process %d) has already exited",
-    (index) => {
+describe("races", () => {
+  test.each([
+    ["older", 0],
+    ["newer", 1],
+  ] as const)(
+    "a name conflict's loser survives if the chosen winner, the %s holder, has already exited",
+    (_age, index) => {
       using cluster = new NameCluster();
       const { a, b } = cluster;
       const pids = contenders(cluster, a, b);
@@ -263,7 +269,7 @@ describe("changes while a name conflict is being resolved", () => {
   });
 
   test.each(["meets the winner", "times out"])(
-    "a node delays registering a name won by a peer it has not met, until it %s",
+    "a node that requests a name whose conflict winner it cannot reach waits until it %s",
     (how) => {
       using cluster = new NameCluster();
       const { a, b, c } = cluster;
@@ -282,21 +288,23 @@ describe("changes while a name conflict is being resolved", () => {
   );
 });
 
-test.each(["promise", "promised", "pin", "pinned"] as const)(
-  'a lost two-phase commit message ("%s") delays conflict resolution by one retry',
-  (kind) => {
-    using cluster = new NameCluster();
-    const { a, b } = cluster;
-    const [loser, winner] = contenders(cluster, a, b);
-    cluster.loseNext(kind);
-    cluster.heal();
-    cluster.run(MIN_RETRY_MS);
-    a.resolve(keep(winner));
-    cluster.run(MIN_RETRY_MS);
-    expect([a.exits, a.clashes]).toMatchObject([[{ pid: loser }], []]);
-    expect(a.scope.names.counts).toMatchObject({ resolverRuns: 1, pins: 1 });
-  },
-);
+test.each([
+  ["lock request", "promise"],
+  ["lock reply", "promised"],
+  ["commit message", "pin"],
+  ["commit acknowledgement", "pinned"],
+] as const)("a name conflict is resolved after one retry if a %s is lost", (_message, kind) => {
+  using cluster = new NameCluster();
+  const { a, b } = cluster;
+  const [loser, winner] = contenders(cluster, a, b);
+  cluster.loseNext(kind);
+  cluster.heal();
+  cluster.run(MIN_RETRY_MS);
+  a.resolve(keep(winner));
+  cluster.run(MIN_RETRY_MS);
+  expect([a.exits, a.clashes]).toMatchObject([[{ pid: loser }], []]);
+  expect(a.scope.names.counts).toMatchObject({ resolverRuns: 1, pins: 1 });
+});
 
 test("a lost unlock message does not stop another node from resolving a name conflict", () => {
   using cluster = new NameCluster();
@@ -312,7 +320,7 @@ test("a lost unlock message does not stop another node from resolving a name con
   expect(a.clashes).toMatchObject([{ details: { contenders: [{ pid: oldest }, { pid: third }] } }]);
 });
 
-describe("locks in the two-phase commit of a name conflict", () => {
+describe("two-phase commit", () => {
   test("a name conflict's coordinator releases all its locks when one participant does not reply", () => {
     using cluster = new NameCluster();
     const { a, b, c } = cluster;

@@ -81,7 +81,7 @@ describe.each([
     expect(node.update("free", 1).outcome).toBe("NO_SUCH_NAME");
   });
 
-  test("unregister returns whether it released the name, and checks the given pid", () => {
+  test("unregister returns false if the name is free or held by a different process than the given one", () => {
     using cluster = new NameCluster();
     const node = cluster[caller];
     const pid = cluster.a.hold("x");
@@ -91,22 +91,23 @@ describe.each([
     expect(cluster.c.events.at(-1)).toMatchObject({ kind: "unregistered", reason: { kind: "released" } });
   });
 
-  test.each(["a", "b", "c"] as const)(
-    "transferring a name to node %s keeps the metadata and notifies the former holder",
-    (to) => {
-      using cluster = new NameCluster();
-      const former = cluster.a.hold("x", { meta: "kept" });
-      const pid = cluster[to].spawn();
-      expect(cluster[caller].transfer("x", pid).answer).toMatchObject({
-        registration: { pid, meta: "kept" },
-      });
-      expect(cluster.a.notices).toEqual([
-        { kind: "nameTakenOver", name: "x", scope: "default", pid: former, by: pid },
-      ]);
-      for (const node of cluster.nodes)
-        expect(node.events[1]).toMatchObject({ reason: { kind: "takenOver", by: pid } });
-    },
-  );
+  test.each([
+    ["within its node", "a"],
+    ["to a second node", "b"],
+    ["to a third node", "c"],
+  ] as const)("transferring a name %s keeps the metadata and notifies the former holder", (_where, to) => {
+    using cluster = new NameCluster();
+    const former = cluster.a.hold("x", { meta: "kept" });
+    const pid = cluster[to].spawn();
+    expect(cluster[caller].transfer("x", pid).answer).toMatchObject({
+      registration: { pid, meta: "kept" },
+    });
+    expect(cluster.a.notices).toEqual([
+      { kind: "nameTakenOver", name: "x", scope: "default", pid: former, by: pid },
+    ]);
+    for (const node of cluster.nodes)
+      expect(node.events[1]).toMatchObject({ reason: { kind: "takenOver", by: pid } });
+  });
 
   test("transferring a name to its holder changes nothing, and transferring a free name fails", () => {
     using cluster = new NameCluster();
@@ -130,7 +131,7 @@ describe.each([
 
 describe("concurrent name commands", () => {
   test.each(["a", "b", "c"] as const)(
-    "exactly one of three concurrent registrations of a name succeeds (coordinator: %s)",
+    "exactly one of three concurrent registrations of a name succeeds (coordinated by node %s)",
     (arbiter) => {
       using cluster = new NameCluster();
       const name = cluster.nameAt(cluster[arbiter]);
@@ -282,7 +283,7 @@ describe("callers read their own writes", () => {
     });
   });
 
-  test("a node tracks its latest name change on each peer until that peer goes down", () => {
+  test("a node remembers the log offset of its last write to each peer until that peer goes down", () => {
     using cluster = new NameCluster();
     const { a, b, c } = cluster;
     const writes = () => Object.fromEntries(b.scope.names.remoteWrites);
@@ -298,8 +299,8 @@ describe("callers read their own writes", () => {
     expect(writes()).toEqual({ [c.id]: 1 });
   });
 
-  test.each(["yields", "goes down", "stays silent"])(
-    "a name takeover waits for the previous holder's node, then succeeds (that node %s)",
+  test.each(["gives up the name", "goes down", "stays silent for a timeout"])(
+    "a name takeover waits for the previous holder's node, and succeeds if that node %s",
     (how) => {
       using cluster = new NameCluster();
       const { a, b } = cluster;
@@ -309,7 +310,7 @@ describe("callers read their own writes", () => {
       const request = b.register(name, b.spawn(), { takeover: true });
       cluster.run(ARBITER_TIMEOUT_MS - 1);
       expect(request.outcome).toBe("pending");
-      if (how === "yields") cluster.resume();
+      if (how === "gives up the name") cluster.resume();
       else if (how === "goes down") cluster.kill(a);
       else cluster.run(1);
       expect(request.outcome).toBe("registration");

@@ -24,7 +24,7 @@ test("a peer's report of a released name is kept until the holder's node confirm
   expect(ended.isEmpty).toBe(true);
 });
 
-test("a node drops second-hand reports of released names when their owner resyncs or fails", () => {
+test("a node forgets a peer's report of a released name once the holder's node sends a snapshot or fails", () => {
   const ended = new EndedRegistrations();
   const records = Object.entries({ gone: 5, shown: 4, later: 6 });
   for (const [name, id] of records) ended.note(name, { owner: a, id });

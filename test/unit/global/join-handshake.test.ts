@@ -39,7 +39,7 @@ test.each([
   ["active", [a]],
   ["joining", [a, b, c]],
 ] as const)(
-  "coordinators with equal weights are ordered by node id on every node (%s)",
+  "when the hashes of %s nodes tie, every node still picks the same coordinators for a name",
   (status, expected) => {
     const candidate = (id: NodeId): Candidate => ({ id, hash: 1, status });
     for (const own of [a, b, c]) {
@@ -66,11 +66,23 @@ test("a joining node waits for a peer's snapshot even if that peer's log is empt
 });
 
 test.each([
-  { when: "a peer died before replying", lost: b, startedMs: 2, isStarting: true, joined: true },
-  { when: "a peer died after replying", lost: a, startedMs: 2, isStarting: true, joined: false },
-  { when: "the silent node is older", lost: b, startedMs: 0, isStarting: true, joined: false },
-  { when: "the start is over", lost: b, startedMs: 2, isStarting: false, joined: false },
-])("a starting node skips a silent node only in a crash loop ($when)", (given) => {
+  [
+    "a starting node stops waiting for a newer, silent node if another peer dies before replying",
+    { lost: b, startedMs: 2, isStarting: true, joined: true },
+  ],
+  [
+    "a starting node keeps waiting for a silent node if another peer dies after replying",
+    { lost: a, startedMs: 2, isStarting: true, joined: false },
+  ],
+  [
+    "a starting node keeps waiting for an older, silent node even if another peer dies",
+    { lost: b, startedMs: 0, isStarting: true, joined: false },
+  ],
+  [
+    "a node that is past startup keeps waiting for a silent node even if another peer dies",
+    { lost: b, startedMs: 2, isStarting: false, joined: false },
+  ],
+])("%s", (_title, given) => {
   const silent = makeNodeId("z", makeIncarnation(given.startedMs, [1, 1]));
   const { membership, receive } = setUp([a, b, silent], given.isStarting);
   for (const node of given.lost === a ? [a, b] : [a]) receive(node, "joinAck");
@@ -78,19 +90,25 @@ test.each([
   expect([membership.joined, membership.waitingFor()]).toEqual([given.joined, given.joined ? [] : [silent]]);
 });
 
-test("a node ignores membership messages from a node that it has not met", () => {
+test("a node ignores join and leave messages from an unknown node", () => {
   const { membership, receive } = setUp([]);
   membership.claimedBy(a);
   expect([receive(a, "joinAsk"), receive(a, "leaving"), membership.view]).toEqual([[], [], 0]);
 });
 
 test.each([
-  { ask: "an older release's request", fields: {}, peers: [b] },
-  { ask: "a differing checksum", fields: { digest: 1 }, peers: undefined },
-  { ask: "a request for the list", fields: { digest: 1, wantsList: true }, peers: [b] },
-  { ask: "an equal checksum", fields: { digest: digestOf(self, a, b), wantsList: true }, peers: undefined },
-  { ask: "a starting node", fields: { digest: 1, wantsList: true, withSuspects: true }, peers: [b, c] },
-])("a node lists its peers for a joining node only when needed ($ask)", ({ fields, peers }) => {
+  ["from an older release with its node list", { fields: {}, peers: [b] }],
+  ["without its node list if none is requested", { fields: { digest: 1 }, peers: undefined }],
+  ["with its node list if that is requested", { fields: { digest: 1, wantsList: true }, peers: [b] }],
+  [
+    "without its node list if the membership checksums match",
+    { fields: { digest: digestOf(self, a, b), wantsList: true }, peers: undefined },
+  ],
+  [
+    "from a starting node with a list that includes suspected peers",
+    { fields: { digest: 1, wantsList: true, withSuspects: true }, peers: [b, c] },
+  ],
+])("a node answers a join request %s", (_label, { fields, peers }) => {
   const leaver = nodeNamed("l");
   const { context, membership, receive } = setUp([a, b, c, leaver]);
   receive(leaver, "leaving");
@@ -102,7 +120,10 @@ test.each([
   ]);
 });
 
-test.each([true, false])("a node counts suspected peers only while it starts (%s)", (isStarting) => {
+test.each([
+  ["includes suspected peers during startup", true],
+  ["leaves out suspected peers after startup", false],
+])("a node's membership checksum %s", (_claim, isStarting) => {
   const { context, membership, sent } = setUp([a], isStarting);
   context.suspects.add(b);
   membership.peerUp(b, 0);
@@ -110,14 +131,14 @@ test.each([true, false])("a node counts suspected peers only while it starts (%s
   expect(sent()).toMatchObject([{ kind: "joinAsk", digest, withSuspects: isStarting, wantsList: false }]);
 });
 
-test("a leaving node omits itself from its membership checksum, and leaves only once", () => {
+test("a leaving node omits itself from its membership checksum", () => {
   const { membership, receive, sent } = setUp([a]);
   for (const nowMs of [0, 1]) membership.leave(nowMs);
   expect([sent(), membership.view]).toMatchObject([[{ kind: "leaving" }], 2]);
   expect(receive(a, "joinAsk")).toMatchObject([{ digest: digestOf(a) }]);
 });
 
-test("a peer becomes a full coordinator only after its latest join request was acknowledged", () => {
+test("a peer's notice that it has joined counts only if it matches the peer's latest join request", () => {
   const { membership, receive } = setUp([a]);
   const announce = (session: number) => {
     receive(a, "active", { session });
@@ -130,7 +151,7 @@ test("a peer becomes a full coordinator only after its latest join request was a
   expect([announce(5), membership.isLeaving(a), membership.isLeaving(b)]).toEqual([false, true, false]);
 });
 
-test("a node tells a peer that it has joined only once that is true", () => {
+test("a node does not announce that it has joined while it still waits for a peer", () => {
   const { context, receive } = setUp([a, b]);
   receive(a, "joinAck");
   expect(receive(a, "activeAsk")).toEqual([]);
@@ -141,7 +162,7 @@ test("a node tells a peer that it has joined only once that is true", () => {
   expect(receive(a, "activeAsk")).toEqual([]);
 });
 
-test("a node repeats only the unfinished half of a join handshake", () => {
+test("a node resends only those messages of a join handshake that are still unanswered", () => {
   const { context, membership, receive, tick } = setUp([a, b]);
   for (const node of [a, b]) receive(node, "joinAsk", { session: 5 });
   receive(a, "joinAck");
@@ -154,7 +175,7 @@ test("a node repeats only the unfinished half of a join handshake", () => {
   expect(tick(60_000)).toEqual([]);
 });
 
-test("a joining peer is told of lost nodes at a limited rate, and only after a loss", () => {
+test("a node rate-limits the notices of failed nodes that it sends to a joining peer", () => {
   const { context, membership, receive, tick } = setUp([a, b, c]);
   receive(a, "joinAsk");
   membership.peerDown(b);
@@ -167,7 +188,7 @@ test("a joining peer is told of lost nodes at a limited rate, and only after a l
   expect(tick(2 * LOST_NODE_NOTICE_MS)).toEqual([]);
 });
 
-test("a node compares memberships again as soon as its start is over", () => {
+test("a node compares its membership with a peer's again as soon as its startup is over", () => {
   const { receive, state, tick } = setUp([a], true);
   receive(a, "joinAsk");
   receive(a, "active");
@@ -177,14 +198,14 @@ test("a node compares memberships again as soon as its start is over", () => {
   expect([2, 3].map(tick)).toEqual([["joinAsk a"], []]);
 });
 
-test("a repeated leave notice is acknowledged without waiting for newer name requests", () => {
+test("a node acknowledges a peer's resent leave notice at once, even with newer name requests pending", () => {
   const { membership, receive, state } = setUp([a]);
   receive(a, "leaving");
   state.oldestOpenView = membership.view;
   expect(receive(a, "leaving")).toMatchObject([{ kind: "leaveAck" }]);
 });
 
-test("a leaving node remembers that a reconnected peer has asked it for names", () => {
+test("a leaving node still asks peers to replicate a name requester's log after that requester reconnects", () => {
   const { membership, receive } = setUp([a]);
   membership.claimedBy(a);
   membership.peerUp(a, 0);
@@ -193,7 +214,7 @@ test("a leaving node remembers that a reconnected peer has asked it for names", 
   expect(sync).toMatchObject({ kind: "leaveSync", positions: [{ node: a, position: 4 }] });
 });
 
-test("a node confirms a peer's leave once, when the log that it lacks goes down", () => {
+test("a node lets a peer finish leaving if the log that it must first replicate belongs to a down node", () => {
   const { membership, receive, sent } = setUp([a, b]);
   expect(receive(a, "leaveSync", { positions: [{ node: b, position: 1 }] })).toEqual([]);
   membership.peerDown(b);
@@ -202,21 +223,18 @@ test("a node confirms a peer's leave once, when the log that it lacks goes down"
 });
 
 test.each([
-  ["the notice", 500, 0],
-  ["the reported duration", 900, 500],
-])(
-  "a peer lists the logs changed since one round trip before a leave (dated by %s)",
-  (_by, atMs, elapsedMs) => {
-    const { context, membership, receive } = setUp([a, b, c]);
-    Object.assign(context.node, { roundTripMs: () => 20 });
-    context.recorded.positions.set(self, 3);
-    membership.logAdvanced(b, 479);
-    membership.logAdvanced(c, 480);
-    membership.logAdvanced(a, 480);
-    receive(a, "leaving", {}, atMs);
-    const summary = { digest: 1, needed: 9, elapsedMs };
-    expect(receive(a, "leaveSync", { positions: [], summary }, 1_000)).toMatchObject([
-      { kind: "leaveAck", position: 3, applied: { positions: [{ node: self }, { node: c }] } },
-    ]);
-  },
-);
+  ["it got the leave notice on time", 500, 0],
+  ["it got the leave notice late", 900, 500],
+])("a peer tells a leaving node which logs changed since the leave began (%s)", (_by, atMs, elapsedMs) => {
+  const { context, membership, receive } = setUp([a, b, c]);
+  Object.assign(context.node, { roundTripMs: () => 20 });
+  context.recorded.positions.set(self, 3);
+  membership.logAdvanced(b, 479);
+  membership.logAdvanced(c, 480);
+  membership.logAdvanced(a, 480);
+  receive(a, "leaving", {}, atMs);
+  const summary = { digest: 1, needed: 9, elapsedMs };
+  expect(receive(a, "leaveSync", { positions: [], summary }, 1_000)).toMatchObject([
+    { kind: "leaveAck", position: 3, applied: { positions: [{ node: self }, { node: c }] } },
+  ]);
+});

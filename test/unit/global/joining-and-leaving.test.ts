@@ -97,7 +97,7 @@ test("a node does not finish leaving while a name request that it coordinates is
 });
 
 test.each(["the unmet node", "the peer"])(
-  "a joining node stops waiting for a node known only through a peer if %s goes down",
+  "a joining node stops waiting for an unmet node that a peer listed once %s goes down",
   (which) => {
     using cluster = new NameCluster();
     const { a, b, c } = cluster;

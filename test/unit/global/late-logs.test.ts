@@ -67,9 +67,9 @@ test("a name never appears free during a takeover, even if updates arrive out of
 });
 
 test.each([
-  ["first snapshot", true],
-  ["later snapshot", false],
-])("a coordinator drops a name's reservation once a snapshot shows it registered (%s)", (_label, isFirst) => {
+  ["the first snapshot from the holder's node", true],
+  ["a later snapshot from the holder's node", false],
+])("a coordinator drops a name's reservation once %s shows the name as registered", (_label, isFirst) => {
   using cluster = new NameCluster();
   const { a, c } = cluster;
   if (!isFirst) a.hold("earlier");

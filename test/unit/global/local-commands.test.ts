@@ -51,22 +51,25 @@ test.each([
   ["tableBytes", "Names and group members take too much memory on the node of this process"],
   ["inboundBytes", "Too many name operations are waiting on the node of this process"],
   ["queuedPerName", 'Too many operations are waiting for the name "x"'],
-])("a name operation's error explains the exceeded limit %s", (limit, text) => {
-  expect(submitted("register").reply({ kind: "limit", limit, allowed: 3 })).toMatchObject([
-    { error: { code: "LIMIT_EXCEEDED", limit, allowed: 3, message: expect.stringContaining(text) } },
-  ]);
-});
+])(
+  "a name operation that exceeds the %s limit fails with an error that explains the limit",
+  (limit, text) => {
+    expect(submitted("register").reply({ kind: "limit", limit, allowed: 3 })).toMatchObject([
+      { error: { code: "LIMIT_EXCEEDED", limit, allowed: 3, message: expect.stringContaining(text) } },
+    ]);
+  },
+);
 
 test.each([
-  [undefined, `Node ${b} is down.`],
-  [true, `Node ${b} is shutting down and accepts no new registrations.`],
-])("a failed transfer says whether the target node is down or leaving (%s)", (leaving, message) => {
+  ["down", undefined, `Node ${b} is down.`],
+  ["shutting down", true, `Node ${b} is shutting down and accepts no new registrations.`],
+])("a failed name transfer says that the target node is %s", (_label, leaving, message) => {
   expect(submitted("transfer").reply({ kind: "nodeDown", node: b, leaving })).toMatchObject([
     { error: { code: "NODE_DOWN", node: b, message } },
   ]);
 });
 
-test("a refusal names the holder that the owner saw, or else the one that the caller sees", () => {
+test("the error of a refused name transfer identifies the name's current holder", () => {
   const reported = makePid(b, 9);
   const refuse = (by: typeof pid | undefined, isFree = false) => {
     const { recorded, reply } = submitted("transfer");
@@ -83,14 +86,14 @@ test("a refusal names the holder that the owner saw, or else the one that the ca
 test.each([
   ["released", drop("x")],
   ["registered anew", put("x", { serial: 5 })],
-  ["left as a tombstone", put("x", { id: 1, serial: 0 })],
+  ["replaced by a tombstone", put("x", { id: 1, serial: 0 })],
 ])("a metadata update fails if the name was %s before the reply arrived", (_label, operation) => {
   const { recorded, reply } = submitted("update");
   recorded.apply(a, 3, operation);
   expect(reply({ kind: "registered", id: 1, position: 2 })).toMatchObject([NO_SUCH_NAME]);
 });
 
-test("a transfer returns the new registration even if it has already ended", () => {
+test("a name transfer returns the new registration even if that has already ended", () => {
   const { recorded, reply, retained, review } = submitted("transfer");
   recorded.positions.set(b, 4);
   expect(reply({ kind: "elsewhere", owner: b, id: 3, position: 5 })).toEqual([]);
@@ -110,7 +113,7 @@ test.each([
   ["transfer", 17],
   ["unregister", 17],
   ["update", 1],
-] as const)("a name operation follows a moving name a limited number of times (%s)", (command, requests) => {
+] as const)("a call to %s a name gives up if the name keeps moving between nodes", (command, requests) => {
   const { context, recorded, reply, request, retained } = submitted(command);
   for (let move = 1; move < 40 && context.effects.length === 0; move += 1) {
     const [from, to] = move % 2 === 1 ? [a, b] : [b, a];
@@ -128,36 +131,40 @@ test("an unregister call that changed nothing is neither repeated nor counted as
   expect(commands.remoteWrites.size).toBe(0);
 });
 
-test.each(["before its reply", "before its log entry", "while an older holder is shown"])(
-  "a registration that is cancelled %s gets no answer and leaves nothing behind",
-  (when) => {
-    const { cancel, commands, recorded, reply, retained, review } = submitted("register");
-    if (when.startsWith("while")) recorded.apply(b, 1, put("x", { serial: 2, atMs: 2 }));
-    if (when !== "before its reply") reply(REGISTERED);
-    for (const _copy of [1, 2]) commands.abandon(1);
-    recorded.apply(a, 2, drop("x"));
-    recorded.positions.set(b, 1);
-    expect([reply(REGISTERED), review(), cancel.mock.calls, retained()]).toEqual([[], [], [[]], []]);
+test.each([
+  ["before its reply arrives", "before its reply"],
+  ["before it is replicated", "before its log entry"],
+  ["while lookups still show an older holder", "while an older holder is shown"],
+])("cancelling a name registration %s leaks no state", (_label, when) => {
+  const { cancel, commands, recorded, reply, retained, review } = submitted("register");
+  if (when.startsWith("while")) recorded.apply(b, 1, put("x", { serial: 2, atMs: 2 }));
+  if (when !== "before its reply") reply(REGISTERED);
+  for (const _copy of [1, 2]) commands.abandon(1);
+  recorded.apply(a, 2, drop("x"));
+  recorded.positions.set(b, 1);
+  expect([reply(REGISTERED), review(), cancel.mock.calls, retained()]).toEqual([[], [], [[]], []]);
+});
+
+test.each([
+  { peer: "healthy", id: 1, waitsUntilMs: 4_000 },
+  { peer: "healthy but not yet replicated", id: 2, waitsUntilMs: 4_000 },
+  { peer: "suspected", id: 1, waitsUntilMs: 3_000 },
+])(
+  "a name takeover waits only a limited time for a former holder's node that is $peer",
+  ({ peer, id, waitsUntilMs }) => {
+    const { context, recorded, reply, review } = submitted("takeover");
+    if (peer === "suspected") context.suspects.add(a);
+    recorded.apply(b, 1, put("x", { serial: 2, supersedes: [{ owner: a, id, how: "takenOver" }] }));
+    context.nowMs = 1_000;
+    reply(REGISTERED);
+    expect([waitsUntilMs - 1, waitsUntilMs].map(review)).toMatchObject([[], [{ registration: { pid } }]]);
   },
 );
 
 test.each([
-  { peer: "healthy", id: 1, waitsUntilMs: 4_000 },
-  { peer: "healthy and unread", id: 2, waitsUntilMs: 4_000 },
-  { peer: "suspected", id: 1, waitsUntilMs: 3_000 },
-])("a takeover waits a limited time for the former holder's node ($peer)", ({ peer, id, waitsUntilMs }) => {
-  const { context, recorded, reply, review } = submitted("takeover");
-  if (peer === "suspected") context.suspects.add(a);
-  recorded.apply(b, 1, put("x", { serial: 2, supersedes: [{ owner: a, id, how: "takenOver" }] }));
-  context.nowMs = 1_000;
-  reply(REGISTERED);
-  expect([waitsUntilMs - 1, waitsUntilMs].map(review)).toMatchObject([[], [{ registration: { pid } }]]);
-});
-
-test.each([
-  ["register", true],
-  ["takeover", false],
-] as const)("only a takeover waits for a former holder, and only if its node is up (%s)", (command, isUp) => {
+  ["an ordinary name registration does not wait for the former holder's node", "register", true],
+  ["a name takeover does not wait for the former holder's node if that node is down", "takeover", false],
+] as const)("%s", (_title, command, isUp) => {
   const { context, recorded, reply } = submitted(command);
   Object.assign(context.log, { follows: (node: NodeId) => isUp || node !== a });
   recorded.apply(b, 1, put("x", { serial: 2, supersedes: [{ owner: a, id: 2, how: "takenOver" }] }));

@@ -137,19 +137,19 @@ function beforeLeave(claimers: number) {
 }
 
 test.each([
-  { claimers: 0, lists: [] },
-  { claimers: 1, lists: Array.from({ length: 9 }, () => 1) },
-  { claimers: 8, lists: [] },
-])(
-  "a leaving node sends replication offsets only if few peers requested names ($claimers did)",
-  ({ claimers, lists }) => {
-    const { mesh, leaver } = beforeLeave(claimers);
-    leaver.membership.leave(400);
-    mesh.flow();
-    expect(leaver.membership.left).toBe(true);
-    expect(mesh.lists).toEqual(lists);
-  },
-);
+  ["no log offsets if no peer requested names from it", { claimers: 0, lists: [] }],
+  [
+    "each peer one log offset if only one peer requested names from it",
+    { claimers: 1, lists: Array.from({ length: 9 }, () => 1) },
+  ],
+  ["no long list of log offsets even if many peers requested names from it", { claimers: 8, lists: [] }],
+])("a leaving node sends %s", (_claim, { claimers, lists }) => {
+  const { mesh, leaver } = beforeLeave(claimers);
+  leaver.membership.leave(400);
+  mesh.flow();
+  expect(leaver.membership.left).toBe(true);
+  expect(mesh.lists).toEqual(lists);
+});
 
 test.each([
   ["of the same version", false],
@@ -203,7 +203,7 @@ test("nodes that leave at the same time do not send each other their replication
   expect(mesh.lists).toEqual([]);
 });
 
-test("a leaving node sends just one replication offset to a peer that saw another node fail", () => {
+test("a leaving node's goodbye stays short for a peer that has just seen another node fail", () => {
   const { mesh, leaver, behind: peer, writer } = beforeLeave(8);
   peer.context.nowMs = 400;
   peer.context.recorded.positions.delete(writer.id);

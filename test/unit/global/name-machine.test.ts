@@ -64,7 +64,7 @@ test("a snapshot includes a name conflict's result while the winner stays regist
 });
 
 test.each(["reset", "applySnapshotPart"] as const)(
-  "a name conflict is reported only once even if a peer's snapshot repeats it (via %s)",
+  "a name conflict is reported only once even if %s() applies two snapshots that contain it",
   (method) => {
     const { events, machine } = setUp();
     for (const upTo of [1, 2]) machine[method](b, upTo, [{ sequence: 1, operation: won("y", b) }]);

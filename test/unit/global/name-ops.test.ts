@@ -34,25 +34,28 @@ test.each([
   ["exit", 0],
   ["notify", 1],
   ["none", 2],
-] as const)("the wire format of a registration is unchanged (losers: %s)", (losers, code) => {
-  const put: NamePut = {
-    ...{ kind: "namePut", name: "x", id: 1, serial: 2, meta, stamp, claim: 3, supersedes },
-    reason: { kind: "released" },
-    settled: { contenders: [{ pid, meta, stamp, revision: 4 }], winner: pid, losers },
-    ...{ successor, ended, was: 10 },
-  };
-  const settled = [[[pid, meta.bytes, stamp, 4]], pid, code];
-  expectWire(put, [
-    ...[0, "x", 1, 2, meta.bytes, stamp, 3, WIRE_SUPERSEDES],
-    ...[[0], settled, WIRE_SUCCESSOR, [[owner, 8]], 10],
-  ]);
-});
+] as const)(
+  "the wire format of a name conflict's winning registration stays fixed (action on losers: %s)",
+  (losers, code) => {
+    const put: NamePut = {
+      ...{ kind: "namePut", name: "x", id: 1, serial: 2, meta, stamp, claim: 3, supersedes },
+      reason: { kind: "released" },
+      settled: { contenders: [{ pid, meta, stamp, revision: 4 }], winner: pid, losers },
+      ...{ successor, ended, was: 10 },
+    };
+    const settled = [[[pid, meta.bytes, stamp, 4]], pid, code];
+    expectWire(put, [
+      ...[0, "x", 1, 2, meta.bytes, stamp, 3, WIRE_SUPERSEDES],
+      ...[[0], settled, WIRE_SUCCESSOR, [[owner, 8]], 10],
+    ]);
+  },
+);
 
 test.each<[NameEnd, unknown[]]>([
   [{ kind: "released" }, [0]],
   [{ kind: "takenOver", by: pid }, [1, pid]],
   [{ kind: "ended", reason: { kind: "nameClash", name: "x", winner: pid } }, [2, [4, "x", pid]]],
-])("the wire format of a name's removal is unchanged (case %#)", (reason, wire) => {
+])("the wire format of a name's removal is unchanged (reason: $kind)", (reason, wire) => {
   expectWire({ kind: "nameDrop", name: "x", reason, successor, ended }, [
     1,
     "x",

@@ -36,15 +36,21 @@ function clash(cluster: NameCluster) {
   return [older, younger];
 }
 
-test.each([true, false])("watchers see whether a verdict without a winner notified (%s)", (notify) => {
-  using cluster = new NameCluster();
-  clash(cluster);
-  cluster.a.resolve({ kind: "none", notify });
-  for (const { events } of cluster.nodes)
-    expect(events.filter(({ kind }) => kind === "clash")).toMatchObject([
-      { verdict: { keep: "none", notify } },
-    ]);
-});
+test.each([
+  ["were", true],
+  ["were not", false],
+])(
+  "the event for a name conflict without a winner says that the competing processes %s notified",
+  (_were, notify) => {
+    using cluster = new NameCluster();
+    clash(cluster);
+    cluster.a.resolve({ kind: "none", notify });
+    for (const { events } of cluster.nodes)
+      expect(events.filter(({ kind }) => kind === "clash")).toMatchObject([
+        { verdict: { keep: "none", notify } },
+      ]);
+  },
+);
 
 test("watchers see a name conflict's competitors exactly as the resolver saw them", () => {
   using cluster = new NameCluster();
@@ -79,7 +85,7 @@ test("a node's statistics count its pending, granted and refused name requests",
   ]);
 });
 
-test("a namespace releases its conflict resolver only when another replaces it", () => {
+test("a namespace discards its conflict resolver only when a different resolver is set", () => {
   const { context, machine } = setUp();
   for (const resolver of [1, 1, 2]) machine.useResolver(resolver);
   expect(context.effects).toEqual([{ kind: "forgetResolver", resolver: 1 }]);
@@ -94,7 +100,7 @@ test("a namespace without a watcher emits no name events", () => {
 });
 
 test.each(["reset", "applySnapshotPart"] as const)(
-  "a name's reservation ends when its registration arrives in a snapshot (via %s)",
+  "a name's reservation ends when %s() applies a snapshot in which the name is registered",
   (method) => {
     const { claim, machine, sent } = setUp();
     claim(a);
@@ -114,7 +120,7 @@ test("a rejoining peer loses its name reservations", () => {
   expect(sent()).toEqual(["granted b", "joinAsk a"]);
 });
 
-test("a queued name request is reviewed as soon as the name gets its first holder", () => {
+test("a queued name request is refused as soon as the name gets a holder", () => {
   const { claim, machine, sent } = setUp();
   claim(a, { seen: [{ owner: b, id: 1 }] });
   machine.apply(self, 1, put("x"));
@@ -122,7 +128,7 @@ test("a queued name request is reviewed as soon as the name gets its first holde
   expect(sent()).toEqual(["queued a", "refused a"]);
 });
 
-test("a reported end of a registration is kept until the last part of its owner's snapshot", () => {
+test("a peer's report of a released name is kept until the snapshot from the holder's node is complete", () => {
   const { machine } = setUp();
   machine.apply(b, 1, put("x", { ended: [{ owner: a, id: 1 }] }));
   const counts = [undefined, 2].map((upTo) => {
@@ -132,7 +138,7 @@ test("a reported end of a registration is kept until the last part of its owner'
   expect(counts).toEqual([1, 0]);
 });
 
-test("the name registry lists and counts holders, but not tombstones", () => {
+test("the name registry lists and counts held names, but not the records of released ones", () => {
   const recorded = new RecordedTable();
   const { table } = recorded;
   const gauges = { counts: vi.fn(), holds: vi.fn(), releases: vi.fn() };
@@ -144,7 +150,7 @@ test("the name registry lists and counts holders, but not tombstones", () => {
   expect([table.entriesOfSerial(a, 0), table.entriesForName("ended").length]).toEqual([[], 1]);
 });
 
-test("a holder known only second-hand is shown, but is not an entry of its node", () => {
+test("lookups show a name's holder that is known only second-hand, without storing it as replicated data", () => {
   const recorded = new RecordedTable();
   const { table } = recorded;
   const successor = { owner: b, id: 3, sequence: 3, serial: 2, meta: metaOf(1), stamp: stampAt(1) };
@@ -157,7 +163,7 @@ test("a holder known only second-hand is shown, but is not an entry of its node"
   expect([table.entryOf(b, "x"), table.namesOf(makePid(a, 1))]).toEqual([undefined, []]);
 });
 
-test("the wire codes of replacement reasons stay fixed, and unknown codes mean a takeover", () => {
+test("the wire codes for why a registration was replaced stay fixed, and unknown codes mean a takeover", () => {
   const hows = ["takenOver", "clashExit", "clashNotify", "clashFreed", "clashDropped", "ended"] as const;
   const wire = hows.map((_, code) => [a, 1, code]);
   expect(supersedes.write(hows.map((how) => ({ owner: a, id: 1, how })))).toEqual(wire);

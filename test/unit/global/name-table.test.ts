@@ -100,7 +100,7 @@ describe("name table", () => {
     expect(recorded.table.sizeOf(b)).toBe(0);
   });
 
-  describe("releasing a name does not bring back the holder that was replaced", () => {
+  describe("released names", () => {
     test("the registry remembers each node's most recently released registration of a name", () => {
       const recorded = new RecordedTable();
       recorded.apply(a, 1, put("x"));
@@ -133,7 +133,7 @@ describe("name table", () => {
     });
   });
 
-  describe("name registrations whose end is first reported by a third node", () => {
+  describe("second-hand reports", () => {
     const ref = { owner: a, id: 1 };
     const takeover = put("x", { atMs: 9, supersedes: [{ ...ref, how: "takenOver" }] });
 
@@ -195,7 +195,7 @@ describe("name table", () => {
       expect(recorded.table.endedAhead).toBe(0);
     });
 
-    test("the registry drops a second-hand report of a release once the owner confirms it or dies", () => {
+    test("the registry forgets a peer's report of a released name once the holder's node confirms it or dies", () => {
       const end = drop("x", undefined, [ref]);
       const byDrop = new RecordedTable();
       byDrop.apply(a, 1, put("x"));
@@ -218,7 +218,7 @@ describe("name table", () => {
       for (const { table } of [byDrop, bySnapshot, byDeath, byKnowledge]) expect(table.endedAhead).toBe(0);
     });
 
-    test("a tombstone from the holder's node confirms a report that its name registration ended", () => {
+    test("a tombstone from the holder's node confirms a peer's report that a name was released", () => {
       const tombstone = put("x", { id: 1, serial: 0, supersedes: [{ owner: b, id: 1, how: "takenOver" }] });
       const later = new RecordedTable();
       later.apply(b, 1, put("x", { ended: [ref] }));
@@ -256,7 +256,7 @@ describe("name table", () => {
     expect(recorded.changes).toEqual(["x: ->a", "x: a>b takenOver"]);
   });
 
-  test("metadata updates emit events even for a name holder first learned of second-hand", () => {
+  test("metadata updates emit events even for a name holder first reported by a third node", () => {
     const recorded = new RecordedTable();
     recorded.apply(a, 1, put("x"));
     const supersedes = [{ owner: a, id: 1, how: "takenOver" }] as const;
@@ -269,7 +269,7 @@ describe("name table", () => {
     expect(recorded.changes).toEqual(["x: ->a", "x: a>b takenOver", "x: b>b", "x: b>b"]);
   });
 
-  test("of two second-hand reports of a name's holder, the registry keeps the newer registration", () => {
+  test("when two other nodes report a name's holder, the registry keeps the newer registration", () => {
     const recorded = new RecordedTable();
     const announced = { owner: b, serial: 7, meta: metaOf(1), stamp: stampAt(9), supersedes: [] };
     recorded.apply(a, 2, drop("x", { ...announced, id: 8, sequence: 8 }));

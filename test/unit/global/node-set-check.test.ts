@@ -18,7 +18,7 @@ function afterReports(...lists: (readonly string[] | undefined)[]): NodeSetCheck
   return check;
 }
 
-test("a joining node does not wait for short-lived nodes", () => {
+test("a joining node does not wait for nodes that appear only briefly in a peer's member list", () => {
   expect(afterReports(["first"], undefined, ["second"]).isComplete).toBe(true);
 });
 

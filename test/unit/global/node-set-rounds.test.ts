@@ -25,7 +25,7 @@ function setUp() {
   return { asked, check, state, tick };
 }
 
-test("a joining node asks a peer with a different membership once more without delay", () => {
+test("a joining node sends one immediate extra join request to a peer whose membership checksum differs", () => {
   const { asked, check, state } = setUp();
   check.report(a, 1, undefined, 0);
   check.report(b, 2, undefined, 0);
@@ -36,7 +36,7 @@ test("a joining node asks a peer with a different membership once more without d
   expect([asked(), check.waitingFor()]).toEqual(["a", [a]]);
 });
 
-test("a joining node fetches twice as many node lists each round, the most common first", () => {
+test("a joining node asks twice as many peers for their member lists with each retry", () => {
   const { check, tick } = setUp();
   const digests = { a: 1, b: 2, c: 3, d: 4, e: 4 };
   for (const [name, digest] of Object.entries(digests)) check.report(nodeNamed(name), digest, undefined, 100);
@@ -49,7 +49,7 @@ test("a joining node fetches twice as many node lists each round, the most commo
   ]);
 });
 
-test("a joining node requests no list that it has, and asks no suspected peer", () => {
+test("a joining node does not fetch a node list that it already has, and skips suspected peers", () => {
   const { check, state, tick } = setUp();
   check.report(a, 1, [unmet], 0);
   check.report(b, 2, undefined, 0);
@@ -59,7 +59,7 @@ test("a joining node requests no list that it has, and asks no suspected peer", 
   expect([999, 1_000].map(tick)).toEqual(["", "a c!"]);
 });
 
-test("a joining node resets its backoff for a new difference and after its start", () => {
+test("a joining node's retry delay for fetching member lists starts over with each new membership check", () => {
   const { asked, check, tick } = setUp();
   check.report(a, 1, undefined, 0);
   tick(300);
@@ -72,7 +72,7 @@ test("a joining node resets its backoff for a new difference and after its start
   expect([asked(), tick(1_699), tick(1_700)]).toEqual(["b", "", "b!"]);
 });
 
-test("one node list answers for all peers that report its checksum", () => {
+test("a joining node uses one fetched node list for all peers that report the same checksum", () => {
   const { check, state } = setUp();
   state.known.add(c);
   check.report(a, 1, undefined, 0);
@@ -81,9 +81,9 @@ test("one node list answers for all peers that report its checksum", () => {
 });
 
 test.each([
-  ["until the next round", false, [unmet]],
-  ["no longer than that", true, [c]],
-])("a node list that no peer reports any more is kept %s", (_label, hasTicked, expected) => {
+  ["keeps an outdated member list until its next retry", false, [unmet]],
+  ["discards an outdated member list at its next retry", true, [c]],
+])("a joining node %s", (_label, hasTicked, expected) => {
   const { check, tick } = setUp();
   check.report(a, 1, [unmet], 0);
   check.report(b, 2, undefined, 0);
@@ -102,13 +102,13 @@ test("a joining node does not wait for the members that only a suspected peer kn
   expect(check.isComplete).toBe(false);
 });
 
-test.each(["has met the missing node", "has the same checksum"])(
-  "a joining node keeps no node lists once it %s",
+test.each(["has met the missing node", "has that peer's membership checksum"])(
+  "a joining node frees the member lists fetched from a peer once it %s",
   (how) => {
     const { check, state } = setUp();
     check.report(a, 1, [unmet], 0);
     check.report(a, 2, [unmet], 0);
-    if (how === "has the same checksum") state.digest = 2;
+    if (how === "has that peer's membership checksum") state.digest = 2;
     else state.known.add(unmet);
     expect([check.isComplete, retainedBy(check)]).toEqual([true, []]);
   },

@@ -43,16 +43,64 @@ const CLASH = { kind: "nameClash", name: "x", winner } as const;
 const NO_WINNER = { ...CLASH, winner: undefined };
 const TAKEOVER_NOTICE = { kind: "notify", notice: { kind: "nameTakenOver", by: winner } };
 
-test.each<[SupersededHow, { serial: number; was: number }, object, object[]]>([
-  ["takenOver", { serial: 7, was: 0 }, { kind: "takenOver", by: winner }, [TAKEOVER_NOTICE]],
-  ["takenOver", { serial: 0, was: 7 }, { kind: "released" }, [TAKEOVER_NOTICE]],
-  ["takenOver", { serial: 0, was: 0 }, { kind: "released" }, []],
-  ["clashExit", { serial: 7, was: 0 }, { reason: CLASH }, [{ kind: "exit", reason: CLASH }]],
-  ["clashExit", { serial: 0, was: 7 }, { reason: NO_WINNER }, [{ kind: "exit", reason: NO_WINNER }]],
-  ["clashNotify", { serial: 7, was: 0 }, { reason: CLASH }, [{ kind: "notify", notice: CLASH }]],
-  ["clashFreed", { serial: 0, was: 7 }, { reason: NO_WINNER }, [{ notice: { kind: "nameClash" } }]],
-  ["clashDropped", { serial: 0, was: 7 }, { reason: NO_WINNER }, []],
-])("a process that loses its name to another is told why (%s, row %#)", (how, by, reason, effects) => {
+test.each<[string, SupersededHow, { serial: number; was: number }, object, object[]]>([
+  [
+    "in a takeover is notified",
+    "takenOver",
+    { serial: 7, was: 0 },
+    { kind: "takenOver", by: winner },
+    [TAKEOVER_NOTICE],
+  ],
+  [
+    "in a takeover is notified even if the new holder has released the name",
+    "takenOver",
+    { serial: 0, was: 7 },
+    { kind: "released" },
+    [TAKEOVER_NOTICE],
+  ],
+  [
+    "in a takeover is not notified if no record says who took the name",
+    "takenOver",
+    { serial: 0, was: 0 },
+    { kind: "released" },
+    [],
+  ],
+  [
+    "in a conflict exits, with the winner in its exit reason",
+    "clashExit",
+    { serial: 7, was: 0 },
+    { reason: CLASH },
+    [{ kind: "exit", reason: CLASH }],
+  ],
+  [
+    "in a conflict exits even if the winner has released the name",
+    "clashExit",
+    { serial: 0, was: 7 },
+    { reason: NO_WINNER },
+    [{ kind: "exit", reason: NO_WINNER }],
+  ],
+  [
+    "in a conflict gets a notification instead of exiting, if the resolver chooses that",
+    "clashNotify",
+    { serial: 7, was: 0 },
+    { reason: CLASH },
+    [{ kind: "notify", notice: CLASH }],
+  ],
+  [
+    "in a conflict that nobody wins is notified, if the resolver chooses that",
+    "clashFreed",
+    { serial: 0, was: 7 },
+    { reason: NO_WINNER },
+    [{ notice: { kind: "nameClash" } }],
+  ],
+  [
+    "in a conflict that nobody wins is not notified, if the resolver chooses silence",
+    "clashDropped",
+    { serial: 0, was: 7 },
+    { reason: NO_WINNER },
+    [],
+  ],
+])("a process that loses its name %s", (_label, how, by, reason, effects) => {
   const { context, hold, owner, retained, writes } = setUp();
   hold([], REGISTER, 5);
   context.recorded.apply(a, 4, { ...put("x", { supersedes: [{ owner: self, id: 1, how }] }), ...by });
@@ -67,7 +115,7 @@ test.each<[SupersededHow, { serial: number; was: number }, object, object[]]>([
 });
 
 test.each(["sweep", "nameTouched"] as const)(
-  "a released takeover leaves a tombstone until the former holder has yielded (%s)",
+  "%s() keeps the record of a name takeover until the former holder's node drops the name",
   (method) => {
     const { context, hold, owner, release, retained, writes } = setUp();
     context.recorded.apply(b, 3, put("x"));
@@ -83,7 +131,7 @@ test.each(["sweep", "nameTouched"] as const)(
   },
 );
 
-test("a name that is registered again over its tombstone still hides the former holder", () => {
+test("a name that is taken over, released and registered again does not return to its former holder", () => {
   const { context, hold, owner, release, retained } = setUp();
   hold([TAKEN]);
   release();
@@ -94,14 +142,17 @@ test("a name that is registered again over its tombstone still hides the former 
   expect(context.recorded.holder("x")).toBe(pid);
 });
 
-test.each([false, true])("a registration replaces a visible holder only as a takeover (%s)", (takeover) => {
+test.each([
+  ["registering a name without a takeover does not mark", false],
+  ["taking over a name marks", true],
+])("%s another node's registration as replaced", (_label, takeover) => {
   const { context, hold, writes } = setUp();
   context.recorded.apply(b, 3, put("x"));
   hold([], { ...REGISTER, takeover });
   expect(writes).toMatchObject([{ claim: 9, supersedes: takeover ? [TAKEN] : [] }]);
 });
 
-test("a metadata update stops replacing a former holder that has yielded", () => {
+test("a name's metadata update stops listing a replaced registration that has since ended", () => {
   const { context, hold, outcomes, run, writes } = setUp();
   hold([TAKEN]);
   context.recorded.positions.set(b, 4);
@@ -113,7 +164,7 @@ test("a metadata update stops replacing a former holder that has yielded", () =>
 test.each([
   ["an earlier revision", { id: 1, sequence: 1 }],
   ["another registration", { id: 2, sequence: 2 }],
-])("a metadata update that is based on %s is a conflict", (_label, based) => {
+])("updating a name's metadata fails with a conflict if the update is based on %s", (_label, based) => {
   const { hold, outcomes, run } = setUp();
   hold();
   run({ ...REGISTER, meta: metaOf(2) });
@@ -125,7 +176,7 @@ test.each([
   ]);
 });
 
-test("a name is released once every caller that registered it has given up", () => {
+test("a name registered several times is released only when every registration request is cancelled", () => {
   const { hold, owner, run } = setUp();
   hold();
   for (const _repeat of [1, 2]) run(REGISTER);
@@ -136,7 +187,7 @@ test("a name is released once every caller that registered it has given up", () 
   expect(isHeld).toEqual([true, true, true, false]);
 });
 
-test("repeated requests for a former holder do not protect the name's new registration", () => {
+test("cancelling a takeover frees the name even if the former holder had registered it twice", () => {
   const { hold, owner, run } = setUp();
   hold();
   run(REGISTER);
@@ -168,7 +219,7 @@ test.each<[Outcome, Outcome]>([
     { kind: "elsewhere", owner: a, id: 4, position: 6 },
   ],
   [{ kind: "noSuchProcess" }, { kind: "noSuchProcess" }],
-])("a transfer to another node passes on that node's result ($kind)", (reply, expected) => {
+])("a name transfer returns the target node's result to the caller (result: $kind)", (reply, expected) => {
   const { adopt, cancelAdopt, hold, outcomes, owner, run } = setUp();
   hold();
   const task = run({ kind: "transfer", name: "x", to: remote });
@@ -177,13 +228,13 @@ test.each<[Outcome, Outcome]>([
   expect([outcomes.at(-1), owner.size, cancelAdopt.mock.calls]).toEqual([expected, 0, []]);
 });
 
-test("a refused transfer is not retried, even if the refusal names no holder", () => {
+test("a refused name transfer is not retried, even if the refusal does not say who holds the name", () => {
   const { outcomes, owner, run } = setUp();
   expect(owner.claimEnded(run(ADOPT), { kind: "refused", holder: undefined })).toBe(false);
   expect(outcomes).toEqual([{ kind: "taken", holder: undefined }]);
 });
 
-test("an exiting process leaves a tombstone only for the names that it took over", () => {
+test("an exiting process leaves a release record (tombstone) only for the names that it took over", () => {
   const { hold, owner, writes } = setUp();
   const reason = { kind: "killed" } as const;
   hold([TAKEN]);
@@ -194,7 +245,7 @@ test("an exiting process leaves a tombstone only for the names that it took over
 });
 
 test.each(["clashExit", "clashDropped"] as const)(
-  "a name conflict's verdict (%s) also replaces what the loser had replaced",
+  "resolving a name conflict does not revive a registration that the loser had replaced (%s)",
   (how) => {
     const { context, hold, owner, writes } = setUp();
     hold();

@@ -73,7 +73,7 @@ test("cancelled or failed remote name registrations are undone when the remote n
   expect(tick(MIN_RETRY_MS)).toEqual([]);
 });
 
-test("a node keeps unsent cancellations of name requests for a limited number of down peers", () => {
+test("when too many peers are down, a node drops the request cancellations queued for the earliest one", () => {
   const { remote, tick } = setUp();
   const nodes = Array.from({ length: MAX_DOWN_NODES + 1 }, (_, index) => nodeNamed(`n${index}`));
   for (const node of nodes) {
@@ -97,7 +97,7 @@ test("a reconnected node can cancel a name registration from before its disconne
 });
 
 test.each(["register", "adopt"])(
-  "a node refuses a name request (%s) for a process that runs on another node",
+  "a node refuses to give a name to a process that runs on another node (command: %s)",
   (kind) => {
     const { send, receive } = setUp();
     receive(b, "request", { command: { ...register(c), kind } });

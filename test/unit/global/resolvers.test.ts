@@ -12,16 +12,16 @@ function resolverInClash(cluster: NameCluster): number | undefined {
   return cluster.a.clashes[0]?.resolver;
 }
 
-test.each(["a", "c"] as const)(
-  "a name keeps its conflict resolver when node %s registers it again",
-  (caller) => {
-    using cluster = new NameCluster();
-    const pid = cluster.a.hold("x", { resolver: OWN });
-    expect(cluster[caller].register("x", pid, { meta: "again" }).outcome).toBe("registration");
-    expect([...cluster.a.resolvers]).toEqual([OWN]);
-    expect(resolverInClash(cluster)).toBe(OWN);
-  },
-);
+test.each([
+  ["the holder's node", "a"],
+  ["another node", "c"],
+] as const)("a name keeps its conflict resolver when %s registers it again", (_label, caller) => {
+  using cluster = new NameCluster();
+  const pid = cluster.a.hold("x", { resolver: OWN });
+  expect(cluster[caller].register("x", pid, { meta: "again" }).outcome).toBe("registration");
+  expect([...cluster.a.resolvers]).toEqual([OWN]);
+  expect(resolverInClash(cluster)).toBe(OWN);
+});
 
 test("a metadata update keeps the name's conflict resolver", () => {
   using cluster = new NameCluster();

@@ -57,7 +57,7 @@ describe("lost messages", () => {
     expect(request.outcome).toBe("registration");
   });
 
-  test("a name's coordinator drops an unused reservation even if no other request arrives", () => {
+  test("a name reserved for a caller that gave up is freed after a timeout", () => {
     using cluster = new NameCluster();
     const { a, c } = cluster;
     cluster.loses = ({ message }) => message.kind === "granted" || message.kind === "claimReleased";
@@ -186,7 +186,7 @@ test("pending name requests are resent to a peer that rejoins", () => {
   c.hold(granted);
 });
 
-describe("arbiter replies", () => {
+describe("replies from a name's coordinator", () => {
   /** Node a sends a claim to arbiter b, whose messages are all dropped. The test sends b's replies itself. */
   function claiming(cluster: NameCluster) {
     const { a, b } = cluster;

@@ -15,7 +15,7 @@ const settled = (revision: number): SettledClash => {
   };
 };
 
-test("a name conflict is reported only once, until it is evicted from the cache", () => {
+test("a name conflict is not reported again while it is in the cache of seen conflicts", () => {
   const heard = new SeenClashes();
   expect([heard.addIfNew(settled(0)), heard.addIfNew(settled(0))]).toEqual([true, false]);
   for (let revision = 1; revision < MAX_REMEMBERED_CLASHES; revision += 1) heard.addIfNew(settled(revision));
@@ -47,7 +47,7 @@ test("storing a name conflict's result again postpones its eviction from the cac
   expect(verdicts.of({ name: "n0", id: 0 })).toEqual(settled(0));
 });
 
-test("name conflicts are deduplicated by winner, or by oldest registration if none won", () => {
+test("two name conflicts count as duplicates if they share a winner or, lacking one, their oldest registration", () => {
   const seen = new SeenClashes();
   const isNew = (nodes: string[], winner?: string) => {
     const contenders = nodes.map((node) => ({

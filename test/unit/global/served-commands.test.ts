@@ -57,7 +57,7 @@ test("a name request that is cancelled while it runs is not run again by a late 
 test.each<[string, Command, Outcome]>([
   ["a metadata update", { kind: "update", name: "name", id: 7, sequence: 7, meta }, REGISTERED],
   ["a refused registration", REGISTER, { kind: "taken", holder: undefined }],
-])("a node neither undoes %s nor keeps it for a down caller", (_label, command, outcome) => {
+])("a node ignores the cancellation of %s that it has already answered", (_label, command, outcome) => {
   const { finish, owner, receive, remote, retained } = setUp();
   receive("request", command);
   finish(outcome);
@@ -66,7 +66,7 @@ test.each<[string, Command, Outcome]>([
   expect([owner.undoRegistration.mock.calls, owner.cancel.mock.calls, retained()]).toEqual([[], [], []]);
 });
 
-test("a node can undo the registrations of a limited number of down callers", () => {
+test("when too many peers are down, the earliest one can no longer cancel its name registrations", () => {
   const { finish, owner, receive, remote } = setUp();
   const nodes = Array.from({ length: MAX_DOWN_NODES + 1 }, (_, index) => nodeNamed(`n${index}`));
   for (const [id, node] of nodes.entries()) {
@@ -81,7 +81,7 @@ test("a node can undo the registrations of a limited number of down callers", ()
   expect(owner.undoRegistration.mock.calls).toEqual([["name", 1]]);
 });
 
-test("a node cancels only its latest failed registrations when the peer returns", () => {
+test("a node sends a reconnected peer cancellations for only the newest of very many failed requests", () => {
   const { context, remote, tick } = setUp();
   for (let count = 0; count <= MAX_CACHED_REPLIES; count += 1) remote.request(a, REGISTER, 0, () => {});
   remote.peerDown(a);
@@ -96,7 +96,7 @@ test("a name request to a distant node is first resent after four round trips, t
   expect([899, 900, 2_499, 2_500].map(tick)).toEqual([0, 1, 0, 1]);
 });
 
-test("a cancellation's first retry counts from when the caller gave up", () => {
+test("the delay before resending a name request's cancellation counts from the cancellation, not the request", () => {
   const { context, remote, tick } = setUp();
   const abandon = remote.request(a, REGISTER, 0, () => {});
   context.nowMs = 1_000;

@@ -104,7 +104,7 @@ test("the estimated memory cost of a group join equals the bytes that the join a
   );
 });
 
-test("a multi-part snapshot rebuilds a node's groups, with one event per member", () => {
+test("a snapshot sent in several parts restores all of a node's process groups", () => {
   const { table: source, join } = setUp();
   for (const group of GROUPS) join(group, makePid(here, 1), group);
   const entries = source.entriesOf(here);

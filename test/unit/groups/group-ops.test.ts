@@ -34,13 +34,13 @@ const meta = metaOf("m").bytes;
 // Nodes of earlier releases read and write these, so codes and the order of fields are fixed.
 test.each<[string, GroupOperation, unknown[]]>([
   [
-    "a join",
+    "join",
     { kind: "memberPut", group: "g", serial: 7, meta: Value.copyOf(meta), joins: 2 },
     [3, "g", 7, Uint8Array.from(meta), 2],
   ],
-  ["a leave", { kind: "memberDrop", group: "g", serial: 7 }, [4, "g", 7]],
-  ["an exit", { kind: "exit", serial: 7, reason: { kind: "killed" } }, [2, 7, [1]]],
-])("the wire format of %s in a group is unchanged", (_label, operation, wire) => {
+  ["leave", { kind: "memberDrop", group: "g", serial: 7 }, [4, "g", 7]],
+  ["exit", { kind: "exit", serial: 7, reason: { kind: "killed" } }, [2, 7, [1]]],
+])("the wire format of a group member's %s is unchanged", (_label, operation, wire) => {
   expect(logOperation.write(operation)).toEqual(wire);
   expect(logOperation.read(wire)).toEqual(operation);
 });

@@ -110,7 +110,7 @@ describe("joining and leaving", () => {
     expect(table.planUpdate("g", p1, metaOf({ role: "reader" }))).toHaveLength(1);
   });
 
-  test("computing a group join, leave or update does not change the membership until it is applied", () => {
+  test("preparing a join, leave or update does not yet change a group's members", () => {
     const { table, join } = own();
     join("g", [p1]);
     const before = table.snapshot();
@@ -253,7 +253,7 @@ describe("reading groups", () => {
 });
 
 // Groups with nine or more members use a different data structure, which must behave the same.
-describe.each([1, 2, 8, 9, 10, 1_000])("a group of %i members on each of two nodes", (size) => {
+describe.each([1, 2, 8, 9, 10, 1_000])("two nodes, group members per node: %i", (size) => {
   const serials = Array.from({ length: size }, (_, index) => index + 1);
 
   function filled(): ReturnType<typeof own> {
@@ -284,7 +284,7 @@ describe.each([1, 2, 8, 9, 10, 1_000])("a group of %i members on each of two nod
     expect(table.has("g", makePid(there, size + 1))).toBe(false);
   });
 
-  test("a group disappears when all members have left, first to last or last to first", () => {
+  test("a group disappears when all its members have left", () => {
     const { table, leave } = filled();
     leave("g", serials.map((serial) => makePid(here, serial)).reverse());
     expect(table.nodesOf("g")).toStrictEqual(new Map([[there, size]]));
@@ -332,7 +332,7 @@ describe("group events", () => {
     ]);
   });
 
-  test("a node going down emits leave events for all its members, in log order", () => {
+  test("when a node goes down, its group members get leave events in the order they joined", () => {
     const { table } = own();
     table.watched = true;
     table.reset(there, [

@@ -33,7 +33,7 @@ function upTo(count: number): number[] {
   return Array.from({ length: count }, (_, index) => index + 1);
 }
 
-test("a metadata update keeps the join count, and a partial leave keeps the metadata", () => {
+test("a group member's join count and metadata change independently of each other", () => {
   const { apply, table } = setUp();
   apply(put("g", 1, "old", 3));
   for (const operation of table.planUpdate("g", pid, metaOf("new"))) apply(operation);
@@ -42,7 +42,7 @@ test("a metadata update keeps the join count, and a partial leave keeps the meta
   expect(table.member("g", pid)).toMatchObject({ meta: "new", joins: 2 });
 });
 
-test("groups and members count the documented bytes, and shared metadata counts once", () => {
+test("each group and member counts against the memory limit with its documented size", () => {
   const { apply, budget } = setUp();
   const drop = (serial: number) => ({ kind: "memberDrop", group: "four", serial }) as const;
   const steps = [put("four", 1), put("four", 2, "m"), put("four", 3, "m"), drop(2), drop(3), drop(1)];
@@ -69,7 +69,7 @@ test.each(SIZES)("a group of %i keeps its join order when members are updated or
   }
 });
 
-test.each(SIZES)("a process in %i groups leaves them newest first, even after an update", (size) => {
+test.each(SIZES)("an exiting process leaves its %i groups in reverse order of joining", (size) => {
   const { apply, table } = setUp();
   const groups = upTo(size).map(String);
   for (const group of groups) apply(put(group, 1));
@@ -81,7 +81,7 @@ test.each(SIZES)("a process in %i groups leaves them newest first, even after an
   );
 });
 
-test("a snapshot of a large group does not keep later members in memory", () => {
+test("a replaced or removed member of a large group keeps no reference to other members", () => {
   const { apply, table } = setUp();
   for (const serial of upTo(12)) apply(put("g", serial));
   const entries = [2, 5].map((serial) => table.entryOf(here, "g", serial));
@@ -90,7 +90,7 @@ test("a snapshot of a large group does not keep later members in memory", () => 
   for (const entry of entries) expect(entry).toMatchObject({ previous: undefined, next: undefined });
 });
 
-test("a group checksum changes with an update, and matches a replica built from a snapshot", () => {
+test("the checksum of a node's groups stays correct after a metadata update and a leave", () => {
   const { apply, table } = setUp();
   for (const serial of upTo(3)) apply(put("g", serial));
   const before = table.digestOf(here);
@@ -121,7 +121,7 @@ test("a snapshot of one group leaves out the others", () => {
   ]);
 });
 
-test("the gauges of groups report the same totals as a recount", () => {
+test("the running totals of group members and their memory match a recount", () => {
   const { apply, budget, table } = setUp();
   for (const serial of upTo(10)) apply(put("g", serial, "shared"));
   apply(put("h", 1), there);
@@ -138,7 +138,7 @@ test("the gauges of groups report the same totals as a recount", () => {
   expect(held).toEqual({ ...counted, tableBytes: budget.used });
 });
 
-test("the cache of member lists holds exactly 131,072 members", () => {
+test("the cache of group member lists is cleared when it would exceed 131,072 members", () => {
   const member: Member = { pid, meta: undefined, node: here, joins: 1 };
   const cache = new MemberListCache((group) =>
     new Array<Member>(group === "large" ? 131_071 : 1).fill(member),

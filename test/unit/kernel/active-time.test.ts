@@ -2,7 +2,7 @@ import { expect, test } from "vitest";
 import { afterActiveTime } from "../../../src/kernel/active-time.ts";
 import { VirtualClock } from "../../../src/testing/virtual-clock.ts";
 
-test("a stall-tolerant timer fires after its delay unless it is cancelled", () => {
+test("an afterActiveTime() timer fires after its delay unless it is cancelled", () => {
   const clock = new VirtualClock();
   let runs = 0;
   const run = (): void => {

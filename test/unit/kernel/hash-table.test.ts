@@ -4,10 +4,10 @@ import { SeededRandom } from "../../../src/kernel/random.ts";
 import { heapUsed } from "../../support/heap.ts";
 
 describe.each<[string, (index: number) => string | number]>([
-  ["serials", (index) => index],
+  ["consecutive integers", (index) => index],
   ["numbers that differ above 32 bits", (index) => index * 2 ** 32],
-  ["texts", (index) => (index === 0 ? "" : `name-ü-${index}`)],
-])("a hash table of %s", (_, keyOf) => {
+  ["strings", (index) => (index === 0 ? "" : `name-ü-${index}`)],
+])("keys that are %s", (_, keyOf) => {
   test.each([3, 100, 10_000])(
     "hash table behaves like a Map while up to %i keys are added and removed",
     (keys) => {
@@ -36,7 +36,7 @@ describe.each<[string, (index: number) => string | number]>([
 });
 
 test.each([256, 2_048])(
-  "a hash table can be emptied and refilled in the middle of a resize (%i rows)",
+  "a hash table can be emptied and refilled in the middle of a resize (growing past %i entries)",
   (rows) => {
     for (const isOldestFirst of [true, false]) {
       const table = new HashTable<number, number>();

@@ -34,21 +34,22 @@ describe("readJson", () => {
   });
 
   test.each([
-    ['{"id":9007199254740993}', "id is a number that loses digits"],
-    ['{"a":[1,{"b cd":-1234567890123456789}]}', 'a[1]["b cd"] is a number that loses digits'],
-    ["1e400", "The value is a number that does not fit into a 64-bit float"],
-    ["[-1e400]", "[0] is a number that does not fit"],
-    ["[0,1e-400]", "[1] is a number that does not fit"],
-    [`{"x":${"9".repeat(1_000)}}`, "x is a number that does not fit"],
-    ['{"a":{"b":1,"c":2,"b":3}}', "a.b appears twice"],
-    ['{"a":1,"\\u0061":1}', "a appears twice"],
-    ['{"__proto__":1,"__proto__":2}', "__proto__ appears twice"],
-  ])(
-    "the strict JSON parser refuses a lossy number or duplicate key and says where (case %#)",
-    (text, why) => {
-      expect(() => readJson(text)).toThrow(why);
-    },
-  );
+    ["an integer that would lose digits", '{"id":9007199254740993}', "id is a number that loses digits"],
+    [
+      "a nested integer that would lose digits",
+      '{"a":[1,{"b cd":-1234567890123456789}]}',
+      'a[1]["b cd"] is a number that loses digits',
+    ],
+    ["a number that is too large", "1e400", "The value is a number that does not fit into a 64-bit float"],
+    ["a negative number that is too large", "[-1e400]", "[0] is a number that does not fit"],
+    ["a number that would round to zero", "[0,1e-400]", "[1] is a number that does not fit"],
+    ["an integer of 1,000 digits", `{"x":${"9".repeat(1_000)}}`, "x is a number that does not fit"],
+    ["a duplicate key", '{"a":{"b":1,"c":2,"b":3}}', "a.b appears twice"],
+    ["a duplicate key written as an escape", '{"a":1,"\\u0061":1}', "a appears twice"],
+    ["a duplicate __proto__ key", '{"__proto__":1,"__proto__":2}', "__proto__ appears twice"],
+  ])("the strict JSON parser refuses %s, and reports its path", (_label, text, why) => {
+    expect(() => readJson(text)).toThrow(why);
+  });
 
   test.each([
     ["-0", -0],

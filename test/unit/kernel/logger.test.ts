@@ -77,7 +77,7 @@ test("the default logger prints the class and the stack frames of a cause", () =
 });
 
 test.each(["cause", "code", "message"])(
-  "the default logger prints an error's stack if reading the %s of its cause throws",
+  "the default logger still prints an error's stack if the error.cause.%s getter throws",
   (field) => {
     const cause = Object.defineProperty(new Error(), field, { get: fail });
     const error = new Error("bad token", { cause });

@@ -43,7 +43,7 @@ for (const length of [0, 28, 29, 61, 62, 252, 253, 70000]) {
 }`;
 
 test.each(["true", "false"])(
-  "MessagePack decoding keeps a string's leading U+FEFF (native decoder disabled: %s)",
+  "MessagePack decoding keeps a string's leading U+FEFF (MSGPACKR_NATIVE_ACCELERATION_DISABLED=%s)",
   async (isDisabled) => {
     const env = { ...process.env, MSGPACKR_NATIVE_ACCELERATION_DISABLED: isDisabled };
     const words = ["--import", "tsx", "--input-type=module", "--eval", PROGRAM];

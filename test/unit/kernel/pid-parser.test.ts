@@ -4,13 +4,16 @@ import { PidParser } from "../../../src/kernel/pid-parser.ts";
 
 const NODE = "web-1@0123456789" as NodeId;
 
-test.each([1, PRIVATE_SERIALS + 1])("a pid with serial %d is split the same way each time", (serial) => {
-  const parser = new PidParser();
-  const parse = () => parser.parse(makePid(NODE, serial));
-  expect([parse(), parse()]).toEqual(Array(2).fill({ node: NODE, serial }));
-});
+test.each([1, PRIVATE_SERIALS + 1])(
+  "parsing a process id twice gives the same node and serial number (serial number %d)",
+  (serial) => {
+    const parser = new PidParser();
+    const parse = () => parser.parse(makePid(NODE, serial));
+    expect([parse(), parse()]).toEqual(Array(2).fill({ node: NODE, serial }));
+  },
+);
 
-test("the cache of parsed pids is bounded, and ordinary pids do not evict private ones", () => {
+test("an internal process id is evicted from the parser's cache only by other internal ids", () => {
   const parser = new PidParser();
   const parse = (serial: number) => parser.parse(makePid(NODE, serial));
   const first = parse(PRIVATE_SERIALS + 1);

@@ -3,7 +3,7 @@ import { redact } from "../../../src/kernel/redact.ts";
 
 test.each([
   [
-    "removes a secret that comes from another field",
+    "hides a password from another field of the same input",
     '"oops-9912" is not "Tr0ub4dor&3"',
     "oops-9912",
     { password: "Tr0ub4dor&3" },
@@ -17,13 +17,19 @@ test.each([
     '"(hidden)" is unknown',
   ],
   [
-    "removes a secret word after a colon",
+    "hides a rejected value that follows a colon",
     "Weak password: correcthorse",
     "correcthorse",
     undefined,
     "Weak password: (hidden)",
   ],
-  ["removes a long secret word", "swordfish is too weak", "swordfish", undefined, "(hidden) is too weak"],
+  [
+    "hides a rejected value that is a long plain word",
+    "swordfish is too weak",
+    "swordfish",
+    undefined,
+    "(hidden) is too weak",
+  ],
   [
     "keeps an ordinary word that equals another field's value",
     'expected "reviewer"',
@@ -31,9 +37,6 @@ test.each([
     { role: "reviewer" },
     'expected "reviewer"',
   ],
-])(
-  "redaction hides only the secrets in an error message: it %s",
-  (_what, message, value, surroundings, expected) => {
-    expect(redact(message, value, surroundings)).toBe(expected);
-  },
-);
+])("redacting an error message %s", (_what, message, value, surroundings, expected) => {
+  expect(redact(message, value, surroundings)).toBe(expected);
+});

@@ -15,7 +15,7 @@ test("tuple reader decodes any sequence of tuples like the MessagePack library",
   expect(readTuples(amidOthers)).toStrictEqual(packed.map(unpack));
 });
 
-test("tuple reader refuses a truncated tuple, even if the rest follows in memory", () => {
+test("tuple reader refuses a truncated tuple, even if the underlying buffer holds the missing bytes", () => {
   const packed = pack([1, 300, 70_000, 0.5, -200, "short", "é", "long".repeat(9), ...tupleOfSize(16)]);
   for (let end = 1; end < packed.length; end += 1)
     expect(() => readTuples(packed.subarray(0, end)), `${end} bytes`).toThrow(MalformedError);
@@ -37,7 +37,7 @@ test("tuple reader throws only MalformedError on arbitrary bytes", () => {
   expect(new Set(outcomes)).toEqual(new Set([Array, MalformedError]));
 });
 
-test("the fast decoder agrees with the MessagePack library on valid and corrupted input", () => {
+test("the custom MessagePack decoder agrees with the MessagePack library on valid and corrupted input", () => {
   const outcome = (read: typeof unpack, bytes: Uint8Array): unknown => {
     try {
       return read(bytes);

@@ -27,7 +27,7 @@ function isLostWithoutServer1(script: ScriptedQuorum): boolean {
 }
 
 test.each(["before", "after"])(
-  "a lease grant from an abandoned session does not count (received %s it was abandoned)",
+  "a server's lease grant received %s the client abandons that session does not count toward a majority",
   (when) => {
     const script = renewing();
     script.acquire("x");
@@ -40,9 +40,9 @@ test.each(["before", "after"])(
 );
 
 test.each([
-  ["does not keep a name held if its session was abandoned", true],
-  ["keeps a name held if its session is alive", false],
-])("a late lease grant counts only while its session is alive: the grant %s", (_, isAbandoned) => {
+  ["does not count if the client abandoned that session", true],
+  ["counts toward the majority while its session is alive", false],
+])("a slow server's lease grant %s", (_, isAbandoned) => {
   const script = renewing();
   script.acquire("x");
   script.grant(1, TOKEN);
@@ -53,9 +53,9 @@ test.each([
 });
 
 test.each([
-  ["does not keep a name held if its session was abandoned", true],
-  ["keeps a name held if its session is alive", false],
-])("a late lease grant with a corrected fencing token needs a live session: it %s", (_, isAbandoned) => {
+  ["does not count if the client abandoned that session", true],
+  ["counts toward the majority while its session is alive", false],
+])("a slow server's lease grant with a corrected fencing token %s", (_, isAbandoned) => {
   const script = renewing();
   script.acquire("x");
   script.grant(1, TOKEN);
@@ -78,10 +78,10 @@ test("a late renewal reply from an abandoned lease session does not affect the n
 });
 
 test.each<[string, LeaseReply, boolean]>([
-  ["is confirmed once the server has closed the session", { kind: "closed" }, true],
-  ["is confirmed if the server no longer knows the session", { kind: "noSession" }, true],
-  ["is not confirmed if the server reports an error", { kind: "failed", message: "busy" }, false],
-])("closing a session can stand in for a lease release: the release %s", (_label, reply, confirmed) => {
+  ["counts as confirmed once the server has closed the client's session", { kind: "closed" }, true],
+  ["counts as confirmed if the server no longer knows the client's session", { kind: "noSession" }, true],
+  ["stays unconfirmed if closing the client's session fails", { kind: "failed", message: "busy" }, false],
+])("an unanswered lease release %s", (_label, reply, confirmed) => {
   const script = renewing();
   script.acquire("x");
   for (const server of [0, 1, 2]) script.grant(server, TOKEN);

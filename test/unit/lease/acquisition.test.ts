@@ -31,7 +31,7 @@ function claimsOf(script: ScriptedQuorum) {
   return script.effectsOf("granted").map(({ claim, name }) => ({ claim, name }));
 }
 
-describe("servers that grant different fencing tokens", () => {
+describe("differing fencing tokens", () => {
   function confirming(): ScriptedQuorum {
     const script = acquiring();
     script.grant(0, 6);
@@ -51,15 +51,18 @@ describe("servers that grant different fencing tokens", () => {
   });
 
   test.each<[string, LeaseReply]>([
-    ["has lost the vote", { kind: "confirmed", items: [{ kind: "lost" }] }],
+    ["has lost its grant", { kind: "confirmed", items: [{ kind: "lost" }] }],
     ["fails", FAILED],
-  ])("a lease attempt returns its votes at once if a confirming server %s", (_label, reply) => {
-    const script = confirming();
-    script.reply(0, "confirm", reply);
-    expect(unanswered(script, "release")).toEqual([1, 1, 1]);
-    script.reply(1, "confirm", STORED);
-    expect(script.effectsOf("granted")).toEqual([]);
-  });
+  ])(
+    "a client abandons its lease attempt if a server asked to store the highest token %s",
+    (_label, reply) => {
+      const script = confirming();
+      script.reply(0, "confirm", reply);
+      expect(unanswered(script, "release")).toEqual([1, 1, 1]);
+      script.reply(1, "confirm", STORED);
+      expect(script.effectsOf("granted")).toEqual([]);
+    },
+  );
 
   test("a cancelled lease request is not granted by late confirmations", () => {
     const script = confirming();
@@ -69,16 +72,20 @@ describe("servers that grant different fencing tokens", () => {
   });
 });
 
-describe("a won lease attempt", () => {
+describe("a lease granted by a majority", () => {
   test.each<[string, LeaseReply, number]>([
     [
-      "is not copied to a late server that grants it",
+      "does not resend the lease to a slow server that also grants it",
       { kind: "acquired", items: [{ kind: "granted", token: 5 }] },
       0,
     ],
-    ["is copied to a late server that refuses it", { kind: "acquired", items: [held(RIVAL)] }, 1],
-    ["is copied to a late server that fails", FAILED, 1],
-  ])("a new lease %s", (_label, reply, copies) => {
+    [
+      "asks a slow server that refused the lease to store it anyway",
+      { kind: "acquired", items: [held(RIVAL)] },
+      1,
+    ],
+    ["asks a slow server that returned an error to store the lease", FAILED, 1],
+  ])("the new holder %s", (_label, reply, copies) => {
     const script = acquiring();
     for (const server of [0, 1]) script.grant(server, 5);
     expect(unanswered(script, "attach")).toEqual([0, 0, 0]);
@@ -86,7 +93,7 @@ describe("a won lease attempt", () => {
     expect(unanswered(script, "attach")).toEqual([0, 0, copies]);
   });
 
-  test("a failed copy of a lease is repeated with the next renewal", () => {
+  test("if a remaining server fails to store the lease, the holder retries at the next renewal", () => {
     const value = Uint8Array.of(7);
     const script = acquiring({ value });
     script.vote(0, held(RIVAL));
@@ -108,15 +115,15 @@ describe("a won lease attempt", () => {
   });
 });
 
-describe("a lost lease attempt", () => {
-  test("a lease that a majority holds for a rival is refused without asking the rival", () => {
+describe("a lease request without a majority", () => {
+  test("the request is refused at once if most servers report the same other holder", () => {
     const script = acquiring();
     for (const server of [0, 1]) script.vote(server, held(RIVAL));
     expect([refusals(script), script.effectsOf("ask")]).toEqual([[{ kind: "taken", vote: RIVAL }], []]);
     expect(unanswered(script, "release")).toEqual([0, 0, 1]);
   });
 
-  test("a vote is released on a server whose reply was an error", () => {
+  test("the client releases its attempt even on a server that replied with an error", () => {
     const script = acquiring();
     script.reply(0, "acquire", FAILED);
     script.grant(1, 5);
@@ -124,7 +131,7 @@ describe("a lost lease attempt", () => {
     expect(unanswered(script, "release")).toEqual([1, 1, 0]);
   });
 
-  test("a lease request retries without asking rivals that cannot have a majority", () => {
+  test("after a split vote, the client retries without asking its competitors whether they won", () => {
     const script = acquiring({ timeoutMs: 2 * SOON_MS });
     script.grant(0, 5);
     script.vote(1, held(RIVAL));
@@ -135,7 +142,7 @@ describe("a lost lease attempt", () => {
     expect(refusals(script)).toEqual([{ kind: "timeout" }]);
   });
 
-  test("a lease timeout is not indeterminate once a later attempt has ruled out a holder", () => {
+  test("the request reports a timeout, not an unknown outcome, if a retry finds no holder", () => {
     const script = acquiring({ timeoutMs: 2_000 });
     script.vote(0, held(RIVAL));
     script.vote(1, held(OTHER_RIVAL));
@@ -163,7 +170,7 @@ describe("a lost lease attempt", () => {
 });
 
 describe("a waiter for a lease", () => {
-  test("a waiter returns a minority vote but keeps its place in the queue", () => {
+  test("a waiter releases a grant from a minority of servers but keeps its place in the queue", () => {
     const script = acquiring({ wait: true });
     script.grant(0, 5);
     for (const server of [1, 2]) script.vote(server, held(RIVAL, 3));
@@ -192,7 +199,7 @@ describe("a waiter for a lease", () => {
     expect(script.open(0, "acquire")).toMatchObject([{ request: { items: [{ ticket: 0 }] } }]);
   });
 
-  test("a waiter never asks for a lower queue number than it had", () => {
+  test("a waiter retries with its old queue number even if a server reports a lower one", () => {
     const script = acquiring({ wait: true }, 1);
     script.vote(0, held(RIVAL, 7));
     script.advance(POLL_MS.next);
@@ -239,7 +246,7 @@ describe("a waiter for a lease", () => {
     expect([script.effectsOf("passOn"), script.open(0, "acquire").length]).toEqual([[], 1]);
   });
 
-  test("a waiter notifies the node ahead of it once, however many servers name it", () => {
+  test("a waiter wakes the first node in the queue once, however many servers report that node", () => {
     const script = acquiring({ wait: true });
     for (const server of SERVERS)
       script.vote(server, {
@@ -263,7 +270,7 @@ test("a request to a lease server carries a limited number of names", () => {
   expect(sizes).toEqual([ITEMS_PER_REQUEST, 1]);
 });
 
-test("releasing several leases is confirmed only when each has a majority", () => {
+test("releasing several leases is confirmed only once a majority of servers has released each one", () => {
   const script = acquiring();
   for (const server of SERVERS) script.grant(server, 5);
   const inputs = Array.from({ length: ITEMS_PER_REQUEST }, (_, index) =>
@@ -328,13 +335,13 @@ test.each<[string, (script: ScriptedQuorum) => void]>([
       script.keep(0);
     },
   ],
-])("a lease client keeps only its renewal timer after %s", (_label, run) => {
+])("a lease client leaks no timer after %s", (_label, run) => {
   const script = new ScriptedQuorum(1);
   run(script);
   expect(script.machine.deadlineMs).toBe(script.nowMs + renewEveryMs);
 });
 
-test("a disconnected lease client asks to be woken when its lease expires", () => {
+test("a disconnected client reports its lease as lost when the lease expires", () => {
   const script = acquiring({}, 1);
   const expiresMs = script.nowMs + lifeMs;
   script.grant(0, 5);
@@ -349,13 +356,16 @@ test.each([
   ["a lease request", acquire(), 2 * requestMs],
   ["a lease lookup", lookup(), 2 * requestMs],
   ["a lease waiter", acquire({ wait: true, timeoutMs: 4_000 }), 4_000],
-])("without a majority of servers, %s is refused when its wait is over", (_label, input, waitMs) => {
-  const script = new ScriptedQuorum();
-  for (const server of [1, 2]) script.step({ kind: "disconnected", server });
-  script.step(input);
-  script.advance(Math.ceil(waitMs) - 1);
-  expect(refusals(script)).toEqual([]);
-  script.advance(1);
-  expect(refusals(script)).toEqual([{ kind: "noQuorum", reached: 1, needed: 2, keptOut: 0, keptOutMs: 0 }]);
-  expect([script.open(0, "acquire"), script.open(0, "read")]).toEqual([[], []]);
-});
+])(
+  "without a majority of servers, %s fails with a no-quorum error at its deadline",
+  (_label, input, waitMs) => {
+    const script = new ScriptedQuorum();
+    for (const server of [1, 2]) script.step({ kind: "disconnected", server });
+    script.step(input);
+    script.advance(Math.ceil(waitMs) - 1);
+    expect(refusals(script)).toEqual([]);
+    script.advance(1);
+    expect(refusals(script)).toEqual([{ kind: "noQuorum", reached: 1, needed: 2, keptOut: 0, keptOutMs: 0 }]);
+    expect([script.open(0, "acquire"), script.open(0, "read")]).toEqual([[], []]);
+  },
+);

@@ -32,7 +32,7 @@ describe("clocks", () => {
   });
 
   test.each([0.99, 1.01])(
-    "a holder whose clock runs at %d times real speed stops using its lease in time",
+    "a holder whose clock runs at %d times real speed stops using its lease before another node gets it",
     (rate) => {
       const world = new LeaseScenario();
       const [a, b] = [world.node(0), world.node(1)];

@@ -30,7 +30,7 @@ function registerWhileConnecting(servers: number[]): ScriptedQuorum {
 }
 
 test.each([0.9, 2])(
-  "a name registration waits for slow connections to lease servers (%d times the timeout)",
+  "a name registration succeeds even if connecting to lease servers takes %d times the quorum timeout",
   (factor) => {
     const script = registerWhileConnecting([0, 1, 2]);
     // Clear the requests of the lost connections, so that later replies go to the new ones.

@@ -51,7 +51,7 @@ test("an embedded lease client ignores malformed replies and those of another co
   expect(peer.calls).toEqual(["connected 0", "guarded 0", "stale 0"]);
 });
 
-test("an embedded lease client warns if it cannot connect, retries, and reports a later outage", async () => {
+test("an embedded lease client keeps retrying until its unreachable server becomes available", async () => {
   await using proxy = await TcpProxy.start(bus.port);
   proxy.cut();
   const peer = open("patient", proxy.port);
@@ -71,7 +71,7 @@ test("an embedded lease client that is closed while connecting reports nothing",
   expect([closed.calls, closed.warnings]).toEqual([[], []]);
 });
 
-test("a link reports each event with the number of its lease server", () => {
+test("a lease client's connection events carry the index of their lease server", () => {
   const callbacks = {
     ...{ onConnecting: vi.fn(), onConnectFailed: vi.fn(), onConnected: vi.fn() },
     ...{ onDisconnected: vi.fn(), onReply: vi.fn(), onWarning: vi.fn() },

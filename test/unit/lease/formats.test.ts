@@ -94,20 +94,17 @@ describe("snapshots of the lease log", () => {
   });
 
   test.each([
-    ["can use a snapshot that ends just before its first entry", 31, true],
-    ["cannot use a snapshot that leaves a gap before its first entry", 32, false],
-  ])(
-    "a snapshot must connect to the lease log entries that follow it: a reader %s",
-    (_label, first, isUsable) => {
-      const reader = new LogReader(
-        new LeaseReplica({ ttlMs: 1_000, clockRateBound: 0, serverStepMs: 0 }, () => 0),
-        first,
-      );
-      for (const data of encodeSnapshot(snapshotOf(value), "author") ?? [])
-        reader.take({ kind: "part", data, at: first, writtenMs: 0 });
-      expect(reader.hasFullState).toBe(isUsable);
-    },
-  );
+    ["accepts a snapshot that ends right before the first entry it reads", 31, true],
+    ["ignores a snapshot if entries are missing between it and the log", 32, false],
+  ])("a log reader %s", (_label, first, isUsable) => {
+    const reader = new LogReader(
+      new LeaseReplica({ ttlMs: 1_000, clockRateBound: 0, serverStepMs: 0 }, () => 0),
+      first,
+    );
+    for (const data of encodeSnapshot(snapshotOf(value), "author") ?? [])
+      reader.take({ kind: "part", data, at: first, writtenMs: 0 });
+    expect(reader.hasFullState).toBe(isUsable);
+  });
 
   test("snapshot parts from several nodes may interleave in the lease log, up to a limit", () => {
     const assembler = new SnapshotAssembler();
@@ -147,17 +144,12 @@ describe("errors of JetStream", () => {
     ["missing JetStream account limits mentions the replica count", 10_120, false, "3 replicas"],
     ["an oversized JetStream stream suggests a smaller size limit", 10_122, false, "smaller maxBytes"],
     ["an unknown JetStream error points to the docs", 1, false, "docs/jetstream.md"],
-  ])(
-    "a JetStream error comes with troubleshooting advice: the advice for %s",
-    (_label, code, full, remedy) => {
-      const failure = readAcknowledgement(
-        JSON.stringify({ error: { description: "words", err_code: code } }),
-      );
-      expect(failure).toEqual({ description: "words", code });
-      expect(isFull({ description: "", code })).toBe(full);
-      expect(remedyFor({ description: "", code }, planOf("bucket"))).toContain(remedy);
-    },
-  );
+  ])("the troubleshooting advice for %s", (_label, code, full, remedy) => {
+    const failure = readAcknowledgement(JSON.stringify({ error: { description: "words", err_code: code } }));
+    expect(failure).toEqual({ description: "words", code });
+    expect(isFull({ description: "", code })).toBe(full);
+    expect(remedyFor({ description: "", code }, planOf("bucket"))).toContain(remedy);
+  });
 
   test("a JetStream error without the usual fields keeps its message", () => {
     for (const answer of ['{"error":{}}', '{"error"'])

@@ -39,31 +39,45 @@ test.each(
     [FULL, FULL, FULL],
     [FULL, FREE, FULL, FREE, FULL],
   ].flatMap((answers) =>
-    [false, true].map((wait) => ({ answers, wait, servers: answers.map(({ kind }) => kind).join() })),
+    [false, true].map(
+      (wait) =>
+        [
+          wait ? "wait for a lease" : "lease request",
+          answers.map((answer) => (answer === FULL ? "full" : "ok")).join(", "),
+          answers,
+          wait,
+        ] as const,
+    ),
   ),
-)("a lease timeout counts every full server: $servers, wait $wait", ({ answers, wait }) => {
-  const script = acquiring(wait, answers.length);
-  serve(script, answers, TIMEOUT_MS);
-  const full = answers.filter((answer) => answer === FULL).length;
-  expect(refusals(script)).toMatchObject([
-    { kind: "noQuorum", reached: answers.length - full, refusing: { servers: full, reason: FULL.reason } },
-  ]);
-});
+)(
+  "a timed-out %s reports how many servers are out of memory (servers: %s)",
+  (_request, _servers, answers, wait) => {
+    const script = acquiring(wait, answers.length);
+    serve(script, answers, TIMEOUT_MS);
+    const full = answers.filter((answer) => answer === FULL).length;
+    expect(refusals(script)).toMatchObject([
+      { kind: "noQuorum", reached: answers.length - full, refusing: { servers: full, reason: FULL.reason } },
+    ]);
+  },
+);
 
-test.each(SERVERS)("a retried lease request succeeds although server %d is full", (full) => {
-  const script = acquiring(false);
-  for (const server of SERVERS) script.reply(server, "acquire", FAILED);
-  // Any successful reply makes a server count as working again.
-  for (const server of SERVERS) script.reply(server, "release", { kind: "released", items: [] });
-  serve(
-    script,
-    SERVERS.map((server) => (server === full ? FULL : FREE)),
-    TIMEOUT_MS,
-  );
-  expect(script.effectsOf("granted")).toMatchObject([{ token: 50 }]);
-});
+test.each(SERVERS)(
+  "a retried lease request succeeds although server %d of three is out of memory",
+  (full) => {
+    const script = acquiring(false);
+    for (const server of SERVERS) script.reply(server, "acquire", FAILED);
+    // Any successful reply makes a server count as working again.
+    for (const server of SERVERS) script.reply(server, "release", { kind: "released", items: [] });
+    serve(
+      script,
+      SERVERS.map((server) => (server === full ? FULL : FREE)),
+      TIMEOUT_MS,
+    );
+    expect(script.effectsOf("granted")).toMatchObject([{ token: 50 }]);
+  },
+);
 
-test("a retried lease request asks one server at a time while they are full", () => {
+test("a retried lease request asks one server at a time while the servers are out of memory", () => {
   const script = acquiring(false);
   serve(script, [FULL, FULL, FULL], SOON_MS);
   const first = unanswered(script, "acquire").indexOf(1);
@@ -72,7 +86,7 @@ test("a retried lease request asks one server at a time while they are full", ()
   expect(script.open(first, "acquire")).toEqual([]);
 });
 
-test("waiting for a held lease ends in a plain timeout if only a minority is full", () => {
+test("waiting for a held lease ends in a plain timeout if only a minority of servers is out of memory", () => {
   const script = acquiring(true);
   serve(script, [FULL, held(RIVAL, 1), held(RIVAL, 1)], TIMEOUT_MS);
   expect(refusals(script)).toEqual([{ kind: "timeout" }]);
@@ -85,7 +99,7 @@ test("a lease server that has room again is not reported as full", () => {
   expect(refusals(script)).toEqual([{ kind: "timeout" }]);
 });
 
-test("a lease timeout counts full and failing servers together", () => {
+test("a lease request's no-quorum error counts both out-of-memory servers and servers that return errors", () => {
   const script = acquiring(true);
   serve(script, [FULL, FAILED, FREE], TIMEOUT_MS);
   expect(refusals(script)).toMatchObject([{ kind: "noQuorum", reached: 1, refusing: { servers: 2 } }]);

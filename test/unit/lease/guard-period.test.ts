@@ -27,9 +27,9 @@ const guardedStarts: readonly (readonly [string, (world: LeaseScenario) => Simul
   ],
 ];
 
-describe("lease servers that must wait after starting before they grant leases", () => {
+describe("the startup delay of lease servers", () => {
   test.each(guardedStarts)(
-    "a lease request with a long timeout waits out the startup delay of servers that %s",
+    "a request with a long timeout succeeds after the delay (servers %s)",
     (_, begin) => {
       const world = new LeaseScenario({ nodes: 0 });
       const node = begin(world);
@@ -48,23 +48,20 @@ describe("lease servers that must wait after starting before they grant leases",
     },
   );
 
-  test.each(guardedStarts)(
-    "a lease request with a short timeout fails fast during the startup delay (servers %s)",
-    (_, begin) => {
-      const world = new LeaseScenario({ nodes: 0 });
-      const node = begin(world);
-      const beganMs = world.nowMs;
-      for (const asked of [world.acquire(node, "y"), world.lookup(node, "y")]) {
-        const refusal = world.refused(asked);
-        expect(refusal).toMatchObject({ kind: "noQuorum", reached: 0, needed: 2, keptOut: 3 });
-        const { keptOutMs } = refusal as { keptOutMs: number };
-        expect(Math.abs(beganMs + GUARD_MS - asked.endedMs - keptOutMs)).toBeLessThan(100);
-        expect(asked.endedMs - beganMs).toBeLessThan(TTL_MS / 2);
-      }
-    },
-  );
+  test.each(guardedStarts)("a request with a short timeout fails fast (servers %s)", (_, begin) => {
+    const world = new LeaseScenario({ nodes: 0 });
+    const node = begin(world);
+    const beganMs = world.nowMs;
+    for (const asked of [world.acquire(node, "y"), world.lookup(node, "y")]) {
+      const refusal = world.refused(asked);
+      expect(refusal).toMatchObject({ kind: "noQuorum", reached: 0, needed: 2, keptOut: 3 });
+      const { keptOutMs } = refusal as { keptOutMs: number };
+      expect(Math.abs(beganMs + GUARD_MS - asked.endedMs - keptOutMs)).toBeLessThan(100);
+      expect(asked.endedMs - beganMs).toBeLessThan(TTL_MS / 2);
+    }
+  });
 
-  test("a lease request fails fast if one recovering server cannot restore the majority", () => {
+  test("a request fails fast if too few servers would be reachable even after the delay", () => {
     const world = new LeaseScenario();
     const a = world.node(0);
     world.take(a, "x");
@@ -78,7 +75,7 @@ describe("lease servers that must wait after starting before they grant leases",
     expect(asked.endedMs - beganMs).toBeLessThan(TTL_MS / 2);
   });
 
-  test("a lease request waits for recovering servers only as long as they announced", () => {
+  test("a request fails if the servers are still not ready after their announced delay", () => {
     const world = new LeaseScenario();
     const a = world.node(0);
     world.take(a, "x");

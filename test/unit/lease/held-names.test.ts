@@ -53,7 +53,7 @@ test("a node retries copying leases that a server refused, without delaying its 
   expect(asked).toEqual([...refused]);
 });
 
-test("a node depends on a lease server only if one of its leases needs it for a majority", () => {
+test("a lease server counts as essential only if some lease would lose its majority without it", () => {
   const { held, links } = setUp();
   held.hold(heldName(0), 0b111, 0);
   expect(links.map((link) => held.dependsOn(link))).toEqual([false, false, false]);
@@ -83,7 +83,7 @@ test("a node stops copying a lease to the remaining servers once it no longer ho
   ]);
 });
 
-test("a late lease grant counts only for the current attempt and session", () => {
+test("a slow server's lease grant does not count if it belongs to another attempt or session", () => {
   const { core, held, links } = setUp();
   const third = links[2] ?? expect.unreachable();
   const isRedundant = () => !links.some((link) => held.dependsOn(link));

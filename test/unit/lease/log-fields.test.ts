@@ -22,18 +22,34 @@ describe("checksums of the lease log", () => {
   }
 
   test.each([
-    ["has read nothing", historyOf().mark, "same"],
-    ["is behind", historyOf([1, 10]).mark, "same"],
-    ["has read the same entries", historyOf([1, 10], [2, 20]).mark, "same"],
-    ["is ahead", historyOf([1, 10], [2, 20], [3, 30]).mark, "different"],
-    ["read a different first entry", historyOf([9, 10], [2, 20]).mark, "different"],
-    ["read a different timestamp", historyOf([1, 10], [2, 21]).mark, "different"],
-    ["has seen a later data loss", { ...LOG_START, epoch: 1 }, "different"],
-  ])("a lease log reader can tell whether it agrees with a node that %s", (_label, mark, expected) => {
+    ["accepts the checksum of a node that has read nothing", historyOf().mark, "same"],
+    ["accepts the checksum of a node that is behind", historyOf([1, 10]).mark, "same"],
+    [
+      "accepts the checksum of a node that has read the same entries",
+      historyOf([1, 10], [2, 20]).mark,
+      "same",
+    ],
+    ["reports a mismatch with a node that is ahead", historyOf([1, 10], [2, 20], [3, 30]).mark, "different"],
+    [
+      "reports a mismatch with a node that read a different first entry",
+      historyOf([9, 10], [2, 20]).mark,
+      "different",
+    ],
+    [
+      "reports a mismatch with a node that read a different timestamp",
+      historyOf([1, 10], [2, 21]).mark,
+      "different",
+    ],
+    [
+      "reports a mismatch with a node that has seen a later data loss",
+      { ...LOG_START, epoch: 1 },
+      "different",
+    ],
+  ])("a lease log reader %s", (_label, mark, expected) => {
     expect(historyOf([1, 10], [2, 20]).compare(mark)).toBe(expected);
   });
 
-  test("readers of different lease logs agree again after a data loss report", () => {
+  test("two readers whose logs diverged get equal checksums after reading the same data loss report", () => {
     const [one, other] = [historyOf([1, 10]), historyOf([2, 20], [3, 30])];
     const before = other.mark;
     for (const history of [one, other]) history.restart(4, value, 50);
@@ -46,14 +62,14 @@ describe("checksums of the lease log", () => {
     expect(one.compare(other.mark)).toBe("different");
   });
 
-  test("a reader that began at a snapshot cannot judge earlier marks", () => {
+  test("a lease log reader that began at a snapshot cannot verify checksums from before it", () => {
     const [earlier, snapshot] = [historyOf([1, 10]).mark, historyOf([1, 10], [2, 20]).mark];
     const history = new MarkHistory();
     history.load(snapshot);
     expect([history.compare(earlier), history.compare(snapshot)]).toEqual(["unknown", "same"]);
   });
 
-  test("a lease log reader cannot judge marks beyond its history", () => {
+  test("a lease log reader cannot verify checksums older than the history that it keeps", () => {
     const history = new MarkHistory();
     for (let count = 1; count < MARK_HISTORY_SIZE; count += 1) history.extend(value, count);
     expect(history.compare(LOG_START)).toBe("same");
@@ -65,7 +81,7 @@ describe("checksums of the lease log", () => {
 describe("fields of the lease log", () => {
   test.each<[string, (field: unknown) => unknown, unknown]>([
     ["a negative counter", counter, -1],
-    ["a counter that cannot grow", counter, MAX_MARK + 1],
+    ["a counter above the maximum", counter, MAX_MARK + 1],
     ["an unsafe integer", integer, 2n ** 53n],
     ["an infinite time", finite, Number.POSITIVE_INFINITY],
     ["text in place of a time", finite, "1"],
@@ -106,7 +122,7 @@ describe("fields of the lease log", () => {
     expect(decodeEntry(encodeEntry(entry))).toEqual(entry);
   });
 
-  test("a lease log entry in the older layout counts as written at the log's start", () => {
+  test("an old-format log entry without a checksum decodes with the initial checksum", () => {
     expect(decodeEntry(pack(["a", 7, 8, "c", "status"]))).toMatchObject({
       configuration: "c",
       mark: LOG_START,
@@ -115,7 +131,7 @@ describe("fields of the lease log", () => {
 });
 
 describe("snapshots of the lease log", () => {
-  test("a snapshot keeps an absent configuration, guard and reservation absent", () => {
+  test("a snapshot's optional fields stay undefined after encoding and decoding", () => {
     const queue = { waiters: [{ session, claim: 1, ticket: 2 }], reservation: undefined };
     const data = { ...new ServerData().dump(), queues: [["x", queue] as const] };
     const snapshot = { at: 3, mark: LOG_START, dump: { data, guard: undefined, uses: [] } };
@@ -125,7 +141,7 @@ describe("snapshots of the lease log", () => {
     ]);
   });
 
-  test("a snapshot is dropped if its parts disagree on their number", () => {
+  test("a snapshot is rejected if its parts disagree on the total number of parts", () => {
     const assembler = new SnapshotAssembler();
     const take = (index: number, count: number) => assembler.take(pack(["id", 1, index, count, value]));
     expect(take(0, MAX_SNAPSHOT_PARTS)).toBeUndefined();

@@ -39,7 +39,7 @@ test.each<[string, JetstreamFailure, number, RegExp]>([
   ],
   ["does not answer", NO_ANSWER, REFUSAL_GRACE_MS.leaderless, /does not answer\. .*full disk/],
 ])(
-  "an unusable JetStream stream causes periodic warnings after a grace period: it %s",
+  "a node warns periodically, after a grace period, while its JetStream lease stream %s",
   (_what, refusal, graceMs, words) => {
     const { warnings, refuse, logged } = setUp();
     refuse(refusal, graceMs - STEP_MS);

@@ -48,9 +48,9 @@ test("a cancelled lease lookup ignores the servers' replies", () => {
 });
 
 test.each([
-  ["counts as free if both reads take less than half a TTL", -1, 1],
-  ["is read again if both reads take half a TTL", 0, 0],
-])("a name without votes %s", (_label, extraMs, found) => {
+  ["reports a name as free after two empty reads within half a TTL", -1, 1],
+  ["reads the servers again if two empty reads took as long as half a TTL", 0, 0],
+])("a lease lookup %s", (_label, extraMs, found) => {
   const script = new ScriptedQuorum(1, false);
   script.advance(1_600);
   script.keep(0);
@@ -62,7 +62,7 @@ test.each([
   expect([script.effectsOf("found").length, script.open(0, "read").length]).toEqual([found, 1 - found]);
 });
 
-test("a lease lookup needs two new free reads after a split vote", () => {
+test("after servers report different holders, a lookup needs two more empty reads to call the name free", () => {
   const script = lookingUp();
   answerRound(script);
   answerRound(script, RIVAL, OTHER_RIVAL);
@@ -75,8 +75,8 @@ test("a lease lookup needs two new free reads after a split vote", () => {
 });
 
 test.each([
-  ["returns a holder that confirms", true, [{ holder: RIVAL }], 0],
-  ["reads again if the holder denies", false, [], 1],
+  ["returns the presumed holder if that node confirms having the lease", true, [{ holder: RIVAL }], 0],
+  ["reads again if the presumed holder denies having the lease", false, [], 1],
 ])("a lease lookup without a majority %s", (_label, holds, found, reads) => {
   const script = lookingUp();
   read(script, 0, RIVAL);
@@ -90,14 +90,14 @@ test.each([
   expect(script.open(0, "read")).toHaveLength(reads);
 });
 
-test("a lease lookup that sees only split votes times out as indeterminate", () => {
+test("a lease lookup times out with an unknown result if the servers report different holders", () => {
   const script = lookingUp(SOON_MS);
   answerRound(script, RIVAL, OTHER_RIVAL);
   script.advance(SOON_MS);
   expect(refusals(script)).toEqual([{ kind: "indeterminate" }]);
 });
 
-test("a lease lookup with one read still unanswered times out as a plain timeout", () => {
+test("a lease lookup times out if servers report no holder but never answer the confirming read", () => {
   const script = lookingUp(SOON_MS);
   answerRound(script);
   script.advance(SOON_MS);

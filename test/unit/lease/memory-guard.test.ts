@@ -25,9 +25,9 @@ function setUp() {
 test.each([
   ["pauses granting if its clock goes backwards", -1, "guarded"],
   ["keeps granting if no time passes", 0, "ready"],
-  ["keeps granting if half a TTL passes", SETTINGS.ttlMs / 2, "ready"],
+  ["keeps granting if exactly half a TTL passes", SETTINGS.ttlMs / 2, "ready"],
   ["pauses granting if more than half a TTL passes", SETTINGS.ttlMs / 2 + 1, "guarded"],
-])("a lease server checks for clock jumps between requests: it %s", (_label, ms, kind) => {
+])("a lease server %s between two requests", (_label, ms, kind) => {
   expect(setUp().statusAfter(ms).kind).toBe(kind);
 });
 
@@ -74,7 +74,7 @@ test.each([
   ["copying a lease to a server extends the client's session there", "attach", "kept"],
   ["confirming a fencing token does not extend the client's lease session", "confirm", "noSession"],
   ["releasing a lease does not extend the client's session on the server", "release", "noSession"],
-] as const)("only some requests keep a lease session alive: %s", (_label, kind, expected) => {
+] as const)("%s", (_label, kind, expected) => {
   const { ask, statusAfter } = setUp();
   const inSession = { session: makeSessionId("a", 1), connection: 1 };
   ask({ kind: "open", ...inSession });

@@ -51,7 +51,7 @@ test.each<[string, (fixture: ReturnType<typeof serverInUse>) => void]>([
       ask({ kind: "status" });
     },
   ],
-])("a lease server has nothing to hand over after %s", (_label, disturb) => {
+])("a lease server offers no data to a replacement server right after %s", (_label, disturb) => {
   const fixture = serverInUse();
   expect([fixture.server.isReady, fixture.server.dump()?.votes.length]).toEqual([true, 1]);
   disturb(fixture);
@@ -68,13 +68,13 @@ test("a wiped lease server reports no uptime until it restarts", () => {
   expect(ask({ kind: "status" })).toMatchObject({ empty: true, upMs: 200 });
 });
 
-test("an empty lease server skips its delay only for a first initialization", () => {
+test("an empty lease server skips its startup delay only if a client initializes it as never used", () => {
   const { recover, server } = serverInUse();
   server.wipe();
   expect([recover(7, false).kind, recover(7, true)]).toEqual(["guarded", { kind: "ready", maxToken: 7 }]);
 });
 
-test("a repeated recovery request does not raise a lease server's token floor", () => {
+test("a repeated recovery request does not raise a lease server's minimum fencing token", () => {
   const { ask } = serverInUse();
   expect(ask({ kind: "recover", guard: "1.1", floor: 500, first: true })).toEqual({
     kind: "ready",
@@ -82,7 +82,7 @@ test("a repeated recovery request does not raise a lease server's token floor", 
   });
 });
 
-test("a lease server restored from a copy has the leases and sessions of that moment", () => {
+test("a snapshot of a lease server's data is not affected by later requests", () => {
   const { ask, askAs, clock, server } = serverInUse();
   const copy = server.snapshot() ?? expect.unreachable();
   clock.nowMs += 100;
@@ -93,29 +93,26 @@ test("a lease server restored from a copy has the leases and sessions of that mo
 });
 
 test.each([
-  ["renew", "kept"],
-  ["release", "released"],
-  ["close", "closed"],
-  ["open", "guarded"],
-  ["acquire", "guarded"],
-  ["confirm", "guarded"],
-  ["attach", "guarded"],
-] as const)(
-  "a lease server answers %s with %s after a stall, and refuses it after a restart",
-  (kind, expected) => {
-    const request = { kind, session: A, connection: 1, items: [] };
-    const stalled = serverInUse();
-    stalled.clock.nowMs += 600;
-    const restarted = serverInUse();
-    restarted.server.restart(restarted.server.snapshot());
-    expect([stalled.ask(request).kind, restarted.ask(request).kind]).toEqual([expected, "guarded"]);
-  },
-);
+  ["to renew a session after a restart, but not after a stall", "renew", "kept"],
+  ["to release leases after a restart, but not after a stall", "release", "released"],
+  ["to close a session after a restart, but not after a stall", "close", "closed"],
+  ["to open a session right after a restart or a stall", "open", "guarded"],
+  ["to grant leases right after a restart or a stall", "acquire", "guarded"],
+  ["to confirm fencing tokens right after a restart or a stall", "confirm", "guarded"],
+  ["to store copies of leases right after a restart or a stall", "attach", "guarded"],
+] as const)("a lease server refuses %s", (_label, kind, expected) => {
+  const request = { kind, session: A, connection: 1, items: [] };
+  const stalled = serverInUse();
+  stalled.clock.nowMs += 600;
+  const restarted = serverInUse();
+  restarted.server.restart(restarted.server.snapshot());
+  expect([stalled.ask(request).kind, restarted.ask(request).kind]).toEqual([expected, "guarded"]);
+});
 
 test.each([
-  ["ends its pause after a stall", 600, "ready"],
-  ["keeps its pause after its clock went back", -1, "guarded"],
-])("when every session is renewed or closed, a lease server %s", (_label, ms, kind) => {
+  ["resumes granting after a stall once all sessions are renewed or closed", 600, "ready"],
+  ["whose clock went back grants nothing, even once all sessions are renewed or closed", -1, "guarded"],
+])("a lease server %s", (_label, ms, kind) => {
   const { ask, askAs, clock } = serverInUse();
   clock.nowMs += ms;
   expect(askAs(A, "renew")).toMatchObject({ kind: "kept", waitMs: SETTINGS.ttlMs });
@@ -124,7 +121,7 @@ test.each([
   expect(ask({ kind: "status" }).kind).toBe(kind);
 });
 
-test("a claim that has the vote gets it again ahead of the queue, without queueing", () => {
+test("a repeated request of a lease's holder is granted again without joining the wait queue", () => {
   const data = dataWithSessions();
   acquire(data, A, ITEM);
   acquire(data, B, { ...ITEM, ticket: 0 });
@@ -134,33 +131,36 @@ test("a claim that has the vote gets it again ahead of the queue, without queuei
 
 test.each([
   ["session", B, 1],
-  ["claim", A, 2],
-])("another %s cannot confirm, overwrite or release a vote", (_label, session, claim) => {
-  const data = dataWithSessions();
-  acquire(data, A, ITEM);
-  acquire(data, C, { ...ITEM, ticket: 0 });
-  const item = { ...ITEM, claim, token: 50 };
-  expect([confirm, attach, release].map((execute) => execute(data, session, item))).toEqual([
-    { kind: "lost" },
-    { kind: "lost" },
-    { next: undefined },
-  ]);
-  expect(data.liveVote("x")).toMatchObject({ session: A, claim: 1, token: 1 });
-});
+  ["request of the same session", A, 2],
+])(
+  "another %s cannot confirm, overwrite or release a lease that a server has granted",
+  (_label, session, claim) => {
+    const data = dataWithSessions();
+    acquire(data, A, ITEM);
+    acquire(data, C, { ...ITEM, ticket: 0 });
+    const item = { ...ITEM, claim, token: 50 };
+    expect([confirm, attach, release].map((execute) => execute(data, session, item))).toEqual([
+      { kind: "lost" },
+      { kind: "lost" },
+      { next: undefined },
+    ]);
+    expect(data.liveVote("x")).toMatchObject({ session: A, claim: 1, token: 1 });
+  },
+);
 
-test("confirming a lower fencing token keeps the higher one", () => {
+test("a lease server keeps a lease's fencing token when the holder confirms a lower one", () => {
   const data = dataWithSessions();
   acquire(data, A, { ...ITEM, proposal: 50 });
   expect([confirm(data, A, ITEM), data.liveVote("x")?.token]).toEqual([{ kind: "stored" }, 50]);
 });
 
-test("a lease server grants the highest fencing token once", () => {
+test("a lease server grants the maximum fencing token only once", () => {
   const data = dataWithSessions();
   const kinds = [1, 2].map(() => acquire(data, A, { ...ITEM, proposal: MAX_TOKEN }).kind);
   expect(kinds).toEqual(["granted", "exhausted"]);
 });
 
-test("a reserved name is refused to another claim of the waiter's session", () => {
+test("a lease reserved for a waiter is refused to another request of the same session", () => {
   const data = dataWithSessions();
   data.getOrCreateQueue("x").enter(B, 1, 0);
   expect(acquire(data, B, { ...ITEM, claim: 2 })).toEqual({
@@ -172,14 +172,14 @@ test("a reserved name is refused to another claim of the waiter's session", () =
   });
 });
 
-test("a grant removes a queue whose waiters have all died", () => {
+test("granting a lease removes its wait queue if all waiters' sessions have ended", () => {
   const data = dataWithSessions();
   data.getOrCreateQueue("x").enter(B, 1, 0);
   data.closeSession(B);
   expect([acquire(data, A, ITEM).kind, data.queue("x")]).toEqual(["granted", undefined]);
 });
 
-test("a lease server sweeps the queues of dead waiters, and keeps the others", () => {
+test("a lease server's cleanup deletes only the wait queues whose waiters' sessions have all ended", () => {
   const data = dataWithSessions();
   data.getOrCreateQueue("alive").enter(A, 1, 0);
   for (let index = 0; index < 1_020; index += 1) data.getOrCreateQueue(`${index}`).enter(B, 1, 0);
@@ -190,7 +190,7 @@ test("a lease server sweeps the queues of dead waiters, and keeps the others", (
   expect(data.dump().queues.map(([name]) => name)).toEqual(["alive", "last", "new"]);
 });
 
-test("a lease server with many live votes sweeps only when their number has doubled", () => {
+test("a lease server doubles its cleanup threshold when its table is full of live leases", () => {
   const data = dataWithSessions();
   for (let index = 0; index < 1_500; index += 1) acquire(data, A, { ...ITEM, name: `${index}` });
   const restored = new ServerData();
@@ -198,7 +198,7 @@ test("a lease server with many live votes sweeps only when their number has doub
   expect([restored.size, restored.dump().sweepAt]).toEqual([1_503, 2_048]);
 });
 
-test("a missed reservation skips only the waiters of that session that come next", () => {
+test("a client that misses its turn for a lease has its consecutive queued requests skipped together", () => {
   const queue = new WaiterQueue(() => true);
   for (const [claim, session] of [A, A, B, A].entries()) queue.enter(session, claim, 0);
   const turns = [0, RESERVATION_MS - 1, RESERVATION_MS].map((nowMs) => queue.reserve(nowMs));
@@ -210,7 +210,7 @@ test("a missed reservation skips only the waiters of that session that come next
   expect(queue.position(A, 3)).toEqual({ ticket: 4, ahead: 1 });
 });
 
-test("a reservation ends when its waiter leaves, but not when another does", () => {
+test("a lease stays reserved for the first waiter until that waiter, not another, leaves the queue", () => {
   const queue = new WaiterQueue(() => true);
   for (const claim of [1, 2, 3]) queue.enter(A, claim, 0);
   queue.reserve(0);
@@ -220,7 +220,7 @@ test("a reservation ends when its waiter leaves, but not when another does", () 
   expect(queue.dump()).toEqual({ waiters: [{ session: A, claim: 3, ticket: 3 }], reservation: undefined });
 });
 
-test("a waiter that moves to the front gets a full reservation", () => {
+test("a waiter that moves to the front of a lease's queue gets the full time to take the lease", () => {
   const queue = new WaiterQueue(() => true);
   queue.enter(A, 1, 5);
   queue.reserve(0);

@@ -5,7 +5,7 @@ import { DEFAULT_LEASE_SETTINGS } from "../../../src/lease/settings.ts";
 
 const create = (owner = "a") => new QuorumCore({ owner, servers: 3, settings: DEFAULT_LEASE_SETTINGS });
 
-test("the lease clock counts forward wall clock jumps once and ignores backward jumps", () => {
+test("the lease clock advances when the wall clock jumps forward, but never moves back", () => {
   const core = create();
   const elapsed = [0, 2, 3, 3, -50, -40].map((aheadMs, step) => {
     core.updateClock({ monotonicMs: 100 * step, wallMs: 1_000 + 100 * step + aheadMs });

@@ -95,14 +95,14 @@ describe("a held lease", () => {
 
   test.each([
     [
-      "once a majority of servers agrees on who is next",
+      "the next waiter as soon as a majority of servers names the same one",
       { next: ["p", "p", "p"], notified: [[], ["p"], ["p"]] },
     ],
     [
-      "only after all servers reply, if they disagree on who is next",
+      "waiters only after all servers reply, if servers disagree on who is next",
       { next: ["p", "q", "p"], notified: [[], [], ["p", "q"]] },
     ],
-  ])("releasing a lease notifies the next client in its wait queue (%s)", (_label, { next, notified }) => {
+  ])("releasing a lease notifies %s", (_label, { next, notified }) => {
     const { script, claim } = holding();
     script.step({ kind: "release", command: 2, name: "x", claim });
     const seen = next.map((owner, server) => {
@@ -116,7 +116,7 @@ describe("a held lease", () => {
   });
 });
 
-describe("lease server replies that show no clear majority", () => {
+describe("no clear majority of lease servers", () => {
   /** One server reports the vote, one has none, and one is silent. */
   function lookUp(script: ScriptedQuorum, vote: Vote): void {
     script.step({ kind: "lookup", command: 2, name: "x", timeoutMs: 60_000 });
@@ -126,17 +126,14 @@ describe("lease server replies that show no clear majority", () => {
   }
 
   test.each([
-    ["itself as the holder", {}, 1],
-    ["its own record with an old fencing token", { token: 49 }, 0],
-    ["its own record from another acquisition", { claim: 999 }, 0],
-  ])(
-    "a lease lookup that finds this node's own record asks no other node: it finds %s",
-    (_label, difference, found) => {
-      const { script, claim } = holding();
-      lookUp(script, { ...RIVAL, session: makeSessionId("n1", 1), claim, token: 50, ...difference });
-      expect([script.effectsOf("ask").length, script.effectsOf("found").length]).toEqual([0, found]);
-    },
-  );
+    ["finds itself without asking other nodes", {}, 1],
+    ["ignores a server record with an old fencing token", { token: 49 }, 0],
+    ["ignores a server record from another acquisition", { claim: 999 }, 0],
+  ])("a node looking up a lease that it holds %s", (_label, difference, found) => {
+    const { script, claim } = holding();
+    lookUp(script, { ...RIVAL, session: makeSessionId("n1", 1), claim, token: 50, ...difference });
+    expect([script.effectsOf("ask").length, script.effectsOf("found").length]).toEqual([0, found]);
+  });
 
   test("a lease holder's confirmation is ignored after the lookup is cancelled", () => {
     const script = new ScriptedQuorum();
@@ -149,23 +146,20 @@ describe("lease server replies that show no clear majority", () => {
   });
 
   test.each([
-    ["is refused if the presumed holder confirms that it has the lease", true, "taken"],
-    ["times out if the presumed holder denies having the lease", false, "timeout"],
-    ["has an unknown result if the presumed holder does not answer", undefined, "indeterminate"],
-  ])(
-    "without a majority, a client asks the lease's presumed holder: the request %s",
-    (_label, holds, kind) => {
-      const script = new ScriptedQuorum();
-      script.step(acquire(1, "x", false, 1));
-      script.vote(0, held(RIVAL));
-      script.vote(1, { kind: "reserved", next: RIVAL.session, leftMs: 1, ticket: undefined, ahead: 0 });
-      const question = script.effectsOf("ask")[0]?.question ?? 0;
-      if (holds !== undefined) script.step({ kind: "answer", question, holds });
-      script.grant(2, 10);
-      script.advance(1);
-      expect(refusals(script)).toMatchObject([{ kind }]);
-    },
-  );
+    ["is refused if the reported holder confirms that it has the lease", true, "taken"],
+    ["times out if the reported holder denies having the lease", false, "timeout"],
+    ["ends with an unknown outcome if the reported holder does not answer", undefined, "indeterminate"],
+  ])("a lease request %s", (_label, holds, kind) => {
+    const script = new ScriptedQuorum();
+    script.step(acquire(1, "x", false, 1));
+    script.vote(0, held(RIVAL));
+    script.vote(1, { kind: "reserved", next: RIVAL.session, leftMs: 1, ticket: undefined, ahead: 0 });
+    const question = script.effectsOf("ask")[0]?.question ?? 0;
+    if (holds !== undefined) script.step({ kind: "answer", question, holds });
+    script.grant(2, 10);
+    script.advance(1);
+    expect(refusals(script)).toMatchObject([{ kind }]);
+  });
 
   test("a name counts as free only if two consecutive reads of the lease servers agree", () => {
     const script = new ScriptedQuorum();
@@ -195,22 +189,27 @@ describe("a client waiting for a lease", () => {
   }
 
   test.each([
-    ["soon if it is first", { ahead: 0 }, POLL_MS.next],
-    ["later if others are ahead of it", { ahead: 2 }, POLL_MS.next + 2 * POLL_MS.perPlace],
-    ["at least once per renewal interval", { ahead: 100 }, Math.ceil(renewEveryMs)],
+    ["after the shortest polling delay if it is first in the queue", { ahead: 0 }, POLL_MS.next],
+    [
+      "after a longer delay if others are ahead of it in the queue",
+      { ahead: 2 },
+      POLL_MS.next + 2 * POLL_MS.perPlace,
+    ],
+    [
+      "at least once per renewal interval, however long the queue is",
+      { ahead: 100 },
+      Math.ceil(renewEveryMs),
+    ],
     ["as soon as the holder's lease expires", { leftMs: 200 }, 201],
-  ])(
-    "a client waiting for a lease keeps its queue position when it retries (%s)",
-    (_label, position, afterMs) => {
-      const script = waiting(held(RIVAL, { ticket: 4, ...position }));
-      script.advance(afterMs - 1);
-      expect(script.open(0, "acquire")).toEqual([]);
-      script.advance(1);
-      expect(script.open(0, "acquire")).toMatchObject([{ request: { items: [{ ticket: 4 }] } }]);
-    },
-  );
+  ])("the client retries %s", (_label, position, afterMs) => {
+    const script = waiting(held(RIVAL, { ticket: 4, ...position }));
+    script.advance(afterMs - 1);
+    expect(script.open(0, "acquire")).toEqual([]);
+    script.advance(1);
+    expect(script.open(0, "acquire")).toMatchObject([{ request: { items: [{ ticket: 4 }] } }]);
+  });
 
-  test("a client waiting for a lease synchronizes its queue position across all servers", () => {
+  test("the client synchronizes its queue position across all servers", () => {
     const script = waiting(
       held(RIVAL, { ticket: 7 }),
       held(RIVAL, { ticket: 2 }),
@@ -220,7 +219,7 @@ describe("a client waiting for a lease", () => {
     expect(script.open(1, "acquire")).toMatchObject([{ request: { items: [{ ticket: 7 }] } }]);
   });
 
-  test("a client that finds a lease free wakes the first node in the queue", () => {
+  test("a client that finds the lease reserved for another waiter wakes that waiter", () => {
     const script = waiting({ kind: "reserved", next: RIVAL.session, leftMs: 250, ticket: 2, ahead: 1 });
     expect(script.effectsOf("passOn")).toEqual([{ kind: "passOn", owner: "rival", name: "x" }]);
   });
@@ -340,8 +339,8 @@ test.each<[string, (script: ScriptedQuorum, token: number) => void]>([
   expect(script.open(0, "acquire")).toMatchObject([{ request: { items: [{ proposal: 2 ** 50 + 1 }] } }]);
 });
 
-test.each(["sleeping", "queued for a ballot"])(
-  "a request for a just-released lease jumps the client's queue (the request was %s)",
+test.each(["waiting for its next poll", "waiting for a concurrency slot"])(
+  "a request %s is sent first once its lease is released",
   (state) => {
     const script = new ScriptedQuorum(1);
     const others = Array.from({ length: MAX_CONCURRENT_BALLOTS + 1 }, (_, index) =>
@@ -350,7 +349,7 @@ test.each(["sleeping", "queued for a ballot"])(
     script.acquire("x", true);
     script.vote(0, held(RIVAL, { ticket: 1 }));
     script.step({ kind: "together", inputs: others });
-    if (state !== "sleeping") script.advance(POLL_MS.next);
+    if (state !== "waiting for its next poll") script.advance(POLL_MS.next);
     script.step({ kind: "yourTurn", name: "x" });
     script.step({ kind: "cancel", command: 2 });
     expect(script.open(0, "acquire").at(-1)).toMatchObject({ request: { items: [{ name: "x" }] } });

@@ -38,7 +38,7 @@ test("a client predicts when a lease quorum will be available from the servers' 
   ]);
 });
 
-test("asking a node whether it still holds a lease yields exactly one result", () => {
+test("a query to a lease's holder completes only once, despite duplicate or late answers", () => {
   const clock = new VirtualClock();
   let lastId = 0;
   const core = {

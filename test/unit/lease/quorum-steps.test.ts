@@ -15,7 +15,7 @@ function reopen(script: ScriptedQuorum, server: number): void {
   script.keep(server);
 }
 
-describe("the quorum state machine with scripted servers", () => {
+describe("lease client", () => {
   test("a server's lease grant stops counting once the session on that server ends", () => {
     const script = new ScriptedQuorum();
     script.advance(3_000);
@@ -40,7 +40,7 @@ describe("the quorum state machine with scripted servers", () => {
     expect(script.effectsOf("lost")).toHaveLength(1);
   });
 
-  test("a server whose session was reopened counts toward a lease only once it grants it again", () => {
+  test("after a session is reopened, its server must grant a lease again to count toward the majority", () => {
     const script = new ScriptedQuorum();
     script.acquire("x");
     for (const server of [0, 1, 2]) script.grant(server, 50);
@@ -79,7 +79,7 @@ describe("the quorum state machine with scripted servers", () => {
     expect(script.effectsOf("granted")).toEqual([]);
   });
 
-  test("unanswered lease releases are resent first on each new connection", () => {
+  test("an unanswered lease release is resent after a reconnect", () => {
     const script = new ScriptedQuorum();
     script.acquire("x");
     script.step({ kind: "cancel", command: 1 });
@@ -110,7 +110,7 @@ describe("the quorum state machine with scripted servers", () => {
     expect(script.open(0, "release")).toHaveLength(1);
   });
 
-  test("after a split vote, a lease client asks the other servers only once one server grants", () => {
+  test("after a split vote, a retry must win one server before it asks the others", () => {
     const script = new ScriptedQuorum();
     const held = (owner: string) => {
       const vote = { session: makeSessionId(owner, 1), claim: 1, token: 9, value: new Uint8Array() };

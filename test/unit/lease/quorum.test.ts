@@ -21,7 +21,7 @@ function takeMany(world: LeaseScenario, node: SimulatedLeaseClient, count: numbe
   return grants;
 }
 
-describe("a name held on a majority of lease servers", () => {
+describe("majority leases", () => {
   test("a lease is acquired in one round trip, and held as long as its sessions are renewed", () => {
     const world = new LeaseScenario();
     const a = world.node(0);

@@ -29,7 +29,7 @@ function opening(servers: number, ...replies: Guarded[]): ScriptedQuorum {
 }
 
 describe("lease servers that were never used", () => {
-  test("new lease servers all get the same token floor, each under its own guard", () => {
+  test("a client initializes all servers with the same minimum fencing token", () => {
     const script = opening(3, ...SERVERS.map((server) => ({ ...UNUSED, guard: `g${server}` })));
     expect(SERVERS.flatMap((server) => script.open(server, "recover")).map(({ request }) => request)).toEqual(
       SERVERS.map((server) => ({
@@ -44,15 +44,15 @@ describe("lease servers that were never used", () => {
   test.each<[string, Partial<Guarded>]>([
     ["has been up for only one TTL", { upMs: ttlMs }],
     ["has data", { empty: false }],
-    ["needs no token floor", { needsFloor: false }],
-    ["has just started and claims that its delay is over", { upMs: 0, waitMs: 0 }],
-  ])("lease servers are not initialized if one %s", (_label, difference) => {
+    ["does not ask for a minimum fencing token", { needsFloor: false }],
+    ["has zero uptime but reports its startup delay as over", { upMs: 0, waitMs: 0 }],
+  ])("a client initializes none of the servers if one of them %s", (_label, difference) => {
     expect(unanswered(opening(3, { ...UNUSED, ...difference }, UNUSED, UNUSED), "recover")).toEqual([
       0, 0, 0,
     ]);
   });
 
-  test("a node that has used a lease server does not take it for a new one", () => {
+  test("a client does not initialize a seemingly new server that it has used before", () => {
     const script = new ScriptedQuorum(1);
     script.step(lookup());
     script.reply(0, "read", UNUSED);
@@ -60,7 +60,7 @@ describe("lease servers that were never used", () => {
   });
 
   test.each([
-    ["is repeated while the server's guard is the same", "g", 1],
+    ["is repeated if the server has not restarted", "g", 1],
     ["is not repeated after the server has restarted", "another", 0],
   ])("a failed initialization of a lease server %s", (_label, guard, repeats) => {
     const script = opening(3, UNUSED, UNUSED, UNUSED);
@@ -73,17 +73,29 @@ describe("lease servers that were never used", () => {
   });
 });
 
-describe("a lease server that has lost its data", () => {
+describe("a wiped lease server", () => {
   test.each<[string, Partial<Guarded>, number]>([
-    ["is looked up once its guard is very old", {}, 1],
-    ["is not looked up while its guard is younger", { ageMs: 3 * guardMs - 1 }, 0],
-    ["is not looked up while it still waits", { waitMs: 1 }, 0],
-    ["is not looked up if it needs none", { needsFloor: false }, 0],
-  ])("the token floor of a lease server %s", (_label, difference, queries) => {
+    ["fetches the other servers' highest fencing token once the wipe is old enough", {}, 1],
+    [
+      "does not fetch the other servers' fencing tokens while the wipe is recent",
+      { ageMs: 3 * guardMs - 1 },
+      0,
+    ],
+    [
+      "does not fetch the other servers' fencing tokens during the wiped server's recovery delay",
+      { waitMs: 1 },
+      0,
+    ],
+    [
+      "does not fetch the other servers' fencing tokens unless the wiped server asks for one",
+      { needsFloor: false },
+      0,
+    ],
+  ])("a client %s", (_label, difference, queries) => {
     expect(unanswered(opening(3, { ...OVERDUE, ...difference }), "status")).toEqual([0, queries, queries]);
   });
 
-  test("a wiped lease server gets the highest token of enough other servers, once", () => {
+  test("the server is sent the highest fencing token as soon as enough other servers report theirs", () => {
     const script = opening(5, OVERDUE);
     const recoveries = [70, 90, 80, 99].map((maxToken, index) => {
       script.reply(index + 1, "status", { kind: "ready", maxToken });
@@ -93,14 +105,14 @@ describe("a lease server that has lost its data", () => {
     expect(script.open(0, "recover")).toMatchObject([{ request: { guard: "g", floor: 90, first: false } }]);
   });
 
-  test("a failing server does not count toward a wiped server's token floor", () => {
+  test("the server is sent no fencing token if only one of two other servers reports its own", () => {
     const script = opening(3, OVERDUE);
     script.reply(1, "status", FAILED);
     script.reply(2, "status", { kind: "ready", maxToken: 70 });
     expect(script.open(0, "recover")).toEqual([]);
   });
 
-  test("a node limits how often it asks for a token floor", () => {
+  test("a node limits how often it asks the other servers for their highest fencing token", () => {
     const script = new ScriptedQuorum();
     for (const command of [1, 2, 3]) script.step(lookup(60_000, command));
     const queries = [0, Math.floor(requestMs / 2), 1].map((ms) => {
@@ -113,7 +125,7 @@ describe("a lease server that has lost its data", () => {
 
   test.each([
     ["opens a session as soon as a server has recovered", { kind: "ready", maxToken: 1 }, 1],
-    ["does not hurry a server whose recovery failed", FAILED, 0],
+    ["does not open a session right after its request to recover the server fails", FAILED, 0],
   ] as const)("a lease client %s", (_label, reply, opens) => {
     const script = opening(1, { ...OVERDUE, empty: false });
     expect(script.open(0, "recover")).toMatchObject([
@@ -125,9 +137,9 @@ describe("a lease server that has lost its data", () => {
   });
 
   test.each([
-    ["keeps counting the same guard", "g", guardMs - 2_000],
-    ["starts again for a new guard", "another", guardMs],
-  ])("a node's own timer for a server's recovery delay %s", (_label, guard, keptOutMs) => {
+    ["is not reset by a repeated status reply", "g", guardMs - 2_000],
+    ["starts over when the server begins another recovery", "another", guardMs],
+  ])("a client's countdown of the server's recovery delay %s", (_label, guard, keptOutMs) => {
     const script = opening(3, guarded());
     script.advance(2_000);
     script.reply(0, "open", guarded({ guard }));
@@ -135,7 +147,7 @@ describe("a lease server that has lost its data", () => {
   });
 });
 
-test("a node opens a session right after a lease server's announced pause", () => {
+test("a client opens a session as soon as a lease server's announced pause in granting ends", () => {
   const script = opening(1, guarded({ needsFloor: false, empty: false, waitMs: 300 }));
   expect(quorum(script)).toMatchObject({ keptOut: 1, keptOutMs: 300 });
   script.advance(300);
@@ -145,9 +157,9 @@ test("a node opens a session right after a lease server's announced pause", () =
 });
 
 test.each([
-  ["fails early if the pause lasts until its timeout", 5_000, 2 * requestMs],
-  ["waits until its timeout if the pause ends before", 5_001, 5_001],
-  ["fails soon after a pause that does not end as announced", 60_000, 5_000 + requestMs],
+  ["fails early if the pause would last until the request's timeout", 5_000, 2 * requestMs],
+  ["keeps waiting if the pause is announced to end before the request's timeout", 5_001, 5_001],
+  ["fails soon after the pause outlasts its announced end", 60_000, 5_000 + requestMs],
 ])("a lease request to a paused server %s", (_label, timeoutMs, refusedAfterMs) => {
   const script = new ScriptedQuorum(1, false);
   script.step(acquire({ timeoutMs }));
@@ -161,7 +173,7 @@ test.each([
   expect(passedMs).toBe(Math.ceil(refusedAfterMs / SOON_MS) * SOON_MS);
 });
 
-describe("the warning that lease data is lost for good", () => {
+describe("the data loss warning", () => {
   const withData = guarded({ empty: false });
 
   test.each<[string, number, Guarded[], number[]]>([
@@ -175,10 +187,10 @@ describe("the warning that lease data is lost for good", () => {
   });
 
   test.each<[string, number, Guarded[]]>([
-    ["a minority is wiped", 5, [guarded(), guarded()]],
+    ["a minority of servers is wiped", 5, [guarded(), guarded()]],
     ["all servers are new", 3, [guarded(), guarded(), guarded()]],
     ["the only server restarts", 1, [withData]],
-    ["one of two recovering servers only paused", 3, [guarded({ needsFloor: false }), guarded()]],
+    ["one of three servers is wiped and another only paused", 3, [guarded({ needsFloor: false }), guarded()]],
   ])("a node does not warn of lost lease data if %s", (_label, servers, replies) => {
     expect(opening(servers, ...replies).effectsOf("warning")).toEqual([]);
   });

@@ -27,7 +27,7 @@ describe("recovery from server data loss", () => {
   });
 
   test.each(["kept", "older", "lost"] as const)(
-    "a restarted lease server never grants a held lease to another node (data: %s)",
+    "a lease never has two holders after a lease server restarts (server data: %s)",
     (data) => {
       const world = new LeaseScenario();
       const [a, b] = [world.node(0), world.node(1)];
@@ -78,7 +78,7 @@ describe("recovery from server data loss", () => {
     expect(world.take(c, "x").token).toBeGreaterThan(grant.token);
   });
 
-  test("a holder restores its lease on a wiped server even if higher fencing tokens exist", () => {
+  test("a node restores its lease on a wiped server even if other leases have higher fencing tokens", () => {
     const world = new LeaseScenario();
     const [a, b] = [world.node(0), world.node(1)];
     const grant = world.take(a, "x");
@@ -126,7 +126,7 @@ describe("recovery from server data loss", () => {
     },
   );
 
-  test("a lease server whose data is wiped while it runs is detected like a restarted one", () => {
+  test("wiping a running lease server's data does not let another node take a held lease", () => {
     const world = new LeaseScenario();
     const [a, b] = [world.node(0), world.node(1)];
     world.cutLink(a, 2);
@@ -156,7 +156,7 @@ describe("recovery from server data loss", () => {
     expect(world.granted(asked).token).toBeGreaterThan(grant.token);
   });
 
-  test("a wiped lease server is told the highest fencing token only after its recovery delay", () => {
+  test("clients wait at least one lease TTL before restoring a wiped server's fencing token counter", () => {
     // Asking earlier could miss a token:
     // 1. Node a confirms a token at server 0.
     // 2. Server 0 restarts empty.
@@ -212,23 +212,26 @@ describe("recovery from server data loss", () => {
     expect(world.nowMs - restartedMs).toBeGreaterThan(GUARD_MS);
   });
 
-  test.each([1, 3])("a lease never has two holders when all %d running servers are wiped", (servers) => {
-    const world = new LeaseScenario({ servers, nodes: 2 });
-    const [a, b] = [world.node(0), world.node(1)];
-    const grant = world.take(a, "x");
-    world.advanceTimeBy(2 * TTL_MS);
-    for (const server of world.servers) server.eraseAllData();
-    const asked = world.acquire(b, "x", { wait: true, timeoutMs: 120_000 });
-    // A node that has just started does not know about the wipe either.
-    const late = world.acquire(world.startNode(), "x", { wait: true, timeoutMs: 120_000 });
-    world.advanceTimeBy(3 * TTL_MS, () => {
-      if (asked.outcome === undefined && late.outcome === undefined) return false;
-      expect(world.holds(a, grant)).toBe(false);
-      return true;
-    });
-    const [first] = [asked, late].filter(({ outcome }) => outcome !== undefined);
-    expect(first === undefined ? 0 : world.granted(first).token).toBeGreaterThan(grant.token);
-  });
+  test.each([1, 3])(
+    "a lease never has two holders when all running servers are wiped (servers: %d)",
+    (servers) => {
+      const world = new LeaseScenario({ servers, nodes: 2 });
+      const [a, b] = [world.node(0), world.node(1)];
+      const grant = world.take(a, "x");
+      world.advanceTimeBy(2 * TTL_MS);
+      for (const server of world.servers) server.eraseAllData();
+      const asked = world.acquire(b, "x", { wait: true, timeoutMs: 120_000 });
+      // A node that has just started does not know about the wipe either.
+      const late = world.acquire(world.startNode(), "x", { wait: true, timeoutMs: 120_000 });
+      world.advanceTimeBy(3 * TTL_MS, () => {
+        if (asked.outcome === undefined && late.outcome === undefined) return false;
+        expect(world.holds(a, grant)).toBe(false);
+        return true;
+      });
+      const [first] = [asked, late].filter(({ outcome }) => outcome !== undefined);
+      expect(first === undefined ? 0 : world.granted(first).token).toBeGreaterThan(grant.token);
+    },
+  );
 
   test("fencing tokens keep increasing across repeated restarts of the lease servers", () => {
     const world = new LeaseScenario();

@@ -29,7 +29,7 @@ function item(name: string, claim: number): AcquireItem {
 }
 
 describe("batching requests to acquire leases", () => {
-  test("simultaneous requests to acquire leases are batched, and sent before a later release", () => {
+  test("simultaneous requests to acquire leases are sent to the server as one batch", () => {
     const { link, sent } = setUp();
     const results: unknown[] = [];
     link.acquire(item("x", 1), (result) => results.push(result));
@@ -92,7 +92,7 @@ describe("sending lease releases to a server", () => {
     expect(fixture.sent()).toMatchObject([{ request: { kind: "release", items: [{ name: "y" }] } }]);
   });
 
-  test("a lease release stays in order with acquire requests issued at the same moment", () => {
+  test("acquiring, releasing and reacquiring a lease sends the three requests in that order", () => {
     const { link, sent } = setUp();
     const none = (): void => undefined;
     link.acquire(item("x", 1), none);
@@ -122,7 +122,7 @@ describe("sending lease releases to a server", () => {
     expect(sent()).toMatchObject([{ request: { items: [{ name: "x" }, { name: "y" }] } }]);
   });
 
-  test("any number of lease releases may be in flight without ending the session", () => {
+  test("a large burst of lease releases does not end the client's session", () => {
     const fixture = setUp();
     const { session } = fixture.link;
     queueReleases(fixture, 4 * MAX_PENDING_RELEASES);
@@ -153,7 +153,7 @@ describe("sending lease releases to a server", () => {
     expect(gone).toBe(MAX_PENDING_RELEASES + 2);
   });
 
-  test("a backlog of unanswered releases pauses new requests on a lease session still in use", () => {
+  test("a client that still needs its lease session keeps it despite too many unanswered releases", () => {
     const fixture = setUp({ isNeeded: true });
     const { link, pass, sent } = fixture;
     const { session } = link;
@@ -178,7 +178,7 @@ describe("sending lease releases to a server", () => {
   });
 });
 
-test("a client stops resending a failed attempt's release once it has acquired that lease", () => {
+test("a client does not retry a failed release of a lease that it has since acquired", () => {
   const { link, sent } = setUp();
   link.queueRelease({ name: "x", claim: 1, leave: false });
   link.endStep();

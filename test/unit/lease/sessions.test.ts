@@ -21,7 +21,7 @@ function releasing(): ScriptedQuorum {
   return script;
 }
 
-test("a lease session is renewed on time, and sooner while a renewal is unanswered", () => {
+test("a client retries an unanswered lease renewal without waiting for the next renewal interval", () => {
   const script = new ScriptedQuorum(1);
   const renewals = [Math.floor(renewEveryMs), 1, Math.floor(requestMs), 1].map((ms) => {
     script.advance(ms);
@@ -30,24 +30,27 @@ test("a lease session is renewed on time, and sooner while a renewal is unanswer
   expect(renewals).toEqual([0, 1, 1, 2]);
 });
 
-test("a late reply to an earlier renewal does not postpone the next retry", () => {
+test("a late reply to an old lease renewal does not postpone retrying a newer one", () => {
   const script = new ScriptedQuorum(1);
   for (const ms of [3_400, 2_000]) script.advance(ms);
   script.keep(0);
   expect(script.machine.deadlineMs).toBe(script.nowMs + requestMs);
 });
 
-test.each(["noSession", "stale"] as const)("a %s reply ends the lease and opens a new session", (kind) => {
-  const script = new ScriptedQuorum(1);
-  script.acquire("x");
-  script.grant(0, 5);
-  script.advance(Math.ceil(renewEveryMs));
-  script.reply(0, "renew", { kind });
-  expect(script.effectsOf("lost")).toMatchObject([{ name: "x", token: 5 }]);
-  expect(script.open(0)).toMatchObject([{ request: { kind: "open", session: "n1#2" } }]);
-});
+test.each(["noSession", "stale"] as const)(
+  "a client loses its lease and opens a new session if a renewal is refused (reply: %s)",
+  (kind) => {
+    const script = new ScriptedQuorum(1);
+    script.acquire("x");
+    script.grant(0, 5);
+    script.advance(Math.ceil(renewEveryMs));
+    script.reply(0, "renew", { kind });
+    expect(script.effectsOf("lost")).toMatchObject([{ name: "x", token: 5 }]);
+    expect(script.open(0)).toMatchObject([{ request: { kind: "open", session: "n1#2" } }]);
+  },
+);
 
-test("a lease release is confirmed by the end of its session", () => {
+test("a lease release counts as confirmed if the server no longer knows the session", () => {
   const script = releasing();
   script.reply(0, "release", { kind: "noSession" });
   expect(script.effectsOf("released")).toMatchObject([{ confirmed: true }]);
@@ -77,7 +80,7 @@ test("a lease server counts as unreachable once a reply is overdue, until it rep
   expect([...reached, quorum(script).reached]).toEqual([1, 0, 1]);
 });
 
-test("a responsive lease server does not count once the session has run out", () => {
+test("a lease server does not count toward the quorum once the client's session there has expired", () => {
   const script = new ScriptedQuorum(1);
   const reached = [lifeMs - 1, 1].map((ms) => {
     script.nowMs += ms;
@@ -89,15 +92,18 @@ test("a responsive lease server does not count once the session has run out", ()
 test.each([
   ["an error", FAILED, { refusing: { servers: 1, reason: "busy" } }],
   ["a recovery delay", guarded({ waitMs: 500 }), { keptOut: 1 }],
-])("the quorum status forgets %s of a server that disconnects", (_label, reply, status) => {
-  const script = new ScriptedQuorum(1, false);
-  script.reply(0, "open", reply);
-  expect(quorum(script)).toMatchObject(status);
-  script.step({ kind: "disconnected", server: 0 });
-  expect(quorum(script)).toEqual({ reached: 0, needed: 1, keptOut: 0, keptOutMs: 0 });
-});
+])(
+  "a lease client stops reporting %s from a server once that server disconnects",
+  (_label, reply, status) => {
+    const script = new ScriptedQuorum(1, false);
+    script.reply(0, "open", reply);
+    expect(quorum(script)).toMatchObject(status);
+    script.step({ kind: "disconnected", server: 0 });
+    expect(quorum(script)).toEqual({ reached: 0, needed: 1, keptOut: 0, keptOutMs: 0 });
+  },
+);
 
-test("a session that is kept during a server's pause is renewed right after the pause", () => {
+test("a lease server counts toward the quorum again as soon as its recovery delay ends", () => {
   const script = new ScriptedQuorum(1, false);
   script.reply(0, "open", { kind: "kept", serverMs: script.nowMs, maxToken: 0, waitMs: 300 });
   script.advance(300);
@@ -108,8 +114,13 @@ test("a session that is kept during a server's pause is renewed right after the 
 });
 
 test.each([
-  ["keeps its session if the server's clock gains the allowed 251 ms", 251, [], []],
-  ["warns and replaces its session if the server's clock gains 252 ms", 252, ["252 ms"], ["close", "open"]],
+  ["keeps its session if the server's clock jumps ahead within the tolerance", 251, [], []],
+  [
+    "replaces its session if the server's clock jumps ahead beyond the tolerance",
+    252,
+    ["252 ms"],
+    ["close", "open"],
+  ],
 ])("a lease client %s", (_label, aheadMs, warnings, requests) => {
   const script = new ScriptedQuorum(1);
   script.advance(4_000);
@@ -121,7 +132,7 @@ test.each([
   expect(script.open(0).map(({ request }) => request.kind)).toEqual(requests);
 });
 
-test("a new lease session does not compare the server's clock with the old session's", () => {
+test("a jump of a lease server's clock between two sessions causes no warning", () => {
   const script = new ScriptedQuorum(1);
   script.advance(4_000);
   script.reply(0, "renew", { kind: "noSession" });
@@ -129,7 +140,7 @@ test("a new lease session does not compare the server's clock with the old sessi
   expect([script.effectsOf("warning"), quorum(script).reached]).toEqual([[], 1]);
 });
 
-test("the releases of cancelled waiters end with an abandoned session", () => {
+test("a client sends no lease releases for a session that it has replaced", () => {
   const script = new ScriptedQuorum(1);
   script.advance(4_000);
   for (const command of [1, 2]) {
@@ -146,7 +157,7 @@ test("the releases of cancelled waiters end with an abandoned session", () => {
   expect(script.open(0)).toEqual([]);
 });
 
-test("a full connection to a lease server holds back releases, and takes a few renewals", () => {
+test("a client still sends lease renewals when it has reached its limit of unanswered requests", () => {
   const core = new QuorumCore({ owner: "n1", servers: 1, settings: DEFAULT_LEASE_SETTINGS });
   const none = (): void => undefined;
   const link = new ServerLink(core, 0, {
@@ -171,14 +182,14 @@ test("a full connection to a lease server holds back releases, and takes a few r
   expect(sent()).toMatchObject([{ request: { kind: "release", items: [{ name: "x" }] } }]);
 });
 
-test("connection reports about a connected or unknown lease server change nothing", () => {
+test("spurious connection events do not change a lease client's quorum status", () => {
   const script = new ScriptedQuorum(1);
   for (const kind of ["connectFailed", "connecting"] as const) script.step({ kind, server: 0 });
   for (const kind of ["connecting", "connected", "disconnected"] as const) script.step({ kind, server: 1 });
   expect([quorum(script), script.open(0)]).toEqual([{ reached: 1, needed: 1, keptOut: 0, keptOutMs: 0 }, []]);
 });
 
-test("a connection attempt counts from its first report until it is forgotten", () => {
+test("repeated attempts to connect to a lease server are timed from the first attempt", () => {
   const attempt = new ConnectAttempt();
   const state = () => [attempt.isPending, attempt.connectedMsIfBegunBy(9), attempt.connectedMsIfBegunBy(10)];
   attempt.begin(10);
@@ -192,7 +203,7 @@ test("a connection attempt counts from its first report until it is forgotten", 
   expect(state()).toEqual([true, Infinity, Infinity]);
 });
 
-test("a lease server's round trip is the shortest of its last three", () => {
+test("a lease server's latency is estimated as the shortest of the last three round trips", () => {
   const latency = new ServerLatency(2, DEFAULT_LEASE_SETTINGS);
   latency.record(1, 25);
   const measured = [10, 50, 40, 30].map((ms) => {
@@ -215,7 +226,7 @@ test.each([
   { roundTripMs: ttlMs / 4 - 1, waitMs: ttlMs / 3, isTooSlow: false },
   { roundTripMs: ttlMs / 4, waitMs: ttlMs / 3, isTooSlow: true },
 ])(
-  "the wait for a lease server follows its round trip of $roundTripMs ms",
+  "the timeout of a lease request adapts to the server's latency (round trip: $roundTripMs ms)",
   ({ roundTripMs, waitMs, isTooSlow }) => {
     const core = new QuorumCore({ owner: "n1", servers: 1, settings: DEFAULT_LEASE_SETTINGS });
     core.latency.record(0, roundTripMs);
@@ -232,6 +243,6 @@ test("a slow lease server is reported as slow until it disconnects", () => {
   expect(quorum(script).slow).toBeUndefined();
 });
 
-test("a session's owner may contain the separator of session ids", () => {
+test("a lease session id is parsed correctly when its owner's name contains the separator #", () => {
   expect(ownerOf(makeSessionId("web#1@x", 12))).toBe("web#1@x");
 });

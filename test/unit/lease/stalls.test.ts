@@ -23,7 +23,7 @@ test.each([
   { servers: 3, nodes: 1 },
   { servers: 3, nodes: 3 },
 ])(
-  "no lease is lost in a network stall shorter than the lease TTL: $servers servers, $nodes nodes",
+  "a lease survives a network stall shorter than its remaining time (servers: $servers, nodes: $nodes)",
   (size) => {
     for (const phaseMs of [0, 1_100, 2_200, 3_100]) {
       for (const share of [0.3, 0.6, 0.99]) {
@@ -86,7 +86,7 @@ test("connection attempts that time out are retried without a long delay", () =>
   expect(attempts).toBe(21);
 });
 
-test("reconnect attempts back off only after the leases have expired", () => {
+test("a client reconnects to a lease server at short intervals until its leases have expired", () => {
   const clock = new VirtualClock();
   const dependencies = { clientName: "a", clock, random: new SeededRandom("redial") };
   const backoff = new ReconnectBackoff(dependencies, { first: 100, last: 3_000 }, 10_000);

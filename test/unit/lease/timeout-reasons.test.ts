@@ -14,7 +14,7 @@ function withDistantNode(): LeaseScenario {
   return world;
 }
 
-test("waiting for a held lease ends in a plain timeout, even on slow servers", () => {
+test("a timeout while another node holds the lease is not blamed on slow servers", () => {
   const world = withDistantNode();
   world.take(world.node(0), "x");
   const waiting = world.acquire(world.node(1), "x", { wait: true, timeoutMs: 2 * TTL_MS });
@@ -30,7 +30,7 @@ test("a lease lookup that times out on slow servers advises a longer ttlMs", () 
   });
 });
 
-test("waiting for a lease on full servers reports their reason at the timeout", () => {
+test("a lease request that times out because the servers are out of memory reports that cause", () => {
   const world = new LeaseScenario({ settings: { ttlMs: TTL_MS } });
   world.shouldDeliverRequest = (node, server, { id, request }) => {
     if (request.kind !== "acquire" || server === 0) return true;

@@ -17,7 +17,7 @@ test("a lease quorum is more than half of the lease servers", () => {
   expect([1, 2, 3, 4, 5, 7].map(majorityOf)).toEqual([1, 2, 2, 3, 3, 4]);
 });
 
-test("delays between reconnects to a lease server grow up to a cap, reset after a success, and end on shutdown", () => {
+test("reconnects to a lease server back off up to a maximum delay", () => {
   const clock = new VirtualClock();
   const needs = { clientName: "a", clock, random: new SeededRandom("redial") };
   const backoff = new ReconnectBackoff(needs, { first: 10, last: 1_000 });

@@ -100,7 +100,7 @@ describe("late messages between lease clients and servers", () => {
     expect(world.refused(world.acquire(b, "x"))).toMatchObject({ kind: "taken" });
   });
 
-  test("a server's late confirmation has no effect if the lease was lost meanwhile", () => {
+  test("a paused node's lease request fails if another node acquired the lease during the pause", () => {
     const world = new LeaseScenario({ nodes: 3 });
     const [a, b, c] = [world.node(0), world.node(1), world.node(2)];
     // Makes the servers grant different tokens, because server 2 misses the latest ones.

@@ -35,7 +35,7 @@ function mark(cluster: Cluster): void {
 }
 
 describe("detecting a node's closed connection", () => {
-  test("all peers declare a killed node down within the grace period plus one probe", () => {
+  test("all peers declare a killed node down soon after its grace period for reconnecting ends", () => {
     const { cluster, nodes } = settled(5);
     mark(cluster);
     cluster.kill(at(nodes, 2));
@@ -83,7 +83,7 @@ describe("detecting a node's closed connection", () => {
     expect(cluster.of("probe", at(nodes, 0))[0]?.effect.node).toBe(at(nodes, 1).id);
   });
 
-  test("nodes that probe each other and die together are all detected quickly", () => {
+  test("three nodes that die together are all declared down quickly", () => {
     const { cluster, nodes } = settled(6);
     mark(cluster);
     for (const index of [2, 3, 4]) cluster.kill(at(nodes, index));
@@ -95,7 +95,7 @@ describe("detecting a node's closed connection", () => {
     }
   });
 
-  test("only the node that probes a dead peer reports it to the cluster", () => {
+  test("only one node broadcasts the failure of a dead peer", () => {
     const { cluster, nodes } = settled(10);
     cluster.kill(at(nodes, 4));
     cluster.run(2_000);
@@ -317,7 +317,7 @@ describe("missing heartbeats", () => {
     expect(cluster.disagreements()).toEqual([]);
   });
 
-  test("a peer's announced heartbeat interval is capped at one minute", () => {
+  test("a hung peer is still declared down if it announced a huge heartbeat interval", () => {
     const cluster = new Cluster();
     const honest = cluster.start("honest");
     const liar = cluster.start("liar", { times: { heartbeatMs: 1_000_000_000 } });
@@ -387,7 +387,7 @@ describe("bus outages", () => {
     );
   });
 
-  test("when all nodes on another NATS server vanish, they are declared down only after 10 s", () => {
+  test("nodes get 10 s to reconnect when all nodes on their NATS server vanish together", () => {
     const cluster = new Cluster();
     for (const index of [1, 2, 3]) cluster.start(`here${index}`, { server: "s1" });
     const there = [1, 2, 3].map((index) => cluster.start(`there${index}`, { server: "s2" }));
@@ -436,7 +436,7 @@ describe("bus outages", () => {
     expect(observer.up).toEqual([]);
   });
 
-  test("a reconnected node gives silent peers the full grace period", () => {
+  test("a node that has just reconnected gives its peers time to reconnect before declaring them down", () => {
     const { cluster, nodes } = settled(3);
     const [back, other] = [at(nodes, 0), at(nodes, 1)];
     cluster.disconnect(back);

@@ -39,7 +39,7 @@ describe("a node that restarts", () => {
     expect(cluster.disagreements()).toEqual([]);
   });
 
-  test("peers report a restarted node's old instance down before the new one up", () => {
+  test("peers see a restarted node's old instance go down before its new instance comes up", () => {
     const { cluster, other, old } = startTwoNodes();
     cluster.freeze(old);
     cluster.run(5_000);
@@ -52,7 +52,7 @@ describe("a node that restarts", () => {
     expect(seen.map(({ effect }) => effect.kind)).toEqual(["down", "up"]);
   });
 
-  test("a node that skipped the duplicate-name check does not evict a frozen node with its name", () => {
+  test("a new node does not replace a frozen node of the same name without first checking that name", () => {
     const { cluster, other, old } = startTwoNodes();
     cluster.freeze(old);
     cluster.run(5_000);
@@ -171,7 +171,7 @@ describe("two live nodes with the same name", () => {
     expect(cluster.disagreements()).toEqual([]);
   });
 
-  test("a node ignores a duplicate-name warning that lacks its latest nonce", () => {
+  test("a node ignores a stale or forged message saying that its name is taken", () => {
     const cluster = new Cluster();
     const early = cluster.newId("web");
     const node = cluster.start("web");
@@ -248,7 +248,7 @@ describe("checking that a node name is free", () => {
     expect(claim.deadlineMs).toBeUndefined();
   });
 
-  test("a node name counts as free after the heartbeat timeout if the node using it never replies", () => {
+  test("an unresponsive node's name becomes free after the heartbeat timeout", () => {
     const seen = run(new NodeNameClaim(DEFAULT_TIMES), [[0, { kind: "start" }]], 20_000);
     expect(seen.at(-1)).toBe("8000 free");
     expect(seen.filter((line) => line.endsWith("ask")).length).toBe(80);

@@ -165,7 +165,7 @@ describe("handshake", () => {
     expect(single.machine.isUp(peer)).toBe(false);
   });
 
-  test("a failed node's handshake nonces stay invalid after its tombstone is evicted", () => {
+  test("a failed node's old handshakes stay invalid even after the record of its failure is dropped", () => {
     const tombstones = new Tombstones();
     tombstones.add(peer, "silent", 70);
     for (let index = 0; index < MAX_TOMBSTONES; index += 1) tombstones.add(ids.newId(`t${index}`), "left", 3);
@@ -280,7 +280,7 @@ describe("reconnecting after a partition", () => {
     expect(cluster.of("rejoined", second).length).toBeGreaterThanOrEqual(1);
   });
 
-  test('two nodes that declared each other down emit only "node up" on reconnecting', () => {
+  test('two nodes that declared each other down emit "node up", not "rejoined", on reconnecting', () => {
     const cluster = new Cluster();
     const [first, second] = [cluster.start("first"), cluster.start("second")];
     cluster.run(1_000);

@@ -76,7 +76,7 @@ describe("discovery", () => {
     expect([first, second].map((node) => discovered(cluster, node)?.effect.alone)).toEqual([false, false]);
   });
 
-  test("starting nodes stop waiting for a hung bus client and still find each other", () => {
+  test("two starting nodes find each other even if a third node on the bus hangs", () => {
     const { cluster, node } = onServers({ s1: 1 });
     cluster.freeze(node("s1"));
     const startMs = cluster.nowMs;
@@ -162,7 +162,7 @@ describe("long round trips", () => {
 
 describe("links between bus servers", () => {
   test.each([1, 3])(
-    "a 9 s outage of the link between two bus servers marks none of the %i remote nodes down",
+    "a 9 s outage between two bus servers marks no node down (nodes per server: %i)",
     (count) => {
       const { cluster } = onServers({ hub: count, leaf: count });
       cluster.reaches = (from, to) => from.server === to.server;
@@ -254,7 +254,7 @@ describe("links between bus servers", () => {
     expect(timesToDown(cluster, node("b"), 1_200)).toHaveLength(2);
   });
 
-  test("a peer still gets its grace period if the link between bus servers breaks a second time", () => {
+  test("a disconnected peer gets more time to reconnect if the link to its bus server then breaks", () => {
     const { cluster, node } = onServers({ a: 1, b: 2 });
     cluster.disconnect(node("b"));
     cluster.run(400);
@@ -326,7 +326,7 @@ describe("a congested link between bus servers", () => {
     ]);
   });
 
-  test("incoming data postpones failure detection for at most a minute if pings get no reply", () => {
+  test("traffic from a hung node's bus server delays declaring that node down by about a minute at most", () => {
     const { cluster, node } = onServers({ a: 1, b: 2 });
     cluster.reportsCuts = false;
     // Only the pings are lost, so the pinged node still sees the observer as up.
@@ -337,7 +337,7 @@ describe("a congested link between bus servers", () => {
   });
 
   test.each([0, 1_000])(
-    "a hung node with %i ms of latency is declared down after the heartbeat timeout",
+    "a hung node is declared down after the heartbeat timeout (network delay: %i ms)",
     (delayMs) => {
       const { cluster, node } = onServers({ a: 2, b: 2, c: 1 }, delayMs);
       for (const server of ["b", "c"]) cluster.freeze(node(server));
@@ -347,7 +347,7 @@ describe("a congested link between bus servers", () => {
   );
 });
 
-describe("hung nodes in a cluster with infrequent heartbeats", () => {
+describe("infrequent heartbeats", () => {
   /** Twenty nodes with these times have heartbeats as rare, relative to their timeouts, as 1,000 nodes with the defaults. */
   const times = { heartbeatMs: 20, suspectAfterMs: 600, deadAfterMs: 1_600 };
   function large() {

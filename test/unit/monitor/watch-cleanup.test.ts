@@ -29,7 +29,7 @@ test("cancelled process and node monitors never fire and leave no state", () => 
   expect(here.fired).toEqual([]);
 });
 
-test("a node frees the monitors set by a peer after a timeout if their cancellation is lost", () => {
+test("a remote process monitor is eventually freed even if the message cancelling it is lost", () => {
   const { network, here, there } = setUp();
   const monitor = network.watch(here, network.spawn(there));
   network.deliver();
@@ -52,7 +52,7 @@ test("a node drops a peer's old monitors when that peer rejoins", () => {
   expect(there.monitors.gauges().watchesHeld).toBe(0);
 });
 
-test("the checksum of process monitors detects a wrong count, hash or number of exits", () => {
+test("a checksum reveals when two nodes disagree about their process monitors", () => {
   const record = new WatcherRecord({ nowMs: () => 0, roundTripMs: () => 0 });
   record.add(1);
   const digest = addToDigest(0, 1);

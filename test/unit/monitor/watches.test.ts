@@ -60,7 +60,7 @@ describe("a monitor", () => {
     expect(reasons).toEqual([{ kind: "noSuchProcess" }, { kind: "nodeDown", node: there.id, cause: "left" }]);
   });
 
-  test("a monitor of a pid with an out-of-range serial number fires at once and sends nothing", () => {
+  test("a monitor of a process id that cannot exist fires at once", () => {
     const { network, here, there } = setUp();
     network.watch(here, `${there.id}/zzzzzzzzzzz` as Pid);
     expect(here.fired.map(({ down }) => down.reason.kind)).toEqual(["noSuchProcess"]);
@@ -120,7 +120,7 @@ describe("monitors recover from lost messages", () => {
     expect(there.monitors.counts.repairs).toBe(1);
   });
 
-  test("process monitors are resynced if two nodes' lists differ but have equal length", () => {
+  test("two nodes resync their process monitors if they list equally many, but different ones", () => {
     const { network, here, there } = setUp();
     const [former, next] = [network.spawn(there), network.spawn(there)];
     const monitor = network.watch(here, former);
@@ -151,7 +151,7 @@ describe("monitors recover from lost messages", () => {
     expect(here.fired.length).toBe(10);
   });
 
-  test("a lost notification of the last process exit is resent without a full resync of monitors", () => {
+  test("a single lost exit notification is resent without resyncing all process monitors", () => {
     const { network, here, there } = setUp();
     const pid = network.spawn(there);
     network.watch(here, pid);

@@ -9,46 +9,85 @@ import { Shells } from "../../support/shells.ts";
 type Loose = Record<string, unknown>;
 
 const METHODS: readonly (readonly [
+  label: string,
   method: string,
   taken: string,
   use: (node: ClusterNode, options: Loose) => unknown,
 ])[] = [
-  ["call", "timeoutMs, signal, from", (node, options) => node.call(node.spawn(), 1, options)],
-  ["multicall", "timeoutMs, signal, from", (node, options) => node.multicall([], 1, options)],
-  ["send", "from", (node, options) => node.send(node.spawn(), 1, options)],
-  ["spawn", "concurrency, mailbox, onError, onNotice", (node, options) => node.spawn(() => 1, options)],
-  ["scope", "resolve, timeoutMs, signal", (node, options) => node.scope("s", options)],
-  ["settled", "timeoutMs, signal", (node, options) => node.settled(options)],
-  ["flushed", "timeoutMs, signal", (node, options) => node.flushed(options)],
-  ["drain", "deadlineMs", (node, options) => node.drain(options)],
-  ["watchNodes", "signal", (node, options) => node.watchNodes(options)],
+  ["node.call", "call", "timeoutMs, signal, from", (node, options) => node.call(node.spawn(), 1, options)],
   [
+    "node.multicall",
+    "multicall",
+    "timeoutMs, signal, from",
+    (node, options) => node.multicall([], 1, options),
+  ],
+  ["node.send", "send", "from", (node, options) => node.send(node.spawn(), 1, options)],
+  [
+    "node.spawn",
+    "spawn",
+    "concurrency, mailbox, onError, onNotice",
+    (node, options) => node.spawn(() => 1, options),
+  ],
+  ["node.scope", "scope", "resolve, timeoutMs, signal", (node, options) => node.scope("s", options)],
+  ["node.settled", "settled", "timeoutMs, signal", (node, options) => node.settled(options)],
+  ["node.flushed", "flushed", "timeoutMs, signal", (node, options) => node.flushed(options)],
+  ["node.drain", "drain", "deadlineMs", (node, options) => node.drain(options)],
+  ["node.watchNodes", "watchNodes", "signal", (node, options) => node.watchNodes(options)],
+  [
+    "node.names.register",
     "register",
     "meta, wait, resolve, timeoutMs, signal",
     (node, options) => node.names.register("n", node.spawn(), options),
   ],
   [
+    "node.names.reregister",
     "reregister",
     "meta, resolve, timeoutMs, signal",
     (node, options) => node.names.reregister("n", node.spawn(), options),
   ],
   [
+    "node.strictNames.register",
     "strictNames.register",
     "meta, wait, onLost, timeoutMs, signal",
     (node, options) => node.strictNames.register("n", node.spawn(), options),
   ],
-  ["lookup", "timeoutMs, signal", (node, options) => node.strictNames.lookup("n", options)],
-  ["watch", "signal", (node, options) => node.strictNames.watch("n", options)],
-  ["update", "timeoutMs, signal", (node, options) => node.names.update("n", () => 1, options)],
-  ["transfer", "timeoutMs, signal", (node, options) => node.names.transfer("n", node.spawn(), options)],
-  ["unregister", "pid, timeoutMs, signal", (node, options) => node.names.unregister("n", options)],
-  ["waitFor", "timeoutMs, signal", (node, options) => node.names.waitFor("n", options)],
-  ["count", "node", (node, options) => node.names.count(options)],
-  ["count", "node", (node, options) => node.groups.count("g", options)],
-  ["watch", "signal", (node, options) => node.names.watch("n", options)],
-  ["watch", "signal", (node, options) => node.groups.watch("g", options)],
-  ["join", "meta", (node, options) => node.groups.join("g", node.spawn(), options)],
-  ["publish", "from, except, only", (node, options) => node.groups.publish("g", 1, options)],
+  [
+    "node.strictNames.lookup",
+    "lookup",
+    "timeoutMs, signal",
+    (node, options) => node.strictNames.lookup("n", options),
+  ],
+  ["node.strictNames.watch", "watch", "signal", (node, options) => node.strictNames.watch("n", options)],
+  [
+    "node.names.update",
+    "update",
+    "timeoutMs, signal",
+    (node, options) => node.names.update("n", () => 1, options),
+  ],
+  [
+    "node.names.transfer",
+    "transfer",
+    "timeoutMs, signal",
+    (node, options) => node.names.transfer("n", node.spawn(), options),
+  ],
+  [
+    "node.names.unregister",
+    "unregister",
+    "pid, timeoutMs, signal",
+    (node, options) => node.names.unregister("n", options),
+  ],
+  ["node.names.waitFor", "waitFor", "timeoutMs, signal", (node, options) => node.names.waitFor("n", options)],
+  ["node.names.count", "count", "node", (node, options) => node.names.count(options)],
+  ["node.groups.count", "count", "node", (node, options) => node.groups.count("g", options)],
+  ["node.names.watch", "watch", "signal", (node, options) => node.names.watch("n", options)],
+  ["node.groups.watch", "watch", "signal", (node, options) => node.groups.watch("g", options)],
+  ["node.groups.join", "join", "meta", (node, options) => node.groups.join("g", node.spawn(), options)],
+  [
+    "node.groups.publish",
+    "publish",
+    "from, except, only",
+    (node, options) => node.groups.publish("g", 1, options),
+  ],
 ];
 
 afterEach(() => {
@@ -56,8 +95,8 @@ afterEach(() => {
 });
 
 test.each(METHODS)(
-  "the API method %s() refuses an unknown option and lists the known ones",
-  async (method, taken, use) => {
+  "%s() refuses an unknown option and lists the known ones",
+  async (_label, method, taken, use) => {
     const shells = new Shells("unknown options");
     const leases = new MemoryLeases({ clock: shells.clock, random: new SeededRandom("leases") });
     const node = await shells.start("a", { leases });

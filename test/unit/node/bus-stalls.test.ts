@@ -49,19 +49,16 @@ async function onStallingServer() {
 }
 
 test.each([
-  [9_900, 0],
-  [12_500, 1],
-])(
-  "only a long bus server stall marks peers down (stall: %i ms, peers down: %i)",
-  async (stallMs, expected) => {
-    const { downs, shells } = await onStallingServer();
-    const resumes = ["a", "b"].map((name) => shells.network.stall(name));
-    await shells.run(stallMs);
-    for (const resume of resumes) resume();
-    await shells.run(5_000);
-    expect(downs()).toBe(expected);
-  },
-);
+  ["keeps its peer", 9_900, 0],
+  ["declares its peer down", 12_500, 1],
+])("a node %s when the bus server stalls for %i ms", async (_label, stallMs, expected) => {
+  const { downs, shells } = await onStallingServer();
+  const resumes = ["a", "b"].map((name) => shells.network.stall(name));
+  await shells.run(stallMs);
+  for (const resume of resumes) resume();
+  await shells.run(5_000);
+  expect(downs()).toBe(expected);
+});
 
 test("a peer that hangs while the bus server still replies is down after the heartbeat timeout", async () => {
   const { downs, shells } = await onStallingServer();

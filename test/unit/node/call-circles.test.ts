@@ -115,7 +115,7 @@ describe("calls that are not deadlocks", () => {
     expect(await shells.until(long)).toBe("long");
   });
 
-  test("a call cycle ends in a timeout if its calls do not name the calling process", async () => {
+  test("a call cycle goes undetected and times out if the calls do not identify their caller", async () => {
     const shells = new Shells("anonymous");
     const a = await shells.start("a");
     const silent = a.spawn((_message, { self }) => a.call(self, 1, { timeoutMs: 1_000 }));

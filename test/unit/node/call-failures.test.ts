@@ -102,7 +102,7 @@ describe("errors of local and remote calls", () => {
     }
   });
 
-  test("a failed call's error survives throwing getters, and keeps a thrown non-error value", async () => {
+  test("a caller receives what the handler threw, even a non-error or an error whose getters throw", async () => {
     for (const cause of await causesOf("hostile")) {
       const { message, stack, cause: behind } = cause as Error;
       expect([message, stack, behind]).toEqual(["shy", "Error: shy", undefined]);

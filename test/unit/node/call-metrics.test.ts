@@ -61,7 +61,7 @@ test("method names and error codes cannot create unlimited metric labels", async
   expect(client.stats().calls.object.failures).toEqual({ CALL_FAILED: 23, INVALID_ARGUMENT: 1 });
 });
 
-test("metrics report the bytes of queued calls and the limit behind each refused call", async () => {
+test("metrics report the size of queued calls and which limit caused calls to be refused", async () => {
   const { shells, cart, stats } = await start("refusals");
   const calls = [];
   for (let index = 0; index < 6; index += 1) {
@@ -78,7 +78,7 @@ test("metrics report the bytes of queued calls and the limit behind each refused
   });
 });
 
-test("the time a watcher waits for a change is not counted as call latency", async () => {
+test("time spent waiting for a watched object to change is not counted as call latency", async () => {
   const { shells, cart, Cart, client, stats } = await start("watch");
   client.watch(Cart, "ann", "items");
   await shells.run(3_000);

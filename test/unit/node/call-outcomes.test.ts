@@ -42,44 +42,39 @@ describe.each<[string, Call]>([
       [by, "local"],
       [by, "remote"],
     ]),
-  )(
-    "a failed call reports no side effects only if its handler never ran (by %s, %s process)",
-    async (by, place) => {
-      const { a, b, shells } = await start();
-      const callee = place === "local" ? a : b;
-      const begun: unknown[] = [];
-      const handler = (message: unknown) => {
-        begun.push(message);
-        if (message === "throws") throw markNotStarted(new NoSuchNameError("nested"));
-        return never();
-      };
-      const process = callee.spawn(handler, { mailbox: 2 });
-      await shells.until(callee.names.register("x", process));
-      await shells.until(callee.strictNames.register("x", process));
-      await shells.run(100);
-      const to = by === "pid" ? process.pid : by === "name" ? { name: "x" } : { strictName: "x" };
-      const failures: Promise<string>[] = [];
-      for (const message of ["throws", "runs", "times out", "waits", "overflows"]) {
-        failures.push(
-          failureOf(call(a, to, message, { timeoutMs: message === "times out" ? 1_000 : 60_000 })),
-        );
-        await shells.run(50);
-      }
-      await shells.run(1_000);
-      process.exit();
-      await shells.run(100);
-      failures.push(failureOf(call(a, to, "after the exit")));
-      expect(await shells.until(Promise.all(failures))).toEqual([
-        "CALL_FAILED unknown",
-        "NO_SUCH_PROCESS unknown",
-        "TIMEOUT unknown",
-        by === "strict name" ? "NO_SUCH_NAME none" : "NO_SUCH_PROCESS none",
-        "LIMIT_EXCEEDED none",
-        by === "pid" ? "NO_SUCH_PROCESS none" : "NO_SUCH_NAME none",
-      ]);
-      expect(begun).toEqual(["throws", "runs"]);
-    },
-  );
+  )("the error tells whether the handler may have run (addressed by %s, %s process)", async (by, place) => {
+    const { a, b, shells } = await start();
+    const callee = place === "local" ? a : b;
+    const begun: unknown[] = [];
+    const handler = (message: unknown) => {
+      begun.push(message);
+      if (message === "throws") throw markNotStarted(new NoSuchNameError("nested"));
+      return never();
+    };
+    const process = callee.spawn(handler, { mailbox: 2 });
+    await shells.until(callee.names.register("x", process));
+    await shells.until(callee.strictNames.register("x", process));
+    await shells.run(100);
+    const to = by === "pid" ? process.pid : by === "name" ? { name: "x" } : { strictName: "x" };
+    const failures: Promise<string>[] = [];
+    for (const message of ["throws", "runs", "times out", "waits", "overflows"]) {
+      failures.push(failureOf(call(a, to, message, { timeoutMs: message === "times out" ? 1_000 : 60_000 })));
+      await shells.run(50);
+    }
+    await shells.run(1_000);
+    process.exit();
+    await shells.run(100);
+    failures.push(failureOf(call(a, to, "after the exit")));
+    expect(await shells.until(Promise.all(failures))).toEqual([
+      "CALL_FAILED unknown",
+      "NO_SUCH_PROCESS unknown",
+      "TIMEOUT unknown",
+      by === "strict name" ? "NO_SUCH_NAME none" : "NO_SUCH_PROCESS none",
+      "LIMIT_EXCEEDED none",
+      by === "pid" ? "NO_SUCH_PROCESS none" : "NO_SUCH_NAME none",
+    ]);
+    expect(begun).toEqual(["throws", "runs"]);
+  });
 
   test("a call that fails on bad input or node shutdown reports whether it may have run", async () => {
     const { a, b, shells } = await start();
@@ -115,7 +110,7 @@ describe.each<[string, Call]>([
     expect(await failureOf(call(a, pid, 1))).toBe("NODE_DOWN none");
   });
 
-  test("an aborted running call has an unknown outcome, even if aborted with another call's error", async () => {
+  test("a call aborted while running reports that it may have run, whatever the abort reason says", async () => {
     const { a, b, shells } = await start();
     const controller = new AbortController();
     const running = failureOf(call(a, b.spawn(never).pid, 1, { signal: controller.signal }));
@@ -126,7 +121,7 @@ describe.each<[string, Call]>([
 });
 
 describe("the outcome of a failed call()", () => {
-  test("a call that fails because it forms a call cycle reports no side effects", async () => {
+  test("a call refused as a deadlock reports that its handler never ran", async () => {
     const { a, shells } = await start();
     const process = a.spawn((_, { self }) => failureOf(a.call(self, 1, { from: self })));
     expect(await shells.until(a.call(process, 1))).toBe("CALL_CIRCLE none");
@@ -137,7 +132,7 @@ describe("the outcome of a failed call()", () => {
     expect(callError(a.spawn().pid, { cause: "noSuchProcess", isNotBegun: false }).outcome).toBeUndefined();
   });
 
-  test("a call that a stopping singleton never handled reports no side effects", async () => {
+  test("a call left unhandled by a stopping singleton reports that it never ran", async () => {
     const { a, b, shells } = await start();
     const stop = () => new Promise<void>((resolve) => shells.clock.after(500, resolve));
     const singleton = b.singleton("job", () => ({ stop, handle: () => "handled" }));

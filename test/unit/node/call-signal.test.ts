@@ -30,14 +30,14 @@ async function startCall(place: string) {
 
 type RunningCall = Awaited<ReturnType<typeof startCall>>;
 
-describe.each(["local", "remote"])("the handler's abort signal in a %s call", (place) => {
+describe.each(["local", "remote"])("a %s call", (place) => {
   test.each<[string, (call: RunningCall) => unknown]>([
     ["the caller aborts", ({ controller }) => controller.abort()],
     ["the caller times out", ({ shells, timeoutMs }) => shells.run(timeoutMs)],
     ["the called process exits", ({ process }) => process.exit()],
     ["the caller's node stops", ({ caller }) => void caller.stop()],
     ["the callee's node stops", ({ callee }) => void callee.stop()],
-  ])("a call handler's abort signal fires when the call ends early: %s", async (_label, end) => {
+  ])("a call handler's abort signal fires when %s", async (_label, end) => {
     const call = await startCall(place);
     const { callSignal } = call.context;
     expect(callSignal.aborted).toBe(false);
@@ -46,7 +46,7 @@ describe.each(["local", "remote"])("the handler's abort signal in a %s call", (p
     expect(callSignal.reason).toMatchObject({ name: "AbortError" });
   });
 
-  test("a call handler's abort signal is aborted even if first read after the cancellation", async () => {
+  test("a handler that first reads its abort signal after the call was cancelled finds it aborted", async () => {
     const { context, controller, shells } = await startCall(place);
     controller.abort();
     await shells.run(50);
@@ -163,7 +163,7 @@ describe("the abort signal of a call handler", () => {
   });
 });
 
-describe("overload errors suggest the concurrency option", () => {
+describe("overload errors", () => {
   const spawned = (handler: Handler, options?: SpawnOptions) => (node: ClusterNode) =>
     node.names.register("x", node.spawn(handler, options));
 
@@ -176,7 +176,7 @@ describe("overload errors suggest the concurrency option", () => {
     ],
     ["does not suggest the concurrency option if the handler is synchronous", false, spawned(() => 1)],
     [
-      "does not suggest the concurrency option if its limit is not reached",
+      "does not suggest the concurrency option if the concurrency limit is not reached",
       false,
       spawned(never, { concurrency: 100 }),
     ],
@@ -185,22 +185,19 @@ describe("overload errors suggest the concurrency option", () => {
       false,
       (node) => node.singleton("x", () => ({ handle: never })),
     ],
-  ])(
-    "the error for a full mailbox hints at a fix only where it would help: %s",
-    async (_label, hasHint, prepare) => {
-      const shells = new Shells("hint");
-      const [caller, callee] = [await shells.start("a"), await shells.start("b", { limits: { mailbox: 4 } })];
-      prepare(callee);
-      await shells.run(500);
-      const call = () => caller.call({ name: "x" }, 1).then(String, (error: Error) => error.message);
-      const first = call();
-      await shells.run(50);
-      const messages = await shells.until(Promise.all([first, ...Array.from({ length: 10 }, call)]));
-      const warnings = shells.log.map(({ message }) => message);
-      for (const texts of [messages, warnings])
-        expect(texts.findLast((text) => text.includes("is full"))?.includes("`concurrency`")).toBe(hasHint);
-    },
-  );
+  ])("the error for a full mailbox %s", async (_label, hasHint, prepare) => {
+    const shells = new Shells("hint");
+    const [caller, callee] = [await shells.start("a"), await shells.start("b", { limits: { mailbox: 4 } })];
+    prepare(callee);
+    await shells.run(500);
+    const call = () => caller.call({ name: "x" }, 1).then(String, (error: Error) => error.message);
+    const first = call();
+    await shells.run(50);
+    const messages = await shells.until(Promise.all([first, ...Array.from({ length: 10 }, call)]));
+    const warnings = shells.log.map(({ message }) => message);
+    for (const texts of [messages, warnings])
+      expect(texts.findLast((text) => text.includes("is full"))?.includes("`concurrency`")).toBe(hasHint);
+  });
 
   test("the error from an overloaded async handler suggests the concurrency option", async () => {
     const shells = new Shells("late hint");

@@ -165,6 +165,26 @@ const CALLBACKS: Record<string, Callback> = {
   },
 };
 
+/** Describes the callbacks in test titles. */
+const LABELS: Record<string, string> = {
+  handler: "a process's message handler",
+  listener: "a topic listener",
+  onNotice: "a process's onNotice hook",
+  resolver: "a name conflict resolver",
+  call: "an object's method",
+  read: "an object's read-only method",
+  after: "an object's after-save callback",
+  onStart: "an object's onStart hook",
+  onStop: "an object's onStop hook",
+  onAlarm: "an object's onAlarm hook",
+  state: "an object's state initializer",
+  upgrade: "an object's state migration",
+  merge: "an object's state merge after a partition",
+  "start of a singleton": "a singleton's start function",
+  "stop of a singleton": "a singleton's stop function",
+  "handle of a singleton": "a singleton's message handler",
+};
+
 /** Overwrites every mutable part of a value. */
 function mutateDeeply(value: unknown, depth = 0): void {
   if (typeof value !== "object" || value === null || value instanceof AbortSignal || depth > 3) return;
@@ -211,40 +231,39 @@ function storage(): AsyncLocalStorage<string> {
   return request;
 }
 
-describe.each(Object.entries(CALLBACKS))("user callback: %s", (name, callback) => {
-  test.each(Object.keys(BEHAVIOURS))(
-    "a node keeps working when a user callback misbehaves: it %s",
-    async (behaviour) => {
-      if (name === "upgrade" && behaviour === "hangs") allowLeftovers("objectBytes");
-      const unhandled = collectRejections();
-      const request = storage();
-      const contexts: unknown[] = [];
-      const probe = ((proper, argument) => {
-        contexts.push(request.getStore());
-        return BEHAVIOURS[behaviour]?.(proper, argument);
-      }) as Probe;
-      // The whole test, including the start of the nodes, runs inside an AsyncLocalStorage context.
-      await request.run("ann", async () => {
-        const fixture = await setUp(name);
-        const { a, b, shells } = fixture;
-        const result = await callback.run(fixture, probe);
-        await shells.run(1_500);
+describe.each(
+  Object.entries(CALLBACKS).map(([name, callback]) => [LABELS[name] ?? name, name, callback] as const),
+)("user callback: %s", (_label, name, callback) => {
+  test.each(Object.keys(BEHAVIOURS))("a node keeps working when the callback %s", async (behaviour) => {
+    if (name === "upgrade" && behaviour === "hangs") allowLeftovers("objectBytes");
+    const unhandled = collectRejections();
+    const request = storage();
+    const contexts: unknown[] = [];
+    const probe = ((proper, argument) => {
+      contexts.push(request.getStore());
+      return BEHAVIOURS[behaviour]?.(proper, argument);
+    }) as Probe;
+    // The whole test, including the start of the nodes, runs inside an AsyncLocalStorage context.
+    await request.run("ann", async () => {
+      const fixture = await setUp(name);
+      const { a, b, shells } = fixture;
+      const result = await callback.run(fixture, probe);
+      await shells.run(1_500);
 
-        expect(new Set(contexts)).toEqual(new Set([undefined]));
-        expect(unhandled).toEqual([]);
-        expect(a.stats().bugs + b.stats().bugs).toBe(0);
-        const reported = inspect([result, shells.log], { depth: 5 });
-        if (behaviour === "throws" || behaviour === "rejects") expect(reported).toContain("boom");
-        if (behaviour === "changes its argument") expect(reported).not.toMatch(/Error|changed/);
-        const slow = shells.log.filter(({ details }) => "ageMs" in details).map(({ details }) => details);
-        expect(slow).toMatchObject(
-          behaviour === "hangs" ? [{ ...callback.logged, ageMs: expect.any(Number) }] : [],
-        );
-        const echo = a.spawn((message) => message);
-        expect(await shells.until(b.call(echo, "alive"))).toBe("alive");
-      });
-    },
-  );
+      expect(new Set(contexts)).toEqual(new Set([undefined]));
+      expect(unhandled).toEqual([]);
+      expect(a.stats().bugs + b.stats().bugs).toBe(0);
+      const reported = inspect([result, shells.log], { depth: 5 });
+      if (behaviour === "throws" || behaviour === "rejects") expect(reported).toContain("boom");
+      if (behaviour === "changes its argument") expect(reported).not.toMatch(/Error|changed/);
+      const slow = shells.log.filter(({ details }) => "ageMs" in details).map(({ details }) => details);
+      expect(slow).toMatchObject(
+        behaviour === "hangs" ? [{ ...callback.logged, ageMs: expect.any(Number) }] : [],
+      );
+      const echo = a.spawn((message) => message);
+      expect(await shells.until(b.call(echo, "alive"))).toBe("alive");
+    });
+  });
 });
 
 describe("async context", () => {
@@ -315,62 +334,62 @@ describe("async context", () => {
   });
 });
 
-describe.each(["a", "b"] as const)(
-  "timeout errors of calls from node %s that wait behind a slow callback",
-  (from) => {
-    test.each([5_000, 60])(
-      "a timeout error names the handler that blocked the call (timeout: %i ms)",
-      async (timeoutMs) => {
-        const fixture = await setUp("behind a handler");
-        const process = fixture.a.spawn(never);
-        fixture.a.send(process, 1);
-        await fixture.shells.run(300);
-        const error = await fixture.shells.until(failureOf(fixture[from].call(process, 2, { timeoutMs })));
-        const blockedBy = expect.stringContaining(`handler (process ${process.pid}) is still running`);
-        expect(error).toMatchObject({ code: "TIMEOUT", message: blockedBy, blockedBy });
-      },
+describe.each([
+  ["local", "a"],
+  ["remote", "b"],
+] as const)("%s calls blocked by a slow callback", (_label, from) => {
+  test.each([5_000, 60])(
+    "a timeout error names the handler that blocked the call (timeout: %i ms)",
+    async (timeoutMs) => {
+      const fixture = await setUp("behind a handler");
+      const process = fixture.a.spawn(never);
+      fixture.a.send(process, 1);
+      await fixture.shells.run(300);
+      const error = await fixture.shells.until(failureOf(fixture[from].call(process, 2, { timeoutMs })));
+      const blockedBy = expect.stringContaining(`handler (process ${process.pid}) is still running`);
+      expect(error).toMatchObject({ code: "TIMEOUT", message: blockedBy, blockedBy });
+    },
+  );
+
+  test("a timeout error names the object method that blocks the call, not one that has finished", async () => {
+    const fixture = await setUp("behind a call");
+    const { shells } = fixture;
+    const calls = { checkout: never, slow: () => pause(shells.clock, 1_000) };
+    const Cart = defineObject("cart", { state: () => 0, calls });
+    fixture.a.host(Cart);
+    const cart = fixture[from].object(Cart, "ann");
+    const [, own, behind] = await shells.until(
+      Promise.all([cart.slow(), cart.checkout(), cart.slow()].map(failureOf)),
     );
-
-    test("a timeout error names the blocking object method only if it is still running", async () => {
-      const fixture = await setUp("behind a call");
-      const { shells } = fixture;
-      const calls = { checkout: never, slow: () => pause(shells.clock, 1_000) };
-      const Cart = defineObject("cart", { state: () => 0, calls });
-      fixture.a.host(Cart);
-      const cart = fixture[from].object(Cart, "ann");
-      const [, own, behind] = await shells.until(
-        Promise.all([cart.slow(), cart.checkout(), cart.slow()].map(failureOf)),
-      );
-      expect(own).toMatchObject({ code: "TIMEOUT", blockedBy: undefined });
-      expect(behind).toMatchObject({
-        code: "TIMEOUT",
-        message: expect.stringContaining('cart.checkout (key "ann")'),
-      });
+    expect(own).toMatchObject({ code: "TIMEOUT", blockedBy: undefined });
+    expect(behind).toMatchObject({
+      code: "TIMEOUT",
+      message: expect.stringContaining('cart.checkout (key "ann")'),
     });
+  });
 
-    test("a timeout error names the object's read-only method that is still running", async () => {
-      const fixture = await setUp("behind a read");
-      host(fixture, { reads: { look: never } });
-      const read = fixture[from].call({ object: "box", key: "k" }, { call: "look" });
-      await expect(fixture.shells.until(read)).rejects.toThrow('box.look (key "k") is still running');
-    });
+  test("a timeout error names the object's read-only method that is still running", async () => {
+    const fixture = await setUp("behind a read");
+    host(fixture, { reads: { look: never } });
+    const read = fixture[from].call({ object: "box", key: "k" }, { call: "look" });
+    await expect(fixture.shells.until(read)).rejects.toThrow('box.look (key "k") is still running');
+  });
 
-    test("a timeout error says that the called object or singleton is still starting", async () => {
-      const fixture = await setUp("behind a start");
-      const { type } = host(fixture, { onStart: never });
-      fixture.a.singleton("job", never);
-      await fixture.shells.run(500);
-      const calls = [
-        fixture[from].call({ object: type.name, key: "k" }, { call: "go" }),
-        fixture[from].call({ name: "job" }, 1),
-      ];
-      expect(await fixture.shells.until(Promise.all(calls.map(failureOf)))).toMatchObject([
-        { outcome: "none", message: expect.stringContaining('box.onStart (key "k") is still running') },
-        { code: "TIMEOUT", message: expect.stringContaining('start (singleton "job") is still running') },
-      ]);
-    });
-  },
-);
+  test("a timeout error says that the called object or singleton is still starting", async () => {
+    const fixture = await setUp("behind a start");
+    const { type } = host(fixture, { onStart: never });
+    fixture.a.singleton("job", never);
+    await fixture.shells.run(500);
+    const calls = [
+      fixture[from].call({ object: type.name, key: "k" }, { call: "go" }),
+      fixture[from].call({ name: "job" }, 1),
+    ];
+    expect(await fixture.shells.until(Promise.all(calls.map(failureOf)))).toMatchObject([
+      { outcome: "none", message: expect.stringContaining('box.onStart (key "k") is still running') },
+      { code: "TIMEOUT", message: expect.stringContaining('start (singleton "job") is still running') },
+    ]);
+  });
+});
 
 test("slow-callback warnings are limited to ten a minute per callback name", async () => {
   const { a, shells } = await setUp("flood");

@@ -96,18 +96,15 @@ test("a startNode error includes the caller's stack frame", async () => {
 });
 
 test.each([
-  [1_000, 500],
-  [4_000, 0],
-])(
-  "calls capture stack traces only at low call rates (%i calls/s: %i of 500 captured)",
-  (perSecond, expected) => {
-    let nowMs = 0;
-    const failures = new Failures({ ...realClock, monotonicMs: () => nowMs }, undefined as never);
-    const sites = Array.from({ length: 1_000 }, (_, index) => {
-      // The calls come in groups of ten, with a pause between the groups.
-      if (index % 10 === 0) nowMs += 10_000 / perSecond;
-      return failures.capture();
-    });
-    expect(sites.slice(500).filter((site) => site !== undefined)).toHaveLength(expected);
-  },
-);
+  ["capture", 1_000, 500],
+  ["skip capturing", 4_000, 0],
+])("calls %s the caller's stack trace at a rate of %i calls per second", (_label, perSecond, expected) => {
+  let nowMs = 0;
+  const failures = new Failures({ ...realClock, monotonicMs: () => nowMs }, undefined as never);
+  const sites = Array.from({ length: 1_000 }, (_, index) => {
+    // The calls come in groups of ten, with a pause between the groups.
+    if (index % 10 === 0) nowMs += 10_000 / perSecond;
+    return failures.capture();
+  });
+  expect(sites.slice(500).filter((site) => site !== undefined)).toHaveLength(expected);
+});

@@ -84,7 +84,7 @@ describe("nodes", () => {
     expect(b.nodes().map((node) => node.id)).not.toContain(a.id);
   });
 
-  test("startNode rejects with the signal's reason, and leaves nothing open", async () => {
+  test("an aborted startNode call rejects with the abort reason and leaves nothing open", async () => {
     const shells = new Shells("abort start");
     await shells.start("a");
     const controller = new AbortController();

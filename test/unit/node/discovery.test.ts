@@ -2,7 +2,7 @@ import { expect, test } from "vitest";
 import { simulate } from "../../../src/testing.ts";
 import { Shells } from "../../support/shells.ts";
 
-test("a starting node waits for the registered names of its only, stalled peer", async () => {
+test("a starting node waits to receive the name registry even if its only peer stalls", async () => {
   const shells = new Shells("stalled peer");
   const first = await shells.start("first");
   await shells.until(first.names.register("billing", first.spawn()));
@@ -21,7 +21,7 @@ test("a bus client that never replies does not make a node's start time out", as
   expect(second.nodes()).toHaveLength(1);
 });
 
-test("a node starts after a single timeout if an unreachable node has the same name", async () => {
+test("a starting node waits only one failure timeout for an unreachable node with the same name", async () => {
   const shells = new Shells("half-open");
   await shells.start("web");
   shells.network.partition([["web"]], { blackHole: true });
@@ -48,9 +48,9 @@ test("a starting node waits for the registered names of a peer suspected of fail
 });
 
 test.each([
-  ["until that peer is declared down", 60_000, 8],
+  ["only until that peer is declared down", 60_000, 8],
   ["for at most half of the startup timeout", 7_000, 4],
-])("a starting node waits a limited time for a hung peer: %s", async (_, startMs, seconds) => {
+])("a starting node waits for a hung peer %s", async (_, startMs, seconds) => {
   const shells = await withSilentHolder();
   const beganMs = shells.clock.now().monotonicMs;
   await shells.start("late", { limits: { startMs } });
@@ -86,7 +86,7 @@ test.each(["stops", "is killed"])(
 );
 
 test.each([550, 600, 650])(
-  "a node that crashes %i ms into every start does not block another node's start",
+  "a crash-looping node, killed %i ms after each launch, does not block another node's start",
   async (lifeMs) => {
     await simulate({
       seed: "1",

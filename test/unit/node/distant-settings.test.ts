@@ -10,17 +10,17 @@ import { Shells } from "../../support/shells.ts";
  * below.
  */
 
-function around(above: number, below: number) {
+function around(above: number, below: number, success: string, failure: string): [string, number, boolean][] {
   return [
-    { ms: above, isEnough: true },
-    { ms: below, isEnough: false },
+    [success, above, true],
+    [failure, below, false],
   ];
 }
 
-describe("settings for round trips of 2 s", () => {
-  test.each(around(1.05 * ROUND_TRIP_MS, 0.8 * ROUND_TRIP_MS))(
-    "finding a distant cluster needs a long enough failure timeout ($ms ms)",
-    async ({ isEnough, ms }) => {
+describe("a network with 2 s round trips", () => {
+  test.each(around(1.05 * ROUND_TRIP_MS, 0.8 * ROUND_TRIP_MS, "finds", "does not find"))(
+    "a starting node %s its peer if the failure timeout is %i ms",
+    async (_label, ms, isEnough) => {
       const { startBoth } = twoRegions({
         failureDetection: { heartbeatMs: 500, suspectAfterMs: 1_000, deadAfterMs: ms },
       });
@@ -30,9 +30,9 @@ describe("settings for round trips of 2 s", () => {
     },
   );
 
-  test.each(around(2 * ROUND_TRIP_MS, ROUND_TRIP_MS / 2))(
-    "distant nodes need a long enough discovery period to find each other ($ms ms)",
-    async ({ isEnough, ms }) => {
+  test.each(around(2 * ROUND_TRIP_MS, ROUND_TRIP_MS / 2, "find", "do not find"))(
+    "two starting nodes %s each other within a discovery period of %i ms",
+    async (_label, ms, isEnough) => {
       const { begin, link, shells } = twoRegions({ failureDetection: { discoveryMs: ms } });
       // NATS servers learn of a subscription only when it has crossed the link. The simulated ones would know at once.
       shells.clock.after(DELAY_MS, link.break());
@@ -41,9 +41,9 @@ describe("settings for round trips of 2 s", () => {
     },
   );
 
-  test.each(around(15_000, 12_000))(
-    "surviving a 15 s network outage needs a long enough grace period ($ms ms)",
-    async ({ isEnough, ms }) => {
+  test.each(around(15_000, 12_000, "no node", "a node"))(
+    "a 15 s outage marks %s down if the grace period is %i ms",
+    async (_label, ms, isEnough) => {
       const { link, shells, startBoth } = twoRegions({ failureDetection: { busGraceMs: ms } });
       const { east, west } = await startBoth();
       shells.clock.after(15_000, link.break());
@@ -56,9 +56,9 @@ describe("settings for round trips of 2 s", () => {
     },
   );
 
-  test.each(around(5 * ROUND_TRIP_MS, ROUND_TRIP_MS))(
-    "calls survive an object's move to a distant node only with a long enough timeout ($ms ms)",
-    async ({ isEnough, ms }) => {
+  test.each(around(5 * ROUND_TRIP_MS, ROUND_TRIP_MS, "all calls succeed", "some calls fail"))(
+    "%s while objects move between nodes if the call timeout is %i ms",
+    async (_label, ms, isEnough) => {
       const { shells, startBoth } = twoRegions({ limits: { callMs: ms } });
       const { east, west } = await startBoth();
       const Counter = defineObject("counter", {
@@ -83,9 +83,9 @@ describe("settings for round trips of 2 s", () => {
     },
   );
 
-  test.each(around(15 * ROUND_TRIP_MS, 5 * ROUND_TRIP_MS))(
-    "a hung singleton's state reaches a distant node only if the drain timeout allows ($ms ms)",
-    async ({ isEnough, ms }) => {
+  test.each(around(15 * ROUND_TRIP_MS, 5 * ROUND_TRIP_MS, "reaches", "does not reach"))(
+    "a hung singleton's state %s its successor if the drain timeout is %i ms",
+    async (_label, ms, isEnough) => {
       const { shells, startBoth } = twoRegions({ limits: { drainMs: ms } });
       const { east, west } = await startBoth();
       let received: string | undefined;
@@ -102,9 +102,9 @@ describe("settings for round trips of 2 s", () => {
     },
   );
 
-  test.each(around(4.1 * ROUND_TRIP_MS, 2.5 * ROUND_TRIP_MS))(
-    "holding a lease on distant servers needs a long enough TTL ($ms ms)",
-    async ({ isEnough, ms }) => {
+  test.each(around(4.1 * ROUND_TRIP_MS, 2.5 * ROUND_TRIP_MS, "can", "cannot"))(
+    "a node %s hold a lease whose TTL is %i ms",
+    async (_label, ms, isEnough) => {
       const shells = new Shells("distant leases");
       const leases = new MemoryLeases({
         clock: shells.clock,

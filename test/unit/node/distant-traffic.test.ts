@@ -12,7 +12,7 @@ function sendBurst(from: ClusterNode, to: ClusterNode, count: number): () => num
   return () => received;
 }
 
-test("a sender with a full flow-control window requests one acknowledgement per round trip", async () => {
+test("a sender blocked by flow control does not flood a distant peer with requests for acknowledgement", async () => {
   const { shells, startBoth } = twoRegions({ failureDetection: { heartbeatMs: 10_000 } });
   const { east, west } = await startBoth();
   sendBurst(east, west, 100);

@@ -52,7 +52,7 @@ test("all calls after the first in one event-loop iteration are batched into one
   expect(await shells.until(Promise.all(answers))).toEqual([0, 1, 2, 3, 4, 5, 6, 7, 8, 9]);
 });
 
-test("a node flushes early only once in a turn, and again in the next turn", async () => {
+test("only the first call in each event-loop iteration bypasses batching", async () => {
   const { a, echo, shells } = await start();
   for (let turn = 0; turn < 2; turn += 1) {
     const sent = a.stats().frames.sent;
@@ -68,7 +68,7 @@ test("a node flushes early only once in a turn, and again in the next turn", asy
   }
 });
 
-test("a call or reply waits for the end of the turn while another call is pending", async () => {
+test("calls and replies are held for batching while another call is pending", async () => {
   const { a, b, echo, release, shells } = await start();
   const hanging = b.spawn(() => new Promise(() => undefined));
   a.call(hanging.pid, 0).catch(() => undefined);

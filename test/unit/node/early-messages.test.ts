@@ -31,8 +31,8 @@ class EarlyMessagesFixture {
   }
 }
 
-describe("messages that arrive before the sender's handshake completes", () => {
-  test("messages buffered during a handshake are delivered once, in order, or expire", () => {
+describe("early messages", () => {
+  test("messages buffered during a handshake are delivered once and in order, unless they have expired", () => {
     const { clock, early, deadlines } = new EarlyMessagesFixture();
     const [node, silent] = [nodeOf(1), nodeOf(2)];
     for (const byte of [1, 2, 3]) early.add(node, { family: USER_FAMILY, content: new Uint8Array([byte]) });
@@ -45,7 +45,7 @@ describe("messages that arrive before the sender's handshake completes", () => {
   });
 
   test.each([0, 1, 1_000])(
-    "messages buffered during a handshake use bounded memory (%i bytes each)",
+    "messages buffered during a handshake use bounded memory (%i-byte messages)",
     (bytes) => {
       const fixture = new EarlyMessagesFixture();
       const offered = 200_000;

@@ -22,7 +22,7 @@ async function refusal(act: () => unknown): Promise<InvalidArgumentError> {
   throw new Error("nothing was refused");
 }
 
-describe("error messages show the given value and the expected one", () => {
+describe("error messages", () => {
   test("an error for invalid bus options shows what was given and what is expected", async () => {
     const servers = ["nats://a:4222"];
     const asText = await refusal(() => natsBus("nats://bob:hunter2@a" as never));

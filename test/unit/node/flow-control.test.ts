@@ -80,7 +80,7 @@ describe("a slow link", () => {
     expect(suspicions()).toEqual([0, 0, 0]);
   });
 
-  test("publishing to a group keeps working while one receiver is slow and the sender's uplink is busy", async () => {
+  test("publishing to a group keeps working despite a slow receiver and a busy uplink", async () => {
     const { a, next, onC, shells } = await setUp({ a: { up: 4 * MB }, b: { down: MB } }, LIMITED);
     for (const _ of upTo(600)) {
       a.groups.publish("g", next());
@@ -145,7 +145,7 @@ describe("a receiver that does not read", () => {
     expect(onB.got.length + a.stats().messages.undelivered).toBe(300);
   });
 
-  test("a stalled remote receiver does not keep a message from local group members", async () => {
+  test("local group members still receive messages while a remote member is stalled", async () => {
     const { a, c, member, next, onC, publishFor, shells } = await setUp({}, LIMITED);
     c.groups.leave("g", onC.pid);
     await shells.run(100);
@@ -170,7 +170,7 @@ describe("a receiver that does not read", () => {
     expect(a.stats().messages.undelivered).toBeGreaterThan(20);
   });
 
-  test("broadcasts do not pile up for a node that is down but still subscribed", async () => {
+  test("broadcasts do not pile up for a node that is declared down but still subscribed on the bus", async () => {
     const { a, b, onC, member, publishFor, shells } = await setUp();
     member(await shells.start("d"));
     shells.network.pause("b");

@@ -205,7 +205,7 @@ describe("groups and messages", () => {
     expect(a.stats().pendingCalls).toBe(0);
   });
 
-  test("a pid with an out-of-range serial number is treated as a missing process", async () => {
+  test("a process id that cannot exist is treated as a missing process", async () => {
     const shells = new Shells("made-up pid");
     const [a, b] = await shells.startAll("a", "b");
     const madeUp = `${b.id}/zzzzzzzzzzz` as Pid;
@@ -266,7 +266,7 @@ describe("groups and messages", () => {
     });
   });
 
-  test("group joins and leaves are reference-counted, and each member is listed once", async () => {
+  test("a process that joins a group twice stays a member until it leaves twice", async () => {
     const shells = new Shells("joins");
     const [a, b] = await shells.startAll("a", "b");
     const process = a.spawn();
@@ -407,10 +407,10 @@ describe("groups and messages", () => {
 });
 
 describe.each([
-  ["can", { level: 1 }],
-  ["cannot", { at: new Date(1) }],
-])("group members whose metadata %s be made immutable", (_can, meta) => {
-  test("sharedMembers returns the same frozen list until the group changes", async () => {
+  ["plain metadata", { level: 1 }],
+  ["a Date in their metadata", { at: new Date(1) }],
+])("group members with %s", (_label, meta) => {
+  test("groups.sharedMembers() returns the same frozen member list until the group changes", async () => {
     const [a] = await new Shells("shared members").startAll("a");
     expect(a.groups.sharedMembers("g")).toBe(a.groups.sharedMembers("g"));
     const process = a.spawn();

@@ -52,7 +52,7 @@ const obstacles: Readonly<Record<string, (shells: Shells) => () => void>> = {
 const DESCRIPTIONS: Readonly<Record<string, string>> = {
   "when its time is over": "on a timeout",
   "by its signal": "through its abort signal",
-  "with a multicall": "as part of a multicall",
+  "with a multicall": "on a multicall timeout",
   "the caller has no bus": "the caller is disconnected",
   "nobody has a bus": "both nodes are disconnected",
   "the callee stands still": "the callee is paused",
@@ -67,10 +67,10 @@ async function setUp(seed: string) {
   return { a, b, begun, callee, shells };
 }
 
-describe("a call whose caller has stopped waiting", () => {
+describe("abandoned calls", () => {
   for (const [how, giveUp] of Object.entries(giveUps)) {
     for (const [why, hinder] of Object.entries(obstacles)) {
-      test(`a delayed call never runs once abandoned (${DESCRIPTIONS[how]}; ${DESCRIPTIONS[why]})`, async () => {
+      test(`a call abandoned ${DESCRIPTIONS[how]} while ${DESCRIPTIONS[why]} does not run later`, async () => {
         const { a, b, begun, callee, shells } = await setUp(`${how} ${why}`);
         const goOn = hinder(shells);
         for (const attempt of ["one", "two", "three"])
@@ -175,7 +175,7 @@ describe("a delayed call whose caller is still waiting", () => {
     });
   }
 
-  test("calls still run after the caller's clock has paused", async () => {
+  test("calls are not rejected as expired when the caller's clock falls behind", async () => {
     const shells = new Shells("clock");
     let behindMs = 0;
     const clock: Clock = {

@@ -84,50 +84,47 @@ const shutdown = new AbortController().signal;
 
 const isRefusal = (error: unknown) => error instanceof LimitExceededError && error.limit === "timeoutMs";
 
-describe.each([3, 10])("a call target loaded to %i times its capacity", (load) => {
+describe.each([3, 10])("calls arriving at %i times capacity", (load) => {
   test.each([
     ["a process", processes(1), 20, 50, false],
-    ["a process with concurrency", processes(1, 5), 100, 50, false],
-    ["a process that uses the CPU", processes(1), 20, 50, true],
-    ["a node with many processes that use the CPU", processes(400), 20, 50, true],
+    ["a process with concurrent handlers", processes(1, 5), 100, 50, false],
+    ["a CPU-bound process", processes(1), 20, 50, true],
+    ["a node with many CPU-bound processes", processes(400), 20, 50, true],
     ["an object", objects(1), 20, 50, false],
-    ["an object that uses the CPU", objects(1), 20, 50, true],
-    ["a node with many objects that use the CPU", objects(400), 20, 50, true],
-    ["an object with reads that use the CPU", objects(1, "read"), 20, 50, true],
-  ])(
-    "an overloaded target keeps replying and refuses excess calls early: %s",
-    async (name, callee, costMs, perSecond, usesCpu) => {
-      const { begun, ended, send, server, shells } = await setUp(callee, () => costMs, usesCpu);
-      for (let tick = 0; tick < 150; tick += 1) {
-        void send((load * perSecond) / 25, 1_000);
-        await shells.run(40);
-      }
-      await shells.run(2_000);
-      const steady = ended.filter(({ atMs }) => atMs >= 4_500 && atMs < 6_000);
-      const failed = steady.filter(({ error }) => error !== undefined);
-      expect(steady.length - failed.length).toBeGreaterThanOrEqual(0.9 * 1.5 * perSecond);
-      expect(failed.filter(({ error }) => !isRefusal(error))).toEqual([]);
-      expect(failed.filter(({ tookMs }) => tookMs < 100).length).toBeGreaterThan(0.7 * failed.length);
-      const refused = ended.filter(({ error }) => isRefusal(error));
-      const wasBegun = new Set(begun);
-      expect(refused.filter(({ number }) => wasBegun.has(number))).toEqual([]);
-      expect(refused[0]?.error).toMatchObject({ outcome: "none", allowed: 1_000 });
-      expect(String(refused[0]?.error)).toMatch(/has not begun.*too busy.*timeoutMs is 1000/);
-      if (!name.includes("many")) expect(begun).toEqual(begun.toSorted((one, other) => one - other));
-      expect(server.stats()).toMatchObject({ inboundBytes: 0 });
-      // A call refused just before its timeout may already have expired on the server's clock, which runs ahead under
-      // load.
-      const shed = refused.filter(({ tookMs }) => tookMs < 1_000 - costMs);
-      expect(server.stats().messages.shedCalls).toBeGreaterThanOrEqual(shed.length);
-    },
-  );
+    ["a CPU-bound object", objects(1), 20, 50, true],
+    ["a node with many CPU-bound objects", objects(400), 20, 50, true],
+    ["an object with CPU-bound read-only methods", objects(1, "read"), 20, 50, true],
+  ])("%s keeps replying and refuses excess calls early", async (name, callee, costMs, perSecond, usesCpu) => {
+    const { begun, ended, send, server, shells } = await setUp(callee, () => costMs, usesCpu);
+    for (let tick = 0; tick < 150; tick += 1) {
+      void send((load * perSecond) / 25, 1_000);
+      await shells.run(40);
+    }
+    await shells.run(2_000);
+    const steady = ended.filter(({ atMs }) => atMs >= 4_500 && atMs < 6_000);
+    const failed = steady.filter(({ error }) => error !== undefined);
+    expect(steady.length - failed.length).toBeGreaterThanOrEqual(0.9 * 1.5 * perSecond);
+    expect(failed.filter(({ error }) => !isRefusal(error))).toEqual([]);
+    expect(failed.filter(({ tookMs }) => tookMs < 100).length).toBeGreaterThan(0.7 * failed.length);
+    const refused = ended.filter(({ error }) => isRefusal(error));
+    const wasBegun = new Set(begun);
+    expect(refused.filter(({ number }) => wasBegun.has(number))).toEqual([]);
+    expect(refused[0]?.error).toMatchObject({ outcome: "none", allowed: 1_000 });
+    expect(String(refused[0]?.error)).toMatch(/has not begun.*too busy.*timeoutMs is 1000/);
+    if (!name.includes("many")) expect(begun).toEqual(begun.toSorted((one, other) => one - other));
+    expect(server.stats()).toMatchObject({ inboundBytes: 0 });
+    // A call refused just before its timeout may already have expired on the server's clock, which runs ahead under
+    // load.
+    const shed = refused.filter(({ tookMs }) => tookMs < 1_000 - costMs);
+    expect(server.stats().messages.shedCalls).toBeGreaterThanOrEqual(shed.length);
+  });
 });
 
 describe.each([
   ["a process", processes(1)],
   ["an object", objects(1)],
 ])("load shedding in %s", (_name, callee) => {
-  test("load shedding starts only those calls of a burst that can finish in time", async () => {
+  test("calls in a burst are not started once they can no longer finish in time", async () => {
     const { begun, ended, send, shells } = await setUp(callee, () => 40);
     await shells.until(send(300, 5_000));
     await shells.run(1_000);
@@ -135,7 +132,7 @@ describe.each([
     expect(begun).toHaveLength(125);
   });
 
-  test("an overloaded server keeps answering callers that abort before their timeout", async () => {
+  test("an overloaded server keeps answering calls even if callers give up earlier than their stated timeout", async () => {
     const { ended, send, shells } = await setUp(callee, () => 40);
     for (let tick = 0; tick < 150; tick += 1) {
       void send(3, 1_000, abortAfter(shells, 700));
@@ -147,8 +144,8 @@ describe.each([
   });
 
   test.each([
-    ["early", 8, 20],
-    ["late, as long as that is rare", 4, 300],
+    ["early in their timeout", 8, 20],
+    ["late in their timeout", 4, 300],
   ])(
     "occasional cancelled calls do not trigger load shedding (cancelled %s)",
     async (_when, count, afterMs) => {
@@ -171,29 +168,24 @@ describe.each([
   );
 
   test.each([
-    ["no abort signal", () => undefined, false],
-    ["an abort signal that never fires", () => shutdown, false],
-    ["their own abort signal, sent from another node,", () => new AbortController().signal, true],
-  ])(
-    "a flood of cancelled calls does not starve other calls (calls with %s)",
-    async (_what, signalOf, isElsewhere) => {
-      const { ended, send, shells } = await setUp(callee, () => 40);
-      const isPatient = (number: number) => number % 25 === 0;
-      for (let number = 0; number < 600; number += 1) {
-        if (isPatient(number)) void send(1, 1_000, signalOf(), isElsewhere);
-        else void send(1, 1_000, abortAfter(shells, 600));
-        await shells.run(13);
-      }
-      await shells.run(1_000);
-      expect(ended.filter(({ error, number }) => isPatient(number) && error !== undefined)).toEqual([]);
-      const answered = ended.filter(
-        ({ atMs, error }) => atMs >= 4_000 && atMs < 7_800 && error === undefined,
-      );
-      expect(answered.length).toBeGreaterThan(0.8 * (3_800 / 40));
-    },
-  );
+    ["without an abort signal", () => undefined, false],
+    ["whose abort signal never fires", () => shutdown, false],
+    ["from another node", () => new AbortController().signal, true],
+  ])("a flood of cancelled calls does not starve calls %s", async (_what, signalOf, isElsewhere) => {
+    const { ended, send, shells } = await setUp(callee, () => 40);
+    const isPatient = (number: number) => number % 25 === 0;
+    for (let number = 0; number < 600; number += 1) {
+      if (isPatient(number)) void send(1, 1_000, signalOf(), isElsewhere);
+      else void send(1, 1_000, abortAfter(shells, 600));
+      await shells.run(13);
+    }
+    await shells.run(1_000);
+    expect(ended.filter(({ error, number }) => isPatient(number) && error !== undefined)).toEqual([]);
+    const answered = ended.filter(({ atMs, error }) => atMs >= 4_000 && atMs < 7_800 && error === undefined);
+    expect(answered.length).toBeGreaterThan(0.8 * (3_800 / 40));
+  });
 
-  test("an overloaded server keeps answering calls that carry an unused abort signal", async () => {
+  test("an overloaded server keeps answering calls whose abort signal never fires", async () => {
     const { ended, send, shells } = await setUp(callee, () => 40);
     const { signal } = new AbortController();
     for (let tick = 0; tick < 150; tick += 1) {
@@ -209,7 +201,7 @@ describe.each([
     ["without", undefined],
     ["with", new AbortController().signal],
   ])(
-    "cancellations by other callers do not get a queued call refused (%s an abort signal)",
+    "a queued call %s an abort signal is still answered when other callers cancel theirs",
     async (_how, signal) => {
       const { ended, send, shells } = await setUp(callee, () => 40);
       void send(20, 1_000, signal);
@@ -223,7 +215,7 @@ describe.each([
     },
   );
 
-  test("load shedding stops refusing retrying callers once the overload is over", async () => {
+  test("callers that keep retrying succeed again once the overload is over", async () => {
     const { ended, send, shells } = await setUp(callee, () => 40);
     let isDone = false;
     const caller = async () => {
@@ -270,22 +262,19 @@ describe.each([
   });
 
   test.each([
-    ["one job that outlasts the timeout", [5_100, 0], 700],
-    ["many jobs, the last of which time out", Array(25).fill(260), 500],
-    ["a few long jobs", Array(5).fill(1_700), 900],
-  ])(
-    "load shedding does not refuse fast calls queued behind slow ones: %s",
-    async (_what, jobs: number[], afterMs) => {
-      const { ended, send, shells } = await setUp(callee, (number) => jobs[number] ?? 0);
-      void send(jobs.length, 5_000);
-      await shells.run(afterMs);
-      await shells.until(send(50, 5_000));
-      expect(ended.some(({ error }) => error !== undefined)).toBe(true);
-      expect(ended.filter(({ error, number }) => number >= jobs.length && error !== undefined)).toEqual([]);
-    },
-  );
+    ["one slow call that times out", [5_100, 0], 700],
+    ["many slow calls, some of which time out", Array(25).fill(260), 500],
+    ["a few very slow calls", Array(5).fill(1_700), 900],
+  ])("fast calls are not refused when queued behind %s", async (_what, jobs: number[], afterMs) => {
+    const { ended, send, shells } = await setUp(callee, (number) => jobs[number] ?? 0);
+    void send(jobs.length, 5_000);
+    await shells.run(afterMs);
+    await shells.until(send(50, 5_000));
+    expect(ended.some(({ error }) => error !== undefined)).toBe(true);
+    expect(ended.filter(({ error, number }) => number >= jobs.length && error !== undefined)).toEqual([]);
+  });
 
-  test("load shedding refuses none of the calls still queued after a long stall", async () => {
+  test("one call that stalls the handler for 3 s does not make load shedding refuse later calls", async () => {
     const { ended, send, shells } = await setUp(callee, (number) => (number === 0 ? 3_000 : 0));
     for (let tick = 0; tick < 200; tick += 1) {
       void send(1, 1_000);
@@ -294,7 +283,7 @@ describe.each([
     expect(ended.filter(({ error }) => isRefusal(error))).toEqual([]);
   });
 
-  test("load shedding accepts a burst that fits its timeout right after another burst timed out", async () => {
+  test("a manageable burst of calls is fully answered right after an earlier burst timed out", async () => {
     const { ended, send, shells } = await setUp(callee, () => 40);
     await shells.until(send(50, 1_000));
     await shells.run(300);
@@ -306,7 +295,7 @@ describe.each([
     ["one slow call in front of fast ones", (number: number) => (number === 0 ? 4_000 : 1)],
     ["some slow calls in front of fast ones", (number: number) => (number < 20 ? 100 : 1)],
     ["calls that use 90 % of their timeout", () => 9],
-  ])("load shedding refuses nothing when all calls can finish in time: %s", async (_what, costMs) => {
+  ])("no call is refused if all can finish in time (%s)", async (_what, costMs) => {
     const { ended, send, shells } = await setUp(callee, costMs);
     const caller = async () => {
       for (let round = 0; round < 2; round += 1) await send(1, 5_000);
@@ -315,7 +304,7 @@ describe.each([
     expect(ended.map(({ error }) => error)).toEqual(Array(1_000).fill(undefined));
   });
 
-  test("a batch with a few slow calls is fully answered if it fits into its timeout", async () => {
+  test("a few slow calls in a burst do not cause the other calls to be refused", async () => {
     const { ended, send, shells } = await setUp(callee, (number) =>
       number >= 10 && number < 13 ? 1_200 : 0,
     );

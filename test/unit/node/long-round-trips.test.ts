@@ -80,7 +80,7 @@ test("a stopping node waits for high-latency peers to take over its work", () =>
     expect(await race(others, "name")).toBe(1);
   }));
 
-test("a pending name request is resent promptly once its node has reconnected", () =>
+test("registering a name for a remote process completes promptly once that process's node reconnects", () =>
   run(
     async (sim, [a, b]) => {
       sim.deafen(a, b);

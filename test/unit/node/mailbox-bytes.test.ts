@@ -30,7 +30,7 @@ test("a mailbox drops messages beyond its byte limit, and reports them as missed
   expect([missed, a.stats().inboundBytes]).toEqual([[0, 0, 0, 0, 0, 0, 16], 0]);
 });
 
-test("a message counts against the mailbox limit with its decoded size", async () => {
+test("a queued message's memory use is measured by its decoded size, not its size on the wire", async () => {
   const { a } = await setUp({});
   a.send(
     a.spawn(never),
@@ -86,7 +86,7 @@ test("an object refuses calls when its queue exceeds the mailbox byte limit", as
   expect(failures[6]).toMatchObject({ limit: "mailboxBytes", allowed: 55_000, outcome: "none" });
 });
 
-test.each(["a process", "an object without a host"])(
+test.each(["a process", "an object that no node hosts"])(
   "a call is refused when pending calls exceed their byte limit (target: %s)",
   async (to) => {
     const { a, b, shells } = await setUp({ pendingBytes: 60_000 });
@@ -99,7 +99,7 @@ test.each(["a process", "an object without a host"])(
   },
 );
 
-test("object state is handed over even if the receiver is briefly at its byte limit", async () => {
+test("object state is handed over even if the receiving node is briefly at its inbound byte limit", async () => {
   const { a, b, shells } = await setUp({ inboundBytes: 5_000 });
   const Counter = defineObject("counter", { state: () => 0, calls: { up: (self) => (self.state += 1) } });
   const first = a.host(Counter);
@@ -119,7 +119,7 @@ const Notes = defineObject("notes", {
   reads: { count: (state) => state },
 });
 
-test("a call that waits for a node to host its object counts only once against the byte limit", async () => {
+test("a call waiting for its object to be hosted counts only once against the pendingBytes limit", async () => {
   const { a, b, shells } = await setUp({ pendingBytes: 60_000 });
   const calls = Promise.all(Array.from({ length: 5 }, () => b.object(Notes, "x").add(KB_10)));
   await shells.run(100);
@@ -144,7 +144,7 @@ test("timed-out calls to an object whose save hangs do not use up the inbound by
   expect(await shells.until(b.object(Notes, "other").count())).toBe(1);
 });
 
-test("a persistent object can start even if a peer's handed-over objects exceed the byte limit", async () => {
+test("a persistent object can still start after objects inherited from a peer exceed the node's memory limit", async () => {
   const { a, b, shells } = await setUp({ objectBytes: 1_000_000 });
   const Cache = defineObject("cache", {
     state: () => "",
@@ -179,7 +179,7 @@ test("objects move to a new node even when pending calls have used up their byte
   expect(await shells.until(addAll(b))).toEqual(Array(10).fill(2));
 });
 
-test("objects can start while the name and group tables are full", async () => {
+test("objects can start while the registry of names and groups is at its memory limit", async () => {
   const { a, shells } = await setUp({ tableBytes: 10_000 });
   a.host(Notes);
   const holder = a.spawn();

@@ -14,6 +14,6 @@ async function looksForEach(takeovers: number): Promise<number> {
   return looks.mock.calls.length / takeovers;
 }
 
-test("taking over a name costs about the same whether 30 or 300 are taken over at once", async () => {
+test("the work per name stays about the same when 300 registered names change owner instead of 30", async () => {
   expect(await looksForEach(300)).toBeLessThan(2 * (await looksForEach(30)));
 });

@@ -44,7 +44,7 @@ describe("names", () => {
     await expect(a.names.update("nobody", () => 1)).rejects.toThrow(NoSuchNameError);
   });
 
-  test("a peer's name registration is visible once any later message from it arrives", async () => {
+  test("a node that receives a message already sees the names that the sender registered before sending it", async () => {
     const shells = new Shells("what a node knows");
     const [a, b] = await shells.startAll("a", "b");
     const holder = a.spawn();

@@ -70,68 +70,88 @@ describe("defaults", () => {
 });
 
 describe("invalid options", () => {
-  const cases: readonly [unknown, path: string, expected: RegExp][] = [
-    [undefined, "options", /an object/],
-    [{}, "cluster", /a non-empty string of at most 512 bytes/],
-    [{ cluster: "" }, "cluster", /cluster is ""\. It must be a non-empty string/],
-    [{ cluster: "c", name: "a b" }, "name", /letters, digits/],
-    [{ cluster: "c", bus: "nats://x" }, "bus", /natsBus\(\)/],
-    [{ cluster: "c", resolve: "keepOldest" }, "resolve", /a function/],
-    [{ cluster: "c", logger: console.log }, "logger", /debug, info, warn and error/],
-    [{ cluster: "c", signal: {} }, "signal", /an AbortSignal/],
-    [{ cluster: "c", limits: 5 }, "limits", /an object/],
+  const cases: readonly [label: string, options: unknown, path: string, expected: RegExp][] = [
+    ["missing node options", undefined, "options", /an object/],
+    ["a missing cluster name", {}, "cluster", /a non-empty string of at most 512 bytes/],
+    ["an empty cluster name", { cluster: "" }, "cluster", /cluster is ""\. It must be a non-empty string/],
+    ["a node name with a space", { cluster: "c", name: "a b" }, "name", /letters, digits/],
+    ["a bus option given as a URL string", { cluster: "c", bus: "nats://x" }, "bus", /natsBus\(\)/],
     [
+      "a conflict resolver that is not a function",
+      { cluster: "c", resolve: "keepOldest" },
+      "resolve",
+      /a function/,
+    ],
+    [
+      "a logger that is a plain function",
+      { cluster: "c", logger: console.log },
+      "logger",
+      /debug, info, warn and error/,
+    ],
+    ["a signal option that is not an AbortSignal", { cluster: "c", signal: {} }, "signal", /an AbortSignal/],
+    ["a limits option that is not an object", { cluster: "c", limits: 5 }, "limits", /an object/],
+    [
+      "a call timeout given as a string",
       { cluster: "c", limits: { callMs: "5s" } },
       "limits.callMs",
       /"5s"\. It must be a whole number of milliseconds from 1/,
     ],
     [
+      "a fractional call timeout",
       { cluster: "c", limits: { callMs: 1.5 } },
       "limits.callMs",
       /1.5\. It must be a whole number of milliseconds/,
     ],
-    [{ cluster: "c", limits: { mailbox: 0 } }, "limits.mailbox", /a whole number of messages from 1/],
     [
+      "a mailbox limit of zero",
+      { cluster: "c", limits: { mailbox: 0 } },
+      "limits.mailbox",
+      /a whole number of messages from 1/,
+    ],
+    [
+      "a misspelled limit name",
       { cluster: "c", limits: { mailBox: 1 } },
       "limits.mailBox",
       /^Unknown option "limits\.\w+" for startNode\(\)\. Known options: metadataBytes, .*mailbox/,
     ],
     [
+      "a misspelled top-level option",
       { cluster: "c", clustr: 1 },
       "clustr",
       /^Unknown option "clustr" for startNode\(\)\. Known options: cluster, name, bus/,
     ],
     [
+      "a misspelled failure detection option",
       { cluster: "c", failureDetection: { heartbeat: 1 } },
       "failureDetection.heartbeat",
       /Known options: heartbeatMs/,
     ],
     [
+      "an arbiterTimeoutMs below suspectAfterMs",
       { cluster: "c", failureDetection: { arbiterTimeoutMs: 2_000 } },
       "failureDetection.arbiterTimeoutMs",
       /2000\. It must be at least 3000 \(the value of suspectAfterMs\)/,
     ],
     [
+      "a deadAfterMs below suspectAfterMs",
       { cluster: "c", failureDetection: { deadAfterMs: 2_000 } },
       "failureDetection.deadAfterMs",
       /more than suspectAfterMs/,
     ],
     [
+      "a suspectAfterMs below two heartbeat intervals",
       { cluster: "c", failureDetection: { suspectAfterMs: 1_500 } },
       "failureDetection.suspectAfterMs",
       /twice heartbeatMs/,
     ],
   ];
 
-  test.each(cases)(
-    "an invalid node option is reported with its name, value and allowed values: %j",
-    (options, path, expected) => {
-      const error = refused(options);
-      expect(error.path).toBe(path);
-      expect(error.message).toMatch(expected);
-      expect(error.code).toBe("INVALID_ARGUMENT");
-    },
-  );
+  test.each(cases)("the error for %s says what is allowed", (_label, options, path, expected) => {
+    const error = refused(options);
+    expect(error.path).toBe(path);
+    expect(error.message).toMatch(expected);
+    expect(error.code).toBe("INVALID_ARGUMENT");
+  });
 
   test("option errors never show a secret", () => {
     for (const secret of ["short", ["long enough", "short"], [], 5]) {

@@ -43,19 +43,16 @@ describe("picking a group member", () => {
   test.each([
     ["the default namespace", undefined],
     ["a custom namespace", "jobs"],
-  ])(
-    "picking a group member in %s avoids nodes that are draining or suspected of failure",
-    async (_label, scope) => {
-      const { a, drain, groups, shells, suspect } = await start(scope);
-      await drain(a);
-      expect(STRATEGIES.map((strategy) => picked(groups, strategy))).toEqual(["bc", "bc", "bc"]);
-      expect(picks(groups, "roundRobin").filter((name) => name === "b")).toHaveLength(30);
-      const restore = await suspect("b");
-      expect(STRATEGIES.map((strategy) => picked(groups, strategy))).toEqual(["c", "c", "c"]);
-      restore();
-      await shells.eventually(() => picked(groups, "random") === "bc");
-    },
-  );
+  ])("nodes that are draining or suspected of failure are avoided in %s", async (_label, scope) => {
+    const { a, drain, groups, shells, suspect } = await start(scope);
+    await drain(a);
+    expect(STRATEGIES.map((strategy) => picked(groups, strategy))).toEqual(["bc", "bc", "bc"]);
+    expect(picks(groups, "roundRobin").filter((name) => name === "b")).toHaveLength(30);
+    const restore = await suspect("b");
+    expect(STRATEGIES.map((strategy) => picked(groups, strategy))).toEqual(["c", "c", "c"]);
+    restore();
+    await shells.eventually(() => picked(groups, "random") === "bc");
+  });
 
   test("picking a group member prefers draining nodes to possibly failed ones", async () => {
     const { a, b, drain, groups, suspect } = await start();
@@ -72,7 +69,7 @@ describe("picking a group member", () => {
     expect(STRATEGIES.map((strategy) => picked(a.groups, strategy))).toEqual(["a", "abc", "abc"]);
   });
 
-  test("picking a group member by hash is unaffected by draining nodes", async () => {
+  test("a hash key keeps mapping to the same group member while that member's node drains", async () => {
     const { a, drain, groups } = await start();
     const byKey = () =>
       Array.from({ length: 30 }, (_, key) => groups.pick("workers", { hash: `${key}` })?.node);
@@ -92,9 +89,9 @@ describe("picking a group member", () => {
 
 test.each<[string, (node: ClusterNode) => unknown]>([
   ["only processes", () => undefined],
-  ["the only host of a durable object type", (node) => node.host(Counter)],
+  ["all objects of one type", (node) => node.host(Counter)],
   ["a singleton", (node) => node.singleton("job", () => () => undefined)],
-])("a node drains quickly under steady load without failing a call (it runs %s)", async (_label, prepare) => {
+])("a node that runs %s drains quickly under steady load without failing a call", async (_label, prepare) => {
   const shells = new Shells("drain under load");
   const [caller, leaving, staying] = await shells.startAll("caller", "leaving", "staying");
   const work = () => new Promise<void>((resolve) => shells.clock.after(100, resolve));

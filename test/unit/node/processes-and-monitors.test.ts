@@ -68,7 +68,7 @@ describe("processes and monitors", () => {
     await expect(shells.until(a.call(stays, 1))).rejects.toThrow(CallFailedError);
   });
 
-  test("operations called from a process's notification or exit callback take effect immediately", async () => {
+  test("a group join made inside a process's notification callback takes effect immediately", async () => {
     const shells = new Shells("reentrancy");
     const [a, b] = await shells.startAll("a", "b");
     const seen: unknown[] = [];

@@ -104,16 +104,16 @@ interface Wrapped {
 }
 
 const places = [
-  ["at the top level", (inner: unknown): unknown => inner, (outer: unknown): unknown => outer],
+  ["at its top level", (inner: unknown): unknown => inner, (outer: unknown): unknown => outer],
   [
-    "deep inside plain objects",
+    "nested in it",
     (inner: unknown): Wrapped => ({ deep: [inner] }),
     (outer: unknown): unknown => (outer as Wrapped).deep[0],
   ],
 ] as const;
 
 const cases = KINDS.flatMap(([what, each]) =>
-  places.map(([where, wrap, unwrap]) => ({ what, where, each, wrap, unwrap })),
+  places.map(([where, wrap, unwrap]) => [what, where, { each, wrap, unwrap }] as const),
 );
 
 /** Adds three group members on each node, each of which mutates the messages it receives. */
@@ -132,7 +132,7 @@ function mutatingMembers(
   return { looks, processes };
 }
 
-describe.each(cases)("mutating shared data: $what, $where", ({ each, wrap, unwrap }) => {
+describe.each(cases)("data with %s %s", (_what, _where, { each, wrap, unwrap }) => {
   const fresh = (): unknown => wrap(each.make());
   const look = (value: unknown): unknown => each.look(unwrap(value) as never);
   const mutate = (value: unknown): unknown => each.mutate(unwrap(value) as never);
@@ -157,7 +157,7 @@ describe.each(cases)("mutating shared data: $what, $where", ({ each, wrap, unwra
     expect(looks).toEqual(Array.from({ length: 24 }, () => intact));
   });
 
-  test("mutating received bytes does not affect the next group member", async () => {
+  test("a group member that mutates a received message buffer does not affect other members", async () => {
     const shells = new Shells("read-only:bytes");
     const nodes = await shells.startAll("a", "b");
     const looks: unknown[] = [];
@@ -187,7 +187,7 @@ describe.each(cases)("mutating shared data: $what, $where", ({ each, wrap, unwra
     expect(look(kept)).toEqual(intact);
   });
 
-  test("mutating metadata does not affect other readers", async () => {
+  test("mutating a name's or group member's metadata does not affect other readers", async () => {
     const shells = new Shells("read-only:meta");
     const nodes = await shells.startAll("a", "b");
     const [a] = nodes;
@@ -224,7 +224,7 @@ describe.each(cases)("mutating shared data: $what, $where", ({ each, wrap, unwra
   });
 });
 
-test("mutating metadata that was read does not affect a later update", async () => {
+test("mutating metadata after reading it does not change what a later update starts from", async () => {
   const shells = new Shells("read-only:update");
   const [a, b] = await shells.startAll("a", "b");
   await shells.until(a.names.register("n", a.spawn(), { meta: { tags: new Map([["k", 1]]) } }));

@@ -10,7 +10,7 @@ test("a node remembers a sender's highest call id even if calls arrive out of or
   expect([received.lastIdOf(nodeId(0)), received.lastIdOf(nodeId(1))]).toEqual([9, 0]);
 });
 
-test("a node does not underestimate a sender's highest call id after evicting that sender", () => {
+test("a node never reports a received call as not received, even after forgetting its sender", () => {
   const received = new ReceivedCalls();
   received.record(nodeId(0), 100);
   for (let index = 1; index <= 5_000; index += 1) received.record(nodeId(index), 1);

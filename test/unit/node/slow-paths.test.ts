@@ -15,7 +15,7 @@ async function startApart(shape: { readonly delayMs: number; readonly bytesPerSe
   return { east: await start("east"), west: await start("west"), shells };
 }
 
-describe("distant lease servers with the default ttlMs", () => {
+describe("distant lease servers", () => {
   async function setUp(roundTripMs: number) {
     const shells = new Shells("distant leases");
     const delayMs = { min: 0.45 * roundTripMs, max: 0.5 * roundTripMs };
@@ -23,7 +23,7 @@ describe("distant lease servers with the default ttlMs", () => {
     return { shells, start: (name: string) => shells.start(name, { leases }) };
   }
 
-  test("a lease stays exclusive and can be handed over with a round trip of 2 s", async () => {
+  test("leases still work when a round trip to the lease servers takes 2 s", async () => {
     const { shells, start } = await setUp(2_000);
     const [first, second] = [await start("first"), await start("second")];
     const lease = await shells.until(first.strictNames.register("name", first.spawn()));
@@ -42,7 +42,7 @@ describe("distant lease servers with the default ttlMs", () => {
     { roundTripMs: 3_000, ask: (node: ClusterNode) => node.strictNames.lookup("name") },
     { roundTripMs: 5_000, ask: (node: ClusterNode) => node.strictNames.register("name", node.spawn()) },
   ])(
-    "a lease request's error explains that a round trip of $roundTripMs ms is too slow",
+    "a lease request fails with an explanation when a round trip to the servers takes $roundTripMs ms",
     async ({ ask, roundTripMs }) => {
       const { shells, start } = await setUp(roundTripMs);
       const node = await start("node");
@@ -57,7 +57,7 @@ describe("distant lease servers with the default ttlMs", () => {
 });
 
 test.each([250, 1_000, 1_250])(
-  "a node with %d ms of bus latency reports ready until the bus stalls",
+  "the readiness check tolerates %d ms of message bus latency, but fails when the bus stalls",
   async (delayMs) => {
     const shells = new Shells("distant bus");
     const node = await shells.start("node");
@@ -87,7 +87,7 @@ test.each([250, 1_000, 1_250])(
 );
 
 test.each([250, 500, 1_000])(
-  "a timeout error says that the called object is still starting (latency: %d ms)",
+  "a call that times out while its object is starting reports that cause (network latency: %d ms)",
   async (delayMs) => {
     const { east, shells, west } = await startApart({ delayMs });
     const Slow = defineObject("slow", {
@@ -107,7 +107,7 @@ test.each([250, 500, 1_000])(
   },
 );
 
-describe("a drain that moves in-memory object states at 500 KB/s", () => {
+describe("draining over a slow network", () => {
   async function drain(objects: number, bytes: number, deadlineMs: number) {
     const { east, shells, west } = await startApart({ delayMs: 500, bytesPerSecond: 500_000 });
     const Blob = defineObject("blob", {

@@ -9,7 +9,7 @@ import { ProcessClock } from "../../../src/testing/process-clock.ts";
 import { Shells } from "../../support/shells.ts";
 
 describe("stopping a node", () => {
-  test("a stalled caller learns which of its calls arrived before the target node stopped", async () => {
+  test("calls to a node that stopped while the caller was paused report whether they may have run", async () => {
     const shells = new Shells("stalled caller");
     const clock = new ProcessClock(shells.clock, () => 0);
     const caller = await shells.start("caller", {}, clock);
@@ -193,7 +193,7 @@ describe("stopping a node", () => {
     expect(await a.closed).toEqual({ kind: "stopped" });
   });
 
-  test("a draining node refuses remote registrations, but can still transfer its own names", async () => {
+  test("a draining node refuses to register new names for its processes", async () => {
     const shells = new Shells("drain and others");
     const [a, b, c] = await shells.startAll("a", "b", "c");
     const moved: Promise<unknown>[] = [];
@@ -268,7 +268,7 @@ describe("stopping a node", () => {
     expect(shells.clock.pending).toBe(0);
   });
 
-  test("when a healed partition joins two nodes with the same name, the older stays", async () => {
+  test("when two nodes with the same name meet after a partition, the newer one shuts down", async () => {
     const shells = new Shells("namesakes");
     const [a, b] = await shells.startAll("a", "b");
     shells.network.partition([["a", "b"], ["second a"]]);

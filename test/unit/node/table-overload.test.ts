@@ -44,7 +44,7 @@ describe("the memory limit for replication logs", () => {
   });
 });
 
-describe("the memory limit for the registry of names and groups", () => {
+describe("registry memory limit", () => {
   test("other nodes' names count against the registry's memory limit until they are removed", async () => {
     const { shells, a, b } = await cluster({ tableBytes: 90 * KIB });
     const holder = a.spawn();
@@ -136,7 +136,7 @@ describe("the memory limit for the registry of names and groups", () => {
     });
   });
 
-  test("monitors beyond the first 10,000 are refused when the registry's memory limit is reached", async () => {
+  test("a node allows 10,000 process monitors even if they exceed the memory limit, then refuses more", async () => {
     const { a } = await cluster({ tableBytes: 100 * KIB });
     const { pid } = a.spawn();
     const monitors = times(10_000, () => a.monitor(pid));
@@ -146,7 +146,7 @@ describe("the memory limit for the registry of names and groups", () => {
   });
 });
 
-describe("the memory limit for queued watch events", () => {
+describe("watch memory limit", () => {
   test("when watches exceed their memory limit, only the slowest watcher loses its queued events", async () => {
     const { a } = await cluster({ watchBytes: 100 * KIB });
     const member = a.spawn();
@@ -169,7 +169,7 @@ describe("the memory limit for queued watch events", () => {
 });
 
 describe("bursts of name operations", () => {
-  test("the metadata of queued name requests counts against the byte limit for pending requests", async () => {
+  test("a node refuses further name registrations while the metadata of pending ones fills its byte limit", async () => {
     const { shells, a, b } = await cluster({ pendingBytes: 100 * KIB });
     const { pid } = b.spawn();
     const burst = times(20, (index) => a.names.register(`n${index}`, pid, { meta: large(index) }));
@@ -197,7 +197,7 @@ describe("bursts of name operations", () => {
     expect((await ended)["ok"]).toBe(2 * AT_ONCE + 1);
   });
 
-  test("another node's name requests count against the inbound byte limit until they finish", async () => {
+  test("a node refuses name registrations from peers while unfinished ones fill its inbound byte limit", async () => {
     const { shells, a, b } = await cluster({ inboundBytes: 100 * KIB });
     const { pid } = b.spawn();
     const burst = times(100, (index) => a.names.register(`n${index}`, pid, { meta: large(index) }));

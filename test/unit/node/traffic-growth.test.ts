@@ -77,12 +77,12 @@ const killOfHostWithStates: Scenario = async (simulation, staying, last) => {
 };
 
 test.each([
-  { event: "a node drains while others join groups", scenario: drainDuringWrites, size: 8 },
-  { event: "a node starts hosting objects, then drains", scenario: joinAndDrainOfHost, size: 4 },
-  { event: "a node with in-memory objects is killed", scenario: killOfHostWithStates, size: 8 },
+  ["a node drains while others join groups", drainDuringWrites, 8],
+  ["a node starts hosting objects, then drains", joinAndDrainOfHost, 4],
+  ["a node with in-memory objects is killed", killOfHostWithStates, 8],
 ])(
-  "the traffic per node does not grow when the cluster doubles (scenario: $event)",
-  async ({ scenario, size }) => {
+  "the traffic per node does not grow when the cluster doubles (scenario: %s)",
+  async (_event, scenario, size) => {
     expect(await bytesPerNode(2 * size, scenario)).toBeLessThan(1.3 * (await bytesPerNode(size, scenario)));
   },
 );

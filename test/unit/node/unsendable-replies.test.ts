@@ -100,10 +100,10 @@ describe("reconnecting to a bus with a smaller payload limit", () => {
   });
 
   test.each<[string, () => unknown, RegExp]>([
-    ["its reply", () => "x".repeat(50_000), /^The answer .* 50003 bytes/],
+    ["the reply", () => "x".repeat(50_000), /^The answer .* 50003 bytes/],
     ["the handler's error", () => Promise.reject(new Error("x".repeat(50_000))), /too large to send/],
   ])(
-    "a call fails at once if a reconnect lowers the payload limit below its response (%s)",
+    "a call fails at once if a reconnect lowers the payload limit below the size of %s",
     async (_what, handler, words) => {
       const { a, b, reconnect, shells } = await setUp();
       const callee = b.spawn(async () => {

@@ -47,42 +47,43 @@ async function startStalled(limits: NodeOptions["limits"] = {}) {
 type Begin = (node: ClusterNode, options: WaitingOptions) => Promise<unknown>;
 
 const METHODS: Readonly<Record<string, Begin>> = {
-  call: (node, options) => node.call({ name: "held" }, 0, options),
-  "call to a strict name": (node, options) => node.call({ strictName: "x" }, 0, options),
-  multicall: (node, options) => node.multicall([{ name: "held" }], 0, options),
-  scope: (node, options) => node.scope("other", options),
-  settled: (node, options) => {
+  "node.call()": (node, options) => node.call({ name: "held" }, 0, options),
+  "a call to a lease-backed name": (node, options) => node.call({ strictName: "x" }, 0, options),
+  "node.multicall()": (node, options) => node.multicall([{ name: "held" }], 0, options),
+  "node.scope()": (node, options) => node.scope("other", options),
+  "node.settled()": (node, options) => {
     node.groups.join("group", node.spawn());
     return node.settled(options);
   },
-  flushed: (node, options) => node.flushed(options),
-  "names.register": (node, options) => node.names.register("free", node.spawn(), options),
-  "names.register with wait": (node, options) =>
+  "node.flushed()": (node, options) => node.flushed(options),
+  "node.names.register()": (node, options) => node.names.register("free", node.spawn(), options),
+  "node.names.register() with the wait option": (node, options) =>
     node.names.register("held", node.spawn(), { ...options, wait: true }),
-  "names.reregister": (node, options) => node.names.reregister("held", node.spawn(), options),
-  "names.update": (node, options) => node.names.update("held", () => 1, options),
-  "names.transfer": (node, options) => node.names.transfer("held", node.spawn(), options),
-  "names.unregister": (node, options) => node.names.unregister("held", options),
-  "names.waitFor": (node, options) => node.names.waitFor("free", options),
-  "strictNames.register": (node, options) =>
+  "node.names.reregister()": (node, options) => node.names.reregister("held", node.spawn(), options),
+  "node.names.update()": (node, options) => node.names.update("held", () => 1, options),
+  "node.names.transfer()": (node, options) => node.names.transfer("held", node.spawn(), options),
+  "node.names.unregister()": (node, options) => node.names.unregister("held", options),
+  "node.names.waitFor()": (node, options) => node.names.waitFor("free", options),
+  "node.strictNames.register()": (node, options) =>
     node.strictNames.register("x", node.spawn(), { ...options, wait: true }),
-  "strictNames.lookup": (node, options) => node.strictNames.lookup("x", options),
+  "node.strictNames.lookup()": (node, options) => node.strictNames.lookup("x", options),
   "an object call": (node, options) => node.object(Cart, "ann", options).add(),
-  "an object call without a host": (node, options) => node.object(Unhosted, "ann", options).add(),
+  "a call to an object that no node hosts": (node, options) => node.object(Unhosted, "ann", options).add(),
   "a service call": (node, options) => node.service(Pricing, options).book(),
-  "a service read": (node, options) => node.service(Pricing, options).quote(),
-  "states.list": (node, options) => node.states(Cart).list(options),
-  "states.get": (node, options) => node.states(Cart).get("ann", options),
-  "states.delete": (node, options) => node.states(Cart).delete("ann", options),
-  "states.export": (node, options) => node.states(Cart).export(options)[Symbol.asyncIterator]().next(),
-  "states.import": (node, options) =>
+  "a read-only service call": (node, options) => node.service(Pricing, options).quote(),
+  "node.states(type).list()": (node, options) => node.states(Cart).list(options),
+  "node.states(type).get()": (node, options) => node.states(Cart).get("ann", options),
+  "node.states(type).delete()": (node, options) => node.states(Cart).delete("ann", options),
+  "node.states(type).export()": (node, options) =>
+    node.states(Cart).export(options)[Symbol.asyncIterator]().next(),
+  "node.states(type).import()": (node, options) =>
     node.states(Cart).import('{"type":"cart","key":"ann","version":1,"state":1}\n', options),
 };
 
-describe.each(Object.entries(METHODS))("the async API method %s", (method, begin) => {
+describe.each(Object.entries(METHODS))("%s", (method, begin) => {
   // A multicall reports timeouts in its result.
-  if (method !== "multicall")
-    test(`a timeout error includes the caller's stack trace (API: ${method})`, async () => {
+  if (method !== "node.multicall()")
+    test("a timeout error includes the caller's stack trace", async () => {
       const { node, resume, shells } = await startStalled();
       const usersFunction = () => begin(node, { timeoutMs: 50 });
       const error = await shells.until(
@@ -96,8 +97,8 @@ describe.each(Object.entries(METHODS))("the async API method %s", (method, begin
       });
     });
 
-  if (method !== "multicall")
-    test(`a pending operation fails with its own stack trace when the node stops (API: ${method})`, async () => {
+  if (method !== "node.multicall()")
+    test("an operation interrupted by node shutdown rejects with its caller's stack trace", async () => {
       const { node, resume, shells } = await startStalled();
       const firstCaller = () => begin(node, {});
       const secondCaller = () => begin(node, {});
@@ -118,7 +119,7 @@ describe.each(Object.entries(METHODS))("the async API method %s", (method, begin
       );
     });
 
-  test(`concurrent operations share one listener on their abort signal (API: ${method})`, async () => {
+  test("concurrent calls given the same AbortSignal add only one listener to it", async () => {
     const { node, resume, shells } = await startStalled();
     const controller = new AbortController();
     const { signal } = controller;
@@ -133,19 +134,25 @@ describe.each(Object.entries(METHODS))("the async API method %s", (method, begin
 });
 
 test.each([
-  ["scope", "startMs"],
-  ["flushed", "callMs"],
-  ["settled", "registerMs"],
-  ["names.register", "registerMs"],
-  ["names.update", "registerMs"],
-  ["names.waitFor", "registerMs"],
-] as const)("%s() uses the configured default timeout (%s) when none is given", async (method, limit) => {
-  const limits = { callMs: 300, registerMs: 700, startMs: 3_000 };
-  const { node, resume, shells } = await startStalled(limits);
-  const error = await shells.until(Promise.resolve(METHODS[method]?.(node, {})).catch((thrown) => thrown));
-  resume();
-  expect(error).toMatchObject({ code: "TIMEOUT", message: expect.stringContaining(` ${limits[limit]} ms`) });
-});
+  ["node.scope()", "startMs"],
+  ["node.flushed()", "callMs"],
+  ["node.settled()", "registerMs"],
+  ["node.names.register()", "registerMs"],
+  ["node.names.update()", "registerMs"],
+  ["node.names.waitFor()", "registerMs"],
+] as const)(
+  "%s times out after the configured limits.%s if the caller gives no timeout",
+  async (method, limit) => {
+    const limits = { callMs: 300, registerMs: 700, startMs: 3_000 };
+    const { node, resume, shells } = await startStalled(limits);
+    const error = await shells.until(Promise.resolve(METHODS[method]?.(node, {})).catch((thrown) => thrown));
+    resume();
+    expect(error).toMatchObject({
+      code: "TIMEOUT",
+      message: expect.stringContaining(` ${limits[limit]} ms`),
+    });
+  },
+);
 
 test("nodes, watches and subscriptions share one listener on a common abort signal", async () => {
   const shells = new Shells("signal");
@@ -189,7 +196,7 @@ test("drain() on a stopped node rejects with an error that includes the caller's
 });
 
 test.each(Object.entries(METHODS))(
-  "an aborted operation rejects with the abort reason even if it is frozen (API: %s)",
+  "aborting %s rejects with the abort reason, even if that is a frozen object",
   async (_method, begin) => {
     const { node, resume, shells } = await startStalled();
     const controller = new AbortController();
@@ -209,7 +216,7 @@ test.each<[string, (error: Error, frames: NodeJS.CallSite[]) => unknown]>([
   ["returns a single line", (error, frames) => [error, ...frames].join(" < ")],
   ["returns the raw stack frames", (_error, frames) => frames],
 ])(
-  "a timeout error keeps the caller's stack under a custom Error.prepareStackTrace: %s",
+  "a timeout error keeps the caller's stack even if a custom Error.prepareStackTrace %s",
   async (_what, prepare) => {
     const shells = new Shells("formatter");
     const node = await shells.start("a");
@@ -225,7 +232,7 @@ test.each<[string, (error: Error, frames: NodeJS.CallSite[]) => unknown]>([
   },
 );
 
-test("an object call that is aborted while it runs has an unknown outcome, whatever the abort reason", async () => {
+test("an object call aborted while it runs reports that it may have taken effect", async () => {
   const shells = new Shells("aborted");
   const node = await shells.start("a");
   const controller = new AbortController();
@@ -240,7 +247,7 @@ test("an object call that is aborted while it runs has an unknown outcome, whate
   expect(reason).toHaveProperty("outcome", "unknown");
 });
 
-test("an object call aborted mid-run has an unknown outcome, even if the reason says otherwise", async () => {
+test("an aborted object call reports its outcome as unknown, even if the abort reason claims otherwise", async () => {
   const shells = new Shells("aborted");
   const node = await shells.start("a");
   const controller = new AbortController();

@@ -52,7 +52,7 @@ describe("a watch", () => {
     expect((await Promise.all(readers)).map(({ value }) => value)).toEqual(["state 0", "to 1", "to 2"]);
   });
 
-  test("a slow watcher gets the current state once instead of the events that it missed", async () => {
+  test("a watcher that falls too far behind gets a fresh snapshot instead of the missed events", async () => {
     const { change, streams, quota } = setUp({ watchQueue: 3 });
     const watch = streams.open(undefined, undefined);
     for (let count = 0; count < 3; count += 1) change();

@@ -2,7 +2,7 @@ import { expect, test } from "vitest";
 import { InvalidArgumentError } from "../../../src/kernel/errors.ts";
 import { Shells } from "../../support/shells.ts";
 
-test("looking up an invalid name throws even when other names are registered", async () => {
+test("names.whereis() throws if the name is empty, too long or not a string", async () => {
   const shells = new Shells("no names");
   const node = await shells.start("a");
   await shells.until(node.names.register("x", node.spawn()));

@@ -19,7 +19,7 @@ async function withPeers(...names: string[]) {
   return { hang, ping, shells };
 }
 
-test("a node switching NATS servers pings another peer if the first one hangs", async () => {
+test("a node checking connectivity for a NATS server switch tries another peer if the first hangs", async () => {
   const { hang, ping } = await withPeers("a", "b");
   const [witness = "", ...others] = (await ping()) ?? [];
   expect(others).toEqual([]);
@@ -28,7 +28,7 @@ test("a node switching NATS servers pings another peer if the first one hangs", 
   expect(await ping()).toEqual([witness === "a" ? "b" : "a"]);
 });
 
-test("a node switching NATS servers keeps pinging its only peer, even if that peer hangs", async () => {
+test("a node checking connectivity for a NATS server switch retries its only peer until it answers", async () => {
   const { hang, ping, shells } = await withPeers("a");
   hang("a");
   expect([await ping(), await ping()]).toEqual([undefined, undefined]);
@@ -36,7 +36,7 @@ test("a node switching NATS servers keeps pinging its only peer, even if that pe
   expect(await ping()).toEqual(["a"]);
 });
 
-test("a node switching NATS servers stops pinging a peer that is declared down", async () => {
+test("a node checking connectivity for a NATS server switch stops waiting for a peer declared down", async () => {
   const { hang, ping, shells } = await withPeers("a");
   hang("a");
   await shells.run(DEFAULT_TIMES.deadAfterMs - 1_500);

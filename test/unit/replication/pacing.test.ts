@@ -130,7 +130,7 @@ test.each([
   [10, 1],
   [200, 5],
 ])(
-  "replicating 300 nodes' state takes few round trips (entries each: %i, round trips: %i)",
+  "a joining node fetches %i entries from each of 300 peers in about %i network round trip(s)",
   (entries, roundTrips) => {
     expect(Math.round(joining(300, entries, FAR).catchUp() / FAR.roundTripMs)).toBe(roundTrips);
   },
@@ -143,7 +143,7 @@ test("a hung peer does not block one of the limited slots for replication transf
   expect(link.catchUp()).toBeLessThan(5_000);
 });
 
-test("snapshot data is sent only once even if the replica repeats its request too early", () => {
+test("snapshot data is not sent twice when a replica repeats its request while the data is in transit", () => {
   const link = joining(1, 9_000, NARROW);
   const [owner] = link.owners as [Replica];
   const askWithRetry = () => {
@@ -159,7 +159,7 @@ test("snapshot data is sent only once even if the replica repeats its request to
   expect(link.entriesSent).toBe(9_000);
 });
 
-test("a late request for part of a completed snapshot is ignored", () => {
+test("a node ignores a request for more snapshot data after the transfer has finished", () => {
   const link = joining(1, 9_000, FAR);
   const [owner] = link.owners as [Replica];
   link.catchUp();
@@ -205,7 +205,7 @@ test("replication requests to a silent peer on an older version repeat every 3 s
   expect(askedAtMs).toEqual([0, 3_000, 6_000, 9_000, 12_000]);
 });
 
-test("when two older-version peers restart their snapshots, a replica continues with only one", () => {
+test("a replica resumes only one transfer at a time when two older-version peers restart their snapshots", () => {
   const { owners, reader } = joining(2, 0, RELEASED);
   for (const id of [1, 2]) {
     reader.sent.length = 0;

@@ -51,7 +51,7 @@ describe("a replicated log", () => {
     expect(reader.table(owner.id)).toEqual(owner.table(owner.id));
   }
 
-  test("a replicated log sends all writes of one processing step in one message", () => {
+  test("log entries that are written together are broadcast in one message", () => {
     owner.write(1, 2, 3);
     expect(owner.sent.map(([to, message]) => [to, message.kind])).toEqual([["all", "operations"]]);
     exchange();
@@ -236,7 +236,7 @@ describe("a replicated log", () => {
     same();
   });
 
-  test("concurrent snapshot transfers are limited, and idle ones free their slot", () => {
+  test("a node at its limit of concurrent snapshot transfers starts another once one has gone idle", () => {
     for (let value = 0; value <= MESSAGES_PER_REPLY * OPERATIONS_PER_MESSAGE; value += 1)
       owner.replication.write({ key: `k${value}`, value });
     const isServed = (index: number) => {
@@ -254,7 +254,7 @@ describe("a replicated log", () => {
     expect(served).toEqual([false, true]);
   });
 
-  test("snapshot requests beyond the limit are queued and served without a retry", () => {
+  test("a node busy with snapshot transfers queues further requests, so peers need not ask again", () => {
     for (let value = 0; value <= MESSAGES_PER_REPLY * OPERATIONS_PER_MESSAGE; value += 1)
       owner.replication.write({ key: `k${value}`, value });
     const peers = Array.from({ length: MAX_CONCURRENT_SNAPSHOTS + 3 }, (_, index) =>
@@ -282,7 +282,7 @@ describe("a replicated log", () => {
     expect(finished).toEqual(peers);
   });
 
-  test("a replicated log is fetched from scratch when a down peer returns", () => {
+  test("a node fetches a peer's data from scratch when that peer returns after being declared down", () => {
     owner.write(1, 2, 3);
     exchange();
     reader.replication.peerDown(owner.id);

@@ -19,21 +19,25 @@ const [first, second, third] = three.contenders.map((contender) => contender.pid
 
 describe("built-in conflict resolvers", () => {
   test.each([
-    ["keepOldest", keepOldest, { keep: first, losers: "exit" }],
-    ["keepNewest", keepNewest, { keep: third, losers: "exit" }],
-    ["notifyAll", notifyAll, { keep: "none", notify: true }],
+    ["keepOldest keeps the oldest registration", keepOldest, { keep: first, losers: "exit" }],
+    ["keepNewest keeps the newest registration", keepNewest, { keep: third, losers: "exit" }],
+    ["notifyAll keeps no registration and notifies all processes", notifyAll, { keep: "none", notify: true }],
     [
-      "keepBy, with one highest score",
+      "keepBy keeps the registration with the highest score",
       keepBy(({ meta }) => (meta === "b" ? 2 : 1)),
       { keep: second, losers: "exit" },
     ],
-    ["keepBy, with equal scores", keepBy(() => 7), { keep: first, losers: "exit" }],
     [
-      "keepBy, with infinite scores",
+      "keepBy keeps the oldest registration if the scores are equal",
+      keepBy(() => 7),
+      { keep: first, losers: "exit" },
+    ],
+    [
+      "keepBy accepts infinite scores",
       keepBy(({ meta }) => (meta === "c" ? Infinity : -Infinity)),
       { keep: third, losers: "exit" },
     ],
-  ])("a built-in name conflict resolver returns the expected decision (%s)", (_title, resolver, verdict) => {
+  ])("%s", (_title, resolver, verdict) => {
     expect(resolver(three)).toStrictEqual(verdict);
   });
 

@@ -12,13 +12,13 @@ test("a message's delay is estimated correctly regardless of the clock offset be
   expect(Math.round(clocks.observe(node, 300, 5_701) ?? 0)).toBe(400);
 });
 
-test("slight clock drift between nodes does not make messages count as late", () => {
+test("slight clock drift between nodes is not mistaken for message delay", () => {
   const clocks = new PeerClocks();
   for (let ms = 0; ms < 86_400_000; ms += 60_000)
     expect(clocks.observe(node, ms * 0.9991, ms) ?? 0).toBeLessThan(0.001);
 });
 
-test("after a peer's clock pauses, its messages look late until the clock offset is reset", () => {
+test("a pause of a peer's clock is mistaken for message delay until the clock offset is remeasured", () => {
   const clocks = new PeerClocks();
   clocks.observe(node, 1_000, 1_000);
   expect(clocks.observe(node, 1_000, 3_000)).toBeGreaterThan(1_900);

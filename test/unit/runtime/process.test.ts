@@ -207,7 +207,7 @@ describe("limits and errors", () => {
     expect(send(process, 4)).toBe(true);
   });
 
-  test("an error in a handler fails the call or is reported, and the process keeps running", async () => {
+  test("a process keeps running after its message handler throws", async () => {
     const { clock, counts, send, spawn } = setUp();
     const handlers: Handler[] = [
       () => {
@@ -233,7 +233,7 @@ describe("limits and errors", () => {
     expect(counts.failed).toBe(3);
   });
 
-  test("a process without a handler counts dropped messages and fails calls", () => {
+  test("a process without a message handler rejects calls and counts other messages as undelivered", () => {
     const { clock, counts, send, spawn } = setUp();
     const process = spawn(undefined);
     const reply = new Reply();

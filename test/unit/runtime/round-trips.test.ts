@@ -12,7 +12,7 @@ function setUp(measuredMs: Record<string, number>) {
   return { clock, peers, roundTrips: new RoundTrips(clock, machine as never) };
 }
 
-test("timeouts adapt to the longest round trip as nodes join and leave", () => {
+test("timeouts follow the round-trip time to the slowest peer as nodes join and leave", () => {
   const { clock, peers, roundTrips } = setUp({ near: 10, far: 2_000, between: 500 });
   const nextWaitMs = () => {
     clock.advanceBy(1_000);
@@ -27,7 +27,7 @@ test("timeouts adapt to the longest round trip as nodes join and leave", () => {
   expect(nextWaitMs()).toBe(3_000);
 });
 
-test("the longest round-trip time is cached briefly, then recomputed", () => {
+test("the round-trip time to the slowest peer is cached briefly, then recomputed", () => {
   const { clock, peers, roundTrips } = setUp({ peer: 10 });
   const readings = Array.from({ length: 3 }, () => {
     const { longestMs } = roundTrips;

@@ -45,7 +45,7 @@ class Worker implements Runnable {
   }
 }
 
-describe("the scheduler's time budget per event-loop iteration", () => {
+describe("event-loop fairness", () => {
   /** Runs until all mailboxes are empty, and returns how long each event-loop turn took. */
   function runAll(...loads: readonly [messages: number, msPerMessage: (message: number) => number][]) {
     const clock = new WorkClock();
@@ -65,12 +65,12 @@ describe("the scheduler's time budget per event-loop iteration", () => {
     return { took, looks: clock.looks };
   }
 
-  test("the scheduler yields after each message that exceeds its time budget", () => {
+  test("the scheduler yields to the event loop after every very slow message handler", () => {
     expect(runAll([5, () => 200]).took).toEqual([200, 200, 200, 200, 200]);
   });
 
   test.each([1, 3, 15])(
-    "the scheduler yields soon after its time budget when messages take %i ms each",
+    "the scheduler yields soon after its time slice is used up (handlers take %i ms each)",
     (ms) => {
       for (const took of runAll([200, () => ms]).took) expect(took).toBeLessThan(20 + 2 * ms);
     },
@@ -91,7 +91,7 @@ describe("the scheduler's time budget per event-loop iteration", () => {
     expect(took.length).toBe(1);
   });
 
-  test("messages that arrive separately share one time budget per event-loop iteration", () => {
+  test("the scheduler yields between slow message handlers even if the messages arrive one by one", () => {
     const clock = new WorkClock();
     const queue = new RunQueue(clock, () => {});
     const workers = Array.from({ length: 60 }, () => new Worker(clock, 1, () => 200));
@@ -110,7 +110,7 @@ describe("the scheduler's time budget per event-loop iteration", () => {
     [0.1, 500],
     [50, 150],
   ])(
-    "the scheduler extends its time budget for a backlog (%d ms per message: %d ms budget)",
+    "the scheduler runs a backlog of %d ms handlers for %d ms before yielding to the event loop",
     (ms, turnMs) => {
       const clock = new WorkClock();
       const queue = new RunQueue(clock, () => {});
@@ -121,7 +121,7 @@ describe("the scheduler's time budget per event-loop iteration", () => {
     },
   );
 
-  test("async work after the first await counts against the scheduler's time budget", async () => {
+  test("work that a callback does after an await counts against the scheduler's time slice", async () => {
     const clock = new WorkClock();
     const queue = new RunQueue(clock, () => {});
     for (let count = 0; count < 100; count += 1)
@@ -134,7 +134,7 @@ describe("the scheduler's time budget per event-loop iteration", () => {
     expect(clock.ms).toBe(80);
   });
 
-  test("the scheduler splits its time evenly between tasks and messages", () => {
+  test("the scheduler splits its time evenly between queued callbacks and process messages", () => {
     const clock = new WorkClock();
     const queue = new RunQueue(clock, () => {});
     const worker = new Worker(clock, 1_000, () => 5);
@@ -147,7 +147,7 @@ describe("the scheduler's time budget per event-loop iteration", () => {
     expect((worker.handled * 5) / clock.ms).toBeCloseTo(0.5, 1);
   });
 
-  test("tasks wait in order for the next event-loop iteration when the scheduler's time budget is spent", () => {
+  test("callbacks that do not fit in the scheduler's time slice run later, in order", () => {
     const clock = new WorkClock();
     const queue = new RunQueue(clock, () => {});
     const ran: number[] = [];

@@ -85,7 +85,7 @@ describe("deadlines", () => {
 });
 
 describe("a reschedulable timer", () => {
-  test("a timer delayed by a blocked event loop fires only after sockets are read", () => {
+  test("after an event-loop stall, an overdue timer lets pending network input be handled first", () => {
     const clock = new VirtualClock();
     const events: string[] = [];
     let nowMs = 0;

@@ -82,7 +82,7 @@ function documentedMethods(): ReadonlyMap<string, string> {
   );
 }
 
-test("the simulator docs state correctly which simulations call each public method", async () => {
+test("the documented list of API methods covered by simulations matches what the simulations call", async () => {
   const machineMethods = new Set<string | undefined>(["node.stop"]);
   for (let seed = 1; seed <= 30; seed += 1)
     for (const { kind } of generateStateMachineTestPlan(`interface ${seed}`).operations)

@@ -96,7 +96,7 @@ describe("independent random streams in the simulator", () => {
   });
 });
 
-describe("detecting nondeterministic calls in a simulation", () => {
+describe("nondeterminism guard", () => {
   test.each<[string, () => unknown]>([
     ["Date.now", () => Date.now()],
     ["performance.now", () => performance.now()],

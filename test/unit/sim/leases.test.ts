@@ -99,7 +99,7 @@ describe("lease simulation", () => {
     expect(violation?.seen).toContain("now is nondeterministic and must not be used in a simulated run");
   });
 
-  test("in a lease simulation, a node restarted after a crash runs its remaining operations", () => {
+  test("a simulated node that restarts after a crash still makes its planned lease requests", () => {
     const operation = { ...FAULT_FREE_PLAN.operations[1], node: 0 } as LeaseTestPlan["operations"][number];
     const faults: LeaseFault[] = [{ kind: "crash", atMs: 500, forMs: 0, node: 0 }];
     const trace: string[] = [];
@@ -111,15 +111,15 @@ describe("lease simulation", () => {
 
 describe("scripted lease scenarios", () => {
   test.each<[what: string, scenario: LeaseScenarioGenerator, coveragePoints: string[]]>([
-    ["a delayed release", delayedLeaseReleaseScenario, ["granted", "answer: stale"]],
+    ["a lease release that arrives late", delayedLeaseReleaseScenario, ["granted", "answer: stale"]],
     [
-      "a fencing token in flight",
+      "a server's data loss during a lease grant",
       dataLossDuringGrantScenario,
       ["server data after a fault: lost", "a server is given a token floor"],
     ],
-    ["a slow final reply", slowRenewalReplyScenario, ["granted", "lost"]],
+    ["a slow reply to a lease renewal", slowRenewalReplyScenario, ["granted", "lost"]],
   ])(
-    "a scripted lease scenario covers the code paths it was written for: %s",
+    "a scripted lease simulation reaches the code that handles its fault: %s",
     (_what, scenario, coveragePoints) => {
       const draw = new RandomPicker(new SeededRandom("stories"));
       for (let count = 0; count < repeated(8); count += 1) {
@@ -144,7 +144,7 @@ describe("scripted lease scenarios", () => {
   );
 });
 
-describe("fault statistics of the lease simulation", () => {
+describe("fault statistics", () => {
   const late = { atMs: 1_000, forMs: 400 };
   test.each<[string, LeaseFault, LeaseFault]>([
     [
@@ -185,7 +185,7 @@ describe("fault statistics of the lease simulation", () => {
       { kind: "late", atMs: 1_000, forMs: 2, node: 0, server: 0 },
     ],
   ])(
-    "the lease simulator counts %s as an injected fault only if it affects the run",
+    "the lease simulator reports %s in its statistics only if it affected the run",
     (_label, effectiveFault, ineffectiveFault) => {
       // A dropped link between nodes matters only if they communicate. A node contacts the holder when only two servers
       // report the name as taken, so cut off the third.

@@ -38,20 +38,20 @@ describe("linearizable histories", () => {
       ],
     ],
     [
-      "either lookup result during a concurrent registration",
+      "lookups that find a name free, then held, while it is being registered",
       [at(0, 10, registered(1)), at(2, 3, free), at(4, 5, found(1)), at(6, 7, found(1))],
     ],
     ["a lookup that sees a registration still in progress", [at(0, 9, registered(1)), at(1, 2, found(1))]],
     [
-      "the previous holder from a lookup that began before the handover",
+      "a slow lookup that returns the holder from before a concurrent handover",
       [at(0, 1, registered(1)), at(2, 9, found(1)), at(3, 4, released(1)), at(5, 6, registered(2))],
     ],
     [
-      "a failed registration that took effect",
+      "a registration that got no reply but took effect",
       [at(0, NEVER, registered(1)), at(5, 6, found(1)), at(7, NEVER, released(1)), at(8, 9, registered(2))],
     ],
     [
-      "a failed registration that had no effect",
+      "a registration that got no reply and had no effect",
       [at(0, NEVER, registered(1)), at(5, 6, free), at(8, 9, registered(2))],
     ],
     [
@@ -65,16 +65,16 @@ describe("linearizable histories", () => {
       ],
     ],
     [
-      "a refused registration of a held name that does not identify the holder",
+      "a 'name taken' error that does not say who holds the name",
       [at(0, 1, registered(1)), at(2, 3, taken())],
     ],
-    ["a refused registration of a free name, caused by a brief competing attempt", [at(2, 3, taken(2, 0))]],
+    ["a 'name taken' error caused by a competitor that never got the name", [at(2, 3, taken(2, 0))]],
     [
-      "a refused registration that lists two possible holders, including the real one",
+      "a 'name taken' error that lists the real holder and another candidate",
       [at(0, 1, registered(1)), at(2, 3, taken(2, 1))],
     ],
     [
-      "a refused registration that is concurrent with the holder's release",
+      "a 'name taken' error while the holder is releasing the name",
       [at(0, 1, registered(1)), at(2, 4, released(1)), at(3, 5, taken(1)), at(6, 7, free)],
     ],
   ])("linearizability checker accepts a valid history: %s", (_what, history) => {
@@ -120,11 +120,11 @@ describe("non-linearizable histories", () => {
     ],
     ["a refused registration that names the wrong holder", [at(0, 1, registered(1)), at(2, 3, taken(2))]],
     [
-      "a refused registration that blames a brief competing attempt instead of the holder",
+      "a 'name taken' error that names a failed competitor instead of the holder",
       [at(0, 1, registered(1)), at(2, 3, taken(0))],
     ],
     [
-      "a refused registration that lists two possible holders, but not the real one",
+      "a 'name taken' error whose list of possible holders omits the real one",
       [at(0, 1, registered(1)), at(2, 3, taken(2, 3))],
     ],
     [
@@ -136,7 +136,7 @@ describe("non-linearizable histories", () => {
       [at(0, 1, registered(1)), at(2, 3, found(1)), at(4, 5, free)],
     ],
     [
-      "a failed registration that appears, disappears and reappears",
+      "lookups that see a single registration appear, disappear and reappear",
       [
         at(0, NEVER, registered(1)),
         at(1, 2, found(1)),
@@ -216,7 +216,8 @@ describe("random histories", () => {
       at(0, 100, registered(token + 1)),
       at(0, 100, released(token + 1)),
     ]).flat();
-    expect(() => findLinearizabilityViolation([...many, at(200, 201, found(999))])).toThrow(SearchLimitError);
+    const history = [...many, at(200, 201, found(999))];
+    expect(() => findLinearizabilityViolation(history, 2_000)).toThrow(SearchLimitError);
   });
 });
 

@@ -11,7 +11,7 @@ import { errorsOf, summaryOf } from "../../sim/mutants/report.ts";
 import type * as Simulate from "../../sim/mutants/simulate.ts";
 import { SURVIVORS } from "../../sim/mutants/survivors.ts";
 
-describe("mutation testing with injected bugs", () => {
+describe("mutation testing", () => {
   let folder = "";
   beforeAll(async () => {
     folder = await mkdtemp(join(tmpdir(), "rollcall-mutants-"));
@@ -41,7 +41,7 @@ describe("mutation testing with injected bugs", () => {
     ).rejects.toThrow(`${file} is no part of the simulator`);
   });
 
-  test("every bug injected for mutation testing still applies to the source", async () => {
+  test("every patch that injects a bug still applies to the current source code", async () => {
     for (const mutant of [...MUTANTS, ...SURVIVORS]) {
       expect(mutant.detectedBy).not.toEqual([]);
       expect((await mutate(mutant)).size).toBeGreaterThan(0);
@@ -55,7 +55,7 @@ describe("mutation testing with injected bugs", () => {
   });
 
   test.each(MUTANTS.filter(({ plan }) => plan !== undefined).map((mutant) => [mutant.name, mutant] as const))(
-    "replaying a saved simulation detects a deliberately injected bug: %s",
+    "a saved simulation catches the injected bug '%s'",
     async (_name, mutant) => {
       const plan = await readFile(new URL(`../../sim/regressions/${mutant.plan}`, import.meta.url), "utf8");
       const bundle = await bundleMutant(mutant, "simulate", folder);
@@ -77,7 +77,7 @@ describe("mutation testing with injected bugs", () => {
     expect(errorsOf(leaseFinding).at(-1)).toContain("npm run sim -- --workload leases --seed mutants:7");
   });
 
-  test("mutation test summary shows how many bugs were found and how many are known survivors", () => {
+  test("the summary counts the injected bugs that were caught and those known to go undetected", () => {
     const missed: DetectionResult = {
       mutant: CANARY,
       found: undefined,
@@ -90,7 +90,7 @@ describe("mutation testing with injected bugs", () => {
     expect(summaryOf(findings, 8)).toContain("Known survivors, not tried: 8");
   });
 
-  test("mutation test fails if a bug is undetected or detected only by an unexpected invariant", async () => {
+  test("mutation testing fails unless the expected invariant catches the injected bug", async () => {
     const harmless = { ...CANARY, edits: [] };
     expect(errorsOf(await detectMutant(harmless, folder, { seeds: 1, untilFound: true }))).toHaveLength(1);
     const wrongInvariant = { ...CANARY, detectedBy: ["something else"] };

@@ -67,7 +67,7 @@ describe("full-node simulation", () => {
       expect(reached.get(point), point).toBeGreaterThanOrEqual(SEEDS / 6);
   });
 
-  test("a seed's full-node plan contains all operations and faults of its protocol-only plan", () => {
+  test("a random seed generates the same core operations and faults for full-node and protocol-only simulations", () => {
     for (let seed = 1; seed <= repeated(12); seed += 1) {
       const [plan, more] = [
         generateClusterTestPlan(`calm ${seed}`),
@@ -92,7 +92,7 @@ describe("full-node simulation", () => {
     }
   });
 
-  test("a full-node simulation runs name takeovers, unregisters, updates and bulk group joins", async () => {
+  test("the simulator can take over, update and unregister names, and join many groups at once", async () => {
     const operations: TestPlan["operations"] = [
       { kind: "register", atMs: 3_000, node: 0, name: "x", owner: 0, process: 0 },
       { kind: "takeover", atMs: 3_100, node: 1, name: "x", owner: 1, process: 0 },
@@ -119,7 +119,7 @@ describe("full-node simulation", () => {
   });
 
   test.each(readdirSync(regressions).filter((file) => file.endsWith(".json")))(
-    "a simulated cluster replays a saved scenario of a fixed bug without failing (%s)",
+    "the bug recorded in %s stays fixed",
     async (file) => {
       const { invariantViolation } = await runFullNodeSimulation(
         parseTestPlan(readFileSync(join(regressions, file), "utf8")),

@@ -203,7 +203,7 @@ describe("simulator failure report", () => {
     expect(report?.diagram.rows.length).toBeLessThanOrEqual(120);
   });
 
-  test("a simulation that ends with an exception has no duplicate node starts in its trace", async () => {
+  test("the trace of a simulation that throws lists each node's start only once", async () => {
     const thrower = { invariants: [() => ({ checkAtEndOfRun: throwing })] };
     const { runPlan } = tierWith(thrower);
     const lines: TraceLine[] = [];

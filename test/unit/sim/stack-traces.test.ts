@@ -22,24 +22,27 @@ async function violationOf(execute: (world: DurableObjectSimulation) => Promise<
   return (await runObjectSimulation(world, execute)).violation;
 }
 
-describe("error stacks in simulations of whole nodes", () => {
+describe("stack traces in simulations", () => {
   // In these seeds, errors cross the simulated network.
   test.each([
-    ["objects", "s72"],
-    ["shell", "s3"],
-  ] as const)('a seeded "%s" simulation runs identically in any source directory', async (tier, seed) => {
-    const fingerprint = async (): Promise<string> => {
-      const { eventCount, traceHash } = await callWithNamedSimulator(
-        tier,
-        async ({ generatePlan, runPlan }) => runPlan(generatePlan(seed)),
-      );
-      return `${traceHash} ${eventCount}`;
-    };
-    const expected = await inFolder("", fingerprint);
-    // Not every change of a frame's size changes the run, so try several.
-    for (const depth of [5, 50, 5_000])
-      expect(await inFolder("/long".repeat(depth), fingerprint)).toBe(expected);
-  });
+    ["durable objects", "objects", "s72"],
+    ["complete nodes", "shell", "s3"],
+  ] as const)(
+    "a seeded simulation of %s runs identically in any source directory",
+    async (_what, tier, seed) => {
+      const fingerprint = async (): Promise<string> => {
+        const { eventCount, traceHash } = await callWithNamedSimulator(
+          tier,
+          async ({ generatePlan, runPlan }) => runPlan(generatePlan(seed)),
+        );
+        return `${traceHash} ${eventCount}`;
+      };
+      const expected = await inFolder("", fingerprint);
+      // Not every change of a frame's size changes the run, so try several.
+      for (const depth of [5, 50, 5_000])
+        expect(await inFolder("/long".repeat(depth), fingerprint)).toBe(expected);
+    },
+  );
 
   test("error stacks contain no file paths during a durable object simulation", async () => {
     let stack: string | undefined;
@@ -58,7 +61,7 @@ describe("error stacks in simulations of whole nodes", () => {
     expect(violation?.seen).toMatch(/^TypeError: unexpected\n +at faultyStep .*stack-traces\.test/);
   });
 
-  test("a durable object simulation reports where an error was caught if it has no stack frames", async () => {
+  test("a simulation reports an error that has no stack trace with the place where it was caught", async () => {
     const violation = await violationOf(async () => {
       const error = new Error("refused");
       error.stack = "Error: refused";

@@ -56,7 +56,7 @@ test("a batch of simulations runs no seeds when its abort signal has already fir
 });
 
 test.each(Object.values(SIMULATORS))(
-  "the coverage checklist of the $name simulation has no duplicates",
+  "the $name simulator lists each of its coverage targets only once",
   ({ requiredCoveragePoints, name }) => {
     // The network tier runs the shell tier's plans, and lists only the coverage points that it adds.
     if (name === "network") expect(requiredCoveragePoints).toHaveLength(2);
@@ -65,7 +65,7 @@ test.each(Object.values(SIMULATORS))(
   },
 );
 
-test("simulator counts an injected fault only if it affects the run", () => {
+test("the simulator's fault statistics leave out injected faults that had no effect", () => {
   const of = (faults: TestPlan["faults"]) =>
     simulateSeedOrPlan({ ...generateClusterTestPlan("felt"), ...QUIET, faults }).triggeredFaultKinds;
   expect(of([{ kind: "crash", atMs: 1_000, node: 1 }]).has("crash")).toBe(false);

@@ -48,7 +48,7 @@ describe("a simulated link between servers", () => {
     expect(seen).toEqual(["b at 0", "c at 600", "a at 600", "c at 700"]);
   });
 
-  test("a simulated link between servers carries a broadcast once, and only if it has a subscriber", () => {
+  test("a broadcast crosses a simulated link once, and only if the far side has subscribers", () => {
     const link = network.linkServers("east", "west", SLOW);
     const a = connect("a", EAST);
     for (const name of ["b", "c"]) connect(name, WEST, "all");
@@ -107,7 +107,7 @@ describe("a simulated link between servers", () => {
 });
 
 describe("a simulated node's bandwidth limit", () => {
-  test("a simulated node's bandwidth is shared by all senders, and a broadcast is sent once", () => {
+  test("messages from different senders share the receiving node's simulated bandwidth", () => {
     const [a, b] = [connect("a", SLOW), connect("b", {})];
     connect("c", SLOW, "all", "c");
     connect("d", {}, "all");
@@ -120,20 +120,17 @@ describe("a simulated node's bandwidth limit", () => {
   test.each([
     ["outgoing", "a", "b"],
     ["incoming", "b", "a"],
-  ])(
-    "a flush or probe on a slow simulated connection waits for earlier frames (%s)",
-    async (_direction, from, to) => {
-      const [a, b] = [connect("a", SLOW, "a"), connect("b", {}, "b")];
-      (from === "a" ? a : b).publish(to, FRAME);
-      a.connection.probe("nobody");
-      void a.connection.flush().then(() => note("flushed"));
-      for (const stepMs of [99, 1]) {
-        clock.advanceBy(stepMs);
-        await Promise.resolve();
-      }
-      expect(seen).toEqual([`${to} at 100`, "no responders at 100", "flushed at 100"]);
-    },
-  );
+  ])("a round trip to the simulated server waits behind earlier %s traffic", async (_direction, from, to) => {
+    const [a, b] = [connect("a", SLOW, "a"), connect("b", {}, "b")];
+    (from === "a" ? a : b).publish(to, FRAME);
+    a.connection.probe("nobody");
+    void a.connection.flush().then(() => note("flushed"));
+    for (const stepMs of [99, 1]) {
+      clock.advanceBy(stepMs);
+      await Promise.resolve();
+    }
+    expect(seen).toEqual([`${to} at 100`, "no responders at 100", "flushed at 100"]);
+  });
 
   test("a simulated slow connection loses its queued frames when it drops", () => {
     const a = connect("a", SLOW);

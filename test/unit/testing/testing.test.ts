@@ -115,7 +115,7 @@ describe("simulate", () => {
     });
   });
 
-  test("a singleton's standby retries do not keep a simulation from becoming idle", async () => {
+  test("simulation.settle() resolves although standby nodes keep polling to take over a singleton", async () => {
     await simulate({
       seeds: 1,
       nodes: 5,
@@ -131,7 +131,7 @@ describe("simulate", () => {
     });
   });
 
-  test("a simulation is not idle while a singleton's standby node keeps registering another name", async () => {
+  test("simulation.settle() waits for a node's name registrations even if that node is also a singleton's standby", async () => {
     await simulate({
       seeds: 1,
       async workload(simulation) {

@@ -41,7 +41,7 @@ test.each([
   [2, "threw"],
   [3, "notHolder"],
   [4, "circle"],
-])('the numeric error code %i in a failed call\'s reply is decoded as "%s"', (code, cause) => {
+])('wire error code %i keeps its meaning across versions (call failure cause "%s")', (code, cause) => {
   // A MessagePack array of the message type, the call number, the cause and three unset fields.
   const encoded = Uint8Array.of(0x96, 93, 2, code, 0xc0, 0xc0, 0xc0);
   expect(userMessages.decodeAll(encoded)).toMatchObject([{ kind: "failure", call: 2, cause }]);

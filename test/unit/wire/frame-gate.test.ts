@@ -221,7 +221,7 @@ describe("replay protection state per sender", () => {
     expect(drops).toEqual(["replayed"]);
   });
 
-  test("replay protection keeps the most recently seen unknown senders", () => {
+  test("replay protection forgets the least recently seen non-peer sender when it tracks too many", () => {
     const { admit, gate } = makeGate({ maxSenders: 3 });
     const [a, b, c, d] = ["a", "b", "c", "d"].map((name) => new Sender(node(name))) as [
       Sender,

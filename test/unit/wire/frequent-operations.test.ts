@@ -16,10 +16,13 @@ const SETTLED = [[[`${NODE}/1`, META, STAMP, 5]], `${NODE}/1`, 1];
 const SUCCESSOR = [NODE, 6, 7, 8, META, STAMP, []];
 
 describe.each([
-  ["namePut", [0, "name", 1, 2, META, STAMP, 3, [[NODE, 4, 1]], [0], SETTLED, SUCCESSOR, [[NODE, 9]], 10]],
-  ["memberPut", [3, "group", 1, META, 2]],
-])("the optimised codec for the log operation %s", (_, wire) => {
-  test("the hand-optimised encoding of a replicated operation matches the generic one", () => {
+  [
+    "registers a name",
+    [0, "name", 1, 2, META, STAMP, 3, [[NODE, 4, 1]], [0], SETTLED, SUCCESSOR, [[NODE, 9]], 10],
+  ],
+  ["adds a group member", [3, "group", 1, META, 2]],
+])("the replicated operation that %s", (_, wire) => {
+  test("the optimised and generic codecs give the same result", () => {
     const held = byShape.read(wire);
     expect(Object.entries(operation.read(wire))).toEqual(Object.entries(held));
     expect(operation.write(held)).toEqual(byShape.write(held));
@@ -32,10 +35,10 @@ describe.each([
 });
 
 describe.each([
-  ["claim", [40, "scope", 1, "name", true, [NODE, 2], [[NODE, 3]]]],
-  ["granted", [41, "scope", 1, "name", [[NODE, 4, 1]]]],
-])("the optimised codec for the message %s", (_, wire) => {
-  test("the hand-optimised encoding of a message matches the generic one", () => {
+  ["requests a name", [40, "scope", 1, "name", true, [NODE, 2], [[NODE, 3]]]],
+  ["grants a name", [41, "scope", 1, "name", [[NODE, 4, 1]]]],
+])("the message that %s", (_, wire) => {
+  test("the optimised and generic codecs give the same result", () => {
     const shape = oneOf(claimMessages);
     const message = shape.read(wire);
     expect(clusterMessages.decodeAll(pack(wire)).map(Object.entries)).toEqual([Object.entries(message)]);

@@ -169,7 +169,7 @@ describe("frames", () => {
     expect(sent()).toEqual(["b 1: 1", "c 2: 2", "all 3: 3 4", "scope 4: 5", "b 5: 6", "all 6: 7"]);
   });
 
-  test("the send queue sends batched log entries before any later user message", () => {
+  test("the send queue sends batched replication log entries before any later user message", () => {
     const { outbox, sent, write } = setUp();
     write("1");
     outbox.sendTo(b, STATE, bytes("2"));
@@ -274,7 +274,7 @@ describe("a bus with a small payload limit", () => {
     expect(largest).toBeLessThanOrEqual(2_048);
   });
 
-  test("the send queue splits resent frames for a smaller payload limit, without causing duplicates", () => {
+  test("the send queue splits a batch before resending it if the bus's payload limit has shrunk", () => {
     const { connection, counts, outbox, sent } = setUp();
     const texts = ["1", "2", "3", "4"].map((digit) => digit.repeat(900));
     for (const text of texts) outbox.sendTo(b, USER, bytes(text));
@@ -385,7 +385,7 @@ describe("while the bus is disconnected", () => {
 });
 
 describe("the send queue's byte limit", () => {
-  test("the outbound byte limit counts buffered, queued and unconfirmed messages", async () => {
+  test("messages count against the send queue's byte limit until the bus acknowledges them", async () => {
     const { clock, connection, outbox } = setUp(10_000);
     outbox.sendTo(b, USER, new Uint8Array(3_000));
     outbox.flush();
@@ -403,7 +403,7 @@ describe("the send queue's byte limit", () => {
     expect(() => outbox.checkRoom(USER, new Uint8Array(4_000), b)).not.toThrow();
   });
 
-  test("a full send queue keeps a bounded reserve for replication messages", () => {
+  test("a send queue full of user messages still accepts a limited amount of replication data", () => {
     const { counts, outbox } = setUp(10_000);
     outbox.sendTo(b, USER, new Uint8Array(9_990));
     for (let index = 0; index < 3; index += 1) outbox.sendTo(b, STATE, new Uint8Array(1_000));
@@ -413,7 +413,7 @@ describe("the send queue's byte limit", () => {
     expect(counts.why).toEqual(["full"]);
   });
 
-  test("a nearly empty send queue accepts a replication message larger than its byte limit", () => {
+  test("an empty send queue accepts a replication message even if it exceeds the queue's byte limit", () => {
     const { connection, counts, outbox } = setUp(2_000);
     outbox.sendTo(b, STATE, new Uint8Array(5_000));
     outbox.flush();
@@ -436,7 +436,7 @@ describe("the send queue's byte limit", () => {
     await expect(outbox.confirm()).rejects.toThrow();
   });
 
-  test("the send queue asks the bus for an acknowledgement on a timer when traffic is light", () => {
+  test("the send queue requests one delayed acknowledgement from the bus for several small messages", () => {
     const { clock, connection, outbox } = setUp();
     for (let index = 0; index < 5; index += 1) {
       outbox.sendTo(b, USER, bytes("x"));

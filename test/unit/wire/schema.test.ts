@@ -137,12 +137,12 @@ describe("message codec", () => {
 describe("fields", () => {
   test.each<[string, Field<unknown>, readonly unknown[], readonly unknown[]]>([
     [
-      "nat",
+      "non-negative integer",
       nat,
       [0, 1, 2 ** 32, Number.MAX_SAFE_INTEGER],
       [-1, 0.5, Number.NaN, 2 ** 53, Infinity, "1", 1n, null, undefined],
     ],
-    ["flag", flag, [true, false], [0, 1, "true", null, undefined]],
+    ["boolean", flag, [true, false], [0, 1, "true", null, undefined]],
     ["float", float, [0, -1.5, Number.NaN, Infinity, 2 ** 80], ["1", 1n, null, undefined]],
     [
       "text",
@@ -151,20 +151,17 @@ describe("fields", () => {
       ["", "ö".repeat(257), "\ud800", 1, null, undefined],
     ],
     ["bytes", bytes, [Uint8Array.of(), Uint8Array.of(1, 2)], ["a", [1], null, undefined]],
-    ["nodeId", nodeId, [node], ["web-1", "a@b", `${node}/1`, "", 1, null]],
+    ["node id", nodeId, [node], ["web-1", "a@b", `${node}/1`, "", 1, null]],
     [
-      "pid",
+      "process id",
       pid,
       [makePid(node, 1), makePid(node, 2 ** 40)],
       [node, `${node}/0`, `${node}/`, `${node}/A`, "x/1", "/1", 1, null],
     ],
-  ])(
-    'the wire format\'s "%s" field type accepts valid values and refuses others',
-    (_name, field, good, bad) => {
-      for (const value of good) expect(field.read(value)).toBe(value);
-      for (const value of bad) expect(() => field.read(value)).toThrow(MalformedError);
-    },
-  );
+  ])("decoding a %s field accepts valid values and refuses others", (_name, field, good, bad) => {
+    for (const value of good) expect(field.read(value)).toBe(value);
+    for (const value of bad) expect(() => field.read(value)).toThrow(MalformedError);
+  });
 
   test("an invalid process id is refused even after a valid one from the same node", () => {
     pid.read(makePid(node, 1));

@@ -23,9 +23,7 @@ function methodStubThatThrows(): never {
 }
 
 const TYPED_SERVICE_DEFINITION = defineServiceUnderTest(methodStubThatThrows, methodStubThatThrows);
-const UNTYPED_SERVICE_DEFINITION = serviceNamed<typeof TYPED_SERVICE_DEFINITION>(
-  TYPED_SERVICE_DEFINITION.name,
-);
+const SERVICE_KNOWN_BY_NAME = serviceNamed<typeof TYPED_SERVICE_DEFINITION>(TYPED_SERVICE_DEFINITION.name);
 
 /** Makes one request as a program on `caller` would, and checks its result. Returns undefined if that node is not running. */
 export function sendSimulatedServiceRequest(
@@ -92,7 +90,7 @@ async function callServiceAndCheckResponse(
   const controller = abortAfterMs === undefined ? undefined : new AbortController();
   if (abortAfterMs !== undefined)
     callerNode.clock.after(abortAfterMs, () => controller?.abort(new IntentionalAbortError()));
-  const type = isUntyped === true ? UNTYPED_SERVICE_DEFINITION : TYPED_SERVICE_DEFINITION;
+  const type = isUntyped === true ? SERVICE_KNOWN_BY_NAME : TYPED_SERVICE_DEFINITION;
   const handle = node.service(type, { key, timeoutMs, signal: controller?.signal });
   if (kind === "stream") return await readAndCheckStream(world, request, handle.stream(id));
   const answer = await handle[kind](id, padding);

@@ -32,7 +32,7 @@ afterAll(() => fixture[Symbol.asyncDispose]());
 
 /** Each starts a server whose page is "page", and passes it to `attach`. */
 const SERVERS: Record<string, (attach: (server: Server) => Server) => Server | Promise<Server>> = {
-  "a listener that is added later": (attach) =>
+  "node:http, with its request listener added after the channels": (attach) =>
     attach(createServer())
       .on("request", (_request, response) => response.end("page"))
       .listen(0, HOST),

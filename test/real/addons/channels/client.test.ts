@@ -73,7 +73,7 @@ describe.each(TRANSPORTS)("the phoenix client over %s, on two nodes", (transport
     expect(first.problems).toEqual(["A handler threw an error.: crashed on purpose"]);
   });
 
-  test(`over ${transport}, joining a topic a second time closes the first channel`, async () => {
+  test(`over ${transport}, a Phoenix client that joins a topic twice has its first channel closed`, async () => {
     using client = new PhoenixClient(first.url, transport);
     const one = await client.join("room:1");
     const two = await client.join("room:1");

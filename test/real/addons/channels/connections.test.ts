@@ -233,7 +233,7 @@ describe("channel WebSocket connections", () => {
     expect(app.stats()).toMatchObject({ channels: 0, closed: { tooLarge: 1 } });
   });
 
-  test("the server reads past a frame of 20 MB, so that its sender can confirm the close", async () => {
+  test("a WebSocket client that sends an oversized 20 MB frame gets close code 1009, and no socket error", async () => {
     const { url } = await fixture.start();
     await using client = await joined(url);
     const errors: unknown[] = [];
@@ -288,7 +288,7 @@ describe("channel WebSocket connections", () => {
 });
 
 describe("closing channel sockets", () => {
-  test("disconnect(id) closes that user's sockets on all nodes, and no others", async () => {
+  test("forcibly disconnecting a user closes that user's channel sockets on all nodes, and no others", async () => {
     const first = await fixture.start();
     const second = await fixture.start();
     const open = (url: string, user: string) => RawSocket.openUrl(`${url}/websocket?vsn=2.0.0&user=${user}`);

@@ -50,7 +50,7 @@ describe.each([
     ["a burst of awaited broadcasts", 3_000, true],
     ["a burst of unawaited broadcasts", 3_000, false],
   ])(
-    "disconnect(id) delivers earlier broadcasts to the user, but no later ones: %s",
+    "a user who is forcibly disconnected gets earlier channel broadcasts, but no later ones: %s",
     async (_what, count, isAwaited) => {
       const { app, expectLastLines, room } = await start(history);
       const lines = Array.from({ length: count }, (_, index) => String(index));
@@ -65,7 +65,7 @@ describe.each([
     },
   );
 
-  test("disconnect(id) delivers a user's pending direct messages before closing the sockets", async () => {
+  test("the channel server delivers a user's pending direct messages before forcibly disconnecting the user", async () => {
     const { app, expectLastLines, room } = await start(history);
     const lines = Array.from({ length: 500 }, (_, index) => String(index));
     for (const line of lines) void room.send("ann", "said", { line });
@@ -74,7 +74,7 @@ describe.each([
   });
 });
 
-test("disconnect(id) stops handling a user's events even while it waits to deliver broadcasts", async () => {
+test("the channel server handles no more events from a user that it is forcibly disconnecting", async () => {
   const { app, clients, expectLastLines, room, say } = await start(true);
   void room.broadcast("said", { line: "banned" });
   clients[0]?.send("1", "2", "chat", "say", { line: "late" });
@@ -83,7 +83,7 @@ test("disconnect(id) stops handling a user's events even while it waits to deliv
   expect(say).not.toHaveBeenCalled();
 });
 
-test("the disconnect message of a version 0.2.0 node closes the user's sockets", async () => {
+test("the channel server disconnects a user at the request of a node running version 0.2.0", async () => {
   const { expectLastLines, servers } = await start(true);
   createPubSub(servers[0].node, { name: "channels" }).broadcast("phoenix", "ann");
   await expectLastLines([]);

@@ -34,7 +34,7 @@ test.each([
   ['allows no cookies from an origin that only "*" admits', ["*", "//b.example"], null],
   ["allows no cookies from a refused origin", ["//b.example"], null],
 ])(
-  "the origin allowlist decides whether long polling allows cookies: %s",
+  "the channel server's origin allowlist controls cookies in long polling: it %s",
   async (_label, origins, expected) => {
     const { http } = await fixture.start({ origins });
     for (const method of ["OPTIONS", "GET", "POST"]) {
@@ -85,7 +85,7 @@ test.each([
   ["returns no user", () => undefined, {}],
   ["throws REFUSED", refuseLogin, { message: "Your session has ended." }],
 ])(
-  "a refused login is explained only to clients of protocol 2.1: the auth callback %s",
+  "the channel server tells a protocol 2.1 client that its login was refused if the auth callback %s",
   async (_label, connect, details) => {
     const { app, http, url } = await fixture.start({ connect });
     await using client = await RawSocket.openUrl(`${url}/websocket?vsn=2.1.0`);

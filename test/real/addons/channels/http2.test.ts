@@ -109,7 +109,7 @@ test("over HTTP/2, a long-polling response that the client does not read times o
   await eventually(() => app.stats().refused.request === 1);
 });
 
-test("over HTTP/2, a cancelled poll leaves its messages for the next one", async () => {
+test("a cancelled HTTP/2 long poll leaves its messages for the next poll", async () => {
   const { app, request, session } = await open(createSecureServer(tls));
   await answerOf(request("POST").end(JOIN));
   await answerOf(request("GET"));
@@ -124,7 +124,7 @@ test("over HTTP/2, a cancelled poll leaves its messages for the next one", async
   expect((await answerOf(request("GET"))).messages).toHaveLength(1);
 });
 
-test("a draining server answers a poll over HTTP/2, and then closes the connection", async () => {
+test("a draining channel server answers an HTTP/2 long poll, and then closes the connection", async () => {
   const { app, request, session } = await open(createSecureServer(tls));
   const closed = once(session, "close");
   await app.drain();

@@ -17,7 +17,7 @@ const SCRIPT = `
     addEventListener("pagehide", () => page.push("say", { line: "bye" }));
   };`;
 
-test("a push in a pagehide listener arrives in Chromium, from a visible or hidden tab", async () => {
+test("a channel message sent while a Chromium page unloads still reaches the server", async () => {
   const stdin = { contents: SCRIPT, resolveDir: import.meta.dirname };
   const [script] = buildSync({ stdin, bundle: true, write: false }).outputFiles;
   await using fixture = await ChannelsFixture.open();

@@ -46,7 +46,7 @@ describe("long polling", () => {
     ]);
   });
 
-  test("a replayed long-poll token ends a session that has joined a channel with message history", async () => {
+  test("a repeated poll token ends a long-polling session that has joined a channel with history", async () => {
     const { app, http } = await fixture.start();
     app.channel("log", { accepts: {}, emits: {}, on: {}, history: true, join: () => true });
     const client = await RawPoller.open(http);
@@ -246,7 +246,7 @@ describe("long polling", () => {
     expect(await client.take()).toEqual([[null, null, "room:1", "said", { n: 1 }]]);
   });
 
-  test("a long-polling session returns 410 after disconnect(id), or when its node stops", async () => {
+  test("a long-polling session returns 410 after its user is forcibly disconnected or its node stops", async () => {
     const first = await fixture.start();
     const second = await fixture.start();
     await second.node.settled();

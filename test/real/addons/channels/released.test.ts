@@ -106,7 +106,7 @@ describeUnless(whyNoRelease(), "release 0.2.0", () => {
       return client;
     }
 
-    test(`chat, presence and recovery of missed messages work across versions: ${pair}`, async () => {
+    test(`chat messages, presence and catch-up after an outage work between ${pair}`, async () => {
       await using proxy = await TcpProxy.start(served.port);
       const ann = open(() => "ann", proxy.port).channel("room:chat");
       const bob = open(() => "bob").channel("room:chat");
@@ -128,7 +128,7 @@ describeUnless(whyNoRelease(), "release 0.2.0", () => {
       expect(seen).toEqual(["reset", "one", "two", "three", "four"]);
     });
 
-    test(`a browser client can call an object and see its new state across versions: ${pair}`, async () => {
+    test(`durable object calls and live state updates work between ${pair}`, async () => {
       const list = open(() => "ann").live("list:home");
       list.subscribe(() => {});
       expect(await list.calls.add("milk")).toBe(1);
@@ -140,7 +140,7 @@ describeUnless(whyNoRelease(), "release 0.2.0", () => {
     test.each([
       ["its token expires", "short"],
       ["a refused login", "revoked"],
-    ])(`a client reconnects with a fresh auth token: ${pair}, after %s`, async (_label, first) => {
+    ])(`a channel client reconnects with a fresh auth token after %s (${pair})`, async (_label, first) => {
       const room = open(() => (served.tokens.includes(first) ? "ann" : first)).channel(`room:${first}`);
       served.tokens.length = 0;
       room.subscribe(() => {});

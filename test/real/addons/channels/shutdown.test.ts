@@ -63,7 +63,7 @@ test.each([
   ["close", "drain"],
   ["drain", "drain"],
 ] as const)(
-  "two overlapping channel server shutdowns both wait for running handlers: %s(), %s()",
+  "the channel server waits for running handlers when %s() and %s() are called concurrently",
   async (first, second) => {
     await busyClient();
     await busyClient();

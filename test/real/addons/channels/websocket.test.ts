@@ -80,7 +80,7 @@ describe("channels over a WebSocket", () => {
     ]);
   });
 
-  test("closing a socket ends its channels and aborts their signals", async () => {
+  test("the server ends a client's channel subscriptions when its WebSocket closes", async () => {
     await join("room:1", "1");
     client.socket.terminate();
     await eventually(() => ended.length === 1);
@@ -177,7 +177,7 @@ describe("channels over a WebSocket", () => {
     expect([await client.quiet(), await other.quiet()]).toEqual([[], []]);
   });
 
-  test("a channel drops messages published directly to its internal pub-sub topic", async () => {
+  test("a channel drops messages that bypass broadcast() and go straight to the underlying pub-sub topic", async () => {
     await join("room:1", "1");
     createPubSub(server.node, { name: "channels" }).broadcast("room:1", "no event");
     expect(await client.quiet()).toEqual([]);

@@ -31,7 +31,7 @@ test("the curl examples in docs/http.md work as printed", async () => {
   await eventually(async () => (await there.get("/v1/names/printer")).body["code"] === "NO_SUCH_NAME");
 });
 
-test("the program in docs/http.md starts a service on its own node, and exits on SIGINT", async () => {
+test("the example server in the HTTP API's documentation starts, and exits on SIGINT", async () => {
   const programs = new Programs("http");
   try {
     const code = /```js\n([\s\S]*?)```/.exec(PAGE)?.[1] ?? "";
@@ -46,7 +46,7 @@ test("the program in docs/http.md starts a service on its own node, and exits on
   }
 });
 
-test("docs/http.md lists the default of every limit", () => {
+test("the HTTP API's documentation lists the default of every limit", () => {
   const [, section = ""] = /\n## Limits\n([\s\S]*?)\n## /.exec(PAGE) ?? [];
   const rows = [...section.matchAll(/`(\w+)` \(([^)]+)\)/g)].map(
     ([, name, value]) => `| \`${name}\` | ${value} |`,

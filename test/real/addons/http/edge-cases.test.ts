@@ -84,7 +84,7 @@ describe("requests from unusual HTTP clients", () => {
     expect(await sendRaw(served.service.port, body)).toMatch(/^HTTP\/1.1 400 [\s\S]*without an Upgrade/);
   });
 
-  test("a client that keeps its socket half open does not delay the service's shutdown", async () => {
+  test("a client that keeps its socket half open does not delay the HTTP server's shutdown", async () => {
     const { service } = await fixture.serve();
     const socket = connect({ port: service.port, host: "127.0.0.1", allowHalfOpen: true });
     let response = "";
@@ -121,7 +121,7 @@ describe("requests from unusual HTTP clients", () => {
     expect(await gauge(served, "http_sessions")).toBe(before);
   });
 
-  test("the HTTP service closes all of a session's event streams that the client does not read", async () => {
+  test("the HTTP server closes event streams whose client has stopped reading", async () => {
     const { client, node, service } = await fixture.serve({
       limits: { stallMs: 300, inboxBytes: 100_000_000 },
     });
@@ -157,7 +157,7 @@ describe("ending an HTTP session", () => {
     await eventually(() => node.names.whereis("grace") === undefined);
   });
 
-  test("closing a replaced WebSocket connection does not end the session", async () => {
+  test("an HTTP session that has moved to a new WebSocket survives the close of the old one", async () => {
     const { service } = served;
     using one = await SocketClient.connect(service.url);
     using two = await SocketClient.connect(service.url, `/v1/sessions/${one.session}/socket`);
@@ -183,7 +183,7 @@ describe("ending an HTTP session", () => {
     await session.ask("DELETE", "");
   });
 
-  test("an HTTP session ends when unread monitor events overflow its inbox", async () => {
+  test("an HTTP client's session ends when unread process-exit notifications overflow its inbox", async () => {
     const { client } = await fixture.serve({ limits: { holdings: 10, inboxEvents: 10 } });
     const gone = await client.openSession();
     await gone.ask("DELETE", "");
@@ -210,7 +210,7 @@ describe("ending an HTTP session", () => {
     expect(events.events.map(({ event }) => event)).toEqual(["nameFreed", "ended"]);
   });
 
-  test("a session opened on a draining server receives a draining event", async () => {
+  test("a client that opens a session on a draining HTTP server is told of the drain", async () => {
     const { client, service } = await fixture.serve();
     service.leave({ deadlineMs: 1_234 });
     const session = await client.openSession();
@@ -242,7 +242,7 @@ describe("two services on one node", () => {
     expect((await client.get("/readyz")).status).toBe(200);
   });
 
-  test("an HTTP session's names and groups in all namespaces count toward a single limit", async () => {
+  test("an HTTP session's registered names and group memberships share one quota across namespaces", async () => {
     const { client } = await fixture.serve({ scopes: ["extra"], limits: { holdings: 2 } });
     const session = await client.openSession();
     const put = (path: string) => session.ask("PUT", path);

@@ -293,22 +293,25 @@ describe("slow or excessive clients", () => {
   test.each([
     ["sessions", { sessions: 2 }],
     ["holdings", { holdings: 3 }],
-  ])("the HTTP service answers 429 and names the limit that a request exceeds: %s", async (limit, limits) => {
-    const { client } = await fixture.serve({ limits });
-    const first = await client.openSession();
-    const answers = [
-      await client.ask("POST", "/v1/sessions"),
-      await client.ask("POST", "/v1/sessions"),
-      await first.ask("PUT", "/names/l1"),
-      await first.ask("PUT", "/groups/l2"),
-      await first.ask("POST", "/monitors", { target: { pid: first.pid } }),
-      await first.ask("PUT", "/names/l3"),
-    ];
-    const refused = answers.filter(({ status }) => status !== 201);
-    expect(refused).toHaveLength(1);
-    expect(refused[0]).toMatchObject({ status: 429, body: { code: "LIMIT_EXCEEDED", limit } });
-    await first.ask("DELETE", "");
-  });
+  ])(
+    "the HTTP service answers 429 and names the limit that a request exceeds: limits.%s",
+    async (limit, limits) => {
+      const { client } = await fixture.serve({ limits });
+      const first = await client.openSession();
+      const answers = [
+        await client.ask("POST", "/v1/sessions"),
+        await client.ask("POST", "/v1/sessions"),
+        await first.ask("PUT", "/names/l1"),
+        await first.ask("PUT", "/groups/l2"),
+        await first.ask("POST", "/monitors", { target: { pid: first.pid } }),
+        await first.ask("PUT", "/names/l3"),
+      ];
+      const refused = answers.filter(({ status }) => status !== 201);
+      expect(refused).toHaveLength(1);
+      expect(refused[0]).toMatchObject({ status: 429, body: { code: "LIMIT_EXCEEDED", limit } });
+      await first.ask("DELETE", "");
+    },
+  );
 
   test("messages to an HTTP session are dropped and counted when its client does not read", async () => {
     const { client, node } = await fixture.serve({ limits: { inboxEvents: 10 } });

@@ -50,7 +50,7 @@ afterAll(async () => {
   await fixture[Symbol.asyncDispose]();
 });
 
-test("HTTP clients cannot send to internal processes on any node", async () => {
+test("HTTP clients cannot send messages to the library's internal actors on any node", async () => {
   // The relay, the host, the singleton's candidate, the Socket.IO server and the listener of channels.
   const own = [1, 2, 3, 4, 6].map((serial) => `${there.node.id}/100000000${serial}`);
   const groups = here.node.groups.list().filter((group) => /^(objects|singleton|socket\.io):/.test(group));
@@ -72,7 +72,7 @@ test("HTTP clients cannot send to internal processes on any node", async () => {
   expect(await post("/v1/call", load)).toMatchObject({ status: 400 });
 });
 
-test("the HTTP service recognizes internal processes of nodes that run an older version", async () => {
+test("the HTTP API also blocks access to the internal actors of nodes running an older version", async () => {
   const services = await there.node.scope("rollcall.service");
   const marks = [
     ...Object.entries({
@@ -152,7 +152,7 @@ test.each([
   expect(await session.ask("PUT", `/groups/${group}`, { meta })).toMatchObject(FORBIDDEN);
 });
 
-test("a process that poses as an object or singleton host receives no internal messages", async () => {
+test("an actor that joins the library's internal process groups receives no internal messages", async () => {
   const received: unknown[] = [];
   const stranger = here.node.spawn((message) => void received.push(message));
   here.node.groups.join("objects:late", stranger, { meta: { stateVersion: 1 } });
@@ -188,7 +188,7 @@ test("Socket.IO servers send nothing to unrelated processes that join their inte
   await io.of("/").adapter.close();
 });
 
-test("an HTTP client is removed from a group once the library starts using that group itself", async () => {
+test("an HTTP client is evicted from a process group whose name the library starts using internally", async () => {
   const session = await here.client.openSession();
   const taken = [
     "socket.io:next",
@@ -212,33 +212,33 @@ test("an HTTP client is removed from a group once the library starts using that 
   await Promise.all([app.close(), io.of("/").adapter.close()]);
 });
 
-test.each(["here", "there"])(
-  "channel broadcasts do not reach HTTP clients in an internal process group (sender: %s)",
-  async (name) => {
-    const { node } = name === "here" ? here : there;
-    const session = await here.client.openSession();
-    for (const topic of ["room", "phoenix"]) await session.ask("PUT", `/groups/pubsub:${name}:${topic}`);
-    await here.node.settled();
-    const app = createChannels(node, { name, connect: () => ({ id: "ann" }) });
-    void app
-      .channel("room", { join: () => true, accepts: {}, on: {}, emits: { said: z.object({}) } })
-      .to("room")
-      .broadcast("said", {});
-    app.disconnect("ann");
-    node.send(session.pid as Pid, "last");
-    expect((await session.ask("GET", "/events?waitMs=10000")).body).toMatchObject({
-      events: [{ message: "last" }],
-    });
-    await app.close();
-  },
-);
+test.each([
+  ["the client's node", "here"],
+  ["another node", "there"],
+])("channel broadcasts from %s do not reach an HTTP client in an internal process group", async (_, name) => {
+  const { node } = name === "here" ? here : there;
+  const session = await here.client.openSession();
+  for (const topic of ["room", "phoenix"]) await session.ask("PUT", `/groups/pubsub:${name}:${topic}`);
+  await here.node.settled();
+  const app = createChannels(node, { name, connect: () => ({ id: "ann" }) });
+  void app
+    .channel("room", { join: () => true, accepts: {}, on: {}, emits: { said: z.object({}) } })
+    .to("room")
+    .broadcast("said", {});
+  app.disconnect("ann");
+  node.send(session.pid as Pid, "last");
+  expect((await session.ask("GET", "/events?waitMs=10000")).body).toMatchObject({
+    events: [{ message: "last" }],
+  });
+  await app.close();
+});
 
 describe.each([
-  ["here", "stays"],
-  ["here", "exits at once"],
-  ["there", "stays"],
-  ["there", "exits at once"],
-])("a server running version 0.2.0 (location: %s; after sending, it %s)", (place, fate) => {
+  ["the HTTP session's node", "stays", "here"],
+  ["the HTTP session's node", "exits at once", "here"],
+  ["another node", "stays", "there"],
+  ["another node", "exits at once", "there"],
+])("a version 0.2.0 server on %s, whose process %s after sending", (_, fate, place) => {
   /** Joins a session to the group, runs `start`, and returns what the session receives. */
   async function receivedIn(
     group: string,
@@ -267,7 +267,7 @@ describe.each([
     expect(received).toEqual(["last"]);
   });
 
-  test("an HTTP session drops internal Socket.IO messages from an unknown version 0.2.0 server", async () => {
+  test("internal Socket.IO adapter messages from an unknown older server never reach an HTTP client", async () => {
     const received = await receivedIn("socket.io:unknown", (node, server, session) =>
       node.send(session, [1, 0, 0, 0, 0, -1, 0.5, 0, '["snapshot"]\n'], { from: server }),
     );
@@ -284,7 +284,7 @@ describe.each([
   });
 });
 
-test("an HTTP session receives application messages in groups whose names look internal", async () => {
+test("an HTTP client receives application messages in a process group whose name only looks reserved", async () => {
   const session = await here.client.openSession();
   const groups = ["socket.io:mine", "pubsub:channels-ba9876543210:room", "pubsub:mine:phoenix"];
   for (const group of groups) await session.ask("PUT", `/groups/${group}`);

@@ -65,7 +65,7 @@ describe("the live dashboard during a partition", () => {
     for (const { page } of Object.values(visits)) expect(await fits(page)).toBe(true);
   };
 
-  test("the live dashboard shows reachable nodes and name holders", async () => {
+  test("the live dashboard shows the reachable nodes and the owner of each registered name", async () => {
     await everywhere("#headline", "All 5 nodes are reachable");
     await everywhere("#status-text", /^Live/);
     await everywhere("#ready-text", "Ready");
@@ -326,7 +326,7 @@ describe("the live dashboard's table rows", () => {
     expect(await fits(page)).toBe(true);
   });
 
-  test("the live dashboard's count of lease-backed names includes singletons on other nodes", async () => {
+  test("the live dashboard counts another node's cluster singleton among the names held by lease", async () => {
     expect(await textOf(page, "#strict-count")).toBe("0");
     worker.singleton("billing", () => ({}), { strict: true });
     await says(page, "#strict-count", /^1$/);

@@ -40,7 +40,7 @@ afterAll(async () => {
 const call = (to: object, message: unknown, timeoutMs = 5_000) =>
   here.client.ask("POST", "/v1/call", { to, message, timeoutMs });
 
-test("every HTTP server in the cluster can call objects and send messages to them", async () => {
+test("every HTTP server in the cluster can call durable objects and send messages to them", async () => {
   expect(await call(HOME, { call: "add", args: ["milk"] })).toMatchObject({
     status: 200,
     body: { result: 1 },
@@ -54,7 +54,7 @@ test("every HTTP server in the cluster can call objects and send messages to the
   expect((await call({ object: "list", key: ["home"] }, { call: "todos" })).body).toEqual({ result: [] });
 });
 
-test("the HTTP error for a failed object call says whether the call had any effect", async () => {
+test("the HTTP error for a failed durable object call says whether the call had any effect", async () => {
   expect(await call(HOME, { call: "add", args: [5] })).toMatchObject({
     status: 502,
     body: { code: "CALL_FAILED", outcome: "unsaved" },
@@ -81,7 +81,7 @@ test("the HTTP error for a failed object call says whether the call had any effe
     expect((await call(to, message)).status).toBe(400);
 });
 
-test("monitoring an object from an HTTP session reports when the object stops", async () => {
+test("an HTTP client that monitors a durable object is notified when the object stops", async () => {
   using client = await SocketClient.connect(here.service.url);
   const quiet = { object: "list", key: "quiet" };
   const { ok: first } = await client.ask("monitor", { target: quiet });
@@ -98,7 +98,7 @@ test("monitoring an object from an HTTP session reports when the object stops", 
   expect(client.events[1]).toMatchObject({ reason: { kind: "normal" }, node: there.node.id });
 });
 
-test("HTTP service metrics include object counts", async () => {
+test("the HTTP server's metrics include the number of durable objects", async () => {
   const metrics = await (await fetch(`${there.service.url}/metrics`)).text();
   expect(metrics).toContain("\nrollcall_object_types 1\n");
   expect(metrics).toMatch(/\nrollcall_object_shards [1-9]/);
@@ -108,7 +108,7 @@ test("HTTP service metrics include object counts", async () => {
   expect(metrics).toContain('\nrollcall_object_saves_total{outcome="failed"} 0\n');
 });
 
-test("the HTTP service lists object types and singletons with their nodes", async () => {
+test("the HTTP API lists durable object types and cluster singletons with their nodes", async () => {
   const broken = () => {
     throw new Error("no printer");
   };

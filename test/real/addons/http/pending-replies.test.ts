@@ -2,7 +2,7 @@ import { expect, test } from "vitest";
 import type { Pid } from "../../../../src/index.ts";
 import { ServiceFixture } from "../../../support/service-fixture.ts";
 
-test("an HTTP call over the pendingReplies limit is refused, and the error names the limit", async () => {
+test("a call to an HTTP client is refused when that client has too many unanswered calls", async () => {
   await using fixture = await ServiceFixture.start();
   const { client, node } = await fixture.serve({ limits: { pendingReplies: 1 } });
   const session = await client.openSession();

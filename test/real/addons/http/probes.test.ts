@@ -80,7 +80,7 @@ describe("startProbes", () => {
       await expect(statusOf(`${url}/livez`)).rejects.toMatchObject({ code: "ECONNREFUSED" });
   });
 
-  test("startProbes leaks nothing if its port is in use", async () => {
+  test("the health probe server leaks nothing if its port is already in use", async () => {
     await using node = await newNode();
     await using first = await startProbes(node, { port: 0 });
     const { processes, watches } = node.stats();
@@ -92,7 +92,7 @@ describe("startProbes", () => {
     expect(node.stats()).toMatchObject({ processes, watches });
   });
 
-  test("startProbes names an invalid option in its error", async () => {
+  test("the health probe server rejects an invalid option, and names it in the error", async () => {
     await using node = await newNode();
     await expect(startProbes(node, { port: 70_000 })).rejects.toThrow(/port.*0 to 65535/);
     await expect(startProbes(node, { tokens: [] } as ProbeOptions)).rejects.toThrow(

@@ -1,7 +1,7 @@
 import { expect, test, vi } from "vitest";
 import { ServiceFixture } from "../../../support/service-fixture.ts";
 
-test("checking an HTTP session's quota does not list all its names and groups on every request", async () => {
+test("the HTTP server checks a session's quota without listing all its registrations on every request", async () => {
   const holdings = 100;
   await using fixture = await ServiceFixture.start();
   const { client, node } = await fixture.serve({ limits: { holdings } });

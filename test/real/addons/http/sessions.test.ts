@@ -66,7 +66,7 @@ describe("an HTTP session", () => {
     await other.ask("DELETE", "");
   });
 
-  test("an HTTP session can take over a name, and the previous holder is notified", async () => {
+  test("an HTTP client can take over a registered name, and the previous owner is notified", async () => {
     const loser = await here.openSession();
     const winner = await there.openSession();
     await loser.ask("PUT", "/names/coveted");
@@ -117,7 +117,7 @@ describe("an HTTP session", () => {
     await reading.ask("DELETE", "");
   });
 
-  test("each HTTP session that acquires a lease-backed name gets a higher fencing token", async () => {
+  test("each HTTP client that acquires a lease gets a higher fencing token than the last", async () => {
     const one = await here.openSession();
     const other = await there.openSession();
     const held = await one.ask("PUT", "/strict-names/leader", { meta: "one", timeoutMs: 20_000 });

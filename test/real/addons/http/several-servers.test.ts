@@ -69,7 +69,7 @@ describe("a session owned by another server", () => {
     expect(await other.client.ask("DELETE", session)).toMatchObject({ status: 200 });
   });
 
-  test("a message sent by an HTTP session carries that session's process id, whichever server relays it", async () => {
+  test("a message from an HTTP session names that session as its sender, whichever server relays it", async () => {
     const { at } = await openedAt(home);
     const { at: listener } = await openedAt(other);
     await listener.ask("PUT", "/groups/ears");
@@ -159,7 +159,7 @@ describe("a session owned by another server", () => {
   });
 });
 
-describe("the forwarding server", () => {
+describe("an HTTP server that forwards requests to the server that owns the session", () => {
   test("an HTTP server validates a request's token and body before forwarding it", async () => {
     const strict = await fixture.serve({
       tokens: [{ scope: "write", token: WRITE }],

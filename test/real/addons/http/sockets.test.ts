@@ -149,7 +149,7 @@ describe("WebSocket authorization", () => {
     });
   });
 
-  test("a token can be passed as a WebSocket subprotocol, since browsers cannot set headers", async () => {
+  test("an auth token can be passed as a WebSocket subprotocol, since browsers cannot set headers", async () => {
     using client = await SocketClient.connect(guarded.service.url, "/v1/socket", [`rollcall.token.${ADMIN}`]);
     expect(await client.ask("join", { group: "g" })).toMatchObject({ ok: {} });
     client.close();

@@ -163,7 +163,7 @@ describe("decoding an HTTP body", () => {
     },
   );
 
-  test("a request without a body may have any Content-Type", async () => {
+  test("the HTTP API accepts any Content-Type on a request without a body", async () => {
     const type = { "content-type": "application/x-www-form-urlencoded" };
     const { status, text } = await ask("POST", "/v1/sessions", undefined, type);
     expect(status).toBe(201);
@@ -173,7 +173,7 @@ describe("decoding an HTTP body", () => {
   });
 });
 
-test("a name in a URL must be valid UTF-8, and may contain a bare percent sign", async () => {
+test("the HTTP API accepts a bare percent sign in a URL, but rejects invalid UTF-8", async () => {
   const session = JSON.parse((await ask("POST", "/v1/sessions")).text).session;
   const put = async (name: string) => {
     const { status, text } = await ask("PUT", `/v1/sessions/${session}/names/${name}`);
@@ -216,7 +216,7 @@ describe("behind a proxy", () => {
     ["/v1/nodes", "rollcall.example", "200"],
     ["/v1/nodes", "evil.example", "403"],
   ])(
-    "only health and metrics routes accept any Host header: %s with host %s gets %s",
+    "the HTTP server's Host allowlist exempts health and metrics routes: %s with host %s gets %s",
     async (path, host, status) => {
       const words = `host: ${host}\r\nauthorization: Bearer ${ADMIN}\r\nconnection: close`;
       expect((await sendRaw(`GET ${path} HTTP/1.1\r\n${words}`)).slice(9, 12)).toBe(status);

@@ -82,7 +82,7 @@ class Watcher {
 
 describe("many sessions and watchers", () => {
   test(
-    `${WATCHERS} watchers of ${SESSIONS} HTTP sessions converge despite disconnects and killed nodes`,
+    `${WATCHERS} HTTP clients watching ${SESSIONS} sessions' registered names converge despite disconnects and killed nodes`,
     async () => {
       await using nats = await NatsServer.start();
       const env = { NATS_URL: nats.url, ROLLCALL_CLUSTER: "watching" };
@@ -168,7 +168,7 @@ function same(one: ReadonlyMap<string, unknown>, other: ReadonlyMap<string, unkn
 }
 
 describe("watching cluster changes over HTTP", () => {
-  test("HTTP watches stream changes of groups, nodes and the timeline", async () => {
+  test("the HTTP API streams group changes, node changes and cluster events to watching clients", async () => {
     await using fixture = await ServiceFixture.start();
     const { client, node } = await fixture.serve();
     using groups = client.stream("/v1/watch/groups?prefix=a");
@@ -211,7 +211,7 @@ describe("watching cluster changes over HTTP", () => {
     expect((await client.get(path)).status).toBe(status);
   });
 
-  test("a HEAD request does not open an HTTP watch", async () => {
+  test("a HEAD request to an event stream endpoint does not open a subscription", async () => {
     await using fixture = await ServiceFixture.start();
     const { service } = await fixture.serve();
     const response = await fetch(`${service.url}/v1/watch/names`, { method: "HEAD" });
@@ -220,7 +220,7 @@ describe("watching cluster changes over HTTP", () => {
     expect(metrics).toMatch(/^rollcall_http_watchers 0$/m);
   });
 
-  test("an HTTP watch over the limit is refused until another watcher disconnects", async () => {
+  test("the HTTP server refuses event streams over its limit until another subscriber disconnects", async () => {
     await using fixture = await ServiceFixture.start();
     const { client } = await fixture.serve({ limits: { watchers: 1 } });
     using one = client.stream("/v1/watch/names");

@@ -79,7 +79,7 @@ test.each(["call", "send"] as const)(
 
 test.each([
   ["is read to its end", Pricing, 5, ["close cursor", "last row"]],
-  ["is read by service name only", Named, 5, ["close cursor", "last row"]],
+  ["is read by a caller that knows only the service's name", Named, 5, ["close cursor", "last row"]],
   ["the reader abandons early", Pricing, 1_000, ["close cursor"]],
 ])(
   "a streaming service call has one client span and one server span: a stream that %s",

@@ -63,7 +63,7 @@ test("object store queries of an unsampled call are not exported as spans", asyn
   expect(spans.all).toEqual([]);
 });
 
-test("when several calls share one state save, the store's span joins the first sampled trace", async () => {
+test("a state save shared by several calls is traced under the first sampled call", async () => {
   let held: Promise<void> | undefined;
   let release = (): void => undefined;
   const { cart, shells, spans } = await start(() => held);

@@ -106,7 +106,7 @@ test("three nested calls across nodes form a single trace when the innermost cal
   expect(await pointsOf("rollcall.object.mailbox")).toMatchObject([{ value: 0 }]);
 });
 
-test("spans for loading, starting and saving an object are children of the object call's span", async () => {
+test("a durable object's load, start and save spans are children of the call's span", async () => {
   const { shells, b } = await start();
   await shells.until(b.object(Stock, "pear").take());
   await shells.until(b.object(Stock, "pear").left());

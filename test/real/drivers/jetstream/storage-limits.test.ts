@@ -64,7 +64,7 @@ async function fill(manager: JetStreamManager, client: NatsConnection): Promise<
   }
 }
 
-test.concurrent("lease-backed names work again, also for new nodes, once a full JetStream account has free space", async () => {
+test.concurrent("leases are granted again, also to new nodes, once a full JetStream account has free space", async () => {
   const url = await limited("max_file: 3MB, max_memory: 1MB");
   const options = { servers: url, ttlMs: LONG_TTL_MS };
   const a = await member(options, "a");

@@ -42,21 +42,21 @@ export function describePostgresFaults(
     return { table, store, a: await fill(A), b: await fill(B) };
   }
 
-  test.each(["pool", "wrapper"])(
-    "after a timeout, the PostgreSQL store discards the hung connections it can access (%s)",
-    async (kind) => {
-      const { pool, proxy } = await proxied();
-      const { a, store } = await filled(kind === "pool" ? pool : { query: (given) => pool.query(given) });
-      if (kind === "pool") await Promise.all([1, 2, 3, 4].map(() => pool.query("SELECT 1")));
-      await eventually(() => pool.idleCount === pool.totalCount);
-      const before = pool.totalCount;
-      proxy.stallOpen();
-      await expect(saveWithin(200, store, A, a)).rejects.toThrow(TIMED_OUT);
-      // The connections behind a wrapper are out of reach, except for the one that was used.
-      await eventually(() => pool.totalCount === (kind === "pool" ? 0 : before - 1));
-      if (kind === "pool") expect(await store.save(A, a, 1, recordOf("x"))).toBe("saved");
-    },
-  );
+  test.each([
+    ["all connections of a pg pool", "pool"],
+    ["only the hung connection if the pool is behind a query() wrapper", "wrapper"],
+  ])("after a timeout, the PostgreSQL store discards %s", async (_, kind) => {
+    const { pool, proxy } = await proxied();
+    const { a, store } = await filled(kind === "pool" ? pool : { query: (given) => pool.query(given) });
+    if (kind === "pool") await Promise.all([1, 2, 3, 4].map(() => pool.query("SELECT 1")));
+    await eventually(() => pool.idleCount === pool.totalCount);
+    const before = pool.totalCount;
+    proxy.stallOpen();
+    await expect(saveWithin(200, store, A, a)).rejects.toThrow(TIMED_OUT);
+    // The connections behind a wrapper are out of reach, except for the one that was used.
+    await eventually(() => pool.totalCount === (kind === "pool" ? 0 : before - 1));
+    if (kind === "pool") expect(await store.save(A, a, 1, recordOf("x"))).toBe("saved");
+  });
 
   test("a hung PostgreSQL login fails the store's startup check", async () => {
     const { pool, proxy } = await proxied({ max: 1 });
@@ -123,7 +123,7 @@ export function describePostgresFaults(
     expect(await store.save(B, b, 2, recordOf("second"))).toBe("saved");
   });
 
-  test("after a batched PostgreSQL save fails, the bad object no longer fails the other saves", async () => {
+  test("a row that PostgreSQL rejects fails its whole batch of saves once, and only its own save on the retry", async () => {
     const { a, b, store, table } = await filled();
     await server().ask(`ALTER TABLE ${table} ADD CHECK (key <> '"a"' OR seq = 1)`);
     const saveBoth = async () => {

@@ -136,7 +136,7 @@ describe("a Redis server that may have lost leases temporarily stops granting th
     expect(await guardOf(member.peer)).toMatchObject({ needsFloor: true, empty: false });
   });
 
-  test("a Redis server paused for over half a TTL suspends lease grants, despite queued requests", async () => {
+  test("a Redis server paused for over half a TTL refuses the lease requests that arrived during the pause", async () => {
     const ttlMs = 1_000;
     const server = await fixture.server();
     const member = await fixture.member(redisLeases(server.url, { ttlMs }));
@@ -158,7 +158,7 @@ describe("a Redis server that may have lost leases temporarily stops granting th
     ["the server stalled again", ["HSET", STATE_KEY, "seen", "1"]],
     ["an older library version suspended it again", ["HSET", STATE_KEY, "guard", "theirs"]],
   ] as const)(
-    "a Redis server keeps lease grants suspended after a renewal when a new fault occurs: %s",
+    "a stalled Redis lease server keeps grants suspended despite client renewals if %s",
     async (_, [command, ...args]) => {
       const server = await fixture.server();
       const member = await fixture.member(redisLeases(server.url, { ttlMs: TTL_MS }));

@@ -32,7 +32,7 @@ async function start(...owners: readonly string[]): Promise<readonly QuorumNode[
   return started;
 }
 
-test("a lease-backed name survives one Redis server restarting empty, and tokens keep increasing", async () => {
+test("a lease survives one Redis server restarting empty, and fencing tokens keep increasing", async () => {
   const [a, b] = (await start("a", "b")) as [QuorumNode, QuorumNode];
   const first = await a.take("x");
   expect(await b.acquire("x")).toMatchObject({ kind: "refused", refusal: { kind: "taken" } });
@@ -53,7 +53,7 @@ test("a lease-backed name survives one Redis server restarting empty, and tokens
   expect(await a.holder("x")).toBe("b");
 });
 
-test("a holder without a Redis majority loses its name before another node can get it", async () => {
+test("a lease holder that cannot reach a Redis majority loses the lease before another node gets it", async () => {
   const [a, b] = (await start("a", "b")) as [QuorumNode, QuorumNode];
   const { claim } = await a.take("x");
   for (const server of servers.slice(0, 2)) server.signal("SIGSTOP");
@@ -66,7 +66,7 @@ test("a holder without a Redis majority loses its name before another node can g
   await b.take("x");
 });
 
-test("waiters for a lease-backed name are served in order, and a dead waiter is skipped", async () => {
+test("clients waiting for a Redis lease are served in order, and a dead client is skipped", async () => {
   const [a, b, c, d] = (await start("a", "b", "c", "d")) as [QuorumNode, QuorumNode, QuorumNode, QuorumNode];
   const { claim } = await a.take("x");
   const order: string[] = [];

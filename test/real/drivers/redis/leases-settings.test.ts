@@ -36,14 +36,14 @@ test("Redis leases warn if the server is configured to block writes after a fail
   expect(await member.renew()).toMatchObject({ kind: "kept" });
 });
 
-test.each(['save ""', "save 3600 1\nstop-writes-on-bgsave-error no"])(
-  "Redis leases do not warn about snapshots with the setting %s",
-  async (config) => {
-    const server = await fixture.server({ config });
-    const member = await fixture.member(redisLeases(server.url));
-    expect(member.peer.warnings.join()).not.toContain(SAVING);
-  },
-);
+test.each([
+  ["snapshots are off", 'save ""'],
+  ["stop-writes-on-bgsave-error is off", "save 3600 1\nstop-writes-on-bgsave-error no"],
+])("Redis leases do not warn that a failed snapshot would block writes if %s", async (_, config) => {
+  const server = await fixture.server({ config });
+  const member = await fixture.member(redisLeases(server.url));
+  expect(member.peer.warnings.join()).not.toContain(SAVING);
+});
 
 test("Redis leases recheck a server's memory use and eviction policy while running", async () => {
   const server = await fixture.server();

@@ -101,7 +101,7 @@ test.each([
   ["HDEL", "state"],
   ["HSET", "about", "nonsense"],
 ])(
-  'the Redis store reports corruption after an outside command (%s) damages the "%s" field',
+  'the Redis store reports corruption after another program runs %s on the field "%s" of a saved object',
   async (command, ...args) => {
     const store = open(server.url);
     await store.save(ID, (await take(store, ID)).turn, 1, recordOf("x"));
@@ -142,7 +142,7 @@ test("loading a state from Redis continues past its deadline while data is still
   expect(claimed).toHaveProperty("record.state.length", 2 ** 20);
 });
 
-test("a large Redis save keeps its connection when a small request behind it times out", async () => {
+test("a large Redis save still completes when a small request queued behind it on the same connection times out", async () => {
   const proxy = await newProxy();
   const store = open(`redis://127.0.0.1:${proxy.port}`);
   const { turn } = await take(store, ID);

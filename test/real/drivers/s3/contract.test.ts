@@ -51,7 +51,7 @@ describeObjectStore("s3Objects on the fake S3 server", async () => {
 
 describeWith("weed", "on SeaweedFS", () => {
   // SeaweedFS makes conflicting writers of one file sleep for seconds. Concurrent tests overlap these waits.
-  describe.concurrent("concurrent tests", () => {
+  describe.concurrent("run concurrently", () => {
     let tests = 0;
     describeObjectStore("s3Objects", async () => {
       tests += 1;

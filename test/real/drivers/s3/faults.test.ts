@@ -46,7 +46,7 @@ test("an S3 save with a lost response is confirmed by reading the file back", as
   expect(await read(store, ID)).toBe("saved");
 });
 
-test("an unconfirmed S3 save is reported as uncertain if the object's owner changed meanwhile", async () => {
+test("an S3 save whose response is lost fails as unconfirmed if another client takes ownership before the retry", async () => {
   const { turn } = await take(store, ID);
   failNext("PUT", "lost");
   let writes = 0;
@@ -78,7 +78,7 @@ test("conflicting S3 writes are retried", async () => {
   expect(await store.save(ID, turn, 1, recordOf("mine"))).toBe("saved");
 });
 
-test("each save of a running object costs one S3 request", async () => {
+test("each save of an active durable object's state costs one S3 request", async () => {
   const { turn } = await take(store, ID);
   server.requests.length = 0;
   for (let seq = 1; seq <= 3; seq += 1) await store.save(ID, turn, seq, recordOf(`${seq}`));
@@ -99,7 +99,7 @@ test("an S3 server that ignores conditional writes is refused", async () => {
   await take(store, ID);
 });
 
-test("an S3 alarm scan keeps the index entry of an alarm that is being saved", async () => {
+test("scanning S3 for due alarms keeps the index entry of an alarm that is still being saved", async () => {
   const { turn } = await take(store, ID);
   let before: unknown;
   server.before = async (method, name) => {
@@ -110,7 +110,7 @@ test("an S3 alarm scan keeps the index entry of an alarm that is being saved", a
   expect(await store.due("list", 7, 10, 10)).toEqual([{ key: "home", atMs: 5 }]);
 });
 
-test("an S3 alarm scan removes the stale index entry of a rescheduled alarm", async () => {
+test("scanning S3 for due alarms removes the stale index entry of a rescheduled alarm", async () => {
   const { turn } = await take(store, ID);
   await store.save(ID, turn, 1, recordOf("x", 5));
   const [left = ""] = alarms();
@@ -121,7 +121,7 @@ test("an S3 alarm scan removes the stale index entry of a rescheduled alarm", as
   expect(alarms()).toHaveLength(1);
 });
 
-test("alarms are found beyond the first page of an S3 listing", async () => {
+test("the S3 object store finds due alarms beyond the first page of a bucket listing", async () => {
   for (let index = 0; index < 40; index += 1) addEntry(7, index);
   const { turn } = await take(store, ID);
   await store.save(ID, turn, 1, recordOf("x", 2_000));
@@ -160,7 +160,7 @@ describe("deadlines", () => {
     ["due", "silent"],
     ["dueShards", "stalled"],
   ] as const)(
-    "the S3 object store's %s() method fails and closes its connection when the server is %s",
+    "the S3 object store's %s() method rejects at its deadline and closes its connection when the server is %s",
     async (method, fault) => {
       const { turn } = await take(store, ID);
       let isAsked = false;
@@ -211,19 +211,19 @@ describe("deadlines", () => {
 });
 
 describe("unexpected replies", () => {
-  test.each(["proxy page", "proxy 404"] as const)(
-    "the S3 store treats a proxy's HTML page as an error (%s)",
-    async (fault) => {
-      const { turn } = await take(store, ID);
-      server.fault = () => fault;
-      const unusable = "The S3 bucket bucket could not be used";
-      await expect(store.claim(ID, undefined)).rejects.toThrow(unusable);
-      await expect(store.save(ID, turn, 1, recordOf("x"))).rejects.toThrow(unusable);
-      await expect(open().save(ID, turn, 1, recordOf("x"))).rejects.toThrow(unusable);
-      await expect(store.due("list", 7, 10, 10)).rejects.toThrow(unusable);
-      await expect(store.dueShards?.("list", 10)).rejects.toThrow(unusable);
-    },
-  );
+  test.each([
+    [200, "proxy page"],
+    [404, "proxy 404"],
+  ] as const)("the S3 store treats a proxy's HTML page with status %i as an error", async (_, fault) => {
+    const { turn } = await take(store, ID);
+    server.fault = () => fault;
+    const unusable = "The S3 bucket bucket could not be used";
+    await expect(store.claim(ID, undefined)).rejects.toThrow(unusable);
+    await expect(store.save(ID, turn, 1, recordOf("x"))).rejects.toThrow(unusable);
+    await expect(open().save(ID, turn, 1, recordOf("x"))).rejects.toThrow(unusable);
+    await expect(store.due("list", 7, 10, 10)).rejects.toThrow(unusable);
+    await expect(store.dueShards?.("list", 10)).rejects.toThrow(unusable);
+  });
 
   const BYTES = { transformToByteArray: async () => new Uint8Array(1) };
   test.each([
@@ -316,12 +316,12 @@ describe("finding the shards with due alarms", () => {
     return { found, requests: server.requests.length };
   }
 
-  test("scanning up to 1,000 alarms takes one S3 request", async () => {
+  test("the S3 object store scans up to 1,000 scheduled alarms with a single request", async () => {
     server.files.set("rollcall/list/alarms/3/", Buffer.alloc(0));
     expect(await search((shard) => shard % 2)).toEqual({ found: DUE, requests: 1 });
   });
 
-  test("scanning 5,000 alarms takes only a few S3 requests", async () => {
+  test("the S3 object store scans 5,000 scheduled alarms with fewer than ten requests", async () => {
     const { found, requests } = await search(() => 5);
     expect(found).toEqual(DUE);
     expect(requests).toBeLessThan(10);
@@ -333,7 +333,7 @@ describe("finding the shards with due alarms", () => {
     expect(requests).toBeLessThan(8);
   });
 
-  test("scanning 100,000 alarms in S3 reads only one small page per shard", async () => {
+  test("the S3 object store scans 100,000 scheduled alarms without listing them all", async () => {
     const { found, requests } = await search(() => 100);
     expect(found).toEqual(expect.arrayContaining(DUE));
     expect(requests).toBe(3);

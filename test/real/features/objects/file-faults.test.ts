@@ -110,7 +110,7 @@ test("a paginated file store listing continues after its directory handle is clo
   expect([...(first?.keys ?? []), ...(rest?.keys ?? [])].sort()).toEqual(keys);
 });
 
-describe("directory handles of a file store listing", () => {
+describe("a paginated listing of the objects in a file store", () => {
   const handles = new Set<Dir>();
   const list = (limit: number, after?: string) => store.list?.("list", { prefix: "", limit, after });
 
@@ -130,7 +130,7 @@ describe("directory handles of a file store listing", () => {
     });
   });
 
-  test("a listing keeps one handle between its pages, and closes it after the last", async () => {
+  test("the file store keeps one directory handle open while paginating, and closes it after the last page", async () => {
     const first = await list(5);
     const second = await list(5, first?.next);
     expect(handles.size).toBe(1);
@@ -138,14 +138,14 @@ describe("directory handles of a file store listing", () => {
     expect(handles.size).toBe(0);
   });
 
-  test("a failed listing closes its handle", async () => {
+  test("the file store closes its directory handle when listing its objects fails", async () => {
     await expect(list(5, "0".repeat(64))).rejects.toThrow("Start it again");
     replace("open", failWith("EMFILE"));
     await expect(list(1)).rejects.toMatchObject({ code: "EMFILE" });
     expect(handles.size).toBe(0);
   });
 
-  test("abandoned listings keep at most eight handles, for one minute", async () => {
+  test("the file store keeps at most eight directory handles of abandoned listings, for one minute", async () => {
     vi.useFakeTimers({ toFake: ["setTimeout", "clearTimeout"] });
     onTestFinished(() => void vi.useRealTimers());
     fakeRealClock();
@@ -238,14 +238,14 @@ describe("corrupt files in the file store", () => {
     expect(await read(store, HOME)).toBe("home");
   });
 
-  test("the file store recreates a missing alarm index entry when the object starts", async () => {
+  test("the file store rebuilds a missing alarm index entry when it loads a durable object", async () => {
     await saveBoth();
     for (const alarms of await filesNamed("alarms")) await fs.rm(alarms, { recursive: true });
     await take(store, HOME);
     expect(await store.due("list", 7, 10, 10)).toEqual([{ key: "home", atMs: 5 }]);
   });
 
-  test("objects in the file store still start when their shard's alarm folder is unreadable", async () => {
+  test("the file store still loads durable objects when its alarm index folder is unreadable", async () => {
     await saveBoth();
     for (const alarms of await filesNamed("alarms")) await swap(alarms, () => fs.writeFile(alarms, ""));
     expect(await store.dueShards?.("list", 10)).toEqual([7]);
@@ -316,8 +316,8 @@ test("the file store handles the file system errors of Windows", async () => {
   expect(await read(store, HOME)).toBe("2");
 });
 
-describe("the file store's search for shards with alarms", () => {
-  test("the search opens only existing alarm folders when a type has few objects", async () => {
+describe("the file store's search for shards (groups of objects) with due alarms", () => {
+  test("the file store's search for due alarms opens only existing folders when there are few objects", async () => {
     const opened: string[] = [];
     replace("opendir", (path, options) => {
       opened.push(basename(String(path)));
@@ -329,7 +329,7 @@ describe("the file store's search for shards with alarms", () => {
     expect(opened.filter((name) => name.startsWith("alarms"))).toEqual(["alarms-7"]);
   });
 
-  test("the search among many objects extends its deadline only while it makes progress", async () => {
+  test("the file store's search for due alarms extends its deadline only while it makes progress", async () => {
     const typeFolder = dirname((await saveBoth()).object);
     for (let index = 0; index < 1_000; index += 1) mkdirSync(join(typeFolder, `object-${index}`));
     let isProgressing = (): boolean => false;

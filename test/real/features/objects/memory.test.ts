@@ -34,7 +34,7 @@ console.log(JSON.stringify({ before, after, idleBytes: (heap() - withShards) / $
 await node.stop();
 `;
 
-test("an idle object uses less than 2 KiB, and stopped objects leak no memory", async () => {
+test("an idle durable object uses less than 2 KiB, and stopped objects leak no memory", async () => {
   await using nats = await NatsServer.start();
   const words = [...TEST_WORKER_FLAGS, "--expose-gc", "--input-type=module", "--eval", PROGRAM, nats.url];
   const { stdout } = await promisify(execFile)(process.execPath, words);

@@ -10,7 +10,7 @@ const Counter = defineObject("counter", {
   calls: { add: (self) => (self.state.count += 1) },
 });
 
-test("a node whose storage folder is read-only runs no objects until the folder is writable", async () => {
+test("a node whose storage folder is read-only runs no durable objects until the folder is writable", async () => {
   const folder = await mkdtemp(join(tmpdir(), "rollcall-new-host-"));
   onTestFinished(() => rm(folder, { recursive: true, force: true }));
   const port = await freePort();

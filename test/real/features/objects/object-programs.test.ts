@@ -87,7 +87,7 @@ test("a shared todo list object broadcasts changes only after saving them", asyn
   expect(heard).toEqual([{ added: "milk" }]);
 });
 
-test("an in-memory rate limiter object is refilled by an alarm", async () => {
+test("the example rate limiter, an in-memory durable object, is refilled by its alarm", async () => {
   const Limit = defineObject("limit", {
     state: () => ({ left: 100 }),
     onAlarm: (self) => {

@@ -13,7 +13,7 @@ const CALLERS = 32;
 /** The pause between a caller's calls. Measurement runs have no pause. */
 const PAUSE_MS = process.env["ROLLING_OBJECTS"] === undefined ? 50 : 0;
 
-test("no object call fails during a rolling restart of all nodes under load (O6)", async () => {
+test("no durable object call fails during a rolling restart of all nodes under load (guarantee O6)", async () => {
   await using nats = await NatsServer.start();
   await using postgres = await PostgresServer.start();
   const run = (name: string): OsProcess => new OsProcess([programOf(PROGRAM), name, nats.url, postgres.url]);

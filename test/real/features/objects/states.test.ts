@@ -64,7 +64,7 @@ const request = (method: string, path: string, body: string | null = null, scope
 
 const sortedLines = (text: string): string[] => text.trim().split("\n").sort();
 
-test("object states and alarms migrate from files to PostgreSQL", async () => {
+test("durable objects' states and alarms can be migrated from files to PostgreSQL", async () => {
   await using server = await PostgresServer.start();
   const pool = new pg.Pool({ connectionString: server.url });
   const Cart = typeNamed("cart");
@@ -267,7 +267,7 @@ test("the command line waits for a slow reader of its output, until a signal int
   expect(await slow.exited).toStrictEqual([0, null]);
 });
 
-test("an object still deduplicates retried calls after its saved state is edited manually", async () => {
+test("a durable object still deduplicates retried calls after its saved state is edited manually", async () => {
   const List = defineObject("list", {
     state: () => ({ todos: [] as string[] }),
     calls: { add: (self, todo: string) => self.state.todos.push(todo) },

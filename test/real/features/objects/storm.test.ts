@@ -35,7 +35,7 @@ test.concurrent.each([
   ["PostgreSQL", () => PostgresServer.start()],
   ["Redis", () => RedisServer.start({ config: DURABLE_REDIS })],
 ] as const)(
-  `objects on %s apply each write once despite crashes and pauses (STORM_SEED=${SEED}) (O1, O2)`,
+  `durable objects on %s apply each write once despite crashes and pauses (STORM_SEED=${SEED}) (guarantees O1, O2)`,
   async (_, start) => {
     const draw = new RandomPicker(new SeededRandom(SEED));
     await using nats = await NatsServer.start();

@@ -4,7 +4,7 @@ import { deferred } from "../../../../src/runtime/waits.ts";
 import { NatsServer } from "../../../support/nats-server.ts";
 import { TcpProxy } from "../../../support/tcp-proxy.ts";
 
-test("a draining node waits until its singleton's state is handed over a slow link", async () => {
+test("a draining node waits until its cluster singleton's state has reached the successor over a slow link", async () => {
   await using server = await NatsServer.start();
   await using proxy = await TcpProxy.start(server.port);
   const start = (name: string, port: number) =>

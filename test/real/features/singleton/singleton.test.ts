@@ -27,7 +27,7 @@ afterAll(async () => {
 });
 
 test.each(["available", "strict"])(
-  "a singleton in %s mode keeps its state after a graceful exit, but not a crash (S3)",
+  "a cluster singleton (%s mode) keeps its state across a graceful exit, but not a crash (guarantee S3)",
   async (kind) => {
     const file = join(folder, kind);
     writeFileSync(file, "");

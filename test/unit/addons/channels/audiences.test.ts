@@ -90,7 +90,7 @@ describe.each([
   });
 
   test.each([1, 500])(
-    "a removed user gets the broadcasts sent before the removal (%i), but no later ones",
+    "a user removed from a topic gets all earlier broadcasts, but no later ones (earlier broadcasts: %i)",
     async (count) => {
       const room = addChat(options).to("chat:1");
       const anns = [await join("chat:1"), await join("chat:1", { served: world.there })];
@@ -120,7 +120,7 @@ test("removing a user from a topic does not resend messages that the user alread
   expect(await take()).toEqual(removed);
 });
 
-test("removing a user does not overtake delayed broadcasts on a topic without history", async () => {
+test("a user removed from a topic gets earlier broadcasts before the removal notice, even if they are delayed", async () => {
   const room = addChat({ history: false }).to("chat:1");
   const { take } = await join("chat:1", { served: world.there });
   const { topics } = world.here.services;
@@ -250,20 +250,16 @@ test("a client that rejoins on another node is not replayed its own broadcast", 
 });
 
 test.each([
-  ["fewer than the route allows", { recent: 2 }, 1, ["3"]],
-  ["more than the route allows", { recent: 2 }, 9, ["2", "3"]],
-  ["an invalid number", { recent: 2 }, "2", []],
-  ["some, but the route allows none", {}, 2, []],
-])(
-  "a channel validates and caps the number of recent messages that a client asks for: %s",
-  async (_label, route, asked, lines) => {
-    const app = addChat({ history: true, ...route });
-    for (const line of ["1", "2", "3"])
-      await world.shells.until(app.to("chat:1").broadcast("said", { line }));
-    const { first } = await join("chat:1", { params: { _recent: asked } });
-    expect(first.slice(2)).toEqual(lines.map(said));
-  },
-);
+  ["only as many recent messages as it asks for", { recent: 2 }, 1, ["3"]],
+  ["no more recent messages than the channel allows", { recent: 2 }, 9, ["2", "3"]],
+  ["no recent messages if the count it asks for is not a number", { recent: 2 }, "2", []],
+  ["no recent messages from a channel that does not offer them", {}, 2, []],
+])("a joining client gets %s", async (_label, route, asked, lines) => {
+  const app = addChat({ history: true, ...route });
+  for (const line of ["1", "2", "3"]) await world.shells.until(app.to("chat:1").broadcast("said", { line }));
+  const { first } = await join("chat:1", { params: { _recent: asked } });
+  expect(first.slice(2)).toEqual(lines.map(said));
+});
 
 test("a channel's join callback does not see the protocol's internal parameters", async () => {
   const seen: unknown[] = [];
@@ -272,7 +268,7 @@ test("a channel's join callback does not see the protocol's internal parameters"
   expect(seen).toEqual([{ as: "guest" }]);
 });
 
-test("a channel can broadcast an array only if it keeps no message history", async () => {
+test("a channel accepts an array as a broadcast payload only if message history is off", async () => {
   const route = { emits: { scores: z.array(z.number()) }, join: () => true };
   const app = world.here.app.channel("game", route).channel("log", { ...route, history: true });
   const { take } = await join("game");
@@ -285,7 +281,7 @@ describe("presence", () => {
   const Status = z.object({ status: z.enum(["here", "away"]) });
   const metasOf = (topic: string) => world.here.services.presence.getByKey(topic, "ann");
 
-  test("a synced object's presence list includes each viewer until the viewer is removed", async () => {
+  test("a client that subscribes to an object is in its presence list until the server removes the user", async () => {
     world.a.host(Counter);
     const app = world.here.app.live("counter:*", Counter, {
       read: "count",

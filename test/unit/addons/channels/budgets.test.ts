@@ -186,7 +186,7 @@ describe("bursts of client events", () => {
     expect([replies(), pauses > 0]).toEqual([{ ok: 200 }, true]);
   });
 
-  test("a socket paused by a full queue is read again after 1 s, and excess events are refused", async () => {
+  test("the server resumes reading a socket after 1 s, and refuses its events if the queue is still full", async () => {
     await serve();
     const { replies, send, transport } = await joined("ann");
     send("hold", UPLOAD, 73);
@@ -259,7 +259,7 @@ describe("clients that flood the server", () => {
     expect(served.clients.connectionCountOf("ann")).toBe(1);
   });
 
-  test("a client that floods again is disconnected sooner, and is told later", async () => {
+  test("a user who floods the server a second time is cut off sooner", async () => {
     await serve();
     (await joined("ann")).connection.countExcess(11_000);
     const [again, other] = [await joined("ann"), await joined("bob")];
@@ -272,7 +272,7 @@ describe("clients that flood the server", () => {
     expect([again.transport.holdMs, other.transport.holdMs]).toEqual([expect.closeTo(4_000, -3), 0]);
   });
 
-  test("reconnecting after a flood gives no new burst of large frames", async () => {
+  test("reconnecting after a flood does not refill a user's burst allowance for large frames", async () => {
     await serve();
     await addCrowd();
     const flooder = await joined("guest");
@@ -285,7 +285,7 @@ describe("clients that flood the server", () => {
     expect([replies()["RATE_LIMITED"], transport.closes]).toEqual([undefined, []]);
   });
 
-  test("an upload waits for slow handlers, also after another guest's flood", async () => {
+  test("a client's large events all succeed, even after another client of the same user flooded the server", async () => {
     await serve();
     (await joined("guest")).connection.countExcess(11_000);
     const { replies, send, transport } = await joined("guest");
@@ -297,7 +297,7 @@ describe("clients that flood the server", () => {
     expect(replies()).toEqual({ ok: 15 });
   });
 
-  test("a connection regains its bursts 20 s after its user's flood", async () => {
+  test("the stricter rate limit on a user who flooded the server ends within 20 s", async () => {
     await serve();
     (await joined("guest")).connection.countExcess(11_000);
     const { send, transport } = await joined("guest");
@@ -393,19 +393,16 @@ describe("large frames", () => {
   });
 
   test.each([
-    ["no other client", false, { ok: 30 }],
-    ["among 100 active clients", true, { ok: 13, RATE_LIMITED: 17 }],
-  ])(
-    "a client's rate limit for large frames shrinks when other clients are active (%s)",
-    async (_what, isCrowded, expected) => {
-      await serve();
-      if (isCrowded) await addCrowd();
-      const { replies, send } = await joined("ann");
-      send("tag", DENSE, 30);
-      await vi.advanceTimersByTimeAsync(10_000);
-      expect(replies()).toEqual(expected);
-    },
-  );
+    ["accepted in full when no other client is active", false, { ok: 30 }],
+    ["partly refused when 100 other clients are active", true, { ok: 13, RATE_LIMITED: 17 }],
+  ])("a client's burst of large frames is %s", async (_what, isCrowded, expected) => {
+    await serve();
+    if (isCrowded) await addCrowd();
+    const { replies, send } = await joined("ann");
+    send("tag", DENSE, 30);
+    await vi.advanceTimersByTimeAsync(10_000);
+    expect(replies()).toEqual(expected);
+  });
 
   test("repeated joins of a channel that sends much data on each join are rate-limited", async () => {
     await serve();
@@ -458,7 +455,7 @@ describe("a node at full capacity", () => {
     expect(held).toHaveLength(1);
   });
 
-  test("at the socket limit, the user with the most sockets loses some to other users", async () => {
+  test("a node at its socket limit admits new users by disconnecting sockets of the user with the most", async () => {
     await serve({ sockets: 6 });
     for (let count = 0; count < 6; count += 1) await open("guest");
     expect((await admit("guest")).kind).toBe("full");
@@ -468,7 +465,7 @@ describe("a node at full capacity", () => {
     expect(served.app.stats().closed.displaced).toBe(3);
   });
 
-  test("at the presence subscription limit, the user with the most gives one up to a new user", async () => {
+  test("at the presence subscription limit, the user with the most subscriptions loses one to a new user", async () => {
     await serve({}, { watches: 10 });
     const greedy = await open("ann");
     expect(await greedy.join(...topics("seen:", 11), "work:1")).toHaveProperty("join crashed");
@@ -477,7 +474,7 @@ describe("a node at full capacity", () => {
     expect(await greedy.join("seen:10")).toEqual({ "join crashed": 1 });
   });
 
-  test("at the limit on watched objects, the user who watches the most cannot watch more", async () => {
+  test("a node at its object subscription limit refuses further subscriptions from the user with the most", async () => {
     await serve({}, { objectWatches: 8 });
     const greedy = await open("ann");
     expect(await greedy.join(...topics("counter:", 8))).toEqual({ ok: 8 });

@@ -73,7 +73,7 @@ test("closing the channel server leaks no process or subscription", async () => 
   expect(node.stats()).toMatchObject({ processes, subscriptions });
 });
 
-test("Rollcall's own argument errors have the exported class as their constructor", () => {
+test("an argument error thrown by the library has the exported InvalidArgumentError as its constructor", () => {
   expect(() => defineObject("", undefined as never)).toThrow(
     expect.objectContaining({ constructor: InvalidArgumentError }),
   );

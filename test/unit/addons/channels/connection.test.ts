@@ -54,7 +54,7 @@ describe("joins", () => {
     expect(transport.take().slice(1)).toEqual([[null, null, "room:1", "said", { n: 1 }]]);
   });
 
-  test("a connection tells its transport which frames are replies", async () => {
+  test("a connection tells its transport which outgoing frames are replies rather than broadcasts", async () => {
     const { send, transport } = here.connect();
     using sent = vi.spyOn(transport as Transport, "send");
     send("1", "1", "room:1", "phx_join", {});
@@ -105,7 +105,7 @@ describe("joins", () => {
     [false, ["phx_reply"]],
     ["yes", ["phx_reply"]],
   ])(
-    "a channel delivers nothing to a client until its join callback has finished (result: %j)",
+    "a channel waits for its join callback, and admits the client only if it returns true (returned: %j)",
     async (verdict, events) => {
       let decide = (): void => {};
       const handler = vi.fn();
@@ -290,7 +290,7 @@ describe("revoked access", () => {
     expect(transport.closes).toEqual(["expired"]);
   });
 
-  test("an expired client connection passes no events, even if its expiry timer is late", async () => {
+  test("a client whose login has expired cannot send or receive events, even before the expiry timer fires", async () => {
     const user = { id: "ann", expiresMs: Date.now() + 1_000 };
     const [reader, writer, witness] = [
       await join("room:1", { user }),
@@ -317,7 +317,7 @@ describe("revoked access", () => {
   });
 });
 
-describe("feeds", () => {
+describe("message history and object subscriptions", () => {
   test("a channel with history replays the messages that a client missed since its cursor", async () => {
     const app = here.app.channel("log", { ...SILENT, emits: { said: Any }, history: true, join: () => true });
     const { first, transport } = await join("log");
@@ -332,7 +332,7 @@ describe("feeds", () => {
     ]);
   });
 
-  test("a browser's reads and calls of a shared object can pass the logged-in user to its methods", async () => {
+  test("an object's methods can receive the logged-in user when a browser reads or calls the object", async () => {
     const Door = defineObject("door", {
       state: () => ({ banned: "" }),
       calls: {

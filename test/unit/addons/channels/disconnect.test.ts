@@ -52,20 +52,23 @@ const closedAfter = (lines: readonly string[]) => ({ lines, closes: ["disconnect
 describe.each([
   ["without history", false],
   ["with history", true],
-])("disconnect() in a topic %s", (_label, history) => {
+])("disconnecting a user (topic %s)", (_label, history) => {
   test.each([
     ["awaited", true],
     ["unawaited", false],
-  ])("a user gets the earlier %s broadcasts, but no later ones", async (_what, isAwaited) => {
-    const { app, here, say, there } = await start(history);
-    const sent = say(numbers(3));
-    if (isAwaited) await world.shells.until(sent);
-    app.disconnect("ann");
-    void say(["after", "much later"]);
-    for (const take of [here, there]) expect(await take()).toEqual(closedAfter(numbers(3)));
-  });
+  ])(
+    "the user gets the %s broadcasts sent before the disconnect, but no later ones",
+    async (_what, isAwaited) => {
+      const { app, here, say, there } = await start(history);
+      const sent = say(numbers(3));
+      if (isAwaited) await world.shells.until(sent);
+      app.disconnect("ann");
+      void say(["after", "much later"]);
+      for (const take of [here, there]) expect(await take()).toEqual(closedAfter(numbers(3)));
+    },
+  );
 
-  test("a user gets the earlier direct messages, but no later ones", async () => {
+  test("the user gets the direct messages sent before the disconnect, but no later ones", async () => {
     const { app, here, room, there } = await start(history);
     for (const line of numbers(3)) void room.send("ann", "said", { line });
     app.disconnect("ann");
@@ -74,8 +77,8 @@ describe.each([
   });
 });
 
-describe("disconnect() in a topic that has dropped broadcasts", () => {
-  test("a connection closes at once if no broadcast is queued", async () => {
+describe("disconnecting a user after a broadcast queue overflow", () => {
+  test("the connection closes at once if the queue has since emptied", async () => {
     const { app, say, there } = await start(false);
     await say(numbers(3 * MAILBOX));
     expect((await there()).lines.length).toBeLessThan(3 * MAILBOX);
@@ -86,7 +89,7 @@ describe("disconnect() in a topic that has dropped broadcasts", () => {
     expect(await there()).toEqual(closedAfter([]));
   });
 
-  test("a connection closes at once if the last broadcasts were dropped", async () => {
+  test("the connection closes without waiting for the dropped broadcasts", async () => {
     const { app, say, there } = await start(false);
     await say(numbers(3 * MAILBOX));
     expect((await there()).lines.length).toBeLessThan(3 * MAILBOX);
@@ -94,7 +97,7 @@ describe("disconnect() in a topic that has dropped broadcasts", () => {
     expect(await there()).toEqual(closedAfter([]));
   });
 
-  test("a user gets the earlier broadcasts, but no later ones", async () => {
+  test("the user gets the broadcasts sent just before the disconnect, but no later ones", async () => {
     const { app, say, there } = await start(false);
     await say(numbers(3 * MAILBOX));
     expect((await there()).lines.length).toBeLessThan(3 * MAILBOX);

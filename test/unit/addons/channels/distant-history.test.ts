@@ -9,7 +9,7 @@ import { feedParts, owner } from "./feed-parts.ts";
 
 const limits = { historyBytes: 262_144, historyMs: 600_000, historyQueueBytes: 16_777_216 };
 
-test("a full channel history is read over a 512 kbit/s link", async () => {
+test("a node reads a full channel history over a slow link without transferring it many times", async () => {
   const shells = new Shells("slow history");
   const link = shells.network.linkServers("east", "west", { delayMs: 250, bytesPerSecond: 64_000 });
   const start = (name: string) => shells.start(name, { bus: shells.network.bus(name, { serverId: name }) });

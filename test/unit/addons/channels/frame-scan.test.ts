@@ -4,12 +4,12 @@ import { validate } from "../../../../src/addons/channels/schema.ts";
 import { decodeHeader } from "../../../../src/addons/channels/wire.ts";
 
 test.each([
-  ['{"a":[1,2,{}]}', 6],
-  ['["a,[{:"]', 1],
-  ['["\\",",","]', 2],
-  ['["\\\\",1,2]', 3],
-  ['["open,,', 1],
-])("estimating the number of JSON values in a frame ignores string contents: %s", (text, values) => {
+  ["nested arrays and objects", '{"a":[1,2,{}]}', 6],
+  ["JSON punctuation inside a string", '["a,[{:"]', 1],
+  ["an escaped quote inside a string", '["\\",",","]', 2],
+  ["a string that ends in a backslash", '["\\\\",1,2]', 3],
+  ["an unterminated string", '["open,,', 1],
+])("the quick count of JSON values in a frame handles %s", (_label, text, values) => {
   expect(countValues(text)).toBe(values);
 });
 
@@ -22,7 +22,7 @@ test("the header of a frame is decoded without its payload", () => {
   });
 });
 
-test("refusing a client's invalid input does not search all of its values", () => {
+test("building the validation error for a client's large array does not read every element", () => {
   const issues = [{ message: "too long", path: ["tags"] }];
   const schema = { "~standard": { version: 1, vendor: "test", validate: () => ({ issues }) } } as const;
   let reads = 0;

@@ -44,7 +44,7 @@ async function joinFeed() {
   return { ask, pushNews, renew };
 }
 
-test("a stream that starts after a role change survives renewals of the new role", async () => {
+test("an event handler can keep pushing to its client after a token renewal that leaves the role unchanged", async () => {
   const { ask, pushNews, renew } = await joinFeed();
   await renew("admin 1");
   await ask("follow");
@@ -52,21 +52,21 @@ test("a stream that starts after a role change survives renewals of the new role
   expect([await renew("admin 2"), await pushNews()]).toEqual([[], [["news", {}]]]);
 });
 
-test("a handler's signal restarts the channel when a user returns to the first role", async () => {
+test("a channel with a long-running handler restarts when the user's role changes back to an earlier one", async () => {
   const { ask, renew } = await joinFeed();
   await renew("admin 1");
   await ask("watch");
   expect(await renew("member 2")).toEqual(RESTARTED);
 });
 
-test("a handler's push restarts the channel when a user returns to the first role", async () => {
+test("a channel restarts rather than deliver a message from a handler started under the user's previous role", async () => {
   const { ask, pushNews, renew } = await joinFeed();
   await renew("admin 1");
   await ask("follow");
   expect([await renew("member 2"), await pushNews()]).toEqual([[], RESTARTED]);
 });
 
-test("a handler's signal restarts the channel even if a stream has pushed since", async () => {
+test("a change of the user's role restarts a channel if any of its handlers uses an abort signal", async () => {
   const { ask, pushNews, renew } = await joinFeed();
   await ask("watch");
   await ask("follow");

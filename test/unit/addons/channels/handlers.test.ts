@@ -55,7 +55,7 @@ describe("slow handlers", () => {
     running.shift()?.();
   });
 
-  test("an event from a client without a client id does not time out behind a slow handler", async () => {
+  test("an event from a client without a client id never times out while waiting behind a slow handler", async () => {
     const { running, take } = await behindSlowHandler(null);
     vi.advanceTimersByTime(60_000);
     running.shift()?.();
@@ -151,7 +151,7 @@ describe.each(["a handler", "an object's call"] as const)("errors thrown in %s",
     ["an invalid option", () => world.b.spawn(undefined, { mailbox: -1 })],
     ["an invalid name", () => world.b.call("" as never, {})],
   ])(
-    "an error from misusing the library is logged and counted, but hidden from the client: %s",
+    "the error from passing %s to the library is logged, but hidden from the client",
     async (_label, mistake) => {
       expect(await responseTo(mistake)).toEqual({ outcome: expect.any(String) });
       expect([world.here.problems.length, world.here.app.stats().errors]).toEqual([1, 1]);
@@ -166,22 +166,19 @@ describe.each(["a handler", "an object's call"] as const)("errors thrown in %s",
     ],
     ["an InvalidArgumentError", new InvalidArgumentError("answer", "", "shorter", "answer is too long")],
     ["a subclass of InvalidArgumentError", new TooLong("answer", "", "shorter", "answer is too long")],
-  ])(
-    "the client sees the message of an INVALID_ARGUMENT error that the application throws: %s",
-    async (_label, error) => {
-      expect(await responseTo(() => fail(error))).toMatchObject({
-        code: "INVALID_ARGUMENT",
-        message: error.message,
-      });
-      expect([world.here.problems, world.here.app.stats().errors]).toEqual([[], 0]);
-    },
-  );
+  ])("the client sees the error message when the application throws %s", async (_label, error) => {
+    expect(await responseTo(() => fail(error))).toMatchObject({
+      code: "INVALID_ARGUMENT",
+      message: error.message,
+    });
+    expect([world.here.problems, world.here.app.stats().errors]).toEqual([[], 0]);
+  });
 
   test.each([
     ["a plain key", "apples"],
     ["a key that looks like a secret", "redis://ann:hunter2@host"],
   ])(
-    "the client is told which input field failed validation (value stored under %s)",
+    "a validation error tells the client which input field is invalid, for input with %s",
     async (_label, key) => {
       expect(await responseTo(() => {}, { counts: { [key]: "many" } })).toMatchObject({
         code: "INVALID_ARGUMENT",

@@ -85,7 +85,7 @@ test("a channel history of several pages is replayed completely", async () => {
   expect((await visit(cursor)).got).toEqual(numbers);
 });
 
-test("a client that joins with an unknown history cursor gets a 'reset' event and no messages", async () => {
+test("a client that joins with an unknown history cursor gets a 'reset' (reload data) event and no messages", async () => {
   const { say, shells, visit } = await start("cursors");
   await shells.until(say(0));
   const { cursor } = await visit();
@@ -185,7 +185,7 @@ test("the recent messages that a channel replays exclude those older than histor
   expect((await visit(undefined, { recent: 9 })).got).toEqual(["reset", 1]);
 });
 
-test("a client's own broadcasts are replayed as recent messages, but not when resuming by cursor", async () => {
+test("a client's own broadcasts count as recent messages, but not as messages that it missed", async () => {
   const { history, shells, visit } = await start("sender");
   const { cursor } = await visit();
   const frames: string[] = [];
@@ -201,7 +201,7 @@ test("a client's own broadcasts are replayed as recent messages, but not when re
   expect((await visit(undefined, { sender: "ann", recent: 2 })).got).toEqual(["reset", "said", 1]);
 });
 
-test("a client that asked for recent messages gets its own broadcast along with the new cursor", async () => {
+test("a client that tracks recent messages gets a copy of its own broadcast, marked as not for delivery", async () => {
   const { history, shells, visit } = await start("sender-recent");
   const { cursor } = await visit();
   const frames: unknown[] = [];

@@ -102,7 +102,7 @@ test("a timed-out call is not run on retry if a later call from the client has a
 });
 
 test.each([300, 1_000, 3_000])(
-  "a refused call is not run on retry once a later call has run (%i refused calls)",
+  "retrying an old refused call does not run it after a newer call (%i earlier refusals)",
   async (count) => {
     const { join, list, shells } = await start("many refusals");
     const first = join();
@@ -174,7 +174,7 @@ test("deduplicating a call takes few lookups, even after many refused calls from
   expect(await searchesFor("add", "tea")).toBeLessThan(10);
 });
 
-test("clients are rolled back to an object's current value after the store loses its data", async () => {
+test("after the store loses an object's data, a rejoining client is reset to the object's new state", async () => {
   const { join, list, shells, stored } = await start("emptied");
   await shells.until(list.add("old"));
   const first = join();
@@ -199,7 +199,7 @@ test("a node that no longer owns an object cannot roll clients back to an older 
   expect(frames.map(([event, { rewound }]) => [event, rewound])).toEqual([["value", undefined]]);
 });
 
-test("many clients that claim a newer state version than the server's cause only one save", async () => {
+test("an object is saved only once when many clients claim to have a newer version of its state", async () => {
   const { join, list, shells, stored } = await start("claims");
   await shells.until(list.add("milk"));
   stored.saves = 0;
@@ -227,7 +227,7 @@ test("a client on release 0.2.0 that rejoins gets the object's value, then a ver
   ]);
 });
 
-test("a congested connection skips an object's updates, and gets the latest value once it has drained", async () => {
+test("a congested connection skips an object's updates, and gets the latest value once its send buffer is empty", async () => {
   const { join, list, shells } = await start("full");
   const connection = { ...owner, unreadBytes: 50_000 };
   const { call, frames } = join({ owner: connection });
@@ -268,7 +268,7 @@ test("retrying a call after a token renewal logs no warning", async () => {
   expect(shells.log.filter(({ message }) => message.includes("arguments differ"))).toEqual([]);
 });
 
-test("retrying a call that failed after saving reports an unknown outcome", async () => {
+test("a call that saved state and then threw is not run again when the client retries it", async () => {
   const { a, shells } = await start("partly saved");
   const Account = defineObject("account", {
     state: () => ({ paid: 0 }),

@@ -125,7 +125,7 @@ test("a client's queued calls to an object do not run after the client leaves th
 });
 
 test.each(["-", "__proto__", "constructor", "toJSON", "hasOwnProperty", "", "a/b", "~1", "0", "length"])(
-  "a change under the unusual key %j reaches browsers correctly",
+  "JSON patches sent to browsers correctly update a property named %j",
   (key) => {
     const texts = ["", `,"${key}":1`, `,"${key}":{"a":1}`, `,"${key}":{"a":[2]}`].map((rest) =>
       JSON.stringify(JSON.parse(`{"long":"${"x".repeat(200)}"${rest}}`)),

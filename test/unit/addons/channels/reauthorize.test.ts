@@ -103,7 +103,7 @@ test.each<[string, (hasSeat: boolean) => boolean | Promise<boolean>]>([
   ["returns false", (hasSeat) => hasSeat],
   ["rejects", async (hasSeat) => hasSeat || Promise.reject(refusal("Full."))],
 ])(
-  "a client keeps its place in a full channel after a token renewal (join callback %s)",
+  "a member of a full channel stays in it after a token renewal (join callback %s when full)",
   async (_label, answer) => {
     const { presence } = world.here.services;
     addClub(() => answer(Object.keys(presence.list("club")).length < 1));
@@ -179,7 +179,7 @@ test("a token renewal during a channel's first join reruns the join callback wit
   expect((await take()).at(-2)).toEqual(["refused", { renewal: true }]);
 });
 
-test("a token renewal resends an object's value only if the read arguments changed", async () => {
+test("a token renewal resends an object's value only if the user's view of the object changes", async () => {
   const View = defineObject("view", {
     state: () => ({}),
     calls: {},
@@ -206,7 +206,7 @@ test("an old join callback cannot push to the client after a token renewal", asy
   expect(await take()).toEqual([["hello", { role: "guest" }]]);
 });
 
-describe("a renewed login that the channel has not yet authorized", () => {
+describe("during a token renewal", () => {
   let proceed = (): void => {};
   const held = <T>(value: T) =>
     new Promise<T>((resolve) => {
@@ -226,7 +226,7 @@ describe("a renewed login that the channel has not yet authorized", () => {
     return { ...(await join("office")), roles };
   }
 
-  test("events queued before a client leaves a channel run with the role it had before a renewal", async () => {
+  test("events that a client sent before leaving a channel run with the user's old role", async () => {
     const { push, renew, roles, take } = await joinOffice();
     for (const event of ["hold", "record", "phx_leave"]) push(event);
     await renew("admin");
@@ -271,7 +271,7 @@ test("renewing with an unchanged token and user does not rerun the join callback
   expect(onJoin).toHaveBeenCalledTimes(2);
 });
 
-describe("streams that event handlers start", () => {
+describe("long-running event handlers", () => {
   type Feed = Context<User, { hello: Record<string, unknown> }>;
   const restarted = [["phx_error", { reason: "crashed" }]];
 
@@ -288,13 +288,13 @@ describe("streams that event handlers start", () => {
     return client;
   }
 
-  test("a channel whose handler took signal restarts only when a renewal changes the user", async () => {
+  test("a token renewal restarts a channel whose handler uses an abort signal only if the user's data changed", async () => {
     const { renew } = await follow(({ signal }) => signal);
     expect([await renew("member"), await renew("guest")]).toEqual([[], restarted]);
     expect(world.here.app.stats()).toMatchObject({ channels: 0, errors: 0 });
   });
 
-  test("a channel whose handler took push restarts only when that pushes to a changed user", async () => {
+  test("a channel restarts if an old handler pushes a message after the user's data has changed", async () => {
     const pushes: Feed["push"][] = [];
     const { renew, take } = await follow(({ push }) => pushes.push(push));
     expect(await renew("member")).toEqual([]);

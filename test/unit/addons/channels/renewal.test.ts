@@ -170,20 +170,26 @@ test.each([
 );
 
 test.each([
-  { sent: "cookie", read: "cookie", status: "error", runs: 2 },
-  { sent: "authorization", read: "authorization", status: "error", runs: 2 },
-  { sent: "cookie", read: "authorization", status: "ok", runs: 3 },
-])(
-  "token renewal fails if it relies on a handshake header ($status: sent $sent, read $read)",
-  async ({ read, runs, sent, status }) => {
-    verify = (_token, { headers }) => ({ id: `ann ${headers[read]}`, expiresMs: Date.now() + LIFETIME_MS });
-    const { ask } = await open("2.1.0", { [sent]: "session" });
-    for (const token of ["ann2", "ann3"]) expect(await ask("renew", { token })).toMatchObject({ status });
-    expect(requests).toHaveLength(runs);
-  },
-);
+  [
+    "fails if the user is identified by the original handshake's cookie",
+    { sent: "cookie", read: "cookie", status: "error", runs: 2 },
+  ],
+  [
+    "fails if the user is identified by the original handshake's Authorization header",
+    { sent: "authorization", read: "authorization", status: "error", runs: 2 },
+  ],
+  [
+    "succeeds if the original handshake had a cookie that authentication does not use",
+    { sent: "cookie", read: "authorization", status: "ok", runs: 3 },
+  ],
+])("a token renewal %s", async (_label, { read, runs, sent, status }) => {
+  verify = (_token, { headers }) => ({ id: `ann ${headers[read]}`, expiresMs: Date.now() + LIFETIME_MS });
+  const { ask } = await open("2.1.0", { [sent]: "session" });
+  for (const token of ["ann2", "ann3"]) expect(await ask("renew", { token })).toMatchObject({ status });
+  expect(requests).toHaveLength(runs);
+});
 
-test("the credentials hash in a heartbeat reply changes when the Authorization header changes", async () => {
+test("the server's heartbeat reply lets a client detect that its Authorization header has changed", async () => {
   const digests = new Set<unknown>();
   for (const authorization of ["Basic ann", "Basic ann", "Basic bob"]) {
     const { ask } = await open("2.1.0", { authorization });

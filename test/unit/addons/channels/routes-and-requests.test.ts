@@ -43,12 +43,15 @@ describe("routes", () => {
     expect(routesOf({ room: 1 }).find("__proto__")).toBeUndefined();
   });
 
-  test.each(["", "a*b", "**", "phoenix", "x".repeat(256)])(
-    "the invalid channel topic pattern %j is rejected",
-    (pattern) => {
-      expect(() => routesOf({ [pattern]: 1 })).toThrow(InvalidArgumentError);
-    },
-  );
+  test.each([
+    ["is empty", ""],
+    ["has a wildcard in the middle", "a*b"],
+    ["has two wildcards", "**"],
+    ["is the reserved name phoenix", "phoenix"],
+    ["is 256 characters long", "x".repeat(256)],
+  ])("a channel topic pattern is rejected if it %s", (_label, pattern) => {
+    expect(() => routesOf({ [pattern]: 1 })).toThrow(InvalidArgumentError);
+  });
 });
 
 describe("origins", () => {
@@ -86,7 +89,7 @@ describe("origins", () => {
       "http://a.example",
       true,
     ],
-  ])("the WebSocket origin check accepts only allowed origins: %s", (_label, check, origin, isAllowed) => {
+  ])("the WebSocket origin check %s", (_label, check, origin, isAllowed) => {
     expect(verdictOf(check, { origin, host: HOST }) !== "refused").toBe(isAllowed);
   });
 

@@ -155,7 +155,7 @@ describe("a session", () => {
     expect(join("3", "c")).toEqual([start("3", "c")]);
   });
 
-  test("the channel server replies to a message for a topic that the client has not joined", () => {
+  test("the channel server answers an event for a topic that the client has not joined with an error", () => {
     const unmatched = { reason: "unmatched topic" };
     expect(receive("phx_join", { topic: "nowhere", joinRef: null })).toEqual([
       reply(null, "1", "error", unmatched, "nowhere"),

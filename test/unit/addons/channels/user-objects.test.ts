@@ -62,25 +62,22 @@ async function untilRefused(step: (key: string) => Promise<unknown>): Promise<un
 }
 
 test.each([
-  ["empty channel histories at the objectBytes limit", "history", SMALL, {}],
-  ["objects that were only read, at the objectBytes limit", "live", SMALL, {}],
-  ["objects that were only read, at the maxObjects limit", "live", {}, { maxObjects: 40 }],
-] as const)(
-  "a full node evicts unused objects to make room for new ones: %s",
-  async (_, kind, limits, hostOptions) => {
-    const { add, join, node, say, shells } = await start("viewed", limits, hostOptions);
-    await add("changed");
-    (await join("live", "changed", "ann")).leave();
-    await join("history", "watched", "bob");
-    const visit = async (key: string) => (await join(kind, key, "ann")).leave();
-    expect(await untilRefused(visit)).toEqual({ resolved: undefined });
-    await shells.run(1_500);
-    for (let index = 0; index < 20; index += 1) await add(`cart ${index}`);
-    await say("new room");
-    expect(await add("changed")).toBe(2);
-    expect(node.stats().objects.refusedStarts).toBe(0);
-  },
-);
+  ["empty channel histories when its memory is full", "history", SMALL, {}],
+  ["unmodified objects when its memory is full", "live", SMALL, {}],
+  ["unmodified objects when it has too many objects", "live", {}, { maxObjects: 40 }],
+] as const)("a node makes room for new objects by evicting %s", async (_, kind, limits, hostOptions) => {
+  const { add, join, node, say, shells } = await start("viewed", limits, hostOptions);
+  await add("changed");
+  (await join("live", "changed", "ann")).leave();
+  await join("history", "watched", "bob");
+  const visit = async (key: string) => (await join(kind, key, "ann")).leave();
+  expect(await untilRefused(visit)).toEqual({ resolved: undefined });
+  await shells.run(1_500);
+  for (let index = 0; index < 20; index += 1) await add(`cart ${index}`);
+  await say("new room");
+  expect(await add("changed")).toBe(2);
+  expect(node.stats().objects.refusedStarts).toBe(0);
+});
 
 test("an object that clients only read stays in memory while its node has room", async () => {
   const { join, node, shells } = await start("room", SMALL);
@@ -102,7 +99,7 @@ test("message histories left behind by one user cannot fill a node's memory", as
   expect(await add("new")).toBe(1);
 });
 
-test("a single user's in-memory objects may fill three quarters of the memory limit", async () => {
+test("one user's in-memory objects may use at most about three quarters of a node's object memory", async () => {
   const { join, node } = await start("sole", SMALL);
   await untilRefused((key) => join("live", key, "guest"));
   expect(node.stats().objects.bytes).toBeGreaterThan(74_000);
@@ -146,7 +143,7 @@ test.each([
   ["objectWatches", { objectWatches: 16 }, {}],
   ["maxObjects", {}, { maxObjects: 16 }],
 ])(
-  "at a node's limit, a new user takes one subscription from the heaviest user (%s)",
+  "at a node's %s limit, the user with the most object subscriptions loses one to a new user",
   async (limit, limits, options) => {
     const { displaced, join, served, shells } = await start("guest", limits, options);
     await join("live", "first", "ann");
@@ -197,9 +194,9 @@ test("in-memory objects that clients only read are kept until a new object needs
 });
 
 test.each([
-  ["that have not started again", false],
-  ["that were read again", true],
-])("unmodified objects can still be evicted after moving to another node (objects %s)", async (_, isRead) => {
+  ["unused since the move", false],
+  ["read since the move", true],
+])("unmodified objects can still be evicted after moving to another node (%s)", async (_, isRead) => {
   const shells = new Shells("handover");
   let draws = 0;
   const Deck = defineObject("deck", {

@@ -48,14 +48,14 @@ async function joinAsGuest() {
   return { connection, countOk, send, transport };
 }
 
-test("a client that keeps sending large binary frames is closed after a few", async () => {
+test("a client that keeps sending large binary frames is disconnected after a few, and sooner the second time", async () => {
   const first = await joinAsGuest();
   expect([first.send(BINARY, 50), first.transport.closes]).toEqual([9, ["flooding"]]);
   const again = await joinAsGuest();
   expect([again.send(BINARY, 50), again.transport.holdMs]).toEqual([3, expect.closeTo(4_000, -3)]);
 });
 
-test("refused frames count twentyfold for 10 s after a large invalid one", async () => {
+test("a client that sends a large invalid frame gets a stricter flood limit for 10 s", async () => {
   const [early, late] = [await joinAsGuest(), await joinAsGuest()];
   for (const { send } of [early, late]) send(INVALID);
   early.send(SMALL, 2_000);
@@ -64,7 +64,7 @@ test("refused frames count twentyfold for 10 s after a large invalid one", async
   expect([early.transport.closes, late.transport.closes]).toEqual([["flooding"], []]);
 });
 
-test("a guest's large invalid frames do not count against another guest", async () => {
+test("one client's large invalid frames do not penalize other clients with the same user id", async () => {
   const before = await joinAsGuest();
   (await joinAsGuest()).send(BINARY, 50);
   for (const { countOk, send, transport } of [before, await joinAsGuest()]) {
@@ -75,14 +75,14 @@ test("a guest's large invalid frames do not count against another guest", async 
   }
 });
 
-test("an upload goes on although half of its frames are invalid", async () => {
+test("a client's large valid events all succeed, even if every other frame that it sends is invalid", async () => {
   const { countOk, send, transport } = await joinAsGuest();
   for (let pair = 0; pair < 20; pair += 1) for (const frame of [INVALID, VALID]) send(frame);
   await vi.advanceTimersByTimeAsync(1_000);
   expect([countOk(), transport.closes]).toEqual([20, []]);
 });
 
-test("reconnecting does not raise how much of oversized frames is read", async () => {
+test("the server limits how much oversized data it reads per user, not per connection", async () => {
   const [first, second] = [await joinAsGuest(), await joinAsGuest()];
   const answers = [first, first, second].map(({ connection }) => connection.mayDiscard(20 * MEGABYTE));
   expect(answers).toEqual([true, true, false]);

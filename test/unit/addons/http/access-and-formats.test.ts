@@ -87,7 +87,7 @@ describe("access control", () => {
     ["evil.example:4780", "FORBIDDEN"],
     ["localhost.evil.example", "FORBIDDEN"],
     ["", "FORBIDDEN"],
-  ])("the HTTP service checks the Host header to prevent DNS rebinding: %j is %s", (host, result) => {
+  ])("the DNS rebinding check treats the Host header %j as %s", (host, result) => {
     expect(check("read", { tokens: [], host })).toBe(result);
   });
 
@@ -98,7 +98,7 @@ describe("access control", () => {
     ["http://localhost:9999", "FORBIDDEN"],
     ["null", "FORBIDDEN"],
     ["", "FORBIDDEN"],
-  ])("the HTTP service accepts only allowed origins, with or without a token: %j is %s", (origin, result) => {
+  ])("the HTTP service treats a request from the origin %j as %s", (origin, result) => {
     expect(check("read", { tokens: [], origin })).toBe(result);
     expect(check("read", { origin, ...bearer(ADMIN) })).toBe(result);
   });
@@ -108,12 +108,9 @@ describe("access control", () => {
     ["http://rollcall.example", "Rollcall.example:80", "ok"],
     ["https://rollcall.example:8443", "rollcall.example:8443", "ok"],
     ["https://rollcall.example", "rollcall.example:80", "FORBIDDEN"],
-  ])(
-    "the same-origin check matches Origin to Host, allowing default ports: %j and %j is %s",
-    (origin, host, result) => {
-      expect(check("read", { origin, host, ...bearer(READ) })).toBe(result);
-    },
-  );
+  ])("the same-origin check treats Origin %j with Host %j as %s", (origin, host, result) => {
+    expect(check("read", { origin, host, ...bearer(READ) })).toBe(result);
+  });
 
   test.each([
     "short",
@@ -136,7 +133,7 @@ describe("a token", () => {
     [`${SECRET}=`, "admin", `${SECRET}=`],
     [`write=${SECRET}\r\n`, "write", SECRET],
     [` ${SECRET}\n`, "admin", SECRET],
-  ])("a token may end with base64 padding or whitespace: %j", (text, scope, token) => {
+  ])("the access token setting %j is accepted despite its padding or whitespace", (text, scope, token) => {
     expect(parseTokens(text)).toEqual([{ scope, token }]);
     expect(parseTokens(`admin=another-0123456789, ${text}`)[1]).toEqual({ scope, token });
   });

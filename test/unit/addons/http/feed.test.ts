@@ -75,7 +75,7 @@ class Table {
   }
 }
 
-describe("a watched table", () => {
+describe("streaming cluster state over HTTP", () => {
   test("a table's change feed sends the current rows, then every change", () => {
     const table = new Table();
     table.set("a", 1);

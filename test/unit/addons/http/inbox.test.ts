@@ -8,7 +8,7 @@ function eventsAfter(inbox: SessionInbox, after: number): readonly unknown[] {
   return inbox.takeAfter(after).map(({ text }) => JSON.parse(text));
 }
 
-describe("a session's inbox", () => {
+describe("HTTP session inboxes", () => {
   test("an HTTP session's inbox redelivers events until they are acknowledged", () => {
     const inbox = new SessionInbox(LIMITS);
     inbox.push("message", { message: "a" }, "droppable");

@@ -49,7 +49,7 @@ test("paging through a map returns each key once, even after changes force a re-
   expect(readAll(map)).toEqual([...map.keys()].sort());
 });
 
-test("paging through ten times the keys takes about ten times the work, even while keys are deleted", () => {
+test("the cost of paging through a map grows linearly with its size, even while keys are deleted", () => {
   const workFor = (size: number): number => {
     const map = filled(size);
     return countCollectionWork(() => readAll(map, (after) => map.delete(after)));

@@ -4,7 +4,7 @@ import type { Clock } from "../../../../src/kernel/clock.ts";
 
 const CHUNK = 64 * 1024;
 
-describe("the write scheduler", () => {
+describe("scheduling writes to HTTP event streams", () => {
   let nowMs: number;
   let ends: (() => void)[];
   let scheduler: WriteScheduler;
@@ -66,7 +66,7 @@ describe("the write scheduler", () => {
     expect(steps).toEqual(["0", "1", "2", "3"]);
   });
 
-  test("the write scheduler finishes all streams, and then schedules nothing more", () => {
+  test("the write scheduler goes idle once it has written all pending data", () => {
     for (const name of ["a", "b", "c"]) scheduler.schedule(stepper(name, 50));
     for (let turn = 0; turn < 20; turn += 1) endTurn();
     expect(steps).toHaveLength(153);

@@ -43,21 +43,22 @@ function setUp(differences: Partial<typeof DEFAULTS> = {}) {
 }
 
 test.each<[string, Partial<typeof DEFAULTS>, unknown[]]>([
-  ["is purged up to its snapshot", { snapshotAt: 40 }, ["purge before 40", "part"]],
-  ["and has no snapshot yet is replaced by one", {}, [`purge before ${LAST}`, "part"]],
-  ["is kept while other nodes may still be reading it", { isHanging: false }, []],
-  ["is kept if the snapshot would not fit", { maxStreamBytes: 50 }, []],
-  ["is kept if the stream has no size limit of its own", { maxStreamBytes: Number.POSITIVE_INFINITY }, []],
-  ["is kept if this node's copy is not trusted", { snapshotAt: 40, isTrusted: false }, []],
-  ["and cannot be purged causes a problem report", { fails: true }, [expect.stringContaining("no leader")]],
-])(
-  "a full lease log is purged only when that is safe and frees space: a log that %s",
-  async (_what, differences, expected) => {
-    const { done, makeRoom } = setUp(differences);
-    await makeRoom();
-    expect(done).toEqual(expected);
-  },
-);
+  ["is purged up to its latest snapshot", { snapshotAt: 40 }, ["purge before 40", "part"]],
+  ["is replaced by a new snapshot if it has none yet", {}, [`purge before ${LAST}`, "part"]],
+  ["is not purged while other nodes may still be reading it", { isHanging: false }, []],
+  ["is not purged if its snapshot would not fit in the stream", { maxStreamBytes: 50 }, []],
+  [
+    "is not purged if its stream has no size limit of its own",
+    { maxStreamBytes: Number.POSITIVE_INFINITY },
+    [],
+  ],
+  ["is not purged by a node whose copy of it may be wrong", { snapshotAt: 40, isTrusted: false }, []],
+  ["that cannot be purged is reported as a problem", { fails: true }, [expect.stringContaining("no leader")]],
+])("a full JetStream lease log %s", async (_what, differences, expected) => {
+  const { done, makeRoom } = setUp(differences);
+  await makeRoom();
+  expect(done).toEqual(expected);
+});
 
 test("a full JetStream account does not cause the lease log to be compacted", async () => {
   const { done, makeRoom } = setUp();

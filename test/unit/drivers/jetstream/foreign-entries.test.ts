@@ -53,43 +53,43 @@ function tokenAfterGuard(log: ForkedLog, [first, ...rest]: readonly LogNode[]): 
 
 test.each<[string, Partial<LogEntry>]>([
   [
-    "the maximum epoch in its log position",
+    "claims the highest possible log generation",
     { mark: { epoch: Number.MAX_SAFE_INTEGER, count: 0, digest: 0 } },
   ],
-  ["the maximum entry count", { mark: { epoch: 0, count: MAX_MARK + 1, digest: 0 } }],
-  ["a negative entry count", { mark: { epoch: 0, count: -1, digest: 0 } }],
+  ["claims an impossibly high entry count", { mark: { epoch: 0, count: MAX_MARK + 1, digest: 0 } }],
+  ["claims a negative entry count", { mark: { epoch: 0, count: -1, digest: 0 } }],
   [
-    "another configuration and its own log position",
+    "has a different configuration and claims a newer log generation",
     { configuration: "d", mark: { ...LOG_START, epoch: 9 } },
   ],
   [
-    "another configuration and a loss report",
+    "has a different configuration and reports data loss",
     { configuration: "d", request: { kind: "lost", epoch: 9, maxToken: 1 } },
   ],
   [
-    "a data loss report at the maximum epoch",
+    "reports data loss with the highest possible log generation",
     { request: { kind: "lost", epoch: Number.MAX_SAFE_INTEGER, maxToken: 1 } },
   ],
   [
-    "a data loss report whose epoch jumps too far",
+    "reports data loss with an implausibly high log generation",
     { request: { kind: "lost", epoch: MAX_EPOCH_JUMP + 1, maxToken: 1 } },
   ],
   [
-    "a data loss report whose fencing token jumps too far",
+    "reports data loss with an implausibly high fencing token",
     { request: { kind: "lost", epoch: 9, maxToken: MAX_PLAUSIBLE_TOKEN + 1 } },
   ],
   [
-    "a data loss report at the maximum fencing token",
+    "reports data loss with the highest possible fencing token",
     { request: { kind: "lost", epoch: 9, maxToken: MAX_TOKEN } },
   ],
-])("no lease is lost when another program writes a bogus entry to the lease log: %s", (_what, entry) => {
+])("leases survive a bogus lease log entry that %s", (_what, entry) => {
   const { log, nodes } = makePair();
   appendForeignEntry(log, entry);
   expect(settle(log, nodes)).toBe(0);
   expect(nodes[0].ask({ kind: "renew", session: A, connection: 1 })).toMatchObject({ kind: "kept" });
 });
 
-test("leases still work after another program writes an arbitrary epoch to the lease log", () => {
+test("leases still work after another program writes an arbitrary generation number to the lease log", () => {
   for (const epoch of [5, MAX_EPOCH_JUMP, MAX_EPOCH_JUMP + 1, MAX_MARK]) {
     const { log, nodes } = makePair();
     appendForeignEntry(log, { mark: { epoch, count: 0, digest: 0 } });

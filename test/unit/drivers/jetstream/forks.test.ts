@@ -92,16 +92,16 @@ test("a node grants no lease once it detects that its replica of the lease log h
 });
 
 test.each<[string, (pair: ReturnType<typeof makePair>) => void]>([
-  ["one copy loses its last entry", ({ a }) => a.ask({ kind: "status" }, [0])],
+  ["one log replica loses its last entry", ({ a }) => a.ask({ kind: "status" }, [0])],
   [
-    "one copy's entries shift by one position",
+    "one log replica's entries shift by one position",
     ({ a, b }) => {
       b.write({ kind: "renew", session: A, connection: 1 }, [1]);
       for (let each = 0; each < 5; each += 1) a.ask({ kind: "status" });
     },
   ],
   [
-    "two messages are swapped in one copy",
+    "two messages are swapped in one log replica",
     ({ a }) => {
       a.write({ kind: "renew", session: A, connection: 1 }, [0]);
       a.write({ kind: "status" });
@@ -109,7 +109,7 @@ test.each<[string, (pair: ReturnType<typeof makePair>) => void]>([
     },
   ],
   [
-    "one message gets different timestamps in two copies",
+    "one message gets different timestamps in two log replicas",
     ({ log, a }) => {
       a.write({ kind: "status" }, [0]);
       const [message] = log.copies[0]?.slice(-1) ?? [];
@@ -117,16 +117,19 @@ test.each<[string, (pair: ReturnType<typeof makePair>) => void]>([
     },
   ],
   [
-    "one copy has an extra entry before a shared snapshot",
+    "one log replica gets an extra entry just before a snapshot",
     ({ a, b }) => {
       a.ask({ kind: "status" }, [0]);
       a.writeSnapshot();
       b.read();
     },
   ],
-  ["only one copy gets a loss report", ({ a }) => a.ask({ kind: "lost", epoch: 3, maxToken: 0 }, [0])],
   [
-    "two loss reports reach the copies in different orders",
+    "a data loss report reaches only one log replica",
+    ({ a }) => a.ask({ kind: "lost", epoch: 3, maxToken: 0 }, [0]),
+  ],
+  [
+    "two data loss reports reach the log replicas in different orders",
     ({ a, b }) => {
       a.write({ kind: "lost", epoch: 3, maxToken: 5 }, [0]);
       b.write({ kind: "lost", epoch: 4, maxToken: 2 }, [1]);
@@ -135,7 +138,7 @@ test.each<[string, (pair: ReturnType<typeof makePair>) => void]>([
       b.write({ kind: "lost", epoch: 4, maxToken: 2 }, [0]);
     },
   ],
-])("nodes converge on the same lease state after the log's replicas diverge: %s", (_what, diverge) => {
+])("nodes agree on leases again after %s", (_what, diverge) => {
   const pair = makePair();
   const { log, nodes } = pair;
   diverge(pair);
@@ -215,7 +218,7 @@ test("repeated reports of data loss in the lease log are rate-limited", () => {
   expect(log.losses).toBeLessThanOrEqual((400 / 100) * 6 + 1);
 });
 
-test("the higher epoch wins when two nodes report data loss in the lease log", () => {
+test("when two nodes report data loss in the lease log, both adopt the higher generation number", () => {
   const { log, a, b, nodes } = makePair();
   a.write({ kind: "lost", epoch: 4, maxToken: 0 });
   a.read();
@@ -227,22 +230,23 @@ test("the higher epoch wins when two nodes report data loss in the lease log", (
 });
 
 test.each([
-  ["detected if the writer lags by less than the checksum history", MARK_HISTORY_SIZE - 5, true],
-  ["not detected if the writer lags by more than the checksum history", MARK_HISTORY_SIZE + 5, false],
-])(
-  "detection of diverged lease log replicas is limited to recent entries: %s",
-  (_label, behind, isForked) => {
-    const { a, b } = makePair();
-    b.ask({ kind: "status" }, [1]);
-    for (let each = 0; each < behind; each += 1) a.write({ kind: "status" }, [0]);
-    a.read();
-    // These are the node's own entries, all written before it had read any of them.
-    expect(a.reader.isForked).toBe(false);
-    b.write({ kind: "status" });
-    a.read();
-    expect(a.reader.isForked).toBe(isForked);
-  },
-);
+  ["detects that lease log replicas have diverged if the divergence is recent", MARK_HISTORY_SIZE - 5, true],
+  [
+    "does not detect a divergence of lease log replicas that is older than its cached checksums",
+    MARK_HISTORY_SIZE + 5,
+    false,
+  ],
+])("a node %s", (_label, behind, isForked) => {
+  const { a, b } = makePair();
+  b.ask({ kind: "status" }, [1]);
+  for (let each = 0; each < behind; each += 1) a.write({ kind: "status" }, [0]);
+  a.read();
+  // These are the node's own entries, all written before it had read any of them.
+  expect(a.reader.isForked).toBe(false);
+  b.write({ kind: "status" });
+  a.read();
+  expect(a.reader.isForked).toBe(isForked);
+});
 
 test("a node that starts from a snapshot does not mistake older lease log entries for a divergence", () => {
   const { log, a, b, nodes } = makePair();

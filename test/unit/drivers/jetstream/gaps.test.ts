@@ -45,7 +45,7 @@ test("each new gap in the lease log is checked against JetStream's deleted messa
   expect(readable(gaps.onStreamState(streamState(1, 2, 4)))).toEqual(["3-5"]);
 });
 
-test("a gap in the lease log is not treated as harmless if it comes from a purge or a bad replica", () => {
+test("a lease log reader does not silently skip entries that were purged or that its replica lacks", () => {
   const [shortened, lacking] = [new GapHandler(), new GapHandler()];
   for (const gaps of [shortened, lacking]) {
     gaps.take(message(1));

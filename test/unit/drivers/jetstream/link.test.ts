@@ -78,7 +78,7 @@ describe("a failing connection", () => {
   });
 });
 
-describe("a log that differs from what was read", () => {
+describe("an inconsistent lease log", () => {
   test.each<[string, (stream: ScriptedStream, node: StreamNode) => Promise<unknown>]>([
     [
       "was truncated",
@@ -95,23 +95,23 @@ describe("a log that differs from what was read", () => {
         return reconnect(stream, node);
       },
     ],
-    ["refuses an entry that it has delivered", async (_stream, node) => node.client.refuse(2)],
-    ["delivers an entry that it has refused", async (_stream, node) => node.client.refuse(node.send(STATUS))],
-  ])(
-    "a lease session ends, but fencing tokens never go back, if the log is inconsistent: it %s",
-    async (_how, change) => {
-      await using stream = new ScriptedStream();
-      const node = await holder(stream);
-      await change(stream, node);
-      await stream.flow();
-      expect([await node.renew(), (await node.ask(STATUS))?.kind]).toEqual(["noSession", "guarded"]);
-      expect(node.warnings).toContainEqual(expect.stringContaining("until ttlMs has passed"));
-      expect(stream.entries.filter(({ request }) => request.kind === "lost")).toHaveLength(1);
-      await stream.run(1.1 * TTL_MS);
-      expect(await node.ask(STATUS)).toEqual({ kind: "ready", maxToken: TOKEN });
-      expect(await node.ask(READ)).toEqual({ kind: "read", items: [{ kind: "none" }] });
-    },
-  );
+    ["rejects an entry that it has already delivered", async (_stream, node) => node.client.refuse(2)],
+    [
+      "delivers an entry that it has already rejected",
+      async (_stream, node) => node.client.refuse(node.send(STATUS)),
+    ],
+  ])("a node gives up its leases if the JetStream log %s", async (_how, change) => {
+    await using stream = new ScriptedStream();
+    const node = await holder(stream);
+    await change(stream, node);
+    await stream.flow();
+    expect([await node.renew(), (await node.ask(STATUS))?.kind]).toEqual(["noSession", "guarded"]);
+    expect(node.warnings).toContainEqual(expect.stringContaining("until ttlMs has passed"));
+    expect(stream.entries.filter(({ request }) => request.kind === "lost")).toHaveLength(1);
+    await stream.run(1.1 * TTL_MS);
+    expect(await node.ask(STATUS)).toEqual({ kind: "ready", maxToken: TOKEN });
+    expect(await node.ask(READ)).toEqual({ kind: "read", items: [{ kind: "none" }] });
+  });
 
   test("a node's lease session ends if an already read entry disappears from the JetStream log", async () => {
     await using stream = new ScriptedStream();
@@ -174,21 +174,18 @@ test("a lease request fails if its log entry arrives after the connection's idle
 });
 
 test.each([
-  ["gets no reply if the client closes first", true],
-  ["fails after a backoff", false],
-])(
-  "the failure of a lease request that JetStream rejects is delayed: the request %s",
-  async (_label, ends) => {
-    await using stream = new ScriptedStream();
-    const node = await holder(stream);
-    node.client.refuse(99);
-    expect(node.replies.has(99)).toBe(false);
-    if (ends) await node.client.close();
-    await stream.flow();
-    await stream.run(REFUSAL_BACKOFF_MS.first);
-    expect(node.replies.get(99)).toEqual(ends ? undefined : { kind: "failed", message: "account is full" });
-  },
-);
+  ["is left unanswered if the connection closes before the failure is reported", true],
+  ["is reported as failed only after a backoff delay", false],
+])("a lease request that JetStream rejects %s", async (_label, ends) => {
+  await using stream = new ScriptedStream();
+  const node = await holder(stream);
+  node.client.refuse(99);
+  expect(node.replies.has(99)).toBe(false);
+  if (ends) await node.client.close();
+  await stream.flow();
+  await stream.run(REFUSAL_BACKOFF_MS.first);
+  expect(node.replies.get(99)).toEqual(ends ? undefined : { kind: "failed", message: "account is full" });
+});
 
 test("lease renewal works on a NATS server that is configured with a JetStream domain", async () => {
   await using stream = new ScriptedStream();
@@ -196,7 +193,7 @@ test("lease renewal works on a NATS server that is configured with a JetStream d
   expect(await (await holder(stream)).renew()).toBe("kept");
 });
 
-test("the heartbeat of a stalled JetStream consumer is answered", async () => {
+test("the lease driver answers a JetStream heartbeat that says its consumer is stalled", async () => {
   await using stream = new ScriptedStream();
   const { client } = await stream.connect("a");
   client.heartbeat({ "Nats-Consumer-Stalled": "$JS.FC.resume" });
@@ -215,7 +212,7 @@ test("a NATS server that is too old is reported once, and used after its upgrade
 });
 
 test.each([0, 1, 2, 4, 6, 9, 12, 16])(
-  "closing the lease driver %d microtasks after it starts connecting leaks nothing",
+  "the lease driver leaks nothing if it is closed while connecting (after %d microtasks)",
   async (ticks) => {
     await using stream = new ScriptedStream();
     stream.store("rollcall-lease.default.entry", Buffer.from("unread"));

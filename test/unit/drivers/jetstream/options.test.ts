@@ -60,13 +60,13 @@ test("jetstreamLeases never shows a password", () => {
 });
 
 test.each([
-  ["rejects nats-server 2.8.4", "2.8.4", false],
-  ["rejects nats-server 1.9.9", "1.9.9", false],
-  ["rejects an empty version", "", false],
+  ["rejects nats-server 2.8.4 as too old", "2.8.4", false],
+  ["rejects nats-server 1.9.9 as too old", "1.9.9", false],
+  ["rejects a server that reports no version", "", false],
   ["accepts nats-server 2.9.0", "2.9.0", true],
   ["accepts nats-server 2.12.1", "2.12.1", true],
   ["accepts nats-server 3.0.0-beta", "3.0.0-beta", true],
-])("JetStream leases require nats-server 2.9 or later: the version check %s", (_label, version, fits) => {
+])("the JetStream lease driver %s", (_label, version, fits) => {
   const fault = checkVersion(version);
   expect(fault === undefined).toBe(fits);
   if (fault !== undefined) expect(fault).toMatch(/Upgrade it to 2\.9/);
@@ -74,35 +74,30 @@ test.each([
 
 test.each([
   [
+    "warns that nats-server 2.9.10 may grant a lease twice",
     "2.9.10",
     /two processes may hold a strict name for a while\. Upgrade it to 2\.10\.23 or later with sync_interval: always/,
   ],
-  ["2.10.4", /lose all strict names/],
-  ["2.10.22", /lose all strict names/],
-  ["2.10.23", undefined],
-  ["2.11.0", undefined],
-  ["2.15.1", undefined],
-])(
-  "replicating a stream on nats-server %s warns only if that version has known bugs",
-  (version, expected) => {
-    const warning = warnOfVersion(version, 3);
-    if (expected === undefined) expect(warning).toBeUndefined();
-    else expect(warning).toMatch(expected);
-    expect(warnOfVersion(version, 1)).toBeUndefined();
-  },
-);
+  ["warns that nats-server 2.10.4 may lose leases", "2.10.4", /lose all strict names/],
+  ["warns that nats-server 2.10.22 may lose leases", "2.10.22", /lose all strict names/],
+  ["gives no warning for nats-server 2.10.23", "2.10.23", undefined],
+  ["gives no warning for nats-server 2.11.0", "2.11.0", undefined],
+  ["gives no warning for nats-server 2.15.1", "2.15.1", undefined],
+])("with a replicated stream, the lease driver %s", (_label, version, expected) => {
+  const warning = warnOfVersion(version, 3);
+  if (expected === undefined) expect(warning).toBeUndefined();
+  else expect(warning).toMatch(expected);
+  expect(warnOfVersion(version, 1)).toBeUndefined();
+});
 
 test.each([
-  [undefined, "c1", 3],
-  [undefined, undefined, 1],
-  [5, undefined, 5],
-  [1, "c1", 1],
-])(
-  "the lease stream's replica count follows the option or cluster (option %s, cluster %s: %d)",
-  (asked, cluster, replicas) => {
-    expect(planFor(planOf("b", asked), cluster).replicas).toBe(replicas);
-  },
-);
+  ["defaults to 3 replicas in a NATS cluster", undefined, "c1", 3],
+  ["defaults to 1 replica on a standalone NATS server", undefined, undefined, 1],
+  ["uses the configured replica count on a standalone NATS server", 5, undefined, 5],
+  ["uses the configured replica count in a NATS cluster", 1, "c1", 1],
+])("the JetStream lease stream %s", (_label, asked, cluster, replicas) => {
+  expect(planFor(planOf("b", asked), cluster).replicas).toBe(replicas);
+});
 
 describe("an existing stream", () => {
   const plan = planOf("b", 3);
@@ -128,7 +123,7 @@ describe("an existing stream", () => {
     [{ max_age: 1 }, /max_age: 0/],
     [{ max_msgs_per_subject: 1 }, /1 messages/],
   ])(
-    "the lease driver refuses an existing JetStream stream with the unsuitable setting %j, and explains the fix",
+    "the lease driver refuses a JetStream stream configured with %j, and explains the fix",
     (change, expected) => {
       expect(checkStreamConfig({ ...fit, ...change } as never, plan)).toMatch(expected);
     },

@@ -88,7 +88,7 @@ test("closing the JetStream driver during a login, a refusal or a reconnect leak
   expect([stream.clock.pending, loggingIn.client.isClosed(), loggingIn.calls]).toEqual([0, true, []]);
 });
 
-test("the JetStream lease driver reports the status connecting as soon as it starts", async () => {
+test("the JetStream lease driver reports that it is connecting as soon as it starts", async () => {
   await using stream = new ScriptedStream();
   const node = new StreamNode(stream, "a");
   expect(node.attempts).toEqual(["connecting"]);
@@ -99,7 +99,7 @@ test.each([
   ["reset", ["connecting", "failed", "connecting"]],
   ["silent", ["failed", "connecting"]],
 ])(
-  "the lease driver reports the status of each JetStream reconnect attempt (%s connection: %j)",
+  "the lease driver reports its reconnect attempts after finding its JetStream connection %s",
   async (kind, expected) => {
     await using stream = new ScriptedStream();
     const node = await stream.connect("a");

@@ -74,7 +74,7 @@ test("NATS server discovery is cancelled when it is started again or stopped", a
   await searches;
 });
 
-test("with TLS-first NATS servers, which send no greeting, any server is tried", async () => {
+test("a NATS server is picked at random if the TLS handshake must come before its greeting", async () => {
   const { addresses, finder } = await setUp({ tls: { handshakeFirst: true } });
   const found = await Promise.all(Array.from({ length: 30 }, () => finder.find()));
   expect(new Set(found.map(({ address }) => address))).toEqual(new Set(addresses));

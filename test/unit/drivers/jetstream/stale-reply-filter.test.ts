@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { StaleReplyFilter } from "../../../../src/drivers/jetstream/stale-reply-filter.ts";
 
-test("a reply is discarded as stale if its request was sent before a connection stall ended", () => {
+test("after a connection stalls, replies to the lease requests sent during the stall are discarded", () => {
   const filter = new StaleReplyFilter(2_000);
   for (const [number, nowMs] of [
     [1, 0],

@@ -72,7 +72,7 @@ test("resetting the lease log ends the sessions that were opened before the rese
   expect(ended()).toEqual([false, true, false]);
 });
 
-test("after data loss, the lease log is trusted only with a newer epoch and no lower fencing token", () => {
+test("after data loss, a node distrusts the lease log until it is reset without lowering fencing tokens", () => {
   const losses = new LogLossTracker(new SeededRandom("a"), 100);
   expect(losses.trusts(readerAt(0), 0)).toBe(true);
   losses.markLost(readerAt(5, { highestToken: 50 }));
@@ -86,7 +86,7 @@ test("after data loss, the lease log is trusted only with a newer epoch and no l
   expect(losses.trusts(readerAt(6, { highestToken: 51 }), 50)).toBe(false);
 });
 
-test("a node reports data loss with a higher epoch than any it has seen", () => {
+test("a node that reports data loss proposes a log generation number above any it has seen", () => {
   const losses = new LogLossTracker(new SeededRandom("a"), 100);
   const note = (reader: LogReader, nowMs: number) => {
     const lost = losses.lostNote(reader, nowMs);
@@ -99,7 +99,7 @@ test("a node reports data loss with a higher epoch than any it has seen", () => 
   expect(note(readerAt(MAX_MARK), 300)).toBeUndefined();
 });
 
-test("one log entry can raise the epoch and fencing tokens only by a bounded amount", () => {
+test("one lease log entry can raise the generation number or fencing token only by a limited amount", () => {
   expect([1, MAX_MARK - 1].map(maxNextEpoch)).toEqual([1 + MAX_EPOCH_JUMP, MAX_MARK]);
   expect([0, MAX_PLAUSIBLE_TOKEN].map(maxNextToken)).toEqual([
     MAX_PLAUSIBLE_TOKEN,

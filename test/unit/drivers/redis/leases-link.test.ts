@@ -109,7 +109,7 @@ test("a Redis error reply fails its request, and is logged once between health c
   expect(client().isClosed).toBe(false);
 });
 
-test("a Redis server that became a replica is disconnected and redialed, and its late replies are ignored", async () => {
+test("the lease driver reconnects when its Redis server becomes a replica, and ignores late replies", async () => {
   const { accept, events, reply, send, wait } = open();
   await accept();
   send(1);
@@ -160,14 +160,14 @@ test("a second address for the same Redis server is refused", async () => {
 });
 
 test.each([
-  [{ AUTH: new Error("WRONGPASS") }, "refuses the user or password"],
-  [{ SELECT: new Error("ERR") }, "has no database 2"],
-  [{ INFO: new Error("NOAUTH") }, "needs a password"],
-  [{ INFO: new Error("LOADING") }, "still loading"],
-  [{ SCRIPT: new Error("NOPERM") }, "does not allow a command"],
-  [{ EVAL: new Error("ERR unknown command") }, "does not allow a command"],
-  [{ EVAL: 0 }, "cannot use INFO"],
-])("the lease driver refuses a Redis server whose setup command fails: %o", async (answers, warning) => {
+  ["rejects the password", { AUTH: new Error("WRONGPASS") }, "refuses the user or password"],
+  ["lacks the configured database", { SELECT: new Error("ERR") }, "has no database 2"],
+  ["demands authentication", { INFO: new Error("NOAUTH") }, "needs a password"],
+  ["is still loading its data", { INFO: new Error("LOADING") }, "still loading"],
+  ["forbids the SCRIPT command", { SCRIPT: new Error("NOPERM") }, "does not allow a command"],
+  ["lacks the EVAL command", { EVAL: new Error("ERR unknown command") }, "does not allow a command"],
+  ["does not let scripts call INFO", { EVAL: 0 }, "cannot use INFO"],
+])("the lease driver refuses a Redis server that %s", async (_label, answers, warning) => {
   const { accept, events, warnings } = open(3, "redis://:secret@127.0.0.1:700N/2");
   await accept(0, answers);
   expect([events, warnings]).toEqual([[], [expect.stringContaining(warning)]]);
@@ -179,7 +179,7 @@ test("a Redis server that needs no password or forbids client names is accepted"
   expect([events, warnings]).toEqual([["up 0"], [expect.stringContaining("does not ask for one")]]);
 });
 
-test("closing the Redis link ends all connections, timers, handshakes and pending replies", async () => {
+test("closing the lease driver's Redis client ends all connections, timers, handshakes and pending replies", async () => {
   const { accept, client, clients, clock, events, links, reply, send } = open();
   await accept();
   send(1);
@@ -228,7 +228,7 @@ test("the lease driver detects an unresponsive Redis connection even while it ke
 });
 
 test.each([1_000, 60_000])(
-  "a Redis connection that is idle for %i ms does not count as silent",
+  "a Redis connection's reply timeout does not count the %i ms for which it was idle",
   async (idleMs) => {
     const { clients, reply, send, wait } = await openWithRequest();
     await reply(0, ["ready", 0]);
@@ -242,10 +242,10 @@ test.each([1_000, 60_000])(
 );
 
 test.each([
-  ["one and a half round trips", 1_400, 2_100],
-  ["a third of the timeout at most", 9_000, 3_334],
+  ["1.5 times that reply's latency", 1_400, 2_100],
+  ["at most a third of its timeout", 9_000, 3_334],
 ])(
-  "the Redis connection timeout grows after a slow reply (new timeout: %s)",
+  "after a slow Redis reply, the driver waits %s before reconnecting",
   async (_, roundTripMs, toleratedMs) => {
     const { clients, reply, send, wait } = await openWithRequest();
     await wait(roundTripMs);
@@ -339,18 +339,15 @@ test("a Redis reconnect is reported only after the server has passed its configu
 });
 
 test.each([
-  ["reset", 0, ["connecting"]],
-  ["silent", 2_000, []],
-])(
-  "a Redis reconnect is reported only if the old connection was reset (%s, %d ms: %j)",
-  async (_kind, silentMs, expected) => {
-    const { accept, attempts, client, send, wait } = open(1);
-    await accept();
-    expect(attempts.splice(0)).toContain("connecting");
-    send(1);
-    await wait(silentMs);
-    client().disconnect();
-    await wait(100);
-    expect(attempts).toEqual(expected);
-  },
-);
+  ["reports that it is reconnecting after a connection reset", 0, ["connecting"]],
+  ["does not report reconnecting when it replaces an unresponsive connection", 2_000, []],
+])("the Redis lease driver %s", async (_kind, silentMs, expected) => {
+  const { accept, attempts, client, send, wait } = open(1);
+  await accept();
+  expect(attempts.splice(0)).toContain("connecting");
+  send(1);
+  await wait(silentMs);
+  client().disconnect();
+  await wait(100);
+  expect(attempts).toEqual(expected);
+});

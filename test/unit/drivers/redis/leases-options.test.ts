@@ -98,11 +98,11 @@ describe("options", () => {
     ["a namespace with a colon", { namespace: "a:b" }, "redisLeases.namespace"],
     ["a namespace with a brace", { namespace: "a}b" }, "redisLeases.namespace"],
     ["an overlong namespace", { namespace: "a".repeat(65) }, "redisLeases.namespace"],
-    ["a TLS setting of true", { tls: true }, "redisLeases.tls"],
+    ["a boolean as its tls option", { tls: true }, "redisLeases.tls"],
     ["TLS settings without a TLS URL", { tls: {} }, "redisLeases.tls"],
     ["an unknown option", { ttl: 1_000 }, "redisLeases.ttl"],
-    ["being null", null, "redisLeases"],
-  ])("the Redis lease driver's options are rejected for %s", (_label, options, path) => {
+    ["null as its options", null, "redisLeases"],
+  ])("the Redis lease driver rejects %s", (_label, options, path) => {
     expect(refusalOf("a", options).path).toBe(path);
   });
 });
@@ -167,7 +167,7 @@ describe("checks of the INFO reply", () => {
     ["may evict keys", { maxmemory_policy: "volatile-lru" }, "maxmemory-policy is volatile-lru"],
     ["reports no run id", { run_id: undefined }, "has no run_id"],
     ["is still loading its data", { loading: "1" }, "still loading its data"],
-  ])("the lease driver refuses an unsuitable Redis server: one that %s", (_label, fields, message) => {
+  ])("the lease driver refuses a Redis server that %s", (_label, fields, message) => {
     expect(checkFields(fields)).toEqual({ kind: "refused", message: expect.stringContaining(message) });
   });
 });

@@ -31,7 +31,7 @@ test("a long lease name of three-byte UTF-8 characters is encoded for Redis with
   expect(packed({ kind: "release", ...from, items })).toBe(`2c010000${"e282ac".repeat(100)}013101`);
 });
 
-test("a Redis reply that holds only the batch size means that every lease operation succeeded", () => {
+test("the lease driver decodes Redis's short reply to a batch as success for every operation", () => {
   const acquire = { kind: "acquire", ...from, items: [{ ...item, proposal: 5, ticket: 0 }] } as const;
   const confirm = { kind: "confirm", ...from, items: [{ ...item, token: 5 }] } as const;
   const release = { kind: "release", ...from, items: [{ ...item, leave: true }] } as const;

@@ -54,9 +54,9 @@ function watch(isShared: boolean, connection = fakeConnection(), client: object 
 }
 
 test.each([
-  ["the store's own connection after one timeout", false, TIMEOUT_MS],
-  ["a user-supplied connection after two timeouts", true, 2 * TIMEOUT_MS],
-])("the Redis object store closes an unresponsive connection: %s", (_, isShared, limitMs) => {
+  ["its own connection once it is unresponsive for the timeout", false, TIMEOUT_MS],
+  ["a user-supplied connection only once it is unresponsive for twice the timeout", true, 2 * TIMEOUT_MS],
+])("the Redis object store closes %s", (_, isShared, limitMs) => {
   const { isClosedAfter, send } = watch(isShared);
   send();
   expect([isClosedAfter(FIRST_CHECK_MS + limitMs - 1), isClosedAfter(1)]).toEqual([false, true]);

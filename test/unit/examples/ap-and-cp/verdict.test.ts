@@ -57,10 +57,7 @@ describe("the example's self-check", () => {
       "strict names: nobody ran before the cut",
       [AVAILABLE, { ...STRICT, holdings: [] }],
     ],
-  ])(
-    "the AP/CP example's self-check flags a run with an unexpected outcome: %s",
-    (_label, sentence, timelines) => {
-      expect(shortcomings(timelines)).toContain(sentence);
-    },
-  );
+  ])("the AP/CP example reports a problem if %s", (_label, sentence, timelines) => {
+    expect(shortcomings(timelines)).toContain(sentence);
+  });
 });

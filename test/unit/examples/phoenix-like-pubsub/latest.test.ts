@@ -9,7 +9,7 @@ interface Meta {
   readonly phx_ref: string;
 }
 
-test("a visitor's metadata with the highest revision wins, regardless of order", () => {
+test("the example shows a visitor's newest presence entry, regardless of arrival order", () => {
   const [first, second, third] = [
     { revision: 9, phx_ref: "z" },
     { revision: 10, phx_ref: "a" },

@@ -18,21 +18,25 @@ test("the pub-sub example defaults to three local ports starting at 4300", () =>
   expect(readOptions(["--help", "--port", "nonsense"], 3)).toBeUndefined();
 });
 
-test.each<[string[], string]>([
-  [["--port", "65534"], "65533"],
-  [["--port", "-1"], "--port"],
-  [["--port", "80a"], "80a"],
-  [["--port", ""], "--port"],
-  [["--bus-port", "0"], "from 1 to 65535"],
-  [["--host", ""], "--host must be"],
-  [["--cluster", ""], "--cluster must be"],
-  [["--cluster", "ü".repeat(257)], "1 to 512 bytes"],
-  [["--only", "4"], "from 1 to 3"],
-  [["--only", "talk-2"], "from 1 to 3"],
-  [["--only", "2", "--port", "0"], "--only needs the port of the first node"],
-  [["--hots", "x"], "--hots"],
-  [["x"], "x"],
-])("the pub-sub example rejects the arguments %j, and prints its usage", (argv, said) => {
+test.each<[string, string[], string]>([
+  ["a --port too high for three nodes", ["--port", "65534"], "65533"],
+  ["a negative --port", ["--port", "-1"], "--port"],
+  ["a non-numeric --port", ["--port", "80a"], "80a"],
+  ["an empty --port", ["--port", ""], "--port"],
+  ["a --bus-port of 0", ["--bus-port", "0"], "from 1 to 65535"],
+  ["an empty --host", ["--host", ""], "--host must be"],
+  ["an empty --cluster", ["--cluster", ""], "--cluster must be"],
+  ["a --cluster name over 512 bytes", ["--cluster", "ü".repeat(257)], "1 to 512 bytes"],
+  ["--only with a node number above 3", ["--only", "4"], "from 1 to 3"],
+  ["--only with a name instead of a number", ["--only", "talk-2"], "from 1 to 3"],
+  [
+    "--only combined with a random port",
+    ["--only", "2", "--port", "0"],
+    "--only needs the port of the first node",
+  ],
+  ["an unknown option", ["--hots", "x"], "--hots"],
+  ["a positional argument", ["x"], "x"],
+])("the pub-sub example rejects %s, and prints its usage", (_label, argv, said) => {
   const read = () => readOptions(argv, 3);
   expect(read).toThrow(UsageError);
   expect(read).toThrow(said);

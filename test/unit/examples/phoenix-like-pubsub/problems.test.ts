@@ -17,11 +17,27 @@ function failed(code: string): Error {
   return Object.assign(new Error("listen"), { code });
 }
 
-test.each<[unknown, Plan, string]>([
-  [failed("EADDRINUSE"), PLAN, "Port 4301 is already in use. Choose others with --port."],
-  [failed("EACCES"), PLAN, "You may not use port 4301. Choose others above 1023 with --port."],
-  [failed("EADDRNOTAVAIL"), PLAN, "10.9.8.7 is not an address of this machine. Choose one with --host."],
+test.each<[string, unknown, Plan, string]>([
   [
+    "its port is in use",
+    failed("EADDRINUSE"),
+    PLAN,
+    "Port 4301 is already in use. Choose others with --port.",
+  ],
+  [
+    "it may not use its port",
+    failed("EACCES"),
+    PLAN,
+    "You may not use port 4301. Choose others above 1023 with --port.",
+  ],
+  [
+    "its host is not a local address",
+    failed("EADDRNOTAVAIL"),
+    PLAN,
+    "10.9.8.7 is not an address of this machine. Choose one with --host.",
+  ],
+  [
+    "the port of its embedded bus is in use",
     new BusClosedError(
       "Cannot use port 4229 for the embedded bus. Another program is listening there. To use another port, call embeddedBus({ port }).",
     ),
@@ -29,23 +45,29 @@ test.each<[unknown, Plan, string]>([
     "Cannot use port 4229 for the embedded bus. Another program is listening there. Choose another port with --bus-port.",
   ],
   [
+    "NATS is unreachable",
     new BusClosedError("Cannot connect to NATS at x."),
     ON_NATS,
     "Cannot connect to NATS at x. The address comes from NATS_URL. Without NATS_URL, no server is needed.",
   ],
   [
+    "NATS refuses its credentials",
     new UnauthorizedError("NATS refuses these credentials"),
     ON_NATS,
     "talk-2 cannot start: NATS refuses these credentials",
   ],
   [
+    "its node name is taken",
     new DuplicateNodeError("talk-2.1" as NodeId),
     ON_NATS,
     "The cluster talk already has a node called talk-2. Stop it, or choose your own cluster with --cluster.",
   ],
-])("the startup error %s is reported in one line, with advice", (error, plan, line) => {
-  expect(problemOf(error, plan)).toBe(line);
-});
+])(
+  "the pub-sub example explains in one line that it cannot start because %s",
+  (_label, error, plan, line) => {
+    expect(problemOf(error, plan)).toBe(line);
+  },
+);
 
 test("an invalid NATS address is reported as an error in NATS_URL", () => {
   expect(problemOf(new InvalidArgumentError("servers", "x y", "addresses"), ON_NATS)).toMatch(/^NATS_URL: /);

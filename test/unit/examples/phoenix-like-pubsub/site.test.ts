@@ -63,7 +63,7 @@ test("the example's page may connect to all nodes of its cluster, and to no othe
   expect(await sendRequest(servers[0], "/", "POST")).toMatchObject({ status: 405 });
 });
 
-test("the example accepts only visitors with a valid id from one of its nodes' origins", async () => {
+test("the pub-sub example refuses visitors with an invalid id or a foreign origin", async () => {
   const { ports, servers } = await openTwo();
   const status = async (query: string, origin: string): Promise<unknown> => {
     const { body } = await sendRequest(servers[0], `/socket/longpoll?vsn=2.0.0${query}`, "GET", { origin });

@@ -63,16 +63,18 @@ test.each([null, 7, {}, { name: "Ann", rating: 11 }])(
   },
 );
 
-test.each(["", "\u200b", "\ud800", "x".repeat(25)])(
-  "the invalid visitor name %j is replaced, with a reason",
-  async (name) => {
-    const { welcome } = await join({ name, rating: 1 });
-    expect([welcome, metas()]).toMatchObject([
-      { name: "Guest", problem: expect.any(String) },
-      [{ name: "Guest" }],
-    ]);
-  },
-);
+test.each([
+  ["an empty", ""],
+  ["an invisible", "\u200b"],
+  ["a malformed", "\ud800"],
+  ["an overlong", "x".repeat(25)],
+])("a visitor who joins with %s name is renamed Guest and told why", async (_, name) => {
+  const { welcome } = await join({ name, rating: 1 });
+  expect([welcome, metas()]).toMatchObject([
+    { name: "Guest", problem: expect.any(String) },
+    [{ name: "Guest" }],
+  ]);
+});
 
 test.each<[string, unknown]>([
   ["rate", { rating: -1 }],
@@ -82,7 +84,7 @@ test.each<[string, unknown]>([
   ["rename", { name: 7 }],
   ["emoji", { emoji: "<script>" }],
   ["emoji", {}],
-])('the demo app refuses a "%s" event with the invalid payload %j', async (event, input) => {
+])('the demo app refuses the "%s" event with the invalid payload %j', async (event, input) => {
   expect(await (await join()).push(event, input)).toMatchObject({ response: { code: "INVALID_ARGUMENT" } });
   expect(metas()).toMatchObject([{ revision: 1 }]);
 });
@@ -94,7 +96,7 @@ test("the demo app broadcasts a visitor's emoji to the other visitors", async ()
 });
 
 test.each(ACTIONS)(
-  "the demo app rate-limits '%s' events separately, and rejoining the channel does not reset the limit",
+  "rejoining the demo app's channel does not reset a visitor's rate limit for '%s' events",
   async (event, input) => {
     const { burst, refillMs } = ALLOWANCES[event];
     expect(await (await join()).countAccepted(event, input)).toBe(burst);

@@ -19,45 +19,57 @@ function track(promise: Promise<unknown>): { isDone: boolean } {
 }
 
 test.each<[string, (stage: Stage) => unknown, object]>([
-  ["has nothing to do", () => undefined, { isIdle: true, isQuiet: true, isSettled: true, isCurrent: true }],
-  ["runs a call", ({ call }) => call(hang), { isIdle: false, isQuiet: false, isSettled: false }],
   [
-    "has a queued call",
+    "has nothing to do is idle",
+    () => undefined,
+    { isIdle: true, isQuiet: true, isSettled: true, isCurrent: true },
+  ],
+  ["runs a call is not idle", ({ call }) => call(hang), { isIdle: false, isQuiet: false, isSettled: false }],
+  [
+    "has a queued call is not idle",
     ({ call }) => call(hang, { isHeld: true }),
     { isIdle: false, isQuiet: false, waiting: 1 },
   ],
   [
-    "has a reply to save",
+    "has a reply waiting for a save is not idle",
     ({ call }) => call(setTo(2)),
     { isIdle: false, isQuiet: true, isSettled: false, waiting: 1 },
   ],
   [
-    "has an unsaved change",
+    "has an unsaved change is not idle",
     ({ activation }) => activation.saver.change(recordOf(2)),
     { isIdle: false, waiting: 0 },
   ],
   [
-    "is watched",
+    "is watched is not idle",
     ({ activation }) => Object.assign(activation, { waitingReads: { size: 1 } }),
     { isIdle: false, isSettled: true },
   ],
   [
-    "is stopping",
+    "is stopping does not count as idle",
     ({ activation }) => activation.stop("idle"),
     { isIdle: false, isSettled: false, isCurrent: true },
   ],
-  ["has stopped", ({ activation }) => activation.abandon(), { isEnding: true, isCurrent: false }],
-  ["has lost its shard", ({ host }) => Object.assign(host, { owns: () => false }), { isCurrent: false }],
-])("an object reports whether it can be stopped when it %s", async (_label, prepare, expected) => {
+  [
+    "has stopped is no longer the current instance",
+    ({ activation }) => activation.abandon(),
+    { isEnding: true, isCurrent: false },
+  ],
+  [
+    "runs on a shard's former owner is no longer the current instance",
+    ({ host }) => Object.assign(host, { owns: () => false }),
+    { isCurrent: false },
+  ],
+])("an object that %s", async (_label, prepare, expected) => {
   const stage = await activate({}, recordOf(1));
   prepare(stage);
   expect(stage.activation).toMatchObject(expected);
 });
 
 test.each([
-  [1_999, []],
-  [2_000, ["idle"]],
-])("an object is evicted only if its alarm is at least 2 s away (%i ms)", async (afterMs, reasons) => {
+  ["is not evicted if its alarm is less than 2 s away", 1_999, []],
+  ["can be evicted if its alarm is 2 s away", 2_000, ["idle"]],
+])("an object %s", async (_, afterMs, reasons) => {
   const { activation, call, host, reply, warnings } = await activate(
     { onAlarm: () => undefined },
     recordOf(1),
@@ -69,7 +81,7 @@ test.each([
   expect([host.deactivate.mock.calls.map(([, why]) => why), warnings]).toEqual([reasons, []]);
 });
 
-test("an alarm without a handler does not prevent an eviction, and lost names are logged", async () => {
+test("a due alarm does not protect an object from eviction if it has no onAlarm handler", async () => {
   const { activation, call, warnings } = await activate({}, recordOf(1, 1));
   call((self) => self.pid);
   expect([activation.evict(), warnings.at(-1)]).toEqual([true, EVICTED_WITH_ENTRIES]);
@@ -85,7 +97,7 @@ test("an object does not run a call after its node has lost the shard", async ()
   ]);
 });
 
-test("a full node refuses the first call to a new object without a store", async () => {
+test("a node at its memory limit refuses the first call to a new in-memory object", async () => {
   const { call, cluster } = await activate({}, undefined, false);
   const admits = vi.spyOn(cluster.memory, "admitsStoreless").mockReturnValue(false);
   expect([call(setTo(1)), cluster.counts.refusedStarts]).toEqual([[{ refusal: cluster.memory.refusal }], 1]);
@@ -109,7 +121,7 @@ test("each call marks its object as used when it begins and when it ends", async
 });
 
 test.each(["resolve", "reject"] as const)(
-  "a call that ends after its object has stopped gets one reply (%s)",
+  "a call gets one reply, with an unknown outcome, if its method %ss after the object has stopped",
   async (end) => {
     const { activation, call, host, pass, process, queued } = await activate({}, recordOf(1));
     const work = deferred<unknown>();
@@ -134,7 +146,7 @@ test.each(["resolve", "reject"] as const)(
   },
 );
 
-test("a stopping object aborts its call after 10 s, and gives up on it a second later", async () => {
+test("a stopping object aborts its running call after 10 s, and stops waiting for it a second later", async () => {
   const onStop = vi.fn();
   const { activation, call, pass, warnings } = await activate({ onStop }, recordOf(1));
   call(hang);
@@ -149,23 +161,24 @@ test("a stopping object aborts its call after 10 s, and gives up on it a second 
 });
 
 test.each([
-  [true, ["calls", "handover", "storedStop", "saves"]],
-  [false, ["calls", "abortedCalls", "stopCallbacks"]],
-])(
-  "a drain gives an object more time if it needs no handover (has a store: %s)",
-  async (isStored, stages) => {
-    const { activation, call, cluster, pass } = await activate({ onStop: setTo(2) }, recordOf(1), isStored);
-    const wait = vi.spyOn(cluster.drainDeadline, "wait");
-    vi.spyOn(cluster.drainDeadline, "hasPassed").mockImplementation((stage) => stage === "calls");
-    call(({ signal }) => new Promise((resolve) => signal.addEventListener("abort", () => resolve(0))));
-    void activation.stop("drained");
-    await pass(0);
-    await pass(10_000);
-    expect(wait.mock.calls.map(([stage, ms]) => [stage, ms])).toEqual(stages.map((stage) => [stage, 10_000]));
-  },
-);
+  ["a persistent object until the deadline for saves", true, ["calls", "handover", "storedStop", "saves"]],
+  [
+    "an in-memory object only until the deadline for stop hooks",
+    false,
+    ["calls", "abortedCalls", "stopCallbacks"],
+  ],
+])("a drain waits for %s", async (_, isStored, stages) => {
+  const { activation, call, cluster, pass } = await activate({ onStop: setTo(2) }, recordOf(1), isStored);
+  const wait = vi.spyOn(cluster.drainDeadline, "wait");
+  vi.spyOn(cluster.drainDeadline, "hasPassed").mockImplementation((stage) => stage === "calls");
+  call(({ signal }) => new Promise((resolve) => signal.addEventListener("abort", () => resolve(0))));
+  void activation.stop("drained");
+  await pass(0);
+  await pass(10_000);
+  expect(wait.mock.calls.map(([stage, ms]) => [stage, ms])).toEqual(stages.map((stage) => [stage, 10_000]));
+});
 
-test("onStop runs once, with the first reason, and its object waits 10 s for the last save", async () => {
+test("an object that is stopped twice runs onStop once, with the first reason", async () => {
   const seen: unknown[] = [];
   const onStop = (self: Self<unknown>, why: string) => {
     self.state = 2;
@@ -182,7 +195,7 @@ test("onStop runs once, with the first reason, and its object waits 10 s for the
   expect([stop.isDone, activation.saver.isClosed]).toEqual([true, true]);
 });
 
-test("onStop does not run if the node stops while the hook waits for its turn", async () => {
+test("onStop does not run if the node stops while the hook is still queued", async () => {
   const onStop = vi.fn();
   const { activation, cluster } = await activate({ onStop }, recordOf(1));
   cluster.runQueue.runOrWait = (run) => {
@@ -213,15 +226,18 @@ test("a stopping object runs its queued after-save callbacks before it exits", a
   expect([stop.isDone, activation.isCurrent]).toEqual([true, false]);
 });
 
-test.each(["stop", "abandon"] as const)("an alarm does not fire after the object's %s", async (end) => {
-  const { activation, call, pass } = await activate({ onAlarm: hang, onStop: hang }, recordOf(1), false);
-  call((self) => self.alarm(100));
-  void activation[end]("idle");
-  await pass(100);
-  expect(activation.turns).toEqual([]);
-});
+test.each(["stop", "abandon"] as const)(
+  "an alarm does not fire once %s() has ended its object",
+  async (end) => {
+    const { activation, call, pass } = await activate({ onAlarm: hang, onStop: hang }, recordOf(1), false);
+    call((self) => self.alarm(100));
+    void activation[end]("idle");
+    await pass(100);
+    expect(activation.turns).toEqual([]);
+  },
+);
 
-test("an object that never had a state deletes its claim when it stops", async () => {
+test("an object that never had a state deletes its ownership record from the store when it stops", async () => {
   const { activation, reply, written } = await activate();
   const stop = track(activation.stop("idle"));
   await microtasks();
@@ -229,7 +245,7 @@ test("an object that never had a state deletes its claim when it stops", async (
   expect([written, stop.isDone]).toEqual([["deleted"], true]);
 });
 
-test("an object settles when its running call has ended and is saved", async () => {
+test("an object's settled() waits until its running call has ended and the store has answered the save", async () => {
   const { activation, call, reply } = await activate({}, recordOf(1));
   const work = deferred<void>();
   call((self) => work.promise.then(() => setTo(2)(self)));
@@ -243,21 +259,18 @@ test("an object settles when its running call has ended and is saved", async () 
 });
 
 test.each([
-  ["changed", 2, true],
-  ["unchanged", 1, false],
-])(
-  "a call that throws after saving a state reports whether it took effect (%s)",
-  async (_label, state, hasSaved) => {
-    const { call } = await activate({}, recordOf(1), false);
-    const replies = call(async (self) => {
-      self.state = state;
-      await self.save();
-      throw new Error("no");
-    });
-    await microtasks();
-    expect(replies).toEqual([{ error: new Error("no"), hasSaved }]);
-  },
-);
+  ["a changed state reports that it took effect", 2, true],
+  ["an unchanged state reports no effect", 1, false],
+])("a call that throws after saving %s", async (_label, state, hasSaved) => {
+  const { call } = await activate({}, recordOf(1), false);
+  const replies = call(async (self) => {
+    self.state = state;
+    await self.save();
+    throw new Error("no");
+  });
+  await microtasks();
+  expect(replies).toEqual([{ error: new Error("no"), hasSaved }]);
+});
 
 test("a save during onAlarm keeps the alarm due until the handler returns", async () => {
   const work = deferred<void>();
@@ -274,7 +287,7 @@ test("a save during onAlarm keeps the alarm due until the handler returns", asyn
   expect([activation.saver.saved?.alarmMs, activation.alarm.pendingMs]).toEqual([undefined, undefined]);
 });
 
-test("the warning about a failed onAlarm says that it runs again", async () => {
+test("the warning about a failed onAlarm says that the hook will run again", async () => {
   const { pass, warnings } = await activate(
     { onAlarm: () => Promise.reject(new Error("no")) },
     recordOf(1, 1),

@@ -48,16 +48,13 @@ test.each([
   ["after the store refused it is reported as not saved", true, false, "unsaved"],
   ["after the store refused its retry has an unknown outcome", true, true, "unknown"],
   ["without a refusal from the store has an unknown outcome", false, false, "unknown"],
-])(
-  "an abandoned save reports whether the state may have been stored: giving up %s",
-  (_label, isRefused, isRetried, outcome) => {
-    const { change, outcomes, tracker } = trackSaves();
-    if (isRetried) tracker.recordRetry();
-    tracker.abandon(isRefused);
-    change();
-    expect([outcomes, tracker.begin()]).toEqual([[outcome, "unsaved", "unsaved"], undefined]);
-  },
-);
+])("a save abandoned %s", (_label, isRefused, isRetried, outcome) => {
+  const { change, outcomes, tracker } = trackSaves();
+  if (isRetried) tracker.recordRetry();
+  tracker.abandon(isRefused);
+  change();
+  expect([outcomes, tracker.begin()]).toEqual([[outcome, "unsaved", "unsaved"], undefined]);
+});
 
 function setUpAlarm() {
   const clock = new VirtualClock();

@@ -26,7 +26,7 @@ async function setUpWatches(isNew = false) {
   return { ...stage, ask, checks, reads };
 }
 
-test("requests to confirm an object's owner share one save every 500 ms, up to the mailbox limit", async () => {
+test("requests to confirm an object's owner are batched into one save every 500 ms", async () => {
   const { ask, pass, queued, reads, reply, written } = await setUpWatches();
   for (const seq of [1, 2]) {
     const first = ask(CONFIRM);
@@ -41,7 +41,7 @@ test("requests to confirm an object's owner share one save every 500 ms, up to t
   expect(written).toEqual([1, 1]);
 });
 
-test("confirming the owner of a new object saves its initial state", async () => {
+test("a node proves that it owns a new object by saving the initial state", async () => {
   const { ask, pass, reply, written } = await setUpWatches(true);
   ask(CONFIRM);
   await pass(500);
@@ -50,7 +50,7 @@ test("confirming the owner of a new object saves its initial state", async () =>
 });
 
 test.each(["loses the shard", "has stopped saving", "stops", "has its save refused"])(
-  "a request to confirm an object's owner is redirected if the owner %s",
+  "a request to confirm an object's owner is redirected if that node %s",
   async (event) => {
     const { activation, ask, host, pass, queued, reads, reply } = await setUpWatches();
     const replies = ask(CONFIRM);
@@ -63,7 +63,7 @@ test.each(["loses the shard", "has stopped saving", "stops", "has its save refus
   },
 );
 
-test("a watch request waits until a change is saved, unless its version is outdated", async () => {
+test("a watch request waits for the next saved change, but is answered at once if the watcher is behind", async () => {
   const { ask, call, reads, reply } = await setUpWatches();
   const before = reads.version;
   const waiting = ask(["1", before, 10_000]);
@@ -73,7 +73,7 @@ test("a watch request waits until a change is saved, unless its version is outda
   expect([waiting, ask(["1", before, 10_000]), reads.size]).toEqual([["read"], ["read"], 0]);
 });
 
-test("a watched object is compared with its store after a request expires, until it stops", async () => {
+test("a watch request that times out schedules a comparison of the object's state with the store", async () => {
   const { activation, ask, checks, pass, reads } = await setUpWatches();
   ask(["1", reads.version, 100]);
   reads.release("1");
@@ -126,7 +126,7 @@ test("a busy object drops abandoned calls from its mailbox, but keeps its hooks"
 });
 
 test.each(["its caller has given up", "the node is too busy"])(
-  "a queued call is refused at its turn if %s",
+  "a call that reaches the front of the mailbox is refused if %s",
   async (why) => {
     const { cluster, enqueue, next } = await setUpBusy();
     const call = enqueue();
@@ -147,6 +147,6 @@ test("a queued hook that is no longer needed is skipped without a reply", async 
   expect([next(), refuse.mock.calls]).toEqual([undefined, []]);
 });
 
-test("the refusal of a late call rounds its timeout up to whole milliseconds", () => {
+test("the error for a call that cannot be answered in time rounds its timeout up to whole milliseconds", () => {
   expect(timeoutRefusal({ caller: { timeoutMs: 1.2 } as never })).toEqual([FULL, "timeoutMs", 2]);
 });

@@ -11,7 +11,7 @@ import { activate, hang, microtasks, recordOf, setTo } from "./activation-fakes.
 const FAILURE = failureOf("failed", new Error("no"), false);
 const forget = (self: Self<unknown>) => self.end({ forget: true });
 
-test("a failed call is saved with the unchanged state and alarm", async () => {
+test("saving a failed call's error for retries leaves the object's state and alarm unchanged", async () => {
   const { activation, reply, written } = await activate({}, recordOf(1, 1e15));
   const { saver, state } = activation;
   state.failedIds = ["earlier"];
@@ -33,7 +33,7 @@ test("a new object whose only call failed is deleted when it stops", async () =>
   expect([written, activation.state.isDeleted]).toEqual([[0, "deleted"], false]);
 });
 
-test("a failed call is not saved into an invalid or deleted state", async () => {
+test("a failed call's error is not saved for retries if the object's state is invalid or deleted", async () => {
   const invalid = await activate({ schema: z.string() }, recordOf(1));
   const deleted = await activate({}, recordOf(1));
   deleted.call(forget);
@@ -44,7 +44,7 @@ test("a failed call is not saved into an invalid or deleted state", async () => 
   }
 });
 
-test("a full node skips saving a failed call, and keeps the state", async () => {
+test("a node at its memory limit does not save a failed call's error for retries, and keeps the state", async () => {
   const { activation, cluster } = await activate({}, recordOf(1), false);
   vi.spyOn(cluster.memory, "checkGrowth").mockImplementation(() => {
     throw new LimitExceededError("objectBytes", 1, "Full");
@@ -56,7 +56,7 @@ test("a full node skips saving a failed call, and keeps the state", async () => 
   ]);
 });
 
-test("a call saves the ids of the failed calls before it, so that they cannot run later", async () => {
+test("a retry of a client's failed call cannot run after that client's later call", async () => {
   const { activation, call, reply } = await activate({}, recordOf(1));
   const { state } = activation;
   call(setTo(2), { id: "known" });
@@ -93,8 +93,8 @@ test("reads of an invalid state fail until its repair is saved", async () => {
 });
 
 test.each<[string, () => unknown, unknown[]]>([
-  ["is deleted if state() returns it again", () => 0, [0, "deleted"]],
-  ["is kept if state() returns another one", () => 1, [0]],
+  ["is deleted as unused if state() still returns the same value", () => 0, [0, "deleted"]],
+  ["is kept if state() now returns another value", () => 1, [0]],
   ["is kept if state() now throws", () => Promise.reject(new Error("no")), [0]],
 ])("an initial state that was only read %s", async (_label, state, expected) => {
   const { activation, host, queued, reply, written } = await activate();
@@ -119,7 +119,7 @@ test("an initial state that a call has used is kept, even if it is unchanged", a
   expect([queued, activation.state.isUntouched, activation.state.isChanged]).toEqual([[], false, false]);
 });
 
-test("a stored state that got a schema default for a read is never deleted as unused", async () => {
+test("a stored state is not deleted as unused after a read fills in a schema default", async () => {
   const { activation, reply } = await activate(
     { state: () => ({}), schema: z.object({ n: z.number().default(0) }) },
     recordOf({}),
@@ -129,7 +129,7 @@ test("a stored state that got a schema default for a read is never deleted as un
   expect(activation.state.deleteIfUnused("a")).toBeUndefined();
 });
 
-test("a handed-over object that was only watched counts as untouched until a call changes it", async () => {
+test("a moved object that was only ever watched counts as unused until a call changes it", async () => {
   const { activation, call } = await activate({}, asViewed(recordOf(0)), false);
   expect([activation.state.wasViewed, activation.state.isUntouched]).toEqual([true, true]);
   call(setTo(1));
@@ -151,7 +151,7 @@ test("a state is deleted once, and after-save callbacks get its last value", asy
   expect([written, seen, queued, activation.state.isDeleted]).toEqual([["deleted"], [2], [], true]);
 });
 
-test("an object counts its old state and waiting replies as memory only until the save", async () => {
+test("an object's previous state and pending replies stop counting toward memory use once its save completes", async () => {
   const { activation, call, cluster, reply } = await activate({}, recordOf("a".repeat(500)));
   const before = cluster.memory.used;
   const awaitSave = vi.fn();
@@ -185,7 +185,7 @@ test("an after-save callback that has a default or rest parameter gets the state
   expect(seen).toEqual([1, 1]);
 });
 
-test("replies wait behind after-save callbacks that have not had their turn", async () => {
+test("replies wait until earlier after-save callbacks have run", async () => {
   const { activation, call, cluster, reply } = await activate({}, recordOf(1));
   const tasks: (() => void)[] = [];
   cluster.runQueue.runTask = (run) => tasks.push(run);
@@ -201,7 +201,7 @@ test("replies wait behind after-save callbacks that have not had their turn", as
   expect([first, second, activation.deferredEffects]).toEqual([["effect", "reply"], ["second"], 0]);
 });
 
-test("a call from a timer does not save the initial state that a running call is using", async () => {
+test("a call made from an object's timer does not save a running method's unfinished state", async () => {
   const { activation, call, host, queued } = await activate();
   call((self) => hang().then(self.state as never));
   await callerFor(activation, host as never, undefined).ready();

@@ -16,7 +16,7 @@ const claimOf = (turn: bigint, bytes = 10) => ({
   answer: { turn, record: { version: 1, state: new Uint8Array(bytes) } },
 });
 
-test("a failed save is retried with a doubling delay, and only timeouts extend its deadline", async () => {
+test("a failed save is retried with backoff, and gets a longer timeout only after timing out", async () => {
   const { call, cluster, host, pass, queued, reply, warnings, written } = await activate({}, recordOf(1));
   const replies = call(setTo(2));
   const bytes = recordOf(2).state.length;
@@ -46,7 +46,7 @@ test("a failed save is retried with a doubling delay, and only timeouts extend i
   expect(host.observer.metrics.saveLatency.record.mock.calls).toEqual([[350]]);
 });
 
-test("a late reply confirms a save, and cancels its queued retry", async () => {
+test("a store's late reply confirms a save, and cancels the retry that has not been sent yet", async () => {
   const { call, pass, queued, reply } = await activate({}, recordOf(1));
   const late = deferred<typeof SAVED>();
   const replies = call(setTo(2));
@@ -57,7 +57,7 @@ test("a late reply confirms a save, and cancels its queued retry", async () => {
   expect([replies, queued[0]?.isWanted()]).toEqual([[2], false]);
 });
 
-test("a save that the store refuses counts as failed, and moves the object", async () => {
+test("a save refused because another node owns the object counts as failed, and stops the local instance", async () => {
   const { call, cluster, host, reply } = await activate({}, recordOf(1));
   const replies = call(setTo(2));
   await reply({ answer: "superseded" });
@@ -67,21 +67,24 @@ test("a save that the store refuses counts as failed, and moves the object", asy
 });
 
 test.each([
-  ["its first attempt is queued", 0, false, "unsaved", []],
-  ["it waits to retry", 0, true, "unknown", [2]],
-  ["its retry is queued", 50, true, "unknown", [2]],
-])("a stopped object sends no further save if %s", async (_label, waitMs, hasFailed, outcome, sent) => {
-  const { activation, call, host, pass, queued, reply, written } = await activate({}, recordOf(1));
-  const replies = call(setTo(2));
-  if (hasFailed) await reply(FAILED);
-  await pass(waitMs);
-  activation.abandon();
-  await pass(10_000);
-  if (queued.length > 0) await reply();
-  expect([replies, written, queued, host.deactivate.mock.calls]).toEqual([[{ outcome }], sent, [], []]);
-});
+  ["a save is still in the node's queue of store requests", 0, false, "unsaved", []],
+  ["a failed save is waiting for its retry delay", 0, true, "unknown", [2]],
+  ["a failed save's retry is in the node's queue of store requests", 50, true, "unknown", [2]],
+])(
+  "an object that is stopped abruptly sends nothing more to the store if %s",
+  async (_label, waitMs, hasFailed, outcome, sent) => {
+    const { activation, call, host, pass, queued, reply, written } = await activate({}, recordOf(1));
+    const replies = call(setTo(2));
+    if (hasFailed) await reply(FAILED);
+    await pass(waitMs);
+    activation.abandon();
+    await pass(10_000);
+    if (queued.length > 0) await reply();
+    expect([replies, written, queued, host.deactivate.mock.calls]).toEqual([[{ outcome }], sent, [], []]);
+  },
+);
 
-test("a queued save is deferred only once all of its callers have given up", async () => {
+test("a save waiting to be sent to the store counts as abandoned only once all its callers have timed out", async () => {
   const { activation, call, client, clock, queued, reply } = await activate({}, recordOf(1));
   const { saver } = activation;
   const nowMs = clock.now().monotonicMs;
@@ -96,7 +99,7 @@ test("a queued save is deferred only once all of its callers have given up", asy
   expect([client.saves.resume.mock.calls.length, saver.queuePosition]).toEqual([1, undefined]);
 });
 
-test("only an object with a store has a claim number", async () => {
+test("only an object with a store has an ownership epoch", async () => {
   const stages = [await activate(), await activate({}, undefined, false)];
   expect(stages.map(({ activation }) => activation.saver.turn)).toEqual([5n, undefined]);
 });
@@ -137,7 +140,7 @@ test("a failed load frees its memory, is logged, and is retried with a doubling 
   expect([span.end.mock.calls.length, span.fail.mock.calls]).toEqual([1, []]);
 });
 
-test("a load that timed out gets a longer deadline for later callers, until it succeeds", async () => {
+test("after an object's load times out, later loads get a longer timeout until one succeeds", async () => {
   const { isAwaited, load, pass, queued, reply, span } = setUpLoader();
   const first = load();
   await reply(TIMED_OUT);
@@ -152,9 +155,9 @@ test("a load that timed out gets a longer deadline for later callers, until it s
 });
 
 test.each([
-  ["is used if the retry is still queued", false, 1n],
-  ["is ignored once the retry has been sent", true, 3n],
-])("a late reply to a load %s", async (_label, isSent, turn) => {
+  ["is used if the load's retry has not been sent yet", false, 1n],
+  ["is ignored once the load's retry has been sent", true, 3n],
+])("a store's late reply to a load %s", async (_label, isSent, turn) => {
   const { load, pass, queued, reply } = setUpLoader();
   const late = deferred<{ answer: unknown }>();
   const loading = load();
@@ -192,7 +195,7 @@ test("a queued load is not sent while the node has no memory for the object", as
   expect(["name", "requestedAtMs", "isUrgent"].map((part) => start[part]?.())).toEqual(["cart a", 0, false]);
 });
 
-test("loads are assumed to be 1 MiB until the store's replies show their size", async () => {
+test("a node assumes that stored objects are 1 MiB each until it has loaded some", async () => {
   const { load, loader, queued, reply } = setUpLoader();
   const sizes: unknown[] = [];
   for (const result of [claimOf(1n), claimOf(1n, 600_000), { answer: { turn: 1n } }, claimOf(1n)]) {

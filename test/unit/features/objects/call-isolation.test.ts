@@ -104,7 +104,7 @@ test("call arguments are copied when the call is made", async () => {
   expect(await shells.until(b.object(List, "other").titles())).toEqual(["nested"]);
 });
 
-test("a call that saves and then throws does not report the object's state as unchanged", async () => {
+test("a call that saves and then throws reports an unknown outcome", async () => {
   const { nodes, shells, store } = await startCluster("saved by hand", "a", "b");
   const [a, b] = nodes;
   const Account = defineObject("account", {

@@ -7,7 +7,7 @@ import { FailureStreak } from "../../../../src/features/objects/stores/client/fa
 import { hookTurn, isForOnStop, type Turn } from "../../../../src/features/objects/turn.ts";
 import { VirtualClock } from "../../../../src/testing/virtual-clock.ts";
 
-describe("the report of called object types that no node hosts", () => {
+describe("diagnostics", () => {
   function setUp() {
     const clock = new VirtualClock();
     const events: unknown[] = [];
@@ -20,7 +20,7 @@ describe("the report of called object types that no node hosts", () => {
     return { clock, events, types };
   }
 
-  test("a type without hosts is reported for five minutes after each missed call", () => {
+  test("an object type that no node hosts is reported for five minutes after each call to it", () => {
     const { clock, events, types } = setUp();
     for (let round = 0; round < 2; round += 1) {
       types.add("order");
@@ -33,7 +33,7 @@ describe("the report of called object types that no node hosts", () => {
     }
   });
 
-  test("only the 16 most recently called types without hosts are reported", () => {
+  test("only the 16 most recently called unhosted object types are reported", () => {
     const { clock, events, types } = setUp();
     for (const type of "abcdefghijklmnopaq") types.add(type);
     expect(clock.pending).toBe(1);
@@ -42,7 +42,7 @@ describe("the report of called object types that no node hosts", () => {
   });
 });
 
-describe("the lookup of an object's pid", () => {
+describe("finding an object", () => {
   function setUp() {
     const clock = new VirtualClock();
     const routes = { hasHosts: true, submit: vi.fn() };
@@ -58,7 +58,7 @@ describe("the lookup of an object's pid", () => {
     expect([await found, lookup.isDone(), clock.pending]).toEqual(["pid", true, 0]);
   });
 
-  test("a pid lookup finds nothing within a second after the last host leaves", async () => {
+  test("a pid lookup gives up within a second of the last hosting node leaving", async () => {
     const { clock, found, lookup, routes } = setUp();
     clock.advanceBy(3_000);
     expect(lookup.isDone()).toBe(false);
@@ -76,7 +76,7 @@ describe("the lookup of an object's pid", () => {
   });
 });
 
-describe("calls from one object to another", () => {
+describe("calls between objects", () => {
   const CALLEE = { type: "stock", key: "b" };
   const turnOf = (name: string, parts: Partial<Turn> = {}): Turn =>
     hookTurn(name, { run: vi.fn(), fail: vi.fn(), ...parts });
@@ -101,20 +101,20 @@ describe("calls from one object to another", () => {
     expect([...object.outgoingCalls.values()]).toEqual([["stock", "c"]]);
   });
 
-  test("calls made by onStop get priority for memory, but calls made by other handlers do not", () => {
+  test("calls from onStop get priority when memory is short, unlike calls from other handlers", () => {
     const turns = [turnOf("onStop"), turnOf("onAlarm"), turnOf("onStop", { caller: {} as never })];
     expect(turns.map((turn) => isForOnStop(setUp(turn).caller.begin(CALLEE)))).toEqual([true, false, false]);
   });
 
-  test.each([true, false])(
-    "a call from a timer gets priority for memory only if its object may soon be evicted (%s)",
-    (mayRunOnStopSoon) => {
-      const { caller, object } = setUp(turnOf("add"));
-      Object.assign(object, { turn: turnOf("next"), account: { mayRunOnStopSoon } });
-      expect(caller.begin(CALLEE)).toMatchObject({ chain: [], isForOnStop: mayRunOnStopSoon });
-      expect(object.outgoingCalls.size).toBe(0);
-    },
-  );
+  test.each([
+    ["gets memory priority if its object is", true],
+    ["gets no memory priority unless its object is", false],
+  ])("a timer's call %s close to eviction", (_, mayRunOnStopSoon) => {
+    const { caller, object } = setUp(turnOf("add"));
+    Object.assign(object, { turn: turnOf("next"), account: { mayRunOnStopSoon } });
+    expect(caller.begin(CALLEE)).toMatchObject({ chain: [], isForOnStop: mayRunOnStopSoon });
+    expect(object.outgoingCalls.size).toBe(0);
+  });
 });
 
 test("a store's consecutive failures are counted until it answers", () => {

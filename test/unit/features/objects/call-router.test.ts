@@ -60,19 +60,16 @@ test("calls queued for a shard whose owner is unknown are limited in number", ()
 test.each([
   ["freed if no node hosts the type", [], ["unhosted", "unused"]],
   ["kept while a node hosts the type", [HOST], []],
-])(
-  "a caller caches routes only for hosted object types: an unused routing table is %s",
-  (_label, hosts, expected) => {
-    const { clock, events, replies, router, submit } = setUp(hosts, false);
-    const call = submit();
-    clock.advanceBy(10_000);
-    expect([events, replies, router.liveOwnerOf(1)]).toEqual([[], [], undefined]);
-    call.isDone = () => true;
-    expect(router.expired()).toBe(hosts.length === 0);
-    clock.advanceBy(5_000);
-    expect([events, clock.pending]).toEqual([expected, 0]);
-  },
-);
+])("a caller's unused routing table for an object type is %s", (_label, hosts, expected) => {
+  const { clock, events, replies, router, submit } = setUp(hosts, false);
+  const call = submit();
+  clock.advanceBy(10_000);
+  expect([events, replies, router.liveOwnerOf(1)]).toEqual([[], [], undefined]);
+  call.isDone = () => true;
+  expect(router.expired()).toBe(hosts.length === 0);
+  clock.advanceBy(5_000);
+  expect([events, clock.pending]).toEqual([expected, 0]);
+});
 
 test("a call follows its first redirect at once, and later redirects only after a delay", async () => {
   const { clock, cluster, events, replies, reply, submit } = setUp([HOST]);

@@ -96,24 +96,36 @@ function sequence() {
 
 test.each<[string, Error, object]>([
   [
-    "the method threw",
+    "that nothing was saved if the method threw",
     new CallFailedError(OWNER, new Error("no")),
     { outcome: "unsaved", callee: OWNER, message: expect.stringContaining('cart("a").add() failed') },
   ],
   [
-    "the answer was too large",
+    "an unknown outcome if the answer was too large",
     new CallFailedError(OWNER, new Error("The answer is too large for the bus")),
     { outcome: "unknown" },
   ],
-  ["the request was invalid", new InvalidArgumentError("message", 1, "another"), { outcome: "none" }],
-  ["the request hit a limit", new LimitExceededError("pendingRequests", 1, "Full"), { outcome: "none" }],
-  ["the owner went down", NODE_DOWN(), { code: "NODE_DOWN", outcome: "unknown" }],
   [
-    "a slow callback blocked it",
+    "no effect if the request was invalid",
+    new InvalidArgumentError("message", 1, "another"),
+    { outcome: "none" },
+  ],
+  [
+    "no effect if the request hit a limit",
+    new LimitExceededError("pendingRequests", 1, "Full"),
+    { outcome: "none" },
+  ],
+  [
+    "an unknown outcome if the object's node went down",
+    NODE_DOWN(),
+    { code: "NODE_DOWN", outcome: "unknown" },
+  ],
+  [
+    "which slow callback blocked it if it timed out",
     new TimeoutError("call", 1, [], "", "cart.pay"),
     { timeoutMs: 1_000, blockedBy: "cart.pay", outcome: "unknown" },
   ],
-])("a failed object call reports its outcome when %s", async (_label, error, expected) => {
+])("a failed object call reports %s", async (_label, error, expected) => {
   const { call, cluster, reply } = setUp();
   const failure = call();
   await reply(error);
@@ -129,14 +141,14 @@ test.each([
   ["objectBytes", "Objects take too much memory"],
   ["maxObjects", "Too many objects are active"],
   ["timeoutMs", "too busy to answer it in time (timeoutMs is 1000)"],
-])("a call that is refused for the limit %s says what is full", async (limit, text) => {
+])("the error of a call refused by the %s limit explains that limit", async (limit, text) => {
   const { call, reply } = setUp();
   const failure = call();
   await reply([FULL, limit, 1]);
   expect(String(await failure)).toContain(text);
 });
 
-test("a deadlock error lists the objects of the cycle, and ends where it began", async () => {
+test("a deadlock error lists the objects of the cycle, and repeats the first at the end", async () => {
   const { call, reply } = setUp();
   const failure = call();
   await reply([
@@ -151,7 +163,7 @@ test("a deadlock error lists the objects of the cycle, and ends where it began",
 });
 
 test.each([NODE_DOWN(), new NoSuchProcessError(OWNER)])(
-  "a call with an id is resent with its remaining time after $code",
+  "a call with an idempotency id is resent with its remaining timeout after a $code error",
   async (error) => {
     const { call, clock, cluster, listener, reply, sent } = setUp();
     const { signal } = new AbortController();
@@ -190,7 +202,7 @@ test("a call that was aborted in flight is not resent, and has an unknown outcom
   expect(await failure).toMatchObject({ limit: "mailbox", outcome: "unknown" });
 });
 
-test("a timeout says that the nodes disagree on together() only after a second redirect", async () => {
+test("a timeout error suggests mismatched sharding functions only if the call was redirected between different shards", async () => {
   for (const shards of [
     [2, 2],
     [2, 1],
@@ -204,10 +216,10 @@ test("a timeout says that the nodes disagree on together() only after a second r
 });
 
 test.each<[string, HostReply, unknown]>([
-  ["is withdrawn if it has not begun", [MOVED, "none"], "ended"],
-  ["gets its result if it has begun", [VALUE, 1], { resolved: 1 }],
+  ["is cancelled if it has not started", [MOVED, "none"], "ended"],
+  ["gets its result if it has started", [VALUE, 1], { resolved: 1 }],
   ["is not resent after a redirect", [NOT_OWNER, 1], "ended"],
-])("a sent call whose sequence ends %s", async (_label, answer, expected) => {
+])("when a client's call stream closes, a call in flight %s", async (_label, answer, expected) => {
   const { call, clock, cluster, reply, sent } = setUp();
   const { end, ...settings } = sequence();
   const result = call({ id: "1", ...settings });
@@ -220,7 +232,7 @@ test.each<[string, HostReply, unknown]>([
   expect([await result, cluster.pending.used]).toEqual([expected, 0]);
 });
 
-test("a call that waits for an owner fails at once when its sequence ends", async () => {
+test("when a client's call stream closes, its unsent calls fail at once", async () => {
   const { call, cluster } = setUp([]);
   const { end, ...settings } = sequence();
   const failure = call(settings);
@@ -229,7 +241,7 @@ test("a call that waits for an owner fails at once when its sequence ends", asyn
   expect([cluster.pending.used, await failure]).toEqual([0, "ended"]);
 });
 
-test("a finished call is not withdrawn when its sequence ends", async () => {
+test("closing a client's call stream sends no cancellation for calls that have finished", async () => {
   const { call, reply, sent } = setUp();
   const { end, ...settings } = sequence();
   void call({ id: "1", ...settings });
@@ -240,11 +252,15 @@ test("a finished call is not withdrawn when its sequence ends", async () => {
 });
 
 test.each<[string, Partial<CallSettings>, unknown[]]>([
-  ["only its span", {}, [undefined, undefined, "span"]],
-  ["its age", { ageMs: 5 }, [5, undefined, "span"]],
-  ["its priority for onStop", { ageMs: 5, isForOnStop: true }, [5, undefined, "span", true]],
+  ["its trace context, and omits unused trailing fields", {}, [undefined, undefined, "span"]],
+  ["the time since its first attempt", { ageMs: 5 }, [5, undefined, "span"]],
   [
-    "its sequence",
+    "a flag if an onStop hook waits for the call",
+    { ageMs: 5, isForOnStop: true },
+    [5, undefined, "span", true],
+  ],
+  [
+    "the earlier failed calls of the same client",
     { ageMs: 5, isForOnStop: true, sequence: sequence().sequence },
     [5, undefined, "span", true, ["call me 1", [["add", "0"]]]],
   ],
@@ -255,13 +271,21 @@ test.each<[string, Partial<CallSettings>, unknown[]]>([
 });
 
 test.each<[string, HostReply | Error, string[][]]>([
-  ["a result", [VALUE, 1], [["add"]]],
-  ["a list of methods", [NO_METHOD, ["pay"]], [["pay"]]],
-  ["a full mailbox", [FULL, "mailbox", 1], [[]]],
-  ["a full node", [FULL, "maxObjects", 1], [["add"]]],
-  ["a thrown error", new CallFailedError(OWNER, "no"), [["add"]]],
-  ["a lost node", NODE_DOWN(), []],
-])("a span gets only the method names that the reply proves: %s", async (_label, answer, methods) => {
+  ["allows a method's name in span names once a call to it returns", [VALUE, 1], [["add"]]],
+  ["learns valid method names from an unknown-method error", [NO_METHOD, ["pay"]], [["pay"]]],
+  ["learns no method name from a call refused by a full mailbox", [FULL, "mailbox", 1], [[]]],
+  [
+    "allows a method's name in span names after a call refused by the maxObjects limit",
+    [FULL, "maxObjects", 1],
+    [["add"]],
+  ],
+  [
+    "allows a method's name in span names once the method has thrown",
+    new CallFailedError(OWNER, "no"),
+    [["add"]],
+  ],
+  ["learns no type or method name from a call whose node went down", NODE_DOWN(), []],
+])("tracing %s", async (_label, answer, methods) => {
   const { call, reply } = setUp();
   const confirm = vi.fn();
   void call({}, { span: { endWith: vi.fn() }, confirm });
@@ -269,7 +293,7 @@ test.each<[string, HostReply | Error, string[][]]>([
   expect(confirm.mock.calls.map(([names]) => names)).toEqual(methods);
 });
 
-test("spans use at most 1,000 confirmed types, and 1,000 methods of each", () => {
+test("trace span names are limited to 1,000 object types and 1,000 methods per type", () => {
   const tracer = { start: vi.fn((_operation: object): object | undefined => ({ rename: () => undefined })) };
   const spans = new CallSpans(tracer as never, () => undefined);
   const start = (type: string, method: string) => spans.start({ type, key: "a", method }, false);
@@ -286,14 +310,14 @@ test("spans use at most 1,000 confirmed types, and 1,000 methods of each", () =>
   expect(start("cart", "0")).toBeUndefined();
 });
 
-test("the routes of a watched type without hosts are freed after 5 s", () => {
+test("the routing table of a watched object type that no node hosts is freed after 5 s", () => {
   const { clock, listener, router } = setUp([]);
   expect(router.liveOwnerOf(1)).toBeUndefined();
   clock.advanceBy(5_000);
   expect([listener.onUnused.mock.calls.length, clock.pending]).toEqual([1, 0]);
 });
 
-test("closing a router cancels its retry, and a late reply sends nothing", async () => {
+test("closing the call router fails calls awaiting a retry, but lets calls in flight finish", async () => {
   const { call, clock, reply, router, sent } = setUp();
   const [first, second] = [call(), call()];
   await reply([NOT_OWNER, 1]);
@@ -306,7 +330,7 @@ test("closing a router cancels its retry, and a late reply sends nothing", async
   expect([sent.length, clock.pending]).toEqual([2, 0]);
 });
 
-test("a pid lookup finds nothing if the owner refuses it, and ends when its node stops", async () => {
+test("looking up an object's pid returns undefined if the object's node refuses the request", async () => {
   const { cluster, reply, router, sent } = setUp();
   const lookUp = () => new PidLookup(cluster as never, router, 1, "a", new AbortController().signal);
   const found = lookUp().run();
@@ -321,7 +345,7 @@ test("a pid lookup finds nothing if the owner refuses it, and ends when its node
   ]);
 });
 
-test("a stopped node stops reporting object types that no node hosts", () => {
+test("a stopped node gives up publishing its list of called but unhosted object types", () => {
   const clock = new VirtualClock();
   const spawn = (): never => {
     throw new BusClosedError();

@@ -64,9 +64,9 @@ async function startLive() {
 }
 
 test.each<[string, HostReply, boolean]>([
-  ["succeeds if the confirmed owner then answers", watched([2, 1, 6n], 2), true],
-  ["fails if a former owner then answers", watched([1, 2, 5n], 2), false],
-])("confirming a watch %s", async (_label, next, isConfirmed) => {
+  ["succeeds if the object's current owner answers", watched([2, 1, 6n], 2), true],
+  ["fails if a former owner of the object answers", watched([1, 2, 5n], 2), false],
+])("confirming that a watch is up to date %s", async (_label, next, isConfirmed) => {
   const { confirm, reply, sent, watch } = await startLive();
   const confirmed = confirm();
   expect(sent.at(-1)?.request[9]).toEqual(["me 1 confirm", undefined, 0, true]);
@@ -76,10 +76,10 @@ test.each<[string, HostReply, boolean]>([
 });
 
 test.each<[string, HostReply | Error]>([
-  ["ignores the request, as earlier releases do", watched([1, 1, 5n], 1)],
+  ["runs an older release", watched([1, 1, 5n], 1)],
   ["redirects the request", [NOT_OWNER, 1]],
   ["does not reply", new Error("No reply")],
-])("a watch is not confirmed if the owner %s", async (_label, answer) => {
+])("confirming that a watch is up to date fails if the object's node %s", async (_label, answer) => {
   const { confirm, reply, sent } = await startLive();
   const confirmed = confirm();
   await reply(answer);
@@ -87,7 +87,7 @@ test.each<[string, HostReply | Error]>([
   expect(await confirmed).toBe(false);
 });
 
-test("a watch is not confirmed while its object has no owner", async () => {
+test("confirming that a watch is up to date fails while no node owns the object", async () => {
   const { confirm, owners, sent } = await startLive();
   owners.clear();
   const confirmed = confirm();
@@ -95,7 +95,7 @@ test("a watch is not confirmed while its object has no owner", async () => {
   expect(await confirmed).toBe(false);
 });
 
-test("a watch asks for the latest owner that has saved a call to the same object", async () => {
+test("a watch asks for state at least as new as its own node's calls have seen", async () => {
   const { last, pass, reply, watches } = await startLive();
   watches.onSaved("cart", "other", 9n);
   for (const turn of [7n, 6n]) watches.onSaved("cart", "x", turn);
@@ -108,7 +108,7 @@ test.each<[string, HostReply | Error, number[]]>([
   ["up to 1 s after lost replies", new Error("No reply"), [25, 50, 100, 200, 400, 800, 1_000]],
   ["up to 1 s after unexpected replies", [MOVED, "none"], [25, 50]],
   ["up to 100 ms while its object moves", [NOT_OWNER, 1], [10, 20, 40, 80, 100]],
-])("a watch doubles its retry delay, without a warning, %s", async (_label, answer, delays) => {
+])("a watch retries with exponential backoff of %s", async (_label, answer, delays) => {
   const { last, pass, reply, sent, warn } = await startLive();
   for (let round = 0; round < 2; round += 1) {
     for (const delayMs of delays) {
@@ -135,7 +135,7 @@ test("a watch follows a redirect to another shard without turning stale", async 
   expect(watch.current).toEqual({ status: "live", value: 1 });
 });
 
-test("a watch asks a new owner within 500 ms, and turns stale if that one is silent for 2 s", async () => {
+test("a watch turns stale if its object's new owner does not reply within 2 s", async () => {
   const { last, owners, pass, sent, warn, watch } = await startLive();
   await pass(1_000);
   expect(sent).toHaveLength(2);
@@ -147,7 +147,7 @@ test("a watch asks a new owner within 500 ms, and turns stale if that one is sil
   expect([watch.current.status, warn.mock.calls]).toEqual(["stale", []]);
 });
 
-test("a refresh that waits behind another one still takes at most 2 s", async () => {
+test("a watch refresh queued behind another refresh still finishes within 2 s", async () => {
   const { pass, reply, watch } = await startLive();
   const seen: unknown[] = [];
   const refresh = () => void watch.refresh().then(({ status }) => seen.push(status));
@@ -163,7 +163,7 @@ test("a refresh that waits behind another one still takes at most 2 s", async ()
   expect(seen).toEqual(["live", "stale", "stale"]);
 });
 
-test("a reply that is older than a timed-out refresh does not make the watch live", async () => {
+test("a stale watch stays stale when a late reply to an earlier refresh arrives", async () => {
   const { pass, reply, sent, watch } = await startLive();
   void watch.refresh();
   await microtasks();
@@ -175,24 +175,21 @@ test("a reply that is older than a timed-out refresh does not make the watch liv
 });
 
 test.each([
-  ["the same owner has reloaded the object", "a", 3, undefined],
-  ["the same activation answers again", "a", 2, [-1, 0, 6n]],
-  ["another owner answers", "b", 3, [-1, 0, 6n]],
-])(
-  "a watch starts over after older versions only if the store has lost data: %s",
-  async (_label, owner, tag, known) => {
-    const { last, owners, pass, reply, watches } = await startLive();
-    watches.onSaved("cart", "x", 6n);
-    await reply([WATCHED, [2, 0, 1n]]);
-    owners.set(1, owner as Pid);
-    await pass(25);
-    await reply([WATCHED, [tag, 0, 2n]]);
-    await pass(50);
-    expect(last().known).toEqual(known);
-  },
-);
+  ["accepts an older state version once the owner has reloaded it from the store", "a", 3, undefined],
+  ["rejects an older state version until the owner has reloaded it from the store", "a", 2, [-1, 0, 6n]],
+  ["keeps rejecting older state versions that come from different nodes", "b", 3, [-1, 0, 6n]],
+])("a watch %s", async (_label, owner, tag, known) => {
+  const { last, owners, pass, reply, watches } = await startLive();
+  watches.onSaved("cart", "x", 6n);
+  await reply([WATCHED, [2, 0, 1n]]);
+  owners.set(1, owner as Pid);
+  await pass(25);
+  await reply([WATCHED, [tag, 0, 2n]]);
+  await pass(50);
+  expect(last().known).toEqual(known);
+});
 
-test("a queued refresh does not wait for the next poll of an earlier release", async () => {
+test("a queued watch refresh does not wait for the next poll of an older-release node", async () => {
   const { reply, watch } = await startLive();
   void watch.refresh();
   await microtasks();
@@ -203,7 +200,7 @@ test("a queued refresh does not wait for the next poll of an earlier release", a
   expect(value).toBe(3);
 });
 
-test("a refused watch keeps the reason, answers its refreshes and stops asking", async () => {
+test("a watch that its object refuses reports the refusal and sends no more requests", async () => {
   const { clock, reply, sent, watch, watches } = await startLive();
   const first = watch.refresh();
   await microtasks();

@@ -47,7 +47,7 @@ test("each kind of failed object call gets the right error code and outcome", as
   });
 });
 
-test("a retried call carries the time since the attempt that may have taken effect", async () => {
+test("a retry tells the owner how long ago the first possibly successful attempt was sent", async () => {
   const { caller, host, reply } = await startScripted("age");
   const answer = caller.object(Thing, "x", { id: "1" }).run();
   for (const outcome of ["unsaved", "unknown", "unsaved"] as const) await reply([MOVED, outcome], 980);
@@ -82,18 +82,15 @@ test("a failed retry of a call always reports an unknown outcome", async () => {
 test.each([
   ["reports that it had no effect", [], "none"],
   ["reports an unknown outcome if an earlier attempt may have run", [[MOVED, "unknown"]], "unknown"],
-] as const)(
-  "a timeout after a redirect says whether the call may have run: the error %s",
-  async (_label, before, outcome) => {
-    const { caller, host, reply, shells } = await startScripted("sent back");
-    const failure = failureOf(caller.object(Thing, "x", { id: "1", timeoutMs: 1_000 }).run());
-    for (const answer of before) await reply(answer);
-    await shells.run(before.length === 0 ? 950 : 730);
-    host.reply(SENT_BACK);
-    expect(await shells.until(failure, 60)).toMatchObject({ code: "TIMEOUT", outcome });
-    expect([caller.stats().pendingBytes, caller.stats().objects.sentOn]).toEqual([0, 1]);
-  },
-);
+] as const)("a call that times out after a redirect %s", async (_label, before, outcome) => {
+  const { caller, host, reply, shells } = await startScripted("sent back");
+  const failure = failureOf(caller.object(Thing, "x", { id: "1", timeoutMs: 1_000 }).run());
+  for (const answer of before) await reply(answer);
+  await shells.run(before.length === 0 ? 950 : 730);
+  host.reply(SENT_BACK);
+  expect(await shells.until(failure, 60)).toMatchObject({ code: "TIMEOUT", outcome });
+  expect([caller.stats().pendingBytes, caller.stats().objects.sentOn]).toEqual([0, 1]);
+});
 
 test("a call without a reply times out with an unknown outcome", async () => {
   const { caller, shells } = await startScripted("no reply");

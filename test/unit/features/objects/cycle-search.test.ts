@@ -31,26 +31,23 @@ test("a reported deadlock cycle lists only queued calls", async () => {
 });
 
 test.each([
-  ["rejects the call that ranks highest in a cycle's tie-break order", "a", "", 1, 1],
-  ["does not reject a call that ranks lower in a cycle's tie-break order", "c", "", 0, 1],
+  ["breaks a cycle by rejecting the call that a fixed tie-break picks", "a", "", 1, 1],
+  ["spares a call if the tie-break picks another call in the cycle", "c", "", 0, 1],
   ["does not reject a call that began running during the search for a cycle", "a", "begin", 0, 1],
   ["schedules no further search once it is stopped", "c", "stop", 0, 0],
-])(
-  "a deadlock is broken by rejecting at most one queued call: the detector %s",
-  async (_, other, event, refusals, timers) => {
-    const clock = new VirtualClock();
-    const replies: unknown[] = [];
-    const turns = [{ chain: [link("b")], refuse: (reply: unknown) => replies.push(reply) }];
-    const detector = new DeadlockDetector(clock, { turns, outgoingCalls: calling(link("x")) }, async () => [
-      link(other),
-    ]);
-    detector.watch();
-    detector.watch();
-    clock.advanceBy(250);
-    if (event === "begin") turns.shift();
-    if (event === "stop") detector.stop();
-    await new Promise(setImmediate);
-    expect(replies).toEqual(Array(refusals).fill([CYCLE, [link("b"), link(other)]]));
-    expect([turns.length, clock.pending]).toEqual([other === "a" ? 0 : 1, timers]);
-  },
-);
+])("the deadlock detector %s", async (_, other, event, refusals, timers) => {
+  const clock = new VirtualClock();
+  const replies: unknown[] = [];
+  const turns = [{ chain: [link("b")], refuse: (reply: unknown) => replies.push(reply) }];
+  const detector = new DeadlockDetector(clock, { turns, outgoingCalls: calling(link("x")) }, async () => [
+    link(other),
+  ]);
+  detector.watch();
+  detector.watch();
+  clock.advanceBy(250);
+  if (event === "begin") turns.shift();
+  if (event === "stop") detector.stop();
+  await new Promise(setImmediate);
+  expect(replies).toEqual(Array(refusals).fill([CYCLE, [link("b"), link(other)]]));
+  expect([turns.length, clock.pending]).toEqual([other === "a" ? 0 : 1, timers]);
+});

@@ -66,7 +66,7 @@ test("a refused one-way message to an object is counted, but not logged", async 
 });
 
 test.each(["maxObjects", "objectWatches"])(
-  "the last eighth of %s is kept from a user who has taken much of it",
+  "the last eighth of the %s limit is reserved for users with a small share",
   async (limit) => {
     const shells = new Shells("shares");
     const node = await shells.start("a", { limits: limit === "objectWatches" ? { objectWatches: 8 } : {} });
@@ -86,31 +86,28 @@ test.each(["maxObjects", "objectWatches"])(
 );
 
 test.each([
-  ["without a store", undefined, ["storelessStart", "storelessGrowth"]],
-  ["with a store", memoryObjects(), [undefined, undefined]],
-])(
-  "the memory reserve applies to a user with over an eighth of the memory who needs more (%s)",
-  async (_label, store, uses) => {
-    const shells = new Shells("memory shares");
-    const node = await shells.start("a");
-    node.host(Box, { store });
-    await shells.until(node.object(Box, "running").touch());
-    const checks = vi.spyOn(ObjectMemory.prototype, "checkLargeUser");
-    onTestFinished(() => checks.mockRestore());
-    const check = (key: string, extraBytes: number, addedBytes: number) =>
-      checkShare(
-        node,
-        "box",
-        key,
-        { objects: 1, bytes: node.stats().objects.bytes / 8 + extraBytes, isYielding: false },
-        addedBytes,
-      );
-    check("new", 0, 5);
-    check("running", 1, 0);
-    check("new", 1, 0);
-    check("running", 1, 1);
-    expect(checks.mock.calls.map(([use, bytes]) => [use, bytes])).toEqual(
-      uses.map((use, bytes) => [use, bytes]),
+  ["in-memory object", undefined, ["storelessStart", "storelessGrowth"]],
+  ["persistent object", memoryObjects(), [undefined, undefined]],
+])("starting or growing a heavy user's %s triggers a memory limit check", async (_label, store, uses) => {
+  const shells = new Shells("memory shares");
+  const node = await shells.start("a");
+  node.host(Box, { store });
+  await shells.until(node.object(Box, "running").touch());
+  const checks = vi.spyOn(ObjectMemory.prototype, "checkLargeUser");
+  onTestFinished(() => checks.mockRestore());
+  const check = (key: string, extraBytes: number, addedBytes: number) =>
+    checkShare(
+      node,
+      "box",
+      key,
+      { objects: 1, bytes: node.stats().objects.bytes / 8 + extraBytes, isYielding: false },
+      addedBytes,
     );
-  },
-);
+  check("new", 0, 5);
+  check("running", 1, 0);
+  check("new", 1, 0);
+  check("running", 1, 1);
+  expect(checks.mock.calls.map(([use, bytes]) => [use, bytes])).toEqual(
+    uses.map((use, bytes) => [use, bytes]),
+  );
+});

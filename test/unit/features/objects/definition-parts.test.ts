@@ -80,7 +80,7 @@ test.each<[string, unknown[], [index: number, value: unknown][]]>([
     expect(() => readRequest(request.with(index, value))).toThrow(MalformedError);
 });
 
-test("a status request checks the store only if it says so", () => {
+test("a status request asks for a store check only if its flag is true", () => {
   expect([[REPORT], [REPORT, 1], [REPORT, true]].map((request) => readRequest(request)[1])).toEqual([
     false,
     false,
@@ -106,36 +106,39 @@ test("a type name is limited to 200 bytes", () => {
   }
 });
 
-test("a checked method without a schema gets its input unchanged", () => {
+test("a method wrapped in checked() without a schema gets its input unchanged", () => {
   const echo = checked(undefined as never, (_self: null, input: unknown, more: number) => [input, more]);
   expect(echo(null, "input", 2)).toEqual(["input", 2]);
 });
 
-test("a checked method's error describes the invalid part, not the whole input", () => {
+test("a validation error from checked() describes the invalid part, not the whole input", () => {
   const send = checked(z.object({ age: z.number() }), (_self: null) => undefined);
   expect(() => send(null, { age: "old" as never })).toThrow("input.age is a string of 3 characters");
 });
 
-test.each(["pid", "node", "name", "strictName"])("an address with a %s is not an object address", (field) => {
-  expect([{ object: "cart" }, { object: "cart", [field]: "x" }, null].map(isObjectAddress)).toEqual([
-    true,
-    false,
-    false,
-  ]);
-});
+test.each(["pid", "node", "name", "strictName"])(
+  "an address that has both an object field and a %s field is not an object address",
+  (field) => {
+    expect([{ object: "cart" }, { object: "cart", [field]: "x" }, null].map(isObjectAddress)).toEqual([
+      true,
+      false,
+      false,
+    ]);
+  },
+);
 
 test.each([
   [
-    "hints at a cycle while its node calls a service",
+    "suggests a deadlock if calls are queued while the node calls a service",
     true,
     1,
     true,
     ["queued", expect.stringMatching(/^Slow\. Other calls wait/)],
   ],
-  ["gives no hint if its node calls no service", true, 1, false, ["queued"]],
-  ["gives no hint if nothing waits behind it", true, 0, true, []],
-  ["gives no hint if it is a hook", false, 1, true, ["queued"]],
-])("a slow object call %s", (_label, hasCaller, count, callsService, expected) => {
+  ["does not hint at a deadlock if the node is calling no service", true, 1, false, ["queued"]],
+  ["does not hint at a deadlock if no other call waits", true, 0, true, []],
+  ["does not hint at a deadlock if a hook is what blocks the object", false, 1, true, ["queued"]],
+])("an object call's timeout error %s", (_label, hasCaller, count, callsService, expected) => {
   const told: string[] = [];
   const turnOf = (explain: (reason: string) => void) =>
     ({ caller: { expiresAtMs: 9, timeoutMs: 3, explain } }) as Turn;
@@ -148,7 +151,7 @@ test.each([
   expect(told).toEqual(expected);
 });
 
-test("a warning names an object's method, type and key", () => {
+test("warnings identify an object's callback by type, method and key", () => {
   expect(callbackName({ type: "cart", key: "a", shard: 0 }, "add")).toEqual({
     callback: "cart.add",
     subject: 'key "a"',
@@ -196,7 +199,7 @@ test("deadlock detection repeats only while a call from another object is queued
   expect(clock.pending).toBe(0);
 });
 
-test("nodes whose names have the same hash get the same shards in any order", () => {
+test("shard assignment does not depend on node order, even if node names have the same hash", () => {
   const owners = (...names: string[]) =>
     assign(
       "t",
@@ -239,7 +242,7 @@ test.each<object>([
   { losses: 0 },
   ...["working", "stopping", "waiting", "idle"].map((leaving) => ({ leaving })),
   ...["running", "slow"].map((onStop) => ({ onStop })),
-])("a hosting node's metadata keeps the field %j", (field) => {
+])("parsing a hosting node's metadata preserves the optional field %j", (field) => {
   const base = { shards: bitsOf([]), deployment: 0, strict: false, isStored: false, isAble: false };
   expect(hostMetaOf({ meta: { ...base, ...field, lastLoss: "not a pid" } })).toStrictEqual({
     ...base,

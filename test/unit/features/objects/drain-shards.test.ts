@@ -165,39 +165,41 @@ test("an object's stop hook can call objects of another type while the only node
   expect(await shells.until(b.object(Total, "all").add(0))).toBe(21);
 });
 
-test.each(["call", "handler", "onNotice", "singleton"])(
-  "a running %s callback can still call objects while the only node drains",
-  async (from) => {
-    const { nodes, shells, store } = await startCluster(from, "a");
-    const [a] = nodes;
-    const Total = defineObject("total", { state: () => 0, calls: { add } });
-    const totals: number[] = [];
-    const work = async (
-      total: { add(count: number): Promise<number> } = a.object(Total, "all"),
-    ): Promise<void> => {
-      await pause(shells.clock, 600);
-      totals.push(await total.add(1));
-    };
-    const Job = defineObject("job", {
-      state: () => 0,
-      calls: { run: (self) => work(self.object(Total, "all")) },
-    });
-    for (const type of [Total, Job]) a.host(type, { store });
-    if (from === "call") void a.object(Job, "k").run();
-    if (from === "handler")
-      a.send(
-        a.spawn(() => work()),
-        1,
-      );
-    if (from === "onNotice") a.spawn(undefined, { onNotice: () => work() });
-    if (from === "singleton") a.singleton("job", () => () => work());
-    await shells.run(200);
-    await shells.until(a.drain(), 2_000);
-    expect([totals, shells.log]).toEqual([[1], []]);
-  },
-);
+test.each([
+  ["object method", "call"],
+  ["process handler", "handler"],
+  ["onNotice callback", "onNotice"],
+  ["singleton", "singleton"],
+])("a running %s can still call objects while the only node drains", async (_, from) => {
+  const { nodes, shells, store } = await startCluster(from, "a");
+  const [a] = nodes;
+  const Total = defineObject("total", { state: () => 0, calls: { add } });
+  const totals: number[] = [];
+  const work = async (
+    total: { add(count: number): Promise<number> } = a.object(Total, "all"),
+  ): Promise<void> => {
+    await pause(shells.clock, 600);
+    totals.push(await total.add(1));
+  };
+  const Job = defineObject("job", {
+    state: () => 0,
+    calls: { run: (self) => work(self.object(Total, "all")) },
+  });
+  for (const type of [Total, Job]) a.host(type, { store });
+  if (from === "call") void a.object(Job, "k").run();
+  if (from === "handler")
+    a.send(
+      a.spawn(() => work()),
+      1,
+    );
+  if (from === "onNotice") a.spawn(undefined, { onNotice: () => work() });
+  if (from === "singleton") a.singleton("job", () => () => work());
+  await shells.run(200);
+  await shells.until(a.drain(), 2_000);
+  expect([totals, shells.log]).toEqual([[1], []]);
+});
 
-describe("call cycles through onStart", () => {
+describe("call cycles", () => {
   const Peer = objectNamed<ReturnType<typeof define>>("peer");
   const define = (onStart: AnyDefinition["onStart"]) =>
     defineObject("peer", {
@@ -211,8 +213,8 @@ describe("call cycles through onStart", () => {
     });
 
   test.each([
-    ["back to its caller", { user: "room" }, "add", [["room", "user"]]],
-    ["back to its caller, the other way round", { room: "user" }, "add", [["user", "room"]]],
+    ["back to the object's caller", { user: "room" }, "add", [["room", "user"]]],
+    ["back to the object's caller (keys swapped)", { room: "user" }, "add", [["user", "room"]]],
     [
       "between two objects that start at once",
       { x: "y", y: "x" },
@@ -224,7 +226,7 @@ describe("call cycles through onStart", () => {
     ],
     ["to a read of the starting object", { x: "x" }, "get", [["x", "z"]]],
   ] as const)(
-    "a circular call from an object's start hook fails instead of deadlocking: %s",
+    "a call from onStart %s fails instead of deadlocking",
     async (name, asks: Record<string, string>, method, calls) => {
       const { nodes, shells, store } = await startCluster(name, "a", "b");
       const type = define(async (self) => {

@@ -117,7 +117,7 @@ test.each([
   { from: "the leaving node", stopMs: 500, rounds: 1 },
   { from: "the leaving node", stopMs: 1_500, rounds: 3 },
 ])(
-  "a drain finishes in time despite constant calls from $from (limit: $rounds x $stopMs ms)",
+  "constant calls from $from cannot stall a drain whose stop hooks take $stopMs ms",
   async ({ from, rounds, stopMs }) => {
     const { shells, start } = setUp("steady calls");
     const [host, other] = [await start("host"), await start("other")];

@@ -273,7 +273,7 @@ test("a cancelled call that is then redirected does not block later calls to its
 });
 
 test.each([["a"], ["b"], ["a and b"]])(
-  "object states are merged after a partition even while draining node %s",
+  "object states are merged after a partition even while nodes drain (draining: %s)",
   async (leaving) => {
     const { nodes, shells } = await startCluster("merged late", "a", "b", "c");
     const [a, b, c] = nodes;

@@ -71,12 +71,9 @@ async function openSessions({
 test.each<[string, Workload]>([
   ["slow stop hooks", { burst: 150, stopMs: 1_000 }],
   ["quick stop hooks and a short timeout", { idle: 40, burst: 30, stopMs: 100, timeoutMs: 200 }],
+  ["having time for only one eviction round", { idle: 37, burst: 25, stopMs: 1_000, timeoutMs: 1_500 }],
   [
-    "a timeout that allows only one round of evictions",
-    { idle: 37, burst: 25, stopMs: 1_000, timeoutMs: 1_500 },
-  ],
-  [
-    "stop hooks that call a process, and time for only one round",
+    "a tight timeout and process calls from onStop",
     { idle: 37, burst: 25, stopMs: 1_000, timeoutMs: 1_500, callsProcess: true },
   ],
   ["slow calls whose objects just fit in memory", { burst: 43, callMs: 1_000, timeoutMs: 1_200 }],
@@ -85,7 +82,7 @@ test.each<[string, Workload]>([
     "slow stop hooks that call a slow object",
     { burst: 80, stopMs: 2_000, archive: ["onStop", 1_000], timeoutMs: 30_000 },
   ],
-])("at the memory limit, every call in a burst to new objects succeeds with %s", async (_what, workload) => {
+])("a full node answers a whole burst of calls to new objects despite %s", async (_what, workload) => {
   expect((await openSessions(workload)).outcomes).toEqual(new Set(["answered"]));
 });
 

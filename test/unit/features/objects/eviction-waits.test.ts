@@ -90,12 +90,12 @@ async function setUp(hosts: number, report: (context: StopContext) => PromiseLik
 
 const codeOf = (error: { code: string }): string => error.code;
 
-describe.each([1, 2])("calls from stop hooks on %d nodes at their memory limit", (hosts) => {
+describe.each([1, 2])("in a full %d-node cluster", (hosts) => {
   test.each<[string, (context: StopContext) => PromiseLike<unknown>]>([
     ["through a process", ({ key, node, relay }) => node.call(relay, key)],
     ["through an object that calls a process", ({ folder, key }) => folder(`agent of ${key}`).forward()],
     ["through an async read", ({ folder, key }) => folder(`agent of ${key}`).addToParent(key)],
-  ])("a stop hook can call other objects %s while memory is full", async (_how, report) => {
+  ])("an evicted object's onStop can call other objects %s", async (_how, report) => {
     const { open, results, shells } = await setUp(hosts, report);
     const opened: Promise<unknown>[] = [];
     for (const round of upTo(5)) {
@@ -112,27 +112,28 @@ describe.each([1, 2])("calls from stop hooks on %d nodes at their memory limit",
   const behindCall = ({ folder }: StopContext) => folder("busy").add();
 
   test.each<[string, (scene: Scene) => Promise<unknown>, (context: StopContext) => PromiseLike<unknown>]>([
-    ["a call that uses self.object()", ({ folder }) => folder("busy").work("self"), behindCall],
-    ["a call that uses node.object()", ({ folder }) => folder("busy").work("node"), behindCall],
-    ["its onStart hook", ({ folder }) => folder("eager").add(), ({ folder }) => folder("eager").add()],
+    ["an object that is busy calling self.object()", ({ folder }) => folder("busy").work("self"), behindCall],
+    ["an object that is busy calling node.object()", ({ folder }) => folder("busy").work("node"), behindCall],
     [
-      "the handler of a process",
+      "an object that is still running onStart",
+      ({ folder }) => folder("eager").add(),
+      ({ folder }) => folder("eager").add(),
+    ],
+    [
+      "a process that is busy calling an object",
       ({ first, relay }) => first.call(relay, "slow"),
       ({ key, node, relay }) => node.call(relay, key),
     ],
-  ])(
-    "an evicted object's stop hook can call another object that is busy with %s",
-    async (_what, begin, report) => {
-      const scene = await setUp(hosts, report);
-      const { open, results, shells } = scene;
-      const running = begin(scene);
-      await shells.run(20);
-      await shells.until(Promise.all([running, open("burst", 40 * hosts)]));
-      await shells.run(6_000);
-      expect(results.length).toBeGreaterThan(15 * hosts);
-      expect(new Set(results)).toEqual(new Set(["answered"]));
-    },
-  );
+  ])("an evicted object's onStop can call %s", async (_what, begin, report) => {
+    const scene = await setUp(hosts, report);
+    const { open, results, shells } = scene;
+    const running = begin(scene);
+    await shells.run(20);
+    await shells.until(Promise.all([running, open("burst", 40 * hosts)]));
+    await shells.run(6_000);
+    expect(results.length).toBeGreaterThan(15 * hosts);
+    expect(new Set(results)).toEqual(new Set(["answered"]));
+  });
 });
 
 test("a slow stop hook of an evicted object makes the node exceed its memory limit only briefly", async () => {

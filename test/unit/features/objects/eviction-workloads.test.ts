@@ -85,7 +85,7 @@ function randomWorkload(seed: number): Workload {
 }
 
 test.each([1, 2, 3, 4, 5, 6])(
-  "a full node answers all calls and returns to its memory limit (seed %i)",
+  "under a random workload, a node at its memory limit answers all calls and ends within the limit (seed %i)",
   async (seed) => {
     const { endBytes, members, outcomes, peak, stops } = await openSessions(randomWorkload(seed));
     expect(outcomes).toEqual(new Set(["answered"]));

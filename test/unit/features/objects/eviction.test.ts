@@ -19,7 +19,7 @@ async function start() {
 
 const upTo = (length: number): string[] => Array.from({ length }, (_, index) => `${index}`);
 
-describe("eviction of objects with names or groups", () => {
+describe("eviction order", () => {
   async function setUp(hold: (node: ClusterNode, pid: Pid, key: string) => unknown) {
     const { node, shells, store, warnings } = await start();
     const stopped: string[] = [];
@@ -117,7 +117,7 @@ test.each(["self", "node"])(
   },
 );
 
-describe("calls from onStop during eviction", () => {
+describe("eviction", () => {
   interface Parent {
     add(): Promise<number>;
     forward(): Promise<number>;
@@ -142,52 +142,49 @@ describe("calls from onStop during eviction", () => {
     ["on other nodes at their memory limit", 3, afterAwaits],
     ["through a call that uses node.object()", 3, ({ parent }) => parent("parent").forward()],
     ["through an onStart that uses node.object()", 3, ({ parent }) => parent("eager parent").add()],
-  ])(
-    "an evicted object's stop hook can call another object of the same type %s",
-    async (_how, hosts, report) => {
-      const { node, shells, store } = await start();
-      const nodes = [node];
-      for (const name of upTo(hosts - 1))
-        nodes.push(await shells.start(name, { limits: { objectBytes: LIMIT } }));
-      const results: unknown[] = [];
-      const isLeaf = (key: unknown): boolean => !`${key}`.includes("parent");
-      const define = (host: ClusterNode) => {
-        const parentOf = ({ key }: Self<unknown>, prefix: string): Parent =>
-          host.object(Folder, `${prefix} of ${key}`);
-        const Folder = defineObject("folder", {
-          state: (key) => ({ page: isLeaf(key) ? PAGE : "", count: 0 }),
-          calls: {
-            add: (self) => ++self.state.count,
-            forward: (self): Promise<number> => parentOf(self, "parent").add(),
-          },
-          async onStart(self): Promise<void> {
-            if (`${self.key}`.startsWith("eager")) await parentOf(self, "parent").add();
-          },
-          async onStop(self): Promise<void> {
-            if (!isLeaf(self.key)) return;
-            const reported = report({
-              self,
-              parent: (prefix) => parentOf(self, prefix),
-              viaSelf: () => self.object(Folder, `parent of ${self.key}`),
-              sleep: () => pause(shells.clock, 20),
-            });
-            results.push(await reported.then(undefined, (error) => error.code));
-          },
-        });
-        return Folder;
-      };
-      for (const host of nodes) host.host(define(host), { store });
-      await shells.run(1_000);
-      const Folder = define(node);
-      for (const round of upTo(4)) {
-        const keys = upTo(12 * hosts).map((key) => `${round} ${key}`);
-        await shells.until(Promise.all(keys.map((key) => node.object(Folder, key).add())));
-        await shells.run(6_000);
-      }
-      expect(results.length).toBeGreaterThan(25 * hosts);
-      expect(new Set(results)).toEqual(new Set([1]));
-    },
-  );
+  ])("an evicted object's onStop can call a same-type object %s", async (_how, hosts, report) => {
+    const { node, shells, store } = await start();
+    const nodes = [node];
+    for (const name of upTo(hosts - 1))
+      nodes.push(await shells.start(name, { limits: { objectBytes: LIMIT } }));
+    const results: unknown[] = [];
+    const isLeaf = (key: unknown): boolean => !`${key}`.includes("parent");
+    const define = (host: ClusterNode) => {
+      const parentOf = ({ key }: Self<unknown>, prefix: string): Parent =>
+        host.object(Folder, `${prefix} of ${key}`);
+      const Folder = defineObject("folder", {
+        state: (key) => ({ page: isLeaf(key) ? PAGE : "", count: 0 }),
+        calls: {
+          add: (self) => ++self.state.count,
+          forward: (self): Promise<number> => parentOf(self, "parent").add(),
+        },
+        async onStart(self): Promise<void> {
+          if (`${self.key}`.startsWith("eager")) await parentOf(self, "parent").add();
+        },
+        async onStop(self): Promise<void> {
+          if (!isLeaf(self.key)) return;
+          const reported = report({
+            self,
+            parent: (prefix) => parentOf(self, prefix),
+            viaSelf: () => self.object(Folder, `parent of ${self.key}`),
+            sleep: () => pause(shells.clock, 20),
+          });
+          results.push(await reported.then(undefined, (error) => error.code));
+        },
+      });
+      return Folder;
+    };
+    for (const host of nodes) host.host(define(host), { store });
+    await shells.run(1_000);
+    const Folder = define(node);
+    for (const round of upTo(4)) {
+      const keys = upTo(12 * hosts).map((key) => `${round} ${key}`);
+      await shells.until(Promise.all(keys.map((key) => node.object(Folder, key).add())));
+      await shells.run(6_000);
+    }
+    expect(results.length).toBeGreaterThan(25 * hosts);
+    expect(new Set(results)).toEqual(new Set([1]));
+  });
 });
 
 test("background work started by a stop hook cannot use the memory reserved for stopping objects", async () => {

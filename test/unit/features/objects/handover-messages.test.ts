@@ -52,9 +52,9 @@ test("object states are handed over in batches of half the maximum message size"
 });
 
 test.each([
-  ["every node that also owned it is notified", false, ["other:", "winner:"]],
-  ["only the winner of an ownership conflict is notified if the shard is leased", true, ["winner:"]],
-])("moving an empty shard notifies only competing owners: %s", async (_label, strict, expected) => {
+  ["shard notifies only nodes that owned it at the same time", false, ["other:", "winner:"]],
+  ["leased shard notifies only the node that won the ownership conflict", true, ["winner:"]],
+])("handing over an empty %s", async (_label, strict, expected) => {
   const { handover, sent, world } = setUp(strict);
   await handover.handOver(1, [], undefined);
   world.other = "other";
@@ -68,7 +68,7 @@ test.each([
     (limit) => [limit, 3] as const,
   ),
   ["messageBytes", 1] as const,
-])("a shard handover that exceeds the %s limit is abandoned after %i attempt(s)", async (limit, times) => {
+])("a shard handover that exceeds the %s limit is abandoned after attempt %i", async (limit, times) => {
   const { clock, events, handover, sent, world } = setUp();
   world.error = new LimitExceededError(limit, 1, "Full");
   void handover.handOver(1, recordsOf(1, 1), undefined);

@@ -36,13 +36,13 @@ function startSearch(hasIndex = false) {
   return { due, dueShards, owner, read, search, shells, stop };
 }
 
-test("an alarm search looks 40 s ahead", async () => {
+test("alarm polling asks the store for alarms due in the next 40 s", async () => {
   const { due, shells } = startSearch();
   await shells.run(1_000);
   expect(due.mock.calls[0]?.slice(0, 4)).toEqual(["t", 1, shells.clock.now().wallMs + 40_000, 1_000]);
 });
 
-test("a shard is searched again after a new owner, a reassignment or an invalidation", async () => {
+test("a shard's alarms are read again after it gets a new owner, is assigned back, or is marked as outdated", async () => {
   const { dueShards, owner, read, search } = startSearch(true);
   expect(await read(2_500)).toEqual([1, 2]);
   owner.ownerOf.mockImplementation((shard) => (shard === 2 ? "next" : undefined));
@@ -55,7 +55,7 @@ test("a shard is searched again after a new owner, a reassignment or an invalida
   expect([await read(1_000), dueShards.mock.calls.length]).toEqual([[2], 1]);
 });
 
-test("a shard that is reassigned is neither woken nor retried", async () => {
+test("alarm polling starts no objects and retries no reads for shards that were assigned to another node", async () => {
   const { due, owner, read } = startSearch();
   due.mockRejectedValueOnce(new Error("no"));
   await read(1_010);
@@ -63,15 +63,18 @@ test("a shard that is reassigned is neither woken nor retried", async () => {
   expect([await read(3_000), owner.wake.mock.calls]).toEqual([[], []]);
 });
 
-test.each([true, false])("a stopped alarm search ignores late replies (index: %s)", async (hasIndex) => {
-  const { due, owner, read, shells, stop } = startSearch(hasIndex);
-  await read(1_010);
-  stop.abort();
-  await shells.run(100);
-  expect([due.mock.calls, owner.wake.mock.calls, shells.clock.pending]).toEqual([[], [], 0]);
-});
+test.each([true, false])(
+  "stopped alarm polling ignores the store's late replies (store has an alarm index: %s)",
+  async (hasIndex) => {
+    const { due, owner, read, shells, stop } = startSearch(hasIndex);
+    await read(1_010);
+    stop.abort();
+    await shells.run(100);
+    expect([due.mock.calls, owner.wake.mock.calls, shells.clock.pending]).toEqual([[], [], 0]);
+  },
+);
 
-test("an alarm search sends no request beside one that hangs", async () => {
+test("alarm polling does not repeat a store request that is still unanswered", async () => {
   const [plain, indexed] = [startSearch(), startSearch(true)];
   plain.due.mockImplementationOnce(hang);
   indexed.dueShards.mockImplementation(hang);
@@ -86,7 +89,7 @@ test("an alarm search sends no request beside one that hangs", async () => {
   ]);
 });
 
-test("a shard's search gets twice the time after a timeout, but not after an error", async () => {
+test("the timeout for reading a shard's alarms doubles after a timeout, but not after an error", async () => {
   const { due, owner, shells } = startSearch();
   owner.assigned.delete(2);
   due.mockImplementation(hang).mockRejectedValueOnce(new Error("no"));
@@ -95,7 +98,7 @@ test("a shard's search gets twice the time after a timeout, but not after an err
   expect(due.mock.calls.map((given) => given.at(-1))).toMatchObject(timeouts);
 });
 
-test("an error in waking objects is reported, and the alarm search goes on", async () => {
+test("an error while starting objects for their alarms is reported, and alarm polling continues", async () => {
   const { owner, read } = startSearch();
   owner.wake.mockImplementationOnce(() => JSON.parse("{"));
   await read(1_050);
@@ -120,10 +123,10 @@ function setUpStarts() {
 }
 
 test.each<[string, HostReply, string[]]>([
-  ["logged if it fails", [NOT_STARTED, new Error("broken")], ["broken"]],
-  ["logged if the node is full", [FULL, "maxObjects", 3], ["maxObjects (3) is reached."]],
-  ["not logged if it is sent back", [NOT_OWNER, 1], []],
-])("a start for an alarm is retried until its state is replaced, and %s", (_, refusal, errors) => {
+  ["with a warning if the start fails", [NOT_STARTED, new Error("broken")], ["broken"]],
+  ["with a warning if maxObjects is reached", [FULL, "maxObjects", 3], ["maxObjects (3) is reached."]],
+  ["without a warning after a redirect", [NOT_OWNER, 1], []],
+])("starting an object for its alarm is retried %s", (_, refusal, errors) => {
   const { clock, requests, starts, warn } = setUpStarts();
   starts.start(idOf("a"));
   requests.get("a")?.refuse(refusal);
@@ -137,7 +140,7 @@ test.each<[string, HostReply, string[]]>([
   expect(clock.pending).toBe(1);
 });
 
-test("queued starts for alarms continue in order, and do not hold up a running object", () => {
+test("due alarms start their objects in order, but alarms of running objects skip the queue", () => {
   const { mayStart, requests, starts } = setUpStarts();
   for (let key = 0; key < 256; key += 1) starts.start(idOf(`${key}`));
   for (const key of ["a", "running"]) starts.start(idOf(key));

@@ -52,21 +52,25 @@ function setUp(peers: HostView[] = [], stopsMs: number[] = [], hasOnStop = true)
 }
 
 test.each<[string, Partial<HostMeta> | undefined, number]>([
-  ["at once if it is alone", undefined, 0],
-  ["after two notices if its peer stays", {}, 200],
-  ["after two notices if its peer is idle", { leaving: "idle" }, 200],
-  ["after two notices if an older peer has no shards left", { isAble: false }, 200],
-  ["after two notices if its peer keeps its shards", { shards: bitsOf([1]) }, 200],
-  ["after 30 s if an older peer keeps stopping objects", { isAble: false, shards: bitsOf([1]) }, 30_000],
-  ["after 30 s if its peer keeps waiting for a round", { leaving: "waiting" }, 30_000],
-])("a last host gives up its shards %s", async (_, meta, endedAtMs) => {
+  ["at once if it has no peers", undefined, 0],
+  ["without waiting for a peer that is staying", {}, 200],
+  ["without waiting for a draining peer that is idle", { leaving: "idle" }, 200],
+  ["without waiting for a draining older-release peer that has no shards", { isAble: false }, 200],
+  ["without waiting for a peer that stays and owns shards", { shards: bitsOf([1]) }, 200],
+  [
+    "after 30 s if an older-release peer never finishes draining",
+    { isAble: false, shards: bitsOf([1]) },
+    30_000,
+  ],
+  ["after 30 s if a peer never finishes stopping its objects", { leaving: "waiting" }, 30_000],
+])("an object type's last host leaves %s", async (_, meta, endedAtMs) => {
   const { departure, leave, shells, world } = setUp(meta && [hostView("b", meta)]);
   leave();
   await shells.run(endedAtMs);
   expect([world.endedAtMs, departure.isStoppingAll]).toEqual([endedAtMs, true]);
 });
 
-test("a host that can be replaced leaves its objects running, and publishes its stage until it exits", async () => {
+test("a leaving node does not stop all its objects at once if another node can take them", async () => {
   const { departure, exit, leave, membership, shells, stage, stops, world } = setUp([], [10]);
   membership.isLastHost = false;
   world.isWorking = true;
@@ -83,7 +87,7 @@ test("a host that can be replaced leaves its objects running, and publishes its 
   expect(shells.clock.pending).toBe(0);
 });
 
-test("a leaving host waits at most 500 ms for its news to spread", async () => {
+test("a host waits at most 500 ms for other nodes to learn that it is leaving", async () => {
   const { cluster, leave, membership, shells, world } = setUp();
   membership.isLastHost = false;
   cluster.settled = hang;
@@ -93,12 +97,18 @@ test("a leaving host waits at most 500 ms for its news to spread", async () => {
 });
 
 test.each<[string, boolean, Partial<HostMeta>, string, number]>([
-  ["waits 250 ms for a peer that may drain too", true, {}, "b", 260],
-  ["does not wait for peers if its node stays", false, {}, "b", 100],
-  ["does not wait for a peer that is leaving", true, { leaving: "idle" }, "b", 100],
-  ["does not wait for a peer that takes no shards", true, { isAble: false }, "b", 100],
-  ["does not wait for a host on its own node", true, {}, "self", 0],
-])("before it stops objects, a last host %s", async (_, isDraining, meta, node, atMs) => {
+  ["delays stopping its objects by 250 ms in case a peer also drains", true, {}, "b", 260],
+  ["stops its objects without waiting for peers, outside a drain", false, {}, "b", 100],
+  [
+    "stops its objects without waiting for a peer that is already leaving",
+    true,
+    { leaving: "idle" },
+    "b",
+    100,
+  ],
+  ["stops its objects without waiting for a peer that accepts no shards", true, { isAble: false }, "b", 100],
+  ["stops its objects without waiting for another host on the same node", true, {}, "self", 0],
+])("an object type's last host %s", async (_, isDraining, meta, node, atMs) => {
   const { cluster, leave, shells, stops, table } = setUp(
     [{ ...hostView("b", meta), node } as HostView],
     [10],
@@ -110,22 +120,25 @@ test.each<[string, boolean, Partial<HostMeta>, string, number]>([
 });
 
 test.each([
-  ["its own node", true, []],
-  ["a peer", false, [hostView("b", { leaving: "working" })]],
-])("a last host serves the handlers of %s for at most 10 s", async (_, isWorking, peers) => {
-  const { departure, leave, shells, stops, world } = setUp(peers, [10]);
-  world.isWorking = isWorking;
-  leave();
-  await shells.run(9_999);
-  expect(departure.isStoppingAll).toBe(false);
-  await shells.run(1);
-  expect([departure.isStoppingAll, stops]).toEqual([true, [[10_000, "drained", 1_000]]]);
-});
+  ["the same node", true, []],
+  ["another draining node", false, [hostView("b", { leaving: "working" })]],
+])(
+  "stopping a type's last objects waits at most 10 s for running handlers on %s",
+  async (_, isWorking, peers) => {
+    const { departure, leave, shells, stops, world } = setUp(peers, [10]);
+    world.isWorking = isWorking;
+    leave();
+    await shells.run(9_999);
+    expect(departure.isStoppingAll).toBe(false);
+    await shells.run(1);
+    expect([departure.isStoppingAll, stops]).toEqual([true, [[10_000, "drained", 1_000]]]);
+  },
+);
 
 test.each([
-  [["calls"], 1],
-  [["calls", "stopCallbacks"], 0],
-])("a last host stops waiting once the drain is past %j", async (stages, stopped) => {
+  ["stops its objects at once when a drain's time for finishing calls is up", ["calls"], 1],
+  ["runs no onStop hooks once a drain's time for them is up", ["calls", "stopCallbacks"], 0],
+])("an object type's last host %s", async (_, stages, stopped) => {
   const { leave, passed, shells, stops, world } = setUp([], [10]);
   world.isWorking = true;
   for (const stage of stages) passed.add(stage);
@@ -134,7 +147,7 @@ test.each([
   expect([world.endedAtMs, stops.length]).toEqual([stopped * 20, stopped]);
 });
 
-test("a last host runs three stop rounds while a peer is stopping, and eight in all", async () => {
+test("a draining node gives up after 8 rounds of stopping objects that keep restarting", async () => {
   const { leave, shells, stage, stops, world } = setUp(
     [hostView("b", { leaving: "stopping" })],
     Array(20).fill(10),
@@ -147,14 +160,14 @@ test("a last host runs three stop rounds while a peer is stopping, and eight in 
   expect([stops.length, world.endedAtMs]).toEqual([8, 1_220]);
 });
 
-test("a last host reports a slow onStop in two rounds only", async () => {
+test("a draining node reports slow onStop hooks to its peers at most twice", async () => {
   const { leave, stage } = setUp([], [10, 1_190, 1_190, 1_190]);
   leave();
   const stages = [await stage(1_019), await stage(1), await stage(1_200), await stage(1_200)];
   expect(stages.map((both) => both?.[1])).toEqual(["running", "slow", "slow", "running"]);
 });
 
-test("a last host without onStop stops a busy object, and reports no hook", async () => {
+test("a draining node reports no running hook while it stops an object that has no onStop", async () => {
   const { leave, stage, stops, world } = setUp([], [100], false);
   world.isQuiet = false;
   leave();
@@ -162,35 +175,42 @@ test("a last host without onStop stops a busy object, and reports no hook", asyn
 });
 
 test.each<[string, boolean, Partial<HostMeta>, boolean[]]>([
-  ["no onStop runs", false, { leaving: "stopping" }, [false, false, false]],
   [
-    "a peer's onStop runs, and it has none",
+    "refuses calls from outside objects while no onStop hook is running",
+    false,
+    { leaving: "stopping" },
+    [false, false, false],
+  ],
+  [
+    "lets a peer that is running onStop hooks call object types without onStop",
     false,
     { leaving: "stopping", onStop: "running" },
     [true, true, false],
   ],
   [
-    "a peer's onStop runs, and it has one",
+    "refuses outside calls to objects with onStop, even while a peer runs its hooks",
     true,
     { leaving: "stopping", onStop: "running" },
     [false, false, false],
   ],
-  ["a peer's onStop is slow", true, { leaving: "stopping", onStop: "slow" }, [true, true, false]],
-])(
-  "a last host serves plain calls only from leaving nodes, for an onStop: %s",
-  async (_, hasOnStop, meta, served) => {
-    const { departure, leave, shells } = setUp([hostView("b", meta), hostView("c")], [], hasOnStop);
-    expect(departure.servesPlainCall(undefined)).toBe(false);
-    leave();
-    await shells.run(200);
-    expect([undefined, "b", "c"].map((from) => departure.servesPlainCall(from as never))).toEqual(served);
-  },
-);
+  [
+    "serves calls from draining nodes while a peer's onStop hook is slow",
+    true,
+    { leaving: "stopping", onStop: "slow" },
+    [true, true, false],
+  ],
+])("an object type's last host, while draining, %s", async (_, hasOnStop, meta, served) => {
+  const { departure, leave, shells } = setUp([hostView("b", meta), hostView("c")], [], hasOnStop);
+  expect(departure.servesPlainCall(undefined)).toBe(false);
+  leave();
+  await shells.run(200);
+  expect([undefined, "b", "c"].map((from) => departure.servesPlainCall(from as never))).toEqual(served);
+});
 
 test.each([
-  ["until it is answered", 505, 520],
+  ["until the message is answered", 505, 520],
   ["for at most 2 s", 5_000, 2_020],
-])("a last host waits for a message from an onStop %s", async (_, answerMs, endedAtMs) => {
+])("a message sent by an onStop hook delays the last host's departure %s", async (_, answerMs, endedAtMs) => {
   const { departure, leave, shells, stage, world } = setUp([], [10]);
   departure.onSend(hang());
   leave();

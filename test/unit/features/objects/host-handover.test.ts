@@ -44,11 +44,11 @@ const closed = () => Promise.reject(new BusClosedError());
 
 test.each<[string, boolean, () => Promise<void>, string[]]>([
   ["no warning if they arrive", true, async () => undefined, []],
-  ["the drain's warning if they are unconfirmed", true, hang, ["2: The drain ended"]],
-  ["the drain's warning if it closes the bus", true, closed, ["2: The drain ended"]],
+  ["an incomplete drain if the receiver never acknowledges them", true, hang, ["2: The drain ended"]],
+  ["an incomplete drain if the connection closes first", true, closed, ["2: The drain ended"]],
   ["one warning if the send fails", true, () => Promise.reject(new Error("no")), ["2: Objects in memo"]],
   ["one warning if the node stops without a drain", false, closed, ["2: Objects in memo"]],
-])("handed-over states cause %s", async (_, isDraining, send, expected) => {
+])("a handover of in-memory objects logs %s", async (_, isDraining, send, expected) => {
   const { call, handover, warnings } = setUp({ isDraining });
   call.mockImplementation(send);
   void handover.handOver(1, TWO, undefined);
@@ -58,24 +58,21 @@ test.each<[string, boolean, () => Promise<void>, string[]]>([
 });
 
 test.each([
-  ["a drain", {}, ["5: The drain ended"]],
-  ["a stop", { isDraining: false }, []],
-  ["a drain with a store", { store: {} }, []],
-])(
-  "objects that are left behind are logged only after a drain without a store: %s",
-  (_, options, expected) => {
-    const { handover, table, warnings } = setUp(options);
-    Object.assign(table, { size: 2, handed: { size: 3 } });
-    handover.reportUnsent();
-    expect(warnings()).toEqual(expected);
-  },
-);
+  ["are logged after a drain if they have no store", {}, ["5: The drain ended"]],
+  ["are not logged after a stop without a drain", { isDraining: false }, []],
+  ["are not logged after a drain if they have a store", { store: {} }, []],
+])("objects that a node has not handed over %s", (_, options, expected) => {
+  const { handover, table, warnings } = setUp(options);
+  Object.assign(table, { size: 2, handed: { size: 3 } });
+  handover.reportUnsent();
+  expect(warnings()).toEqual(expected);
+});
 
 test.each([
-  ["next", 1],
-  ["self", 0],
-  ["", 0],
-])("a host that does not get a shard forwards its states only to another host (%j)", (next, sends) => {
+  ["forwards them if the shard is assigned to another host", "next", 1],
+  ["does not forward them to itself", "self", 0],
+  ["does not forward them if the shard is assigned to no host", "", 0],
+])("a host that receives states but cannot acquire their shard %s", (_, next, sends) => {
   const { call, handover, onTaken } = setUp({ next, isOwned: false });
   handover.receive(1, TWO);
   handover.released(1);
@@ -83,26 +80,23 @@ test.each([
 });
 
 test.each([
-  [undefined, []],
-  [{}, [[1]]],
-])(
-  "a host that receives a shard copies its states, and reloads stored ones (store: %j)",
-  (store, reloads) => {
-    const { handover, onTaken, table } = setUp({ store });
-    handover.receive(1, TWO);
-    const records = table.receiveState.mock.calls.map(([, record]) => [
-      isViewed(record),
-      record.state === RECORD.state,
-    ]);
-    expect([table.reload.mock.calls, onTaken.mock.calls]).toEqual([reloads, [[1]]]);
-    expect(records).toEqual([
-      [false, false],
-      [true, false],
-    ]);
-  },
-);
+  ["of in-memory objects copies the states sent with it", undefined, []],
+  ["of persistent objects reloads them from its store", {}, [[1]]],
+])("a node that receives a shard %s", (_, store, reloads) => {
+  const { handover, onTaken, table } = setUp({ store });
+  handover.receive(1, TWO);
+  const records = table.receiveState.mock.calls.map(([, record]) => [
+    isViewed(record),
+    record.state === RECORD.state,
+  ]);
+  expect([table.reload.mock.calls, onTaken.mock.calls]).toEqual([reloads, [[1]]]);
+  expect(records).toEqual([
+    [false, false],
+    [true, false],
+  ]);
+});
 
-test("a full node evicts only the handed-over states that were merely viewed", () => {
+test("a node short of memory evicts a handed-over state only if no call ever changed it", () => {
   const { memory } = setUpMemory();
   const states = new HandoverStates(memory);
   for (const key of ["viewed", "changed later", "deleted"]) states.set(1, key, [asViewed(RECORD)], -60_000);
@@ -120,7 +114,7 @@ test("a full node evicts only the handed-over states that were merely viewed", (
   ]).toEqual([0, 3, 0]);
 });
 
-test("an unused handed-over state expires with one warning, but not while its shard closes", () => {
+test("a handed-over state that is never used expires, unless its shard is moving", () => {
   const { clock, memory } = setUpMemory();
   const [handed, warn, closing] = [new HandoverStates(memory), vi.fn(), new Set([2])];
   const host = {

@@ -138,25 +138,25 @@ const replyOf = (call: IncomingCall): Promise<unknown> =>
   );
 
 test.each<[string, HostReply, string[], object | undefined, object]>([
-  ["another owner", [NOT_OWNER, 7], ["sent back", "end"], undefined, {}],
-  ["a failed start", [NOT_STARTED, ERROR], ["fail MINE", "end"], { MINE: 1 }, {}],
+  ["another node owns the object", [NOT_OWNER, 7], ["sent back", "end"], undefined, {}],
+  ["the object failed to start", [NOT_STARTED, ERROR], ["fail MINE", "end"], { MINE: 1 }, {}],
   [
-    "a full mailbox",
+    "the mailbox is full",
     [FULL, "mailbox", 1],
     ["fail LIMIT_EXCEEDED", "end"],
     { LIMIT_EXCEEDED: 1 },
     { mailbox: 1 },
   ],
   [
-    "lack of time",
+    "it cannot be answered in time",
     [FULL, "timeoutMs", 1],
     ["shed", "fail LIMIT_EXCEEDED", "end"],
     { LIMIT_EXCEEDED: 1 },
     { timeoutMs: 1 },
   ],
-  ["a cycle", [CYCLE, []], ["fail CALL_CIRCLE", "end"], { CALL_CIRCLE: 1 }, {}],
+  ["it would deadlock", [CYCLE, []], ["fail CALL_CIRCLE", "end"], { CALL_CIRCLE: 1 }, {}],
 ])(
-  "a call that is refused for %s is traced, and counted at most once",
+  "a call refused because %s is traced and reported only once",
   async (_, refusal, trace, failures, refusals) => {
     const { events, metrics, receive } = setUp();
     const call = receive("add");
@@ -175,7 +175,7 @@ test.each<[string, HostReply, string[], object | undefined, object]>([
   },
 );
 
-test("a refused watch counts as no call, and takes no mailbox bytes", () => {
+test("a refused watch request is not counted in the metrics of calls or mailbox bytes", () => {
   const { metrics, receive } = setUp();
   for (const refusal of [
     [NOT_STARTED, ERROR],
@@ -187,31 +187,34 @@ test("a refused watch counts as no call, and takes no mailbox bytes", () => {
 });
 
 test.each([
-  [undefined, []],
-  ["job", [9n]],
-])(
-  "a finished object call frees its arguments, and its reply has ownership details only if the call has an id (id: %s)",
-  async (id, turn) => {
-    const { events, metrics, perform } = setUp();
-    const call = perform("add", id === undefined ? {} : { id });
-    expect([call.run({} as never), metrics.mailboxBytes, metrics.snapshot().queueWait.count]).toEqual([
-      1, 0, 1,
-    ]);
-    call.awaitSave();
-    call.answer(encode(1));
-    expect([await replyOf(call), call.bytes, metrics.mailboxBytes]).toEqual([
-      [RETURNED, expect.any(Uint8Array), ...turn],
-      0,
-      0,
-    ]);
-    expect([events, metrics.method("add").calls.value]).toEqual([["discard", "end"], 1]);
-  },
-);
+  ["without an idempotency id omits", undefined, []],
+  ["with an idempotency id includes", "job", [9n]],
+])("the reply to a call %s the object's ownership epoch", async (_, id, turn) => {
+  const { events, metrics, perform } = setUp();
+  const call = perform("add", id === undefined ? {} : { id });
+  expect([call.run({} as never), metrics.mailboxBytes, metrics.snapshot().queueWait.count]).toEqual([
+    1, 0, 1,
+  ]);
+  call.awaitSave();
+  call.answer(encode(1));
+  expect([await replyOf(call), call.bytes, metrics.mailboxBytes]).toEqual([
+    [RETURNED, expect.any(Uint8Array), ...turn],
+    0,
+    0,
+  ]);
+  expect([events, metrics.method("add").calls.value]).toEqual([["discard", "end"], 1]);
+});
 
 test.each<[string, boolean, boolean, unknown, string]>([
-  ["its error", false, true, ERROR, "MINE"],
-  ["a partial save", true, true, [PARTLY_SAVED, ERROR], "MINE"],
-  ["no change if earlier changes are lost", false, false, [MOVED, "unsaved", undefined], "OBJECT_MOVED"],
+  ["its error if it saved nothing", false, true, ERROR, "MINE"],
+  ["its error and a partial save if it saved first", true, true, [PARTLY_SAVED, ERROR], "MINE"],
+  [
+    "OBJECT_MOVED instead of its error if earlier calls' changes could not be saved",
+    false,
+    false,
+    [MOVED, "unsaved", undefined],
+    "OBJECT_MOVED",
+  ],
   ["an unknown outcome if its own save is lost", true, false, [MOVED, "unknown", undefined], "OBJECT_MOVED"],
 ])("a call that throws reports %s", async (_, hasSaved, isSaved, reply, code) => {
   const { events, metrics, perform, world } = setUp();
@@ -225,23 +228,25 @@ test.each<[string, boolean, boolean, unknown, string]>([
   ]);
 });
 
-test.each<[Parts, boolean, boolean]>([
-  [{ id: "job", sequence: ["s", []] }, true, true],
-  [{ id: "job", sequence: ["s", []] }, false, false],
-  [{ id: "job" }, true, false],
-  [{ sequence: ["s", []] }, true, false],
-])(
-  "an error is saved only for a sequence's call with an id that ran (%j, ran: %s)",
-  async (parts, hasRun, isSaved) => {
-    const { events, perform } = setUp();
-    const call = perform("add", parts);
-    if (hasRun) call.run({} as never);
-    call.fail(ERROR, false);
-    expect([await replyOf(call), events.includes("failure saved")]).toEqual([ERROR, isSaved]);
-  },
-);
+test.each<[string, Parts, boolean, boolean]>([
+  [
+    "is saved for retries if an ordered client call with an id has run",
+    { id: "job", sequence: ["s", []] },
+    true,
+    true,
+  ],
+  ["is not saved for retries if the call never ran", { id: "job", sequence: ["s", []] }, false, false],
+  ["is not saved for retries unless it is an ordered client call", { id: "job" }, true, false],
+  ["is not saved for retries if the call has no id", { sequence: ["s", []] }, true, false],
+])("a failed call's error %s", async (_, parts, hasRun, isSaved) => {
+  const { events, perform } = setUp();
+  const call = perform("add", parts);
+  if (hasRun) call.run({} as never);
+  call.fail(ERROR, false);
+  expect([await replyOf(call), events.includes("failure saved")]).toEqual([ERROR, isSaved]);
+});
 
-test("withdrawing a sequence's call refuses only that call, for good", async () => {
+test("cancelling a client's queued call refuses only that call, and tells the caller not to retry", async () => {
   const { receive } = setUp();
   const call = receive("add", { sequence: ["two", []] });
   const others = [
@@ -258,10 +263,10 @@ test("withdrawing a sequence's call refuses only that call, for good", async () 
 });
 
 test.each<[string, Parts, number]>([
-  ["is logged if its arguments differ", {}, 1],
-  ["is logged if its arguments are malformed", { args: encode("text").bytes }, 1],
-  ["is not logged for a sequence", { sequence: ["s", []] }, 0],
-])("a call that repeats an id %s", (_, parts, warnings) => {
+  ["with different arguments logs a warning", {}, 1],
+  ["with malformed arguments logs a warning", { args: encode("text").bytes }, 1],
+  ["in an ordered client call logs no warning", { sequence: ["s", []] }, 0],
+])("reusing an idempotency id %s", (_, parts, warnings) => {
   const { cluster, perform, world } = setUp();
   world.remembered = 1;
   const call = perform("add", { id: "job", ...parts });
@@ -279,7 +284,7 @@ const raise = (): never => {
 };
 
 test.each<[string, { world?: object; object?: object; state?: object }, unknown, string[]]>([
-  ["is answered", {}, [VALUE, 6], ["end"]],
+  ["is answered later", {}, [VALUE, 6], ["end"]],
   [
     "is dropped if its caller gave up",
     { world: { isAbandoned: true } },
@@ -287,32 +292,42 @@ test.each<[string, { world?: object; object?: object; state?: object }, unknown,
     ["skipped", "fail LIMIT_EXCEEDED", "end"],
   ],
   [
-    "is refused if it would be late",
+    "is refused if it cannot be answered in time",
     { world: { mayBegin: false } },
     LATE,
     ["shed", "fail LIMIT_EXCEEDED", "end"],
   ],
   [
-    "is sent back if the object stopped",
+    "is redirected if the object stopped",
     { object: { isCurrent: false } },
     [NOT_OWNER, 7],
     ["sent back", "end"],
   ],
   [
-    "is sent back if the state was deleted",
+    "is redirected if the state was deleted",
     { state: { isDeleted: true } },
     [NOT_OWNER, 7],
     ["sent back", "end"],
   ],
-  ["saves a new state first", { state: READS_UNSAVED }, [VALUE, 6], ["save", "end"]],
   [
-    "is sent back if that save is lost",
+    "saves a new object's initial state before answering",
+    { state: READS_UNSAVED },
+    [VALUE, 6],
+    ["save", "end"],
+  ],
+  [
+    "is redirected if saving the initial state fails",
     { state: READS_UNSAVED, world: { isSaved: false } },
     [NOT_OWNER, 7],
     ["save", "sent back", "end"],
   ],
-  ["fails with its error", { state: { forReads: raise } }, ERROR, ["fail MINE"]],
-])("a read that waits on a busy node %s", async (_, changes, reply, trace) => {
+  [
+    "fails with the error that reading the state throws",
+    { state: { forReads: raise } },
+    ERROR,
+    ["fail MINE"],
+  ],
+])("a read that was queued because its node is busy %s", async (_, changes, reply, trace) => {
   const { activation, events, later, metrics, perform, world } = setUp();
   const call = perform("get");
   Object.assign(world, changes.world);
@@ -333,12 +348,12 @@ test.each<[string, (turn: Turn) => void, string[], object]>([
   ["returns", (turn) => turn.answer(encode(1)), ["end", "answer"], {}],
   ["throws", (turn) => turn.fail(ERROR, true), ["fail MINE", "end", "fail true"], { MINE: 1 }],
   [
-    "is not saved",
+    "fails to save its changes",
     (turn) => turn.reportUnsaved("unknown", true),
     ["fail OBJECT_MOVED", "end", "unknown true"],
     { OBJECT_MOVED: 1 },
   ],
-])("a hook that %s is counted, and traced if it is onStart", (_, finish, trace, failures) => {
+])("an onStart or onAlarm hook that %s is counted in the metrics", (_, finish, trace, failures) => {
   for (const name of ["onStart", "onAlarm"]) {
     const { events, metrics, observer } = setUp();
     const parts: Pick<Turn, "answer" | "fail" | "reportUnsaved" | "run"> = {
@@ -358,7 +373,7 @@ test.each<[string, (turn: Turn) => void, string[], object]>([
   }
 });
 
-test("a save's span belongs to the read or call that caused it, and is taken once", () => {
+test("a save's trace span is a child of the call or read that caused the save", () => {
   const { observer, span } = setUp();
   const traced = (name: string | undefined) => ({ span: { ...span, child: () => name } }) as never;
   observer.changeFor(traced("read"), () => observer.startSave(ID, traced("bystander")));
@@ -370,7 +385,7 @@ test("a save's span belongs to the read or call that caused it, and is taken onc
   ]);
 });
 
-test("a call of an unknown method is traced, but not counted under its own name", () => {
+test("calling an unknown method does not add that method's name to the metrics", () => {
   const { events, metrics, observer, requestOf } = setUp();
   expect(observer.unknownMethod(requestOf("typo"), ["add"])).toEqual([NO_METHOD, ["add"]]);
   const { methods } = metrics.snapshot();

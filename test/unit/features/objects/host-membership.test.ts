@@ -46,7 +46,7 @@ function setUp(definition: object = {}, store?: object, peers: HostView[] = []) 
   return { cluster, exit, host, isAble, membership, metas, shells, unwatch, world };
 }
 
-test("a host publishes the shard changes of 2 ms at once, without withdrawn shards", () => {
+test("a host publishes its shard changes in 2 ms batches, and omits shards that it is giving up", () => {
   const { host, membership, metas, shells } = setUp({ version: 3, together: () => "" });
   expect(metas).toMatchObject([
     { deployment: 4, stateVersion: 3, hasTogether: true, strict: false, isStored: false, hasServed: false },
@@ -65,7 +65,7 @@ test("a host publishes the shard changes of 2 ms at once, without withdrawn shar
   expect(shells.clock.pending).toBe(0);
 });
 
-test("a leaving host publishes each change once, and nothing after it has left", () => {
+test("a leaving host publishes each change of its status once, and nothing after it has left", () => {
   const { cluster, membership, metas, shells } = setUp();
   membership.publishSoon();
   for (const onStop of [undefined, undefined, "slow"] as const) membership.setLeaving("stopping", onStop);
@@ -94,28 +94,41 @@ test("a host whose process has exited stops its checks and publishes nothing", a
 const SILENT = { due: hang, claim: hang };
 
 test.each<[string, object | undefined, Partial<HostMeta>, boolean]>([
-  ["a peer that stays can replace a host", undefined, {}, false],
-  ["a leaving peer cannot replace a host", undefined, { leaving: "idle" }, true],
-  ["a peer that takes no shards cannot replace a host", undefined, { isAble: false }, true],
-  ["a peer that awaits its store cannot replace a working host", undefined, { awaitsStore: true }, true],
-  ["a peer that awaits its store can replace a host that does too", SILENT, { awaitsStore: true }, false],
+  ["a host can hand its shards to a peer that is not leaving", undefined, {}, false],
+  ["a host cannot hand its shards to a peer that is leaving", undefined, { leaving: "idle" }, true],
+  ["a host cannot hand its shards to a peer that accepts none", undefined, { isAble: false }, true],
+  [
+    "a working host cannot hand its shards to a peer whose store has never answered",
+    undefined,
+    { awaitsStore: true },
+    true,
+  ],
+  [
+    "a host can hand its shards to a peer if neither one's store has ever answered",
+    SILENT,
+    { awaitsStore: true },
+    false,
+  ],
 ])("%s", (_, store, meta, isLast) => {
   expect(setUp({}, store, [hostView("b", meta)]).membership.isLastHost).toBe(isLast);
 });
 
 test.each([
-  ["a user's store", SILENT, undefined],
-  ["a built-in store", { ...SILENT, [TAKES_ANY_KEY]: true }, true],
-])("a host that awaits %s takes shards only while no peer works", (_, store, isUnready) => {
-  const { membership, metas, world } = setUp({}, store, [hostView("b")]);
-  for (const meta of [{}, { awaitsStore: true }, { isAble: false }, {}] as const) {
-    world.peers = [hostView("b", meta)];
-    membership.onHostsChanged();
-  }
-  expect(metas.map((meta) => [meta.isAble, meta.awaitsStore, meta.isUnready])).toEqual(
-    [false, true, false].map((isAble) => [isAble, true, isUnready]),
-  );
-});
+  ["custom store", SILENT, undefined],
+  ["built-in store", { ...SILENT, [TAKES_ANY_KEY]: true }, true],
+])(
+  "a host whose %s has never answered takes shards only while no working peer can",
+  (_, store, isUnready) => {
+    const { membership, metas, world } = setUp({}, store, [hostView("b")]);
+    for (const meta of [{}, { awaitsStore: true }, { isAble: false }, {}] as const) {
+      world.peers = [hostView("b", meta)];
+      membership.onHostsChanged();
+    }
+    expect(metas.map((meta) => [meta.isAble, meta.awaitsStore, meta.isUnready])).toEqual(
+      [false, true, false].map((isAble) => [isAble, true, isUnready]),
+    );
+  },
+);
 
 test("a host takes shards once its store has answered", async () => {
   const store = { claim: () => pause(shells.clock, 10), due: async () => [] };
@@ -125,21 +138,21 @@ test("a host takes shards once its store has answered", async () => {
   expect([metas.at(-1)?.takesProbeKey, metas.at(-1)?.awaitsStore]).toEqual([true, undefined]);
 });
 
-test.each([true, false])(
-  "only a strict host gives up its shards without leases (strict: %s)",
-  async (strict) => {
-    const { isAble, metas, world } = setUp({ strict });
-    world.canLease = false;
-    expect([await isAble(999), await isAble(1), await isAble(2_000)]).toEqual([true, !strict, !strict]);
-    world.canLease = true;
-    expect([await isAble(1_000), metas.length]).toEqual([true, strict ? 3 : 1]);
-  },
-);
+test.each([
+  ["gives up the shards of a lease-backed object type", true],
+  ["keeps the shards of an object type that needs none", false],
+])("a node that cannot get leases %s", async (_, strict) => {
+  const { isAble, metas, world } = setUp({ strict });
+  world.canLease = false;
+  expect([await isAble(999), await isAble(1), await isAble(2_000)]).toEqual([true, !strict, !strict]);
+  world.canLease = true;
+  expect([await isAble(1_000), metas.length]).toEqual([true, strict ? 3 : 1]);
+});
 
 test.each([
-  ["gives up its shards if it had peers", [hostView("b")], false],
-  ["keeps its shards if it was alone", [], true],
-])("after 10 s without the bus, a strict host %s", async (_, peers, expected) => {
+  ["gives up its leased shards if it had peers", [hostView("b")], false],
+  ["keeps its leased shards if it was the only host", [], true],
+])("a node disconnected for 10 s %s", async (_, peers, expected) => {
   const { isAble, shells, world } = setUp({ strict: true }, undefined, peers);
   await shells.run(3_000);
   Object.assign(world, { isConnected: false, peers: [] });

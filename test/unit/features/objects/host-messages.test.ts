@@ -70,7 +70,7 @@ async function setUp(parts: object = {}, options: HostOptions = {}, limits: Node
   return { addOwner, ask, host, node, pid, pids, send, shells, warnings };
 }
 
-test("a lookup waits for a starting object, and never starts one", async () => {
+test("a pid lookup waits for a starting object, and never starts one", async () => {
   const { ask, pids, send, shells } = await setUp();
   expect(await ask([FIND, "x"])).toEqual([VALUE, undefined]);
   for (const key of ["x", "broken"]) expect(await ask(callOf(key, WAKE))).toEqual([VALUE, undefined]);
@@ -82,7 +82,7 @@ test("a lookup waits for a starting object, and never starts one", async () => {
   expect(pids).toHaveLength(2);
 });
 
-test("a host sends back all requests for a shard that another host owns", async () => {
+test("a host redirects all requests for a shard that another host owns", async () => {
   const { addOwner, ask, pids } = await setUp();
   await addOwner();
   const queued = callOf("x", "get", 0, { 6: 1, 7: 4 });
@@ -106,19 +106,16 @@ test("a host passes a due alarm on to the shard's current owner", async () => {
 });
 
 test.each([
-  [false, [TOGETHER_DIFFERS]],
-  [true, []],
-  [undefined, []],
-])(
-  "a host with together() warns only of a peer without it (peer has it: %s)",
-  async (hasTogether, expected) => {
-    const { addOwner, warnings } = await setUp();
-    await addOwner({ isAble: true, hasTogether });
-    expect(warnings().map(({ message }) => message)).toEqual(expected);
-  },
-);
+  ["warns of a peer that has none", false, [TOGETHER_DIFFERS]],
+  ["does not warn of a peer that has one too", true, []],
+  ["does not warn if a peer's setting is unknown", undefined, []],
+])("a host with a together() sharding function %s", async (_, hasTogether, expected) => {
+  const { addOwner, warnings } = await setUp();
+  await addOwner({ isAble: true, hasTogether });
+  expect(warnings().map(({ message }) => message)).toEqual(expected);
+});
 
-test("a host never runs a call for a watch", async () => {
+test("a host refuses a watch request that names a mutating method, and starts no object", async () => {
   const { ask, pids } = await setUp();
   const reply = await ask(callOf("x", "work", 0, { 9: ["w", undefined, 0] }));
   expect([reply, pids]).toEqual([[NO_METHOD, ["work", "get"]], []]);
@@ -127,7 +124,7 @@ test("a host never runs a call for a watch", async () => {
 test.each([
   ["starting", 50],
   ["busy", 150],
-])("a sequence's call can be withdrawn while its object is %s", async (_, afterMs) => {
+])("a client's queued call can be cancelled while its object is %s", async (_, afterMs) => {
   const { ask, send, shells } = await setUp();
   const calls = ["first", "second"].map((name) => send(callOf("x", "work", 500, { 12: [name, []] })));
   await shells.run(afterMs);
@@ -190,7 +187,7 @@ test.each([
   ["a running object merges", { merge }, 200, 123],
   ["an inactive object without merge keeps the last of", {}, undefined, 3],
   ["a running object without merge ignores", {}, 200, 1],
-])("%s the states that are handed to it", async (_, parts, startedMs, expected) => {
+])("%s the states that it receives from another node", async (_, parts, startedMs, expected) => {
   const { ask, shells, warnings } = await setUp(parts);
   if (startedMs !== undefined) await ask(callOf("x", WAKE));
   await shells.run(startedMs ?? 0);
@@ -217,7 +214,7 @@ test.each([
   ]);
 });
 
-test("an object that ends itself in onStart is stopped, and its call is sent back", async () => {
+test("an object that ends itself in onStart is stopped, and the call that started it is redirected", async () => {
   const reasons: string[] = [];
   const { ask } = await setUp({
     onStart: (self: { end(): void }) => self.end(),
@@ -227,7 +224,7 @@ test("an object that ends itself in onStart is stopped, and its call is sent bac
   expect(await ask([REPORT])).toMatchObject([VALUE, { active: 0, failing: [] }]);
 });
 
-test("an object that ends itself passes a queued merge to its next start, and drops a late call", async () => {
+test("a state handed over to an object that then ends itself is merged after its restart", async () => {
   const quit = (self: { end(): void }): Promise<void> =>
     pause(world.shells.clock, 500).then(() => self.end());
   const world = await setUp({ merge, calls: { quit } });

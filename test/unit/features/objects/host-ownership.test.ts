@@ -58,11 +58,11 @@ function setUp(parts: object = {}, failedOpens = 0) {
 }
 
 test.each([
-  [false, "unregister"],
-  [true, "release"],
+  ["shard", false, "unregister"],
+  ["leased shard", true, "release"],
 ])(
-  "a reassigned shard is kept for 5 s, and freed after its objects stop (strict: %s)",
-  async (strict, freed) => {
+  "a node keeps a reassigned %s for 5 s, then stops its objects and releases it",
+  async (_, strict, freed) => {
     const { acquire, after, close, ownership } = setUp({ strict });
     acquire(1);
     acquire(999, "foreign");
@@ -85,7 +85,7 @@ test.each([
   },
 );
 
-test("a shard that is assigned back within 5 s stays, and leaves no timer", async () => {
+test("a shard does not move if its reassignment is undone within 5 s", async () => {
   const { acquire, after, cluster, names, ownership } = setUp();
   acquire(1);
   await after(0);
@@ -106,9 +106,9 @@ test("a shard is not owned once its lease has run out", async () => {
 });
 
 test.each([
-  [{ kind: "nameClash", winner: "w" }, false, []],
-  [{ kind: "leaseLost" }, true, ["release"]],
-])("a lost shard closes once, and its name is not unregistered (%j)", async (notice, strict, freed) => {
+  ["in an ownership conflict", { kind: "nameClash", winner: "w" }, false, []],
+  ["along with its lease", { kind: "leaseLost" }, true, ["release"]],
+])("a node that loses a shard %s stops the shard's objects only once", async (_, notice, strict, freed) => {
   const { acquire, after, close, ownership } = setUp({ strict });
   const notify = (scope: string) => ownership.onNotice({ ...notice, scope, name: "a/b/12" } as never);
   acquire(12);
@@ -119,7 +119,7 @@ test.each([
   expect(close.mock.calls).toEqual([[12, "moved", false, strict ? undefined : "w"]]);
 });
 
-test("a host releases a shard even if its stopped node cannot unregister it", async () => {
+test("a host releases a shard even if unregistering its ownership fails because the node has stopped", async () => {
   const { acquire, after, close, names, ownership } = setUp();
   names.unregister.mockRejectedValue(new Error("stopped"));
   acquire(1);
@@ -137,14 +137,17 @@ test.each([
   [50, 16],
   [51, 32],
   [5_000, 256],
-])("a leaving host with a round trip of %i ms moves %i shards at once", async (longestMs, moves) => {
-  const { acquire, after, close, cluster, ownership } = setUp();
-  cluster.roundTrips.longestMs = longestMs;
-  for (const shard of ALL) acquire(shard);
-  await after(0);
-  void ownership.leave("drained");
-  expect(close).toHaveBeenCalledTimes(moves);
-});
+])(
+  "a leaving node with a %i ms round trip to its peers moves %i shards in parallel",
+  async (longestMs, moves) => {
+    const { acquire, after, close, cluster, ownership } = setUp();
+    cluster.roundTrips.longestMs = longestMs;
+    for (const shard of ALL) acquire(shard);
+    await after(0);
+    void ownership.leave("drained");
+    expect(close).toHaveBeenCalledTimes(moves);
+  },
+);
 
 test("an urgent reassignment moves all shards at once", async () => {
   const { acquire, after, close, ownership } = setUp();
@@ -154,7 +157,7 @@ test("an urgent reassignment moves all shards at once", async () => {
   expect(close).toHaveBeenCalledTimes(ALL.length - 1);
 });
 
-test("only calls are sent back when another host gets their shard first", async () => {
+test("calls waiting for a shard are redirected when another node acquires it first", async () => {
   const { acquire, after, ownership } = setUp();
   acquire(1, "call", { followsOwner: true });
   acquire(1, "handover");
@@ -167,7 +170,7 @@ test("only calls are sent back when another host gets their shard first", async 
   ]);
 });
 
-test("abandoned requests make room in the queue for a shard", async () => {
+test("a full queue of requests waiting for a shard makes room by dropping abandoned ones", async () => {
   const { acquire, after, names, ownership } = setUp({ hold: hang });
   acquire(1, "abandoned", { isAwaited: () => false });
   expect(["a", "b", "c", "d"].map((name) => acquire(1, name))).toEqual([true, true, true, false]);
@@ -176,7 +179,7 @@ test("abandoned requests make room in the queue for a shard", async () => {
   expect([await after(0), names.register.mock.calls]).toEqual([["a false", "b false", "c false"], []]);
 });
 
-test("a host opens the scope of its shards again after a failure", async () => {
+test("a host that failed to open the registry of shard owners tries again on the next request", async () => {
   const { acquire, after, cluster } = setUp({}, 2);
   await after(0);
   acquire(1);
@@ -188,7 +191,7 @@ test("a host opens the scope of its shards again after a failure", async () => {
   ]);
 });
 
-test("a lost host may be on another side of a split for an hour", () => {
+test("a network partition is considered possible for an hour after a host is lost", () => {
   const { clock } = new Shells("split");
   const splits = new SplitDetector({ clock, isUp: () => false, reconnects: () => 3 } as never);
   splits.recordHosts([hostView("a")]);

@@ -52,27 +52,27 @@ function setUp(parts: object = {}) {
 const SAVING = { isSettled: false };
 const BUSY = { isSettled: false, isQuiet: false, isRunningHook: true };
 
-test.each([true, false])(
-  "a closed shard takes no calls until it is released (voluntary: %s)",
-  async (isVoluntary) => {
-    const { accepted, closer, host, table } = setUp();
-    const flags = () => [closer.isClosing(1), closer.isWithdrawn(1), closer.isUnreachable(1)];
-    const closed = closer.close(1, "moved", isVoluntary);
-    expect(flags()).toEqual([true, false, false]);
-    expect(await closed).toEqual([["a", "state"]]);
-    expect([await accepted(0), flags(), closer.isClosing(2)]).toEqual(["", [true, true, isVoluntary], false]);
-    expect([host.onWithdrawn.mock.calls, table.close.mock.calls]).toEqual([[[]], [[1, "moved"]]]);
-    closer.released(1);
-    expect([await accepted(0), flags()]).toEqual([ALL, [false, false, false]]);
-  },
-);
+test.each([
+  ["handed over", true],
+  ["lost to another node", false],
+])("a shard being %s accepts no calls once its objects have stopped", async (_, isVoluntary) => {
+  const { accepted, closer, host, table } = setUp();
+  const flags = () => [closer.isClosing(1), closer.isWithdrawn(1), closer.isUnreachable(1)];
+  const closed = closer.close(1, "moved", isVoluntary);
+  expect(flags()).toEqual([true, false, false]);
+  expect(await closed).toEqual([["a", "state"]]);
+  expect([await accepted(0), flags(), closer.isClosing(2)]).toEqual(["", [true, true, isVoluntary], false]);
+  expect([host.onWithdrawn.mock.calls, table.close.mock.calls]).toEqual([[[]], [[1, "moved"]]]);
+  closer.released(1);
+  expect([await accepted(0), flags()]).toEqual([ALL, [false, false, false]]);
+});
 
-test("a host that stops all its objects takes only calls from other objects", async () => {
+test("a node that is stopping all its objects accepts only calls made by objects", async () => {
   const { accepted, closer } = setUp({ isStoppingAll: true });
   expect([await accepted(0), closer.isClosing(1)]).toEqual([NESTED, true]);
 });
 
-test("a closing shard reopens after 250 ms, until its last slow object has stopped", async () => {
+test("a shard resumes serving calls if slow objects delay its move by more than 250 ms", async () => {
   const { accepted, add, closer, stops, table } = setUp();
   add(1_000, BUSY);
   add(2_000, BUSY);
@@ -85,26 +85,29 @@ test("a closing shard reopens after 250 ms, until its last slow object has stopp
 });
 
 test.each([
-  ["another node owns it", {}, false],
-  ["the store has never answered", { awaitsStore: true }, true],
-])("a closing shard does not reopen if %s", async (_, parts, isVoluntary) => {
-  const { accepted, add, closer } = setUp(parts);
-  add(1_000, BUSY);
-  void closer.close(1, "moved", isVoluntary);
-  expect([await accepted(1_249), await accepted(1)]).toEqual([NESTED, ""]);
-});
+  ["another node already owns it", {}, false],
+  ["its store has never answered", { awaitsStore: true }, true],
+])(
+  "a shard whose move is delayed accepts only object-to-object calls if %s",
+  async (_, parts, isVoluntary) => {
+    const { accepted, add, closer } = setUp(parts);
+    add(1_000, BUSY);
+    void closer.close(1, "moved", isVoluntary);
+    expect([await accepted(1_249), await accepted(1)]).toEqual([NESTED, ""]);
+  },
+);
 
 test.each([
-  ["reopens for a second slow call", BUSY, ALL],
-  ["stays shut for a second slow save", SAVING, NESTED],
-])("a closing shard %s", async (_, second, expected) => {
+  ["by a slow call resumes serving all calls", BUSY, ALL],
+  ["by a slow save accepts only object-to-object calls", SAVING, NESTED],
+])("a shard whose move is delayed a second time %s", async (_, second, expected) => {
   const { accepted, add, closer } = setUp();
   add(1_000, SAVING, () => add(1_000, second));
   void closer.close(1, "moved", true);
   expect([await accepted(250), await accepted(1_499), await accepted(1)]).toEqual([ALL, NESTED, expected]);
 });
 
-test("a shard with endless slow calls stops reopening after 30 s, and closes 10 s later", async () => {
+test("an endless series of slow calls delays a shard's move by only about 40 s", async () => {
   const { accepted, add, closer } = setUp();
   const again = (): void => add(1_000, BUSY, again);
   again();
@@ -114,7 +117,7 @@ test("a shard with endless slow calls stops reopening after 30 s, and closes 10 
   expect(seen).toEqual([ALL, NESTED, NESTED, ""]);
 });
 
-test("a closing shard that another node takes sends its queued calls back, and runs no stop round", async () => {
+test("a node that loses a shard in the middle of a handover redirects the shard's queued calls", async () => {
   const { accepted, add, closer, stops, table } = setUp({ hasOnStop: true });
   closer.lost(1);
   expect(table.refuseQueued).not.toHaveBeenCalled();
@@ -128,7 +131,7 @@ test("a closing shard that another node takes sends its queued calls back, and r
   expect([await accepted(1_000), closer.isUnreachable(1), stops.length]).toEqual(["", false, 1]);
 });
 
-test("objects that onStop hooks keep restarting get three rounds of stops", async () => {
+test("objects that onStop hooks keep restarting are stopped three times before their shard moves", async () => {
   const { accepted, add, closer, stops } = setUp({ hasOnStop: true });
   const again = (): void => add(100, {}, again);
   again();
@@ -137,7 +140,7 @@ test("objects that onStop hooks keep restarting get three rounds of stops", asyn
   expect(stops).toEqual([0, 100, 200].map((atMs) => [atMs, "moved", 10_000]));
 });
 
-test("a slow onStop reopens its shard after a second, in the first round only", async () => {
+test("a moving shard resumes serving calls during a slow onStop hook, but only the first time", async () => {
   const { accepted, add, closer } = setUp({ hasOnStop: true });
   add(2_000, {}, () => add(2_000));
   void closer.close(1, "moved", true);
@@ -145,7 +148,7 @@ test("a slow onStop reopens its shard after a second, in the first round only", 
   expect(seen).toEqual(["onStop", ALL, "onStop", ""]);
 });
 
-test("a closing shard also waits for a call that arrives during its pause", async () => {
+test("a shard's move waits for a call that arrives during the last pending save", async () => {
   const { accepted, add, closer, stops } = setUp();
   const settled = vi.fn(hang).mockImplementationOnce(async () => add(100, BUSY) as never);
   add(100, { ...SAVING, settled });
@@ -153,7 +156,7 @@ test("a closing shard also waits for a call that arrives during its pause", asyn
   expect([await accepted(249), await accepted(1), stops.length]).toEqual([NESTED, ALL, 2]);
 });
 
-test("a shard closes at once when the drain has no time left for calls", async () => {
+test("a shard about to move refuses all calls at once if the drain's deadline for calls has passed", async () => {
   const { accepted, add, closer, passed, stops } = setUp();
   add(1_000, BUSY);
   passed.add("calls");

@@ -9,12 +9,12 @@ import { no, setUpMemory, yes } from "./memory-fakes.ts";
 const ID = { type: "cart", key: "a", shard: 0 };
 
 test.each([
-  ["500 ms early", 5_000, 0, 4_500],
-  ["a fifth of a short timeout early", 1_000, 0, 800],
-  ["1.25 round trips early if the caller is distant", 5_000, 800, 4_000],
-  ["no sooner than halfway", 1_000, 800, 500],
-  ["at once if the timeout is over", -100, 800, -100],
-])("a host's last reply to a waiting call leaves %s", (_, expiresAtMs, roundTripMs, expected) => {
+  ["500 ms before the call times out", 5_000, 0, 4_500],
+  ["at 80% of the call's timeout if that timeout is short", 1_000, 0, 800],
+  ["1.25 round trips before a distant caller times out", 5_000, 800, 4_000],
+  ["no sooner than halfway through the timeout", 1_000, 800, 500],
+  ["in the past if the call has already timed out", -100, 800, -100],
+])("the deadline for answering a queued call is %s", (_, expiresAtMs, roundTripMs, expected) => {
   expect(replyDeadline({ expiresAtMs, node: "b" } as never, { to: () => roundTripMs } as never, 0)).toBe(
     expected,
   );
@@ -26,10 +26,10 @@ function setUp() {
 }
 
 test.each([
-  ["a slow store", undefined, undefined, "Its store is slow"],
+  ["that the store is slow", undefined, undefined, "Its store is slow"],
   ["the store's error", new Error("denied"), undefined, "denied"],
-  ["the running hook, and not an earlier error", new Error("denied"), "onStart", "cart.onStart"],
-])("a call that cannot wait for its object's start is told of %s", (_, failure, hook, message) => {
+  ["the running hook rather than an earlier error", new Error("denied"), "onStart", "cart.onStart"],
+])("a call that times out while its object starts reports %s", (_, failure, hook, message) => {
   const { clock, starting } = setUp();
   const refuse = vi.fn();
   starting.add({ answerByMs: 100, chain: [], isAwaited: yes, perform: no, refuse });
@@ -40,7 +40,7 @@ test.each([
   expect([starting.turns, starting.isRunningHook]).toEqual([[], hook !== undefined]);
 });
 
-test("a start that another object waits for looks for a deadlock until it ends", () => {
+test("a starting object checks for deadlocks only once another object calls it", () => {
   const { clock, starting } = setUp();
   const start = starting.asStart({ onStop: no } as never, undefined, () => undefined);
   const seen = [[], [["cart", "b", "p", 1]]].map((chain) => {
@@ -79,7 +79,7 @@ function holdCall() {
   return { call, client, clock, starting };
 }
 
-test("a held call waits for its object's load until its timeout", () => {
+test("a call waiting for an overloaded store to load its object is refused at its timeout", () => {
   const { call, client, clock, starting } = holdCall();
   expect(client.isInTime.mock.calls).toMatchObject([[1_000, { load: true, save: false, hasWaited: false }]]);
   client.isInTime.mockReturnValue(true);
@@ -94,9 +94,9 @@ test("a held call waits for its object's load until its timeout", () => {
 });
 
 test.each([
-  [700, false],
-  [799, true],
-])("a held call that is answered after %i ms counts as a missed deadline: %s", (afterMs, isMissed) => {
+  ["well before its deadline does not count", 700, false],
+  ["at the last moment counts", 799, true],
+])("a call that an overloaded store serves %s as a missed deadline", (_, afterMs, isMissed) => {
   const { call, client, clock, starting } = holdCall();
   clock.advanceBy(afterMs);
   call.isWaiting = false;
@@ -109,7 +109,7 @@ test.each([
   ]);
 });
 
-test("a held call that has been admitted since is not refused", () => {
+test("a call is not refused for store overload once it has stopped waiting for the store", () => {
   const { call, clock } = holdCall();
   call.isHeld = false;
   clock.advanceBy(1_000);

@@ -50,33 +50,106 @@ function setUp(due: Reply, claim: Reply, peer: Peer, parts: object = {}) {
 }
 
 test.each<[string, Reply, Reply, Peer, object, string]>([
-  ["takes the key", fails("a"), works, "takesKey", {}, "answered"],
-  ["reports damage", hang, fails(new DamagedError("a")), "working", BUILT_IN, "answered"],
+  ["passes if the store loads a test key", fails("a"), works, "takesKey", {}, "answered"],
   [
-    "calls the key invalid",
+    "passes if the store reports the test record as damaged",
+    hang,
+    fails(new DamagedError("a")),
+    "working",
+    BUILT_IN,
+    "answered",
+  ],
+  [
+    "passes if the store answers that the test key is invalid",
     hang,
     fails(new InvalidArgumentError("key", 1, "a")),
     "working",
     BUILT_IN,
     "answered",
   ],
-  ["is built in and refuses", works, fails("a"), "none", BUILT_IN, "silent"],
-  ["refuses only the claim", works, fails("a"), "takesKey", {}, "answered"],
-  ["refuses both requests alike", fails("a"), fails("a"), "none", {}, "silent"],
-  ["refuses the claim and the listing alike", works, fails("a"), "working", { list: fails("a") }, "silent"],
-  ["refuses the listing, and no peer works", works, fails("a"), "waiting", { list: fails("a") }, "answered"],
-  ["refuses both differently, and no peer works", fails("a"), fails("b"), "waiting", {}, "answered"],
-  ["refuses both differently, and a peer works", fails("a"), fails("b"), "working", {}, "silent"],
-])("the first probe judges a store that %s", async (_, due, claim, peer, parts, expected) => {
+  ["fails if a built-in store cannot load a test key", works, fails("a"), "none", BUILT_IN, "silent"],
+  [
+    "passes if a custom store refuses a test key but answers an alarm query",
+    works,
+    fails("a"),
+    "takesKey",
+    {},
+    "answered",
+  ],
+  [
+    "fails if a test load and an alarm query throw the same error",
+    fails("a"),
+    fails("a"),
+    "none",
+    {},
+    "silent",
+  ],
+  [
+    "fails if loading and listing throw the same error and another node can serve",
+    works,
+    fails("a"),
+    "working",
+    { list: fails("a") },
+    "silent",
+  ],
+  [
+    "tolerates errors from loading and listing if no other node can serve",
+    works,
+    fails("a"),
+    "waiting",
+    { list: fails("a") },
+    "answered",
+  ],
+  [
+    "tolerates two different store errors if no other node can serve",
+    fails("a"),
+    fails("b"),
+    "waiting",
+    {},
+    "answered",
+  ],
+  [
+    "fails on two different store errors if another node can serve",
+    fails("a"),
+    fails("b"),
+    "working",
+    {},
+    "silent",
+  ],
+])("a store health check %s", async (_, due, claim, peer, parts, expected) => {
   expect(await setUp(due, claim, peer, parts).status(0)).toBe(expected);
 });
 
 test.each<[string, Reply, Peer, object, string]>([
-  ["is tried if no peer's store takes the key", works, "working", {}, "answered"],
-  ["is silent if a peer's store takes the key", works, "takesKey", {}, "silent"],
-  ["keeps calls waiting if its search hangs too", hang, "working", {}, "silent, calls wait"],
-  ["keeps calls waiting if it is built in", works, "working", BUILT_IN, "silent, calls wait"],
-])("a store whose claim hangs for a second %s", async (_, due, peer, parts, expected) => {
+  [
+    "a custom store whose test load hangs is still used if no other node's test load succeeded",
+    works,
+    "working",
+    {},
+    "answered",
+  ],
+  [
+    "a custom store whose test load hangs counts as down if another node's test load succeeded",
+    works,
+    "takesKey",
+    {},
+    "silent",
+  ],
+  [
+    "object calls keep waiting while a custom store answers none of its health check requests",
+    hang,
+    "working",
+    {},
+    "silent, calls wait",
+  ],
+  [
+    "object calls keep waiting while a built-in store's health check hangs",
+    works,
+    "working",
+    BUILT_IN,
+    "silent, calls wait",
+  ],
+])("%s", async (_, due, peer, parts, expected) => {
   const { status } = setUp(due, hang, peer, parts);
   expect([await status(999), await status(1), await status(6_000)]).toEqual([
     "asked, calls wait",
@@ -85,17 +158,17 @@ test.each<[string, Reply, Peer, object, string]>([
   ]);
 });
 
-test("a store whose search is late and whose claim hangs is tried", async () => {
+test("a node starts using a slow custom store once one health check request is answered", async () => {
   const reply = deferred<void>();
   const { shells, status } = setUp(() => reply.promise, hang, "working");
   shells.clock.after(1_500, () => reply.resolve());
   expect([await status(1_999), await status(1)]).toEqual(["silent, calls wait", "answered"]);
 });
 
-test.each<[Peer, string]>([
-  ["working", "answered"],
-  ["takesKey", "silent"],
-])("a working peer has three probes to show that the key is fine (peer: %s)", async (peer, expected) => {
+test.each<[string, Peer, string]>([
+  ["is used anyway if no other node passed that check", "working", "answered"],
+  ["stays unused if another node passed that check", "takesKey", "silent"],
+])("a custom store that keeps failing its health check with varying errors %s", async (_, peer, expected) => {
   const { status } = setUp(fails("a"), fails("b"), peer);
   expect([await status(699), await status(1)]).toEqual(["silent", expected]);
 });
@@ -115,7 +188,7 @@ test("a failing store is probed with backoff and logged every 30 s, until the ho
   expect([warn.mock.calls.length, shells.clock.pending]).toEqual([2, 0]);
 });
 
-test("a sole host trusts a search, and claims the key once another host appears", async () => {
+test("a store health check skips its test load until a second node hosts the object type", async () => {
   const { changes, meet, probe, shells, status, store } = setUp(works, works, "none");
   expect(await status(0)).toBe("answered");
   meet("none");
@@ -127,7 +200,7 @@ test("a sole host trusts a search, and claims the key once another host appears"
   expect([changes, store.claim.mock.calls.length]).toEqual([["answered", "asked", "answered"], 1]);
 });
 
-test("a host that has loaded an object keeps serving while it claims the key for its peers", async () => {
+test("a node keeps serving objects while it rechecks its store after another node joins", async () => {
   const { changes, meet, probe, status, store } = setUp(works, works, "none");
   await status(0);
   probe.onLoaded();
@@ -139,25 +212,37 @@ test("a host that has loaded an object keeps serving while it claims the key for
 });
 
 test.each<[string, (probe: ReturnType<typeof setUp>) => void, string]>([
-  ["ends when a load fails", ({ probe }) => probe.onLoadFailed(new Error("a")), "silent"],
-  ["ends when a peer's store takes the key", ({ meet }) => meet("takesKey"), "asked, calls wait"],
-  ["survives a damaged object", ({ probe }) => probe.onLoadFailed(new DamagedError("a")), "answered"],
-  ["survives other changes of the hosts", ({ meet }) => meet("working"), "answered"],
-])("the trial of a store whose claim hangs %s", async (_, act, expected) => {
+  [
+    "counts as down once an object fails to load",
+    ({ probe }) => probe.onLoadFailed(new Error("a")),
+    "silent",
+  ],
+  [
+    "is checked again once another node passes that check",
+    ({ meet }) => meet("takesKey"),
+    "asked, calls wait",
+  ],
+  [
+    "stays in use after it reports a damaged object",
+    ({ probe }) => probe.onLoadFailed(new DamagedError("a")),
+    "answered",
+  ],
+  ["is not rechecked merely because the hosting nodes change", ({ meet }) => meet("working"), "answered"],
+])("a store in use despite a hung health check %s", async (_, act, expected) => {
   const world = setUp(works, hang, "working");
   await world.status(1_000);
   act(world);
   expect(await world.status(0)).toBe(expected);
 });
 
-test("a failed load ends no trial if no other host works", async () => {
+test("a node keeps using a custom store that fails loads if no other node can serve", async () => {
   const { probe, status } = setUp(works, fails("a"), "waiting");
   await status(0);
   probe.onLoadFailed(new Error("a"));
   expect(await status(0)).toBe("answered");
 });
 
-test("each failed trial of a store doubles the wait for the next one", async () => {
+test("a node doubles its wait before each new attempt to use a store that keeps failing", async () => {
   const { probe, status } = setUp(works, fails("a"), "working");
   await status(0);
   // The first probes after 10 s and after 20 s.
@@ -168,7 +253,7 @@ test("each failed trial of a store doubles the wait for the next one", async () 
   }
 });
 
-test("a store check reports a refused claim until the store takes it", async () => {
+test("a node's status report shows its store's error until a health check passes", async () => {
   const { client, probe, shells, status, store } = setUp(works, fails("read-only"), "none", BUILT_IN);
   const report = { active: 0, awaited: { shards: 0, forMs: 0 }, failing: [] };
   const check = () => reportWithStore(report, { type: "t", store: client }, shells.clock, probe);

@@ -126,12 +126,15 @@ const idsOf = (prefix: string, count: number) => Array.from({ length: count }, (
 test.each([
   [14_999, 128],
   [15_000, 64],
-])("after two batches of 64 calls %i ms apart, an object remembers %i call ids", (laterMs, count) => {
-  const [early, late] = [idsOf("early", 64), idsOf("late", 64)];
-  const answers = remember(remember(undefined, early, 1_000), late, 1_000 + laterMs);
-  const all = [...early, ...late];
-  expect(all.filter((id) => findAnswer(answers, id) !== undefined)).toEqual(all.slice(-count));
-});
+])(
+  "after two 64-call batches %i ms apart, an object keeps the last %i ids for deduplication",
+  (laterMs, count) => {
+    const [early, late] = [idsOf("early", 64), idsOf("late", 64)];
+    const answers = remember(remember(undefined, early, 1_000), late, 1_000 + laterMs);
+    const all = [...early, ...late];
+    expect(all.filter((id) => findAnswer(answers, id) !== undefined)).toEqual(all.slice(-count));
+  },
+);
 
 test("a retry counts as a possible duplicate if its id may have been forgotten", () => {
   const early = remember(undefined, idsOf("early", 64), 1_000);

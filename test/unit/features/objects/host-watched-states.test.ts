@@ -31,14 +31,20 @@ function setUp(read: (() => unknown) | undefined, mayBeSplit = false) {
 }
 
 test.each<[string, object | undefined, unknown, boolean, string[]]>([
-  ["is left alone if the store has its state", OWN, OWN, false, []],
-  ["is left alone if it was never saved", undefined, undefined, false, []],
-  ["is left alone if the reply is malformed", OWN, "?", false, []],
-  ["is left alone if another side of a split may have saved it", OWN, OTHER, true, []],
-  ["is saved again if the store has no state", OWN, undefined, false, ["save"]],
-  ["is reloaded if the store has another state", OWN, OTHER, false, ["end", "reload"]],
-  ["is reloaded if only the store has a state", undefined, OTHER, false, ["end", "reload"]],
-])("a watched object %s", async (_, saved, stored, mayBeSplit, expected) => {
+  ["leaves a watched object alone if the store has the same state", OWN, OWN, false, []],
+  ["leaves a watched object alone if it was never saved", undefined, undefined, false, []],
+  ["leaves a watched object alone if the store's reply is malformed", OWN, "?", false, []],
+  ["ignores a differing stored state during a possible network partition", OWN, OTHER, true, []],
+  ["saves a watched object again if the store has lost its state", OWN, undefined, false, ["save"]],
+  ["reloads a watched object if the store has a different state", OWN, OTHER, false, ["end", "reload"]],
+  [
+    "reloads a never-saved watched object if the store has a state for it",
+    undefined,
+    OTHER,
+    false,
+    ["end", "reload"],
+  ],
+])("a consistency check %s", async (_, saved, stored, mayBeSplit, expected) => {
   const { events, object, watch } = setUp(() => stored, mayBeSplit);
   expect([await watch(object(saved)), events]).toEqual([1, expected]);
 });
@@ -49,7 +55,7 @@ test.each<
   ["begins a call", (object) => (object.isSettled = false)],
   ["stops", (object) => (object.isCurrent = false)],
   ["saves", (object) => (object.saver.savedSeq += 1)],
-])("the stored state is ignored if the watched object %s during the read", async (_, change) => {
+])("a consistency check discards its store read if the watched object %s meanwhile", async (_, change) => {
   const { events, object, shells, watch } = setUp(() => pause(shells.clock, 10).then(() => OTHER));
   const watched = object(OWN);
   expect(await watch(watched)).toBe(1);
@@ -58,13 +64,13 @@ test.each<
   expect(events).toEqual([]);
 });
 
-test("a store without read() is not checked for watched objects", async () => {
+test("watched objects are not compared with a store that has no read() method", async () => {
   const { events, object, watch } = setUp(undefined);
   await watch(object(OWN));
   expect(events).toEqual([]);
 });
 
-test("a read() that finds nothing causes only one extra save", async () => {
+test("a watched object is saved again only once if the store's read() never finds its state", async () => {
   const { events, object, watch } = setUp(() => undefined);
   const watched = object(OWN);
   expect([await watch(watched), await watch(watched), events]).toEqual([1, 1, ["save"]]);
@@ -74,7 +80,7 @@ test.each([
   [0, 11, 1_000],
   [16_000, 6, 2_000],
 ])(
-  "watched states of %i bytes are read in a burst of %i, then every %i ms",
+  "store checks of %i-byte watched objects are throttled to %i at once, then one per %i ms",
   async (bytes, burst, everyMs) => {
     const saved = recordOf(1, bytes);
     const { object, shells, watch } = setUp(() => saved);
@@ -87,15 +93,15 @@ test.each([
 );
 
 test.each([
-  ["a restored state", OTHER],
+  ["a mismatch with the store", OTHER],
   ["a refused save", undefined],
-])("after %s, 100 more watched states are read at once", async (_, first) => {
+])("%s makes a node check 100 more watched objects for data loss at once", async (_, first) => {
   const saved = recordOf(1);
   const { object, watch } = setUp(vi.fn((): unknown => saved).mockReturnValueOnce(first));
   expect(await watch(...Array.from({ length: 150 }, () => object(saved, true)))).toBe(111);
 });
 
-test("an object that is no longer watched is not read", async () => {
+test("an object that is no longer watched is not checked against the store", async () => {
   const { object, states, watch } = setUp(() => OWN);
   const second = object(OWN);
   const reads = watch(object(OWN), second);

@@ -17,33 +17,30 @@ test.each<[string, object, boolean, boolean]>([
     true,
     true,
   ],
-])(
-  "objects idle for a minute are unloaded unless still needed: the cleanup %s",
-  (_, parts, isStored, isStopped) => {
-    const clock = new VirtualClock();
-    const usedAtMs = clock.now().monotonicMs;
-    const objects = new Set([{ usedAtMs, isIdle: true, hasOnAlarm: true, alarm: {}, state: {}, ...parts }]);
-    const host = {
-      cluster: { clock },
-      definition: {},
-      store: isStored ? {} : undefined,
-      deactivate: () => objects.clear(),
-    };
-    const table = {
-      get size() {
-        return objects.size;
-      },
-      handed: { isEmpty: true, expire: () => 0 },
-      activationsIn: (shard: number) => (shard === SHARDS - 1 ? [...objects] : []),
-    };
-    const sweeper = new IdleSweeper(host as never, table as never);
-    sweeper.start();
-    sweeper.start();
-    clock.advanceBy(59_999);
-    expect(objects.size).toBe(1);
-    clock.advanceBy(1);
-    expect([objects.size, clock.pending]).toEqual(isStopped ? [0, 0] : [1, 1]);
-    sweeper.stop();
-    expect(clock.pending).toBe(0);
-  },
-);
+])("the cleanup of objects idle for a minute %s", (_, parts, isStored, isStopped) => {
+  const clock = new VirtualClock();
+  const usedAtMs = clock.now().monotonicMs;
+  const objects = new Set([{ usedAtMs, isIdle: true, hasOnAlarm: true, alarm: {}, state: {}, ...parts }]);
+  const host = {
+    cluster: { clock },
+    definition: {},
+    store: isStored ? {} : undefined,
+    deactivate: () => objects.clear(),
+  };
+  const table = {
+    get size() {
+      return objects.size;
+    },
+    handed: { isEmpty: true, expire: () => 0 },
+    activationsIn: (shard: number) => (shard === SHARDS - 1 ? [...objects] : []),
+  };
+  const sweeper = new IdleSweeper(host as never, table as never);
+  sweeper.start();
+  sweeper.start();
+  clock.advanceBy(59_999);
+  expect(objects.size).toBe(1);
+  clock.advanceBy(1);
+  expect([objects.size, clock.pending]).toEqual(isStopped ? [0, 0] : [1, 1]);
+  sweeper.stop();
+  expect(clock.pending).toBe(0);
+});

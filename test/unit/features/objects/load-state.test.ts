@@ -19,18 +19,39 @@ const counter = z.object({ n: z.number().default(0) });
 const inMap = (value: object) => new Map([["a", value]]);
 
 test.each<[string, unknown, unknown, unknown, boolean]>([
-  ["a default", counter, {}, { n: 0 }, true],
-  ["a default in a Map", z.map(z.string(), counter), inMap({}), inMap({ n: 0 }), true],
-  ["a default in a later element", z.array(counter), [{ n: 1 }, {}], [{ n: 1 }, { n: 0 }], true],
-  ["a dropped field", counter, { n: 1, newer: 2 }, { n: 1 }, false],
-  ["a non-idempotent transform", z.string().transform((text) => `${text}!`), "a", "a", false],
-  ["a transform to another type", z.string().transform(Number), "1", "1", false],
-])(
-  "a loaded object state is saved again only if schema validation added values (schema with %s)",
-  async (_, schema, stored, state, isUnsaved) => {
-    expect(await load({ schema }, stored)).toEqual([state, isUnsaved, undefined]);
-  },
-);
+  ["saved again if its schema fills in a default", counter, {}, { n: 0 }, true],
+  [
+    "saved again if its schema fills in a default inside a Map",
+    z.map(z.string(), counter),
+    inMap({}),
+    inMap({ n: 0 }),
+    true,
+  ],
+  [
+    "saved again if its schema fills in a default in a later array element",
+    z.array(counter),
+    [{ n: 1 }, {}],
+    [{ n: 1 }, { n: 0 }],
+    true,
+  ],
+  ["not saved again if its schema only drops a field", counter, { n: 1, newer: 2 }, { n: 1 }, false],
+  [
+    "not changed or saved by a non-idempotent schema transform",
+    z.string().transform((text) => `${text}!`),
+    "a",
+    "a",
+    false,
+  ],
+  [
+    "not changed or saved by a schema transform to another type",
+    z.string().transform(Number),
+    "1",
+    "1",
+    false,
+  ],
+])("a loaded state is %s", async (_, schema, stored, state, isUnsaved) => {
+  expect(await load({ schema }, stored)).toEqual([state, isUnsaved, undefined]);
+});
 
 test("an object state migrated to a new version is saved again, unless it fails the schema", async () => {
   const definition = { version: 3, upgrade: (n: unknown, from: number) => ({ n, from }) };
@@ -44,7 +65,7 @@ test("an object state migrated to a new version is saved again, unless it fails 
   await expect(load({ version: 2 }, 5)).rejects.toThrow("no `upgrade`");
 });
 
-test("a state hook may not replace an existing state with undefined", () => {
+test("a hook such as merge() may not replace an existing state with undefined", () => {
   expect([checkReturned("merge", undefined, undefined), checkReturned("merge", null, 1)]).toEqual([
     undefined,
     null,

@@ -39,30 +39,27 @@ async function start(latencyMs: number) {
   return { measure, node, seen, shells, sleep, store, stream };
 }
 
-describe.each([0, 5, 80])("a stream of new objects with a store that loads in %d ms", (latencyMs) => {
+describe.each([0, 5, 80])("with %d ms store latency", (latencyMs) => {
   test.each([
     ["sleeps", 0, 1],
     ["sleeps, and state() is async", 30, 1],
     ["calls a slow process", 0, 1 + 1 / 24],
-  ])(
-    "new objects stay within the memory limit while the stop hook of evicted objects %s",
-    async (how, stateMs, bound) => {
-      const { measure, node, seen, sleep, store, stream } = await start(latencyMs);
-      const audit = node.spawn(() => sleep(2_000), { concurrency: 1_000 });
-      const Session = defineObject("session", {
-        state: () => (stateMs > 0 ? sleep(stateMs).then(() => PAGE) : PAGE),
-        calls: { look: measure },
-        onStop: () => (how.startsWith("sleeps") ? sleep(2_000) : node.call(audit.pid, "flush")),
-      });
-      node.host(Session, { store });
-      await stream((key) => node.object(Session, key).look());
-      expect(seen.peak).toBeGreaterThan(0.95);
-      expect(seen.peak).toBeLessThan(bound + 2 * ONE_OBJECT);
-      expect(seen.answers).toBeGreaterThan(90);
-    },
-  );
+  ])("the memory limit holds while objects keep starting and onStop %s", async (how, stateMs, bound) => {
+    const { measure, node, seen, sleep, store, stream } = await start(latencyMs);
+    const audit = node.spawn(() => sleep(2_000), { concurrency: 1_000 });
+    const Session = defineObject("session", {
+      state: () => (stateMs > 0 ? sleep(stateMs).then(() => PAGE) : PAGE),
+      calls: { look: measure },
+      onStop: () => (how.startsWith("sleeps") ? sleep(2_000) : node.call(audit.pid, "flush")),
+    });
+    node.host(Session, { store });
+    await stream((key) => node.object(Session, key).look());
+    expect(seen.peak).toBeGreaterThan(0.95);
+    expect(seen.peak).toBeLessThan(bound + 2 * ONE_OBJECT);
+    expect(seen.answers).toBeGreaterThan(90);
+  });
 
-  test("memory use stays within about 1/12 over the limit when another object type is slow to stop", async () => {
+  test("a node exceeds its memory limit only slightly when one object type stops slowly", async () => {
     const { measure, node, seen, sleep, store, stream } = await start(latencyMs);
     const definition = { state: () => PAGE, calls: { look: measure } };
     const Slow = defineObject("slow", { ...definition, onStop: () => sleep(3_000) });
@@ -112,25 +109,22 @@ test.each([
 test.each([
   ["once if the objects fit in memory", 30, 1],
   ["at most twice if the objects do not fit in memory", 120, 2],
-])(
-  "a burst of new objects repeats an async state initializer only if needed: it runs %s",
-  async (_how, count, mostRuns) => {
-    const { node, shells, sleep, store } = await start(0);
-    const runs = new Map<unknown, number>();
-    const Doc = defineObject("doc", {
-      async state(key) {
-        const run = (runs.get(key) ?? 0) + 1;
-        runs.set(key, run);
-        await sleep(300);
-        return PAGE.repeat(run);
-      },
-      calls: { look: () => sleep(50) },
-    });
-    node.host(Doc, { store });
-    await shells.until(Promise.all(upTo(count).map((key) => node.object(Doc, key).look())));
-    expect(Math.max(...runs.values())).toBe(mostRuns);
-  },
-);
+])("in a burst of starts, each async state() runs %s", async (_how, count, mostRuns) => {
+  const { node, shells, sleep, store } = await start(0);
+  const runs = new Map<unknown, number>();
+  const Doc = defineObject("doc", {
+    async state(key) {
+      const run = (runs.get(key) ?? 0) + 1;
+      runs.set(key, run);
+      await sleep(300);
+      return PAGE.repeat(run);
+    },
+    calls: { look: () => sleep(50) },
+  });
+  node.host(Doc, { store });
+  await shells.until(Promise.all(upTo(count).map((key) => node.object(Doc, key).look())));
+  expect(Math.max(...runs.values())).toBe(mostRuns);
+});
 
 test("a hanging state initializer releases its reserved memory once no caller is waiting", async () => {
   const { node, shells, sleep, store } = await start(0);
@@ -167,7 +161,7 @@ test("an object whose initializer hangs releases its reserved memory even if cal
   await shells.run(8_000);
 });
 
-test("slow calls from stop hooks complete within twice the memory limit", async () => {
+test("slow calls from stop hooks succeed while memory use stays under twice the limit", async () => {
   const { measure, node, seen, shells, sleep, store } = await start(0);
   const Archive = defineObject("archive", {
     state: () => PAGE,
@@ -193,42 +187,42 @@ test("slow calls from stop hooks complete within twice the memory limit", async 
   expect(seen.peak).toBeLessThan(2);
 });
 
-test.each([0, 10])(
-  "a call that onStop delegates to a timer succeeds while new objects start every %d ms",
-  async (everyMs) => {
-    const { measure, node, seen, shells, sleep, store } = await start(0);
-    const jobs: (() => void)[] = [];
-    const results = new Set<string>();
-    const define = (name: string) =>
-      defineObject(name, {
-        state: () => PAGE,
-        calls: { look: measure },
-        async onStop({ key }): Promise<void> {
-          if (`${key}`.startsWith("archive")) return;
-          const flush = () => node.object(Other, `archive ${key}`).look();
-          const flushed = new Promise((resolve) => jobs.push(() => resolve(flush())));
-          results.add(await flushed.then(() => "answered", String));
-        },
-      });
-    const [Session, Other] = [define("session"), define("other")];
-    for (const hosted of [Session, Other]) node.host(hosted, { store });
-    // The timer is created before the onStop hooks run, so it does not inherit their async context.
-    const timer = (async () => {
-      for (let tick = 0; tick < 250; tick += 1) {
-        await sleep(20);
-        for (const job of jobs.splice(0)) job();
-      }
-    })();
-    const calls: Promise<unknown>[] = [];
-    for (const key of upTo(120)) {
-      calls.push(node.object(Session, key).look());
-      if (everyMs > 0) await shells.run(everyMs);
+test.each([
+  ["all at once", 0],
+  ["every 10 ms", 10],
+])("a call that onStop delegates to a timer succeeds while new objects start %s", async (_, everyMs) => {
+  const { measure, node, seen, shells, sleep, store } = await start(0);
+  const jobs: (() => void)[] = [];
+  const results = new Set<string>();
+  const define = (name: string) =>
+    defineObject(name, {
+      state: () => PAGE,
+      calls: { look: measure },
+      async onStop({ key }): Promise<void> {
+        if (`${key}`.startsWith("archive")) return;
+        const flush = () => node.object(Other, `archive ${key}`).look();
+        const flushed = new Promise((resolve) => jobs.push(() => resolve(flush())));
+        results.add(await flushed.then(() => "answered", String));
+      },
+    });
+  const [Session, Other] = [define("session"), define("other")];
+  for (const hosted of [Session, Other]) node.host(hosted, { store });
+  // The timer is created before the onStop hooks run, so it does not inherit their async context.
+  const timer = (async () => {
+    for (let tick = 0; tick < 250; tick += 1) {
+      await sleep(20);
+      for (const job of jobs.splice(0)) job();
     }
-    await shells.until(Promise.all([...calls, timer]));
-    expect(results).toEqual(new Set(["answered"]));
-    expect(seen.peak).toBeLessThan(1 + 1 / 12 + 2 * ONE_OBJECT);
-  },
-);
+  })();
+  const calls: Promise<unknown>[] = [];
+  for (const key of upTo(120)) {
+    calls.push(node.object(Session, key).look());
+    if (everyMs > 0) await shells.run(everyMs);
+  }
+  await shells.until(Promise.all([...calls, timer]));
+  expect(results).toEqual(new Set(["answered"]));
+  expect(seen.peak).toBeLessThan(1 + 1 / 12 + 2 * ONE_OBJECT);
+});
 
 test("a failed object start releases its reserved memory", async () => {
   const { node, shells, store } = await start(1);

@@ -19,64 +19,58 @@ async function start() {
   return { measure, node, seen, shells, sleep: (ms: number) => pause(shells.clock, ms) };
 }
 
-describe.each(["onStart", "call", "onAlarm"])("a burst of objects that are busy in their %s", (busyIn) => {
+describe.each(["onStart", "call", "onAlarm"])("in %s handlers on a full node", (busyIn) => {
   test.each([
     ["one shared object of another type", { via: "self", type: "other", child: "shared", depth: 1 }],
+    ["one shared object that calls a second one", { via: "self", type: "other", child: "shared", depth: 2 }],
+    ["separate chains of another type's objects", { via: "node", type: "other", child: "own", depth: 2 }],
+    ["separate chains of same-type objects", { via: "self", type: "same", child: "own", depth: 2 }],
     [
-      "a shared chain of two objects of another type",
-      { via: "self", type: "other", child: "shared", depth: 2 },
-    ],
-    ["separate chains of objects of another type", { via: "node", type: "other", child: "own", depth: 2 }],
-    ["separate chains of objects of their own type", { via: "self", type: "same", child: "own", depth: 2 }],
-    [
-      "one shared object of their own type through the node's API",
+      "one shared same-type object through node.object()",
       { via: "node", type: "same", child: "shared", depth: 1 },
     ],
     [
-      "one object each of their own type through the node's API",
+      "one same-type object each through node.object()",
       { via: "node", type: "same", child: "own", depth: 1 },
     ],
     [
-      "separate chains of objects of their own type through the node's API",
+      "separate chains of same-type objects through node.object()",
       { via: "node", type: "same", child: "own", depth: 2 },
     ],
-  ])(
-    "busy objects on a node at its memory limit can still call %s",
-    async (_label, { child, depth, type, via }) => {
-      const { measure, node, seen, shells, sleep } = await start();
-      const finished = new Set<unknown>();
-      /** The first character of a key is the object's depth in the call chain. */
-      const callNext = async (self: Self<unknown>): Promise<void> => {
-        const level = Number(`${self.key}`[0]);
-        measure();
-        if (level === depth) return;
-        await sleep(10);
-        const key = `${level + 1}${child === "own" ? self.key : ""}`;
-        const Next = type === "same" ? Parent : Other;
-        await (via === "self" ? self.object(Next, key) : node.object(Next, key)).work();
-        if (level === 0) finished.add(self.key);
-      };
-      const define = (name: string) =>
-        defineObject(name, {
-          state: () => PAGE,
-          onStart: (self): Promise<void> | undefined => (busyIn === "onStart" ? callNext(self) : undefined),
-          onAlarm: (self): Promise<void> => callNext(self),
-          calls: {
-            work: (self): Promise<void> | undefined => (busyIn === "onStart" ? undefined : callNext(self)),
-            arm: (self) => self.alarm(0),
-          },
-        });
-      const [Parent, Other] = [define("parent"), define("other")];
-      const store = memoryObjects();
-      for (const hosted of [Parent, Other]) node.host(hosted, { store });
-      await shells.run(100);
-      const parents = Array.from({ length: BURST }, (_, index) => node.object(Parent, `0 ${index}`));
-      await shells.until(Promise.all(parents.map((one) => (busyIn === "onAlarm" ? one.arm() : one.work()))));
-      await shells.run(3_000);
-      expect(finished.size).toBe(BURST);
-      expect(seen.peak).toBeLessThan(1.5);
-    },
-  );
+  ])("a burst of objects can call %s", async (_label, { child, depth, type, via }) => {
+    const { measure, node, seen, shells, sleep } = await start();
+    const finished = new Set<unknown>();
+    /** The first character of a key is the object's depth in the call chain. */
+    const callNext = async (self: Self<unknown>): Promise<void> => {
+      const level = Number(`${self.key}`[0]);
+      measure();
+      if (level === depth) return;
+      await sleep(10);
+      const key = `${level + 1}${child === "own" ? self.key : ""}`;
+      const Next = type === "same" ? Parent : Other;
+      await (via === "self" ? self.object(Next, key) : node.object(Next, key)).work();
+      if (level === 0) finished.add(self.key);
+    };
+    const define = (name: string) =>
+      defineObject(name, {
+        state: () => PAGE,
+        onStart: (self): Promise<void> | undefined => (busyIn === "onStart" ? callNext(self) : undefined),
+        onAlarm: (self): Promise<void> => callNext(self),
+        calls: {
+          work: (self): Promise<void> | undefined => (busyIn === "onStart" ? undefined : callNext(self)),
+          arm: (self) => self.alarm(0),
+        },
+      });
+    const [Parent, Other] = [define("parent"), define("other")];
+    const store = memoryObjects();
+    for (const hosted of [Parent, Other]) node.host(hosted, { store });
+    await shells.run(100);
+    const parents = Array.from({ length: BURST }, (_, index) => node.object(Parent, `0 ${index}`));
+    await shells.until(Promise.all(parents.map((one) => (busyIn === "onAlarm" ? one.arm() : one.work()))));
+    await shells.run(3_000);
+    expect(finished.size).toBe(BURST);
+    expect(seen.peak).toBeLessThan(1.5);
+  });
 });
 
 test("objects whose states grow far beyond the memory limit can still call other objects", async () => {
@@ -101,7 +95,7 @@ test("objects whose states grow far beyond the memory limit can still call other
 });
 
 test.each([20, 400])(
-  "memory use stays within about 1/12 over the limit when a slow call arrives every %d ms",
+  "a node exceeds its memory limit only slightly when a slow call arrives every %d ms",
   async (everyMs) => {
     const { measure, node, seen, shells, sleep } = await start();
     const Job = defineObject("job", { state: () => PAGE, calls: { run: () => sleep(100 * everyMs) } });

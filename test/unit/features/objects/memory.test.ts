@@ -166,7 +166,7 @@ test("new objects without a store that exceed the memory limit are refused befor
   expect(runs).toBe(40 - refusals.length);
 });
 
-test("object states received from another node are dropped only far above the memory limit", async () => {
+test("a node keeps in-memory objects from a draining peer up to 1.5 times its memory limit", async () => {
   const { close, shells, stats, Storeless, storeless } = await start();
   const large = await shells.start("b");
   large.host(Storeless, { deployment: 1 });

@@ -74,7 +74,7 @@ test("each object runs on exactly one node when all nodes start at once", async 
   }
 });
 
-test("in-memory objects keep their state when their node leaves, and merge states after a split", async () => {
+test("in-memory objects keep all their changes through a healed network partition and a node's drain", async () => {
   const { nodes, shells } = await startCluster("merge", "a", "b", "c");
   const [a, b, c] = nodes;
   for (const node of [a, b]) node.host(Log);

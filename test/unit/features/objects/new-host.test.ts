@@ -59,10 +59,10 @@ async function setUp(fault: keyof typeof FAULTS = "refuses") {
 const all = (count: number): number[] => new Array(8).fill(count);
 
 test.each([
-  ["refuses", 0],
-  ["refuses", 1],
-  ["hangs", 1],
-] as const)("a node gets no shards while its object store %s (deployment %d)", async (fault, deployment) => {
+  ["a node", "refuses", 0],
+  ["even a node of a newer deployment", "refuses", 1],
+  ["even a node of a newer deployment", "hangs", 1],
+] as const)("%s gets no shards while its object store %s", async (_node, fault, deployment) => {
   const { added, addToAll, broken, link, old, shells, store } = await setUp(fault);
   old.host(Counter, { store });
   await shells.run(100);
@@ -103,12 +103,12 @@ test("a state export switches to another hosting node when the first node's stor
 });
 
 test.each([
-  ["started after a healthy node", 100, {}],
-  ["started together with a healthy node", 0, {}],
-  ["started before a healthy node", -100, {}],
-  ["the store's list() hangs too", 100, { list: FAULTS.hangs }],
-  ["the store's list() returns no keys", 100, { list: async () => ({ keys: [] }) }],
-])("a node gets no shards if its store answers only alarm queries (%s)", async (_, afterMs, methods) => {
+  ["it starts after a healthy node", 100, {}],
+  ["it starts together with a healthy node", 0, {}],
+  ["it starts before a healthy node", -100, {}],
+  ["listing the store's keys hangs too", 100, { list: FAULTS.hangs }],
+  ["the store still answers key listings", 100, { list: async () => ({ keys: [] }) }],
+])("a node whose store hangs on loads and saves gets no shards when %s", async (_, afterMs, methods) => {
   const { added, addToAll, broken, link, old, shells, store } = await setUp("hangs");
   shells.clock.after(100, () => old.host(Counter, { store }));
   shells.clock.after(100 + afterMs, () =>
@@ -136,47 +136,41 @@ test("the health check of a custom store changes no data and no object ownership
 });
 
 const DISLIKES = {
-  "refuses it": () => Promise.reject(new Error("no connection for tenant r")),
-  "hangs for it": FAULTS.hangs,
+  "rejects health checks": () => Promise.reject(new Error("no connection for tenant r")),
+  "hangs on health checks": FAULTS.hangs,
 };
 
-describe.each(Object.entries(DISLIKES))(
-  "a store that rejects only the health check's key, and %s",
-  (_, dislike) => {
-    const pickyOf = (store: ObjectStore): ObjectStore => ({
-      claim: (id, token) => (String(id.key).startsWith("key ") ? store.claim(id, token) : dislike()),
-      save: (...given) => store.save(...given),
-      due: async () => [],
-    });
+describe.each(Object.entries(DISLIKES))("a working store that %s", (_, dislike) => {
+  const pickyOf = (store: ObjectStore): ObjectStore => ({
+    claim: (id, token) => (String(id.key).startsWith("key ") ? store.claim(id, token) : dislike()),
+    save: (...given) => store.save(...given),
+    due: async () => [],
+  });
 
-    test("nodes that start together serve calls even if their store rejects health checks", async () => {
-      const { added, addToAll, old, shells, store } = await setUp();
-      for (const node of [old, added]) node.host(Counter, { store: pickyOf(store) });
-      await shells.run(50);
-      expect(await addToAll(old, 1_500)).toEqual(all(1));
-      await shells.run(12_000);
-      expect([old, added].map((node) => node.stats().objects.active)).not.toContain(0);
-      expect(shells.log).toEqual([]);
-    });
+  test("nodes that start together with this store still serve calls", async () => {
+    const { added, addToAll, old, shells, store } = await setUp();
+    for (const node of [old, added]) node.host(Counter, { store: pickyOf(store) });
+    await shells.run(50);
+    expect(await addToAll(old, 1_500)).toEqual(all(1));
+    await shells.run(12_000);
+    expect([old, added].map((node) => node.stats().objects.active)).not.toContain(0);
+    expect(shells.log).toEqual([]);
+  });
 
-    test.each([
-      ["answers", 0, async () => []],
-      ["throws", 0, FAULTS.refuses],
-      ["is slow", 1_500, async () => []],
-    ])(
-      "a node gets shards despite rejected health checks if its store's alarm query %s",
-      async (_, dueMs, search) => {
-        const { added, addToAll, old, shells, store } = await setUp();
-        old.host(Counter, { store: pickyOf(store) });
-        await addToAll(old);
-        const due = () => pause(shells.clock, dueMs).then(search);
-        added.host(Counter, { store: { ...pickyOf(store), due }, deployment: 1 });
-        await shells.run(dueMs > 0 ? 15_000 : 7_000);
-        expect([await addToAll(old), added.stats().objects.active]).toEqual([all(2), 8]);
-      },
-    );
-  },
-);
+  test.each([
+    ["succeeds", 0, async () => []],
+    ["throws", 0, FAULTS.refuses],
+    ["is slow", 1_500, async () => []],
+  ])("a new node still gets shards when the store's query for due alarms %s", async (_, dueMs, search) => {
+    const { added, addToAll, old, shells, store } = await setUp();
+    old.host(Counter, { store: pickyOf(store) });
+    await addToAll(old);
+    const due = () => pause(shells.clock, dueMs).then(search);
+    added.host(Counter, { store: { ...pickyOf(store), due }, deployment: 1 });
+    await shells.run(dueMs > 0 ? 15_000 : 7_000);
+    expect([await addToAll(old), added.stats().objects.active]).toEqual([all(2), 8]);
+  });
+});
 
 test.each([
   ["hangs", Number.POSITIVE_INFINITY],
@@ -211,19 +205,20 @@ test("a node with a hanging store gives up its shards once a peer's store respon
 });
 
 test.each([
-  ["loses its provisionally assigned shards when a load times out", {}, 5_900],
-  ["is not even assigned shards provisionally if listing keys hangs too", { list: FAULTS.hangs }, 500],
-])(
-  "calls avoid a hanging store even if all health checks fail: its node %s",
-  async (_, methods, timeoutMs) => {
-    const { added, addToAll, broken, old, picky, shells } = await setUp("hangs");
-    old.host(Counter, { store: picky });
-    await shells.run(100);
-    added.host(Counter, { store: { ...broken, due: async () => [], ...methods }, deployment: 1 });
-    await shells.run(3_000);
-    expect(await addToAll(old, timeoutMs)).toEqual(all(1));
-  },
-);
+  ["calls move from a hanging store to a working one, even if both fail health checks", {}, 5_900],
+  [
+    "calls skip a node whose store also hangs on listings, even if no store passes health checks",
+    { list: FAULTS.hangs },
+    500,
+  ],
+])("%s", async (_, methods, timeoutMs) => {
+  const { added, addToAll, broken, old, picky, shells } = await setUp("hangs");
+  old.host(Counter, { store: picky });
+  await shells.run(100);
+  added.host(Counter, { store: { ...broken, due: async () => [], ...methods }, deployment: 1 });
+  await shells.run(3_000);
+  expect(await addToAll(old, timeoutMs)).toEqual(all(1));
+});
 
 test("a custom object store that rejects health checks does not fail the node's readiness check", async () => {
   const { added, broken, readinessOf, shells } = await setUp();
@@ -232,7 +227,7 @@ test("a custom object store that rejects health checks does not fail the node's 
   expect((await shells.until(readiness.status())).ready).toBe(true);
 });
 
-test("one failed load does not permanently exclude a node whose store rejects health checks", async () => {
+test("a node whose store rejects health checks gets shards again after one failed load", async () => {
   const { added, addToAll, old, picky, shells, store } = await setUp();
   old.host(Counter, { store });
   await shells.run(100);
@@ -292,7 +287,7 @@ test("a node with a broken store yields its shards to a healthy node started sim
   expect(await calls).toEqual(all(1));
 });
 
-test("a single hosting node passes store errors to callers, and serves them once the store recovers", async () => {
+test("calls to the only hosting node fail with its store's error until the store recovers", async () => {
   const { added, addToAll, broken, link, old, shells } = await setUp();
   added.host(Counter, { store: broken });
   await expect(addToAll(old)).rejects.toThrow("wrong password");
@@ -327,7 +322,7 @@ test.each([
   expect([added.stats().objects.active, shells.log]).toEqual([8, []]);
 });
 
-test("the only hosting node sends no health checks to its store", async () => {
+test("a node does not health-check its store if no other node hosts the object type", async () => {
   const { added, broken, link, shells } = await setUp();
   link.isBroken = false;
   const claim = vi.fn(broken.claim);
@@ -336,7 +331,7 @@ test("the only hosting node sends no health checks to its store", async () => {
   expect(claim).not.toHaveBeenCalled();
 });
 
-test("the only hosting node sends no store health check even after a failed load", async () => {
+test("a failed load triggers no store health check if no other node hosts the object type", async () => {
   const { added, addToAll, broken, link, shells } = await setUp();
   link.isBroken = false;
   const claim = vi.fn(broken.claim).mockImplementationOnce(FAULTS.refuses);
@@ -348,7 +343,7 @@ test("the only hosting node sends no store health check even after a failed load
   );
 });
 
-test("no call fails while a node with a broken store is given shards on trial", async () => {
+test("no call fails while the cluster tests a node's broken store with real objects", async () => {
   const { added, addToAll, broken, old, shells, store } = await setUp();
   old.host(Counter, { store });
   await addToAll(old);
@@ -397,14 +392,14 @@ test.each([
 );
 
 test.each<[string, { firstMs: number; secondMs: number; aloneMs?: number; refusals?: number }]>([
-  ["0.9 s to connect", { firstMs: 100, secondMs: 900 }],
-  ["2.5 s to connect", { firstMs: 1_500, secondMs: 2_500 }],
-  ["4.2 s to connect", { firstMs: 3_500, secondMs: 4_200 }],
-  ["13 s to connect", { firstMs: 12_000, secondMs: 13_000 }],
-  ["only the second store is slow", { firstMs: 0, secondMs: 1_500, aloneMs: 500 }],
-  ["one request is refused", { firstMs: 0, secondMs: 1_500, aloneMs: 500, refusals: 1 }],
+  ["takes 0.9 s to connect", { firstMs: 100, secondMs: 900 }],
+  ["takes 2.5 s to connect", { firstMs: 1_500, secondMs: 2_500 }],
+  ["takes 4.2 s to connect", { firstMs: 3_500, secondMs: 4_200 }],
+  ["takes 13 s to connect", { firstMs: 12_000, secondMs: 13_000 }],
+  ["connects later than the owner's", { firstMs: 0, secondMs: 1_500, aloneMs: 500 }],
+  ["is slow and refuses its first request", { firstMs: 0, secondMs: 1_500, aloneMs: 500, refusals: 1 }],
 ])(
-  "a node with a slow store never takes an object from its current owner (%s)",
+  "a node does not take an object from its owner if the node's store %s",
   async (_label, { aloneMs = 0, firstMs, refusals = 0, secondMs }) => {
     const { added, addToAll, old, shells, store } = await setUp();
     const connectingFor = (ms: number): ObjectStore => {

@@ -44,7 +44,7 @@ function setUp({ isStored = true, hasOnStop = true } = {}) {
 
 const NOTHING = { used: 0, unsaved: 0, stopping: 0, storeless: 0, evictable: 0 };
 
-describe("the memory that one object counts", () => {
+describe("memory accounting", () => {
   test("an object's memory use includes its key, state, unsaved states and unsent replies", () => {
     const { account, totals } = setUp();
     account.addBacklog(1);
@@ -71,10 +71,10 @@ describe("the memory that one object counts", () => {
   });
 
   test.each([
-    [true, true],
-    [true, false],
-    [false, true],
-  ])("an ended object holds no memory (store: %s, stopped first: %s)", (isStored, stopsFirst) => {
+    ["a persistent object", "it stops gracefully", true, true],
+    ["a persistent object", "it ends abruptly", true, false],
+    ["an in-memory object", "it stops gracefully", false, true],
+  ])("%s holds no memory after %s", (_kind, _end, isStored, stopsFirst) => {
     const { account, totals } = setUp({ isStored });
     account.addBacklog(1);
     account.resize(100, 20);
@@ -96,7 +96,7 @@ describe("the memory that one object counts", () => {
     expect([owner.resume.mock.calls, owner.evict.mock.calls]).toEqual([[], []]);
   });
 
-  test("an object's calls wait while its waiting replies exceed 1/16 of the limit", () => {
+  test("an object pauses its calls while its unsent replies exceed 1/16 of the memory limit", () => {
     const { account, owner } = setUp();
     account.addBacklog(LIMIT / 16);
     expect(account.mayRun(turnOf())).toBe(true);
@@ -106,7 +106,7 @@ describe("the memory that one object counts", () => {
     expect([account.isPaused, owner.resume.mock.calls.length]).toEqual([false, 1]);
   });
 
-  test("when unsaved changes fill the memory, only calls made for an onStop hook may run", () => {
+  test("when unsaved changes fill the memory, only calls made by onStop hooks may run", () => {
     const { account, clock, owner } = setUp();
     account.resize(0, LIMIT);
     expect([account.mayRun(turnOf({ isForOnStop: true })), account.mayRun(turnOf())]).toEqual([true, false]);
@@ -124,7 +124,7 @@ describe("the memory that one object counts", () => {
     expect(owner.resume).toHaveBeenCalledTimes(1);
   });
 
-  test("an object is marked as blocked in onStop only while it is stopping and awaiting a call", () => {
+  test("an object that awaits a call counts as a blocked shutdown only if it is stopping", () => {
     const { account, memory } = setUp();
     const waitingAfter = (isWaiting: boolean): number => {
       account.markWaiting(isWaiting);
@@ -136,40 +136,37 @@ describe("the memory that one object counts", () => {
   });
 
   test.each([
-    [{}, true],
-    [{ isStored: false }, false],
-    [{ hasOnStop: false }, false],
-  ])(
-    "an object on a full node expects onStop to run soon only if it has a store and that hook: %j",
-    (options, expects) => {
-      const { account, memory } = setUp(options);
-      expect(account.mayRunOnStopSoon).toBe(false);
-      memory.add(LIMIT);
-      expect(account.mayRunOnStopSoon).toBe(expects);
-      account.close();
-      expect(account.mayRunOnStopSoon).toBe(false);
-    },
-  );
+    ["expects a persistent object's onStop hook to run soon, as the object may be evicted", {}, true],
+    ["does not expect an in-memory object's onStop hook to run soon", { isStored: false }, false],
+    ["expects no onStop call from an object that lacks the hook", { hasOnStop: false }, false],
+  ])("a node at its memory limit %s", (_claim, options, expects) => {
+    const { account, memory } = setUp(options);
+    expect(account.mayRunOnStopSoon).toBe(false);
+    memory.add(LIMIT);
+    expect(account.mayRunOnStopSoon).toBe(expects);
+    account.close();
+    expect(account.mayRunOnStopSoon).toBe(false);
+  });
 
-  test.each([true, false])(
-    "an unchanged object without registered names is evictable once its watchers leave (store: %s)",
-    (isStored) => {
-      const { account, memory, owner } = setUp({ isStored });
-      const countAfter = (changes: Partial<typeof owner>): number => {
-        Object.assign(owner, changes);
-        account.markUsed();
-        return memory.viewed.countOf("cart");
-      };
-      const state = { ...owner.state, isUntouched: false };
-      expect([countAfter({}), countAfter({ waitingReads: { size: 0 } })]).toEqual([0, 1]);
-      expect(countAfter({ waitingReads: { size: 1 } })).toBe(0);
-      expect(countAfter({ waitingReads: { size: 0 }, hasEntries: true })).toBe(0);
-      expect(countAfter({ hasEntries: false, state })).toBe(isStored ? 1 : 0);
-      expect(countAfter({ state: { ...state, isChanged: true } })).toBe(0);
-    },
-  );
+  test.each([
+    ["persistent", true],
+    ["in-memory", false],
+  ])("an unchanged %s object becomes evictable once the last client stops watching it", (_kind, isStored) => {
+    const { account, memory, owner } = setUp({ isStored });
+    const countAfter = (changes: Partial<typeof owner>): number => {
+      Object.assign(owner, changes);
+      account.markUsed();
+      return memory.viewed.countOf("cart");
+    };
+    const state = { ...owner.state, isUntouched: false };
+    expect([countAfter({}), countAfter({ waitingReads: { size: 0 } })]).toEqual([0, 1]);
+    expect(countAfter({ waitingReads: { size: 1 } })).toBe(0);
+    expect(countAfter({ waitingReads: { size: 0 }, hasEntries: true })).toBe(0);
+    expect(countAfter({ hasEntries: false, state })).toBe(isStored ? 1 : 0);
+    expect(countAfter({ state: { ...state, isChanged: true } })).toBe(0);
+  });
 
-  test("on a full node, a running object without a store may shrink but not grow", () => {
+  test("an in-memory object's state cannot grow while its node is at the memory limit", () => {
     const { account } = setUp({ isStored: false });
     expect(account.admitsFirstCall()).toBe(true);
     account.resize(LIMIT, 1);
@@ -178,7 +175,7 @@ describe("the memory that one object counts", () => {
     expect(() => account.checkGrowth(1)).toThrow(LimitExceededError);
   });
 
-  test("an in-memory object's memory is counted as about to be freed from its eviction until it stops", () => {
+  test("an evicted in-memory object's memory counts as being freed until the object has stopped", () => {
     const { account, memory, owner } = setUp({ isStored: false });
     account.resize(0, 0);
     expect([account.evict(), memory.viewed.stopping.bytes]).toEqual([false, 0]);
@@ -191,7 +188,7 @@ describe("the memory that one object counts", () => {
   });
 });
 
-describe("replies and self.after callbacks that wait for a save", () => {
+describe("waiting for an object's save", () => {
   function setUpSaving() {
     const { account, memory } = setUp();
     const waiting: (() => void)[] = [];

@@ -37,11 +37,14 @@ describe("the list of least recently used objects", () => {
     expect(entries[place]).toMatchObject({ list: undefined, older: undefined, newer: undefined });
   });
 
-  test.each(CASES)("using the %s entry makes it the newest, and counts it once", (place, others) => {
-    const { entries, list } = setUp();
-    list.push(entries[place]);
-    expectSizes(list, [...others, entries[place].bytes]);
-  });
+  test.each(CASES)(
+    "using the %s entry puts it last in the eviction order, without duplicating it",
+    (place, others) => {
+      const { entries, list } = setUp();
+      list.push(entries[place]);
+      expectSizes(list, [...others, entries[place].bytes]);
+    },
+  );
 
   test("adding an entry to a second LRU list removes it from the first", () => {
     const { entries, list } = setUp();
@@ -52,7 +55,7 @@ describe("the list of least recently used objects", () => {
   });
 });
 
-describe("the limit on concurrent onStop hooks", () => {
+describe("eviction throttling", () => {
   const STEP = LIMIT / 128;
 
   function setUp() {
@@ -64,7 +67,7 @@ describe("the limit on concurrent onStop hooks", () => {
     return { clock, expectSteps, window };
   }
 
-  test("the limit on concurrent onStop hooks starts at 1/128 of the memory limit, and doubles on demand", () => {
+  test("the limit on concurrent evictions starts small, and doubles when evictions have to wait", () => {
     const { expectSteps, window } = setUp();
     expectSteps(1);
     window.adjust(0, false);
@@ -73,7 +76,7 @@ describe("the limit on concurrent onStop hooks", () => {
     expectSteps(10);
   });
 
-  test("the limit on concurrent onStop hooks does not grow if no eviction had to wait", () => {
+  test("the limit on concurrent evictions does not grow if no eviction had to wait", () => {
     const { expectSteps, window } = setUp();
     window.admits(0);
     window.adjust(0, false);
@@ -81,23 +84,20 @@ describe("the limit on concurrent onStop hooks", () => {
   });
 
   test.each([
-    ["falls to half of what is stopping", 8, 4],
-    ["never rises", 100, 10],
-    ["stays at 1/128 or more", 0, 1],
-  ])(
-    "the limit on concurrent onStop hooks backs off under memory pressure: it %s",
-    (_claim, stoppingSteps, steps) => {
-      const { expectSteps, window } = setUp();
-      expectSteps(1);
-      window.adjust(5 * STEP, false);
-      expectSteps(10);
-      window.adjust(stoppingSteps * STEP, true);
-      window.adjust(0, false);
-      expectSteps(steps);
-    },
-  );
+    ["halves the amount of memory that may be evicted at once", 8, 4],
+    ["never raises the limit on concurrent evictions, however many objects are stopping", 100, 10],
+    ["never lowers the limit on concurrent evictions below its initial value", 0, 1],
+  ])("a backoff %s", (_claim, stoppingSteps, steps) => {
+    const { expectSteps, window } = setUp();
+    expectSteps(1);
+    window.adjust(5 * STEP, false);
+    expectSteps(10);
+    window.adjust(stoppingSteps * STEP, true);
+    window.adjust(0, false);
+    expectSteps(steps);
+  });
 
-  test("after a backoff, the limit on concurrent onStop hooks grows linearly for 10 s, then doubles", () => {
+  test("after a backoff, the limit on concurrent evictions grows linearly for 10 s, then doubles", () => {
     const { clock, expectSteps, window } = setUp();
     clock.advanceBy(60_000);
     window.adjust(0, true);
@@ -114,7 +114,7 @@ describe("the limit on concurrent onStop hooks", () => {
   });
 });
 
-describe("objects that were only watched", () => {
+describe("objects that clients watched but never changed", () => {
   function setUp() {
     const clock = new VirtualClock();
     const counts = new ObjectCounts();
@@ -125,7 +125,7 @@ describe("objects that were only watched", () => {
     return { clock, counts, evicted, objectOf, viewed };
   }
 
-  test("watched objects are counted per type, and their memory is split into persistent and in-memory", () => {
+  test("a node tracks their number per type, and their memory use", () => {
     const { objectOf, viewed } = setUp();
     viewed.markUsed("page", objectOf("a", { bytes: 1 }), true);
     viewed.markUsed("cart", objectOf("b", { bytes: 2 }), true);
@@ -145,19 +145,19 @@ describe("objects that were only watched", () => {
     expect([viewed.evictOne("page"), counts.evictions]).toEqual([true, 1]);
   });
 
-  test.each([true, false])(
-    "eviction skips a busy watched object and tries the next one of the same type (store: %s)",
-    (isStored) => {
-      const { counts, evicted, objectOf, viewed } = setUp();
-      viewed.markUsed("cart", objectOf("other type"), isStored);
-      viewed.markUsed("page", objectOf("busy", { isBusy: true }), isStored);
-      viewed.markUsed("page", objectOf("idle"), isStored);
-      expect([viewed.evictOne("page"), viewed.evictOne("page")]).toEqual([false, true]);
-      expect([evicted, counts.evictions]).toEqual([["idle"], 1]);
-    },
-  );
+  test.each([
+    ["persistent", true],
+    ["in-memory", false],
+  ])("eviction skips a busy %s object and takes the next one of its type", (_kind, isStored) => {
+    const { counts, evicted, objectOf, viewed } = setUp();
+    viewed.markUsed("cart", objectOf("other type"), isStored);
+    viewed.markUsed("page", objectOf("busy", { isBusy: true }), isStored);
+    viewed.markUsed("page", objectOf("idle"), isStored);
+    expect([viewed.evictOne("page"), viewed.evictOne("page")]).toEqual([false, true]);
+    expect([evicted, counts.evictions]).toEqual([["idle"], 1]);
+  });
 
-  test("an eviction pass over watched objects stops at its maximum count or once enough memory is free", () => {
+  test("a round of evictions ends once enough memory is free or its quota is used up", () => {
     const { evicted, objectOf, viewed } = setUp();
     for (const name of ["a", "b", "c", "d"]) viewed.markUsed(name, objectOf(name), true);
     expect([viewed.evict("stored", 9, no), viewed.evict("stored", 9, yes, no)]).toEqual([false, false]);
@@ -166,7 +166,7 @@ describe("objects that were only watched", () => {
     expect(evicted).toEqual(["a", "b", "c"]);
   });
 
-  test("unused states received from another node are evicted before running in-memory objects", () => {
+  test("an unused state handed over by another node is evicted before any running object is", () => {
     const { evicted, objectOf, viewed } = setUp();
     viewed.markUsed("cart", objectOf("stored"), true);
     viewed.markUsed("page", objectOf("running"), false);

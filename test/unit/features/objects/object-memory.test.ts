@@ -14,7 +14,7 @@ function setUpFull(parts: Partial<FakeObject> = {}) {
 }
 
 describe("the object memory limit", () => {
-  test("used and reserved memory together fill the node", () => {
+  test("reserved memory counts toward the limit, as used memory does", () => {
     const { memory } = setUpMemory();
     memory.add(LIMIT - 100);
     memory.reserve(100);
@@ -23,7 +23,7 @@ describe("the object memory limit", () => {
     expect([memory.isFull(100), memory.isFull(101)]).toEqual([false, true]);
   });
 
-  test("a node counts as close to evicting above 3/4 of its limit", () => {
+  test("a node expects to evict objects soon once memory use exceeds 3/4 of the limit", () => {
     const { memory } = setUpMemory();
     memory.add((3 * LIMIT) / 4);
     expect(memory.isNearEviction).toBe(false);
@@ -31,7 +31,7 @@ describe("the object memory limit", () => {
     expect(memory.isNearEviction).toBe(true);
   });
 
-  test("memory held by saves and loads counts as temporary, but memory held by initializers does not", () => {
+  test("memory counts as soon to be freed if a save or load holds it, but not if user code does", () => {
     const { memory } = setUpMemory();
     memory.unsavedBytes = 1;
     memory.reserve(110);
@@ -39,26 +39,23 @@ describe("the object memory limit", () => {
     expect(memory.transientBytes).toBe(101);
   });
 
-  test("an object's unsent replies may use 1/16 of the memory limit, and a store's loads 1/4", () => {
+  test("unsent replies and loads in progress may each use only a fixed share of the limit", () => {
     const { memory } = setUpMemory();
     expect([memory.share("backlog"), memory.share("loads")]).toEqual([LIMIT / 16, LIMIT / 4]);
   });
 
   test.each([
-    ["wait above the limit while saves are pending", LIMIT + 1, 0, 1, true],
-    ["run at the limit", LIMIT, 0, 1, false],
-    ["run above the limit if no save is pending", LIMIT + 1, 0, 0, false],
-    ["run if only reserved memory exceeds the limit", LIMIT, 1, 1, false],
-  ])(
-    "calls pause only if memory is over the limit and saves are pending: calls %s",
-    (_claim, usedBytes, reservedBytes, unsavedBytes, pauses) => {
-      const { memory } = setUpMemory();
-      memory.add(usedBytes);
-      memory.reserve(reservedBytes);
-      memory.unsavedBytes = unsavedBytes;
-      expect(memory.pausesCalls).toBe(pauses);
-    },
-  );
+    ["wait while memory use is above the limit and saves are pending", LIMIT + 1, 0, 1, true],
+    ["still run when memory use is exactly at the limit", LIMIT, 0, 1, false],
+    ["still run when memory use is above the limit but no save is pending", LIMIT + 1, 0, 0, false],
+    ["still run if the limit is exceeded only by reserved memory", LIMIT, 1, 1, false],
+  ])("object calls %s", (_claim, usedBytes, reservedBytes, unsavedBytes, pauses) => {
+    const { memory } = setUpMemory();
+    memory.add(usedBytes);
+    memory.reserve(reservedBytes);
+    memory.unsavedBytes = unsavedBytes;
+    expect(memory.pausesCalls).toBe(pauses);
+  });
 
   test("objects paused for lack of memory resume in order until memory is full again", () => {
     const { fillTo, memory } = setUpMemory();
@@ -101,7 +98,7 @@ describe("the object memory limit", () => {
   });
 });
 
-describe("the eviction of objects with a store", () => {
+describe("evicting persistent objects", () => {
   test("least recently used objects are evicted until memory use is back at 7/8 of the limit", () => {
     const { addStored, clock, counts, evicted, fillTo, memory } = setUpMemory();
     const first = addStored("a");
@@ -125,7 +122,7 @@ describe("the eviction of objects with a store", () => {
     expect([evicted, counts.evictions]).toEqual([["b", "c", "busy"], 3]);
   });
 
-  test("the eviction of a busy object is tried once every 50 ms", () => {
+  test("a node retries evicting a busy object every 50 ms", () => {
     const { addStored, clock, fillTo } = setUpMemory();
     const evict = vi.fn(no);
     addStored("busy", { evict });
@@ -143,7 +140,7 @@ describe("the eviction of objects with a store", () => {
     expect(evicted).toHaveLength(200);
   });
 
-  test("an object used only by watchers is evicted before less recently used objects", () => {
+  test("an object that clients only watched is evicted first, even if it was used more recently", () => {
     const { addStored, evicted, fillTo, memory } = setUpMemory();
     addStored("changed");
     memory.markViewed("page", addStored("watched"), true);
@@ -151,7 +148,7 @@ describe("the eviction of objects with a store", () => {
     expect(evicted).toEqual(["watched"]);
   });
 
-  test("a full node evicts a watched object one second after it was last used", () => {
+  test("a node that is out of memory evicts an object that clients only watched after one idle second", () => {
     const { clock, evicted, fillTo, memory } = setUpMemory();
     fillTo(LIMIT);
     memory.markViewed(
@@ -184,35 +181,29 @@ describe("the eviction of objects with a store", () => {
   });
 
   test.each([
-    ["goes before busy ones to prevent a refusal", yes, 1, ["a"]],
-    ["stays while callers can wait for busy ones", no, 1, []],
-    ["stays if its eviction would not prevent a refusal", yes, 2 * SIZE + 1, []],
-  ])(
-    "an object with registered names is evicted only as a last resort: it %s",
-    (_claim, isUrgent, excessBytes, names) => {
-      const { addStored, clock, evicted, wait } = setUpMemory();
-      for (const name of ["a", "b"]) addStored(name, { hasEntries: true });
-      addStored("busy", { isBusy: true, bytes: LIMIT - 2 * SIZE + excessBytes });
-      wait({ isUrgent });
-      clock.advanceBy(100);
-      expect(evicted).toEqual(names);
-    },
-  );
+    ["is evicted as a last resort before a call is refused for lack of memory", yes, 1, ["a"]],
+    ["is not evicted while callers can still wait for memory", no, 1, []],
+    ["is not evicted if that would not free enough memory", yes, 2 * SIZE + 1, []],
+  ])("an object with registered names %s", (_claim, isUrgent, excessBytes, names) => {
+    const { addStored, clock, evicted, wait } = setUpMemory();
+    for (const name of ["a", "b"]) addStored(name, { hasEntries: true });
+    addStored("busy", { isBusy: true, bytes: LIMIT - 2 * SIZE + excessBytes });
+    wait({ isUrgent });
+    clock.advanceBy(100);
+    expect(evicted).toEqual(names);
+  });
 
   test.each([
-    ["their expected size", 2 * SIZE, 5 + 2],
-    ["at most half of the limit", LIMIT, 5 + 16],
-  ])(
-    "evictions free memory in advance for objects that have waited too long to start: %s",
-    (_amount, bytes, count) => {
-      const { clock, evicted, wait } = setUpFull();
-      wait({ expectedBytes: () => bytes, isOverdue: yes });
-      clock.advanceBy(100);
-      expect(evicted).toHaveLength(count);
-    },
-  );
+    ["frees the memory that an object needs once it has waited too long to start", 2 * SIZE, 5 + 2],
+    ["frees at most half of its memory for an object that is waiting to start", LIMIT, 5 + 16],
+  ])("a node %s", (_amount, bytes, count) => {
+    const { clock, evicted, wait } = setUpFull();
+    wait({ expectedBytes: () => bytes, isOverdue: yes });
+    clock.advanceBy(100);
+    expect(evicted).toHaveLength(count);
+  });
 
-  test("evictions free extra memory when an object with an onStop hook is waiting to start", () => {
+  test("a node frees extra memory for a starting object that has an onStop hook", () => {
     const { clock, evicted, wait } = setUpFull();
     wait({ hasOnStop: true, expectedBytes: () => SIZE / 4 });
     clock.advanceBy(0);
@@ -220,11 +211,23 @@ describe("the eviction of objects with a store", () => {
   });
 
   test.each([
-    ["for overdue starts once hooks have exceeded the limit", {}, 32],
-    ["only if a start is overdue", { isOverdue: no }, 21],
-    ["only if a hook waited for a call", { hasHookWaited: false }, 21],
-    ["only until no start waits", { isAwaited: no }, 21],
-  ])("evictions may free over half of the memory in advance, but %s", (_claim, changes, count) => {
+    [
+      "may evict every object for a long-waiting start if onStop hooks pushed it over its memory limit",
+      {},
+      32,
+    ],
+    [
+      "frees at most half of its memory for an object that has only just begun waiting to start",
+      { isOverdue: no },
+      21,
+    ],
+    [
+      "frees at most half of its memory for a starting object if no onStop hook was blocked",
+      { hasHookWaited: false },
+      21,
+    ],
+    ["ends emergency mass eviction once no object is waiting to start", { isAwaited: no }, 21],
+  ])("a node %s", (_claim, changes, count) => {
     const { hasHookWaited, isAwaited, isOverdue } = {
       hasHookWaited: true,
       isAwaited: yes,
@@ -242,8 +245,8 @@ describe("the eviction of objects with a store", () => {
   });
 });
 
-describe("the eviction of objects with onStop", () => {
-  test("the number of concurrent onStop hooks doubles every 50 ms while more are needed", () => {
+describe("evicting objects that have onStop hooks", () => {
+  test("the number of concurrent evictions doubles every 50 ms until enough memory is being freed", () => {
     const { clock, evicted } = setUpFull({ hasOnStop: true });
     const counts = [0, 50, 50, 50].map((ms) => {
       clock.advanceBy(ms);
@@ -252,7 +255,7 @@ describe("the eviction of objects with onStop", () => {
     expect(counts).toEqual([1, 2, 4, 5]);
   });
 
-  test("the limit on concurrent onStop hooks also applies to evicting watched objects", () => {
+  test("the limit on concurrent evictions also applies to objects that clients only watched", () => {
     const { addStored, evicted, fillTo, memory } = setUpMemory();
     for (const name of ["a", "b"]) memory.markViewed("page", addStored(name, { hasOnStop: true }), true);
     fillTo(LIMIT);
@@ -260,10 +263,10 @@ describe("the eviction of objects with onStop", () => {
   });
 
   test.each([
-    ["lifts the limit on concurrent hooks", 0, yes, 5],
-    ["lifts the limit on hooks that wait for calls but start no objects", 1, no, 5],
-    ["keeps the limit on hooks while one waits for an object that it started", 1, yes, 2],
-  ])("an overdue start %s", (_claim, hooks, isForOnStop, count) => {
+    ["evictions are no longer throttled once an object has waited too long for memory", 0, yes, 5],
+    ["a hook's call to a running object does not keep urgent evictions throttled", 1, no, 5],
+    ["even urgent evictions stay throttled while a hook waits for another object to load", 1, yes, 2],
+  ])("%s", (_claim, hooks, isForOnStop, count) => {
     const { clock, evicted, memory, wait } = setUpFull({ hasOnStop: true });
     if (hooks > 0) memory.starts.waitingStops.add({});
     memory.starts.markLoading(fakeStart("callee", { isForOnStop }));
@@ -272,7 +275,7 @@ describe("the eviction of objects with onStop", () => {
     expect(evicted).toHaveLength(count);
   });
 
-  test("evictions pause while objects called by onStop hooks exceed the memory limit by over 1/8", () => {
+  test("evictions pause while the hooks' own calls keep the node far above its memory limit", () => {
     const { clock, evicted, fillTo, memory, wait } = setUpFull({ hasOnStop: true });
     fillTo(2 * LIMIT);
     memory.starts.waitingStops.add({});
@@ -287,7 +290,7 @@ describe("the eviction of objects with onStop", () => {
     expect(evicted).toHaveLength(2);
   });
 
-  test("the number of concurrent onStop hooks is halved after their calls had to wait for memory", () => {
+  test("half as many objects are evicted at once after a hook's call had to wait for memory", () => {
     const { clock, evicted, fillTo, finishStop, memory, wait } = setUpFull({ hasOnStop: true });
     fillTo(2 * LIMIT);
     clock.advanceBy(100);
@@ -301,7 +304,7 @@ describe("the eviction of objects with onStop", () => {
     expect(evicted).toHaveLength(2);
   });
 
-  test("an object without onStop skips the eviction queue only if a new object is waiting for memory", () => {
+  test("an object without a hook is evicted out of turn only if another object needs memory to start", () => {
     const { addStored, clock, evicted, fillTo, finishStop, wait } = setUpMemory();
     for (const name of ["first", "second"]) addStored(name, { hasOnStop: true });
     addStored("plain");
@@ -327,7 +330,7 @@ describe("the eviction of objects with onStop", () => {
   });
 });
 
-describe("objects that started above the memory limit", () => {
+describe("priority eviction", () => {
   /** The object is in no list, so it can only be evicted for the way it started. */
   function startOn(node: ReturnType<typeof setUpMemory>, parts: Partial<ObjectStart>): FakeObject {
     const object = fakeObject(() => node.evicted.push("started"));
@@ -336,64 +339,55 @@ describe("objects that started above the memory limit", () => {
   }
 
   test.each([
-    ["for a hook on a full node is", LIMIT + 1, yes, 1],
-    ["for a hook within the limit is not", LIMIT, yes, 0],
-    ["for an ordinary call is not", LIMIT + 1, no, 0],
-  ])(
-    "objects that exceed the limit for onStop are evicted first: one started %s evicted early",
-    (_claim, usedBytes, isForOnStop, count) => {
-      const node = setUpMemory();
-      node.fillTo(usedBytes);
-      startOn(node, { isForOnStop });
-      node.fillTo(2 * LIMIT);
-      node.wait();
-      node.clock.advanceBy(49);
-      expect(node.evicted).toEqual([]);
-      node.clock.advanceBy(100);
-      expect([node.evicted.length, node.counts.evictions]).toEqual([count, count]);
-    },
-  );
+    ["by an onStop hook above the memory limit is", LIMIT + 1, yes, 1],
+    ["by an onStop hook within the memory limit is not", LIMIT, yes, 0],
+    ["by an ordinary call above the memory limit is not", LIMIT + 1, no, 0],
+  ])("an object started %s evicted first", (_claim, usedBytes, isForOnStop, count) => {
+    const node = setUpMemory();
+    node.fillTo(usedBytes);
+    startOn(node, { isForOnStop });
+    node.fillTo(2 * LIMIT);
+    node.wait();
+    node.clock.advanceBy(49);
+    expect(node.evicted).toEqual([]);
+    node.clock.advanceBy(100);
+    expect([node.evicted.length, node.counts.evictions]).toEqual([count, count]);
+  });
 
   test.each([
-    ["is evicted early", no, 1],
-    ["stays if its type stops slowly", yes, 0],
-  ])(
-    "an object let past the memory limit is normally evicted first: the object %s",
-    (_claim, isBehindOwnType, count) => {
-      const node = setUpMemory();
-      node.fillTo(2 * LIMIT);
-      node.wait({ isBehindOwnType: yes });
-      node.clock.advanceBy(250);
-      startOn(node, { isBehindOwnType });
-      node.clock.advanceBy(50);
-      expect(node.evicted).toHaveLength(count);
-    },
-  );
+    ["above the memory limit because evictions were slow is evicted first", no, 1],
+    ["above the memory limit is not evicted first if its type is slow to stop", yes, 0],
+  ])("an object started %s", (_claim, isBehindOwnType, count) => {
+    const node = setUpMemory();
+    node.fillTo(2 * LIMIT);
+    node.wait({ isBehindOwnType: yes });
+    node.clock.advanceBy(250);
+    startOn(node, { isBehindOwnType });
+    node.clock.advanceBy(50);
+    expect(node.evicted).toHaveLength(count);
+  });
 
   test.each([
-    ["is evicted once it is idle", "idle", 1],
-    ["is not evicted again after it has stopped", "stopped", 0],
-    ["is forgiven once the node has room and no start waits", "room", 0],
-  ])(
-    "early eviction of an object started above the limit is deferred while it is busy: it %s",
-    (_claim, event, count) => {
-      const node = setUpMemory();
-      node.fillTo(2 * LIMIT);
-      const object = startOn(node, { isForOnStop: yes });
-      object.isBusy = true;
-      node.wait();
-      node.clock.advanceBy(100);
-      if (event === "stopped") node.memory.markStopped(object);
-      if (event === "room") node.fillTo(0);
-      object.isBusy = false;
-      node.fillTo(2 * LIMIT);
-      node.wait();
-      node.clock.advanceBy(100);
-      expect(node.evicted).toHaveLength(count);
-    },
-  );
+    ["is evicted as soon as it is idle", "idle", 1],
+    ["is not evicted if it has stopped in the meantime", "stopped", 0],
+    ["is spared if memory frees up in the meantime", "room", 0],
+  ])("a busy object started above the memory limit %s", (_claim, event, count) => {
+    const node = setUpMemory();
+    node.fillTo(2 * LIMIT);
+    const object = startOn(node, { isForOnStop: yes });
+    object.isBusy = true;
+    node.wait();
+    node.clock.advanceBy(100);
+    if (event === "stopped") node.memory.markStopped(object);
+    if (event === "room") node.fillTo(0);
+    object.isBusy = false;
+    node.fillTo(2 * LIMIT);
+    node.wait();
+    node.clock.advanceBy(100);
+    expect(node.evicted).toHaveLength(count);
+  });
 
-  test("an object started above the memory limit is evicted early only if another object needs memory", () => {
+  test("an object started above the memory limit is evicted only when another object needs memory", () => {
     const node = setUpMemory();
     node.addStored("busy", { isBusy: true, bytes: 2 * LIMIT });
     startOn(node, { isForOnStop: yes });

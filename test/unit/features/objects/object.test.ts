@@ -177,7 +177,7 @@ test("an after-save callback runs after the save, and not if the call throws", a
   expect(seen).toEqual(["one", "two"]);
 });
 
-test("a call cycle between objects is rejected at once, but reads are allowed", async () => {
+test("a cycle of calls between objects is rejected at once, unless it ends in a read", async () => {
   const { nodes, shells } = await startCluster("object circle", "a", "b");
   const Person = defineObject("person", {
     state: () => ({ asked: 0 }),

@@ -33,7 +33,7 @@ function startOf(name: string, parts: Partial<ObjectStart> = {}): ObjectStart {
   };
 }
 
-test("each time a node's memory is full, two more large objects may start, but not a third", () => {
+test("a node at its memory limit lets only two more large objects start until memory is freed", () => {
   const { clock, memory } = setUp();
   const bytes = LIMIT_BYTES / 2;
   const startThreeOnFullNode = (): readonly boolean[] => {
@@ -52,7 +52,7 @@ test("each time a node's memory is full, two more large objects may start, but n
   expect(startThreeOnFullNode()).toEqual([true, true, false]);
 });
 
-test("objects started above the memory limit are evicted first, unless they hold names", () => {
+test("objects started above the memory limit are evicted first, unless they have registered names", () => {
   const { clock, memory } = setUp();
   memory.stoppingBytes = LIMIT_BYTES;
   memory.add(LIMIT_BYTES);
@@ -75,7 +75,7 @@ test("objects started above the memory limit are evicted first, unless they hold
   expect(evicted).toEqual(["plain"]);
 });
 
-test("the limit on concurrent onStop hooks grows only while evictions wait for it", () => {
+test("the limit on concurrent evictions grows only while it is holding evictions back", () => {
   const window = new StopWindow(new VirtualClock(), LIMIT_BYTES);
   const firstBytes = LIMIT_BYTES / 128;
   expect(window.admits(firstBytes)).toBe(false);

@@ -61,20 +61,23 @@ function setUp({ closeMs = 0, isBusy = false } = {}) {
 test.each([
   ["the object store", false, 1_000, 32],
   ["user code", true, 100, 48],
-])("at most 16 shards move at once, excluding those waiting for %s", async (_, isBusy, afterMs, more) => {
-  const { ownership, seen, shells, takeAllAndRelease } = setUp({ closeMs: 1_500, isBusy });
-  for (let round = 0; round < 2; round += 1) {
-    await takeAllAndRelease();
-    await shells.run(afterMs - 1);
-    expect(seen.closing).toBe(16);
-    await shells.run(2);
-    expect(seen.closing).toBe(more);
-    await shells.run(10_000);
-    expect([ownership.owned, shells.clock.pending]).toEqual([[], 0]);
-  }
-});
+])(
+  "shard moves that are stuck waiting for %s stop counting toward the limit of 16 concurrent moves",
+  async (_, isBusy, afterMs, more) => {
+    const { ownership, seen, shells, takeAllAndRelease } = setUp({ closeMs: 1_500, isBusy });
+    for (let round = 0; round < 2; round += 1) {
+      await takeAllAndRelease();
+      await shells.run(afterMs - 1);
+      expect(seen.closing).toBe(16);
+      await shells.run(2);
+      expect(seen.closing).toBe(more);
+      await shells.run(10_000);
+      expect([ownership.owned, shells.clock.pending]).toEqual([[], 0]);
+    }
+  },
+);
 
-test("requests that wait for a shard's ownership end when the shard is assigned to another node", async () => {
+test("a node stops waiting to acquire a shard once the shard is assigned to another node", async () => {
   const { acquire, names, ownership, seen, shells } = setUp();
   names.register = (_name, _pid, { signal }) =>
     new Promise((_resolve, reject) => signal.addEventListener("abort", reject));
@@ -141,7 +144,7 @@ function detectSplits() {
   return { change, clock, host, node, splits };
 }
 
-test("a partition is suspected if a hosting node reappears, or a new one has already served calls", () => {
+test("a node suspects a past partition if a peer reappears, or joins having already served calls", () => {
   const { host, node, splits } = detectSplits();
   const views = [
     [host("a1")],
@@ -156,7 +159,7 @@ test("a partition is suspected if a hosting node reappears, or a new one has alr
   expect([splits.recordHosts([]), splits.recordHosts([host("a3")])]).toEqual([false, false]);
 });
 
-test("a reconnecting peer is taken as a sign of a partition only if a hosting node was lost earlier", () => {
+test("a peer's reconnect suggests a partition only if a node that hosts objects was lost earlier", () => {
   const { change, host, splits } = detectSplits();
   const returns = () => change("down", "c1") || change("up", "c1");
   splits.recordHosts([host("a1")]);
@@ -170,15 +173,12 @@ test("a reconnecting peer is taken as a sign of a partition only if a hosting no
 test.each([
   ["within 30 s of a reconnect is treated as a possible network partition", 29_999, true],
   ["30 s after a reconnect is not treated as a network partition", 30_000, false],
-])(
-  "a partition is suspected only shortly after a reconnect: losing a hosting node %s",
-  (_label, laterMs, isSplit) => {
-    const { clock, host, node, splits } = detectSplits();
-    splits.recordHosts([host("a1")]);
-    node.reconnects += 1;
-    expect(splits.wasCutOff()).toBe(false);
-    clock.advanceBy(laterMs);
-    splits.recordHosts([]);
-    expect(splits.wasCutOff()).toBe(isSplit);
-  },
-);
+])("losing a hosting node %s", (_label, laterMs, isSplit) => {
+  const { clock, host, node, splits } = detectSplits();
+  splits.recordHosts([host("a1")]);
+  node.reconnects += 1;
+  expect(splits.wasCutOff()).toBe(false);
+  clock.advanceBy(laterMs);
+  splits.recordHosts([]);
+  expect(splits.wasCutOff()).toBe(isSplit);
+});

@@ -64,7 +64,7 @@ const SCHEMAS = {
   "a schema that drops fields and fills in defaults": z
     .object({ x: z.any(), count: z.number().min(0).default(0) })
     .partial({ x: true }),
-  "a schema that transforms its own output again": z.looseObject({
+  "a schema whose transform is not idempotent": z.looseObject({
     count: z
       .number()
       .transform((count) => count + 1)
@@ -73,7 +73,7 @@ const SCHEMAS = {
 };
 
 test.each(Object.entries(SCHEMAS))(
-  "an object gives the same results when it is reloaded between any two calls: %s",
+  "reloading an object between calls does not change their results (with %s)",
   async (name, schema) => {
     const { nodes, shells, store } = await startCluster(name, "a");
     const [node] = nodes;
@@ -139,7 +139,10 @@ async function setUp(seed: string) {
   };
 }
 
-describe.each(["get", "look"])("state returned by %s is saved", (method) => {
+describe.each([
+  ["a mutating method", "get"],
+  ["a read-only method", "look"],
+])("calling %s", (_label, method) => {
   let codes = 0;
   const invent = () => {
     codes += 1;
@@ -195,7 +198,7 @@ test("an object's initial state is saved before a failed call's error is returne
   expect(await attempt()).toBe(await attempt());
 });
 
-test("a call cannot call other objects while the stored state fails the schema", async () => {
+test("an object whose stored state fails its schema cannot call other objects", async () => {
   const { call, deploy } = await setUp("damaged caller");
   await deploy({});
   await call("put", "count", -1);
@@ -237,7 +240,7 @@ describe("state schema", () => {
     ["HTML-escapes it", (text: string) => text.replaceAll("&", "&amp;")],
     ["converts it to another type", (text: string) => text.length],
   ])(
-    "a field of an object's stored state stays unchanged even if the schema's transform %s",
+    "a stored field keeps its value even if the schema has a transform that %s",
     async (_, transform: (text: string) => unknown) => {
       const { call, deploy } = await setUp("transform");
       const parts = {

@@ -32,9 +32,9 @@ const HOST: HostView = {
 };
 
 test.each([
-  ["the owner redirects only the first call", false],
-  ["the owner also redirects a lookup of the object", true],
-])("object calls from one node start in order even if %s", async (_, isSought) => {
+  ["the first call is redirected", false],
+  ["both the first call and a lookup of the object are redirected", true],
+])("calls from one node to an object start in order even if %s", async (_, isSought) => {
   const clock = new VirtualClock();
   const refusals = new SentBackCalls();
   const begun: string[] = [];

@@ -77,7 +77,7 @@ test("setting an alarm fails if the object type has no onAlarm", async () => {
   expect(String(await shells.until(failureOf(a.object(Mute, "x").set())))).toContain("onAlarm");
 });
 
-test("a node runs objects once it recovers from a failure to join the cluster's internal namespace", async () => {
+test("a node can host objects after a paused peer made its first attempt time out", async () => {
   const shells = new Shells("objects late scope");
   const a = await shells.start("a", { limits: { startMs: 2_000 } });
   await shells.start("b");

@@ -37,8 +37,8 @@ function setUp(stoppingSinceMs?: number) {
   return { ...node, obtain, request, start, starting };
 }
 
-describe("an object that is starting", () => {
-  test("an object's start is overdue after 1/16 of the first caller's timeout, even if more calls arrive", () => {
+describe("starting an object", () => {
+  test("a wait for memory counts as too long after 1/16 of the first caller's timeout", () => {
     const { clock, request, start } = setUp();
     request(1_600);
     expect(start.isUrgent()).toBe(false);
@@ -50,22 +50,19 @@ describe("an object that is starting", () => {
   });
 
   test.each([
-    ["500 ms", 10_000, 9_500],
-    ["quarter of a short wait", 400, 300],
-  ])(
-    "starting an object becomes urgent shortly before its caller's deadline: in the last %s",
-    (_time, answerByMs, calmMs) => {
-      const { clock, request, start } = setUp();
-      request(answerByMs);
-      const flags = [0, calmMs, 1].map((afterMs) => {
-        clock.advanceBy(afterMs);
-        return start.isUrgent();
-      });
-      expect(flags).toEqual([false, false, true]);
-    },
-  );
+    ["500 ms of a long", 10_000, 9_500],
+    ["quarter of a short", 400, 300],
+  ])("a wait for memory becomes urgent in the last %s call timeout", (_time, answerByMs, calmMs) => {
+    const { clock, request, start } = setUp();
+    request(answerByMs);
+    const flags = [0, calmMs, 1].map((afterMs) => {
+      clock.advanceBy(afterMs);
+      return start.isUrgent();
+    });
+    expect(flags).toEqual([false, false, true]);
+  });
 
-  test("a starting object treats other objects of its type as slow to stop after 100 ms", () => {
+  test("an object type counts as slow to stop once one of its objects has been stopping for 100 ms", () => {
     const { clock, request, start } = setUp(0);
     request();
     clock.advanceBy(99);
@@ -75,7 +72,7 @@ describe("an object that is starting", () => {
     expect([start.isBehindOwnType(), start.isNewerThanStops()]).toEqual([true, true]);
   });
 
-  test("giving a starting object priority for memory gives that priority to all its queued calls", () => {
+  test("the queued calls of an object that an onStop hook needs all get the hook's priority", () => {
     const { request, start, starting } = setUp();
     request(undefined, { isAwaited: no });
     expect([start.isAwaited(), start.isForOnStop()]).toEqual([false, false]);
@@ -85,7 +82,7 @@ describe("an object that is starting", () => {
     expect(starting.turns.map(({ isForOnStop }) => isForOnStop)).toEqual([true, true]);
   });
 
-  test("each caller of a slow start is refused at its own deadline", () => {
+  test("each call that waits for a slow-starting object fails at its own deadline", () => {
     const { clock, memory, request, starting } = setUp();
     const [late, early] = [request(200), request(100)];
     clock.advanceBy(199);
@@ -95,7 +92,7 @@ describe("an object that is starting", () => {
     expect(late.mock.calls).toEqual([[[expect.anything(), "objectBytes", LIMIT]]]);
   });
 
-  test("an async state hook keeps its reserved memory until a caller times out", () => {
+  test("an object with a slow state initializer loses its reserved memory when the first caller times out", () => {
     const { clock, memory, request, starting } = setUp();
     const reserved = (): number[] => [memory.takenBytes, memory.reservedForHooksBytes];
     for (const answerByMs of [100, 200]) request(answerByMs);
@@ -109,13 +106,13 @@ describe("an object that is starting", () => {
     expect([reserved(), clock.pending]).toEqual([[0, 0], 0]);
   });
 
-  test("a full node accepts a loaded state that is up to 1/8 larger than the memory reserved for it", async () => {
+  test("a node at its memory limit accepts a loaded state that is up to 1/8 larger than expected", async () => {
     const { fillTo, obtain } = setUp();
     fillTo(LIMIT + 1);
     expect(await obtain(9_000)).toBe(1);
   });
 
-  test("a full node retries an object's start once if the state outgrows the memory reserved for it", async () => {
+  test("a node at its memory limit retries a load once if the state is over 1/8 larger than expected", async () => {
     const { fillTo, obtain, start } = setUp();
     fillTo(LIMIT + 1);
     expect([await obtain(9_001, 50_000), start.expectedBytes()]).toEqual([2, 9_001]);
@@ -139,8 +136,8 @@ describe("an object that is starting", () => {
   });
 });
 
-describe("calls that count as those of an onStop hook", () => {
-  test("an onStop hook is marked as blocked until its last outgoing call settles or the hook ends", async () => {
+describe("calls made by an object's onStop hook", () => {
+  test("the hook counts as blocked while any of its calls is pending", async () => {
     const changes: boolean[] = [];
     const context = new OnStopContext((isWaiting) => changes.push(isWaiting));
     context.run(no);
@@ -153,18 +150,15 @@ describe("calls that count as those of an onStop hook", () => {
   });
 
   test.each([
-    [9_999, true],
-    [10_000, false],
-  ])(
-    "a handler called from onStop loses its priority for memory after 10 s (%i ms, kept: %s)",
-    async (afterMs, keeps) => {
-      const clock = new VirtualClock();
-      const result = runForOnStop(clock, async () => {
-        await Promise.resolve();
-        return currentOnStopContext() !== undefined;
-      });
-      clock.advanceBy(afterMs);
-      expect([await result, clock.pending]).toEqual([keeps, 0]);
-    },
-  );
+    ["keeps its priority for memory for just under 10 s", 9_999, true],
+    ["loses its priority for memory after 10 s", 10_000, false],
+  ])("the called handler %s", async (_claim, afterMs, keeps) => {
+    const clock = new VirtualClock();
+    const result = runForOnStop(clock, async () => {
+      await Promise.resolve();
+      return currentOnStopContext() !== undefined;
+    });
+    clock.advanceBy(afterMs);
+    expect([await result, clock.pending]).toEqual([keeps, 0]);
+  });
 });

@@ -33,7 +33,7 @@ async function open(seed: string) {
   return { shells, store, start, counter: admin.object(Counter, "k"), states: admin.states(Counter) };
 }
 
-test("an import that equals an unsaved state is repeated if the save is refused", async () => {
+test("an import is not reported as unchanged if it matches only a state whose save then fails", async () => {
   const { counter, shells, states, store } = await open("superseded");
   await shells.until(counter.add());
   const save = store.save.bind(store);
@@ -63,7 +63,7 @@ test("an import that changes nothing succeeds on a running object with an invali
   expect(await shells.until(states.import(line(2)))).toMatchObject({ skipped: 1 });
 });
 
-test("an import that waits behind a failing start is repeated", async () => {
+test("a state import succeeds even if it was queued behind an object start that fails", async () => {
   const { counter, shells, start, states } = await open("failing");
   start.fails = true;
   start.mayFinish = new Promise((resolve) => shells.clock.after(500, resolve));
@@ -74,7 +74,7 @@ test("an import that waits behind a failing start is repeated", async () => {
   expect(await shells.until(states.get("k"))).toMatchObject({ state: { count: 5 } });
 });
 
-test("an import is repeated if another owner claims the object before its save", async () => {
+test("a state import is retried if another node claims the object before the import is saved", async () => {
   const { shells, states, store } = await open("claimed");
   const save = store.save.bind(store);
   store.save = async (...given) => {
@@ -86,11 +86,14 @@ test("an import is repeated if another owner claims the object before its save",
   expect(await shells.until(states.get("k"))).toMatchObject({ state: { count: 5 } });
 });
 
-test.each(["claim", "save"] as const)("an import reports the error of the store's %s", async (method) => {
-  const { shells, states, store } = await open("broken");
-  store[method] = (): Promise<never> => Promise.reject(new Error("disk on fire"));
-  await expect(shells.until(states.import(line(5)))).rejects.toMatchObject({
-    code: "CALL_FAILED",
-    message: expect.stringContaining("disk on fire"),
-  });
-});
+test.each(["claim", "save"] as const)(
+  "a state import fails with the store's error if store.%s() rejects",
+  async (method) => {
+    const { shells, states, store } = await open("broken");
+    store[method] = (): Promise<never> => Promise.reject(new Error("disk on fire"));
+    await expect(shells.until(states.import(line(5)))).rejects.toMatchObject({
+      code: "CALL_FAILED",
+      message: expect.stringContaining("disk on fire"),
+    });
+  },
+);

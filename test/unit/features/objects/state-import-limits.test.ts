@@ -34,12 +34,9 @@ test.each<[string, unknown]>([
   ['{"$sparse":[3,[[0,1],[1,2]]]}', Object.assign(Array(3), [1, 2])],
   ['{"$set":[],"other":1}', { $set: [], other: 1 }],
   ['[{"$ref":0},{"$shared":[0,{"$date":"1970-01-01T00:00:00Z"}]},1]', [shared, shared, 1]],
-])(
-  "importing an edge-case value from JSON stores the same bytes as saving it directly: %s",
-  async (json, value) => {
-    expect(await importState(json)).toBe(hexOf(encodeState(value).bytes));
-  },
-);
+])("importing the JSON state %s stores the same bytes as saving that value directly", async (json, value) => {
+  expect(await importState(json)).toBe(hexOf(encodeState(value).bytes));
+});
 
 test("importing a state with a forward reference ($ref before $shared) reads no uninitialized memory", async () => {
   const spy = vi.spyOn(Buffer, "allocUnsafe").mockImplementation((size) => Buffer.alloc(size, 0xd8));
@@ -62,7 +59,7 @@ test.each([
     (content) => `{"$error":${content}}`,
   ),
   ...['{"$regexp":["a"]}', '{"$regexp":["a","x"]}', '{"$number":"one"}', '{"$view":["Date","AA=="]}'],
-])("importing an object state rejects a type-tagged JSON value with malformed content: %s", async (json) => {
+])("a state import rejects the malformed typed value %s", async (json) => {
   await expect(importState(json)).rejects.toThrow(`${/\$\w+/.exec(json)?.[0]} is not valid`);
 });
 
@@ -76,7 +73,7 @@ test.each([
   ["a Set", '{"$set":[', "]}"],
   ["a Map with a nested value", '{"$map":[[1,', "]]}"],
   ["a Map with a nested key", '{"$map":[[', ",1]]}"],
-])("importing an object state counts %s as one level of nesting", async (_label, open, close) => {
+])("a state import counts %s as one level toward its nesting limit", async (_label, open, close) => {
   const nested = (depth: number) => `${"[".repeat(depth - 2)}${open}[]${close}${"]".repeat(depth - 2)}`;
   await expect(importState(nested(200))).resolves.toBeDefined();
   await expect(importState(nested(201))).rejects.toThrow("nested more than 200");

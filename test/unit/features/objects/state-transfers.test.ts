@@ -21,7 +21,7 @@ function setUp() {
   return { begin: (id: string, total: number) => send(id, 0, total, Uint8Array.of(0)), clock, send };
 }
 
-test("concurrent state transfers share an 80 MiB buffer, but one alone may use 160 MiB", async () => {
+test("a node buffers 80 MiB for concurrent state transfers, or 160 MiB for a single transfer", async () => {
   const { begin, clock } = setUp();
   expect(await begin("a", 160 * MIB + 1)).toEqual(NO_ROOM);
   expect(await begin("a", 160 * MIB)).toEqual(ACCEPTED);

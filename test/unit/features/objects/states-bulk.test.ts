@@ -32,7 +32,7 @@ async function runExport(count: number, parts: Partial<Parameters<typeof exportL
 }
 
 test.each([
-  ["doubles the states that it reads at once, up to 32", -1, [1, 2, 4, 8, 16, 32, 32]],
+  ["doubles its number of concurrent state reads, up to 32", -1, [1, 2, 4, 8, 16, 32, 32]],
   ["reads fewer states at once after a large one", 1, [1, 2, 3, 6]],
 ])("an export %s", async (_label, largeKey, widths) => {
   const expected = widths.flatMap((width) => Array(width).fill(width === 1 ? undefined : (32 * MIB) / width));
@@ -49,15 +49,18 @@ test.each([
 test.each([
   ["is too large", async (): Promise<typeof TOO_LARGE> => TOO_LARGE],
   ["times out", () => Promise.reject(new TimeoutError("Reading", 1))],
-])("an export reads a state again, alone, if it %s beside others", async (_label, first) => {
-  const read = async (key: Key, maxBytes?: number) =>
-    key === "1" && maxBytes !== undefined ? first() : recordOf(1);
-  expect(await runExport(3, { read })).toEqual({ lines: ["0", "1", "2"] });
-});
+])(
+  "an export retries a state's read alone if it %s in a batch of concurrent reads",
+  async (_label, first) => {
+    const read = async (key: Key, maxBytes?: number) =>
+      key === "1" && maxBytes !== undefined ? first() : recordOf(1);
+    expect(await runExport(3, { read })).toEqual({ lines: ["0", "1", "2"] });
+  },
+);
 
 test.each([
-  ["a single read times out", new TimeoutError("Reading", 1), "0"],
-  ["a read fails for another reason than its store", new Error("host lost"), "1"],
+  ["a state read times out with no other read running", new TimeoutError("Reading", 1), "0"],
+  ["a state read fails with an error that is not from the store", new Error("host lost"), "1"],
 ])("an export stops if %s", async (_label, error, failing) => {
   const read = async (key: Key) => (key === failing ? Promise.reject(error) : recordOf(1));
   expect(await runExport(3, { read })).toEqual({ error, lines: keysUpTo(Number(failing)) });
@@ -80,15 +83,18 @@ test.each<[string, Parameters<typeof runExport>[1], string]>([
     { format: async (key) => (key === "0" ? Promise.reject(new Error("bad.")) : "1") },
     'Key "0": bad.',
   ],
-])("an export reports a state that cannot be %s after the other states", async (_label, parts, reason) => {
-  const { error, lines } = await runExport(2, parts);
-  expect([lines, error?.message]).toEqual([
-    ["1"],
-    `The export is incomplete: 1 state could not be read. ${reason}`,
-  ]);
-});
+])(
+  "if one state cannot be %s, an export yields the other states and then fails",
+  async (_label, parts, reason) => {
+    const { error, lines } = await runExport(2, parts);
+    expect([lines, error?.message]).toEqual([
+      ["1"],
+      `The export is incomplete: 1 state could not be read. ${reason}`,
+    ]);
+  },
+);
 
-test("an export tolerates 20 failed reads, and names the first five", async () => {
+test("an export continues past up to 20 unreadable states, then fails as incomplete", async () => {
   const failing = (count: number) =>
     runExport(32, { read: async (key) => (Number(key) < count ? fail(key) : recordOf(1)) });
   const { error, lines } = await failing(20);
@@ -101,7 +107,7 @@ test("an export tolerates 20 failed reads, and names the first five", async () =
   });
 });
 
-test("an export that is aborted while it formats a state does not report damage", async () => {
+test("an export that is aborted while it formats a state fails with the abort reason, not as incomplete", async () => {
   const error = new Error("enough");
   const result = await runExport(2, {
     signal: AbortSignal.abort(error),
@@ -129,7 +135,7 @@ function startImport(lines: StateLines, parts: Partial<Parameters<typeof importL
   return { outcome, progress, saves };
 }
 
-test("an import counts each result, and reports the progress of both passes", async () => {
+test("an import counts imported, unchanged and skipped states, and reports progress while validating and saving", async () => {
   const { outcome, progress, saves } = startImport(Buffer.from(linesOf(keysUpTo(3)).join("")));
   await settle();
   for (const [index, result] of (["skipped", "changed", "unchanged"] as const).entries())
@@ -164,7 +170,7 @@ test("an import starts no further save while 16 MiB are in flight", async () => 
   expect(events).toEqual(["a 8", "b 8", "release", "c 0"]);
 });
 
-test("an import saves the lines of a repeated key one after another", async () => {
+test("an import never saves two states with the same key concurrently", async () => {
   const { saves } = startImport(linesOf([["a"], "a", ["a"]]));
   await settle();
   expect(saves.map(({ key }) => key)).toEqual([["a"], "a"]);
@@ -173,7 +179,7 @@ test("an import saves the lines of a repeated key one after another", async () =
   expect(saves).toHaveLength(3);
 });
 
-test("a failed import waits for its running saves, starts no more, and names the first failed line", async () => {
+test("an import stops at its first failed line, but waits for the saves in progress", async () => {
   const { outcome, saves } = startImport(["\n", ...linesOf(["a", "b", "c", "b", "d"])]);
   await settle();
   for (const index of [1, 0]) {
@@ -189,9 +195,9 @@ test("a failed import waits for its running saves, starts no more, and names the
 });
 
 test.each([
-  ["the reason of its signal", new TimeoutError("Own work", 1), true],
+  ["the caller's abort reason", new TimeoutError("Own work", 1), true],
   ["an error that is not Rollcall's", new Error("own"), false],
-])("a failed import does not change the message of %s", async (_label, error, isReason) => {
+])("a failed import leaves the message of %s unchanged", async (_label, error, isReason) => {
   const { message } = error;
   const controller = new AbortController();
   const { outcome, saves } = startImport(linesOf(["a"]), { signal: controller.signal });
@@ -218,7 +224,7 @@ test("an aborted import stops reading its input, and closes it", async () => {
   expect(events).toEqual(["read", "read", "closed"]);
 });
 
-test("an import that is aborted while it checks lines checks no more of them", async () => {
+test("an import that is aborted during validation validates no further line, and saves nothing", async () => {
   const controller = new AbortController();
   const counts: number[] = [];
   const onProgress = (count: number) => counts.push(count) && controller.abort("enough");

@@ -183,7 +183,7 @@ test("an imported state has the same size limit as a saved state", async () => {
   await expect(read(`{"key":"k","state":"${largest}x"}`)).rejects.toThrow("Line 1: It is too large");
 });
 
-test("importing a state does not count the marker that identifies a Buffer against the size limit", async () => {
+test("a state that contains a Buffer can be imported even if it is exactly at the size limit", async () => {
   const text = "x".repeat(MAX_STATE_BYTES - 9);
   expect(() => encodeState([Buffer.of(1), `${text}x`])).toThrow("too large");
   expect(await read(await lineOf([Buffer.of(1), text]))).toHaveLength(1);
@@ -192,11 +192,11 @@ test("importing a state does not count the marker that identifies a Buffer again
 test.each([
   ["are truncated", "92"],
   ["have trailing data", "0101"],
-  ["encode an empty object graph", "c190"],
-  ["encode a graph node that is a bare number", "c19101"],
-  ["refer to a missing graph node", "c191920291 05"],
-  ["encode a graph node with invalid content", "c19192 0001"],
-  ["encode an unknown kind of graph node", "c19191 63"],
+  ["encode a table of values that is empty", "c190"],
+  ["have a bare number where an encoded value belongs", "c19101"],
+  ["refer to a value that is missing", "c191920291 05"],
+  ["encode a value with invalid content", "c19192 0001"],
+  ["encode a value of an unknown type", "c19191 63"],
   ["encode an object with a numeric key", "810101"],
 ])("exporting an object state fails if its stored bytes %s", (_label, hex) =>
   expect(lineOfBytes(Buffer.from(hex.replace(" ", ""), "hex"))).rejects.toMatchObject({
@@ -249,11 +249,14 @@ test.each([
     '{"$error":{"class":"secret","hidden":{},"fields":{}}}',
     '{"$error":{"class":"Error"}}',
   ].map((state) => [withState(state), `${/\$\w+/.exec(state)?.[0]} is not valid`]),
-])("an import error describes the invalid line without leaking its data (case %#)", async (line, problem) => {
-  const { message } = (await read(line as string).catch((error: unknown) => error)) as Error;
-  expect(message).toContain(problem);
-  expect(message).not.toMatch(/secret|1234567/);
-});
+])(
+  "a state import rejects an invalid line without leaking its values in the error (example %#)",
+  async (line, problem) => {
+    const { message } = (await read(line as string).catch((error: unknown) => error)) as Error;
+    expect(message).toContain(problem);
+    expect(message).not.toMatch(/secret|1234567/);
+  },
+);
 
 test("importing a gzip, zip or tar file fails with an error naming the format", async () => {
   await expect(read(gzipSync("{}"))).rejects.toThrow("It is a gzip file");

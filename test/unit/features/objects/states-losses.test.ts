@@ -53,21 +53,41 @@ const markOf = (hosts: Record<string, number | undefined>): HostsMark => ({
 });
 
 test.each<[string, HostView[], object, string | undefined]>([
-  ["crashes", [A], left(B), "b"],
-  ["crashes before it has served", [A], left(hostOf("b", { hasServed: false })), undefined],
-  ["leaves after a handover", [A], left(B, "released"), undefined],
-  ["leaves while no other can take its shards", [unable("a", [0])], left(B, "released"), "b"],
-  ["gives up shards to another", [A, unable("b", [])], { kind: "updated" }, undefined],
-  ["gives up shards that no other can take", [unable("a", [0]), unable("b", [1])], { kind: "updated" }, "b"],
+  ["fails if a hosting node crashes", [A], left(B), "b"],
   [
-    "keeps shards that no other can take",
+    "continues if a hosting node crashes before it has held any object",
+    [A],
+    left(hostOf("b", { hasServed: false })),
+    undefined,
+  ],
+  ["continues if a hosting node leaves after handing its objects over", [A], left(B, "released"), undefined],
+  [
+    "fails if a hosting node leaves while no other node can take its shards",
+    [unable("a", [0])],
+    left(B, "released"),
+    "b",
+  ],
+  [
+    "continues if a hosting node hands its shards to another node",
+    [A, unable("b", [])],
+    { kind: "updated" },
+    undefined,
+  ],
+  [
+    "fails if a hosting node gives up shards that no other node can take",
+    [unable("a", [0]), unable("b", [1])],
+    { kind: "updated" },
+    "b",
+  ],
+  [
+    "continues if a hosting node keeps shards that no other node can take",
     [unable("a", [0]), unable("b", [0, 1])],
     { kind: "updated" },
     undefined,
   ],
-  ["is missing after a resync", [A], { kind: "resync" }, "b"],
-  ["is still there after a resync", [A, B], { kind: "resync" }, undefined],
-])("a listing fails only if in-memory states were lost: a host %s", (_label, hosts, event, name) => {
+  ["fails if a hosting node is missing after a membership resync", [A], { kind: "resync" }, "b"],
+  ["continues if all hosting nodes remain after a membership resync", [A, B], { kind: "resync" }, undefined],
+])("listing in-memory objects %s", (_label, hosts, event, name) => {
   const { change, lost } = watch([A, B]);
   const { mark } = lost;
   const check = lost.checkSince(undefined);
@@ -80,7 +100,7 @@ test.each<[string, HostView[], object, string | undefined]>([
   expect(blamed(() => lost.checkSince(markOf({ a: undefined, b: undefined })))).toBe(name);
 });
 
-test("a lost host is counted once, and a cursor omits it while it is still leaving", () => {
+test("a leaving node that discards its in-memory objects is counted as one data loss, not several", () => {
   const { change, lost } = watch([A]);
   change([unable("a", [])], { kind: "updated" });
   change([unable("a", [])], { kind: "updated" });
@@ -90,25 +110,45 @@ test("a lost host is counted once, and a cursor omits it while it is still leavi
 });
 
 test.each([
-  ["a witness saw no loss", { a: 1, gone: 0 }, { losses: 1 }, undefined],
-  ["a witness saw a loss", { a: 1, gone: 0 }, { losses: 2, lastLoss: pidOf("lost") }, "lost"],
-  ["a witness saw a loss that it does not name", { a: 1, gone: 0 }, { losses: 2 }, "a"],
-  ["the witness is no longer one", { a: 1, gone: 0 }, {}, "gone"],
-  ["the remaining host became a witness later", { a: undefined, gone: 0 }, { losses: 0 }, "gone"],
-  ["all hosts remain, and a new witness saw an earlier loss", { a: undefined }, { losses: 3 }, undefined],
-])("a node checks another node's cursor against the hosts: %s", (_label, marked, meta, name) => {
+  [
+    "continues after a node leaves if a peer confirms that no data was lost",
+    { a: 1, gone: 0 },
+    { losses: 1 },
+    undefined,
+  ],
+  [
+    "fails, naming the lost node, if a peer reports new data loss",
+    { a: 1, gone: 0 },
+    { losses: 2, lastLoss: pidOf("lost") },
+    "lost",
+  ],
+  ["fails, naming the reporting peer, if an unknown node lost data", { a: 1, gone: 0 }, { losses: 2 }, "a"],
+  ["fails after a node leaves if no peer can rule out data loss", { a: 1, gone: 0 }, {}, "gone"],
+  [
+    "fails after a node leaves if its peer began tracking data loss too late",
+    { a: undefined, gone: 0 },
+    { losses: 0 },
+    "gone",
+  ],
+  [
+    "continues despite a report of earlier data loss if no node has left",
+    { a: undefined },
+    { losses: 3 },
+    undefined,
+  ],
+])("an object listing resumed on another node %s", (_label, marked, meta, name) => {
   const { lost } = watch([hostOf("a", meta)]);
   expect(blamed(() => lost.checkSince(markOf(marked))())).toBe(name);
 });
 
-test("a page fails if a witness reports a loss while the page is being read", () => {
+test("listing a page of in-memory objects fails if a hosting node reports data loss meanwhile", () => {
   const { change, lost } = watch([hostOf("a", { losses: 0 })]);
   const check = lost.checkSince(markOf({ a: 0 }));
   change([hostOf("a", { losses: 1, lastLoss: B.pid })], { kind: "updated" });
   expect(blamed(check)).toBe("b");
 });
 
-test("a node remembers how the last 1,024 hosts left", () => {
+test("a node remembers for the last 1,024 departed nodes whether their in-memory objects were lost", () => {
   const { change, lost } = watch([A]);
   const check = () => blamed(() => lost.checkSince(markOf({ h0: undefined })));
   for (let index = 0; index < 1_024; index += 1) change([A], left(hostOf(`h${index}`), "released"));
@@ -117,7 +157,7 @@ test("a node remembers how the last 1,024 hosts left", () => {
   expect(check()).toBe("h0");
 });
 
-test("a node keeps one record of lost hosts for each type", () => {
+test("a node tracks lost hosting nodes separately for each object type", () => {
   const { cluster } = watch([]);
   expect(LostHosts.of(cluster, "a")).toBe(LostHosts.of(cluster, "a"));
   expect(LostHosts.of(cluster, "a")).not.toBe(LostHosts.of(cluster, "b"));
@@ -128,7 +168,7 @@ const RANKED = [..."abcdefghij"]
   .map((name) => hostOf(name, { hasServed: false }))
   .sort((one, other) => hashText(one.pid) - hashText(other.pid));
 
-test("only eight hosts publish the losses that they see", () => {
+test("when a node's in-memory objects are lost, at most eight peers report the loss", () => {
   const published = RANKED.map((own) => {
     const { change, published } = watch([...RANKED], own);
     change(RANKED, left(hostOf("lost")));
@@ -138,22 +178,19 @@ test("only eight hosts publish the losses that they see", () => {
   expect([watch(RANKED, RANKED[8]).lost.meta, watch(RANKED).lost.meta]).toEqual([{}, {}]);
 });
 
-test("a host begins to publish losses when one of the eight leaves", () => {
+test("when a node responsible for reporting lost objects leaves, another node takes over that role", () => {
   const { change, published } = watch(RANKED, RANKED[8]);
   change(RANKED.slice(1), left(RANKED[0] as HostView, "released"));
   expect(published).toStrictEqual([{ losses: 0 }]);
 });
 
 test.each([
-  ["no host has served", false, [], [{}]],
-  ["it owns a shard", true, [], []],
-  ["another host has served", false, [hostOf("served")], []],
-])(
-  "a host stops publishing losses only if no cursor can rely on it: %s",
-  (_label, ownsShards, more, expected) => {
-    const own = RANKED[8] as HostView;
-    const { change, published } = watch([own], own, ownsShards);
-    change([...RANKED, ...more], { kind: "joined" });
-    expect(published).toEqual(expected);
-  },
-);
+  ["hands that role to joining nodes if no object has existed yet", false, [], [{}]],
+  ["keeps that role when more nodes join if it owns a shard", true, [], []],
+  ["keeps that role when more nodes join if a peer has held objects", false, [hostOf("served")], []],
+])("a node responsible for reporting lost objects %s", (_label, ownsShards, more, expected) => {
+  const own = RANKED[8] as HostView;
+  const { change, published } = watch([own], own, ownsShards);
+  change([...RANKED, ...more], { kind: "joined" });
+  expect(published).toEqual(expected);
+});

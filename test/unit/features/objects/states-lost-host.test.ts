@@ -37,7 +37,7 @@ async function setUp() {
   return { a, b, exportWith, firstPage, restOf, reader, shells };
 }
 
-test("an export of in-memory objects fails if a node is lost, and a new listing succeeds", async () => {
+test("losing a node fails a running export of in-memory objects, but not a later listing", async () => {
   const { b, exportWith, reader, shells } = await setUp();
   expect(await exportWith(() => b.stop())).toMatchObject({ ...INCOMPLETE, node: b.id });
   expect((await shells.until(reader.states(Counter).list({ limit: 1 }))).keys).toHaveLength(1);

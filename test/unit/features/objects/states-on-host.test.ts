@@ -48,50 +48,60 @@ function runOn(change: StateChange, latest: ObjectRecord | undefined) {
 }
 
 const CHANGES = [
-  ["a first state", undefined, RECORD, false, "changed"],
-  ["the same state", RECORD, RECORD, true, "unchanged"],
-  ["another state", OTHER, RECORD, true, "changed"],
-  ["another state, without overwrite", OTHER, RECORD, false, "skipped"],
-  ["another version", RECORD, { ...RECORD, version: 2 }, true, "changed"],
-  ["another alarm", RECORD, { ...RECORD, alarmMs: 1 }, true, "changed"],
-  ["a deletion", RECORD, undefined, true, "changed"],
-  ["a deletion of nothing", undefined, undefined, true, "absent"],
+  ["importing a state writes it if none exists yet", undefined, RECORD, false, "changed"],
+  ["importing a state that equals the current one writes nothing", RECORD, RECORD, true, "unchanged"],
+  ["importing a different state overwrites the current one", OTHER, RECORD, true, "changed"],
+  ["importing a different state keeps the current one if overwrite is off", OTHER, RECORD, false, "skipped"],
+  [
+    "importing a state writes it even if only its version differs",
+    RECORD,
+    { ...RECORD, version: 2 },
+    true,
+    "changed",
+  ],
+  [
+    "importing a state writes it even if only its alarm time differs",
+    RECORD,
+    { ...RECORD, alarmMs: 1 },
+    true,
+    "changed",
+  ],
+  ["deleting an existing state reports a change", RECORD, undefined, true, "changed"],
+  ["deleting a missing state reports it as absent", undefined, undefined, true, "absent"],
 ] as const;
 
-test.each(CHANGES)(
-  "a state change writes to the store only if needed: %s",
-  async (_label, former, record, overwrite, result) => {
-    const save = vi.fn(async () => "saved");
-    const load = vi.fn(async () => ({ turn: 4n, record: former }));
-    const change = fakeHost({ save }).changeTo(record, overwrite);
-    expect(await change.apply({ loader: { load }, isHeld: () => true } as never)).toBe(result === "changed");
-    expect(await replyOf(change)).toEqual(done(result));
-    expect(load).toHaveBeenCalledWith(ID, 9n, expect.anything());
-    const request = expect.objectContaining({ timeoutMs: record === undefined ? 5_000 : 5_002 });
-    expect(save.mock.calls).toEqual(
-      result === "changed" || result === "absent" ? [[ID, 4n, 1, record, request]] : [],
-    );
-  },
-);
+test.each(CHANGES)("%s (persistent object)", async (_label, former, record, overwrite, result) => {
+  const save = vi.fn(async () => "saved");
+  const load = vi.fn(async () => ({ turn: 4n, record: former }));
+  const change = fakeHost({ save }).changeTo(record, overwrite);
+  expect(await change.apply({ loader: { load }, isHeld: () => true } as never)).toBe(result === "changed");
+  expect(await replyOf(change)).toEqual(done(result));
+  expect(load).toHaveBeenCalledWith(ID, 9n, expect.anything());
+  const request = expect.objectContaining({ timeoutMs: record === undefined ? 5_000 : 5_002 });
+  expect(save.mock.calls).toEqual(
+    result === "changed" || result === "absent" ? [[ID, 4n, 1, record, request]] : [],
+  );
+});
 
-test.each(CHANGES)(
-  "a state change writes to memory only if needed: %s",
-  async (_label, former, record, overwrite, result) => {
-    let kept: readonly unknown[] = former === undefined ? [] : [former];
-    const set = (_shard: number, _text: string, records: unknown[] = []): void => {
-      kept = records;
-    };
-    const change = fakeHost().changeTo(record, overwrite);
-    expect(await change.apply({ handed: { get: () => kept, set, delete: set } } as never)).toBe(
-      result === "changed",
-    );
-    expect([await replyOf(change), kept[0]]).toEqual([done(result), result === "changed" ? record : former]);
-  },
-);
+test.each(CHANGES)("%s (in-memory object)", async (_label, former, record, overwrite, result) => {
+  let kept: readonly unknown[] = former === undefined ? [] : [former];
+  const set = (_shard: number, _text: string, records: unknown[] = []): void => {
+    kept = records;
+  };
+  const change = fakeHost().changeTo(record, overwrite);
+  expect(await change.apply({ handed: { get: () => kept, set, delete: set } } as never)).toBe(
+    result === "changed",
+  );
+  expect([await replyOf(change), kept[0]]).toEqual([done(result), result === "changed" ? record : former]);
+});
 
-test.each(["awaited", "held", "owner"] as const)(
-  "a state change is not saved if it loses its caller, slot or shard after the load (%s)",
-  async (lost) => {
+test.each([
+  ["its caller gives up", "awaited"],
+  ["it loses its exclusive hold on the object", "held"],
+  ["the node loses the object's shard", "owner"],
+] as const)(
+  "a state import saves nothing and asks for a retry if %s during the load",
+  async (_label, lost) => {
     const save = vi.fn(async () => "saved");
     const { changeTo, is } = fakeHost({ save });
     const load = async () => {
@@ -105,9 +115,9 @@ test.each(["awaited", "held", "owner"] as const)(
 );
 
 test.each([
-  ["is repeated if another owner has the object", false, AGAIN],
-  ["fails after one failed load", true, { kind: "failed", reason: "away" }],
-])("a state change %s", async (_label, fails, reply) => {
+  ["asks for a retry if another node owns the object", false, AGAIN],
+  ["fails without a retry if loading the stored state fails", true, { kind: "failed", reason: "away" }],
+])("importing an object's state %s", async (_label, fails, reply) => {
   const retries: boolean[] = [];
   const load = async (
     _id: unknown,
@@ -123,44 +133,42 @@ test.each([
 });
 
 test.each([
-  [[NOT_OWNER, 1], {}],
-  [[NOT_STARTED, new Error("cannot start")], { reason: "cannot start" }],
-  [[FULL, "mailbox", 5], { reason: "The object or its node is full (mailbox)." }],
-] as const)(
-  "a refused state change tells its caller to try again, and why (case %#)",
-  async (answer, reason) => {
-    const change = fakeHost().changeTo(RECORD);
-    change.refuse(answer);
-    expect(await replyOf(change)).toStrictEqual({ ...AGAIN, ...reason });
-  },
-);
+  ["another node owns the object", [NOT_OWNER, 1], {}],
+  ["the object cannot start", [NOT_STARTED, new Error("cannot start")], { reason: "cannot start" }],
+  [
+    "the object's mailbox is full",
+    [FULL, "mailbox", 5],
+    { reason: "The object or its node is full (mailbox)." },
+  ],
+] as const)("a node tells the caller to retry a state import if %s", async (_label, answer, reason) => {
+  const change = fakeHost().changeTo(RECORD);
+  change.refuse(answer);
+  expect(await replyOf(change)).toStrictEqual({ ...AGAIN, ...reason });
+});
 
 test.each([
-  ["answer", done("skipped")],
-  ["fail", done("skipped")],
-  ["reportUnsaved", AGAIN],
-] as const)(
-  "a state change replies at the end of its turn only if it had nothing to do (%s)",
-  async (end, reply) => {
-    const { changeTo, host } = fakeHost({});
-    const [skipped, pending] = [changeTo(RECORD, false), changeTo(RECORD)];
-    runOn(skipped, OTHER);
-    const activation = runOn(pending, OTHER);
-    expect(await replyOf(skipped)).toBe("no reply");
-    for (const change of [skipped, pending]) change[end]();
-    expect([await replyOf(skipped), await replyOf(pending)]).toStrictEqual([reply, "no reply"]);
-    expect(activation.turns).toEqual([pending, "later call"]);
-    expect(host.deactivate.mock.calls).toEqual([[activation, "ended"]]);
-  },
-);
+  ["is reported as skipped only after the object's earlier calls are saved", "answer", done("skipped")],
+  ["is skipped even if the object's current state fails its schema", "fail", done("skipped")],
+  ["must be retried if the object's earlier calls could not be saved", "reportUnsaved", AGAIN],
+] as const)("a non-overwriting import into a running object %s", async (_label, end, reply) => {
+  const { changeTo, host } = fakeHost({});
+  const [skipped, pending] = [changeTo(RECORD, false), changeTo(RECORD)];
+  runOn(skipped, OTHER);
+  const activation = runOn(pending, OTHER);
+  expect(await replyOf(skipped)).toBe("no reply");
+  for (const change of [skipped, pending]) change[end]();
+  expect([await replyOf(skipped), await replyOf(pending)]).toStrictEqual([reply, "no reply"]);
+  expect(activation.turns).toEqual([pending, "later call"]);
+  expect(host.deactivate.mock.calls).toEqual([[activation, "ended"]]);
+});
 
 test.each([
-  ["a store and a near alarm", {}, NEAR_MS - 1, true, true],
-  ["a store and a distant alarm", {}, NEAR_MS, true, false],
-  ["no store and a distant alarm", undefined, NEAR_MS, true, true],
-  ["no store and no alarm", undefined, undefined, true, false],
-  ["no onAlarm", undefined, 0, false, false],
-])("an import starts an object only to run its alarm: %s", (_label, store, afterMs, hasHook, needsStart) => {
+  ["starts a persistent object whose alarm is due soon", {}, NEAR_MS - 1, true, true],
+  ["does not start a persistent object whose alarm is far off", {}, NEAR_MS, true, false],
+  ["starts an in-memory object even if its alarm is far off", undefined, NEAR_MS, true, true],
+  ["does not start an in-memory object that has no alarm", undefined, undefined, true, false],
+  ["does not start an object whose type has no onAlarm hook", undefined, 0, false, false],
+])("importing a state %s", (_label, store, afterMs, hasHook, needsStart) => {
   const { changeTo, clock, host } = fakeHost(store);
   if (!hasHook) host.definition.onAlarm = undefined;
   const alarmMs = afterMs === undefined ? undefined : clock.now().wallMs + afterMs;
@@ -187,7 +195,7 @@ function serve(store?: Parameters<typeof fakeHost>[0], otherOwner?: string) {
   return { ...fake, acquire, ask };
 }
 
-test("a host refuses an unknown request about states, and an invalid key", async () => {
+test("a hosting node refuses a state inspection request of an unknown kind or with an invalid key", async () => {
   const { ask } = serve();
   expect(await ask({ kind: "rename" })).toEqual({
     kind: "unsupported",
@@ -200,15 +208,15 @@ test("a host refuses an unknown request about states, and an invalid key", async
 });
 
 test.each([
-  [undefined, "done"],
-  [2_000, "done"],
-  [1_999, "large"],
-])("a host sends a state of 2,000 bytes only if it fits the limit (%s)", async (maxBytes, kind) => {
+  ["returns a state if the reader sets no size limit", undefined, "done"],
+  ["returns a state that is exactly at the reader's size limit", 2_000, "done"],
+  ["refuses to return a state that exceeds the reader's size limit", 1_999, "large"],
+])("a node %s", async (_claim, maxBytes, kind) => {
   for (const store of [undefined, { read: async () => RECORD }])
     expect(await serve(store).ask({ kind: "read", key: "k", maxBytes })).toMatchObject({ kind });
 });
 
-test("a host gives its store 20 s for a read, and sends none whose caller has gone", async () => {
+test("reading a state from the store has a 20 s timeout, and is skipped if the caller has given up", async () => {
   const read = vi.fn(async () => undefined);
   const { ask, is } = serve({ read });
   expect(await ask({ kind: "read", key: "k", maxBytes: 0 })).toEqual(done());
@@ -218,23 +226,29 @@ test("a host gives its store 20 s for a read, and sends none whose caller has go
 });
 
 test.each([
-  [{ limit: 2 }, [["kd"], "ka"], "ka"],
-  [{ limit: 2, after: "ka" }, ["kb", "kc"], undefined],
-  [{ limit: 1, after: "ka" }, ["kb"], "kb"],
-])("a host lists the in-memory keys of a shard in order (%j)", async (query, keys, next) => {
-  expect(await serve().ask({ kind: "list", shard: 3, query: { prefix: "k", ...query } })).toEqual(
-    done({ keys, next }),
-  );
-});
+  ["the first page", { limit: 2 }, [["kd"], "ka"], "ka"],
+  ["the last page", { limit: 2, after: "ka" }, ["kb", "kc"], undefined],
+  ["a middle page", { limit: 1, after: "ka" }, ["kb"], "kb"],
+])(
+  "a node returns %s of a shard's in-memory object keys in sorted order",
+  async (_page, query, keys, next) => {
+    expect(await serve().ask({ kind: "list", shard: 3, query: { prefix: "k", ...query } })).toEqual(
+      done({ keys, next }),
+    );
+  },
+);
 
 test.each([
-  ["another host owns the shard", "b", { owner: false }, 0],
-  ["it cannot take the shard", undefined, { owner: false }, 1],
-  ["it is leaving, and does not own the shard", undefined, { owner: false, accepting: false }, 0],
-  ["it is giving the shard up", undefined, { accepting: false }, 0],
-])("a host sends a request about states back if %s", async (_label, otherOwner, state, tries) => {
-  const { acquire, ask, is } = serve(undefined, otherOwner);
-  Object.assign(is, state);
-  expect(await ask({ kind: "read", key: "k" })).toEqual(AGAIN);
-  expect(acquire).toHaveBeenCalledTimes(tries);
-});
+  ["another node owns the shard", "b", { owner: false }, 0],
+  ["the node asked cannot acquire the shard", undefined, { owner: false }, 1],
+  ["it reaches a leaving node without the shard", undefined, { owner: false, accepting: false }, 0],
+  ["the owner is giving up the shard", undefined, { accepting: false }, 0],
+])(
+  "a read of an in-memory object's state must be retried if %s",
+  async (_label, otherOwner, state, tries) => {
+    const { acquire, ask, is } = serve(undefined, otherOwner);
+    Object.assign(is, state);
+    expect(await ask({ kind: "read", key: "k" })).toEqual(AGAIN);
+    expect(acquire).toHaveBeenCalledTimes(tries);
+  },
+);

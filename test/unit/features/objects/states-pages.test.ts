@@ -15,7 +15,7 @@ const stored = () => [hostOf("a")];
 const storeless = () => [hostOf("a", { isStored: false })];
 
 test.each([1, 2, 3, 4, 7, 12])(
-  "pages of %i keys list each in-memory object once, and are full",
+  "a listing with page size %i returns each in-memory object once, and fills every page but the last",
   async (limit) => {
     const sizes: Record<number, number> = { 0: 1, 1: 2, 2: 5, 3: 1, 5: 2, 1023: 2 };
     const keysOf = (shard: number) =>
@@ -93,14 +93,17 @@ test.each<[string, (states: States) => Promise<unknown>]>([
   ["lines", (states) => states.import([{ key: "k" }] as never)],
   ["lines", (states) => states.import([new DataView(new ArrayBuffer(1))] as never)],
   ["line 1", (states) => states.import('{"key":"k","state":1,"type":"other"}')],
-])("an invalid %s is refused before any host is asked for states (case %#)", async (path, run) => {
-  const { asked, outcomeOf, states } = scriptStates(stored());
-  expect(await outcomeOf(run(states))).toMatchObject({
-    code: "INVALID_ARGUMENT",
-    path: expect.stringContaining(path),
-  });
-  expect(asked).toEqual([]);
-});
+])(
+  "the API for object states rejects invalid input for '%s' before contacting any node (example %#)",
+  async (path, run) => {
+    const { asked, outcomeOf, states } = scriptStates(stored());
+    expect(await outcomeOf(run(states))).toMatchObject({
+      code: "INVALID_ARGUMENT",
+      path: expect.stringContaining(path),
+    });
+    expect(asked).toEqual([]);
+  },
+);
 
 test("deleting a state fails at once if no node hosts the type", async () => {
   const { outcomeOf, states } = scriptStates([]);
@@ -122,34 +125,42 @@ test("a state is shown and exported with its key, version and alarm", async () =
   expect(shards).toEqual(["k", ["a", "b"], "missing"].map((key) => shardOf("cart", key)));
 });
 
-test("an export asks for pages of 1,000 keys with its prefix", async () => {
+test("a state export requests keys in pages of 1,000, filtered by the given prefix", async () => {
   const { asked, states } = scriptStates(stored(), () => done({ keys: [] }));
   await collect(states.export({ prefix: "p" }));
   expect(asked).toMatchObject([{ timeoutMs: 30_000, request: { query: { prefix: "p", limit: 1_000 } } }]);
 });
 
-test.each([true, false])(
-  "an export limits the size of concurrent reads, and reads a larger state alone (stored: %s)",
-  async (isStored) => {
-    const { asked, shells, states } = scriptStates([hostOf("a", { isStored })], (request, _host, index) => {
-      if (request.kind !== "read") return done({ keys: index === 0 ? ["a", "b", "c"] : [] });
-      return request.key === "b" && request.maxBytes !== undefined ? { kind: "large" } : done(RECORD);
-    });
-    const lines = await shells.until(collect(states.export()));
-    expect(lines.map((line) => JSON.parse(line).key)).toEqual(["a", "b", "c"]);
-    expect(asked.map(({ request }) => request).filter(({ kind }) => kind === "read")).toEqual([
-      { kind: "read", key: "a" },
-      { kind: "read", key: "b", maxBytes: 16 * MIB },
-      { kind: "read", key: "c", maxBytes: 16 * MIB },
-      { kind: "read", key: "b" },
-    ]);
-  },
-);
+test.each([
+  ["persistent", true],
+  ["in-memory", false],
+])("an export of %s objects reads an oversized state separately from the others", async (_kind, isStored) => {
+  const { asked, shells, states } = scriptStates([hostOf("a", { isStored })], (request, _host, index) => {
+    if (request.kind !== "read") return done({ keys: index === 0 ? ["a", "b", "c"] : [] });
+    return request.key === "b" && request.maxBytes !== undefined ? { kind: "large" } : done(RECORD);
+  });
+  const lines = await shells.until(collect(states.export()));
+  expect(lines.map((line) => JSON.parse(line).key)).toEqual(["a", "b", "c"]);
+  expect(asked.map(({ request }) => request).filter(({ kind }) => kind === "read")).toEqual([
+    { kind: "read", key: "a" },
+    { kind: "read", key: "b", maxBytes: 16 * MIB },
+    { kind: "read", key: "c", maxBytes: 16 * MIB },
+    { kind: "read", key: "b" },
+  ]);
+});
 
 test.each([
-  ["", "changed", 1],
-  ...["changed", "unchanged", "skipped"].map((result) => ['{"key":"k","state":1}', result, 0] as const),
-] as const)("an import warns only if its input is empty (case %#)", async (input, result, times) => {
+  ["warns if its input is empty", "", "changed", 1],
+  ...["changed", "unchanged", "skipped"].map(
+    (result) =>
+      [
+        `does not warn of empty input if its only state is reported as ${result}`,
+        '{"key":"k","state":1}',
+        result,
+        0,
+      ] as const,
+  ),
+] as const)("a state import %s", async (_claim, input, result, times) => {
   const { shells, states, warnings } = scriptStates(stored(), () => done(result));
   await shells.until(states.import(input));
   expect(warnings).toEqual(
@@ -157,7 +168,7 @@ test.each([
   );
 });
 
-test("an import obeys its options anyType and inputBytes", async () => {
+test("a state import honors its inputBytes and anyType options", async () => {
   const { outcomeOf, states } = scriptStates(stored(), () => ({ kind: "failed", reason: "Full." }));
   const line = '{"key":"k","state":1,"type":"other"}';
   expect(await outcomeOf(states.import(line, { inputBytes: line.length - 1 }))).toMatchObject({
@@ -168,7 +179,7 @@ test("an import obeys its options anyType and inputBytes", async () => {
   });
 });
 
-test("a listing's cursor keeps its position and the losses that each host has seen", () => {
+test("a pagination cursor keeps all its fields when it is encoded and parsed again", () => {
   const hosts = new Map([
     [pidOf("a"), 0],
     [pidOf("b"), undefined],
@@ -187,7 +198,7 @@ test.each([
     "0,",
     nodeOf("a") + rest,
   ]),
-])("a damaged cursor of a listing is refused (%s and %s)", (...parts) => {
+])("a malformed pagination cursor is refused (example %#)", (...parts) => {
   const cursor = parts.map((part) => Buffer.from(part).toString("base64url")).join("=");
   expect(() => parseCursor(cursor, 1)).toThrow("`next` of the previous page");
 });

@@ -13,13 +13,13 @@ const LINE = '{"key":"k","state":1}';
 const hostsOf = (names: string) => [...names].map((name) => hostOf(name));
 
 test.each([
-  ["get", "a", "a@0 a@250 a@500", "a", "Reading"],
-  ["get", "ba", "a@0 b@0 a@250", "a", "Reading"],
-  ["get", "abcd", "a@0 b@0 c@0 d@0", "d", "Reading"],
-  ["delete", "ba", "b@0 b@250 b@500", "b", "Deleting"],
+  ["get", "three attempts on the only hosting node", "a", "a@0 a@250 a@500", "a", "Reading"],
+  ["get", "three attempts across two hosting nodes", "ba", "a@0 b@0 a@250", "a", "Reading"],
+  ["get", "one attempt on each of four hosting nodes", "abcd", "a@0 b@0 c@0 d@0", "d", "Reading"],
+  ["delete", "three attempts on the object's owner", "ba", "b@0 b@250 b@500", "b", "Deleting"],
 ] as const)(
-  "states.%s() on the hosts %s reports a store error after %s",
-  async (method, names, tries, last, verb) => {
+  "states.%s() reports a store error after %s",
+  async (method, _label, names, tries, last, verb) => {
     const { outcomeOf, states, timeline } = scriptStates(hostsOf(names), () => FAILED);
     expect(await outcomeOf(states[method]("k"))).toMatchObject({
       code: "CALL_FAILED",
@@ -30,7 +30,7 @@ test.each([
   },
 );
 
-test("reads of states stay with the host that last answered from its store", async () => {
+test("reads of stored states keep using the node that last read from the store successfully", async () => {
   const { outcomeOf, states, timeline } = scriptStates(hostsOf("cba"), (_, host) =>
     host === "a" ? FAILED : done(),
   );
@@ -39,22 +39,22 @@ test("reads of states stay with the host that last answered from its store", asy
 });
 
 test.each([
-  ["a host that is down", [hostOf("down"), hostOf("z")]],
-  ["a host of an earlier release", [hostOf("a", OLD), hostOf("z")]],
-  ["a host that waits for its store", [hostOf("a", { awaitsStore: true }), hostOf("z")]],
-  ["no host if all wait for their store", [hostOf("z", { awaitsStore: true })]],
-])("a read of a stored state skips %s", async (_label, hosts) => {
+  ["skips a node that is down", [hostOf("down"), hostOf("z")]],
+  ["skips a node that runs an earlier release", [hostOf("a", OLD), hostOf("z")]],
+  ["skips a node whose store is not ready", [hostOf("a", { awaitsStore: true }), hostOf("z")]],
+  ["uses a node whose store is not ready if there is no other", [hostOf("z", { awaitsStore: true })]],
+])("reading an object's stored state %s", async (_label, hosts) => {
   const { outcomeOf, states, timeline } = scriptStates(hosts);
   await outcomeOf(states.get("k"));
   expect(timeline()).toBe("z@0");
 });
 
 test.each([
-  ["an import", true, (states) => states.import(LINE)],
-  ["a deletion in its shard", true, (states) => states.delete("k")],
-  ["a listing without a store", false, (states) => states.list()],
+  ["importing states", true, (states) => states.import(LINE)],
+  ["deleting a state in a shard that it owns", true, (states) => states.delete("k")],
+  ["listing in-memory objects", false, (states) => states.list()],
 ] satisfies [string, boolean, (states: ReturnType<typeof scriptStates>["states"]) => unknown][])(
-  "a host of an earlier release prevents %s",
+  "a hosting node that runs an earlier release prevents %s",
   async (label, isStored, run) => {
     const hosts = [hostOf("new", { isStored }), hostOf("old", { ...OLD, isStored })];
     const owner = pidOf(label.includes("shard") ? "old" : "new");
@@ -67,7 +67,7 @@ test.each([
   },
 );
 
-test("a type has a store if any host has one, and the highest version of its hosts", () => {
+test("an object type counts as persistent and at its newest version if any hosting node says so", () => {
   const { cluster } = scriptStates([
     hostOf("a", { isStored: false }),
     hostOf("b", { stateVersion: 3 }),
@@ -79,18 +79,23 @@ test("a type has a store if any host has one, and the highest version of its hos
   });
 });
 
-test("a read is not supported if all hosts run an earlier release", async () => {
+test("states.get() fails with NOT_SUPPORTED if all hosting nodes run an earlier release", async () => {
   const { outcomeOf, states } = scriptStates([hostOf("a", OLD)]);
   expect(await outcomeOf(states.get("k"))).toMatchObject({ code: "NOT_SUPPORTED" });
 });
 
 test.each([
-  ["get", undefined, 'Reading the state of cart("k") timed out after 150 ms.'],
-  ["get", "Busy.", 'Reading the state of cart("k") timed out after 150 ms. Busy.'],
-  ["delete", "Busy.", 'Deleting the state of cart("k") timed out after 150 ms. Busy. It may have happened.'],
+  ["get", "without a reason", undefined, 'Reading the state of cart("k") timed out after 150 ms.'],
+  ["get", "as busy", "Busy.", 'Reading the state of cart("k") timed out after 150 ms. Busy.'],
+  [
+    "delete",
+    "as busy",
+    "Busy.",
+    'Deleting the state of cart("k") timed out after 150 ms. Busy. It may have happened.',
+  ],
 ] as const)(
-  "states.%s() asks again every 50 ms until it times out (reason: %s)",
-  async (method, reason, message) => {
+  "states.%s() retries until its timeout if a node keeps refusing it %s",
+  async (method, _label, reason, message) => {
     const { asked, outcomeOf, states } = scriptStates(hostsOf("a"), () => ({
       kind: "again",
       ...(reason && { reason }),
@@ -103,7 +108,7 @@ test.each([
   },
 );
 
-test("a request about states says so if no host can be reached", async () => {
+test("the timeout error of states.list() says that no hosting node can be reached", async () => {
   const { asked, outcomeOf, states } = scriptStates([hostOf("down")]);
   expect(await outcomeOf(states.list({ timeoutMs: 100 }))).toMatchObject({
     message: 'Listing the states of "cart" timed out after 100 ms. No host of the type can be reached.',
@@ -112,11 +117,15 @@ test("a request about states says so if no host can be reached", async () => {
 });
 
 test.each([
-  [[2], "a@0 c@0"],
-  [[0], "a@0 a@50"],
-  [[undefined], "a@0 a@50"],
-  [[2, 1, undefined], "a@0 c@0 b@50 b@100"],
-])("only the first redirect to another shard is followed without a pause (%j)", async (shards, expected) => {
+  ["at once after a redirect to another shard", [2], "a@0 c@0"],
+  ["with a 50 ms delay if it is redirected to the shard it just tried", [0], "a@0 a@50"],
+  ["50 ms after a refusal that names no shard", [undefined], "a@0 a@50"],
+  [
+    "at once after its first redirect, but with a delay after later ones",
+    [2, 1, undefined],
+    "a@0 c@0 b@50 b@100",
+  ],
+])("a state read is retried %s", async (_label, shards, expected) => {
   const hosts = hostsOf("abc");
   const { cluster, outcomeOf, timeline } = scriptStates(hosts, (_request, _host, index) => {
     const shard = shards[index];
@@ -130,10 +139,10 @@ test.each([
 });
 
 test.each([
-  ["its node is down", new NodeDownError(nodeOf("a")), "a@0 a@50"],
-  ["its host has ended", new NoSuchProcessError(pidOf("a")), "a@0 a@50"],
-  ["its host has no room", "no room", "a@0 a@1000"],
-] as const)("a request about states is repeated if %s", async (_label, first, expected) => {
+  ["the hosting node is down", new NodeDownError(nodeOf("a")), "a@0 a@50"],
+  ["the node has stopped hosting the object type", new NoSuchProcessError(pidOf("a")), "a@0 a@50"],
+  ["the hosting node's transfer buffer is full", "no room", "a@0 a@1000"],
+] as const)("states.delete() is retried if %s", async (_label, first, expected) => {
   const { outcomeOf, states, timeline } = scriptStates(hostsOf("a"), (_request, _host, index) =>
     index === 0 ? first : done("changed"),
   );
@@ -141,14 +150,14 @@ test.each([
   expect(timeline()).toBe(expected);
 });
 
-test("a request about states is not repeated after an unexpected error", async () => {
+test("states.get() is not retried after an unexpected error", async () => {
   const error = new Error("closed");
   const { outcomeOf, states, timeline } = scriptStates(hostsOf("a"), () => error);
   expect(await outcomeOf(states.get("k"))).toBe(error);
   expect(timeline()).toBe("a@0");
 });
 
-test("the timeout of a state change names the callback that blocked it", async () => {
+test("the timeout error of states.delete() names the callback that blocked the deletion", async () => {
   const { outcomeOf, states, timeline } = scriptStates(
     hostsOf("a"),
     () => new TimeoutError("call()", 1, [], "", "add() is slow."),
@@ -160,9 +169,13 @@ test("the timeout of a state change names the callback that blocked it", async (
   expect(timeline()).toBe("a@0");
 });
 
-test.each(["call", "no room", "failed"] as const)(
-  "an aborted request about states rejects at once with the signal's reason (%s)",
-  async (during) => {
+test.each([
+  ["for a reply", "call"],
+  ["to retry after a full transfer buffer", "no room"],
+  ["to retry after a store error", "failed"],
+] as const)(
+  "states.get() rejects at once with the signal's reason if it is aborted while waiting %s",
+  async (_label, during) => {
     const controller = new AbortController();
     const reason = new TimeoutError("The caller's own work", 1);
     const { outcomeOf, shells, states, timeline } = scriptStates(hostsOf("a"), async () => {
@@ -176,19 +189,36 @@ test.each(["call", "no room", "failed"] as const)(
 );
 
 test.each([
-  ["has no room", "no room", 5, { resolved: TOO_LARGE }],
-  ["finds the state too large", { kind: "large" }, 5, { resolved: TOO_LARGE }],
-  ["has no room", "no room", undefined, { message: expect.stringContaining("no room for the transfer") }],
-  ["is busy", { kind: "again" }, 5, { code: "TIMEOUT" }],
-] as const)(
-  "only a read with a size limit gives up early: its host %s (case %#)",
-  async (_label, reply, maxBytes, expected) => {
-    const { cluster, outcomeOf } = scriptStates(hostsOf("a"), () => reply);
-    const link = new HostLink(cluster, "cart", () => undefined);
-    const asking = link.ask({ kind: "read", key: "k", maxBytes }, undefined, "Reading", { timeoutMs: 100 });
-    expect(await outcomeOf(asking)).toMatchObject(expected);
-  },
-);
+  [
+    'with a size limit returns "too large" if the hosting node has no buffer space',
+    "no room",
+    5,
+    { resolved: TOO_LARGE },
+  ],
+  [
+    'with a size limit returns "too large" if the state exceeds the limit',
+    { kind: "large" },
+    5,
+    { resolved: TOO_LARGE },
+  ],
+  [
+    "without a size limit fails if the hosting node never has buffer space",
+    "no room",
+    undefined,
+    { message: expect.stringContaining("no room for the transfer") },
+  ],
+  [
+    "with a size limit times out if the hosting node keeps asking for a retry",
+    { kind: "again" },
+    5,
+    { code: "TIMEOUT" },
+  ],
+] as const)("a state read %s", async (_label, reply, maxBytes, expected) => {
+  const { cluster, outcomeOf } = scriptStates(hostsOf("a"), () => reply);
+  const link = new HostLink(cluster, "cart", () => undefined);
+  const asking = link.ask({ kind: "read", key: "k", maxBytes }, undefined, "Reading", { timeoutMs: 100 });
+  expect(await outcomeOf(asking)).toMatchObject(expected);
+});
 
 /** Connects a link to a host that replies with the key, in chunks of 16 bytes. */
 function echoInChunks(onChunk: (chunk: StateChunk) => unknown = () => undefined) {
@@ -220,7 +250,7 @@ test("requests and replies of any length survive being split into chunks", async
 });
 
 test.each(["request", "reply"])(
-  "a transfer starts over if its host has dropped half of the %s",
+  "a chunked state transfer starts over if the hosting node discards the partly transferred %s",
   async (part) => {
     const ids = new Set<string>();
     const { clock, echo } = echoInChunks(([, id, offset, total]) => {

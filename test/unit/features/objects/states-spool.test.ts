@@ -49,7 +49,10 @@ test("an import fails if its temporary file was truncated", async () => {
 test("an import without a temporary folder keeps at most 128 MiB in memory", async () => {
   const { folder, spool } = await setUp("missing");
   const block = Buffer.alloc(MIB);
-  const spy = vi.spyOn(Buffer, "allocUnsafe").mockReturnValue(block);
+  // Other sizes stay real: Node.js allocates the length prefix of each message to vitest's main process this way.
+  const spy = vi
+    .spyOn(Buffer, "allocUnsafe")
+    .mockImplementation((size) => (size === MIB ? block : Buffer.alloc(size)));
   onTestFinished(() => spy.mockRestore());
   for (let count = 0; count < 128; count += 1) await spool.append(block);
   await expect(spool.append(block)).rejects.toMatchObject({
@@ -58,7 +61,7 @@ test("an import without a temporary folder keeps at most 128 MiB in memory", asy
   });
 });
 
-test("a failed import closes its temporary file, and removes one that was locked while open", async () => {
+test("a failed import removes its temporary file, even where open files cannot be deleted", async () => {
   const { files, folder } = await setUp();
   replaceFs("rm", (...given) => (files[0]?.fd === -1 ? realFs.rm(...given) : failWith("EBUSY")()));
   const job = { inputBytes: MIB, clock: realClock };

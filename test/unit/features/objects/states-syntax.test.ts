@@ -92,7 +92,7 @@ test("a byte buffer with a limit accepts exactly that many bytes", () => {
   expect(out.view().toString()).toBe(`${"x".repeat(299)}y`);
 });
 
-test("each character is exported as ASCII, and imported unchanged across blocks", async () => {
+test("any character is exported as ASCII JSON, and imported unchanged even if split across input chunks", async () => {
   const points = [...Array(0x81).keys(), 0x7ff, 0x800, 0xd7ff, 0xe000, 0xffff, 0x1_0000, 0x10_ffff];
   const texts = points.map((point) => String.fromCodePoint(point));
   const written = texts.map((text) => {
@@ -121,38 +121,44 @@ test.each([
     `{"key":"${units}"}`,
     "column 9: a string has a lone surrogate",
   ]),
-])("a syntax error in an import names its place, whatever the block size: %j", async (input, problem) => {
-  for (const blockBytes of [2, 3, 100])
-    await expect(read(input, blockBytes)).rejects.toMatchObject({
-      path: "line 1",
-      message: expect.stringMatching(new RegExp(`^Line 1: .*\\(${problem}\\).* Nothing was imported\\.$`)),
-    });
-});
+])(
+  "a state import reports the position of a JSON syntax error, however the input is chunked: %j",
+  async (input, problem) => {
+    for (const blockBytes of [2, 3, 100])
+      await expect(read(input, blockBytes)).rejects.toMatchObject({
+        path: "line 1",
+        message: expect.stringMatching(new RegExp(`^Line 1: .*\\(${problem}\\).* Nothing was imported\\.$`)),
+      });
+  },
+);
 
 test.each(["tru", "12", "-", '"a', "[1,"])(
-  "an import that ends in %s is reported as cut off",
+  "a state import reports truncated input if the JSON ends in '%s'",
   async (end) => {
     await expect(read(`{"key":"k","state":${end}`)).rejects.toThrow("the input ends in the middle");
   },
 );
 
-test("an imported number may have 65,536 characters", async () => {
+test("a state import accepts a number of up to 65,536 characters, and rejects a longer one", async () => {
   expect(await importState("1.".padEnd(65_536, "0"))).toBe("01");
   await expect(importState("1.".padEnd(65_537, "0"))).rejects.toThrow("column 20: expected a value");
 });
 
-test("an imported key or type of more than 64 KiB is not decoded", async () => {
+test("a state import rejects a type name of more than 64 KiB as too long", async () => {
   const withType = (length: number) => read(JSON.stringify({ key: "k", state: 1, type: "x".repeat(length) }));
   await expect(withType(65_533)).rejects.toThrow("It is a state of the type");
   await expect(withType(65_534)).rejects.toThrow("Line 1: type is too long.");
 });
 
-test.each([2, 8, 9, 40])("an import finds any repeated key in an object of %i keys", async (count) => {
-  const fields = Array.from({ length: count - 1 }, (_, index) => `"k${index}":{"k${index}":1}`);
-  await expect(importState(`{${fields},"other":1}`)).resolves.toBeDefined();
-  for (const index of fields.keys())
-    await expect(importState(`{${fields},"k${index}":1}`)).rejects.toThrow(`state.k${index} appears twice`);
-});
+test.each([2, 8, 9, 40])(
+  "a state import rejects a duplicate key in a JSON object with %i keys",
+  async (count) => {
+    const fields = Array.from({ length: count - 1 }, (_, index) => `"k${index}":{"k${index}":1}`);
+    await expect(importState(`{${fields},"other":1}`)).resolves.toBeDefined();
+    for (const index of fields.keys())
+      await expect(importState(`{${fields},"k${index}":1}`)).rejects.toThrow(`state.k${index} appears twice`);
+  },
+);
 
 test("an import error shortens long keys and deep paths", () => {
   expect([80, 81].map((length) => keyForPath(pack("k".repeat(length)), 0))).toEqual([
@@ -184,28 +190,31 @@ test.each([
   ].map((json) => [withState(json), `state.${/\$\w+/.exec(json)?.[0]} is not valid`]),
   [withState('{"$bytes":1,"as":{"$view":"Buffer"}}'), "state.$bytes is not valid. It must be base64."],
   [withState('{"as":{"$view":"Buffer"},"$bytes":[]}'), "state.as.$view is not valid"],
-] as [string, string | RegExp][])("an import says what is wrong with %s", async (line, problem) => {
-  await expect(read(line)).rejects.toThrow(problem);
-});
+] as [string, string | RegExp][])(
+  "a state import rejects the invalid line %s, and names the problem",
+  async (line, problem) => {
+    await expect(read(line)).rejects.toThrow(problem);
+  },
+);
 
-test("an import ignores unknown parts of an error, and accepts its parts in any order", async () => {
+test("importing a serialized Error ignores unknown JSON fields, and accepts the fields in any order", async () => {
   const error = '{"$error":{"class":"RangeError","hidden":{"message":"no"},"fields":{"code":7}}}';
   const edited = '{"$error":{"note":[1],"hidden":{"message":"no"},"fields":{"code":7},"class":"RangeError"}}';
   expect(jsonOf(Buffer.from(await importState(edited), "hex")).json).toBe(error);
 });
 
 test.each([
-  ["\x28\xb5\x2f\xfd", "a zstd file"],
-  ["\xfd7zXZ", "an xz file"],
-  ["BZh", "a bzip2 file"],
-  ["\x04\x22\x4d\x18", "an lz4 file"],
-  ["7z\xbc\xaf", "a 7z file"],
-  ["age-encryption.org", "encrypted with age"],
-  ["-----BEGIN ", "encrypted or signed"],
-  ["Salted__", "encrypted with OpenSSL"],
-  ["PGDMP", "a PostgreSQL dump"],
-  ["<html>", "HTML or XML"],
-])("an import recognizes another format only at the start of its input (case %#)", async (start, what) => {
+  ["a zstd file", "\x28\xb5\x2f\xfd"],
+  ["an xz file", "\xfd7zXZ"],
+  ["a bzip2 file", "BZh"],
+  ["an lz4 file", "\x04\x22\x4d\x18"],
+  ["a 7z file", "7z\xbc\xaf"],
+  ["encrypted with age", "age-encryption.org"],
+  ["encrypted or signed", "-----BEGIN "],
+  ["encrypted with OpenSSL", "Salted__"],
+  ["a PostgreSQL dump", "PGDMP"],
+  ["HTML or XML", "<html>"],
+])("a state import rejects input that is %s, and names the format", async (what, start) => {
   await expect(read(Buffer.from(start, "latin1"))).rejects.toThrow(
     `The input is not JSON Lines. It is ${what}`,
   );
@@ -213,13 +222,13 @@ test.each([
 });
 
 test.each([
-  ["has a map as a part", "c1 91 92 02 80", "neither a primitive nor a node"],
-  ["has a reference of two numbers", "c1 91 92 02 92 00 00", "a reference to no node"],
-  ["is no list of nodes", "c1 01", "a graph without nodes"],
-  ["has an unknown kind of error", "c1 91 92 0c 63", "an unknown kind of error"],
-  ["has a Map key without a value", "c1 91 92 04 01", "a node with missing fields"],
-  ["is nested too deeply", `${"91".repeat(201)}90`, "nested more than 200 deep"],
-])("an export says why it cannot read a state that %s", (_label, hex, problem) => {
+  ["have a raw map where a reference belongs", "c1 91 92 02 80", "neither a primitive nor a node"],
+  ["have a malformed reference", "c1 91 92 02 92 00 00", "a reference to no node"],
+  ["lack their table of values", "c1 01", "a graph without nodes"],
+  ["encode an unknown Error class", "c1 91 92 0c 63", "an unknown kind of error"],
+  ["encode a Map key without a value", "c1 91 92 04 01", "a node with missing fields"],
+  ["are nested too deeply", `${"91".repeat(201)}90`, "nested more than 200 deep"],
+])("a state export fails with a specific error if the stored bytes %s", (_label, hex, problem) => {
   expect(() => jsonOf(Buffer.from(hex.replaceAll(" ", ""), "hex"))).toThrow(problem);
 });
 
@@ -239,7 +248,7 @@ test.each<[string, () => unknown, number, number]>([
   ["error", () => Object.assign(new Error(), fieldsOf()), 5, 1],
   ["Set of arrays", () => new Set(MANY.map(() => [])), 3, 2],
 ])(
-  "exporting or importing a large %s lets the event loop go round",
+  "exporting or importing a large %s yields to the event loop",
   async (_label, make, exportPasses, importPasses) => {
     pauseAtEachPart();
     const { json, pauses } = jsonOf(encodeState(make()).bytes);
@@ -257,7 +266,7 @@ test.each<[string, () => unknown, number, number]>([
   },
 );
 
-test("an abort in the middle of a large state is not reported as a bad line", async () => {
+test("aborting the import or export of a large state rejects with the abort reason, not a format error", async () => {
   pauseAtEachPart();
   const signal = AbortSignal.abort("enough");
   await expect(read(withState(`[${MANY}]`), undefined, paceOf(undefined, signal))).rejects.toBe("enough");
@@ -269,22 +278,22 @@ test("an abort in the middle of a large state is not reported as a bad line", as
   await expect(runSteps(formatLine("cart", "k", record), paceOf(undefined, signal))).rejects.toBe("enough");
 });
 
-test("long work pauses after every 32,768 parts", () => {
+test("converting a large state yields to the event loop after every 32,768 steps", () => {
   const steps = new StepCounter();
   expect([32_767, 1, 32_767, 1].map((parts) => steps.isDue(parts))).toEqual([false, true, false, true]);
 });
 
 test.each([
-  ["\\p{L}", "u", false],
-  ["\\P{L}", "v", false],
-  ["\\w", "iu", false],
-  ["[a]", "iv", false],
-  ["(?i:\\w)", "u", false],
-  ["\\w[a]", "u", true],
-  ["\\p{L}[a]", "i", true],
+  ["skips the costly", "\\p{L}", "u", false],
+  ["skips the costly", "\\P{L}", "v", false],
+  ["skips the costly", "\\w", "iu", false],
+  ["skips the costly", "[a]", "iv", false],
+  ["skips the costly", "(?i:\\w)", "u", false],
+  ["runs the cheap", "\\w[a]", "u", true],
+  ["runs the cheap", "\\p{L}[a]", "i", true],
 ])(
-  "an imported pattern of many %s with the flags %s is parsed only if that is cheap",
-  (part, flags, isParsed) => {
+  "a state import %s syntax check of a long regular expression that repeats /%s/%s",
+  (_claim, part, flags, isParsed) => {
     // Only a parser sees that the first `*` has nothing to repeat.
     const source = `*${part.repeat(128)}`;
     expect(resultOf(checkRegExp(source, flags, new StepCounter()))).toEqual(
@@ -293,7 +302,7 @@ test.each([
   },
 );
 
-test("an imported pattern of up to 262,144 characters is parsed, and a longer one has its brackets checked", () => {
+test("a state import skips the syntax check of a regular expression over 262,144 characters", () => {
   const check = (start: string, length: number) =>
     resultOf(checkRegExp(start.padEnd(length, "a"), "ig", new StepCounter()))?.[1];
   expect([check("*", 262_144), check("*", 262_145), check("[[]", 262_145)]).toEqual([undefined, "gi", "gi"]);
@@ -301,7 +310,7 @@ test("an imported pattern of up to 262,144 characters is parsed, and a longer on
 });
 
 test.each([1, 16_384, 16_385, 32_771])(
-  "a bigint of %i digits is converted exactly in both directions",
+  "a %i-digit bigint is converted to and from decimal text exactly",
   (length) => {
     const converter = new DecimalConverter(new StepCounter());
     for (const digits of ["1".padEnd(length, "0"), "9".padEnd(length, "0123456")]) {

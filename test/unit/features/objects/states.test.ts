@@ -219,7 +219,7 @@ test("errors from the state inspection API say what is missing or unsupported", 
     });
 });
 
-test("a request to modify an object's state cannot be forged from plain JSON values", async () => {
+test("a hosting node rejects a plain JSON message that imitates an internal request to change a state", async () => {
   const { nodes, shells } = await open("json");
   const host = nodes[2].groups.members(groupOf("counter"))[0]?.pid;
   const failure = await shells.until(failureOf(nodes[2].call(host as never, [6, "id", 0, 2, [1]])));

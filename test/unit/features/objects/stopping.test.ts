@@ -33,7 +33,7 @@ test("a stopped node fires no alarms, saves nothing, and notifies its objects", 
   expect(seen).toEqual(["aborted", "not saved"]);
 });
 
-test("a call that ignores its abort signal delays its shard's move by only 11 s", async () => {
+test("a call that ignores its abort signal cannot block its object's move to another node", async () => {
   const { nodes, shells, store } = await startCluster("ignores", "a", "b");
   const [a, b] = nodes;
   let late: unknown;
@@ -191,7 +191,7 @@ test("an object that ends itself while starting is started again", async () => {
   expect(await shells.until(cache.hit())).toBe(1);
 });
 
-test("a call whose object does not load in time fails as not started, with the cause", async () => {
+test("a call whose object cannot be loaded fails with the store's error, and reports that it never ran", async () => {
   const { nodes, shells, store } = await startCluster("store away", "a", "b");
   const [a, b] = nodes;
   const Counter = defineObject("counter", {

@@ -45,7 +45,7 @@ function setUp() {
   return { client, clock, object, send };
 }
 
-test("a call is never held back for a store that is not saturated", () => {
+test("admission control never delays an object call while the store is not saturated", () => {
   const { client, clock, object, send } = setUp();
   client.isSaturated = false;
   expect([send().isHeld, clock.pending]).toEqual([false, 0]);
@@ -66,7 +66,7 @@ test("a call delayed by a slow store runs once the store is fast enough again", 
   }
 });
 
-test("calls are refused for a slow store only after one has timed out", () => {
+test("a slow store causes object calls to be refused only after one call has timed out", () => {
   const { client, clock, object, send } = setUp();
   const first = send();
   clock.advanceBy(999);
@@ -79,7 +79,7 @@ test("calls are refused for a slow store only after one has timed out", () => {
   expect(send().refuse).not.toHaveBeenCalled();
 });
 
-test("a node stops refusing calls for a slow store once no call has arrived for one timeout period", () => {
+test("a node that refuses calls because its store is slow accepts them again after a quiet period", () => {
   const { clock, send } = setUp();
   send();
   const refusals = [1_000, 999, 999, 1_000].map((afterMs) => {
@@ -98,22 +98,19 @@ test("a call delayed by a slow store leaves the object's queue when its caller g
 });
 
 test.each([
-  ["if it has changed an idle object", true, 1, true],
-  ["not if it has changed nothing", true, 0, false],
-  ["not if another call may have made the change", false, 1, false],
-])(
-  "admission control predicts from earlier calls that a method will need a save: %s",
-  async (_when, isSettled, latest, save) => {
-    const { client, object, send } = setUp();
-    object.isSettled = isSettled;
-    const { answered } = send("add");
-    object.saver.latest = latest;
-    await answered;
-    send("add");
-    send("get");
-    expect(client.isInTime.mock.calls.map(([, needs]) => needs.save)).toEqual([false, save, false]);
-  },
-);
+  ["predicts that a method needs a save if its last call changed the object's state", true, 1, true],
+  ["expects no save for a method whose last call changed nothing", true, 0, false],
+  ["does not attribute a state change to a method if another call ran concurrently", false, 1, false],
+])("admission control %s", async (_when, isSettled, latest, save) => {
+  const { client, object, send } = setUp();
+  object.isSettled = isSettled;
+  const { answered } = send("add");
+  object.saver.latest = latest;
+  await answered;
+  send("add");
+  send("get");
+  expect(client.isInTime.mock.calls.map(([, needs]) => needs.save)).toEqual([false, save, false]);
+});
 
 test("admission control assumes that any call to a never-saved object will need a save", () => {
   const { client, object, send } = setUp();

@@ -26,7 +26,7 @@ function setUpSaves() {
   return { batches, database, save, sizes: () => batches.splice(0).map(({ length }) => length) };
 }
 
-test("a PostgreSQL statement has at most 500 saves and 4 MiB, and each object once", async () => {
+test("a batch of PostgreSQL saves is split at 500 saves, at 4 MiB, or at a repeated object", async () => {
   const { batches, save, sizes } = setUpSaves();
   await Promise.all(Array.from({ length: 501 }, (_, key) => save(`${key}`)));
   expect(sizes()).toEqual([500, 1]);

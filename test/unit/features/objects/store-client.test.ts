@@ -163,7 +163,7 @@ test("the store concurrency limit grows with demand, shrinks on delays and failu
   expect(sizeAfter(() => window.idle())).toBe(32);
 });
 
-test("a store counts as saturated after 200 ms of delays, until 1 s without any", () => {
+test("a store counts as saturated after 200 ms of slow replies, and recovers after 1 s without any", () => {
   const rate = new StoreRate();
   const perMsAfter = (ticks: number, isDelayed: boolean): number | undefined => {
     for (let tick = 0; tick < ticks; tick += 1) {

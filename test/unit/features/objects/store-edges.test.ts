@@ -27,7 +27,7 @@ function useFakeTime(): void {
   fakeRealClock();
 }
 
-test("a store request with a deadline of its own gets no second one", async () => {
+test("a store request that already has a deadline is passed on unchanged", async () => {
   const request = { timeoutMs: 1, signal: new AbortController().signal };
   expect(await withRequest(request, async (given) => given)).toBe(request);
 });
@@ -46,7 +46,7 @@ test.each<[string, () => Promise<unknown>, string]>([
   expect([vi.getTimerCount(), clock.pending]).toEqual([0, 0]);
 });
 
-test("a store's passed check is cached for its time, counted from its end", async () => {
+test("a successful store health check is cached for the configured time after it finishes", async () => {
   useFakeTime();
   const check = new CachedCheck(async () => void vi.advanceTimersByTime(30), 100);
   await check.ensure({ timeoutMs: 50 });
@@ -56,7 +56,7 @@ test("a store's passed check is cached for its time, counted from its end", asyn
   await expect(check.ensure({ timeoutMs: 50 })).resolves.toBeUndefined();
 });
 
-test("a store request's deadline restarts at each reply to an earlier request", () => {
+test("a store request's timeout restarts whenever the store answers an earlier request", () => {
   const clock = new VirtualClock();
   const errors: Error[] = [];
   const stalledMs = () => clock.now().monotonicMs - 1;
@@ -71,9 +71,9 @@ test("a store request's deadline restarts at each reply to an earlier request", 
 });
 
 test.each([
-  ["saved", { answer: "saved" }],
-  ["nonsense", "nothing"],
-])("a store's late reply is delivered only if it is valid (%s)", async (reply, expected) => {
+  ["a valid", "still delivered", "saved", { answer: "saved" }],
+  ["a malformed", "dropped", "nonsense", "nothing"],
+])("%s store reply that arrives after the timeout is %s", async (_kind, _outcome, reply, expected) => {
   const clock = new VirtualClock();
   const sending = sendToStore(
     clock,
@@ -90,7 +90,7 @@ test.each([
   );
 });
 
-test("a late reply cuts the pause before a retry short, and an answer on time does not", async () => {
+test("the backoff before a store retry ends early only when a timed-out attempt gets its reply", async () => {
   const late = new LateReply<string>();
   const paused = late.pause(new VirtualClock(), 1_000).then(() => "over");
   const state = () => Promise.race([paused, settle().then(() => "paused")]);
@@ -101,13 +101,13 @@ test("a late reply cuts the pause before a retry short, and an answer on time do
   expect(await state()).toBe("over");
 });
 
-test("a store is called within the span of its request, and can find that span", () => {
+test("a store method runs inside its request's trace span, and can look that span up", () => {
   const span = { enter: (run: () => unknown) => ["in span", run()] };
   const request = {} as StoreRequest;
   expect(sendInSpan(span as never, request, () => spanOf(request))).toEqual(["in span", span]);
 });
 
-test("a streak of store failures keeps the latest error and its time, until an answer", () => {
+test("consecutive store failures are counted, with the latest error and its time, until a request succeeds", () => {
   const streak = new FailureStreak();
   streak.record({ failure: "first" }, 1);
   streak.record({ failure: "second" }, 2);
@@ -126,11 +126,11 @@ test.each<[string, () => unknown]>([
     () => readStored({ state: Buffer.of(), version: 1, alarmMs: "" }),
   ],
   ['store.save() returned "ok". It must be "saved" or "superseded".', () => readSave("ok")],
-])("a malformed reply names the store's method and the fault: %s", (message, read) => {
+])("the error for a malformed store reply names the method and the fault: %s", (message, read) => {
   expect(read).toThrow(message);
 });
 
-test("a search for alarms reports its first malformed entry", () => {
+test("a malformed entry in a store's list of due alarms is reported without losing the valid entries", () => {
   expect(readDue([null, { key: ["a"] }, "other"])).toMatchObject({
     keys: [["a"]],
     error: { message: expect.stringContaining("an entry that is null without a valid key") },
@@ -138,11 +138,11 @@ test("a search for alarms reports its first malformed entry", () => {
   expect(readDue([{ key: "a" }]).error).toBeUndefined();
 });
 
-test("an empty array key has only the empty prefix", () => {
+test("an object key that is an empty array matches only the empty prefix", () => {
   expect(["", "a"].map((prefix) => hasPrefix([], prefix))).toEqual([true, false]);
 });
 
-test("a page of the memory store looks at 20,000 keys at most", () => {
+test("the in-memory store scans at most 20,000 keys for one page of a listing", () => {
   const order = new KeyOrder();
   for (let index = 1; index <= 20_001; index += 1) order.add(index < 20_000 ? '"other"' : `"k${index}"`);
   const { keys, next } = order.page({ prefix: "k", limit: 9 });
@@ -152,7 +152,7 @@ test("a page of the memory store looks at 20,000 keys at most", () => {
   ]);
 });
 
-test("deleted keys do not fill the pages of the memory store", () => {
+test("deleted keys do not count toward the scan limit when listing the in-memory store", () => {
   const order = new KeyOrder();
   for (let index = 0; index < 20_000; index += 1) order.remove(order.add('"gone"'));
   order.add('"k"');

@@ -32,8 +32,8 @@ test("a query for due alarms throws on a damaged record only if it found no vali
 
 test.each([
   ["is cached until it is reset", undefined, 1],
-  ["with a cache time of 0 is shared only by concurrent callers", 0, 2],
-])("store health checks share one result: a check %s", async (_label, validMs, times) => {
+  ["is shared only by concurrent callers if caching is off", 0, 2],
+])("the result of a store health check %s", async (_label, validMs, times) => {
   const runs: unknown[] = [];
   const check = new CachedCheck(async (request) => void runs.push(request), validMs);
   const ensure = () => check.ensure({ timeoutMs: 60_000 });
@@ -82,7 +82,7 @@ test("a PostgreSQL statement with an unknown outcome does not count as rolled ba
   expect(errors.map(isTableMissing)).toEqual([false, false, false, false, true]);
 });
 
-test("a Redis error has a code and advice only if it came from the server", () => {
+test("only errors sent by the Redis server get an error code and troubleshooting advice", () => {
   const reply = (message: string) => Object.assign(new Error(message), { name: "ReplyError" });
   expect(explain(reply(`ERR no script: ${"a".repeat(40)}, on @user_script:6.`), "r")).toMatchObject({
     code: "ERR",

@@ -55,7 +55,7 @@ async function setUp() {
   return { handles, hooks, log, object, put, root, stateFiles, store, type };
 }
 
-test("the file store syncs each file before it refers to it, and each folder before it replies", async () => {
+test("the file store fsyncs a state file before committing it, and the changed folders before replying", async () => {
   const { log, store } = await setUp();
   const stepsOf = (work: Promise<unknown>) => work.then(() => log.splice(0).join(", "));
   const save = (seq: number) => stepsOf(store.save(HOME, 1n, seq, recordOf("x", 5)));
@@ -92,14 +92,17 @@ test.each([
   ["is empty", async () => null, false],
   ["has a file", async () => ({}), true],
   ["cannot be read", failWith("EIO"), "EIO"],
-])("a search for alarms closes a folder that %s", async (_label, read, result) => {
-  const close = vi.fn();
-  replaceFs("opendir", async () => ({ read, close }));
-  expect(await hasEntries("alarms").catch(({ code }) => code)).toBe(result);
-  expect(close).toHaveBeenCalledOnce();
-});
+])(
+  "the file store's search for due alarms closes its handle of a folder that %s",
+  async (_label, read, result) => {
+    const close = vi.fn();
+    replaceFs("opendir", async () => ({ read, close }));
+    expect(await hasEntries("alarms").catch(({ code }) => code)).toBe(result);
+    expect(close).toHaveBeenCalledOnce();
+  },
+);
 
-test("a file store that cannot list a type looks for alarms in each shard once, 16 at a time", async () => {
+test("the file store still finds shards with due alarms if it cannot list the object type's folder", async () => {
   const { store, type } = await setUp();
   const opened: string[] = [];
   const gate = settle();
@@ -114,14 +117,14 @@ test("a file store that cannot list a type looks for alarms in each shard once, 
   expect(opened).toEqual(Array.from({ length: 1_024 }, (_, shard) => `alarms-${shard}`));
 });
 
-test("a file store claim starts over if another process saves the object before it is read", async () => {
+test("claiming an object in the file store starts over if another process saves it before the state is read", async () => {
   const { hooks, put, store } = await setUp();
   await put("first");
   hooks.open = () => put("second");
   expect(await take(store, HOME)).toEqual({ turn: 4n, record: recordOf("second", 5) });
 });
 
-test("a file store save that loses to a claim is refused, and leaves no file", async () => {
+test("a file store save is refused, and leaves no file, if a new owner claims the object before the commit", async () => {
   const { hooks, put, stateFiles, store } = await setUp();
   await put("first");
   hooks.rename = () => take(store, HOME);
@@ -129,7 +132,7 @@ test("a file store save that loses to a claim is refused, and leaves no file", a
   expect([await stateFiles(), await read(store, HOME)]).toEqual([["state-1-1-0"], "first"]);
 });
 
-test("a file store save that is overtaken by its own retry keeps one state file", async () => {
+test("a file store save that races with its own retry leaves only one state file", async () => {
   const { hooks, put, stateFiles, store } = await setUp();
   await put("first");
   const save = () => store.save(HOME, 1n, 2, recordOf("second"));
@@ -141,7 +144,7 @@ test("a file store save that is overtaken by its own retry keeps one state file"
   ]);
 });
 
-test("a file store save that is overtaken by an earlier save writes its state once", async () => {
+test("a file store save does not rewrite its state file if an older save commits just before it", async () => {
   const { hooks, put, stateFiles, store } = await setUp();
   await put("first");
   hooks.rename = () => store.save(HOME, 1n, 2, recordOf("second"));
@@ -151,7 +154,7 @@ test("a file store save that is overtaken by an earlier save writes its state on
   ]);
 });
 
-test("an object that is saved meanwhile is still listed, and its alarm is left to the next search", async () => {
+test("file store scans lose neither the key nor the alarm of an object that is saved concurrently", async () => {
   const { hooks, put, store } = await setUp();
   await put("first");
   hooks.open = () => put("second");
@@ -166,20 +169,33 @@ test.each<[string, (store: Required<ObjectStore>) => Promise<unknown>, string]>(
   ["save", (store) => store.save(HOME, 1n, 5_000, undefined), "1000 tries failed"],
   ["read", (store) => store.read(HOME), "1000 tries failed"],
   ["listing", (store) => store.list("list", ALL), "is saved too often to be read"],
-])("a file store %s gives up if other writers are always faster", async (_label, run, problem) => {
-  const { put, store } = await setUp();
-  await put("first");
-  let seq = 0;
-  replaceFs("readdir", async () => [`mark,1,${++seq},0,,state-1-${seq}-0`]);
-  for (const name of ["open", "rename"] as const) replaceFs(name, failWith("ENOENT"));
-  await expect(run(store)).rejects.toThrow(problem);
-});
+])(
+  "a file store %s fails instead of retrying forever if other processes keep changing the object",
+  async (_label, run, problem) => {
+    const { put, store } = await setUp();
+    await put("first");
+    let seq = 0;
+    replaceFs("readdir", async () => [`mark,1,${++seq},0,,state-1-${seq}-0`]);
+    for (const name of ["open", "rename"] as const) replaceFs(name, failWith("ENOENT"));
+    await expect(run(store)).rejects.toThrow(problem);
+  },
+);
 
 test.each([
-  [99, "no commit marker", [], "fulfilled"],
-  [99, "two commit markers", ["mark,1,0,0,,", "mark,2,0,0,,"], "fulfilled"],
-  [100, "a marker that points outside", ["mark,1,1,0,,other"], "rejected"],
-])("a folder is damaged only after 100 bad listings: %i with %s", async (times, _label, names, status) => {
+  ["retries a read while an object's folder briefly has no commit marker", 99, [], "fulfilled"],
+  [
+    "retries a read while an object's folder briefly has two commit markers",
+    99,
+    ["mark,1,0,0,,", "mark,2,0,0,,"],
+    "fulfilled",
+  ],
+  [
+    "fails a read if an object's commit marker is still invalid after 100 attempts",
+    100,
+    ["mark,1,1,0,,other"],
+    "rejected",
+  ],
+])("the file store %s", async (_label, times, names, status) => {
   const { store } = await setUp();
   let listings = 0;
   replaceFs("readdir", async () => (++listings <= times ? names : ["mark,2,0,0,,"]));
@@ -188,7 +204,7 @@ test.each([
 });
 
 test.each(["ENOTDIR", "EISDIR", "ELOOP", "ENXIO", "EACCES", "EIO"])(
-  "the file store blames %s on one object",
+  "the file store reports an object as damaged if reading its folder fails with %s",
   async (code) => {
     const { object, store } = await setUp();
     replaceFs("readdir", failWith(code));
@@ -204,7 +220,7 @@ test.each([
   '{"key":"\\"home\\"","version":"1"}\n',
   '{"key":1,"version":1}\n',
   '{"key":"\\"home\\"","version":1} ',
-])("a state file with the header %j is damaged", async (content) => {
+])("the file store reports a state file with the invalid header %j as damaged", async (content) => {
   const { object, put, store } = await setUp();
   await put("first");
   await realFs.writeFile(join(object, "state-1-1-0"), content);
@@ -213,7 +229,7 @@ test.each([
   );
 });
 
-test("the file store lists an object with the longest key, and a state file of up to 65 MiB", async () => {
+test("the file store can list an object whose key and state file both have the maximum size", async () => {
   const { root, store } = await setUp();
   const id = idOf('"'.repeat(511));
   await store.save(id, (await take(store, id)).turn, 1, recordOf("x"));
@@ -229,7 +245,7 @@ test("the file store lists an object with the longest key, and a state file of u
   });
 });
 
-test("a page of the file store looks at 2,000 objects at most, and the next continues in the open folder", async () => {
+test("a file store listing ends a page after scanning 2,000 objects, and resumes without reopening the folder", async () => {
   const { store } = await setUp();
   const names = Array.from({ length: 2_001 }, (_, index) => `${index}`.padStart(64, "0"));
   const entries = ["alarms-1", "new-x", ...names].map((name) => ({ name })).values();
@@ -257,7 +273,7 @@ test("the file store starts no request whose deadline has passed", async () => {
   expect(TAKES_ANY_KEY in store).toBe(true);
 });
 
-test("the file store runs 64 requests at once", async () => {
+test("the file store runs at most 64 requests at once", async () => {
   const { store } = await setUp();
   const gate = settle();
   const readdir = vi.fn(() => gate.then(failWith("ENOENT")));
@@ -267,7 +283,7 @@ test("the file store runs 64 requests at once", async () => {
   expect(await atOnce).toBe(64);
 });
 
-test("syncs that are requested during a sync share the next one, and do not share its failure", async () => {
+test("fsync requests that arrive during a folder's fsync are combined into one later fsync", async () => {
   const syncs: { resolve(result?: unknown): void; reject(error: Error): void }[] = [];
   const sync = () => new Promise((resolve, reject) => syncs.push({ resolve, reject }));
   replaceFs("open", async () => ({ sync, close: async () => undefined }));

@@ -191,7 +191,7 @@ test("a node rejects calls for store overload only after one call has timed out"
   expect(seen.ran).toBe(401);
 });
 
-test("a call still runs when the throttled call ahead of it times out", async () => {
+test("a call queued behind a slow store still runs after the call ahead of it times out", async () => {
   const { burst, counter, pool, shells, store, tally } = await start(450);
   store.behaviour = pool(1, 20);
   const saves = burst(400, 30_000);

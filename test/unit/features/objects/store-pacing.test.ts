@@ -57,11 +57,11 @@ function tick(rate: StoreRate, times: number, delayed: number, onTime = 0): void
 }
 
 test.each([
-  [0, 100],
-  [100, 150],
+  ["right", 0, 100],
+  ["100 ms", 100, 150],
 ])(
-  "a stall of the node does not count as latency of its store (reply %i ms later)",
-  async (afterMs, baseMs) => {
+  "an event loop stall does not count as store latency if the reply arrives %s after it",
+  async (_when, afterMs, baseMs) => {
     const { answer, client, lag, submit } = setUp(8);
     submit(1);
     lag.ms = 3_000;
@@ -81,9 +81,9 @@ test("timeouts lower the limit on concurrent store requests, and late replies ra
 });
 
 test.each([
-  [999, 32],
-  [1_000, 8],
-])("timeouts lower the limit only if the store has been silent for a second (%i ms)", async (ms, limit) => {
+  ["do not lower a store's concurrency limit if it replied within the last second", 999, 32],
+  ["lower a store's concurrency limit once it has not replied for a second", 1_000, 8],
+])("timeouts %s", async (_claim, ms, limit) => {
   const { answer, run, sent, submit } = setUp(32);
   submit(100, { timeoutMs: () => ms });
   await answer(0, 0);
@@ -104,7 +104,7 @@ test("the limit on concurrent store requests falls back to 32 after a burst", as
 test.each<[string, number, Parts]>([
   ["no request is waiting", 32, {}],
   ["the requests are retries", 100, { isRetry: true }],
-])("a slow first reply does not raise the limit on store requests if %s", async (_label, count, parts) => {
+])("a slow first reply does not raise a store's concurrency limit if %s", async (_label, count, parts) => {
   const { run, sent, submit } = setUp(300);
   submit(count, parts);
   await run(300);
@@ -112,7 +112,7 @@ test.each<[string, number, Parts]>([
   expect(sent).toHaveLength(32);
 });
 
-test("rejected store requests keep their slots longer as more of them are rejected", async () => {
+test("a node slows down its requests to a store that rejects many of them", async () => {
   const { client, run, sent, submit } = setUp(32);
   submit(32);
   for (const request of sent) request.reject(new Error("busy"));
@@ -122,7 +122,7 @@ test("rejected store requests keep their slots longer as more of them are reject
   expect(client.saves.isIdle).toBe(true);
 });
 
-test("a retry is held back for at most a minute while the store keeps replying late", async () => {
+test("a retry waits at most a minute for a slow store to work off its backlog", async () => {
   const { answer, sent, submit } = setUp(8);
   const send = vi.fn();
   const replyLate = async (): Promise<void> => {
@@ -137,7 +137,7 @@ test("a retry is held back for at most a minute while the store keeps replying l
   expect(send).toHaveBeenCalledOnce();
 });
 
-test("a store's reply is delayed if it takes 100 ms more than twice the base latency", async () => {
+test("a store reply counts as slow if it takes longer than twice the baseline latency plus 100 ms", async () => {
   const { answer, client, submit } = setUp(32);
   const answered = vi.spyOn(client.saves.rate, "answered");
   submit(20);
@@ -150,7 +150,7 @@ test("a store's reply is delayed if it takes 100 ms more than twice the base lat
   expect(answered.mock.calls.flat()).toEqual([false, false, true]);
 });
 
-test("time in the store's queue counts as delay only while other requests still wait", async () => {
+test("a store request's queueing delay signals overload only if more requests are waiting behind it", async () => {
   const { answer, client, submit } = setUp(1);
   const answered = vi.spyOn(client.saves.rate, "answered");
   submit(5);
@@ -158,7 +158,7 @@ test("time in the store's queue counts as delay only while other requests still 
   expect(answered.mock.calls.flat()).toEqual([false, false, false, true, false]);
 });
 
-test("a store with a high latency gets an extra request only after twice that latency", async () => {
+test("a node waits twice a store's usual latency before probing the silent store with an extra request", async () => {
   const { answer, run, sent, submit } = setUp(300);
   submit(1);
   await answer(0, 2_000);
@@ -170,7 +170,7 @@ test("a store with a high latency gets an extra request only after twice that la
 });
 
 test.each(["loads", "saves", "searches"] as const)(
-  "%s count in the store's gauges, and as a sign of life",
+  "the store client's in-flight metrics count %s until the store replies",
   async (queue) => {
     const { answer, client, submit } = setUp(10);
     const gauges = () => {
@@ -193,7 +193,7 @@ test.each([
   ["loads", { load: true, save: false }],
   ["saves", { load: false, save: true }],
 ] as const)(
-  "a call is admitted by the latency and the backlog of the %s that it needs",
+  "an object call is admitted only if the store %s it needs can finish before its timeout",
   async (queue, kinds) => {
     const { answer, client, submit } = setUp(2);
     const needs = { ...kinds, savePlace: undefined, hasWaited: false };
@@ -210,7 +210,7 @@ test.each([
   },
 );
 
-test("a saturated store defers a request whose caller will be gone by the time of the reply", () => {
+test("a node checks whether a caller will time out before an overloaded store is expected to reply", () => {
   const { client, submit } = setUp(8);
   const isAbandonedAt = vi.fn((_atMs: number) => false);
   submit(3);
@@ -235,20 +235,20 @@ function backlogOf(jobs: Record<string, Parts>, usedBytes = 0) {
 const sized = (bytes: number): Parts => ({ bytes: () => bytes });
 
 test.each([
-  [MIB, "Labc"],
-  [MIB + 1, "aLbc"],
-])("only store requests above 1 MiB take turns with the ordinary ones (%i bytes)", (bytes, order) => {
+  ["of exactly 1 MiB keeps its place ahead of smaller ones", MIB, "Labc"],
+  ["larger than 1 MiB lets one smaller request go first", MIB + 1, "aLbc"],
+])("a queued store request %s", (_claim, bytes, order) => {
   expect(backlogOf({ L: sized(bytes), a: {}, b: {}, c: {} }).takeAll(0)).toBe(order);
 });
 
-test("only small store requests pass a large one that waits for room", () => {
+test("only small store requests overtake a large one that is blocked by the limit on bytes in flight", () => {
   const { bytes, takeAll } = backlogOf({ L: sized(2 * MIB), a: {}, b: sized(10), c: sized(11) }, 500);
   expect(takeAll()).toBe("ab");
   bytes.release(500);
   expect(takeAll()).toBe("Lc");
 });
 
-test("a retry that is held back lets deferred store requests pass", () => {
+test("a postponed retry does not block the low-priority store requests queued behind it", () => {
   const { backlog, takeAll } = backlogOf({
     R: { isRetry: true },
     x: { isAbandonedAt: () => true },
@@ -258,7 +258,7 @@ test("a retry that is held back lets deferred store requests pass", () => {
   expect([takeAll(5), takeAll(6)]).toEqual(["xy", "R"]);
 });
 
-test("an unwanted retry is dropped, and resuming a queued store request does not queue it twice", () => {
+test("the store's request queue sends neither obsolete retries nor duplicates", () => {
   const { backlog, named, takeAll } = backlogOf({ R: { isRetry: true, isWanted: () => false }, a: {} });
   backlog.prune(0);
   backlog.resume(named[1] as StoreJob<unknown>);
@@ -268,7 +268,7 @@ test("an unwanted retry is dropped, and resuming a queued store request does not
 test.each([
   [2, 20],
   [5, 23],
-])("the wait for the store includes one deferred request in ten (%i deferred)", (count, ahead) => {
+])("%i abandoned store requests add only about a tenth to a new request's estimated wait", (count, ahead) => {
   const jobs = Array.from({ length: count + 18 }, (_, index) => [
     `job ${index}`,
     { isAbandonedAt: () => index < count },
@@ -279,13 +279,13 @@ test.each([
 });
 
 test.each([
-  ["slower at the same load", 100, 4, 4, 100],
-  ["slower at a lower load", 100, 1, 1, 100],
-  ["slower behind its own kind", 100, 20, 4, 20],
-  ["slower behind other kinds", 100, 4, 20, 20],
-  ["as slow as its load explains", 20, 20, 20, 10],
-  ["faster at a higher load", 5, 20, 20, 5],
-])("a store's base latency of 10 ms follows a reply that is %s", (_label, tookMs, own, all, baseMs) => {
+  ["rises fully after a slower reply at the same load", 100, 4, 4, 100],
+  ["rises fully after a slower reply at a lower load", 100, 1, 1, 100],
+  ["rises only partly if a slower reply competed with similar requests", 100, 20, 4, 20],
+  ["rises only partly if a slower reply competed with other kinds of requests", 100, 4, 20, 20],
+  ["does not change if higher load explains a slower reply", 20, 20, 20, 10],
+  ["falls after a faster reply, even at a higher load", 5, 20, 20, 5],
+])("a store's estimated baseline latency %s", (_label, tookMs, own, all, baseMs) => {
   const window = new StoreWindow(100);
   window.answered(10, { own: 4, all: 4 }, 0);
   window.answered(tookMs, { own, all }, 0);
@@ -293,20 +293,17 @@ test.each([
 });
 
 test.each([
-  [320, 1, 33],
-  [320, 50, 51],
-  [321, 50, 32],
-])(
-  "the limit on store requests grows only while they queue for at most 300 ms (%i ms, %i needed)",
-  (tookMs, needed, size) => {
-    const window = new StoreWindow(100);
-    window.answered(10, { own: 1, all: 1 }, 0);
-    window.answered(tookMs, { own: 50, all: 50 }, needed);
-    expect(window.size).toBe(size);
-  },
-);
+  ["grows by one if requests wait at most 300 ms in the store", 320, 1, 33],
+  ["grows to match demand if requests wait at most 300 ms in the store", 320, 50, 51],
+  ["does not grow if requests wait over 300 ms in the store", 321, 50, 32],
+])("a store's concurrency limit %s", (_claim, tookMs, needed, size) => {
+  const window = new StoreWindow(100);
+  window.answered(10, { own: 1, all: 1 }, 0);
+  window.answered(tookMs, { own: 50, all: 50 }, needed);
+  expect(window.size).toBe(size);
+});
 
-test("the limit on store requests grows again once fewer than 5% are rejected", () => {
+test("a store's concurrency limit grows again once fewer than 5% of requests are rejected", () => {
   const window = new StoreWindow(100);
   for (const _ of "ab") window.rejected(32);
   const sizes = Array.from({ length: 7 }, () => {
@@ -316,7 +313,7 @@ test("the limit on store requests grows again once fewer than 5% are rejected", 
   expect(sizes).toEqual([...Array(6).fill(30), 31]);
 });
 
-test("a store is saturated only if most replies are delayed, and ticks without replies count as time", () => {
+test("a store counts as saturated only after most of its replies have been slow for a while", () => {
   const rate = new StoreRate();
   tick(rate, 9, 2, 2);
   tick(rate, 1, 3, 2);
@@ -326,7 +323,7 @@ test("a store is saturated only if most replies are delayed, and ticks without r
   expect(rate.perMs).toBeDefined();
 });
 
-test("a reset forgets a store's refusals and its evidence of delays", () => {
+test("resetting a store's throughput estimate clears the recorded call refusals and slow replies", () => {
   const rate = new StoreRate();
   tick(rate, 5, 5);
   for (const _ of "abcde") rate.refused();
@@ -341,9 +338,9 @@ test("a reset forgets a store's refusals and its evidence of delays", () => {
 });
 
 test.each([
-  [1, 1_000],
-  [2_000, 6_000],
-])("a store's rate is averaged over a second or three round trips (latency %i ms)", (baseMs, averageMs) => {
+  ["a fast", "one second", 1, 1_000],
+  ["a slow", "three round trips", 2_000, 6_000],
+])("%s store's throughput is averaged over %s", (_store, _period, baseMs, averageMs) => {
   const rate = new StoreRate();
   tick(rate, 5, 5);
   const keptMs = [0, 1, 2, 3].reduce((sum, age) => sum + 50 * Math.exp(-age / 20), 0) / Math.E;
@@ -351,7 +348,7 @@ test.each([
   expect(rate.perMs).toBeCloseTo((0.1 * keptMs) / (keptMs + averageMs), 8);
 });
 
-test("a store's progress is sampled every 250 ms", () => {
+test("the time of a store's latest reply is recorded at most once per 250 ms", () => {
   const progress = new StoreProgress();
   const seen = [0, 249, 250].map((atMs) => {
     progress.answered(progress.next(), atMs);

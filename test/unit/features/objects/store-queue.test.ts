@@ -57,7 +57,7 @@ test.each([
   ["an answer", "resolve", 34],
   ["a rejection", "reject", 32],
 ] as const)(
-  "the limit on concurrent store requests stays low if a burst's first request gets %s",
+  "a burst of store requests stays throttled after its first request gets %s",
   async (_, end, count) => {
     const { run, sent, submit } = setUp(300);
     submit(300);
@@ -76,7 +76,7 @@ test("a store request with a long deadline frees its concurrency slot after the 
   expect(sent).toHaveLength(2);
 });
 
-test("an overdue store request keeps its concurrency slot while earlier requests are being answered", async () => {
+test("a slow store request still counts against the concurrency limit while the store is answering older requests", async () => {
   const { run, sent, submit } = setUp(2);
   submit(4);
   await run(4_000);
@@ -88,24 +88,21 @@ test("an overdue store request keeps its concurrency slot while earlier requests
 });
 
 test.each([
-  ["first request to the store frees its concurrency slot after a delay", false, 2],
-  ["retry of a store request frees its concurrency slot at once", true, 3],
-])(
-  "the store queue slows down only after a first attempt fails: a rejected %s",
-  async (_label, isRetry, count) => {
-    const { run, sent, submit } = setUp(1);
-    submit(3, { isRetry });
-    sent[0]?.resolve();
-    await run(0);
-    sent[1]?.reject(new Error("no"));
-    await run(0);
-    expect(sent).toHaveLength(count);
-    await run(50);
-    expect(sent).toHaveLength(3);
-  },
-);
+  ["a first attempt, the request's concurrency slot is freed after a delay", false, 2],
+  ["a retry, the request's concurrency slot is freed at once", true, 3],
+])("when an otherwise responsive store rejects %s", async (_label, isRetry, count) => {
+  const { run, sent, submit } = setUp(1);
+  submit(3, { isRetry });
+  sent[0]?.resolve();
+  await run(0);
+  sent[1]?.reject(new Error("no"));
+  await run(0);
+  expect(sent).toHaveLength(count);
+  await run(50);
+  expect(sent).toHaveLength(3);
+});
 
-test("after the store replies late, retries are held back for a second but new requests are not", async () => {
+test("a late reply from the store pauses retries for a second, without delaying new requests", async () => {
   const { run, sent, submit } = setUp(10);
   submit(1, { timeoutMs: () => 100 });
   await run(100);
@@ -119,7 +116,7 @@ test("after the store replies late, retries are held back for a second but new r
   expect(sent).toHaveLength(4);
 });
 
-test("object loads have their own byte limit, and small requests are exempt from it", () => {
+test("the byte limit on concurrent object loads does not hold up other store requests", () => {
   const { client, sent, submit } = setUp(10, 1_000);
   submit(3, { bytes: () => 500 }, client.loads);
   expect(sent).toHaveLength(2);
@@ -155,7 +152,7 @@ test("a call is admitted only if the expected wait for the store fits within its
 });
 
 test.each(["idle", "silent"])(
-  "an object store no longer counts as overloaded once replies stop arriving (%s)",
+  "a node stops treating its object store as overloaded once the store is %s",
   async (kind) => {
     const { client, run, sent, submit } = setUp(2);
     submit(1, {}, client.loads);
@@ -173,7 +170,7 @@ test("store retry delays are jittered between half and all of the backoff", () =
   expect([Math.min(...pauses), Math.max(...pauses)].map((ms) => Math.round(ms / 20))).toEqual([10, 20]);
 });
 
-test("an abandoned store request is dropped once its result is no longer needed", () => {
+test("a store request whose callers gave up stays queued only while its result is still needed", () => {
   const backlog = new StoreBacklog(new ByteBudget("storeBytes", 1_000), 10);
   const results: unknown[] = [];
   let isWanted = true;
@@ -204,7 +201,7 @@ test("the concurrency limit grows faster for a high-latency store", () => {
   expect(window.baseMs).toBe(10);
 });
 
-test("a pending store request sees progress only when a request sent before it is answered", () => {
+test("only replies to older store requests count as progress for a request that is still waiting", () => {
   const progress = new StoreProgress();
   progress.answered(2, 1_000);
   progress.answered(5, 2_000);

@@ -92,7 +92,7 @@ test("a slow-loading object still starts when every caller times out first", asy
   expect(await shells.until(count())).toBe(0);
 });
 
-test("a late reply to a load is accepted if no retry has been sent", async () => {
+test("an object load that has timed out still succeeds if the store replies before the retry", async () => {
   let claims = 0;
   const { counter, shells } = await start(
     (inner, sleep): Partial<ObjectStore> => ({
@@ -124,7 +124,7 @@ test.each([
   ["an unknown string", "Superseded", "returned a string"],
   ["an ownership number of the wrong type", { turn: 1 }, "the turn 1"],
   ["a null record", { turn: 1n, record: null }, "a record that is null"],
-  ["a state outside its record", { turn: 1n, version: 1, state }, "a state outside of `record`"],
+  ["a state that is not wrapped in a record", { turn: 1n, version: 1, state }, "a state outside of `record`"],
   [
     "a state that is a string",
     { turn: 1n, record: { version: 1, state: "\\x01" } },
@@ -154,7 +154,7 @@ test("a save with a malformed reply is retried", async () => {
   expect(replies).toEqual([]);
 });
 
-test("a shared store health check does not cache a hang or a failure", async () => {
+test("a store's health check runs again after it times out or fails", async () => {
   const results = [() => NEVER, () => Promise.reject(new Error("refused")), () => Promise.resolve()];
   const check = new CachedCheck(() => results.shift()?.() ?? NEVER);
   const request = { timeoutMs: 10 };

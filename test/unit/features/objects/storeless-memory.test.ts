@@ -5,12 +5,12 @@ import { LIMIT, no, SIZE, setUpMemory, yes } from "./memory-fakes.ts";
 const EVICT_ABOVE = (7 * LIMIT) / 8;
 const STORELESS_START = (3 * LIMIT) / 4;
 
-describe("the memory of objects without a store", () => {
+describe("memory limits", () => {
   test.each([
-    ["start up to 3/4", "storelessStart", 3 / 4],
-    ["grow up to 7/8", "storelessGrowth", 7 / 8],
-    ["be handed over up to 3/2", "handover", 3 / 2],
-  ] as const)("in-memory objects get only a share of the memory limit: they may %s", (_claim, use, share) => {
+    ["start until they use 3/4", "storelessStart", 3 / 4],
+    ["grow until they use 7/8", "storelessGrowth", 7 / 8],
+    ["move in from other nodes until they use 150%", "handover", 3 / 2],
+  ] as const)("in-memory objects may %s of the node's memory limit", (_claim, use, share) => {
     const { addStoreless, memory } = setUpMemory();
     addStoreless(share * LIMIT - 10);
     expect([memory.fitsStoreless(use, 10), memory.fitsStoreless(use, 11)]).toEqual([true, false]);
@@ -29,7 +29,7 @@ describe("the memory of objects without a store", () => {
     expect([memory.isFull(LIMIT / 4), memory.isFull(LIMIT / 4 + 1)]).toEqual([false, true]);
   });
 
-  test("watched objects are evicted only as far as a new object needs their memory", () => {
+  test("a node evicts no more watched objects than it takes to fit a new object", () => {
     const { addStoreless, addViewedStoreless, clock, evicted, memory, wait } = setUpMemory();
     for (const name of ["a", "b"]) addViewedStoreless(name, { usedAtMs: 0 });
     addStoreless(STORELESS_START - 2 * SIZE);
@@ -63,9 +63,9 @@ describe("the memory of objects without a store", () => {
   });
 
   test.each([
-    ["is evicted for a start about to be refused", yes, ["a"]],
-    ["stays while a start can still wait", no, []],
-  ])("a watched in-memory object is evicted only as a last resort: it %s", (_claim, isUrgent, names) => {
+    ["evicts a watched in-memory object rather than refuse to start a new object", yes, ["a"]],
+    ["does not evict a watched in-memory object for a new object that can still wait", no, []],
+  ])("a full node %s", (_claim, isUrgent, names) => {
     const { addViewedStoreless, clock, evicted, fillTo, wait } = setUpMemory();
     for (const name of ["a", "b"]) addViewedStoreless(name);
     fillTo(LIMIT + 1);
@@ -74,7 +74,7 @@ describe("the memory of objects without a store", () => {
     expect(evicted).toEqual(names);
   });
 
-  test("when one user holds much of the memory, other users may start objects up to 15/16 of the limit", () => {
+  test("a user who takes too much memory does not stop other users from starting objects", () => {
     const { addStoreless, memory } = setUpMemory();
     const admitsUpTo = (bytes: number): boolean =>
       memory.admitsStoreless("storelessStart", bytes - memory.storelessBytes);
@@ -90,7 +90,7 @@ describe("the memory of objects without a store", () => {
     expect(admitsUpTo(STORELESS_START + 1)).toBe(false);
   });
 
-  test("a full node refuses a user who holds much of its memory, unless evictions will make room", () => {
+  test("a full node gives a heavy user no more memory than evictions can free", () => {
     const { addViewedStoreless, fillTo, memory } = setUpMemory();
     addViewedStoreless("watched", { bytes: 10 });
     fillTo(LIMIT);

@@ -44,7 +44,7 @@ test("onStart, after-save callbacks and reads run in the trace of their call", a
   ]);
 });
 
-test("each save has one span in its call's trace, which fails if the save is refused", async () => {
+test("each save of an object is traced as one span, marked as an error if the store refuses", async () => {
   const { cart, spans, store, traced } = await setUp();
   for (const name of ["first", "second"]) await traced(name, () => cart.add());
   await store.claim({ type: "cart", key: "x", shard: shardOf("cart", "x") }, undefined);

@@ -30,7 +30,7 @@ test("a definition with an async state() infers the awaited state type", async (
   expect((await type.definition.state("home")).todos).toEqual(["home"]);
 });
 
-test("an object type can be built from any definition with the same state type", () => {
+test("a hand-written ObjectType compiles with any definition that has the right state type", () => {
   type None = Record<never, never>;
   const definition: ObjectDefinition<List, None, None> = { state: () => ({ todos: [] }), calls: {} };
   const defined = defineObject("list", definition);

@@ -67,8 +67,8 @@ function setUpWaitingHook(takenBytes: number) {
   return { ...node, loan, loansAfterReviews };
 }
 
-describe("object starts that wait for memory", () => {
-  test("objects waiting for memory start oldest first, as many as fit", async () => {
+describe("a full node", () => {
+  test("objects waiting for memory start in order of arrival as memory is freed", async () => {
     const { free, starts, wait } = setUp(LIMIT + 1);
     for (const name of ["a", "b", "c"]) wait(name);
     expect(await free(0)).toEqual([]);
@@ -78,7 +78,7 @@ describe("object starts that wait for memory", () => {
     expect(starts.isEmpty).toBe(true);
   });
 
-  test("waiting starts keep their order across periodic checks", async () => {
+  test("rechecking the queue of objects that wait for memory does not reorder it", async () => {
     const { free, review, wait } = setUp(LIMIT + 1);
     for (const name of ["a", "b", "c"]) wait(name);
     await review();
@@ -100,7 +100,7 @@ describe("object starts that wait for memory", () => {
     expect([await free(1), dropped]).toEqual([["next"], ["abandoned"]]);
   });
 
-  test("objects waiting for memory request extra evictions only while other objects are stopping", async () => {
+  test("the node evicts more objects for those waiting to start only if some are already stopping", async () => {
     const { free, memory, review, starts, waitMany } = setUp(LIMIT + 1);
     waitMany(3);
     await review();
@@ -122,7 +122,7 @@ describe("object starts that wait for memory", () => {
     expect(starts.demandBytes).toBe(0);
   });
 
-  test("the wait queue clears its urgent flag when an object starts, and its overdue flag when empty", async () => {
+  test("the queue of objects waiting for memory keeps reporting a long wait until it is empty", async () => {
     const { free, review, starts, wait } = setUp(LIMIT + 1);
     const flags = (): object => ({ urgent: starts.hasUrgent, overdue: starts.hasOverdue });
     wait("patient");
@@ -137,7 +137,7 @@ describe("object starts that wait for memory", () => {
     expect(flags()).toEqual({ urgent: false, overdue: false });
   });
 
-  test("the wait queue clears its urgent and overdue flags when a late object's callers are gone", async () => {
+  test("an object whose callers are gone no longer makes the queue for memory report a long wait", async () => {
     const { review, starts, wait } = setUp(LIMIT + 1);
     let isAwaited = true;
     wait("patient");
@@ -149,23 +149,20 @@ describe("object starts that wait for memory", () => {
   });
 
   test.each([
-    ["four objects", 1_000, 4_000],
-    ["at most 1/8 of the limit", LIMIT / 4, LIMIT / 8],
-  ])(
-    "an object with an onStop hook waits to start until there is spare memory for %s",
-    async (_room, bytes, roomBytes) => {
-      const { free, review, starts, wait } = setUp(LIMIT - roomBytes + 1, 1);
-      wait("a", { hasOnStop: true, expectedBytes: () => bytes });
-      expect([await review(), starts.headroomBytes]).toEqual([[], roomBytes]);
-      expect([await free(1), starts.headroomBytes]).toEqual([["a"], 0]);
-    },
-  );
+    ["room for four objects of its size is free", 1_000, 4_000],
+    ["1/8 of the memory limit is free, if the object is large", LIMIT / 4, LIMIT / 8],
+  ])("an object with an onStop hook waits to start until %s", async (_room, bytes, roomBytes) => {
+    const { free, review, starts, wait } = setUp(LIMIT - roomBytes + 1, 1);
+    wait("a", { hasOnStop: true, expectedBytes: () => bytes });
+    expect([await review(), starts.headroomBytes]).toEqual([[], roomBytes]);
+    expect([await free(1), starts.headroomBytes]).toEqual([["a"], 0]);
+  });
 
   test.each([
-    ["nothing is stopping", 0, no],
-    ["it would be refused", 1, yes],
+    ["no other object is stopping", 0, no],
+    ["its caller is about to time out", 1, yes],
   ])(
-    "an object with an onStop hook may start without spare memory if %s",
+    "an object starts without a memory reserve for its onStop hook if %s",
     async (_reason, stoppingBytes, isUrgent) => {
       const { free, review, wait } = setUp(LIMIT, stoppingBytes);
       wait("a", { hasOnStop: true, isUrgent });
@@ -181,8 +178,8 @@ describe("object starts that wait for memory", () => {
   });
 });
 
-describe("object starts that an onStop hook waits for", () => {
-  test("an object called by onStop may exceed the memory limit by 1/8, only while objects are stopping", () => {
+describe("onStop hooks on a full node", () => {
+  test("a node may exceed its memory limit by 1/8 to start an object that a stopping object calls", () => {
     const { memory, starts } = setUp(LIMIT + LIMIT / 8, 1);
     const start = fakeStart("a", FOR_ON_STOP);
     expect([starts.hasRoomFor(start), starts.hasRoomFor(start, 1)]).toEqual([true, false]);
@@ -191,7 +188,7 @@ describe("object starts that an onStop hook waits for", () => {
     expect(starts.hasRoomFor(start)).toBe(false);
   });
 
-  test("objects called by onStop hooks start newest first, as many as fit in memory", async () => {
+  test("of the objects that onStop hooks are waiting for, the most recently called starts first", async () => {
     const { free, starts, wait } = setUpWaitingHook(LIMIT + LIMIT / 8 + 1);
     for (const name of ["a", "b", "c"]) wait(name, FOR_ON_STOP);
     expect(starts.isEmpty).toBe(false);
@@ -205,7 +202,7 @@ describe("object starts that an onStop hook waits for", () => {
     expect(await free(1)).toEqual(["for a hook"]);
   });
 
-  test("the extra memory allowed for onStop calls grows by 1/32 of the limit per check, up to 7/8", async () => {
+  test("a node gradually allows more memory, up to a cap, while an onStop hook's call cannot start", async () => {
     const { loansAfterReviews, wait } = setUpWaitingHook(3 * LIMIT);
     expect(await loansAfterReviews(1)).toEqual([4]);
     wait("a", FOR_ON_STOP);
@@ -213,7 +210,7 @@ describe("object starts that an onStop hook waits for", () => {
     expect(await loansAfterReviews(26)).toEqual([...steps, 28, 28]);
   });
 
-  test("the extra memory allowed for onStop calls does not grow when no hook is awaiting a call", async () => {
+  test("a node does not raise its memory allowance for onStop hooks while no hook is waiting", async () => {
     const { loansAfterReviews, starts, wait } = setUpWaitingHook(3 * LIMIT);
     wait("a", FOR_ON_STOP);
     starts.waitingStops.clear();
@@ -221,11 +218,11 @@ describe("object starts that an onStop hook waits for", () => {
   });
 
   test.each([
-    [10, [4, 5]],
-    [11, [5, 6]],
+    ["later if at most 10", 10, [4, 5]],
+    ["at once if more than 10", 11, [5, 6]],
   ])(
-    "extra memory for onStop calls grows sooner if the queue is long (%i waiting: %j 32nds)",
-    async (count, loans) => {
+    "a node raises its memory allowance for onStop hooks %s of their calls are waiting",
+    async (_when, count, loans) => {
       const { free, loansAfterReviews, memory, waitMany } = setUpWaitingHook(LIMIT + LIMIT / 8 + 1);
       waitMany(count + 1, FOR_ON_STOP);
       expect(await free(1)).toHaveLength(1);
@@ -234,13 +231,13 @@ describe("object starts that an onStop hook waits for", () => {
     },
   );
 
-  test("the extra memory for onStop calls keeps growing if each increase lets one more object start", async () => {
+  test("a node keeps raising its memory allowance for onStop hooks until all the objects they call have started", async () => {
     const { loansAfterReviews, waitMany } = setUpWaitingHook(LIMIT + (5 * LIMIT) / 32);
     waitMany(2, FOR_ON_STOP);
     expect(await loansAfterReviews(3)).toEqual([5, 6, 6]);
   });
 
-  test("the extra memory for onStop calls jumps from 5/16 to 7/8 of the limit if a start is overdue", async () => {
+  test("the memory allowance for onStop hooks jumps to its maximum when an object has waited too long to start", async () => {
     const { loansAfterReviews, wait } = setUpWaitingHook(3 * LIMIT);
     wait("for a hook", FOR_ON_STOP);
     wait("late", { isOverdue: yes });
@@ -248,9 +245,9 @@ describe("object starts that an onStop hook waits for", () => {
   });
 
   test.each([
-    ["only after a check without progress", 2, [11, 28]],
-    ["only while a hook's start waits", 1, [11, 11]],
-  ])("the extra memory allowed for onStop calls jumps to its maximum %s", async (_when, count, loans) => {
+    ["only once waiting objects have stopped getting memory", 2, [11, 28]],
+    ["only while a hook's call is waiting for memory", 1, [11, 11]],
+  ])("the memory allowance for onStop hooks jumps to its maximum %s", async (_when, count, loans) => {
     const { free, loansAfterReviews, wait, waitMany } = setUpWaitingHook(LIMIT + (11 * LIMIT) / 32 + 1);
     waitMany(count, FOR_ON_STOP);
     await loansAfterReviews(7);
@@ -259,7 +256,7 @@ describe("object starts that an onStop hook waits for", () => {
     expect(await loansAfterReviews(2)).toEqual(loans);
   });
 
-  test("the extra memory allowed for onStop calls resets to 1/8 once the node is within its limit", async () => {
+  test("the memory allowance for onStop hooks returns to normal once the node is back within its limit", async () => {
     const { free, loan, memory, review, wait } = setUpWaitingHook(2 * LIMIT);
     wait("a", FOR_ON_STOP);
     await review();
@@ -269,7 +266,7 @@ describe("object starts that an onStop hook waits for", () => {
     expect(loan()).toBe(4);
   });
 
-  test("congestion is reported while onStop calls wait for memory or exceed the limit by over 1/8", async () => {
+  test("a node reports congestion while calls from onStop hooks need more than their normal memory allowance", async () => {
     const { free, memory, review, starts, wait } = setUpWaitingHook(LIMIT + LIMIT / 8 + 1);
     expect(starts.isCongested).toBe(false);
     wait("a", FOR_ON_STOP);
@@ -279,7 +276,7 @@ describe("object starts that an onStop hook waits for", () => {
     expect(starts.isCongested).toBe(false);
   });
 
-  test("an object called by onStop starts after 250 ms even if the maximum extra memory is not enough", async () => {
+  test("an object that an onStop hook calls eventually starts, even on a node far above its memory limit", async () => {
     const { review, reviewMany, wait } = setUpWaitingHook(3 * LIMIT);
     wait("a", FOR_ON_STOP);
     expect(await reviewMany(24, 50)).toEqual([]);
@@ -287,7 +284,7 @@ describe("object starts that an onStop hook waits for", () => {
   });
 });
 
-describe("object starts on a node that busy objects have filled", () => {
+describe("a node full of busy objects", () => {
   test("an object may start above the memory limit once no object could start for 250 ms", async () => {
     const { clock, review, starts, wait } = setUp(LIMIT + 1);
     clock.advanceBy(1_000);
@@ -299,7 +296,7 @@ describe("object starts on a node that busy objects have filled", () => {
     expect([await review(1), starts.isStalled]).toEqual([["a"], false]);
   });
 
-  test("each normal object start resets the 250 ms wait before the memory limit may be exceeded", async () => {
+  test("a node does not start an object above its memory limit within 250 ms of a normal start", async () => {
     const { clock, free, review, wait } = setUp(LIMIT + 1);
     for (const name of ["a", "b"]) wait(name);
     clock.advanceBy(200);
@@ -329,7 +326,7 @@ describe("object starts on a node that busy objects have filled", () => {
     expect(await reviewMany(4, 250)).toEqual(["nested", "new", "old", "slow type"]);
   });
 
-  test("once an object has started above the memory limit, a newer request skips the 250 ms wait", async () => {
+  test("once one object has started above the memory limit, an object called after that starts without delay", async () => {
     const { review, wait, waitMany } = setUp(LIMIT + 1);
     waitMany(2);
     await review(250);
@@ -340,25 +337,42 @@ describe("object starts on a node that busy objects have filled", () => {
   });
 
   test.each<[string, Parts, number, number]>([
-    ["plain starts may exceed the limit by 1/12", {}, 0, 8],
-    ["nested starts may exceed the limit by 1/8", { isNested: yes, isBehindOwnType: yes }, 0, 12],
-    ["a slowly stopping type gets 1/24 extra while a hook waits", { isBehindOwnType: yes }, 1, 4],
-    ["a slowly stopping type gets nothing extra while no hook waits", { isBehindOwnType: yes }, 0, 0],
-    ["two starts may exceed the limit whatever their size", { expectedBytes: () => LIMIT }, 0, 2],
-  ])(
-    "a full node exceeds its memory limit by only a bounded amount: %s",
-    async (_title, parts, hooks, count) => {
-      const { free, memory, reviewMany, starts, waitMany } = setUp(0);
-      if (hooks > 0) starts.waitingStops.add({});
-      // The excess is counted from where the node stood, and anew after it was within its limit.
-      for (const takenBytes of [2 * LIMIT, LIMIT + 1]) {
-        memory.takenBytes = takenBytes;
-        waitMany(20, { expectedBytes: () => 4_000, ...parts });
-        expect(await reviewMany(20, 250)).toHaveLength(count);
-        while (!starts.isEmpty) await free(memory.takenBytes);
-      }
-    },
-  );
+    ["exceeds its memory limit by at most 1/12 to start ordinary objects", {}, 0, 8],
+    [
+      "exceeds its memory limit by at most 1/8 to start objects that other objects call",
+      { isNested: yes, isBehindOwnType: yes },
+      0,
+      12,
+    ],
+    [
+      "slightly exceeds its memory limit to start slow-stopping objects if an onStop hook is waiting",
+      { isBehindOwnType: yes },
+      1,
+      4,
+    ],
+    [
+      "does not exceed its memory limit to start slow-stopping objects if no onStop hook is waiting",
+      { isBehindOwnType: yes },
+      0,
+      0,
+    ],
+    [
+      "starts no more than two very large objects above its memory limit",
+      { expectedBytes: () => LIMIT },
+      0,
+      2,
+    ],
+  ])("the node %s", async (_title, parts, hooks, count) => {
+    const { free, memory, reviewMany, starts, waitMany } = setUp(0);
+    if (hooks > 0) starts.waitingStops.add({});
+    // The excess is counted from where the node stood, and anew after it was within its limit.
+    for (const takenBytes of [2 * LIMIT, LIMIT + 1]) {
+      memory.takenBytes = takenBytes;
+      waitMany(20, { expectedBytes: () => 4_000, ...parts });
+      expect(await reviewMany(20, 250)).toHaveLength(count);
+      while (!starts.isEmpty) await free(memory.takenBytes);
+    }
+  });
 
   test("two objects of each type may start above the memory limit, however large they are", async () => {
     const { reviewMany, waitMany } = setUp(LIMIT + 1);
@@ -376,11 +390,11 @@ describe("object starts on a node that busy objects have filled", () => {
   });
 
   test.each([
-    ["newer than the stops gets the last room", LIMIT, yes, ["a"]],
-    ["older than the stops leaves the last room", LIMIT, no, []],
-    ["newer than the stops stays within the limit", LIMIT + 1, yes, []],
+    ["may take the last free memory if it was called after they began to stop", LIMIT, yes, ["a"]],
+    ["cannot take the last free memory if it was called before they began to stop", LIMIT, no, []],
+    ["does not start above the memory limit", LIMIT + 1, yes, []],
   ])(
-    "an object whose type is slow to stop may use only memory within the limit: a request %s",
+    "an object whose type has slow-stopping instances %s",
     async (_claim, takenBytes, isNewerThanStops, woken) => {
       const { review, wait } = setUp(takenBytes, 1);
       wait("a", { hasOnStop: true, isBehindOwnType: yes, isNewerThanStops });
@@ -389,18 +403,15 @@ describe("object starts on a node that busy objects have filled", () => {
   );
 
   test.each([
-    [1, 1],
-    [0, 0],
-  ])(
-    "an object started over the limit gets memory priority only during stops (%i stopping, %i get it)",
-    async (stopping, marks) => {
-      const { review, waitMany } = setUp(2 * LIMIT, stopping);
-      const markForOnStop = vi.fn();
-      waitMany(2, { markForOnStop });
-      expect(await review(250)).toHaveLength(1);
-      expect(markForOnStop).toHaveBeenCalledTimes(marks);
-    },
-  );
+    ["gets priority for memory if other objects are stopping", 1, 1],
+    ["gets no priority for memory if no object is stopping", 0, 0],
+  ])("an object started above the memory limit %s", async (_claim, stopping, marks) => {
+    const { review, waitMany } = setUp(2 * LIMIT, stopping);
+    const markForOnStop = vi.fn();
+    waitMany(2, { markForOnStop });
+    expect(await review(250)).toHaveLength(1);
+    expect(markForOnStop).toHaveBeenCalledTimes(marks);
+  });
 
   test("the last 64 objects that started above the memory limit can restart without waiting", async () => {
     const { free, reviewMany, wait, waitMany } = setUp(LIMIT + 1);
@@ -413,9 +424,9 @@ describe("object starts on a node that busy objects have filled", () => {
   });
 
   test.each([
-    ["3/4 of the memory freed above the limit goes to waiting starts", 0, 6],
-    ["memory freed above the limit is not reused while an onStop hook waits", 1, 0],
-  ])("a node above its memory limit rations freed memory: %s", async (_title, hooks, count) => {
+    ["gives only 3/4 of the memory that it frees to waiting objects", 0, 6],
+    ["gives no freed memory to ordinary objects while an onStop hook is waiting", 1, 0],
+  ])("a node above its memory limit %s", async (_title, hooks, count) => {
     const { free, review, starts, waitMany } = setUp(2 * LIMIT);
     if (hooks > 0) starts.waitingStops.add({});
     waitMany(20);

@@ -49,7 +49,7 @@ test("a watch shows the initial state soon after the object's store was emptied"
   expect(list.current).toEqual({ status: "live", value: [] });
 });
 
-test("an object watch shows the restored state after a backup is written under the same owner", async () => {
+test("an object watch shows the restored state after the store is restored from a backup", async () => {
   const { add, shells, stored, watch } = await start("restored");
   await add("kept");
   const backup = await stored.now.read?.(ID);
@@ -92,7 +92,7 @@ test.each<[string, ObjectStore["read"]]>([
   expect(stored.saves).toBeLessThanOrEqual(2);
 });
 
-test("a watch does not reclaim an object during a network split", async () => {
+test("watching an object does not keep restarting it during a network partition", async () => {
   const { a, add, b, List, onStart, shells, store, stored } = await start("split");
   await add("first");
   const other = await stored.now.read?.(ID);

@@ -141,7 +141,7 @@ test("a watcher of an object shows the initial state again after the store has l
   expect(seen).toEqual(["live old", "stale old", "live "]);
 });
 
-test("a watcher of an object never runs a mutating method, and ends when its node stops", async () => {
+test("an object watch cannot be used to run a mutating method", async () => {
   const { c, doc, shells } = await start("calls");
   expect(() => c.watch(Doc, "x", "touch" as never)).toThrow(/one of the type's reads \(text\)/);
   const seen = collect(c.watch(objectNamed<typeof Doc>("doc"), "x", "touch" as never));

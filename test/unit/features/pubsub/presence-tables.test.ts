@@ -221,7 +221,7 @@ describe("presence watches", () => {
   });
 });
 
-describe("calls made in the middle of a state update", () => {
+describe("reentrant calls", () => {
   /**
    * Calls `run` in the middle of a state machine step, as a logger would be called. Its changes are queued as the next
    * input.
@@ -295,7 +295,7 @@ describe("calls made in the middle of a state update", () => {
     ]);
   });
 
-  test("a presence watcher ends if its node stops during the same state update", async () => {
+  test("a presence watch ends cleanly if one callback both opens it and stops the node", async () => {
     const { shells, a, b, onA, onB } = await setUp("stopped in the middle");
     // A remote presence keeps the table alive. With only local presences, stopping the node would drop the table.
     onB.track(b.spawn(), "room", "bob");
@@ -318,7 +318,7 @@ describe("calls made in the middle of a state update", () => {
     expect(areOthersDone).toBe(true);
   });
 
-  test("a presence snapshot resent during a state update is followed only by later changes", async () => {
+  test("a lagging presence watcher that resyncs in the middle of a change sees that change once", async () => {
     const shells = new Shells("resync");
     const a = await shells.start("a", { limits: { watchQueue: 2 } });
     const onA = createPresence(createPubSub(a));

@@ -389,7 +389,7 @@ describe("unusual input", () => {
     ["an Error", new Error("as")],
     ["bytes", new Uint8Array(2)],
     ["a regular expression", /as/],
-    ["a class", new (class Person {})()],
+    ["a class instance", new (class Person {})()],
   ])("presence metadata must be a plain object, not %s", async (_what, wrong) => {
     const { a, onA } = await setUp("no fields");
     const process = a.spawn();

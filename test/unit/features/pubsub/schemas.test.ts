@@ -150,7 +150,7 @@ describe("a faulty schema", () => {
   });
 });
 
-test("a schema receives the message with all value types intact", async () => {
+test("dates, sets, bytes and cycles in a message reach its validation schema intact", async () => {
   const shells = new Shells("all values");
   const a = await shells.start("a");
   const seen: unknown[] = [];

@@ -25,7 +25,7 @@ async function open(names: string, delays: Record<string, number> = {}, concurre
 }
 
 test.each([1, 30])(
-  "equally fast instances of a service get equal shares of the calls (%i in flight)",
+  "equally fast instances of a service get equal shares of the calls (concurrent calls: %i)",
   async (workers) => {
     const { cluster, work } = await open("abc");
     const names = await cluster.load(workers, 500, () => work.call());
@@ -34,7 +34,7 @@ test.each([1, 30])(
 );
 
 test.each([1, 16])(
-  "a slow service instance gets few calls until it recovers, with %i in flight (V4)",
+  "a slow service instance gets few calls until it recovers (concurrent calls: %i) (guarantee V4)",
   async (workers) => {
     const delays = { a: 200 };
     const { cluster, work } = await open("abc", delays);
@@ -59,7 +59,7 @@ test("load balancing does not favour a service instance that fails every call in
 });
 
 test.each([1, 3])(
-  "service instances with concurrency 1 run one call at a time from %i callers (V5)",
+  "a service instance with concurrency 1 never runs two calls at once (calling nodes: %i) (guarantee V5)",
   async (callers) => {
     const { cluster, peaks, starts, Work } = await open("ab", { a: 50, b: 200 }, 1);
     const nodes = [cluster.caller];
@@ -76,7 +76,7 @@ test.each([1, 3])(
   },
 );
 
-test("a running service method keeps its concurrency slot after its caller times out (V5)", async () => {
+test("a running service method keeps its concurrency slot after its caller times out (guarantee V5)", async () => {
   const { cluster, peaks, Work, work } = await open("a", { a: 1_000 }, 1);
   const impatient = cluster.caller.service(Work, { timeoutMs: 100 });
   expect(await cluster.failure(impatient.call())).toMatchObject({ outcome: "unknown" });
@@ -102,7 +102,7 @@ test("a service keeps over 80% of its throughput under threefold overload", asyn
   expect(countOf(await cluster.until(Promise.all(calls)), "answered")).toBeGreaterThan(0.8 * 470);
 });
 
-test("a routing key maps to the same service instance across callers and restarts (V6)", async () => {
+test("a routing key maps to the same service instance across callers and restarts (guarantee V6)", async () => {
   const { cluster, define, Work } = await open("abc");
   const keys = Array.from({ length: 200 }, (_, index) => `user${index}`);
   const owners = (node = cluster.caller) =>
@@ -118,14 +118,14 @@ test("a routing key maps to the same service instance across callers and restart
   expect(moved.length / keys.length).toBeCloseTo(0.25, 0.8);
 });
 
-test("calls with a routing key wait for their service instance when it is full (V6)", async () => {
+test("calls with a routing key wait for their busy service instance instead of going to another (guarantee V6)", async () => {
   const { cluster, Work } = await open("abc", {}, 1);
   const keyed = cluster.caller.service(Work, { key: "ann" });
   expect(new Set(await cluster.load(10, 200, () => keyed.call())).size).toBe(1);
 });
 
 test.each(["drain", "close"])(
-  "a rolling restart of service instances with %s() fails no call (V2)",
+  "a rolling restart of service instances with %s() fails no call (guarantee V2)",
   async (how) => {
     const { cluster, define, work } = await open("abc", { a: 100, b: 100, c: 100 });
     const load = cluster.load(8, 2_500, () => Promise.all([work.call(), work.read()]));
@@ -139,7 +139,7 @@ test.each(["drain", "close"])(
 );
 
 test.each(["kill", "partition"])(
-  "a %s of one service instance fails only the non-retryable calls sent to it (V3)",
+  "when one service instance is lost (%s), only the non-retryable calls sent to it fail (guarantee V3)",
   async (fault) => {
     const { cluster, work } = await open("abc");
     let longestMs = 0;
@@ -161,14 +161,14 @@ test.each(["kill", "partition"])(
   },
 );
 
-test("service reads fail over from an unreachable node regardless of the retry budget (V3)", async () => {
+test("service reads fail over from an unreachable node regardless of the retry budget (guarantee V3)", async () => {
   const { cluster, work } = await open("ab", { a: 300, b: 300 });
   const reads = Array.from({ length: 200 }, () => work.read());
   cluster.network.partition([["a"], ["b", "caller"]], { blackHole: true });
   expect(new Set(await cluster.until(Promise.all(reads)))).toEqual(new Set("b"));
 });
 
-test("a service read that crashes its instances is attempted at most three times (V3)", async () => {
+test("a service read that crashes its instances is attempted at most three times (guarantee V3)", async () => {
   const cluster = new ServiceCluster("poison");
   const killed: string[] = [];
   const define = (name: string) => {
@@ -184,7 +184,7 @@ test("a service read that crashes its instances is attempted at most three times
   expect(killed).toHaveLength(3);
 });
 
-test("retries of slow service reads add at most 10% more requests, plus 20 (V11)", async () => {
+test("when all service instances slow down, retries of reads stay within the retry budget (guarantee V11)", async () => {
   const delays = { a: 5, b: 5, c: 5 };
   const { cluster, starts, work } = await open("abc", delays);
   await cluster.load(10, 500, () => work.read());
@@ -195,13 +195,13 @@ test("retries of slow service reads add at most 10% more requests, plus 20 (V11)
   expect(starts.length).toBeLessThanOrEqual(350);
 });
 
-test("a hanging service instance gets few calls from a sequential caller (V4)", async () => {
+test("a hanging service instance gets few calls from a sequential caller (guarantee V4)", async () => {
   const { cluster, work } = await open("abc", { a: 1e6, b: 100, c: 100 });
   const names = await cluster.load(1, 30_000, () => work.call().catch(() => "a"));
   expect(countOf(names, "a") / names.length).toBeLessThan(0.05);
 });
 
-test("a recovered service instance regains its share of calls while old calls still hang (V4)", async () => {
+test("a recovered service instance regains its share of calls while old calls still hang (guarantee V4)", async () => {
   const delays = { a: 1e6, b: 50, c: 50 };
   const { cluster, Work } = await open("abc", delays);
   const patient = cluster.caller.service(Work, { timeoutMs: 60_000 });
@@ -227,7 +227,7 @@ test("a hanging service read is retried on a busy instance once that instance is
   expect(await cluster.until(Promise.all([work.read(), busy]))).toEqual(["b", "b"]);
 });
 
-test("a service read succeeds when three of four instances are killed at once (V3)", async () => {
+test("a service read succeeds when three of four instances are killed at once (guarantee V3)", async () => {
   const { cluster, work } = await open("abcd");
   await cluster.load(1, 200, () => work.read());
   // Instances take turns, so the one that has just answered is tried last.
@@ -236,7 +236,7 @@ test("a service read succeeds when three of four instances are killed at once (V
   expect(await cluster.until(work.read())).toBe(survivor);
 });
 
-test("no call fails if a program exits right after closing its service instance (V2)", async () => {
+test("no call fails if a program exits right after closing its service instance (guarantee V2)", async () => {
   const { cluster, work } = await open("ab", { a: 0, b: 0 });
   const load = cluster.load(16, 100, () => work.call());
   await cluster.sleep(20);
@@ -254,7 +254,7 @@ test("a service read is retried on a third instance when it hangs on the first t
   expect(await cluster.until(work.read())).toBe(survivor);
 });
 
-test("a recovered service instance keeps its share of calls when old calls time out (V4)", async () => {
+test("a recovered service instance keeps its share of calls when old calls time out (guarantee V4)", async () => {
   const delays = { a: 1e6, b: 50, c: 50 };
   const { cluster, Work } = await open("abc", delays);
   const patient = cluster.caller.service(Work, { timeoutMs: 8_000 });
@@ -269,7 +269,7 @@ test("a recovered service instance keeps its share of calls when old calls time 
   expect(countOf(names, "a") / names.length).toBeGreaterThan(0.28);
 });
 
-test("a node drains promptly even if it keeps calling its own service (V2)", async () => {
+test("a node drains promptly even if it keeps calling its own service (guarantee V2)", async () => {
   const { cluster, Work } = await open("a", { a: 20 });
   const { node } = cluster.server("a");
   const loop = async () => {

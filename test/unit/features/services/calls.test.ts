@@ -54,7 +54,7 @@ test.each(["a remote", "the local"])(
   },
 );
 
-test("a service handle has its method types, prints its name, and has its address as JSON", async () => {
+test("a service's client handle has typed methods, and can be printed and converted to JSON", async () => {
   const { caller } = await open("");
   const named = caller.service(serviceNamed<typeof Pricing>("pricing"));
   expectTypeOf(named).toEqualTypeOf(caller.service(Pricing));
@@ -66,7 +66,7 @@ test("a service handle has its method types, prints its name, and has its addres
   expect(inspect(caller.service(Pricing))).toBe("ServiceHandle pricing");
 });
 
-test("a read-only service method that throws is not retried (V11)", async () => {
+test("a read-only service method that throws is not retried (guarantee V11)", async () => {
   const cluster = await open("ab");
   const error = await cluster.failure(cluster.caller.service(Pricing).fail());
   expect(error).toMatchObject({ code: "CALL_FAILED", outcome: "unknown", cause: { code: "SOLD_OUT" } });
@@ -78,7 +78,7 @@ test("a read-only service method that throws is not retried (V11)", async () => 
   expect(stats).toMatchObject([{ calls: 1, failures: { SOLD_OUT: 1 } }]);
 });
 
-test("a call to a service without instances waits until its timeout (V7)", async () => {
+test("a call to a service without instances waits until its timeout (guarantee V7)", async () => {
   const cluster = await open("");
   const error = await cluster.failure(cluster.caller.service(Pricing, { timeoutMs: 300 }).quote("a"));
   expect(error).toMatchObject({ code: "TIMEOUT", outcome: "none", timeoutMs: 300 });
@@ -92,7 +92,7 @@ test("a call to a service without instances waits until its timeout (V7)", async
   expect(await cluster.until(collect(stream))).toEqual(["x"]);
 });
 
-test("a service call goes only to instances that implement the called method (V8)", async () => {
+test("a service call goes only to instances that implement the called method (guarantee V8)", async () => {
   const cluster = await open("ab");
   const Newer = defineService("pricing", { reads: { discount: () => "new" } });
   const error = await cluster.failure(cluster.caller.service(Newer).discount());
@@ -141,7 +141,7 @@ const ENDINGS: Record<string, (cluster: ServiceCluster, abort: AbortController) 
 };
 
 test.each(Object.keys(ENDINGS))(
-  "a service method and its nested call are aborted when the caller %s (V9)",
+  "a service method and its nested call are aborted when the caller %s (guarantee V9)",
   async (how) => {
     const cluster = new ServiceCluster("abort");
     const aborted: string[] = [];
@@ -191,7 +191,7 @@ test("a service call fails if closing the instance interrupts its method", async
   expect(cluster.server("a").node.stats().processes).toBe(0);
 });
 
-test("a service call is not retried just because its nested call never started (V1)", async () => {
+test("a service method that ran is not retried when a call that it made fails without running (guarantee V1)", async () => {
   const cluster = new ServiceCluster("nested");
   let runs = 0;
   const outer = ({ service }: ServiceContext) => {

@@ -7,7 +7,7 @@ const Echo = defineService("echo", { calls: { echo: (_, value: number) => value 
 const Counter = defineObject("counter", { state: () => ({}), calls: { next: () => 1 } });
 
 test.each(["drain", "close"])(
-  "%s() fails no service call from a caller that is briefly unreachable (V2)",
+  "%s() fails no service call from a caller that is briefly unreachable (guarantee V2)",
   async (how) => {
     const cluster = new ServiceCluster("slow caller");
     await cluster.open("ab", () => Echo);
@@ -30,7 +30,7 @@ test.each([
   ["close", "has used the service before", true],
   ["close", "is new to the service", false],
 ])(
-  "a paused caller's calls succeed after a service instance's %s() (the caller %s) (V2)",
+  "a caller that was frozen during a service instance's %s() can still call the service (it %s) (guarantee V2)",
   async (how, _, hasCalled) => {
     const cluster = new ServiceCluster("stalled caller");
     const clock = new ProcessClock(cluster.clock, () => 0);
@@ -55,23 +55,26 @@ test.each([
 
 test.each<[string, (node: ClusterNode) => Promise<unknown>]>([
   ["reaches its deadline", (node) => node.drain({ deadlineMs: 500 })],
-  ["has no time at all", (node) => node.drain({ deadlineMs: 0 })],
+  ["has a deadline of 0 ms", (node) => node.drain({ deadlineMs: 0 })],
   ["is cut short by stop()", (node) => Promise.all([node.drain(), node.stop()])],
-])("a caller paused during a drain that %s repeats its later calls elsewhere (V2)", async (_, leave) => {
-  const cluster = new ServiceCluster("short drain");
-  const clock = new ProcessClock(cluster.clock, () => 0);
-  const caller = await cluster.start("caller", {}, clock);
-  for (const name of "ab") await cluster.add(name, Echo);
-  clock.pause();
-  cluster.network.pause("caller");
-  await cluster.until(leave(cluster.server("a").node));
-  let answers = Promise.resolve<number[]>([]);
-  clock.resume(() => {
-    answers = Promise.all([1, 2, 3, 4].map((value) => caller.service(Echo).echo(value)));
-    cluster.network.resume("caller");
-  });
-  expect(await cluster.until(answers)).toEqual([1, 2, 3, 4]);
-});
+])(
+  "a frozen caller fails over from a drained service node even if the drain %s (guarantee V2)",
+  async (_, leave) => {
+    const cluster = new ServiceCluster("short drain");
+    const clock = new ProcessClock(cluster.clock, () => 0);
+    const caller = await cluster.start("caller", {}, clock);
+    for (const name of "ab") await cluster.add(name, Echo);
+    clock.pause();
+    cluster.network.pause("caller");
+    await cluster.until(leave(cluster.server("a").node));
+    let answers = Promise.resolve<number[]>([]);
+    clock.resume(() => {
+      answers = Promise.all([1, 2, 3, 4].map((value) => caller.service(Echo).echo(value)));
+      cluster.network.resume("caller");
+    });
+    expect(await cluster.until(answers)).toEqual([1, 2, 3, 4]);
+  },
+);
 
 test.each([
   ["drain", "has called it", true, 5_100],
@@ -117,7 +120,7 @@ const DEPENDENCIES: [string, (node: ClusterNode) => Promise<unknown>][] = [
 ];
 
 test.each(DEPENDENCIES)(
-  "a draining node's running and queued service methods can call its own %s",
+  "service methods that finish during a drain can still call their node's own %s",
   async (_, use) => {
     const { cluster, jobs, node, results } = await withWorker(use);
     const answer = jobs.run();

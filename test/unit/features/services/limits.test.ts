@@ -100,24 +100,21 @@ test("a service call refused for overload waits for another instance to become f
 });
 
 test.each([
-  ["both instances have", "ab", 2],
-  ["three of four instances have", "abcd", 3],
-])(
-  "a service call fails after a few overloaded instances reject it (%s rejected it)",
-  async (_, names, refusals) => {
-    const { call, cluster } = await openOverloaded(names);
-    const running = Promise.all([...names].map(() => call(1_000)));
-    expect(await cluster.failure(call(0))).toMatchObject(REFUSED);
-    const refused = [...cluster.servers.values()].map(({ node }) => node.stats().messages.mailboxFull);
-    expect(refused.filter((count) => count > 0)).toHaveLength(refusals);
-    await cluster.until(running);
-  },
-);
+  ["both instances of a service have", "ab", 2],
+  ["three of a service's four instances have", "abcd", 3],
+])("a call fails once %s rejected it for overload", async (_, names, refusals) => {
+  const { call, cluster } = await openOverloaded(names);
+  const running = Promise.all([...names].map(() => call(1_000)));
+  expect(await cluster.failure(call(0))).toMatchObject(REFUSED);
+  const refused = [...cluster.servers.values()].map(({ node }) => node.stats().messages.mailboxFull);
+  expect(refused.filter((count) => count > 0)).toHaveLength(refusals);
+  await cluster.until(running);
+});
 
 test.each<[string, object, number]>([
-  ["the outer call's remaining time if it sets only a routing key", { key: "ann" }, 20_000],
-  ["its own timeoutMs", { timeoutMs: 300 }, 300],
-])("a service call made inside another one gets the right timeout: %s", async (_, options, expectedMs) => {
+  ["inherits the outer call's remaining time if it sets no timeout", { key: "ann" }, 20_000],
+  ["uses its own timeoutMs if it sets one", { timeoutMs: 300 }, 300],
+])("a nested service call %s", async (_, options, expectedMs) => {
   const cluster = new ServiceCluster("nested");
   const node = await cluster.start("a");
   const Inner = defineService("inner", { calls: { left: ({ remainingMs }) => remainingMs() } });

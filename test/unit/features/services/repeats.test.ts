@@ -33,7 +33,7 @@ test.each<[string, Kind, Record<string, Kind>, number]>([
   ],
   ["runs only once if one instance defines it as mutating", "reads", { a: "reads", b: "calls" }, 1],
   ["runs only once if the caller defines it as mutating", "calls", { a: "reads", b: "reads" }, 1],
-])("only a read-only service method is retried when slow: the method %s", async (_, kind, kinds, runs) => {
+])("a slow service method %s", async (_, kind, kinds, runs) => {
   const { cluster, jobs, starts } = await open(kinds, 1_500);
   await cluster.until(jobs(kind).work());
   expect(starts).toHaveLength(runs);
@@ -42,7 +42,7 @@ test.each<[string, Kind, Record<string, Kind>, number]>([
 test.each<[string, Kind, Kind]>([
   ["a mutating method is not retried on an instance that defines it as read-only", "calls", "reads"],
   ["a read-only method is not retried on an instance that defines it as mutating", "reads", "calls"],
-])("a service call is not retried across versions after a crash: %s", async (_, older, newer) => {
+])("after a service instance crashes, %s", async (_, older, newer) => {
   const { cluster, define, jobs, starts } = await open({ a: older }, 4_000);
   const outcome = jobs("reads")
     .work()

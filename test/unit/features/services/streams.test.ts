@@ -41,22 +41,25 @@ const indexesUpTo = (total: number) => Array.from({ length: total }, (_, index) 
 test.each([
   [10_000, 0],
   [12, 500_000],
-])("a service stream delivers %i values of %i bytes in order, as copies (V10)", async (total, bytes) => {
-  const { cluster, feed } = await open();
-  const rows = await cluster.until(collect(feed.count(total, { bytes })));
-  expect(rows.map(({ index }) => index)).toEqual(indexesUpTo(total));
-  await cluster.run(100);
-  expect(cluster.leftovers()).toBe(0);
-});
+])(
+  "a service stream delivers all of %i values in order (padding per value: %i bytes) (guarantee V10)",
+  async (total, bytes) => {
+    const { cluster, feed } = await open();
+    const rows = await cluster.until(collect(feed.count(total, { bytes })));
+    expect(rows.map(({ index }) => index)).toEqual(indexesUpTo(total));
+    await cluster.run(100);
+    expect(cluster.leftovers()).toBe(0);
+  },
+);
 
-test("an oversized value fails a service stream and ends its generator (V10)", async () => {
+test("an oversized value fails a service stream and ends its generator (guarantee V10)", async () => {
   const { cluster, feed, seen } = await open();
   const error = await cluster.failure(collect(feed.count(2, { bytes: 2_000_000 })));
   expect(error).toMatchObject({ outcome: "unknown", cause: { code: "LIMIT_EXCEEDED" } });
   expect(seen.finished).toBe(1);
 });
 
-test("a slow reader applies backpressure to a service stream without closing it (V10)", async () => {
+test("a slow reader applies backpressure to a service stream without closing it (guarantee V10)", async () => {
   const { cluster, feed, seen } = await open();
   const rows = feed.count(1_000, { bytes: 10_000 });
   await cluster.until(rows[Symbol.asyncIterator]().next());
@@ -65,7 +68,7 @@ test("a slow reader applies backpressure to a service stream without closing it 
   expect(await cluster.until(collect(rows))).toHaveLength(999);
 });
 
-test("a service stream delivers each value without waiting for the next (V10)", async () => {
+test("a service stream delivers each value without waiting for the next (guarantee V10)", async () => {
   const { cluster, Feed } = await open();
   const rows: unknown[] = [];
   const done = collect(cluster.caller.service(Feed, { timeoutMs: 100 }).count(2, { pauseMs: 9_000 }), rows);
@@ -83,9 +86,12 @@ test("a service stream delivers the values yielded before its generator threw, t
   expect(values).toEqual([1]);
 });
 
-test.each(["caller", "a"])(
-  "a service stream neither loses nor repeats values when node '%s' reconnects (V10)",
-  async (name) => {
+test.each([
+  ["calling", "caller"],
+  ["serving", "a"],
+])(
+  "a service stream neither loses nor repeats values when the %s node reconnects (guarantee V10)",
+  async (_role, name) => {
     const { cluster, feed } = await open();
     const done = collect(feed.count(300, { pauseMs: 3 }));
     for (let outage = 0; outage < 5; outage += 1) {
@@ -99,7 +105,7 @@ test.each(["caller", "a"])(
 );
 
 test.each(["is killed", "closes at its deadline", "drains until its deadline"])(
-  "a service stream's reader gets an error if the instance stops midway: it %s (V10)",
+  "the reader of an unfinished service stream gets an error if the serving instance %s (guarantee V10)",
   async (how) => {
     const { cluster, feed, seen } = await open("ab");
     const failure = collect(feed.count(1_000, { pauseMs: 100 })).catch((error) => error);
@@ -116,7 +122,7 @@ test.each(["is killed", "closes at its deadline", "drains until its deadline"])(
   },
 );
 
-test("a drain waits for a service stream that ends before the deadline (V2)", async () => {
+test("a drain waits for a service stream that ends before the deadline (guarantee V2)", async () => {
   const { cluster, feed } = await open();
   const done = collect(feed.count(10, { pauseMs: 100 }));
   await cluster.run(50);
@@ -125,7 +131,7 @@ test("a drain waits for a service stream that ends before the deadline (V2)", as
 });
 
 test.each(["leaves the loop", "aborts without reading on", "dies"])(
-  "an abandoned service stream runs its generator's finally block: the reader %s (V9)",
+  "an abandoned service stream runs its generator's finally block: the reader %s (guarantee V9)",
   async (how) => {
     const { cluster, Feed, seen } = await open();
     const abort = new AbortController();
@@ -182,7 +188,7 @@ test.each([
   expect(cluster.leftovers()).toBe(0);
 });
 
-test("service streams wait instead of failing when the outbound queue is full (V10)", async () => {
+test("service streams wait instead of failing when the outbound queue is full (guarantee V10)", async () => {
   const { cluster, Feed, feed } = await open("");
   const node = await cluster.start("small", { limits: { outboundBytes: 1024 * 1024 } });
   node.serve(Feed);

@@ -13,32 +13,33 @@ async function twoNodes(seed: string) {
   return { shells, a: await shells.start("a", options), b: await shells.start("b", options) };
 }
 
-test.each(["leave", "stop", "lose the name"])(
-  "a singleton's cleanup function runs once when the singleton ends (its node has to %s)",
-  async (how) => {
-    const { a, b, shells } = await twoNodes(how);
-    let stops = 0;
-    const job = a.singleton<number>("job", () => () => {
-      stops += 1;
-      return 7;
-    });
+test.each([
+  ["leave() is called", "leave"],
+  ["its node stops", "stop"],
+  ["another process takes over its name", "lose the name"],
+])("a singleton's cleanup function runs once when %s", async (_when, how) => {
+  const { a, b, shells } = await twoNodes(how);
+  let stops = 0;
+  const job = a.singleton<number>("job", () => () => {
+    stops += 1;
+    return 7;
+  });
+  await shells.run(500);
+  const handed: unknown[] = [];
+  if (how === "lose the name") await shells.until(b.names.reregister("job", b.spawn()));
+  else {
+    b.singleton("job", (role) => void handed.push(role.handed));
     await shells.run(500);
-    const handed: unknown[] = [];
-    if (how === "lose the name") await shells.until(b.names.reregister("job", b.spawn()));
-    else {
-      b.singleton("job", (role) => void handed.push(role.handed));
-      await shells.run(500);
-      await shells.until(how === "leave" ? job.leave() : a.stop());
-    }
-    await shells.run(500);
-    expect(stops).toBe(1);
-    expect(handed).toEqual({ leave: [7], stop: [undefined] }[how] ?? []);
-    expect(shells.log).toEqual([]);
-  },
-);
+    await shells.until(how === "leave" ? job.leave() : a.stop());
+  }
+  await shells.run(500);
+  expect(stops).toBe(1);
+  expect(handed).toEqual({ leave: [7], stop: [undefined] }[how] ?? []);
+  expect(shells.log).toEqual([]);
+});
 
 test.each([[42], [{ close() {} }], [{ stop: true }], [new Map()]])(
-  "a singleton whose start() returns %o runs, with a warning",
+  "a singleton whose start() returns the unsupported value %o still runs, with a warning",
   async (result) => {
     const { a, shells } = await twoNodes("nonsense");
     const job = a.singleton("job", () => result as never);
@@ -49,7 +50,7 @@ test.each([[42], [{ close() {} }], [{ stop: true }], [new Map()]])(
   },
 );
 
-test("a singleton accepts an unserializable cleanup result and a typed message handler", async () => {
+test("a singleton stops without a warning if its cleanup function returns an unserializable value", async () => {
   const { a, shells } = await twoNodes("cleanup");
   const cleanup = a.singleton("server", () => () => new (class Server {})());
   a.singleton("adder", () => ({ handle: (message: { count: number }) => message.count + 1 }));
@@ -129,7 +130,7 @@ async function withStandby(start: (shells: Shells) => Started<number>, limits = 
   return { a, b, first, shells, starts };
 }
 
-test("a singleton whose start() hangs does not fail over to another node, and logs one warning", async () => {
+test("by default, a singleton whose start() hangs does not fail over to another node, and logs one warning", async () => {
   const { shells, starts } = await withStandby(never);
   await shells.run(130_000);
   expect(starts).toEqual(["a"]);
@@ -149,7 +150,7 @@ test("a node abandons a singleton's hanging start() 30 s after singleton.leave()
   });
 });
 
-test("a singleton's hanging start() is abandoned before a drain ends", async () => {
+test("a singleton's hanging start() does not make its node's drain miss the deadline", async () => {
   const { a, shells, starts } = await withStandby(never);
   await shells.until(a.drain({ deadlineMs: 5_000 }), 4_900);
   await shells.eventually(() => starts.length === 2, 1_000);

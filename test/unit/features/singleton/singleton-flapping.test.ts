@@ -35,7 +35,7 @@ test("a node with a flapping connection does not keep taking a singleton back fr
   expect(ended).toEqual(["a"]);
 });
 
-test("a singleton moves back to a repeatedly partitioned node only once", async () => {
+test("a node that is partitioned again and again takes a singleton back from the others only once", async () => {
   const { ended, repeat, shells } = await setUp();
   await repeat(4, 12_000, () => shells.network.cut([["a"], ["b", "c"]]));
   expect(ended.filter((name) => name !== "a")).toHaveLength(1);

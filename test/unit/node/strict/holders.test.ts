@@ -42,7 +42,7 @@ describe("looking up the holder of a lease-backed name", () => {
     expect(b.strictNames.whereis("x")).toMatchObject({ node: a.id, token: lease.token });
   });
 
-  test("looking up a lease-backed name returns the cached holder and the age of that entry", async () => {
+  test("a cached lookup of a lease-backed name returns the holder and how old that information is", async () => {
     const { shells, start } = setUp("hint");
     const [a, b] = [await start("a"), await start("b")];
     const lease = await shells.until(a.strictNames.register("x", a.spawn(), { meta: new Map([[1, 2]]) }));
@@ -61,7 +61,7 @@ describe("looking up the holder of a lease-backed name", () => {
     expect(b.strictNames.whereis("x")).toBeUndefined();
   });
 
-  test("a node always knows which lease-backed names it holds", async () => {
+  test("a node remembers all its own leases, even more than its lookup cache can hold", async () => {
     const { shells, start } = setUp("own names");
     const a = await start("a", { limits: { watchQueue: 2 * MAX_CACHED_HOLDERS } });
     const process = a.spawn();
@@ -152,7 +152,7 @@ describe("watching one lease-backed name", () => {
     await another.return();
   });
 
-  test("watching a lease-backed name keeps working while the limit on pending requests is reached", async () => {
+  test("a watch on a lease-backed name survives a period of too many pending requests", async () => {
     const { shells, start } = setUp("no room to look");
     const a = await start("a", { limits: { pendingRequests: 2 } });
     await shells.until(a.strictNames.register("x", a.spawn()));
@@ -223,7 +223,7 @@ describe("a message to a lease-backed name", () => {
     expect(got).toEqual(sent);
   });
 
-  test("a former holder never handles messages sent to a lease-backed name", async () => {
+  test("a process that has released a lease-backed name gets no more messages sent to that name", async () => {
     const { failure, shells, start } = setUp("stale");
     const [a, b, c] = [await start("a"), await start("b"), await start("c")];
     const got: unknown[] = [];
@@ -252,7 +252,7 @@ describe("a message to a lease-backed name", () => {
     expect(await shells.until(c.call({ strictName: "x" }, 2))).toBe("next");
   });
 
-  test("a message to an unknown lease-backed name or invalid address is never dropped silently", async () => {
+  test("a message to an unregistered or malformed lease-backed name is reported as an error or as undelivered", async () => {
     const { failure, shells, start } = setUp("unknown");
     const a = await start("a");
     expect(await failure(a.call({ strictName: "x" }, 1))).toMatchObject({ missingName: "x" });

@@ -19,7 +19,7 @@ function setUp() {
   return { known, events };
 }
 
-test("the lease holder cache reports a change of holder as unregistered, then registered", () => {
+test("the lease holder cache emits 'unregistered' and then 'registered' when a name changes holder", () => {
   const { known, events } = setUp();
   known.record(X, holder(1), 10);
   known.record(X, holder(1), 20);
@@ -54,7 +54,7 @@ test("the cache of lease holders can be queried by namespace, or by namespace an
   expect([...known.of("other", "y")]).toEqual([]);
 });
 
-test("a full lease holder cache evicts the least recently updated entries without an event", () => {
+test("a full lease holder cache evicts its stalest entry without reporting the name as unregistered", () => {
   const { known, events } = setUp();
   const key = (index: number): string => keyOf("default", `n${index}`);
   for (let index = 0; index < MAX_CACHED_HOLDERS; index += 1) known.record(key(index), holder(1), index);

@@ -93,7 +93,7 @@ describe("a lease", () => {
     expect(await failure(a.call({ strictName: "x" }, 1))).toBeInstanceOf(NoSuchNameError);
   });
 
-  test("a process whose lease cannot be renewed is ended by the time the lease expires", async () => {
+  test("a process that cannot renew its lease is terminated no later than the lease's expiry", async () => {
     const { cutAll, shells, start } = setUp("lost");
     const a = await start("a");
     const process = a.spawn();
@@ -120,7 +120,7 @@ describe("a lease", () => {
     expect(a.stats().leases).toMatchObject({ held: 0, lost: 1 });
   });
 
-  test("when several leases are lost at once, all their signals abort before any holder exits", async () => {
+  test("leases that are lost together all fire their abort signals before any holding process exits", async () => {
     const { cutAll, shells, start } = setUp("together");
     const a = await start("a");
     const processes = [a.spawn(), a.spawn(), a.spawn()];
@@ -155,7 +155,7 @@ describe("a lease", () => {
   });
 
   test.each(["signal", "isHeld"])(
-    "the first handler to run after a long stall sees that the lease has expired (lease.%s)",
+    "lease.%s shows at once that a lease expired while the event loop was blocked",
     async (what) => {
       const { shells, start } = setUp(`stall ${what}`);
       const [a, b] = [await start("a"), await start("b")];
@@ -256,31 +256,31 @@ describe("a lease", () => {
     await shells.until(Promise.all(more));
   });
 
-  test.each(["exit", "drain"])(
-    "queued lease requests are dropped when their process or node ends (by %s)",
-    async (end) => {
-      const { shells, start } = setUp(`many at ${end}`);
-      const a = await start("a");
-      // The first process never finishes handling its notice, so the drain cannot end at once.
-      const [process, other] = [a.spawn(undefined, { onNotice: () => new Promise(() => {}) }), a.spawn()];
-      const ask = (index: number, by = process): Promise<unknown> =>
-        a.strictNames.register(`n${index}`, by).catch((error: unknown) => (error as NoQuorumError).code);
-      const asked = Array.from({ length: 3_000 }, (_, index) => ask(index));
-      const behind = [ask(3_000, other), ask(3_001, other)];
-      await shells.run(0);
-      const { requests } = a.stats().leases;
-      const ended = end === "exit" ? process.exit() : a.drain({ deadlineMs: 1_000 });
-      await shells.run(0);
-      const code = end === "exit" ? "NO_SUCH_PROCESS" : "BUS_CLOSED";
-      expect(new Set(await Promise.all(asked))).toEqual(new Set([code]));
-      expect(a.stats().leases).toMatchObject({ registering: end === "exit" ? 2 : 0, held: 0 });
-      // At most one request per server to undo each of the 512 names in flight, and for the two queued behind them.
-      expect(a.stats().leases.requests - requests).toBeLessThanOrEqual(3 * (512 + 2));
-      const outcomes = await shells.until(Promise.all(behind));
-      expect(outcomes.filter((outcome) => outcome === code)).toHaveLength(end === "exit" ? 0 : 2);
-      await shells.until(Promise.resolve(ended));
-    },
-  );
+  test.each([
+    ["their process exits", "exit"],
+    ["their node drains", "drain"],
+  ])("queued lease requests are dropped when %s", async (_when, end) => {
+    const { shells, start } = setUp(`many at ${end}`);
+    const a = await start("a");
+    // The first process never finishes handling its notice, so the drain cannot end at once.
+    const [process, other] = [a.spawn(undefined, { onNotice: () => new Promise(() => {}) }), a.spawn()];
+    const ask = (index: number, by = process): Promise<unknown> =>
+      a.strictNames.register(`n${index}`, by).catch((error: unknown) => (error as NoQuorumError).code);
+    const asked = Array.from({ length: 3_000 }, (_, index) => ask(index));
+    const behind = [ask(3_000, other), ask(3_001, other)];
+    await shells.run(0);
+    const { requests } = a.stats().leases;
+    const ended = end === "exit" ? process.exit() : a.drain({ deadlineMs: 1_000 });
+    await shells.run(0);
+    const code = end === "exit" ? "NO_SUCH_PROCESS" : "BUS_CLOSED";
+    expect(new Set(await Promise.all(asked))).toEqual(new Set([code]));
+    expect(a.stats().leases).toMatchObject({ registering: end === "exit" ? 2 : 0, held: 0 });
+    // At most one request per server to undo each of the 512 names in flight, and for the two queued behind them.
+    expect(a.stats().leases.requests - requests).toBeLessThanOrEqual(3 * (512 + 2));
+    const outcomes = await shells.until(Promise.all(behind));
+    expect(outcomes.filter((outcome) => outcome === code)).toHaveLength(end === "exit" ? 0 : 2);
+    await shells.until(Promise.resolve(ended));
+  });
 
   test("waiting for a lease fails when the node drains", async () => {
     const { failure, shells, start } = setUp("drain");

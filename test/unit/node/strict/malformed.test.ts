@@ -27,12 +27,12 @@ function vote({ store }: Fixture, name: string, value: Uint8Array, owner: string
   }
 }
 
-describe("a lease record that no node wrote", () => {
+describe("a corrupt record on a lease server", () => {
   const wrongs: readonly [string, Uint8Array][] = [
-    ["nothing", new Uint8Array()],
-    ["bytes", new Uint8Array([0xc1, 0xff, 0x00])],
+    ["an empty value", new Uint8Array()],
+    ["undecodable bytes", new Uint8Array([0xc1, 0xff, 0x00])],
     [
-      "the process of another node",
+      "a process that is not on the lease owner's node",
       encodeHolder(makePid(makeNodeId("other", "0".repeat(17)), 1), Value.undefined),
     ],
   ];
@@ -42,7 +42,7 @@ describe("a lease record that no node wrote", () => {
   });
 
   test.each(wrongs)(
-    "a lease lookup fails with an unknown outcome if the stored holder is malformed: %s",
+    "a lease lookup fails as inconclusive if the stored holder is malformed: %s",
     async (what, value) => {
       const fixture = setUp(`vote with ${what}`);
       const a = await fixture.start("a");

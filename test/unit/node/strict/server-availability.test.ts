@@ -3,7 +3,7 @@ import { NoQuorumError } from "../../../../src/kernel/errors.ts";
 import type { LeaseOpenOptions } from "../../../../src/lease/port.ts";
 import { setUp, TTL_MS } from "./fixture.ts";
 
-test("lease-backed names become available with default timeouts after the lease servers were idle", async () => {
+test("a lease request with the default timeout succeeds although idle lease servers are briefly unavailable", async () => {
   const { shells, start } = setUp("left alone");
   const a = await start("a");
   await shells.until(a.strictNames.register("x", a.spawn()));
@@ -34,11 +34,15 @@ test("lease-backed names become available with default timeouts after the lease 
 });
 
 test.each([
-  ["onConnected", undefined],
-  ["onConnectFailed", "(2 needed). The node is still connecting to 1. 2 cannot be reached."],
+  ["succeeds once they connect", "onConnected", undefined],
+  [
+    "fails once they prove unreachable",
+    "onConnectFailed",
+    "(2 needed). The node is still connecting to 1. 2 cannot be reached.",
+  ],
 ] as const)(
-  "a lease request waits until slow server connections succeed or fail (event: %s)",
-  async (outcome, message) => {
+  "a lease request waits for servers that are slow to connect, and %s",
+  async (_result, outcome, message) => {
     const { failure, shells, start, store } = setUp("slow connections");
     const open = (options: LeaseOpenOptions) => {
       for (const server of store.servers.keys()) {
@@ -86,6 +90,9 @@ test.each([
     { reached: 0, needed: 1, keptOut: 1, keptOutMs: 0 },
     "Not enough lease servers are available: 0 of 1 (1 needed). 1 recently started, lost data or were idle, and will be available soon.",
   ],
-])("NoQuorumError explains why there is no majority of %i lease servers", (servers, quorum, words) => {
-  expect(new NoQuorumError("lookup()", servers, quorum).message).toBe(`lookup() failed. ${words}`);
-});
+])(
+  "the error for a missing quorum says why lease servers are unavailable (%i-server setup)",
+  (servers, quorum, words) => {
+    expect(new NoQuorumError("lookup()", servers, quorum).message).toBe(`lookup() failed. ${words}`);
+  },
+);

@@ -30,7 +30,7 @@ test.each([
   expect((await attempt()).url).toBe(endpoint);
 });
 
-test("the browser client leaves out missing parameters, and gives nested ones brackets", async () => {
+test("the browser client's URL omits null and undefined parameters, and writes nested ones as a[b]=c", async () => {
   const params = { token: null, team: undefined, page: 0, user: { tags: ["a", "b"] } };
   const { client, attempt } = scripted({ params: params as never });
   client.live("a").subscribe(ignore);
@@ -39,13 +39,16 @@ test("the browser client leaves out missing parameters, and gives nested ones br
   );
 });
 
-test.each([undefined, null, 42])("the browser client joins the topic %s as a string", async (topic) => {
-  const { client, accept } = scripted();
-  const room = client.channel(topic as unknown as string);
-  room.subscribe(ignore);
-  expect((await accept()).frames).toMatchObject([{ topic: String(topic) }]);
-  expect(room.get().status).toBe("live");
-});
+test.each([undefined, null, 42])(
+  "the browser client converts the non-string topic %s to a string when it joins",
+  async (topic) => {
+    const { client, accept } = scripted();
+    const room = client.channel(topic as unknown as string);
+    room.subscribe(ignore);
+    expect((await accept()).frames).toMatchObject([{ topic: String(topic) }]);
+    expect(room.get().status).toBe("live");
+  },
+);
 
 test("the browser client throws for an invalid URL", () => {
   for (const url of [[], "localhost:3000", "http://"]) expect(() => connect(url)).toThrow(TypeError);
@@ -86,7 +89,7 @@ test("closing the client while it waits for an auth token leaves no socket or ti
   expect(await failure(client.channel("a").push("say", {}))).toMatchObject({ code: "CLOSED" });
 });
 
-test("the browser client's reconnect delay is random: up to 0.5 s, or 2 s during an outage", async () => {
+test("the browser client reconnects after a random delay, which grows to at most 2 s during an outage", async () => {
   const { client, accept, attempt } = scripted();
   client.live("a").subscribe(ignore);
   const delays = async (before: () => Promise<{ close(): void }>) => {

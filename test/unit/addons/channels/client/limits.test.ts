@@ -4,34 +4,34 @@ import { advance, failure, LIMITS, scripted } from "./scripted-server.ts";
 const ignore = () => {};
 
 test.each([
-  { label: "too large", event: "say", input: { text: "x".repeat(1_000) }, message: /frameBytes is 1000/ },
-  { label: "too large in UTF-8", event: "say", input: { text: "€".repeat(400) }, message: /frameBytes/ },
-  { label: "too deep", event: "say", input: { a: [[[[]]]] }, message: /payloadDepth is 4/ },
-  { label: "named with too many bytes", event: "é".repeat(128), input: {}, message: /255 bytes/ },
-])(
-  "the browser client refuses to send an event that exceeds a size or depth limit: $label",
-  async ({ event, input, message }) => {
-    const { client, accept } = scripted();
-    const room = client.channel("a");
-    const bad = failure(room.push(event, input));
-    const good = { text: "x".repeat(900), a: [[[]]] };
-    void failure(room.push("say", good));
-    const socket = await accept({ limits: LIMITS });
-    expect(await bad).toMatchObject({
-      outcome: "none",
-      code: "INVALID_ARGUMENT",
-      message: expect.stringMatching(message),
-    });
-    expect(socket.frames.map(({ payload }) => payload)).toEqual([{}, good]);
-  },
-);
+  ["that is too large", { event: "say", input: { text: "x".repeat(1_000) }, message: /frameBytes is 1000/ }],
+  [
+    "that is too large once encoded as UTF-8",
+    { event: "say", input: { text: "€".repeat(400) }, message: /frameBytes/ },
+  ],
+  ["that is nested too deeply", { event: "say", input: { a: [[[[]]]] }, message: /payloadDepth is 4/ }],
+  ["whose name is too long", { event: "é".repeat(128), input: {}, message: /255 bytes/ }],
+])("the browser client refuses to send an event %s", async (_label, { event, input, message }) => {
+  const { client, accept } = scripted();
+  const room = client.channel("a");
+  const bad = failure(room.push(event, input));
+  const good = { text: "x".repeat(900), a: [[[]]] };
+  void failure(room.push("say", good));
+  const socket = await accept({ limits: LIMITS });
+  expect(await bad).toMatchObject({
+    outcome: "none",
+    code: "INVALID_ARGUMENT",
+    message: expect.stringMatching(message),
+  });
+  expect(socket.frames.map(({ payload }) => payload)).toEqual([{}, good]);
+});
 
 test.each([
-  { label: "too large", params: { text: "x".repeat(200) }, reason: /joinBytes is 200/ },
-  { label: "too deep", params: { a: [[[[]]]] }, reason: /payloadDepth/ },
+  ["too large", { params: { text: "x".repeat(200) }, reason: /joinBytes is 200/ }],
+  ["nested too deeply", { params: { a: [[[[]]]] }, reason: /payloadDepth/ }],
 ])(
-  "the browser client leaves a channel if its new join parameters exceed a limit: $label",
-  async ({ params, reason }) => {
+  "the browser client leaves a channel if its new join parameters are %s",
+  async (_label, { params, reason }) => {
     const { client, accept } = scripted();
     const room = client.channel("a");
     room.subscribe(ignore);
@@ -84,11 +84,11 @@ async function table(count: number, places: number, limits?: Partial<typeof LIMI
 }
 
 test.each([
-  { label: "announces its limits", limits: { channels: 2 }, joins: 2 },
-  { label: "announces no limits", limits: undefined, joins: 6 },
+  ["limit known to the client", { limits: { channels: 2 }, joins: 2 }],
+  ["limit unknown to the client", { limits: undefined, joins: 6 }],
 ])(
-  "at the channel limit, a client joins once it leaves another channel (server $label)",
-  async ({ limits, joins }) => {
+  "a join refused for too many channels succeeds after the client leaves one (%s)",
+  async (_label, { limits, joins }) => {
     const { rows, stops, socket, serve, statuses } = await table(4, 2, limits);
     await serve(5_000);
     expect([statuses(), socket.frames.length]).toEqual(["live,live,refused,refused", joins]);
@@ -143,12 +143,21 @@ test("the browser client paces many joins to the server's rate limit without blo
 });
 
 test.each([
-  { label: "events", limits: { eventsPerSecond: 10 }, text: "", joinMs: 0, sent: 101 },
-  { label: "events after a slow join", limits: { eventsPerSecond: 10 }, text: "", joinMs: 3_000, sent: 72 },
-  { label: "bytes", limits: { bytesPerSecond: 1_000 }, text: "x".repeat(900), joinMs: 0, sent: 11 },
+  [
+    "far above the server's event rate limit",
+    { limits: { eventsPerSecond: 10 }, text: "", joinMs: 0, sent: 101 },
+  ],
+  [
+    "that was queued during a slow channel join",
+    { limits: { eventsPerSecond: 10 }, text: "", joinMs: 3_000, sent: 72 },
+  ],
+  [
+    "far above the server's byte rate limit",
+    { limits: { bytesPerSecond: 1_000 }, text: "x".repeat(900), joinMs: 0, sent: 11 },
+  ],
 ])(
-  "the browser client rejects the part of a burst far above the server's rate limit: $label",
-  async ({ limits, text, joinMs, sent }) => {
+  "the browser client rejects the excess events of a burst %s",
+  async (_label, { limits, text, joinMs, sent }) => {
     const { client, attempt } = scripted();
     const room = client.channel("a");
     const results = Array.from({ length: 300 }, () => failure(room.push("say", { text })));

@@ -31,7 +31,7 @@ test("the browser client applies a patch to a new copy of the value, without mut
   expect(socket.sent("phx_join")).toHaveLength(1);
 });
 
-test("a page that sorts a live value in place does not misdirect later patches", async () => {
+test("the server's patches still change the right array item after the page reorders its copy in place", async () => {
   const { list, socket } = await liveList();
   const todos = () => (list.get().value as { todos: object[] }).todos;
   socket.push("value", { value: { todos: [{ text: "milk" }, { text: "eggs" }] }, version: "9.10" });
@@ -62,7 +62,7 @@ test.each([
   { op: "remove", path: "/5" },
   { op: "add", path: "/5/text", value: 0 },
 ])(
-  "the browser client rejoins its channel when a JSON Patch $op operation cannot be applied",
+  "the browser client rejoins its channel when a JSON Patch $op at the missing path $path cannot be applied",
   async (operation) => {
     const { shown, socket } = await liveList();
     socket.push("patch", { ops: [operation], version: "9.10" });
@@ -72,7 +72,7 @@ test.each([
 );
 
 test.each(["9.8", "8.100"])(
-  "the browser client rejoins instead of applying an outdated state update (version %s)",
+  "the browser client rejoins instead of applying a state update older than its own copy (update's version: %s)",
   async (version) => {
     const { shown, socket } = await liveList();
     socket.push("value", { value: [], version });
@@ -110,22 +110,22 @@ test("the browser client resends unanswered calls in their original order", asyn
   expect(await Promise.all(results)).toMatchObject([1, { outcome: "unknown" }, { outcome: "unsaved" }]);
 });
 
-test.each(["timer", "sleep"])(
-  "the browser client never sends a queued call that has already timed out (%s)",
-  async (cause) => {
-    const { socket, accept, add } = await liveList();
-    const sent = add("a");
-    socket.close();
-    const unsent = add("b");
-    if (cause === "timer") await advance(10_000);
-    else vi.setSystemTime(Date.now() + 60_000);
-    expect((await accept()).sent("call")).toEqual([]);
-    expect([await sent, await unsent]).toMatchObject([
-      { outcome: "unknown", code: "TIMEOUT" },
-      { outcome: "none", code: "TIMEOUT" },
-    ]);
-  },
-);
+test.each([
+  ["its timer fired", "timer"],
+  ["the computer slept past the deadline", "sleep"],
+])("the browser client never sends a queued call that has already timed out (%s)", async (_label, cause) => {
+  const { socket, accept, add } = await liveList();
+  const sent = add("a");
+  socket.close();
+  const unsent = add("b");
+  if (cause === "timer") await advance(10_000);
+  else vi.setSystemTime(Date.now() + 60_000);
+  expect((await accept()).sent("call")).toEqual([]);
+  expect([await sent, await unsent]).toMatchObject([
+    { outcome: "unknown", code: "TIMEOUT" },
+    { outcome: "none", code: "TIMEOUT" },
+  ]);
+});
 
 test("the browser client does not resend a call that is too large", async () => {
   const { socket, accept, add } = await liveList();

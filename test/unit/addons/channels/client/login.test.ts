@@ -43,7 +43,7 @@ test("the browser client backs off after refused logins even if its token keeps 
   expect(waitedMs).toBeGreaterThanOrEqual(7_500);
 });
 
-test("the browser client's status stays 'refused' after a refused login until all servers fail", async () => {
+test("the browser client keeps reporting a refused login until every server has become unreachable", async () => {
   const { client, attempt } = scripted({}, ["ws://127.0.0.1:1", "ws://127.0.0.1:2"]);
   client.channel("a").subscribe(ignore);
   (await attempt()).refuse();
@@ -54,7 +54,7 @@ test("the browser client's status stays 'refused' after a refused login until al
   expect(client.connection.get()).toEqual({ status: "connecting" });
 });
 
-test("the browser client's 'refused' login status outlasts its listeners, until reconnect()", async () => {
+test("an idle browser client keeps reporting a refused login until reconnect() is called", async () => {
   const { client, attempt, sockets } = scripted();
   const unsubscribe = client.channel("a").subscribe(ignore);
   (await attempt()).refuse();
@@ -188,12 +188,12 @@ test("the browser client drops the previous user's data when it connects as anot
 });
 
 test.each([
-  { label: "a renewed token", login: "ann.2" },
-  { label: "a guest who gets a new id at each connection", login: "guest.1" },
-  { label: "a server that does not name the user", login: undefined },
+  ["with a renewed token", { login: "ann.2" }],
+  ["as a guest with a new id", { login: "guest.1" }],
+  ["to a server that does not identify the user", { login: undefined }],
 ])(
-  "the browser client sends an event queued while offline once it reconnects ($label)",
-  async ({ login }) => {
+  "the browser client sends events queued while offline after it reconnects %s",
+  async (_label, { login }) => {
     const { client, accept } = scripted();
     const room = client.channel("a");
     room.subscribe(ignore);
@@ -204,42 +204,51 @@ test.each([
 );
 
 test.each([
-  { label: "after reconnect()", callsReconnect: true, failures: 1, sent: 1 },
-  { label: "if it woke an idle client", callsReconnect: false, failures: 0, sent: 1 },
-  { label: "but not after an automatic retry", callsReconnect: false, failures: 1, sent: 0 },
-])(
-  "an event queued just before a different user logs in is sent as that user: $label",
-  async ({ callsReconnect, failures, sent }) => {
-    const { client, accept, attempt } = scripted();
-    const room = client.channel("a");
-    const unsubscribe = room.subscribe(ignore);
-    await accept({ login: "ann.1" });
-    unsubscribe();
-    await advance(6_000);
-    if (callsReconnect) client.reconnect();
-    void failure(room.push("say", {}));
-    if (failures > 0) (await attempt()).close();
-    expect((await accept({ login: "bob.2" })).sent("say")).toHaveLength(sent);
-  },
-);
+  [
+    "sends an event queued after reconnect(), even if it then logs in as another user",
+    { callsReconnect: true, failures: 1, sent: 1 },
+  ],
+  [
+    "sends the event that ended its idle state, even if it then logs in as another user",
+    { callsReconnect: false, failures: 0, sent: 1 },
+  ],
+  [
+    "drops a queued event if an automatic reconnect logs it in as another user",
+    { callsReconnect: false, failures: 1, sent: 0 },
+  ],
+])("the browser client %s", async (_label, { callsReconnect, failures, sent }) => {
+  const { client, accept, attempt } = scripted();
+  const room = client.channel("a");
+  const unsubscribe = room.subscribe(ignore);
+  await accept({ login: "ann.1" });
+  unsubscribe();
+  await advance(6_000);
+  if (callsReconnect) client.reconnect();
+  void failure(room.push("say", {}));
+  if (failures > 0) (await attempt()).close();
+  expect((await accept({ login: "bob.2" })).sent("say")).toHaveLength(sent);
+});
 
 test.each([
-  { label: "drops", ids: ["ann", "ann", "bob"], sent: 0 },
-  { label: "sends", ids: ["ann", "ann", "guest1", "guest2"], sent: 1 },
-])(
-  "a change of user id drops queued events unless ids change often: $label them for $ids",
-  async ({ ids, sent }) => {
-    const { client, accept } = scripted();
-    const room = client.channel("a");
-    room.subscribe(ignore);
-    for (const id of ids.slice(0, -1)) (await accept({ login: `${id}.1` })).close(1012);
-    void failure(room.push("say", {}));
-    expect((await accept({ login: `${ids.at(-1)}.1` })).sent("say")).toHaveLength(sent);
-  },
-);
+  [
+    "drops queued events when a previously stable user id changes on reconnect",
+    { ids: ["ann", "ann", "bob"], sent: 0 },
+  ],
+  [
+    "keeps queued events across a change of user id if the id has changed before",
+    { ids: ["ann", "ann", "guest1", "guest2"], sent: 1 },
+  ],
+])("the browser client %s", async (_label, { ids, sent }) => {
+  const { client, accept } = scripted();
+  const room = client.channel("a");
+  room.subscribe(ignore);
+  for (const id of ids.slice(0, -1)) (await accept({ login: `${id}.1` })).close(1012);
+  void failure(room.push("say", {}));
+  expect((await accept({ login: `${ids.at(-1)}.1` })).sent("say")).toHaveLength(sent);
+});
 
 test.each(["same", undefined])(
-  "the browser client sends no token renewal if token() returns no new token (%s)",
+  "the browser client sends no token renewal if token() returns the same token or none (it returns: %s)",
   async (token) => {
     const { client, accept } = scripted({ token: () => token });
     client.channel("a").subscribe(ignore);

@@ -33,16 +33,19 @@ test.each<[string, Broadcast]>([
   ["topic", ["b", "liked", { post: 1 }]],
   ["event", ["a", "shared", { post: 1 }]],
   ["payload", ["a", "liked", { post: 2 }]],
-])("a switch to a WebSocket keeps two broadcasts that differ only in their %s", async (_what, other) => {
-  expect(await move([LIKED], [other])).toEqual([LIKED, other]);
-});
+])(
+  "a switch from long polling to a WebSocket delivers both of two broadcasts that differ only in their %s",
+  async (_what, other) => {
+    expect(await move([LIKED], [other])).toEqual([LIKED, other]);
+  },
+);
 
-test("a switch to a WebSocket delivers each room's polled broadcasts once", async () => {
+test("broadcasts on different topics each arrive once during a switch from long polling to a WebSocket", async () => {
   const other: Broadcast = ["b", "liked", { post: 2 }];
   expect(await move([LIKED, other], [])).toEqual([LIKED, other]);
 });
 
-test("a switch to a WebSocket keeps the order of broadcasts that repeat", async () => {
+test("a switch from long polling to a WebSocket keeps the order of broadcasts, even if some are identical", async () => {
   const between: Broadcast = ["a", "shared", {}];
   expect(await move([LIKED, between, LIKED], [LIKED])).toEqual([LIKED, between, LIKED]);
 });

@@ -119,13 +119,16 @@ async function leave({ fire, page, room }: ReturnType<typeof inPage>, events: re
 test.each([
   ["pagehide", "visibilitychange"],
   ["visibilitychange", "pagehide"],
-])("a page that is left can push at %s and then at %s", async (...events) => {
-  const fixture = inPage();
-  const socket = await fixture.accept();
-  await leave(fixture, events);
-  expect(socket.sent("say").map(({ payload }) => payload["type"])).toEqual(events);
-  expect(socket.readyState).toBe(3);
-});
+])(
+  "the browser client still sends events pushed while the page unloads (%s fires before %s)",
+  async (...events) => {
+    const fixture = inPage();
+    const socket = await fixture.accept();
+    await leave(fixture, events);
+    expect(socket.sent("say").map(({ payload }) => payload["type"])).toEqual(events);
+    expect(socket.readyState).toBe(3);
+  },
+);
 
 test("the browser client closes its connection after a pagehide without a visibilitychange", async () => {
   const fixture = inPage();
@@ -135,7 +138,7 @@ test("the browser client closes its connection after a pagehide without a visibi
   expect([socket.sent("say").length, socket.readyState]).toEqual([1, 3]);
 });
 
-test("a polling page sends its last pushes and its leaves in one request that outlives it", async () => {
+test("when the user leaves the page, a long-polling client sends its last events and channel leaves in one keepalive request", async () => {
   vi.stubGlobal("WebSocket", undefined);
   const fixture = inPage({ transport: undefined });
   const server = new ScriptedPolling(fixture.fetch);

@@ -20,34 +20,36 @@ async function refusedRoom(hello = {}) {
 }
 
 test.each([
-  { label: "the server's message", response: { reason: "refused", message: "Banned." }, reason: "Banned." },
-  { label: "a default text", response: { reason: "refused" }, reason: 'The server refused the topic "a".' },
-  {
-    label: "that no route matches",
-    response: { reason: "unmatched topic" },
-    reason: 'The server has no route for the topic "a".',
-  },
-])(
-  "the browser client does not retry a refused join, and reports the reason: $label",
-  async ({ response, reason }) => {
-    const { client, attempt } = scripted();
-    const room = client.channel("a", { code: 1 });
-    room.subscribe(ignore);
-    const pushed = failure(room.push("say", {}));
-    const socket = await attempt();
-    socket.open();
-    for (const passing of ["join crashed", "rate limited"]) {
-      socket.admit({ reason: passing }, "error");
-      await advance(1_000);
-    }
-    socket.admit(response, "error");
-    client.channel("a", { code: 1 });
-    const error = { outcome: "none", code: "REFUSED", message: reason };
-    expect([await pushed, await failure(room.push("say", {}))]).toMatchObject([error, error]);
-    await advance(10_000);
-    expect([room.get(), socket.frames.length]).toEqual([{ status: "refused", reason }, 3]);
-  },
-);
+  ["the server's message", { response: { reason: "refused", message: "Banned." }, reason: "Banned." }],
+  [
+    "a default message if the server gave none",
+    { response: { reason: "refused" }, reason: 'The server refused the topic "a".' },
+  ],
+  [
+    "that the server has no route for the topic",
+    {
+      response: { reason: "unmatched topic" },
+      reason: 'The server has no route for the topic "a".',
+    },
+  ],
+])("the browser client gives up on a refused join and reports %s", async (_label, { response, reason }) => {
+  const { client, attempt } = scripted();
+  const room = client.channel("a", { code: 1 });
+  room.subscribe(ignore);
+  const pushed = failure(room.push("say", {}));
+  const socket = await attempt();
+  socket.open();
+  for (const passing of ["join crashed", "rate limited"]) {
+    socket.admit({ reason: passing }, "error");
+    await advance(1_000);
+  }
+  socket.admit(response, "error");
+  client.channel("a", { code: 1 });
+  const error = { outcome: "none", code: "REFUSED", message: reason };
+  expect([await pushed, await failure(room.push("say", {}))]).toMatchObject([error, error]);
+  await advance(10_000);
+  expect([room.get(), socket.frames.length]).toEqual([{ status: "refused", reason }, 3]);
+});
 
 type Refused = Awaited<ReturnType<typeof refusedRoom>>;
 
@@ -214,7 +216,7 @@ test("the browser client ends up joined with the latest parameters after rapid c
   expect(socket.sent("phx_join").at(-1)?.payload).toEqual({ step: 500 });
 });
 
-test("an event queued during a change of channel parameters is sent if the change is reverted", async () => {
+test("the browser client still sends a queued event after the channel's parameters are changed and changed back", async () => {
   const { client, accept } = scripted();
   const room = client.channel("a", { code: 1 }, { rejoin: true });
   void failure(room.push("slow", {}));
@@ -297,33 +299,39 @@ test("the browser client rejects pending requests with the server's reason after
 });
 
 test.each([
-  { label: "hides a refusal of old parameters", renewal: true, ticket: 2, shown: "stale" },
-  { label: "shows a refusal of current parameters", renewal: true, ticket: 1, shown: "refused" },
-  { label: "shows a removal despite new parameters", renewal: undefined, ticket: 2, shown: "refused" },
-])(
-  "on token renewal, the browser client rejoins only if outdated parameters were refused: $label",
-  async ({ renewal, shown, ticket }) => {
-    const { client, accept } = scripted();
-    const statuses: string[] = [];
-    client.channel("a", { ticket: 1 }).subscribe(({ status }) => statuses.push(status));
-    const socket = await accept();
-    socket.push("reset", { _cursor: "c0" });
-    client.channel("a", { ticket });
-    socket.push("refused", { renewal });
-    socket.push("phx_close");
-    expect(statuses).toEqual(["live", shown]);
-    expect(socket.frames.slice(1).map(({ payload }) => payload)).toEqual(
-      shown === "stale" ? [{ ticket, since: "c0" }] : [],
-    );
-  },
-);
+  [
+    "rejoins a channel closed by a token renewal if it has new join parameters",
+    { renewal: true, ticket: 2, shown: "stale" },
+  ],
+  [
+    "does not rejoin a channel closed by a token renewal if its join parameters are unchanged",
+    { renewal: true, ticket: 1, shown: "refused" },
+  ],
+  [
+    "does not rejoin a channel from which the server removed the user",
+    { renewal: undefined, ticket: 2, shown: "refused" },
+  ],
+])("the browser client %s", async (_label, { renewal, shown, ticket }) => {
+  const { client, accept } = scripted();
+  const statuses: string[] = [];
+  client.channel("a", { ticket: 1 }).subscribe(({ status }) => statuses.push(status));
+  const socket = await accept();
+  socket.push("reset", { _cursor: "c0" });
+  client.channel("a", { ticket });
+  socket.push("refused", { renewal });
+  socket.push("phx_close");
+  expect(statuses).toEqual(["live", shown]);
+  expect(socket.frames.slice(1).map(({ payload }) => payload)).toEqual(
+    shown === "stale" ? [{ ticket, since: "c0" }] : [],
+  );
+});
 
 test.each([
-  { label: "was rate limited", isAnswered: true },
-  { label: "is unanswered", isAnswered: false },
+  ["was rate-limited", { isAnswered: true }],
+  ["is still unanswered", { isAnswered: false }],
 ])(
-  "unsubscribing during an unfinished rejoin still leaves the channel (the rejoin $label)",
-  async ({ isAnswered }) => {
+  "the browser client leaves a channel on unsubscribe, even if its attempt to rejoin %s",
+  async (_label, { isAnswered }) => {
     const { client, accept } = scripted();
     const stop = client.channel("a", { code: 1 }, { rejoin: true }).subscribe(ignore);
     const socket = await accept();

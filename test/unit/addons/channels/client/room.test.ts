@@ -26,7 +26,7 @@ test("the browser client leaves a channel one second after its last listener is 
   expect(get().status).toBe("stale");
 });
 
-test("the browser client ignores channel messages addressed to a join that it has since replaced", async () => {
+test("after rejoining a channel, the browser client ignores messages addressed to its earlier join", async () => {
   const { client, accept, logged } = scripted();
   const heard: unknown[] = [];
   const room = client.channel("a");
@@ -134,7 +134,7 @@ function mountList(room: { on(event: string, listener: (payload: object) => void
   return { heard, unmount };
 }
 
-test("a listener added to an already joined channel gets a 'reset' event before any message", async () => {
+test("a listener added to an already joined channel is told to load its data before it gets messages", async () => {
   const { client, accept } = scripted();
   const room = client.channel("a");
   const first = mountList(room);
@@ -172,11 +172,11 @@ async function openedRoom(mount: (room: Parameters<typeof mountList>[0]) => void
 }
 
 test.each([
-  { label: "a new message listener", events: ["said"], isStable: false },
-  { label: "the same listeners", events: ["reset", "said"], isStable: true },
+  ["a new listener", { events: ["said"], isStable: false }],
+  ["the same listeners", { events: ["reset", "said"], isStable: true }],
 ])(
-  "a UI component that resubscribes on every render gets no duplicate events ($label)",
-  async ({ events, isStable }) => {
+  "a UI component gets no duplicate events if it resubscribes on every render with %s",
+  async (_label, { events, isStable }) => {
     const heard: unknown[] = [];
     const hear = (payload: object) => heard.push((payload as { n?: number }).n ?? "reset");
     let render = ignore;
@@ -211,32 +211,35 @@ test("a remounted UI component receives the channel's recent messages again", as
 });
 
 test.each([
-  { label: "at once", loadMs: 10 },
-  { label: "after a slow load", loadMs: 1_500 },
-])("'reset' events back off if each one makes a UI component resubscribe ($label)", async ({ loadMs }) => {
-  const load = vi.fn(() => void setTimeout(render, loadMs));
-  let render = ignore;
-  const { socket } = await openedRoom((room) => {
-    let stops: (() => void)[] = [];
-    render = () => {
-      for (const stop of stops) stop();
-      stops = [room.on("reset", () => load()), room.on("said", () => {})];
-    };
-    render();
-  });
-  const loads: number[] = [];
-  for (let n = 2; n < 22; n++) {
-    await advance(10_000);
-    socket.push("said", { n, _cursor: `c${n}` });
-    loads.push(load.mock.calls.length);
-  }
-  expect([loads[0], loads[4], loads[9], loads[19]]).toEqual([5, 6, 7, 7]);
-});
+  ["right after each reload", { loadMs: 10 }],
+  ["after each slow reload", { loadMs: 1_500 }],
+])(
+  "the browser client slows down an endless reload loop in a UI component that resubscribes %s",
+  async (_label, { loadMs }) => {
+    const load = vi.fn(() => void setTimeout(render, loadMs));
+    let render = ignore;
+    const { socket } = await openedRoom((room) => {
+      let stops: (() => void)[] = [];
+      render = () => {
+        for (const stop of stops) stop();
+        stops = [room.on("reset", () => load()), room.on("said", () => {})];
+      };
+      render();
+    });
+    const loads: number[] = [];
+    for (let n = 2; n < 22; n++) {
+      await advance(10_000);
+      socket.push("said", { n, _cursor: `c${n}` });
+      loads.push(load.mock.calls.length);
+    }
+    expect([loads[0], loads[4], loads[9], loads[19]]).toEqual([5, 6, 7, 7]);
+  },
+);
 
 test.each([
-  { label: "in the same turn", gapMs: undefined },
-  { label: "a moment later", gapMs: 50 },
-])("a UI component gets recent messages after a burst of remounts (remounted $label)", async ({ gapMs }) => {
+  ["each immediately after unmounting", { gapMs: undefined }],
+  ["each 50 ms after unmounting", { gapMs: 50 }],
+])("a UI component gets a channel's recent messages after many remounts, %s", async (_label, { gapMs }) => {
   let list = { heard: [] as unknown[], unmount: ignore };
   const { room } = await openedRoom((handle) => (list = mountList(handle)));
   for (const remounts of [2, 3, 10, 1]) {
@@ -263,7 +266,7 @@ test("a UI component remounted every 3 s gets the channel's recent messages with
   }
 });
 
-test("replacing a channel's 'reset' listener replays recent messages to its existing listeners", async () => {
+test("replacing a channel's reset listener makes the browser client replay recent messages to existing listeners", async () => {
   const heard: unknown[] = [];
   let mount = () => ignore;
   let unmount = ignore;
@@ -279,7 +282,7 @@ test("replacing a channel's 'reset' listener replays recent messages to its exis
   expect(heard).toEqual(["reset", 1, "reset", 1]);
 });
 
-test("frequent remounts of one UI component do not delay a different component's 'reset' event", async () => {
+test("frequent remounts of one UI component do not delay another component's initial data load", async () => {
   let list = { heard: [] as unknown[], unmount: ignore };
   const { room } = await openedRoom((handle) => (list = mountList(handle)));
   for (let count = 0; count < 5; count++) {
@@ -295,7 +298,7 @@ test("frequent remounts of one UI component do not delay a different component's
   expect(loads).toBe(1);
 });
 
-test("the browser client reloads recent messages if no listener received the server's 'reset'", async () => {
+test("the browser client refetches recent messages if the server reset the channel while nobody was listening", async () => {
   let list = { heard: [] as unknown[], unmount: ignore };
   const { room, socket } = await openedRoom((handle) => (list = mountList(handle)));
   list.unmount();

@@ -95,32 +95,29 @@ test("a long-polling client switches to a WebSocket only after its pending event
 });
 
 test.each([
-  ["loses and repeats no broadcast", true, ["a", "b", "b", "c", "d"]],
-  ["repeats no broadcast if the WebSocket lags", false, ["b", "c", "d"]],
-])(
-  "broadcasts arrive at most once during a switch from polling to a WebSocket: it %s",
-  async (_label, answers, expected) => {
-    const { attempt, polling, room } = await startPolling();
-    const heard: unknown[] = [];
-    room.on("said", ({ line }) => heard.push(line));
-    const socket = await attempt();
-    const say = (line: string) =>
-      socket.onmessage({ data: JSON.stringify([null, null, "a", "said", { line }]) });
-    socket.open();
-    await advance(1);
-    socket.reply(socket.control[1]);
-    for (const line of "abb") polling.broadcast("a", "said", { line });
-    socket.admit();
-    await advance(1_000);
-    polling.broadcast("a", "said", { line: "c" });
-    await advance(0);
-    for (const line of "bc") say(line);
-    if (answers) socket.reply(socket.control[2]);
-    await advance(2_000);
-    say("d");
-    expect(heard).toEqual(expected);
-  },
-);
+  ["delivers each broadcast exactly once if the WebSocket responds in time", true, ["a", "b", "b", "c", "d"]],
+  ["duplicates no broadcast, even if the WebSocket responds too late", false, ["b", "c", "d"]],
+])("a switch from polling to a WebSocket %s", async (_label, answers, expected) => {
+  const { attempt, polling, room } = await startPolling();
+  const heard: unknown[] = [];
+  room.on("said", ({ line }) => heard.push(line));
+  const socket = await attempt();
+  const say = (line: string) =>
+    socket.onmessage({ data: JSON.stringify([null, null, "a", "said", { line }]) });
+  socket.open();
+  await advance(1);
+  socket.reply(socket.control[1]);
+  for (const line of "abb") polling.broadcast("a", "said", { line });
+  socket.admit();
+  await advance(1_000);
+  polling.broadcast("a", "said", { line: "c" });
+  await advance(0);
+  for (const line of "bc") say(line);
+  if (answers) socket.reply(socket.control[2]);
+  await advance(2_000);
+  say("d");
+  expect(heard).toEqual(expected);
+});
 
 test("the browser client keeps long polling instead of upgrading while a slow request is pending", async () => {
   const { attempt, polling, room, state } = await startPolling();
@@ -205,27 +202,20 @@ test("a long-polling client does not switch to a WebSocket authenticated as anot
 
 test.each([
   ["with cookies if the server allows them", 0, "include"],
-  ["with cookies after a passing network error", 1, "include"],
+  ["with cookies even after a temporary network error", 1, "include"],
   ["without cookies if the server does not allow them", Number.POSITIVE_INFINITY, "same-origin"],
-])(
-  "cross-origin long polling sends cookies only where allowed: requests go %s",
-  async (_label, failures, credentials) => {
-    const { attempt, fetch, polling, state } = start();
-    vi.stubGlobal("origin", "http://localhost");
-    let remaining = failures;
-    fetch.mockImplementation((_url, init) =>
-      init.credentials === "include" && remaining-- > 0
-        ? Promise.reject(new TypeError())
-        : polling.serve(init),
-    );
-    (await attempt()).close();
-    await advance(1);
-    const used = fetch.mock.calls.flatMap(([, init]) =>
-      init.method === "OPTIONS" ? [] : [init.credentials],
-    );
-    expect([state(), [...new Set(used)]]).toEqual([POLLING, [credentials]]);
-  },
-);
+])("cross-origin long-polling requests are sent %s", async (_label, failures, credentials) => {
+  const { attempt, fetch, polling, state } = start();
+  vi.stubGlobal("origin", "http://localhost");
+  let remaining = failures;
+  fetch.mockImplementation((_url, init) =>
+    init.credentials === "include" && remaining-- > 0 ? Promise.reject(new TypeError()) : polling.serve(init),
+  );
+  (await attempt()).close();
+  await advance(1);
+  const used = fetch.mock.calls.flatMap(([, init]) => (init.method === "OPTIONS" ? [] : [init.credentials]));
+  expect([state(), [...new Set(used)]]).toEqual([POLLING, [credentials]]);
+});
 
 test.each([
   [
@@ -234,7 +224,7 @@ test.each([
     { status: "refused", reason: "No." },
   ],
   ["an outage if the response body gives no reason", {}, { status: "connecting" }],
-])("a long-polling client interprets HTTP 403 by its response body: %s", async (_label, body, expected) => {
+])("a long-polling client treats HTTP 403 as %s", async (_label, body, expected) => {
   const { attempt, polling, state } = start();
   polling.refusal = { status: 403, ...body };
   (await attempt()).close();
@@ -300,21 +290,24 @@ test("the browser client ignores polled state patches while it switches to a Web
 });
 
 test.each([
-  { label: "succeeds once polling has left", isFreed: true, last: "live" },
-  { label: "is reported if it persists", isFreed: false, last: "refused" },
-])(
-  "a join refused during a switch from polling to a WebSocket is retried: it $label",
-  async ({ isFreed, last }) => {
-    const { finish, polling, room, socket } = await startMove();
-    const statuses: string[] = [];
-    room.subscribe(({ status }) => statuses.push(status));
-    socket.admit({ reason: "refused" }, "error");
-    await finish();
-    for (let step = 0; step < 12; step++) {
-      await advance(500);
-      if (isFreed && polling.sent("phx_leave").length > 0) socket.admit();
-      else socket.admit({ reason: "refused" }, "error");
-    }
-    expect(statuses).toEqual([last]);
-  },
-);
+  [
+    "recovers from a join that is briefly refused while it switches from polling to a WebSocket",
+    { isFreed: true, last: "live" },
+  ],
+  [
+    "reports a join that is still refused after it switches from polling to a WebSocket",
+    { isFreed: false, last: "refused" },
+  ],
+])("the browser client %s", async (_label, { isFreed, last }) => {
+  const { finish, polling, room, socket } = await startMove();
+  const statuses: string[] = [];
+  room.subscribe(({ status }) => statuses.push(status));
+  socket.admit({ reason: "refused" }, "error");
+  await finish();
+  for (let step = 0; step < 12; step++) {
+    await advance(500);
+    if (isFreed && polling.sent("phx_leave").length > 0) socket.admit();
+    else socket.admit({ reason: "refused" }, "error");
+  }
+  expect(statuses).toEqual([last]);
+});

@@ -66,7 +66,7 @@ describe("the dashboard model", () => {
     expect(["oslo", "lima"].map((city) => model.holdings(nodeOf(city)).strict)).toEqual([0, 1]);
   });
 
-  test("the dashboard does not count or warn about hidden groups and nodes", () => {
+  test("the dashboard hides internal groups and CLI nodes from its counts by default", () => {
     state("nodes", [node("oslo"), node("lima"), node("rollcall-cli-a")]);
     state("lost-nodes", [lost("rollcall-cli-b")]);
     state(

@@ -4,18 +4,18 @@ import { escapeInvisible, nodeName, truncate } from "../../../../../src/addons/h
 
 describe("untrusted text", () => {
   test.each([
-    ["plain/name:1", "plain/name:1"],
-    ["<img onerror=x>", "<img onerror=x>"],
-    ["pay\u202elap", "pay\\u{202e}lap"],
-    ["a\u200bb", "a\\u{200b}b"],
-    ["a\u00a0b", "a\\u{a0}b"],
-    ["a\nb\tc\0", "a\\u{a}b\\u{9}c\\u{0}"],
-    ["\u3164", "\\u{3164}"],
-    ["\u{e0041}", "\\u{e0041}"],
-    ["a\ufe0f", "a\\u{fe0f}"],
-    ["Zürich 東京 عمان", "Zürich 東京 عمان"],
-    ["❤️ 👩‍💻 👍🏽", "❤️ 👩‍💻 👍🏽"],
-  ])("the dashboard shows %j with any invisible characters escaped", (text, shown) => {
+    ["shows plain text unchanged", "plain/name:1", "plain/name:1"],
+    ["does not treat HTML markup as invisible characters", "<img onerror=x>", "<img onerror=x>"],
+    ["shows a right-to-left override as an escape sequence", "pay\u202elap", "pay\\u{202e}lap"],
+    ["shows a zero-width space as an escape sequence", "a\u200bb", "a\\u{200b}b"],
+    ["shows a non-breaking space as an escape sequence", "a\u00a0b", "a\\u{a0}b"],
+    ["shows each control character as an escape sequence", "a\nb\tc\0", "a\\u{a}b\\u{9}c\\u{0}"],
+    ["shows an invisible Hangul filler as an escape sequence", "\u3164", "\\u{3164}"],
+    ["shows an invisible Unicode tag character as an escape sequence", "\u{e0041}", "\\u{e0041}"],
+    ["shows a stray variation selector as an escape sequence", "a\ufe0f", "a\\u{fe0f}"],
+    ["shows accented and non-Latin letters unchanged", "Zürich 東京 عمان", "Zürich 東京 عمان"],
+    ["shows emoji unchanged", "❤️ 👩‍💻 👍🏽", "❤️ 👩‍💻 👍🏽"],
+  ])("the dashboard %s", (_label, text, shown) => {
     expect(escapeInvisible(text)).toBe(shown);
   });
 

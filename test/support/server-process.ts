@@ -26,6 +26,8 @@ export abstract class ServerProcess implements AsyncDisposable {
   readonly port: number;
   readonly directory: string;
   #child: ChildProcess | undefined;
+  /** True until the process and all its children have exited: they share its output pipes. */
+  #hasOpenOutput = false;
   #log = "";
 
   protected constructor({ directory, port }: ServerPlace) {
@@ -56,11 +58,17 @@ export abstract class ServerProcess implements AsyncDisposable {
 
   /** Starts the process again after `kill()`, on the same port, and waits until it answers. */
   async run(): Promise<void> {
+    // PostgreSQL refuses to start while children of the killed server are still attached to its shared memory.
+    await eventually(() => !this.#hasOpenOutput, { what: () => this.#log });
     const [program, ...args] = this.command(this.#configFile());
     const child = spawn(program, args, { stdio: ["ignore", "pipe", "pipe"] });
     let failure: Error | undefined;
     child.once("error", (error) => {
       failure = error;
+    });
+    this.#hasOpenOutput = true;
+    child.once("close", () => {
+      this.#hasOpenOutput = false;
     });
     this.#child = child;
     killOnExit(child, this.directory);
@@ -72,7 +80,11 @@ export abstract class ServerProcess implements AsyncDisposable {
     await eventually(
       () => {
         if (failure !== undefined) throw failure;
-        if (hasEnded(child)) throw new Error(`${program} ended: ${this.#log}`);
+        // The summary of a test run shows only the first line, and the cause is at the end of the log.
+        if (!this.#hasOpenOutput) {
+          const lastLines = this.#log.trimEnd().split("\n").slice(-3).join(" | ");
+          throw new Error(`${program} ended: ${lastLines}\n${this.#log}`);
+        }
         return this.answers();
       },
       { what: () => this.#log },

@@ -65,6 +65,11 @@ export function incarnationOf(node: NodeId): string {
   return node.slice(node.lastIndexOf("@") + 1);
 }
 
+/** When the node started, by its own wall clock. */
+export function startTimeOf(node: NodeId): number {
+  return Number.parseInt(incarnationOf(node).slice(0, TIME_DIGITS), 36);
+}
+
 export function makePid(node: NodeId, serial: number): Pid {
   return `${node}/${serial.toString(36)}` as Pid;
 }

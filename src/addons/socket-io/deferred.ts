@@ -1,5 +1,6 @@
 import { evictOldest } from "../../kernel/evict-oldest.ts";
 import { getOrCreate } from "../../kernel/get-or-create.ts";
+import { nodeOfPid, startTimeOf } from "../../kernel/ids.ts";
 import { decode, encode } from "./codec.ts";
 import { type Cut, EVERYBODY, eventsOf, keysOf } from "./journal.ts";
 import { isCurrent, now, type Operation, type Peer, REQUEST_MS } from "./mesh.ts";
@@ -69,9 +70,19 @@ export class DeferredSenders {
   addUnknown({ pid: sender, seenId }: Peer, sinceMs: number): void {
     const deferral = { sender, origin: "", seenId, inheritedId: seenId, isWithheld: false };
     for (const session of this.#recovery.bySid.values())
-      if ((session.movedAtMs ?? -Infinity) >= sinceMs && !(sender in session.cut))
+      if ((session.moved?.atMs ?? -Infinity) >= sinceMs && !(sender in session.cut))
         session.cut = this.add(session, [deferral], session.cut);
     this.tick();
+  }
+
+  /** A sender of 0.2.0 cannot say what it has emitted. Ends the sessions that moved here while its node ran, but was unreachable. */
+  addOld({ pid }: Peer): void {
+    const node = nodeOfPid(pid);
+    for (const session of this.#recovery.bySid.values()) {
+      const { cut, moved } = session;
+      if (moved && moved.atMs >= startTimeOf(node) && !moved.nodes.includes(node) && !(pid in cut))
+        this.#end(session);
+    }
   }
 
   /** Removes the session. Returns its deferrals, and new ones for the senders that are `unheard` now. */
@@ -197,7 +208,7 @@ export class DeferredSenders {
       });
       for (const session of due) {
         // A command has lost its place among the emits. An emit may have come through an earlier server that has forgotten its sender.
-        const isInDoubt = asked.get(session)?.origin === "" && atMs + toLocalMs <= (session.movedAtMs ?? 0);
+        const isInDoubt = asked.get(session)?.origin === "" && atMs + toLocalMs <= (session.moved?.atMs ?? 0);
         if (kind !== "emit" || (isInDoubt && !flags.volatile)) this.#end(session);
       }
       if (kind === "emit" && due.length > 0 && !flags.volatile)

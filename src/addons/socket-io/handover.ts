@@ -178,6 +178,7 @@ export class SessionHandover {
     const adopt = (exported: Export | undefined): void => {
       if (exported === undefined) return;
       const [events, histories] = unpackArchive(exported.archive, now());
+      const moved = { atMs: now(), nodes: this.#host.mesh.nodes() };
       for (const entry of events) recovery.journal.keep(entry);
       for (const [index, { data, session, ttlMs }] of moving.entries()) {
         const inherited = histories[index] ?? [];
@@ -186,19 +187,19 @@ export class SessionHandover {
         if (repeated === undefined) continue;
         const taken = repeated > 0 ? { ...exported.cut, [LOCAL]: repeated } : exported.cut;
         const cut = this.#deferred.add(session, exported.deferrals[index] ?? [], taken);
-        recovery.park(Object.assign(session, { cut, inherited, movedAtMs: now() }), data, ttlMs);
+        recovery.park(Object.assign(session, { cut, inherited, moved }), data, ttlMs);
       }
       this.#deferred.tick();
     };
     const dropFailed = (): void => {
       for (const { session } of moving) if (session.state === "moving") recovery.drop(session, "interrupted");
     };
-    const moved = this.#import(from, wanted, offset)
+    const settled = this.#import(from, wanted, offset)
       .then(adopt)
       .catch(this.#host.settings.onError)
       .then(dropFailed);
-    for (const { session } of moving) session.settled = moved;
-    return moved;
+    for (const { session } of moving) session.settled = settled;
+    return settled;
   }
 
   /** Takes the cut, and asks the old server for the events up to it. */

@@ -65,6 +65,8 @@ export interface AdapterStats {
 export interface MeshOwner {
   /** A new stream to the peer has started. */
   onOpen(peer: Peer): void;
+  /** A peer of 0.2.0 has become reachable. Called in a microtask. */
+  onOldPeer?(peer: Peer): void;
   onOperation(peer: Peer, operation: Operation, line: string): void;
   needsClock: LinkOwner["needsClock"];
   /** Operations from some peer may have been lost for good. */
@@ -170,6 +172,11 @@ export class Mesh {
   reachable(): Peer[] {
     this.servers();
     return this.isClosed ? [] : [...this.all.values()].filter(({ status }) => status === "up");
+  }
+
+  /** The ids of all reachable nodes, also of those without a peer. */
+  nodes(): string[] {
+    return this.isClosed ? [] : this.#node.nodes().map(({ id }) => id);
   }
 
   send(peer: Peer, line: string): void {
@@ -353,6 +360,7 @@ export class Mesh {
     if (peer.status !== status) {
       peer.status = status;
       peer.statusAtMs = now();
+      if (status === "up" && !isCurrent(peer)) nextMicrotask(() => this.#owner.onOldPeer?.(peer));
     }
     this.#servers = [...this.all.values()].filter((other) => other.role.isServer && other.status !== "gone");
     if (status === "up") return;

@@ -19,8 +19,8 @@ export interface Session extends Member {
   state: "connected" | "parked" | "moving" | "resuming";
   data?: unknown;
   expiresAtMs: number;
-  /** When it came from another server. */
-  movedAtMs?: number;
+  /** When it came from another server, and the nodes that were reachable then. */
+  moved?: { readonly atMs: number; readonly nodes: readonly string[] };
   /** Resolves when it has stopped moving or resuming. Never rejects. */
   settled?: Promise<unknown> | undefined;
   /** While its socket is in the middlewares: the client's offset, and the function that resolves `settled`. */

@@ -1,12 +1,15 @@
 import { afterAll, beforeAll, expect, test } from "vitest";
+import type { createEmitter } from "../../../../src/socket-io.ts";
+import { eventually } from "../../../support/eventually.ts";
 import { NatsServer } from "../../../support/nats-server.ts";
 import { describeUnless } from "../../../support/optional.ts";
 import { buildRelease, whyNoRelease } from "../../../support/released-build.ts";
+import { TcpProxy } from "../../../support/tcp-proxy.ts";
 import { adapterIn, RecoveryFixture, socketOf } from "./recovery-fixture.ts";
 
 describeUnless(whyNoRelease(), "Socket.IO servers of release 0.2.0 and of this version", () => {
   let nats: NatsServer;
-  let release: Parameters<RecoveryFixture["server"]>[0];
+  let release: Parameters<RecoveryFixture["server"]>[0] & { createEmitter: typeof createEmitter };
   beforeAll(async () => {
     nats = await NatsServer.start();
     const folder = await buildRelease("socket-io");
@@ -35,5 +38,35 @@ describeUnless(whyNoRelease(), "Socket.IO servers of release 0.2.0 and of this v
     await fixture.close(old);
     expect(await client.move(current)).toBe(true);
     await fixture.expectComplete(client);
+  });
+
+  test("a Socket.IO client that switched servers is disconnected when an unknown, cut-off server of the previous release returns", async () => {
+    await using proxy = await TcpProxy.start(nats.port);
+    await using fixture = new RecoveryFixture(nats.url);
+    const old = await fixture.server(release, `nats://127.0.0.1:${proxy.port}`);
+    proxy.cut();
+    const [a, b] = await Promise.all([fixture.server(), fixture.server()]);
+    await eventually(() => [a, b].every(({ io }) => adapterIn(io).stats().servers === 1));
+    const [moving, staying] = [await fixture.client(a), await fixture.client(a)];
+    old.io.emit("note", "missed");
+    expect(await moving.move(b)).toBe(true);
+    proxy.heal();
+    await eventually(() => moving.socket.disconnected);
+    expect([await moving.connect(b), staying.socket.connected]).toEqual([false, true]);
+  });
+
+  test("a Socket.IO client that switched servers stays connected when a new emitter or server of the previous release starts", async () => {
+    await using fixture = new RecoveryFixture(nats.url);
+    const [old, a, b] = await Promise.all([fixture.server(release), fixture.server(), fixture.server()]);
+    await fixture.linked();
+    const client = await fixture.client(a);
+    expect(await client.move(b)).toBe(true);
+    const late = await fixture.server(release);
+    const emitter = release.createEmitter(old.node);
+    await eventually(() => emitter.socketCount("room") > 0 && adapterIn(late.io).socketCount("room") > 0);
+    for (const from of [late, emitter]) fixture.stream(from);
+    await fixture.expectComplete(client);
+    expect(await client.move(b)).toBe(true);
+    await emitter.close();
   });
 });

@@ -19,7 +19,7 @@ async function start() {
   return { measure, node, seen, shells, sleep: (ms: number) => pause(shells.clock, ms) };
 }
 
-describe.each(["onStart", "call", "onAlarm"])("in %s handlers on a full node", (busyIn) => {
+describe.each(["onStart", "call", "onAlarm"])("%s handlers on a node at its limit for objects", (busyIn) => {
   test.each([
     ["one shared object of another type", { via: "self", type: "other", child: "shared", depth: 1 }],
     ["one shared object that calls a second one", { via: "self", type: "other", child: "shared", depth: 2 }],

@@ -178,7 +178,7 @@ describe("a full node", () => {
   });
 });
 
-describe("onStop hooks on a full node", () => {
+describe("onStop hooks on a node at its limit for objects", () => {
   test("a node may exceed its memory limit by 1/8 to start an object that a stopping object calls", () => {
     const { memory, starts } = setUp(LIMIT + LIMIT / 8, 1);
     const start = fakeStart("a", FOR_ON_STOP);

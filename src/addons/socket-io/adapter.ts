@@ -25,6 +25,8 @@ export class RollcallAdapter extends Adapter {
   readonly #joined: Promise<void>;
   /** Sockets that have finished connecting. After `leaveAll()`, such a socket starts a new session. */
   readonly #tracked = new WeakSet<object>();
+  /** The sessions that each Engine.IO connection has recovered. */
+  readonly #recovered = new WeakMap<object, WeakSet<Session>>();
 
   constructor(nsp: Namespace, hub: Hub) {
     super(nsp);
@@ -83,7 +85,7 @@ export class RollcallAdapter extends Adapter {
 
   override addAll(id: string, rooms: Set<string>): Promise<void> {
     // A socket can finish connecting after its dynamic namespace was closed.
-    if (!this.sids.has(id)) this.#register();
+    if (!this.sids.has(id) || rooms.has(id)) this.#register();
     const connection = rooms.has(id) ? this.nsp.sockets.get(id)?.conn : undefined;
     if (connection?.listeners("flush").includes(corkBatch) === false) connection.on("flush", corkBatch);
     for (const room of rooms) this.#hub.changed(this.#name, room, id);
@@ -215,7 +217,7 @@ export class RollcallAdapter extends Adapter {
     if (socket?.pid === undefined || session?.state === "connected") return;
     const isNew = !this.#tracked.has(socket);
     this.#tracked.add(socket);
-    const missed = session && recovery?.resume(session);
+    const missed = session && this.#resume(session, socket.conn);
     for (const data of missed ?? []) this.#hub.guard(() => socket.packet({ type: EVENT, data }));
     if (missed !== undefined) {
       // The `addAll` for uWebSockets.js subscribes a socket only if it is new and known, and a recovered one joins before it is known.
@@ -239,6 +241,15 @@ export class RollcallAdapter extends Adapter {
       parent: this.#hub.parentOf(this.nsp),
     };
     recovery?.open({ ...identity, state: "connected" }, [...(this.sids.get(id) ?? []), ...rooms]);
+  }
+
+  /** A client can connect twice on one connection. Its second offset does not show what it has been sent since. */
+  #resume(session: Session, connection: object): unknown[][] | undefined {
+    const missed = this.#hub.recovery?.resume(session);
+    const sessions = this.#recovered.get(connection) ?? new WeakSet();
+    if (missed?.length && sessions.has(session)) return void this.#hub.recovery?.drop(session, "events");
+    this.#recovered.set(connection, sessions.add(session));
+    return missed;
   }
 
   /** The session of a socket that exists on this server. */

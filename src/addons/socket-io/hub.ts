@@ -198,7 +198,20 @@ export class Hub extends Router implements RecoveryHost {
       this.guard(() => socket?._onclose("transport close"));
       nsp._remove = _remove;
       // The connection may be alive, if an attempt that its client gave up arrives late. Its other namespaces get time to recover first.
-      if (socket !== undefined) realClock.after(graceMs, () => closeConnection(socket.conn));
+      // It stays open if the new socket uses it too.
+      if (socket !== undefined)
+        realClock.after(graceMs, () => socket.client.nsps?.has(namespace) || closeConnection(socket.conn));
+    }
+  }
+
+  /** A middleware may close the connection and never call `next`, and then Socket.IO keeps the socket. It lists such sockets since 4.8. */
+  cleanUpIfClosed({ namespace, sid }: Session): void {
+    for (const { nsp } of this.adapters.get(namespace) ?? []) {
+      const socket = nsp._preConnectSockets?.get(sid);
+      if (socket === undefined || socket.conn.readyState === "open") continue;
+      this.guard(() => socket._cleanup());
+      // A late `next` would remove the client's next socket, which has the same id.
+      socket._cleanup = () => undefined;
     }
   }
 
@@ -377,8 +390,8 @@ export class Hub extends Router implements RecoveryHost {
   #localCount(namespace: string, room: Room | null): number {
     const adapters = this.adapters.get(namespace);
     let sockets = 0;
-    for (const { rooms, sids } of adapters ?? [])
-      sockets += (room === null ? sids : rooms.get(room as string))?.size ?? 0;
+    for (const { nsp, rooms } of adapters ?? [])
+      sockets += (room === null ? nsp.sockets : rooms.get(room as string))?.size ?? 0;
     const isNeeded =
       sockets > 0 ||
       (room === null && adapters) ||

@@ -31,6 +31,8 @@ export class SessionRecovery implements SessionTable {
   /** Why sessions were dropped, by pid. */
   readonly reasons = new Map<string, RefusalReason>();
   readonly refused: Partial<Record<RefusalReason, number>> = {};
+  /** The sessions whose sockets are in the middlewares. */
+  readonly #resuming = new Set<Session>();
   readonly #host: RecoveryHost;
   readonly #limits: { readonly ttlMs: number; readonly keepMs: number };
   #parkedBytes = 0;
@@ -144,17 +146,21 @@ export class SessionRecovery implements SessionTable {
   async restore(namespace: string, pid: string, offset: string): Promise<Session | undefined> {
     if (pid.length > MAX_TOKEN_CHARS || offset.length > MAX_TOKEN_CHARS) return this.refuse("");
     await this.handover.fetch(namespace, pid, offset);
-    const session = await this.release(namespace, pid, true);
+    let session = await this.release(namespace, pid, true);
+    // A client that connects twice at once must not end up with two sockets. The later attempt replaces the earlier one.
+    while (session?.state === "resuming") session = await this.release(namespace, pid, true);
     if (this.handover.isClosing) return undefined;
     if (session?.state === "parked" && this.journal.missed(session, offset) === undefined)
       this.drop(session, "events");
     if (session === undefined || !this.#unpark(session)) return this.refuse(pid);
     session.state = "resuming";
+    this.#resuming.add(session);
     // A further attempt of the client waits for the middlewares, but not so long that its request times out.
     session.settled = new Promise<void>((resolve) => {
       const cancel = realClock.after(REQUEST_MS / 2, resolve);
       const end = (): void => {
         session.resuming = undefined;
+        this.#resuming.delete(session);
         cancel();
         resolve();
       };
@@ -183,7 +189,11 @@ export class SessionRecovery implements SessionTable {
   async release(namespace: string, pid: string, isReturningHere = false): Promise<Session | undefined> {
     // A session that moves here resumes next.
     if (this.byPid.get(pid)?.state === "moving") await this.byPid.get(pid)?.settled;
-    await this.byPid.get(pid)?.settled;
+    let settled: unknown;
+    while (settled !== this.byPid.get(pid)?.settled) {
+      settled = this.byPid.get(pid)?.settled;
+      await settled;
+    }
     const session = this.byPid.get(pid);
     if (session?.namespace !== namespace) return undefined;
     if (session.state === "connected") this.#host.closeSocket(session, isReturningHere);
@@ -196,7 +206,11 @@ export class SessionRecovery implements SessionTable {
       if (session.expiresAtMs > nowMs) break;
       this.drop(session, "expired");
     }
-    this.evict(nowMs - this.#limits.keepMs);
+    const { keepMs, ttlMs } = this.#limits;
+    for (const session of this.#resuming)
+      if (nowMs > session.expiresAtMs + keepMs - ttlMs) this.drop(session, "expired");
+      else this.#host.cleanUpIfClosed(session);
+    this.evict(nowMs - keepMs);
     this.deferred.tick();
   }
 

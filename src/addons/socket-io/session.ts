@@ -56,6 +56,7 @@ export interface RecoveryHost extends Pick<Router, "mesh" | "settings" | "guard"
     skipped: Set<string>,
   ): void;
   closeSocket(session: Session, isReturningHere: boolean, graceMs?: number): void;
+  cleanUpIfClosed(session: Session): void;
   watchParent(index: number): void;
 }
 

@@ -1,0 +1,127 @@
+import type { Socket } from "socket.io";
+import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import { eventually, pause } from "../../../support/eventually.ts";
+import { NatsServer } from "../../../support/nats-server.ts";
+import { adapterIn, type Client, dropAndWait, RecoveryFixture } from "./recovery-fixture.ts";
+
+let nats: NatsServer;
+beforeAll(async () => {
+  nats = await NatsServer.start();
+});
+afterAll(() => nats[Symbol.asyncDispose]());
+
+const WITH_MIDDLEWARES = { server: { connectionStateRecovery: { skipMiddlewares: false } } };
+
+/** Sends two CONNECT packets on one connection, as `socket.connect()` does during a reconnection. */
+function connectTwice(client: Client, to: { port: number }): void {
+  client.dial(to);
+  client.socket.io.once("open", () => client.socket.connect());
+}
+
+describe.concurrent("a Socket.IO client that connects twice on one connection", () => {
+  /** The first attempt stays in the middlewares until the second has arrived. */
+  async function setUp(fixture: RecoveryFixture) {
+    const host = await fixture.server();
+    const client = await fixture.client(host);
+    await dropAndWait(client, host);
+    const adapter = adapterIn(host.io);
+    const restoreSession = adapter.restoreSession.bind(adapter);
+    const counts = { attempts: 0, connections: 0 };
+    adapter.restoreSession = (...words) => {
+      counts.attempts += 1;
+      return restoreSession(...words);
+    };
+    host.io.use((_, next) => void eventually(() => counts.attempts >= 2).then(() => next()));
+    host.io.on("connection", () => (counts.connections += 1));
+    return { client, counts, host };
+  }
+
+  test("ends up with one socket, which stays connected", async () => {
+    await using fixture = new RecoveryFixture(nats.url, WITH_MIDDLEWARES);
+    const { client, counts, host } = await setUp(fixture);
+    connectTwice(client, host);
+    await eventually(() => counts.connections === 2);
+    // The connection of a replaced socket is closed after a second.
+    await pause(1_200);
+    expect([...host.io.sockets.sockets.keys()]).toEqual([client.id]);
+    expect([client.socket.connected, client.socket.recovered]).toEqual([true, true]);
+  });
+
+  test("does not get its missed events twice", async () => {
+    await using fixture = new RecoveryFixture(nats.url, WITH_MIDDLEWARES);
+    const { client, counts, host } = await setUp(fixture);
+    host.io.once("connection", (socket) => socket.emit("note", "once"));
+    connectTwice(client, host);
+    await eventually(() => counts.connections === 2);
+    host.io.emit("note", "last");
+    await eventually(() => client.notes.includes("last") || client.socket.io.engine.readyState === "closed");
+    expect(client.notes.filter((note) => note === "once")).toEqual(["once"]);
+  });
+
+  test("has its session restored for both attempts, also if they arrive in the same tick", async () => {
+    await using fixture = new RecoveryFixture(nats.url);
+    const host = await fixture.server();
+    const client = await fixture.client(host);
+    await dropAndWait(client, host);
+    const { _lastOffset: offset, _pid: pid } = Object(client.socket);
+    const adapter = adapterIn(host.io);
+    const [first, second] = [adapter.restoreSession(pid, offset), adapter.restoreSession(pid, offset)];
+    // Socket.IO does this when a middleware refuses the first attempt.
+    adapter.delAll((await first).sid);
+    expect((await second)?.sid).toBe(client.id);
+    adapter.delAll(client.id);
+  });
+});
+
+describe.concurrent("Socket.IO middlewares that do not call next()", () => {
+  test("a client recovers after a middleware has closed its connection, and a late next() does not affect it", async () => {
+    await using fixture = new RecoveryFixture(nats.url, WITH_MIDDLEWARES);
+    const host = await fixture.server();
+    const client = await fixture.client(host);
+    await dropAndWait(client, host);
+    let late: (() => void) | undefined;
+    host.io.use((socket, next) => {
+      if (late !== undefined) return next();
+      late = next;
+      socket.conn.close();
+    });
+    client.dial(host);
+    await eventually(() => late !== undefined && client.socket.io.engine.readyState === "closed");
+    host.io.to("room").emit("note", "missed");
+    expect(await client.connect(host)).toBe(true);
+    late?.();
+    await new Promise((resolve) => setImmediate(resolve));
+    expect(host.io.sockets.sockets.get(client.id)?.rooms).toContain("room");
+    expect(client.notes).toEqual(["missed"]);
+  });
+
+  test("a session expires while its client is stuck in a middleware", async () => {
+    const connectionStateRecovery = { skipMiddlewares: false, maxDisconnectionDuration: 2_000 };
+    const server = { connectionStateRecovery, pingInterval: 50, pingTimeout: 2_000 };
+    await using fixture = new RecoveryFixture(nats.url, { server });
+    const host = await fixture.server();
+    const client = await fixture.client(host);
+    let stuck: Socket | undefined;
+    host.io.use((socket) => (stuck = socket));
+    await client.drop();
+    client.dial(host);
+    await eventually(() => stuck !== undefined && adapterIn(host.io).stats().sessions === 0);
+    expect(stuck?.recovered).toBe(true);
+  });
+
+  test("socketCount() counts a socket that has joined a room in a middleware only once it is accepted", async () => {
+    await using fixture = new RecoveryFixture(nats.url);
+    const [a, b] = await fixture.pair();
+    let accept: (() => void) | undefined;
+    a.io.use((socket, next) => {
+      void socket.join("early");
+      accept = next;
+    });
+    const connected = fixture.client(a);
+    await eventually(() => adapterIn(b.io).socketCount("early") === 1);
+    expect([a, b].map(({ io }) => adapterIn(io).socketCount())).toEqual([0, 0]);
+    accept?.();
+    await connected;
+    expect([a, b].map(({ io }) => adapterIn(io).socketCount())).toEqual([1, 1]);
+  });
+});

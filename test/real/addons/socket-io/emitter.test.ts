@@ -27,6 +27,16 @@ describe.concurrent("an emitter", () => {
     expect(x.socket.connected).toBe(true);
   });
 
+  test("chained to() and except() calls on a Socket.IO emitter add to the earlier rooms", async () => {
+    const site = await fixture().site();
+    const rooms = [["x"], ["y"], ["x", "muted"], ["y", "banned"]];
+    const guests = await Promise.all(rooms.map((joined) => fixture().guest(site, joined)));
+    const { emitter } = await fixture().emitter();
+    emitter.to("x").to("y").except("muted").except("banned").emit("say", "hello");
+    await emitter.flushed();
+    expect(await receivedFrom(site, ...guests)).toEqual([["hello"], ["hello"], [], []]);
+  });
+
   test("a Socket.IO emitter sends all queued events when its node drains", async () => {
     const guest = await fixture().guest(await fixture().site());
     const burst = async (ending: "drain" | "stop") => {

@@ -129,6 +129,15 @@ describe.concurrent("faults", () => {
     expect((await receivedFrom(a, guest)).flat()[0]).toBe("asked");
   });
 
+  test("socketsJoin() and socketsLeave() are buffered for an unreachable Socket.IO server and applied when it returns", async () => {
+    const { a, guest, heal } = await cutOff({});
+    a.io.socketsJoin(["x", "y"]);
+    a.io.socketsLeave("y");
+    await heal();
+    await roundTrip(a);
+    expect([...guest.socket.rooms]).toEqual([guest.socket.id, "x"]);
+  });
+
   test("a closing Socket.IO server reports an error if another server is unreachable", async () => {
     const { a } = await cutOff({});
     a.io.emit("say", "lost");
@@ -148,6 +157,17 @@ describe.concurrent("faults", () => {
     await receivedFrom(a, guest);
     expect(guest.heard.length).toBeLessThan(500);
     expect(guest.heard).toEqual(range(501).slice(-guest.heard.length));
+  });
+
+  test("a Socket.IO buffer overflow discards only the emits for the server with the largest backlog", async () => {
+    const [a, b, c] = await fixture().trio({ adapter: { bufferBytes: 20_000 } });
+    const guests = [await fixture().guest(b, ["small"]), await fixture().guest(c, ["large"])];
+    // Neither emit can be acknowledged within this tick, so together they exceed the limit.
+    a.io.to("large").emit("say", "x".repeat(15_000));
+    a.io.to("small").emit("say", "x".repeat(8_000));
+    const heard = await receivedFrom(a, ...guests);
+    expect(heard.map(({ length }) => length)).toEqual([1, 0]);
+    expect(a.errors).toEqual([expect.any(LimitExceededError)]);
   });
 
   test("a Socket.IO server gets emits again after being unreachable for longer than the peer timeout", async () => {

@@ -1,6 +1,6 @@
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { adapterOf } from "../../../../src/socket-io.ts";
-import { eventually, pause } from "../../../support/eventually.ts";
+import { eventually, pause, WAIT_TIMEOUT_MS } from "../../../support/eventually.ts";
 import { NatsServer } from "../../../support/nats-server.ts";
 import { TcpProxy } from "../../../support/tcp-proxy.ts";
 import { dropAndWait, flushed, type Host, RecoveryFixture, socketOf } from "./recovery-fixture.ts";
@@ -53,6 +53,39 @@ describe.concurrent("the duration of a session", () => {
     await pause(DURATION_MS + 10);
     expect(await client.move(b)).toBe(false);
   });
+
+  test("transferring a Socket.IO session to another server does not restart its maxDisconnectionDuration", async () => {
+    await using fixture = new RecoveryFixture(nats.url, lasting(DURATION_MS));
+    const [a, b] = await fixture.pair();
+    const client = await fixture.client(a);
+    await dropAndWait(client, a);
+    const remainingMs = DURATION_MS / 3;
+    await pause(DURATION_MS - remainingMs);
+    await fixture.close(a);
+    await pause(remainingMs + 10);
+    expect(await client.connect(b)).toBe(false);
+  });
+
+  test.for(["pingInterval", "pingTimeout"])(
+    "a Socket.IO client recovers events older than maxDisconnectionDuration if a long %s hid its broken connection",
+    async (option) => {
+      const shortMs = 300;
+      const pings = { pingInterval: shortMs, pingTimeout: shortMs, [option]: WAIT_TIMEOUT_MS };
+      await using fixture = new RecoveryFixture(nats.url, {
+        server: { ...lasting(shortMs).server, ...pings },
+      });
+      const host = await fixture.server();
+      await using proxy = await TcpProxy.start(host.port);
+      const client = await fixture.client(proxy);
+      proxy.hideClientCloses();
+      proxy.stall();
+      await client.drop();
+      host.io.emit("note", "missed");
+      // Longer than the two short times together, plus the 100 ms between the server's checks for old events.
+      await pause(2 * shortMs + 300);
+      expect([await client.connect(host), client.notes]).toEqual([true, ["missed"]]);
+    },
+  );
 
   test("a reconnect that a middleware rejects does not extend a Socket.IO session", async () => {
     await using fixture = new RecoveryFixture(nats.url, lasting(DURATION_MS));

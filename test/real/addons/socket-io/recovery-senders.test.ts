@@ -100,6 +100,24 @@ describe.concurrent("a sender that dies or stalls", () => {
     expect(adapterOf(b.io).stats().refusedRecoveries).toEqual({ events: 1 });
   });
 
+  test("Socket.IO clients that switch servers at different times while an emitter is unresponsive get all of its events", async () => {
+    const [a, b] = await servers();
+    const clients = [await clientOf(a), await clientOf(a), await clientOf(a)];
+    const staying = await clientOf(a);
+    const { emitter, fault } = await worker(a, b);
+    fault.isDeaf = true;
+    // The new server asks the emitter about the first client at once, and later about the other two in one request.
+    for (const [index, client] of clients.entries()) {
+      expect(await client.move(b)).toBe(true);
+      emitter.emit("note", index);
+      await eventually(() => staying.notes.includes(index));
+    }
+    fault.isDeaf = false;
+    emitter.emit("note", "last");
+    await eventually(() => clients.every(({ notes }) => notes.includes("last")));
+    for (const { notes } of clients) expect(notes).toEqual([0, 1, 2, "last"]);
+  });
+
   test("a Socket.IO client does not get delayed events that were emitted before it joined the room", async () => {
     const [a, b] = await servers();
     const client = await clientOf(a);

@@ -16,6 +16,8 @@ import type { Identity, RecoveryHost, RefusalReason, Session, SessionTable } fro
 const PARKED_BYTES = { session: 512, room: 128 } as const;
 /** For how many dropped sessions the reason is kept. The clients of the others count as `unknown`. */
 const MAX_REASONS = 10_000;
+/** Bounds the work of looking for expired sessions. 100,000 parked ones are checked once a second. */
+const EXPIRY_CHECKS_PER_MS = 100;
 /** Clients send these, and they are passed to other servers. Real pids and offsets have about 20 characters. */
 const MAX_TOKEN_CHARS = 256;
 
@@ -36,6 +38,7 @@ export class SessionRecovery implements SessionTable {
   readonly #host: RecoveryHost;
   readonly #limits: { readonly ttlMs: number; readonly keepMs: number };
   #parkedBytes = 0;
+  #checkedAtMs = 0;
 
   constructor(host: RecoveryHost, limits: { ttlMs: number; keepMs: number }) {
     this.#host = host;
@@ -202,9 +205,11 @@ export class SessionRecovery implements SessionTable {
   }
 
   tick(nowMs: number): void {
-    for (const session of this.parked.keys()) {
-      if (session.expiresAtMs > nowMs) break;
-      this.drop(session, "expired");
+    // Sessions that were handed over or parked again are out of order, so all are checked.
+    if (nowMs - this.#checkedAtMs >= this.parked.size / EXPIRY_CHECKS_PER_MS) {
+      this.#checkedAtMs = nowMs;
+      for (const session of this.parked.keys())
+        if (session.expiresAtMs <= nowMs) this.drop(session, "expired");
     }
     const { keepMs, ttlMs } = this.#limits;
     for (const session of this.#resuming)

@@ -66,6 +66,19 @@ describe.concurrent("the duration of a session", () => {
     expect(await client.connect(b)).toBe(false);
   });
 
+  test("an expired Socket.IO session is removed even if an older session has more time left", async () => {
+    const options = lasting(DURATION_MS);
+    await using fixture = new RecoveryFixture(nats.url, options);
+    const a = await fixture.server();
+    Object.assign(options, lasting(10 * WAIT_TIMEOUT_MS));
+    const b = await fixture.server();
+    await fixture.linked();
+    await dropAndWait(await fixture.client(b), b);
+    await fixture.client(a);
+    await fixture.close(a);
+    await eventually(() => adapterOf(b.io).stats().sessions === 1);
+  });
+
   test.for(["pingInterval", "pingTimeout"])(
     "a Socket.IO client recovers events older than maxDisconnectionDuration if a long %s hid its broken connection",
     async (option) => {

@@ -1,4 +1,4 @@
-import type { ClusterNode, Member, Pid, Process } from "../../index.ts";
+import type { ClusterNode, Member, Pid, Process, SendOptions } from "../../index.ts";
 import { monotonicNow, nextMicrotask } from "../../kernel/clock.ts";
 import { BusClosedError, LimitExceededError } from "../../kernel/errors.ts";
 import { evictOldest } from "../../kernel/evict-oldest.ts";
@@ -111,6 +111,8 @@ export class Mesh {
   readonly #group: string;
   readonly #requests = new Map<number, Request>();
   readonly #expired = new Map<Pid, true>();
+  readonly #sendOptions: SendOptions = {};
+  readonly #urgentOptions: SendOptions = {};
   #members: readonly Member<Role>[] | undefined;
   #servers: readonly Peer[] = [];
   #lastId = 0;
@@ -137,6 +139,8 @@ export class Mesh {
         onNotice: ({ kind }) => kind === "draining" && owner.onDraining(),
       });
       this.self = this.process.pid;
+      this.#sendOptions = asInternal({ from: this.process });
+      this.#urgentOptions = asUrgent(this.#sendOptions);
       node.groups.join(this.#group, this.process, { meta: { ...role, revision: 2 } });
       this.process.signal.addEventListener("abort", () => this.#stopped());
       void this.#watch(this.process.signal).catch((error) => this.isClosed || settings.onError(error));
@@ -195,7 +199,7 @@ export class Mesh {
   }
 
   /** Starts to wait for replies. The caller sends the operation. @param hold keeps it open @throws LimitExceededError */
-  open(peers: Iterable<Peer>, timeoutMs: number, id: number, hold?: Promise<void>): Request {
+  open(peers: Iterable<Peer>, timeoutMs: number, id: number, hold?: Promise<unknown>): Request {
     if (this.#requests.size >= MAX_REQUESTS)
       throw new LimitExceededError(
         "requests",
@@ -374,8 +378,7 @@ export class Mesh {
 
   #transmit(to: Pid, frame: Frame): boolean {
     try {
-      const options = asInternal({ from: this.process });
-      this.#node.send(to, frame, this.#isUrgent ? asUrgent(options) : options);
+      this.#node.send(to, frame, this.#isUrgent ? this.#urgentOptions : this.#sendOptions);
       return true;
     } catch (error) {
       // The link retries at the next tick, so a full outbound queue is not an error.

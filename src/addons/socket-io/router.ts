@@ -83,7 +83,7 @@ export class Router implements MeshOwner {
   #dropped = { id: 0, atMs: 0 };
   #confirmedAtMs = 0;
   #confirmAtMs = 0;
-  readonly #announced = new Map<number, Promise<void>>();
+  readonly #announced = new Map<number, { readonly peers: Set<Peer>; readonly done: Promise<unknown> }>();
   /** The emits of this tick, since its last command. */
   readonly #fresh: SentEmit[] = [];
   readonly #encodeEvent: (operation: Operation) => string;
@@ -164,13 +164,17 @@ export class Router implements MeshOwner {
     return replies.flat();
   }
 
-  /** Resolves when this side and the other servers know each other's rooms as they are now, or after `waitMs`. Calls of one tick share it. */
-  announced(waitMs = STALLED_MS): Promise<void> {
-    return getOrCreate(this.#announced, waitMs, async () => {
-      await Promise.resolve();
-      this.#announced.delete(waitMs);
-      await this.#ping(this.mesh.liveServers(), waitMs);
-    });
+  /** Resolves when this side and the servers know each other's rooms as they are now, or after `waitMs`. Calls of one tick share it. */
+  announced(waitMs = STALLED_MS, servers = this.mesh.liveServers()): Promise<unknown> {
+    const { done, peers } = getOrCreate(this.#announced, waitMs, () => ({
+      peers: new Set<Peer>(),
+      done: Promise.resolve().then((): Promise<unknown> => {
+        this.#announced.delete(waitMs);
+        return this.#ping([...peers], waitMs);
+      }),
+    }));
+    for (const peer of servers) peers.add(peer);
+    return done;
   }
 
   /** Sends the announcement of a join now. Peers of 0.2.0 do not hold their requests for it, so they are waited for. */
@@ -365,7 +369,9 @@ export class Router implements MeshOwner {
   }
 
   #ping(peers: readonly Peer[], waitMs: number): Promise<unknown> {
-    const responsive = peers.filter(({ link }) => !link.isStalled(now(), STALLED_MS));
+    const responsive = peers.filter(
+      ({ link, status }) => status === "up" && !link.isStalled(now(), STALLED_MS),
+    );
     return this.mesh.ask(responsive, "ping", [], waitMs).catch(() => undefined);
   }
 
@@ -386,7 +392,8 @@ export class Router implements MeshOwner {
     const live = this.mesh.liveServers();
     const isKnown = target[1].every((room) => this.socketCount(target[0], room) > 0);
     const peers = isKnown ? this.route(target).filter(({ status }) => status === "up") : live;
-    const hold = peers.length < live.length ? this.announced(Math.min(STALLED_MS, timeoutMs / 2)) : undefined;
+    const others = live.filter((peer) => !peers.includes(peer));
+    const hold = others.length > 0 ? this.announced(Math.min(STALLED_MS, timeoutMs / 2), others) : undefined;
     return this.mesh.open(peers, timeoutMs, id, hold);
   }
 

@@ -35,6 +35,7 @@ export function createRooms(node: ClusterNode, name: string, store: ObjectStore 
 
 /** @returns its port on loopback */
 export async function listen(server: Server): Promise<number> {
-  await once(server.listen(0, "127.0.0.1"), "listening");
+  // As docs/channels.md advises. Beyond the backlog, the kernel drops a connection attempt, and repeats it after a second or more.
+  await once(server.listen({ port: 0, host: "127.0.0.1", backlog: 4_096 }), "listening");
   return (server.address() as AddressInfo).port;
 }

@@ -99,7 +99,7 @@ export class RollcallAdapter extends Adapter {
 
   override del(id: string, room: string): void {
     const session = this.#sessionOf(id);
-    if (session !== undefined) this.#hub.recovery?.change(session, "leave", room);
+    if (session?.state === "connected") this.#hub.recovery?.change(session, "leave", room);
     super.del(id, room);
     this.#hub.changed(this.#name, room, id);
   }
@@ -188,6 +188,9 @@ export class RollcallAdapter extends Adapter {
   override persistSession({ data, sid }: { sid: string; data: unknown }): void {
     const session = this.#sessionOf(sid);
     if (session !== undefined) this.#hub.recovery?.park(session, data);
+    // A late `leave`, as in an async listener of "disconnect", would act on the client's next socket, which has the same id.
+    const socket = this.nsp.sockets.get(sid);
+    if (socket !== undefined) socket.leave = () => undefined;
   }
 
   override async restoreSession(pid: string, offset: string): Promise<RestoredSession> {
@@ -213,11 +216,12 @@ export class RollcallAdapter extends Adapter {
     const { recovery } = this.#hub;
     const socket = this.nsp.sockets.get(id);
     const session = this.#sessionOf(id);
-    if (session !== undefined) for (const room of rooms) recovery?.change(session, "join", room);
+    if (session?.state === "connected") for (const room of rooms) recovery?.change(session, "join", room);
     if (socket?.pid === undefined || session?.state === "connected") return;
     const isNew = !this.#tracked.has(socket);
     this.#tracked.add(socket);
-    const missed = session && this.#resume(session, socket.conn);
+    const missed =
+      session && this.#resume(session, socket.conn, new Set([...(this.sids.get(id) ?? []), ...rooms]));
     for (const data of missed ?? []) this.#hub.guard(() => socket.packet({ type: EVENT, data }));
     if (missed !== undefined) {
       // The `addAll` for uWebSockets.js subscribes a socket only if it is new and known, and a recovered one joins before it is known.
@@ -244,8 +248,8 @@ export class RollcallAdapter extends Adapter {
   }
 
   /** A client can connect twice on one connection. Its second offset does not show what it has been sent since. */
-  #resume(session: Session, connection: object): unknown[][] | undefined {
-    const missed = this.#hub.recovery?.resume(session);
+  #resume(session: Session, connection: object, rooms: ReadonlySet<string>): unknown[][] | undefined {
+    const missed = this.#hub.recovery?.resume(session, rooms);
     const sessions = this.#recovered.get(connection) ?? new WeakSet();
     if (missed?.length && sessions.has(session)) return void this.#hub.recovery?.drop(session, "events");
     this.#recovered.set(connection, sessions.add(session));
@@ -255,7 +259,9 @@ export class RollcallAdapter extends Adapter {
   /** The session of a socket that exists on this server. */
   #sessionOf(id: string): Session | undefined {
     const session = this.#hub.recovery?.bySid.get(id);
-    return session?.state === "connected" || session?.state === "resuming" ? session : undefined;
+    // Ids that the application chooses may be the same in several namespaces.
+    if (session?.namespace !== this.#name) return undefined;
+    return session.state === "connected" || session.state === "resuming" ? session : undefined;
   }
 
   #command(

@@ -211,7 +211,7 @@ export class Hub extends Router implements RecoveryHost {
       if (socket === undefined || socket.conn.readyState === "open") continue;
       this.guard(() => socket._cleanup());
       // A late `next` would remove the client's next socket, which has the same id.
-      socket._cleanup = () => undefined;
+      socket._cleanup = socket.leave = () => undefined;
     }
   }
 
@@ -294,6 +294,7 @@ export class Hub extends Router implements RecoveryHost {
   override async onDraining(): Promise<void> {
     // Some frameworks never call `io.close()`, and that of Socket.IO 4.6 does not close the adapter.
     if (this.recovery !== undefined && this.mesh.liveServers().length > 0) await this.#handOver();
+    else if (this.#closed === undefined) await this.#linger();
     await (this.#closed ?? super.onDraining());
   }
 
@@ -321,18 +322,22 @@ export class Hub extends Router implements RecoveryHost {
       await Promise.resolve();
       this.guard(() => this.#closeConnections());
       await this.recovery?.handover.close().catch(this.settings.onError);
-      // Async listeners of "disconnect" often emit after a query.
-      for (
-        let round = 0, lastId = -1;
-        round < LINGER.rounds && this.mesh.liveServers().length > 0;
-        round += 1
-      ) {
-        if (this.mesh.nextId() === lastId + 1 && this.mesh.stats().pendingRequests === 0) break;
-        lastId = this.mesh.nextId();
-        await new Promise<void>((resolve) => realClock.after(LINGER.ms, resolve));
-      }
+      await this.#linger();
     })();
     return this.handedOver;
+  }
+
+  /** Async listeners of "disconnect" often emit after a query. */
+  async #linger(): Promise<void> {
+    for (
+      let round = 0, lastId = -1;
+      round < LINGER.rounds && this.mesh.liveServers().length > 0;
+      round += 1
+    ) {
+      if (this.mesh.nextId() === lastId + 1 && this.mesh.stats().pendingRequests === 0) break;
+      lastId = this.mesh.nextId();
+      await new Promise<void>((resolve) => realClock.after(LINGER.ms, resolve));
+    }
   }
 
   /** Socket.IO closes them only when the adapter is done. Until then, their clients would get nothing and not reconnect. */

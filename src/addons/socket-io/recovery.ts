@@ -10,7 +10,14 @@ import { copyOf, SessionHandover } from "./handover.ts";
 import { EVERYBODY, Journal, type Key } from "./journal.ts";
 import { now, type Operation, REQUEST_MS } from "./mesh.ts";
 import type { Room, Target } from "./router.ts";
-import type { Identity, RecoveryHost, RefusalReason, Session, SessionTable } from "./session.ts";
+import {
+  type Identity,
+  type RecoveryHost,
+  type RefusalReason,
+  roomsOf,
+  type Session,
+  type SessionTable,
+} from "./session.ts";
 
 /** What a parked session, and each of its rooms, counts against `recoveryBytes` besides its data. */
 const PARKED_BYTES = { session: 512, room: 128 } as const;
@@ -179,10 +186,16 @@ export class SessionRecovery implements SessionTable {
     return undefined;
   }
 
-  /** Its socket has passed the middlewares. Returns the arguments of the missed events, or drops the session if some are unknown. */
-  resume(session: Session): unknown[][] | undefined {
+  /**
+   * Its socket has passed the middlewares. Returns the arguments of the missed events, or drops the session if some are unknown.
+   *
+   * @param rooms the socket's. What the middlewares changed counts only now, so that a rejected attempt changes nothing.
+   */
+  resume(session: Session, rooms: ReadonlySet<Room>): unknown[][] | undefined {
     const missed = this.journal.replay(session, session.resuming?.offset ?? "");
     if (missed === undefined) return void this.drop(session, "events");
+    for (const room of roomsOf(session)) if (!rooms.has(room)) this.change(session, "leave", room);
+    for (const room of rooms) this.change(session, "join", room);
     Object.assign(session, { state: "connected", data: undefined });
     session.resuming?.end();
     return missed.map((entry) => [...(decode<Operation>(entry.line ?? "")[4] as unknown[]), entry.offset]);

@@ -2,7 +2,14 @@ import type { Socket } from "socket.io";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { eventually, pause } from "../../../support/eventually.ts";
 import { NatsServer } from "../../../support/nats-server.ts";
-import { adapterIn, type Client, dropAndWait, RecoveryFixture } from "./recovery-fixture.ts";
+import {
+  adapterIn,
+  type Client,
+  dropAndWait,
+  RecoveryFixture,
+  socketOf,
+  welcome,
+} from "./recovery-fixture.ts";
 
 let nats: NatsServer;
 beforeAll(async () => {
@@ -124,4 +131,65 @@ describe.concurrent("Socket.IO middlewares that do not call next()", () => {
     await connected;
     expect([a, b].map(({ io }) => adapterIn(io).socketCount())).toEqual([1, 1]);
   });
+});
+
+describe.concurrent("other Socket.IO sockets with the id of a session", () => {
+  test("a late leave() of the previous socket does not remove the recovered one from the room", async () => {
+    await using fixture = new RecoveryFixture(nats.url);
+    const host = await fixture.server();
+    const client = await fixture.client(host);
+    const previous = socketOf(host, client);
+    expect(await client.move(host)).toBe(true);
+    await previous.leave("room");
+    expect(socketOf(host, client).rooms).toContain("room");
+  });
+
+  test("a room that a rejected attempt joined in a middleware is not recovered, but an accepted one is", async () => {
+    await using fixture = new RecoveryFixture(nats.url, WITH_MIDDLEWARES);
+    const [a, b] = await fixture.pair();
+    const client = await fixture.client(a);
+    const teams = ["forbidden", "allowed"];
+    a.io.use((socket, next) => {
+      void socket.join(teams.shift() ?? []);
+      void socket.leave("room");
+      next(teams.length === 1 ? new Error("no") : undefined);
+    });
+    await dropAndWait(client, a);
+    client.dial(a);
+    await new Promise((resolve) => client.socket.once("connect_error", resolve));
+    await client.drop();
+    a.io.to("forbidden").emit("note", "secret");
+    expect(await client.connect(a)).toBe(true);
+    expect(await client.move(b)).toBe(true);
+    expect([[...socketOf(b, client).rooms], client.notes]).toEqual([[client.id, "allowed"], []]);
+  });
+
+  test("a socket with the same custom id in another namespace does not change a session's rooms", async () => {
+    await using fixture = new RecoveryFixture(nats.url);
+    const host = await fixture.server();
+    const other = host.io.of("/other").on("connection", welcome);
+    for (const namespace of [host.io.sockets, other])
+      namespace.use((socket, next) => {
+        Object.assign(socket, { id: "user" });
+        next();
+      });
+    const client = await fixture.client(host);
+    await fixture.client(host, "/other");
+    await other.sockets.get("user")?.leave("room");
+    await client.move(host);
+    expect(socketOf(host, client).rooms).toContain("room");
+  });
+});
+
+test("a draining node waits for the emits of a Socket.IO server without recovery, which 4.6 never closes", async () => {
+  await using fixture = new RecoveryFixture(nats.url, { server: { connectionStateRecovery: undefined } });
+  const [a, b] = await fixture.pair();
+  const client = await fixture.client(b);
+  const drained = a.node.drain();
+  // This timer fires before the drain's own, which is 100 ms.
+  await pause(90);
+  a.io.emit("note", "late");
+  await drained;
+  await eventually(() => client.notes.length + fixture.errors.length > 0);
+  expect(client.notes).toEqual(["late"]);
 });

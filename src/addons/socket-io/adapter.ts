@@ -4,6 +4,7 @@ import { nextMicrotask } from "../../kernel/clock.ts";
 import { getOrCreate } from "../../kernel/get-or-create.ts";
 import { realClock } from "../../kernel/real-clock.ts";
 import { EVENT, flagsOf, type Hub, type Packet, targetOf } from "./hub.ts";
+import { type Login, watchLogins } from "./login.ts";
 import type { AdapterStats } from "./mesh.ts";
 import type { Flags } from "./router.ts";
 import { type RefusalReason, roomsOf, type Session } from "./session.ts";
@@ -27,12 +28,20 @@ export class RollcallAdapter extends Adapter {
   readonly #tracked = new WeakSet<object>();
   /** The sessions that each Engine.IO connection has recovered. */
   readonly #recovered = new WeakMap<object, WeakSet<Session>>();
+  /** By Socket.IO's `Client`, and the latest. */
+  readonly #logins = new WeakMap<object, Login>();
+  #login: Login | undefined;
 
   constructor(nsp: Namespace, hub: Hub) {
     super(nsp);
     this.#hub = hub;
     this.#name = nsp.name;
     this.#register();
+    if (hub.recovery !== undefined)
+      watchLogins(nsp, (client, login) => {
+        this.#login = login;
+        this.#logins.set(client, login);
+      });
     // A lazy promise: an awaited join is announced at once, and others are batched.
     this.#joined = {
       // biome-ignore lint/suspicious/noThenProperty: a native promise cannot tell whether it is awaited
@@ -149,7 +158,10 @@ export class RollcallAdapter extends Adapter {
             onAck,
           );
       for (let others = this.#serverCount() - 1; others > 0; others -= 1) count(0);
-      super.broadcastWithAck(packet, options, (clients) => (local = clients), ack);
+      for (const adapter of this.#withTwins()) {
+        const own = adapter === this ? packet : { ...packet };
+        super.broadcastWithAck.call(adapter, own, options, (clients) => (local += clients), ack);
+      }
       // The last count is held back until the remote answers are known, so that the clients of a dead server are not waited for.
       if (request === undefined) count(local);
       request?.done
@@ -166,7 +178,8 @@ export class RollcallAdapter extends Adapter {
     const remote = options.flags?.local
       ? []
       : this.#hub.fetchSockets(targetOf(this.#name, options), options.flags?.timeout);
-    return (await Promise.all([super.fetchSockets(options), remote])).flat();
+    const local = this.#withTwins().map((adapter) => super.fetchSockets.call(adapter, options));
+    return (await Promise.all([...local, remote])).flat();
   }
 
   override addSockets(options: BroadcastOptions, rooms: string[]): void {
@@ -195,7 +208,9 @@ export class RollcallAdapter extends Adapter {
 
   override async restoreSession(pid: string, offset: string): Promise<RestoredSession> {
     const { recovery } = this.#hub;
-    const session = this.#hub.handedOver ? undefined : await recovery?.restore(this.#name, pid, offset);
+    const session = this.#hub.handedOver
+      ? undefined
+      : await recovery?.restore(this.#name, pid, offset, this.#login);
     // A closing server starts no new session. It waits until the connection has closed, and the client then tries another server.
     if (session === undefined)
       await this.#hub.handedOver?.then(() => new Promise<void>((resolve) => realClock.after(0, resolve)));
@@ -223,7 +238,9 @@ export class RollcallAdapter extends Adapter {
     const missed =
       session && this.#resume(session, socket.conn, new Set([...(this.sids.get(id) ?? []), ...rooms]));
     for (const data of missed ?? []) this.#hub.guard(() => socket.packet({ type: EVENT, data }));
+    const client = { connection: socket.conn.id, login: this.#logins.get(socket.client) };
     if (missed !== undefined) {
+      Object.assign(session as Session, client);
       // The `addAll` for uWebSockets.js subscribes a socket only if it is new and known, and a recovered one joins before it is known.
       const restored = this.sids.get(id) ?? rooms;
       this.sids.delete(id);
@@ -244,7 +261,7 @@ export class RollcallAdapter extends Adapter {
       pid: socket.pid,
       parent: this.#hub.parentOf(this.nsp),
     };
-    recovery?.open({ ...identity, state: "connected" }, [...(this.sids.get(id) ?? []), ...rooms]);
+    recovery?.open({ ...identity, ...client, state: "connected" }, [...(this.sids.get(id) ?? []), ...rooms]);
   }
 
   /** A client can connect twice on one connection. Its second offset does not show what it has been sent since. */
@@ -272,6 +289,11 @@ export class RollcallAdapter extends Adapter {
     const target = targetOf(this.#name, options);
     if (!options.flags?.local) this.#hub.guard(() => this.#hub.command(kind, target, argument));
     this.#hub.apply(kind, target, argument);
+  }
+
+  /** A socket that was connecting when its dynamic namespace was removed has an adapter of its own. */
+  #withTwins(): Adapter[] {
+    return [...new Set([this, ...(this.#hub.adapters.get(this.#name) ?? [])])];
   }
 
   #register(): void {

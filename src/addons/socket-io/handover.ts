@@ -12,6 +12,7 @@ import {
 import { decode, encodableFields, encode } from "./codec.ts";
 import type { Deferral, DeferredSenders } from "./deferred.ts";
 import { type Cut, EVERYBODY, eventsOf, LOCAL, markerOf } from "./journal.ts";
+import type { Login } from "./login.ts";
 import { isCurrent, now, type Operation, type Peer, REQUEST_MS, type Request } from "./mesh.ts";
 import { type Room, STALLED_MS } from "./router.ts";
 import {
@@ -38,7 +39,7 @@ const ALL = Number.MAX_SAFE_INTEGER;
 /** `rooms` and `data` are JSON, for servers of 0.2.0. `copy` has both unchanged, as text from `textOf`. */
 type SessionState = readonly [
   ...[namespace: string, sid: string, pid: string, rooms: Room[], data: unknown, ttlMs: number],
-  ...[copy?: string, joinedAtMs?: number[], parent?: number, position?: number],
+  ...[copy?: string, joinedAtMs?: number[], parent?: number, position?: number, connection?: string],
 ];
 type ExportRequest = [wanted: [pid: string, rooms: Room[]][], Cut, offset: string | null, silent?: string[]];
 /** A session that cannot move has no parts in the archive. */
@@ -76,8 +77,8 @@ export class SessionHandover {
       for (const [pid, reason] of reasons) if (hasEnded(reason)) this.#recovery.remember(pid, reason);
       return !this.isClosing && this.#pull(peer, states, null);
     }
-    const [namespace, pid, isNew = false] = fields as [string, string, boolean?];
-    const session = await this.#recovery.release(namespace, pid);
+    const [namespace, pid, isNew = false, login] = fields as [string, string, boolean?, Login?];
+    const session = await this.#recovery.release(namespace, pid, login);
     return (session && this.#stateOf(session, isNew)) ?? (isNew && this.#recovery.reasons.get(pid));
   }
 
@@ -107,7 +108,7 @@ export class SessionHandover {
   }
 
   /** Moves the session here if another server has it. It looks again if a handover was faster. */
-  async fetch(namespace: string, pid: string, offset: string): Promise<void> {
+  async fetch(namespace: string, pid: string, offset: string, login?: Login): Promise<void> {
     const { mesh } = this.#host;
     const { byPid, reasons } = this.#recovery;
     const isWanted = (): boolean => !byPid.has(pid) && !this.isClosing && !hasEnded(reasons.get(pid));
@@ -116,7 +117,7 @@ export class SessionHandover {
     for (let attempt = 0; attempt < ATTEMPTS && now() < untilMs; attempt += 1) {
       if (isMoving()) await byPid.get(pid)?.settled;
       if (!isWanted()) return;
-      const fields = [namespace, pid, true];
+      const fields = [namespace, pid, true, login];
       const request = await mesh.ask(
         mesh.liveServers(),
         "release",
@@ -160,20 +161,35 @@ export class SessionHandover {
       return void this.#recovery.drop(session, "data");
     }
     const joinedAtMs = ([EVERYBODY, ...rooms] as const).map((room) => session.rooms.get(room)?.atMs ?? 0);
-    return [...head, null, expiresAtMs - now(), copy, joinedAtMs, parent, this.#recovery.journal.position];
+    return [
+      ...head,
+      null,
+      expiresAtMs - now(),
+      copy,
+      joinedAtMs,
+      parent,
+      this.#recovery.journal.position,
+      session.connection ?? "",
+    ];
   }
 
   /** Never rejects. @param offset the client's, if it is known */
   #pull(from: Peer, offered: readonly SessionState[], offset: string | null): Promise<void> {
     const recovery = this.#recovery;
     const states = offered.filter(([, sid, pid]) => !recovery.byPid.has(pid) && !recovery.bySid.has(sid));
-    const moving = states.map(([namespace, sid, pid, json, plain, ttlMs, copy, times, parent = -1]) => {
-      const value = copy && fromText(copy);
-      const { data, rooms } = (value ?? { data: plain, rooms: json }) as { data: unknown; rooms: Room[] };
-      const joinedAtMs = times?.map((atMs) => atMs + from.link.peerToLocalMs);
-      const session = recovery.open({ namespace, sid, pid, parent, state: "moving" }, rooms, joinedAtMs);
-      return { session, data, ttlMs };
-    });
+    const moving = states.map(
+      ([namespace, sid, pid, json, plain, ttlMs, copy, times, parent = -1, , connection]) => {
+        const value = copy && fromText(copy);
+        const { data, rooms } = (value ?? { data: plain, rooms: json }) as { data: unknown; rooms: Room[] };
+        const joinedAtMs = times?.map((atMs) => atMs + from.link.peerToLocalMs);
+        const session = recovery.open(
+          { namespace, sid, pid, parent, connection, state: "moving" },
+          rooms,
+          joinedAtMs,
+        );
+        return { session, data, ttlMs };
+      },
+    );
     const wanted = states.map(([, , pid, rooms]): ExportRequest[0][number] => [pid, rooms]);
     const adopt = (exported: Export | undefined): void => {
       if (exported === undefined) return;

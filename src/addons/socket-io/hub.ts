@@ -175,7 +175,7 @@ export class Hub extends Router implements RecoveryHost {
 
   /** Applies `socketsJoin`, `socketsLeave` or `disconnectSockets` on this server. */
   apply(kind: "join" | "leave" | "disconnect", target: Target, argument: readonly Room[] | boolean): void {
-    this.recovery?.command(kind, target, argument as Room[]);
+    this.recovery?.command(kind, target, argument);
     for (const adapter of this.adapters.get(target[0]) ?? []) {
       if (kind === "disconnect")
         local.disconnectSockets.call(adapter, optionsOf(target), argument as boolean);
@@ -350,11 +350,15 @@ export class Hub extends Router implements RecoveryHost {
   }
 
   #collectAcks(peer: Peer, id: number, target: Target, flags: Flags, data: unknown[]): void {
-    const [adapter] = [...(this.adapters.get(target[0]) ?? [])].reverse();
-    const packet: { type: number; data: unknown[]; id?: number } = { type: EVENT, data };
-    let missing = 0;
+    const asked = Array.from(
+      this.adapters.get(target[0]) ?? [],
+      (adapter) => [adapter, { type: EVENT, data } as Packet] as const,
+    );
+    // Starts at 1, so that the reply waits until all adapters have counted.
+    let missing = 1;
     const cancel = realClock.after(flags.timeout ?? 0, () => {
-      for (const socket of adapter?.nsp.sockets.values() ?? []) socket.acks.delete(packet.id);
+      for (const [{ nsp }, packet] of asked)
+        for (const socket of nsp.sockets.values()) socket.acks.delete(packet.id);
     });
     const update = (change: number): void => {
       missing += change;
@@ -367,8 +371,9 @@ export class Hub extends Router implements RecoveryHost {
       this.guard(() => this.mesh.reply(peer, id, values.slice(0, 1), "part"));
       update(-1);
     };
-    if (adapter === undefined) update(0);
-    else local.broadcastWithAck.call(adapter, packet, optionsOf(target, flags), update, onAck);
+    for (const [adapter, packet] of asked)
+      local.broadcastWithAck.call(adapter, packet, optionsOf(target, flags), update, onAck);
+    update(-1);
   }
 
   async #replyWithSockets(target: Target, reply: (sockets: unknown[]) => void): Promise<void> {

@@ -8,6 +8,7 @@ import { decode, encodableFields, encode } from "./codec.ts";
 import { DeferredSenders } from "./deferred.ts";
 import { copyOf, SessionHandover } from "./handover.ts";
 import { EVERYBODY, Journal, type Key } from "./journal.ts";
+import type { Login } from "./login.ts";
 import { now, type Operation, REQUEST_MS } from "./mesh.ts";
 import type { Room, Target } from "./router.ts";
 import {
@@ -25,6 +26,8 @@ const PARKED_BYTES = { session: 512, room: 128 } as const;
 const MAX_REASONS = 10_000;
 /** Bounds the work of looking for expired sessions. 100,000 parked ones are checked once a second. */
 const EXPIRY_CHECKS_PER_MS = 100;
+/** How long a DISCONNECT packet on the old connection is waited for. */
+const DISCONNECT_MS = 1_000;
 /** Clients send these, and they are passed to other servers. Real pids and offsets have about 20 characters. */
 const MAX_TOKEN_CHARS = 256;
 
@@ -61,13 +64,10 @@ export class SessionRecovery implements SessionTable {
   }
 
   /** @param joinedAtMs when it joined the namespace and each room, if that was on an earlier server */
-  open(
-    { namespace, parent, pid, sid, state }: Identity,
-    rooms: readonly Room[],
-    joinedAtMs: readonly number[] = [],
-  ): Session {
+  open(identity: Identity, rooms: readonly Room[], joinedAtMs: readonly number[] = []): Session {
     const history = { rooms: new Map(), left: [], inherited: [], cut: {} };
-    const session: Session = { namespace, sid, pid, parent, state, expiresAtMs: 0, ...history };
+    const { parent, pid, sid } = identity;
+    const session: Session = { ...identity, expiresAtMs: 0, ...history };
     // An application can give its sockets ids of its own, such as the user's.
     const earlier = this.bySid.get(sid);
     if (earlier !== undefined) this.drop(earlier, "disconnected");
@@ -118,9 +118,17 @@ export class SessionRecovery implements SessionTable {
   }
 
   /** Applies `socketsJoin`, `socketsLeave` or `disconnectSockets` to the sessions whose clients are away. */
-  command(kind: "join" | "leave" | "disconnect", target: Target, rooms: readonly Room[]): void {
-    for (const session of this.journal.select(target)) {
-      if (session.state === "connected") continue;
+  command(kind: "join" | "leave" | "disconnect", target: Target, argument: readonly Room[] | boolean): void {
+    const rooms = argument as readonly Room[];
+    const absent = this.journal.select(target).filter(({ state }) => state !== "connected");
+    // `disconnectSockets(true)` closes the connection, and so ends the client's other namespaces too.
+    if (kind === "disconnect" && argument && absent.length > 0) {
+      const connections = new Set(absent.map(({ connection }) => connection));
+      for (const session of this.bySid.values())
+        if (session.state !== "connected" && session.connection && connections.has(session.connection))
+          this.drop(session, "disconnected");
+    }
+    for (const session of absent) {
       if (kind === "disconnect") this.drop(session, "disconnected");
       else if (session.state === "parked") for (const room of rooms) this.change(session, kind, room);
       // A session that is on its way has a copy of its rooms elsewhere, so it is given up.
@@ -153,12 +161,12 @@ export class SessionRecovery implements SessionTable {
   }
 
   /** Reserves the session for a new socket. Returns undefined if it cannot be recovered without a gap. */
-  async restore(namespace: string, pid: string, offset: string): Promise<Session | undefined> {
+  async restore(namespace: string, pid: string, offset: string, login?: Login): Promise<Session | undefined> {
     if (pid.length > MAX_TOKEN_CHARS || offset.length > MAX_TOKEN_CHARS) return this.refuse("");
-    await this.handover.fetch(namespace, pid, offset);
-    let session = await this.release(namespace, pid, true);
+    await this.handover.fetch(namespace, pid, offset, login);
+    let session = await this.release(namespace, pid, login, true);
     // A client that connects twice at once must not end up with two sockets. The later attempt replaces the earlier one.
-    while (session?.state === "resuming") session = await this.release(namespace, pid, true);
+    while (session?.state === "resuming") session = await this.release(namespace, pid, login, true);
     if (this.handover.isClosing) return undefined;
     if (session?.state === "parked" && this.journal.missed(session, offset) === undefined)
       this.drop(session, "events");
@@ -202,7 +210,12 @@ export class SessionRecovery implements SessionTable {
   }
 
   /** Returns the session if it is parked here, or can be. */
-  async release(namespace: string, pid: string, isReturningHere = false): Promise<Session | undefined> {
+  async release(
+    namespace: string,
+    pid: string,
+    login?: Login,
+    isReturningHere = false,
+  ): Promise<Session | undefined> {
     // A session that moves here resumes next.
     if (this.byPid.get(pid)?.state === "moving") await this.byPid.get(pid)?.settled;
     let settled: unknown;
@@ -210,6 +223,14 @@ export class SessionRecovery implements SessionTable {
       settled = this.byPid.get(pid)?.settled;
       await settled;
     }
+    // After `disconnect().connect()`, the CONNECT of a new user can overtake the DISCONNECT of the previous one.
+    const differs = (part: 0 | 1): boolean => {
+      const { login: own, state } = this.byPid.get(pid) ?? {};
+      return state === "connected" && login != null && own !== undefined && own[part] !== login[part];
+    };
+    if (differs(0)) return undefined;
+    // Load balancers change cookies all the time, so these only make the client wait.
+    if (differs(1)) await new Promise<void>((resolve) => realClock.after(DISCONNECT_MS, resolve));
     const session = this.byPid.get(pid);
     if (session?.namespace !== namespace) return undefined;
     if (session.state === "connected") this.#host.closeSocket(session, isReturningHere);

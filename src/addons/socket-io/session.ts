@@ -1,4 +1,5 @@
 import { EVERYBODY, type Journal, type Member } from "./journal.ts";
+import type { Login } from "./login.ts";
 import type { Flags, Room, Router, Target } from "./router.ts";
 
 /** Why a client did not recover. `docs/socket-io.md` explains each reason. */
@@ -17,6 +18,10 @@ export interface Session extends Member {
   /** The index of its parent namespace, or -1. */
   readonly parent: number;
   state: "connected" | "parked" | "moving" | "resuming";
+  /** The id of its last Engine.IO connection, which the client's other namespaces share. */
+  connection?: string | undefined;
+  /** Of its last socket on this server. */
+  login?: Login | undefined;
   data?: unknown;
   expiresAtMs: number;
   /** When it came from another server, and the nodes that were reachable then. */
@@ -36,12 +41,15 @@ export interface SessionTable {
   readonly reasons: ReadonlyMap<string, RefusalReason>;
   open(identity: Identity, rooms: readonly Room[], joinedAtMs?: readonly number[]): Session;
   park(session: Session, data: unknown, ttlMs: number): void;
-  release(namespace: string, pid: string): Promise<Session | undefined>;
+  release(namespace: string, pid: string, login?: Login): Promise<Session | undefined>;
   drop(session: Session, reason?: RefusalReason): void;
   remember(pid: string, reason: RefusalReason): void;
 }
 
-export type Identity = Pick<Session, "namespace" | "sid" | "pid" | "parent" | "state">;
+export type Identity = Pick<
+  Session,
+  "namespace" | "sid" | "pid" | "parent" | "state" | "connection" | "login"
+>;
 
 /** What recovery needs of its server. */
 export interface RecoveryHost extends Pick<Router, "mesh" | "settings" | "guard" | "recent"> {

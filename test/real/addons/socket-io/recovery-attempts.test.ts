@@ -1,7 +1,8 @@
 import type { Socket } from "socket.io";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { eventually, pause } from "../../../support/eventually.ts";
+import { eventually, pause, WAIT_TIMEOUT_MS } from "../../../support/eventually.ts";
 import { NatsServer } from "../../../support/nats-server.ts";
+import { TcpProxy } from "../../../support/tcp-proxy.ts";
 import {
   adapterIn,
   type Client,
@@ -182,7 +183,9 @@ describe.concurrent("other Socket.IO sockets with the id of a session", () => {
 });
 
 test("a draining node waits for the emits of a Socket.IO server without recovery, which 4.6 never closes", async () => {
-  await using fixture = new RecoveryFixture(nats.url, { server: { connectionStateRecovery: undefined } });
+  await using fixture = new RecoveryFixture(nats.url, {
+    server: { connectionStateRecovery: undefined as never },
+  });
   const [a, b] = await fixture.pair();
   const client = await fixture.client(b);
   const drained = a.node.drain();
@@ -192,4 +195,80 @@ test("a draining node waits for the emits of a Socket.IO server without recovery
   await drained;
   await eventually(() => client.notes.length + fixture.errors.length > 0);
   expect(client.notes).toEqual(["late"]);
+});
+
+describe.concurrent("a new login whose CONNECT overtakes the previous user's DISCONNECT", () => {
+  const changeAuth = ({ socket }: Client): unknown => Object.assign(socket, { auth: { user: "bob" } });
+  const changeCookie = ({ socket }: Client): unknown =>
+    Object.assign(socket.io.opts, { extraHeaders: { cookie: "user=bob" } });
+
+  test.for([
+    ["new auth, same server", changeAuth, 0],
+    ["new auth, other server", changeAuth, 1],
+    ["new cookie, same server", changeCookie, 0],
+  ] as const)("does not recover that user's Socket.IO session: %s", async ([, change, index]) => {
+    await using fixture = new RecoveryFixture(nats.url);
+    const hosts = await fixture.pair();
+    await using proxy = await TcpProxy.start(hosts[0].port);
+    const client = await fixture.client(proxy);
+    const [previous, adapter] = [socketOf(hosts[0], client), adapterIn(hosts[index].io)];
+    const restoreSession = adapter.restoreSession.bind(adapter);
+    adapter.restoreSession = (...words) => {
+      // Has the effect of the delayed DISCONNECT.
+      if (change === changeCookie) setImmediate(() => previous.disconnect());
+      return restoreSession(...words);
+    };
+    proxy.hideClientCloses();
+    proxy.stall();
+    client.socket.disconnect();
+    change(client);
+    expect(await client.connect(hosts[index])).toBe(false);
+    proxy.cut();
+  });
+
+  test("a changed cookie alone does not keep a Socket.IO client from replacing its broken connection", async () => {
+    await using fixture = new RecoveryFixture(nats.url);
+    const [a, b] = await fixture.pair();
+    await using proxy = await TcpProxy.start(a.port);
+    const client = await fixture.client(proxy);
+    proxy.hideClientCloses();
+    proxy.stall();
+    changeCookie(client);
+    expect(await client.move(b)).toBe(true);
+  });
+});
+
+test("disconnectSockets(true) also ends an absent Socket.IO client's other namespaces, after a handover too", async () => {
+  await using fixture = new RecoveryFixture(nats.url);
+  const [a, b] = await fixture.pair();
+  for (const { io } of [a, b]) io.of("/chat").on("connection", welcome);
+  const [banned, other] = [await fixture.client(a), await fixture.client(a, "/chat")];
+  const chat = banned.socket.io.socket("/chat").connect();
+  await new Promise((resolve) => chat.once("welcome", resolve));
+  await fixture.close(a);
+  expect(adapterIn(b.io).stats().sessions).toBe(3);
+  b.io.in(banned.id).disconnectSockets(true);
+  expect(adapterIn(b.io).stats().sessions).toBe(1);
+  expect(await other.connect(b)).toBe(true);
+  chat.close();
+});
+
+test("requests reach a Socket.IO socket that was connecting while its empty dynamic namespace was removed", async () => {
+  await using fixture = new RecoveryFixture(nats.url, { server: { cleanupEmptyChildNamespaces: true } });
+  const [a, b] = await fixture.pair();
+  for (const { io } of [a, b]) io.of(/^\/team$/).on("connection", welcome);
+  const [moving, leaving] = [await fixture.client(a, "/team"), await fixture.client(b, "/team")];
+  const adapter = b.io.of("/team").adapter;
+  const restoreSession = adapter.restoreSession.bind(adapter);
+  adapter.restoreSession = (...words) => {
+    b.io.of("/team").sockets.get(leaving.id)?.disconnect();
+    return restoreSession(...words);
+  };
+  expect(await moving.move(b)).toBe(true);
+  expect(b.io.of("/team").adapter).not.toBe(adapter);
+  moving.socket.on("ask", (answer) => answer("here"));
+  for (const { io } of [a, b]) {
+    expect((await io.of("/team").fetchSockets()).map(({ id }) => id)).toEqual([moving.id]);
+    expect(await io.of("/team").timeout(WAIT_TIMEOUT_MS).emitWithAck("ask")).toEqual(["here"]);
+  }
 });

@@ -37,6 +37,14 @@ describe.concurrent("an emitter", () => {
     expect(await receivedFrom(site, ...guests)).toEqual([["hello"], ["hello"], [], []]);
   });
 
+  test("a Socket.IO emitter keeps its timeout when to() or except() is chained after timeout()", async () => {
+    await fixture().guest(await fixture().site(), ["x"]);
+    const { emitter } = await fixture().emitter();
+    await emitter.flushed();
+    for (const target of [emitter.timeout(10).to("x"), emitter.timeout(10).except("y")])
+      await expect(target.emitWithAck("ignored")).rejects.toMatchObject({ code: "TIMEOUT", timeoutMs: 10 });
+  });
+
   test("a Socket.IO emitter sends all queued events when its node drains", async () => {
     const guest = await fixture().guest(await fixture().site());
     const burst = async (ending: "drain" | "stop") => {

@@ -138,6 +138,16 @@ describe.concurrent("faults", () => {
     expect([...guest.socket.rooms]).toEqual([guest.socket.id, "x"]);
   });
 
+  test("serverSideEmit() is buffered for an unreachable Socket.IO server and delivered when it returns", async () => {
+    const { a, guest, heal } = await cutOff({});
+    const received: unknown[] = [];
+    guest.socket.nsp.on("tell", (value) => received.push(value));
+    a.io.serverSideEmit("tell", "during the outage");
+    await heal();
+    await roundTrip(a);
+    expect(received).toEqual(["during the outage"]);
+  });
+
   test("a closing Socket.IO server reports an error if another server is unreachable", async () => {
     const { a } = await cutOff({});
     a.io.emit("say", "lost");

@@ -1,4 +1,5 @@
 import type { ClusterNode } from "../../index.ts";
+import { nextMicrotask } from "../../kernel/clock.ts";
 import { InvalidArgumentError, TimeoutError } from "../../kernel/errors.ts";
 import { REQUEST_MS } from "./mesh.ts";
 import { type EmitterOptions, parseOptions } from "./options.ts";
@@ -13,6 +14,10 @@ const RESERVED_EVENTS = new Set([
   "removeListener",
 ]);
 
+const RESERVED_SERVER_EVENTS = new Set(["connect", "connection", "new_namespace"]);
+const UNRESERVED = "an event name that Socket.IO does not reserve";
+
+const CLOSED = "The emitter or its node is closed, so nothing was sent.";
 const NO_SERVERS =
   "The emitter knows no Socket.IO server. Check that it has the same cluster, bus and key as the servers.";
 
@@ -48,7 +53,8 @@ export class EmitterTarget {
   }
 
   of(namespace: string): EmitterTarget {
-    return new EmitterTarget(this.#router, [namespace.startsWith("/") ? namespace : `/${namespace}`, [], []]);
+    const name = namespace.startsWith("/") ? namespace : `/${namespace}`;
+    return new EmitterTarget(this.#router, [name, this.#target[1], this.#target[2]], this.#flags);
   }
 
   to(rooms: Rooms): EmitterTarget {
@@ -120,11 +126,16 @@ export class EmitterTarget {
   }
 
   fetchSockets(): Promise<SocketDetails[]> {
+    if (this.#router.mesh.isClosed) this.#router.settings.onError(new Error(CLOSED));
     return this.#router.fetchSockets(this.#target, this.#flags.timeout) as Promise<SocketDetails[]>;
   }
 
-  /** Emits on every server. A trailing function receives `(error, answers)`. */
+  /** Emits on every server. A trailing function receives `(error, answers)`. @throws InvalidArgumentError for a reserved event name */
   serverSideEmit(event: string, ...args: unknown[]): void {
+    if (RESERVED_SERVER_EVENTS.has(event)) throw new InvalidArgumentError("event", event, UNRESERVED);
+    const ack = args.at(-1);
+    if (this.#router.mesh.isClosed && typeof ack === "function")
+      nextMicrotask(() => this.#router.guard(() => ack(new Error(CLOSED), [])));
     this.#send(() => this.#router.serverSideEmit(this.#target[0], [event, ...args]));
   }
 
@@ -139,8 +150,7 @@ export class EmitterTarget {
   }
 
   #send(send: () => void): void {
-    if (this.#router.mesh.isClosed)
-      this.#router.settings.onError(new Error("The emitter or its node is closed, so nothing was sent."));
+    if (this.#router.mesh.isClosed) this.#router.settings.onError(new Error(CLOSED));
     else this.#router.guard(send);
     // At once, in case the program stops its node in this tick.
     this.#router.mesh.flush();
@@ -175,8 +185,7 @@ export class Emitter extends EmitterTarget implements AsyncDisposable {
 }
 
 function checkEvent(event: string, args: readonly unknown[]): void {
-  if (RESERVED_EVENTS.has(event))
-    throw new InvalidArgumentError("event", event, "an event name that Socket.IO does not reserve");
+  if (RESERVED_EVENTS.has(event)) throw new InvalidArgumentError("event", event, UNRESERVED);
   if (typeof args.at(-1) === "function")
     throw new InvalidArgumentError("args", args.at(-1), "data; use emitWithAck() for answers");
 }

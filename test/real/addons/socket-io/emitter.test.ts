@@ -37,6 +37,28 @@ describe.concurrent("an emitter", () => {
     expect(await receivedFrom(site, ...guests)).toEqual([["hello"], ["hello"], [], []]);
   });
 
+  test("of() on a Socket.IO emitter keeps the rooms that were selected before it", async () => {
+    const site = await fixture().site();
+    site.io.of("/orders");
+    const guests = [
+      await fixture().guest(site, ["x"], "/orders"),
+      await fixture().guest(site, [], "/orders"),
+    ];
+    const { emitter } = await fixture().emitter();
+    emitter.to("x").of("/orders").emit("say", "private");
+    await emitter.flushed();
+    expect(await receivedFrom(site, ...guests)).toEqual([["private"], []]);
+  });
+
+  test("a Socket.IO emitter's serverSideEmit() refuses reserved names, and passes an error to its callback after close()", async () => {
+    await fixture().site();
+    const { emitter } = await fixture().emitter();
+    expect(() => emitter.serverSideEmit("connection", "no socket")).toThrow(InvalidArgumentError);
+    await emitter.close();
+    const error = await new Promise((resolve) => emitter.serverSideEmit("hello", resolve));
+    expect(error).toMatchObject({ message: expect.stringContaining("closed") });
+  });
+
   test("a Socket.IO emitter keeps its timeout when to() or except() is chained after timeout()", async () => {
     await fixture().guest(await fixture().site(), ["x"]);
     const { emitter } = await fixture().emitter();

@@ -1,5 +1,5 @@
 import { hashText } from "../../kernel/hash.ts";
-import { encodableFields, encode } from "./codec.ts";
+import { encode } from "./codec.ts";
 
 /** Hashes of what may identify a client's user: its `auth`, and the headers and query of its connection. */
 export type Login = readonly [auth: number, request: number];
@@ -21,4 +21,11 @@ export function watchLogins(nsp: object, listener: (client: object, login: Login
   Object.assign(nsp, { _createSocket });
 }
 
-const hashOf = (fields: object): number => hashText(encode(["", encodableFields(fields)]));
+/** A client can send what cannot be encoded, such as deeply nested arrays. */
+function hashOf(fields: object): number {
+  try {
+    return hashText(encode(["", fields]));
+  } catch {
+    return 0;
+  }
+}

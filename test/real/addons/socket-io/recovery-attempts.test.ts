@@ -272,3 +272,13 @@ test("requests reach a Socket.IO socket that was connecting while its empty dyna
     expect(await io.of("/team").timeout(WAIT_TIMEOUT_MS).emitWithAck("ask")).toEqual(["here"]);
   }
 });
+
+test("a Socket.IO client with deeply nested auth can connect to a server with recovery", async () => {
+  await using fixture = new RecoveryFixture(nats.url);
+  const host = await fixture.server();
+  const client = await fixture.client(host);
+  host.io.of("/deep");
+  const depth = 50_000;
+  client.socket.io.engine.write(`0/deep,{"a":${"[".repeat(depth)}${"]".repeat(depth)}}`);
+  await eventually(() => host.io.of("/deep").sockets.size === 1);
+});

@@ -69,19 +69,20 @@ test.concurrent("leases are granted again, also to new nodes, once a full JetStr
   const options = { servers: url, ttlMs: LONG_TTL_MS };
   const a = await member(options, "a");
   const token = await a.take("x");
+  const warned = (text: string): boolean => a.peer.warnings.some((warning) => warning.includes(text));
+  // A full server stores an entry and then removes it. Rarely, the node reads it in between, and must then reset the log.
+  const isReset = (): boolean => warned("different copies");
   await withManager(url, async (manager, client) => {
     await fill(manager, client);
-    const warned = (): boolean => a.peer.warnings.some((warning) => warning.includes("raise its limits"));
     await eventually(async () => {
       // Some of these renewals may still fit.
       await renewed(a);
-      return warned();
+      return warned("raise its limits") || isReset();
     });
     await manager.streams.purge("other");
   });
   await eventually(async () => ["kept", "noSession"].includes((await renewed(a)).kind));
-  if (a.peer.warnings.some((warning) => warning.includes("different copies"))) {
-    // A full server stores an entry and then removes it. Rarely, the node reads it in between, and must then reset the log.
+  if (isReset()) {
     expect((await renewed(a)).kind).toBe("noSession");
     const late = ownPeer(options, "b");
     await eventually(async () => (await late.askWithRetry(0, { kind: "status" })).kind === "guarded");

@@ -1,5 +1,6 @@
 import { evictOldest } from "../../kernel/evict-oldest.ts";
 import { exposeGauges, type Gauges, sumOf } from "../../kernel/gauges.ts";
+import { getOrCreate } from "../../kernel/get-or-create.ts";
 import { hashText } from "../../kernel/hash.ts";
 import { memoryOfMeta } from "../../kernel/memory-estimate.ts";
 import { realClock } from "../../kernel/real-clock.ts";
@@ -45,6 +46,7 @@ export class SessionRecovery implements SessionTable {
   readonly refused: Partial<Record<RefusalReason, number>> = {};
   /** The sessions whose sockets are in the middlewares. */
   readonly #resuming = new Set<Session>();
+  readonly #absentByConnection = new Map<string | undefined, Set<Session>>();
   readonly #host: RecoveryHost;
   readonly #limits: { readonly ttlMs: number; readonly keepMs: number };
   #parkedBytes = 0;
@@ -74,6 +76,7 @@ export class SessionRecovery implements SessionTable {
     this.bySid.set(sid, session);
     this.byPid.set(pid, session);
     this.reasons.delete(pid);
+    if (session.state === "moving") this.#addAbsent(session);
     for (const [index, room] of ([EVERYBODY, ...rooms] as const).entries())
       this.change(session, "join", room, joinedAtMs[index]);
     this.#host.watchParent(parent);
@@ -92,6 +95,7 @@ export class SessionRecovery implements SessionTable {
     this.bySid.delete(session.sid);
     this.byPid.delete(session.pid);
     this.#unpark(session);
+    this.#removeAbsent(session);
     this.deferred.take(session);
     session.resuming?.end();
     if (reason !== undefined) this.remember(session.pid, reason);
@@ -105,6 +109,7 @@ export class SessionRecovery implements SessionTable {
     Object.assign(session, { state: "parked", data, expiresAtMs: now() + ttlMs });
     const bytes = PARKED_BYTES.session + PARKED_BYTES.room * session.rooms.size + memoryOf(data);
     this.parked.set(session, bytes);
+    this.#addAbsent(session);
     this.#parkedBytes += bytes;
     session.resuming?.end();
     if (bytes > this.#host.settings.recoveryBytes) this.drop(session, "recoveryBytes");
@@ -122,12 +127,9 @@ export class SessionRecovery implements SessionTable {
     const rooms = argument as readonly Room[];
     const absent = this.journal.select(target).filter(({ state }) => state !== "connected");
     // `disconnectSockets(true)` closes the connection, and so ends the client's other namespaces too.
-    if (kind === "disconnect" && argument && absent.length > 0) {
-      const connections = new Set(absent.map(({ connection }) => connection));
-      for (const session of this.bySid.values())
-        if (session.state !== "connected" && session.connection && connections.has(session.connection))
-          this.drop(session, "disconnected");
-    }
+    for (const { connection } of kind === "disconnect" && argument ? absent : [])
+      for (const session of this.#absentByConnection.get(connection) ?? [])
+        this.drop(session, "disconnected");
     for (const session of absent) {
       if (kind === "disconnect") this.drop(session, "disconnected");
       else if (session.state === "parked") for (const room of rooms) this.change(session, kind, room);
@@ -204,6 +206,7 @@ export class SessionRecovery implements SessionTable {
     if (missed === undefined) return void this.drop(session, "events");
     for (const room of roomsOf(session)) if (!rooms.has(room)) this.change(session, "leave", room);
     for (const room of rooms) this.change(session, "join", room);
+    this.#removeAbsent(session);
     Object.assign(session, { state: "connected", data: undefined });
     session.resuming?.end();
     return missed.map((entry) => [...(decode<Operation>(entry.line ?? "")[4] as unknown[]), entry.offset]);
@@ -253,6 +256,17 @@ export class SessionRecovery implements SessionTable {
     this.deferred.tick();
   }
 
+  /** A session from a server of 0.2.0 has no connection id. */
+  #addAbsent(session: Session): void {
+    if (session.connection)
+      getOrCreate(this.#absentByConnection, session.connection, () => new Set()).add(session);
+  }
+
+  #removeAbsent(session: Session): void {
+    const sessions = this.#absentByConnection.get(session.connection);
+    if (sessions?.delete(session) && sessions.size === 0) this.#absentByConnection.delete(session.connection);
+  }
+
   #unpark(session: Session): boolean {
     this.#parkedBytes -= this.parked.get(session) ?? 0;
     return this.parked.delete(session);
@@ -261,9 +275,14 @@ export class SessionRecovery implements SessionTable {
   #readGauges(gauges: Gauges): void {
     const sessions = [...this.bySid.values()];
     this.journal.readGauges(gauges);
-    gauges.counts({ sessions: this.byPid.size, parkedBytes: this.#parkedBytes });
+    gauges.counts({
+      sessions: this.byPid.size,
+      parkedBytes: this.#parkedBytes,
+      absent: sumOf(this.#absentByConnection.values(), ({ size }) => size),
+    });
     gauges.holds({
       sessions: sessions.length,
+      absent: sessions.filter(({ connection, state }) => connection && state !== "connected").length,
       roomMembers: sumOf(sessions, ({ rooms }) => rooms.size),
       parkedBytes: sumOf(sessions, (session) => this.parked.get(session) ?? 0),
     });

@@ -1,7 +1,7 @@
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { eventually } from "../../../support/eventually.ts";
+import { eventually, WAIT_TIMEOUT_MS } from "../../../support/eventually.ts";
 import { NatsServer } from "../../../support/nats-server.ts";
-import { type Host, RecoveryFixture, welcome } from "./recovery-fixture.ts";
+import { dropAndWait, type Host, RecoveryFixture, welcome } from "./recovery-fixture.ts";
 
 let nats: NatsServer;
 beforeAll(async () => {
@@ -62,4 +62,27 @@ describe.concurrent("a parent namespace", () => {
     expect(await client.move(b)).toBe(true);
     expect(client.notes).toEqual(["after the deploy"]);
   });
+});
+
+test("allSockets() and a parent namespace's emits do not reach Socket.IO namespaces that only other servers have", async () => {
+  await using fixture = new RecoveryFixture(nats.url);
+  const [a, b] = await fixture.pair();
+  const [{ teams }] = [parentsOf(a), parentsOf(b)];
+  const client = await fixture.client(b, "/team-1");
+  teams.emit("note", "before the child exists");
+  const child = a.io.of("/team-1");
+  teams.emit("note", "after");
+  await eventually(() => client.notes.length > 0);
+  expect(client.notes).toEqual(["after"]);
+  expect([(await child.allSockets()).size, (await child.fetchSockets()).length]).toEqual([0, 1]);
+});
+
+test("a recovered Socket.IO client does not get missed broadcasts that asked for an acknowledgement", async () => {
+  await using fixture = new RecoveryFixture(nats.url);
+  const host = await fixture.server();
+  const client = await fixture.client(host);
+  await dropAndWait(client, host);
+  await host.io.timeout(WAIT_TIMEOUT_MS).emitWithAck("note", "acknowledged");
+  host.io.emit("note", "plain");
+  expect([await client.connect(host), client.notes]).toEqual([true, ["plain"]]);
 });

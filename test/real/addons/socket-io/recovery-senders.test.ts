@@ -174,7 +174,8 @@ describe.concurrent("an operation that a moved session lacks", () => {
       if (isAway) target.emit("note", "last");
       else target.disconnectSockets();
       await eventually(() => staying.notes.length === 1 || staying.socket.disconnected);
-      await kill();
+      // Not `kill()`: if only the old server has readmitted the emitter, it may take `deadAfterMs` to declare it down.
+      proxy.cut();
       await eventually(() => missing.socket.disconnected);
       expect([await missing.connect(b), other.socket.connected]).toEqual([false, true]);
       expect(adapterOf(b.io).stats().refusedRecoveries).toEqual({ events: 1 });

@@ -136,7 +136,7 @@ describe("a session owned by another server", () => {
     client.write(
       `GET /v1/sessions/${at.id}/socket HTTP/1.1\r\nHost: localhost\r\nConnection: Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13\r\nSec-WebSocket-Key: AAAAAAAAAAAAAAAAAAAAAA==\r\n\r\n`,
     );
-    await eventually(() => said.includes("welcome"));
+    await eventually(() => said.includes("welcome"), { what: () => said });
     await third.service.close({ deadlineMs: 100 });
     await eventually(() => client.closed);
   });

@@ -204,8 +204,9 @@ export class FrameQueue {
     const [next] = this.#queue;
     if (next === undefined) return false;
     const startMs = monotonicMs();
-    countIn(next);
     const leftMs = next.atMs + MAX_WAIT_MS - startMs;
+    // The values can only lengthen the wait, so a large frame that is too late without them is refused unscanned.
+    if (next.bytes <= EXCESS_BYTES || this.#budget.waitMs(next, startMs) <= leftMs) countIn(next);
     const budgetMs = this.#budget.waitMs(next, startMs);
     // The end of an overload is not known in advance.
     const waitMs = budgetMs === 0 && this.#owner.isOverloaded ? Math.max(leftMs, 1) : budgetMs;

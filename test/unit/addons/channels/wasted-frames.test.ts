@@ -82,6 +82,22 @@ test("a client's large valid events all succeed, even if every other frame that 
   expect([countOk(), transport.closes]).toEqual([20, []]);
 });
 
+test("the server refuses a large frame that is over the budget without scanning its payload", async () => {
+  const { connect, app } = serveWithoutSockets(served.services.node, {
+    name: "slow",
+    limits: { bytesPerSecond: 100 },
+  });
+  const { connection } = connect();
+  const frame = frameOf("save", { numbers: Array(5_000).fill(0) });
+  connection.receive(frame);
+  const read = vi.spyOn(String.prototype, "charCodeAt");
+  connection.receive(frame);
+  const characters = read.mock.calls.length;
+  read.mockRestore();
+  expect(app.stats().refused.rate).toBe(1);
+  expect(characters).toBeLessThan(1_000);
+});
+
 test("the server limits how much oversized data it reads per user, not per connection", async () => {
   const [first, second] = [await joinAsGuest(), await joinAsGuest()];
   const answers = [first, first, second].map(({ connection }) => connection.mayDiscard(20 * MEGABYTE));

@@ -56,10 +56,10 @@ export type BusStatus =
   /** The server is about to stop, and will close its connections one after the other. No other server has taken over. */
   | { readonly kind: "stopping" }
   /**
-   * Changed to another server within the same epoch, because the previous one is about to stop. Nothing is lost, but the latest
-   * messages in both directions are repeated, and the node may receive its own.
+   * Changed to another server within the same epoch, because the previous one is about to stop. The latest messages in both
+   * directions are repeated, and the node may receive its own. None is lost, unless `isComplete` is false.
    */
-  | { readonly kind: "moved"; readonly serverId: string }
+  | { readonly kind: "moved"; readonly serverId: string; readonly isComplete?: boolean }
   /** Closed permanently: the user's connection was closed, or the credentials were revoked. Not reported after close(). */
   | { readonly kind: "closed"; readonly error?: Error; readonly unauthorized: boolean }
   /**

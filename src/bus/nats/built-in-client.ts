@@ -265,7 +265,7 @@ export class BuiltInNatsClient implements Omit<NatsClient, "status"> {
       dialed.link.destroy();
       return;
     }
-    this.#subscriptions.repeatOn(dialed.link);
+    for (const line of this.#subscriptions.commands()) dialed.link.command(line);
     this.#makeCurrent(dialed);
   }
 
@@ -323,7 +323,7 @@ export class BuiltInNatsClient implements Omit<NatsClient, "status"> {
     this.#moves += 1;
     const move = new ServerMove(current, next.link, {
       clock,
-      subscriptions: this.#subscriptions.size,
+      subscriptions: this.#subscriptions.commands(),
       markerSubject: `${inbox}.move-${this.#moves}`,
       pingServers,
       onRefusal: ({ message }) =>
@@ -335,7 +335,6 @@ export class BuiltInNatsClient implements Omit<NatsClient, "status"> {
     this.#next = { ...next, move };
     // If this server cannot take over, the next attempt begins with another.
     this.#servers.connected(next.server, undefined);
-    this.#subscriptions.repeatOn(next.link);
     return move;
   }
 
@@ -354,7 +353,7 @@ export class BuiltInNatsClient implements Omit<NatsClient, "status"> {
     // A server closes the connection if a message exceeds its limit, which may be lower than the previous server's.
     const maxBytes = this.info?.max_payload ?? 0;
     for (const { data, subject } of published) if (data.length <= maxBytes) this.publish(subject, data);
-    this.#emit({ kind: "moved" });
+    this.#emit({ kind: "moved", isComplete: next.move.isComplete });
     for (const message of received) this.#subscriptions.deliver(message.sid, message);
     return true;
   }

@@ -1,5 +1,4 @@
 import type { NatsCallback, NatsMessage, NatsSubscription } from "../../clients/nats/client.ts";
-import type { Link } from "./link.ts";
 
 /** A subscription id is a slot plus a multiple of this, so that a late message does not reach the slot's next subscription. */
 const SLOTS = 2 ** 26;
@@ -17,10 +16,6 @@ export class ClientSubscriptions {
   /** @param command sends a line to the server, if there is a connection */
   constructor(command: (line: string) => void) {
     this.#command = command;
-  }
-
-  get size(): number {
-    return this.#slots.length - 1 - this.#freeSids.length;
   }
 
   deliver(sid: number, message: NatsMessage): void {
@@ -58,11 +53,10 @@ export class ClientSubscriptions {
     this.#denied.add(subject);
   }
 
-  /** Subscribes a new connection to all subjects. */
-  repeatOn(link: Link): void {
+  /** Yields the commands that subscribe a new connection. It may include subscriptions made meanwhile: NATS ignores a known id. */
+  *commands(): Generator<string> {
     this.#removeDenied();
-    for (const each of this.#slots)
-      if (each !== undefined) link.command(`SUB ${each.subject} ${each.sid}\r\n`);
+    for (const each of this.#slots) if (each !== undefined) yield `SUB ${each.subject} ${each.sid}\r\n`;
   }
 
   forget(callback: NatsCallback): void {

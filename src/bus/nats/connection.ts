@@ -278,7 +278,7 @@ export class NatsBusConnection implements BusConnection {
         return;
       }
       case "moved":
-        this.#moved();
+        this.#moved(event.isComplete);
         return;
       case "stopping":
         this.#warn(
@@ -341,7 +341,7 @@ export class NatsBusConnection implements BusConnection {
   }
 
   /** Continues the epoch on the client's new connection. */
-  #moved(): void {
+  #moved(isComplete: boolean): void {
     const info = this.#client.info;
     if (info === undefined) return;
     if (!this.#open) {
@@ -350,7 +350,7 @@ export class NatsBusConnection implements BusConnection {
       return;
     }
     this.#info = info;
-    this.#options.onStatus({ kind: "moved", serverId: info.server_id });
+    this.#options.onStatus({ kind: "moved", serverId: info.server_id, isComplete });
   }
 
   #reconnected(info: NatsServerInfo): void {

@@ -1,5 +1,5 @@
 import type { NatsMessage, NatsServerInfo, ServerRefusal } from "../../clients/nats/client.ts";
-import { type Clock, pause, waitAtMost } from "../../kernel/clock.ts";
+import { type Clock, pause } from "../../kernel/clock.ts";
 import { MIN_RETRY_MS, retryDelayMs } from "../../kernel/retry-delay.ts";
 import { looseFields } from "../../kernel/unknown-fields.ts";
 import type { PingServers } from "../port.ts";
@@ -26,14 +26,17 @@ const MAX_RECEIVED_BYTES = 32 * 1024 * 1024;
 /** Added to the size of each kept message, so that the limit also holds for many tiny ones. */
 const MESSAGE_OVERHEAD_BYTES = 128;
 
-/** Fifty times what an idle server needs for one subscription. A move that gives up has to repeat them all. */
-const MAX_SUBSCRIBE_MS = 0.4;
+/**
+ * The new server passes each subscription on to the others, and markers and heartbeats wait behind that. A batch is about 500 KB.
+ * Smaller ones would slow down the move of a busy node, which needs two turns of its event loop for each.
+ */
+export const SUBSCRIPTIONS_PER_BATCH = 10_000;
 
 interface MoveOptions {
   readonly clock: Clock;
-  /** How many the new connection has to make. */
-  readonly subscriptions?: number;
-  /** A subject that both connections subscribe to, and that nothing but this move publishes to. */
+  /** The commands that subscribe the new connection, that of `markerSubject` first. */
+  readonly subscriptions: Iterator<string>;
+  /** A subject that both connections receive, also with a suffix, and that nothing but this move publishes to. */
   readonly markerSubject: string;
   readonly pingServers: PingServers | undefined;
   onRefusal(error: ServerRefusal): void;
@@ -53,7 +56,8 @@ export function isLameDuck(info: NatsServerInfo | undefined): boolean {
  * receiver drops a frame that a later one has overtaken. So traffic stays on the old connection, and the new one repeats it:
  *
  * 1. The new connection subscribes. What it receives is kept, and so is what the old one publishes.
- * 2. A marker goes from the new connection to the old one and back. The two servers are thus connected.
+ * 2. A marker goes from the new connection to the old one and back. The two servers are thus connected. With many
+ *    subscriptions, these two steps are repeated for each batch.
  * 3. A peer on each server is heard on the new connection, and then replies to a ping on the old one. So the old connection has
  *    carried all messages to and from that server that are not kept.
  * 4. The client switches. It publishes and delivers the kept messages before any newer ones.
@@ -68,17 +72,22 @@ export class ServerMove {
   readonly #received = new RecentMessages<Received>(MAX_RECEIVED_BYTES);
   readonly #ended = new AbortController();
   /** Aborts when a marker has returned, or the move has ended. */
-  readonly #markersDone = new AbortController();
+  #markersDone = new AbortController();
+  /** Differs for each batch, so that a repeated marker does not confirm the next one. */
+  #marker: string;
   #hasMarkerArrived = false;
   #hasMarkerReturned = false;
+  #isSubscribed = false;
+  #isComplete = false;
 
   constructor(from: Link, to: Link, options: MoveOptions) {
     this.#from = from;
     this.#to = to;
     this.#options = options;
+    this.#marker = options.markerSubject;
     to.attach({
       onMessage: (sid, { data, subject }) => {
-        if (subject === options.markerSubject) this.#markerReturned();
+        if (subject === this.#marker) this.#markerReturned();
         else this.#received.add({ sid, subject, data });
       },
       onInfo: (info) => {
@@ -105,26 +114,36 @@ export class ServerMove {
 
   /** Called for each message on the old connection. */
   receivedOnOld(subject: string): void {
-    if (subject !== this.#options.markerSubject) return;
+    if (subject !== this.#marker) return;
     this.#hasMarkerArrived = true;
     this.#sendMarker(this.#from);
   }
 
   /** Resolves when it is time to switch, the new server proves to be cut off, or a connection has ended. */
   async overlap(): Promise<void> {
-    await this.#awaitSubscriptions();
-    await this.#exchangeMarkers();
+    for (let batch = 0; !this.#isSubscribed && !this.#ended.signal.aborted; batch += 1) {
+      if (batch > 0) this.#marker = `${this.#options.markerSubject}-${batch}`;
+      this.#subscribeBatch();
+      await this.#exchangeMarkers();
+      if (!this.#hasMarkerReturned) return;
+    }
     if (!this.canSwitch) return;
     // The first replies make sure that the new connection hears from every server.
     await Promise.all([this.#pingServers(), this.#pause(MIN_OVERLAP_MS)]);
     while (!this.#ended.signal.aborted && !(await this.#confirmOverlap())) await this.#pause(MIN_RETRY_MS);
     // The reply comes after all messages that the old server still has for this client.
     if (!this.#ended.signal.aborted) await this.#from.ping().catch(() => undefined);
+    this.#isComplete = !this.#ended.signal.aborted;
+  }
+
+  /** True once a switch is sure to lose nothing. */
+  get isComplete(): boolean {
+    return this.#isComplete;
   }
 
   /** True if the new connection can take over. If the old one ends first, that saves more messages than a reconnect. */
   get canSwitch(): boolean {
-    return this.#hasMarkerReturned && !this.#to.hasEnded;
+    return this.#isSubscribed && this.#hasMarkerReturned && !this.#to.hasEnded;
   }
 
   /** Ends the overlap, and returns the kept messages, oldest first. */
@@ -137,14 +156,17 @@ export class ServerMove {
     this.#to.destroy();
   }
 
-  /** A server takes seconds over a million subscriptions, and markers would time out behind them. */
-  async #awaitSubscriptions(): Promise<void> {
-    const { clock, subscriptions = 0 } = this.#options;
-    const maxMs = subscriptions * MAX_SUBSCRIBE_MS;
-    if (maxMs > MIN_RETRY_MS) await waitAtMost(clock, maxMs, this.#to.ping());
+  #subscribeBatch(): void {
+    for (let sent = 0; sent < SUBSCRIPTIONS_PER_BATCH && !this.#isSubscribed; sent += 1) {
+      const line = this.#options.subscriptions.next();
+      if (line.done === true) this.#isSubscribed = true;
+      else this.#to.command(line.value);
+    }
   }
 
   async #exchangeMarkers(): Promise<void> {
+    this.#hasMarkerReturned = false;
+    this.#markersDone = new AbortController();
     const done = this.#markersDone.signal;
     const limit = (): number => (this.#hasMarkerArrived ? MAX_MARKERS_AFTER_ARRIVAL : MAX_MARKERS);
     for (let sent = 0; !done.aborted && sent < limit(); sent += 1) {
@@ -164,7 +186,7 @@ export class ServerMove {
   }
 
   #sendMarker(link: Link): void {
-    link.publish(this.#options.markerSubject, new Uint8Array(0));
+    link.publish(this.#marker, new Uint8Array(0));
   }
 
   /** Runs step 3 once. It proves nothing if so much traffic passes meanwhile that some of that is not kept. */

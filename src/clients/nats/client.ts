@@ -50,7 +50,7 @@ export type NatsEvent =
   /** The server is in lame duck mode. `isMoving` is false if the client cannot move to another server, or has failed to. */
   | { readonly kind: "stopping"; readonly isMoving: boolean }
   /** The client has changed to another server without losing a message. */
-  | { readonly kind: "moved" }
+  | { readonly kind: "moved"; readonly isComplete: boolean }
   /** The server reported an error. `words` is its message. */
   | { readonly kind: "refused"; readonly words: string }
   /** A problem on the client's side. `words` describes it. */

@@ -8,7 +8,7 @@ function setUp() {
     Number(lines.findLast((line) => line.startsWith(`SUB ${subject} `))?.split(" ")[2]);
   const repeated = (): string[] => {
     const subjects: string[] = [];
-    subscriptions.repeatOn({ command: (line: string) => subjects.push(line.split(" ")[1] ?? "") } as never);
+    for (const line of subscriptions.commands()) subjects.push(line.split(" ")[1] ?? "");
     return subjects;
   };
   return { lines, repeated, sidOf, subscriptions };
@@ -30,7 +30,7 @@ test("a late message does not reach the subscription that has reused its slot", 
     undefined,
     "new",
   ]);
-  expect(subscriptions.size).toBe(1);
+  expect([...subscriptions.commands()]).toHaveLength(1);
 });
 
 test("denied and forgotten subscriptions are not repeated on a new connection", () => {

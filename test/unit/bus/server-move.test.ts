@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
 import type { Link } from "../../../src/bus/nats/link.ts";
-import { MIN_OVERLAP_MS, ServerMove } from "../../../src/bus/nats/server-move.ts";
+import { MIN_OVERLAP_MS, ServerMove, SUBSCRIPTIONS_PER_BATCH } from "../../../src/bus/nats/server-move.ts";
 import { MIN_RETRY_MS } from "../../../src/kernel/retry-delay.ts";
 import { VirtualClock } from "../../../src/testing/virtual-clock.ts";
 
@@ -15,6 +15,11 @@ class ScriptedLink {
   handlers: Parameters<Link["attach"]>[0] | undefined;
   hasEnded = false;
   markers = 0;
+  commands = 0;
+
+  command(): void {
+    this.commands += 1;
+  }
 
   attach(handlers: Parameters<Link["attach"]>[0]): void {
     this.handlers = handlers;
@@ -33,12 +38,13 @@ class ScriptedLink {
 }
 
 /** Starts a server switch in virtual time, with both connections open. Each ping of the servers waits for `reply`. */
-function beginMove() {
+function beginMove(subscriptions = 1) {
   const clock = new VirtualClock();
   const [from, to] = [new ScriptedLink(), new ScriptedLink()];
   const pings: ((subjects: readonly string[] | undefined) => void)[] = [];
   const move = new ServerMove(from as never, to as never, {
     clock,
+    subscriptions: new Array<string>(subscriptions).fill("SUB").values(),
     markerSubject: MARKER,
     pingServers: () => new Promise((resolve) => pings.push(resolve)),
     onRefusal() {},
@@ -143,4 +149,20 @@ describe.each([
     await moving.reply([]);
     expect(moving.isOver()).toBe(true);
   });
+});
+
+test("each batch of subscriptions waits for its own marker", async () => {
+  const { move, received, run, to } = beginMove(2.5 * SUBSCRIPTIONS_PER_BATCH);
+  for (const [batches, marker] of [
+    [1, MARKER],
+    [2, MARKER],
+    [2, `${MARKER}-1`],
+    [2.5, `${MARKER}-2`],
+  ] as const) {
+    await run(2_000);
+    expect(to.commands).toBe(batches * SUBSCRIPTIONS_PER_BATCH);
+    received(marker);
+    expect(move.canSwitch).toBe(batches === 2.5);
+  }
+  expect(move.isComplete).toBe(false);
 });

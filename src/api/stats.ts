@@ -52,6 +52,8 @@ export interface NodeStats {
   readonly resyncs: number;
   /** Reconnects of the bus. */
   readonly reconnects: number;
+  /** How often topics with `routing: "bus"` lost their connection. NATS does not tell how many messages it dropped meanwhile. */
+  readonly topicGaps: number;
   /** How often a resolver threw or returned no verdict. */
   readonly resolverErrors: number;
   /** Internal errors of Rollcall. Please report it if this is not zero. */
@@ -99,6 +101,7 @@ export function statsOf(parts: NodeParts, objects: Objects, services: Services):
     services: services.stats(),
     resyncs: watchQuota.resyncs,
     reconnects: counts.reconnects,
+    topicGaps: counts.topicGaps,
     resolverErrors: counts.resolverErrors,
     bugs: counts.bugs,
     worstStallMs: pump.worstLatenessMs,

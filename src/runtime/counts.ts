@@ -57,6 +57,7 @@ export class Counts {
   framesReceived = 0;
   bytesReceived = 0;
   reconnects = 0;
+  topicGaps = 0;
   resolverErrors = 0;
   /** The number of open topic subscriptions. */
   subscriptions = 0;

@@ -180,6 +180,11 @@ function addTraffic({ node }: ServiceParts, gauge: AddMetric, counter: AddMetric
     () => node.stats().pendingBytes,
   );
   counter("bus_reconnects", "Reconnects of the bus", () => node.stats().reconnects);
+  counter(
+    "topic_gaps",
+    "Times that bus-routed topics may have missed messages",
+    () => node.stats().topicGaps,
+  );
   counter("resyncs", "Watches whose reader was too slow", () => node.stats().resyncs);
   counter("bugs", "Bugs of the library. Please report them", () => node.stats().bugs);
 }

@@ -147,7 +147,7 @@ test("`doctor` detects missing NATS permissions and a max_payload that is too sm
   expect(allowed.lines.some((line) => line.includes("accepts only 65536 bytes per message"))).toBe(true);
   expect(allowed.lines.filter((line) => line.includes("permissions"))).toStrictEqual([]);
   expect(allowed.lines).toContain(
-    'ok topics: NATS allows routing "bus", with at least 5000 topics per node.',
+    'ok topics: NATS allows routing "bus", with at least 5000 topics per node. If you use it, set write_deadline to "2s".',
   );
   expect(allowed.code).toBe(0);
   const refused = await doctor(at("web-1"), "--node", "web-1");

@@ -7,6 +7,12 @@ import { ReadThrottle } from "../../../node/read-throttle.ts";
 /** How long `stop()` waits for a connection that is still being opened, to send what is queued for it. */
 const OPEN_WAIT_MS = 1_000;
 
+/** How long `stop()` waits for the server to take a backlog of messages. */
+const BACKLOG_WAIT_MS = 5_000;
+
+/** For how many ticks a refused reconnect counts as an outage, which callers wait out, and not as a failure. */
+const REFUSED_TICKS = 3;
+
 /** How long a server may take to reply to `checkServer`. */
 const SILENT_MS = 1_000;
 
@@ -14,12 +20,17 @@ const NOT_OPENED =
   'Topics with routing "bus" need a second connection to NATS, and it cannot be opened. This node keeps trying.';
 const LOST =
   'The connection for topics with routing "bus" was lost for a while, so this node may have missed messages. NATS closes a connection that reads too slowly.';
+const CUT_SHORT =
+  'The NATS server closed the connection for topics with routing "bus" during its move, so this node may have missed messages. Raise lame_duck_grace_period.';
+const NOT_SENT =
+  'This node stops before NATS has taken all its messages for topics with routing "bus". Await flushed() before stop().';
 
-interface Listener extends Required<Pick<BusConnectOptions, "onMessage" | "onRefusal">> {
+interface Listener extends Required<Pick<BusConnectOptions, "onMessage" | "onRefusal" | "pingServers">> {
   onOpened(): void;
   onOpenFailed(error: unknown): void;
   onDisconnected(): void;
   onReconnected(): void;
+  onIncompleteMove(): void;
 }
 
 /**
@@ -40,6 +51,8 @@ export class TopicConnection {
   #opening: Promise<void> | undefined;
   /** The epoch of the node's own connection when this one was lost, or 0 if that was down too. */
   #nodeEpoch = 0;
+  /** Why it cannot reconnect, and for how many ticks the node has been connected without it. */
+  #refusal: { readonly message: string; ticks: number } | undefined;
 
   constructor(parts: NodeParts, listener: Listener) {
     this.#parts = parts;
@@ -77,6 +90,14 @@ export class TopicConnection {
     });
   }
 
+  /** Call it once a second. */
+  tick(): void {
+    this.open();
+    if (this.#refusal === undefined || !this.#parts.connection.connected) return;
+    this.#refusal.ticks += 1;
+    if (this.#refusal.ticks >= REFUSED_TICKS) this.#fail(new Error(this.#refusal.message));
+  }
+
   /** Called for each status of the node's own connection. */
   onNodeStatus(status: BusStatus): void {
     if (this.isShared) this.#onChange(status);
@@ -95,11 +116,22 @@ export class TopicConnection {
     sendRest();
     this.#closing.abort();
     await this.#opening;
+    if (hasMessages) await this.#awaitBacklog();
     if (!this.isShared) await this.#current?.close().catch(() => undefined);
   }
 
+  async #awaitBacklog(): Promise<void> {
+    const { core, log } = this.#parts;
+    let isTaken = false;
+    const taken = this.flush().then(() => {
+      isTaken = true;
+    });
+    await waitAtMost(core.clock, BACKLOG_WAIT_MS, taken);
+    if (!isTaken) log.warn({}, NOT_SENT);
+  }
+
   async #open(): Promise<void> {
-    const { connection, core, log, runQueue } = this.#parts;
+    const { connection, core, runQueue } = this.#parts;
     const { signal } = this.#closing;
     const throttle = new ReadThrottle(core, { readLater: () => this.#current?.readLater?.() });
     try {
@@ -119,6 +151,7 @@ export class TopicConnection {
         },
         onNoResponders: () => {},
         onRefusal: this.#listener.onRefusal,
+        pingServers: this.#listener.pingServers,
         onStatus: (status) => this.#onOwnStatus(status),
       });
       this.failure = undefined;
@@ -126,29 +159,47 @@ export class TopicConnection {
       if (this.#pastEpochs === 0) this.#listener.onOpened();
       else this.#listener.onReconnected();
     } catch (error) {
-      if (signal.aborted || !connection.connected) return;
-      this.failure = { cause: error };
-      log.error({ error }, NOT_OPENED);
-      this.#listener.onOpenFailed(error);
+      if (!signal.aborted && connection.connected) this.#fail(error);
     }
   }
 
+  #fail(error: unknown): void {
+    this.failure = { cause: error };
+    this.#parts.log.error({ error }, NOT_OPENED);
+    this.#listener.onOpenFailed(error);
+  }
+
   #onOwnStatus(status: BusStatus): void {
-    const { connection, core, log } = this.#parts;
+    const { connection, log } = this.#parts;
     if (this.#closing.signal.aborted) return;
-    if (status.kind === "warning")
-      log.warn({ bus: status.message }, "The connection for topics reported a problem.");
-    if (status.kind === "disconnected") this.#nodeEpoch = connection.connected ? connection.epoch : 0;
-    // If both connections were lost, the node reports and counts the outage of the first.
-    if (status.kind === "connected" && connection.connected && connection.epoch === this.#nodeEpoch) {
-      core.counts.reconnects += 1;
-      log.warn({}, LOST);
+    switch (status.kind) {
+      case "warning":
+        log.warn({ bus: status.message }, "The connection for topics reported a problem.");
+        if (!this.connected) this.#refusal ??= { message: status.message, ticks: 0 };
+        break;
+      case "disconnected":
+        this.#nodeEpoch = connection.connected ? connection.epoch : 0;
+        break;
+      case "connected":
+        this.#refusal = undefined;
+        this.failure = undefined;
+        // If both connections were lost, the node reports the outage of the first.
+        if (connection.connected && connection.epoch === this.#nodeEpoch) log.warn({}, LOST);
+        break;
+      case "moved":
+        if (status.isComplete !== false) break;
+        log.warn({}, CUT_SHORT);
+        this.#listener.onIncompleteMove();
+        break;
+      case "closed":
+        // Its login was refused for too long. The node is still connected, so the next tick dials again.
+        this.#pastEpochs = this.epoch;
+        this.#current = undefined;
+        this.#refusal = undefined;
+        break;
+      default:
     }
     this.#onChange(status);
-    if (status.kind !== "closed") return;
-    // Its login was refused for too long. The node is still connected, so the next tick dials again.
-    this.#pastEpochs = this.epoch;
-    this.#current = undefined;
   }
 
   #onChange(status: BusStatus): void {

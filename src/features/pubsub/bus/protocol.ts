@@ -52,6 +52,11 @@ export class TopicSubjects {
   replies(node: NodeId, round: number): string {
     return `${this.node(node)}.${round}`;
   }
+
+  /** The replies of one peer to a node's `ping`. */
+  pongs(node: NodeId, peer: NodeId): string {
+    return `${this.node(node)}.pong.${incarnationOf(peer)}`;
+  }
 }
 
 function tokenOf(topic: string): string {
@@ -99,6 +104,9 @@ export const controlMessages = defineMessages({
   resyncing: [7, {}],
   /** An early reply to `sync`: the sender is renewing its subscriptions, and `synced` follows when it is done. */
   renewing: [8, {}],
+  /** The sender is moving to another server, and has to hear from each peer there. */
+  ping: [9, {}],
+  pong: [10, {}],
   ...pieceMessages,
 });
 

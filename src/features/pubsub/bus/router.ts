@@ -1,5 +1,5 @@
-import type { BusRefusal, BusStatus } from "../../../bus/port.ts";
-import { pause } from "../../../kernel/clock.ts";
+import type { BusRefusal, BusStatus, PingServers } from "../../../bus/port.ts";
+import { pause, untilAborted } from "../../../kernel/clock.ts";
 import type { RollcallError } from "../../../kernel/errors.ts";
 import type { NodeId } from "../../../kernel/ids.ts";
 import { MIN_RETRY_MS } from "../../../kernel/retry-delay.ts";
@@ -46,6 +46,9 @@ export class BusRouter implements TopicTraffic {
   /** Callbacks of `whenReady` that wait for a round to succeed. */
   readonly #notReady: (() => void)[] = [];
   #isCheckingReady = false;
+  #isStalled = false;
+  /** The subjects on which peers reply during a move to another server. */
+  readonly #pongs = new Set<string>();
 
   constructor(parts: NodeParts) {
     const { core, deadlines } = parts;
@@ -57,6 +60,11 @@ export class BusRouter implements TopicTraffic {
       onOpenFailed: (cause) => this.#fail(() => notConnectedError(cause)),
       onDisconnected: () => this.#suspend(),
       onReconnected: () => void this.#resume(),
+      onIncompleteMove: () => {
+        core.counts.topicGaps += 1;
+        this.#repairPresences();
+      },
+      pingServers: (signal) => this.#pingPeers(signal),
     });
     this.subjects = new TopicSubjects(core.subjects.topics);
     this.sender = new TopicSender(parts, this.#connection);
@@ -184,6 +192,7 @@ export class BusRouter implements TopicTraffic {
 
   #suspend(): void {
     if (this.sender.isAway) return;
+    this.#parts.core.counts.topicGaps += 1;
     this.sender.suspend();
     this.interest.suspend();
     this.barrier.restart();
@@ -193,11 +202,38 @@ export class BusRouter implements TopicTraffic {
     // On a shared connection, the node's other subscriptions are confirmed first, so that a limit is not blamed on them.
     if (!(await this.sender.confirm())) return;
     this.sender.resume();
+    this.#repairPresences();
+    this.onResumed();
+  }
+
+  #repairPresences(): void {
     this.presence.replica.repairs.repeatAll();
     // The peers may not have noticed the outage, and may still show presences in topics that this node has left meanwhile.
     this.#reply(this.subjects.all, { kind: "resyncing" });
-    this.onResumed();
   }
+
+  /** Asks all peers, because this node does not know the servers of their second connections. */
+  async #pingPeers(signal: AbortSignal): ReturnType<PingServers> {
+    if (signal.aborted) return undefined;
+    const pongs = this.#peers().map(({ id }) => this.subjects.pongs(this.#parts.core.self, id));
+    // They stay subscribed for the whole move, since a peer's server may learn of them only after several attempts.
+    signal.addEventListener("abort", this.#forgetPongs);
+    for (const subject of pongs) {
+      this.#pongs.add(subject);
+      this.interest.add(subject);
+    }
+    this.#reply(this.subjects.all, { kind: "ping" });
+    const round = this.barrier.next();
+    await untilAborted(signal, round);
+    if (signal.aborted) return undefined;
+    const { error, missing } = await round;
+    return error === undefined && missing.length === 0 ? pongs : undefined;
+  }
+
+  readonly #forgetPongs = (): void => {
+    for (const subject of this.#pongs) this.interest.remove(subject);
+    this.#pongs.clear();
+  };
 
   #peers(): readonly NodeView[] {
     const { machine, self } = this.#parts.core;
@@ -207,12 +243,15 @@ export class BusRouter implements TopicTraffic {
 
   #onTick(): void {
     this.#tick.set(TICK_MS);
-    this.#connection.open();
+    this.#connection.tick();
     this.#receiver.tick();
     this.barrier.review();
     this.#checkReady();
+    // One check keeps dialing until the server replies.
+    const wasStalled = this.#isStalled;
+    this.#isStalled = this.sender.waitedMs > TICK_MS;
     if (this.sender.isAway) return;
-    if (this.sender.waitedMs > TICK_MS) this.#connection.checkServer();
+    if (this.#isStalled && !wasStalled) this.#connection.checkServer();
     this.interest.retryRefused();
     this.presence.replica.tick();
     for (const node of this.#resyncs.keys()) this.#requestResync(node);
@@ -269,6 +308,11 @@ export class BusRouter implements TopicTraffic {
         return;
       case "renewing":
         this.barrier.extend();
+        return;
+      case "ping":
+        this.#reply(this.subjects.pongs(from, this.#parts.core.self), { kind: "pong" });
+        return;
+      case "pong":
         return;
       case "resync":
         replica.repairs.repeatAll();

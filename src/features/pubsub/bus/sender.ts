@@ -1,5 +1,5 @@
 import { BoundedQueue } from "../../../kernel/bounded-queue.ts";
-import { nextMicrotask } from "../../../kernel/clock.ts";
+import { monotonicNow, nextMicrotask } from "../../../kernel/clock.ts";
 import { LimitExceededError } from "../../../kernel/errors.ts";
 import type { Stamp } from "../../../kernel/hlc.ts";
 import type { NodeParts } from "../../../node/parts.ts";
@@ -225,8 +225,8 @@ export class TopicSender {
 
   /** Writes the queued messages whatever the window. */
   close(): void {
-    while (this.#connection.connected && this.#sendMessage());
     this.#state = "closed";
+    while (this.#connection.connected && this.#sendMessage());
     this.dropMessages();
     this.#window.close();
   }
@@ -284,15 +284,20 @@ export class TopicSender {
     connection.bus?.publish(subject, data);
     this.framesSent += 1;
     this.bytesSent += data.length;
+    // A full window asks for a confirmation of each further frame.
+    if (this.#state === "closed") return;
     this.#window.sent(frame, Math.max(this.#costs.frame, this.#costs.byte * data.length));
   }
 
   #confirmed(): void {
     if (this.#isResizing) return;
     this.#isResizing = true;
-    this.#parts.core.clock.endOfTurn(() => {
+    const { clock } = this.#parts.core;
+    const confirmedAtMs = monotonicNow(clock);
+    clock.endOfTurn(() => {
       this.#isResizing = false;
-      this.#window.resize(0);
+      // No reply was read in the rest of the turn. If that time counted, a busy node would halve its window in each turn.
+      this.#window.resize(monotonicNow(clock) - confirmedAtMs);
       this.#drain();
     });
   }

@@ -126,7 +126,13 @@ describe("many sessions and watchers", () => {
       await eventually(async () => (await gauge("http_sessions")) === 0);
       await eventually(async () => (await table()).size === 0);
       const after = await metricsOf(client);
-      for (const name of ["http_websockets", "http_session_events", "http_waits", "bugs_total"])
+      for (const name of [
+        "http_websockets",
+        "http_session_events",
+        "http_waits",
+        "bugs_total",
+        "topic_gaps_total",
+      ])
         expect([name, after.get(name)]).toEqual([name, 0]);
       // The remaining process is the one that the service uses to call itself.
       expect(after.get("processes")).toBe(1);

@@ -106,7 +106,38 @@ describe("topics across NATS servers", () => {
       for (const sender of ["mover", "peer"])
         expect(messages.flatMap(([name, n]) => (name === sender ? n : []))).toEqual(range(sent));
     await eventually(() => sites.every((site) => keysIn(site, "room") === "mover,peer"));
-    expect(mover.node.stats().reconnects).toBe(0);
+    expect(mover.node.stats()).toMatchObject({ reconnects: 0, topicGaps: 0 });
+  });
+
+  test("a lame duck move waits until a third server knows the subscriptions", async () => {
+    const config = 'lame_duck_grace_period: "200s"\nlame_duck_duration: "300s"';
+    const cluster = keep(await startNatsCluster({ size: 3, proxied: true, config }));
+    const [old = expect.unreachable(), next = expect.unreachable(), third = expect.unreachable()] =
+      cluster.servers;
+    await untilLinked(cluster.servers);
+    const proxy = keep(await TcpProxy.start(old.port));
+    const [mover, peer] = [
+      await start("mover", busAt(proxy), patient),
+      await start("peer", busAt(third), patient),
+    ];
+    const received = mover.listen("x");
+    await untilJoined(mover, peer);
+    let sent = 0;
+    const sendWhile = async (condition: () => boolean): Promise<void> => {
+      for (; condition(); sent += 1) {
+        peer.topics.broadcast("x", sent);
+        await pause(20);
+      }
+    };
+    cluster.cut(1, 2, "stall");
+    proxy.redirect(next.port);
+    old.signal("SIGUSR2");
+    // Longer than the shortest overlap of a move.
+    await sendWhile(() => sent < 80);
+    cluster.heal(1, 2);
+    await sendWhile(() => proxy.openTo(old.port) > 0);
+    await expectTopicsWork(peer, mover);
+    expect(received).toEqual(range(sent));
   });
 });
 

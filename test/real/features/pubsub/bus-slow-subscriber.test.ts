@@ -21,6 +21,7 @@ const listener = () => {
 };
 for (const topic of ["0", "1"]) topics.subscribe(topic, listener, { mailbox: 10 });
 topics.subscribe("report", () => console.log("dropped", node.stats().messages.mailboxFull, "received", received));
+topics.subscribe("gaps", () => console.log("gaps " + node.stats().topicGaps));
 await node.settled();
 console.log("subscribed");
 `;
@@ -49,17 +50,19 @@ async function floodWith(mode: "stopped" | "flooded") {
   }
   expect(received).toEqual(range(MESSAGES));
   expect([...publisher.downs, ...healthy.downs].filter((name) => name !== "slow")).toEqual([]);
-  expect([publisher, healthy].map(({ node }) => node.stats().reconnects)).toEqual([0, 0]);
+  expect([publisher, healthy].map(({ node }) => node.stats().reconnects + node.stats().topicGaps)).toEqual([
+    0, 0,
+  ]);
   return { server, publisher, slow };
 }
 
-test("a stopped subscriber costs others no message, and receives again when it continues", async () => {
+test("a stopped subscriber costs others no message, then counts a gap and receives again", async () => {
   const { publisher, server, slow } = await floodWith("stopped");
   await eventually(() => server.log.includes("Slow Consumer"));
   slow.signal("SIGCONT");
   await eventually(() => {
-    publisher.topics.broadcast("report", null);
-    return slow.output.includes("dropped");
+    publisher.topics.broadcast("gaps", null);
+    return slow.output.includes("gaps 1");
   });
 });
 

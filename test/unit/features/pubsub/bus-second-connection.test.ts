@@ -13,6 +13,7 @@ async function setUp(seed: string) {
     isRefused: false,
     dialMs: 0,
     checks: 0,
+    flushes: 0,
     options: undefined as BusConnectOptions | undefined,
   };
   const connectAgain: Bus["connect"] = async (options) => {
@@ -22,7 +23,13 @@ async function setUp(seed: string) {
     const failOverIfSilent = (): void => {
       second.checks += 1;
     };
-    return Object.assign(await shells.network.bus("a2").connect(options), { failOverIfSilent });
+    const connection = await shells.network.bus("a2").connect(options);
+    const flushNow = connection.flush.bind(connection);
+    const flush = (): Promise<void> => {
+      second.flushes += 1;
+      return flushNow();
+    };
+    return Object.assign(connection, { failOverIfSilent, flush });
   };
   const bus: Bus = {
     kind: "memory",
@@ -70,7 +77,8 @@ test("a presence that left during a silent loss of the second connection disappe
   shells.network.reconnect("a2");
   await shells.run(50);
   expect(presence.list("room")).toEqual({});
-  expect(a.stats().reconnects).toBe(1);
+  // Singletons and objects take a reconnect for a sign that the node was cut off.
+  expect(a.stats()).toMatchObject({ topicGaps: 1, reconnects: 0 });
 });
 
 test("messages that the sender's goodbye overtakes are delivered", async () => {
@@ -132,8 +140,8 @@ test("the second connection checks its server when it stalls, and when the first
   expect(second.checks).toBe(1);
   shells.network.disconnectUnnoticed("a2");
   onA.broadcast("x", 1);
-  await shells.run(3_000);
-  expect(second.checks).toBeGreaterThan(1);
+  await shells.run(6_000);
+  expect(second.checks).toBe(2);
   shells.network.reconnect("a2");
 });
 
@@ -201,4 +209,68 @@ test("thousands of concurrent fetches are complete even if their first requests 
   await shells.run(100);
   heal();
   expect((await shells.until(fetched)).filter((list) => "bob" in list)).toHaveLength(topics.length);
+});
+
+test("stop() sends a backlog without a ping for each message", async () => {
+  const { shells, a, got, second } = await setUp("backlog");
+  const onA = createPubSub(a, { routing: "bus" });
+  await shells.until(a.settled());
+  for (let user = 0; user < 5_000; user += 1) onA.broadcast(`user:${user}`, 1);
+  onA.broadcast("x", "last");
+  const before = second.flushes;
+  await shells.until(a.stop());
+  await shells.eventually(() => got.length === 1, 1_000);
+  expect(second.flushes - before).toBe(1);
+});
+
+test("stop() warns of a backlog that the server does not take", async () => {
+  const { shells, a } = await setUp("lost backlog");
+  const onA = createPubSub(a, { routing: "bus" });
+  await shells.until(a.settled());
+  shells.network.disconnectUnnoticed("a2");
+  for (let user = 0; user < 12; user += 1) onA.broadcast(`user:${user}`, new Uint8Array(500_000));
+  await shells.until(a.stop());
+  expect(JSON.stringify(shells.log)).toContain("Await flushed() before stop()");
+});
+
+test("waits name the reason why the second connection cannot reconnect", async () => {
+  const { shells, a, second } = await setUp("refused reconnect");
+  createPubSub(a, { routing: "bus" });
+  await shells.until(a.settled());
+  shells.network.disconnect("a2");
+  second.options?.onStatus({ kind: "warning", message: "maximum connections exceeded" });
+  await expect(shells.until(a.settled())).rejects.toThrow(/second connection.*maximum connections/);
+  shells.network.reconnect("a2");
+  await shells.run(5_000);
+  await shells.until(a.settled());
+});
+
+test("a move that was cut short counts as a gap, and repairs presences", async () => {
+  const { shells, a, b, onB, second } = await setUp("cut short");
+  const presence = createPresence(createPubSub(a, { routing: "bus" }));
+  await shells.until(presence.watch("room").next());
+  const heal = shells.network.deafen("b", "a2");
+  createPresence(onB).track(b.spawn(), "room", "bob");
+  await shells.run(7_000);
+  heal();
+  for (const isComplete of [true, false]) {
+    second.options?.onStatus({ kind: "moved", serverId: "other", isComplete });
+    await shells.run(50);
+    expect(Object.keys(presence.list("room"))).toEqual(isComplete ? [] : ["bob"]);
+  }
+  expect(a.stats().topicGaps).toBe(1);
+});
+
+test("a move's subscriptions for replies end with it", async () => {
+  const { shells, a, second } = await setUp("pongs");
+  createPubSub(a, { routing: "bus" });
+  await shells.until(a.settled());
+  const [before, move] = [shells.network.subscriptions, new AbortController()];
+  const ping = async () => second.options?.pingServers?.(move.signal);
+  expect(await shells.until(ping())).toHaveLength(1);
+  const interrupted = ping();
+  move.abort();
+  expect(await interrupted).toBeUndefined();
+  await shells.run(50);
+  expect(shells.network.subscriptions).toBe(before);
 });

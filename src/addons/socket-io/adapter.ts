@@ -32,7 +32,7 @@ export class RollcallAdapter extends Adapter {
     this.#name = nsp.name;
     this.#register();
     const { recovery } = hub;
-    recovery?.attempts.watch(this.nsp, (sid, run) => recovery.runMiddlewares(this.#sessionOf(sid), run));
+    recovery?.attempts.watch(this.nsp, (sid, run) => recovery.runMiddleware(this.#sessionOf(sid), run));
   }
 
   /** The number of sockets in a room, or in the namespace, on all reachable servers. Unannounced rooms count only local sockets. */
@@ -220,7 +220,7 @@ export class RollcallAdapter extends Adapter {
     this.#tracked.add(socket);
     const missed = session && recovery?.resume(session, new Set([...(this.sids.get(id) ?? []), ...rooms]));
     for (const data of missed ?? []) this.#hub.guard(() => socket.packet({ type: EVENT, data }));
-    const client = { connection: socket.conn.id, login: recovery?.attempts.logins.get(socket.client) };
+    const client = { connection: socket.conn.id };
     if (missed !== undefined) {
       Object.assign(session as Session, client);
       // The `addAll` for uWebSockets.js subscribes a socket only if it is new and known, and a recovered one joins before it is known.

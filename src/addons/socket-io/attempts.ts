@@ -12,9 +12,11 @@ interface Client {
 }
 
 type Socket = { readonly id: string; readonly client: Client };
+type Middleware = (socket: Socket, next: unknown) => void;
 
 interface Namespace {
   readonly name: string;
+  readonly _fns: readonly Middleware[];
   _add(client: Client, auth: object, connected: (socket: Socket) => void): unknown;
   run(socket: Socket, done: (error?: unknown) => void): void;
 }
@@ -23,26 +25,34 @@ interface Namespace {
 export class ConnectAttempts {
   /** That of the latest packet, for which Socket.IO calls `restoreSession` synchronously. */
   login: Login | undefined;
-  readonly logins = new WeakMap<object, Login>();
+  /** By socket, since the namespaces of one connection each have their own `auth`. */
+  readonly logins = new WeakMap<object, Login | undefined>();
   /** Each connection's unanswered attempts to recover, by namespace. */
   readonly #pending = new WeakMap<Client, Map<string, { readonly hash: number; readonly untilMs: number }>>();
 
-  /** @param around wraps the middlewares of each socket */
+  /** @param around wraps each middleware separately, since the previous one may have lost the async context */
   watch(nsp: Namespace, around: (sid: string, run: () => void) => void): void {
     const { _add: add, name, run } = nsp;
-    nsp._add = (client, auth, connected) =>
-      this.#admit(client, name, auth) &&
-      add.call(nsp, client, auth, (socket) => {
-        this.#pending.get(client)?.delete(name);
+    const answered = (client: Client): unknown => this.#pending.get(client)?.delete(name);
+    nsp._add = (client, auth, connected) => {
+      if (!this.#admit(client, name, auth)) return undefined;
+      const { login } = this;
+      return add.call(nsp, client, auth, (socket) => {
+        this.logins.set(socket, login);
+        answered(client);
         connected(socket);
       });
-    nsp.run = (socket, done) =>
-      around(socket.id, () =>
-        run.call(nsp, socket, (error) => {
-          if (error) this.#pending.get(socket.client)?.delete(name);
-          done(error);
-        }),
-      );
+    };
+    const wrap =
+      (middleware: Middleware): Middleware =>
+      (socket, next) =>
+        around(socket.id, () => middleware(socket, next));
+    nsp.run = function (socket, done) {
+      run.call(Object.create(this, { _fns: { value: this._fns.map(wrap) } }), socket, (error) => {
+        if (error) answered(socket.client);
+        done(error);
+      });
+    };
   }
 
   /**
@@ -62,7 +72,6 @@ export class ConnectAttempts {
     const attempt = { hash: login[0], untilMs: now() + REQUEST_MS };
     if (pid !== undefined) getOrCreate(this.#pending, client, () => new Map()).set(namespace, attempt);
     this.login = login;
-    this.logins.set(client, login);
     return true;
   }
 }

@@ -26,7 +26,7 @@ export class AwaitedJoins {
   /** @param socket undefined while it is in the middlewares, where it gets no input */
   async wait(socket: Socket | undefined): Promise<void> {
     const peers = this.#router.mesh.reachable();
-    if (peers.length === 0) return;
+    if (peers.length === 0 || !this.#router.settings.waitForJoins) return;
     const announced = this.#router.announced(STALLED_MS, peers);
     if (socket !== undefined && !this.#held.get(socket)?.isHolding)
       this.#held.set(socket, new HeldInput(socket));

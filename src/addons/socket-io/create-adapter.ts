@@ -70,13 +70,14 @@ function beforeReplacement(server: Server, leave: () => void): void {
 
 /** Checks the private parts of Socket.IO that the adapter uses, except those of a socket, since none exists yet. */
 function checkInternals(nsp: Namespace): void {
-  const { _add, _createSocket, _onServerSideEmit, _remove, run, server } = Object(nsp);
+  const { _add, _createSocket, _fns, _onServerSideEmit, _remove, run, server } = Object(nsp);
   const missing = Object.entries({
     "server.opts": server?.opts,
     "server._nsps": server?._nsps,
     "server.parentNsps": server?.parentNsps,
     "namespace._add": _add,
     "namespace._createSocket": _createSocket,
+    "namespace._fns": _fns,
     "namespace._onServerSideEmit": _onServerSideEmit,
     "namespace._remove": _remove,
     "namespace.run": run,

@@ -9,9 +9,11 @@ const MAX_SKEW_MS = 5_000;
 /** How long a server may take to emit an item when nothing shows that it is behind. */
 const USUAL_SKEW_MS = 1_000;
 /** How much of each feed is kept, and sent with a session. */
-const KEEP = { ms: 2 * MAX_SKEW_MS, items: 500 } as const;
+const KEEP = { ms: 60_000, items: 500 } as const;
 /** How many consecutive items must agree to show where two feeds overlap. */
 const OVERLAP_ITEMS = 32;
+/** Where items repeat, a shorter overlap may be chance. */
+const MIN_OVERLAP_ITEMS = 8;
 
 type Mark = readonly [hash: number, atMs: number];
 
@@ -26,7 +28,9 @@ interface Item {
 /** Sessions that are ahead of this server, and the items that they have got from another one. */
 interface Lead {
   readonly sids: Set<string>;
-  marks: Mark[];
+  readonly marks: Mark[];
+  /** How much later this server may emit them. */
+  readonly skewMs: number;
 }
 
 /** The recent `io.local` emits with one target and event name. */
@@ -71,12 +75,12 @@ export class LocalFeeds {
   }
 
   evict(nowMs: number, keepMs: number = KEEP.ms): void {
-    const isLive = ([, atMs]: Mark): boolean => atMs > nowMs - MAX_SKEW_MS;
+    const isLive = ({ marks, skewMs }: Lead): boolean => marks.some(([, atMs]) => atMs > nowMs - skewMs);
     for (const feed of this.#feeds.values()) {
       const { items, key, target } = feed;
       while (items[0] !== undefined && items[0].mark[1] <= nowMs - keepMs)
         this.bytes -= sizeOf(items.shift()?.line ?? "");
-      if (feed.leads.length > 0) feed.leads = feed.leads.filter(({ marks }) => marks.some(isLive));
+      if (feed.leads.length > 0) feed.leads = feed.leads.filter(isLive);
       if (items.length + feed.leads.length > 0) continue;
       this.#feeds.delete(key);
       for (const room of keysOf(target))
@@ -119,7 +123,9 @@ export class LocalFeeds {
         const result = getOrCreate(results, theirs ?? feed, () => align(feed, theirs ?? [], sinceId, nowMs));
         if (result === undefined) return undefined;
         const joinedAtMs = Math.min(...keysOf(feed.target).map((to) => session.rooms.get(to)?.atMs ?? nowMs));
-        missed.push(...result.missed.filter(({ mark }) => mark[1] > joinedAtMs - USUAL_SKEW_MS));
+        // The old server was either behind, or did not pass the feed on before the client joined.
+        if (result.missed.some(({ mark }) => mark[1] < joinedAtMs - USUAL_SKEW_MS)) return undefined;
+        missed.push(...result.missed);
         result.lead.sids.add(session.sid);
         lastId = Math.max(lastId, result.lastId);
       }
@@ -147,8 +153,10 @@ export class LocalFeeds {
 /** Compares the feed with the old server's items, and gives it a lead with those that it lacks. */
 function align(feed: Feed, theirs: Mark[], sinceId: number, nowMs: number) {
   const marks = feed.items.map(({ mark }) => mark);
-  const [theirStart, ownStart] = overlapOf(theirs, marks, nowMs);
-  const lead: Lead = { sids: new Set(), marks: theirs.slice(theirStart) };
+  const skewMs = allowedSkewOf(theirs, marks);
+  if (skewMs === undefined) return undefined;
+  const [theirStart, ownStart] = overlapOf(theirs, marks, skewMs, nowMs);
+  const lead: Lead = { sids: new Set(), marks: theirs.slice(theirStart), skewMs };
   const items = feed.items.slice(ownStart);
   const common = new Set(items.filter(({ mark }) => consume(lead, mark)));
   const [[first], last] = [common, [...common].at(-1)];
@@ -170,8 +178,39 @@ function align(feed: Feed, theirs: Mark[], sinceId: number, nowMs: number) {
   };
 }
 
+/** How far apart equal items may be and still be the same item. Undefined if the servers may be too far apart to tell. */
+function allowedSkewOf(theirs: readonly Mark[], own: readonly Mark[]): number | undefined {
+  const [theirTimes, ownTimes] = [new Map(theirs), new Map(own)];
+  // Items that are all equal do not show where a server is.
+  if (theirTimes.size <= 1 && ownTimes.size <= 1) return MAX_SKEW_MS;
+  let gapMs = Infinity;
+  if (theirTimes.size === theirs.length && ownTimes.size === own.length) {
+    const latest = own.findLast(([hash]) => theirTimes.has(hash));
+    if (latest !== undefined) gapMs = Math.abs(latest[1] - (theirTimes.get(latest[0]) ?? 0));
+  } else gapMs = Math.min(gapOfEnd(theirs, own), gapOfEnd(own, theirs));
+  // The servers were in step at their last common item, so one that lacks later items has stalled.
+  if (gapMs <= MAX_SKEW_MS) return KEEP.ms;
+  // Without common items the feeds are unrelated, unless a full list has lost them.
+  return gapMs === Infinity && Math.max(theirs.length, own.length) < KEEP.items ? MAX_SKEW_MS : undefined;
+}
+
+/** The time between the last items of one list and their closest occurrence in the other, or Infinity. */
+function gapOfEnd(behind: readonly Mark[], ahead: readonly Mark[]): number {
+  const end = behind.slice(-OVERLAP_ITEMS).reverse();
+  const minItems = Math.min(MIN_OVERLAP_ITEMS, behind.length, ahead.length);
+  const matches = ahead.filter(
+    (_, at) => at + 1 >= minItems && end.every(([hash], back) => back > at || ahead[at - back]?.[0] === hash),
+  );
+  return Math.min(...matches.map(([, atMs]) => Math.abs(atMs - (end[0]?.[1] ?? Infinity))));
+}
+
 /** The indexes from which both lists have the same items. If equal items allow several, it takes those that are closest in time. */
-function overlapOf(theirs: readonly Mark[], own: readonly Mark[], nowMs: number): [number, number] {
+function overlapOf(
+  theirs: readonly Mark[],
+  own: readonly Mark[],
+  skewMs: number,
+  nowMs: number,
+): [number, number] {
   const gapAt = (their: number, mine: number): number => {
     for (let step = 0; step < OVERLAP_ITEMS; step += 1) {
       const [a, b] = [theirs[their + step], own[mine + step]];
@@ -184,7 +223,7 @@ function overlapOf(theirs: readonly Mark[], own: readonly Mark[], nowMs: number)
     marks.length < KEEP.items && (marks[0]?.[1] ?? 0) > nowMs - KEEP.ms + USUAL_SKEW_MS;
   let best: [number, number] = [0, 0];
   if (isWhole(theirs) && isWhole(own) && gapAt(0, 0) < USUAL_SKEW_MS) return best;
-  let leastMs = MAX_SKEW_MS;
+  let leastMs = skewMs;
   for (let shift = 1 - own.length; shift < theirs.length; shift += 1) {
     const starts: [number, number] = [Math.max(0, shift), Math.max(0, -shift)];
     const gapMs = gapAt(...starts);
@@ -195,7 +234,7 @@ function overlapOf(theirs: readonly Mark[], own: readonly Mark[], nowMs: number)
 
 /** Returns true if the lead has this item. Otherwise this server is no longer behind, unless it has a few items in another order. */
 function consume(lead: Lead, [hash, atMs]: Mark): boolean {
-  const index = lead.marks.findIndex((mark) => mark[0] === hash && Math.abs(mark[1] - atMs) <= MAX_SKEW_MS);
+  const index = lead.marks.findIndex((mark) => mark[0] === hash && Math.abs(mark[1] - atMs) <= lead.skewMs);
   if (index >= 0) lead.marks.splice(index, 1);
   else while ((lead.marks[0]?.[1] ?? Infinity) < atMs - USUAL_SKEW_MS) lead.marks.shift();
   return index >= 0;

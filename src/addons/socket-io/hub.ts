@@ -192,6 +192,10 @@ export class Hub extends Router implements RecoveryHost {
     }
   }
 
+  socketOf({ namespace, sid }: Session): object | undefined {
+    return Array.from(this.adapters.get(namespace) ?? [], ({ nsp }) => nsp.sockets.get(sid)).find(Boolean);
+  }
+
   /** Closes the socket of a session whose client has come back on another connection, or must reconnect. That parks the session. */
   closeSocket({ namespace, sid }: Session, isReturningHere: boolean, graceMs = 1_000): void {
     for (const { nsp } of this.adapters.get(namespace) ?? []) {

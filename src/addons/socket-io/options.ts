@@ -21,6 +21,8 @@ export interface AdapterOptions extends EmitterOptions {
   readonly announce?: ((room: string, namespace: string) => boolean) | undefined;
   /** Total size of the events and the absent clients' data that are kept for connection state recovery. Default: 1/16 of the heap limit. */
   readonly recoveryBytes?: number | undefined;
+  /** If false, `await socket.join()` takes no round trip, and other servers may not count the socket yet. Default: true. */
+  readonly waitForJoins?: boolean | undefined;
   /** Runs your previous adapter beside this one, to move a live site. No client recovers on a server with this option. */
   readonly migration?: Migration | undefined;
 }
@@ -40,7 +42,7 @@ export type Settings = Required<{
 const EMITTER_KEYS = ["key", "bufferBytes", "peerTimeoutMs", "onError"];
 const KEYS = {
   createEmitter: EMITTER_KEYS,
-  createAdapter: [...EMITTER_KEYS, "announce", "recoveryBytes", "migration"],
+  createAdapter: [...EMITTER_KEYS, "announce", "recoveryBytes", "waitForJoins", "migration"],
 };
 
 /** @throws InvalidArgumentError */
@@ -61,7 +63,9 @@ export function parseOptions(
   for (const [name, value] of Object.entries({ bufferBytes, peerTimeoutMs, recoveryBytes }))
     if (typeof value !== "number" || !(value > 0))
       throw new InvalidArgumentError(`options.${name}`, value, "a number above 0");
-  const { announce, key = "default", onError = warnOnce() } = options;
+  const { announce, key = "default", onError = warnOnce(), waitForJoins = true } = options;
+  if (typeof waitForJoins !== "boolean")
+    throw new InvalidArgumentError("options.waitForJoins", waitForJoins, "true or false");
   for (const [name, value] of Object.entries({ announce, onError }))
     if (value !== undefined && typeof value !== "function")
       throw new InvalidArgumentError(`options.${name}`, value, "a function");
@@ -72,6 +76,7 @@ export function parseOptions(
     bufferBytes,
     peerTimeoutMs,
     recoveryBytes,
+    waitForJoins,
     announce,
     migration: options.migration === undefined ? undefined : parseMigration(options.migration),
     onError: report,

@@ -131,7 +131,7 @@ export class SessionRecovery implements SessionTable {
     else this.drop(session, "disconnected");
   }
 
-  runMiddlewares(session: Session | undefined, run: () => void): void {
+  runMiddleware(session: Session | undefined, run: () => void): void {
     if (session?.resuming === undefined) run();
     else withStore(this.#middlewares, session.resuming, run);
   }
@@ -260,10 +260,10 @@ export class SessionRecovery implements SessionTable {
       await settled;
     }
     // After `disconnect().connect()`, the CONNECT of a new user can overtake the DISCONNECT of the previous one.
-    const differs = (part: 0 | 1): boolean => {
-      const { login: own, state } = this.byPid.get(pid) ?? {};
-      return state === "connected" && login != null && own !== undefined && own[part] !== login[part];
-    };
+    const previous = this.byPid.get(pid);
+    const socket = previous && this.#host.socketOf(previous);
+    const own = socket && this.attempts.logins.get(socket);
+    const differs = (part: 0 | 1): boolean => login != null && own !== undefined && own[part] !== login[part];
     if (differs(0)) return undefined;
     // Load balancers change cookies all the time, so these only make the client wait.
     if (differs(1)) await new Promise<void>((resolve) => realClock.after(DISCONNECT_MS, resolve));

@@ -21,8 +21,6 @@ export interface Session extends Member {
   state: "connected" | "parked" | "moving" | "resuming";
   /** The id of its last Engine.IO connection, which the client's other namespaces share. */
   connection?: string | undefined;
-  /** Of its last socket on this server. */
-  login?: Login | undefined;
   data?: unknown;
   expiresAtMs: number;
   /** When it came from another server, and the nodes that were reachable then. */
@@ -48,10 +46,7 @@ export interface SessionTable {
   remember(pid: string, reason: RefusalReason): void;
 }
 
-export type Identity = Pick<
-  Session,
-  "namespace" | "sid" | "pid" | "parent" | "state" | "connection" | "login"
->;
+export type Identity = Pick<Session, "namespace" | "sid" | "pid" | "parent" | "state" | "connection">;
 
 /** What recovery needs of its server. */
 export interface RecoveryHost extends Pick<Router, "mesh" | "settings" | "guard" | "recent"> {
@@ -65,6 +60,7 @@ export interface RecoveryHost extends Pick<Router, "mesh" | "settings" | "guard"
     line: string,
     skipped: Set<string>,
   ): void;
+  socketOf(session: Session): object | undefined;
   closeSocket(session: Session, isReturningHere: boolean, graceMs?: number): void;
   cleanUpIfClosed(session: Session): void;
   watchParent(index: number): void;

@@ -23,6 +23,16 @@ describe.concurrent("await socket.join()", () => {
     expect([counts, await receivedFrom(a, guest)]).toEqual([[1, 1], [["to the room", "to all"]]]);
   });
 
+  test("asks no other Socket.IO server with waitForJoins: false, and misses no emit", async () => {
+    const options = { adapter: { waitForJoins: false } };
+    const [a, b] = await fixture().pair(options, options);
+    const guest = await fixture().guest(b);
+    const nextTurn = new Promise((resolve) => setImmediate(resolve, "waiting"));
+    expect(await Promise.race([guest.socket.join("x"), nextTurn])).toBeUndefined();
+    a.io.to("x").emit("say", "hello");
+    await eventually(() => guest.heard.includes("hello"));
+  });
+
   /** The client has sent two events, and the connection handler still waits for the first of its joins. */
   async function joining() {
     const proxy = await fixture().proxy();

@@ -115,6 +115,27 @@ describe.concurrent("commands while a returning Socket.IO client is in the middl
     expect([...socketOf(b, client).rooms]).toEqual([client.id, "room"]);
   });
 
+  test.for(["the next middleware", "socket.to()"])(
+    "after a callback without async context, a command through %s spares its session",
+    async (way) => {
+      await using fixture = new RecoveryFixture(nats.url, WITH_MIDDLEWARES);
+      const host = await fixture.server();
+      const client = await fixture.client(host);
+      const held = new Promise<[Socket, () => void]>((resolve) => host.io.use((...both) => resolve(both)));
+      host.io.use((_, next) => {
+        if (way === "the next middleware") host.io.in("room").disconnectSockets();
+        next();
+      });
+      await client.drop();
+      client.dial(host);
+      const [socket, next] = await held;
+      if (way === "socket.to()") socket.to("room").disconnectSockets();
+      next();
+      await eventually(() => client.socket.connected || client.socket.io.engine.readyState === "closed");
+      expect(client.socket.recovered).toBe(true);
+    },
+  );
+
   test("disconnectSockets() from elsewhere ends its session", async () => {
     await using fixture = new RecoveryFixture(nats.url, WITH_MIDDLEWARES);
     const host = await fixture.server();

@@ -1,8 +1,9 @@
+import { once } from "node:events";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { eventually } from "../../../support/eventually.ts";
 import { NatsServer } from "../../../support/nats-server.ts";
 import { TcpProxy } from "../../../support/tcp-proxy.ts";
-import { adapterIn, dropAndWait, RecoveryFixture, socketOf } from "./recovery-fixture.ts";
+import { adapterIn, Client, dropAndWait, RecoveryFixture, socketOf } from "./recovery-fixture.ts";
 
 let nats: NatsServer;
 beforeAll(async () => {
@@ -67,6 +68,23 @@ describe.concurrent("Socket.IO recovery and what applications do with their sock
     const first = await Promise.race([restored, new Promise((resolve) => setImmediate(resolve, "waiting"))]);
     proxy.heal();
     expect(first).toBeNull();
+  });
+
+  test("a Socket.IO client with other auth in a second namespace replaces its old socket", async () => {
+    await using fixture = new RecoveryFixture(nats.url);
+    const host = await fixture.server();
+    await using proxy = await TcpProxy.start(host.port);
+    const admitted = once(host.io.of("/admin"), "connection");
+    host.io.use((_, next) => void admitted.then(() => next()));
+    const client = new Client("/");
+    const connected = client.connect(proxy);
+    const admin = client.socket.io.socket("/admin", { auth: { token: "admin" } }).connect();
+    await connected;
+    proxy.hideClientCloses();
+    proxy.stall();
+    const isRecovered = await client.move(host);
+    for (const socket of [admin, client.socket]) socket.close();
+    expect(isRecovered).toBe(true);
   });
 
   test("a closing Socket.IO server does not wait for a long-polling client's next request", async () => {

@@ -110,10 +110,10 @@ export class TopicConnection {
   }
 
   /** Calls `sendRest` once the connection is open or has failed to open, then closes it. Never rejects. */
-  async close(sendRest: () => void, hasMessages: boolean): Promise<void> {
+  async close(sendRest: () => Promise<void>, hasMessages: boolean): Promise<void> {
     if (hasMessages && this.#opening !== undefined)
       await waitAtMost(this.#parts.core.clock, OPEN_WAIT_MS, this.#opening);
-    sendRest();
+    await sendRest();
     this.#closing.abort();
     await this.#opening;
     if (hasMessages) await this.#awaitBacklog();

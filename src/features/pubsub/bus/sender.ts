@@ -32,6 +32,9 @@ const FULL_FRAME_BYTES = 64 * 1024;
 /** The memory of a queued frame and of each message in it, apart from their content. */
 const MEMORY = { frame: 400, message: 100 } as const;
 
+/** A stopping node keeps sending heartbeats while it writes its backlog. */
+const CLOSING_FRAMES_PER_TURN = 512;
+
 const NO_FRAME = frameFor("");
 
 /** A frame, or a promise that resolves once the bus has confirmed all frames before it. */
@@ -224,9 +227,12 @@ export class TopicSender {
   }
 
   /** Writes the queued messages whatever the window. */
-  close(): void {
+  async close(): Promise<void> {
     this.#state = "closed";
-    while (this.#connection.connected && this.#sendMessage());
+    const { clock } = this.#parts.core;
+    for (let sent = 1; this.#connection.connected && this.#sendMessage(); sent += 1)
+      if (sent % CLOSING_FRAMES_PER_TURN === 0)
+        await new Promise<void>((resolve) => clock.endOfTurn(resolve));
     this.dropMessages();
     this.#window.close();
   }

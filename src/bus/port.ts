@@ -91,6 +91,8 @@ export interface BusConnection {
    * exceeds `maxPayload`, or after close(). `data` is not copied, and must not be changed afterwards.
    */
   publish(subject: string, data: Uint8Array): boolean;
+  /** Writes to the socket now, instead of in a microtask. Absent or without effect if the bus does not own the socket. */
+  writeNow?(): void;
   /**
    * Sends an empty message that triggers `onNoResponders` if the subject has no subscriber. Several probes may be in flight.
    * Returns false if it was not sent: while disconnected, or if the server is too old to reply.

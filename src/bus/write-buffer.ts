@@ -4,6 +4,8 @@ const MIN_BUFFER_BYTES = 16_384;
 const MAX_RETAINED_BYTES = 262_144;
 const CR = 13;
 const LF = 10;
+const SPACE = 32;
+const ZERO = 48;
 
 /** Unlike `write`, it does not examine its arguments first. */
 const { utf8Write } = Buffer.prototype as Buffer & {
@@ -48,14 +50,30 @@ export class WriteBuffer {
     else this.utf8Line(text);
   }
 
+  /** Appends a space, a whole number below 2³¹, and CRLF. */
+  endLineWith(number: number): void {
+    let digits = 1;
+    for (let limit = 10; number >= limit; limit *= 10) digits += 1;
+    this.#reserve(digits + 3);
+    const buffer = this.#buffer;
+    const start = this.#end;
+    buffer[start] = SPACE;
+    for (let at = digits, rest = number; at > 0; at -= 1, rest = (rest / 10) | 0)
+      buffer[start + at] = ZERO + (rest % 10);
+    this.#endLineAt(start + digits + 1);
+  }
+
   /** Appends a payload followed by CRLF. */
   body(bytes: Uint8Array): void {
     this.#reserve(bytes.length + 2);
     this.#buffer.set(bytes, this.#end);
-    this.#end += bytes.length;
-    this.#buffer[this.#end] = CR;
-    this.#buffer[this.#end + 1] = LF;
-    this.#end += 2;
+    this.#endLineAt(this.#end + bytes.length);
+  }
+
+  #endLineAt(at: number): void {
+    this.#buffer[at] = CR;
+    this.#buffer[at + 1] = LF;
+    this.#end = at + 2;
   }
 
   /** Removes and returns the buffered bytes. */

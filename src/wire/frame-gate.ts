@@ -132,7 +132,7 @@ export class FrameGate {
     };
     if (destination !== undefined && sender.token !== destination.senderToken)
       return this.#drop("forged", subject);
-    const segments = readSegments(raw.body);
+    const segments = readSegments(raw);
     if (segments === undefined || !isStamp(raw.stamp)) return this.#drop("malformed", subject);
     if (raw.epoch < sender.epoch) return this.#drop("stale", subject);
     const isOnlyState = segments.every(({ family }) => isState(family));

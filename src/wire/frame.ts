@@ -167,7 +167,7 @@ function writeContent(frame: Buffer, segment: Segment, start: number): number {
   let position = start;
   if (isRepeated) {
     frame.writeUInt16BE(prelude.length, position);
-    frame.set(prelude, position + PRELUDE_LENGTH_BYTES);
+    if (prelude.length > 0) frame.set(prelude, position + PRELUDE_LENGTH_BYTES);
     position += PRELUDE_LENGTH_BYTES + prelude.length;
   }
   for (const message of segment.messages) {
@@ -188,7 +188,9 @@ export interface RawFrame {
   readonly takesPieces: boolean;
   /** False for nodes of earlier versions, which send no acknowledgements. */
   readonly acknowledges: boolean;
-  readonly body: Uint8Array;
+  readonly bytes: Uint8Array;
+  readonly bodyStart: number;
+  readonly bodyEnd: number;
   /** The MAC and the bytes that it covers. Undefined if the frame is unsigned. */
   readonly signed: { readonly content: Uint8Array; readonly mac: Uint8Array } | undefined;
 }
@@ -209,17 +211,27 @@ export function readFrame(data: Uint8Array): RawFrame | "malformed" | "version" 
     sender: readRecentText(bytes, SENDER_OFFSET, bodyStart),
     takesPieces: ((bytes[FLAGS_OFFSET] as number) & TAKES_PIECES) !== 0,
     acknowledges: ((bytes[FLAGS_OFFSET] as number) & ACKNOWLEDGES) !== 0,
-    body: bytes.subarray(bodyStart, bodyEnd),
+    bytes,
+    bodyStart,
+    bodyEnd,
     signed: signed ? { content: bytes.subarray(0, bodyEnd), mac: bytes.subarray(bodyEnd) } : undefined,
   };
 }
 
 const STAMP_UNITS = Array.from({ length: STAMP_CHARS }, () => 0);
 
+/** All frames that one node sends to topics have the same stamp. */
+let lastStamp = String.fromCharCode(...STAMP_UNITS);
+
 function readStamp(frame: Uint8Array): string {
-  for (let index = 0; index < STAMP_CHARS; index += 1)
-    STAMP_UNITS[index] = frame[STAMP_OFFSET + index] as number;
-  return String.fromCharCode(...STAMP_UNITS);
+  let changes = 0;
+  for (let index = 0; index < STAMP_CHARS; index += 1) {
+    const unit = frame[STAMP_OFFSET + index] as number;
+    changes |= unit ^ (STAMP_UNITS[index] as number);
+    STAMP_UNITS[index] = unit;
+  }
+  if (changes !== 0) lastStamp = String.fromCharCode(...STAMP_UNITS);
+  return lastStamp;
 }
 
 /** @param frame has a valid layout */
@@ -236,14 +248,18 @@ export interface RawSegment {
 }
 
 /** Splits a frame body into segments. Returns undefined if the lengths are inconsistent. */
-export function readSegments(body: Uint8Array): readonly RawSegment[] | undefined {
+export function readSegments({
+  bodyEnd,
+  bodyStart,
+  bytes,
+}: Pick<RawFrame, "bodyEnd" | "bodyStart" | "bytes">): readonly RawSegment[] | undefined {
   let segments: RawSegment[] | undefined;
-  for (let position = 0; position < body.length; ) {
+  for (let position = bodyStart; position < bodyEnd; ) {
     const start = position + SEGMENT_BYTES;
-    if (start > body.length) return undefined;
-    const end = start + readUint32(body, position + 1);
-    if (end > body.length) return undefined;
-    segments = appended(segments, { family: body[position] as number, content: body.subarray(start, end) });
+    if (start > bodyEnd) return undefined;
+    const end = start + readUint32(bytes, position + 1);
+    if (end > bodyEnd) return undefined;
+    segments = appended(segments, { family: bytes[position] as number, content: bytes.subarray(start, end) });
     position = end;
   }
   return segments ?? [];
@@ -260,7 +276,8 @@ export class RepeatedReader {
 
   private constructor(content: Uint8Array, preludeEnd: number) {
     this.#content = content;
-    this.prelude = content.subarray(PRELUDE_LENGTH_BYTES, preludeEnd);
+    this.prelude =
+      preludeEnd === PRELUDE_LENGTH_BYTES ? USER.prelude : content.subarray(PRELUDE_LENGTH_BYTES, preludeEnd);
     this.end = preludeEnd;
   }
 

@@ -14,6 +14,12 @@ import { splitIntoPieces } from "./pieces.ts";
 /** A frame of this size is sent immediately. Larger frames save nothing more, and delay the frames behind them. */
 const FULL_FRAME_BYTES = 64 * 1024;
 
+/**
+ * So is a frame with this many calls and replies. Otherwise all open calls of a burst travel in one frame, and each of the two nodes
+ * is idle while the other works on it.
+ */
+const FULL_FRAME_CALLS = 128;
+
 /** Maximum number of cached routes. */
 const MAX_CACHED_ROUTES = 4_096;
 
@@ -338,7 +344,8 @@ export class Outbox {
   #append(open: OutgoingFrame, stream: Stream, message: Uint8Array): OutgoingFrame {
     const maxBytes = Math.min(FULL_FRAME_BYTES, this.#maxBody());
     const isFull = open.bytes > 0 && open.bytes + framingBytes(stream) + message.length > maxBytes;
-    const frame = isFull ? this.#rotateFrame(open) : open;
+    const hasManyCalls = stream === USER && open.userMessages >= FULL_FRAME_CALLS;
+    const frame = isFull || hasManyCalls ? this.#rotateFrame(open) : open;
     if (this.#openBytes === 0) this.#options.onPending();
     this.#openBytes += frame.append(stream, message);
     return frame;
@@ -353,6 +360,7 @@ export class Outbox {
     else this.#direct[this.#direct.indexOf(full)] = fresh;
     this.#openBytes -= full.bytes;
     this.#send(full);
+    this.#options.connection.writeNow?.();
     return fresh;
   }
 

@@ -171,11 +171,17 @@ export class OutgoingFrame {
 
 function unpack(segment: Segment | Uint8Array): readonly Segment[] {
   if ("stream" in segment) return [segment];
-  return (readSegments(segment) ?? []).flatMap(({ content }) => {
-    const reader = RepeatedReader.create(content);
-    if (reader === undefined) return [];
-    const messages: Uint8Array[] = [];
-    while (reader.next()) messages.push(content.subarray(reader.start, reader.end));
-    return { stream: { family: REPEATED_FAMILY, prelude: reader.prelude }, messages, bytes: content.length };
-  });
+  return (readSegments({ bytes: segment, bodyStart: 0, bodyEnd: segment.length }) ?? []).flatMap(
+    ({ content }) => {
+      const reader = RepeatedReader.create(content);
+      if (reader === undefined) return [];
+      const messages: Uint8Array[] = [];
+      while (reader.next()) messages.push(content.subarray(reader.start, reader.end));
+      return {
+        stream: { family: REPEATED_FAMILY, prelude: reader.prelude },
+        messages,
+        bytes: content.length,
+      };
+    },
+  );
 }

@@ -65,6 +65,10 @@ export class EmbeddedConnection implements BusConnection {
     return this.#inner.confirm(...subjects);
   }
 
+  writeNow(): void {
+    this.#inner.writeNow();
+  }
+
   readLater(): void {
     this.#inner.readLater();
   }

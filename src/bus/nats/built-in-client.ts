@@ -133,6 +133,10 @@ export class BuiltInNatsClient implements Omit<NatsClient, "status"> {
     if (options?.reply === undefined) this.#next?.move.published(subject, data);
   }
 
+  writeNow(): void {
+    this.#link?.writeNow();
+  }
+
   readLater(): void {
     this.#link?.readLater();
   }

@@ -49,7 +49,9 @@ export interface NatsLinkSettings {
 }
 
 type BusClient = Omit<NatsClient, "status"> &
-  Pick<BusConnection, "failOverIfSilent" | "readLater"> & { forget?(callback: NatsCallback): boolean };
+  Pick<BusConnection, "failOverIfSilent" | "readLater" | "writeNow"> & {
+    forget?(callback: NatsCallback): boolean;
+  };
 
 /**
  * One node's connection to NATS. The subtle part is deciding when the connection counts as up.
@@ -145,6 +147,10 @@ export class NatsBusConnection implements BusConnection {
   publish(subject: string, data: Uint8Array): boolean {
     if (!this.#isUp() || data.length > this.#info.max_payload) return false;
     return this.#tryPublish(subject, data);
+  }
+
+  writeNow(): void {
+    this.#client.writeNow?.();
   }
 
   readLater(): void {

@@ -134,20 +134,19 @@ export class Link implements ServerSink {
     if (this.#hasEnded) return;
     const out = this.#out;
     out.shortText("PUB ");
-    out.utf8Line(subject);
-    out.shortText(reply === undefined ? " " : ` ${reply} `);
-    out.shortText(`${body.length}`);
-    out.shortText("\r\n");
+    out.shortText(subject);
+    if (reply !== undefined) out.shortText(` ${reply}`);
+    out.endLineWith(body.length);
     out.body(body);
     this.#sendSoon();
   }
 
   #sendSoon(): void {
-    if (this.#out.length >= FLUSH_BYTES) this.#send();
+    if (this.#out.length >= FLUSH_BYTES) this.writeNow();
     else if (!this.#isSending) {
       this.#isSending = true;
       // Do not use `queueMicrotask`: tests replace it with a fake that would never send.
-      void Promise.resolve().then(() => this.#send());
+      void Promise.resolve().then(() => this.writeNow());
     }
   }
 
@@ -338,7 +337,7 @@ export class Link implements ServerSink {
     }
   }
 
-  #send(): void {
+  writeNow(): void {
     this.#isSending = false;
     if (this.#hasEnded || this.#out.length === 0) return;
     this.#socket.write(this.#out.take());

@@ -19,3 +19,10 @@ test("short texts are written as UTF-8, also when they are not ASCII", () => {
   for (const text of texts) buffer.shortText(text);
   expect(String(buffer.take())).toBe(texts.join(""));
 });
+
+test.each([0, 9, 10, 99, 100, 1_048_576, 2 ** 31 - 1])("a line ends with the number %i", (number) => {
+  const buffer = new WriteBuffer();
+  buffer.shortText("PUB é");
+  buffer.endLineWith(number);
+  expect(buffer.take().toString()).toBe(`PUB é ${number}\r\n`);
+});

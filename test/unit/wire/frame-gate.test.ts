@@ -200,7 +200,7 @@ describe("invalid frames", () => {
         admit({ subject: anything, data: bytes });
         // Random bytes after a valid header.
         admit({ subject, data: Buffer.concat([data.subarray(0, 38), bytes]) });
-        readSegments(bytes);
+        readSegments({ bytes, bodyStart: 0, bodyEnd: bytes.length });
       }),
       { numRuns: 500 },
     );

@@ -8,6 +8,7 @@ import { clusterMessages } from "../../../src/machine/protocol.ts";
 import { VirtualClock } from "../../../src/testing/virtual-clock.ts";
 import {
   FrameWriter,
+  type RawFrame,
   RepeatedReader,
   readFrame,
   readSegments,
@@ -34,6 +35,13 @@ class FakeConnection implements BusConnection {
   maxPayload = 1_000_000;
   readonly published: { readonly subject: string; readonly data: Uint8Array }[] = [];
   readonly flushes: Flush[] = [];
+
+  /** How many frames had been published at each `writeNow`. */
+  readonly writes: number[] = [];
+
+  writeNow(): void {
+    this.writes.push(this.published.length);
+  }
 
   subscribe(): void {}
   unsubscribe(): void {}
@@ -105,7 +113,7 @@ function setUp(outboundBytes = 1_000_000) {
     connection.published.map(({ subject, data }) => {
       const frame = readFrame(data);
       if (typeof frame === "string") throw new Error(frame);
-      return `${names.get(subject)} ${frame.sequence}: ${messagesIn(frame.body).join(" ")}`;
+      return `${names.get(subject)} ${frame.sequence}: ${messagesIn(frame).join(" ")}`;
     });
   /** Simulates a log write, which is sent only when the outbox asks for pending state. */
   const write = (text: string) => {
@@ -115,8 +123,8 @@ function setUp(outboundBytes = 1_000_000) {
   return { clock, connection, counts, outbox, sent, subjects, write };
 }
 
-function messagesIn(body: Uint8Array): string[] {
-  return (readSegments(body) ?? []).flatMap(({ family, content }) => {
+function messagesIn(frame: RawFrame): string[] {
+  return (readSegments(frame) ?? []).flatMap(({ family, content }) => {
     if (family !== 2) return [Buffer.from(content).toString()];
     const reader = RepeatedReader.create(content);
     if (reader === undefined) throw new Error("malformed");
@@ -142,6 +150,14 @@ describe("frames", () => {
     expect(sent()).toEqual(["b 3: 123", "c 6: 123"]);
     outbox.flush();
     expect(sent()).toHaveLength(2);
+  });
+
+  test("a burst of calls is written to the socket in frames of 128, before the turn ends", () => {
+    const { connection, outbox, sent } = setUp();
+    for (let call = 0; call < 258; call += 1) outbox.sendTo(b, USER, bytes("x"));
+    expect(connection.writes).toEqual([1, 2]);
+    outbox.flush();
+    expect(sent()).toEqual([`b 128: ${"x".repeat(128)}`, `b 256: ${"x".repeat(128)}`, "b 258: xx"]);
   });
 
   test("the send queue writes a shared header once for messages that differ only in payload", () => {
@@ -222,7 +238,7 @@ describe("a bus with a small payload limit", () => {
     const messages = connection.published.flatMap(({ data }) => {
       const frame = readFrame(data);
       if (typeof frame === "string") throw new Error(frame);
-      return (readSegments(frame.body) ?? []).flatMap(({ content }) => clusterMessages.decodeAll(content));
+      return (readSegments(frame) ?? []).flatMap(({ content }) => clusterMessages.decodeAll(content));
     });
     const whole = messages.flatMap((message) =>
       message.kind === "piece" ? pieces.take(self, message) : [message],

@@ -66,7 +66,7 @@ export class NodeTraceWriter {
     const line = (text: string, mentionedNamesAndIds: readonly string[]): void =>
       this.#onTraceLine({ ...common, text, mentionedNamesAndIds });
     const frame = readFrame(data);
-    const segments = typeof frame === "string" ? undefined : readSegments(frame.body);
+    const segments = typeof frame === "string" ? undefined : readSegments(frame);
     for (const segment of segments ?? []) {
       if (isOfTopic) traceTopicMessages(segment, line);
       else if (segment.family === STATE_FAMILY)

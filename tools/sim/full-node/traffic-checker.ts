@@ -71,7 +71,7 @@ export class TrafficChecker {
     if (typeof frame === "string") return;
     const record = this.#runRecorder;
     const { nowMs } = record.cluster;
-    for (const { family, content } of readSegments(frame.body) ?? []) {
+    for (const { family, content } of readSegments(frame) ?? []) {
       if (family !== STATE_FAMILY) continue;
       for (const message of clusterMessages.decodeAll(content)) {
         if (

@@ -43,23 +43,32 @@ const rollcall: System = {
   },
 };
 
-const plainNats: System = {
-  name: "plain NATS",
-  does: "the nats client, with a subject and a callback for each user, which decodes the text; waits with flush()",
+const natsClient = (name: string, prefix: string, text: string): System => ({
+  name,
+  does: `the nats client, with a subject ${prefix}TOPIC and a callback for each user, which decodes ${text.length} characters; waits with flush()`,
   open({ connection }) {
     return {
       subscribe(topic, listener) {
-        const subscription = connection.subscribe(`bench.${topic}`, {
+        const subscription = connection.subscribe(prefix + topic, {
           callback: (_error, message) => listener(message.string()),
         });
         return () => subscription.unsubscribe();
       },
       settled: () => connection.flush(),
-      publish: (topic) => connection.publish(`bench.${topic}`, MESSAGE),
+      publish: (topic) => connection.publish(prefix + topic, text),
       flush: () => connection.flush(),
     };
   },
-};
+});
+
+const plainNats = natsClient("plain NATS", "bench.", MESSAGE);
+
+/** Shows what the length of Rollcall's subjects and the header of its frames cost, in the server too. */
+const paddedNats = natsClient(
+  "plain NATS, same bytes",
+  "xx.0123456789abcdefghijkl.topic.users.",
+  "a".repeat(204),
+);
 
 const shardedRedis: System = {
   name: "Redis sharded pub/sub",
@@ -163,7 +172,7 @@ export const topicRows: readonly Benchmark[] = [
     wanted: { ratio: 0.8 },
     servers: { redis: 1, leases: false },
     ours: messages(rollcall),
-    references: [messages(plainNats), messages(shardedRedis)],
+    references: [messages(plainNats), messages(shardedRedis), messages(paddedNats)],
   },
   {
     name: "user-subscriptions",

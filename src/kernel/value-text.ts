@@ -18,7 +18,8 @@ export function packText(text: string): Uint8Array {
   const packed = Buffer.allocUnsafe(header + length);
   if (header === 1) packed[0] = FIXSTR + length;
   else writeHeader(packed, header, length);
-  packed.write(text, header);
+  // ASCII text is simply copied.
+  packed.write(text, header, length, length === text.length ? "latin1" : "utf8");
   return packed;
 }
 

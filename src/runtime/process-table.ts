@@ -82,11 +82,12 @@ export class ProcessTable {
    * is refused.
    */
   deliverTo(process: LocalProcess, delivery: Delivery, scope?: string, group?: string): void {
-    if (process.settings.filter?.(delivery, scope, group) === false) {
+    const { filter } = process.settings;
+    if (filter !== undefined && !filter(delivery, scope, group)) {
       this.#counts.messages.undelivered += 1;
       delivery.reply?.fail(NO_SUCH_PROCESS);
     } else if (process.deliver(delivery)) this.#counts.messages.delivered += 1;
-    else process.settings.filter?.onDropped?.();
+    else filter?.onDropped?.();
   }
 
   /** Returns the local process. Undefined if the pid belongs to another node or the process has exited. */

@@ -31,6 +31,8 @@ export class LocalProcess implements Process, Runnable {
   readonly serial: number;
   /** The public view of this process. */
   readonly handle: Process;
+  /** True for Rollcall's own processes. */
+  readonly isInternal: boolean;
   queued = false;
   readonly #host: ProcessHost<LocalProcess>;
   readonly settings: ProcessSettings;
@@ -61,16 +63,12 @@ export class LocalProcess implements Process, Runnable {
     this.pid = pid;
     this.serial = serial;
     this.settings = settings;
+    this.isInternal = settings.describe === "internal";
     this.handle = new ProcessHandle(this);
   }
 
   get alive(): boolean {
     return this.#reason === undefined;
-  }
-
-  /** True for Rollcall's own processes. */
-  get isInternal(): boolean {
-    return this.settings.describe === "internal";
   }
 
   get isHandlingNotice(): boolean {

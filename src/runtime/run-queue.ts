@@ -1,5 +1,5 @@
 import { BoundedQueue } from "../kernel/bounded-queue.ts";
-import { type Clock, monotonicNow } from "../kernel/clock.ts";
+import { type Clock, monotonicNow, nextMicrotask } from "../kernel/clock.ts";
 import { inEmptyContext } from "../kernel/user-code.ts";
 import { LoadShedder } from "./load-shedder.ts";
 import type { CallDeadline } from "./missed-deadlines.ts";
@@ -66,6 +66,11 @@ export class TimeBudget {
     this.#isUrgent = true;
   }
 
+  /** Gives back time in which no user code ran. */
+  refund(ms: number): void {
+    if (this.#startMs !== undefined) this.#startMs += ms;
+  }
+
   /** Makes the next `take` read the clock. */
   interrupt(): void {
     this.#weight = CLOCK_READ_WEIGHT;
@@ -126,6 +131,7 @@ export class RunQueue {
   /** Whether the latest runnable started a call. False if it only refused calls, which must not count as work done. */
   #hasBegun: boolean | undefined;
   #asyncCallbacks = 0;
+  #readSinceMs: number | undefined;
 
   /** @param scheduleTurn must schedule `endTurn` for the end of this turn, and `renew` after the microtasks that follow it */
   constructor(clock: Clock, scheduleTurn: () => void, scheduleRenewal = scheduleTurn) {
@@ -260,6 +266,22 @@ export class RunQueue {
     // Enter the context once for all callbacks of the run, which is cheaper than once per callback.
     inEmptyContext(this.#runReady);
   }
+
+  /**
+   * Runs the callbacks once for all frames of a socket read. Decoding many small frames can take longer than their handlers, and
+   * does not count against the budget: they would otherwise fall behind on a node that is not overloaded.
+   */
+  runAfterRead(): void {
+    if (this.#readSinceMs !== undefined) return;
+    this.#readSinceMs = this.#now();
+    nextMicrotask(this.#onRead);
+  }
+
+  readonly #onRead = (): void => {
+    this.#budget.refund(this.#now() - (this.#readSinceMs as number));
+    this.#readSinceMs = undefined;
+    this.run();
+  };
 
   #waiting(): number {
     return this.#ready.length - this.#head + this.#tasks.length;

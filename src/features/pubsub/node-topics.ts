@@ -96,7 +96,9 @@ export function deliverTo(
 ): void {
   const { process: only } = subscribers;
   if (only !== undefined) {
-    const message = only.pid === except ? undefined : subscribers.read?.(topic, original);
+    // Comparing a pid reads it, which is a cache miss.
+    const message =
+      except !== undefined && only.pid === except ? undefined : subscribers.read?.(topic, original);
     if (message !== undefined) processes.deliverTo(only, new Delivery(message, from));
     return;
   }

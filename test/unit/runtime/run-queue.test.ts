@@ -164,3 +164,22 @@ describe("event-loop fairness", () => {
     expect(ran).toEqual([0, 1, 2, 3]);
   });
 });
+
+test.each([
+  { handlerMs: 0, handled: 10 },
+  { handlerMs: 8, handled: 3 },
+])(
+  "socket reads do not use up the time budget, but handlers of $handlerMs ms count",
+  async ({ handled, handlerMs }) => {
+    const clock = new WorkClock();
+    const queue = new RunQueue(clock, () => undefined);
+    const workers = Array.from({ length: 10 }, () => new Worker(clock, 1, () => handlerMs));
+    for (const worker of workers) {
+      queue.runAfterRead();
+      clock.ms += 15;
+      queue.add(worker);
+      await Promise.resolve();
+    }
+    expect(workers.filter((worker) => worker.handled === 1)).toHaveLength(handled);
+  },
+);

@@ -145,8 +145,8 @@ export class TopicConnection {
           core.counts.framesReceived += 1;
           core.counts.bytesReceived += data.length;
           if (signal.aborted) return;
+          runQueue.runAfterRead();
           this.#listener.onMessage(subject, data, tag);
-          runQueue.run();
           throttle.recordFrame(data.length);
         },
         onNoResponders: () => {},

@@ -2,7 +2,7 @@ import { NodeDownError, NoSuchNameError, NoSuchProcessError } from "../kernel/er
 import { makePid, type NodeId, nodeOfPid, type Pid, serialOfPid } from "../kernel/ids.ts";
 import { isInternal, isUrgent } from "../kernel/internal.ts";
 import { PidParser } from "../kernel/pid-parser.ts";
-import { Envelope, Value } from "../kernel/value.ts";
+import { Value } from "../kernel/value.ts";
 import type { PendingCall } from "../runtime/calls.ts";
 import { Delivery } from "../runtime/delivery.ts";
 import { callerCodeOf } from "../runtime/metrics.ts";
@@ -86,9 +86,7 @@ export class Messaging {
   ): Promise<unknown> {
     const { limits, message: limit } = this.#core;
     const target = this.#resolve(to, "to");
-    // A request to a host has its own mark, because it may be sent from the context of another caller.
-    const onStop = message instanceof Envelope ? undefined : currentOnStopContext();
-    const caller = callerOf(this.#core, options?.from, span, onStop);
+    const caller = callerOf(this.#core, options?.from, span, currentOnStopContext());
     const value = Value.encode(message, limit, "message");
     const wait = toWaitOptions("call", options, limits.callMs);
     if (typeof target === "string") return this.#begin(target, value, caller, wait, undefined).promise;

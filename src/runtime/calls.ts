@@ -1,7 +1,7 @@
 import type { AbortListeners } from "../kernel/abort-listeners.ts";
 import type { ByteBudget } from "../kernel/byte-budget.ts";
 import { type BusClosedError, NodeDownError } from "../kernel/errors.ts";
-import { HashTable } from "../kernel/hash-table.ts";
+import type { HashTable } from "../kernel/hash-table.ts";
 import { isPidOnNode, type NodeId, type Pid } from "../kernel/ids.ts";
 import { AbortHistory } from "./abort-history.ts";
 import type { SignalledReply } from "./call-signal.ts";
@@ -12,7 +12,7 @@ import { Wait, type WaitOptions, Waits } from "./waits.ts";
 
 /** An outgoing call that is waiting for its reply. */
 export class PendingCall extends Wait<unknown> {
-  readonly id: number;
+  readonly id = this.serial;
   readonly callee: Pid;
   readonly timeoutMs: number;
   readonly isImpatient: boolean;
@@ -26,14 +26,13 @@ export class PendingCall extends Wait<unknown> {
   readonly #calls: Calls;
   readonly #signal: AbortSignal | undefined;
 
-  constructor(calls: Calls, waits: Waits, id: number, callee: Pid, options: WaitOptions, bytes: number) {
+  constructor(calls: Calls, waits: Waits, callee: Pid, options: WaitOptions, bytes: number) {
     super(waits, options, bytes);
     this.timeoutMs = options.timeoutMs;
     const { signal } = options;
     this.#signal = signal;
     this.isImpatient = signal !== undefined && calls.history.began(signal, this.dueAtMs - this.timeoutMs);
     this.#calls = calls;
-    this.id = id;
     this.callee = callee;
   }
 
@@ -66,7 +65,6 @@ export class PendingCall extends Wait<unknown> {
   }
 
   protected override onSettled(): void {
-    this.#calls.remove(this);
     this.local?.abandon("cancelled");
   }
 
@@ -83,14 +81,14 @@ export class Calls {
   readonly nowMs: () => number;
   readonly history = new AbortHistory();
   readonly #waits: Waits;
-  readonly #byId = new HashTable<number, PendingCall>();
+  readonly #byId: HashTable<number, PendingCall>;
   /** For nodes that have stopped and are not down yet: the id of the last call that reached them. */
   readonly #lastReceived = new Map<NodeId, number>();
-  #lastId = 0;
 
   constructor(deadlines: Deadlines, aborts: AbortListeners, pendingCalls: number, budget: ByteBudget) {
     this.nowMs = () => deadlines.nowMs();
     this.#waits = new Waits(deadlines, aborts, "pendingCalls", pendingCalls, budget);
+    this.#byId = this.#waits.open as HashTable<number, PendingCall>;
   }
 
   get size(): number {
@@ -103,11 +101,8 @@ export class Calls {
    * @throws BusClosedError if the node has stopped
    */
   begin(callee: Pid, options: WaitOptions, bytes = 0): PendingCall {
-    this.#lastId += 1;
     try {
-      const call = new PendingCall(this, this.#waits, this.#lastId, callee, options, bytes);
-      this.#byId.set(call.id, call);
-      return call;
+      return new PendingCall(this, this.#waits, callee, options, bytes);
     } catch (error) {
       throw markNotStarted(error, options.signal);
     }
@@ -140,10 +135,5 @@ export class Calls {
   close(newError: () => BusClosedError): void {
     for (const call of this.#byId.values()) call.remote?.cancel();
     this.#waits.close(newError);
-  }
-
-  /** For `PendingCall` only. */
-  remove(call: PendingCall): void {
-    this.#byId.delete(call.id);
   }
 }

@@ -26,7 +26,8 @@ export class Wait<T> implements DeadlineEntry {
   readonly #waits: Waits;
   readonly #options: WaitOptions;
   readonly #outcome = deferred<T>();
-  readonly #id: number;
+  /** Counts from 1 in its `Waits`. */
+  readonly serial: number;
   /** The memory that this wait counts against `limits.pendingBytes`. */
   #bytes: number;
   #settled = false;
@@ -48,7 +49,7 @@ export class Wait<T> implements DeadlineEntry {
       this.#abort = () => this.#aborted();
       waits.aborts.add(options.signal, this.#abort);
     }
-    this.#id = waits.add(this, options.timeoutMs);
+    this.serial = waits.add(this, options.timeoutMs);
   }
 
   get promise(): Promise<T> {
@@ -126,7 +127,7 @@ export class Wait<T> implements DeadlineEntry {
     this.#settled = true;
     const { signal } = this.#options;
     if (signal !== undefined && this.#abort !== undefined) this.#waits.aborts.remove(signal, this.#abort);
-    this.#waits.remove(this, this.#id);
+    this.#waits.remove(this, this.serial);
     this.#waits.budget.release(this.#bytes);
     this.onSettled();
     return true;
@@ -158,7 +159,8 @@ export class Waits {
   readonly #deadlines: Deadlines;
   readonly #limit: string;
   readonly #allowed: number;
-  readonly #open = new HashTable<number, AnyWait>();
+  /** By serial number. */
+  readonly open = new HashTable<number, AnyWait>();
   #lastId = 0;
   #closed: (() => BusClosedError) | undefined;
 
@@ -178,7 +180,7 @@ export class Waits {
   }
 
   get size(): number {
-    return this.#open.size;
+    return this.open.size;
   }
 
   checkCapacity(options: WaitOptions, bytes = WAIT_BYTES): void {
@@ -198,26 +200,26 @@ export class Waits {
   }
 
   #isFull(): boolean {
-    return this.#open.size >= this.#allowed;
+    return this.open.size >= this.#allowed;
   }
 
   /** @returns the id to pass to `remove` */
   add(wait: AnyWait, timeoutMs: number): number {
     this.#lastId += 1;
-    this.#open.set(this.#lastId, wait);
+    this.open.set(this.#lastId, wait);
     this.#deadlines.add(wait, timeoutMs);
     return this.#lastId;
   }
 
   remove(wait: AnyWait, number: number): void {
-    this.#open.delete(number);
+    this.open.delete(number);
     this.#deadlines.remove(wait);
   }
 
   /** Rejects all pending and future waits. Each gets an error of its own, which can then show its caller's stack. */
   close(newError = () => new BusClosedError()): void {
     this.#closed ??= newError;
-    for (const wait of this.#open.values()) wait.reject(newError());
+    for (const wait of this.open.values()) wait.reject(newError());
   }
 }
 

@@ -9,18 +9,18 @@ import { markNotStarted } from "../../runtime/outcome.ts";
 /**
  * Copies the arguments of a call. The call may be queued, and the caller may change them in the meantime.
  *
- * @param call the name of the call in error messages
+ * @param call returns the name of the call in error messages
  * @throws InvalidArgumentError, LimitExceededError
  */
 export function copyArguments(
   args: readonly unknown[] | Envelope<readonly unknown[]>,
   limit: ByteLimit,
-  call: string,
+  call: () => string,
 ): Value {
   try {
     return Value.encode(args, limit, "args");
   } catch (error) {
-    throw markNotStarted(error instanceof InvalidArgumentError ? withArgumentPath(error, call) : error);
+    throw markNotStarted(error instanceof InvalidArgumentError ? withArgumentPath(error, call()) : error);
   }
 }
 

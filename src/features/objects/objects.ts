@@ -127,9 +127,7 @@ export class Objects {
     const { signal, timeoutMs } = toWaitOptions("object", options, this.#cluster.callMs);
     const call = async (method: string, args: readonly unknown[]): Promise<unknown> => {
       signal?.throwIfAborted();
-      const encodedArgs = copyArguments(
-        args,
-        this.#cluster.messageLimit,
+      const encodedArgs = copyArguments(args, this.#cluster.messageLimit, () =>
         nameOfCall({ type: name, key, method }),
       );
       const site = this.#cluster.failures.capture();
@@ -181,7 +179,7 @@ export class Objects {
         `one of the type's reads (${reads.join(", ") || "it has none"})`,
       );
     if (!Array.isArray(args)) throw new InvalidArgumentError("args", args, "an array");
-    const call = nameOfCall({ type: name, key, method: read });
+    const call = () => nameOfCall({ type: name, key, method: read });
     const { bytes } = copyArguments(args, this.#cluster.messageLimit, call).ownedCopy();
     const shard = shardOfObject(name, definition as Partial<AnyDefinition>, key);
     return this.#watches.open({ type: name, key, read, args: bytes, shard }, checkSignal(signal));

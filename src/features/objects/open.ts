@@ -2,13 +2,16 @@ import type { ClusterNode } from "../../api/cluster-node.ts";
 import type { MemberList } from "../../groups/member-lists.ts";
 import { BusClosedError } from "../../kernel/errors.ts";
 import { exposeGauges, sumOf } from "../../kernel/gauges.ts";
-import { nameOfNode } from "../../kernel/ids.ts";
-import { Envelope } from "../../kernel/value.ts";
+import { nameOfNode, type Pid } from "../../kernel/ids.ts";
+import { Envelope, Value } from "../../kernel/value.ts";
 import { DEFAULT_SCOPE } from "../../machine/scope-set.ts";
 import { checkSpawnOptions } from "../../node/arguments.ts";
 import { spawnProcess } from "../../node/core.ts";
 import type { Limits } from "../../node/options.ts";
 import type { NodeParts } from "../../node/parts.ts";
+import { toWaitOptions } from "../../runtime/option-checks.ts";
+import { markNotStarted } from "../../runtime/outcome.ts";
+import type { WaitingOptions } from "../../runtime/types.ts";
 import type { Cluster, HostView } from "./cluster.ts";
 import { ObjectCounts } from "./counts.ts";
 import { hostMetaOf } from "./host-meta.ts";
@@ -28,7 +31,7 @@ export function openObjects(
   metrics: ObjectMetrics,
   services: () => { readonly isFinishingWork: boolean; readonly hasOpenCalls: boolean },
 ): Objects {
-  const { core, leases, log, messaging } = parts;
+  const { core, leases, log } = parts;
   const { clock, limits, machine, message, outbox, random } = core;
   const counts = new ObjectCounts();
   const cluster: Cluster = {
@@ -70,11 +73,7 @@ export function openObjects(
     rejoins: () => machine.rejoins,
     reconnects: () => core.counts.reconnects,
     isUp: (id) => id === node.id || machine.isUp(id),
-    // Bypasses `node.call`, which would count and trace it as a user's call to a process.
-    call: async (pid, question, options) => {
-      core.checkOpen();
-      return await messaging.call(pid, new Envelope(question), options);
-    },
+    call: (pid, question, options) => callHost(parts, pid, question, options),
     settled: () => node.settled({ timeoutMs: core.roundTrips.waitMs(SETTLE_TIMEOUT) }),
     exposeGauges: (read) => exposeGauges(core, read),
   };
@@ -84,6 +83,17 @@ export function openObjects(
   );
   void node.closed.then(() => objects.close(() => new BusClosedError()));
   return objects;
+}
+
+/** Bypasses `node.call`, which would count and trace it as a user's call to a process. Not `async`, which saves a promise. */
+function callHost({ core, messaging }: NodeParts, pid: Pid, question: unknown, options: WaitingOptions) {
+  try {
+    core.checkOpen();
+    const request = Value.encode(new Envelope(question), core.message, "message");
+    return messaging.begin(pid, request, toWaitOptions("call", options, core.limits.callMs)).promise;
+  } catch (error) {
+    return Promise.reject(markNotStarted(error, options.signal));
+  }
 }
 
 function membershipOf(

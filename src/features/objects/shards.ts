@@ -1,6 +1,7 @@
 import { InvalidArgumentError } from "../../kernel/errors.ts";
 import { hashText, rendezvousWeight } from "../../kernel/hash.ts";
 import { quote } from "../../kernel/quote.ts";
+import { isText } from "../../kernel/text.ts";
 import { syncResult } from "../../kernel/user-code.ts";
 import type { Key } from "./store.ts";
 
@@ -17,6 +18,7 @@ const MAX_LOAD_FACTOR = 1.1;
 
 /** @throws InvalidArgumentError */
 export function checkKey(key: unknown, path = "key"): Key {
+  if (isText(key, MAX_KEY_BYTES)) return key;
   const parts: readonly unknown[] = Array.isArray(key) ? key : [key];
   if (parts.length > MAX_KEY_PARTS)
     throw new InvalidArgumentError(path, key, `an array of at most ${MAX_KEY_PARTS} strings`);
@@ -35,11 +37,15 @@ export function isKey(key: unknown): key is Key {
 
 /** Returns a unique string for each key. Arrays, and strings that look like JSON, are written as JSON. */
 export function textOfKey(key: Key): string {
-  return typeof key === "string" && !/^["[]/.test(key) ? key : JSON.stringify(key);
+  return typeof key === "string" && !looksLikeJson(key) ? key : JSON.stringify(key);
+}
+
+function looksLikeJson(text: string): boolean {
+  return text[0] === '"' || text[0] === "[";
 }
 
 export function keyOfText(text: string): Key {
-  return /^["[]/.test(text) ? (JSON.parse(text) as Key) : text;
+  return looksLikeJson(text) ? (JSON.parse(text) as Key) : text;
 }
 
 /** Reads a key that a person has typed: a JSON array of strings, a JSON string, or else the text itself. */

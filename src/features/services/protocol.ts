@@ -58,7 +58,7 @@ const HEADER_BYTES = MAX_NAME_BYTES + 16;
 /**
  * Encodes a request as `[...args, method, mode]`, so that an error names the right argument.
  *
- * @param call the name of the call in error messages
+ * @param call returns the name of the call in error messages
  * @throws InvalidArgumentError, LimitExceededError
  */
 export function encodeRequest(
@@ -66,7 +66,7 @@ export function encodeRequest(
   mode: number,
   args: readonly unknown[],
   limit: ByteLimit,
-  call: string,
+  call: () => string,
 ): Value {
   return copyArguments(new Envelope([...args, method, mode], HEADER_BYTES), limit, call);
 }

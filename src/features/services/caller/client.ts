@@ -24,7 +24,7 @@ import {
 } from "../protocol.ts";
 import type { RemoteInstance } from "./remote-instance.ts";
 import { type DrainingInstances, ServiceRouter } from "./router.ts";
-import { type CallSettings, ServiceCall, WrongKindError } from "./service-call.ts";
+import { type CallSettings, nameOf, ServiceCall, WrongKindError } from "./service-call.ts";
 import { iteratorWhenResolved, StreamReader } from "./stream-reader.ts";
 
 /** One use of a method. */
@@ -169,7 +169,7 @@ export class ServiceClient {
 
   #encode(invocation: Invocation, mode: number): Value {
     const { args, method } = invocation;
-    return encodeRequest(method, mode, args, this.#parts.core.message, nameOf(invocation));
+    return encodeRequest(method, mode, args, this.#parts.core.message, () => nameOf(invocation));
   }
 
   #begin(
@@ -251,10 +251,6 @@ export class ServiceClient {
   }
 }
 
-function nameOf({ method, service }: Invocation): string {
-  return `${service}.${method}()`;
-}
-
 function oneWaySettingsOf(invocation: Invocation): CallSettings {
   return { ...settingsOf(invocation, undefined), mayRepeat: false, isOneWay: true };
 }
@@ -264,9 +260,9 @@ function settingsOf(
   stream: number | undefined,
   signal = invocation.signal,
 ): CallSettings {
-  const { isNeededInDrain, key, kind, method, timeoutMs } = invocation;
+  const { isNeededInDrain, key, kind, method, service, timeoutMs } = invocation;
   return {
-    name: nameOf(invocation),
+    service,
     method,
     key,
     timeoutMs,

@@ -29,8 +29,7 @@ const MAX_REFUSALS = 3;
 const KEYED_SLOW_MS = 250;
 
 export interface CallSettings {
-  /** The name of the call in error messages, such as `pricing.quote()`. */
-  readonly name: string;
+  readonly service: string;
   readonly method: string;
   readonly key: string | undefined;
   readonly timeoutMs: number;
@@ -45,9 +44,15 @@ export interface CallSettings {
   readonly stream: number | undefined;
 }
 
+/** Returns the name of a call in error messages, such as `pricing.quote()`. */
+export function nameOf({ method, service }: Pick<CallSettings, "method" | "service">): string {
+  return `${service}.${method}()`;
+}
+
 /** The error for a stream that was called like a call or read, or the reverse. */
 export class WrongKindError extends InvalidArgumentError {
-  constructor({ method, name, stream }: CallSettings) {
+  constructor({ method, service, stream }: CallSettings) {
+    const name = nameOf({ method, service });
     const advice =
       stream === undefined ? "a stream. Read it with `for await` on a handle" : "not a stream. Await it";
     super("method", method, stream === undefined ? "a call or read" : "a stream", `${name} is ${advice}.`);
@@ -151,7 +156,7 @@ export class ServiceCall implements WaitingCall {
     else if (this.route.isStream || this.#queue?.mayBegin(this, nowMs, parallel + 1) !== false)
       this.#send(endpoint, nowMs);
     else {
-      const what = `${this.#settings.name} has not begun: the service is too busy to answer it in time`;
+      const what = `${nameOf(this.#settings)} has not begun: the service is too busy to answer it in time`;
       this.fail(new LimitExceededError("timeoutMs", this.timeoutMs, what, `timeoutMs is ${this.timeoutMs}`));
     }
   }
@@ -182,7 +187,7 @@ export class ServiceCall implements WaitingCall {
         ? ""
         : this.router.explainWait(this.route);
     this.fail(
-      new TimeoutError(this.#settings.name, Math.round(this.timeoutMs), [], hint && ` ${hint}`, blockedBy),
+      new TimeoutError(nameOf(this.#settings), Math.round(this.timeoutMs), [], hint && ` ${hint}`, blockedBy),
     );
   }
 

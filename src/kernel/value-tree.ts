@@ -1,3 +1,4 @@
+import { appended } from "./appended.ts";
 import { MalformedError } from "./malformed.ts";
 import { copyBytes, isBytes, isMarked } from "./value-bytes.ts";
 import { MAX_DEPTH, type ValueWalk } from "./value-walk.ts";
@@ -6,6 +7,8 @@ const NOT_A_TREE: unique symbol = Symbol("not a tree");
 
 /** Approximate sizes in V8. A part (property or item) is a pointer, often plus a string header or a boxed number. */
 const MEMORY_BYTES = { object: 48, part: 16, byteArray: 192 } as const;
+
+const FEW_OBJECTS = 4;
 
 const MIN_INT64 = -(2n ** 63n);
 const MAX_UINT64 = 2n ** 64n - 1n;
@@ -17,13 +20,7 @@ const MAX_UINT64 = 2n ** 64n - 1n;
  * @returns undefined if the value is not a plain tree. It may still be encodable as a graph
  */
 export function copyTree(input: unknown, walk: ValueWalk): CopiedTree | undefined {
-  const seen: Seen = {
-    tree: undefined,
-    longestBuffer: -1,
-    first: undefined,
-    second: undefined,
-    all: undefined,
-  };
+  const seen: Seen = { tree: undefined, longestBuffer: -1, first: undefined, others: undefined };
   seen.tree = copy(input, walk, seen);
   return seen.tree === NOT_A_TREE ? undefined : seen;
 }
@@ -34,11 +31,10 @@ export interface CopiedTree {
   longestBuffer: number;
 }
 
-/** The objects visited so far. Most values contain only one or two objects, so the set is created lazily. */
+/** The objects visited so far. Most values contain only a few, for which an array is faster than a set. */
 interface Seen extends CopiedTree {
-  first: object | undefined;
-  second: object | undefined;
-  all: Set<object> | undefined;
+  first: object[] | undefined;
+  others: Set<object> | undefined;
 }
 
 function copy(value: unknown, walk: ValueWalk, seen: Seen): unknown {
@@ -77,14 +73,14 @@ function copy(value: unknown, walk: ValueWalk, seen: Seen): unknown {
 }
 
 function isNew(object: object, seen: Seen): boolean {
-  if (seen.first === object || seen.second === object) return false;
-  if (seen.second === undefined) {
-    seen.second = seen.first;
-    seen.first = object;
+  const { first } = seen;
+  if (first !== undefined) for (const known of first) if (known === object) return false;
+  if (first?.length !== FEW_OBJECTS) {
+    seen.first = appended(first, object);
     return true;
   }
-  seen.all ??= new Set();
-  return seen.all.size < seen.all.add(object).size;
+  seen.others ??= new Set();
+  return seen.others.size < seen.others.add(object).size;
 }
 
 function copyObject(object: object, walk: ValueWalk, seen: Seen): unknown {

@@ -12,6 +12,7 @@ import type { Callbacks } from "../../runtime/callbacks.ts";
 import type { DrainDeadline } from "../../runtime/drain-deadline.ts";
 import type { Failures } from "../../runtime/failures.ts";
 import type { OutgoingCalls } from "../../runtime/metrics.ts";
+import type { LocalProcess } from "../../runtime/process.ts";
 import type { RoundTrips } from "../../runtime/round-trips.ts";
 import type { RunQueue } from "../../runtime/run-queue.ts";
 import type { Tracer } from "../../runtime/tracer.ts";
@@ -87,7 +88,7 @@ export interface Cluster {
   onShed(type: string, trace: TracePosition | undefined): void;
   readonly drainDeadline: DrainDeadline;
   readonly roundTrips: RoundTrips;
-  spawn(handler: Handler, options: SpawnOptions): Process;
+  spawn(handler: Handler, options: SpawnOptions): LocalProcess;
   scope(
     scope: string,
     options: { readonly resolve: Resolver },

@@ -88,7 +88,7 @@ export class ObjectMemory {
     this.viewed = new ViewedObjects(clock, counts);
     this.starts = new WaitingStarts(this, budget.bytes, clock);
     this.#window = new StopWindow(clock, budget.bytes);
-    budget.evictableBytes = () => this.#unsparedBytes + this.#spared.bytes;
+    budget.evictableBytes = () => this.#unsparedBytes() + this.#spared.bytes;
     this.#clock = clock;
     this.#counts = counts;
   }
@@ -177,9 +177,9 @@ export class ObjectMemory {
   add(bytes: number): void {
     this.#budget.take(bytes);
     this.starts.settleLoans();
-    if (!this.starts.isEmpty || this.#paused.size > 0 || this.#mustEvict) this.#passSoon();
-    else if (this.#mustEvictViewed) this.#passSoon();
-    else if (this.#hasGrown) this.#retryLater();
+    if (!this.starts.isEmpty || this.#paused.size > 0 || this.#mustEvict()) this.#passSoon();
+    else if (this.#mustEvictViewed()) this.#passSoon();
+    else if (this.#hasGrown()) this.#retryLater();
   }
 
   /** @param bytes negative to release them */
@@ -220,7 +220,7 @@ export class ObjectMemory {
 
   markViewed(type: string, entry: Evictable, isStored: boolean): void {
     this.viewed.markUsed(type, entry, isStored);
-    if (this.#mustEvictViewed) this.#retryLater();
+    if (this.#mustEvictViewed()) this.#retryLater();
   }
 
   readGauges(gauges: Gauges): void {
@@ -251,25 +251,25 @@ export class ObjectMemory {
     return usedBytes - Math.max(0, this.storelessBytes - allowed * SHARE.storelessStart) > allowed * share;
   }
 
-  get #unsparedBytes(): number {
+  #unsparedBytes(): number {
     return this.viewed.storedBytes + this.#recent.bytes + this.#deferred.bytes;
   }
 
-  get #mustEvict(): boolean {
-    return this.#needsRoom && this.#recent.size + this.#deferred.size + this.#spared.size > 0;
+  #mustEvict(): boolean {
+    return this.#needsRoom() && this.#recent.size + this.#deferred.size + this.#spared.size > 0;
   }
 
-  get #mustEvictViewed(): boolean {
-    return this.viewed.storedBytes > 0 && this.#needsRoom;
+  #mustEvictViewed(): boolean {
+    return this.viewed.storedBytes > 0 && this.#needsRoom();
   }
 
-  get #mustEvictStoreless(): boolean {
+  #mustEvictStoreless(): boolean {
     const { bytes } = this.viewed.stopping;
     if (this.#overdrawn !== undefined && !this.fitsStoreless(this.#overdrawn, -bytes)) return true;
     return this.starts.hasUrgent && this.#exceeds(this.stoppingBytes + bytes, 1);
   }
 
-  get #needsRoom(): boolean {
+  #needsRoom(): boolean {
     const { starts } = this;
     // Hooks that had to borrow have lost time, so a second round of them would be too late.
     const mostBytes = starts.hasOverdue && this.#hasLent ? this.#budget.bytes : this.share("demand");
@@ -278,15 +278,15 @@ export class ObjectMemory {
   }
 
   /** True if another `onStop` may begin. None does while those that run have used up their loan. */
-  get #mayRunOnStop(): boolean {
+  #mayRunOnStop(): boolean {
     if (this.stoppingBytes > 0 && this.starts.isCongested) return false;
     return this.starts.needsMoreStops || this.#window.admits(this.stoppingBytes);
   }
 
   /** True if evicting all other objects would not be enough, or if they stay busy and a call would fail for it. */
-  get #mustEvictSpared(): boolean {
+  #mustEvictSpared(): boolean {
     // A reservation is only an estimate, which is no reason to take names away.
-    if (this.#exceeds(this.stoppingBytes + this.#reservedBytes + this.#unsparedBytes, SHARE.evict))
+    if (this.#exceeds(this.stoppingBytes + this.#reservedBytes + this.#unsparedBytes(), SHARE.evict))
       return true;
     const wouldHelp = this.#deferred.size === 0 && !this.#exceeds(this.stoppingBytes + this.#spared.bytes, 1);
     return this.starts.hasUrgent && wouldHelp && this.#exceeds(this.stoppingBytes, 1);
@@ -304,13 +304,13 @@ export class ObjectMemory {
   #pass(isRetry = false): void {
     const { starts, viewed } = this;
     if (isRetry || starts.isCongested) this.#evictBorrowers();
-    const mayStop = (entry: Evictable): boolean => !entry.hasOnStop || this.#mayRunOnStop;
-    if (!viewed.evict("stored", EVICTIONS_PER_PASS, () => this.#mustEvictViewed, mayStop))
-      for (const list of [this.#deferred, this.#recent]) this.#evict(list, () => this.#mustEvict);
-    viewed.evict("storeless", EVICTIONS_PER_PASS, () => this.#mustEvictStoreless);
-    if (!this.#mustEvictStoreless || viewed.storelessBytes === 0) this.#overdrawn = undefined;
+    const mayStop = (entry: Evictable): boolean => !entry.hasOnStop || this.#mayRunOnStop();
+    if (!viewed.evict("stored", EVICTIONS_PER_PASS, () => this.#mustEvictViewed(), mayStop))
+      for (const list of [this.#deferred, this.#recent]) this.#evict(list, () => this.#mustEvict());
+    viewed.evict("storeless", EVICTIONS_PER_PASS, () => this.#mustEvictStoreless());
+    if (!this.#mustEvictStoreless() || viewed.storelessBytes === 0) this.#overdrawn = undefined;
     if (this.#overdrawn !== undefined) this.#retryLater();
-    this.#evict(this.#spared, () => this.#mustEvictSpared);
+    this.#evict(this.#spared, () => this.#mustEvictSpared());
     // An object that pauses again is appended to the set, but `pausesCalls` then ends the loop.
     for (const resume of this.#paused) {
       if (this.pausesCalls) break;
@@ -320,11 +320,12 @@ export class ObjectMemory {
     starts.wake(isRetry);
     if (starts.isEmpty) this.#hasLent = false;
     if (starts.isEmpty && this.#borrowers.size > 0 && !this.isFull()) this.#borrowers.clear();
-    if (this.#mustEvict || this.#mustEvictViewed || !starts.isEmpty || this.#hasGrown) this.#retryLater();
+    if (this.#mustEvict() || this.#mustEvictViewed() || !starts.isEmpty || this.#hasGrown())
+      this.#retryLater();
   }
 
   /** True if evictable objects exceed a default's share. Other code may then make memory short while no object changes. */
-  get #hasGrown(): boolean {
+  #hasGrown(): boolean {
     return this.#budget.used > this.#budget.bytes && this.#budget.evictableBytes() > 0;
   }
 
@@ -343,7 +344,7 @@ export class ObjectMemory {
       if (list !== this.#spared && entry.hasEntries) {
         this.#spared.push(entry);
         this.#passSoon();
-      } else if (entry.hasOnStop && !this.#mayRunOnStop) {
+      } else if (entry.hasOnStop && !this.#mayRunOnStop()) {
         // Objects without the hook may be in frequent use, so they go out of turn only for a waiting start.
         if (list !== this.#recent || this.starts.isEmpty) return;
         this.#deferred.push(entry);

@@ -2,7 +2,7 @@ import { InvalidArgumentError, LimitExceededError, NoLeasesError } from "../../k
 import type { Gauges } from "../../kernel/gauges.ts";
 import type { Pid } from "../../kernel/ids.ts";
 import { type FullLimit, isInternal, type ObjectShare, sequenceOf } from "../../kernel/internal.ts";
-import { plainView } from "../../kernel/msgpack.ts";
+import { asPlain } from "../../kernel/msgpack.ts";
 import { checkWholeNumber } from "../../kernel/options.ts";
 import { spanOf } from "../../kernel/span-context.ts";
 import { checkText } from "../../kernel/text.ts";
@@ -24,7 +24,7 @@ import { TypeHost } from "./host/host.ts";
 import { HostHandle } from "./host/host-handle.ts";
 import { groupOf, hostMetaOf } from "./host-meta.ts";
 import { CALL, type CallLink, type HostReply, NOT_OWNER, PROBE, VALUE } from "./messages.ts";
-import { checkKey, keyOfText, shardOf, shardOfObject } from "./shards.ts";
+import { copyKey, keyOfText, shardOf, shardOfObject } from "./shards.ts";
 import { TypeStates } from "./states/states.ts";
 import type { States } from "./states/types.ts";
 import type { Key, ObjectStore } from "./store.ts";
@@ -196,7 +196,7 @@ export class Objects {
     chain: readonly CallLink[] = [],
   ): Promise<unknown> {
     const { id, key, method, type } = settings;
-    const question = [CALL, key, method, plainView(args.bytes), id, chain] as const;
+    const question = [CALL, key, method, asPlain(args.bytes), id, chain] as const;
     const routes = this.#routerFor(type);
     const span = settings.isInternal === true ? undefined : this.#spans?.start(settings, routes.hasHosts);
     return new ObjectCall(this.#cluster, routes, shard, settings, question, span).promise;
@@ -335,11 +335,6 @@ export class Objects {
       );
     }
   }
-}
-
-/** Copies a key, because both the caller and `together` could mutate the array. */
-function copyKey(key: Key): Key {
-  return typeof checkKey(key) === "string" ? key : Object.freeze([...key]);
 }
 
 function checkType(type: unknown): AnyObjectType {

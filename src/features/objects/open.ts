@@ -56,7 +56,11 @@ export function openObjects(
     drainDeadline: core.drainDeadline,
     roundTrips: core.roundTrips,
     spawn: (handler, options) =>
-      spawnProcess(core, { ...checkSpawnOptions(handler, options, limits.mailbox), describe: "internal" }),
+      spawnProcess(core, {
+        ...checkSpawnOptions(handler, options, limits.mailbox),
+        describe: "internal",
+        hasMutableCalls: true,
+      }),
     scope: (scope, options) => node.scope(scope, options),
     ...membershipOf(node, parts),
     hasEntriesOf: (pid) => machine.hasEntriesOf(pid) || leases?.isHolder(pid) === true,

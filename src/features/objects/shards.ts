@@ -31,6 +31,11 @@ export function checkKey(key: unknown, path = "key"): Key {
   );
 }
 
+/** Copies a key, because both the caller and `together` could mutate the array. */
+export function copyKey(key: Key): Key {
+  return typeof checkKey(key) === "string" ? key : Object.freeze([...key]);
+}
+
 export function isKey(key: unknown): key is Key {
   return typeof key === "string" || (Array.isArray(key) && key.every((part) => typeof part === "string"));
 }

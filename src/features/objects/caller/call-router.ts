@@ -209,7 +209,8 @@ export class CallRouter {
     if (owner !== undefined && isReady && owner.pid !== queue.refusedBy && this.#cluster.isUp(owner.node)) {
       if (queue.inFlight === 0) this.#resetQueue(queue);
       queue.owner = owner.pid;
-      const calls = queue.waiting.splice(0);
+      const calls = queue.waiting;
+      queue.waiting = [];
       if (calls.length > 1) calls.sort((one, other) => (one.order ?? 0) - (other.order ?? 0));
       for (const call of calls) if (!call.isDone()) this.#sendCall(call, queue, owner.pid);
     }
@@ -222,7 +223,9 @@ export class CallRouter {
     const { request: question, shard } = call;
     const returned = Math.max(queue.returned, Math.min(queue.reported, queue.returned + queue.unanswered));
     const request: unknown[] =
-      question[0] === CALL ? [...question.slice(0, 6), queue.id, returned] : [...question];
+      question[0] === CALL
+        ? [CALL, question[1], question[2], question[3], question[4], question[5], queue.id, returned]
+        : [...question];
     const ageMs = call.ageMs?.();
     if (call.sequence !== undefined)
       request.push(ageMs, undefined, call.span, call.isForOnStop, call.sequence);

@@ -30,7 +30,7 @@ import {
   WAKE,
 } from "../messages.ts";
 import { Placement } from "../placement.ts";
-import { checkKey, SHARDS, shardOfObject, textOfKey } from "../shards.ts";
+import { copyKey, SHARDS, shardOfObject, textOfKey } from "../shards.ts";
 import type { Key, ObjectId } from "../store.ts";
 import type { StoreClient } from "../stores/client/store-client.ts";
 import type { AnyDefinition, StopReason } from "../types.ts";
@@ -41,7 +41,7 @@ import { AlarmSearch, type AlarmSearchOwner } from "./alarm-search.ts";
 import { Departure, type DepartureHost } from "./departure.ts";
 import { Handover } from "./handover.ts";
 import type { HostSettings } from "./host-settings.ts";
-import { IncomingCall } from "./incoming-call.ts";
+import { type CallResult, IncomingCall } from "./incoming-call.ts";
 import { HostMembership, type MembershipHost } from "./membership.ts";
 import { ObjectTable, type ObjectTableHost } from "./object-table.ts";
 import { Ownership } from "./ownership.ts";
@@ -76,7 +76,7 @@ export class TypeHost
   readonly watchedStates: WatchedStates | undefined;
   runningTurns = 0;
   readonly #settings: HostSettings;
-  readonly #process: Process;
+  readonly #process: ReturnType<Cluster["spawn"]>;
   readonly #ownership: Ownership;
   readonly #unwatch: readonly (() => void)[];
   readonly #membership: HostMembership;
@@ -325,7 +325,7 @@ export class TypeHost
     if (this.cluster.rejoins() !== this.#rejoins || this.#splits.wasCutOff()) this.#reloadObjects();
   }
 
-  #handle(request: HostRequest, context: HandlerContext): HostReply | IncomingCall["answered"] {
+  #handle(request: HostRequest, context: HandlerContext): CallResult {
     if (request[0] === HANDOVER) {
       this.#handover.receive(request[1], request[2]);
       return [VALUE, undefined];
@@ -334,7 +334,7 @@ export class TypeHost
     if (request[0] === STATES) return this.#states.receive(request, context);
     if (request[0] === PROBE) return this.#findCycle(request[1], request[2]);
     const { type } = this.#settings;
-    const key = checkKey(request[1]);
+    const key = copyKey(request[1]);
     const shard = this.#shardOf(key);
     if (request[0] === FIND) {
       if (!this.#ownership.owns(shard) || this.isWithdrawn(shard)) {
@@ -356,12 +356,7 @@ export class TypeHost
     return this.#call(request, key, shard, context);
   }
 
-  #call(
-    request: CallRequest,
-    key: Key,
-    shard: number,
-    context: HandlerContext,
-  ): HostReply | IncomingCall["answered"] {
+  #call(request: CallRequest, key: Key, shard: number, context: HandlerContext): CallResult {
     const [, , method, , , chain] = request;
     const { calls, reads = {} } = this.definition;
     const { type } = this.#settings;
@@ -406,7 +401,7 @@ export class TypeHost
     else call.refuse(timeoutRefusal(call));
     // The caller's host may leave once it has the answer, so it must know by then that the object has yet to stop.
     this.#departure?.publishStage();
-    return call.answered;
+    return call.result(this.#process.handling() === 0);
   }
 
   /** Runs `refuse` just before the caller times out, if the host is still waiting for its store's first answer by then. */

@@ -1,5 +1,5 @@
 import { monotonicNow } from "../../../kernel/clock.ts";
-import { plainView } from "../../../kernel/msgpack.ts";
+import { asPlain } from "../../../kernel/msgpack.ts";
 import { refusalIn } from "../../../kernel/refusal.ts";
 import { attachSpan } from "../../../kernel/span-context.ts";
 import { isTraceContext } from "../../../kernel/telemetry.ts";
@@ -9,6 +9,7 @@ import { callerOf, discardMessage } from "../../../runtime/handler-context.ts";
 import { runForOnStop } from "../../../runtime/on-stop-context.ts";
 import type { Span } from "../../../runtime/tracer.ts";
 import type { HandlerContext } from "../../../runtime/types.ts";
+import { type Deferred, deferred } from "../../../runtime/waits.ts";
 import { digestArguments, readArguments } from "../arguments.ts";
 import type { Cluster } from "../cluster.ts";
 import {
@@ -43,6 +44,9 @@ const READ_OVERHEAD_BYTES = 2;
 
 const NO_ARGUMENTS = new Uint8Array(0);
 
+type Reply = HostReply | Envelope<HostReply>;
+export type CallResult = Reply | Promise<Reply>;
+
 interface CallHost {
   readonly cluster: Cluster;
   readonly definition: AnyDefinition;
@@ -60,8 +64,6 @@ export class IncomingCall implements PendingRequest, Turn {
   isForOnStop: boolean;
   readonly isAwaited: () => boolean;
   readonly answerByMs: number | undefined;
-  /** Resolves with the reply, or rejects with the error that the call threw. */
-  readonly answered: Promise<HostReply | Envelope<HostReply>>;
   readonly span: Span | undefined;
   isHeld = false;
   readonly #metrics: TypeMetrics;
@@ -78,8 +80,8 @@ export class IncomingCall implements PendingRequest, Turn {
   readonly #watchedStates: WatchedStates | undefined;
   readonly #type: string;
   #activation: Activation | undefined;
-  #resolve: (answer: HostReply | Envelope<HostReply>) => void = () => undefined;
-  #reject: (error: unknown) => void = () => undefined;
+  #reply: Reply | undefined;
+  #pending: Deferred<Reply> | undefined;
 
   constructor(
     { cluster, definition, observer, watchedStates }: CallHost,
@@ -113,10 +115,27 @@ export class IncomingCall implements PendingRequest, Turn {
     this.#watchedStates = watchedStates;
     this.#type = type;
     this.#onSentBack = onSentBack;
-    this.answered = new Promise((resolve, reject) => {
-      this.#resolve = resolve;
-      this.#reject = reject;
-    });
+  }
+
+  /**
+   * Returns the reply, or a promise that rejects with the error that the call threw.
+   *
+   * @param isFirst true if no earlier request waits for its reply, which one without a promise could overtake
+   */
+  result(isFirst: boolean): CallResult {
+    if (this.#reply !== undefined) return isFirst ? this.#reply : Promise.resolve(this.#reply);
+    this.#pending ??= deferred();
+    return this.#pending.promise;
+  }
+
+  #resolve(reply: Reply): void {
+    if (this.#pending === undefined) this.#reply ??= reply;
+    else this.#pending.resolve(reply);
+  }
+
+  #reject(error: unknown): void {
+    if (this.#reply === undefined) this.#pending ??= deferred();
+    this.#pending?.reject(error);
   }
 
   /** Refuses the call of a sequence that has this name, if it still waits in the queue. */
@@ -179,7 +198,7 @@ export class IncomingCall implements PendingRequest, Turn {
   }
 
   answer(value: Value): void {
-    const bytes = plainView(value.bytes);
+    const bytes = asPlain(value.bytes);
     const turn = this.id === undefined ? undefined : this.#activation?.saver.turn;
     this.#succeed(new Envelope<HostReply>(turn === undefined ? [RETURNED, bytes] : [RETURNED, bytes, turn]));
   }

@@ -141,11 +141,11 @@ export class StartingObject implements WaitGraphNode {
       markForOnStop: () => {
         for (const request of this.turns) request.isForOnStop = true;
       },
-      isBehindOwnType: () => this.#nowMs - (stoppingSinceMs() ?? this.#nowMs) >= SLOW_STOP_MS,
+      isBehindOwnType: () => this.#nowMs() - (stoppingSinceMs() ?? this.#nowMs()) >= SLOW_STOP_MS,
       isNewerThanStops: () => this.#requestedAtMs > (stoppingSinceMs() ?? 0),
       isNested: () => this.turns.some(({ chain }) => chain.length > 0),
-      isOverdue: () => this.#isOverdue,
-      isUrgent: () => this.#isUrgent,
+      isOverdue: () => this.#isOverdue(),
+      isUrgent: () => this.#isUrgent(),
     };
   }
 
@@ -192,25 +192,25 @@ export class StartingObject implements WaitGraphNode {
     return true;
   }
 
-  get #isOverdue(): boolean {
-    const sinceMs = Math.min(this.#requestedAtMs, this.#fullSinceMs ?? this.#nowMs);
-    return this.#nowMs - sinceMs > (this.#nextExpiryMs - sinceMs) * OVERDUE_SHARE;
+  #isOverdue(): boolean {
+    const sinceMs = Math.min(this.#requestedAtMs, this.#fullSinceMs ?? this.#nowMs());
+    return this.#nowMs() - sinceMs > (this.#nextExpiryMs - sinceMs) * OVERDUE_SHARE;
   }
 
   /** True if a waiting call is about to be refused. */
-  get #isUrgent(): boolean {
-    this.#fullSinceMs ??= this.#nowMs;
+  #isUrgent(): boolean {
+    this.#fullSinceMs ??= this.#nowMs();
     const expiryMs = this.#nextExpiryMs;
-    return expiryMs - this.#nowMs < Math.min(URGENT_MS, (expiryMs - this.#fullSinceMs) / 4);
+    return expiryMs - this.#nowMs() < Math.min(URGENT_MS, (expiryMs - this.#fullSinceMs) / 4);
   }
 
   /** Records which hook of the definition the start is waiting for, now that the store has replied. */
   enterHook(name: string): void {
-    this.#hook = { name, sinceMs: this.#nowMs };
+    this.#hook = { name, sinceMs: this.#nowMs() };
   }
 
   add(request: PendingRequest): void {
-    this.#requestedAtMs = this.#nowMs;
+    this.#requestedAtMs = this.#nowMs();
     this.#enqueue(request);
   }
 
@@ -224,7 +224,7 @@ export class StartingObject implements WaitGraphNode {
     if (answerByMs === undefined || answerByMs >= this.#nextExpiryMs) return;
     this.#cancel?.();
     this.#nextExpiryMs = answerByMs;
-    this.#cancel = this.#clock.after(Math.max(0, answerByMs - this.#nowMs), () => this.#rejectExpired());
+    this.#cancel = this.#clock.after(Math.max(0, answerByMs - this.#nowMs()), () => this.#rejectExpired());
   }
 
   /** Frees the timers and the reservation once the start is over. The table then handles the waiting requests. */
@@ -237,7 +237,7 @@ export class StartingObject implements WaitGraphNode {
   /** Refuses the requests that are about to time out, with the reason why the object has not started. */
   #rejectExpired(): void {
     this.#nextExpiryMs = Number.POSITIVE_INFINITY;
-    const nowMs = this.#nowMs;
+    const nowMs = this.#nowMs();
     const hook =
       this.#hook && stillRunningMessage(callbackName(this.id, this.#hook.name), nowMs - this.#hook.sinceMs);
     const slow = new Error(`The object has not started yet. ${hook ?? "Its store is slow."}`);
@@ -255,7 +255,7 @@ export class StartingObject implements WaitGraphNode {
     this.awaitHook();
   }
 
-  get #nowMs(): number {
+  #nowMs(): number {
     return monotonicNow(this.#clock);
   }
 }

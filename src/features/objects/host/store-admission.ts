@@ -134,6 +134,6 @@ export class StoreAdmission {
     const note = (): void => {
       if (saver.latest !== before) this.#mutatingMethods.add(call.name);
     };
-    call.answered.then(note, () => undefined);
+    Promise.resolve(call.result(false)).then(note, () => undefined);
   }
 }

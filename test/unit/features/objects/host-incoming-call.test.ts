@@ -132,7 +132,7 @@ function setUp() {
 
 /** Resolves with the reply, unwrapped from its envelope, or with the call's error. */
 const replyOf = (call: IncomingCall): Promise<unknown> =>
-  call.answered.then(
+  Promise.resolve(call.result(false)).then(
     (reply) => (Array.isArray(reply) ? reply : Object.values(reply)[0]),
     (error) => error,
   );

@@ -36,6 +36,7 @@ function setUp() {
       isWaiting: true,
       isAwaited: () => true,
       answered: Promise.resolve(),
+      result: (): unknown => call.answered,
       refuse: vi.fn(),
     };
     if (!admission.refuses(ID, Object.setPrototypeOf(call, IncomingCall.prototype), activation))

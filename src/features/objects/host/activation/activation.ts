@@ -146,7 +146,7 @@ export class Activation implements SaverOwner, AlarmOwner, AccountOwner, WaitGra
 
   get pid(): Pid {
     this.#process ??= this.#host.spawn();
-    if (this.#isStopped) this.#process.exit();
+    if (this.#isStopped()) this.#process.exit();
     return this.#process.pid;
   }
 
@@ -179,7 +179,7 @@ export class Activation implements SaverOwner, AlarmOwner, AccountOwner, WaitGra
 
   /** True if this activation's state is still authoritative: it has not stopped, and the node owns its shard. */
   get isCurrent(): boolean {
-    return !this.#isStopped && this.#host.owns(this);
+    return !this.#isStopped() && this.#host.owns(this);
   }
 
   get turn(): Turn | undefined {
@@ -252,7 +252,7 @@ export class Activation implements SaverOwner, AlarmOwner, AccountOwner, WaitGra
   /** Stops immediately, without saving. Used when the node has stopped, and as the last step of a graceful stop. */
   abandon(): void {
     this.#stopped ??= Promise.resolve();
-    if (this.#running !== undefined && !this.#isStopped) this.#host.runningTurns -= 1;
+    if (this.#running !== undefined && !this.#isStopped()) this.#host.runningTurns -= 1;
     this.#phase = "over";
     this.alarm.stop();
     this.#deadlocks?.stop();
@@ -266,7 +266,7 @@ export class Activation implements SaverOwner, AlarmOwner, AccountOwner, WaitGra
     this.#turnEnd?.resolve();
   }
 
-  get #isStopped(): boolean {
+  #isStopped(): boolean {
     return this.#phase === "over";
   }
 
@@ -285,18 +285,18 @@ export class Activation implements SaverOwner, AlarmOwner, AccountOwner, WaitGra
     }
     // Yield, so that `stop` has returned and `isEnding` is true when `onStop` runs.
     await Promise.resolve();
-    if (this.#isStopped) return;
+    if (this.#isStopped()) return;
     const { onStop } = this.#host.definition;
     if (onStop !== undefined && this.#hasStarted && this.#running === undefined) {
       await runQueue.runOrWait(() => {
-        if (this.#isStopped) return undefined;
+        if (this.#isStopped()) return undefined;
         const stopped = this.#runHook("onStop", (self) => onStop(self, why), true).catch((error: unknown) =>
           this.warn("onStop of an object threw an error.", error),
         );
         return drainDeadline.wait(isStored ? "storedStop" : "stopCallbacks", FINISH_MS, stopped);
       });
     }
-    if (this.#isStopped) return;
+    if (this.#isStopped()) return;
     if (this.turn !== undefined) this.warn(ABANDONED, `${this.turn.name} has not finished`, this.turn.span);
     else if (isStored) {
       const deletion = this.state.deleteIfUnused(this.id.key);
@@ -336,14 +336,14 @@ export class Activation implements SaverOwner, AlarmOwner, AccountOwner, WaitGra
   }
 
   runSome(budget: TimeBudget): boolean {
-    while (this.#hasNext) {
+    while (this.#hasNext()) {
       if (this.#ending !== undefined || !this.#host.owns(this)) {
         this.#host.deactivate(this, this.#ending === undefined ? "moved" : "ended");
         return false;
       }
       if (!this.account.mayRun(this.turns[0])) return false;
       if (!budget.take()) return true;
-      const turn = this.#mustStart
+      const turn = this.#mustStart()
         ? deferredStartTurn(this, this.#host.definition)
         : nextTurn(this, this.#host.cluster);
       if (turn !== undefined) this.#runTurn(this.observer.hook(this.id, turn));
@@ -351,17 +351,17 @@ export class Activation implements SaverOwner, AlarmOwner, AccountOwner, WaitGra
     return false;
   }
 
-  get #mustStart(): boolean {
+  #mustStart(): boolean {
     return !this.#hasStarted && this.state.validationError === undefined;
   }
 
-  get #hasNext(): boolean {
+  #hasNext(): boolean {
     if (this.#phase !== "running" || this.#running !== undefined) return false;
-    return this.#ending !== undefined || this.turns.length > 0 || this.#mustStart;
+    return this.#ending !== undefined || this.turns.length > 0 || this.#mustStart();
   }
 
   #next(): void {
-    if (this.#hasNext) this.runQueue.runOrAdd(this);
+    if (this.#hasNext()) this.runQueue.runOrAdd(this);
   }
 
   /**
@@ -390,7 +390,7 @@ export class Activation implements SaverOwner, AlarmOwner, AccountOwner, WaitGra
       slowMs: this.#phase === "stopping" ? FINISH_MS - 1_000 : Number.POSITIVE_INFINITY,
       describe: () => callbackName(this.id, turn.name),
       blockedCalls: () =>
-        this.#isStopped ? undefined : blockedCallsOf(turn, this.turns, this.#host.cluster),
+        this.#isStopped() ? undefined : blockedCallsOf(turn, this.turns, this.#host.cluster),
     };
     try {
       const result = this.#host.cluster.callbacks.run(this.#running, () => self.open(turn));
@@ -448,7 +448,7 @@ export class Activation implements SaverOwner, AlarmOwner, AccountOwner, WaitGra
 
   #finishTurn(): void {
     this.#running?.self.close();
-    if (this.#running !== undefined && !this.#isStopped) this.#host.runningTurns -= 1;
+    if (this.#running !== undefined && !this.#isStopped()) this.#host.runningTurns -= 1;
     this.#running = undefined;
     this.outgoingCalls = undefined;
     this.state.release();

@@ -268,7 +268,7 @@ export class ObjectState {
     const packed = packState((changed ?? this.#committed).bytes, answers);
     // Saving an unchanged state must not fail.
     if (changed !== undefined || answers !== this.#answers)
-      this.#account.checkGrowth(packed.bytes.length - this.#bytes);
+      this.#account.checkGrowth(packed.bytes.length - this.#bytes());
     if (changed === undefined) this.#committed.bytes = packed.state;
     else this.#committed = new Snapshot(packed.state);
     this.#answers = packed.answers;
@@ -276,13 +276,13 @@ export class ObjectState {
     return packed.bytes;
   }
 
-  get #bytes(): number {
+  #bytes(): number {
     return (this.#saver.latest?.state.length ?? 0) + this.#extraBytes;
   }
 
   #updateMemory(): void {
     const { isSaved, saved } = this.#saver;
     // Until the save completes, the last saved record and the one in flight take memory too.
-    this.#account.resize(this.#bytes, isSaved ? 0 : (saved?.state.length ?? 0) + this.#bytes);
+    this.#account.resize(this.#bytes(), isSaved ? 0 : (saved?.state.length ?? 0) + this.#bytes());
   }
 }

@@ -8,6 +8,9 @@ import { type Answers, checkAnswers } from "./answers.ts";
 /** Maximum size of an encoded state. Large states slow down every call, and should be split into several objects. */
 const STATE_LIMIT = { name: "stateBytes", bytes: 16 * 1_048_576 } as const;
 
+/** V8 keeps a byte array of up to this size on its heap. A view of it, or a native call, moves it out, which costs more than a copy. */
+const ON_HEAP_BYTES = 64;
+
 /** @throws InvalidArgumentError, LimitExceededError if the state cannot be encoded or is too large */
 export function encodeState(state: unknown): Value {
   try {
@@ -49,7 +52,8 @@ export function packState(
   bytes.writeUIntBE(length, 2, start - 2);
   bytes.set(state, start);
   if (answers !== undefined) bytes.set(answers, end);
-  return { bytes, state: bytes.subarray(start, end), answers: answers && bytes.subarray(end) };
+  const view = bytes.length <= ON_HEAP_BYTES ? new Uint8Array(state) : bytes.subarray(start, end);
+  return { bytes, state: view, answers: answers && bytes.subarray(end) };
 }
 
 /** Copies a record, so that it does not keep a larger frame or socket buffer alive. */
@@ -69,7 +73,12 @@ export function isViewed(record: ObjectRecord | undefined): boolean {
 }
 
 export function isSameState(a: Pick<Value, "bytes">, b: Pick<Value, "bytes">): boolean {
-  return a === b || Buffer.compare(a.bytes, b.bytes) === 0;
+  const { length } = a.bytes;
+  if (length !== b.bytes.length) return false;
+  if (length > ON_HEAP_BYTES) return a === b || Buffer.compare(a.bytes, b.bytes) === 0;
+  let same = 0;
+  while (same < length && a.bytes[same] === b.bytes[same]) same += 1;
+  return same === length;
 }
 
 /** @throws Error if the bytes are damaged */

@@ -50,7 +50,7 @@ export class StoreBacklog {
   }
 
   get length(): number {
-    return this.#queued + this.#deferred.size;
+    return this.#queued() + this.#deferred.size;
   }
 
   /**
@@ -62,13 +62,13 @@ export class StoreBacklog {
 
   /** Estimates how many requests will be sent before the one at this queue position, or by default before a new request. */
   ahead(position?: number): number {
-    const queued = position === undefined ? this.#queued : Math.max(0, position - this.#dequeued);
+    const queued = position === undefined ? this.#queued() : Math.max(0, position - this.#dequeued);
     return queued + Math.min(this.#deferred.size, queued / (DEFERRED_EVERY - 1));
   }
 
   add(waiting: WaitingJob): void {
     const { job } = waiting;
-    job.position = this.#dequeued + this.#queued;
+    job.position = this.#dequeued + this.#queued();
     (job.isRetry || job.bytes() > LARGE_BYTES ? this.#slowLane : this.#ordinary).push(waiting);
   }
 
@@ -115,7 +115,7 @@ export class StoreBacklog {
     return next;
   }
 
-  get #queued(): number {
+  #queued(): number {
     return this.#ordinary.length + this.#slowLane.length;
   }
 

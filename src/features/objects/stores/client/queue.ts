@@ -106,7 +106,7 @@ export class StoreQueue {
   /** Sends a request as soon as a slot is free. Resolves to undefined if it is no longer wanted by then. Never rejects. */
   submit<T>(job: StoreJob<T>): Promise<StoreResult<T> | undefined> {
     return new Promise((resolve) => {
-      const nowMs = this.#nowMs;
+      const nowMs = this.#nowMs();
       if (this.isIdle && !job.isRetry) this.#unansweredSinceMs = nowMs;
       if (!this.#isTicking) this.#tickLater(nowMs);
       this.#backlog.add({ job, sinceMs: this.#withoutLag(nowMs), resolve } as WaitingJob);
@@ -123,7 +123,7 @@ export class StoreQueue {
     });
   }
 
-  get #nowMs(): number {
+  #nowMs(): number {
     return monotonicNow(this.#clock);
   }
 
@@ -157,9 +157,9 @@ export class StoreQueue {
     progress.inFlight += 1;
     const load = { own: this.#slots.size, all: progress.inFlight };
     const beganMs = this.#withoutLag(sentAtMs);
-    const stalledMs = (): number => this.#nowMs - progress.lastBeforeMs(slot.order);
+    const stalledMs = (): number => this.#nowMs() - progress.lastBeforeMs(slot.order);
     void sendToStore(this.#clock, job.timeoutMs(), job.send, job.read, stalledMs).then((result) => {
-      const nowMs = this.#nowMs;
+      const nowMs = this.#nowMs();
       // Resolve before sending more requests, because a late reply may make them unnecessary.
       resolve(result);
       this.failures.record(result, nowMs);
@@ -187,7 +187,7 @@ export class StoreQueue {
   }
 
   #answeredLate(slot: Slot): void {
-    this.#answeredLateAtMs = this.#nowMs;
+    this.#answeredLateAtMs = this.#nowMs();
     this.#window.answeredLate();
     this.failures.clear();
     this.#recordReply(slot, this.#answeredLateAtMs);
@@ -229,7 +229,7 @@ export class StoreQueue {
   }
 
   #tick(): void {
-    const nowMs = this.#nowMs;
+    const nowMs = this.#nowMs();
     const elapsedMs = Math.min(nowMs - this.#tickedAtMs, 2 * TICK_MS);
     this.#lagMs += nowMs - this.#tickedAtMs - elapsedMs;
     this.#tickedAtMs = nowMs;

@@ -194,12 +194,11 @@ export class SessionHandover {
       const [events, histories] = unpackArchive(exported.archive, now());
       const moved = { atMs: now(), nodes: this.#host.mesh.nodes() };
       for (const entry of events) recovery.journal.keep(entry);
-      const { tails } = exported;
-      const align = tails && recovery.feeds.aligner(tails, from.link.peerToLocalMs, sinceId, now());
+      const align = recovery.feeds.aligner(exported.tails, from.link.peerToLocalMs, sinceId, now());
       for (const [index, { data, session, ttlMs }] of moving.entries()) {
         const inherited = histories[index] ?? [];
         if (inherited.length === 0 || recovery.bySid.get(session.sid) !== session) continue;
-        const local = align ? align(session, index) : { lastId: sinceId, missed: [] };
+        const local = align(session, index);
         if (local === undefined) continue;
         const missed = local.missed.map(
           (item) => (item.entry ??= recovery.journal.recordApart(item.line, now())),
@@ -281,7 +280,10 @@ export class SessionHandover {
       unheard.push(pid);
     }
     const sids = wanted.map(([pid]) => byPid.get(pid)?.sid);
-    const tails = this.#recovery.feeds.tailsOf(wanted.map(([pid]) => byPid.get(pid)));
+    const tails = this.#recovery.feeds.tailsOf(
+      wanted.map(([pid]) => byPid.get(pid)),
+      now(),
+    );
     const deferrals: Deferral[][] = [];
     const histories = wanted.map(([pid, rooms], index) => {
       const session = byPid.get(pid);

@@ -23,6 +23,11 @@ export interface AdapterOptions extends EmitterOptions {
   readonly recoveryBytes?: number | undefined;
   /** If false, `await socket.join()` takes no round trip, and other servers may not count the socket yet. Default: true. */
   readonly waitForJoins?: boolean | undefined;
+  /**
+   * The events that every server passes on with `io.local`: the same distinct items, in the same order, within a minute. A client that
+   * changes servers gets each item once, or does not recover. Use the same list everywhere. Default: none.
+   */
+  readonly sharedFeeds?: readonly string[] | undefined;
   /** Runs your previous adapter beside this one, to move a live site. No client recovers on a server with this option. */
   readonly migration?: Migration | undefined;
 }
@@ -42,7 +47,7 @@ export type Settings = Required<{
 const EMITTER_KEYS = ["key", "bufferBytes", "peerTimeoutMs", "onError"];
 const KEYS = {
   createEmitter: EMITTER_KEYS,
-  createAdapter: [...EMITTER_KEYS, "announce", "recoveryBytes", "waitForJoins", "migration"],
+  createAdapter: [...EMITTER_KEYS, "announce", "recoveryBytes", "waitForJoins", "sharedFeeds", "migration"],
 };
 
 /** @throws InvalidArgumentError */
@@ -63,7 +68,9 @@ export function parseOptions(
   for (const [name, value] of Object.entries({ bufferBytes, peerTimeoutMs, recoveryBytes }))
     if (typeof value !== "number" || !(value > 0))
       throw new InvalidArgumentError(`options.${name}`, value, "a number above 0");
-  const { announce, key = "default", onError = warnOnce(), waitForJoins = true } = options;
+  const { announce, key = "default", onError = warnOnce(), sharedFeeds = [], waitForJoins = true } = options;
+  if (!Array.isArray(sharedFeeds) || sharedFeeds.some((event) => typeof event !== "string"))
+    throw new InvalidArgumentError("options.sharedFeeds", sharedFeeds, "an array of event names");
   if (typeof waitForJoins !== "boolean")
     throw new InvalidArgumentError("options.waitForJoins", waitForJoins, "true or false");
   for (const [name, value] of Object.entries({ announce, onError }))
@@ -77,6 +84,7 @@ export function parseOptions(
     peerTimeoutMs,
     recoveryBytes,
     waitForJoins,
+    sharedFeeds,
     announce,
     migration: options.migration === undefined ? undefined : parseMigration(options.migration),
     onError: report,

@@ -64,7 +64,11 @@ export class SessionRecovery implements SessionTable {
     this.#host = host;
     this.#limits = limits;
     this.journal = new Journal(hashText(host.mesh.self).toString(36));
-    this.feeds = new LocalFeeds(host.settings.recoveryBytes * FEEDS_SHARE);
+    this.feeds = new LocalFeeds(
+      host.settings.recoveryBytes * FEEDS_SHARE,
+      host.settings.sharedFeeds,
+      this.bySid,
+    );
     this.deferred = new DeferredSenders(host, this);
     this.handover = new SessionHandover(host, this, this.deferred);
     exposeGauges(host.mesh, (gauges) => this.#readGauges(gauges));

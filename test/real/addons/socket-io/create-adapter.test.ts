@@ -52,3 +52,9 @@ test.for(["opts", "parentNsps", "_onServerSideEmit", "_remove"])(
     expect(node.groups.members("socket.io:default")).toEqual([]);
   },
 );
+
+test("sharedFeeds must be an array of event names", async () => {
+  const node = await fixture().node();
+  for (const sharedFeeds of [true, "price", [/price/]])
+    expect(() => createAdapter(node, { sharedFeeds } as never)).toThrow("an array of event names");
+});

@@ -67,16 +67,30 @@ describe.concurrent("a feed that Socket.IO servers pass on with io.local", () =>
     await Promise.all(clients.map((client) => expectItems(client, b, beganMs, "123")));
   });
 
-  test("prevents a recovery if only the new server has just begun it", async () => {
+  test("does not prevent a recovery if only the new server has just begun it", async () => {
     await using fixture = new RecoveryFixture(nats.url);
     const [a, b] = await fixture.pair();
     const client = await fixture.client(a);
-    const beganMs = performance.now();
     feed(b, "1");
-    const isRecovered = await client.move(b);
-    // On a slow machine the item may count as one that only the new server emits.
-    if (performance.now() - beganMs > 900) return;
-    expect([isRecovered, adapterIn(b.io).stats().refusedRecoveries]).toEqual([false, { interrupted: 1 }]);
+    expect(await client.move(b)).toBe(true);
+  });
+
+  test("is exact with sharedFeeds, or else refused and counted", async () => {
+    await using fixture = new RecoveryFixture(nats.url, { adapter: { sharedFeeds: ["note"] } });
+    const [a, b] = await fixture.pair();
+    const client = await fixture.client(a);
+    a.io.local.emit("undeclared");
+    feed(a, "123");
+    feed(b, "1");
+    expect(await client.move(b)).toBe(true);
+    feed(b, "234");
+    feed(a, "45");
+    expect(await client.move(a)).toBe(true);
+    await eventually(() => client.notes.includes("5"));
+    expect(client.notes.join("")).toBe("12345");
+    feed(a, "5");
+    expect(await client.move(b)).toBe(false);
+    expect(adapterIn(b.io).stats().refusedRecoveries).toEqual({ interrupted: 1 });
   });
 
   test("is not confused with unrelated local emits", async () => {

@@ -4,6 +4,9 @@ import type { TopicConnection } from "./connection.ts";
 import type { TopicSender } from "./sender.ts";
 import type { Task } from "./task-queue.ts";
 
+/** How many subscriptions a node renews before it waits for the other servers. They take about 250 KB on each route. */
+const RENEWALS_PER_BATCH = 4_096;
+
 /** One subject. As a task, it brings the server's subscription in line with `isWanted`. */
 export class Listening implements Task {
   isWanted = true;
@@ -37,6 +40,7 @@ export class Interest {
   #generation = 1;
   /** The subjects that are left to renew after a reconnect, last first. */
   #lost: Listening[] = [];
+  #renewed = 0;
   /** Subscribed since the pending confirmation was requested, and before. */
   #unconfirmed: Listening[] = [];
   #confirming: Listening[] | undefined;
@@ -152,6 +156,7 @@ export class Interest {
     this.#generation += 1;
     this.#refused.clear();
     this.#lost = all.reverse();
+    this.#renewed = 0;
     this.#sender.scheduleSubscription(this.#renewal);
   }
 
@@ -159,7 +164,10 @@ export class Interest {
     run: () => {
       const listening = this.#lost.pop();
       if (listening?.isWanted === true) this.apply(listening);
-      if (this.#lost.length > 0) this.#sender.scheduleSubscription(this.#renewal);
+      if (this.#lost.length === 0) return;
+      this.#renewed += 1;
+      if (this.#renewed % RENEWALS_PER_BATCH === 0) this.#sender.pauseForRoutes();
+      this.#sender.scheduleSubscription(this.#renewal);
     },
   };
 

@@ -1,5 +1,5 @@
 import type { BusRefusal, BusStatus, PingServers } from "../../../bus/port.ts";
-import { pause, untilAborted } from "../../../kernel/clock.ts";
+import { monotonicNow, pause, untilAborted } from "../../../kernel/clock.ts";
 import type { RollcallError } from "../../../kernel/errors.ts";
 import type { NodeId } from "../../../kernel/ids.ts";
 import { MIN_RETRY_MS } from "../../../kernel/retry-delay.ts";
@@ -46,7 +46,7 @@ export class BusRouter implements TopicTraffic {
   /** Callbacks of `whenReady` that wait for a round to succeed. */
   readonly #notReady: (() => void)[] = [];
   #isCheckingReady = false;
-  #isStalled = false;
+  #checkedAtMs = Number.NEGATIVE_INFINITY;
   /** The subjects on which peers reply during a move to another server. */
   readonly #pongs = new Set<string>();
 
@@ -247,15 +247,22 @@ export class BusRouter implements TopicTraffic {
     this.#receiver.tick();
     this.barrier.review();
     this.#checkReady();
-    // One check keeps dialing until the server replies.
-    const wasStalled = this.#isStalled;
-    this.#isStalled = this.sender.waitedMs > TICK_MS;
     if (this.sender.isAway) return;
-    if (this.#isStalled && !wasStalled) this.#connection.checkServer();
+    this.#checkStall();
     this.interest.retryRefused();
     this.presence.replica.tick();
     for (const node of this.#resyncs.keys()) this.#requestResync(node);
     this.sender.wake();
+  }
+
+  /** A check keeps dialing until the server has confirmed everything before it, so only a later request needs another. */
+  #checkStall(): void {
+    const { waitedMs } = this.sender;
+    const nowMs = monotonicNow(this.#parts.core.clock);
+    if (waitedMs > TICK_MS && waitedMs <= nowMs - this.#checkedAtMs) {
+      this.#checkedAtMs = nowMs;
+      this.#connection.checkServer();
+    }
   }
 
   #onNodeEvent(event: NodeEvent): void {

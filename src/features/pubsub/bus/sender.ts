@@ -3,6 +3,7 @@ import { monotonicNow, nextMicrotask } from "../../../kernel/clock.ts";
 import { LimitExceededError } from "../../../kernel/errors.ts";
 import type { Stamp } from "../../../kernel/hlc.ts";
 import type { NodeParts } from "../../../node/parts.ts";
+import { pingWitnesses } from "../../../node/witnesses.ts";
 import { type Deferred, deferred } from "../../../runtime/waits.ts";
 import { FlushWindow, MAX_WINDOW_BYTES } from "../../../wire/flush-window.ts";
 import { MAX_FRAME_BYTES, OVERHEAD_BYTES, STATE, type Stream } from "../../../wire/frame.ts";
@@ -35,6 +36,9 @@ const MEMORY = { frame: 400, message: 100 } as const;
 /** A stopping node keeps sending heartbeats while it writes its backlog. */
 const CLOSING_FRAMES_PER_TURN = 512;
 
+/** The longest pause for other servers. With the default failure detection, a peer that hangs is down by then. */
+const ROUTES_WAIT = { minMs: 10_000, roundTrips: 2 };
+
 const NO_FRAME = frameFor("");
 
 /** A frame, or a promise that resolves once the bus has confirmed all frames before it. */
@@ -65,6 +69,8 @@ export class TopicSender {
   #queuedBytes = 0;
   #sequence = 0;
   #state: "open" | "away" | "holding" | "closed";
+  /** Set during `pauseForRoutes`. */
+  #pause: Promise<unknown> | undefined;
   #isDraining = false;
   #isScheduled = false;
   #isResizing = false;
@@ -137,6 +143,23 @@ export class TopicSender {
     this.#window.sent(NO_FRAME, this.#costs.subscription);
   }
 
+  /**
+   * Runs no task and sends no user's message until a peer on each server has replied. A server confirms subscriptions before it
+   * has passed them on, and the heartbeats of all its nodes wait behind them on its routes.
+   */
+  pauseForRoutes(): void {
+    const { core } = this.#parts;
+    const own = this.#connection.bus?.serverId;
+    if (core.machine.peers().every((peer) => peer.isDisconnected || peer.serverId === own)) return;
+    const wait = { operation: "subscribe", timeoutMs: core.roundTrips.waitMs(ROUTES_WAIT) };
+    const pause = this.confirm().then(async (isConfirmed) => {
+      if (isConfirmed) await pingWitnesses(core, wait);
+      if (this.#pause === pause) this.#pause = undefined;
+      this.wake();
+    });
+    this.#pause = pause;
+  }
+
   scheduleSubscription(task: Task): void {
     this.#subscriptions.add(task);
     this.wake();
@@ -193,6 +216,7 @@ export class TopicSender {
   suspend(): void {
     if (this.#state === "closed") return;
     this.#state = "away";
+    this.#pause = undefined;
     this.#control.clear();
     const queued = this.#messages;
     this.#messages = unboundedQueue();
@@ -257,6 +281,7 @@ export class TopicSender {
     if (this.#state === "away" || this.#state === "closed" || !this.#connection.connected) return false;
     const control = this.#control.shift();
     if (control !== undefined) this.#transmit(control);
+    else if (this.#pause !== undefined) return false;
     if (control !== undefined || this.#subscriptions.runNext() || this.#tasks.runNext()) return true;
     const hasSent = this.#state === "open" && this.#sendMessage();
     return this.repair() || hasSent;

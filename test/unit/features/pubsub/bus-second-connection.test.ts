@@ -14,6 +14,7 @@ async function setUp(seed: string) {
     dialMs: 0,
     checks: 0,
     flushes: 0,
+    frames: 0,
     options: undefined as BusConnectOptions | undefined,
   };
   const connectAgain: Bus["connect"] = async (options) => {
@@ -29,7 +30,12 @@ async function setUp(seed: string) {
       second.flushes += 1;
       return flushNow();
     };
-    return Object.assign(connection, { failOverIfSilent, flush });
+    const publishNow = connection.publish.bind(connection);
+    const publish: typeof publishNow = (...args) => {
+      second.frames += 1;
+      return publishNow(...args);
+    };
+    return Object.assign(connection, { failOverIfSilent, flush, publish });
   };
   const bus: Bus = {
     kind: "memory",
@@ -239,6 +245,8 @@ test("waits name the reason why the second connection cannot reconnect", async (
   await shells.until(a.settled());
   shells.network.disconnect("a2");
   second.options?.onStatus({ kind: "warning", message: "maximum connections exceeded" });
+  await shells.run(1_500);
+  expect(JSON.stringify(shells.log)).not.toContain("cannot be opened");
   await expect(shells.until(a.settled())).rejects.toThrow(/second connection.*maximum connections/);
   shells.network.reconnect("a2");
   await shells.run(5_000);
@@ -273,4 +281,74 @@ test("a move's subscriptions for replies end with it", async () => {
   expect(await interrupted).toBeUndefined();
   await shells.run(50);
   expect(shells.network.subscriptions).toBe(before);
+});
+
+test("a move's ping fails if a peer does not reply", async () => {
+  const { shells, a, second } = await setUp("no pong");
+  createPubSub(a, { routing: "bus" });
+  await shells.until(a.settled());
+  shells.network.deafen("b", "a2");
+  const ping = async () => second.options?.pingServers?.(new AbortController().signal);
+  expect(await shells.until(ping())).toBeUndefined();
+});
+
+test("stop() writes its whole backlog, over several turns", async () => {
+  const { shells, a, got, second } = await setUp("turns");
+  const onA = createPubSub(a, { routing: "bus" });
+  await shells.until(a.settled());
+  for (let user = 0; user < 7_000; user += 1) onA.broadcast(`user:${user}`, 1);
+  onA.broadcast("x", "last");
+  const { flushes, frames } = second;
+  const stopped = a.stop();
+  // Only microtasks run, because the virtual clock stands still.
+  await new Promise(setImmediate);
+  expect(second.frames - frames).toBe(512);
+  expect(second.flushes).toBe(flushes);
+  await shells.until(stopped);
+  await shells.eventually(() => got.length === 1, 1_000);
+});
+
+test("a slow server is checked again after it has answered a check", async () => {
+  const { shells, a, second } = await setUp("slow, then frozen");
+  const onA = createPubSub(a, { routing: "bus" });
+  await shells.until(a.settled());
+  const end = shells.network.clog("(server)", "a2", 2_500);
+  for (let sent = 0; sent < 25; sent += 1) {
+    onA.broadcast("x", sent);
+    await shells.run(200);
+  }
+  expect(second.checks).toBe(2);
+  end();
+});
+
+test.each([
+  ["waits for peers on other servers", "other", true],
+  ["does not wait for peers on the same server", "memory-1", false],
+])("renewing many subscriptions %s", async (seed, serverId, isPaused) => {
+  const { shells, a, b, onB, got } = await setUp(seed);
+  const onA = createPubSub(a, { routing: "bus" });
+  const process = a.spawn((message) => void got.push(message));
+  for (let user = 0; user < 5_000; user += 1) onA.subscribe(`user:${user}`, process);
+  await shells.until(a.settled());
+  const before = shells.network.subscriptions;
+  const end = shells.network.clog("a", "b", 1_500);
+  shells.network.disconnect("a2");
+  shells.network.reconnect("a2", { serverId });
+  const sent = b.settled().then(() => onB.broadcast("user:4999", "hello"));
+  await shells.run(1_000);
+  expect(shells.network.subscriptions < before - 500).toBe(isPaused);
+  end();
+  await shells.until(sent);
+  await shells.eventually(() => got.length === 1, 100);
+});
+
+test("messages of a node that was declared down are not delivered", async () => {
+  const { shells, a, b, got } = await setUp("down");
+  const onA = createPubSub(a, { routing: "bus" });
+  await shells.until(a.settled());
+  shells.network.clog("a2", "b", 15_000);
+  onA.broadcast("x", "late");
+  shells.network.deafen("a", "b");
+  await shells.run(16_000);
+  expect([b.nodes().length, got]).toEqual([1, []]);
 });

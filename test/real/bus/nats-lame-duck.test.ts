@@ -152,6 +152,7 @@ describe("a connection to a NATS server that announces its shutdown", () => {
     await flushed;
     await eventually(() => received().every((texts) => texts === "during"));
     expect(mover.statusKinds).toEqual(["warning", "moved"]);
+    expect(mover.statuses.at(-1)).toMatchObject({ isComplete: false });
   });
 
   test("a subscription made while a client is switching NATS servers moves to the new server", async () => {

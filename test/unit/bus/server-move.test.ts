@@ -108,7 +108,7 @@ describe("testing a new NATS server before switching to it", () => {
     const { isOver, move, reply, to } = await untilConfirming();
     to.destroy();
     await reply(undefined);
-    expect([isOver(), move.canSwitch]).toEqual([true, false]);
+    expect([isOver(), move.canSwitch, move.isComplete]).toEqual([true, false, false]);
   });
 });
 
@@ -165,4 +165,10 @@ test("each batch of subscriptions waits for its own marker", async () => {
     expect(move.canSwitch).toBe(batches === 2.5);
   }
   expect(move.isComplete).toBe(false);
+});
+
+test("a move sends no further batch to a server that is cut off", async () => {
+  const { isOver, run, to } = beginMove(2 * SUBSCRIPTIONS_PER_BATCH);
+  await run(5_000);
+  expect([isOver(), to.commands]).toEqual([true, SUBSCRIPTIONS_PER_BATCH]);
 });

@@ -141,6 +141,7 @@ export class LocalProcess implements Process, Runnable {
       return false;
     if (delivery.reply === undefined) mailbox.push(delivery);
     else if (!this.#queueCall(mailbox, delivery, delivery.reply)) return false;
+    if (!mailbox.hasAmpleRoom(delivery, mailboxBytes)) this.#host.runQueue.hasFillingMailbox = true;
     if (!this.queued && this.handling() < this.settings.concurrency) this.#schedule();
     return true;
   }

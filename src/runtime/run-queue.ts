@@ -132,6 +132,8 @@ export class RunQueue {
   #hasBegun: boolean | undefined;
   #asyncCallbacks = 0;
   #readSinceMs: number | undefined;
+  /** True if a mailbox has begun to fill up since the last run, so that it may not hold the rest of a socket read. */
+  hasFillingMailbox = false;
 
   /** @param scheduleTurn must schedule `endTurn` for the end of this turn, and `renew` after the microtasks that follow it */
   constructor(clock: Clock, scheduleTurn: () => void, scheduleRenewal = scheduleTurn) {
@@ -262,26 +264,25 @@ export class RunQueue {
 
   /** Runs the ready callbacks while the budget lasts. */
   run(): void {
+    if (this.#readSinceMs !== undefined) this.#budget.refund(this.#now() - this.#readSinceMs);
+    this.#readSinceMs = undefined;
+    this.hasFillingMailbox = false;
     if (this.#isRunning || this.#waiting() + this.#internal.length === 0) return;
     // Enter the context once for all callbacks of the run, which is cheaper than once per callback.
     inEmptyContext(this.#runReady);
   }
 
   /**
-   * Runs the callbacks once for all frames of a socket read. Decoding many small frames can take longer than their handlers, and
-   * does not count against the budget: they would otherwise fall behind on a node that is not overloaded.
+   * Call it before each frame. Runs the callbacks once for all frames of a socket read, or between two frames if a mailbox fills up.
+   * Decoding does not count against the budget: fast handlers would otherwise fall behind on a node that is not overloaded.
    */
   runAfterRead(): void {
-    if (this.#readSinceMs !== undefined) return;
-    this.#readSinceMs = this.#now();
-    nextMicrotask(this.#onRead);
+    if (this.#readSinceMs === undefined) nextMicrotask(this.#onRead);
+    else if (this.hasFillingMailbox) this.run();
+    this.#readSinceMs ??= this.#now();
   }
 
-  readonly #onRead = (): void => {
-    this.#budget.refund(this.#now() - (this.#readSinceMs as number));
-    this.#readSinceMs = undefined;
-    this.run();
-  };
+  readonly #onRead = (): void => this.run();
 
   #waiting(): number {
     return this.#ready.length - this.#head + this.#tasks.length;

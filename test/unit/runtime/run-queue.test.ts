@@ -183,3 +183,14 @@ test.each([
     expect(workers.filter((worker) => worker.handled === 1)).toHaveLength(handled);
   },
 );
+
+test("handlers that run in the middle of a socket read count against the time budget", async () => {
+  const clock = new WorkClock();
+  const queue = new RunQueue(clock, () => undefined);
+  const worker = new Worker(clock, 10, () => 8);
+  queue.runAfterRead();
+  queue.add(worker);
+  queue.run();
+  await Promise.resolve();
+  expect(worker.handled).toBe(3);
+});

@@ -332,9 +332,9 @@ export class TypeHost
     }
     if (request[0] === REPORT) return this.#report(request[1] === true);
     if (request[0] === STATES) return this.#states.receive(request, context);
-    if (request[0] === PROBE) return this.#findCycle(request[1], request[2]);
     const { type } = this.#settings;
     const key = copyKey(request[1]);
+    if (request[0] === PROBE) return this.#findCycle(key, request[2]);
     const shard = this.#shardOf(key);
     if (request[0] === FIND) {
       if (!this.#ownership.owns(shard) || this.isWithdrawn(shard)) {

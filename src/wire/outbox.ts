@@ -15,8 +15,8 @@ import { splitIntoPieces } from "./pieces.ts";
 const FULL_FRAME_BYTES = 64 * 1024;
 
 /**
- * So is a frame with this many calls and replies. Otherwise all open calls of a burst travel in one frame, and each of the two nodes
- * is idle while the other works on it.
+ * A call or reply does not join a frame with this many messages. Otherwise all open calls of a burst travel in one frame, and each
+ * of the two nodes is idle while the other works on it.
  */
 const FULL_FRAME_CALLS = 128;
 

@@ -1,7 +1,7 @@
-import { createConnection } from "node:net";
+import { createConnection, Socket } from "node:net";
 import { connect as connectV3 } from "@nats-io/transport-node";
 import { connect as connectV2 } from "nats";
-import { afterEach, describe, expect, test } from "vitest";
+import { afterEach, describe, expect, test, vi } from "vitest";
 import { dial } from "../../../src/bus/nats/dial.ts";
 import { natsBus } from "../../../src/bus/nats.ts";
 import type { Bus } from "../../../src/bus/port.ts";
@@ -243,4 +243,18 @@ describe("a cluster of servers", () => {
     });
     expect(a.texts).not.toContain("same side");
   });
+});
+
+test("writeNow writes to the socket at once, and later messages follow in order", async () => {
+  const bus = natsBus({ servers: keep(await NatsServer.start()).url });
+  const [a, b] = [await connectPeer(bus, "a"), await connectPeer(bus, "b")];
+  await b.listen("t.x");
+  using write = vi.spyOn(Socket.prototype, "write");
+  a.publish("t.x", "first");
+  expect(write).not.toHaveBeenCalled();
+  a.connection.writeNow?.();
+  a.publish("t.x", "second");
+  expect(write.mock.calls.map(([bytes]) => String(bytes))).toEqual(["PUB t.x 5\r\nfirst\r\n"]);
+  await eventually(() => b.texts.length >= 2);
+  expect(b.texts).toEqual(["first", "second"]);
 });

@@ -373,3 +373,16 @@ function scramble(value: unknown, seen: Set<unknown>): void {
     for (const key of Object.keys(value)) Object.defineProperty(value, key, { value: "scrambled" });
   }
 }
+
+test.each([1, 2, 3, 4, 5, 6, 7, 8])(
+  "a shared reference is kept wherever it is among %i objects",
+  (length) => {
+    const objects = Array.from({ length }, () => ({}));
+    for (const shared of objects)
+      for (let at = 0; at <= length; at += 1) {
+        const input = objects.toSpliced(at, 0, shared);
+        const output = received(input) as object[];
+        expect(output.map((item) => output.indexOf(item))).toEqual(input.map((item) => input.indexOf(item)));
+      }
+  },
+);

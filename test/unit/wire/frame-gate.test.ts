@@ -5,6 +5,7 @@ import { makeIncarnation, makeNodeId, type NodeId } from "../../../src/kernel/id
 import {
   FrameSigner,
   FrameWriter,
+  readFrame,
   readSegments,
   type Segment,
   STATE,
@@ -80,6 +81,18 @@ describe("a valid frame", () => {
       admitted?.segments.map(({ family, content }) => [family, Buffer.from(content).toString()]),
     ).toEqual([[USER.family, "over all"]]);
     expect(drops).toEqual([]);
+  });
+
+  test("consecutive frames keep their stamps, whether equal or different in one character", () => {
+    const { all, clusterHash } = new Subjects("c", other);
+    const writer = new FrameWriter(clusterHash, other, undefined);
+    for (let at = 0; at < stamp.length; at += 1) {
+      const changed = [...stamp].with(at, stamp[at] === "1" ? "2" : "1").join("") as typeof stamp;
+      for (const sent of [stamp, changed, changed, stamp]) {
+        const data = writer.write(all, { epoch: 1, sequence: 1, stamp: sent }, [segment("x")]);
+        expect(readFrame(data)).toMatchObject({ stamp: sent });
+      }
+    }
   });
 
   test("a frame's header shows whether its sender can reassemble fragments", () => {

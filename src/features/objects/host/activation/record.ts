@@ -27,7 +27,7 @@ export function encodeState(state: unknown): Value {
   }
 }
 
-/** The state and the remembered results, as views into a record's bytes. */
+/** The state and the remembered results, as views into a record's bytes. A small state may be a copy. */
 interface StateParts {
   readonly state: Uint8Array;
   readonly answers: Answers;

@@ -8,7 +8,7 @@ import { type Answers, checkAnswers } from "./answers.ts";
 /** Maximum size of an encoded state. Large states slow down every call, and should be split into several objects. */
 const STATE_LIMIT = { name: "stateBytes", bytes: 16 * 1_048_576 } as const;
 
-/** V8 keeps a byte array of up to this size on its heap. A view of it, or a native call, moves it out, which costs more than a copy. */
+/** V8 keeps a byte array of up to this size on its heap. A native call moves it out, which costs more than a loop over it. */
 const ON_HEAP_BYTES = 64;
 
 /** @throws InvalidArgumentError, LimitExceededError if the state cannot be encoded or is too large */
@@ -27,7 +27,7 @@ export function encodeState(state: unknown): Value {
   }
 }
 
-/** The state and the remembered results, as views into a record's bytes. A small state may be a copy. */
+/** The state and the remembered results, as views into a record's bytes. */
 interface StateParts {
   readonly state: Uint8Array;
   readonly answers: Answers;
@@ -52,8 +52,7 @@ export function packState(
   bytes.writeUIntBE(length, 2, start - 2);
   bytes.set(state, start);
   if (answers !== undefined) bytes.set(answers, end);
-  const view = bytes.length <= ON_HEAP_BYTES ? new Uint8Array(state) : bytes.subarray(start, end);
-  return { bytes, state: view, answers: answers && bytes.subarray(end) };
+  return { bytes, state: bytes.subarray(start, end), answers: answers && bytes.subarray(end) };
 }
 
 /** Copies a record, so that it does not keep a larger frame or socket buffer alive. */

@@ -126,7 +126,8 @@ describe.each([
 ])("load shedding in %s", (_name, callee) => {
   test("calls in a burst are not started once they can no longer finish in time", async () => {
     const { begun, ended, send, shells } = await setUp(callee, () => 40);
-    await shells.until(send(300, 5_000));
+    // The timeout falls in the middle of a call, because each frame of the burst has its own delay.
+    await shells.until(send(300, 4_980));
     await shells.run(1_000);
     expect(ended.filter(({ error }) => error === undefined)).toHaveLength(124);
     expect(begun).toHaveLength(125);

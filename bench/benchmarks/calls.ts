@@ -90,7 +90,7 @@ export const objectCalls: Benchmark = {
   ...common,
   name: "object-calls",
   what: `calls that change nothing, to ${OBJECTS} objects that run on another node`,
-  wanted: { ratio: 0.5 },
+  wanted: { ratio: 1.8 },
   ours: objects(`calls to ${OBJECTS} running objects of another node`, ({ node }, item) =>
     node.object(Counter, String(item % OBJECTS)).look(),
   ),
@@ -116,7 +116,7 @@ export const objectStarts: Benchmark = {
   name: "object-starts",
   unit: "starts a second",
   what: "first calls to objects on another node, which starts them from a store in memory",
-  wanted: { figure: 20_000 },
+  wanted: { ratio: 1.2 },
   ours: objects("one call to each of many objects that do not run yet", ({ node }, item, round) =>
     node.object(Counter, `${round.number}-${item}`).look(),
   ),

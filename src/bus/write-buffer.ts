@@ -2,6 +2,7 @@
 const MIN_BUFFER_BYTES = 16_384;
 /** A buffer that has grown beyond this size in a burst is discarded. */
 const MAX_RETAINED_BYTES = 262_144;
+const MAX_SHORT_TEXT = 16;
 const CR = 13;
 const LF = 10;
 const SPACE = 32;
@@ -37,6 +38,10 @@ export class WriteBuffer {
 
   /** For a few ASCII characters, a loop is faster than joining them into a line and a native call. */
   shortText(text: string): void {
+    if (text.length > MAX_SHORT_TEXT) {
+      this.utf8Line(text);
+      return;
+    }
     this.#reserve(text.length);
     const buffer = this.#buffer;
     const start = this.#end;

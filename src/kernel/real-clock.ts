@@ -34,13 +34,14 @@ export const realClock: Clock = {
 };
 
 function startTimer(delayMs: number, run: () => void): Cancel {
-  let timer: NodeJS.Timeout;
-  const start = (remainingMs: number): void => {
-    // `setTimeout` fires immediately if the delay exceeds `MAX_TIMER_MS`.
-    const stepMs = Math.min(remainingMs, MAX_TIMER_MS);
-    timer = setTimeout(() => (remainingMs > stepMs ? start(remainingMs - stepMs) : run()), Math.ceil(stepMs));
-    timer.unref();
-  };
-  start(Math.max(0, delayMs));
+  // `setTimeout` fires immediately if the delay exceeds `MAX_TIMER_MS`.
+  if (delayMs > MAX_TIMER_MS) {
+    let cancel = startTimer(MAX_TIMER_MS, () => {
+      cancel = startTimer(delayMs - MAX_TIMER_MS, run);
+    });
+    return () => cancel();
+  }
+  const timer = setTimeout(run, Math.ceil(Math.max(0, delayMs)));
+  timer.unref();
   return () => clearTimeout(timer);
 }

@@ -1,3 +1,4 @@
+import { Buffer } from "node:buffer";
 import { appended } from "./appended.ts";
 import { MalformedError } from "./malformed.ts";
 import { copyBytes, isBytes, isMarked } from "./value-bytes.ts";

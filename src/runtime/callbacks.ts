@@ -1,5 +1,6 @@
 import { type Clock, monotonicNow } from "../kernel/clock.ts";
 import type { NodeId } from "../kernel/ids.ts";
+import { type Linked, LinkedList } from "../kernel/linked-list.ts";
 import type { TracingLogger } from "../kernel/logger.ts";
 import { spanOf } from "../kernel/span-context.ts";
 import { inEmptyContext, isInEmptyContext, isThenable } from "../kernel/user-code.ts";
@@ -44,7 +45,7 @@ export interface CallbackSite {
   blockedCalls?(): Iterable<BlockedCall> | undefined;
 }
 
-interface PendingCallback {
+interface PendingCallback extends Linked<PendingCallback> {
   readonly site: CallbackSite;
   readonly promise: Promise<unknown>;
   readonly sinceMs: number;
@@ -59,7 +60,7 @@ export class Callbacks {
   readonly #slowMs: number;
   readonly #timer: Deadline;
   /** Callbacks whose promise has not settled, oldest first. */
-  readonly #pending = new Set<PendingCallback>();
+  readonly #pending = new LinkedList<PendingCallback>();
   /** The oldest slow callback of each site that can block calls, as of the last check. */
   readonly #blocking = new Map<CallbackSite, PendingCallback>();
   readonly #warnings = new Map<string, { sinceMs: number; given: number; suppressed: number }>();
@@ -100,9 +101,18 @@ export class Callbacks {
 
   /** Warns if a callback's promise stays pending for too long. */
   watch(site: CallbackSite, promise: Promise<unknown>): void {
-    const pending = { site, promise, sinceMs: this.#nowMs(), isReported: false };
-    const settled = (): void => void this.#pending.delete(pending);
-    this.#pending.add(pending);
+    const sinceMs = this.#nowMs();
+    const pending = {
+      older: undefined,
+      newer: undefined,
+      list: undefined,
+      site,
+      promise,
+      sinceMs,
+      isReported: false,
+    };
+    const settled = (): void => void this.#pending.remove(pending);
+    this.#pending.push(pending);
     promise.then(settled, settled);
     this.#runQueue.startedAsync();
     if (!this.#timer.isSet) this.#timer.set(CHECK_EVERY_MS);
@@ -111,7 +121,7 @@ export class Callbacks {
   /** Called when a call is queued at a site. Explains a blocked call now, because a short timeout may end before the next check. */
   onCallQueued(site: CallbackSite, call: BlockedCall): void {
     const pending = this.#blocking.size === 0 ? undefined : this.#blocking.get(site);
-    if (pending !== undefined && this.#pending.has(pending)) explain(pending, [call], this.#nowMs());
+    if (pending?.list !== undefined) explain(pending, [call], this.#nowMs());
   }
 
   #nowMs(): number {
@@ -127,7 +137,7 @@ export class Callbacks {
       if (site.blockedCalls !== undefined && !this.#blocking.has(site)) {
         const calls = site.blockedCalls();
         if (calls === undefined) {
-          this.#pending.delete(pending);
+          this.#pending.remove(pending);
           continue;
         }
         this.#blocking.set(site, pending);
@@ -139,7 +149,7 @@ export class Callbacks {
       pending.isReported = true;
       // A promise that never settles must not be tracked forever.
       const isAwaited = site.blockedCalls !== undefined || (site.caller?.expiresAtMs ?? nowMs) > nowMs;
-      if (!isAwaited) this.#pending.delete(pending);
+      if (!isAwaited) this.#pending.remove(pending);
     }
     if (this.#pending.size > 0) this.#timer.set(CHECK_EVERY_MS);
   }

@@ -3,6 +3,7 @@ import type { Notice } from "../global/types.ts";
 import type { ExitReason } from "../kernel/exit-reason.ts";
 import type { Gauges } from "../kernel/gauges.ts";
 import type { Pid } from "../kernel/ids.ts";
+import { type Linked, LinkedList } from "../kernel/linked-list.ts";
 import { abortInEmptyContext, runCaught } from "../kernel/user-code.ts";
 import { type CallChain, extendChain, findCallCycle } from "../wire/call-chain.ts";
 import { cycleGraceMs } from "./call-cycle.ts";
@@ -25,6 +26,11 @@ const MANY_RECEIVERS = 16;
 /** The number of messages that one process handles before it yields to other processes. */
 const MESSAGES_PER_SLICE = 64;
 
+/** A handler whose promise has not settled. A shared delivery may run twice at once. */
+interface Run extends Linked<Run> {
+  readonly delivery: Delivery;
+}
+
 /** A process, its mailbox, and its handler. */
 export class LocalProcess implements Process, Runnable {
   readonly pid: Pid;
@@ -42,8 +48,7 @@ export class LocalProcess implements Process, Runnable {
   #admission: MailboxAdmission<LocalProcess> | undefined;
   /** How many messages have started. */
   started = 0;
-  /** Deliveries whose handler returned a promise that has not settled. Boxed, because a shared one may run twice at once. */
-  #running: Set<readonly [Delivery]> | undefined;
+  #running: LinkedList<Run> | undefined;
   /** The delivery whose handler is running synchronously right now. */
   #current: Delivery | undefined;
   /** True while handling is deferred until the end of the event-loop turn. */
@@ -95,7 +100,10 @@ export class LocalProcess implements Process, Runnable {
   }
 
   readGauges(gauges: Gauges): void {
-    this.#mailbox?.readGauges(gauges, [this.#current, ...(this.#running ?? [])].flat());
+    this.#mailbox?.readGauges(gauges, [
+      this.#current,
+      ...Array.from(this.#running ?? [], (run) => run.delivery),
+    ]);
   }
 
   handling(): number {
@@ -158,10 +166,10 @@ export class LocalProcess implements Process, Runnable {
 
   /** Returns the chain of callers that would wait on a call made by this process now. Undefined if none is known. */
   callChain(): CallChain | undefined {
-    const [first, second] = this.#current === undefined ? (this.#running ?? []) : [[this.#current]];
-    if (first === undefined || second !== undefined) return undefined;
+    const only = this.#current ?? (this.handling() === 1 ? this.#running?.oldest?.delivery : undefined);
+    if (only === undefined) return undefined;
     const caller = { pid: this.pid, message: this.started };
-    return extendChain(first[0]?.chain, caller, this.#current !== undefined);
+    return extendChain(only.chain, caller, this.#current !== undefined);
   }
 
   /** Runs `onNotice`. Returns a promise, which never rejects, if that is async or has to wait for the time budget. */
@@ -206,7 +214,10 @@ export class LocalProcess implements Process, Runnable {
     this.#notices = undefined;
     const mailbox = this.#mailbox;
     if (mailbox === undefined) return;
-    for (const [delivery] of this.#running ?? []) {
+    for (const run of this.#running ?? []) {
+      const { delivery } = run;
+      // Unlinked, so that one hung handler does not keep the messages of the others in memory.
+      this.#running?.remove(run);
       delivery.reply?.fail({ cause: "noSuchProcess" });
       mailbox.release(delivery);
     }
@@ -346,17 +357,17 @@ export class LocalProcess implements Process, Runnable {
   *#blockedCalls(): Iterable<BlockedCall> {
     // A singleton's running call may be blocked by its `start`.
     if (this.settings.describe !== undefined)
-      for (const [{ reply }] of this.#running ?? []) if (reply !== undefined) yield reply;
+      for (const { delivery } of this.#running ?? []) if (delivery.reply !== undefined) yield delivery.reply;
     const isBlocked = (this.#mailbox?.calls ?? 0) > 0 && this.handling() >= this.settings.concurrency;
     for (const { reply } of (isBlocked && this.#mailbox) || []) if (reply !== undefined) yield reply;
   }
 
   /** Awaits an async handler. Returns false if the process has ended, so that the result is ignored. */
   #await(mailbox: Mailbox, delivery: Delivery, result: Promise<unknown>): boolean {
-    const run = [delivery] as const;
+    const run: Run = { older: undefined, newer: undefined, list: undefined, delivery };
     if (this.alive) {
-      this.#running ??= new Set();
-      this.#running.add(run);
+      this.#running ??= new LinkedList();
+      this.#running.push(run);
     } else {
       // The handler ended its own process before it had a reply.
       delivery.reply?.fail({ cause: "noSuchProcess" });
@@ -364,13 +375,13 @@ export class LocalProcess implements Process, Runnable {
     // Ignore the handler's result once its process has ended. It is usually an error caused by the aborted signal.
     result.then(
       (value) => {
-        if (this.#running?.delete(run) !== true) return;
+        if (this.#running?.remove(run) !== true) return;
         mailbox.release(delivery);
         delivery.reply?.answer(value);
         this.#runNext();
       },
       (error: unknown) => {
-        if (this.#running?.delete(run) !== true) return;
+        if (this.#running?.remove(run) !== true) return;
         mailbox.release(delivery);
         this.#fail(delivery, error);
         this.#runNext();

@@ -1,3 +1,4 @@
+import { Buffer } from "node:buffer";
 import { Value } from "../kernel/value.ts";
 import { copyBytes, isBytes, viewBytes } from "../kernel/value-bytes.ts";
 import { readText } from "../kernel/value-text.ts";

@@ -1,5 +1,6 @@
 import type { Cancel } from "../../../kernel/clock.ts";
 import { CallFailedError, LimitExceededError } from "../../../kernel/errors.ts";
+import { HashTable } from "../../../kernel/hash-table.ts";
 import type { Pid } from "../../../kernel/ids.ts";
 import type { Cluster } from "../cluster.ts";
 import { groupOf, hostMetaOf, TOGETHER_DIFFERS } from "../host-meta.ts";
@@ -76,7 +77,7 @@ export class CallRouter {
   readonly #cluster: Cluster;
   readonly #type: string;
   readonly #group: string;
-  readonly #queues = new Map<number, ShardQueue>();
+  readonly #queues = new HashTable<number, ShardQueue>();
   readonly #unwatch: () => void;
   readonly #placement: Placement;
   #calls = 0;
@@ -155,14 +156,15 @@ export class CallRouter {
     this.#unwatch();
     this.#cancelRetry?.();
     this.#cancelSweep?.();
-    const lines = [...this.#queues.values()];
-    this.#queues.clear();
-    for (const { waiting } of lines) for (const call of waiting) call.fail(fail());
+    for (const [shard, { waiting }] of this.#queues.entries()) {
+      this.#queues.delete(shard);
+      for (const call of waiting) call.fail(fail());
+    }
   }
 
   #sweep(): void {
     this.#cancelSweep = undefined;
-    for (const [shard, queue] of this.#queues) {
+    for (const [shard, queue] of this.#queues.entries()) {
       queue.waiting = queue.waiting.filter((call) => !call.isDone());
       if (queue.inFlight === 0 && queue.waiting.length === 0) this.#queues.delete(shard);
     }
@@ -195,7 +197,7 @@ export class CallRouter {
 
   #onHostsChanged(): void {
     this.#placement.update(this.#cluster.hosts(this.#group));
-    for (const [shard, queue] of this.#queues) {
+    for (const [shard, queue] of this.#queues.entries()) {
       queue.refusedBy = undefined;
       if (queue.waiting.length > 0) this.#send(shard);
     }

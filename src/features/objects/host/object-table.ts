@@ -8,14 +8,13 @@ import type { Claimed, ObjectId, ObjectRecord } from "../store.ts";
 import { STORE_MS } from "../stores/client/send-to-store.ts";
 import { callbackName, type Turn } from "../turn.ts";
 import type { StopReason } from "../types.ts";
-import type { ObjectStart } from "../waiting-starts.ts";
 import { Activation } from "./activation/activation.ts";
 import type { ActivationHost } from "./activation/activation-host.ts";
 import { isNear } from "./activation/alarm.ts";
 import { type LoadedState, loadState, type RunHook } from "./activation/load-state.ts";
 import { Loader } from "./activation/loader.ts";
 import { OBJECT_BYTES } from "./activation/memory-account.ts";
-import { asViewed, ownCopy } from "./activation/record.ts";
+import { asViewed } from "./activation/record.ts";
 import { timeoutRefusal } from "./activation/turn-backlog.ts";
 import { AlarmStarts } from "./alarm-starts.ts";
 import { FailedStarts } from "./failed-starts.ts";
@@ -23,13 +22,19 @@ import { type HandoverRecords, HandoverStates } from "./handover-states.ts";
 import { IdleSweeper } from "./idle-sweeper.ts";
 import { IncomingCall } from "./incoming-call.ts";
 import { mergeState } from "./merge-state.ts";
-import { type PendingRequest, StartingObject } from "./starting-object.ts";
+import { type PendingRequest, type StartContext, StartingObject } from "./starting-object.ts";
 import { StateChange } from "./states/state-change.ts";
 import { StoreAdmission } from "./store-admission.ts";
 import type { StoreProbe } from "./store-probe.ts";
 
 /** An object that is running or starting. */
 export type Slot = Activation | StartingObject;
+
+/** The result of loading or creating a state. A part is undefined if the start was given up before it. */
+interface Attempt {
+  readonly claimed: Claimed | undefined;
+  readonly loaded: LoadedState | undefined;
+}
 
 export interface ObjectTableHost extends ActivationHost<Activation> {
   ownsShard(shard: number): boolean;
@@ -57,8 +62,7 @@ export class ObjectTable {
   #size = 0;
   #active = 0;
   #stopping = 0;
-  /** Since when some object has always been stopping. */
-  #stoppingSinceMs: number | undefined;
+  readonly #starts: StartContext;
   readonly #sweeper: IdleSweeper;
 
   constructor(host: ObjectTableHost) {
@@ -72,6 +76,16 @@ export class ObjectTable {
     this.#handed = new HandoverStates(host.cluster.memory);
     this.#sweeper = new IdleSweeper(host, this);
     this.#loader = host.store && new Loader(host.cluster, host.store);
+    const { clock, memory } = host.cluster;
+    const hasOnStop = host.definition.onStop !== undefined;
+    this.#starts = {
+      clock,
+      memory,
+      hasOnStop,
+      probe: host.probe,
+      loader: this.#loader,
+      stoppingSinceMs: undefined,
+    };
     this.#admission =
       host.store &&
       new StoreAdmission(host.store, host.cluster.clock, host.definition.calls, (id) => this.slotOf(id));
@@ -165,11 +179,11 @@ export class ObjectTable {
     finishMs?: number,
     onStopped?: () => void,
   ): Promise<void> {
-    this.#stoppingSinceMs ??= monotonicNow(this.#host.cluster.clock);
+    this.#starts.stoppingSinceMs ??= monotonicNow(this.#host.cluster.clock);
     this.#stopping += 1;
     await activation.stop(why, finishMs);
     this.#stopping -= 1;
-    if (this.#stopping === 0) this.#stoppingSinceMs = undefined;
+    if (this.#stopping === 0) this.#starts.stoppingSinceMs = undefined;
     onStopped?.();
     const { id, saver } = activation;
     if (!this.#remove(id, activation)) return;
@@ -298,8 +312,7 @@ export class ObjectTable {
 
   #addSlot(id: ObjectId, text: string): StartingObject {
     this.#size += 1;
-    const { clock, memory } = this.#host.cluster;
-    const starting = new StartingObject(id, clock, this.#host.probe, memory);
+    const starting = new StartingObject(id, this.#starts);
     const objects = this.#shards[id.shard] ?? new Map<string, Slot>();
     this.#shards[id.shard] = objects;
     objects.set(text, starting);
@@ -336,19 +349,13 @@ export class ObjectTable {
     const included: (ObjectRecord | undefined)[] = [];
     try {
       const token = this.#host.tokenOf(id.shard);
-      const isWanted = (): boolean => this.#shards[id.shard]?.get(text) === starting;
-      const start = starting.asStart(this.#host.definition, this.#loader, () => this.#stoppingSinceMs);
-      const { claimed, loaded } = await starting.obtainState(start, async () => {
-        const claimed = await this.#claim(id, text, token, starting, start);
-        return {
-          claimed,
-          loaded: claimed && isWanted() ? await this.#load(starting, claimed.record) : undefined,
-        };
-      });
+      let attempt: Attempt | undefined;
+      while (attempt === undefined) attempt = await this.#attempt(starting, text, token);
+      const { claimed, loaded } = attempt;
       if (starting.noRoom !== undefined || (claimed && loaded && !this.#fits(claimed, loaded))) {
         refusal = this.#host.cluster.memory.refusal;
         this.#host.cluster.counts.refusedStarts += 1;
-      } else if (claimed === undefined || !loaded || !isWanted()) refusal = [NOT_OWNER, id.shard];
+      } else if (claimed === undefined || !loaded || starting.hasEnded) refusal = [NOT_OWNER, id.shard];
       else {
         included.push(claimed.record);
         if (claimed.record === undefined) this.#loader?.addSample(loaded.state.length);
@@ -356,9 +363,9 @@ export class ObjectTable {
         starting.reserve(0);
         activation = new Activation(this.#host, id, token, claimed, loaded);
         starting.activation = activation;
-        if (this.#loader !== undefined) this.#host.cluster.memory.markStarted(activation.account, start);
+        if (this.#loader !== undefined) this.#host.cluster.memory.markStarted(activation.account, starting);
         starting.enterHook("onStart");
-        await activation.start(starting.isForOnStop);
+        await activation.start(starting.isForOnStop());
         this.#failures.succeeded(text);
         // Merge handed-over states before any read is answered.
         if (this.#mergeHanded(activation, text, included)) {
@@ -378,16 +385,16 @@ export class ObjectTable {
       this.#host.cluster.counts.refusedStarts += 1;
       this.#failures.failed(text, error);
     }
+    const wasDropped = starting.hasEnded;
     starting.end();
     // The shard was given up in the meantime, and the waiting calls have already been sent back.
-    const objects = this.#shards[id.shard];
-    if (objects?.get(text) !== starting) {
+    if (wasDropped) {
       await activation?.stop("moved");
       return;
     }
     if (activation === undefined) this.#remove(id, starting);
     else {
-      objects.set(text, activation);
+      this.#shards[id.shard]?.set(text, activation);
       this.#active += 1;
       this.#host.cluster.counts.starts += 1;
       // Handed-over states are kept until now because a start can fail. More may have arrived in the meantime.
@@ -403,73 +410,71 @@ export class ObjectTable {
   /** Queues a merge for each handed-over state that is not yet in `included`. @returns true if there was any */
   #mergeHanded(activation: Activation, text: string, included: (ObjectRecord | undefined)[]): boolean {
     const received = this.#handed.get(activation.id.shard, text);
+    if (received.length === 0) return false;
     const others = received.filter((record) => !included.includes(record));
     for (const record of others) mergeState(this.#host, activation, record);
     included.push(...others);
     return others.length > 0;
   }
 
-  async #load(starting: StartingObject, record: ObjectRecord | undefined): Promise<LoadedState> {
+  /** Claims the object, and loads or creates its state. Undefined if that must be repeated, because the state has no room yet. */
+  async #attempt(
+    starting: StartingObject,
+    text: string,
+    token: bigint | undefined,
+  ): Promise<Attempt | undefined> {
     const { cluster, definition, observer } = this.#host;
+    const { id } = starting;
+    let claimed: Claimed | undefined;
+    try {
+      // Also yields without a store: if a call was waiting for the shard, the handed-over state is delivered right after that call.
+      claimed = await this.#claim(starting, text, token);
+    } finally {
+      this.#alarmStarts.loaded(text);
+    }
+    if (this.#loader === undefined) claimed = { turn: 0n, record: this.#handed.get(id.shard, text)[0] };
+    else if (claimed !== undefined) this.#host.storeProbe?.onLoaded();
+    if (claimed === undefined || starting.hasEnded) return { claimed, loaded: undefined };
     const run: RunHook = (name, hook) => {
       starting.enterHook(name);
-      const site = { describe: () => callbackName(starting.id, name) };
+      const site = { describe: () => callbackName(id, name) };
       return cluster.runQueue.runOrWait(() => {
-        const result = cluster.callbacks.run(site, observer.inStart(starting.id, hook));
+        const result = cluster.callbacks.run(site, observer.inStart(id, hook));
         if (result instanceof Promise) starting.awaitHook();
         return result;
       });
     };
     // Count the record's memory while the hooks run, because `upgrade` may be slow.
-    const bytes = record?.state.length ?? 0;
-    if (record !== undefined && this.#loader !== undefined)
+    const bytes = claimed.record?.state.length ?? 0;
+    if (claimed.record !== undefined && this.#loader !== undefined)
       starting.reserve(Math.max(OBJECT_BYTES, starting.reservedBytes - bytes));
     cluster.memory.add(bytes);
+    let loaded: LoadedState;
     try {
-      return await loadState(definition, starting.id.key, record, run);
+      loaded = await loadState(definition, id.key, claimed.record, run);
     } finally {
       cluster.memory.add(-bytes);
     }
+    return starting.mustRepeat(loaded.state.length, bytes) ? undefined : { claimed, loaded };
   }
 
-  /** Claims the object and loads its record. Undefined if another node now owns it or no caller is waiting any more. */
-  async #claim(
-    id: ObjectId,
-    text: string,
-    token: bigint | undefined,
-    starting: StartingObject,
-    start: ObjectStart,
-  ): Promise<Claimed | undefined> {
-    if (this.#loader === undefined) {
-      // Yield once: if a call was waiting for the shard, the handed-over state is delivered right after that call.
-      await Promise.resolve();
-      this.#alarmStarts.loaded(text);
-      return { turn: 0n, record: this.#handed.get(id.shard, text)[0] };
-    }
-    try {
-      const loading = this.#loader.load(id, token, {
-        span: this.#host.observer.startLoad(id),
-        isAwaited: start.isAwaited,
-        start,
-        reserve: (bytes) => starting.reserve(bytes),
-        onFull: (isFull) => {
-          starting.noRoom = isFull ? this.#host.cluster.memory.refusal : undefined;
-        },
-        onFailed: (error) => {
-          starting.failure = error;
-          this.#host.storeProbe?.onLoadFailed(error);
-          this.#failures.failed(text, error, false);
-          // Keys that the store cannot load must not block the alarms of others.
-          this.#alarmStarts.loaded(text);
-        },
-      });
-      const claimed = await loading;
-      if (claimed !== undefined) this.#host.storeProbe?.onLoaded();
-      if (claimed?.record === undefined) return claimed;
-      return { turn: claimed.turn, record: ownCopy(claimed.record) };
-    } finally {
-      this.#alarmStarts.loaded(text);
-    }
+  #claim(starting: StartingObject, text: string, token: bigint | undefined) {
+    return this.#loader?.load(starting.id, token, {
+      span: this.#host.observer.startLoad(starting.id),
+      isAwaited: () => starting.isAwaited(),
+      start: starting,
+      reserve: (bytes) => starting.reserve(bytes),
+      onFull: (isFull) => {
+        starting.noRoom = isFull ? this.#host.cluster.memory.refusal : undefined;
+      },
+      onFailed: (error) => {
+        starting.failure = error;
+        this.#host.storeProbe?.onLoadFailed(error);
+        this.#failures.failed(text, error, false);
+        // Keys that the store cannot load must not block the alarms of others.
+        this.#alarmStarts.loaded(text);
+      },
+    });
   }
 
   /** True if there is memory to start the object. A handed-over state is already counted, so it is never refused. */

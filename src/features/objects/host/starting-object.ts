@@ -11,12 +11,10 @@ import {
 import type { ObjectMemory } from "../memory.ts";
 import { type HostReply, NOT_STARTED } from "../messages.ts";
 import { textOfKey } from "../shards.ts";
-import type { Claimed, ObjectId } from "../store.ts";
+import type { ObjectId } from "../store.ts";
 import { callbackName, isForOnStop } from "../turn.ts";
-import type { AnyDefinition } from "../types.ts";
 import type { ObjectStart } from "../waiting-starts.ts";
 import type { Activation } from "./activation/activation.ts";
-import type { LoadedState } from "./activation/load-state.ts";
 import type { Loader } from "./activation/loader.ts";
 import { OBJECT_BYTES } from "./activation/memory-account.ts";
 
@@ -66,20 +64,27 @@ export interface PendingRequest extends QueuedCall {
   perform(activation: Activation): void;
 }
 
-/** The result of one attempt to load or create a state. A part is undefined if the start was given up before it. */
-interface Attempt {
-  readonly claimed: Claimed | undefined;
-  readonly loaded: LoadedState | undefined;
+/** What all starts of one type share. */
+export interface StartContext {
+  readonly clock: Clock;
+  readonly probe: CycleProbe;
+  readonly memory: ObjectMemory;
+  readonly hasOnStop: boolean;
+  readonly loader: Loader | undefined;
+  /** Since when some object of the type has always been stopping. */
+  stoppingSinceMs: number | undefined;
 }
 
 /** An object that is starting, with the requests that are waiting for it. */
-export class StartingObject implements WaitGraphNode {
+export class StartingObject implements WaitGraphNode, ObjectStart {
   readonly id: ObjectId;
   readonly turns: PendingRequest[] = [];
   readonly isQuiet = false;
   readonly isSettled = false;
   /** Resolves when the start has succeeded or failed. */
   completion: Promise<void> = Promise.resolve();
+  /** True once the start is over, or the table has dropped it. */
+  hasEnded = false;
   /** The store's last error while loading the object. */
   failure: unknown;
   /** Set while the start waits for memory: the reply for callers that cannot wait any longer. */
@@ -90,9 +95,7 @@ export class StartingObject implements WaitGraphNode {
   #requestedAtMs = 0;
   /** The memory that the object needs, if an earlier attempt has shown that. Otherwise 0. */
   #knownBytes = 0;
-  readonly #clock: Clock;
-  readonly #probe: CycleProbe;
-  readonly #memory: ObjectMemory;
+  readonly #context: StartContext;
   #hook: { readonly name: string; readonly sinceMs: number } | undefined;
   #deadlocks: DeadlockDetector | undefined;
   #nextExpiryMs = Number.POSITIVE_INFINITY;
@@ -101,11 +104,9 @@ export class StartingObject implements WaitGraphNode {
   #reservedBytes = 0;
   #reservedForHookBytes = 0;
 
-  constructor(id: ObjectId, clock: Clock, probe: CycleProbe, memory: ObjectMemory) {
+  constructor(id: ObjectId, context: StartContext) {
     this.id = id;
-    this.#memory = memory;
-    this.#clock = clock;
-    this.#probe = probe;
+    this.#context = context;
   }
 
   get outgoingCalls(): WaitGraphNode["outgoingCalls"] {
@@ -120,33 +121,48 @@ export class StartingObject implements WaitGraphNode {
     return this.completion;
   }
 
-  get isForOnStop(): boolean {
+  get type(): string {
+    return this.id.type;
+  }
+
+  get hasOnStop(): boolean {
+    return this.#context.hasOnStop;
+  }
+
+  name(): string {
+    return `${this.id.type} ${textOfKey(this.id.key)}`;
+  }
+
+  isAwaited(): boolean {
+    return this.turns.some((request) => request.isAwaited());
+  }
+
+  requestedAtMs(): number {
+    return this.#requestedAtMs;
+  }
+
+  expectedBytes(): number {
+    return Math.max(this.#knownBytes, this.#context.loader?.expectedBytes ?? 0);
+  }
+
+  isForOnStop(): boolean {
     return this.turns.some(isForOnStop);
   }
 
-  /** Describes the start to the node's memory. */
-  asStart(
-    { onStop }: AnyDefinition,
-    loader: Loader | undefined,
-    stoppingSinceMs: () => number | undefined,
-  ): ObjectStart {
-    return {
-      type: this.id.type,
-      hasOnStop: onStop !== undefined,
-      name: () => `${this.id.type} ${textOfKey(this.id.key)}`,
-      isAwaited: () => this.turns.some((request) => request.isAwaited()),
-      requestedAtMs: () => this.#requestedAtMs,
-      expectedBytes: () => Math.max(this.#knownBytes, loader?.expectedBytes ?? 0),
-      isForOnStop: () => this.isForOnStop,
-      markForOnStop: () => {
-        for (const request of this.turns) request.isForOnStop = true;
-      },
-      isBehindOwnType: () => this.#nowMs() - (stoppingSinceMs() ?? this.#nowMs()) >= SLOW_STOP_MS,
-      isNewerThanStops: () => this.#requestedAtMs > (stoppingSinceMs() ?? 0),
-      isNested: () => this.turns.some(({ chain }) => chain.length > 0),
-      isOverdue: () => this.#isOverdue(),
-      isUrgent: () => this.#isUrgent(),
-    };
+  markForOnStop(): void {
+    for (const request of this.turns) request.isForOnStop = true;
+  }
+
+  isBehindOwnType(): boolean {
+    return this.#nowMs() - (this.#context.stoppingSinceMs ?? this.#nowMs()) >= SLOW_STOP_MS;
+  }
+
+  isNewerThanStops(): boolean {
+    return this.#requestedAtMs > (this.#context.stoppingSinceMs ?? 0);
+  }
+
+  isNested(): boolean {
+    return this.turns.some(({ chain }) => chain.length > 0);
   }
 
   get reservedBytes(): number {
@@ -155,35 +171,28 @@ export class StartingObject implements WaitGraphNode {
 
   /** Sets the memory that is kept free for the object until its activation is counted. */
   reserve(bytes: number): void {
-    this.#memory.reservedForHooksBytes -= this.#reservedForHookBytes;
+    this.#context.memory.reservedForHooksBytes -= this.#reservedForHookBytes;
     this.#reservedForHookBytes = 0;
-    if (bytes !== this.#reservedBytes) this.#memory.reserve(bytes - this.#reservedBytes);
+    if (bytes !== this.#reservedBytes) this.#context.memory.reserve(bytes - this.#reservedBytes);
     this.#reservedBytes = bytes;
   }
 
   /** Records that `state()` or `upgrade()` is async. It may be waiting for another start. */
   awaitHook(): void {
     this.#reservedForHookBytes = this.#reservedBytes;
-    this.#memory.reservedForHooksBytes += this.#reservedBytes;
+    this.#context.memory.reservedForHooksBytes += this.#reservedBytes;
   }
 
   /**
    * The size of a state from a hook may be unknown until a whole burst has begun. If it is larger than expected and has no
    * room, it is dropped, and the start is repeated with the right size. That happens only once, so that every start ends.
    */
-  async obtainState(start: ObjectStart, attempt: () => Promise<Attempt>): Promise<Attempt> {
-    for (;;) {
-      const kept = await attempt().then((result) => (this.#mustRepeat(start, result) ? undefined : result));
-      if (kept !== undefined) return kept;
-    }
-  }
-
-  #mustRepeat(start: ObjectStart, { claimed, loaded }: Attempt): boolean {
-    if (loaded === undefined || this.#knownBytes > 0 || this.#reservedBytes === 0) return false;
-    const bytes = OBJECT_BYTES + loaded.state.length;
-    if (bytes <= (this.#reservedBytes + (claimed?.record?.state.length ?? 0)) * SIZE_TOLERANCE) return false;
+  mustRepeat(stateBytes: number, recordBytes: number): boolean {
+    if (this.#knownBytes > 0 || this.#reservedBytes === 0) return false;
+    const bytes = OBJECT_BYTES + stateBytes;
+    if (bytes <= (this.#reservedBytes + recordBytes) * SIZE_TOLERANCE) return false;
     this.reserve(0);
-    if (this.#memory.starts.hasRoomFor(start)) {
+    if (this.#context.memory.starts.hasRoomFor(this)) {
       this.reserve(bytes);
       return false;
     }
@@ -192,13 +201,12 @@ export class StartingObject implements WaitGraphNode {
     return true;
   }
 
-  #isOverdue(): boolean {
+  isOverdue(): boolean {
     const sinceMs = Math.min(this.#requestedAtMs, this.#fullSinceMs ?? this.#nowMs());
     return this.#nowMs() - sinceMs > (this.#nextExpiryMs - sinceMs) * OVERDUE_SHARE;
   }
 
-  /** True if a waiting call is about to be refused. */
-  #isUrgent(): boolean {
+  isUrgent(): boolean {
     this.#fullSinceMs ??= this.#nowMs();
     const expiryMs = this.#nextExpiryMs;
     return expiryMs - this.#nowMs() < Math.min(URGENT_MS, (expiryMs - this.#fullSinceMs) / 4);
@@ -217,18 +225,21 @@ export class StartingObject implements WaitGraphNode {
   #enqueue(request: PendingRequest): void {
     this.turns.push(request);
     if (request.chain.length > 0) {
-      this.#deadlocks ??= new DeadlockDetector(this.#clock, this, this.#probe);
+      this.#deadlocks ??= new DeadlockDetector(this.#context.clock, this, this.#context.probe);
       this.#deadlocks.watch();
     }
     const { answerByMs } = request;
     if (answerByMs === undefined || answerByMs >= this.#nextExpiryMs) return;
     this.#cancel?.();
     this.#nextExpiryMs = answerByMs;
-    this.#cancel = this.#clock.after(Math.max(0, answerByMs - this.#nowMs()), () => this.#rejectExpired());
+    this.#cancel = this.#context.clock.after(Math.max(0, answerByMs - this.#nowMs()), () =>
+      this.#rejectExpired(),
+    );
   }
 
   /** Frees the timers and the reservation once the start is over. The table then handles the waiting requests. */
   end(): void {
+    this.hasEnded = true;
     this.#cancel?.();
     this.#deadlocks?.stop();
     this.reserve(0);
@@ -248,7 +259,7 @@ export class StartingObject implements WaitGraphNode {
       else this.#enqueue(request);
     }
     // A hook that outlasts a caller may never return, and must not keep memory from others while new callers keep coming. If it
-    // does return, `obtainState` looks for room. A repeated hook has returned before, so it keeps its memory while it is awaited.
+    // does return, `mustRepeat` looks for room. A repeated hook has returned before, so it keeps its memory while it is awaited.
     if (this.#reservedForHookBytes === 0 || (this.#knownBytes > 0 && this.turns.length > 0)) return;
     this.#knownBytes = 0;
     this.reserve(OBJECT_BYTES);
@@ -256,6 +267,6 @@ export class StartingObject implements WaitGraphNode {
   }
 
   #nowMs(): number {
-    return monotonicNow(this.#clock);
+    return monotonicNow(this.#context.clock);
   }
 }

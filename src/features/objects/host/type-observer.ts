@@ -98,7 +98,7 @@ export class TypeObserver {
 
   /** Returns the span of the first traced call that waits for the object. */
   starterOf(id: ObjectId): Span | undefined {
-    return this.#waitingFor(id)?.find(({ span }) => span !== undefined)?.span;
+    return this.#cluster.tracer && this.#waitingFor(id)?.find(({ span }) => span !== undefined)?.span;
   }
 
   startLoad(id: ObjectId): Span | undefined {

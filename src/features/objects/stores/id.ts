@@ -18,7 +18,7 @@ export interface EncodedId {
 /** @throws InvalidArgumentError if the key is too long, or the type name is not valid in every store */
 export function encodeId({ type, key }: Pick<ObjectId, "type" | "key">): EncodedId {
   const written = JSON.stringify(key);
-  if (Buffer.byteLength(written) > MAX_KEY_BYTES)
+  if (3 * written.length > MAX_KEY_BYTES && Buffer.byteLength(written) > MAX_KEY_BYTES)
     throw new InvalidArgumentError("key", key, `at most ${MAX_KEY_BYTES} bytes long, written as JSON`);
   return { type: checkType(type), key: written };
 }

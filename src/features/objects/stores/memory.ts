@@ -1,4 +1,6 @@
-import { evictOldest } from "../../../kernel/evict-oldest.ts";
+import { getOrCreate } from "../../../kernel/get-or-create.ts";
+import { HashTable } from "../../../kernel/hash-table.ts";
+import { type Linked, LinkedList } from "../../../kernel/linked-list.ts";
 import type { Claimed, Key, KeyPage, KeyQuery, ObjectId, ObjectRecord, ObjectStore } from "../store.ts";
 import { checkType, decodeKey, encodeId } from "./id.ts";
 import { KeyOrder, type KeyPlace } from "./memory-key-order.ts";
@@ -10,14 +12,26 @@ import { KeyOrder, type KeyPlace } from "./memory-key-order.ts";
 const MAX_EMPTY = 100_000;
 
 /** The stored data of one object. */
-interface Entry {
-  readonly turn: bigint;
-  readonly seq: number;
+interface Entry extends Linked<Entry> {
+  readonly table: TypeTable;
+  /** As JSON. */
+  readonly key: string;
+  turn: bigint;
+  seq: number;
   /** The highest fencing token that the object was claimed with. */
-  readonly token: bigint;
-  readonly record: ObjectRecord | undefined;
+  token: bigint;
+  record: ObjectRecord | undefined;
   /** The shard under which the object's alarm is indexed. */
-  readonly shard: number;
+  shard: number;
+  /** Set while the object has a state. */
+  place: KeyPlace | undefined;
+}
+
+class TypeTable {
+  readonly entries = new HashTable<string, Entry>();
+  readonly order = new KeyOrder();
+  /** Alarm times by shard, then key. */
+  readonly alarms = new Map<number, Map<string, number>>();
 }
 
 /**
@@ -31,23 +45,22 @@ export function memoryObjects(): ObjectStore {
 class MemoryObjects implements ObjectStore {
   /** One claim counter for all objects, so that forgetting an object cannot cause a `turn` to be reused. */
   #turn = 0n;
-  readonly #withState = new Map<string, Entry>();
-  /** Objects without a state, in the order in which they were claimed or deleted. */
-  readonly #withoutState = new Map<string, Entry>();
-  /** Alarm times by type, then shard, then key. */
-  readonly #alarms = new Map<string, Map<number, Map<string, number>>>();
-  readonly #orders = new Map<string, KeyOrder>();
-  readonly #places = new Map<string, KeyPlace>();
+  readonly #types = new Map<string, TypeTable>();
+  /** In the order in which they were claimed or deleted. */
+  readonly #withoutState = new LinkedList<Entry>();
 
   async claim(id: ObjectId, token: bigint | undefined): Promise<Claimed | "superseded"> {
-    const text = textOf(id);
-    const former = this.#find(text);
-    const highest = former?.token ?? 0n;
-    if (token !== undefined && token < highest) return "superseded";
+    const { key, type } = encodeId(id);
+    const table = getOrCreate(this.#types, type, () => new TypeTable());
+    const former = table.entries.get(key);
+    if (token !== undefined && token < (former?.token ?? 0n)) return "superseded";
+    const entry = former ?? addEntry(table, key);
     this.#turn += 1n;
-    const record = former?.record;
-    this.#put(id, text, { turn: this.#turn, seq: 0, token: token ?? highest, record, shard: id.shard });
-    return { turn: this.#turn, record: copyOf(record) };
+    entry.turn = this.#turn;
+    entry.seq = 0;
+    entry.token = token ?? entry.token;
+    this.#put(entry, id.shard, entry.record);
+    return { turn: this.#turn, record: copyOf(entry.record) };
   }
 
   async save(
@@ -56,10 +69,10 @@ class MemoryObjects implements ObjectStore {
     seq: number,
     record: ObjectRecord | undefined,
   ): Promise<"saved" | "superseded"> {
-    const text = textOf(id);
-    const former = this.#find(text);
+    const former = this.#find(id);
     if (former?.turn !== turn || seq < former.seq) return "superseded";
-    this.#put(id, text, { ...former, seq, record: copyOf(record), shard: id.shard });
+    this.#put(former, id.shard, copyOf(record));
+    former.seq = seq;
     return "saved";
   }
 
@@ -69,7 +82,7 @@ class MemoryObjects implements ObjectStore {
     beforeMs: number,
     limit: number,
   ): Promise<readonly { readonly key: Key; readonly atMs: number }[]> {
-    const alarms = this.#alarms.get(checkType(type))?.get(shard) ?? [];
+    const alarms = this.#types.get(checkType(type))?.alarms.get(shard) ?? [];
     return [...alarms]
       .filter(([, atMs]) => atMs < beforeMs)
       .sort(([, one], [, other]) => one - other)
@@ -78,63 +91,59 @@ class MemoryObjects implements ObjectStore {
   }
 
   async dueShards(type: string, beforeMs: number): Promise<readonly number[]> {
-    return [...(this.#alarms.get(checkType(type)) ?? [])]
+    return [...(this.#types.get(checkType(type))?.alarms ?? [])]
       .filter(([, alarms]) => [...alarms.values()].some((atMs) => atMs < beforeMs))
       .map(([shard]) => shard);
   }
 
   async list(type: string, query: KeyQuery): Promise<KeyPage> {
-    return this.#orders.get(checkType(type))?.page(query) ?? { keys: [] };
+    return this.#types.get(checkType(type))?.order.page(query) ?? { keys: [] };
   }
 
   async read(id: ObjectId): Promise<ObjectRecord | undefined> {
-    return copyOf(this.#withState.get(textOf(id))?.record);
+    return copyOf(this.#find(id)?.record);
   }
 
-  #find(text: string): Entry | undefined {
-    return this.#withState.get(text) ?? this.#withoutState.get(text);
-  }
-
-  #put(id: ObjectId, text: string, entry: Entry): void {
-    const former = this.#withState.get(text);
-    if (former?.record?.alarmMs !== undefined) this.#setAlarm(id, former.shard, undefined);
-    if (entry.record?.alarmMs !== undefined) this.#setAlarm(id, entry.shard, entry.record.alarmMs);
-    if ((former === undefined) !== (entry.record === undefined)) this.#toggleListed(id, text);
-    this.#withoutState.delete(text);
-    if (entry.record === undefined) {
-      this.#withState.delete(text);
-      this.#withoutState.set(text, entry);
-      evictOldest(this.#withoutState, MAX_EMPTY);
-    } else this.#withState.set(text, entry);
-  }
-
-  #toggleListed(id: ObjectId, text: string): void {
-    const order = this.#orders.get(id.type) ?? new KeyOrder();
-    this.#orders.set(id.type, order);
-    const place = this.#places.get(text);
-    if (place === undefined) this.#places.set(text, order.add(encodeId(id).key));
-    else {
-      order.remove(place);
-      this.#places.delete(text);
-    }
-  }
-
-  #setAlarm(id: ObjectId, shard: number, atMs: number | undefined): void {
+  #find(id: ObjectId): Entry | undefined {
     const { key, type } = encodeId(id);
-    const shards = this.#alarms.get(type) ?? new Map<number, Map<string, number>>();
-    const alarms = shards.get(shard) ?? new Map<string, number>();
-    if (atMs === undefined) alarms.delete(key);
-    else alarms.set(key, atMs);
-    if (alarms.size === 0) shards.delete(shard);
-    else shards.set(shard, alarms);
-    if (shards.size === 0) this.#alarms.delete(type);
-    else this.#alarms.set(type, shards);
+    return this.#types.get(type)?.entries.get(key);
+  }
+
+  #put(entry: Entry, shard: number, record: ObjectRecord | undefined): void {
+    const { alarms, order } = entry.table;
+    const former = entry.record?.alarmMs === undefined ? undefined : alarms.get(entry.shard);
+    if (former?.delete(entry.key) === true && former.size === 0) alarms.delete(entry.shard);
+    if (record?.alarmMs !== undefined)
+      getOrCreate(alarms, shard, () => new Map()).set(entry.key, record.alarmMs);
+    if (record === undefined && entry.place !== undefined) order.remove(entry.place);
+    entry.place = record && (entry.place ?? order.add(entry.key));
+    entry.shard = shard;
+    entry.record = record;
+    if (record === undefined) this.#withoutState.push(entry);
+    else this.#withoutState.remove(entry);
+    const { oldest, size } = this.#withoutState;
+    if (oldest === undefined || size <= MAX_EMPTY) return;
+    this.#withoutState.remove(oldest);
+    oldest.table.entries.delete(oldest.key);
   }
 }
 
-function textOf(id: ObjectId): string {
-  const { key, type } = encodeId(id);
-  return `${type}\0${key}`;
+function addEntry(table: TypeTable, key: string): Entry {
+  const entry = {
+    older: undefined,
+    newer: undefined,
+    list: undefined,
+    table,
+    key,
+    turn: 0n,
+    seq: 0,
+    token: 0n,
+    record: undefined,
+    shard: 0,
+    place: undefined,
+  };
+  table.entries.set(key, entry);
+  return entry;
 }
 
 /** Copies a record, so that callers never share memory with the store. */

@@ -22,7 +22,18 @@ test.each([
 
 function setUp() {
   const { clock, memory } = setUpMemory();
-  return { clock, memory, starting: new StartingObject(ID, clock, vi.fn(), memory) };
+  return {
+    clock,
+    memory,
+    starting: new StartingObject(ID, {
+      clock,
+      memory,
+      probe: vi.fn(),
+      hasOnStop: true,
+      loader: undefined,
+      stoppingSinceMs: undefined,
+    }),
+  };
 }
 
 test.each([
@@ -42,13 +53,12 @@ test.each([
 
 test("a starting object checks for deadlocks only once another object calls it", () => {
   const { clock, starting } = setUp();
-  const start = starting.asStart({ onStop: no } as never, undefined, () => undefined);
   const seen = [[], [["cart", "b", "p", 1]]].map((chain) => {
     starting.add({ chain: chain as never, isAwaited: yes, perform: no, refuse: no });
-    return [start.isNested(), clock.pending];
+    return [starting.isNested(), clock.pending];
   });
   starting.end();
-  expect([seen, clock.pending, start.hasOnStop, start.name()]).toEqual([
+  expect([seen, clock.pending, starting.hasOnStop, starting.name()]).toEqual([
     [
       [false, 0],
       [true, 1],

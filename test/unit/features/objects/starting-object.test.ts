@@ -16,25 +16,23 @@ import { LIMIT, no, setUpMemory, yes } from "./memory-fakes.ts";
 
 function setUp(stoppingSinceMs?: number) {
   const node = setUpMemory();
-  const starting = new StartingObject({ type: "cart", key: "a", shard: 0 }, node.clock, vi.fn(), node.memory);
-  const start = starting.asStart({} as never, undefined, () => stoppingSinceMs);
+  const starting = new StartingObject(
+    { type: "cart", key: "a", shard: 0 },
+    { ...node, probe: vi.fn(), hasOnStop: false, loader: undefined, stoppingSinceMs },
+  );
   const request = (answerByMs?: number, parts: Partial<PendingRequest> = {}) => {
     const refuse = vi.fn();
     starting.add({ answerByMs, chain: [], isAwaited: yes, perform: no, refuse, ...parts } as PendingRequest);
     return refuse;
   };
   /** Each attempt reserves 8,000 bytes, and yields an object of the next size. Returns the number of attempts. */
-  const obtain = async (...sizes: number[]): Promise<number> => {
+  const obtain = (...sizes: number[]): number => {
     let attempts = 0;
-    await starting.obtainState(start, () => {
-      starting.reserve(8_000);
-      const state = new Uint8Array((sizes[attempts] ?? OBJECT_BYTES) - OBJECT_BYTES);
-      attempts += 1;
-      return Promise.resolve({ claimed: undefined, loaded: { state } as never });
-    });
+    do starting.reserve(8_000);
+    while (starting.mustRepeat((sizes[attempts++] ?? OBJECT_BYTES) - OBJECT_BYTES, 0));
     return attempts;
   };
-  return { ...node, obtain, request, start, starting };
+  return { ...node, obtain, request, start: starting, starting };
 }
 
 describe("starting an object", () => {
@@ -106,22 +104,22 @@ describe("starting an object", () => {
     expect([reserved(), clock.pending]).toEqual([[0, 0], 0]);
   });
 
-  test("a node at its memory limit accepts a loaded state that is up to 1/8 larger than expected", async () => {
+  test("a node at its memory limit accepts a loaded state that is up to 1/8 larger than expected", () => {
     const { fillTo, obtain } = setUp();
     fillTo(LIMIT + 1);
-    expect(await obtain(9_000)).toBe(1);
+    expect(obtain(9_000)).toBe(1);
   });
 
-  test("a node at its memory limit retries a load once if the state is over 1/8 larger than expected", async () => {
+  test("a node at its memory limit retries a load once if the state is over 1/8 larger than expected", () => {
     const { fillTo, obtain, start } = setUp();
     fillTo(LIMIT + 1);
-    expect([await obtain(9_001, 50_000), start.expectedBytes()]).toEqual([2, 9_001]);
+    expect([obtain(9_001, 50_000), start.expectedBytes()]).toEqual([2, 9_001]);
   });
 
-  test("a node with free memory enlarges an object's reservation to fit a larger loaded state", async () => {
+  test("a node with free memory enlarges an object's reservation to fit a larger loaded state", () => {
     const { fillTo, obtain, starting } = setUp();
     fillTo(LIMIT);
-    expect([await obtain(50_000), starting.reservedBytes]).toEqual([1, 50_000]);
+    expect([obtain(50_000), starting.reservedBytes]).toEqual([1, 50_000]);
   });
 
   test("the object size estimate jumps up after a large load, and falls by 5% after a small one", () => {

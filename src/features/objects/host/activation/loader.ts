@@ -10,6 +10,7 @@ import { readTimeoutMs, sendInSpan } from "../../stores/client/send-to-store.ts"
 import type { StoreClient } from "../../stores/client/store-client.ts";
 import type { ObjectStart } from "../../waiting-starts.ts";
 import { OBJECT_BYTES } from "./memory-account.ts";
+import { ownCopy } from "./record.ts";
 
 /** Assumed size of a state before any has been loaded, and the factor by which that guess shrinks with each load. */
 const GUESS = { bytes: 1_048_576, decay: 0.7 } as const;
@@ -110,7 +111,12 @@ export class Loader {
       if (result === undefined) continue;
       if ("answer" in result) {
         if (late.reply === undefined) this.#timeouts.delete(text);
-        return result.answer === "superseded" ? undefined : result.answer;
+        if (result.answer === "superseded") return undefined;
+        const { record, turn } = result.answer;
+        // An object that starts keeps its record.
+        return record === undefined || reserve === undefined
+          ? result.answer
+          : { turn, record: ownCopy(record) };
       }
       reserve?.(0);
       if (result.failure instanceof InvalidArgumentError) throw result.failure;

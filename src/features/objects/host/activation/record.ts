@@ -1,3 +1,4 @@
+import { Buffer } from "node:buffer";
 import { LimitExceededError, messageOf } from "../../../../kernel/errors.ts";
 import { MalformedError } from "../../../../kernel/malformed.ts";
 import { skipValue, unpack } from "../../../../kernel/msgpack.ts";

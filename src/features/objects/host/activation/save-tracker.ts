@@ -1,3 +1,4 @@
+import { appended } from "../../../../kernel/appended.ts";
 import type { Outcome } from "../../../../kernel/errors.ts";
 import type { ObjectRecord } from "../../store.ts";
 
@@ -27,7 +28,7 @@ export class SaveTracker {
   #savedVersion = 0;
   #seq = 0;
   #inFlight: { readonly save: Save; readonly version: number; tries: number } | undefined;
-  #waiting: Waiter[] = [];
+  #waiting: Waiter[] | undefined;
   #isClosed = false;
 
   constructor(record: ObjectRecord | undefined) {
@@ -46,7 +47,7 @@ export class SaveTracker {
 
   /** Number of callbacks waiting for a save. */
   get waiting(): number {
-    return this.#waiting.length;
+    return this.#waiting?.length ?? 0;
   }
 
   /** True if the record was ever changed, whether or not the change has been saved. */
@@ -63,7 +64,7 @@ export class SaveTracker {
   whenSaved(saved: () => void, failed: (outcome: Outcome) => void): void {
     if (this.isSaved) saved();
     else if (this.#isClosed) failed("unsaved");
-    else this.#waiting.push({ version: this.#version, saved, failed });
+    else this.#waiting = appended(this.#waiting, { version: this.#version, saved, failed });
   }
 
   /** Returns the next save to send to the store. Undefined if nothing has changed or a save is in flight. */
@@ -89,8 +90,9 @@ export class SaveTracker {
     this.saved = save.record;
     this.savedSeq = save.seq;
     this.#savedVersion = version;
-    const first = this.#waiting.findIndex((waiting) => waiting.version > version);
-    const ready = this.#waiting.splice(0, first === -1 ? this.#waiting.length : first);
+    const ready = this.#waiting ?? [];
+    const first = ready.findIndex((waiting) => waiting.version > version);
+    this.#waiting = first === -1 ? undefined : ready.splice(first);
     for (const { saved } of ready) saved();
   }
 
@@ -105,7 +107,7 @@ export class SaveTracker {
     this.#inFlight = undefined;
     this.#isClosed = true;
     const isCertain = isRefused && inFlight?.tries === 1;
-    for (const { failed, version } of this.#waiting.splice(0)) {
+    for (const { failed, version } of this.#waiting?.splice(0) ?? []) {
       const wasSent = inFlight !== undefined && version <= inFlight.version;
       failed(wasSent && !isCertain ? "unknown" : "unsaved");
     }

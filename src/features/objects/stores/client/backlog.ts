@@ -84,6 +84,7 @@ export class StoreBacklog {
   prune(answeredAtMs: number): void {
     this.#prune(this.#ordinary, answeredAtMs);
     this.#prune(this.#slowLane, answeredAtMs);
+    if (this.#deferred.size === 0) return;
     for (const { job, resolve } of this.#deferred.values()) {
       if (job.isWanted()) return;
       this.#deferred.delete(job);
@@ -100,7 +101,7 @@ export class StoreBacklog {
     const ordinary = this.#ordinary.peek();
     const head = this.#slowLane.peek();
     const slow = head?.job.isRetry === true && head.sinceMs >= retriesFromMs ? undefined : head;
-    const [deferred] = this.#deferred.size === 0 ? [] : this.#deferred.values();
+    const deferred = this.#deferred.size === 0 ? undefined : this.#deferred.values().next().value;
     const queued = (this.#taken % 2 === 0 ? ordinary : slow) ?? ordinary ?? slow;
     let next = (this.#taken % DEFERRED_EVERY === 0 ? deferred : queued) ?? queued ?? deferred;
     if (next === undefined) return undefined;

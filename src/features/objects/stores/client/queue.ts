@@ -1,12 +1,13 @@
 import { ByteBudget } from "../../../../kernel/byte-budget.ts";
 import { type Clock, monotonicNow } from "../../../../kernel/clock.ts";
 import { type Gauges, sumOf } from "../../../../kernel/gauges.ts";
+import { type Linked, LinkedList } from "../../../../kernel/linked-list.ts";
 import { STORE_TIMEOUT_MS, transferMs } from "../deadline.ts";
 import { StoreBacklog, type StoreJob, type WaitingJob } from "./backlog.ts";
 import { FailureStreak } from "./failure-streak.ts";
 import type { StoreProgress } from "./progress.ts";
 import { StoreRate } from "./rate.ts";
-import { type StoreResult, sendToStore } from "./send-to-store.ts";
+import { type StoreResult, startRequest } from "./send-to-store.ts";
 import { type Load, StoreWindow } from "./window.ts";
 
 /** How often a busy queue checks its requests. */
@@ -27,7 +28,7 @@ export interface StoreLimits {
   readonly storeBytes: number;
 }
 
-interface Slot {
+interface Slot extends Linked<Slot> {
   readonly order: number;
   readonly bytes: number;
   readonly sentAtMs: number;
@@ -53,7 +54,7 @@ export class StoreQueue {
   readonly #bytes: ByteBudget;
   readonly #backlog: StoreBacklog;
   /** The requests in flight, oldest first. */
-  readonly #slots = new Set<Slot>();
+  readonly #slots = new LinkedList<Slot>();
   #isTicking = false;
   #tickedAtMs = 0;
   /** Accumulated event loop lag of this node, which must not count as store latency. */
@@ -150,15 +151,23 @@ export class StoreQueue {
   #send(waiting: WaitingJob, sentAtMs: number): void {
     const { job, resolve } = waiting;
     const progress = this.#progress;
-    const slot: Slot = { order: progress.next(), bytes: job.bytes(), sentAtMs, freeAtMs: undefined };
-    this.#slots.add(slot);
+    const slot: Slot = {
+      older: undefined,
+      newer: undefined,
+      list: undefined,
+      order: progress.next(),
+      bytes: job.bytes(),
+      sentAtMs,
+      freeAtMs: undefined,
+    };
+    this.#slots.push(slot);
     this.#bytes.take(this.#backlog.chargedBytes(slot.bytes));
     this.#sentAtMs = sentAtMs;
     progress.inFlight += 1;
     const load = { own: this.#slots.size, all: progress.inFlight };
     const beganMs = this.#withoutLag(sentAtMs);
     const stalledMs = (): number => this.#nowMs() - progress.lastBeforeMs(slot.order);
-    void sendToStore(this.#clock, job.timeoutMs(), job.send, job.read, stalledMs).then((result) => {
+    startRequest(this.#clock, job.timeoutMs(), job, stalledMs, (result) => {
       const nowMs = this.#nowMs();
       // Resolve before sending more requests, because a late reply may make them unnecessary.
       resolve(result);
@@ -216,7 +225,7 @@ export class StoreQueue {
 
   /** @returns true if the slot was still in use */
   #free(slot: Slot): boolean {
-    if (!this.#slots.delete(slot)) return false;
+    if (!this.#slots.remove(slot)) return false;
     this.#bytes.release(this.#backlog.chargedBytes(slot.bytes));
     this.#progress.inFlight -= 1;
     return true;

@@ -2,6 +2,7 @@ import type { Clock } from "../../../../kernel/clock.ts";
 import { exponentialBackoff } from "../../../../kernel/random.ts";
 import { attachSpan, type WorkSpan } from "../../../../kernel/span-context.ts";
 import { inEmptyContext } from "../../../../kernel/user-code.ts";
+import { type Deferred, deferred } from "../../../../runtime/waits.ts";
 import type { StoreRequest } from "../../store.ts";
 import { STORE_TIMEOUT_MS, StoreDeadline, transferMs } from "../deadline.ts";
 
@@ -44,11 +45,49 @@ export function sendInSpan(span: WorkSpan | undefined, request: StoreRequest, se
 }
 
 /**
- * Sends one request with a deadline, and validates the reply. Never rejects, whatever the store does.
+ * Sends one request with a deadline, and validates the reply. Calls `onResult` once and never synchronously, whatever the store does.
  *
  * @param read throws for a malformed reply
  * @param stalledMs see `StoreDeadline`
  */
+export function startRequest<T>(
+  clock: Clock,
+  timeoutMs: number,
+  { read, send }: { send(request: StoreRequest): unknown; read(reply: unknown): T },
+  stalledMs: () => number,
+  onResult: (result: StoreResult<T>) => void,
+): void {
+  let late: Deferred<{ readonly answer: T }> | undefined;
+  const onExpired = (failure: unknown): void => {
+    late = deferred();
+    // The request's signal aborts first, so that the store frees its connection before the next request is sent.
+    void Promise.resolve({ failure, late: late.promise }).then(onResult);
+  };
+  const deadline = new StoreDeadline(clock, timeoutMs, onExpired, stalledMs);
+  const onFailure = (failure: unknown): void => {
+    deadline.clear();
+    if (late === undefined) onResult({ failure });
+  };
+  const onReply = (reply: unknown): void => {
+    let answer: T;
+    try {
+      answer = read(reply);
+    } catch (error) {
+      onFailure(error);
+      return;
+    }
+    deadline.clear();
+    (late?.resolve ?? onResult)({ answer });
+  };
+  try {
+    // The current context may be that of any caller, and a request must not join its transaction. See `sendInSpan` for traces.
+    Promise.resolve(inEmptyContext(() => send(deadline))).then(onReply, onFailure);
+  } catch (error) {
+    Promise.reject(error).catch(onFailure);
+  }
+}
+
+/** Like `startRequest`, with a promise that never rejects. */
 export function sendToStore<T>(
   clock: Clock,
   timeoutMs: number,
@@ -56,25 +95,5 @@ export function sendToStore<T>(
   read: (reply: unknown) => T,
   stalledMs: () => number,
 ): Promise<StoreResult<T>> {
-  return new Promise((resolve) => {
-    let deliver: (answered: { readonly answer: T }) => void = resolve;
-    const onExpired = (failure: unknown): void => {
-      const late = new Promise<{ readonly answer: T }>((resolveLate) => {
-        deliver = resolveLate;
-      });
-      resolve({ failure, late });
-    };
-    const deadline = new StoreDeadline(clock, timeoutMs, onExpired, stalledMs);
-    // The current context may be that of any caller, and a request must not join its transaction. See `sendInSpan` for traces.
-    const run = async (): Promise<void> => {
-      try {
-        const answer = read(await inEmptyContext(() => send(deadline)));
-        deliver({ answer });
-      } catch (failure) {
-        resolve({ failure });
-      }
-      deadline.clear();
-    };
-    void run();
-  });
+  return new Promise((resolve) => startRequest(clock, timeoutMs, { read, send }, stalledMs, resolve));
 }

@@ -1,6 +1,6 @@
 import { MalformedError } from "../../kernel/malformed.ts";
 import { decodeEntry, type LogEntry } from "../../lease/codec/entry.ts";
-import { type LogMark, MarkHistory } from "../../lease/codec/log-mark.ts";
+import type { LogMark } from "../../lease/codec/log-mark.ts";
 import { type Snapshot, SnapshotAssembler, type WholeSnapshot } from "../../lease/codec/snapshot.ts";
 import type { LeaseReply } from "../../lease/requests.ts";
 import { maxNextEpoch, maxNextToken } from "./jump-limits.ts";
@@ -11,6 +11,7 @@ import {
   MAX_BUFFERED,
   SNAPSHOTS_PER_STREAM,
 } from "./limits.ts";
+import { MarkHistory } from "./mark-history.ts";
 import type { LeaseReplica, LogPosition } from "./replica.ts";
 
 /** One message of the stream. */

@@ -10,10 +10,11 @@ import {
 import { LogLossTracker } from "../../../../src/drivers/jetstream/log-loss-tracker.ts";
 import type { LogReader } from "../../../../src/drivers/jetstream/log-reader.ts";
 import { LogResetTracker } from "../../../../src/drivers/jetstream/log-reset-tracker.ts";
+import { MarkHistory } from "../../../../src/drivers/jetstream/mark-history.ts";
 import { SeededRandom } from "../../../../src/kernel/random.ts";
 import { bytes, counter, finite, flag, integer, list, text } from "../../../../src/lease/codec/fields.ts";
 import { MARK_HISTORY_SIZE, MAX_MARK } from "../../../../src/lease/codec/limits.ts";
-import { LOG_START, MarkHistory } from "../../../../src/lease/codec/log-mark.ts";
+import { LOG_START } from "../../../../src/lease/codec/log-mark.ts";
 import { makeSessionId } from "../../../../src/lease/requests.ts";
 
 const DATA = Uint8Array.of(1);

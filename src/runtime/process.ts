@@ -32,7 +32,7 @@ interface Run extends Linked<Run> {
 }
 
 /** A process, its mailbox, and its handler. */
-export class LocalProcess implements Process, Runnable {
+export class LocalProcess implements Process, Runnable, CallbackSite {
   readonly pid: Pid;
   readonly serial: number;
   /** The public view of this process. */
@@ -57,7 +57,6 @@ export class LocalProcess implements Process, Runnable {
   /** Internal cleanup callbacks to run when the process ends. */
   #onEnd: Set<() => void> | undefined;
   #controller: AbortController | undefined;
-  #site: CallbackSite | undefined;
   /** Notices that wait for the time budget. They run before any message. */
   #notices: (() => void)[] | undefined;
   /** The promise of the latest `onNotice`, until it settles. */
@@ -274,7 +273,7 @@ export class LocalProcess implements Process, Runnable {
   #queueCall(mailbox: Mailbox, delivery: Delivery, reply: ReplyTo): boolean {
     if (!this.#admit().admits(mailbox, delivery, reply)) return false;
     mailbox.push(delivery);
-    if (this.#site !== undefined) this.#host.callbacks.onCallQueued(this.#site, reply);
+    this.#host.callbacks.onCallQueued(this, reply);
     if (delivery.isLate && !this.#isDeferred) this.#deferToEndOfTurn();
     if (delivery.chain !== undefined) this.#detectCycle(reply, delivery.chain);
     return true;
@@ -303,7 +302,7 @@ export class LocalProcess implements Process, Runnable {
 
   /** Runs the handler for one message. Returns true if the handler is still running. */
   #handle(mailbox: Mailbox, delivery: Delivery): boolean {
-    const { handler } = this.settings;
+    const { describe, handler } = this.settings;
     const { reply } = delivery;
     if (reply !== undefined && !this.#admit().mayBegin(mailbox, delivery, reply)) return false;
     this.started += 1;
@@ -324,7 +323,7 @@ export class LocalProcess implements Process, Runnable {
     try {
       const context = new MessageContext(this, delivery, token, mailbox.takeMissed());
       const result = this.#host.callbacks.runHandler(
-        this.#site ?? this.#handlerSite(),
+        typeof describe === "string" ? undefined : this,
         isPlain ? handler : this.#host.wrap(handler, delivery, this),
         delivery.message,
         context,
@@ -340,14 +339,13 @@ export class LocalProcess implements Process, Runnable {
     return false;
   }
 
-  #handlerSite(): CallbackSite | undefined {
+  describe(): CallbackName {
     const { describe } = this.settings;
-    if (typeof describe === "string") return undefined;
-    this.#site ??= {
-      describe: describe ?? (() => this.#nameOf("handler")),
-      blockedCalls: () => (this.alive ? this.#blockedCalls() : undefined),
-    };
-    return this.#site;
+    return typeof describe === "function" ? describe() : this.#nameOf("handler");
+  }
+
+  blockedCalls(): Iterable<BlockedCall> | undefined {
+    return this.alive ? this.#blockedCalls() : undefined;
   }
 
   #nameOf(callback: string): CallbackName {

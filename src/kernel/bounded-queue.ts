@@ -41,10 +41,12 @@ export class BoundedQueue<T> {
 
   /** Appends the item. Returns false, without adding it, if the queue is full. */
   push(item: T): boolean {
-    if (this.#length === this.capacity) return false;
-    if (this.#length === this.#ring.length) this.#resize(this.#ring.length * 2);
-    this.#ring[(this.#head + this.#length) & (this.#ring.length - 1)] = item;
-    this.#length += 1;
+    const length = this.#length;
+    if (length === this.capacity) return false;
+    if (length === this.#ring.length) this.#resize(length * 2);
+    const ring = this.#ring;
+    ring[(this.#head + length) & (ring.length - 1)] = item;
+    this.#length = length + 1;
     return true;
   }
 
@@ -56,18 +58,15 @@ export class BoundedQueue<T> {
   /** Removes and returns the oldest item, or undefined if the queue is empty. */
   shift(): T | undefined {
     if (this.#length === 0) return undefined;
-    const item = this.#ring[this.#head];
-    this.#ring[this.#head] = undefined;
-    this.#head = (this.#head + 1) & (this.#ring.length - 1);
-    this.#length -= 1;
+    const ring = this.#ring;
+    const head = this.#head;
+    const item = ring[head];
+    ring[head] = undefined;
+    this.#head = (head + 1) & (ring.length - 1);
     // Shrink at a quarter full, not at half, so that a queue whose length oscillates is not resized on every operation.
-    const ringSize = this.#ring.length;
-    if (
-      ringSize > SMALL_RING_SIZE
-        ? this.#length <= ringSize / 4
-        : this.#length === 0 && ringSize > MIN_RING_SIZE
-    )
-      this.#resize(ringSize > SMALL_RING_SIZE ? ringSize / 2 : MIN_RING_SIZE);
+    const length = --this.#length;
+    if (length === 0 && ring.length > MIN_RING_SIZE) this.clear();
+    else if (ring.length > SMALL_RING_SIZE && 4 * length <= ring.length) this.#resize(ring.length / 2);
     return item;
   }
 

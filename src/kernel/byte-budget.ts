@@ -57,6 +57,12 @@ export class ByteBudget extends MemoryLimit {
     return this.allowedAt(this.used);
   }
 
+  /** A quick check that this much more stays below half of `guaranteed`. */
+  isAmple(bytes: number): boolean {
+    const twice = 2 * (this.used + bytes);
+    return twice < this.bytes * RESERVED_SHARE || twice < this.guaranteed;
+  }
+
   /** An empty budget accepts any size, so that a low limit cannot block an item for ever. */
   hasRoom(bytes: number, share = 1): boolean {
     return this.allows(this.used + bytes, share) || this.used === 0;

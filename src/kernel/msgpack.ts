@@ -90,18 +90,11 @@ export function skipValue(bytes: Uint8Array, start: number): number {
   return Math.abs(scan(bytes, start));
 }
 
-/** Returns the offsets at which the contents of a packed value's byte arrays begin. */
-export function findByteArrays(bytes: Uint8Array): readonly number[] {
-  const starts: number[] = [];
-  scan(bytes, 0, starts);
-  return starts;
-}
-
 /**
  * Like `skipValue`, but the result is negated if a string of 32 bytes or more starts with U+FEFF. msgpackr keeps it in shorter
  * strings.
  */
-function scan(bytes: Uint8Array, start: number, byteArrays?: number[]): number {
+function scan(bytes: Uint8Array, start: number): number {
   let sign = 1;
   const end = bytes.length;
   let position = start;
@@ -124,7 +117,6 @@ function scan(bytes: Uint8Array, start: number, byteArrays?: number[]): number {
       if (token === UNDEFINED && bytes[head] !== 0) throw unsupportedType(token);
       if (token < 0xc4 || (token > 0xc6 && token < 0xd9)) continue;
       const length = readLength(bytes, head, size);
-      if (token <= 0xc6) byteArrays?.push(position);
       if (bytes[position] === 0xef && isTextWithBom(bytes, token, position)) sign = -1;
       if (token < 0xdc) position += length;
       else pending += token < 0xde ? length : length * 2;

@@ -7,7 +7,7 @@ import { readRecentText } from "./recent-text.ts";
 const MAX_DEPTH = 256;
 
 /** Up to this size, a value is decoded here. The library is as fast per byte, but takes longer to set up. */
-export const SMALL_VALUE_BYTES = 512;
+const SMALL_VALUE_BYTES = 512;
 
 /** They work on any Uint8Array, which saves creating a Buffer view. */
 const { readDoubleBE, utf8Slice } = Buffer.prototype as Buffer & {

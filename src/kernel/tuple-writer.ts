@@ -1,3 +1,4 @@
+import { Buffer } from "node:buffer";
 import { pack, UNDEFINED } from "./msgpack.ts";
 
 /** Consecutive messages share a buffer of this size, which stays in memory as long as any of them does. */
@@ -5,10 +6,19 @@ const SLAB_BYTES = 16 * 1024;
 /** The longest MessagePack header that is written here. */
 const MAX_HEADER_BYTES = 5;
 /** Up to this many bytes, a loop is faster than a native call. */
-const MAX_SHORT_BYTES = 31;
+const MAX_SHORT_BYTES = 48;
+const MAX_FIXSTR_BYTES = 31;
+const MAX_UNMEASURED_UNITS = 512;
+/** A large item gets a buffer of its own, with this much room for what follows. */
+const SPARE_BYTES = 256;
+
+/** Unlike `write`, it does not examine its arguments first. */
+const { utf8Write } = Buffer.prototype as Buffer & {
+  utf8Write(text: string, offset: number, length: number): number;
+};
 
 /**
- * Encodes exactly the same bytes as `pack`, but faster for messages and small values. The library takes long to set up, and
+ * Encodes exactly the same bytes as `pack`, but faster, and in steps if needed. The library takes long to set up, and
  * detects a byte array by testing one class after another. So the common types are encoded here, and the rest by `pack`.
  */
 export class TupleWriter {
@@ -19,12 +29,26 @@ export class TupleWriter {
   #at = 0;
 
   pack(value: unknown): Uint8Array {
-    this.#start = this.#at;
-    this.#item(value);
-    return new Uint8Array(this.#buffer, this.#start, this.#at - this.#start);
+    this.begin();
+    this.item(value);
+    return this.end();
   }
 
-  #item(item: unknown): void {
+  begin(): void {
+    this.#start = this.#at;
+  }
+
+  end(): Uint8Array {
+    const message = new Uint8Array(this.#buffer, this.#start, this.#at - this.#start);
+    // Neither this writer nor a later message may keep a large buffer alive.
+    if (this.#bytes.length > 2 * SLAB_BYTES) {
+      this.begin();
+      this.#grow(0, SPARE_BYTES);
+    }
+    return message;
+  }
+
+  item(item: unknown): void {
     this.#reserve(MAX_HEADER_BYTES + MAX_SHORT_BYTES);
     if (typeof item === "number") this.#number(item);
     else if (typeof item === "string") this.#text(item);
@@ -37,6 +61,23 @@ export class TupleWriter {
       this.#copy(item);
     } else if (item.constructor === Object) this.#object(item as Readonly<Record<string, unknown>>);
     else this.#copy(pack(item));
+  }
+
+  arrayHeader(length: number): void {
+    this.#length(0x90, 0xdc, length);
+  }
+
+  mapHeader(length: number): void {
+    this.#length(0x80, 0xde, length);
+  }
+
+  /** Writes bytes with a header that is one size wider than they need. Returns how many bytes that adds. */
+  markedBytes(bytes: Uint8Array): number {
+    const added = bytes.length < 0x100 ? 1 : 2;
+    this.#reserve(MAX_HEADER_BYTES);
+    this.#header(0xc4 + added, bytes.length, 2 * added);
+    this.#copy(bytes);
+    return added;
   }
 
   #number(number: number): void {
@@ -54,21 +95,22 @@ export class TupleWriter {
 
   #array(items: readonly unknown[]): void {
     const { length } = items;
-    this.#length(0x90, 0xdc, length);
-    for (let index = 0; index < length; index += 1) this.#item(items[index]);
+    this.arrayHeader(length);
+    for (let index = 0; index < length; index += 1) this.item(items[index]);
   }
 
   #object(object: Readonly<Record<string, unknown>>): void {
     const keys = Object.keys(object);
-    this.#length(0x80, 0xde, keys.length);
+    this.mapHeader(keys.length);
     for (const key of keys) {
-      this.#item(key);
-      this.#item(object[key]);
+      this.item(key);
+      this.item(object[key]);
     }
   }
 
   /** @param token the type code for a two-byte length. The code for four bytes is the next one. */
   #length(fixedToken: number, token: number, length: number): void {
+    this.#reserve(MAX_HEADER_BYTES);
     if (length < 0x10) this.#byte(fixedToken | length);
     else if (length < 0x1_0000) this.#header(token, length, 2);
     else this.#header(token + 1, length, 4);
@@ -77,7 +119,7 @@ export class TupleWriter {
   #text(text: string): void {
     const { length } = text;
     const bytes = this.#bytes;
-    let at = this.#at + 1;
+    let at = this.#at + (length > MAX_FIXSTR_BYTES ? 2 : 1);
     let units = length > MAX_SHORT_BYTES ? 0x80 : 0;
     for (let index = 0; index < length && units < 0x80; index += 1, at += 1) {
       const unit = text.charCodeAt(index);
@@ -86,17 +128,28 @@ export class TupleWriter {
     }
     if (units >= 0x80) this.#longOrWideText(text);
     else {
-      bytes[this.#at] = 0xa0 | length;
+      this.#textHeader(length);
       this.#at = at;
     }
   }
 
-  #longOrWideText(text: string): void {
-    const length = Buffer.byteLength(text);
-    if (length <= MAX_SHORT_BYTES) this.#byte(0xa0 | length);
+  #textHeader(length: number): void {
+    if (length <= MAX_FIXSTR_BYTES) this.#byte(0xa0 | length);
     else this.#sized(0xd9, length);
-    this.#reserve(length);
-    this.#at += this.#bytes.write(text, this.#at, length);
+  }
+
+  #longOrWideText(text: string): void {
+    // Measuring a short text would take as long as writing it. So it is taken for ASCII, and moved if its header is longer.
+    const isMeasured = text.length > MAX_UNMEASURED_UNITS;
+    const expected = isMeasured ? Buffer.byteLength(text) : text.length;
+    const room = isMeasured ? expected : 3 * expected;
+    this.#reserve(MAX_HEADER_BYTES + room);
+    const start = this.#at + textHeaderBytes(expected);
+    const length = utf8Write.call(this.#bytes, text, start, room);
+    const target = this.#at + textHeaderBytes(length);
+    if (target !== start) this.#bytes.copyWithin(target, start, start + length);
+    this.#textHeader(length);
+    this.#at += length;
   }
 
   #copy(from: Uint8Array): void {
@@ -127,16 +180,21 @@ export class TupleWriter {
   }
 
   #reserve(more: number): void {
-    if (this.#at + more > this.#bytes.length) this.#grow(more);
+    if (this.#at + more > this.#bytes.length)
+      this.#grow(more, more > SLAB_BYTES / 4 ? SPARE_BYTES : SLAB_BYTES);
   }
 
   /** Moves the current message to a new buffer. Earlier messages stay in place, because callers hold views of them. */
-  #grow(more: number): void {
+  #grow(more: number, spare: number): void {
     const written = this.#bytes.subarray(this.#start, this.#at);
-    this.#bytes = Buffer.allocUnsafeSlow(SLAB_BYTES + 2 * written.length + more);
+    this.#bytes = Buffer.allocUnsafeSlow(spare + 2 * written.length + more);
     this.#buffer = this.#bytes.buffer;
     this.#bytes.set(written);
     this.#start = 0;
     this.#at = written.length;
   }
+}
+
+function textHeaderBytes(length: number): number {
+  return length <= MAX_FIXSTR_BYTES ? 1 : length < 0x100 ? 2 : length < 0x1_0000 ? 3 : 5;
 }

@@ -5,23 +5,7 @@ const FIXSTR = 0xa0;
 const STR_8 = 0xd9;
 const STR_16 = 0xda;
 
-// Fast path for strings, which many messages are. It uses the same format as the general encoder, in a fraction of the time.
-
-/**
- * Encodes a string as MessagePack.
- *
- * @param text must be well-formed Unicode
- */
-export function packText(text: string): Uint8Array {
-  const length = Buffer.byteLength(text);
-  const header = length < 32 ? 1 : headerBytes(length);
-  const packed = Buffer.allocUnsafe(header + length);
-  if (header === 1) packed[0] = FIXSTR + length;
-  else writeHeader(packed, header, length);
-  // ASCII text is simply copied.
-  packed.write(text, header, length, length === text.length ? "latin1" : "utf8");
-  return packed;
-}
+// Fast path for strings, which many messages are. It uses the same format as the general decoder, in a fraction of the time.
 
 /** Decodes the byte range as a string. Returns undefined unless the range holds exactly one string. */
 export function readText(bytes: Uint8Array, start: number, end: number): string | undefined {
@@ -36,14 +20,4 @@ export function readText(bytes: Uint8Array, start: number, end: number): string 
 function checkedHeaderSize(bytes: Uint8Array, start: number, length: number, isShort: boolean): number {
   if (isShort) return bytes[start + 1] === length - 2 ? 2 : 0;
   return (bytes[start + 1] as number) * 256 + (bytes[start + 2] as number) === length - 3 ? 3 : 0;
-}
-
-function headerBytes(length: number): number {
-  return length < 0x100 ? 2 : length < 0x10000 ? 3 : 5;
-}
-
-function writeHeader(packed: Buffer, header: number, length: number): void {
-  packed[0] = STR_8 + ((header - 1) >> 1);
-  if (header === 2) packed[1] = length;
-  else packed.writeUIntBE(length, 1, header - 1);
 }

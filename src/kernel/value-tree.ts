@@ -1,120 +1,119 @@
 import { Buffer } from "node:buffer";
 import { appended } from "./appended.ts";
 import { MalformedError } from "./malformed.ts";
-import { copyBytes, isBytes, isMarked } from "./value-bytes.ts";
+import { TupleWriter } from "./tuple-writer.ts";
+import { copyBytes, isBytes, isMarked, MAX_TREE_BUFFER } from "./value-bytes.ts";
 import { MAX_DEPTH, type ValueWalk } from "./value-walk.ts";
-
-const NOT_A_TREE: unique symbol = Symbol("not a tree");
 
 /** Approximate sizes in V8. A part (property or item) is a pointer, often plus a string header or a boxed number. */
 const MEMORY_BYTES = { object: 48, part: 16, byteArray: 192 } as const;
 
 const FEW_OBJECTS = 4;
+const BIN_32_HEADER_BYTES = 5;
+
+const isOwn = Object.prototype.hasOwnProperty;
 
 const MIN_INT64 = -(2n ** 63n);
 const MAX_UINT64 = 2n ** 64n - 1n;
 
+/** Undefined while it is in use, because a getter may encode another value. */
+let idleWriter: TupleWriter | undefined;
+
 /**
- * Copies a plain tree: primitives, strings, byte arrays, arrays and plain objects, without shared references. The copy has no
- * getters or proxies, so the encoder later sees exactly the data that was validated here.
- *
- * @returns undefined if the value is not a plain tree. It may still be encodable as a graph
+ * Encodes a plain tree: primitives, strings, byte arrays, arrays and plain objects, without shared references. Each part is read once
+ * and written at once, so getters and proxies cannot change what was validated.
  */
-export function copyTree(input: unknown, walk: ValueWalk): CopiedTree | undefined {
-  const seen: Seen = { tree: undefined, longestBuffer: -1, first: undefined, others: undefined };
-  seen.tree = copy(input, walk, seen);
-  return seen.tree === NOT_A_TREE ? undefined : seen;
-}
+export class TreeEncoder {
+  /** Undefined if the value has to be encoded as a graph. */
+  readonly bytes: Uint8Array | undefined;
+  /** The encoded size if all Buffers were Uint8Arrays. Undefined if the value is not a plain tree. */
+  readonly size: number | undefined;
+  readonly #walk: ValueWalk;
+  readonly #writer = idleWriter ?? new TupleWriter();
+  /** The objects visited so far. Most values contain only a few, for which an array is faster than a set. */
+  #first: object[] | undefined;
+  #others: Set<object> | undefined;
+  #markBytes = 0;
+  /** The size of the Buffers that are too long for a mark. They are not written. */
+  #skippedBytes = 0;
 
-export interface CopiedTree {
-  tree: unknown;
-  /** The length of its longest Buffer, or -1 if it has none. */
-  longestBuffer: number;
-}
-
-/** The objects visited so far. Most values contain only a few, for which an array is faster than a set. */
-interface Seen extends CopiedTree {
-  first: object[] | undefined;
-  others: Set<object> | undefined;
-}
-
-function copy(value: unknown, walk: ValueWalk, seen: Seen): unknown {
-  switch (typeof value) {
-    case "string":
-      walk.countText(value);
-      return value;
-    case "number":
-      walk.countBytes(1);
-      return Object.is(value, -0) ? NOT_A_TREE : value;
-    case "bigint":
-      walk.countBytes(9);
-      return value < MIN_INT64 || value > MAX_UINT64 ? NOT_A_TREE : value;
-    case "boolean":
-    case "undefined":
-      walk.countBytes(1);
-      return value;
-    case "object":
-      break;
-    default:
-      return NOT_A_TREE;
+  constructor(input: unknown, walk: ValueWalk) {
+    this.#walk = walk;
+    idleWriter = undefined;
+    this.#writer.begin();
+    const isTree = this.#value(input);
+    const bytes = this.#writer.end();
+    idleWriter = this.#writer;
+    this.bytes = isTree && this.#skippedBytes === 0 ? bytes : undefined;
+    this.size = isTree ? bytes.length - this.#markBytes + this.#skippedBytes : undefined;
   }
-  walk.countBytes(1);
-  if (value === null) return value;
-  const prototype: unknown = Object.getPrototypeOf(value);
-  if (prototype === Object.prototype) return isNew(value, seen) ? copyObject(value, walk, seen) : NOT_A_TREE;
-  if (prototype === Array.prototype && Array.isArray(value)) {
-    return isNew(value, seen) ? copyArray(value, walk, seen) : NOT_A_TREE;
-  }
-  if (isBytes(value)) {
-    walk.countBytes(value.length);
-    if (value instanceof Buffer) seen.longestBuffer = Math.max(seen.longestBuffer, value.length);
-    return isNew(value, seen) ? value : NOT_A_TREE;
-  }
-  return NOT_A_TREE;
-}
 
-function isNew(object: object, seen: Seen): boolean {
-  const { first } = seen;
-  if (first !== undefined) for (const known of first) if (known === object) return false;
-  if (first?.length !== FEW_OBJECTS) {
-    seen.first = appended(first, object);
+  #value(value: unknown): boolean {
+    if (typeof value === "function" || typeof value === "symbol" || Object.is(value, -0)) return false;
+    if (typeof value === "string") this.#walk.countText(value);
+    else this.#walk.countBytes(typeof value === "bigint" ? 9 : 1);
+    if (typeof value === "object" && value !== null) return this.#isNew(value) && this.#container(value);
+    if (typeof value === "bigint" && (value < MIN_INT64 || value > MAX_UINT64)) return false;
+    this.#writer.item(value);
     return true;
   }
-  seen.others ??= new Set();
-  return seen.others.size < seen.others.add(object).size;
-}
 
-function copyObject(object: object, walk: ValueWalk, seen: Seen): unknown {
-  walk.enter(object);
-  const source = object as Readonly<Record<string, unknown>>;
-  const copied: Record<string, unknown> = {};
-  for (const key of Object.keys(source)) {
-    walk.at(key);
-    walk.countKey(key);
-    // Keys of `Object.prototype` cannot be assigned safely, here or in the decoder: `__proto__` would change the prototype, and
-    // assigning `toString` fails in programs that freeze `Object.prototype`.
-    if (key in Object.prototype || key === "__proto__") return NOT_A_TREE;
-    const part = copy(source[key], walk, seen);
-    if (part === NOT_A_TREE) return NOT_A_TREE;
-    copied[key] = part;
+  #container(value: object): boolean {
+    const prototype: unknown = Object.getPrototypeOf(value);
+    if (prototype === Object.prototype) return this.#object(value as Readonly<Record<string, unknown>>);
+    if (prototype === Array.prototype && Array.isArray(value)) return this.#array(value);
+    if (!isBytes(value)) return false;
+    this.#walk.countBytes(value.length);
+    if (prototype !== Buffer.prototype) this.#writer.item(value);
+    else if (value.length <= MAX_TREE_BUFFER) this.#markBytes += this.#writer.markedBytes(value);
+    else this.#skippedBytes += BIN_32_HEADER_BYTES + value.length;
+    return true;
   }
-  walk.leave();
-  return copied;
-}
 
-function copyArray(array: readonly unknown[], walk: ValueWalk, seen: Seen): unknown {
-  walk.enter(array);
-  const copied: unknown[] = [];
-  for (let index = 0; index < array.length; index += 1) {
-    walk.at(index);
-    const item = array[index];
-    if (item === undefined && !Object.hasOwn(array, index)) return NOT_A_TREE;
-    const part = copy(item, walk, seen);
-    if (part === NOT_A_TREE) return NOT_A_TREE;
-    copied.push(part);
+  #isNew(object: object): boolean {
+    const first = this.#first;
+    if (first !== undefined) for (const known of first) if (known === object) return false;
+    if (first?.length !== FEW_OBJECTS) {
+      this.#first = appended(first, object);
+      return true;
+    }
+    this.#others ??= new Set();
+    return this.#others.size < this.#others.add(object).size;
   }
-  walk.leave();
-  return copied;
+
+  #object(object: Readonly<Record<string, unknown>>): boolean {
+    const walk = this.#walk;
+    walk.enter(object);
+    const keys = Object.keys(object);
+    this.#writer.mapHeader(keys.length);
+    for (const key of keys) {
+      walk.at(key);
+      walk.countKey(key);
+      // The decoder cannot safely assign keys of `Object.prototype`: `__proto__` would change the prototype, and assigning
+      // `toString` fails in programs that freeze `Object.prototype`.
+      if (key in Object.prototype || key === "__proto__") return false;
+      this.#writer.item(key);
+      if (!this.#value(object[key])) return false;
+    }
+    walk.leave();
+    return true;
+  }
+
+  #array(array: readonly unknown[]): boolean {
+    const walk = this.#walk;
+    walk.enter(array);
+    // A proxy may report any length.
+    const { length } = array;
+    if (length >>> 0 !== length) return false;
+    this.#writer.arrayHeader(length);
+    for (let index = 0; index < length; index += 1) {
+      walk.at(index);
+      const item = array[index];
+      if ((item === undefined && !Object.hasOwn(array, index)) || !this.#value(item)) return false;
+    }
+    walk.leave();
+    return true;
+  }
 }
 
 /**
@@ -139,7 +138,7 @@ export function finishTree(
     return copyBytes(tree, isMarked(packed, tree.byteOffset - packed.byteOffset, tree.length));
   }
   if (depth === MAX_DEPTH) throw new MalformedError(`a value nested more than ${MAX_DEPTH} deep`);
-  let parts: number;
+  let parts = 0;
   if (Array.isArray(tree)) {
     parts = tree.length;
     for (let index = 0; index < tree.length; index += 1) {
@@ -149,9 +148,10 @@ export function finishTree(
     }
   } else {
     const object = tree as Record<string, unknown>;
-    const keys = Object.keys(object);
-    parts = keys.length;
-    for (const key of keys) {
+    // V8 reads the values in this kind of loop without looking their keys up.
+    for (const key in object) {
+      if (!isOwn.call(object, key)) continue;
+      parts += 1;
       const part = object[key];
       if (typeof part === "object" && part !== null)
         object[key] = finishTree(part, packed, found, freezes, depth + 1);

@@ -1,13 +1,14 @@
+import { Buffer } from "node:buffer";
 import { inspect, isDeepStrictEqual } from "node:util";
 import { MalformedError } from "./malformed.ts";
 import { pack, unpack } from "./msgpack.ts";
-import { readValue, SMALL_VALUE_BYTES } from "./tuple-reader.ts";
+import { readValue } from "./tuple-reader.ts";
 import { TupleWriter } from "./tuple-writer.ts";
-import { copyBytes, isBytes, MAX_TREE_BUFFER, markBuffers, packBytes, viewBytes } from "./value-bytes.ts";
+import { copyBytes, isBytes, MAX_TREE_BUFFER, viewBytes } from "./value-bytes.ts";
 import { flatten, type GraphNode, isBufferNode } from "./value-graph.ts";
 import { type DecodedValue, rebuild } from "./value-rebuild.ts";
-import { packText, readText } from "./value-text.ts";
-import { type CopiedTree, copyTree, finishTree } from "./value-tree.ts";
+import { readText } from "./value-text.ts";
+import { finishTree, TreeEncoder } from "./value-tree.ts";
 import { type ByteLimit, tooLargeError, ValueWalk } from "./value-walk.ts";
 
 /**
@@ -16,9 +17,7 @@ import { type ByteLimit, tooLargeError, ValueWalk } from "./value-walk.ts";
  */
 const GRAPH_PREFIX = 0xc1;
 
-const NO_LIMIT = { name: "", bytes: Number.POSITIVE_INFINITY };
-
-const smallValues = new TupleWriter();
+const flatValues = new TupleWriter();
 
 const UNDEFINED_BYTES = pack(undefined);
 
@@ -79,14 +78,15 @@ export class Value {
   }
 
   static #encodeNested(input: unknown, limit: ByteLimit, path: string, freeBytes: number): Value {
-    const walk = new ValueWalk(path, limit, freeBytes);
-    const copied = copyTree(input, walk);
-    const nodes = copied ? [] : flatten(input, new ValueWalk(path, limit, freeBytes));
-    const bytes = copied ? packTree(copied, walk.bytes + freeBytes) : packGraph(nodes);
-    if (bytes.length - freeBytes <= limit.bytes) return new Value(bytes);
-    // The marks of Buffers do not count, so that a Buffer fits wherever a Uint8Array does.
-    const unmarked = copied ? pack(copied.tree).length : bytes.length - nodes.filter(isBufferNode).length;
-    if (unmarked - freeBytes > limit.bytes) throw tooLargeError(path, limit, unmarked - freeBytes);
+    let { bytes, size } = new TreeEncoder(input, new ValueWalk(path, limit, freeBytes));
+    // The marks of Buffers do not count, nor does the graph that a long one needs, so that a Buffer fits wherever a Uint8Array does.
+    if (bytes === undefined) {
+      const nodes = flatten(input, new ValueWalk(path, limit, freeBytes + (size ?? 0)));
+      bytes = packGraph(nodes);
+      size ??= bytes.length - (bytes.length > limit.bytes ? nodes.filter(isBufferNode).length : 0);
+    }
+    const counted = (size as number) - freeBytes;
+    if (counted > limit.bytes) throw tooLargeError(path, limit, counted);
     return new Value(bytes);
   }
 
@@ -96,7 +96,7 @@ export class Value {
     let decoded: DecodedValue | undefined;
     if (typeof input === "string") {
       if (input.length > limit.bytes || !input.isWellFormed()) return undefined;
-      bytes = packText(input);
+      bytes = flatValues.pack(input);
       decoded = { value: input, frozen: true, comparable: true, objectBytes: 0 };
     } else {
       if (!isBytes(input) || input.length > limit.bytes) return undefined;
@@ -197,10 +197,12 @@ export class Value {
   }
 }
 
-function packTree({ longestBuffer, tree }: CopiedTree, minBytes: number): Uint8Array {
-  if (longestBuffer > MAX_TREE_BUFFER) return packGraph(flatten(tree, new ValueWalk("", NO_LIMIT)));
-  const packed = minBytes > SMALL_VALUE_BYTES ? pack(tree) : smallValues.pack(tree);
-  return longestBuffer < 0 ? packed : markBuffers(packed, tree);
+/** Encodes one byte array. @param bytes if a Buffer, at most `MAX_TREE_BUFFER` long */
+export function packBytes(bytes: Uint8Array): Uint8Array {
+  flatValues.begin();
+  if (bytes instanceof Buffer) flatValues.markedBytes(bytes);
+  else flatValues.item(bytes);
+  return flatValues.end();
 }
 
 function packGraph(nodes: readonly GraphNode[]): Uint8Array {

@@ -42,11 +42,10 @@ export class Mailbox {
 
   /** Fast path for most messages: true if the mailbox uses less than a sixteenth of each limit, and the node less than half. */
   hasAmpleRoom({ bytes }: Delivery, mailboxBytes: MemoryLimit): boolean {
-    const inbound = this.#inbound;
     return (
       this.length * 16 < this.#capacity &&
       (this.queuedBytes + bytes) * 16 < mailboxBytes.bytes &&
-      inbound.used + bytes < inbound.guaranteed / 2
+      this.#inbound.isAmple(bytes)
     );
   }
 

@@ -142,13 +142,13 @@ export class LocalProcess implements Process, Runnable, CallbackSite {
 
   /** Queues a message. Returns false if the message is dropped and counted, or the call is refused. */
   deliver(delivery: Delivery): boolean {
-    const { mailboxBytes } = this.#host;
+    const { mailboxBytes, runQueue } = this.#host;
     const mailbox = this.#mailbox ?? this.#openMailbox();
     if (!mailbox.hasAmpleRoom(delivery, mailboxBytes) && !this.#admit().makeRoom(mailbox, delivery))
       return false;
     if (delivery.reply === undefined) mailbox.push(delivery);
     else if (!this.#queueCall(mailbox, delivery, delivery.reply)) return false;
-    if (!mailbox.hasAmpleRoom(delivery, mailboxBytes)) this.#host.runQueue.hasFillingMailbox = true;
+    if (runQueue.waitsForRead) runQueue.waitsForRead = mailbox.hasAmpleRoom(delivery, mailboxBytes);
     if (!this.queued && this.handling() < this.settings.concurrency) this.#schedule();
     return true;
   }
@@ -295,9 +295,10 @@ export class LocalProcess implements Process, Runnable, CallbackSite {
   }
 
   #canRun(): boolean {
-    if (this.queuedMessages === 0 || this.handling() >= this.settings.concurrency) return false;
+    const { queuedMessages } = this;
+    if (queuedMessages === 0 || this.handling() >= this.settings.concurrency) return false;
     // A deferred mailbox still runs when it is over half full, to leave room for the messages that arrive in this turn.
-    return !this.#isDeferred || this.queuedMessages > this.settings.mailbox / 2;
+    return !this.#isDeferred || queuedMessages > this.settings.mailbox / 2;
   }
 
   /** Runs the handler for one message. Returns true if the handler is still running. */
@@ -308,16 +309,9 @@ export class LocalProcess implements Process, Runnable, CallbackSite {
     this.started += 1;
     this.#host.beforeHandler();
     const token = delivery.strictKey === undefined ? undefined : this.#host.tokenOf(this, delivery.strictKey);
-    if (!this.alive || (delivery.strictKey !== undefined && token === undefined)) {
-      if (reply === undefined) this.#host.undelivered(1);
-      else reply.fail(undelivered(delivery));
-      return false;
-    }
-    if (handler === undefined) {
-      if (reply === undefined) this.#host.undelivered(1);
-      else reply.fail({ cause: "threw", error: new Error("The process has no handler.") });
-      return false;
-    }
+    const isReachable =
+      this.#reason === undefined && (delivery.strictKey === undefined || token !== undefined);
+    if (!isReachable || handler === undefined) return this.#drop(delivery, isReachable);
     this.#current = delivery;
     const isPlain = delivery.trace === undefined && !delivery.isForOnStop;
     try {
@@ -329,6 +323,7 @@ export class LocalProcess implements Process, Runnable, CallbackSite {
         context,
       );
       this.#current = undefined;
+      if (result === undefined && reply === undefined) return false;
       if (result instanceof Promise) return this.#await(mailbox, delivery, result);
       if (this.alive) reply?.answer(result);
       else reply?.fail({ cause: "noSuchProcess" });
@@ -336,6 +331,14 @@ export class LocalProcess implements Process, Runnable, CallbackSite {
       this.#current = undefined;
       this.#fail(delivery, error);
     }
+    return false;
+  }
+
+  #drop(delivery: Delivery, lacksHandler: boolean): false {
+    const { reply } = delivery;
+    if (reply === undefined) this.#host.undelivered(1);
+    else if (lacksHandler) reply.fail({ cause: "threw", error: new Error("The process has no handler.") });
+    else reply.fail(undelivered(delivery));
     return false;
   }
 

@@ -132,8 +132,8 @@ export class RunQueue {
   #hasBegun: boolean | undefined;
   #asyncCallbacks = 0;
   #readSinceMs: number | undefined;
-  /** True if a mailbox has begun to fill up since the last run, so that it may not hold the rest of a socket read. */
-  hasFillingMailbox = false;
+  /** True while callbacks wait for the end of a socket read. Cleared by a mailbox that may not hold the rest of it. */
+  waitsForRead = false;
 
   /** @param scheduleTurn must schedule `endTurn` for the end of this turn, and `renew` after the microtasks that follow it */
   constructor(clock: Clock, scheduleTurn: () => void, scheduleRenewal = scheduleTurn) {
@@ -266,7 +266,7 @@ export class RunQueue {
   run(): void {
     if (this.#readSinceMs !== undefined) this.#budget.refund(this.#now() - this.#readSinceMs);
     this.#readSinceMs = undefined;
-    this.hasFillingMailbox = false;
+    this.waitsForRead = false;
     if (this.#isRunning || this.#waiting() + this.#internal.length === 0) return;
     // Enter the context once for all callbacks of the run, which is cheaper than once per callback.
     inEmptyContext(this.#runReady);
@@ -278,7 +278,8 @@ export class RunQueue {
    */
   runAfterRead(): void {
     if (this.#readSinceMs === undefined) nextMicrotask(this.#onRead);
-    else if (this.hasFillingMailbox) this.run();
+    else if (!this.waitsForRead) this.run();
+    this.waitsForRead = true;
     this.#readSinceMs ??= this.#now();
   }
 

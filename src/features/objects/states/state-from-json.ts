@@ -1,6 +1,7 @@
 import { pack, skipValue } from "../../../kernel/msgpack.ts";
 import { ERRORS } from "../../../kernel/value-builtins.ts";
-import { isBytes, MAX_TREE_BUFFER, packBytes } from "../../../kernel/value-bytes.ts";
+import { packBytes } from "../../../kernel/value.ts";
+import { isBytes, MAX_TREE_BUFFER } from "../../../kernel/value-bytes.ts";
 import { flatten, NODE } from "../../../kernel/value-graph.ts";
 import { MAX_DEPTH, MAX_HOLES, type PathSegment, ValueWalk } from "../../../kernel/value-walk.ts";
 import { DecimalConverter } from "./decimal.ts";

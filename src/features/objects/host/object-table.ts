@@ -211,8 +211,12 @@ export class ObjectTable {
   }
 
   /** Like `end`, but also accepts an object that is still starting. */
-  async stop(slot: Slot, why: StopReason, finishMs: number, onStopped?: () => void): Promise<void> {
+  stop(slot: Slot, why: StopReason, finishMs: number, onStopped?: () => void): Promise<void> {
     if (slot instanceof Activation) return this.end(slot, why, finishMs, onStopped);
+    return this.#stopStart(slot, why, finishMs, onStopped);
+  }
+
+  async #stopStart(slot: StartingObject, why: StopReason, finishMs: number, onStopped?: () => void) {
     const { id } = slot;
     // Wait for the claim. If it reached the store after the shard moved, it would take the object from its next owner.
     if (slot.activation === undefined)
@@ -228,6 +232,7 @@ export class ObjectTable {
   refuseQueued(shard: number): void {
     for (const slot of this.slotsOf(shard)) {
       const queue: (Turn | PendingRequest)[] = slot.turns;
+      if (queue.length === 0) continue;
       for (const turn of queue.splice(0)) {
         if (turn.caller === undefined || this.#host.accepts(shard, turn.chain)) queue.push(turn);
         else turn.refuse([NOT_OWNER, shard]);

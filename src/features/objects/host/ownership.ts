@@ -144,7 +144,9 @@ export class Ownership {
   }
 
   get owned(): readonly number[] {
-    return [...this.#shards].flatMap(([shard, { phase }]) => (phase === "asked" ? [] : [shard]));
+    const owned: number[] = [];
+    for (const [shard, { phase }] of this.#shards) if (phase !== "asked") owned.push(shard);
+    return owned;
   }
 
   /** The number of shards being acquired, and the longest wait so far. */
@@ -174,7 +176,7 @@ export class Ownership {
 
   /** @param isUrgent true to release the other shards now, and all at once */
   assign(shards: ReadonlySet<number>, isUrgent: boolean): void {
-    this.#assigned = shards;
+    this.#setAssigned(shards);
     this.#assignedAtMs = isUrgent ? Number.NEGATIVE_INFINITY : this.#nowMs;
     this.#isUrgent = isUrgent;
     this.#reconcile();
@@ -186,7 +188,7 @@ export class Ownership {
     const scale = Math.ceil(this.#options.cluster.roundTrips.longestMs / LEAVE_SCALE.roundTripMs);
     this.moveScale = Math.min(Math.max(1, scale), LEAVE_SCALE.max);
     this.#leaving.abort();
-    this.#assigned = new Set();
+    this.#setAssigned(new Set());
     const empty = new Promise<void>((resolve) => {
       this.#onEmpty = resolve;
     });
@@ -209,6 +211,11 @@ export class Ownership {
     return monotonicNow(this.#options.cluster.clock);
   }
 
+  #setAssigned(shards: ReadonlySet<number>): void {
+    this.#assigned = shards;
+    for (const [shard, held] of this.#shards) if (held.phase === "asked" && !shards.has(shard)) held.controller.abort();
+  }
+
   #reconcile(): void {
     this.#releaseUnassigned();
     if (this.#leaving.signal.aborted && this.#shards.size === 0) this.#onEmpty?.();
@@ -222,11 +229,10 @@ export class Ownership {
     const maxMoves = MAX_MOVES * this.moveScale;
     let isLate = false;
     for (const [shard, held] of this.#shards) {
-      if (this.#assigned.has(shard)) continue;
-      if (held.phase === "asked") held.controller.abort();
-      else if (held.phase === "held" && steadyInMs > 0) isLate = true;
-      else if (held.phase === "held" && (this.#isUrgent || this.#moves < maxMoves + this.#extraMoves))
-        void this.#close(shard, true);
+      if (held.phase !== "held" || this.#assigned.has(shard)) continue;
+      isLate = steadyInMs > 0;
+      if (isLate || (!this.#isUrgent && this.#moves >= maxMoves + this.#extraMoves)) break;
+      void this.#close(shard, true);
     }
     this.#cancelReconcile?.();
     this.#cancelReconcile = undefined;
@@ -263,8 +269,8 @@ export class Ownership {
     }
     const isOwned = this.#shards.has(shard);
     for (const queued of waiting) queued.notify(isOwned);
-    // The shard may have been reassigned or lost in the meantime.
-    this.#reconcile();
+    // The shard may have been reassigned in the meantime.
+    if (!this.#assigned.has(shard) || this.#leaving.signal.aborted) this.#reconcile();
   }
 
   async #close(shard: number, isVoluntary: boolean, winner?: Pid): Promise<void> {

@@ -227,6 +227,7 @@ export class ObjectState {
    */
   deleteIfUnused(key: Key): Promise<void> | undefined {
     this.#saver.deleteIfEmpty();
+    if (this.#savedForRead === undefined) return undefined;
     const isOnlyRead = (): boolean =>
       this.#savedForRead !== undefined && this.#savedForRead === this.#saver.latest;
     const compare = async (): Promise<void> => {

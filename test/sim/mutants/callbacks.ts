@@ -99,8 +99,8 @@ export const CALLBACKS: readonly Mutant[] = [
     [INVARIANT_EVERY_OBJECT_IS_REACHABLE, INVARIANT_SAVED_ALARMS_FIRE],
     510,
     "src/features/objects/stores/client/send-to-store.ts",
-    "resolve({ failure, late });",
-    "void late;",
+    "void Promise.resolve({ failure, late: late.promise }).then(onResult);",
+    "void failure;",
   ),
   defineMutant(
     "singletons: isHeld does not check the lease",

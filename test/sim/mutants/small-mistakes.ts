@@ -211,8 +211,8 @@ export const SMALL_MISTAKES: readonly Mutant[] = [
     edits: [
       {
         file: "src/runtime/process.ts",
-        find: "if (first === undefined || second !== undefined) return undefined;",
-        replace: "if (first === undefined) return undefined;\n    void second;",
+        find: "(this.handling() === 1 ?",
+        replace: "(this.handling() >= 1 ?",
       },
     ],
     detectedBy: ["concurrent calls are not mistaken for a cycle"],

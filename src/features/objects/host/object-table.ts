@@ -6,12 +6,12 @@ import { hasRoom } from "../queue-capacity.ts";
 import { SHARDS, textOfKey } from "../shards.ts";
 import type { Claimed, ObjectId, ObjectRecord } from "../store.ts";
 import { STORE_MS } from "../stores/client/send-to-store.ts";
-import { callbackName, type Turn } from "../turn.ts";
+import type { Turn } from "../turn.ts";
 import type { StopReason } from "../types.ts";
 import { Activation } from "./activation/activation.ts";
 import type { ActivationHost } from "./activation/activation-host.ts";
 import { isNear } from "./activation/alarm.ts";
-import { type LoadedState, loadState, type RunHook } from "./activation/load-state.ts";
+import type { LoadedState } from "./activation/load-state.ts";
 import { Loader } from "./activation/loader.ts";
 import { OBJECT_BYTES } from "./activation/memory-account.ts";
 import { asViewed } from "./activation/record.ts";
@@ -22,19 +22,14 @@ import { type HandoverRecords, HandoverStates } from "./handover-states.ts";
 import { IdleSweeper } from "./idle-sweeper.ts";
 import { IncomingCall } from "./incoming-call.ts";
 import { mergeState } from "./merge-state.ts";
-import { type PendingRequest, type StartContext, StartingObject } from "./starting-object.ts";
+import { type Attempt, attemptStart, type StartParts } from "./start-attempt.ts";
+import { type PendingRequest, StartingObject } from "./starting-object.ts";
 import { StateChange } from "./states/state-change.ts";
 import { StoreAdmission } from "./store-admission.ts";
 import type { StoreProbe } from "./store-probe.ts";
 
 /** An object that is running or starting. */
 export type Slot = Activation | StartingObject;
-
-/** The result of loading or creating a state. A part is undefined if the start was given up before it. */
-interface Attempt {
-  readonly claimed: Claimed | undefined;
-  readonly loaded: LoadedState | undefined;
-}
 
 export interface ObjectTableHost extends ActivationHost<Activation> {
   ownsShard(shard: number): boolean;
@@ -62,7 +57,7 @@ export class ObjectTable {
   #size = 0;
   #active = 0;
   #stopping = 0;
-  readonly #starts: StartContext;
+  readonly #starts: StartParts;
   readonly #sweeper: IdleSweeper;
 
   constructor(host: ObjectTableHost) {
@@ -79,12 +74,13 @@ export class ObjectTable {
     const { clock, memory } = host.cluster;
     const hasOnStop = host.definition.onStop !== undefined;
     this.#starts = {
-      clock,
-      memory,
-      hasOnStop,
-      probe: host.probe,
-      loader: this.#loader,
-      stoppingSinceMs: undefined,
+      ...{ host, clock, memory, hasOnStop, probe: host.probe, stoppingSinceMs: undefined },
+      ...{
+        loader: this.#loader,
+        alarmStarts: this.#alarmStarts,
+        failures: this.#failures,
+        handed: this.#handed,
+      },
     };
     this.#admission =
       host.store &&
@@ -355,7 +351,7 @@ export class ObjectTable {
     try {
       const token = this.#host.tokenOf(id.shard);
       let attempt: Attempt | undefined;
-      while (attempt === undefined) attempt = await this.#attempt(starting, text, token);
+      while (attempt === undefined) attempt = await attemptStart(this.#starts, starting, text, token);
       const { claimed, loaded } = attempt;
       if (starting.noRoom !== undefined || (claimed && loaded && !this.#fits(claimed, loaded))) {
         refusal = this.#host.cluster.memory.refusal;
@@ -420,66 +416,6 @@ export class ObjectTable {
     for (const record of others) mergeState(this.#host, activation, record);
     included.push(...others);
     return others.length > 0;
-  }
-
-  /** Claims the object, and loads or creates its state. Undefined if that must be repeated, because the state has no room yet. */
-  async #attempt(
-    starting: StartingObject,
-    text: string,
-    token: bigint | undefined,
-  ): Promise<Attempt | undefined> {
-    const { cluster, definition, observer } = this.#host;
-    const { id } = starting;
-    let claimed: Claimed | undefined;
-    try {
-      // Also yields without a store: if a call was waiting for the shard, the handed-over state is delivered right after that call.
-      claimed = await this.#claim(starting, text, token);
-    } finally {
-      this.#alarmStarts.loaded(text);
-    }
-    if (this.#loader === undefined) claimed = { turn: 0n, record: this.#handed.get(id.shard, text)[0] };
-    else if (claimed !== undefined) this.#host.storeProbe?.onLoaded();
-    if (claimed === undefined || starting.hasEnded) return { claimed, loaded: undefined };
-    const run: RunHook = (name, hook) => {
-      starting.enterHook(name);
-      const site = { describe: () => callbackName(id, name) };
-      return cluster.runQueue.runOrWait(() => {
-        const result = cluster.callbacks.run(site, observer.inStart(id, hook));
-        if (result instanceof Promise) starting.awaitHook();
-        return result;
-      });
-    };
-    // Count the record's memory while the hooks run, because `upgrade` may be slow.
-    const bytes = claimed.record?.state.length ?? 0;
-    if (claimed.record !== undefined && this.#loader !== undefined)
-      starting.reserve(Math.max(OBJECT_BYTES, starting.reservedBytes - bytes));
-    cluster.memory.add(bytes);
-    let loaded: LoadedState;
-    try {
-      loaded = await loadState(definition, id.key, claimed.record, run);
-    } finally {
-      cluster.memory.add(-bytes);
-    }
-    return starting.mustRepeat(loaded.state.length, bytes) ? undefined : { claimed, loaded };
-  }
-
-  #claim(starting: StartingObject, text: string, token: bigint | undefined) {
-    return this.#loader?.load(starting.id, token, {
-      span: this.#host.observer.startLoad(starting.id),
-      isAwaited: () => starting.isAwaited(),
-      start: starting,
-      reserve: (bytes) => starting.reserve(bytes),
-      onFull: (isFull) => {
-        starting.noRoom = isFull ? this.#host.cluster.memory.refusal : undefined;
-      },
-      onFailed: (error) => {
-        starting.failure = error;
-        this.#host.storeProbe?.onLoadFailed(error);
-        this.#failures.failed(text, error, false);
-        // Keys that the store cannot load must not block the alarms of others.
-        this.#alarmStarts.loaded(text);
-      },
-    });
   }
 
   /** True if there is memory to start the object. A handed-over state is already counted, so it is never refused. */

@@ -213,7 +213,8 @@ export class Ownership {
 
   #setAssigned(shards: ReadonlySet<number>): void {
     this.#assigned = shards;
-    for (const [shard, held] of this.#shards) if (held.phase === "asked" && !shards.has(shard)) held.controller.abort();
+    for (const [shard, held] of this.#shards)
+      if (held.phase === "asked" && !shards.has(shard)) held.controller.abort();
   }
 
   #reconcile(): void {

@@ -1,6 +1,6 @@
 import { pack, skipValue } from "../../../kernel/msgpack.ts";
-import { ERRORS } from "../../../kernel/value-builtins.ts";
 import { packBytes } from "../../../kernel/value.ts";
+import { ERRORS } from "../../../kernel/value-builtins.ts";
 import { isBytes, MAX_TREE_BUFFER } from "../../../kernel/value-bytes.ts";
 import { flatten, NODE } from "../../../kernel/value-graph.ts";
 import { MAX_DEPTH, MAX_HOLES, type PathSegment, ValueWalk } from "../../../kernel/value-walk.ts";

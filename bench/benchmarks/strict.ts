@@ -140,10 +140,10 @@ export const strictPairs: Benchmark = {
   what: `a strict name registered and released, one at a time, on ${SERVERS} Redis servers`,
   unit: "µs (p50)",
   better: "less",
-  wanted: { ratio: 1.5 },
+  wanted: { ratio: 1.4 },
   items: { full: 1_000, quick: 20 },
   ours: oneOurs,
-  references: [oneRaw, oneRedlock],
+  references: [oneRedlock, oneRaw],
 };
 
 export const strictThroughput: Benchmark = {

@@ -178,7 +178,7 @@ describe("replies of the Redis script", () => {
       { kind: "guarded", guard: "g", waitMs: 5, needsFloor: true, empty: false, upMs: 6, ageMs: 7 },
     ],
     ["a renewed session", ["kept", 5, "6"], { kind: "kept", serverMs: 5, maxToken: 6 }],
-    ["a granted lease", ["acquired", 1], { kind: "acquired", items: [{ kind: "granted", token: 4 }] }],
+    ["a granted lease", ["acquired", [1]], { kind: "acquired", items: [{ kind: "granted", token: 4 }] }],
     [
       "a lease held by another client",
       ["acquired", [["held", session, 3, `${vote.token}`, value, 5, 6, 7]]],
@@ -211,7 +211,7 @@ describe("replies of the Redis script", () => {
     ["of an unknown kind", ["unknown"]],
     ["whose kind is a number", [7]],
     ["with a fractional number", ["ready", "1.5"]],
-    ["with more results than were requested", ["acquired", 2]],
+    ["with more results than were requested", 2],
     ["with an unknown result for a lease", ["acquired", [["unknown"]]]],
     ["with text in place of bytes", ["read", [["vote", session, 3, 4, "text", 5]]]],
   ])("the lease client rejects a Redis reply %s as malformed", (_label, reply) => {

@@ -86,17 +86,8 @@ export class RedisLink {
     if (open === undefined) return;
     const { configuration, digest, guardMs, nonce, stateKey, ttlMs } = this.#settings;
     this.#requestCount += 1;
-    const requestArgs = argumentsOf(request, configuration);
-    const args = [
-      1,
-      stateKey,
-      request.kind,
-      digest,
-      ttlMs,
-      guardMs,
-      `${nonce}.${this.#requestCount}`,
-      ...requestArgs,
-    ];
+    const link = `${digest}\0${ttlMs}\0${guardMs}\0${nonce}.${this.#requestCount}`;
+    const args = [1, stateKey, ...argumentsOf(request, link, configuration)];
     this.#execute(open, { id, request, args }, "EVALSHA", SCRIPT_SHA);
   }
 

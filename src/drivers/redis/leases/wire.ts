@@ -16,25 +16,18 @@ import type {
 import type { Argument } from "../client/connection.ts";
 
 /**
- * Returns the script's arguments from `ARGV[6]` on.
+ * Returns the script's `ARGV`. Each argument costs client and server time, so the first has all fields that requests share.
  *
+ * @param link the digest, `ttlMs`, `guardMs` and a nonce, separated by zero bytes
  * @param configuration the full configuration, which the first `recover` stores
  */
-export function argumentsOf(request: LeaseRequest, configuration: string): readonly Argument[] {
-  switch (request.kind) {
-    case "status":
-      return [];
-    case "recover":
-      return [request.guard, request.floor, request.first ? 1 : 0, configuration];
-    case "read":
-      return request.names;
-    case "open":
-    case "renew":
-    case "close":
-      return [request.session, request.connection];
-    default:
-      return [request.session, request.connection, packItems(request.items)];
-  }
+export function argumentsOf(request: LeaseRequest, link: string, configuration: string): readonly Argument[] {
+  const sender = "session" in request ? `${request.session}\0${request.connection}` : "\0";
+  const header = `${link}\0${request.kind}\0${sender}\0`;
+  if ("items" in request) return [header, packItems(request.items)];
+  if (request.kind === "recover")
+    return [header, request.guard, request.floor, request.first ? 1 : 0, configuration];
+  return request.kind === "read" ? [header, ...request.names] : [header];
 }
 
 type Item = AcquireItem | ConfirmItem | ReleaseItem;
@@ -43,7 +36,7 @@ type Item = AcquireItem | ConfirmItem | ReleaseItem;
 const ITEM_OVERHEAD_BYTES = 9 + 16 + 16;
 
 /**
- * Packs all items into one argument for the script's `each` function, because the client spends more time per argument than the
+ * Packs all items into one argument, because the client spends more time per argument than the
  * server per name. Little-endian: name (4-byte length), claim (1-byte length, digits), then either one byte for `leave`, or the
  * token or proposal (a double), the value (4-byte length) and, with a proposal, the ticket (a double, -1 for none).
  */
@@ -76,6 +69,7 @@ function packItems(items: readonly Item[]): Buffer {
  * @throws MalformedError if the script cannot have produced this reply
  */
 export function decodeReply(reply: unknown, request: LeaseRequest): LeaseReply {
+  if ("items" in request && reply === request.items.length) return usualReply(request);
   const [kind, ...rest] = list(reply);
   const [first, second] = rest;
   switch (text(kind)) {
@@ -106,13 +100,13 @@ export function decodeReply(reply: unknown, request: LeaseRequest): LeaseReply {
       return { kind: "misconfigured", theirs: text(first) };
     case "acquired": {
       const requested = request.kind === "acquire" ? request.items : [];
-      const items = itemResults(first, request, 1);
+      const items = list(first);
       return { kind: "acquired", items: requested.map((item, index) => readAcquired(items[index], item)) };
     }
     case "confirmed":
-      return { kind: "confirmed", items: itemResults(first, request, 1).map(readConfirmed) };
+      return { kind: "confirmed", items: list(first).map(readConfirmed) };
     case "released":
-      return { kind: "released", items: itemResults(first, request, 0).map(readReleased) };
+      return { kind: "released", items: list(first).map(readReleased) };
     case "read":
       return { kind: "read", items: list(first).map(readVote) };
     default:
@@ -120,9 +114,11 @@ export function decodeReply(reply: unknown, request: LeaseRequest): LeaseReply {
   }
 }
 
-/** Returns the per-item results. The script sends a list, or just the item count if every result was `usual`. */
-function itemResults(value: unknown, request: LeaseRequest, usual: number): readonly unknown[] {
-  return "items" in request && value === request.items.length ? request.items.map(() => usual) : list(value);
+/** The reply for which the script sends only the number of items. */
+function usualReply({ items, kind }: Extract<LeaseRequest, { readonly items: unknown }>): LeaseReply {
+  if (kind === "acquire") return { kind: "acquired", items: items.map((item) => readAcquired(1, item)) };
+  if (kind === "release") return { kind: "released", items: items.map(() => readReleased(0)) };
+  return { kind: "confirmed", items: items.map(() => readConfirmed(1)) };
 }
 
 function readAcquired(item: unknown, { proposal }: AcquireItem): AcquireResult {

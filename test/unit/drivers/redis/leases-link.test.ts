@@ -53,10 +53,10 @@ test("lease requests are not sent to Redis until the connection handshake has fi
   await accept();
   send(2);
   send(3);
-  const [first, second] = client().requests.map(({ args }) => args);
+  const [first, second] = client().requests.map(({ args }) => args.join("\0").split("\0"));
   const key = expect.stringMatching(/^rollcall:\{.+\}:state$/);
-  expect(first?.slice(0, 5)).toEqual([key, "status", second?.[2], 10_000, 10_350]);
-  expect(first?.[5]).not.toBe(second?.[5]);
+  expect(first?.slice(0, 6)).toEqual([key, second?.[1], "10000", "10350", expect.any(String), "status"]);
+  expect(first?.[4]).not.toBe(second?.[4]);
   await reply(0, ["ready", 0]);
   await reply(1, ["nonsense"]);
   expect(events).toEqual(["up 0", "2 ready", expect.stringMatching(/^3 .*nonsense/)]);
@@ -69,7 +69,8 @@ test("each Redis lease server gets its own configuration checksum, so that swapp
     await accept(server);
     send(1, server);
   }
-  expect(client(0).requests[0]?.args[2]).not.toBe(client(1).requests[0]?.args[2]);
+  const digestOf = (server: number) => String(client(server).requests[0]?.args[1]).split("\0")[0];
+  expect(digestOf(0)).not.toBe(digestOf(1));
 });
 
 test("a single pending request is resent with the Lua script when Redis has lost the script", async () => {

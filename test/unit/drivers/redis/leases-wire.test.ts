@@ -6,15 +6,16 @@ const from = { session: makeSessionId("a", 1), connection: 2 };
 const item = { name: "é", claim: 12, value: Uint8Array.of(255) };
 const NAME_AND_CLAIM = "02000000c3a9023132";
 const double = (value: number) => Buffer.from(Float64Array.of(value).buffer).toString("hex");
+const header = (kind: string, session = "", connection = "") => `link\0${kind}\0${session}\0${connection}\0`;
 const packed = (request: Parameters<typeof argumentsOf>[0]) =>
-  Buffer.from(argumentsOf(request, "")[2] as Uint8Array).toString("hex");
+  Buffer.from(argumentsOf(request, "", "")[1] as Uint8Array).toString("hex");
 
 test("recover, renew and read lease requests are encoded as plain Redis arguments", () => {
   const recover = { kind: "recover", guard: "g", floor: 7 } as const;
-  expect(argumentsOf({ ...recover, first: true }, "c")).toEqual(["g", 7, 1, "c"]);
-  expect(argumentsOf({ ...recover, first: false }, "c")).toEqual(["g", 7, 0, "c"]);
-  expect(argumentsOf({ kind: "renew", ...from }, "c")).toEqual(["a#1", 2]);
-  expect(argumentsOf({ kind: "read", names: ["x", "y"] }, "c")).toEqual(["x", "y"]);
+  expect(argumentsOf({ ...recover, first: true }, "link", "c")).toEqual([header("recover"), "g", 7, 1, "c"]);
+  expect(argumentsOf({ ...recover, first: false }, "link", "c")).toEqual([header("recover"), "g", 7, 0, "c"]);
+  expect(argumentsOf({ kind: "renew", ...from }, "link", "c")).toEqual([header("renew", "a#1", "2")]);
+  expect(argumentsOf({ kind: "read", names: ["x", "y"] }, "link", "c")).toEqual([header("read"), "x", "y"]);
 });
 
 test("a batch of lease requests is encoded in the format that the Redis Lua script reads", () => {
@@ -35,8 +36,8 @@ test("the lease driver decodes Redis's short reply to a batch as success for eve
   const acquire = { kind: "acquire", ...from, items: [{ ...item, proposal: 5, ticket: 0 }] } as const;
   const confirm = { kind: "confirm", ...from, items: [{ ...item, token: 5 }] } as const;
   const release = { kind: "release", ...from, items: [{ ...item, leave: true }] } as const;
-  expect(decodeReply(["acquired", 1], acquire)).toMatchObject({ items: [{ kind: "granted", token: 5 }] });
-  expect(decodeReply(["confirmed", 1], confirm)).toMatchObject({ items: [{ kind: "stored" }] });
-  expect(decodeReply(["released", 1], release)).toMatchObject({ items: [{ next: undefined }] });
-  expect(() => decodeReply(["confirmed", 2], confirm)).toThrow("instead of a list");
+  expect(decodeReply(1, acquire)).toMatchObject({ items: [{ kind: "granted", token: 5 }] });
+  expect(decodeReply(1, confirm)).toMatchObject({ items: [{ kind: "stored" }] });
+  expect(decodeReply(1, release)).toMatchObject({ items: [{ next: undefined }] });
+  expect(() => decodeReply(2, confirm)).toThrow("instead of a list");
 });

@@ -1,76 +1,88 @@
-/**
- * Second part of the script: sessions and votes.
- *
- * - `session:<id>`: the number of the session's latest connection. The key expires with the session.
- * - `sessions`: a sorted set of all sessions by expiry time. An ended session stays until its votes and tickets are cleaned up.
- * - `names:<id>`: what is attached to a session: `v<name>` for a vote, `q<claim><name>` for a ticket in a queue.
- * - `vote:<name>`: a hash of session, claim, token and value. It does not expire, but is dead once its session has ended.
- */
-export const VOTES = `
-local leftOf = {}
--- What PTTL says of a session: -2 when it has ended. Time stands still while a script runs.
-local function pttlOf(session)
-  local left = leftOf[session]
-  if not left then
-    left = redis.call('PTTL', prefix .. 'session:' .. session)
-    leftOf[session] = left
+import { MAX_TOKEN } from "../../../../lease/limits.ts";
+
+/** Decides an `acquire`. A waiter that is first in the queue is served, even if its reservation has run out. */
+const ACQUIRE = `
+if ticket >= 0 and not isOwn and not full then queues().enter(name, session, claim, ticket) end
+local place, ahead = 0, 0
+if call('ZCARD', prefix .. 'queue:' .. name) > 0 then place, ahead = queues().placeOf(name, session, claim) end
+local turn, turnMs
+if ahead > 0 and not isOwn and not rivalMs then turn, turnMs = queues().turnOf(name) end
+if rivalMs then
+  result = { 'held', holder, heldClaim, whole(heldToken), call('HGET', key, 'value'), rivalMs, whole(place), ahead }
+elseif turn and turn ~= queues().waiterOf(session, claim) then
+  place, ahead = queues().placeOf(name, session, claim)
+  result = { 'reserved', turnMs, whole(place), ahead, queues().sessionOf(turn) }
+elseif full and not holder then
+  result = { 'full', full }
+else
+  token = math.max(number, floor + 1, heldToken + 1)
+  if token > ${MAX_TOKEN} then
+    result, token = { 'exhausted' }, nil
+  elseif token ~= number then
+    result = { 'granted', whole(token) }
   end
-  return left
-end
+end`;
 
-local function leftMs(session)
-  return math.max(0, pttlOf(session))
-end
-
--- 0 is alive: 1. in its last millisecond a session is there with 0 left; 2. a rival is given its vote; 3. it is renewed in the
--- same millisecond; 4. both count on the vote.
-local function isAlive(session)
-  return pttlOf(session) ~= -2
-end
-
-local function keep(session, connection)
-  redis.call('SET', prefix .. 'session:' .. session, connection, 'PX', whole(ttl))
-  redis.call('ZADD', prefix .. 'sessions', whole(now + ttl), session)
-  leftOf[session] = nil
-end
-
--- The vote of a name, live or not, without its value.
-local function voteOf(name)
-  local fields = redis.call('HMGET', prefix .. 'vote:' .. name, 'session', 'claim', 'token')
-  if not fields[1] then return nil end
-  return { session = fields[1], claim = fields[2], token = tonumber(fields[3]) }
-end
-
-local function liveVoteOf(name)
-  local vote = voteOf(name)
-  if vote and isAlive(vote.session) then return vote end
-  return nil
-end
-
-local function valueOf(name)
-  return redis.call('HGET', prefix .. 'vote:' .. name, 'value')
-end
-
--- The token that the next one of this name has to be higher than.
-local function boundOf(vote)
-  return math.max(floor, vote and vote.token or 0)
-end
-
--- The votes that this request has set, or else deleted: all go into the names of its session, or out of them, by one command.
--- Should the script fail before that, a vote still dies with its session, and its key stays until the name is taken again.
-local changed = {}
-
--- In place of the one there is, whose token goes into the floor if it is the higher one: the bound never goes down.
-local function setVote(name, former, session, claim, token, value)
-  local bound = boundOf(former)
-  if bound > token then raiseFloor(bound) end
-  raiseMax(token)
-  redis.call('HSET', prefix .. 'vote:' .. name, 'session', session, 'claim', claim, 'token', whole(token), 'value', value)
+const RELEASE = `
+if isOwn then
+  floor = raise('floor', floor, heldToken)
+  call('DEL', key)
   changed[#changed + 1] = 'v' .. name
 end
+if call('ZCARD', prefix .. 'queue:' .. name) > 0 then
+  if number == 1 then queues().leave(name, queues().waiterOf(session, claim)) end
+  local turn = not rivalMs and queues().turnOf(name)
+  if turn then result = queues().sessionOf(turn) end
+end`;
 
-local function deleteVote(name, vote)
-  raiseFloor(vote.token)
-  redis.call('DEL', prefix .. 'vote:' .. name)
+/**
+ * Executes the items in `ARGV[2]` for a live session, and sets `reply`. An item's `number` is its proposal, token or `leave` flag.
+ * Its handler may set `result`, and `token` to store a vote.
+ *
+ * - `vote:<name>`: a hash of session, claim, token and value. It does not expire, but is dead once its session has ended.
+ *
+ * The usual results are numbers, which are cheapest to parse: 1 for a vote with the proposed token, 0 for a released name
+ * without waiters. If all results are the usual one, the reply is only their count.
+ */
+export const VOTES = `
+local format, replyKind, usual = '<I4c0Bc0dI4c0', 'confirmed', 1
+if kind == 'acquire' then format, replyKind = '<I4c0Bc0dI4c0d', 'acquired' end
+if kind == 'release' then format, replyKind, usual = '<I4c0Bc0B', 'released', 0 end
+local items, at, results, isUsual, changed = ARGV[2], 1, {}, true, {}
+while at <= #items do
+  -- The last value is where the next item begins.
+  local name, claim, number, value, ticket, last = struct.unpack(format, items, at)
+  at = last or ticket or value
+  local key = prefix .. 'vote:' .. name
+  local holder, heldClaim, heldToken
+  -- Most names to acquire have no vote, which one field tells sooner than three.
+  if kind ~= 'acquire' or call('HGET', key, 'session') then
+    holder, heldClaim, heldToken = unpack(call('HMGET', key, 'session', 'claim', 'token'))
+  end
+  heldToken = (heldToken or 0) + 0
+  local isOwn = holder == session and heldClaim == claim
+  local rivalMs = holder and not isOwn and lifeOf(holder)
+  local result, token = usual, nil
+  if kind == 'acquire' then ${ACQUIRE}
+  elseif kind == 'release' then ${RELEASE}
+  elseif kind == 'attach' then
+    if rivalMs or (full and not holder) then result = 0 else token = number end
+  elseif not isOwn then -- confirm
+    result = 0
+  elseif number > heldToken then
+    max = raise('max', max, number)
+    call('HSET', key, 'token', whole(number))
+  end
+  if token then
+    -- The bound of a name never goes down.
+    if heldToken > token then floor = raise('floor', floor, heldToken) end
+    max = raise('max', max, token)
+    call('HSET', key, 'session', session, 'claim', claim, 'token', whole(token), 'value', value)
+    changed[#changed + 1] = 'v' .. name
+  end
+  results[#results + 1] = result
+  isUsual = isUsual and result == usual
 end
-`;
+-- Should the script fail before this, a vote still dies with its session, and its key stays until the name is taken again.
+if #changed > 0 then call(kind == 'release' and 'SREM' or 'SADD', prefix .. 'names:' .. session, unpack(changed)) end
+reply = isUsual and #results or { replyKind, results }`;

@@ -3,7 +3,8 @@ import type { StoreRequest } from "../../features/objects/store.ts";
 import { extendWhileReceiving, withDeadline } from "../../features/objects/stores/request.ts";
 import { realClock } from "../../kernel/real-clock.ts";
 import { isRecord, valueAt } from "../../kernel/unknown-fields.ts";
-import { isConflict } from "./errors.ts";
+import { isConflict, isNotPrepared } from "./errors.ts";
+import { PreparedStatements } from "./prepared.ts";
 
 /** The subset of a `Pool` of package `pg` that Rollcall uses. */
 export interface PostgresPool {
@@ -33,9 +34,11 @@ interface PooledClient {
   release(destroy: boolean): void;
 }
 
-interface Statement {
+export interface Statement {
+  /** Set if the statement may be prepared. */
+  readonly name?: string | undefined;
   readonly text: string;
-  readonly values?: unknown[];
+  readonly values?: unknown[] | undefined;
 }
 
 /** Replaces the program's type parsers. Every column is selected as text, which also reads the same in binary mode. */
@@ -50,6 +53,7 @@ const ignore = (): void => undefined;
 /** Sends statements so that none keeps a connection after its deadline. By default, `pg` waits for ever. */
 export class Connections {
   readonly #pool: PostgresPool;
+  readonly #prepared = new PreparedStatements();
   #isPinging = false;
   #isWatchingConnects = false;
 
@@ -63,8 +67,15 @@ export class Connections {
     signal.throwIfAborted();
     const pool = this.#pool;
     // At its `query_timeout`, a pool drops the connection, and a client removes the statement from its queue.
-    const limited = () => ({ ...statement, types: AS_TEXT, query_timeout: timeoutMs });
-    const result = isPlainPool(pool) ? queryOnClient(pool, statement, request) : pool.query(limited());
+    const limited = ({ text, values }: Statement) => ({
+      text,
+      ...(values && { values }),
+      types: AS_TEXT,
+      query_timeout: timeoutMs,
+    });
+    const result = isPlainPool(pool)
+      ? this.#queryOnClient(pool, statement, request)
+      : pool.query(limited(statement));
     return new Promise((resolve, reject) => {
       const onAbort = (): void => {
         reject(signal.reason);
@@ -78,6 +89,43 @@ export class Connections {
     });
   }
 
+  /** Like `pool.query`, but extends the deadline while the reply is arriving, and destroys the connection when the signal aborts. */
+  async #queryOnClient(
+    pool: FullPool,
+    { name, text, values }: Statement,
+    request: StoreRequest,
+  ): Promise<unknown> {
+    const { signal } = request;
+    const client = await pool.connect();
+    if (signal.aborted) {
+      client.release(false);
+      throw signal.reason;
+    }
+    const onAbort = (): void => void cancel(client).then(() => client.release(true));
+    signal.addEventListener("abort", onAbort);
+    // The query rejects with the same error. Without a listener, it would end the program.
+    client.on("error", ignore);
+    extendWhileReceiving(request, () => client.connection?.stream?.bytesRead ?? 0);
+    let isBroken = false;
+    try {
+      const isNamed = name !== undefined && (await this.#prepared.use(client, name, text));
+      signal.throwIfAborted();
+      const asText = isNamed ? { name, text, values, types: AS_TEXT } : { text, values, types: AS_TEXT };
+      return await client.query(asText);
+    } catch (error) {
+      // Discard the connection, as `pool.query` does. After a failover, for example, only a new one reaches the new primary.
+      isBroken = !isConflict(error);
+      if (isNotPrepared(error)) this.#prepared.isEnabled = false;
+      throw error;
+    } finally {
+      if (!signal.aborted) {
+        signal.removeEventListener("abort", onAbort);
+        client.off("error", ignore);
+        client.release(isBroken);
+      }
+    }
+  }
+
   /**
    * Pings idle connections and drops dead ones. They usually die together, and each would otherwise cost a request its whole
    * deadline.
@@ -86,7 +134,7 @@ export class Connections {
     const pool = this.#pool;
     if (this.#isPinging || !isFullPool(pool)) return;
     this.#isPinging = true;
-    const ping = (request: StoreRequest) => queryOnClient(pool, { text: "SELECT 1" }, request);
+    const ping = (request: StoreRequest) => this.#queryOnClient(pool, { text: "SELECT 1" }, request);
     const pings = Array.from({ length: pool.idleCount }, () =>
       withDeadline(Math.min(PING_MS, timeoutMs), ping),
     );
@@ -125,36 +173,6 @@ function isPlainPool(pool: PostgresPool): pool is FullPool {
   while (isRecord(prototype) && !Object.hasOwn(prototype, "newClient"))
     prototype = Object.getPrototypeOf(prototype);
   return isFullPool(pool) && valueAt(prototype, ["query"]) === pool.query;
-}
-
-/** Like `pool.query`, but extends the deadline while the reply is arriving, and destroys the connection when the signal aborts. */
-async function queryOnClient(pool: FullPool, statement: Statement, request: StoreRequest): Promise<unknown> {
-  const { signal } = request;
-  const client = await pool.connect();
-  if (signal.aborted) {
-    client.release(false);
-    throw signal.reason;
-  }
-  const onAbort = (): void => void cancel(client).then(() => client.release(true));
-  signal.addEventListener("abort", onAbort);
-  // The query rejects with the same error. Without a listener, it would end the program.
-  client.on("error", ignore);
-  extendWhileReceiving(request, () => client.connection?.stream?.bytesRead ?? 0);
-  let isBroken = false;
-  try {
-    const asText = { ...statement, types: AS_TEXT };
-    return await client.query(asText);
-  } catch (error) {
-    // Discard the connection, as `pool.query` does. After a failover, for example, only a new one reaches the new primary.
-    isBroken = !isConflict(error);
-    throw error;
-  } finally {
-    if (!signal.aborted) {
-      signal.removeEventListener("abort", onAbort);
-      client.off("error", ignore);
-      client.release(isBroken);
-    }
-  }
 }
 
 /**

@@ -1,7 +1,7 @@
 import type { StoreRequest } from "../../features/objects/store.ts";
 import { CachedCheck } from "../../features/objects/stores/cached-check.ts";
-import { Connections, type PostgresPool } from "./connections.ts";
-import { isTableMissing, wasRolledBack } from "./errors.ts";
+import { Connections, type PostgresPool, type Statement } from "./connections.ts";
+import { isNotPrepared, isTableMissing, wasRolledBack } from "./errors.ts";
 import { booleanOf, optionalTextOf, rowsOf } from "./rows.ts";
 import {
   commentOn,
@@ -27,14 +27,14 @@ export class Database {
     this.#table = table;
   }
 
-  async run(text: string, values: unknown[], request: StoreRequest): Promise<readonly unknown[]> {
+  async run(statement: Statement, request: StoreRequest): Promise<readonly unknown[]> {
     for (let tries = 1; ; tries += 1) {
       await this.#prepared.ensure(request);
       try {
-        return rowsOf(await this.#connections.query({ text, values }, request));
+        return rowsOf(await this.#connections.query(statement, request));
       } catch (error) {
         if (isTableMissing(error) && tries === 1) this.#prepared.reset();
-        else if (!wasRolledBack(error) || tries === MAX_TRIES) throw error;
+        else if (!(wasRolledBack(error) || isNotPrepared(error)) || tries === MAX_TRIES) throw error;
       }
     }
   }

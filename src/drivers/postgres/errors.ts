@@ -19,6 +19,14 @@ export function isConflict(error: unknown): boolean {
   return wasRolledBack(error) || isLockTimeout(error);
 }
 
+/** True if a statement did not run, because the program has discarded it (`DISCARD ALL`) or changes its text, as some tracers do. */
+export function isNotPrepared(error: unknown): boolean {
+  return (
+    codeOf(error) === "26000" ||
+    String(valueAt(error, ["message"])).startsWith("Prepared statements must be unique")
+  );
+}
+
 export function isTableMissing(error: unknown): boolean {
   return codeOf(error) === "42P01";
 }

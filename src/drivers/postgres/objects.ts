@@ -23,7 +23,7 @@ import { asLocked, LOCKED, retryWhileLocked } from "./locks.ts";
 import { checkPostgresObjects, type PostgresObjectsOptions } from "./options.ts";
 import { bigintOf, booleanOf, numberOf, recordOf, textOf, unexpected } from "./rows.ts";
 import { type Save, SaveQueue, type SaveResult } from "./save-queue.ts";
-import { type Statements, statementsFor } from "./statements.ts";
+import { preparedNames, type Statements, statementsFor } from "./statements.ts";
 import { quoted } from "./tables.ts";
 
 /** Once per this many claims of objects without a state, rows that have had no state for a day are deleted. */
@@ -50,12 +50,14 @@ class PostgresObjects implements ObjectStore {
   readonly [TAKES_ANY_KEY] = true;
   readonly #database: Database;
   readonly #statements: Statements;
+  readonly #names: Partial<Statements>;
   readonly #saves = new SaveQueue((saves, request) => this.#sendSaves(saves, request));
   #emptyClaims = 0;
 
   constructor(database: Database, statements: Statements) {
     this.#database = database;
     this.#statements = statements;
+    this.#names = preparedNames(statements);
   }
 
   claim(
@@ -180,7 +182,7 @@ class PostgresObjects implements ObjectStore {
     storeRequest: StoreRequest | undefined,
   ): Promise<readonly unknown[]> {
     return withRequest(storeRequest, (request) =>
-      this.#database.run(this.#statements[name], values, request),
+      this.#database.run({ name: this.#names[name], text: this.#statements[name], values }, request),
     );
   }
 }

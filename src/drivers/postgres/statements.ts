@@ -1,3 +1,4 @@
+import { createHash } from "node:crypto";
 import { SHARDS } from "../../features/objects/shards.ts";
 
 /**
@@ -15,10 +16,15 @@ const NEXT_TURN = `CASE WHEN o.turn < excluded.turn THEN excluded.turn ELSE o.tu
 
 export type Statements = ReturnType<typeof statementsFor>;
 
+/** Names the statements that are worth preparing. A name follows from the text, because stores may share a pool. */
+export function preparedNames({ claim, save, saveOne }: Statements): Partial<Statements> {
+  const nameOf = (text: string) => `rollcall_${createHash("sha256").update(text).digest("hex").slice(0, 16)}`;
+  return { claim: nameOf(claim), save: nameOf(save), saveOne: nameOf(saveOne) };
+}
+
 /** @param object the table's name, quoted */
 export function statementsFor(object: string) {
-  const accepts = (row: string): string =>
-    `${row}.type = s.type AND ${row}.key = s.key AND ${row}.turn = s.turn AND ${row}.seq <= s.seq`;
+  const accepts = "o.type = s.type AND o.key = s.key AND o.turn = s.turn AND o.seq <= s.seq";
   const update = `UPDATE ${object} AS o SET seq = s.seq, version = s.version, alarm_ms = s.alarm_ms,
   state = substr($9::bytea, s.start, s.length), emptied_at = CASE WHEN s.length IS NULL THEN now() END`;
   const saves = `unnest($1::text[], $2::text[], $3::bigint[], $4::bigint[], $5::float8[], $6::float8[], $7::int[], $8::int[])
@@ -33,7 +39,7 @@ ON CONFLICT (type, key) DO UPDATE SET shard = excluded.shard, token = greatest(o
 WHERE $4::bigint IS NULL OR o.token <= $4::bigint
 RETURNING turn::text, version::text, alarm_ms::text AS alarm, encode(state, 'base64') AS state, octet_length(state)::text AS length`,
     token: `SELECT token::text FROM ${object} WHERE type = $1 AND key = $2`,
-    save: `${update} FROM ${saves} WHERE ${accepts("o")} AND ${BRIEF_LOCK_WAIT} RETURNING s.place::text`,
+    save: `${update} FROM ${saves} WHERE ${accepts} AND ${BRIEF_LOCK_WAIT} RETURNING s.place::text`,
     // The server plans and runs this in half the time that it takes for a batch of one.
     saveOne: `UPDATE ${object} SET seq = $4::bigint, version = $5::float8, alarm_ms = $6::float8, state = $7::bytea,
   emptied_at = CASE WHEN $7::bytea IS NULL THEN now() END
@@ -41,9 +47,9 @@ WHERE type = $1::text AND key = $2::text AND turn = $3::bigint AND seq <= $4::bi
     // Slower, so it is only used once a row was found locked.
     saveUnlocked: `${update} FROM (SELECT s.* FROM ${saves}
   JOIN ${object} AS l ON l.type = s.type AND l.key = s.key FOR NO KEY UPDATE OF l SKIP LOCKED) AS s
-WHERE ${accepts("o")} RETURNING s.place::text`,
+WHERE ${accepts} RETURNING s.place::text`,
     // Checks whether saves that updated no row were only skipped because of a lock.
-    acceptable: `SELECT (EXISTS (SELECT FROM ${object} AS o WHERE ${accepts("o")}))::text AS acceptable
+    acceptable: `SELECT (EXISTS (SELECT FROM ${object} AS o WHERE ${accepts}))::text AS acceptable
 FROM unnest($1::text[], $2::text[], $3::bigint[], $4::bigint[]) WITH ORDINALITY AS s (type, key, turn, seq, place) ORDER BY s.place`,
     due: `SELECT key, alarm_ms::text AS alarm FROM ${object} WHERE type = $1 AND shard = $2 AND alarm_ms < $3 ORDER BY alarm_ms LIMIT $4`,
     // One index lookup per shard, however many alarms there are.

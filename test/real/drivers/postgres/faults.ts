@@ -1,6 +1,7 @@
-import { Client, type Pool, type PoolConfig } from "pg";
+import { Client, type Pool, type PoolClient, type PoolConfig } from "pg";
 import { expect, onTestFinished, test, vi } from "vitest";
 import { withDeadline } from "../../../../src/features/objects/stores/request.ts";
+import { realClock } from "../../../../src/kernel/real-clock.ts";
 import { type PostgresPool, postgresObjects } from "../../../../src/postgres.ts";
 import { idOf, read, recordOf, saveWithin, take } from "../../../contract/objects-store/fixture.ts";
 import { eventually } from "../../../support/eventually.ts";
@@ -167,6 +168,53 @@ export function describePostgresFaults(
     isChanged = true;
     await expect(store.save(A, a, 2, recordOf("x"))).rejects.toThrow("Unexpected result from PostgreSQL");
     await expect(store.claim(A, 1n)).rejects.toThrow("Unexpected result from PostgreSQL");
+  });
+
+  /** A store on one connection. */
+  async function busy(onConnect: (client: PoolClient) => void = () => undefined) {
+    const pool = newPool({ max: 1 }).on("connect", onConnect);
+    const { a, store } = await filled(pool);
+    /** Saves often, and returns when the statement was prepared, if it is. */
+    const saveOften = async (): Promise<unknown> => {
+      for (let count = 0; count < 20; count += 1)
+        expect(await store.save(A, a, 2, recordOf("x"))).toBe("saved");
+      return (await pool.query("SELECT prepare_time::text AS at FROM pg_prepared_statements")).rows[0]?.at;
+    };
+    return { pool, saveOften };
+  }
+
+  test("a frequent PostgreSQL statement is prepared, and later planned anew", async () => {
+    const clock = vi.spyOn(realClock, "monotonicMs").mockReturnValue(0);
+    onTestFinished(() => clock.mockRestore());
+    const { saveOften } = await busy();
+    const first = await saveOften();
+    expect(first).toBeTypeOf("string");
+    expect(await saveOften()).toBe(first);
+    clock.mockReturnValue(2_000);
+    expect([first, undefined]).not.toContain(await saveOften());
+  });
+
+  test("no PostgreSQL statement is prepared behind a pooler", async () => {
+    const { saveOften } = await busy((client) => Object.assign(client, { processID: 1 }));
+    expect(await saveOften()).toBeUndefined();
+  });
+
+  test("PostgreSQL saves continue unprepared after DISCARD ALL", async () => {
+    const { pool, saveOften } = await busy();
+    await eventually(async () => (await saveOften()) !== undefined);
+    await pool.query("DISCARD ALL");
+    expect(await saveOften()).toBeUndefined();
+  });
+
+  test("PostgreSQL saves continue unprepared if a tracer adds comments", async () => {
+    let count = 0;
+    const { saveOften } = await busy((client) => {
+      const send = client.query.bind(client) as (...args: unknown[]) => unknown;
+      const query = (given: string | { text: string }, ...rest: unknown[]) =>
+        send(typeof given === "string" ? given : { ...given, text: `${given.text} -- ${count++}` }, ...rest);
+      Object.assign(client, { query });
+    });
+    expect(await saveOften()).toBeUndefined();
   });
 
   test("the PostgreSQL store reports a truncated object state as an error", async () => {

@@ -1,5 +1,6 @@
 import { Buffer } from "node:buffer";
-import { pack, UNDEFINED } from "./msgpack.ts";
+import { appended } from "./appended.ts";
+import { pack, plainView, UNDEFINED } from "./msgpack.ts";
 
 /** Consecutive messages share a buffer of this size, which stays in memory as long as any of them does. */
 const SLAB_BYTES = 16 * 1024;
@@ -9,8 +10,18 @@ const MAX_HEADER_BYTES = 5;
 const MAX_SHORT_BYTES = 48;
 const MAX_FIXSTR_BYTES = 31;
 const MAX_UNMEASURED_UNITS = 512;
-/** A large item gets a buffer of its own, with this much room for what follows. */
-const SPARE_BYTES = 256;
+/** A longer string or byte array is written last, so that it is copied only once, into a buffer of the message's exact size. */
+const MAX_INLINE_BYTES = SLAB_BYTES / 4;
+
+interface LargePart {
+  /** Its place among the message's other bytes. */
+  readonly offset: number;
+  readonly content: string | Uint8Array;
+  readonly length: number;
+}
+
+const int64Bytes = new Uint8Array(8);
+const int64View = new DataView(int64Bytes.buffer);
 
 /** Unlike `write`, it does not examine its arguments first. */
 const { utf8Write } = Buffer.prototype as Buffer & {
@@ -27,24 +38,32 @@ export class TupleWriter {
   /** The start offset of the current message, and the write position. */
   #start = 0;
   #at = 0;
+  #largeParts: LargePart[] | undefined;
+
+  /** The size of the current message so far. */
+  get size(): number {
+    return this.#at - this.#start + (this.#largeParts?.reduce((sum, { length }) => sum + length, 0) ?? 0);
+  }
 
   pack(value: unknown): Uint8Array {
-    this.begin();
+    this.reset();
     this.item(value);
     return this.end();
   }
 
-  begin(): void {
-    this.#start = this.#at;
+  /** Discards what was written since the last `end`. */
+  reset(): void {
+    this.#at = this.#start;
+    this.#largeParts = undefined;
+    // Neither this writer nor a later message may keep a large buffer alive.
+    if (this.#bytes.length > 2 * SLAB_BYTES) this.#grow(0);
   }
 
   end(): Uint8Array {
-    const message = new Uint8Array(this.#buffer, this.#start, this.#at - this.#start);
-    // Neither this writer nor a later message may keep a large buffer alive.
-    if (this.#bytes.length > 2 * SLAB_BYTES) {
-      this.begin();
-      this.#grow(0, SPARE_BYTES);
-    }
+    let message: Uint8Array = new Uint8Array(this.#buffer, this.#start, this.#at - this.#start);
+    if (this.#largeParts === undefined) this.#start = this.#at;
+    else message = insertParts(message, this.#largeParts, this.size);
+    this.reset();
     return message;
   }
 
@@ -59,8 +78,11 @@ export class TupleWriter {
     else if (item instanceof Uint8Array) {
       this.#sized(0xc4, item.length);
       this.#copy(item);
-    } else if (item.constructor === Object) this.#object(item as Readonly<Record<string, unknown>>);
-    else this.#copy(pack(item));
+    } else if (typeof item === "bigint" && BigInt.asIntN(64, item) === item) {
+      int64View.setBigInt64(0, item);
+      this.#byte(0xd3);
+      this.#copy(int64Bytes);
+    } else this.#copy(pack(item));
   }
 
   arrayHeader(length: number): void {
@@ -99,15 +121,6 @@ export class TupleWriter {
     for (let index = 0; index < length; index += 1) this.item(items[index]);
   }
 
-  #object(object: Readonly<Record<string, unknown>>): void {
-    const keys = Object.keys(object);
-    this.mapHeader(keys.length);
-    for (const key of keys) {
-      this.item(key);
-      this.item(object[key]);
-    }
-  }
-
   /** @param token the type code for a two-byte length. The code for four bytes is the next one. */
   #length(fixedToken: number, token: number, length: number): void {
     this.#reserve(MAX_HEADER_BYTES);
@@ -126,7 +139,8 @@ export class TupleWriter {
       units |= unit;
       bytes[at] = unit;
     }
-    if (units >= 0x80) this.#longOrWideText(text);
+    if (length > MAX_UNMEASURED_UNITS) this.#longText(text);
+    else if (units >= 0x80) this.#unmeasuredText(text);
     else {
       this.#textHeader(length);
       this.#at = at;
@@ -138,13 +152,17 @@ export class TupleWriter {
     else this.#sized(0xd9, length);
   }
 
-  #longOrWideText(text: string): void {
+  #longText(text: string): void {
+    const length = Buffer.byteLength(text);
+    this.#textHeader(length);
+    this.#content(text, length);
+  }
+
+  #unmeasuredText(text: string): void {
     // Measuring a short text would take as long as writing it. So it is taken for ASCII, and moved if its header is longer.
-    const isMeasured = text.length > MAX_UNMEASURED_UNITS;
-    const expected = isMeasured ? Buffer.byteLength(text) : text.length;
-    const room = isMeasured ? expected : 3 * expected;
+    const room = 3 * text.length;
     this.#reserve(MAX_HEADER_BYTES + room);
-    const start = this.#at + textHeaderBytes(expected);
+    const start = this.#at + textHeaderBytes(text.length);
     const length = utf8Write.call(this.#bytes, text, start, room);
     const target = this.#at + textHeaderBytes(length);
     if (target !== start) this.#bytes.copyWithin(target, start, start + length);
@@ -154,12 +172,26 @@ export class TupleWriter {
 
   #copy(from: Uint8Array): void {
     const { length } = from;
+    // A detached array looks empty. Only the native copy throws for it.
+    if (length > MAX_SHORT_BYTES || length === 0) {
+      this.#content(from, length);
+      return;
+    }
     this.#reserve(length);
     const bytes = this.#bytes;
     const at = this.#at;
-    if (length > MAX_SHORT_BYTES) bytes.set(from, at);
-    else for (let index = 0; index < length; index += 1) bytes[at + index] = from[index] as number;
+    for (let index = 0; index < length; index += 1) bytes[at + index] = from[index] as number;
     this.#at = at + length;
+  }
+
+  #content(content: string | Uint8Array, length: number): void {
+    if (length > MAX_INLINE_BYTES)
+      this.#largeParts = appended(this.#largeParts, { offset: this.#at - this.#start, content, length });
+    else {
+      this.#reserve(length);
+      writeContent(this.#bytes, this.#at, content, length);
+      this.#at += length;
+    }
   }
 
   /** @param token the type code for a one-byte number. The codes for two and four bytes are the next two. */
@@ -180,14 +212,13 @@ export class TupleWriter {
   }
 
   #reserve(more: number): void {
-    if (this.#at + more > this.#bytes.length)
-      this.#grow(more, more > SLAB_BYTES / 4 ? SPARE_BYTES : SLAB_BYTES);
+    if (this.#at + more > this.#bytes.length) this.#grow(more);
   }
 
   /** Moves the current message to a new buffer. Earlier messages stay in place, because callers hold views of them. */
-  #grow(more: number, spare: number): void {
+  #grow(more: number): void {
     const written = this.#bytes.subarray(this.#start, this.#at);
-    this.#bytes = Buffer.allocUnsafeSlow(spare + 2 * written.length + more);
+    this.#bytes = Buffer.allocUnsafeSlow(SLAB_BYTES + 2 * written.length + more);
     this.#buffer = this.#bytes.buffer;
     this.#bytes.set(written);
     this.#start = 0;
@@ -195,6 +226,29 @@ export class TupleWriter {
   }
 }
 
+function insertParts(rest: Uint8Array, parts: readonly LargePart[], size: number): Uint8Array {
+  const message = Buffer.allocUnsafeSlow(size);
+  let from = 0;
+  let inserted = 0;
+  for (const { content, length, offset } of parts) {
+    message.set(rest.subarray(from, offset), from + inserted);
+    writeContent(message, offset + inserted, content, length);
+    from = offset;
+    inserted += length;
+  }
+  if (from < rest.length) message.set(rest.subarray(from), from + inserted);
+  return plainView(message);
+}
+
+function writeContent(target: Buffer, at: number, content: string | Uint8Array, length: number): void {
+  // ASCII text is simply copied.
+  if (typeof content === "string")
+    target.write(content, at, length, length === content.length ? "latin1" : "utf8");
+  else if (content.length === length) target.set(content, at);
+  else throw new TypeError("A byte array was resized or detached while it was being encoded.");
+}
+
+/** @param length below 64 KiB */
 function textHeaderBytes(length: number): number {
-  return length <= MAX_FIXSTR_BYTES ? 1 : length < 0x100 ? 2 : length < 0x1_0000 ? 3 : 5;
+  return length <= MAX_FIXSTR_BYTES ? 1 : length < 0x100 ? 2 : 3;
 }

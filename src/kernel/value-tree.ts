@@ -9,7 +9,6 @@ import { MAX_DEPTH, type ValueWalk } from "./value-walk.ts";
 const MEMORY_BYTES = { object: 48, part: 16, byteArray: 192 } as const;
 
 const FEW_OBJECTS = 4;
-const BIN_32_HEADER_BYTES = 5;
 
 const isOwn = Object.prototype.hasOwnProperty;
 
@@ -20,8 +19,8 @@ const MAX_UINT64 = 2n ** 64n - 1n;
 let idleWriter: TupleWriter | undefined;
 
 /**
- * Encodes a plain tree: primitives, strings, byte arrays, arrays and plain objects, without shared references. Each part is read once
- * and written at once, so getters and proxies cannot change what was validated.
+ * Encodes a plain tree: primitives, strings, byte arrays, arrays and plain objects, without shared references. Each part is read
+ * once, so getters and proxies cannot change what was validated.
  */
 export class TreeEncoder {
   /** Undefined if the value has to be encoded as a graph. */
@@ -34,18 +33,20 @@ export class TreeEncoder {
   #first: object[] | undefined;
   #others: Set<object> | undefined;
   #markBytes = 0;
-  /** The size of the Buffers that are too long for a mark. They are not written. */
-  #skippedBytes = 0;
+  /** True if a Buffer is too long for a mark. */
+  #hasLongBuffer = false;
 
   constructor(input: unknown, walk: ValueWalk) {
     this.#walk = walk;
     idleWriter = undefined;
-    this.#writer.begin();
-    const isTree = this.#value(input);
-    const bytes = this.#writer.end();
-    idleWriter = this.#writer;
-    this.bytes = isTree && this.#skippedBytes === 0 ? bytes : undefined;
-    this.size = isTree ? bytes.length - this.#markBytes + this.#skippedBytes : undefined;
+    try {
+      if (!this.#value(input)) return;
+      this.size = this.#writer.size - this.#markBytes;
+      if (!this.#hasLongBuffer) this.bytes = this.#writer.end();
+    } finally {
+      this.#writer.reset();
+      idleWriter = this.#writer;
+    }
   }
 
   #value(value: unknown): boolean {
@@ -66,7 +67,10 @@ export class TreeEncoder {
     this.#walk.countBytes(value.length);
     if (prototype !== Buffer.prototype) this.#writer.item(value);
     else if (value.length <= MAX_TREE_BUFFER) this.#markBytes += this.#writer.markedBytes(value);
-    else this.#skippedBytes += BIN_32_HEADER_BYTES + value.length;
+    else {
+      this.#hasLongBuffer = true;
+      this.#writer.item(value);
+    }
     return true;
   }
 

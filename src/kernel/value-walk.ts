@@ -34,11 +34,6 @@ export class ValueWalk {
     this.#limit = limit;
   }
 
-  /** The minimum encoded size of the parts visited so far, less the free bytes. */
-  get bytes(): number {
-    return this.#bytes;
-  }
-
   /** Descends into a container. Each `enter` is paired with a `leave`, unless an error is thrown. */
   enter(container: unknown): void {
     if (this.#depth === MAX_DEPTH) throw this.invalid(container, `nested at most ${MAX_DEPTH} levels deep`);

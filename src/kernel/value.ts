@@ -83,7 +83,10 @@ export class Value {
     if (bytes === undefined) {
       const nodes = flatten(input, new ValueWalk(path, limit, freeBytes + (size ?? 0)));
       bytes = packGraph(nodes);
-      size ??= bytes.length - (bytes.length > limit.bytes ? nodes.filter(isBufferNode).length : 0);
+      if (bytes.length - freeBytes <= limit.bytes) return new Value(bytes);
+      // Getters have run again, so measure what they returned this time.
+      size &&= new TreeEncoder(decode(bytes).value, new ValueWalk(path, limit, freeBytes)).size;
+      size ??= bytes.length - nodes.filter(isBufferNode).length;
     }
     const counted = (size as number) - freeBytes;
     if (counted > limit.bytes) throw tooLargeError(path, limit, counted);
@@ -99,7 +102,8 @@ export class Value {
       bytes = flatValues.pack(input);
       decoded = { value: input, frozen: true, comparable: true, objectBytes: 0 };
     } else {
-      if (!isBytes(input) || input.length > limit.bytes) return undefined;
+      // The traps of a proxy could use `flatValues` in the middle of a value.
+      if (!ArrayBuffer.isView(input) || !isBytes(input) || input.length > limit.bytes) return undefined;
       if (input.length > MAX_TREE_BUFFER && input instanceof Buffer) return undefined;
       bytes = packBytes(input);
     }
@@ -199,7 +203,7 @@ export class Value {
 
 /** Encodes one byte array. @param bytes if a Buffer, at most `MAX_TREE_BUFFER` long */
 export function packBytes(bytes: Uint8Array): Uint8Array {
-  flatValues.begin();
+  flatValues.reset();
   if (bytes instanceof Buffer) flatValues.markedBytes(bytes);
   else flatValues.item(bytes);
   return flatValues.end();

@@ -20,3 +20,9 @@ test("the custom MessagePack encoder matches the library's output across many wr
   expect(new Set(written.map(({ buffer }) => buffer)).size).toBeGreaterThan(5);
   expect(written.map(hex)).toEqual(tuples.map((one) => hex(pack(one))));
 });
+
+test("a small message does not keep the buffer of a large one alive", () => {
+  const writer = new TupleWriter();
+  const large = writer.pack(new Array(1_000).fill("a".repeat(100)));
+  expect(writer.pack(1).buffer === large.buffer).toBe(false);
+});

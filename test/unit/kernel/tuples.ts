@@ -1,7 +1,7 @@
 import fc from "fast-check";
 
-/** Sizes at which MessagePack switches to another format. */
-export const EDGES = [0, 1, 15, 16, 31, 32, 127, 128, 255, 256, 65_535, 65_536];
+/** Sizes at which MessagePack switches to another format, or the writer to another method. */
+export const EDGES = [0, 1, 15, 16, 31, 32, 127, 128, 255, 256, 4_096, 4_097, 65_535, 65_536];
 
 export function tupleOfSize(size: number): unknown[] {
   return [

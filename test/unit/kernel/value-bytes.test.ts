@@ -91,3 +91,46 @@ test("changing metadata from a Uint8Array to a Buffer counts as a change", () =>
   expect(encode({ a: Uint8Array.of(1) }).equals(encode({ a: Buffer.of(1) }))).toBe(false);
   expect(encode({ a: Buffer.of(1), b: 2 }).equals(encode({ b: 2, a: Buffer.of(1) }))).toBe(true);
 });
+
+test("a value with large parts holds no spare memory", () => {
+  const sent = [bufferOf(50_000), "é".repeat(5_000), "a".repeat(5_000), "a".repeat(300)];
+  const value = encode(sent);
+  expect(value.bytes.buffer.byteLength).toBe(value.bytes.length);
+  expect(isDeepStrictEqual(value.get(), sent)).toBe(true);
+});
+
+test("a detached byte array is refused, not sent as an empty one", () => {
+  const bytes = new Uint8Array(5_000);
+  const detaching = {
+    bytes,
+    get later() {
+      return structuredClone(1, { transfer: [bytes.buffer] });
+    },
+  };
+  for (const input of [detaching, bytes, { bytes }]) expect(() => encode(input)).toThrow("detached");
+});
+
+test("a getter beside a long Buffer cannot exceed the size limit", () => {
+  const texts = ["", "a".repeat(50_000)];
+  const input = {
+    bytes: bufferOf(70_000),
+    get text() {
+      return texts.shift();
+    },
+  };
+  expect(() => encode(input, 100_000)).toThrow("too large");
+});
+
+test("a getter or proxy may encode another value", () => {
+  const input = {
+    before: 1,
+    get inner() {
+      return encode([2]).get();
+    },
+  };
+  expect(encode(input).get()).toEqual({ before: 1, inner: [2] });
+  const proxy = new Proxy(Uint8Array.of(1, 2), {
+    get: (bytes, key) => encode("a") && Reflect.get(bytes, key),
+  });
+  expect(encode(proxy).get()).toEqual(Uint8Array.of(1, 2));
+});

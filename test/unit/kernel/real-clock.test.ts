@@ -1,7 +1,8 @@
 import { afterEach, expect, test, vi } from "vitest";
-import type { Clock } from "../../../src/kernel/clock.ts";
+import { type Clock, MAX_TIMER_MS } from "../../../src/kernel/clock.ts";
 
 afterEach(() => {
+  vi.doUnmock("node:timers");
   vi.unstubAllGlobals();
   vi.useRealTimers();
   vi.resetModules();
@@ -19,6 +20,19 @@ test.each([
   vi.useRealTimers();
   vi.unstubAllGlobals();
   await keepsTime(realClock);
+});
+
+test("a very long timer runs in steps, and can be cancelled in a later one", async () => {
+  const setTimeout = vi.fn((_run: () => void, delayMs: number) => ({ delayMs, unref() {} }));
+  const clearTimeout = vi.fn();
+  vi.resetModules();
+  vi.doMock("node:timers", () => ({ clearTimeout, setImmediate, setTimeout }));
+  const { realClock } = await import("../../../src/kernel/real-clock.ts");
+  const cancel = realClock.after(MAX_TIMER_MS + 5, () => expect.unreachable());
+  setTimeout.mock.calls[0]?.[0]();
+  cancel();
+  expect(setTimeout.mock.calls.map(([, delayMs]) => delayMs)).toEqual([MAX_TIMER_MS, 5]);
+  expect(clearTimeout.mock.calls).toMatchObject([[{ delayMs: 5 }]]);
 });
 
 function fakeGlobals(): void {

@@ -121,6 +121,13 @@ function setUpLoader() {
   return { ...store, ...callbacks, load, loader, logger, memory, pass, span };
 }
 
+test("a loaded state does not keep the store's whole reply in memory", async () => {
+  const { load, reply } = setUpLoader();
+  const loading = load();
+  await reply({ answer: { turn: 1n, record: { version: 1, state: new Uint8Array(100).subarray(0, 3) } } });
+  expect((await loading).record.state.buffer.byteLength).toBe(3);
+});
+
 test("a failed load frees its memory, is logged, and is retried with a doubling delay", async () => {
   const { load, logger, onFailed, pass, queued, reply, reserve, span } = setUpLoader();
   const loading = load();

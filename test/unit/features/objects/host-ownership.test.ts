@@ -97,6 +97,13 @@ test("a shard does not move if its reassignment is undone within 5 s", async () 
   ]);
 });
 
+test("a shard that is reassigned just as it is granted is released again", async () => {
+  const { acquire, after, ownership } = setUp();
+  acquire(1);
+  ownership.assign(new Set(), true);
+  expect(await after(50)).toEqual(["changed", "owned true", "unregister", "released", "changed"]);
+});
+
 test("a shard is not owned once its lease has run out", async () => {
   const { acquire, after, lease, ownership } = setUp({ strict: true });
   acquire(1);

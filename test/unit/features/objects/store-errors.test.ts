@@ -11,6 +11,7 @@ import { extendWhileReceiving, withRequest } from "../../../../src/features/obje
 test("a stored key is limited to 1,024 bytes of JSON, and a type name cannot contain NUL", () => {
   expect(encodeId({ type: "t", key: "é".repeat(511) }).key).toHaveLength(513);
   expect(() => encodeId({ type: "t", key: `${"é".repeat(511)}x` })).toThrow("at most 1024 bytes");
+  expect(() => encodeId({ type: "t", key: "€".repeat(341) })).toThrow("at most 1024 bytes");
   expect(() => encodeId({ type: "t\0", key: "k" })).toThrow("without NUL");
 });
 

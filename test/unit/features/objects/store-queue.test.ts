@@ -4,6 +4,7 @@ import { StoreBacklog, type StoreJob } from "../../../../src/features/objects/st
 import { LateReply } from "../../../../src/features/objects/stores/client/late-reply.ts";
 import { StoreProgress } from "../../../../src/features/objects/stores/client/progress.ts";
 import type { StoreRate } from "../../../../src/features/objects/stores/client/rate.ts";
+import { startRequest } from "../../../../src/features/objects/stores/client/send-to-store.ts";
 import { StoreClient } from "../../../../src/features/objects/stores/client/store-client.ts";
 import { StoreWindow } from "../../../../src/features/objects/stores/client/window.ts";
 import { ByteBudget } from "../../../../src/kernel/byte-budget.ts";
@@ -222,4 +223,20 @@ test("a valid late reply from the store completes the request without waiting fo
   expect(await late.race(new Promise(setImmediate))).toEqual({ answer: "first" });
   void late.pause(clock, 1_000);
   expect([late.reply, clock.pending]).toEqual([{ answer: "first" }, 0]);
+});
+
+test("a store request that fails after its timeout is reported only once", async () => {
+  const clock = new VirtualClock();
+  const results: unknown[] = [];
+  const send = () => new Promise((_, reject) => clock.after(200, () => reject(new Error("late"))));
+  startRequest(
+    clock,
+    100,
+    jobOf({ send }),
+    () => Number.POSITIVE_INFINITY,
+    (result) => results.push(result),
+  );
+  clock.advanceBy(200);
+  await new Promise(setImmediate);
+  expect(results).toMatchObject([{ late: expect.any(Promise) }]);
 });

@@ -128,7 +128,7 @@ test("a getter or proxy may encode another value", () => {
       return encode([2]).get();
     },
   };
-  expect(encode(input).get()).toEqual({ before: 1, inner: [2] });
+  expect(encode([input, 3]).get()).toEqual([{ before: 1, inner: [2] }, 3]);
   const proxy = new Proxy(Uint8Array.of(1, 2), {
     get: (bytes, key) => encode("a") && Reflect.get(bytes, key),
   });

@@ -4,3 +4,6 @@ export function appended<T>(list: T[] | undefined, item: T): T[] {
   list.push(item);
   return list;
 }
+
+/** Shared by hot paths whose lists are usually empty. It is not frozen, because V8 iterates over frozen arrays more slowly. */
+export const EMPTY: readonly never[] = [];

@@ -26,14 +26,10 @@ export function readBase36(text: string, start: number, end: number): number {
   return value;
 }
 
-/**
- * Returns the character code of one base-36 digit of an integer below 2^31.
- *
- * @param place 0 for the last digit
- */
-export function base36Digit(value: number, place: number): number {
-  const digit = ((value / (PLACES[place] as number)) | 0) % 36;
-  return digit < 10 ? ZERO + digit : A + digit - 10;
+/** Fills `units` from `start` to `end` with the character codes of the last digits of a number below 2^31, rounded down. */
+export function writeBase36(value: number, units: number[], start: number, end: number): void {
+  for (let index = end - 1, rest = value | 0; index >= start; index -= 1, rest = (rest / 36) | 0) {
+    const digit = rest % 36;
+    units[index] = digit < 10 ? ZERO + digit : A + digit - 10;
+  }
 }
-
-const PLACES = [1, 36, 36 ** 2, 36 ** 3, 36 ** 4];

@@ -1,4 +1,4 @@
-import { base36Digit, isBase36, readBase36 } from "./base36.ts";
+import { isBase36, readBase36, writeBase36 } from "./base36.ts";
 import type { Now } from "./clock.ts";
 import type { Brand } from "./ids.ts";
 
@@ -43,25 +43,19 @@ export function unpackStamp({ high, low }: PackedStamp): Stamp {
   return writeStamp(wallMs, low % LOW_COUNTER);
 }
 
+/** The character codes of the last timestamp written. Those of a burst differ only in their counters. */
+const UNITS = Array.from({ length: WALL_DIGITS + COUNTER_DIGITS }, () => 0);
+let writtenWallMs = -1;
+
 /** Builds the string in one call, because V8 has to flatten a concatenated string before reading it. */
 function writeStamp(wallMs: number, counter: number): Stamp {
-  const high = Math.floor(wallMs / 36 ** 4);
-  const low = wallMs - high * 36 ** 4;
-  return String.fromCharCode(
-    base36Digit(high, 4),
-    base36Digit(high, 3),
-    base36Digit(high, 2),
-    base36Digit(high, 1),
-    base36Digit(high, 0),
-    base36Digit(low, 3),
-    base36Digit(low, 2),
-    base36Digit(low, 1),
-    base36Digit(low, 0),
-    base36Digit(counter, 3),
-    base36Digit(counter, 2),
-    base36Digit(counter, 1),
-    base36Digit(counter, 0),
-  ) as Stamp;
+  if (wallMs !== writtenWallMs) {
+    writtenWallMs = wallMs;
+    writeBase36(wallMs / 36 ** 4, UNITS, 0, WALL_DIGITS - 4);
+    writeBase36(wallMs % 36 ** 4, UNITS, WALL_DIGITS - 4, WALL_DIGITS);
+  }
+  writeBase36(counter, UNITS, WALL_DIGITS, UNITS.length);
+  return String.fromCharCode(...UNITS) as Stamp;
 }
 
 export class HybridClock {

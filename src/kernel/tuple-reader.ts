@@ -1,4 +1,4 @@
-import { appended } from "./appended.ts";
+import { appended, EMPTY } from "./appended.ts";
 import { MalformedError } from "./malformed.ts";
 import { asKey, asPlain, readLength, skipValue, truncatedError, UNDEFINED, unpack } from "./msgpack.ts";
 import { readRecentText } from "./recent-text.ts";
@@ -14,6 +14,9 @@ const { readDoubleBE, utf8Slice } = Buffer.prototype as Buffer & {
   utf8Slice(start: number, end: number): string;
 };
 
+/** Most names and members have this as their metadata, and a view of it would cost more than the rest of their entry. */
+const ENCODED_UNDEFINED = Uint8Array.of(UNDEFINED, 0, 0);
+
 /** A reusable array of character codes for each length of a short string. */
 const CHAR_CODE_BUFFERS = Array.from({ length: 32 }, (_, length) => Array.from({ length }, () => 0));
 
@@ -25,7 +28,7 @@ const CHAR_CODE_BUFFERS = Array.from({ length: 32 }, (_, length) => Array.from({
  * @throws MalformedError for any invalid input. No other error is thrown, and memory and time are linear in the input size.
  */
 export function readTuples(bytes: Uint8Array): unknown[] {
-  const reader = new TupleReader(bytes);
+  const reader = new TupleReader(bytes, true);
   let values: unknown[] | undefined;
   while (!reader.isDone) values = appended(values, reader.read(0));
   return values ?? [];
@@ -34,7 +37,7 @@ export function readTuples(bytes: Uint8Array): unknown[] {
 /** Like `unpack`, but faster for a small value. */
 export function readValue(bytes: Uint8Array): unknown {
   if (bytes.length > SMALL_VALUE_BYTES) return unpack(bytes);
-  const reader = new TupleReader(bytes);
+  const reader = new TupleReader(bytes, false);
   const value = reader.read(0);
   if (!reader.isDone) throw new MalformedError("bytes after the end of a value");
   return value;
@@ -42,11 +45,14 @@ export function readValue(bytes: Uint8Array): unknown {
 
 class TupleReader {
   readonly #bytes: Uint8Array;
+  /** False for a user's value, whose arrays must not be shared. */
+  readonly #isMessage: boolean;
   #at = 0;
   /** How many more array items may be allocated. Each item takes at least a byte, so forged lengths cannot allocate more. */
   #itemBudget: number;
 
-  constructor(bytes: Uint8Array) {
+  constructor(bytes: Uint8Array, isMessage: boolean) {
+    this.#isMessage = isMessage;
     this.#bytes = bytes;
     this.#itemBudget = bytes.length;
   }
@@ -82,10 +88,11 @@ class TupleReader {
     return unpack(this.#view(skipValue(this.#bytes, this.#at) - this.#at));
   }
 
-  #array(length: number, depth: number): unknown[] {
+  #array(length: number, depth: number): readonly unknown[] {
     this.#itemBudget -= length;
     if (this.#itemBudget < 0) throw truncatedError();
     if (depth === MAX_DEPTH) throw tooDeepError();
+    if (length === 0 && this.#isMessage) return EMPTY;
     const items = new Array<unknown>(length);
     for (let index = 0; index < length; index += 1) items[index] = this.read(depth + 1);
     return items;
@@ -140,7 +147,10 @@ class TupleReader {
   }
 
   #view(length: number): Uint8Array {
-    return asPlain(this.#bytes).subarray(this.#take(length), this.#at);
+    const bytes = this.#bytes;
+    const start = this.#take(length);
+    const isUndefined = length === 3 && bytes[start] === UNDEFINED && readLength(bytes, start + 1, 2) === 0;
+    return isUndefined && this.#isMessage ? ENCODED_UNDEFINED : asPlain(bytes).subarray(start, this.#at);
   }
 
   /** Consumes this many bytes and returns their start offset. */

@@ -1,3 +1,4 @@
+import { EMPTY } from "../kernel/appended.ts";
 import { invariant, RollcallError } from "../kernel/errors.ts";
 import { isStamp, type Stamp } from "../kernel/hlc.ts";
 import { isNodeId, isPid, type NodeId, type Pid } from "../kernel/ids.ts";
@@ -122,16 +123,12 @@ export function list<T>(inner: Field<T>, max: number): Field<readonly T[]> {
       if (!Array.isArray(value)) throw new MalformedError(`${quote(value)} instead of a list`);
       if (value.length > max)
         throw new MalformedError(`a list of ${value.length} items, but the maximum is ${max}`);
-      const items: T[] = [];
-      for (let index = 0; index < value.length; index += 1) items.push(inner.read(value[index]));
-      return items;
+      return value.length === 0 ? EMPTY : value.map((item) => inner.read(item));
     },
     write(items) {
       if (items.length > max)
         invariant(false, `a list on the wire has at most ${max} items, not ${items.length}`);
-      const written: unknown[] = [];
-      for (let index = 0; index < items.length; index += 1) written.push(inner.write(items[index] as T));
-      return written;
+      return items.length === 0 ? EMPTY : items.map((item) => inner.write(item));
     },
   };
 }

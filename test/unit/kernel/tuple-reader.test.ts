@@ -15,6 +15,18 @@ test("tuple reader decodes any sequence of tuples like the MessagePack library",
   expect(readTuples(amidOthers)).toStrictEqual(packed.map(unpack));
 });
 
+test("only messages share their empty lists and undefined metadata", () => {
+  const items = [[], ...[0, 1, 256].map((tail) => Uint8Array.of(0xd4, tail >> 8, tail))];
+  const bytes = pack(items);
+  const sharedBy = (read: () => unknown) => {
+    const [first, second] = [read(), read()] as [unknown[], unknown[]];
+    expect(first).toStrictEqual(items);
+    return first.map((item, index) => item === second[index]);
+  };
+  expect(sharedBy(() => readTuples(bytes)[0])).toEqual([true, true, false, false]);
+  expect(sharedBy(() => readValue(bytes))).toEqual([false, false, false, false]);
+});
+
 test("tuple reader refuses a truncated tuple, even if the underlying buffer holds the missing bytes", () => {
   const packed = pack([1, 300, 70_000, 0.5, -200, "short", "é", "long".repeat(9), ...tupleOfSize(16)]);
   for (let end = 1; end < packed.length; end += 1)

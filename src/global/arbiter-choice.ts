@@ -21,8 +21,8 @@ export function chooseArbiters(
 ): readonly NodeId[] {
   const nameHash = hashText(name);
   // The usual case, in which a name has a single arbiter.
-  if (skipped.size === 0 && self.status === "active" && areAllActive(peers))
-    return [heaviestNode(nameHash, self, peers)];
+  const heaviest = heaviestNode(nameHash, self, peers);
+  if (skipped.size === 0 && heaviest.status === "active") return [heaviest.id];
   const ranked = [self, ...[...peers.values()].filter(({ id }) => !skipped.has(id))]
     .map((peer) => {
       const active = peer.status === "active";
@@ -33,20 +33,13 @@ export function chooseArbiters(
   return ranked.slice(0, last < 0 ? undefined : last + 1).map(({ id }) => id);
 }
 
-function areAllActive(peers: ReadonlyMap<NodeId, Candidate>): boolean {
-  for (const peer of peers.values()) {
-    if (peer.status !== "active") return false;
-  }
-  return true;
-}
-
-function heaviestNode(nameHash: number, self: Candidate, peers: ReadonlyMap<NodeId, Candidate>): NodeId {
-  let heaviest = self.id;
+function heaviestNode(nameHash: number, self: Candidate, peers: ReadonlyMap<NodeId, Candidate>): Candidate {
+  let heaviest = self;
   let maxWeight = rendezvousWeight(nameHash, self.hash);
   for (const peer of peers.values()) {
     const weight = rendezvousWeight(nameHash, peer.hash);
-    if (weight < maxWeight || (weight === maxWeight && peer.id > heaviest)) continue;
-    heaviest = peer.id;
+    if (weight < maxWeight || (weight === maxWeight && peer.id > heaviest.id)) continue;
+    heaviest = peer;
     maxWeight = weight;
   }
   return heaviest;

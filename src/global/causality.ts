@@ -1,3 +1,4 @@
+import { EMPTY } from "../kernel/appended.ts";
 import { sumOf } from "../kernel/gauges.ts";
 import { getOrCreate } from "../kernel/get-or-create.ts";
 import { HashTable } from "../kernel/hash-table.ts";
@@ -153,8 +154,8 @@ export class RecentEnds {
   #older = new HashTable<string, readonly EntryRef[]>();
 
   of(name: string): readonly EntryRef[] {
-    if (this.#recent.size === 0) return NO_ENDS;
-    return this.#recent.get(name) ?? this.#older.get(name) ?? NO_ENDS;
+    if (this.#recent.size === 0) return EMPTY;
+    return this.#recent.get(name) ?? this.#older.get(name) ?? EMPTY;
   }
 
   note(name: string, { owner, id }: EntryRef): void {
@@ -171,5 +172,3 @@ export class RecentEnds {
     );
   }
 }
-
-const NO_ENDS: readonly EntryRef[] = [];

@@ -1,3 +1,4 @@
+import { EMPTY } from "../kernel/appended.ts";
 import { evictOldest } from "../kernel/evict-oldest.ts";
 import { HashTable } from "../kernel/hash-table.ts";
 import type { NodeId, Pid } from "../kernel/ids.ts";
@@ -46,7 +47,6 @@ interface UnknownHolder extends EntryRef {
 }
 
 const NO_NODES: ReadonlySet<NodeId> = new Set();
-const NO_SUPERSEDED: readonly Superseded[] = [];
 
 /**
  * Runs this node's claims. Each claim asks its arbiters in order, and releases its grants if any of them refuses.
@@ -109,9 +109,9 @@ export class Claimer<T extends { readonly sinceMs: number }> {
       expect,
       sinceMs: subject.sinceMs,
       view: 0,
-      arbiters: [],
+      arbiters: EMPTY,
       grantCount: 0,
-      current: NO_SUPERSEDED,
+      current: EMPTY,
       skipped: this.#timedOutSince(subject.sinceMs),
       sentAtMs: nowMs,
       retries: 0,
@@ -263,7 +263,7 @@ export class Claimer<T extends { readonly sinceMs: number }> {
   #start(open: OpenClaim<T>, nowMs: number): void {
     open.view = this.#membership.view;
     open.grantCount = 0;
-    open.current = NO_SUPERSEDED;
+    open.current = EMPTY;
     if (!open.takeover && this.hasUnknownHolder(open.name, nowMs)) {
       open.arbiters = [];
       return;

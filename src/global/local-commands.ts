@@ -15,7 +15,7 @@ import type { Command, Outcome } from "./messages.ts";
 import { type NameEntry, pidOf, toRegistration } from "./name-entry.ts";
 import type { Owner } from "./owner.ts";
 import type { RemoteCommands } from "./remote-commands.ts";
-import type { Task } from "./task.ts";
+import { type Task, targetOf } from "./task.ts";
 import type { NameAnswer } from "./types.ts";
 
 /** A name operation requested by a caller on this node. */
@@ -257,7 +257,7 @@ export class LocalCommands {
         if (!this.#redirect(request, pending)) this.#answer(request, noSuchName(command.name));
         return;
       case "noSuchProcess": {
-        const pid = command.kind === "transfer" ? command.to : "pid" in command ? command.pid : undefined;
+        const pid = targetOf(command);
         this.#answer(
           request,
           pid === undefined
@@ -321,14 +321,9 @@ export class LocalCommands {
       this.#parked.add(name, request);
       return;
     }
-    const command = pending.command;
-    const pid =
-      command.kind === "transfer"
-        ? command.to
-        : "pid" in command && command.pid !== undefined
-          ? command.pid
-          : undefined;
-    if (isLive) this.#answer(request, { kind: "registration", registration: toRegistration(entry) });
+    const { command } = pending;
+    const pid = targetOf(command);
+    if (isLive) this.#answer(request, { kind: "registration", registration: toRegistration(entry, pid) });
     else if (pid === undefined) this.#answer(request, noSuchName(name));
     else {
       const meta = "meta" in command ? command.meta.get() : undefined;

@@ -1,3 +1,4 @@
+import { EMPTY } from "../kernel/appended.ts";
 import type { ByteBudget } from "../kernel/byte-budget.ts";
 import { invariant } from "../kernel/errors.ts";
 import { flattened } from "../kernel/flattened.ts";
@@ -7,55 +8,53 @@ import { HashTable } from "../kernel/hash-table.ts";
 import { packStamp, type Stamp, unpackStamp } from "../kernel/hlc.ts";
 import { compareText, makePid, type NodeId, type Pid } from "../kernel/ids.ts";
 import { memoryOfMeta } from "../kernel/memory-estimate.ts";
-import { copyString } from "../kernel/text.ts";
 import { exposeMeta, type Value } from "../kernel/value.ts";
 import type { Contender, Registration } from "../resolve/types.ts";
 import type { NameEnd, NamePut, Successor, Superseded } from "./name-ops.ts";
 
-/** The fields from which a `NameEntry` is built. */
-interface EntryContent extends Successor {
-  readonly name: string;
-  readonly claim: number;
-  readonly was: number;
-  readonly provisional: boolean;
-}
-
-const NO_SUPERSEDED: readonly Superseded[] = [];
+/** The fields of an operation that its entry keeps. */
+type EntryContent = Pick<
+  NamePut,
+  "name" | "id" | "serial" | "meta" | "stamp" | "claim" | "supersedes" | "was"
+>;
 
 /**
  * One node's entry for one name, as replicated on every node. Its content is immutable: a write replaces the entry. There may be
  * a million entries, so rarely used fields exist only in `EntryWithHistory`.
  */
 export class NameEntry {
-  readonly name: string;
-  readonly owner: NodeId;
+  // Without `declare`, each field would be written twice, first with undefined.
+  declare readonly name: string;
+  declare readonly owner: NodeId;
   /** Log sequence number of the operation that last wrote the entry. */
-  readonly sequence: number;
+  declare readonly sequence: number;
   /** Serial of the process. 0 marks a tombstone, which is kept for the registrations that it supersedes. */
-  readonly serial: number;
-  readonly meta: Value;
-  readonly claim: number;
-  readonly high: number;
-  readonly low: number;
+  declare readonly serial: number;
+  declare readonly meta: Value;
+  declare readonly claim: number;
+  declare readonly high: number;
+  declare readonly low: number;
   /** Index in the list of its process's entries. Maintained by `EntryList`. */
-  listIndex = 0;
+  declare listIndex: number;
 
-  protected constructor(content: EntryContent) {
+  protected constructor(owner: NodeId, sequence: number, content: EntryContent) {
     const { high, low } = packStamp(content.stamp);
     this.name = content.name;
-    this.owner = content.owner;
-    this.sequence = content.sequence;
+    this.owner = owner;
+    this.sequence = sequence;
     this.serial = content.serial;
     this.meta = content.meta;
     this.claim = content.claim;
     this.high = high;
     this.low = low;
+    this.listIndex = 0;
   }
 
-  static of(content: EntryContent): NameEntry {
-    const { id, sequence, supersedes, was, provisional } = content;
-    const isOrdinary = id === sequence && supersedes.length === 0 && was === 0 && !provisional;
-    return isOrdinary ? new NameEntry(content) : new EntryWithHistory(content);
+  static of(owner: NodeId, sequence: number, content: EntryContent, provisional = false): NameEntry {
+    const { id, supersedes, was } = content;
+    return (id === 0 || id === sequence) && supersedes.length === 0 && was === 0 && !provisional
+      ? new NameEntry(owner, sequence, content)
+      : new EntryWithHistory(owner, sequence, content, provisional);
   }
 
   /** Log sequence number of the operation that created the registration. With the owner, it identifies the registration for ever. */
@@ -68,7 +67,7 @@ export class NameEntry {
   }
 
   get supersedes(): readonly Superseded[] {
-    return NO_SUPERSEDED;
+    return EMPTY;
   }
 
   /** For a tombstone, the serial of the process that held the name. */
@@ -109,12 +108,12 @@ class EntryWithHistory extends NameEntry {
   readonly #was: number;
   readonly #provisional: boolean;
 
-  constructor(content: EntryContent) {
-    super(content);
-    this.#id = content.id;
-    this.#supersedes = content.supersedes.length === 0 ? NO_SUPERSEDED : content.supersedes;
+  constructor(owner: NodeId, sequence: number, content: EntryContent, provisional: boolean) {
+    super(owner, sequence, content);
+    this.#id = content.id === 0 ? sequence : content.id;
+    this.#supersedes = content.supersedes.length === 0 ? EMPTY : content.supersedes;
     this.#was = content.was;
-    this.#provisional = content.provisional;
+    this.#provisional = provisional;
   }
 
   override get id(): number {
@@ -132,26 +131,6 @@ class EntryWithHistory extends NameEntry {
   override get provisional(): boolean {
     return this.#provisional;
   }
-}
-
-export function entryFrom(owner: NodeId, sequence: number, put: NamePut): NameEntry {
-  const { serial, meta, stamp, claim, supersedes, was } = put;
-  const name = copyString(put.name);
-  const id = put.id === 0 ? sequence : put.id;
-  const provisional = false;
-  return NameEntry.of({
-    name,
-    owner,
-    id,
-    sequence,
-    serial,
-    meta,
-    stamp,
-    claim,
-    supersedes,
-    was,
-    provisional,
-  });
 }
 
 /** Estimated memory of an entry and its index slots, without name and metadata. */
@@ -181,21 +160,9 @@ export function byAge(left: NameEntry, right: NameEntry): number {
   return compareText(left.stamp, right.stamp) || compareText(left.owner, right.owner) || left.id - right.id;
 }
 
-function revisionOf(entry: NameEntry): string {
-  return `${entry.owner}:${entry.sequence}`;
-}
-
-export function toRegistration(entry: NameEntry): Registration {
-  return exposeMeta(
-    {
-      name: entry.name,
-      pid: pidOf(entry),
-      meta: undefined,
-      node: entry.owner,
-      revision: revisionOf(entry),
-    },
-    entry.meta,
-  );
+export function toRegistration(entry: NameEntry, pid = pidOf(entry)): Registration {
+  const { meta, name, owner, sequence } = entry;
+  return exposeMeta({ name, pid, meta: undefined, node: owner, revision: `${owner}:${sequence}` }, meta);
 }
 
 export function toContender(entry: NameEntry): Contender {

@@ -1,3 +1,4 @@
+import { EMPTY } from "../kernel/appended.ts";
 import type { ByteBudget } from "../kernel/byte-budget.ts";
 import { type Gauges, sumOf } from "../kernel/gauges.ts";
 import { getOrCreate } from "../kernel/get-or-create.ts";
@@ -11,7 +12,6 @@ import {
   byAge,
   EntriesByProcess,
   type EntryRef,
-  entryFrom,
   type HolderChange,
   NameEntry,
   pidOf,
@@ -91,7 +91,7 @@ export class NameTable {
   /** Returns the live registrations that nothing supersedes, oldest first. More than one means a clash, or reordered frames. */
   visible(name: string): readonly NameEntry[] {
     const present = this.#byName.get(name);
-    if (present === undefined) return [];
+    if (present === undefined) return EMPTY;
     if (!isMany(present)) return this.#isLive(present) ? [present] : [];
     const visibleEntries = present.filter(
       (entry) => this.#isLive(entry) && !present.some((other) => supersededBy(other, entry) !== undefined),
@@ -102,7 +102,7 @@ export class NameTable {
   /** Returns all entries of the name, including tombstones but not provisional entries. */
   entriesForName(name: string): readonly NameEntry[] {
     const present = this.#byName.get(name);
-    if (present === undefined) return [];
+    if (present === undefined) return EMPTY;
     return isMany(present)
       ? present.filter((entry) => !entry.provisional)
       : present.provisional
@@ -133,7 +133,7 @@ export class NameTable {
    */
   supersededFor(name: string): readonly Superseded[] {
     const present = this.#byName.get(name);
-    if (present === undefined) return [];
+    if (present === undefined) return EMPTY;
     return isMany(present) ? present.flatMap((entry) => entry.supersedes) : present.supersedes;
   }
 
@@ -212,7 +212,7 @@ export class NameTable {
     const table = this.#table(owner);
     switch (operation.kind) {
       case "namePut":
-        this.#put(table, entryFrom(owner, sequence, operation), operation);
+        this.#put(table, NameEntry.of(owner, sequence, operation), operation);
         break;
       case "nameDrop":
         this.#drop(table, operation.name, operation.reason, operation);
@@ -241,9 +241,8 @@ export class NameTable {
   applySnapshotPart(owner: NodeId, entries: readonly SequencedOp<NamePut>[]): void {
     const table = this.#table(owner);
     for (const { sequence, operation } of entries) {
-      const entry = entryFrom(owner, sequence, operation);
-      if (this.entryOf(owner, entry.name)?.sequence === sequence) continue;
-      this.#put(table, entry, operation);
+      if (this.entryOf(owner, operation.name)?.sequence === sequence) continue;
+      this.#put(table, NameEntry.of(owner, sequence, operation), operation);
     }
   }
 
@@ -368,7 +367,8 @@ export class NameTable {
     const former = expected.get(name);
     // A lagging log has announced an older successor.
     if (former !== undefined && former.sequence > successor.sequence) return;
-    const entry = NameEntry.of({ name, ...successor, claim: 0, was: 0, provisional: true });
+    const { owner, sequence } = successor;
+    const entry = NameEntry.of(owner, sequence, { name, ...successor, claim: 0, was: 0 }, true);
     expected.set(name, entry);
     this.#addToIndex(entry, former);
   }

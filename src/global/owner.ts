@@ -1,6 +1,8 @@
+import { EMPTY } from "../kernel/appended.ts";
 import type { ExitReason } from "../kernel/exit-reason.ts";
 import { HashTable } from "../kernel/hash-table.ts";
 import { nodeOfPid, type Pid, serialOfPid } from "../kernel/ids.ts";
+import { copyString } from "../kernel/text.ts";
 import { Value } from "../kernel/value.ts";
 import { collectSuperseded, inheritSuperseded, mergeSuperseded, splitSuperseded } from "./causality.ts";
 import type { Claimer, ClaimResult } from "./claimer.ts";
@@ -11,7 +13,7 @@ import type { Command, Outcome } from "./messages.ts";
 import { type EntryRef, type NameEntry, pidOf, toSuccessor } from "./name-entry.ts";
 import type { NameEnd, NamePut, SettledClash, Successor, Superseded, SupersededHow } from "./name-ops.ts";
 import { exceededLimit } from "./table-limits.ts";
-import type { Task, TaskQueue } from "./task.ts";
+import { type Task, type TaskQueue, targetOf } from "./task.ts";
 import type { Notice } from "./types.ts";
 
 /** Asks another node to take the name over for one of its processes. Returns a function that cancels the request. */
@@ -116,12 +118,7 @@ export class Owner {
       else this.#finish(task, { kind: "taken", holder: end.holder });
       return false;
     }
-    const pid =
-      command.kind === "transfer"
-        ? command.to
-        : command.kind === "register" || command.kind === "adopt"
-          ? command.pid
-          : undefined;
+    const pid = targetOf(command);
     if (pid === undefined || !this.#context.node.isAlive(pid)) {
       this.#finish(task, { kind: "noSuchProcess" });
       return false;
@@ -142,7 +139,7 @@ export class Owner {
     // Check the limits again: concurrent registrations may have been written meanwhile.
     if (this.#refuseIfFull(task, meta)) return false;
     const { table } = this.#context;
-    const taken: readonly EntryRef[] = takes ? table.visible(command.name) : [];
+    const taken: readonly EntryRef[] = takes ? table.visible(command.name) : EMPTY;
     const ended = table.recentEndsFor(command.name);
     const replaced = collectSuperseded(end.current, table.supersededFor(command.name), ended, taken);
     const id = this.#writeRegistration(command.name, pid, meta, end.claim, replaced, former);
@@ -337,13 +334,13 @@ export class Owner {
     const { self } = this.#context.node;
     // The repeated requests applied to the previous registration.
     this.#repeatCounts.delete(name);
-    const inherited = this.#context.table.entryOf(self, name)?.supersedes ?? [];
+    const inherited = this.#context.table.entryOf(self, name)?.supersedes ?? EMPTY;
     const replaced = superseded.length === 0 ? inherited : mergeSuperseded(inherited, superseded, self);
     if (this.#tombstones.size > 0) this.#tombstones.delete(name);
     const { supersedes, ended } = splitSuperseded(this.#context, name, replaced);
     const id = this.#context.log.write({
       kind: "namePut",
-      name,
+      name: copyString(name),
       id: 0,
       serial: serialOfPid(pid),
       meta,

@@ -1,3 +1,4 @@
+import type { Pid } from "../kernel/ids.ts";
 import type { OpenClaim } from "./claimer.ts";
 import type { Command, Outcome } from "./messages.ts";
 
@@ -19,4 +20,9 @@ export interface TaskQueue {
   readonly tasks: Task[];
   /** True while a call further up the stack is draining this queue. */
   draining: boolean;
+}
+
+/** Returns the process that a command names, if any. */
+export function targetOf(command: Command): Pid | undefined {
+  return command.kind === "transfer" ? command.to : command.kind === "update" ? undefined : command.pid;
 }

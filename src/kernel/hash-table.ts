@@ -47,30 +47,33 @@ export class HashTable<K extends string | number, V> {
   /** Number of leading rows that are known to be deleted. */
   #leadingDeleted = 0;
   #size = 0;
+  /** The result of the last search, because one operation looks up the same key many times. Every write begins with a search. */
+  #lastKey: K | undefined;
+  #lastRow = NO_ROW;
 
   get size(): number {
     return this.#size;
   }
 
   get(key: K): V | undefined {
-    const row = this.#size === 0 ? NO_ROW : this.#find(key, hashOf(key));
+    const row = this.#size === 0 ? NO_ROW : this.#find(key);
     return row === NO_ROW ? undefined : this.#valueAt(row);
   }
 
   has(key: K): boolean {
-    return this.#size > 0 && this.#find(key, hashOf(key)) !== NO_ROW;
+    return this.#size > 0 && this.#find(key) !== NO_ROW;
   }
 
   set(key: K, value: V): void {
-    const hash = hashOf(key);
-    const row = this.#find(key, hash);
-    this.#write(row === NO_ROW ? this.#addRow(hash) : row, key, value);
+    if (this.#find(key) === NO_ROW) this.#lastRow = this.#addRow(hashOf(key));
+    this.#write(this.#lastRow, key, value);
   }
 
   /** Returns false if the key was not present. */
   delete(key: K): boolean {
-    const row = this.#size === 0 ? NO_ROW : this.#find(key, hashOf(key));
-    if (row === NO_ROW) return false;
+    if (!this.has(key)) return false;
+    const row = this.#lastRow;
+    this.#lastRow = NO_ROW;
     this.#indexOf(row).unlink(row);
     this.#write(row, undefined, undefined);
     this.#size -= 1;
@@ -150,9 +153,14 @@ export class HashTable<K extends string | number, V> {
     return row < this.#rowsToRehash ? (this.#oldIndex as RowIndex) : this.#index;
   }
 
-  #find(key: K, hash: number): number {
-    const row = this.#findIn(this.#index, key, hash);
-    return row !== NO_ROW || this.#oldIndex === undefined ? row : this.#findIn(this.#oldIndex, key, hash);
+  #find(key: K): number {
+    if (key === this.#lastKey) return this.#lastRow;
+    const hash = hashOf(key);
+    let row = this.#findIn(this.#index, key, hash);
+    if (row === NO_ROW && this.#oldIndex !== undefined) row = this.#findIn(this.#oldIndex, key, hash);
+    this.#lastKey = key;
+    this.#lastRow = row;
+    return row;
   }
 
   #findIn(index: RowIndex, key: K, hash: number): number {
@@ -283,15 +291,15 @@ function offsetInPage(row: number): number {
   return 2 * (row & (PAGE_ROWS - 1));
 }
 
-// Caches the last hash, because one operation looks up the same name many times in several tables. Nodes in one OS process can
+// Caches the last hash, because one operation looks up the same name in several tables. Nodes in one OS process can
 // safely share the cache, because it only memoizes a pure function.
 let lastText = "";
 let lastHash = hashOfText(lastText);
 
 function hashOf(key: string | number): number {
   if (typeof key === "number") return hashOfNumber(key);
-  if (key !== lastText) lastHash = hashOfText(key);
-  // Store the key even if it equals the cached key: comparing the same string instance does not read its characters.
+  if (key === lastText) return lastHash;
+  lastHash = hashOfText(key);
   lastText = key;
   return lastHash;
 }

@@ -1,4 +1,5 @@
 import type { NameLimits } from "../global/context.ts";
+import { appended, EMPTY } from "../kernel/appended.ts";
 import type { Now } from "../kernel/clock.ts";
 import { DuplicateNodeError, IncompatibleVersionError } from "../kernel/errors.ts";
 import type { ExitReason, NodeDownCause } from "../kernel/exit-reason.ts";
@@ -37,9 +38,6 @@ interface NodeMachineOptions {
   readonly logSizes?: LogSizes | undefined;
 }
 
-/** Shared result for steps without effects, such as most ticks. */
-const NONE: readonly NodeEffect[] = [];
-
 /**
  * Top-level state machine of a node, combining membership, monitors and scopes. Its own job is ordering: which messages must not
  * overtake a log write, and when a `down` is emitted.
@@ -55,7 +53,7 @@ export class NodeMachine implements NodeMachinePort {
   readonly #scopes: ScopeSet;
   readonly #pieces = new PieceAssembler();
   readonly #downs = new PendingDowns();
-  #effects: NodeEffect[] = [];
+  #effects: NodeEffect[] | undefined;
   #now: Now = { monotonicMs: 0, wallMs: 0 };
   #busConnected = false;
   #discovered = false;
@@ -182,9 +180,8 @@ export class NodeMachine implements NodeMachinePort {
       this.#ready = true;
       this.#emit({ kind: "ready" });
     }
-    if (this.#effects.length === 0) return NONE;
-    const effects = this.#effects;
-    this.#effects = [];
+    const effects = this.#effects ?? EMPTY;
+    this.#effects = undefined;
     return effects;
   }
 
@@ -280,7 +277,7 @@ export class NodeMachine implements NodeMachinePort {
 
   readonly #emit = (effect: NodeEffect): void => {
     if (this.#hasUnsentWrites && this.#mustFollowWrites(effect)) this.#flush();
-    this.#effects.push(effect);
+    this.#effects = appended(this.#effects, effect);
   };
 
   #mustFollowWrites(effect: NodeEffect): boolean {
@@ -292,7 +289,7 @@ export class NodeMachine implements NodeMachinePort {
     if (isEnd) this.#hasUnsentRelease = true;
     if (this.#hasUnsentWrites) return;
     this.#hasUnsentWrites = true;
-    this.#effects.push({ kind: "wrote" });
+    this.#effects = appended(this.#effects, { kind: "wrote" });
   };
 
   #flush(): void {

@@ -2,7 +2,7 @@ import type { NameMessage } from "../global/messages.ts";
 import type { Now } from "../kernel/clock.ts";
 import { invariant } from "../kernel/errors.ts";
 import type { ExitReason } from "../kernel/exit-reason.ts";
-import { type Gauges, sumOf } from "../kernel/gauges.ts";
+import type { Gauges } from "../kernel/gauges.ts";
 import { type NodeId, type Pid, serialOfPid } from "../kernel/ids.ts";
 import { Fetcher } from "../replication/fetcher.ts";
 import type { ReplicationMessage } from "../replication/messages.ts";
@@ -295,6 +295,8 @@ export class ScopeSet {
   }
 
   readonly #countOwnNames = (): number => {
-    return sumOf(this.#scopes.values(), (scope) => scope.names.table.sizeOf(this.#port.node.self));
+    let count = 0;
+    for (const { names } of this.#scopes.values()) count += names.table.sizeOf(this.#port.node.self);
+    return count;
   };
 }

@@ -1,7 +1,6 @@
 import { type Clock, monotonicNow } from "../kernel/clock.ts";
 import { InvariantError, LimitExceededError } from "../kernel/errors.ts";
 import type { Gauges } from "../kernel/gauges.ts";
-import { HashTable } from "../kernel/hash-table.ts";
 import type { NodeId } from "../kernel/ids.ts";
 import { memoryOfMeta } from "../kernel/memory-estimate.ts";
 import { Value } from "../kernel/value.ts";
@@ -58,12 +57,13 @@ class Request extends Wait<SuccessAnswer> implements Queueable {
   /** True if the request was queued for so long that little of its time was left. */
   #isLate = false;
 
-  constructor(context: RequestContext, id: RequestId, options: WaitOptions, input: NodeInput) {
+  constructor(context: RequestContext, options: WaitOptions, inputOf: (request: RequestId) => NodeInput) {
     super(context.waits, options);
+    this.id = this.serial;
+    const input = inputOf(this.id);
     this.#context = context;
     this.#input = input;
     this.#timeoutMs = options.timeoutMs;
-    this.id = id;
     const meta = "meta" in input ? input.meta : undefined;
     this.weight = "name" in input ? REQUEST_WEIGHT + (meta?.bytes.length ?? 0) : 0;
     if ("name" in input) this.chargeBytes(memoryOfRequest(input.name, meta));
@@ -92,7 +92,6 @@ class Request extends Wait<SuccessAnswer> implements Queueable {
   }
 
   protected override onSettled(): void {
-    this.#context.open.delete(this.id);
     this.#context.queue.remove(this);
   }
 
@@ -116,7 +115,6 @@ interface RequestOptions {
 }
 
 interface RequestContext extends RequestOptions {
-  readonly open: HashTable<RequestId, Request>;
   readonly missed: MissedDeadlines;
   tooSlow(): LimitExceededError;
 }
@@ -124,13 +122,12 @@ interface RequestContext extends RequestOptions {
 /** Sends requests to this node's state machine, and matches the answers to their callers. */
 export class MachineRequests {
   readonly #context: RequestContext;
-  #lastId: RequestId = 0;
   #refused: { readonly error: Error; readonly promise: Promise<never> } | undefined;
 
   constructor(options: RequestOptions) {
     const make = () => new LimitExceededError("registerMs", options.registerMs, TOO_SLOW);
     const tooSlow = () => options.limitErrors.error("registerMs", make);
-    this.#context = { ...options, open: new HashTable(), missed: new MissedDeadlines(), tooSlow };
+    this.#context = { ...options, missed: new MissedDeadlines(), tooSlow };
   }
 
   /**
@@ -164,15 +161,12 @@ export class MachineRequests {
     input: (request: RequestId) => NodeInput,
     onFed?: () => void,
   ): Promise<SuccessAnswer> {
-    this.#lastId += 1;
-    const id = this.#lastId;
     let request: Request;
     try {
-      request = new Request(this.#context, id, options, input(id));
+      request = new Request(this.#context, options, input);
     } catch (error) {
       return Promise.reject(error);
     }
-    this.#context.open.set(id, request);
     if (onFed !== undefined || this.#context.queue.admit(request)) request.begin();
     onFed?.();
     return request.promise;
@@ -188,7 +182,7 @@ export class MachineRequests {
   }
 
   answer(id: RequestId, answer: Answer): void {
-    const request = this.#context.open.get(id);
+    const request = this.#context.waits.open.get(id) as Request | undefined;
     if (answer.kind === "error") request?.reject(answer.error);
     else request?.resolve(answer);
   }

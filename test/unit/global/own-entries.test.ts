@@ -8,13 +8,12 @@ import { Value } from "../../../src/kernel/value.ts";
 
 const COMMON = {
   name: "x",
-  owner: "a" as NodeId,
+  id: 0,
   meta: Value.undefined,
   stamp: "0".repeat(13) as Stamp,
   claim: 0,
   supersedes: [],
   was: 0,
-  provisional: false,
 };
 const numbers = (entries: readonly NameEntry[]) => entries.map(({ sequence }) => sequence);
 
@@ -25,7 +24,7 @@ test("a process's names stay in registration order when some of them are removed
   for (let sequence = 1; sequence <= 1_000; sequence += 1) {
     const addsOfFour = sequence % 200 < 80 ? 3 : 1;
     if (live.length === 0 || random.u32() % 4 < addsOfFour) {
-      const entry = NameEntry.of({ ...COMMON, id: sequence, sequence, serial: 1 + (random.u32() % 3) });
+      const entry = NameEntry.of("a" as NodeId, sequence, { ...COMMON, serial: 1 + (random.u32() % 3) });
       live.push(entry);
       own.add(entry);
     } else for (const entry of live.splice(random.u32() % live.length, 1)) own.remove(entry);

@@ -64,8 +64,8 @@ done
 results=() failed=0
 for name in "${names[@]}"; do
   case $name in
-    nats-*) program=nats-server tests=(test/real/bus/nats- test/real/lease/jetstream-) ;;
-    *) program=redis-server tests=(test/real/lease/redis- test/real/lease/token) ;;
+    nats-*) program=nats-server tests=(test/real/bus/nats- test/real/drivers/jetstream/) ;;
+    *) program=redis-server tests=(test/real/drivers/redis/leases- test/real/lease/token) ;;
   esac
   log=$servers/$name.log
   version=$("$servers/$name/$program" --version | sed 's/ sha=.*//')

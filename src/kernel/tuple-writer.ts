@@ -163,7 +163,7 @@ export class TupleWriter {
     const room = 3 * text.length;
     this.#reserve(MAX_HEADER_BYTES + room);
     const start = this.#at + textHeaderBytes(text.length);
-    const length = utf8Write.call(this.#bytes, text, start, room);
+    const length = writeUtf8(this.#bytes, text, start, room);
     const target = this.#at + textHeaderBytes(length);
     if (target !== start) this.#bytes.copyWithin(target, start, start + length);
     this.#textHeader(length);
@@ -240,11 +240,25 @@ function insertParts(rest: Uint8Array, parts: readonly LargePart[], size: number
   return plainView(message);
 }
 
+/** Returns the number of bytes written. */
+function writeUtf8(target: Buffer, text: string, start: number, room: number): number {
+  let at = start;
+  for (let index = 0; index < text.length; index += 1) {
+    const unit = text.charCodeAt(index);
+    const isSurrogate = (unit & 0xf800) === 0xd800;
+    if (isSurrogate || text.length > MAX_SHORT_BYTES) return utf8Write.call(target, text, start, room);
+    if (unit >= 0x800) target[at++] = 0xe0 | (unit >> 12);
+    if (unit >= 0x80) target[at++] = (unit < 0x800 ? 0xc0 : 0x80) | ((unit >> 6) & 0x3f);
+    target[at++] = unit < 0x80 ? unit : 0x80 | (unit & 0x3f);
+  }
+  return at - start;
+}
+
 function writeContent(target: Buffer, at: number, content: string | Uint8Array, length: number): void {
   // ASCII text is simply copied.
   if (typeof content === "string")
     target.write(content, at, length, length === content.length ? "latin1" : "utf8");
-  else if (content.length === length) target.set(content, at);
+  else if (content.byteLength === length) target.set(content, at);
   else throw new TypeError("A byte array was resized or detached while it was being encoded.");
 }
 

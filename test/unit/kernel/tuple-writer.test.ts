@@ -26,3 +26,15 @@ test("a small message does not keep the buffer of a large one alive", () => {
   const large = writer.pack(new Array(1_000).fill("a".repeat(100)));
   expect(writer.pack(1).buffer === large.buffer).toBe(false);
 });
+
+test("short texts of every UTF-8 width have the same bytes as in the MessagePack library", () => {
+  const texts = [0x7f, 0x80, 0x7ff, 0x800, 0xd7ff, 0xe000, 0xffff, 0x1_0000].flatMap((code) =>
+    Array.from({ length: 50 }, (_, count) => `é-${String.fromCodePoint(code).repeat(count)}`),
+  );
+  expect(hex(new TupleWriter().pack(texts))).toBe(hex(pack(texts)));
+});
+
+test("a byte array that overstates its length is refused, instead of sending stale bytes", () => {
+  const bytes = Object.defineProperty(new Uint8Array(1), "length", { value: 100 });
+  expect(() => new TupleWriter().pack(bytes)).toThrow(TypeError);
+});

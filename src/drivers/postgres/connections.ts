@@ -108,14 +108,14 @@ export class Connections {
     extendWhileReceiving(request, () => client.connection?.stream?.bytesRead ?? 0);
     let isBroken = false;
     try {
-      const isNamed = name !== undefined && (await this.#prepared.use(client, name, text));
+      const isNamed = name !== undefined && (await this.#prepared.use(client, name));
       signal.throwIfAborted();
       const asText = isNamed ? { name, text, values, types: AS_TEXT } : { text, values, types: AS_TEXT };
       return await client.query(asText);
     } catch (error) {
-      // Discard the connection, as `pool.query` does. After a failover, for example, only a new one reaches the new primary.
-      isBroken = !isConflict(error);
       if (isNotPrepared(error)) this.#prepared.isEnabled = false;
+      // Discard the connection, as `pool.query` does. After a failover, for example, only a new one reaches the new primary.
+      else isBroken = !isConflict(error);
       throw error;
     } finally {
       if (!signal.aborted) {

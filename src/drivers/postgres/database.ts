@@ -28,13 +28,16 @@ export class Database {
   }
 
   async run(statement: Statement, request: StoreRequest): Promise<readonly unknown[]> {
+    let wasTableMissing = false;
     for (let tries = 1; ; tries += 1) {
       await this.#prepared.ensure(request);
       try {
         return rowsOf(await this.#connections.query(statement, request));
       } catch (error) {
-        if (isTableMissing(error) && tries === 1) this.#prepared.reset();
-        else if (!(wasRolledBack(error) || isNotPrepared(error)) || tries === MAX_TRIES) throw error;
+        if (isTableMissing(error) && !wasTableMissing) {
+          wasTableMissing = true;
+          this.#prepared.reset();
+        } else if (!(wasRolledBack(error) || isNotPrepared(error)) || tries >= MAX_TRIES) throw error;
       }
     }
   }

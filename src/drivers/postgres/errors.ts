@@ -19,10 +19,14 @@ export function isConflict(error: unknown): boolean {
   return wasRolledBack(error) || isLockTimeout(error);
 }
 
-/** True if a statement did not run, because the program has discarded it (`DISCARD ALL`) or changes its text, as some tracers do. */
+/**
+ * True if a statement did not run because of its name: the program has discarded it (`DISCARD ALL`), connections share a server
+ * process (PGlite), or a tracer changes its text.
+ */
 export function isNotPrepared(error: unknown): boolean {
   return (
     codeOf(error) === "26000" ||
+    codeOf(error) === "42P05" ||
     String(valueAt(error, ["message"])).startsWith("Prepared statements must be unique")
   );
 }

@@ -1,6 +1,6 @@
 import { monotonicNow } from "../../kernel/clock.ts";
 import { realClock } from "../../kernel/real-clock.ts";
-import { valueAt } from "../../kernel/unknown-fields.ts";
+import { isRecord, valueAt } from "../../kernel/unknown-fields.ts";
 import { rowsOf } from "./rows.ts";
 
 /**
@@ -13,13 +13,12 @@ const MIN_USES = 10;
 
 interface Client {
   readonly processID?: unknown;
-  query(statement: { readonly text: string }): Promise<unknown>;
+  query(statement: { readonly text: string; readonly values?: unknown[] }): Promise<unknown>;
 }
 
 interface Usage {
   untilMs: number;
   uses: number;
-  isPrepared: boolean;
 }
 
 /** Decides when a statement is sent by name, so that the server need not parse and plan it again. */
@@ -29,26 +28,28 @@ export class PreparedStatements {
   readonly #usages = new WeakMap<Client, Record<string, Usage>>();
 
   /** Counts one use. @returns true if it should carry the name */
-  async use(client: Client, name: string, text: string): Promise<boolean> {
+  async use(client: Client, name: string): Promise<boolean> {
     if (!this.isEnabled) return false;
     const usages = this.#usages.get(client) ?? {};
     this.#usages.set(client, usages);
-    usages[name] ??= { untilMs: 0, uses: 0, isPrepared: false };
+    usages[name] ??= { untilMs: 0, uses: 0 };
     const usage = usages[name];
     const nowMs = monotonicNow(realClock);
     if (nowMs >= usage.untilMs) Object.assign(usage, { untilMs: nowMs + PLAN_MS, uses: 0 });
     usage.uses += 1;
     if (usage.uses !== MIN_USES) return usage.uses > MIN_USES;
-    // `pg` prepares each name only once.
-    if (usage.isPrepared) await client.query({ text: `DEALLOCATE ${name}; PREPARE ${name} AS ${text}` });
-    else if (await isBehindPooler(client)) this.isEnabled = false;
-    usage.isPrepared = true;
+    // `pg` has no public way to prepare a name again, and Pgpool-II cannot bind a statement that SQL's PREPARE has replaced.
+    const parsed = valueAt(client, ["connection", "parsedStatements"]);
+    if (isRecord(parsed) && name in parsed) {
+      await client.query({ text: `DEALLOCATE ${name}` });
+      Reflect.deleteProperty(parsed, name);
+    } else if (!isRecord(parsed) || (await isBehindPooler(client))) this.isEnabled = false;
     return this.isEnabled;
   }
 }
 
 /** A pooler such as PgBouncer may change the server process between statements, so it makes up the process id at login. */
 async function isBehindPooler(client: Client): Promise<boolean> {
-  const [row] = rowsOf(await client.query({ text: "SELECT pg_backend_pid()::text AS pid" }));
-  return valueAt(row, ["pid"]) !== String(client.processID);
+  const text = "SELECT 1 WHERE pg_backend_pid()::text = $1";
+  return rowsOf(await client.query({ text, values: [String(client.processID)] })).length === 0;
 }

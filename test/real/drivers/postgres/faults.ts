@@ -170,28 +170,49 @@ export function describePostgresFaults(
     await expect(store.claim(A, 1n)).rejects.toThrow("Unexpected result from PostgreSQL");
   });
 
-  /** A store on one connection. */
+  /** A store on one connection, with a stopped clock. */
   async function busy(onConnect: (client: PoolClient) => void = () => undefined) {
+    const clock = vi.spyOn(realClock, "monotonicMs").mockReturnValue(0);
+    onTestFinished(() => clock.mockRestore());
     const pool = newPool({ max: 1 }).on("connect", onConnect);
-    const { a, store } = await filled(pool);
+    const { a, store, table } = await filled(pool);
     /** Saves often, and returns when the statement was prepared, if it is. */
     const saveOften = async (): Promise<unknown> => {
       for (let count = 0; count < 20; count += 1)
         expect(await store.save(A, a, 2, recordOf("x"))).toBe("saved");
       return (await pool.query("SELECT prepare_time::text AS at FROM pg_prepared_statements")).rows[0]?.at;
     };
-    return { pool, saveOften };
+    return { a, clock, pool, saveOften, store, table };
   }
 
   test("a frequent PostgreSQL statement is prepared, and later planned anew", async () => {
-    const clock = vi.spyOn(realClock, "monotonicMs").mockReturnValue(0);
-    onTestFinished(() => clock.mockRestore());
-    const { saveOften } = await busy();
+    const { clock, pool, saveOften } = await busy();
     const first = await saveOften();
     expect(first).toBeTypeOf("string");
     expect(await saveOften()).toBe(first);
     clock.mockReturnValue(2_000);
     expect([first, undefined]).not.toContain(await saveOften());
+    // Pgpool-II can only bind statements that were prepared through the protocol.
+    expect((await pool.query("SELECT FROM pg_prepared_statements WHERE from_sql")).rowCount).toBe(0);
+  });
+
+  test("PostgreSQL saves continue on the same connection if their statement name is taken", async () => {
+    const { pool, saveOften } = await busy();
+    await saveOften();
+    const client = await pool.connect();
+    const { rows } = await client.query("SELECT name FROM pg_prepared_statements");
+    client.release(true);
+    await pool.query(`PREPARE ${rows[0].name} AS SELECT 1`);
+    expect(await saveOften()).toBeDefined();
+  });
+
+  test("a PostgreSQL table that is dropped along with its statements is created again", async () => {
+    const warn = vi.spyOn(process, "emitWarning").mockReturnValue();
+    onTestFinished(() => warn.mockRestore());
+    const { a, pool, saveOften, store, table } = await busy();
+    await saveOften();
+    await pool.query(`DEALLOCATE ALL; DROP TABLE ${table}`);
+    expect(await store.save(A, a, 3, recordOf("x"))).toBe("superseded");
   });
 
   test("no PostgreSQL statement is prepared behind a pooler", async () => {
@@ -201,12 +222,12 @@ export function describePostgresFaults(
 
   test("PostgreSQL saves continue unprepared after DISCARD ALL", async () => {
     const { pool, saveOften } = await busy();
-    await eventually(async () => (await saveOften()) !== undefined);
+    expect(await saveOften()).toBeDefined();
     await pool.query("DISCARD ALL");
     expect(await saveOften()).toBeUndefined();
   });
 
-  test("PostgreSQL saves continue unprepared if a tracer adds comments", async () => {
+  test("PostgreSQL saves continue on the same connection if a tracer adds comments", async () => {
     let count = 0;
     const { saveOften } = await busy((client) => {
       const send = client.query.bind(client) as (...args: unknown[]) => unknown;
@@ -214,7 +235,7 @@ export function describePostgresFaults(
         send(typeof given === "string" ? given : { ...given, text: `${given.text} -- ${count++}` }, ...rest);
       Object.assign(client, { query });
     });
-    expect(await saveOften()).toBeUndefined();
+    expect(await saveOften()).toBeDefined();
   });
 
   test("the PostgreSQL store reports a truncated object state as an error", async () => {

@@ -243,8 +243,8 @@ export class RedisLink {
   }
 
   #fail(open: OpenConnection, id: number, error: string): void {
-    // Strip the suffix "script: …, on @user_script:62.", which means nothing to users.
-    const message = error.replace(/ script: \w{40}, on @.*$/, "");
+    // Strip the position in the script, which means nothing to users. Redis 6 puts it first, and later versions last.
+    const message = error.replace(/^@user_script: \d+: -| script: \w{40}, on @.*$/, "");
     this.#warn(
       message.startsWith("MISCONF")
         ? refusedFor(message).message

@@ -101,7 +101,7 @@ test("a Redis error reply fails its request, and is logged once between health c
   await accept();
   for (const id of [1, 2, 3, 4]) send(id);
   await reply(0, `OOM script: ${"a".repeat(40)}, on @user_script:62.`);
-  await reply(1, "OOM");
+  await reply(1, "@user_script: 62: -OOM");
   expect([events, warnings.length]).toEqual([["up 0", "1 OOM", "2 OOM"], 1]);
   await wait(60_000);
   await reply(2, "OOM");

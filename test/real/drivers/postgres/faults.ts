@@ -215,6 +215,17 @@ export function describePostgresFaults(
     expect(await store.save(A, a, 3, recordOf("x"))).toBe("superseded");
   });
 
+  test("PostgreSQL stores that share a pool each keep their prepared statement", async () => {
+    const { pool, saveOften } = await busy();
+    await saveOften();
+    const { a, store } = await filled(pool);
+    const query = vi.spyOn(Client.prototype, "query");
+    onTestFinished(() => query.mockRestore());
+    for (let count = 0; count < 20; count += 1) await store.save(A, a, 2, recordOf("x"));
+    expect(query).toHaveBeenLastCalledWith(expect.objectContaining({ name: expect.any(String) }));
+    expect((await pool.query("SELECT FROM pg_prepared_statements")).rowCount).toBe(2);
+  });
+
   test("no PostgreSQL statement is prepared behind a pooler", async () => {
     const { saveOften } = await busy((client) => Object.assign(client, { processID: 1 }));
     expect(await saveOften()).toBeUndefined();

@@ -61,6 +61,22 @@ test("a Redis server that restarts with lease data is not mistaken for an empty 
   expect(reply).toMatchObject({ kind: "guarded", needsFloor: true, empty: false });
 });
 
+test("renewals do not end a Redis guard period if a session expired during the silence", async () => {
+  await using fixture = new RedisFixture();
+  const { server, member } = await setUp(fixture);
+  const silentSinceMs = await server.ask("HINCRBY", `${PREFIX}state`, "seen", `${-TTL_MS}`);
+  await server.ask("ZADD", `${PREFIX}sessions`, `${Number(silentSinceMs) + 1}`, makeSessionId("b", 1));
+  await member.renew();
+  expect(await member.renew()).toMatchObject({ kind: "kept", waitMs: expect.any(Number) });
+});
+
+test("Redis orders a lease session's connections as numbers", async () => {
+  await using fixture = new RedisFixture();
+  const { member } = await setUp(fixture);
+  expect(await member.ask("renew", {}, 10)).toMatchObject({ kind: "kept" });
+  expect(await member.ask("renew", {}, 9)).toEqual({ kind: "stale" });
+});
+
 test("Redis leases warn if the database does not exist or the user may not run scripts", async () => {
   await using fixture = new RedisFixture();
   const server = await fixture.server();

@@ -1,13 +1,11 @@
 import { Builder } from "../../src/addons/channels/builder.ts";
-import { Clients } from "../../src/addons/channels/clients.ts";
-import { ClientConnection, type Transport } from "../../src/addons/channels/connection.ts";
+import type { Transport } from "../../src/addons/channels/connection.ts";
 import type { Frame } from "../../src/addons/channels/messages.ts";
 import { parseOptions } from "../../src/addons/channels/options.ts";
 import { ChannelServer } from "../../src/addons/channels/server.ts";
 import type { Channels, ChannelsOptions, User } from "../../src/channels.ts";
 import type { ClusterNode } from "../../src/index.ts";
 import { loggerTo } from "./channels-fixture.ts";
-import { pendingStops } from "./leaks.ts";
 import { addRooms, connectByName } from "./rooms.ts";
 
 type ParsedFrame = readonly [joinRef: unknown, ref: unknown, topic: string, event: string, payload: unknown];
@@ -55,15 +53,12 @@ export function serveWithoutSockets(node: ClusterNode, options: Partial<Channels
   const problems: string[] = [];
   const settings = parseOptions(node, { connect: connectByName, logger: loggerTo(problems), ...options });
   const server = new ChannelServer(settings);
-  const { services } = server;
+  const { clients, services } = server;
   const app = addRooms(new Builder(server) as unknown as Channels<User, never>);
-  const clients = new Clients(settings, services);
   const connect = (user: User = { id: "ann" }, isCurrentClient = false) => {
     const transport = new RecordingTransport();
     const handshake = { request: { params: {}, headers: {}, address: "" }, isCurrentClient };
-    const connection = new ClientConnection(services, transport, user, clients, handshake);
-    // The server does not track this connection, so the test must close it.
-    pendingStops.push(async () => connection.closed());
+    const connection = clients.serve(transport, user, handshake);
     const send = (...frame: readonly unknown[]): void => connection.receive(JSON.stringify(frame));
     return { connection, send, transport };
   };

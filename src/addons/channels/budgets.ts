@@ -62,30 +62,26 @@ const MAX_USER_ACCOUNTS = 10_000;
 /** V8 gives up from 80 % on. */
 const HEAP = { shortFraction: 0.7, readEveryMs: 100 } as const;
 
-/** The use of a rate, as the time that it takes to pay off. */
-class Debt {
-  #paidAtMs = 0;
+/** The use of a rate, as the monotonic time at which it is paid off. */
+type Debt = number;
 
-  ms(nowMs: number): number {
-    return Math.max(0, this.#paidAtMs - nowMs);
-  }
+const owedMs = (debt: Debt | undefined, nowMs: number): number => Math.max(0, (debt ?? 0) - nowMs);
 
-  add(ms: number, nowMs: number, maxMs = Number.POSITIVE_INFINITY): void {
-    this.#paidAtMs = nowMs + Math.max(0, Math.min(this.ms(nowMs) + ms, maxMs));
-  }
+function charged(debt: Debt, ms: number, nowMs: number, maxMs = Number.POSITIVE_INFINITY): Debt {
+  return nowMs + Math.max(0, Math.min(owedMs(debt, nowMs) + ms, maxMs));
 }
 
 /** What reconnecting must not clear. All guests may share an account, so its debts count only after it has harmed others. */
 interface UserAccount {
-  readonly floods: Debt;
+  floods: Debt;
   /** Like `NodeBudget.time`, for this account alone. */
-  readonly time: Debt;
+  time: Debt;
   /** The time that invalid inputs took. It holds back only frames with many values. */
-  readonly invalid: Debt;
+  invalid: Debt;
   /** What its connections owed for large frames when they were closed for flooding. Its next connections start with that. */
-  readonly large: Debt;
+  large: Debt;
   /** The time to read the rest of oversized frames, with the share and burst of `invalid`. */
-  readonly discarded: Debt;
+  discarded: Debt;
 }
 
 /** Guests have one id, and clients behind a proxy have one address. Only those who share both share an account. */
@@ -97,7 +93,7 @@ export function accountOf(userId: string, address = ""): string {
 interface Population {
   readonly connectionCount: number;
   readonly userCount: number;
-  connectionCountOf(userId: string): number;
+  connectionsOf(userId: string): { readonly size: number };
 }
 
 /** What a frame is charged for. */
@@ -112,7 +108,7 @@ export interface FrameSize {
 export class NodeBudget {
   readonly limits: ChannelLimits;
   readonly population: Population;
-  readonly time = new Debt();
+  time: Debt = 0;
   readonly slowLane = new SlowLane();
   /** The size of the frames that wait in all frame queues. */
   queuedBytes = 0;
@@ -145,33 +141,29 @@ export class NodeBudget {
 
   /** The time until an account no longer keeps the node busy. */
   busyMs(name: string, nowMs: number): number {
-    return Math.max(0, (this.#accounts.get(name)?.time.ms(nowMs) ?? 0) - TIME.nodeBurstMs);
+    return Math.max(0, owedMs(this.#accounts.get(name)?.time, nowMs) - TIME.nodeBurstMs);
   }
 
   /** The time until an account may send frames with many values again. */
   invalidMs(name: string, nowMs: number): number {
-    return (this.#accounts.get(name)?.invalid.ms(nowMs) ?? 0) - INVALID.burstMs;
+    return owedMs(this.#accounts.get(name)?.invalid, nowMs) - INVALID.burstMs;
   }
 
   /** Returns the account, if one of its connections was recently closed for flooding. */
   flooder(name: string, nowMs: number): UserAccount | undefined {
     const account = this.#accounts.get(name);
-    return account !== undefined && account.floods.ms(nowMs) > 0 ? account : undefined;
+    return owedMs(account?.floods, nowMs) > 0 ? account : undefined;
   }
 
   /** Counts processor time, if the account is open. */
   spend(name: string, ms: number, nowMs: number): void {
-    this.#accounts.get(name)?.time.add(ms / TIME.nodeShare, nowMs, LARGE.burstMs);
+    const account = this.#accounts.get(name);
+    if (account !== undefined)
+      account.time = charged(account.time, ms / TIME.nodeShare, nowMs, LARGE.burstMs);
   }
 
   open(name: string): UserAccount {
-    const account = this.#accounts.get(name) ?? {
-      floods: new Debt(),
-      time: new Debt(),
-      invalid: new Debt(),
-      large: new Debt(),
-      discarded: new Debt(),
-    };
+    const account = this.#accounts.get(name) ?? { floods: 0, time: 0, invalid: 0, large: 0, discarded: 0 };
     this.#accounts.delete(name);
     this.#accounts.set(name, account);
     evictOldest(this.#accounts, MAX_USER_ACCOUNTS);
@@ -182,9 +174,9 @@ export class NodeBudget {
   admissionDelayMs(account: string): number {
     const nowMs = monotonicMs();
     const { floods, large } = this.#accounts.get(account) ?? {};
-    if (floods === undefined || large === undefined || floods.ms(nowMs) <= FLOODS.burstMs) return 0;
-    const owedMs = Math.max(large.ms(nowMs) - LARGE.burstMs, this.invalidMs(account, nowMs));
-    return Math.min(FLOODS.admissionMs, Math.max(owedMs, this.busyMs(account, nowMs)));
+    if (owedMs(floods, nowMs) <= FLOODS.burstMs) return 0;
+    const debtMs = Math.max(owedMs(large, nowMs) - LARGE.burstMs, this.invalidMs(account, nowMs));
+    return Math.min(FLOODS.admissionMs, Math.max(debtMs, this.busyMs(account, nowMs)));
   }
 
   isMemoryShort(nowMs: number): boolean {
@@ -203,13 +195,13 @@ export class ConnectionBudget {
   readonly #userId: string;
   readonly #account: string;
   readonly #openedAfterFlood: boolean;
-  readonly #events = new Debt();
-  readonly #bytes = new Debt();
-  readonly #large = new Debt();
-  readonly #joins = new Debt();
-  readonly #time = new Debt();
-  readonly #excess = new Debt();
-  #renewals: Debt | undefined;
+  #events: Debt = 0;
+  #bytes: Debt = 0;
+  #large: Debt = 0;
+  #joins: Debt = 0;
+  #time: Debt = 0;
+  #excess: Debt = 0;
+  #renewals: Debt = 0;
   #round = -1;
   /** What was sent to this client alone since its last join. */
   #sentBytes = 0;
@@ -224,7 +216,7 @@ export class ConnectionBudget {
     const flooder = node.flooder(this.#account, nowMs);
     this.#openedAfterFlood = flooder !== undefined;
     // At most the burst, so that another guest's first large frame starts at once.
-    if (flooder !== undefined) this.#large.add(flooder.large.ms(nowMs), nowMs, LARGE.burstMs);
+    this.#large = charged(0, owedMs(flooder?.large, nowMs), nowMs, LARGE.burstMs);
   }
 
   /** True while the account owes for a flood from before this connection. It keeps its rates, but gets smaller bursts. */
@@ -234,7 +226,7 @@ export class ConnectionBudget {
 
   /** The wait of a frame behind so many others, by `eventsPerSecond` alone. */
   turnMs(ahead: number, nowMs: number): number {
-    return this.#events.ms(nowMs) + (ahead + 1) * this.#eventMs - SECOND_MS;
+    return owedMs(this.#events, nowMs) + (ahead + 1) * this.#eventMs - SECOND_MS;
   }
 
   /** Returns how long the frame must wait at least, or 0 if it may start. */
@@ -243,11 +235,11 @@ export class ConnectionBudget {
     return Math.max(
       0,
       this.turnMs(0, nowMs),
-      this.#bytes.ms(nowMs) - SECOND_MS,
-      isLarge ? this.#large.ms(nowMs) - LARGE.burstMs : 0,
+      owedMs(this.#bytes, nowMs) - SECOND_MS,
+      isLarge ? owedMs(this.#large, nowMs) - LARGE.burstMs : 0,
       isLarge ? this.node.busyMs(this.#account, nowMs) : 0,
       values > LARGE.freeValues ? this.node.invalidMs(this.#account, nowMs) : 0,
-      isJoin ? this.#joins.ms(nowMs) - LARGE.burstMs : 0,
+      isJoin ? owedMs(this.#joins, nowMs) - LARGE.burstMs : 0,
       this.#takesOthersTime(nowMs) || ((isLarge || isJoin) && this.#takesOthersMemory(nowMs))
         ? TIME.retryMs
         : 0,
@@ -256,19 +248,20 @@ export class ConnectionBudget {
 
   /** Charges a frame that starts. */
   take({ bytes, isJoin, values }: FrameSize, nowMs: number): void {
-    this.#events.add(this.#eventMs, nowMs);
-    this.#bytes.add((bytes * SECOND_MS) / this.node.limits.bytesPerSecond, nowMs);
-    this.#addLarge(this.#large, bytes + values * LARGE.valueBytes - LARGE.freeBytes, nowMs);
+    this.#events = charged(this.#events, this.#eventMs, nowMs);
+    this.#bytes = charged(this.#bytes, (bytes * SECOND_MS) / this.node.limits.bytesPerSecond, nowMs);
+    this.#large = this.#chargedLarge(this.#large, bytes + values * LARGE.valueBytes - LARGE.freeBytes, nowMs);
     if (!isJoin) return;
     // A join costs what it makes the server send: presences, a replay or a value. That is known only at the next one.
-    this.#addLarge(this.#joins, this.#sentBytes / Math.max(1, (nowMs - this.#joinedAtMs) / SECOND_MS), nowMs);
+    const seconds = Math.max(1, (nowMs - this.#joinedAtMs) / SECOND_MS);
+    this.#joins = this.#chargedLarge(this.#joins, this.#sentBytes / seconds, nowMs);
     this.#sentBytes = 0;
     this.#joinedAtMs = nowMs;
   }
 
   /** Takes back the event of a frame that started no work, so that refused joins do not delay the topics that work. */
   refund(nowMs: number): void {
-    this.#events.add(-this.#eventMs, nowMs);
+    this.#events = charged(this.#events, -this.#eventMs, nowMs);
   }
 
   /** True if the next frame must wait for a slice of the slow lane. */
@@ -284,20 +277,20 @@ export class ConnectionBudget {
 
   /** Charges processor time. Users have equal shares, and so have the connections of one user. */
   spend(ms: number, startMs: number): void {
-    const { population, time } = this.node;
-    const parts = Math.max(1, population.userCount * population.connectionCountOf(this.#userId));
-    this.#time.add(ms * parts, startMs, TIME.maxDebtMs);
-    time.add(ms / TIME.nodeShare, startMs, TIME.maxDebtMs);
+    const { population } = this.node;
+    const parts = Math.max(1, population.userCount * population.connectionsOf(this.#userId).size);
+    this.#time = charged(this.#time, ms * parts, startMs, TIME.maxDebtMs);
+    this.node.time = charged(this.node.time, ms / TIME.nodeShare, startMs, TIME.maxDebtMs);
     this.node.spend(this.#account, ms, startMs);
   }
 
   /** Returns false if the client sends so much in vain that it must be closed. */
   takeExcess(frames: number, nowMs: number): boolean {
-    const { eventsPerSecond } = this.node.limits;
+    const perSecond = Math.max(EXCESS.minPerSecond, this.node.limits.eventsPerSecond);
     const factor = nowMs < this.#invalidUntilMs || this.#takesOthersTime(nowMs) ? EXCESS.factor : 1;
     this.spend(frames * EXCESS.frameMs, nowMs);
-    this.#excess.add((frames * factor * SECOND_MS) / Math.max(EXCESS.minPerSecond, eventsPerSecond), nowMs);
-    const debtMs = this.#excess.ms(nowMs);
+    this.#excess = charged(this.#excess, (frames * factor * SECOND_MS) / perSecond, nowMs);
+    const debtMs = owedMs(this.#excess, nowMs);
     if (debtMs <= EXCESS.shortBurstMs) return true;
     const burstMs = this.followsFlood ? EXCESS.mediumBurstMs : EXCESS.burstMs;
     return debtMs <= burstMs && this.node.admissionDelayMs(this.#account) === 0;
@@ -306,18 +299,17 @@ export class ConnectionBudget {
   /** Returns false if the account has had too much read in vain. Its client then waits `closeMs` for the end of the connection. */
   takeDiscarded(bytes: number): boolean {
     const nowMs = monotonicMs();
-    const { discarded } = this.node.open(this.#account);
-    if (discarded.ms(nowMs) > INVALID.burstMs) return false;
-    discarded.add(bytes / LARGE.bytesPerMs / INVALID.share, nowMs);
+    const account = this.node.open(this.#account);
+    if (owedMs(account.discarded, nowMs) > INVALID.burstMs) return false;
+    account.discarded = charged(account.discarded, bytes / LARGE.bytesPerMs / INVALID.share, nowMs);
     return true;
   }
 
   /** A renewal runs `connect` and every `join`. It must not wait behind events, so it has a budget of its own. */
   takeRenewal(channels: number): boolean {
     const nowMs = monotonicMs();
-    this.#renewals ??= new Debt();
-    if (this.#renewals.ms(nowMs) > RENEWAL_BURST_MS) return false;
-    this.#renewals.add(Math.min(SECOND_MS, (1 + channels) * this.#eventMs), nowMs);
+    if (owedMs(this.#renewals, nowMs) > RENEWAL_BURST_MS) return false;
+    this.#renewals = charged(this.#renewals, Math.min(SECOND_MS, (1 + channels) * this.#eventMs), nowMs);
     return true;
   }
 
@@ -335,44 +327,44 @@ export class ConnectionBudget {
     if (frameBytes > LARGE.freeBytes) this.#invalidUntilMs = nowMs + EXCESS.burstMs;
     const bytes = (values - LARGE.freeValues) * LARGE.invalidValueBytes;
     if (bytes <= 0) return;
-    this.#addLarge(this.#large, bytes, nowMs);
+    this.#large = this.#chargedLarge(this.#large, bytes, nowMs);
     const debtMs = Math.min(ms, values * INVALID.maxValueMs) / INVALID.share;
-    this.node.open(this.#account).invalid.add(debtMs, nowMs, INVALID.maxDebtMs);
+    const account = this.node.open(this.#account);
+    account.invalid = charged(account.invalid, debtMs, nowMs, INVALID.maxDebtMs);
     this.node.spend(this.#account, bytes / LARGE.bytesPerMs, nowMs);
   }
 
   /** How long a client that floods now is left waiting for its close. It is 0 for an account's first flood. */
   holdMs(): number {
     const nowMs = monotonicMs();
-    return (this.node.flooder(this.#account, nowMs)?.floods.ms(nowMs) ?? 0) * FLOODS.holdShare;
+    return owedMs(this.node.flooder(this.#account, nowMs)?.floods, nowMs) * FLOODS.holdShare;
   }
 
   onClosed(wasFlooding: boolean): void {
     const nowMs = monotonicMs();
-    const owedMs = this.#large.ms(nowMs);
-    if (!wasFlooding && owedMs === 0) return;
-    const { floods, large } = this.node.open(this.#account);
+    if (!wasFlooding && owedMs(this.#large, nowMs) === 0) return;
+    const account = this.node.open(this.#account);
     if (!wasFlooding) return;
-    floods.add(FLOODS.eachMs, nowMs, FLOODS.maxDebtMs);
-    large.add(owedMs, nowMs, FLOODS.maxDebtMs);
+    account.floods = charged(account.floods, FLOODS.eachMs, nowMs, FLOODS.maxDebtMs);
+    account.large = charged(account.large, owedMs(this.#large, nowMs), nowMs, FLOODS.maxDebtMs);
   }
 
   get #eventMs(): number {
     return SECOND_MS / this.node.limits.eventsPerSecond;
   }
 
-  #addLarge(debt: Debt, bytes: number, nowMs: number): void {
-    if (bytes > 0) debt.add(this.node.largeMs(bytes, nowMs), nowMs, LARGE.maxDebtMs);
+  #chargedLarge(debt: Debt, bytes: number, nowMs: number): Debt {
+    return bytes > 0 ? charged(debt, this.node.largeMs(bytes, nowMs), nowMs, LARGE.maxDebtMs) : debt;
   }
 
   #takesOthersTime(nowMs: number): boolean {
-    return this.#time.ms(nowMs) > TIME.burstMs && this.node.time.ms(nowMs) > TIME.nodeBurstMs;
+    return owedMs(this.#time, nowMs) > TIME.burstMs && owedMs(this.node.time, nowMs) > TIME.nodeBurstMs;
   }
 
   /** Joins and large events stay in memory, and parsed JSON can take twenty times the size of its text. */
   #takesOthersMemory(nowMs: number): boolean {
     const { population } = this.node;
-    const own = population.connectionCountOf(this.#userId);
+    const own = population.connectionsOf(this.#userId).size;
     return own > Math.max(10, population.connectionCount / 10) && this.node.isMemoryShort(nowMs);
   }
 }

@@ -9,7 +9,6 @@ import type { ChannelOwner, ChannelView } from "./channel-types.ts";
 import { contextOf, senderOf, visitOf } from "./context.ts";
 import type { ChannelDefinition, Definition, LiveDefinition } from "./definitions.ts";
 import { EventQueue, withAge } from "./event-queue.ts";
-import type { FeedSubscription } from "./feed.ts";
 import { HandlerStreams } from "./handler-streams.ts";
 import { refuseUnknown, runHandler } from "./handlers.ts";
 import type { HeldEvent } from "./history/held-events.ts";
@@ -24,6 +23,7 @@ import type { Match } from "./routes.ts";
 import { andThen } from "./schema.ts";
 import type { Services } from "./services.ts";
 import { monotonicMs, withinConnectMs } from "./system.ts";
+import type { Topic } from "./topics.ts";
 import type { User } from "./types.ts";
 import { ShareExceededError } from "./user-objects.ts";
 import { checkFrameSize, encodePush, framePrefix } from "./wire.ts";
@@ -64,7 +64,7 @@ export class Channel implements ChannelView {
   #prefix: string | undefined;
   #events: EventQueue | undefined;
   #streams: HandlerStreams | undefined;
-  #feed: FeedSubscription | HistorySubscription | LiveSubscription | undefined;
+  #feed: Topic | HistorySubscription | LiveSubscription | undefined;
   /** The arguments of a live object's read. */
   #args: readonly unknown[] | undefined;
   #presence: ChannelPresence | undefined;
@@ -84,10 +84,6 @@ export class Channel implements ChannelView {
     this.#joinRef = join.joinRef;
   }
 
-  get userId(): string {
-    return this.owner.userId;
-  }
-
   get isJoined(): boolean {
     return this.#phase === "joined";
   }
@@ -97,7 +93,6 @@ export class Channel implements ChannelView {
   }
 
   start(): void {
-    this.services.members.add(this.owner.userId, this);
     if (this.owner.user.expiresMs !== undefined) this.#separateHandlers();
     this.#runJoin((scope) => this.#subscribe(scope));
   }
@@ -322,7 +317,7 @@ export class Channel implements ChannelView {
         : this.#listen(definition);
     this.#feed = feed;
     // Subscribing can end the channel.
-    if (this.#phase !== "joining") return feed.leave();
+    if (this.#phase !== "joining") return feed.leave(this.owner);
     if (definition.presence !== false)
       this.#presence = new ChannelPresence(this, scope.meta ?? defaultMeta(definition.presence));
     if (definition.kind === "channel") this.#presence?.join();
@@ -331,7 +326,7 @@ export class Channel implements ChannelView {
       this.#phase = "joined";
       this.owner.report({ kind: "admitted", topic: this.topic });
       scope.open();
-      feed.start();
+      feed.start(this.owner);
       this.#presence?.start();
       this.#proceed();
     });
@@ -351,7 +346,7 @@ export class Channel implements ChannelView {
     const previous = this.#feed;
     const feed = this.#watch(definition, args);
     this.#feed = feed;
-    previous?.leave();
+    previous?.leave(this.owner);
     if (this.isJoined) feed.start();
     else feed.leave();
   }
@@ -361,7 +356,7 @@ export class Channel implements ChannelView {
     this.#events?.resume();
   }
 
-  #listen({ history, recent: maxRecent }: ChannelDefinition): FeedSubscription {
+  #listen({ history, recent: maxRecent }: ChannelDefinition): Topic | HistorySubscription {
     if (!history) return this.services.topics.subscribe(this.topic, this.owner);
     const asked = typeof this.#recent === "number" && this.#recent > 0 ? Math.floor(this.#recent) : 0;
     const options = { recent: Math.min(asked, maxRecent), sender: senderOf(this.owner) };
@@ -469,7 +464,6 @@ export class Channel implements ChannelView {
     this.#phase = "ended";
     this.#cancelTimer?.();
     this.#events?.take();
-    this.services.members.delete(owner.userId, this);
     this.#release();
     if (this.#refusal !== undefined) this.#send("refused", JSON.stringify(this.#refusal));
     owner.report(
@@ -482,7 +476,7 @@ export class Channel implements ChannelView {
 
   /** Idempotent. */
   #release(): void {
-    this.#feed?.leave();
+    this.#feed?.leave(this.owner);
     this.#presence?.leave();
     this.#join.abort();
     this.#handlers.abort();

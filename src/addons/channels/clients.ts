@@ -57,7 +57,7 @@ export class Clients implements ConnectionOwner {
   /** The running calls of `connect`, by their HTTP request or, for a renewal, their connection. */
   readonly #logins = new Map<object, AbortController>();
   readonly #warned = new Set<OriginVerdict>();
-  #onAllEnded: (() => void)[] = [];
+  readonly #onAllEnded: (() => void)[] = [];
   #isAccepting = true;
 
   constructor(settings: Pick<Settings, "connect" | "judgeOrigin">, services: Services) {
@@ -74,8 +74,8 @@ export class Clients implements ConnectionOwner {
     return this.#byUser.size;
   }
 
-  connectionCountOf(userId: string): number {
-    return this.#byUser.get(userId).size;
+  connectionsOf(userId: string): ReadonlySet<ClientConnection> {
+    return this.#byUser.get(userId);
   }
 
   get connections(): ClientConnection[] {
@@ -162,6 +162,14 @@ export class Clients implements ConnectionOwner {
     const delayMs = this.budget.admissionDelayMs(accountOf(user.id, asked.address));
     if (delayMs > 0) await pause(realClock, Math.min(delayMs, this.#services.limits.connectMs / 2));
     return this.#admitted(user, startedMs, { request: asked, isCurrentClient: isCurrentClient(query) });
+  }
+
+  serve(transport: Transport, user: User, handshake: Handshake): ClientConnection {
+    const connection = new ClientConnection(this.#services, transport, user, this, handshake);
+    this.#open.add(connection);
+    this.#byUser.add(connection.userId, connection);
+    transport.serve(connection);
+    return connection;
   }
 
   async logIn(request: ConnectRequest, client: IncomingMessage | ClientConnection): Promise<Login> {
@@ -271,10 +279,7 @@ export class Clients implements ConnectionOwner {
     const open = (transport: Transport): void => {
       const isRevoked = this.#isRevoked(user, startedMs);
       this.#endPending();
-      const connection = new ClientConnection(this.#services, transport, user, this, handshake);
-      this.#open.add(connection);
-      this.#byUser.add(connection.userId, connection);
-      transport.serve(connection);
+      const connection = this.serve(transport, user, handshake);
       // A disconnect or a drain since the admission did not see this connection.
       if (isRevoked) connection.close("disconnected");
       else if (!this.#isAccepting) connection.close("restart");
@@ -288,9 +293,7 @@ export class Clients implements ConnectionOwner {
   }
 
   #notifyIfEnded(): void {
-    if (this.#onAllEnded.length === 0 || this.#byUser.keys().next().done !== true) return;
-    for (const resolve of this.#onAllEnded) resolve();
-    this.#onAllEnded = [];
+    if (this.#byUser.size === 0) for (const resolve of this.#onAllEnded.splice(0)) resolve();
   }
 }
 

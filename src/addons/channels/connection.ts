@@ -93,6 +93,8 @@ export class ClientConnection implements ChannelOwner, FrameQueueOwner {
   needsAllFrames = false;
   /** True from `inboundMessages` unanswered events until half of them are answered. */
   isOverloaded = false;
+  /** Why the server closed the connection, if it did. */
+  closeCause: CloseCause | undefined;
   #expiresMs: number | undefined;
   /** What a renewal passes to `connect`. Undefined while one is running, and if there is nothing to renew. */
   #request: ConnectRequest | undefined;
@@ -107,7 +109,6 @@ export class ClientConnection implements ChannelOwner, FrameQueueOwner {
   #unanswered = 0;
   /** `draining`: new frames are ignored, and the connection closes once its events are answered. */
   #phase: "open" | "draining" | "closed" = "open";
-  #cause: CloseCause | undefined;
   /** Set by `disconnect`. Nothing else is sent from then on. */
   #backlogs: readonly Backlog[] | undefined;
   #cancelExpiry: Cancel | undefined;
@@ -118,19 +119,19 @@ export class ClientConnection implements ChannelOwner, FrameQueueOwner {
     transport: Transport,
     user: User,
     owner: ConnectionOwner,
-    handshake?: Handshake,
+    handshake: Handshake,
   ) {
     this.user = user;
     this.userId = user.id;
-    this.isCurrentClient = handshake?.isCurrentClient === true;
-    this.#login = handshake?.isCurrentClient ? loginDigests(user.id, handshake.request) : undefined;
+    this.isCurrentClient = handshake.isCurrentClient;
+    this.#login = handshake.isCurrentClient ? loginDigests(user.id, handshake.request) : undefined;
     this.#services = services;
     this.#transport = transport;
     this.#owner = owner;
     this.#session = new ChannelSession(services.rules);
-    this.#budget = new ConnectionBudget(owner.budget, user.id, handshake?.request.address);
+    this.#budget = new ConnectionBudget(owner.budget, user.id, handshake.request.address);
     this.#frames = new FrameQueue(services, this, transport, this.#budget);
-    this.#setUser(user, handshake?.request);
+    this.#setUser(user, handshake.request);
     exposeGauges(services, (gauges) =>
       gauges.releases({ joins: this.channels.size, unanswered: this.#unanswered }),
     );
@@ -155,11 +156,6 @@ export class ClientConnection implements ChannelOwner, FrameQueueOwner {
 
   get isPaused(): boolean {
     return this.#frames.isPaused;
-  }
-
-  /** Why the server closed the connection, if it did. */
-  get closeCause(): CloseCause | undefined {
-    return this.#cause;
   }
 
   receive(frame: Incoming): void {
@@ -211,7 +207,7 @@ export class ClientConnection implements ChannelOwner, FrameQueueOwner {
   }
 
   isRevoked(): boolean {
-    return this.#cause === "disconnected" || this.#closeIfExpired();
+    return this.closeCause === "disconnected" || this.#closeIfExpired();
   }
 
   withPresenceWatch<T>(open: () => T): T {
@@ -229,8 +225,7 @@ export class ClientConnection implements ChannelOwner, FrameQueueOwner {
   }
 
   report(input: SessionInput): void {
-    const isEnd = input.kind === "ended" || input.kind === "refused";
-    if (isEnd) {
+    if (input.kind === "ended" || input.kind === "refused") {
       this.channels.delete(input.topic);
       this.#services.counts.channels -= 1;
     }
@@ -275,7 +270,7 @@ export class ClientConnection implements ChannelOwner, FrameQueueOwner {
       close();
       return;
     }
-    this.#cause = "disconnected";
+    this.closeCause = "disconnected";
     this.#frames.close();
     this.#cancelDrain?.();
     this.#cancelDrain = realClock.after(this.#services.limits.closeMs, close);
@@ -285,9 +280,9 @@ export class ClientConnection implements ChannelOwner, FrameQueueOwner {
   /** Closes the connection from the server's side. Idempotent. */
   close(cause: CloseCause): void {
     // Events that a closed connection left behind must not start after a `disconnect` either.
-    if (cause === "disconnected") this.#cause = cause;
+    if (cause === "disconnected") this.closeCause = cause;
     if (this.#phase === "closed") return;
-    this.#cause ??= cause;
+    this.closeCause ??= cause;
     const { counts, limits, logger } = this.#services;
     counts.closed[cause] += 1;
     // If the server sends too much at once, this repeats after every reconnect.
@@ -303,11 +298,11 @@ export class ClientConnection implements ChannelOwner, FrameQueueOwner {
 
   /** The transport has closed. Idempotent. */
   closed(): void {
-    if (this.#cause === undefined) this.#frames.flush();
+    if (this.closeCause === undefined) this.#frames.flush();
     if (this.#phase === "closed") return;
     this.#phase = "closed";
     this.#frames.close();
-    this.#budget.onClosed(this.#cause === "flooding");
+    this.#budget.onClosed(this.closeCause === "flooding");
     this.#cancelExpiry?.();
     this.#cancelDrain?.();
     this.#owner.onClosed(this);
@@ -315,7 +310,7 @@ export class ClientConnection implements ChannelOwner, FrameQueueOwner {
     nextMicrotask(() => this.report({ kind: "closed" }));
   }
 
-  #setUser(user: User, request: ConnectRequest | undefined): void {
+  #setUser(user: User, request: ConnectRequest): void {
     this.user = user;
     this.#expiresMs = user.expiresMs;
     this.#cancelExpiry?.();

@@ -44,7 +44,7 @@ export function subscribeShared<Feed extends { subscriptions: number }>(
   feeds: Map<string, Feed>,
   key: string,
   feed: Feed,
-  { close, leave, ready, start }: FeedSubscription & { close(): void },
+  { close, leave, ready, start }: Partial<FeedSubscription> & { close(): void },
 ): FeedSubscription {
   feeds.set(key, feed);
   feed.subscriptions += 1;
@@ -52,12 +52,12 @@ export function subscribeShared<Feed extends { subscriptions: number }>(
   return {
     ready,
     start: () => {
-      if (!hasLeft) start();
+      if (!hasLeft) start?.();
     },
     leave: () => {
       if (hasLeft) return;
       hasLeft = true;
-      leave();
+      leave?.();
       feed.subscriptions -= 1;
       if (feed.subscriptions > 0) return;
       // A newer feed may have taken the key.

@@ -68,7 +68,7 @@ export class FrameQueue {
   readonly #owner: FrameQueueOwner;
   readonly #reader: Reader;
   readonly #budget: ConnectionBudget;
-  readonly #queue: Arrival[] = [];
+  #queue: Arrival[] = [];
   #queuedBytes = 0;
   /** The part of that in leaves. They keep their order, so they may wait in a full queue, up to `ownBytes`. */
   #leaveBytes = 0;
@@ -217,8 +217,9 @@ export class FrameQueue {
     }
     this.#shift();
     try {
-      if (waitMs <= leftMs) this.#start(next, startMs);
-      else this.#refuse(next);
+      const isLate = waitMs > leftMs;
+      if (isLate) this.#owner.refuse(next.header, next.frame);
+      if (isLate || !this.#start(next, startMs)) this.countExcess(1 + next.bytes / EXCESS_BYTES);
     } catch (error) {
       this.#fail(error);
     }
@@ -229,16 +230,12 @@ export class FrameQueue {
     return true;
   }
 
-  #start(arrival: Arrival, nowMs: number): void {
+  /** Returns false if the frame started no work. */
+  #start(arrival: Arrival, nowMs: number): boolean {
     this.#budget.take(arrival, nowMs);
-    if (this.#owner.process(arrival)) return;
+    if (this.#owner.process(arrival)) return true;
     this.#budget.refund(nowMs);
-    this.countExcess(1 + arrival.bytes / EXCESS_BYTES);
-  }
-
-  #refuse({ bytes, frame, header }: Arrival): void {
-    this.#owner.refuse(header, frame);
-    this.countExcess(1 + bytes / EXCESS_BYTES);
+    return false;
   }
 
   #fail(error: unknown): void {
@@ -249,11 +246,7 @@ export class FrameQueue {
 
   #runControls(shifted: number): void {
     try {
-      for (
-        let next = this.#controls?.[0];
-        next !== undefined && next[0] <= shifted;
-        next = this.#controls?.[0]
-      ) {
+      for (let next = this.#controls?.[0]; next && next[0] <= shifted; next = this.#controls?.[0]) {
         this.#controls?.shift();
         this.#owner.process(next[1]);
       }
@@ -268,6 +261,8 @@ export class FrameQueue {
     this.#shifted += 1;
     this.#countQueued(arrival, -1);
     if (this.#queue.length === 0) {
+      // An emptied array would keep its capacity while the client is idle.
+      this.#queue = [];
       this.#pausesEndAtMs = undefined;
       this.#waitsForHandlers = false;
     }

@@ -50,7 +50,7 @@ export type ChannelLimits = {
    * makes an event miss its turn, the channel is restarted. Default: 120,000.
    */
   readonly handlerMs: number;
-  /** A WebSocket that is silent for this long is closed. Default: 60,000, which is two heartbeats of the client. */
+  /** A WebSocket that is silent for this long is closed, up to 1 % later. Default: 60,000, which is two heartbeats of the client. */
   readonly idleMs: number;
   /** The time for running handlers when a channel ends, and for a client to confirm a close. Default: 5,000. */
   readonly closeMs: number;

@@ -1,5 +1,3 @@
-import type { Gauges } from "../../kernel/gauges.ts";
-import { SetsByKey } from "../../kernel/sets-by-key.ts";
 import { looseFields } from "../../kernel/unknown-fields.ts";
 import type { HeldEvent } from "./history/held-events.ts";
 
@@ -14,7 +12,6 @@ export interface Removal {
 
 /** A channel, as a message to its user sees it. */
 interface Member {
-  readonly topic: string;
   sendToUser(event: HeldEvent): void;
   remove(removal: Removal): void;
 }
@@ -26,27 +23,19 @@ export type UserMessage = { readonly topic: string; readonly userId: string } & 
 );
 
 interface MembersParts {
+  connectionsOf(userId: string): Iterable<{ readonly channels: ReadonlyMap<string, Member> }>;
   /** Reaches the other nodes that have clients in a topic without history, in order with its broadcasts. */
   publishInTopic(message: UserMessage): void;
   /** Reaches all other nodes. */
   publishToAll(message: UserMessage): void;
 }
 
-/** This node's channels by user, from the start of `join` until they have ended. */
+/** Reaches a user's channels, from the start of `join` until they have ended. */
 export class Members {
   readonly #parts: MembersParts;
-  readonly #byUser = new SetsByKey<string, Member>();
 
   constructor(parts: MembersParts) {
     this.#parts = parts;
-  }
-
-  add(userId: string, member: Member): void {
-    this.#byUser.add(userId, member);
-  }
-
-  delete(userId: string, member: Member): void {
-    this.#byUser.delete(userId, member);
   }
 
   /**
@@ -69,19 +58,17 @@ export class Members {
       "after" | "event" | "isEarly" | "json" | "kind" | "message" | "topic" | "userId"
     >(received);
     if (typeof userId !== "string") return false;
+    if (typeof topic !== "string") return true;
     // A copy, because a channel that ends can start its successor.
-    for (const member of [...this.#byUser.get(userId)]) {
-      if (member.topic !== topic) continue;
+    for (const member of Array.from(this.#parts.connectionsOf(userId), ({ channels }) =>
+      channels.get(topic),
+    )) {
       if (kind === "remove")
-        member.remove({ message: textOf(message), after: textOf(after), isEarly: isEarly === true });
+        member?.remove({ message: textOf(message), after: textOf(after), isEarly: isEarly === true });
       else if (kind === "send" && typeof event === "string" && typeof json === "string")
-        member.sendToUser({ event, json, after: textOf(after) });
+        member?.sendToUser({ event, json, after: textOf(after) });
     }
     return true;
-  }
-
-  readGauges(gauges: Gauges): void {
-    gauges.releases({ members: this.#byUser.size });
   }
 }
 

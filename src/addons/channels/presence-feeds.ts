@@ -47,7 +47,6 @@ export class PresenceFeeds {
   subscribe(topic: string, follower: Follower): FeedSubscription {
     const feed = this.#feeds.get(topic) ?? this.#open(topic);
     return subscribeShared(this.#feeds, topic, feed, {
-      ready: undefined,
       start: () => {
         feed.followers.add(follower);
         if (feed.hasState) follower.state(feed.texts.state);
@@ -66,8 +65,6 @@ export class PresenceFeeds {
     const feed = this.#feeds.get(topic) ?? this.#open(topic);
     return subscribeShared(this.#feeds, topic, feed, {
       ready: feed.hasState ? undefined : feed.loaded,
-      start: () => {},
-      leave: () => {},
       close: () => feed.stopping.abort(),
     });
   }

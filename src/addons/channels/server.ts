@@ -33,12 +33,12 @@ const TAG_BYTES = 9;
 /** Connects the parts of one application on one node, and owns their lifetime. */
 export class ChannelServer {
   readonly services: Services;
+  readonly clients: Clients;
   readonly #settings: Settings;
   readonly #pubsub: PubSub;
   readonly #users: UsersTopic;
   /** Receives the node's `draining` notice. */
   readonly #process: Process;
-  readonly #clients: Clients;
   readonly #webSockets: WebSocketHttp;
   readonly #longPolls: LongPollHttp;
   readonly #endpoint: Endpoint;
@@ -59,16 +59,16 @@ export class ChannelServer {
     });
     this.services = this.#createServices();
     announce({ kind: "started", owner: this.services, name: `channels ${name}` });
-    this.#clients = new Clients(settings, this.services);
-    this.#webSockets = new WebSocketHttp(this.#clients, limits);
-    this.#longPolls = new LongPollHttp(this.#clients, limits);
+    this.clients = new Clients(settings, this.services);
+    this.#webSockets = new WebSocketHttp(this.clients, limits);
+    this.#longPolls = new LongPollHttp(this.clients, limits);
     this.#endpoint = {
       path,
       request: (...request) => this.#longPolls.handle(...request),
       upgrade: (...upgrade) => void this.#webSockets.handle(...upgrade),
     };
     node.groups.join(CHANNELS_GROUP_PREFIX + name, this.#process);
-    this.#users = new UsersTopic(this.#pubsub, this.services, this.#clients);
+    this.#users = new UsersTopic(this.#pubsub, this.services, this.clients);
     exposeGauges(this.services, (gauges) => this.#readGauges(gauges));
     void node.closed.then(() => this.close());
   }
@@ -111,8 +111,8 @@ export class ChannelServer {
   #readGauges(gauges: Gauges): void {
     const { channels, histories, liveValues, longPolls, topics, webSockets } = this.stats();
     gauges.releases({ channels, histories, liveValues, longPolls, topics, webSockets });
-    const { emitter, members, presenceFeeds } = this.services;
-    for (const part of [this.#clients, this.#longPolls, this.#history, emitter, members, presenceFeeds])
+    const { emitter, presenceFeeds } = this.services;
+    for (const part of [this.clients, this.#longPolls, this.#history, emitter, presenceFeeds])
       part?.readGauges(gauges);
   }
 
@@ -122,6 +122,7 @@ export class ChannelServer {
     const routes = new Routes<Definition>();
     const presence = createPresence(this.#pubsub);
     const members: Members = new Members({
+      connectionsOf: (userId) => this.clients.connectionsOf(userId),
       publishInTopic: (message) => topics.publish(message.topic, message),
       publishToAll: (message) => this.#users.publish(message),
     });
@@ -181,8 +182,8 @@ export class ChannelServer {
   }
 
   async #closeInBatches(): Promise<void> {
-    this.#clients.stopAccepting();
-    const left = this.#clients.connections;
+    this.clients.stopAccepting();
+    const left = this.clients.connections;
     const usualSize = Math.min(MAX_DRAIN_BATCH, Math.ceil(left.length / DRAIN_BATCHES));
     while (left.length > 0 && this.#closed === undefined) {
       const batchesLeft = Math.max(1, Math.floor((this.#lastBatchAtMs - monotonicMs()) / DRAIN_EVERY_MS));
@@ -190,7 +191,7 @@ export class ChannelServer {
       for (const connection of left.splice(0, size)) connection.drain(this.#settings.limits.closeMs);
       if (left.length > 0) await pause(realClock, DRAIN_EVERY_MS);
     }
-    await this.#clients.ended();
+    await this.clients.ended();
   }
 
   async #flush(): Promise<void> {
@@ -201,9 +202,9 @@ export class ChannelServer {
   async #close(): Promise<void> {
     announce({ kind: "stopping", owner: this.services });
     for (const detach of this.#detach) detach();
-    this.#clients.stopAccepting();
-    for (const connection of this.#clients.connections) connection.close("restart");
-    await this.#clients.ended();
+    this.clients.stopAccepting();
+    for (const connection of this.clients.connections) connection.close("restart");
+    await this.clients.ended();
     await this.#flush();
     this.#users.close();
     this.#process.exit({ kind: "normal" });

@@ -1,14 +1,17 @@
+const NONE_CLOSED = {
+  disconnected: 0,
+  displaced: 0,
+  expired: 0,
+  flooding: 0,
+  idle: 0,
+  malformed: 0,
+  restart: 0,
+  slow: 0,
+  tooLarge: 0,
+};
+
 /** Why the server closes a connection. Each transport has its own way to tell the client. */
-export type CloseCause =
-  | "disconnected"
-  | "displaced"
-  | "expired"
-  | "flooding"
-  | "idle"
-  | "malformed"
-  | "restart"
-  | "slow"
-  | "tooLarge";
+export type CloseCause = keyof typeof NONE_CLOSED;
 
 /** Why the server refuses a connection, a join or an event. */
 export type RefusalCause =
@@ -71,17 +74,7 @@ export function zeroCounts(): Counts {
       rate: 0,
       request: 0,
     },
-    closed: {
-      disconnected: 0,
-      displaced: 0,
-      expired: 0,
-      flooding: 0,
-      idle: 0,
-      malformed: 0,
-      restart: 0,
-      slow: 0,
-      tooLarge: 0,
-    },
+    closed: { ...NONE_CLOSED },
     errors: 0,
     pauses: 0,
     channels: 0,

@@ -1,6 +1,5 @@
 import type { ClusterNode, Logger, Process, PubSub, Routing } from "../../index.ts";
 import { TimeoutError } from "../../kernel/errors.ts";
-import { type FeedSubscription, subscribeShared } from "./feed.ts";
 import type { ChannelLimits } from "./limits.ts";
 import type { Members } from "./members.ts";
 import type { Frame } from "./messages.ts";
@@ -12,13 +11,16 @@ export interface Receiver {
   send(frame: Frame): void;
 }
 
-interface Topic {
+/** Works like a `FeedSubscription`, but all clients of the topic share it, so that they keep nothing of their own. */
+export interface Topic {
   readonly inbox: TopicInbox;
   readonly receivers: Set<Receiver>;
-  /** Includes the joins that still wait for `ready`. */
-  subscriptions: number;
+  /** The receivers that have not started yet. */
+  readonly joining: Set<Receiver>;
   /** Resolves when the other nodes know of the subscription. Undefined from then on. */
   ready: Promise<void> | undefined;
+  start(receiver: Receiver): void;
+  leave(receiver: Receiver): void;
 }
 
 interface TopicsParts {
@@ -49,14 +51,10 @@ export class Topics {
   }
 
   /** @throws what `PubSub.subscribe` throws */
-  subscribe(name: string, receiver: Receiver): FeedSubscription {
+  subscribe(name: string, receiver: Receiver): Topic {
     const topic = this.#topics.get(name) ?? this.#open(name);
-    return subscribeShared(this.#topics, name, topic, {
-      ready: topic.ready,
-      start: () => topic.receivers.add(receiver),
-      leave: () => topic.receivers.delete(receiver),
-      close: () => topic.inbox.close(),
-    });
+    topic.joining.add(receiver);
+    return topic;
   }
 
   /**
@@ -84,7 +82,16 @@ export class Topics {
     const inbox = new TopicInbox(pubsub, name, (message, missed) => this.#received(name, message, missed), {
       mailbox: limits.mailbox,
     });
-    const topic: Topic = { inbox, receivers: new Set(), subscriptions: 0, ready: undefined };
+    const [joining, receivers] = [new Set<Receiver>(), new Set<Receiver>()];
+    const start = (receiver: Receiver) => joining.delete(receiver) && receivers.add(receiver);
+    const leave = (receiver: Receiver): void => {
+      const wasSubscribed = joining.delete(receiver) || receivers.delete(receiver);
+      if (!wasSubscribed || joining.size + receivers.size > 0) return;
+      this.#topics.delete(name);
+      inbox.close();
+    };
+    const topic: Topic = { inbox, receivers, joining, ready: undefined, start, leave };
+    this.#topics.set(name, topic);
     topic.ready = this.#settled().then(() => {
       topic.ready = undefined;
     });

@@ -37,7 +37,7 @@ export class WebSocketHttp {
   }
 
   get size(): number {
-    return this.#group.size;
+    return this.#group.open.size;
   }
 
   /** Never rejects. */
@@ -63,6 +63,8 @@ export class WebSocketHttp {
     socket.once("close", admission.cancel);
     this.#server.handleUpgrade(request, socket, head, (webSocket) => {
       socket.off("close", admission.cancel);
+      // `ws` now has its own listener.
+      if (HAS_RAW_SOCKETS) socket.off("error", ignore);
       admission.open(new WebSocketTransport(webSocket, socket, this.#group));
     });
   }

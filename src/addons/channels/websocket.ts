@@ -2,6 +2,7 @@ import type { Duplex } from "node:stream";
 import type { WebSocket } from "ws";
 import type { Cancel } from "../../kernel/clock.ts";
 import { realClock } from "../../kernel/real-clock.ts";
+import { inEmptyContext } from "../../kernel/user-code.ts";
 import type { ClientConnection, Transport } from "./connection.ts";
 import type { ChannelLimits } from "./limits.ts";
 import type { Frame } from "./messages.ts";
@@ -48,6 +49,8 @@ const OPENING_SHARE = 0.05;
  * small application one visitor is such a share, so there is a minimum.
  */
 const SURGE = { share: 0.02, minOpened: 10, pauses: 10 } as const;
+/** One timer checks all WebSockets, at most so many times in `idleMs`. An idle one may be closed that part late. */
+const MAX_IDLE_CHECKS = 100;
 
 /**
  * The state that the WebSockets of one application share. It flushes them in rounds, and spreads a long round over many turns of
@@ -55,8 +58,9 @@ const SURGE = { share: 0.02, minOpened: 10, pauses: 10 } as const;
  */
 export class WebSocketGroup {
   readonly limits: ChannelLimits;
-  /** The number of WebSockets whose TCP connection is open. */
-  size = 0;
+  /** The WebSockets whose TCP connection is open. */
+  readonly open = new Set<WebSocketTransport>();
+  #cancelIdleCheck: Cancel | undefined;
   /** The rest of this round, last first. */
   #round: WebSocketTransport[] = [];
   #nextRound: WebSocketTransport[] = [];
@@ -76,10 +80,15 @@ export class WebSocketGroup {
     this.limits = limits;
   }
 
-  opened(): void {
-    this.size += 1;
+  opened(transport: WebSocketTransport): void {
+    if (this.open.add(transport).size === 1) this.#checkIdle();
     this.#hasOpened = true;
     this.#openedInRound += 1;
+  }
+
+  closed(transport: WebSocketTransport): void {
+    this.open.delete(transport);
+    if (this.open.size === 0) this.#cancelIdleCheck?.();
   }
 
   withHeader(frame: Frame): Buffer {
@@ -101,6 +110,15 @@ export class WebSocketGroup {
   readonly #flushReplies = (): void => {
     for (const each of this.#replying.splice(0)) each.flush();
   };
+
+  #checkIdle(): void {
+    const { idleMs } = this.limits;
+    const nowMs = monotonicMs();
+    let waitMs = idleMs;
+    for (const each of this.open) waitMs = Math.min(waitMs, each.closeIfIdle(nowMs));
+    waitMs = Math.max(waitMs, idleMs / MAX_IDLE_CHECKS);
+    if (this.open.size > 0) this.#cancelIdleCheck = realClock.after(waitMs, () => this.#checkIdle());
+  }
 
   #planFlush(): void {
     this.#isFlushDue = true;
@@ -134,7 +152,7 @@ export class WebSocketGroup {
   };
 
   #endRound(nowMs: number): void {
-    const isSurge = this.#openedInRound > Math.max(this.size * SURGE.share, SURGE.minOpened);
+    const isSurge = this.#openedInRound > Math.max(this.open.size * SURGE.share, SURGE.minOpened);
     this.#nextRoundAtMs = nowMs + Math.min(this.#roundMs, MAX_FLUSH_PAUSE_MS) * (isSurge ? SURGE.pauses : 1);
     this.#openedInRound = 0;
     this.#last = undefined;
@@ -163,6 +181,16 @@ function unpooled(bytes: Buffer): Buffer {
   return copy;
 }
 
+/** By WebSocket and by TCP connection. */
+const transports = new WeakMap<object, WebSocketTransport>();
+
+/** Makes a listener that all sockets share. Closures would take several hundred bytes for each client. */
+function shared<Args extends unknown[]>(method: (this: WebSocketTransport, ...args: Args) => void) {
+  return function (this: object, ...args: Args): void {
+    method.apply(transports.get(this) as WebSocketTransport, args);
+  };
+}
+
 /** Carries frames over one WebSocket. */
 export class WebSocketTransport implements Transport {
   readonly #webSocket: WebSocket;
@@ -182,7 +210,7 @@ export class WebSocketTransport implements Transport {
   #unwrittenPongs = 0;
   /** The data of the last ping, if it is not answered yet. */
   #lastPing: Buffer | undefined;
-  /** Cancels the idle timer or, once closing, the wait for the client's close frame. */
+  /** Set once closing. Cancels the hold, or the wait for the client's close frame. */
   #cancelTimer: Cancel | undefined;
 
   /** @param socket the TCP connection under `webSocket` */
@@ -203,51 +231,53 @@ export class WebSocketTransport implements Transport {
 
   serve(connection: ClientConnection): void {
     this.#connection = connection;
-    this.#group.opened();
-    this.#armIdle(this.#group.limits.idleMs);
-    const onControlFrame = (): void => {
-      this.#lastReadMs = monotonicMs();
-      this.#closeIfSlow();
-      connection.countExcess(1);
-    };
-    // `ws` reports nothing for the fragments of a message, and any number of them can be empty.
-    this.#socket.on("data", ({ length }: Buffer) => {
-      this.#takeTurns(length);
-      if (this.#isDiscarding) {
-        if (!connection.mayDiscard(length)) this.pause();
-        return;
-      }
-      const { frameBytes } = this.#group.limits;
-      const bytes = this.#unexplainedBytes + length;
-      this.#unexplainedBytes = Math.max(0, Math.min(bytes, frameBytes));
-      if (bytes > frameBytes) connection.countExcess((bytes - frameBytes) / FRAME_HEADER_BYTES);
-    });
-    this.#webSocket
-      .on("message", (data: Buffer, isBinary: boolean) => {
-        this.#lastReadMs = monotonicMs();
-        this.#unexplainedBytes -= data.length + FRAME_HEADER_BYTES;
-        if (data.length > this.#group.limits.frameBytes) connection.close("tooLarge");
-        else connection.receive(isBinary ? data : data.toString());
-        // Last, so that the write follows the slice of the slow lane, if the frame waits for that.
-        this.#group.flushThisTurn(this);
-      })
-      .on("ping", (data: Buffer) => {
-        // Bun answers by itself.
-        if (HAS_RAW_SOCKETS) this.#pong(data);
-        onControlFrame();
-      })
-      .on("pong", onControlFrame)
-      // `ws` has already sent its close frame.
-      .on("error", ({ code }: NodeJS.ErrnoException) => {
-        this.#isDiscarding = true;
-        connection.close(TOO_LARGE_CODES.has(code) ? "tooLarge" : "malformed");
-      })
-      .on("close", () => {
-        this.#group.size -= 1;
-        this.#cancelTimer?.();
-        connection.closed();
-      });
+    this.#group.opened(this);
+    transports.set(this.#socket, this).set(this.#webSocket, this);
+    this.#socket.on("data", WebSocketTransport.#onData);
+    for (const [event, listener] of WebSocketTransport.#listeners) this.#webSocket.on(event, listener);
   }
+
+  /** `ws` reports nothing for the fragments of a message, and any number of them can be empty. */
+  static readonly #onData = shared(function ({ length }: Buffer) {
+    this.#takeTurns(length);
+    if (this.#isDiscarding) {
+      if (!this.#connection?.mayDiscard(length)) this.pause();
+      return;
+    }
+    const { frameBytes } = this.#group.limits;
+    const bytes = this.#unexplainedBytes + length;
+    this.#unexplainedBytes = Math.max(0, Math.min(bytes, frameBytes));
+    if (bytes > frameBytes) this.#connection?.countExcess((bytes - frameBytes) / FRAME_HEADER_BYTES);
+  });
+
+  static readonly #listeners = Object.entries({
+    message: shared(function (data: Buffer, isBinary: boolean) {
+      this.#lastReadMs = monotonicMs();
+      this.#unexplainedBytes -= data.length + FRAME_HEADER_BYTES;
+      if (data.length > this.#group.limits.frameBytes) this.#connection?.close("tooLarge");
+      else this.#connection?.receive(isBinary ? data : data.toString());
+      // Last, so that the write follows the slice of the slow lane, if the frame waits for that.
+      this.#group.flushThisTurn(this);
+    }),
+    ping: shared(function (data: Buffer) {
+      // Bun answers by itself.
+      if (HAS_RAW_SOCKETS) this.#pong(data);
+      this.#onControlFrame();
+    }),
+    pong: shared(function () {
+      this.#onControlFrame();
+    }),
+    // `ws` has already sent its close frame.
+    error: shared(function ({ code }: NodeJS.ErrnoException) {
+      this.#isDiscarding = true;
+      this.#connection?.close(TOO_LARGE_CODES.has(code) ? "tooLarge" : "malformed");
+    }),
+    close: shared(function () {
+      this.#group.closed(this);
+      this.#cancelTimer?.();
+      this.#connection?.closed();
+    }),
+  });
 
   send(frame: Frame, isReply = false): void {
     if (this.#webSocket.readyState !== this.#webSocket.OPEN) return;
@@ -302,6 +332,23 @@ export class WebSocketTransport implements Transport {
     if (HAS_RAW_SOCKETS) this.#webSocket.resume();
   }
 
+  /** @returns the time until it must be checked again */
+  closeIfIdle(nowMs: number): number {
+    const { idleMs } = this.#group.limits;
+    // While reading is paused, the silence is not the client's.
+    if (this.#cancelTimer !== undefined || this.#connection?.isPaused === true) return idleMs;
+    if (nowMs - this.#lastReadMs < idleMs) return this.#lastReadMs + idleMs - nowMs;
+    // The timer has the async context of another user.
+    void inEmptyContext(() => this.#connection?.close("idle"));
+    return idleMs;
+  }
+
+  #onControlFrame(): void {
+    this.#lastReadMs = monotonicMs();
+    this.#closeIfSlow();
+    this.#connection?.countExcess(1);
+  }
+
   #pong(data: Buffer): void {
     if (this.#webSocket.readyState !== this.#webSocket.OPEN) return;
     this.#lastPing = this.#unwrittenPongs < MAX_UNWRITTEN_PONGS ? undefined : data;
@@ -335,15 +382,5 @@ export class WebSocketTransport implements Transport {
   #closeIfSlow(): void {
     if (this.#webSocket.bufferedAmount - this.#corkedBytes > this.#group.limits.outboundBytes)
       this.#connection?.close("slow");
-  }
-
-  #armIdle(delayMs: number): void {
-    this.#cancelTimer = realClock.after(delayMs, () => {
-      // While reading is paused, the silence is not the client's.
-      const silentMs = this.#connection?.isPaused === true ? 0 : monotonicMs() - this.#lastReadMs;
-      const { idleMs } = this.#group.limits;
-      if (silentMs >= idleMs) this.#connection?.close("idle");
-      else this.#armIdle(idleMs - silentMs);
-    });
   }
 }

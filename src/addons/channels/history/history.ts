@@ -136,12 +136,7 @@ export class History {
     const reader = this.#readers.get(topic);
     const position = reader?.mirror.remove(subscriber);
     if (reader === undefined || position === undefined) return undefined;
-    const { leave } = subscribeShared(this.#readers, topic, reader, {
-      ready: undefined,
-      start() {},
-      leave() {},
-      close: () => reader.close(),
-    });
+    const { leave } = subscribeShared(this.#readers, topic, reader, { close: () => reader.close() });
     position.held?.divert(push);
     const finish = (): void => {
       position.held?.flush();

@@ -112,7 +112,6 @@ export class LiveObjects {
     let lastCall: Promise<unknown> = Promise.resolve();
     return {
       ...subscribeShared(this.#values, name, value, {
-        ready: undefined,
         start: () => value.add(subscriber, this.#heldVersion(name, subscriber)),
         leave: () => {
           hasLeft = true;

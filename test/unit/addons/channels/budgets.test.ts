@@ -254,9 +254,9 @@ describe("clients that flood the server", () => {
     }
     void open("ann");
     await vi.advanceTimersByTimeAsync(999);
-    expect(served.clients.connectionCountOf("ann")).toBe(0);
+    expect(served.clients.connectionsOf("ann").size).toBe(0);
     await vi.advanceTimersByTimeAsync(1);
-    expect(served.clients.connectionCountOf("ann")).toBe(1);
+    expect(served.clients.connectionsOf("ann").size).toBe(1);
   });
 
   test("a user who floods the server a second time is cut off sooner", async () => {
@@ -318,7 +318,7 @@ describe("clients that flood the server", () => {
     }
     const opening = open("guest");
     await vi.advanceTimersByTimeAsync(0);
-    expect(served.clients.connectionCountOf("guest")).toBe(1);
+    expect(served.clients.connectionsOf("guest").size).toBe(1);
     const { join, replies, send } = await opening;
     await join("work:1");
     send("any", UPLOAD);
@@ -461,7 +461,7 @@ describe("a node at full capacity", () => {
     expect((await admit("guest")).kind).toBe("full");
     for (const user of ["ann", "bob", "ann"]) await open(user);
     expect((await admit("ann")).kind).toBe("full");
-    expect(served.clients.connectionCountOf("guest")).toBe(3);
+    expect(served.clients.connectionsOf("guest").size).toBe(3);
     expect(served.app.stats().closed.displaced).toBe(3);
   });
 

@@ -1,3 +1,4 @@
+import { AsyncLocalStorage } from "node:async_hooks";
 import { EventEmitter } from "node:events";
 import { Duplex } from "node:stream";
 import { afterEach, beforeEach, expect, test, vi } from "vitest";
@@ -284,6 +285,38 @@ test("a WebSocket's idle timeout does not run while reading is paused", () => {
   expect(closes).toEqual([]);
   vi.advanceTimersByTime(1);
   expect(closes).toEqual(["idle"]);
+});
+
+/** Adds a WebSocket to the group. When the server closes it, it calls `onClose` and never answers. */
+function openIn(group: WebSocketGroup, onClose: () => void): FakeWebSocket {
+  const client = Object.assign(new FakeWebSocket(), { close: onClose });
+  const each = new WebSocketTransport(client as unknown as WebSocket, client.socket, group);
+  each.serve({ ...connection, close: () => each.close("idle") } as unknown as ClientConnection);
+  return client;
+}
+
+test("WebSockets share one idle timer, and keep their own deadlines", () => {
+  webSocket.emit("close");
+  const group = new WebSocketGroup(checkLimits({ idleMs: 1_000 }));
+  const startMs = performance.now();
+  const closedAtMs: number[] = [];
+  const [first] = [0, 1, 2].map((index) => {
+    vi.advanceTimersByTime(100);
+    return openIn(group, () => (closedAtMs[index] = performance.now() - startMs));
+  });
+  vi.advanceTimersByTime(200);
+  first?.emit("pong");
+  expect(vi.getTimerCount()).toBe(1);
+  vi.advanceTimersByTime(3_000);
+  expect(closedAtMs).toEqual([1_500, 1_200, 1_300]);
+});
+
+test("an idle WebSocket is not closed in another user's async context", () => {
+  const storage = new AsyncLocalStorage<string>();
+  const seen: unknown[] = [];
+  openIn(new WebSocketGroup(checkLimits({ idleMs: 1_000 })), () => seen.push(storage.getStore()));
+  storage.run("ann", () => vi.advanceTimersByTime(1_000));
+  expect(seen).toEqual([undefined]);
 });
 
 test("closing a WebSocket resumes reading, to receive the client's close frame", async () => {

@@ -1,13 +1,14 @@
 import type { Pid } from "../../kernel/ids.ts";
 import type { HostView } from "./cluster.ts";
-import { hostMetaOf } from "./host-meta.ts";
+import { type HostMeta, hostMetaOf } from "./host-meta.ts";
 import { assign, hasBit, SHARDS } from "./shards.ts";
 
 /** This node's view of the shards of one type: which host owns each shard, and which host should. */
 export class Placement {
   readonly #type: string;
-  #hosts: readonly HostView[] = [];
-  #owners: readonly (HostView | undefined)[] | undefined;
+  #hosts: readonly { readonly host: HostView; readonly meta: HostMeta }[] = [];
+  /** The owners that were looked up since the last update. */
+  readonly #owners: (HostView | undefined)[] = new Array(SHARDS);
   /** A fingerprint of the eligible hosts, and the shard assignment computed from them. */
   #candidates = "";
   #assigned: readonly (HostView | undefined)[] = [];
@@ -18,12 +19,14 @@ export class Placement {
 
   /** @returns true if the eligible hosts have changed, so that shards were reassigned */
   update(hosts: readonly HostView[]): boolean {
-    this.#hosts = hosts;
-    this.#owners = undefined;
-    const eligible = hosts.flatMap((host) => {
+    this.#owners.fill(undefined);
+    this.#hosts = hosts.flatMap((host) => {
       const meta = hostMetaOf(host);
-      return meta?.isAble === true ? [{ host, deployment: meta.deployment, name: host.name }] : [];
+      return meta === undefined ? [] : { host, meta };
     });
+    const eligible = this.#hosts
+      .filter(({ meta }) => meta.isAble)
+      .map(({ host, meta }) => ({ host, deployment: meta.deployment, name: host.name }));
     const candidates = eligible
       .map(({ deployment, host }) => `${deployment} ${host.pid}`)
       .sort()
@@ -41,25 +44,16 @@ export class Placement {
 
   /** Returns the host to send calls to: the one that advertises the shard, or else the one it is assigned to. */
   ownerOf(shard: number): HostView | undefined {
-    this.#owners ??= this.#readOwners();
-    return this.#owners[shard] ?? this.#assigned[shard];
+    this.#owners[shard] ??= this.#findOwner(shard);
+    return this.#owners[shard];
   }
 
   /** Returns a host other than `owner` that advertises the shard. */
   otherOwnerOf(shard: number, owner: Pid): Pid | undefined {
-    return this.#hosts.find((host) => {
-      const shards = hostMetaOf(host)?.shards;
-      return host.pid !== owner && shards !== undefined && hasBit(shards, shard);
-    })?.pid;
+    return this.#hosts.find(({ host, meta }) => host.pid !== owner && hasBit(meta.shards, shard))?.host.pid;
   }
 
-  #readOwners(): readonly (HostView | undefined)[] {
-    const owners: (HostView | undefined)[] = new Array(SHARDS).fill(undefined);
-    for (const host of this.#hosts) {
-      const shards = hostMetaOf(host)?.shards;
-      if (shards === undefined) continue;
-      for (let shard = 0; shard < SHARDS; shard += 1) if (hasBit(shards, shard)) owners[shard] = host;
-    }
-    return owners;
+  #findOwner(shard: number): HostView | undefined {
+    return this.#hosts.findLast(({ meta }) => hasBit(meta.shards, shard))?.host ?? this.#assigned[shard];
   }
 }

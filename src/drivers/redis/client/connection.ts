@@ -5,6 +5,10 @@ import { messageWithoutValue, withoutHostName } from "../../../clients/options.t
 import { messageOf } from "../../../kernel/errors.ts";
 import type { RedisAddress } from "./address.ts";
 
+// ioredis subclasses `String`, which leaves its prototype in V8's dictionary mode: no string method in the process is inlined any
+// more. Enumerating an object that inherits from it makes it fast again.
+for (const _ in Object.create(String.prototype));
+
 /** An argument of a Redis command. */
 export type Argument = string | number | Uint8Array;
 

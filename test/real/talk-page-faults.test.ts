@@ -30,7 +30,7 @@ afterAll(async () => {
 
 /** Starts the example in a new cluster on NATS, where a hung node does not take down the bus. */
 async function startTalk(cluster: string): Promise<Talk> {
-  return Talk.start(["--port", `${await freePort()}`, "--cluster", cluster], { NATS_URL: nats.url });
+  return Talk.start(["--port", `${await freePort(3)}`, "--cluster", cluster], { NATS_URL: nats.url });
 }
 
 test.each([
@@ -94,7 +94,7 @@ test("the conference talk demo page switches to another node when its node hangs
 });
 
 test("the conference talk demo page fails over even if the hung node hosts the embedded bus", async () => {
-  const args = ["--port", `${await freePort()}`, "--bus-port", `${await freePort()}`];
+  const args = ["--port", `${await freePort(3)}`, "--bus-port", `${await freePort()}`];
   // The first node to start hosts the bus.
   await using first = await Talk.start([...args, "--only", "1"]);
   await using second = await Talk.start([...args, "--only", "2"]);
@@ -116,7 +116,7 @@ test("the conference talk demo page fails over even if the hung node hosts the e
 });
 
 test("the conference talk demo page reports the loss of all nodes, and resumes when one returns", async () => {
-  const args = ["--port", `${await freePort()}`, "--cluster", "last"];
+  const args = ["--port", `${await freePort(3)}`, "--cluster", "last"];
   const talk = await Talk.start(args, { NATS_URL: nats.url });
   const phone = { viewport: { width: 390, height: 844 }, hasTouch: true };
   const ann = await TalkVisitor.openOn(browser, talk.node("talk-3"), phone);

@@ -14,7 +14,7 @@ let browser: Browser;
 const problems = new PageErrors();
 
 beforeAll(async () => {
-  talk = await Talk.start(["--port", `${await freePort()}`, "--bus-port", `${await freePort()}`]);
+  talk = await Talk.start(["--port", `${await freePort(3)}`, "--bus-port", `${await freePort()}`]);
   browser = await openBrowser(`--host-resolver-rules=MAP ${ALIAS} 127.0.0.1`);
 });
 

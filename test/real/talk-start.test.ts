@@ -10,7 +10,8 @@ let taken: number;
 let nats: NatsServer;
 
 beforeAll(async () => {
-  taken = await freePort();
+  // The example uses three consecutive ports. The second one is taken.
+  taken = (await freePort(3)) + 1;
   portBlocker = createServer((socket) =>
     socket.on("error", () => undefined).end("HTTP/1.1 400 Bad Request\r\n\r\n"),
   );

@@ -10,11 +10,13 @@ const FIRST = 12_000;
 const END = 32_000;
 const TRIES = 100;
 
-/** Returns a loopback TCP port that is free, and that no other caller gets while this process runs. */
-export async function freePort(): Promise<number> {
+/** Returns the first of `count` consecutive loopback TCP ports that are free, and that no other caller gets while this process runs. */
+export async function freePort(count = 1): Promise<number> {
   for (let tries = 0; tries < TRIES; tries += 1) {
     const port = randomInt(FIRST, END);
-    if ((await reserve(port)) && (await isFree(port))) return port;
+    let next = port;
+    while (next < port + count && (await reserve(next)) && (await isFree(next))) next += 1;
+    if (next === port + count) return port;
   }
   throw new Error(`none of ${TRIES} ports from ${FIRST} to ${END} was free`);
 }

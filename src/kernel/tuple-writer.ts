@@ -135,7 +135,8 @@ export class TupleWriter {
     let at = this.#at + (length > MAX_FIXSTR_BYTES ? 2 : 1);
     let units = length > MAX_SHORT_BYTES ? 0x80 : 0;
     for (let index = 0; index < length && units < 0x80; index += 1, at += 1) {
-      const unit = text.charCodeAt(index);
+      // V8 has many kinds of string. After seeing several, `text.charCodeAt` would look the method up for each character.
+      const unit = String.prototype.charCodeAt.call(text, index);
       units |= unit;
       bytes[at] = unit;
     }
@@ -242,11 +243,12 @@ function insertParts(rest: Uint8Array, parts: readonly LargePart[], size: number
 
 /** Returns the number of bytes written. */
 function writeUtf8(target: Buffer, text: string, start: number, room: number): number {
+  const { length } = text;
   let at = start;
-  for (let index = 0; index < text.length; index += 1) {
-    const unit = text.charCodeAt(index);
+  for (let index = 0; index < length; index += 1) {
+    const unit = String.prototype.charCodeAt.call(text, index);
     const isSurrogate = (unit & 0xf800) === 0xd800;
-    if (isSurrogate || text.length > MAX_SHORT_BYTES) return utf8Write.call(target, text, start, room);
+    if (isSurrogate || length > MAX_SHORT_BYTES) return utf8Write.call(target, text, start, room);
     if (unit >= 0x800) target[at++] = 0xe0 | (unit >> 12);
     if (unit >= 0x80) target[at++] = (unit < 0x800 ? 0xc0 : 0x80) | ((unit >> 6) & 0x3f);
     target[at++] = unit < 0x80 ? unit : 0x80 | (unit & 0x3f);

@@ -1,5 +1,5 @@
 import { Buffer } from "node:buffer";
-import { appended } from "./appended.ts";
+import { appended, EMPTY } from "./appended.ts";
 import { MalformedError } from "./malformed.ts";
 import { TupleWriter } from "./tuple-writer.ts";
 import { copyBytes, isBytes, isMarked, MAX_TREE_BUFFER } from "./value-bytes.ts";
@@ -32,6 +32,8 @@ export class TreeEncoder {
   /** The objects visited so far. Most values contain only a few, for which an array is faster than a set. */
   #first: object[] | undefined;
   #others: Set<object> | undefined;
+  /** The keys of the last object that was encoded. The rows of a table repeat them, and need no second check. */
+  #validKeys: readonly string[] = EMPTY;
   #markBytes = 0;
   /** True if a Buffer is too long for a mark. */
   #hasLongBuffer = false;
@@ -90,15 +92,20 @@ export class TreeEncoder {
     walk.enter(object);
     const keys = Object.keys(object);
     this.#writer.mapHeader(keys.length);
-    for (const key of keys) {
+    const valid = this.#validKeys;
+    for (let index = 0; index < keys.length; index += 1) {
+      const key = keys[index] as string;
+      const isValid = index < valid.length && key === valid[index];
       walk.at(key);
-      walk.countKey(key);
+      if (isValid) walk.countBytes(key.length + 1);
+      else walk.countKey(key);
       // The decoder cannot safely assign keys of `Object.prototype`: `__proto__` would change the prototype, and assigning
       // `toString` fails in programs that freeze `Object.prototype`.
-      if (key in Object.prototype || key === "__proto__") return false;
+      if (!isValid && (key in Object.prototype || key === "__proto__")) return false;
       this.#writer.item(key);
       if (!this.#value(object[key])) return false;
     }
+    this.#validKeys = keys;
     walk.leave();
     return true;
   }

@@ -58,7 +58,8 @@ export class ValueWalk {
   /** Adds a string's size to the total, and checks that it can be encoded as UTF-8. */
   countText(text: string): void {
     this.countBytes(text.length + 1);
-    if (!text.isWellFormed()) throw this.invalid(text, "a string without lone surrogates");
+    if (!String.prototype.isWellFormed.call(text))
+      throw this.invalid(text, "a string without lone surrogates");
   }
 
   countKey(key: string): void {

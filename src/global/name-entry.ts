@@ -33,7 +33,8 @@ export class NameEntry {
   declare readonly meta: Value;
   declare readonly claim: number;
   declare readonly high: number;
-  declare readonly low: number;
+  // Not `declare`: it is computed in floating point, and V8 would then box the field in every entry.
+  readonly low: number;
   /** Index in the list of its process's entries. Maintained by `EntryList`. */
   declare listIndex: number;
 

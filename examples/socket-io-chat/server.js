@@ -1,6 +1,6 @@
 import { readFileSync } from "node:fs";
 import { createServer } from "node:http";
-import { busFromEnvironment, startNode } from "rollcall";
+import { optionsFromEnvironment, startNode } from "rollcall";
 import { createAdapter } from "rollcall/socket.io";
 import { Server } from "socket.io";
 
@@ -8,7 +8,7 @@ const MAX_LENGTH = 500;
 const port = Number(process.env.PORT || 3000);
 const page = readFileSync(new URL("index.html", import.meta.url));
 
-const node = await startNode({ cluster: "socket-io-chat", bus: busFromEnvironment() });
+const node = await startNode(optionsFromEnvironment());
 const httpServer = createServer((_request, response) => {
   response.writeHead(200, { "content-type": "text/html; charset=utf-8" }).end(page);
 });

@@ -9,6 +9,7 @@ import { isText, MAX_NAME_BYTES } from "../kernel/text.ts";
 import { type EnvVariables, readVariable } from "../kernel/variables.ts";
 import { MIN_SECRET_CHARS } from "../node/options.ts";
 import { defaultBus } from "./bus-from-environment.ts";
+import { readDefaults } from "./environment-defaults.ts";
 
 /** The options of `startNode` that environment variables set. */
 export interface EnvironmentOptions {
@@ -23,12 +24,20 @@ export interface EnvironmentOptions {
  * `NATS_URL`, `NATS_CREDS`, `ROLLCALL_BUS_PORT` and `ROLLCALL_SECRET`. Pass the result to `startNode`, or spread it into other
  * options.
  *
+ * A node without its own `logger` then follows `LOG_LEVEL`. One without its own `leases` follows `ROLLCALL_LEASES`, `REDIS_URLS`
+ * and `ROLLCALL_LEASE_*`: it connects when it first uses a strict name, and warns at the start if it cannot use these variables.
+ *
  * @throws InvalidArgumentError whose `path` is the invalid variable. The error contains no secret or password
  */
 export function optionsFromEnvironment(environment: EnvVariables = process.env): EnvironmentOptions {
   const variables = readClusterVariables((name) => readVariable(environment, name));
   const { cluster, secrets } = variables;
-  return { cluster, bus: busOf(variables, defaultBus), ...(secrets.length === 0 ? {} : { secret: secrets }) };
+  return {
+    cluster,
+    bus: busOf(variables, defaultBus),
+    ...(secrets.length === 0 ? {} : { secret: secrets }),
+    ...readDefaults(environment, variables),
+  };
 }
 
 /** The validated environment variables that configure how to join a cluster. */

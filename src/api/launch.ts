@@ -12,9 +12,9 @@ import type {
 import { ObjectMetrics } from "../features/objects/metrics.ts";
 import { whenAborted } from "../kernel/abort-listeners.ts";
 import { type Clock, countdown } from "../kernel/clock.ts";
-import { InvariantError, TimeoutError } from "../kernel/errors.ts";
+import { InvariantError, messageOf, TimeoutError } from "../kernel/errors.ts";
 import { makeIncarnation, makeName, makeNodeId, type NodeId } from "../kernel/ids.ts";
-import { safeLogger } from "../kernel/logger.ts";
+import { defaultLoggers, safeLogger } from "../kernel/logger.ts";
 import type { MemorySource } from "../kernel/memory-gauge.ts";
 import { ProcessMemory } from "../kernel/process-memory.ts";
 import { quote } from "../kernel/quote.ts";
@@ -30,13 +30,15 @@ import { checkMaxPayload } from "../wire/payload-limit.ts";
 import { defaultBus, isDefaultBus } from "./bus-from-environment.ts";
 import type { ClusterNode } from "./cluster-node.ts";
 import { withLeases } from "./embedded-leases.ts";
+import { defaultsOf } from "./environment-defaults.ts";
+import { hostAndProgram, mainScript } from "./program-name.ts";
 import { RunningNode } from "./running-node.ts";
 
 /** A node's external dependencies: real in production, simulated in tests. */
 export interface Environment {
   readonly clock: Clock;
   readonly random: Random;
-  /** The host name. */
+  /** The start of a default node name. */
   readonly host: string;
   readonly bus: Bus;
   /** Default: the memory of this OS process, which a simulated node can run out of too. */
@@ -157,7 +159,9 @@ class DeferredBusCallbacks {
  * @throws TimeoutError after `limits.startMs`, or the signal's reason if it aborts first. No resources are left open.
  */
 export async function startNode(options: NodeOptions): Promise<ClusterNode> {
-  const settings = parseOptions(options);
+  const parsed = parseOptions(options);
+  const defaults = defaultsOf(options);
+  const settings = { ...parsed, logger: options.logger ?? defaults?.logger ?? parsed.logger };
   const bus = settings.bus ?? defaultBus();
   const warnings = [
     isDefaultBus(bus) ? busWarning(process.env, settings.bus !== undefined) : undefined,
@@ -167,14 +171,24 @@ export async function startNode(options: NodeOptions): Promise<ClusterNode> {
   const logger = safeLogger(settings.logger);
   for (const warning of warnings) if (warning !== undefined) logger.warn({}, warning);
   const embedded = isEmbeddedBus(bus) ? withLeases(bus, settings.cluster, realClock) : undefined;
-  const leases = settings.leases ?? embedded?.leases;
   const environment = {
     clock: realClock,
     random: new SystemRandom(),
-    host: hostname(),
+    host: hostAndProgram(hostname(), mainScript()),
     bus: embedded?.bus ?? bus,
   };
-  return new Failures(realClock, logger).follow(options, () => launch({ ...settings, leases }, environment));
+  return new Failures(realClock, logger).follow(options, async () => {
+    let { leases } = settings;
+    try {
+      if (defaults?.leases !== undefined) leases ??= await defaults.leases(embedded !== undefined);
+    } catch (error) {
+      // Not an error, because the program may use no strict names.
+      logger.warn({}, `This node does not use the lease servers of its environment. ${messageOf(error)}`);
+    }
+    const node = await launch({ ...settings, leases: leases ?? embedded?.leases }, environment);
+    if (defaults !== undefined) defaultLoggers.set(node, defaults.logger);
+    return node;
+  });
 }
 
 function secretWarning(environment: EnvVariables, { secrets }: NodeSettings): string | undefined {
@@ -191,6 +205,9 @@ function clusterNameWarning({ cluster }: NodeSettings): string | undefined {
 /** Marker files that Docker and Podman create in each container. */
 const CONTAINER_FILES = ["/.dockerenv", "/run/.containerenv"];
 
+/** A container's own command gets a process id below this, also behind an init and npm. A developer's commands come later. */
+const EARLY_PIDS = 64;
+
 const UNREACHABLE_WARNING = "Nodes on other machines cannot find this node";
 const EMBEDDED_BUS_HINT = "If all nodes of the cluster run on this machine, pass bus: embeddedBus().";
 
@@ -204,13 +221,15 @@ export function busWarning(
   environment: EnvVariables,
   isGiven: boolean,
   hasFile: (path: string) => boolean = existsSync,
+  pid = process.pid,
 ): string | undefined {
   if (!isGiven && readVariable(environment, "NATS_URL") !== undefined)
-    return `${UNREACHABLE_WARNING}: NATS_URL is set, but startNode was given no bus. Pass bus: busFromEnvironment(). ${EMBEDDED_BUS_HINT}`;
+    return `${UNREACHABLE_WARNING}: NATS_URL is set, but startNode was given no bus. Use startNode(optionsFromEnvironment()). ${EMBEDDED_BUS_HINT}`;
   const isProduction = environment["NODE_ENV"] === "production";
   const isContainer =
-    environment["KUBERNETES_SERVICE_HOST"] !== undefined || CONTAINER_FILES.some((path) => hasFile(path));
+    environment["KUBERNETES_SERVICE_HOST"] !== undefined ||
+    ((!isGiven || pid < EARLY_PIDS) && CONTAINER_FILES.some((path) => hasFile(path)));
   if (!isProduction && !isContainer) return undefined;
   if (isGiven) return `${UNREACHABLE_WARNING}: NATS_URL is not set. ${EMBEDDED_BUS_HINT}`;
-  return `${UNREACHABLE_WARNING}: startNode was given no bus. Set NATS_URL and pass bus: busFromEnvironment(). ${EMBEDDED_BUS_HINT}`;
+  return `${UNREACHABLE_WARNING}: startNode was given no bus. Set NATS_URL and use startNode(optionsFromEnvironment()). ${EMBEDDED_BUS_HINT}`;
 }

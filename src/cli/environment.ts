@@ -1,32 +1,24 @@
 import { z } from "zod";
 import { type ClusterVariables, MAX_SERVERS, readClusterVariables } from "../api/inside.ts";
-import { MIN_STREAM_BYTES } from "../drivers/jetstream/limits.ts";
+import { LEASE_VARIABLES, type LeaseVariables, readLeaseVariables } from "../api/lease-variables.ts";
 import { readRedisAddress } from "../drivers/redis/client/address.ts";
 import { InvalidArgumentError, invalidSetting } from "../kernel/errors.ts";
 import { checkNodeName } from "../kernel/ids.ts";
-import { commaList, parseVariables, wholeNumber } from "../kernel/parse-variables.ts";
+import { parseVariables, wholeNumber } from "../kernel/parse-variables.ts";
 import { type EnvVariables, readVariable } from "../kernel/variables.ts";
 import { CommandError, EXIT } from "./exit-codes.ts";
 
 /** The validated configuration of the CLI and the service, read from environment variables. */
-export interface Environment extends ClusterVariables {
+export interface Environment extends ClusterVariables, LeaseVariables {
   readonly node: string | undefined;
   /** The raw value of `ROLLCALL_TOKEN`. The HTTP service validates it. */
   readonly token: string | undefined;
   /** Where `serve` has its probe port. It has one if either is set. */
   readonly probeHost: string | undefined;
   readonly probePort: number | undefined;
-  readonly redis: readonly string[] | undefined;
-  /** The kind of lease store, if set explicitly. */
-  readonly leases: LeaseKind | undefined;
-  readonly leaseTtlMs: number | undefined;
-  readonly leaseNamespace: string | undefined;
-  readonly leaseReplicas: 1 | 3 | 5 | undefined;
-  readonly leaseMaxBytes: number | undefined;
   readonly logLevel: LogLevel | undefined;
 }
 
-export type LeaseKind = "redis" | "jetstream";
 export type LogLevel = (typeof LOG_LEVELS)[number];
 
 /** Flags that override environment variables. */
@@ -39,7 +31,6 @@ interface EnvironmentFlags {
 }
 
 const LOG_LEVELS = ["debug", "info", "warn", "error", "silent"] as const;
-const MAX_TTL_MS = 600_000;
 
 /** The valid values of each variable, as described in error messages. */
 const EXPECTED = {
@@ -47,12 +38,6 @@ const EXPECTED = {
   ROLLCALL_TOKEN: "any text",
   ROLLCALL_PROBE_HOST: "an IP address or host name, such as 0.0.0.0",
   ROLLCALL_PROBE_PORT: "a whole number from 0 to 65535",
-  REDIS_URLS: `an odd number of different servers (up to ${MAX_SERVERS}), such as redis://:password@host:6379, separated by commas. Write a comma in a password as %2C`,
-  ROLLCALL_LEASES: "redis (with REDIS_URLS) or jetstream (with NATS_URL)",
-  ROLLCALL_LEASE_TTL_MS: `a whole number of milliseconds from 50 to ${MAX_TTL_MS}`,
-  ROLLCALL_LEASE_NAMESPACE: "1 to 64 letters, digits, dashes and underscores (with redis also dots)",
-  ROLLCALL_LEASE_REPLICAS: "1, 3 or 5",
-  ROLLCALL_LEASE_MAX_BYTES: `a whole number of bytes from ${MIN_STREAM_BYTES}`,
   LOG_LEVEL: LOG_LEVELS.join(", "),
 } as const;
 
@@ -61,18 +46,6 @@ const schema = z.object({
   ROLLCALL_TOKEN: z.string().optional(),
   ROLLCALL_PROBE_HOST: z.string().min(1).optional(),
   ROLLCALL_PROBE_PORT: wholeNumber(0, 65_535).optional(),
-  REDIS_URLS: commaList.optional(),
-  ROLLCALL_LEASES: z.enum(["redis", "jetstream"]).optional(),
-  ROLLCALL_LEASE_TTL_MS: wholeNumber(50, MAX_TTL_MS).optional(),
-  ROLLCALL_LEASE_NAMESPACE: z
-    .string()
-    .regex(/^[A-Za-z0-9._-]{1,64}$/)
-    .optional(),
-  ROLLCALL_LEASE_REPLICAS: z
-    .enum(["1", "3", "5"])
-    .transform((text) => Number(text) as 1 | 3 | 5)
-    .optional(),
-  ROLLCALL_LEASE_MAX_BYTES: wholeNumber(MIN_STREAM_BYTES, Number.MAX_SAFE_INTEGER).optional(),
   LOG_LEVEL: z.enum(LOG_LEVELS).optional(),
 } satisfies Record<keyof typeof EXPECTED, z.ZodType>);
 
@@ -108,30 +81,21 @@ const FLAGS: Readonly<Record<string, keyof EnvironmentFlags>> = {
 function parseEnvironment(read: (name: string) => string | undefined): Environment {
   const cluster = readClusterVariables(read);
   const parsed = parseVariables(schema, EXPECTED, read);
-  const fault = parsed.REDIS_URLS === undefined ? undefined : validateRedisUrls(parsed.REDIS_URLS);
+  const leases = readLeaseVariables(read, cluster);
+  const fault = leases.redis === undefined ? undefined : validateRedisUrls(leases.redis);
   if (fault !== undefined)
     throw invalidSetting(
       "REDIS_URLS",
       read("REDIS_URLS"),
-      `${EXPECTED.REDIS_URLS}. ${fault.replace(/\.$/, "")}`,
+      `${LEASE_VARIABLES.REDIS_URLS}. ${fault.replace(/\.$/, "")}`,
     );
-  if (
-    (parsed.ROLLCALL_LEASES === "redis" && parsed.REDIS_URLS === undefined) ||
-    (parsed.ROLLCALL_LEASES === "jetstream" && cluster.nats === undefined)
-  )
-    throw invalidSetting("ROLLCALL_LEASES", parsed.ROLLCALL_LEASES, EXPECTED.ROLLCALL_LEASES);
   return {
     ...cluster,
+    ...leases,
     node: parsed.ROLLCALL_NODE,
     token: parsed.ROLLCALL_TOKEN,
     probeHost: parsed.ROLLCALL_PROBE_HOST,
     probePort: parsed.ROLLCALL_PROBE_PORT,
-    redis: parsed.REDIS_URLS,
-    leases: parsed.ROLLCALL_LEASES,
-    leaseTtlMs: parsed.ROLLCALL_LEASE_TTL_MS,
-    leaseNamespace: parsed.ROLLCALL_LEASE_NAMESPACE,
-    leaseReplicas: parsed.ROLLCALL_LEASE_REPLICAS,
-    leaseMaxBytes: parsed.ROLLCALL_LEASE_MAX_BYTES,
     logLevel: parsed.LOG_LEVEL,
   };
 }

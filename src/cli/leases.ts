@@ -1,15 +1,12 @@
 import { EMBEDDED_TTL_MS } from "../api/inside.ts";
-import { InvalidArgumentError, type LeaseStore } from "../index.ts";
-import { invalidSetting } from "../kernel/errors.ts";
-import type { Environment, LeaseKind } from "./environment.ts";
+import { type LeaseKind, leasesOf } from "../api/lease-variables.ts";
+import type { LeaseStore } from "../index.ts";
+import type { Environment } from "./environment.ts";
 import { CommandError, EXIT } from "./exit-codes.ts";
 
 /** Returns the kind of lease store for strict names. Undefined means that the host of the embedded bus keeps the leases. */
-export function leaseKindOf(environment: Environment): LeaseKind | undefined {
-  const { leases, nats, redis } = environment;
-  if (leases !== undefined) return leases;
-  if (redis !== undefined) return "redis";
-  return nats === undefined ? undefined : "jetstream";
+export function leaseKindOf({ leases, nats }: Environment): LeaseKind | undefined {
+  return leases ?? (nats === undefined ? undefined : "jetstream");
 }
 
 /**
@@ -22,54 +19,20 @@ export async function openLeases(
   environment: Environment,
   need: boolean | undefined,
 ): Promise<LeaseStore | undefined> {
-  const isSetUp = environment.leases !== undefined || environment.redis !== undefined;
-  if (need === false || (need === undefined && !isSetUp)) return undefined;
-  const kind = leaseKindOf(environment);
-  if (kind === undefined) return undefined;
+  const kind = need === true ? leaseKindOf(environment) : environment.leases;
+  if (need === false || kind === undefined) return undefined;
   try {
-    return kind === "redis" ? await openRedis(environment) : await openJetstream(environment);
+    // Imported lazily, because only Redis users have installed its package.
+    return leasesOf(
+      environment,
+      kind === "redis" ? await import("../redis.ts") : await import("../jetstream.ts"),
+    );
   } catch (error) {
-    throw toCommandError(error, environment, kind);
-  }
-}
-
-async function openRedis({ leaseNamespace, leaseTtlMs, redis }: Environment): Promise<LeaseStore> {
-  // Imported lazily, because only Redis users have installed its package.
-  const { redisLeases } = await import("../redis.ts");
-  return redisLeases(redis ?? [], { ttlMs: leaseTtlMs, namespace: leaseNamespace });
-}
-
-async function openJetstream(environment: Environment): Promise<LeaseStore> {
-  const { jetstreamLeases } = await import("../jetstream.ts");
-  return jetstreamLeases({
-    servers: environment.nats,
-    credentialsFile: environment.natsCredentials,
-    ttlMs: environment.leaseTtlMs,
-    bucket: environment.leaseNamespace,
-    replicas: environment.leaseReplicas,
-    maxBytes: environment.leaseMaxBytes,
-  });
-}
-
-const VARIABLE_BY_OPTION = [
-  [/\.namespace$|\.bucket$/, "ROLLCALL_LEASE_NAMESPACE"],
-  [/^redisLeases\.servers/, "REDIS_URLS"],
-  [/\.credentialsFile$/, "NATS_CREDS"],
-  [/ttlMs$|serverStepMs$/, "ROLLCALL_LEASE_TTL_MS"],
-] as const;
-
-/** Rewrites the library's errors about options to name the corresponding environment variables. */
-function toCommandError(error: unknown, environment: Environment, kind: LeaseKind): unknown {
-  if ((error as NodeJS.ErrnoException).code === "ERR_MODULE_NOT_FOUND" && kind === "redis") {
-    return new CommandError(EXIT.usage, "REDIS_URLS needs the package ioredis. Run npm install ioredis.", {
+    if ((error as NodeJS.ErrnoException).code !== "ERR_MODULE_NOT_FOUND" || kind !== "redis") throw error;
+    throw new CommandError(EXIT.usage, "REDIS_URLS needs the package ioredis. Run npm install ioredis.", {
       cause: error,
     });
   }
-  if (!(error instanceof InvalidArgumentError)) return error;
-  const variable = VARIABLE_BY_OPTION.find(([path]) => path.test(error.path))?.[1];
-  if (variable === undefined) return error;
-  const value = variable === "ROLLCALL_LEASE_TTL_MS" ? environment.leaseTtlMs : error.value;
-  return invalidSetting(variable, value, error.expected);
 }
 
 /** The stores' default TTLs, used if the environment sets none. */

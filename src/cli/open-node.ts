@@ -31,7 +31,7 @@ export async function openNode(
   const { secrets } = environment;
   return startNode({
     cluster: environment.cluster,
-    name: options.name ?? environment.node,
+    name: options.name ?? environment.node ?? makeName(`${hostname()}-rollcall`, new SystemRandom()),
     bus: busOf(environment),
     leases: await openLeases(environment, options.needsLeases),
     secret: secrets.length === 0 ? undefined : secrets,

@@ -27,13 +27,19 @@ export type TracingLogger = Record<
   (details: object, message: string, trace?: TracePosition) => void
 >;
 
-/** The default logger. It writes one line of JSON to standard error for each warning and error, and ignores the other levels. */
-export const warningsToStderr: Logger = {
-  debug: ignore,
-  info: ignore,
-  warn: (details, message) => writeLine("warn", details, message),
-  error: (details, message) => writeLine("error", details, message),
-};
+/** Returns a logger that writes each entry of at least this level to standard error, as one line of JSON. */
+export function stderrLogger(lowest: LogLevel | "silent"): Logger {
+  const order = ["debug", "info", "warn", "error", "silent"];
+  const at = (level: LogLevel) =>
+    order.indexOf(level) < order.indexOf(lowest) ? ignore : writeLine.bind(undefined, level);
+  return { debug: at("debug"), info: at("info"), warn: at("warn"), error: at("error") };
+}
+
+/** The default logger. */
+export const warningsToStderr = stderrLogger("warn");
+
+/** The default logger for the add-ons of each node that follows `LOG_LEVEL`. */
+export const defaultLoggers = new WeakMap<object, Logger>();
 
 function writeLine(level: LogLevel, details: object, message: string): void {
   const fields = Object.entries({ level, library: "rollcall", message, ...details });

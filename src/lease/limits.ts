@@ -44,3 +44,6 @@ export const BACKOFF_MS = { first: 4, last: 64 } as const;
  * notifications.
  */
 export const POLL_MS = { next: 500, perPlace: 250, perWaiter: 1 } as const;
+
+/** Minimum size of a JetStream stream: enough for a few names and for the entries between two snapshots. */
+export const MIN_STREAM_BYTES = 65_536;

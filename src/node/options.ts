@@ -34,8 +34,8 @@ export interface NodeOptions {
   /** The cluster name: any string of at most 512 bytes. Nodes meet if and only if they have the same cluster and secret. */
   readonly cluster: string;
   /**
-   * Must be unique in the cluster. It appears in NATS subjects, so permissions can refer to it. Default: the host name plus a
-   * random suffix.
+   * Must be unique in the cluster. It appears in NATS subjects, so permissions can refer to it. Default: the host name, the
+   * program's name and a random suffix.
    */
   readonly name?: string | undefined;
   /** Default: the embedded bus, for nodes on one machine. */

@@ -87,7 +87,10 @@ describe("the API reference", () => {
 
   /** Runs the program in its own cluster, because other runs on this machine may use the same program. */
   function runUnder(heading: string, ...words: string[]): OsProcess {
-    const code = programUnder(heading).replace(/cluster: "\w+"/g, `cluster: "${programs.folder}"`);
+    const code = programUnder(heading).replaceAll(
+      "Environment()",
+      `Environment({ ROLLCALL_CLUSTER: "${programs.folder}" })`,
+    );
     return programs.run(words[0] ?? "program", code, ...words);
   }
 

@@ -14,14 +14,14 @@ function firstGroups(text: string, pattern: RegExp): readonly string[] {
   return [...text.matchAll(pattern)].map(([, group = ""]) => group);
 }
 
-/** Runs the page's program that contains `text` in a cluster of its own, followed by `more`. */
-function runProgram(page: string, text: string, more = ""): OsProcess {
+/** Runs the page's program that contains `text`. */
+function runProgram(page: string, text: string): OsProcess {
   const programs = new Programs("operations");
   onTestFinished(() => programs.end());
   const blocks = firstGroups(readFileSync(page, "utf8"), /```js\n([\s\S]*?)```/g);
   const code = blocks.find((block) => block.includes(text));
   if (code === undefined) throw new Error(`No program in ${page} contains ${text}.`);
-  return programs.run("program", code.replace('"shop"', JSON.stringify(programs.folder)) + more);
+  return programs.run("program", code);
 }
 
 test("the troubleshooting page lists every error code", () => {
@@ -36,14 +36,15 @@ test("the troubleshooting page quotes warnings exactly as in the source", () => 
   expect(quoted.filter((warning) => !SOURCE.includes(warning))).toEqual([]);
 });
 
-test("the logger example in the docs logs failed calls", async () => {
-  const program = runProgram(
-    "docs/observability.md",
-    "logger:",
-    'await node.call({ name: "missing" }, 1).catch(() => node.stop());',
+test("all samples of the users' pages start their node from the environment", () => {
+  const pages = ["docs", "docs/guides"].flatMap((folder) =>
+    readdirSync(folder).map((name) => join(folder, name)),
   );
-  expect(await program.ended()).toBe(0);
-  expect(program.output).toMatch(/A call failed\.[\s\S]*NO_SUCH_NAME/);
+  const starts = ["README.md", ...pages.filter((page) => page.endsWith(".md"))].flatMap((page) =>
+    firstGroups(readFileSync(page, "utf8"), /await (startNode\([^;]*)/g),
+  );
+  expect(starts.length).toBeGreaterThan(15);
+  expect(starts.filter((start) => !start.includes("optionsFromEnvironment()"))).toEqual([]);
 });
 
 test("the simulation example in the docs passes", async () => {

@@ -8,19 +8,21 @@ import {
   optionsFromEnvironment,
   startNode,
 } from "../../src/index.ts";
-import { simulate } from "../../src/testing.ts";
+import { memoryLeases, simulate } from "../../src/testing.ts";
 import { rollcallInProcess } from "../support/cli/in-process.ts";
+import { freePort } from "../support/free-port.ts";
 import { NatsServer } from "../support/nats-server.ts";
+import { RedisServer } from "../support/redis-server.ts";
 
 let server: NatsServer;
 
 beforeAll(async () => {
-  server = await NatsServer.start();
+  server = await NatsServer.start({ jetstream: true });
 });
 
 afterAll(() => server[Symbol.asyncDispose]());
 
-afterEach(() => void vi.unstubAllEnvs());
+afterEach(() => void vi.unstubAllEnvs().restoreAllMocks());
 
 function loggerInto(warnings: string[]) {
   const warn = (_: object, message: string): void => void warnings.push(message);
@@ -118,3 +120,67 @@ test.each(["shop\r", "shop ", '"shop"', "\ufeffshop"])(
     ]);
   },
 );
+
+test.each(["jetstream", "redis"])("a program and the command line share strict names on %s", async (kind) => {
+  await using redis = kind === "redis" ? await RedisServer.start() : undefined;
+  const variables = {
+    ...(redis === undefined ? { ROLLCALL_LEASES: kind } : { REDIS_URLS: redis.url }),
+    NATS_URL: server.url,
+    ROLLCALL_LEASE_NAMESPACE: "shared",
+    ROLLCALL_LEASE_TTL_MS: "3000",
+  };
+  await using node = await startNode({ ...optionsFromEnvironment(variables), logger: loggerInto([]) });
+  expect(node.stats().leases.servers, "no connection before the first use").toBe(0);
+  const holder = node.spawn();
+  await node.strictNames.register("report", holder, { wait: true });
+  expect((await rollcallInProcess(["whereis", "report", "--strict"], variables)).stdout).toContain(
+    holder.pid,
+  );
+});
+
+test.each([
+  [{ REDIS_URLS: "redis://:hunter2@127.0.0.1:1,redis://127.0.0.1:2" }, /REDIS_URLS.*odd number/],
+  [{ ROLLCALL_LEASES: "etcd" }, /ROLLCALL_LEASES/],
+  [{ ROLLCALL_LEASES: "jetstream", ROLLCALL_LEASE_NAMESPACE: "a.b" }, /ROLLCALL_LEASE_NAMESPACE/],
+])("a node starts despite the unusable lease variables %j, and warns", async (variables, reason) => {
+  const warnings = await warningsOfStart(optionsFromEnvironment({ NATS_URL: server.url, ...variables }));
+  expect(warnings).toEqual([expect.stringMatching(reason)]);
+  expect(warnings[0]).not.toContain("hunter2");
+});
+
+test("REDIS_URLS alone does not move the strict names of the embedded bus", async () => {
+  const variables = { ROLLCALL_BUS_PORT: `${await freePort()}`, REDIS_URLS: "redis://127.0.0.1:1" };
+  expect(await warningsOfStart(optionsFromEnvironment(variables))).toEqual([
+    expect.stringContaining("also needs ROLLCALL_LEASES=redis"),
+  ]);
+});
+
+test("a program's own leases and logger win over the variables, even if they come first", async () => {
+  const warnings: string[] = [];
+  const variables = {
+    NATS_URL: server.url,
+    ROLLCALL_CLUSTER: "own ",
+    ROLLCALL_LEASES: "jetstream",
+    LOG_LEVEL: "silent",
+  };
+  await using node = await startNode({
+    leases: memoryLeases(),
+    logger: loggerInto(warnings),
+    ...optionsFromEnvironment(variables),
+  });
+  expect([node.stats().leases.servers, warnings.length]).toEqual([3, 1]);
+});
+
+test.each([
+  ["DEBUG", true, true],
+  ["verbose", true, false],
+  ["error", false, false],
+  ["silent", false, false],
+])("a program follows LOG_LEVEL=%s", async (LOG_LEVEL, warns, debugs) => {
+  const write = vi.spyOn(process.stderr, "write").mockReturnValue(true);
+  const options = optionsFromEnvironment({ NATS_URL: server.url, ROLLCALL_CLUSTER: "log ", LOG_LEVEL });
+  await using node = await startNode({ ...options, failureDetection: { discoveryMs: 0 } });
+  await expect(node.call({ name: "nobody" }, "?")).rejects.toThrow();
+  const log = write.mock.calls.map(([line]) => line).join("");
+  expect([log.includes("The cluster name"), log.includes("A call failed")]).toEqual([warns, debugs]);
+});

@@ -160,7 +160,7 @@ await node.stop();
   const { NATS_URL: _, ...env } = process.env;
   const { stderr } = await run(process.execPath, [file], { env: { ...env, NODE_ENV: "production" } });
   expect(stderr.split("\n")).toEqual([
-    expect.stringContaining("startNode was given no bus. Set NATS_URL and pass bus: busFromEnvironment()."),
+    expect.stringContaining("given no bus. Set NATS_URL and use startNode(optionsFromEnvironment())."),
     "",
   ]);
 });

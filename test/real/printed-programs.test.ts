@@ -61,6 +61,8 @@ follow("README.md", "two copies of the service answer a call, and both get a bro
   await eventually(isListed);
   expect(await reader.run("node client.mjs")).toContain("an apple costs 12");
   for (const copy of copies) await copy.says("clearing apple");
+  for (const copy of copies) expect(copy.output).not.toContain('"warn"');
+  expect(JSON.stringify((await page.get("/v1/nodes")).body)).toMatch(/"name":"[^"]+-service-\w+"/);
   await Promise.all(copies.map(interrupt));
   await eventually(async () => !(await isListed()));
 });

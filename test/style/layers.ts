@@ -74,12 +74,12 @@ export const MAX_INSIDE_NAMES = 30;
 /** What add-ons and the command line may import from outside their own folder. Both paths are prefixes. */
 export const ADDON_IMPORTS: readonly { readonly from: string; readonly to: readonly string[] }[] = [
   { from: "src/", to: ["src/index.ts", INSIDE, "src/kernel/", "src/addons/web/"] },
-  { from: "src/cli/", to: ["src/http.ts", "src/jetstream.ts", "src/redis.ts"] },
+  { from: "src/cli/", to: ["src/http.ts", "src/jetstream.ts", "src/redis.ts", "src/api/lease-variables.ts"] },
   // `rollcall doctor` checks servers with the same drivers and clients that nodes use.
   { from: "src/cli/doctor/", to: ["src/drivers/", "src/clients/"] },
   // Environment variables are validated before a driver is loaded, because the driver's package may be missing.
   {
     from: "src/cli/environment.ts",
-    to: ["src/drivers/jetstream/limits.ts", "src/drivers/redis/client/address.ts"],
+    to: ["src/drivers/redis/client/address.ts"],
   },
 ];

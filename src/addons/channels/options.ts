@@ -1,7 +1,7 @@
 import { createHash } from "node:crypto";
 import type { ClusterNode, Logger, ObjectStore, Routing } from "../../index.ts";
 import { InvalidArgumentError } from "../../kernel/errors.ts";
-import { safeLogger, warningsToStderr } from "../../kernel/logger.ts";
+import { defaultLoggers, safeLogger, warningsToStderr } from "../../kernel/logger.ts";
 import { checkKeys } from "../../kernel/options.ts";
 import { type ChannelLimits, checkLimits } from "./limits.ts";
 import { type OriginCheck, originCheck } from "./origin.ts";
@@ -32,7 +32,12 @@ export function parseOptions(node: ClusterNode, options: ChannelsOptions<unknown
   if (typeof node?.spawn !== "function")
     throw new InvalidArgumentError("node", node, "the node that `await startNode()` returns");
   checkKeys(options, KEYS, "createChannels()");
-  const { connect, logger = warningsToStderr, path = DEFAULT_PATH, store } = options;
+  const {
+    connect,
+    logger = defaultLoggers.get(node) ?? warningsToStderr,
+    path = DEFAULT_PATH,
+    store,
+  } = options;
   if (typeof connect !== "function")
     throw new InvalidArgumentError(
       "connect",

@@ -1,5 +1,5 @@
 import type { ClusterNode } from "../../index.ts";
-import { safeLogger, warningsToStderr } from "../../kernel/logger.ts";
+import { defaultLoggers, safeLogger, warningsToStderr } from "../../kernel/logger.ts";
 import { createMetrics } from "./metrics.ts";
 import { type ProbeOptions, parseProbeOptions, parseServiceOptions } from "./options.ts";
 import { ProbeServer } from "./probe-server.ts";
@@ -25,7 +25,7 @@ export interface Probes extends AsyncDisposable {
 export async function startProbes(node: ClusterNode, options: ProbeOptions = {}): Promise<Probes> {
   checkNode(node);
   const { host, port, processMetrics } = parseProbeOptions(options);
-  const logger = safeLogger(options.logger ?? warningsToStderr);
+  const logger = safeLogger(options.logger ?? defaultLoggers.get(node) ?? warningsToStderr);
   // The service's parts count names, groups and their events. Without watchers, they need no log of changes.
   const parts = await createParts(node, parseServiceOptions({ limits: { watchLog: 1 } }), logger);
   const { readiness, tableFeeds } = parts;

@@ -5,7 +5,7 @@ import { getRequestListener } from "@hono/node-server";
 import type { ClusterNode, Scope } from "../../index.ts";
 import { InvalidArgumentError, TimeoutError } from "../../kernel/errors.ts";
 import { announce, exposeGauges } from "../../kernel/gauges.ts";
-import { safeLogger, warningsToStderr } from "../../kernel/logger.ts";
+import { defaultLoggers, safeLogger, warningsToStderr } from "../../kernel/logger.ts";
 import { MemoryGauge } from "../../kernel/memory-gauge.ts";
 import { ProcessMemory } from "../../kernel/process-memory.ts";
 import { realClock } from "../../kernel/real-clock.ts";
@@ -64,7 +64,11 @@ const CHECK_CLIENTS_MS = 1_000;
 export async function startService(node: ClusterNode, options: ServiceOptions = {}): Promise<Service> {
   checkNode(node);
   const settings = parseServiceOptions(options);
-  const parts = await createParts(node, settings, safeLogger(options.logger ?? warningsToStderr));
+  const parts = await createParts(
+    node,
+    settings,
+    safeLogger(options.logger ?? defaultLoggers.get(node) ?? warningsToStderr),
+  );
   const service = new HttpService(parts, settings);
   try {
     await waitUntilKnown(parts);

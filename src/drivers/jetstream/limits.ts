@@ -15,9 +15,6 @@ export const ENTRIES_PER_URGENT_SNAPSHOT = 64;
  */
 export const BYTES_PER_SNAPSHOT = 16_777_216;
 
-/** Minimum stream size in bytes: enough for a few names and for the entries between two snapshots. */
-export const MIN_STREAM_BYTES = 65_536;
-
 /** If the stream has a size limit, the entries between two snapshots take at most that limit divided by this number. */
 export const SNAPSHOTS_PER_STREAM = 8;
 

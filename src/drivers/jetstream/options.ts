@@ -6,8 +6,8 @@ import {
   type NatsSettings,
 } from "../../clients/nats/options.ts";
 import { checkBusOptions } from "../../clients/options.ts";
+import { MIN_STREAM_BYTES } from "../../lease/limits.ts";
 import { DEFAULT_LEASE_SETTINGS, type LeaseSettings, leaseTimes } from "../../lease/settings.ts";
-import { MIN_STREAM_BYTES } from "./limits.ts";
 
 /**
  * Options of `jetstreamLeases`. The connection options are those of `natsBus`. All nodes that share a bucket must use the same

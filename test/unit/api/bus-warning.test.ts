@@ -17,13 +17,13 @@ test.each([
     "warns if NATS_URL is set but no message bus is configured",
     { NATS_URL: "nats://a" },
     false,
-    /NATS_URL is set, but startNode was given no bus\. Pass bus: busFromEnv/,
+    /NATS_URL is set, but startNode was given no bus\. Use startNode\(optionsFromEnv/,
   ],
   [
     "warns in production if no message bus is configured",
     { NODE_ENV: "production" },
     false,
-    /startNode was given no bus\. Set NATS_URL and pass/,
+    /startNode was given no bus\. Set NATS_URL and use/,
   ],
   [
     "warns in production if its message bus is configured from NATS_URL, but that is unset",
@@ -45,6 +45,12 @@ test.each([
 
 test("a Docker container is detected by its /.dockerenv file", () => {
   expect(busWarning({}, false, (path) => path === "/.dockerenv")).toMatch(/no bus/);
+});
+
+test("an unset NATS_URL is a warning for a container's own command, but not for a developer who works in one", () => {
+  expect(busWarning({}, true, () => true, 18)).toMatch(/NATS_URL is not set/);
+  expect(busWarning({}, true, () => true, 900)).toBeUndefined();
+  expect(busWarning({}, true, nowhere, 18)).toBeUndefined();
 });
 
 test("busFromEnvironment uses NATS_URL, and falls back to the embedded bus without it", () => {

@@ -17,9 +17,8 @@ test("the chat example in the channels guide shows messages and both clients' pr
   onTestFinished(() => programs.end());
   const [port, busPort] = [await freePort(), await freePort()];
   const url = `"ws://127.0.0.1:${port}/socket"`;
-  const server = blockWith('cluster: "chat"')
-    .replace("{ startNode }", "{ busFromEnvironment, startNode }")
-    .replace('"chat"', `"chat", bus: busFromEnvironment({ ROLLCALL_BUS_PORT: "${busPort}" })`)
+  const server = blockWith("startNode(")
+    .replace("Environment()", `Environment({ ROLLCALL_BUS_PORT: "${busPort}" })`)
     .replace("join: () => true,", blockWith("presence: true"))
     .replace("3000", `${port}, "127.0.0.1", () => console.log("listening")`);
   await programs.run("chat", server).says("listening");

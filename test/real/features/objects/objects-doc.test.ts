@@ -9,7 +9,7 @@ test("the example program in the objects guide keeps its state between runs", as
   const programs = new Programs("objects");
   try {
     const own = code
-      .replace('"shop"', `"${programs.folder}"`)
+      .replaceAll("Environment()", `Environment({ ROLLCALL_CLUSTER: "${programs.folder}" })`)
       .replace('"./states"', `"${programs.folder}/states"`);
     for (const [run, printed] of ["1\n[ 'milk' ]\n", "2\n[ 'milk', 'milk' ]\n"].entries()) {
       const program = programs.run(`run-${run}`, own);

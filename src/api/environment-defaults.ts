@@ -1,0 +1,74 @@
+import { messageOf } from "../kernel/errors.ts";
+import { type Logger, stderrLogger } from "../kernel/logger.ts";
+import { type EnvVariables, readVariable } from "../kernel/variables.ts";
+import type { LeaseStore } from "../lease/port.ts";
+import {
+  LEASE_VARIABLES,
+  type LeaseDriver,
+  type LeaseKind,
+  type LeaseVariables,
+  leasesOf,
+  readLeaseVariables,
+} from "./lease-variables.ts";
+
+/**
+ * What `optionsFromEnvironment` offers to a program that sets no `logger` or `leases`. As plain options, they would replace the
+ * program's own in `{ logger, ...optionsFromEnvironment() }`.
+ */
+interface EnvironmentDefaults {
+  readonly logger: Logger;
+  /** Rejects with the reason why the variables cannot be used. */
+  leases?(hasEmbeddedLeases: boolean): Promise<LeaseStore>;
+}
+
+const DEFAULTS = Symbol.for("rollcall.environmentDefaults");
+
+/** Other loggers read `LOG_LEVEL` too, so their levels are no error. Any other value means `warn`. */
+const LOG_LEVELS = new Map<string | undefined, keyof Logger | "silent">([
+  ["trace", "debug"],
+  ["debug", "debug"],
+  ["info", "info"],
+  ["error", "error"],
+  ["fatal", "error"],
+  ["silent", "silent"],
+]);
+
+/** Returns a property to spread into a node's options, or none if no variable asks for one. */
+export function readDefaults(
+  environment: EnvVariables,
+  bus: Pick<LeaseVariables, "nats" | "natsCredentials">,
+): object {
+  const level = LOG_LEVELS.get(readVariable(environment, "LOG_LEVEL")?.toLowerCase());
+  const logger = stderrLogger(level ?? "warn");
+  const values = new Map(Object.keys(LEASE_VARIABLES).map((name) => [name, readVariable(environment, name)]));
+  const isExplicit = values.get("ROLLCALL_LEASES") !== undefined;
+  if (!isExplicit && values.get("REDIS_URLS") === undefined)
+    return level === undefined ? {} : { [DEFAULTS]: { logger } };
+  const leases = async (hasEmbeddedLeases: boolean): Promise<LeaseStore> => {
+    // The program may have its own use for `REDIS_URLS`, which must not move strict names that work.
+    if (hasEmbeddedLeases && !isExplicit)
+      throw new Error("On the embedded bus, REDIS_URLS also needs ROLLCALL_LEASES=redis.");
+    const variables = readLeaseVariables((name) => values.get(name), bus);
+    const store = leasesOf(variables, await loadDriver(variables.leases ?? "redis"));
+    // Programs without strict names often share their variables. They need no connection, and are ready without one.
+    return Object.assign(store, { opensLate: true });
+  };
+  return { [DEFAULTS]: { logger, leases } };
+}
+
+export function defaultsOf(options: object): EnvironmentDefaults | undefined {
+  return (options as { readonly [DEFAULTS]?: EnvironmentDefaults })[DEFAULTS];
+}
+
+async function loadDriver(kind: LeaseKind): Promise<LeaseDriver> {
+  // Hidden from bundlers, or every bundle would need the optional package of Redis.
+  const specifier = ["rollcall", kind].join("/");
+  try {
+    return await import(/* webpackIgnore: true */ /* @vite-ignore */ specifier);
+  } catch (error) {
+    const remedy = messageOf(error).includes("ioredis")
+      ? "Run npm install ioredis"
+      : `In a bundle, pass leases: ${kind}Leases(…) to startNode`;
+    throw new Error(`${specifier} cannot be loaded. ${remedy}.`, { cause: error });
+  }
+}

@@ -1,0 +1,107 @@
+import { z } from "zod";
+import { InvalidArgumentError, invalidSetting } from "../kernel/errors.ts";
+import { commaList, parseVariables, type ReadValue, wholeNumber } from "../kernel/parse-variables.ts";
+import { MAX_SERVERS, MIN_STREAM_BYTES } from "../lease/limits.ts";
+import type { LeaseStore } from "../lease/port.ts";
+
+export type LeaseKind = "redis" | "jetstream";
+
+/** The validated environment variables that configure lease servers. */
+export interface LeaseVariables {
+  readonly nats: readonly string[] | undefined;
+  readonly natsCredentials: string | undefined;
+  readonly redis: readonly string[] | undefined;
+  /** The kind of lease store, if `ROLLCALL_LEASES` or `REDIS_URLS` selects one. */
+  readonly leases: LeaseKind | undefined;
+  readonly leaseTtlMs: number | undefined;
+  readonly leaseNamespace: string | undefined;
+  readonly leaseReplicas: 1 | 3 | 5 | undefined;
+  readonly leaseMaxBytes: number | undefined;
+}
+
+/** The module `rollcall/redis` or `rollcall/jetstream`. */
+export type LeaseDriver =
+  | { redisLeases(servers: readonly string[], options: object): LeaseStore }
+  | { jetstreamLeases(options: object): LeaseStore };
+
+const MAX_TTL_MS = 600_000;
+
+/** The valid values of each variable, as described in error messages. */
+export const LEASE_VARIABLES = {
+  REDIS_URLS: `an odd number of different servers (up to ${MAX_SERVERS}), such as redis://:password@host:6379, separated by commas. Write a comma in a password as %2C`,
+  ROLLCALL_LEASES: "redis (with REDIS_URLS) or jetstream (with NATS_URL)",
+  ROLLCALL_LEASE_TTL_MS: `a whole number of milliseconds from 50 to ${MAX_TTL_MS}`,
+  ROLLCALL_LEASE_NAMESPACE: "1 to 64 letters, digits, dashes and underscores (with redis also dots)",
+  ROLLCALL_LEASE_REPLICAS: "1, 3 or 5",
+  ROLLCALL_LEASE_MAX_BYTES: `a whole number of bytes from ${MIN_STREAM_BYTES}`,
+} as const;
+
+const schema = z.object({
+  REDIS_URLS: commaList.optional(),
+  ROLLCALL_LEASES: z.enum(["redis", "jetstream"]).optional(),
+  ROLLCALL_LEASE_TTL_MS: wholeNumber(50, MAX_TTL_MS).optional(),
+  ROLLCALL_LEASE_NAMESPACE: z
+    .string()
+    .regex(/^[A-Za-z0-9._-]{1,64}$/)
+    .optional(),
+  ROLLCALL_LEASE_REPLICAS: z
+    .enum(["1", "3", "5"])
+    .transform((text) => Number(text) as 1 | 3 | 5)
+    .optional(),
+  ROLLCALL_LEASE_MAX_BYTES: wholeNumber(MIN_STREAM_BYTES, Number.MAX_SAFE_INTEGER).optional(),
+} satisfies Record<keyof typeof LEASE_VARIABLES, z.ZodType>);
+
+const VARIABLE_BY_OPTION = [
+  [/\.namespace$|\.bucket$/, "ROLLCALL_LEASE_NAMESPACE"],
+  [/^redisLeases\.servers/, "REDIS_URLS"],
+  [/\.credentialsFile$/, "NATS_CREDS"],
+  [/ttlMs$|serverStepMs$/, "ROLLCALL_LEASE_TTL_MS"],
+] as const;
+
+/** @throws InvalidArgumentError for the first invalid variable */
+export function readLeaseVariables(
+  read: ReadValue,
+  { nats, natsCredentials }: Pick<LeaseVariables, "nats" | "natsCredentials">,
+): LeaseVariables {
+  const parsed = parseVariables(schema, LEASE_VARIABLES, read);
+  if (
+    (parsed.ROLLCALL_LEASES === "redis" && parsed.REDIS_URLS === undefined) ||
+    (parsed.ROLLCALL_LEASES === "jetstream" && nats === undefined)
+  )
+    throw invalidSetting("ROLLCALL_LEASES", parsed.ROLLCALL_LEASES, LEASE_VARIABLES.ROLLCALL_LEASES);
+  return {
+    nats,
+    natsCredentials,
+    redis: parsed.REDIS_URLS,
+    leases: parsed.ROLLCALL_LEASES ?? (parsed.REDIS_URLS === undefined ? undefined : "redis"),
+    leaseTtlMs: parsed.ROLLCALL_LEASE_TTL_MS,
+    leaseNamespace: parsed.ROLLCALL_LEASE_NAMESPACE,
+    leaseReplicas: parsed.ROLLCALL_LEASE_REPLICAS,
+    leaseMaxBytes: parsed.ROLLCALL_LEASE_MAX_BYTES,
+  };
+}
+
+/** @throws InvalidArgumentError that names the variable instead of the driver's option */
+export function leasesOf(variables: LeaseVariables, driver: LeaseDriver): LeaseStore {
+  const { leaseNamespace: namespace, leaseTtlMs: ttlMs } = variables;
+  try {
+    if ("redisLeases" in driver) return driver.redisLeases(variables.redis ?? [], { ttlMs, namespace });
+    return driver.jetstreamLeases({
+      servers: variables.nats,
+      credentialsFile: variables.natsCredentials,
+      ttlMs,
+      bucket: namespace,
+      replicas: variables.leaseReplicas,
+      maxBytes: variables.leaseMaxBytes,
+    });
+  } catch (error) {
+    if (!(error instanceof InvalidArgumentError)) throw error;
+    const variable = VARIABLE_BY_OPTION.find(([path]) => path.test(error.path))?.[1];
+    if (variable === undefined) throw error;
+    throw invalidSetting(
+      variable,
+      variable === "ROLLCALL_LEASE_TTL_MS" ? ttlMs : error.value,
+      error.expected,
+    );
+  }
+}

@@ -1,4 +1,4 @@
-import { ExpansionBudget } from "../kernel/expansion-budget.ts";
+import { ExpansionBudget } from "../addons/web/expansion-budget.ts";
 
 /*
  * Formats cluster values for a terminal. Any node can choose names, metadata and messages, so characters that could move the

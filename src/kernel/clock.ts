@@ -14,16 +14,25 @@ export type Cancel = () => void;
 /** The maximum timer delay in milliseconds, about 24 days. */
 export const MAX_TIMER_MS = 2_147_483_647;
 
+/** Marks a timer as a poll, which `simulate` may postpone: until this monotonic time, only other events can give it work. */
+export type IdleUntil = () => number;
+export const ALWAYS_IDLE: IdleUntil = () => Number.POSITIVE_INFINITY;
+
 /** The project's only source of time: the system clock in production, a virtual clock in tests. */
 export interface Clock {
   now(): Now;
   /** Same as `now().monotonicMs`, at half the cost. Call it through `monotonicNow`. */
   readonly monotonicMs?: () => number;
   /** Calls `run` once, after at least `delayMs`. The timer does not keep the OS process alive. */
-  after(delayMs: number, run: () => void): Cancel;
+  after(delayMs: number, run: () => void, idleUntil?: IdleUntil): Cancel;
   /** Calls `run` once, after the work that is already queued in this turn of the event loop. */
   endOfTurn(run: () => void): void;
+  /** Only in `simulate`: clocks that stand still while it skips quiet time. The wall time of `background` goes on. */
+  readonly skipping?: { readonly background: Clock; readonly leases: Clock; readonly skippedMs: number };
 }
+
+/** Returns the clock for heartbeats and other endless routines. */
+export const backgroundOf = (clock: Clock): Clock => clock.skipping?.background ?? clock;
 
 /** Reads the monotonic clock without reading the wall clock. */
 export function monotonicNow(clock: Clock): number {

@@ -21,6 +21,10 @@ export class DueHeap<T extends DueEntry> {
     return this.#heap.length;
   }
 
+  get entries(): readonly T[] {
+    return this.#heap;
+  }
+
   get first(): T | undefined {
     return this.#heap[0];
   }

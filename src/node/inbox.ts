@@ -1,5 +1,5 @@
 import type { BusConnection } from "../bus/port.ts";
-import { monotonicNow } from "../kernel/clock.ts";
+import { backgroundOf, monotonicNow } from "../kernel/clock.ts";
 import { type Gauges, sumOf } from "../kernel/gauges.ts";
 import { HashTable } from "../kernel/hash-table.ts";
 import { isPidOnNode, type NodeId, type Pid } from "../kernel/ids.ts";
@@ -159,7 +159,8 @@ export class Inbox {
 
   #recordPeerClock(node: NodeId, clockMs: number | undefined): void {
     const { clock, machine } = this.#options.core;
-    if (clockMs !== undefined && machine.isUp(node)) this.#clocks.observe(node, clockMs, monotonicNow(clock));
+    if (clockMs !== undefined && machine.isUp(node))
+      this.#clocks.observe(node, clockMs, monotonicNow(backgroundOf(clock)));
   }
 
   #handleUserSegment(node: NodeId, segment: RawSegment): void {
@@ -259,7 +260,10 @@ export class Inbox {
       throw new MalformedError(`a call of ${node} that claims to be from ${from}`);
     this.#received.record(node, call);
     const atMs = monotonicNow(clock);
-    const lateMs = sentAtMs === undefined ? 0 : this.#clocks.observe(node, sentAtMs, atMs);
+    // Heartbeats carry background time.
+    const skippedMs = clock.skipping?.skippedMs ?? 0;
+    const lateMs =
+      sentAtMs === undefined ? 0 : this.#clocks.observe(node, sentAtMs - skippedMs, atMs - skippedMs);
     const content =
       processes.get(to)?.settings.hasMutableCalls === true
         ? mutablePayload(Value.fromBytes(payload))

@@ -1,6 +1,6 @@
 import type { BusConnection, BusRefusal, BusStatus } from "../bus/port.ts";
 import { AbortListeners } from "../kernel/abort-listeners.ts";
-import type { Clock } from "../kernel/clock.ts";
+import { backgroundOf, type Clock } from "../kernel/clock.ts";
 import type { RollcallError } from "../kernel/errors.ts";
 import { type NodeId, nameOfNode, type Pid } from "../kernel/ids.ts";
 import { safeLogger } from "../kernel/logger.ts";
@@ -213,7 +213,12 @@ function makeCore(
   const machine = new NodeMachine({ id, failureDetection, limits: { ...limits, served, tables } });
   let late: LateBoundParts | undefined;
   const execute = (effect: NodeEffect): void => late?.effects.execute(effect);
-  const pump = new Pump<NodeInput, NodeEffect>(machine, clock, execute, bugListener(counts, log));
+  const pump = new Pump<NodeInput, NodeEffect>(
+    machine,
+    backgroundOf(clock),
+    execute,
+    bugListener(counts, log),
+  );
   const writer = new FrameWriter(subjects.clusterHash, id, seal);
   const outbox: Outbox = new Outbox({
     ...{ connection, subjects, clock, writer },

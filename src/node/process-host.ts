@@ -1,5 +1,5 @@
 import type { ByteBudget, MemoryLimit } from "../kernel/byte-budget.ts";
-import { type Clock, monotonicNow } from "../kernel/clock.ts";
+import { type Clock, type IdleUntil, monotonicNow } from "../kernel/clock.ts";
 import { InvalidArgumentError } from "../kernel/errors.ts";
 import type { ExitReason } from "../kernel/exit-reason.ts";
 import { spanOf } from "../kernel/span-context.ts";
@@ -56,8 +56,8 @@ export class NodeProcessHost implements ProcessHost<LocalProcess> {
     this.#options = options;
   }
 
-  after(delayMs: number, run: () => void): void {
-    new Deadline(this.#options.deadlines, run).set(delayMs);
+  after(delayMs: number, run: () => void, idleUntil?: IdleUntil): void {
+    new Deadline(this.#options.deadlines, run, idleUntil).set(delayMs);
   }
 
   ended(process: LocalProcess, reason: ExitReason): void {

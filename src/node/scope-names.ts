@@ -1,5 +1,5 @@
 import type { NameEvent } from "../global/types.ts";
-import { countdown } from "../kernel/clock.ts";
+import { countdown, monotonicNow } from "../kernel/clock.ts";
 import { InvalidArgumentError, NameTakenError, NoSuchNameError, NotLocalError } from "../kernel/errors.ts";
 import { checkNodeId, isPidOnNode, type NodeId, nodeOfPid, type Pid } from "../kernel/ids.ts";
 import { printAs } from "../kernel/print.ts";
@@ -261,6 +261,7 @@ export class ScopeNames implements Names {
     const free = { ...wait, timeoutMs: Math.min(wait.timeoutMs, retryMs) };
     const until = this.streams.add(name, () => new NameFreeWait(this.#core, this.streams, name, free));
     until.chargeBytes(memoryOfRequest(name, meta));
+    if (retryMs === RETRY_MS) until.lastRetryMs = monotonicNow(this.#core.clock) + wait.timeoutMs - RETRY_MS;
     const process = this.#core.processes.find(toPid(target));
     process?.onEnd(until.wake);
     try {
@@ -307,6 +308,8 @@ const QUICK_RETRY_MS = 50;
 
 /** Waits until a name may be free: it was unregistered, the waiting process exited, or the retry delay has passed. */
 class NameFreeWait extends Wait<void> implements Watcher<NameEvent> {
+  /** Before this time, a retry finds the name free only after an event that ends this wait anyway. */
+  lastRetryMs = 0;
   readonly #streams: EventStreams<NameEvent>;
   readonly #name: string;
 
@@ -331,6 +334,10 @@ class NameFreeWait extends Wait<void> implements Watcher<NameEvent> {
 
   protected override onSettled(): void {
     this.#streams.remove(this, this.#name);
+  }
+
+  idleUntil(): number {
+    return this.lastRetryMs;
   }
 }
 

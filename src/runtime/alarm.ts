@@ -1,4 +1,4 @@
-import { type Cancel, type Clock, monotonicNow } from "../kernel/clock.ts";
+import { type Cancel, type Clock, type IdleUntil, monotonicNow } from "../kernel/clock.ts";
 
 /** A timer this late means that the event loop stalled. */
 const STALL_MS = 500;
@@ -10,6 +10,7 @@ const STALL_MS = 500;
 export class Alarm {
   readonly #clock: Clock;
   readonly #onDue: () => void;
+  readonly #idleUntil: IdleUntil | undefined;
   #dueAtMs: number | undefined;
   #armedForMs: number | undefined;
   #cancel: Cancel | undefined;
@@ -18,9 +19,10 @@ export class Alarm {
   #worstLatenessMs = 0;
 
   /** @param onDue called when the deadline is reached. It must set the next deadline */
-  constructor(clock: Clock, onDue: () => void) {
+  constructor(clock: Clock, onDue: () => void, idleUntil?: IdleUntil) {
     this.#clock = clock;
     this.#onDue = onDue;
+    this.#idleUntil = idleUntil;
   }
 
   /** The maximum lateness of the timer so far, which measures the longest event-loop stall. */
@@ -46,7 +48,8 @@ export class Alarm {
   #arm(dueAtMs: number): void {
     this.#disarm();
     this.#armedForMs = dueAtMs;
-    this.#cancel = this.#clock.after(Math.max(0, dueAtMs - monotonicNow(this.#clock)), this.#fire);
+    const delayMs = Math.max(0, dueAtMs - monotonicNow(this.#clock));
+    this.#cancel = this.#clock.after(delayMs, this.#fire, this.#idleUntil);
   }
 
   #disarm(): void {

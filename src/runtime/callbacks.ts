@@ -70,7 +70,9 @@ export class Callbacks {
     this.#clock = clock;
     this.#logger = logger;
     this.#slowMs = slowMs;
-    this.#timer = new Deadline(deadlines, () => this.#check());
+    const idleUntil = (): number =>
+      [...this.#pending].reduce((atMs, each) => Math.min(atMs, this.#warnAtMs(each)), Infinity);
+    this.#timer = new Deadline(deadlines, () => this.#check(), idleUntil);
   }
 
   /**
@@ -126,6 +128,10 @@ export class Callbacks {
 
   #nowMs(): number {
     return monotonicNow(this.#clock);
+  }
+
+  #warnAtMs({ isReported, sinceMs, site }: PendingCallback): number {
+    return isReported ? Infinity : sinceMs + Math.min(this.#slowMs, site.slowMs ?? this.#slowMs);
   }
 
   #check(): void {

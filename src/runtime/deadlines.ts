@@ -1,10 +1,11 @@
-import { type Clock, monotonicNow } from "../kernel/clock.ts";
+import { type Clock, type IdleUntil, monotonicNow } from "../kernel/clock.ts";
 import { type DueEntry, DueHeap } from "../kernel/due-heap.ts";
 import { Alarm } from "./alarm.ts";
 
 /** Only `Deadlines` writes `dueAtMs`. */
 export interface DeadlineEntry extends DueEntry {
   dueAtMs: number;
+  readonly idleUntil?: IdleUntil | undefined;
   expire(): void;
 }
 
@@ -13,11 +14,13 @@ export class Deadline implements DeadlineEntry {
   dueAtMs = 0;
   heapIndex = -1;
   readonly expire: () => void;
+  readonly idleUntil: IdleUntil | undefined;
   readonly #deadlines: Deadlines;
 
-  constructor(deadlines: Deadlines, expire: () => void) {
+  constructor(deadlines: Deadlines, expire: () => void, idleUntil?: IdleUntil) {
     this.#deadlines = deadlines;
     this.expire = expire;
+    this.idleUntil = idleUntil;
   }
 
   get isSet(): boolean {
@@ -35,6 +38,10 @@ export class Deadline implements DeadlineEntry {
   }
 }
 
+function earlierWorkMs(atMs: number, entry: DeadlineEntry): number {
+  return Math.min(atMs, Math.max(entry.dueAtMs, entry.idleUntil?.() ?? 0));
+}
+
 /** Runs all deadlines of a node on one timer. Setting or cancelling a deadline costs O(log n). */
 export class Deadlines {
   readonly #clock: Clock;
@@ -43,7 +50,8 @@ export class Deadlines {
 
   constructor(clock: Clock) {
     this.#clock = clock;
-    this.#alarm = new Alarm(clock, () => this.#expireDue());
+    const idleUntil = (): number => this.#heap.entries.reduce(earlierWorkMs, Number.POSITIVE_INFINITY);
+    this.#alarm = new Alarm(clock, () => this.#expireDue(), idleUntil);
   }
 
   nowMs(): number {

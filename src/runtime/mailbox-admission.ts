@@ -1,3 +1,4 @@
+import { ALWAYS_IDLE } from "../kernel/clock.ts";
 import type { Delivery } from "./delivery.ts";
 import { LoadShedder } from "./load-shedder.ts";
 import { type Mailbox, SWEEP_MS } from "./mailbox.ts";
@@ -115,7 +116,7 @@ export class MailboxAdmission<P extends Receiver> {
   #sweepLater(mailbox: Mailbox): void {
     if (this.#isSweepDue) return;
     this.#isSweepDue = true;
-    this.#host.after(SWEEP_MS, () => {
+    const sweep = (): void => {
       this.#isSweepDue = false;
       if (mailbox.calls === 0) return;
       this.#removeExpired(mailbox);
@@ -123,6 +124,7 @@ export class MailboxAdmission<P extends Receiver> {
       if (this.#process.started > this.#measured || mailbox.calls === 0)
         this.#measure(mailbox, this.#host.nowMs());
       this.#sweepLater(mailbox);
-    });
+    };
+    this.#host.after(SWEEP_MS, sweep, ALWAYS_IDLE);
   }
 }

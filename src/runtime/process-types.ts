@@ -1,5 +1,6 @@
 import type { Notice } from "../global/types.ts";
 import type { ByteBudget, MemoryLimit } from "../kernel/byte-budget.ts";
+import type { IdleUntil } from "../kernel/clock.ts";
 import type { ExitReason } from "../kernel/exit-reason.ts";
 import type { MessageFilter } from "../kernel/internal.ts";
 import type { CallbackName, Callbacks } from "./callbacks.ts";
@@ -32,7 +33,7 @@ export interface ProcessHost<P> {
   readonly mailboxBytes: MemoryLimit;
   readonly callbacks: Callbacks;
   nowMs(): number;
-  after(delayMs: number, run: () => void): void;
+  after(delayMs: number, run: () => void, idleUntil?: IdleUntil): void;
   /** Ends the process, and reports its exit to the rest of the node and the cluster. */
   ended(process: P, reason: ExitReason): void;
   /** Reports an error from `onNotice`, or from the handler of a message that is not a call. */

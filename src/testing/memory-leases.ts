@@ -69,10 +69,10 @@ export class CuttableLeases implements MemoryLeaseStore {
   readonly #store: MemoryLeases;
   #cuts: Cut[] = [];
 
-  constructor(servers: number, settings: LeaseSettings, clock: Clock, random: Random) {
+  constructor(servers: number, settings: LeaseSettings, clock: Clock, random: Random, serverClock = clock) {
     this.#store = new MemoryLeases({
       ...{ clock, random, servers, settings },
-      serverNow: () => clock.now().monotonicMs,
+      serverNow: () => serverClock.now().monotonicMs,
       sharesClock: true,
     });
     this.servers = this.#store.servers;

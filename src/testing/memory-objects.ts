@@ -14,9 +14,11 @@ export class SimulatedObjects implements ObjectStore {
   readonly #clock: Clock;
   readonly #random: Random;
   readonly #faults = new Set<Fault>();
+  readonly #onFault: () => void;
   #resume: (() => void)[] = [];
 
-  constructor(clock: Clock, random: Random) {
+  constructor(clock: Clock, random: Random, onFault = (): void => {}) {
+    this.#onFault = onFault;
     this.#clock = clock;
     this.#random = random;
   }
@@ -24,20 +26,24 @@ export class SimulatedObjects implements ObjectStore {
   /** Makes requests hang until `heal()`. They are then all executed. */
   stall(): void {
     this.#faults.add("stall");
+    this.#onFault();
   }
 
   /** Makes requests fail without being executed. */
   refuse(): void {
     this.#faults.add("refuse");
+    this.#onFault();
   }
 
   /** Makes requests fail after being executed, as if the reply were lost. */
   loseAnswers(): void {
     this.#faults.add("loseAnswers");
+    this.#onFault();
   }
 
   heal(): void {
     this.#faults.clear();
+    this.#onFault();
     for (const resume of this.#resume.splice(0)) resume();
   }
 

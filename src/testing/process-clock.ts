@@ -1,10 +1,10 @@
-import type { Cancel, Clock, Now } from "../kernel/clock.ts";
+import type { Cancel, Clock, IdleUntil, Now } from "../kernel/clock.ts";
 import { SkewedClock } from "./skewed-clock.ts";
-import type { VirtualClock } from "./virtual-clock.ts";
 
 interface Timer {
   readonly dueMs: number;
   readonly run: () => void;
+  readonly idleUntil: IdleUntil | undefined;
   cancel: Cancel;
 }
 
@@ -13,7 +13,7 @@ interface Timer {
  * pause, all overdue timers fire before any input is read, as in Node.js.
  */
 export class ProcessClock implements Clock {
-  readonly #global: VirtualClock;
+  readonly #global: Clock;
   readonly #local: SkewedClock;
   readonly #turnMs: () => number;
   readonly #timers = new Set<Timer>();
@@ -25,7 +25,7 @@ export class ProcessClock implements Clock {
   #isDead = false;
 
   /** @param turnMs returns the duration of the next turn of the event loop */
-  constructor(global: VirtualClock, turnMs: () => number) {
+  constructor(global: Clock, turnMs: () => number) {
     this.#global = global;
     this.#local = new SkewedClock(global);
     this.#turnMs = turnMs;
@@ -41,9 +41,14 @@ export class ProcessClock implements Clock {
     return { monotonicMs: Math.max(monotonicMs, this.#floorMs), wallMs };
   }
 
-  after(delayMs: number, run: () => void): Cancel {
+  after(delayMs: number, run: () => void, idleUntil?: IdleUntil): Cancel {
     if (this.#isDead) return () => {};
-    const timer: Timer = { dueMs: this.now().monotonicMs + Math.max(0, delayMs), run, cancel: () => {} };
+    const timer: Timer = {
+      dueMs: this.now().monotonicMs + Math.max(0, delayMs),
+      run,
+      idleUntil,
+      cancel: () => {},
+    };
     this.#timers.add(timer);
     this.#arm(timer);
     return () => {
@@ -92,7 +97,11 @@ export class ProcessClock implements Clock {
   }
 
   #arm(timer: Timer): void {
-    timer.cancel = this.#global.after(this.#local.globalDelayUntil(timer.dueMs), () => this.#fire(timer));
+    timer.cancel = this.#global.after(
+      this.#local.globalDelayUntil(timer.dueMs),
+      () => this.#fire(timer),
+      timer.idleUntil,
+    );
   }
 
   #fire(timer: Timer): void {

@@ -6,6 +6,7 @@ import { SimulationFailedError, type SimulationLine } from "./failure.ts";
 import { DeterminismGuard } from "./guard.ts";
 import { SimulatedCluster } from "./simulated-cluster.ts";
 import { type SimulatedNodeOptions, Simulation } from "./simulation.ts";
+import { TimeSkipper } from "./time-skipper.ts";
 
 export interface SimulateOptions {
   /** How many seeds to run: 1, 2, 3 and so on. Default: 100. */
@@ -23,7 +24,7 @@ export interface SimulateOptions {
    * addition to `delayMs`. Default: unlimited.
    */
   readonly bytesPerSecond?: number;
-  /** How much virtual time a run may take, in milliseconds. Default: an hour. */
+  /** How much virtual time a run may take, in milliseconds. By default, it fails once it has taken both an hour and a million events. */
   readonly withinMs?: number;
   /** Runs the scenario: application code and injected faults. If it throws, the seed fails. */
   workload(simulation: Simulation): void | Promise<void>;
@@ -43,7 +44,9 @@ const DEFAULT_SEEDS = 100;
 const DEFAULT_NODES = 3;
 const MAX_NODES = 100;
 const DEFAULT_DELAY_MS = [0.2, 10] as const;
-const HOUR_MS = 3_600_000;
+/** Without `withinMs`, a workload counts as stuck after both `ms` and `events`, or after `maxMs`, a century. */
+const STUCK = { ms: 3_600_000, events: 1_000_000, maxMs: 36_525 * 86_400_000 } as const;
+const STUCK_HINT = "It may be waiting for a killed node, for real time, or for another simulation.";
 /** How much virtual time the nodes get to join, and to stop. */
 const START_STOP_TIMEOUT_MS = 120_000;
 
@@ -124,10 +127,13 @@ function check(options: SimulateOptions): void {
 async function runOne(seed: string, nodes: number, options: SimulateOptions): Promise<SimulatedCluster> {
   const log: SimulationLine[] = [];
   let failure: { readonly cause: unknown } | undefined;
+  let stuckAtMs = Number.POSITIVE_INFINITY;
   const fail = (cause: unknown): void => {
     failure ??= { cause };
   };
+  const skipper = new TimeSkipper();
   const world = new SimulatedCluster({
+    skipper,
     seed,
     delayMs: options.delayMs ?? DEFAULT_DELAY_MS,
     bytesPerSecond: options.bytesPerSecond,
@@ -135,9 +141,13 @@ async function runOne(seed: string, nodes: number, options: SimulateOptions): Pr
     onLog: (who, what) => log.push({ atMs: world.nowMs, who, what }),
     afterEvent: () => {
       if (failure !== undefined) throw failure.cause;
+      if (world.nowMs > stuckAtMs && world.events > STUCK.events)
+        throw new Error(
+          `Not finished after ${Math.round(world.nowMs)} ms of virtual time and ${world.events} events. ${STUCK_HINT} If it needs longer, set withinMs.`,
+        );
     },
   });
-  const simulation = new Simulation(seed, world, options.options ?? {});
+  const simulation = new Simulation(seed, world, skipper, options.options ?? {});
   const guard = new DeterminismGuard((problem, cause) => {
     log.push({ atMs: world.nowMs, who: "simulation", what: problem });
     fail(cause);
@@ -145,7 +155,9 @@ async function runOne(seed: string, nodes: number, options: SimulateOptions): Pr
   guard.install();
   try {
     await runToCompletion(world, START_STOP_TIMEOUT_MS, startNodes(simulation, nodes));
-    await runToCompletion(world, options.withinMs ?? HOUR_MS, runWorkload(simulation, options));
+    if (options.withinMs === undefined) stuckAtMs = world.nowMs + STUCK.ms;
+    await runToCompletion(world, options.withinMs ?? STUCK.maxMs, runWorkload(simulation, options));
+    stuckAtMs = Number.POSITIVE_INFINITY;
     await runToCompletion(world, START_STOP_TIMEOUT_MS, stopNodes(simulation));
   } catch (cause) {
     throw new SimulationFailedError(seed, log, cause);
@@ -179,7 +191,5 @@ async function runToCompletion(
   // Avoid an unhandled rejection if another failure ends the run before this promise is awaited.
   promise.catch(() => {});
   if (await world.runUntilSettled(promise, withinMs)) return promise;
-  throw new Error(
-    `Not finished after ${withinMs} ms of virtual time. It may be waiting for a killed node, for real time, or for another simulation.`,
-  );
+  throw new Error(`Not finished after ${withinMs} ms of virtual time. ${STUCK_HINT}`);
 }

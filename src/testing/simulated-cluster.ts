@@ -8,6 +8,7 @@ import type { Resolver } from "../resolve/types.ts";
 import { flushMicrotasks } from "./guard.ts";
 import { MemoryNetwork, type ObservedFrame } from "./memory-bus.ts";
 import { ProcessClock } from "./process-clock.ts";
+import type { TimeSkipper } from "./time-skipper.ts";
 import { VirtualClock } from "./virtual-clock.ts";
 
 interface SimulatedClusterOptions {
@@ -24,6 +25,8 @@ interface SimulatedClusterOptions {
   readonly onLog?: ((who: string, what: string, kind: LogKind) => void) | undefined;
   /** A tracing hook, called for each frame when it arrives or is lost. */
   readonly onFrame?: ((frame: ObservedFrame) => void) | undefined;
+  /** Without it, every heartbeat is played. */
+  readonly skipper?: TimeSkipper | undefined;
   /** Called after each event. It throws to abort the run. */
   readonly afterEvent?: (() => void) | undefined;
 }
@@ -48,7 +51,7 @@ export interface NodeInstance {
  * callbacks run before the next event.
  */
 export class SimulatedCluster {
-  readonly clock = new VirtualClock();
+  readonly clock: VirtualClock;
   readonly random: Random;
   readonly network: MemoryNetwork;
   /** The number of events that have run. */
@@ -60,10 +63,11 @@ export class SimulatedCluster {
 
   constructor(options: SimulatedClusterOptions) {
     this.#options = options;
+    this.clock = options.skipper?.clock ?? new VirtualClock();
     this.random = new SeededRandom(options.seed);
     const [min, max] = options.delayMs;
     this.network = new MemoryNetwork({
-      clock: this.clock,
+      clock: options.skipper?.clock.transit ?? this.clock,
       random: this.random.fork("network"),
       delayMs: { min, max },
       bytesPerSecond: options.bytesPerSecond,
@@ -100,6 +104,7 @@ export class SimulatedCluster {
       resolve,
       name,
     });
+    this.#options.skipper?.extend(clock, settings);
     const bus = this.network.bus(name, { serverId: this.#options.serverOf?.(name) });
     const started = launch(settings, { clock, random, host: "simulated", bus });
     const member: NodeInstance = {
@@ -115,6 +120,7 @@ export class SimulatedCluster {
     started.then(
       (node) => {
         member.node = node;
+        this.#options.skipper?.onFault();
         if (member.state === "starting") member.state = "running";
         this.tell(name, `has joined as ${node.id}`);
       },
@@ -152,6 +158,7 @@ export class SimulatedCluster {
   async stop(member: NodeInstance, drains = false, deadlineMs?: number): Promise<void> {
     if (member.state !== "running") return;
     member.state = "leaving";
+    this.#options.skipper?.onFault();
     this.tell(member.name, "leaves");
     await (drains ? member.node?.drain({ deadlineMs }) : member.node?.stop());
     this.tell(member.name, "has left", "ended");
@@ -162,12 +169,14 @@ export class SimulatedCluster {
     if (member.clock.isPaused) return;
     this.tell(member.name, "stands still");
     member.clock.pause();
+    this.#options.skipper?.onFault();
     this.network.pause(member.name);
   }
 
   resume(member: NodeInstance): void {
     if (!member.clock.isPaused || member.state === "gone") return;
     this.tell(member.name, "goes on");
+    this.#options.skipper?.onFault();
     member.clock.resume(() => this.network.resume(member.name));
   }
 
@@ -192,7 +201,11 @@ export class SimulatedCluster {
     };
     promise.then(mark, mark);
     await this.#run(
-      () => isSettled || (this.clock.nextAtMs ?? Number.POSITIVE_INFINITY) > endsAtMs,
+      () => {
+        if (isSettled) return true;
+        this.#options.skipper?.trySkip(this.#running.values(), endsAtMs);
+        return (this.clock.nextAtMs ?? Number.POSITIVE_INFINITY) > endsAtMs;
+      },
       () => isSettled,
     );
     return isSettled;
@@ -210,6 +223,7 @@ export class SimulatedCluster {
 
   #end(member: NodeInstance): void {
     member.state = "gone";
+    this.#options.skipper?.onFault();
     if (this.#running.get(member.name) === member) this.#running.delete(member.name);
   }
 

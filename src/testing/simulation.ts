@@ -8,6 +8,7 @@ import { checkMs } from "./arguments.ts";
 import { CuttableLeases, type MemoryLeaseStore } from "./memory-leases.ts";
 import { SimulatedObjects } from "./memory-objects.ts";
 import type { NodeInstance, SimulatedCluster } from "./simulated-cluster.ts";
+import type { TimeSkipper } from "./time-skipper.ts";
 
 /** A node of the simulation, or its name. */
 export type SimulatedNode = ClusterNode | string;
@@ -28,6 +29,8 @@ class LazyLeases extends CuttableLeases {
 const LEASE_SERVERS = 3;
 const DEFAULT_WITHIN_MS = 60_000;
 const POLL_MS = 10;
+/** A long `eventually` polls less and less often: about 1,100 times in a month, after the first minute. */
+const LONG_WAIT = { withinMs: 3_600_000, afterMs: 60_000, share: 0.01 } as const;
 /** `settle` polls less often, because it compares all tables. */
 const SETTLE_POLL_MS = 200;
 /** How long all nodes must agree before the cluster counts as settled: two heartbeats, plus the repairs that they trigger. */
@@ -49,18 +52,27 @@ export class Simulation {
   /** An object store for all nodes. It can be made to stall, refuse requests, or lose its replies, until `heal()`. */
   readonly objects: SimulatedObjects;
   readonly #world: SimulatedCluster;
+  readonly #skipper: TimeSkipper;
   readonly #options: SimulatedNodeOptions;
   readonly #random: Random;
   readonly #activeFaults = new Set<() => void>();
 
-  constructor(seed: string, world: SimulatedCluster, options: SimulatedNodeOptions) {
+  constructor(seed: string, world: SimulatedCluster, skipper: TimeSkipper, options: SimulatedNodeOptions) {
     this.seed = seed;
     this.#world = world;
+    this.#skipper = skipper;
     this.#options = options;
     this.#random = world.random.fork("workload");
     const settings = { ...DEFAULT_LEASE_SETTINGS, serverStepMs: 0 };
-    this.objects = new SimulatedObjects(world.clock, world.random.fork("objects"));
-    this.leases = new LazyLeases(LEASE_SERVERS, settings, world.clock, world.random.fork("leases"));
+    this.objects = new SimulatedObjects(world.clock, world.random.fork("objects"), () => skipper.onFault());
+    const serverClock = skipper.clock.background(world.clock, "stops");
+    this.leases = new LazyLeases(
+      LEASE_SERVERS,
+      settings,
+      world.clock,
+      world.random.fork("leases"),
+      serverClock,
+    );
   }
 
   /** The nodes that have joined and were neither killed nor stopped, in the order in which they were started. */
@@ -102,7 +114,8 @@ export class Simulation {
   }
 
   /**
-   * Resolves when the condition is true. It is polled every 10 ms.
+   * Resolves when the condition is true. It is polled every 10 ms. If `withinMs` is over an hour, then after the first
+   * minute the interval is a hundredth of the time waited so far.
    *
    * @throws TimeoutError if the condition is not met in time; any error that the condition throws
    */
@@ -111,10 +124,14 @@ export class Simulation {
     options: WaitInSimulation = {},
   ): Promise<void> {
     const withinMs = checkMs("withinMs", options.withinMs ?? DEFAULT_WITHIN_MS);
-    const endsAtMs = this.nowMs + withinMs;
+    const sinceMs = this.nowMs;
+    const endsAtMs = sinceMs + withinMs;
     while (!(await condition())) {
       if (this.nowMs >= endsAtMs) throw new TimeoutError("eventually()", withinMs);
-      await this.sleep(POLL_MS);
+      const waitedMs = this.nowMs - sinceMs;
+      const isLong = withinMs > LONG_WAIT.withinMs && waitedMs > LONG_WAIT.afterMs;
+      const backoffMs = isLong ? Math.min(waitedMs * LONG_WAIT.share, endsAtMs - this.nowMs) : 0;
+      await this.sleep(Math.max(POLL_MS, backoffMs));
     }
   }
 
@@ -143,7 +160,7 @@ export class Simulation {
    */
   partition(...sides: readonly (readonly SimulatedNode[])[]): void {
     const names = sides.map((side) => side.map(nameOf));
-    this.log(`partition: ${names.map((side) => side.join(", ")).join(" | ")}`);
+    this.#logFault(`partition: ${names.map((side) => side.join(", ")).join(" | ")}`);
     this.#activeFaults.add(this.#world.network.cut(names, { apart: true }));
   }
 
@@ -155,14 +172,14 @@ export class Simulation {
   clog(from: SimulatedNode, to: SimulatedNode, byMs: number): void {
     const names = [this.#member(from).name, this.#member(to).name] as const;
     checkMs("byMs", byMs);
-    this.log(`clog: ${names.join(" to ")}, by ${byMs} ms`);
+    this.#logFault(`clog: ${names.join(" to ")}, by ${byMs} ms`);
     this.#activeFaults.add(this.#world.network.clog(...names, byMs));
   }
 
   /** Silently drops the messages from `from` to `to`. */
   deafen(from: SimulatedNode, to: SimulatedNode): void {
     const names = [this.#member(from).name, this.#member(to).name] as const;
-    this.log(`deafen: what ${names.join(" sends to ")} is lost`);
+    this.#logFault(`deafen: what ${names.join(" sends to ")} is lost`);
     this.#activeFaults.add(this.#world.network.deafen(...names));
   }
 
@@ -170,17 +187,21 @@ export class Simulation {
   disconnect(node: SimulatedNode, options: { readonly noticeAfterMs?: number } = {}): void {
     const { name } = this.#member(node);
     const noticeAfterMs = checkMs("noticeAfterMs", options.noticeAfterMs ?? 0);
-    this.log(`disconnect: ${name}`);
+    this.#logFault(`disconnect: ${name}`);
     const { network, clock } = this.#world;
     network.disconnectUnnoticed(name);
     if (noticeAfterMs === 0) network.noticeDrop(name);
-    else clock.after(noticeAfterMs, () => network.noticeDrop(name));
+    else
+      clock.after(noticeAfterMs, () => {
+        this.#skipper.onFault();
+        network.noticeDrop(name);
+      });
     this.#activeFaults.add(() => network.reconnect(name));
   }
 
   reconnect(node: SimulatedNode): void {
     const { name } = this.#member(node);
-    this.log(`reconnect: ${name}`);
+    this.#logFault(`reconnect: ${name}`);
     this.#world.network.reconnect(name);
   }
 
@@ -197,7 +218,7 @@ export class Simulation {
 
   /** Ends all faults: partitions, clogs, one-way losses, dropped connections, cuts of lease servers, store faults and pauses. */
   heal(): void {
-    this.log("heal");
+    this.#logFault("heal");
     for (const end of this.#activeFaults) end();
     this.#activeFaults.clear();
     this.leases.heal();
@@ -232,6 +253,11 @@ export class Simulation {
   /** Stops the node gracefully. */
   async stop(node: SimulatedNode): Promise<void> {
     await this.#world.stop(this.#member(node));
+  }
+
+  #logFault(what: string): void {
+    this.log(what);
+    this.#skipper.onFault();
   }
 
   #start(name: string): Promise<ClusterNode> {

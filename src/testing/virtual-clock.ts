@@ -29,7 +29,7 @@ export class VirtualClock implements Clock {
   }
 
   after(delayMs: number, run: () => void): Cancel {
-    return this.#timers.at(this.#nowMs + Math.max(0, delayMs), run);
+    return this.at(this.#nowMs + Math.max(0, delayMs), run);
   }
 
   endOfTurn(run: () => void): void {
@@ -74,6 +74,15 @@ export class VirtualClock implements Clock {
 
   advanceBy(ms: number): void {
     this.runUntil(this.#nowMs + ms);
+  }
+
+  protected at(dueAtMs: number, run: () => void): Cancel {
+    return this.#timers.at(dueAtMs, run);
+  }
+
+  /** Advances the clock without running anything. No timer may be due earlier. */
+  protected jumpTo(monotonicMs: number): void {
+    this.#nowMs = monotonicMs;
   }
 
   #endTurn(): boolean {

@@ -1,5 +1,5 @@
 import type { BusConnection } from "../bus/port.ts";
-import { type Cancel, type Clock, monotonicNow } from "../kernel/clock.ts";
+import { backgroundOf, type Cancel, type Clock, monotonicNow } from "../kernel/clock.ts";
 import type { OutgoingFrame } from "./outgoing-frame.ts";
 import { SendWindow, type WindowSettings } from "./send-window.ts";
 
@@ -74,7 +74,7 @@ export class FlushWindow {
     }
     if (this.#window.needsAckRequest || this.#window.unrequestedBytes >= this.#flushAtBytes)
       void this.#flush();
-    else this.#timer ??= this.#clock.after(FLUSH_DELAY_MS, this.#onFlushTimer);
+    else this.#timer ??= backgroundOf(this.#clock).after(FLUSH_DELAY_MS, this.#onFlushTimer);
   }
 
   /** Resolves when everything sent so far is confirmed; rejects when the connection drops. */

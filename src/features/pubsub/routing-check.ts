@@ -1,3 +1,4 @@
+import { ALWAYS_IDLE } from "../../kernel/clock.ts";
 import { isPrivatePid, type NodeId, nodeOfPid, type Pid } from "../../kernel/ids.ts";
 import { asInternal } from "../../kernel/internal.ts";
 import { DEFAULT_SCOPE } from "../../machine/scope-set.ts";
@@ -59,7 +60,7 @@ export function watchForBusRouting(parts: NodeParts, name: string): void {
     }
     reported = new Set(members);
   };
-  const timer = new Deadline(deadlines, () => tryCheck());
+  const timer = new Deadline(deadlines, () => tryCheck(), ALWAYS_IDLE);
   const tryCheck = (): void => {
     timer.set(CHECK_EVERY_MS);
     try {

@@ -217,7 +217,14 @@ class Candidate<T> implements Singleton {
     process.onEnd(end);
     process.onEnd(() => role.refuseHeldCall());
     try {
-      const hold = await this.#acquireName(process, stopping.signal);
+      let hold: HeldName;
+      try {
+        hold = await this.#acquireName(process, stopping.signal);
+      } catch (error) {
+        // Even an infinite timeout ends after about 24 days. That is no failure: the main loop waits again.
+        if (error instanceof TimeoutError) return;
+        throw error;
+      }
       for (const signal of [hold.lost, this.#leaving.signal]) {
         signal.addEventListener("abort", end, { once: true });
         if (signal.aborted) end();

@@ -1,4 +1,4 @@
-import { MAX_TIMER_MS } from "../../kernel/clock.ts";
+import { type Clock, MAX_TIMER_MS, waitAtMost } from "../../kernel/clock.ts";
 import { NoSuchProcessError } from "../../kernel/errors.ts";
 import type { Value } from "../../kernel/value.ts";
 import { memoryOfRequest } from "../../runtime/machine-requests.ts";
@@ -70,6 +70,11 @@ export class RegisterCommand extends LeaseCommand<LeaseHandle> {
     super(table, id, key, options);
     this.request = of;
     this.chargeBytes(memoryOfRequest(key, of.meta));
+  }
+
+  /** Backs up the quorum machine's timeout, which does not count the time that a simulation skips. */
+  expireAfter(clock: Clock, timeoutMs: number): void {
+    void waitAtMost(clock, timeoutMs + 1, this.promise).then(() => this.expire());
   }
 
   /** Cancels and rejects the command, because its process has exited or may not take new names. */

@@ -81,7 +81,7 @@ export class Leases implements LeaseHost, CommandTable {
     this.#driver = new LeaseDriver({
       self: core.self,
       store,
-      clock: core.clock,
+      clock: core.clock.skipping?.leases ?? core.clock,
       random: core.random.fork("leases"),
       execute: (effect) => this.#execute(effect),
       whenIdle: (run) => core.pump.whenIdle(run),
@@ -279,7 +279,9 @@ export class Leases implements LeaseHost, CommandTable {
     command.hasBegun = true;
     if (!isWaiting) this.#inFlight += 1;
     const value = encodeHolder(process.pid, meta);
-    const timeoutMs = Math.max(0, command.dueAtMs - BACKSTOP_MS - monotonicNow(this.#options.core.clock));
+    const { clock } = this.#options.core;
+    const timeoutMs = Math.max(0, command.dueAtMs - BACKSTOP_MS - monotonicNow(clock));
+    if (isWaiting && clock.skipping !== undefined) command.expireAfter(clock, timeoutMs);
     this.#driver.feedBatched({ kind: "acquire", command: id, name: key, value, wait: isWaiting, timeoutMs });
   }
 

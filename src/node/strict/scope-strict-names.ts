@@ -1,4 +1,4 @@
-import { monotonicNow } from "../../kernel/clock.ts";
+import { ALWAYS_IDLE, monotonicNow } from "../../kernel/clock.ts";
 import { InvalidArgumentError, NoLeasesError } from "../../kernel/errors.ts";
 import { isInternal } from "../../kernel/internal.ts";
 import { printAs } from "../../kernel/print.ts";
@@ -120,7 +120,7 @@ export class ScopeStrictNames implements StrictNames {
   /** Polls a name until it has no watchers. `Leases.known` emits the resulting changes. */
   #poll(leases: Leases, name: string): void {
     const everyMs = leases.settings.ttlMs / POLLS_PER_TTL;
-    const timer = new Deadline(this.#deadlines, () => {
+    const poll = (): void => {
       if (!this.streams.isWatched(name)) {
         this.#polled.delete(name);
         return;
@@ -129,7 +129,8 @@ export class ScopeStrictNames implements StrictNames {
       leases
         .lookup(keyOf(this.#scope, name), { operation: "watch", timeoutMs: everyMs })
         .then(reschedule, reschedule);
-    });
+    };
+    const timer = new Deadline(this.#deadlines, poll, ALWAYS_IDLE);
     this.#polled.add(name);
     timer.set(0);
   }

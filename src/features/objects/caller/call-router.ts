@@ -1,4 +1,4 @@
-import type { Cancel } from "../../../kernel/clock.ts";
+import { ALWAYS_IDLE, type Cancel } from "../../../kernel/clock.ts";
 import { CallFailedError, LimitExceededError } from "../../../kernel/errors.ts";
 import { HashTable } from "../../../kernel/hash-table.ts";
 import type { Pid } from "../../../kernel/ids.ts";
@@ -173,7 +173,7 @@ export class CallRouter {
   }
 
   #sweepLater(): void {
-    this.#cancelSweep ??= this.#cluster.clock.after(SWEEP_MS, () => this.#sweep());
+    this.#cancelSweep ??= this.#cluster.clock.after(SWEEP_MS, () => this.#sweep(), ALWAYS_IDLE);
   }
 
   #add(call: RoutedCall): void {

@@ -1,4 +1,4 @@
-import { type Clock, monotonicNow, pause } from "../../../kernel/clock.ts";
+import { backgroundOf, monotonicNow, pause } from "../../../kernel/clock.ts";
 import type { Pid } from "../../../kernel/ids.ts";
 import { WarningFilter } from "../../../kernel/warning-filter.ts";
 import type { Key, StoreRequest } from "../store.ts";
@@ -6,9 +6,8 @@ import { readDue, readDueShards } from "../stores/client/replies.ts";
 import { readTimeoutMs, type StoreResult } from "../stores/client/send-to-store.ts";
 import type { StoreClient } from "../stores/client/store-client.ts";
 import { NEAR_MS } from "./activation/alarm.ts";
+import { type HintedClock, hintStoredAlarms, SEARCH_INTERVAL_MS } from "./search-hints.ts";
 
-/** How often each shard is searched. Shorter than `NEAR_MS`, so that every alarm is found before it is due. */
-const SEARCH_INTERVAL_MS = 30_000;
 const ALARMS_PER_REQUEST = 1_000;
 const POLL_MS = 1_000;
 
@@ -23,7 +22,7 @@ const REPORT_MS = 30_000;
 
 /** The services that the alarm search needs from its host. */
 export interface AlarmSearchOwner {
-  readonly clock: Clock;
+  readonly clock: HintedClock;
   /** The shards that are assigned to this host. */
   readonly assigned: ReadonlySet<number>;
   ownerOf(shard: number): Pid | undefined;
@@ -65,8 +64,9 @@ export class AlarmSearch {
 
   /** Polls until the signal aborts. Never rejects. */
   async run(signal: AbortSignal): Promise<void> {
+    hintStoredAlarms(this.#owner.clock, this.#client.store, this.#type, signal);
     while (!signal.aborted) {
-      await pause(this.#owner.clock, POLL_MS, signal);
+      await pause(backgroundOf(this.#owner.clock), POLL_MS, signal);
       if (!signal.aborted) this.#poll(signal);
     }
   }
@@ -74,11 +74,13 @@ export class AlarmSearch {
   /** Searches the shard again within a second: another node may have set an alarm in it, as during a network split. */
   invalidate(shard: number): void {
     this.#lastSearches.delete(shard);
+    this.#owner.clock.searchHints?.searchNow();
   }
 
   /** Searches all shards again within a second. */
   invalidateAll(): void {
     this.#lastSearches.clear();
+    this.#owner.clock.searchHints?.searchNow();
   }
 
   #poll(signal: AbortSignal): void {
@@ -193,6 +195,7 @@ export class AlarmSearch {
   }
 
   #report(error: unknown): void {
+    this.#owner.clock.searchHints?.searchNow();
     if (this.#failures.allows("failed", monotonicNow(this.#owner.clock)))
       this.#owner.onAlarmSearchFailed(error);
   }

@@ -13,6 +13,7 @@ const STATE_DROPPED =
 interface SweptTable {
   readonly size: number;
   readonly handed: HandoverStates;
+  activations(): readonly Activation[];
   activationsIn(shard: number): readonly Activation[];
 }
 
@@ -39,11 +40,16 @@ export class IdleSweeper {
     if (this.#cancel !== undefined) return;
     const { idleMs = 60_000 } = this.#host.definition;
     const everyMs = Math.min(idleMs / SWEEPS, 60_000);
-    this.#cancel = this.#host.cluster.clock.after(Math.max(10, everyMs), () => {
+    const sweep = (): void => {
       this.#cancel = undefined;
       this.#sweep(idleMs);
       if (this.#table.size > 0 || !this.#table.handed.isEmpty) this.start();
-    });
+    };
+    this.#cancel = this.#host.cluster.clock.after(
+      Math.max(10, everyMs),
+      sweep,
+      () => this.#oldestUseMs() + idleMs,
+    );
   }
 
   stop(): void {
@@ -52,19 +58,30 @@ export class IdleSweeper {
 
   #sweep(idleMs: number): void {
     const host = this.#host;
-    const isStored = host.store !== undefined;
     const beforeMs = monotonicNow(host.cluster.clock) - idleMs;
     for (let shard = this.#offset; shard < SHARDS; shard += SWEEPS)
       for (const activation of this.#table.activationsIn(shard)) {
-        // Without a store the alarm would be lost with the object.
-        const isFar = isStored && !activation.alarm.isNear;
-        const isNeeded = activation.hasOnAlarm && activation.alarm.atMs !== undefined && !isFar;
-        if (activation.usedAtMs > beforeMs || !activation.isIdle || isNeeded) continue;
+        if (activation.usedAtMs > beforeMs || !this.#mayStop(activation)) continue;
         if (activation.state.isChanged) this.#dropped(idleMs);
         host.deactivate(activation, "idle");
       }
     this.#offset = (this.#offset + 1) % SWEEPS;
     if (this.#table.handed.expire(beforeMs, (shard) => host.isClosing(shard)) > 0) this.#dropped(idleMs);
+  }
+
+  #mayStop({ alarm, hasOnAlarm, isIdle }: Activation): boolean {
+    // Without a store the alarm would be lost with the object.
+    const isFar = this.#host.store !== undefined && !alarm.isNear;
+    return isIdle && (!hasOnAlarm || alarm.atMs === undefined || isFar);
+  }
+
+  /** Nothing that a sweep could remove was last used before this time. */
+  #oldestUseMs(): number {
+    if (!this.#table.handed.isEmpty) return 0;
+    let oldestMs = Number.POSITIVE_INFINITY;
+    for (const activation of this.#table.activations())
+      if (this.#mayStop(activation)) oldestMs = Math.min(oldestMs, activation.usedAtMs);
+    return oldestMs;
   }
 
   #dropped(idleMs: number): void {

@@ -1,4 +1,4 @@
-import { type Cancel, monotonicNow, pause } from "../../../kernel/clock.ts";
+import { backgroundOf, type Cancel, monotonicNow, pause } from "../../../kernel/clock.ts";
 import type { Process } from "../../../runtime/types.ts";
 import type { Cluster } from "../cluster.ts";
 import { groupOf, type HostMeta, hostMetaOf, type LeaveStage, type OnStopStage } from "../host-meta.ts";
@@ -193,7 +193,7 @@ export class HostMembership {
    */
   async #monitorHealth(): Promise<void> {
     const { cluster } = this.#host;
-    const { clock } = cluster;
+    const clock = backgroundOf(cluster.clock);
     let reachedAtMs = monotonicNow(clock);
     let hasOthers = false;
     while (!this.closing.aborted) {

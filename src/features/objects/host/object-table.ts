@@ -292,6 +292,14 @@ export class ObjectTable {
     this.#host.cluster.counts.ends += 1;
   }
 
+  activations(): readonly Activation[] {
+    const all: Activation[] = [];
+    for (const objects of this.#shards)
+      if (objects !== undefined)
+        for (const slot of objects.values()) if (slot instanceof Activation) all.push(slot);
+    return all;
+  }
+
   activationsIn(shard: number): readonly Activation[] {
     return this.slotsOf(shard).filter((slot): slot is Activation => slot instanceof Activation);
   }

@@ -1,5 +1,5 @@
 import type { BusRefusal, BusStatus, PingServers } from "../../../bus/port.ts";
-import { monotonicNow, pause, untilAborted } from "../../../kernel/clock.ts";
+import { ALWAYS_IDLE, monotonicNow, pause, untilAborted } from "../../../kernel/clock.ts";
 import type { RollcallError } from "../../../kernel/errors.ts";
 import type { NodeId } from "../../../kernel/ids.ts";
 import { MIN_RETRY_MS } from "../../../kernel/retry-delay.ts";
@@ -76,7 +76,7 @@ export class BusRouter implements TopicTraffic {
     this.hasPeers = core.machine.nodes().length > 1;
     this.#ownSubjects = [subjects.all, subjects.node(core.self)];
     for (const subject of this.#ownSubjects) interest.add(subject);
-    this.#tick = new Deadline(deadlines, () => this.#onTick());
+    this.#tick = new Deadline(deadlines, () => this.#onTick(), ALWAYS_IDLE);
     this.#tick.set(TICK_MS);
     const watcher = parts.nodes.add(undefined, () => ({
       push: (event: NodeEvent) => this.#onNodeEvent(event),

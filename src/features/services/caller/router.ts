@@ -80,7 +80,8 @@ export class ServiceRouter implements InstanceListener {
     this.parts = parts;
     this.service = service;
     this.#options = options;
-    this.#idleTimer = new Deadline(parts.deadlines, () => this.#checkIdle());
+    const idleUntil = (): number => (this.#calls.size > 0 ? Number.POSITIVE_INFINITY : 0);
+    this.#idleTimer = new Deadline(parts.deadlines, () => this.#checkIdle(), idleUntil);
     this.#idleTimer.set(IDLE_MS);
     parts.nodes.add(undefined, () => this.#watcher);
     parts.scopes.get(DEFAULT_SCOPE)?.groups.streams.add(groupOf(service), () => this.#watcher);

@@ -124,7 +124,7 @@ test("a handed-over state that is never used expires, unless its shard is moving
     isClosing: (shard: number) => closing.has(shard),
   };
   for (const shard of [1, 2]) handed.set(shard, "a", [RECORD], 0);
-  new IdleSweeper(host as never, { size: 0, handed, activationsIn: () => [] }).start();
+  new IdleSweeper(host as never, { size: 0, handed, activations: () => [], activationsIn: () => [] }).start();
   const sizes = [99, 1, 9, 1].map((ms, step) => {
     if (step === 2) closing.clear();
     clock.advanceBy(ms);

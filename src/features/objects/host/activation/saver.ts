@@ -9,6 +9,7 @@ import { LateReply } from "../../stores/client/late-reply.ts";
 import { readSave } from "../../stores/client/replies.ts";
 import { type StoreResult, saveTimeoutMs, sendInSpan } from "../../stores/client/send-to-store.ts";
 import type { StoreClient } from "../../stores/client/store-client.ts";
+import { hintAlarm } from "../search-hints.ts";
 import type { TypeObserver } from "../type-observer.ts";
 import { type Save, SaveTracker } from "./save-tracker.ts";
 
@@ -196,6 +197,7 @@ export class Saver {
     span: WorkSpan | undefined,
     request: StoreRequest,
   ): unknown {
+    hintAlarm(this.#owner.clock, record?.alarmMs);
     return sendInSpan(span, request, () => store.save(this.#owner.id, this.#turn, seq, record, request));
   }
 

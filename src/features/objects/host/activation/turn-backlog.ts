@@ -127,7 +127,7 @@ export class TurnBacklog {
   }
 
   #sweepLater(): void {
-    this.#cluster.clock.after(SWEEP_MS, () => {
+    const sweep = (): void => {
       this.#removeExpired();
       if (
         this.#turns.some(({ caller }) => caller !== undefined) ||
@@ -137,6 +137,7 @@ export class TurnBacklog {
         this.#sweepLater();
       else this.#onUnused();
       this.#isUsed = false;
-    });
+    };
+    this.#cluster.clock.after(SWEEP_MS, sweep, () => (this.#turns.length > 0 ? Number.POSITIVE_INFINITY : 0));
   }
 }

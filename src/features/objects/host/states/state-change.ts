@@ -17,6 +17,7 @@ import { isNear } from "../activation/alarm.ts";
 import type { Loader } from "../activation/loader.ts";
 import { ownCopy } from "../activation/record.ts";
 import type { HandoverStates } from "../handover-states.ts";
+import { hintAlarm } from "../search-hints.ts";
 import { type PendingRequest, replyDeadline } from "../starting-object.ts";
 
 export interface StateChangeHost extends ActivationHost<Activation> {
@@ -162,6 +163,7 @@ export class StateChange implements PendingRequest, Turn {
     // For `absent`, the deletion lets the store forget the claim.
     if (result === "unchanged" || result === "skipped") return result;
     const bytes = record?.state.length ?? 0;
+    hintAlarm(this.#host.cluster.clock, record?.alarmMs);
     const saved = await client.saves.submit({
       isRetry: false,
       isWanted,

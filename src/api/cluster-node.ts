@@ -125,7 +125,7 @@ export interface ClusterNode extends AsyncDisposable {
   /**
    * Makes this node a host for the objects of a type. The objects are spread over all hosts, and each object runs on one host.
    *
-   * @throws InvalidArgumentError also if another node hosts the type with different settings
+   * @throws InvalidArgumentError also if another node hosts the type with different settings, or this one hosts it and `replace` is not set
    * @throws BusClosedError if the node is draining
    */
   host(type: AnyObjectType, options?: HostOptions): ObjectHost;

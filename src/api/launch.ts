@@ -29,6 +29,7 @@ import { Failures } from "../runtime/failures.ts";
 import { checkMaxPayload } from "../wire/payload-limit.ts";
 import { defaultBus, isDefaultBus } from "./bus-from-environment.ts";
 import type { ClusterNode } from "./cluster-node.ts";
+import { codeInProcess, type NodeCode } from "./definition-check.ts";
 import { withLeases } from "./embedded-leases.ts";
 import { defaultsOf } from "./environment-defaults.ts";
 import { hostAndProgram, mainScript } from "./program-name.ts";
@@ -43,6 +44,8 @@ export interface Environment {
   readonly bus: Bus;
   /** Default: the memory of this OS process, which a simulated node can run out of too. */
   readonly memory?: MemorySource | undefined;
+  /** The nodes that share this OS process. A simulated node has none, because it stands for a process of its own. */
+  readonly neighbours?: Set<NodeCode> | undefined;
 }
 
 /** Starts a node in the given environment. `startNode` calls this with the real environment. */
@@ -51,7 +54,7 @@ export async function launch(settings: NodeSettings, environment: Environment): 
   const shell = await launchShell(settings, environment, metrics);
   const scope = shell.parts.scopes.get(DEFAULT_SCOPE);
   if (scope === undefined) throw new InvariantError("a node that has started has the default scope open");
-  const node = new RunningNode(shell, scope, metrics);
+  const node = new RunningNode(shell, scope, metrics, environment.neighbours);
   const { signal } = settings;
   void node.closed.then(whenAborted(signal, () => void node.stop()));
   if (signal?.aborted === true) void node.stop();
@@ -176,6 +179,7 @@ export async function startNode(options: NodeOptions): Promise<ClusterNode> {
     random: new SystemRandom(),
     host: hostAndProgram(hostname(), mainScript()),
     bus: embedded?.bus ?? bus,
+    neighbours: codeInProcess(),
   };
   return new Failures(realClock, logger).follow(options, async () => {
     let { leases } = settings;

@@ -27,7 +27,7 @@ import type {
   ServiceHandle,
   ServiceInstance,
 } from "../features/services/types.ts";
-import { openSingleton } from "../features/singleton/singleton.ts";
+import { Singletons } from "../features/singleton/singleton.ts";
 import type { Role, Singleton, SingletonOptions, Started } from "../features/singleton/types.ts";
 import type { ByteBudget } from "../kernel/byte-budget.ts";
 import { describeValue } from "../kernel/describe.ts";
@@ -89,6 +89,7 @@ import type {
 } from "../runtime/types.ts";
 import { remainderOf, Wait, type WaitOptions } from "../runtime/waits.ts";
 import type { ClusterNode } from "./cluster-node.ts";
+import { checkDefinition, type NodeCode } from "./definition-check.ts";
 import { NodeReporter, type ReportRequest } from "./node-report.ts";
 import { type NodeStats, statsOf } from "./stats.ts";
 
@@ -164,8 +165,10 @@ export class RunningNode implements ClusterNode {
   readonly #objects: Objects;
   readonly #objectMessaging: ObjectMessaging;
   readonly #services: Services;
+  readonly #singletons: Singletons;
+  readonly #neighbours: Iterable<NodeCode>;
 
-  constructor(shell: Shell, defaultScope: Scope, objectMetrics: ObjectMetrics) {
+  constructor(shell: Shell, defaultScope: Scope, objectMetrics: ObjectMetrics, neighbours?: Set<NodeCode>) {
     const { cluster, self } = shell.parts.core;
     this.id = self;
     this.name = nameOfNode(self);
@@ -179,6 +182,10 @@ export class RunningNode implements ClusterNode {
     this.#objects = openObjects(this, shell.parts, objectMetrics, () => this.#services);
     this.#objectMessaging = new ObjectMessaging(shell.parts, this.#objects);
     this.#services = new Services(shell.parts, defaultScope.groups, () => this.#objects.runsCall);
+    this.#singletons = new Singletons(this, shell.parts.core, () => this.#services.isFinishingWork);
+    const code = { cluster, object: this.#objects, service: this.#services, singleton: this.#singletons };
+    this.#neighbours = neighbours?.add(code) ?? [];
+    void shell.closed.then(() => neighbours?.delete(code));
     shell.parts.inbox.reporter = new NodeReporter(shell.parts.core, () =>
       statsOf(this.#parts, this.#objects, this.#services),
     );
@@ -232,12 +239,16 @@ export class RunningNode implements ClusterNode {
   }
 
   singleton<T>(name: string, start: (role: Role<T>) => Started<T>, options?: SingletonOptions): Singleton {
-    return openSingleton(this, this.#parts.core, name, start, options, () => this.#services.isFinishingWork);
+    const singleton = this.#singletons.open(name, start, options);
+    checkDefinition(this.#neighbours, this.#parts, "singleton", name, start);
+    return singleton;
   }
 
   serve(type: AnyServiceType, options?: ServeOptions): ServiceInstance {
     this.#parts.core.checkAcceptsWork();
-    return this.#services.serve(type, options);
+    const instance = this.#services.serve(type, options);
+    checkDefinition(this.#neighbours, this.#parts, "service", type.name, type.definition);
+    return instance;
   }
 
   service<D extends AnyServiceType>(type: D, options?: ServiceCallOptions): ServiceHandle<D> {
@@ -247,7 +258,9 @@ export class RunningNode implements ClusterNode {
 
   host(type: AnyObjectType, options?: HostOptions): ObjectHost {
     this.#parts.core.checkAcceptsWork();
-    return this.#objects.host(type, options);
+    const host = this.#objects.host(type, options);
+    checkDefinition(this.#neighbours, this.#parts, "object", type.name, type.definition);
+    return host;
   }
 
   object<D extends AnyObjectType>(type: D, key: Key, options?: ObjectCallOptions): Remote<D> {

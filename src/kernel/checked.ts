@@ -1,2 +1,4 @@
 /** Marks the calls that `checked` returns. All copies of this package share the symbol. */
 export const CHECKED = Symbol.for("rollcall.checked");
+/** The function that such a call wraps. */
+export const WRAPPED = Symbol.for("rollcall.wrapped");

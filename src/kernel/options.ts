@@ -61,3 +61,8 @@ export function invalidOption(
   const expected = rules.expected(path) ?? (isNoObject ? "an object" : issue.message);
   return invalidSetting(pathText(path), valueAt(options, path), expected);
 }
+
+/** @throws InvalidArgumentError */
+export function checkBoolean(path: string, value: unknown): void {
+  if (typeof value !== "boolean") throw new InvalidArgumentError(path, value, "true or false");
+}

@@ -1,6 +1,6 @@
 import { readdirSync, readFileSync } from "node:fs";
-import { readFile, writeFile } from "node:fs/promises";
-import { join } from "node:path";
+import { cp, readFile, symlink, writeFile } from "node:fs/promises";
+import { join, resolve } from "node:path";
 import type { Page } from "playwright-core";
 import { beforeAll, expect, test } from "vitest";
 import manifest from "../../package.json" with { type: "json" };
@@ -339,6 +339,19 @@ follow("docs/guides/back-up-objects.md", "a backup restores an edited object sta
   await reader.run("npx rollcall states import");
   host.type("restored");
   await host.says('restored: ["milk"]');
+});
+
+follow("docs/guides/hot-reload.md", "Vite runs an edited object, service and channel", async (reader) => {
+  await reader.save("cluster.mjs");
+  await cp("test/real/hot-reload", reader.folder, { recursive: true });
+  await symlink(resolve("node_modules/vite"), join(reader.folder, "node_modules/vite"));
+  const program = reader.shell("node vite.mjs");
+  expect(await program.ended(), program.output).toBe(0);
+  expect(program.lines.filter((line) => line.startsWith("answers"))).toEqual([
+    "answers first 1, first, first",
+    "answers second 2, second, second",
+  ]);
+  expect(program.output).not.toContain("two different definitions");
 });
 
 follow("docs/guides/troubleshooting.md", "`rollcall doctor` checks the bus", async (reader) => {

@@ -4,6 +4,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { afterAll, beforeAll, expect, onTestFinished, test } from "vitest";
+import { z } from "zod";
 import { freePort } from "../support/free-port.ts";
 
 type Library = typeof import("../../src/index.ts");
@@ -114,4 +115,39 @@ test("a node from an older copy of the package is rejected with an explanation",
   expect(() => one.createPubSub({} as never)).toThrow(
     /node is an object\. It must be what startNode returns\.$/,
   );
+});
+
+test("different definitions of a name in one OS process cause a warning", async () => {
+  const warned: unknown[] = [];
+  const warn = (details: object, message: string) => {
+    if (message.includes("two different definitions")) warned.push(details);
+  };
+  const logger = { debug() {}, info() {}, warn, error() {} };
+  const port = await freePort();
+  const start = (library: Library, cluster = "reload") =>
+    library.startNode({ cluster, bus: library.embeddedBus({ port }), logger });
+  const nodes = await Promise.all([start(one), start(other), start(other, "unrelated")]);
+  onTestFinished(async () => void (await Promise.all(nodes.map((node) => node.stop()))));
+  const [first, second, unrelated] = nodes;
+  const load = (node: typeof first, isEdited: boolean) => {
+    const { checked, defineObject, defineService } = node === first ? one : other;
+    const get = isEdited ? () => "new" : () => "old";
+    const options = { replace: true };
+    node.host(
+      defineObject("o", { state: () => 0, schema: z.number(), calls: { get: checked(z.string(), get) } }),
+      options,
+    );
+    node.serve(defineService("s", { reads: { get } }), options);
+    node.singleton("j", isEdited ? () => ({}) : () => undefined, options);
+  };
+  load(first, true);
+  load(first, false);
+  load(second, false);
+  load(unrelated, true);
+  expect(warned).toEqual([]);
+  load(second, true);
+  expect(warned.splice(0)).toMatchObject([{ object: "o" }, { service: "s" }, { singleton: "j" }]);
+  await second.stop();
+  load(first, false);
+  expect(warned).toEqual([]);
 });

@@ -3,7 +3,8 @@ import type { Gauges } from "../../kernel/gauges.ts";
 import type { Pid } from "../../kernel/ids.ts";
 import { type FullLimit, isInternal, type ObjectShare, sequenceOf } from "../../kernel/internal.ts";
 import { asPlain } from "../../kernel/msgpack.ts";
-import { checkWholeNumber } from "../../kernel/options.ts";
+import { checkBoolean, checkWholeNumber } from "../../kernel/options.ts";
+import { quote } from "../../kernel/quote.ts";
 import { spanOf } from "../../kernel/span-context.ts";
 import { checkText } from "../../kernel/text.ts";
 import type { Value } from "../../kernel/value.ts";
@@ -22,6 +23,7 @@ import { type CycleProbe, MAX_CYCLE_LENGTH } from "./deadlock-detector.ts";
 import { readHostGauges } from "./host/gauges.ts";
 import { TypeHost } from "./host/host.ts";
 import { HostHandle } from "./host/host-handle.ts";
+import { replacementFor } from "./host/replace.ts";
 import { groupOf, hostMetaOf } from "./host-meta.ts";
 import { CALL, type CallLink, type HostReply, NOT_OWNER, PROBE, VALUE } from "./messages.ts";
 import { copyKey, keyOfText, shardOf, shardOfObject } from "./shards.ts";
@@ -43,7 +45,7 @@ import type {
 
 const MAX_OBJECTS = 10_000_000;
 const DEFAULT_OBJECTS = 1_000_000;
-const HOST_OPTIONS = keysOf<HostOptions>({ store: true, maxObjects: true, deployment: true });
+const HOST_OPTIONS = keysOf<HostOptions>({ store: true, maxObjects: true, deployment: true, replace: true });
 const CALL_OPTIONS = keysOf<ObjectCallOptions>({ timeoutMs: true, signal: true, id: true, ageMs: true });
 const WATCH_OPTIONS = keysOf<ObjectWatchOptions<unknown>>({ args: true, signal: true });
 /** Timeout for one probe of the deadlock detection. Its reply waits for the probes of the rest of the cycle. */
@@ -85,6 +87,7 @@ export class Objects {
     const {
       deployment = 0,
       maxObjects = DEFAULT_OBJECTS,
+      replace = false,
       store,
     } = checkMethodOptions(options, "host", HOST_OPTIONS) ?? {};
     const { definition, name } = checkType(type);
@@ -94,9 +97,19 @@ export class Objects {
     if (typeof deployment !== "number" || !Number.isFinite(deployment))
       throw new InvalidArgumentError("deployment", deployment, "a number");
     checkStore(store);
+    checkBoolean("replace", replace);
+    const running = this.#hosts.get(name);
+    if (replace && running !== undefined) {
+      const replacement = replacementFor(running, definition as AnyDefinition, store);
+      running.replace({ definition: replacement, deployment, maxObjects });
+      return new HostHandle(name, running);
+    }
     if ((definition as AnyDefinition).strict === true && !this.#cluster.hasLeases) throw new NoLeasesError();
-    if (this.#hosts.has(name))
-      throw new InvalidArgumentError("type", name, "a type that this node does not host already");
+    if (running !== undefined) {
+      const expected = "a type that this node does not host already";
+      const message = `type is ${quote(name)}. It must be ${expected}. To run edited code, pass \`replace: true\`.`;
+      throw new InvalidArgumentError("type", name, expected, message);
+    }
     this.#checkSameSettings(name, (definition as AnyDefinition).strict === true, store !== undefined);
     const host = new TypeHost(this.#cluster, this, {
       type: name,
@@ -109,6 +122,12 @@ export class Objects {
     this.#cluster.exposeGauges((gauges) => readHostGauges(host, gauges));
     void host.closed.then(() => this.#hosts.delete(name));
     return new HostHandle(name, host);
+  }
+
+  /** Returns the definition that this node hosts under a name, unless its host is closing. */
+  definitionsOf(type: string): readonly object[] {
+    const host = this.#hosts.get(type);
+    return host === undefined || host.finalStops !== undefined ? [] : [host.definition];
   }
 
   /** @throws InvalidArgumentError */

@@ -219,6 +219,12 @@ export interface HostOptions {
   readonly maxObjects?: number | undefined;
   /** Objects go to the nodes with the highest number, so that each moves only once when nodes are replaced. Default: 0. */
   readonly deployment?: number | undefined;
+  /**
+   * For hot reload: if this node already hosts the type, switches that host to this definition instead of throwing. Each object
+   * stops as for a move, and continues with its state, alarm and queued calls. While its last call runs, the old reads answer. The
+   * host keeps its first store. Changing `strict`, `together`, or whether there is a store throws. Default: false.
+   */
+  readonly replace?: boolean | undefined;
 }
 
 /** Runs the objects of one type on this node. Returned by `node.host()`. */

@@ -3,7 +3,7 @@ import { InvalidArgumentError } from "../../kernel/errors.ts";
 import { exposeGauges, sumOf } from "../../kernel/gauges.ts";
 import { getOrCreate } from "../../kernel/get-or-create.ts";
 import { isOneWay } from "../../kernel/internal.ts";
-import { checkKeys, checkWholeNumber } from "../../kernel/options.ts";
+import { checkBoolean, checkKeys, checkWholeNumber } from "../../kernel/options.ts";
 import { printAs } from "../../kernel/print.ts";
 import { quote } from "../../kernel/quote.ts";
 import { checkText } from "../../kernel/text.ts";
@@ -34,7 +34,7 @@ import type {
 
 const DEFAULT_CONCURRENCY = 1_000;
 
-const SERVE_OPTIONS = keysOf<ServeOptions>({ concurrency: true });
+const SERVE_OPTIONS = keysOf<ServeOptions>({ concurrency: true, replace: true });
 const CLOSE_OPTIONS = keysOf<CloseOptions>({ deadlineMs: true });
 const CALL_OPTIONS = keysOf<ServiceCallOptions>({ key: true, timeoutMs: true, signal: true });
 const ADDRESS_KEYS = keysOf<ServiceAddress>({ service: true, key: true });
@@ -108,11 +108,13 @@ export class Services implements ContextHost {
   /** @throws InvalidArgumentError, LimitExceededError */
   serve(type: AnyServiceType, options?: ServeOptions): ServiceInstance {
     const { core } = this.#parts;
-    const { concurrency = DEFAULT_CONCURRENCY } = checkMethodOptions(options, "serve", SERVE_OPTIONS) ?? {};
+    const { concurrency = DEFAULT_CONCURRENCY, replace = false } =
+      checkMethodOptions(options, "serve", SERVE_OPTIONS) ?? {};
     const { name } = checkService(type);
     if (!hasDefinition(type))
       throw new InvalidArgumentError("type", type, "a service that defineService() returned");
     checkWholeNumber("concurrency", concurrency, MAX_CONCURRENCY);
+    checkBoolean("replace", replace);
     const { instances, metrics } = getOrCreate(this.#served, name, () => ({
       metrics: new ServiceMetrics(core.tracer, name),
       instances: new Set<Instance>(),
@@ -126,9 +128,16 @@ export class Services implements ContextHost {
       concurrency,
       hasEarlyCalls: () => this.#hasEarlyCalls?.() === true,
     });
+    if (replace) for (const old of instances) if (old.isOpen) void old.close(core.limits.drainMs);
     instances.add(instance);
     void instance.closed.then(() => instances.delete(instance));
     return new InstanceHandle(name, instance, core.limits.drainMs);
+  }
+
+  /** Returns the definitions of this node's open instances of a service. */
+  definitionsOf(service: string): readonly object[] {
+    const instances = [...(this.#served.get(service)?.instances ?? [])];
+    return instances.filter(({ isOpen }) => isOpen).map(({ definition }) => definition);
   }
 
   /**

@@ -153,6 +153,8 @@ export interface ServeOptions {
    * call to its own service. Default: 1,000.
    */
   readonly concurrency?: number | undefined;
+  /** For hot reload: closes this node's other instances of the service, as their `close()` does. Default: false. */
+  readonly replace?: boolean | undefined;
 }
 
 export interface CloseOptions {

@@ -1,16 +1,12 @@
 import type { ClusterNode } from "../../api/cluster-node.ts";
 import type { Notice } from "../../global/types.ts";
 import { MAX_TIMER_MS, monotonicNow, pause, untilAborted, waitAtMost } from "../../kernel/clock.ts";
-import {
-  BusClosedError,
-  InvalidArgumentError,
-  LimitExceededError,
-  messageOf,
-  TimeoutError,
-} from "../../kernel/errors.ts";
+import { BusClosedError, LimitExceededError, messageOf, TimeoutError } from "../../kernel/errors.ts";
+import { getOrCreate } from "../../kernel/get-or-create.ts";
 import { hashText, rendezvousWeight } from "../../kernel/hash.ts";
 import { nodeOfPid, type Pid } from "../../kernel/ids.ts";
 import { asInternal } from "../../kernel/internal.ts";
+import { checkBoolean } from "../../kernel/options.ts";
 import { printAs } from "../../kernel/print.ts";
 import { quote } from "../../kernel/quote.ts";
 import { exponentialBackoff } from "../../kernel/random.ts";
@@ -29,7 +25,7 @@ import { SingletonResolver, watchName } from "./singleton-name.ts";
 import { SingletonRun } from "./singleton-run.ts";
 import type { Role, Singleton, SingletonOptions, Started } from "./types.ts";
 
-const OPTION_KEYS = keysOf<SingletonOptions>({ strict: true });
+const OPTION_KEYS = keysOf<SingletonOptions>({ strict: true, replace: true });
 
 /** At startup, each node delays its request by this much per rank, so that the top-ranked node gets the name, not the earliest. */
 const RANK_DELAY_MS = 50;
@@ -70,24 +66,46 @@ interface HeldName {
   release(): Promise<void>;
 }
 
-/** @throws InvalidArgumentError, also if another node uses a different `strict` option; BusClosedError */
-export function openSingleton<T>(
-  node: ClusterNode,
-  core: NodeCore,
-  name: string,
-  start: (role: Role<T>) => Started<T>,
-  options: SingletonOptions | undefined,
-  runsServiceMethod: () => boolean,
-): Singleton {
-  core.checkAcceptsWork();
-  checkText(name, "name");
-  checkFunction(start, "start", "a function that starts it");
-  const strict = checkMethodOptions(options, "singleton", OPTION_KEYS)?.strict ?? false;
-  if (typeof strict !== "boolean") throw new InvalidArgumentError("strict", strict, "true or false");
-  // This throws if no lease servers are configured. The candidate would otherwise wait forever.
-  if (strict) node.strictNames.whereis(name);
-  checkSameStrictness(node, name, strict);
-  return new Candidate(node, core, name, start, strict, runsServiceMethod);
+/** The entry point for singletons on one node. */
+export class Singletons {
+  readonly #node: ClusterNode;
+  readonly #core: NodeCore;
+  readonly #runsServiceMethod: () => boolean;
+  /** The candidates that have not begun to leave, by name, each with its `start`. */
+  readonly #candidates = new Map<string, Map<Singleton, object>>();
+
+  constructor(node: ClusterNode, core: NodeCore, runsServiceMethod: () => boolean) {
+    this.#node = node;
+    this.#core = core;
+    this.#runsServiceMethod = runsServiceMethod;
+  }
+
+  /** @throws InvalidArgumentError, also if another node uses a different `strict` option; BusClosedError */
+  open<T>(name: string, start: (role: Role<T>) => Started<T>, options?: SingletonOptions): Singleton {
+    const node = this.#node;
+    this.#core.checkAcceptsWork();
+    checkText(name, "name");
+    checkFunction(start, "start", "a function that starts it");
+    const strict = checkMethodOptions(options, "singleton", OPTION_KEYS)?.strict ?? false;
+    const replace = options?.replace ?? false;
+    checkBoolean("strict", strict);
+    checkBoolean("replace", replace);
+    // This throws if no lease servers are configured. The candidate would otherwise wait forever.
+    if (strict) node.strictNames.whereis(name);
+    checkSameStrictness(node, name, strict);
+    const candidate = new Candidate(node, this.#core, name, start, strict, this.#runsServiceMethod);
+    if (replace) for (const old of [...(this.#candidates.get(name)?.keys() ?? [])]) void old.leave();
+    const candidates = getOrCreate(this.#candidates, name, () => new Map()).set(candidate, start);
+    candidate.leaving.addEventListener("abort", () => {
+      candidates.delete(candidate);
+      if (candidates.size === 0) this.#candidates.delete(name);
+    });
+    return candidate;
+  }
+
+  definitionsOf(name: string): readonly object[] {
+    return [...(this.#candidates.get(name)?.values() ?? [])];
+  }
 }
 
 class Candidate<T> implements Singleton {
@@ -141,6 +159,10 @@ class Candidate<T> implements Singleton {
 
   get runsHere(): boolean {
     return this.#runsHere;
+  }
+
+  get leaving(): AbortSignal {
+    return this.#leaving.signal;
   }
 
   get holder(): Pid | undefined {

@@ -33,6 +33,8 @@ export interface SingletonOptions {
    * job and warn.
    */
   readonly strict?: boolean | undefined;
+  /** For hot reload: withdraws this node's earlier candidacies for the name, as their `leave()` does. Default: false. */
+  readonly replace?: boolean | undefined;
 }
 
 /**

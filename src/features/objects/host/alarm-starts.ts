@@ -19,7 +19,7 @@ const MAX_QUEUED = 250_000;
 const TIMER_BYTES = 512;
 
 const FAILED =
-  "An object could not be started for its alarm. The alarm is delayed, and the start will be retried.";
+  "An object could not be started for its alarm, or after its type was replaced. Any alarm is delayed, and the start will be retried.";
 
 interface AlarmStartsOwner {
   /** Whether objects of the shard may start on this node. */

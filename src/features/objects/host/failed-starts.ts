@@ -63,6 +63,11 @@ export class FailedStarts {
     if (this.#failures.delete(text)) this.#causes.delete(text);
   }
 
+  clear(): void {
+    this.#failures.clear();
+    this.#causes.clear();
+  }
+
   /** Returns the objects that failed recently, most failures first. */
   report(): readonly FailingObject[] {
     const afterMs = this.#nowMs - REPORT_MS;

@@ -1,11 +1,11 @@
 import type { StoreClient } from "../stores/client/store-client.ts";
 import type { AnyDefinition } from "../types.ts";
 
-/** The checked arguments of `node.host()`. */
+/** The checked arguments of `node.host()`. The parts of a host share this object, and `replace` changes it. */
 export interface HostSettings {
   readonly type: string;
-  readonly definition: AnyDefinition;
+  definition: AnyDefinition;
   readonly store: StoreClient | undefined;
-  readonly maxObjects: number;
-  readonly deployment: number;
+  maxObjects: number;
+  deployment: number;
 }

@@ -1,4 +1,4 @@
-import { type Cancel, type Clock, monotonicNow } from "../../../kernel/clock.ts";
+import type { Clock } from "../../../kernel/clock.ts";
 import { messageOf, ObjectMovedError } from "../../../kernel/errors.ts";
 import type { Pid } from "../../../kernel/ids.ts";
 import { asInternal } from "../../../kernel/internal.ts";
@@ -48,10 +48,10 @@ import { Ownership } from "./ownership.ts";
 import { SentBackCalls } from "./sent-back-calls.ts";
 import { ShardCloser, type ShardCloserHost } from "./shard-closer.ts";
 import { SplitDetector } from "./split-detector.ts";
-import { replyDeadline } from "./starting-object.ts";
 import { StateRequests } from "./states/state-requests.ts";
 import { reportWithStore } from "./store-check.ts";
 import type { StoreProbe } from "./store-probe.ts";
+import { beforeTimeoutInStoreWait } from "./store-wait.ts";
 import { TypeObserver } from "./type-observer.ts";
 import { WatchedStates } from "./watched-states.ts";
 
@@ -65,9 +65,9 @@ export class TypeHost
   implements ObjectTableHost, AlarmSearchOwner, ShardCloserHost, MembershipHost, DepartureHost
 {
   readonly cluster: Cluster;
-  readonly definition: AnyDefinition;
+  definition: AnyDefinition;
   readonly store: StoreClient | undefined;
-  readonly maxObjects: number;
+  maxObjects: number;
   readonly resultLimit: ByteLimit;
   readonly object: ObjectTableHost["object"];
   readonly probe: CycleProbe;
@@ -87,7 +87,7 @@ export class TypeHost
   #departure: Departure | undefined;
   #closed: Promise<void> | undefined;
   readonly #placement: Placement;
-  readonly #alarms: AlarmSearch | undefined;
+  #alarms: AlarmSearch | undefined;
   readonly #refusals = new SentBackCalls();
   readonly #splits: SplitDetector;
   readonly #states: StateRequests;
@@ -150,10 +150,24 @@ export class TypeHost
       this.#handover.reportUnsent();
       this.table.abandon();
     });
-    if (this.store !== undefined && this.definition.onAlarm !== undefined) {
-      this.#alarms = new AlarmSearch(this, settings.type, this.store);
-      void this.#alarms.run(this.#membership.closing);
-    }
+    this.#searchAlarms();
+  }
+
+  /** Switches to other code, and keeps the shards and the store. */
+  replace(changes: Pick<HostSettings, "definition" | "deployment" | "maxObjects">): void {
+    Object.assign(this.#settings, changes);
+    this.definition = changes.definition;
+    this.maxObjects = changes.maxObjects;
+    this.table.onReplaced();
+    this.#membership.publishSoon();
+    this.#alarms?.invalidateAll();
+    this.#searchAlarms();
+  }
+
+  #searchAlarms(): void {
+    if (this.#alarms !== undefined || this.store === undefined || !this.definition.onAlarm) return;
+    this.#alarms = new AlarmSearch(this, this.type, this.store);
+    void this.#alarms.run(this.#membership.closing);
   }
 
   get type(): string {
@@ -371,7 +385,7 @@ export class TypeHost
       if (this.#isOwnedElsewhere(shard)) return sendBack();
       return new Promise((resolve) => {
         let isRefused = false;
-        const cancel = this.#beforeTimeoutInStoreWait(context, () => {
+        const cancel = beforeTimeoutInStoreWait(this, context, () => {
           isRefused = true;
           const slow = new Error("The object has not started yet. Its store has not answered this host.");
           resolve(new IncomingCall(this, request, context, type, sendBack).refuse([NOT_STARTED, slow]));
@@ -404,17 +418,6 @@ export class TypeHost
     return call.result(this.#process.handling() === 0);
   }
 
-  /** Runs `refuse` just before the caller times out, if the host is still waiting for its store's first answer by then. */
-  #beforeTimeoutInStoreWait(context: HandlerContext, refuse: () => void): Cancel | undefined {
-    const caller = callerOf(context);
-    if (caller === undefined || this.storeProbe?.outcome === undefined) return undefined;
-    const { clock, roundTrips } = this.cluster;
-    const nowMs = monotonicNow(clock);
-    return clock.after(Math.max(0, replyDeadline(caller, roundTrips, nowMs) - nowMs), () => {
-      if (this.storeProbe?.outcome !== undefined) refuse();
-    });
-  }
-
   #report(checksStore: boolean): HostReply | Promise<HostReply> {
     const { table } = this;
     const report = { active: table.active, awaited: this.#ownership.awaited, failing: table.failing() };
@@ -436,6 +439,7 @@ export class TypeHost
 
   /** Starts the objects whose alarms were found in a shard. They then run their own alarm timers. */
   wake(shard: number, keys: readonly Key[]): void {
+    if (this.definition.onAlarm === undefined) return;
     // A shard that was just assigned to this host stays with its previous owner for a few seconds.
     const isElsewhere = !this.ownsShard(shard) && this.#isOwnedElsewhere(shard);
     const here: Key[] = [];

@@ -56,6 +56,13 @@ export class IdleSweeper {
     this.#cancel?.();
   }
 
+  /** Applies a new `idleMs`. */
+  restart(): void {
+    this.stop();
+    this.#cancel = undefined;
+    this.start();
+  }
+
   #sweep(idleMs: number): void {
     const host = this.#host;
     const beforeMs = monotonicNow(host.cluster.clock) - idleMs;

@@ -19,6 +19,7 @@ import {
   FULL,
   type HostReply,
   MOVED,
+  NO_METHOD,
   NOT_OWNER,
   NOT_STARTED,
   PARTLY_SAVED,
@@ -70,7 +71,7 @@ export class IncomingCall implements PendingRequest, Turn {
   /** When the call arrived. For a watch, when its read began: the wait for a change is not latency. */
   #sinceMs: number;
   #phase: "waiting" | "running" | "replied" = "waiting";
-  readonly #definition: AnyDefinition;
+  #definition: AnyDefinition;
   readonly #context: HandlerContext;
   readonly #watch: WatchRequest | undefined;
   readonly #sequence: CallRequest[12];
@@ -156,6 +157,7 @@ export class IncomingCall implements PendingRequest, Turn {
   perform(activation: Activation): void {
     const { runQueue } = this.#cluster;
     this.#activation = activation;
+    if (activation.state.definition !== this.#definition && !this.#adoptDefinition(activation)) return;
     // A read of a deleted state is queued, so that the next activation handles it.
     if (Object.hasOwn(this.#definition.calls, this.name) || activation.state.isDeleted)
       this.#queue(activation);
@@ -164,6 +166,21 @@ export class IncomingCall implements PendingRequest, Turn {
       activation.waitingReads.add(this, this.#watch);
     } else if (runQueue.tryTake()) this.#read(activation);
     else this.readSoon();
+  }
+
+  /** Handles a call that is older or newer than the activation's code. @returns false if it has been queued or refused instead */
+  #adoptDefinition(activation: Activation): boolean {
+    const { definition, isOutdated } = activation.state;
+    const { calls, reads = {} } = definition;
+    const isRead = Object.hasOwn(reads, this.name);
+    // The next activation takes over the queue. But a read cannot wait for it if the running call or hook may need the answer.
+    const mayBeNeeded = activation.turn?.name === "onStop" ? isForOnStop(this) : activation.isRunningHook;
+    if (isOutdated && !(isRead && mayBeNeeded)) this.#queue(activation);
+    else if (isRead || (this.#watch === undefined && Object.hasOwn(calls, this.name))) {
+      this.#definition = definition;
+      return true;
+    } else this.refuse([NO_METHOD, [...Object.keys(calls), ...Object.keys(reads)]]);
+    return false;
   }
 
   readSoon(): void {

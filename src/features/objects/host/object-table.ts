@@ -8,7 +8,7 @@ import type { Claimed, ObjectId, ObjectRecord } from "../store.ts";
 import { STORE_MS } from "../stores/client/send-to-store.ts";
 import type { Turn } from "../turn.ts";
 import type { StopReason } from "../types.ts";
-import { Activation } from "./activation/activation.ts";
+import { Activation, FINISH_MS } from "./activation/activation.ts";
 import type { ActivationHost } from "./activation/activation-host.ts";
 import { isNear } from "./activation/alarm.ts";
 import type { LoadedState } from "./activation/load-state.ts";
@@ -83,8 +83,7 @@ export class ObjectTable {
       },
     };
     this.#admission =
-      host.store &&
-      new StoreAdmission(host.store, host.cluster.clock, host.definition.calls, (id) => this.slotOf(id));
+      host.store && new StoreAdmission(host.store, host.cluster.clock, (id) => this.slotOf(id));
   }
 
   get size(): number {
@@ -184,7 +183,8 @@ export class ObjectTable {
     const { id, saver } = activation;
     if (!this.#remove(id, activation)) return;
     const { store } = this.#host;
-    const isMoving = why === "drained" || (why === "moved" && this.#host.isClosing(id.shard));
+    const isReplaced = why === "moved" && activation.state.isOutdated;
+    const isMoving = isReplaced || why === "drained" || (why === "moved" && this.#host.isClosing(id.shard));
     const retained = store === undefined ? (isMoving && saver.latest) || undefined : saver.saved;
     this.#loader?.noteSize(retained?.state.length ?? 0);
     // Keep the state for the shard's next owner, or for the next activation on this node.
@@ -200,6 +200,10 @@ export class ObjectTable {
     }
     // A pending alarm must still fire if the object was evicted, called `self.end()`, or had its last save refused.
     this.#alarmStarts.cancelTimer(id);
+    // The new `onStart` must set up again what the old one did. Without a store, only a running object keeps its alarm.
+    const mustRun = this.#host.definition.onStart !== undefined || retained?.alarmMs !== undefined;
+    if (isReplaced && mustRun && !activation.state.isDeleted && !this.#host.isClosing(id.shard))
+      this.wake(id);
     const alarmMs = activation.hasOnAlarm ? retained?.alarmMs : undefined;
     if (alarmMs === undefined || !isNear(this.#host.cluster.clock, alarmMs)) return;
     if (why === "idle" && !this.#host.isClosing(id.shard)) this.#alarmStarts.startBefore(id, alarmMs);
@@ -266,6 +270,19 @@ export class ObjectTable {
     for (const id of this.#alarmStarts.cancelTimers(shard)) this.wake(id);
   }
 
+  /** Stops the objects that run the host's former definition. They keep their states and queued calls. */
+  onReplaced(): void {
+    this.#starts.hasOnStop = this.#host.definition.onStop !== undefined;
+    this.#failures.clear();
+    this.#sweeper.restart();
+    for (const slot of this.#slots)
+      if (slot instanceof Activation || slot.isRunningHook) void this.stop(slot, "moved", FINISH_MS);
+  }
+
+  get #slots(): readonly Slot[] {
+    return this.#shards.flatMap((objects) => [...(objects?.values() ?? [])]);
+  }
+
   /** Aborts `self.signal` of all objects in a shard. */
   abort(shard: number): void {
     for (const activation of this.activationsIn(shard)) activation.abort();
@@ -273,7 +290,7 @@ export class ObjectTable {
 
   /** Stops all objects immediately, because the node has stopped. */
   abandon(): void {
-    for (const slot of this.#shards.flatMap((objects) => [...(objects?.values() ?? [])])) {
+    for (const slot of this.#slots) {
       (slot instanceof Activation ? slot : slot.activation)?.abandon();
       if (slot instanceof StartingObject) slot.end();
       for (const turn of slot.turns.splice(0))
@@ -352,6 +369,7 @@ export class ObjectTable {
 
   /** Never rejects. */
   async #start(id: ObjectId, text: string, starting: StartingObject): Promise<void> {
+    const { definition } = this.#host;
     let refusal: HostReply | undefined;
     let activation: Activation | undefined;
     /** Records that are already part of the activation's state. */
@@ -359,7 +377,9 @@ export class ObjectTable {
     try {
       const token = this.#host.tokenOf(id.shard);
       let attempt: Attempt | undefined;
-      while (attempt === undefined) attempt = await attemptStart(this.#starts, starting, text, token);
+      // A state that replaced code has loaded may have the wrong version.
+      while (attempt === undefined || (attempt.loaded && attempt.loaded.definition !== this.#host.definition))
+        attempt = await attemptStart(this.#starts, starting, text, token);
       const { claimed, loaded } = attempt;
       if (starting.noRoom !== undefined || (claimed && loaded && !this.#fits(claimed, loaded))) {
         refusal = this.#host.cluster.memory.refusal;
@@ -390,9 +410,12 @@ export class ObjectTable {
     } catch (error) {
       void activation?.stop("moved");
       activation = undefined;
-      refusal = [NOT_STARTED, error];
-      this.#host.cluster.counts.refusedStarts += 1;
-      this.#failures.failed(text, error);
+      // If the code has been replaced meanwhile, the calls are sent back to try the new one.
+      if (definition === this.#host.definition) {
+        refusal = [NOT_STARTED, error];
+        this.#host.cluster.counts.refusedStarts += 1;
+        this.#failures.failed(text, error);
+      }
     }
     const wasDropped = starting.hasEnded;
     starting.end();

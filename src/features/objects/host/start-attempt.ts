@@ -31,7 +31,7 @@ export async function attemptStart(
   text: string,
   token: bigint | undefined,
 ): Promise<Attempt | undefined> {
-  const { cluster, definition, observer } = parts.host;
+  const { cluster, observer } = parts.host;
   const { id } = starting;
   let claimed: Claimed | undefined;
   try {
@@ -59,7 +59,7 @@ export async function attemptStart(
   cluster.memory.add(bytes);
   let loaded: LoadedState;
   try {
-    loaded = await loadState(definition, id.key, claimed.record, run);
+    loaded = await loadState(parts.host.definition, id.key, claimed.record, run);
   } finally {
     cluster.memory.add(-bytes);
   }

@@ -69,7 +69,7 @@ export interface StartContext {
   readonly clock: Clock;
   readonly probe: CycleProbe;
   readonly memory: ObjectMemory;
-  readonly hasOnStop: boolean;
+  hasOnStop: boolean;
   readonly loader: Loader | undefined;
   /** Since when some object of the type has always been stopping. */
   stoppingSinceMs: number | undefined;

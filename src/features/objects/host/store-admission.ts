@@ -25,7 +25,6 @@ interface DoubtfulCall {
 export class StoreAdmission {
   readonly #client: StoreClient;
   readonly #clock: Clock;
-  readonly #calls: object;
   readonly #slotOf: (id: ObjectId) => Activation | StartingObject | undefined;
   /** Methods that have been observed to change the state. Calls to other methods need not wait for a save. */
   readonly #mutatingMethods = new Set<string>();
@@ -36,10 +35,8 @@ export class StoreAdmission {
   constructor(
     client: StoreClient,
     clock: Clock,
-    calls: object,
     slotOf: (id: ObjectId) => Activation | StartingObject | undefined,
   ) {
-    this.#calls = calls;
     this.#client = client;
     this.#clock = clock;
     this.#slotOf = slotOf;
@@ -126,7 +123,7 @@ export class StoreAdmission {
   }
 
   #observe(call: IncomingCall, activation: Activation): void {
-    if (!Object.hasOwn(this.#calls, call.name)) return;
+    if (!Object.hasOwn(activation.state.definition.calls, call.name)) return;
     const { saver } = activation;
     const before = saver.latest;
     // Observe only on an idle object, or the changes of other calls would be attributed to this method.

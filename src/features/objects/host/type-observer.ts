@@ -24,7 +24,7 @@ export class TypeObserver {
   readonly metrics: TypeMetrics;
   readonly #cluster: Cluster;
   readonly #type: string;
-  readonly #definition: object;
+  readonly #settings: { readonly definition: object };
   readonly #waitingFor: (id: ObjectId) => WaitingCalls | undefined;
   /** The spans of changes that no save includes yet. They are kept here, so that an object needs no field for them. */
   readonly #unsaved = new Map<ObjectId, Span[]>();
@@ -32,20 +32,20 @@ export class TypeObserver {
 
   constructor(
     cluster: Cluster,
-    { definition, type }: { readonly type: string; readonly definition: object },
+    settings: { readonly type: string; readonly definition: object },
     waitingFor: (id: ObjectId) => WaitingCalls | undefined,
   ) {
-    this.metrics = cluster.metrics.of(type, cluster.tracer);
+    this.metrics = cluster.metrics.of(settings.type, cluster.tracer);
     this.#cluster = cluster;
-    this.#type = type;
-    this.#definition = definition;
+    this.#type = settings.type;
+    this.#settings = settings;
     this.#waitingFor = waitingFor;
   }
 
   /** Wraps a hook that is about to run. `onStart` joins the trace of the first traced call that waits for it. */
   hook(id: ObjectId, turn: Turn): Turn {
     const { name } = turn;
-    if (turn.caller !== undefined || Reflect.get(this.#definition, name) === undefined) return turn;
+    if (turn.caller !== undefined || Reflect.get(this.#settings.definition, name) === undefined) return turn;
     const { calls, failures, latency } = this.metrics.method(name);
     const span = name === "onStart" ? this.#startChild("hook", id, name) : undefined;
     const sinceMs = monotonicNow(this.#cluster.clock);

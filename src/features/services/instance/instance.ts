@@ -150,6 +150,14 @@ export class Instance {
     return this.places.running > 0 || !this.#worker.idle;
   }
 
+  get definition(): object {
+    return this.#options.type.definition;
+  }
+
+  get isOpen(): boolean {
+    return this.#phase === "open";
+  }
+
   get isDraining(): boolean {
     return this.#phase === "draining";
   }

@@ -69,6 +69,7 @@ function setUp() {
   const whenSaved = (saved: () => void, unsaved: (outcome: string) => void) =>
     world.isSaved ? saved() : unsaved("unknown");
   const state = {
+    definition,
     isDeleted: false,
     readsUnsaved: false,
     forReads: () => 1,

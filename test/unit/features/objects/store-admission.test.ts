@@ -23,11 +23,12 @@ function setUp() {
   const object = {
     turns: [] as object[],
     isSettled: true,
+    state: { definition: { calls: { add: 0, get: 0 } } },
     account: { resume: vi.fn() },
     saver: { saved: 0 as number | undefined, latest: 0, extendDeadline: vi.fn() },
   };
   const activation: Activation = Object.setPrototypeOf(object, Activation.prototype);
-  const admission = new StoreAdmission(client as never, clock, { add: 0, get: 0 }, () => activation);
+  const admission = new StoreAdmission(client as never, clock, () => activation);
   const send = (name = "add") => {
     const call = {
       name,

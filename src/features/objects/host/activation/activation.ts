@@ -100,7 +100,7 @@ export class Activation implements SaverOwner, AlarmOwner, AccountOwner, WaitGra
   }
 
   get hasOnAlarm(): boolean {
-    return this.#host.definition.onAlarm !== undefined;
+    return this.state.definition.onAlarm !== undefined;
   }
 
   get counts(): ObjectCounts {
@@ -198,7 +198,7 @@ export class Activation implements SaverOwner, AlarmOwner, AccountOwner, WaitGra
   /** Runs `onStart`, then the queued calls. @throws what `onStart` throws */
   async start(isForOnStop: boolean): Promise<void> {
     this.#touch();
-    const { onStart } = this.#host.definition;
+    const { onStart } = this.state.definition;
     const { validationError } = this.state;
     this.#hasStarted = onStart === undefined && validationError === undefined;
     if (validationError !== undefined) this.warn(DAMAGED, validationError, this.observer.starterOf(this.id));
@@ -286,7 +286,7 @@ export class Activation implements SaverOwner, AlarmOwner, AccountOwner, WaitGra
     // Yield, so that `stop` has returned and `isEnding` is true when `onStop` runs.
     await Promise.resolve();
     if (this.#isStopped()) return;
-    const { onStop } = this.#host.definition;
+    const { onStop } = this.state.definition;
     if (onStop !== undefined && this.#hasStarted && this.#running === undefined) {
       await runQueue.runOrWait(() => {
         if (this.#isStopped()) return undefined;
@@ -344,7 +344,7 @@ export class Activation implements SaverOwner, AlarmOwner, AccountOwner, WaitGra
       if (!this.account.mayRun(this.turns[0])) return false;
       if (!budget.take()) return true;
       const turn = this.#mustStart()
-        ? deferredStartTurn(this, this.#host.definition)
+        ? deferredStartTurn(this, this.state.definition)
         : nextTurn(this, this.#host.cluster);
       if (turn !== undefined) this.#runTurn(this.observer.hook(this.id, turn));
     }
@@ -468,7 +468,7 @@ export class Activation implements SaverOwner, AlarmOwner, AccountOwner, WaitGra
   }
 
   onAlarm(): void {
-    const { onAlarm } = this.#host.definition;
+    const { onAlarm } = this.state.definition;
     if (onAlarm !== undefined) this.add(alarmTurn(this, onAlarm));
   }
 

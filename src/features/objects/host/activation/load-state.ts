@@ -7,6 +7,8 @@ import type { Answers } from "./answers.ts";
 import { encodeState, isSameState, unpackState } from "./record.ts";
 
 export interface LoadedState {
+  /** The definition whose version and schema the state has. */
+  readonly definition: AnyDefinition;
   /** The encoded state: a view into the stored record, or a separate buffer. */
   readonly state: Uint8Array;
   readonly answers: Answers;
@@ -44,13 +46,14 @@ export async function loadState(
     // Do not save just because the schema dropped fields: a newer program may need them.
     const hasDefaults = parsed !== state && hasMoreFields(parsed.get(), state.get());
     return {
+      definition,
       state: bytesOf(parsed),
       answers,
       isUnsaved: state !== found || hasDefaults,
       schemaError: undefined,
     };
   } catch (error) {
-    return { state: bytesOf(state), answers, isUnsaved: false, schemaError: error as Error };
+    return { definition, state: bytesOf(state), answers, isUnsaved: false, schemaError: error as Error };
   }
 }
 

@@ -41,6 +41,8 @@ interface ReadView {
  * state and the remembered answers are views of the latest record.
  */
 export class ObjectState {
+  /** The activation runs this code until it stops, even if its host gets another definition. */
+  readonly definition: AnyDefinition;
   /** True if the store had no state when the activation started. */
   readonly isNew: boolean;
   /** True if the state was handed over by a host on which the object was only viewed. */
@@ -70,6 +72,7 @@ export class ObjectState {
 
   constructor(host: StateHost, saver: Saver, account: MemoryAccount, loaded: LoadedState) {
     const { answers, isUnsaved, schemaError, state } = loaded;
+    this.definition = loaded.definition;
     this.isNew = saver.saved === undefined;
     this.isChanged = !this.isNew;
     this.wasViewed = isViewed(saver.saved);
@@ -102,6 +105,11 @@ export class ObjectState {
   /** The state as of the last commit. */
   get committed(): Snapshot {
     return this.#committed;
+  }
+
+  /** True if the host has got another definition since this state was loaded. */
+  get isOutdated(): boolean {
+    return this.definition !== this.#host.definition;
   }
 
   /** True if the running call has accessed the state. */
@@ -231,8 +239,8 @@ export class ObjectState {
     const isOnlyRead = (): boolean =>
       this.#savedForRead !== undefined && this.#savedForRead === this.#saver.latest;
     const compare = async (): Promise<void> => {
-      const fresh = await inEmptyContext(() => this.#host.definition.state(key));
-      const stored = applySchema(this.#host.definition, encodeState(fresh));
+      const fresh = await inEmptyContext(() => this.definition.state(key));
+      const stored = applySchema(this.definition, encodeState(fresh));
       if (isSameState(stored, this.#committed) && isOnlyRead() && !this.#saver.isClosed)
         this.#saver.change(undefined);
     };
@@ -244,11 +252,11 @@ export class ObjectState {
   #encode(): Value | undefined {
     if (!this.isInUse) return undefined;
     const encoded = encodeState(this.#value);
-    return isSameState(encoded, this.#committed) ? undefined : applySchema(this.#host.definition, encoded);
+    return isSameState(encoded, this.#committed) ? undefined : applySchema(this.definition, encoded);
   }
 
   #save(alarmMs: number | undefined, answer: RememberedCall | undefined, changed?: Value): void {
-    const { cluster, definition } = this.#host;
+    const { cluster } = this.#host;
     let answers = this.#answers;
     if (answer !== undefined || answers !== undefined) {
       const { wallMs } = cluster.clock.now();
@@ -260,7 +268,7 @@ export class ObjectState {
     // If only the alarm has changed, the bytes are saved again without a copy.
     const state = (isSame ? this.#saver.latest?.state : undefined) ?? this.#pack(changed, answers);
     this.#isUnsaved = false;
-    this.#saver.change({ version: definition.version ?? 1, alarmMs, state });
+    this.#saver.change({ version: this.definition.version ?? 1, alarmMs, state });
     this.#updateMemory();
   }
 

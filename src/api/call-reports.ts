@@ -3,7 +3,7 @@ import { compareText, type NodeId } from "../kernel/ids.ts";
 import { LATENCY_BUCKETS_MS } from "../kernel/telemetry.ts";
 import type { Histogram } from "../runtime/metrics.ts";
 import type { ClusterNode } from "./cluster-node.ts";
-import type { ReportRequest } from "./node-report.ts";
+import type { NodeLoad, ReportRequest } from "./node-report.ts";
 import { askNode } from "./running-node.ts";
 
 /* Collects what nodes report on the calls of their objects and services, and sums it. */
@@ -50,6 +50,11 @@ export async function askNodes<R>(
     }),
   );
   return reports;
+}
+
+/** Resolves with undefined if the target's version cannot report its load. @throws NodeDownError, TimeoutError */
+export async function askForLoad(node: ClusterNode, target: NodeId): Promise<NodeLoad | undefined> {
+  return (await askNode(node, target, { kind: "load" })) as NodeLoad | undefined;
 }
 
 export function coverageOf(targets: readonly NodeId[], reports: Reports<unknown>): Coverage {

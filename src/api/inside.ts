@@ -10,9 +10,10 @@ export { isCandidateStatus, singletonOfGroup } from "../features/singleton/singl
 export { MAX_SERVERS } from "../lease/limits.ts";
 export { majorityOf } from "../lease/settings.ts";
 export { keyOf, nameOfKey } from "../node/strict/key.ts";
+export { openApplicationOverview } from "./application-overview.ts";
+export { askForLoad } from "./call-reports.ts";
 export { EMBEDDED_TTL_MS } from "./embedded-leases.ts";
 export { busOf, type ClusterVariables, readClusterVariables } from "./environment.ts";
-export type { NodeLoad } from "./node-report.ts";
 export { callsOfType, type ObjectTypeView, objectTypesOf, singletonsOf } from "./overview.ts";
-export { askNode, exposeWithNode, tableBudgetOf, tracerOf } from "./running-node.ts";
+export { exposeWithNode, tableBudgetOf, tracerOf } from "./running-node.ts";
 export { instancesOf, type ServiceView, servicesOf } from "./service-overview.ts";

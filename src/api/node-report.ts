@@ -3,10 +3,13 @@ import { monotonicNow } from "../kernel/clock.ts";
 import type { Reporter } from "../node/addressing.ts";
 import type { NodeCore } from "../node/core.ts";
 import type { ReplyTo } from "../runtime/reply.ts";
+import type { ApplicationReport } from "./application-report.ts";
 import type { NodeStats } from "./stats.ts";
 
 /** A question to a node. Newer versions may add kinds and fields. */
 export type ReportRequest =
+  /** The reply is an `ApplicationReport`. */
+  | { readonly kind: "application" }
   /** The reply is a `NodeLoad`. */
   | { readonly kind: "load" }
   /** The reply is the type's entry in `stats().objects.byType`, or null if it has none. */
@@ -55,16 +58,20 @@ interface Reading {
 export class NodeReporter implements Reporter {
   readonly #core: NodeCore;
   readonly #stats: () => NodeStats;
+  readonly #application: (atMs: number) => ApplicationReport;
   #reading: Reading | undefined;
+  #applicationReport: ApplicationReport | undefined;
 
-  constructor(core: NodeCore, stats: () => NodeStats) {
+  constructor(core: NodeCore, stats: () => NodeStats, application: (atMs: number) => ApplicationReport) {
     this.#core = core;
     this.#stats = stats;
+    this.#application = application;
   }
 
   /** Returns undefined for a request that this version does not know. */
   report(request: unknown): unknown {
     const { kind, type } = (request ?? {}) as { readonly kind?: unknown; readonly type?: unknown };
+    if (kind === "application") return this.#readApplication();
     if (kind === "load") return this.#read().load;
     if (kind === "services") return this.#read().stats.services;
     if (kind !== "calls" || typeof type !== "string") return undefined;
@@ -78,6 +85,13 @@ export class NodeReporter implements Reporter {
     } catch (error) {
       reply.fail({ cause: "threw", error });
     }
+  }
+
+  #readApplication(): ApplicationReport {
+    const atMs = monotonicNow(this.#core.clock);
+    if (this.#applicationReport === undefined || atMs - this.#applicationReport.atMs >= REUSE_MS)
+      this.#applicationReport = this.#application(atMs);
+    return this.#applicationReport;
   }
 
   #read(): Reading {

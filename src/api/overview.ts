@@ -169,7 +169,8 @@ export function singletonsOf({ groups }: Pick<ClusterNode, "groups">): readonly 
   return views.sort((a, b) => compareText(a.name, b.name));
 }
 
-function unhostedTypes({ groups }: ClusterNode): Map<string, NodeId[]> {
+/** Returns the types that nodes have called in vain, with those nodes. */
+export function unhostedTypes({ groups }: ClusterNode): Map<string, NodeId[]> {
   const missed = new Map<string, NodeId[]>();
   for (const { meta, node } of groups.members(UNHOSTED_GROUP))
     for (const type of Array.isArray(meta) ? meta : [])

@@ -36,6 +36,7 @@ import { exposeGauges, type GaugeReader } from "../kernel/gauges.ts";
 import { checkNodeId, isPid, type NodeId, nameOfNode } from "../kernel/ids.ts";
 import {
   CHECK_SHARE,
+  CLIENT_SOURCES,
   type FullLimit,
   isInternal,
   type ObjectShare,
@@ -88,6 +89,7 @@ import type {
   WatchOptions,
 } from "../runtime/types.ts";
 import { remainderOf, Wait, type WaitOptions } from "../runtime/waits.ts";
+import { applicationReportOf, type ClientSource } from "./application-report.ts";
 import type { ClusterNode } from "./cluster-node.ts";
 import { checkDefinition, type NodeCode } from "./definition-check.ts";
 import { NodeReporter, type ReportRequest } from "./node-report.ts";
@@ -186,8 +188,12 @@ export class RunningNode implements ClusterNode {
     const code = { cluster, object: this.#objects, service: this.#services, singleton: this.#singletons };
     this.#neighbours = neighbours?.add(code) ?? [];
     void shell.closed.then(() => neighbours?.delete(code));
-    shell.parts.inbox.reporter = new NodeReporter(shell.parts.core, () =>
-      statsOf(this.#parts, this.#objects, this.#services),
+    const clientSources = new Set<ClientSource>();
+    Object.defineProperty(this, CLIENT_SOURCES, { value: clientSources });
+    shell.parts.inbox.reporter = new NodeReporter(
+      shell.parts.core,
+      () => statsOf(this.#parts, this.#objects, this.#services),
+      (atMs) => applicationReportOf(atMs, this.#services, this.#objects, clientSources),
     );
     attachFactory(this, PUBSUB_FACTORY, (options) => openPubSub(partsOf(this), options));
     const warnIfSlow: WarnIfSlow = (promise, describe) =>

@@ -154,9 +154,14 @@ function explainListenError(error: unknown, flags: ServeFlags, environment: Envi
 /** Prints the startup message, with suggestions for what to try next. */
 function printWelcome({ port, probes, url }: Service, node: ClusterNode, { nats }: Environment): void {
   const bus = nats === undefined ? "the embedded bus" : "NATS";
-  const command = process.env["npm_lifecycle_event"] === "start" ? "npm start --" : "npx rollcall serve";
+  const isClone = process.env["npm_lifecycle_event"] === "start";
+  const command = isClone ? "npm start --" : "npx rollcall serve";
   const suggestions = [
-    [`open ${url}/ in a browser`, "a live view of nodes, names and groups"],
+    [`open ${url}/ in a browser`, "your services, objects, clients and nodes, live"],
+    [
+      `${isClone ? "npm run demo --" : "npx rollcall demo"} --shop`,
+      "a sample application on a page of its own, as in the README's picture",
+    ],
     [`curl -s -X POST ${url}/v1/sessions`, "opens a session, which can register names and receive messages"],
     [`curl -sN ${url}/v1/watch/names`, "all names, then every change"],
     [`${command} --port ${port + 1}`, "a second node on this machine, with the same names"],

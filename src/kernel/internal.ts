@@ -12,6 +12,8 @@ export const CONFIRM = Symbol.for("rollcall.confirm");
 export const REFUSAL = Symbol.for("rollcall.refusal");
 /** A method of a node: see `checkShare`. */
 export const CHECK_SHARE = Symbol.for("rollcall.checkShare");
+/** A property of a node: the set of functions with which add-ons report their clients. */
+export const CLIENT_SOURCES = Symbol.for("rollcall.clientSources");
 
 /** The key of a node's `WarnIfSlow`. */
 export const WARN_IF_SLOW = Symbol.for("rollcall.warnIfSlow");

@@ -48,6 +48,15 @@ test("Ctrl-C shuts down a running demo and its nodes cleanly", async () => {
   expect([...nodes].filter(isAlive)).toStrictEqual([]);
 });
 
+test("the demo with `--shop` serves an application with traffic until Ctrl-C", async () => {
+  const { demo, output } = startDemo(["--shop"]);
+  await eventually(() => output.text.includes("Ctrl-C"));
+  const url = `${/http:\S+/.exec(output.text)?.[0]}v1/application`;
+  await eventually(async () => /"catalog".*"cart".*"room:lobby"/.test(await (await fetch(url)).text()));
+  demo.kill("SIGINT");
+  expect(await once(demo, "close")).toEqual([0, null]);
+});
+
 test("the demo prints its usage and exits with 2 on an unknown option", async () => {
   const { demo, output } = startDemo(["--twice"]);
   const [code] = await once(demo, "close");

@@ -211,6 +211,43 @@ follow("docs/tutorial.md", "the chat example survives a killed node", async (rea
   expect(new Set(JSON.stringify(body).match(/chat-\d+/g)).size).toBe(3);
 });
 
+test("the live page's first screen shows the tutorial's chat and the README's service", async () => {
+  await using reader = await DocReader.open(archive, "docs/tutorial.md");
+  for (const file of ["server.mjs", "index.html", "page.js"]) await reader.save(file);
+  const [service = "", client = ""] = codeOf(await readFile("README.md", "utf8")).files;
+  await writeFile(join(reader.folder, "service.mjs"), service.replace(/^.*SIGINT.*$/m, ""));
+  await writeFile(join(reader.folder, "client.mjs"), client);
+  const [chatPort, pagePort] = [await reader.port(3001), await freePort()];
+  const busHost = await ready(reader.shell("node service.mjs"), "ready");
+  await Promise.all([
+    reader.run("npx esbuild"),
+    ready(reader.shell(`npx rollcall serve --port ${pagePort}`), "npx rollcall demo --shop"),
+    ready(reader.start("node server.mjs 3001"), "PID"),
+  ]);
+  expect(await reader.shell("node client.mjs").ended()).toBe(0);
+  await using browser = await openBrowser();
+  const { page: ann } = await visit(browser, `http://127.0.0.1:${chatPort}/?name=ann`);
+  await say(ann, "hello");
+  await says(ann, "#lines", "ann: hello");
+
+  const { page, problems } = await visit(browser, `http://127.0.0.1:${pagePort}/`);
+  await says(page, "#service-rows", /^prices 1 instance on \S+ 1 call 0 errors .*ms mean/);
+  await says(page, "#client-rows", "room:lobby 1 message 1 client");
+  for (const width of [1_440, 420]) {
+    await page.setViewportSize({ width, height: 900 });
+    const bottom = await page.evaluate(
+      'document.querySelector("#client-card").getBoundingClientRect().bottom',
+    );
+    expect(bottom).toBeLessThan(900);
+  }
+  // This copy of the service has no signal handler.
+  busHost.signal("SIGINT");
+  await says(page, "#details", "went away");
+  expect(await page.locator("#stage").getAttribute("data-tone")).toBe("good");
+  expect(await page.locator("#timeline .bad, .node.down").count()).toBe(0);
+  expect(problems).toEqual([]);
+});
+
 follow(
   "docs/guides/run-a-job-once.md",
   "the scheduled job loses no tick when servers are killed",

@@ -13,16 +13,24 @@ import { runDemoSteps } from "./scenario.ts";
  * step. `npm run demo -- --once` exits after the last step, with exit code 0 only if every step succeeded.
  */
 
-const HELP_TEXT = `Usage: npm run demo [-- --once]
+const HELP_TEXT = `Usage: npm run demo [-- --once | --shop]
 
 Starts five nodes on this machine and shows how they react to faults. They use the embedded bus, or NATS if
-NATS_URL is set. At the end the nodes keep running until Ctrl-C, so that you can try things. With --once they stop.`;
+NATS_URL is set. At the end the nodes keep running until Ctrl-C, so that you can try things. With --once they stop.
+
+With --shop, runs a sample application instead, and serves the live page for it until Ctrl-C.`;
 
 async function main(): Promise<number> {
   const mode = parseDemoMode();
   if (mode === "help" || mode === "invalid") {
     process.stdout.write(`${HELP_TEXT}\n`);
     return mode === "help" ? 0 : EXIT.usage;
+  }
+  if (mode === "shop") {
+    // Only this mode needs the packages of channels and the HTTP API.
+    const { runShop } = await import("./shop.ts");
+    await runShop(await findFreePort(), waitForInterrupt());
+    return 0;
   }
   const printer = new DemoPrinter(createTerminalOutput(process.stdout, process.env), realClock);
   const demo = new DemoCluster(printer, realClock);
@@ -54,12 +62,17 @@ async function main(): Promise<number> {
   }
 }
 
-function parseDemoMode(): "once" | "stay" | "help" | "invalid" {
+function parseDemoMode(): "once" | "stay" | "shop" | "help" | "invalid" {
   try {
     const { values } = parseArgs({
-      options: { once: { type: "boolean" }, help: { type: "boolean", short: "h" } },
+      options: {
+        once: { type: "boolean" },
+        shop: { type: "boolean" },
+        help: { type: "boolean", short: "h" },
+      },
     });
     if (values.help === true) return "help";
+    if (values.shop === true) return values.once === true ? "invalid" : "shop";
     return values.once === true ? "once" : "stay";
   } catch {
     return "invalid";

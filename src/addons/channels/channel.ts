@@ -411,6 +411,7 @@ export class Channel implements ChannelView {
     if (!this.mayStartHandler()) return this.#reply(message, NOT_STARTED);
     // The subscription keeps the calls in order, so the next need not wait here.
     this.#runningCalls += 1;
+    this.services.traffic.countMessage(this.topic);
     void feed.call(withAge(message), this.user, waitedMs).then((reply) => {
       const { counts } = this.services;
       const code: unknown = reply.status === "error" ? JSON.parse(reply.json).code : null;

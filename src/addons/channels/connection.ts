@@ -227,7 +227,7 @@ export class ClientConnection implements ChannelOwner, FrameQueueOwner {
   report(input: SessionInput): void {
     if (input.kind === "ended" || input.kind === "refused") {
       this.channels.delete(input.topic);
-      this.#services.counts.channels -= 1;
+      this.#countChannel(input.topic, -1);
     }
     for (const effect of this.#session.step(input)) this.#carryOut(effect);
     if (this.#phase === "closed" && this.channels.size === 0) this.#owner.onEnded(this);
@@ -422,13 +422,21 @@ export class ClientConnection implements ChannelOwner, FrameQueueOwner {
     }
   }
 
+  #countChannel(topic: string, change: 1 | -1): void {
+    const { counts, topicSizes } = this.#services;
+    counts.channels += change;
+    const size = (topicSizes.get(topic) ?? 0) + change;
+    if (size > 0) topicSizes.set(topic, size);
+    else topicSizes.delete(topic);
+  }
+
   #start(join: ClientMessage): void {
     const match = this.#services.routes.find(join.topic);
     invariant(match !== undefined, "a session starts only topics that have a route");
     const channel = new Channel(this.#services, this, match, join);
     this.channels.set(join.topic, channel);
     this.needsAllFrames ||= match.route.kind === "live" || match.route.history;
-    this.#services.counts.channels += 1;
+    this.#countChannel(join.topic, 1);
     // Once closed, the channel is about to be stopped.
     if (this.#phase !== "closed") channel.start();
   }

@@ -1,6 +1,7 @@
 import type { Logger } from "../../index.ts";
 import { InvalidArgumentError } from "../../kernel/errors.ts";
 import type { Gauges } from "../../kernel/gauges.ts";
+import type { RoomTraffic } from "../web/room-traffic.ts";
 import type { ChannelDefinition } from "./definitions.ts";
 import { isPlainObject, toJson } from "./json.ts";
 import { andThen, validate } from "./schema.ts";
@@ -12,6 +13,7 @@ interface EmitterParts {
   readonly outboundBytes: number;
   readonly logger: Logger;
   readonly counts: Counts;
+  readonly traffic: RoomTraffic;
   /** Sends to a topic without history. */
   publish(topic: string, event: string, json: string, except?: Receiver): void;
   /** Sends to a topic with history. */
@@ -69,6 +71,7 @@ export class PushSender {
       const json = this.#encode(target, event, payload);
       const isNext = typeof json === "string" && !this.#tails.has(topic);
       sent = isNext ? deliver(json) : this.#enqueue(topic, json, deliver);
+      this.#parts.traffic.countMessage(topic);
     } catch (error) {
       sent = Promise.reject(error);
     }

@@ -4,6 +4,7 @@ import { pause, waitAtMost } from "../../kernel/clock.ts";
 import { announce, exposeGauges, type Gauges } from "../../kernel/gauges.ts";
 import { asInternal, CHANNELS_GROUP_PREFIX, WARN_IF_SLOW } from "../../kernel/internal.ts";
 import { realClock } from "../../kernel/real-clock.ts";
+import { addClientSource, RoomTraffic } from "../web/room-traffic.ts";
 import { attach, type Endpoint } from "./attach.ts";
 import { Clients } from "./clients.ts";
 import type { Definition } from "./definitions.ts";
@@ -70,6 +71,13 @@ export class ChannelServer {
     node.groups.join(CHANNELS_GROUP_PREFIX + name, this.#process);
     this.#users = new UsersTopic(this.#pubsub, this.services, this.clients);
     exposeGauges(this.services, (gauges) => this.#readGauges(gauges));
+    const { counts, topicSizes, traffic } = this.services;
+    addClientSource(node, this.#process.signal, () => ({
+      name: "channels",
+      size: this.clients.connectionCount,
+      errors: counts.errors,
+      ...traffic.report(topicSizes),
+    }));
     void node.closed.then(() => this.close());
   }
 
@@ -111,7 +119,8 @@ export class ChannelServer {
   #readGauges(gauges: Gauges): void {
     const { channels, histories, liveValues, longPolls, topics, webSockets } = this.stats();
     gauges.releases({ channels, histories, liveValues, longPolls, topics, webSockets });
-    const { emitter, presenceFeeds } = this.services;
+    const { emitter, presenceFeeds, topicSizes } = this.services;
+    gauges.releases({ topicSizes: topicSizes.size });
     for (const part of [this.clients, this.#longPolls, this.#history, emitter, presenceFeeds])
       part?.readGauges(gauges);
   }
@@ -119,6 +128,7 @@ export class ChannelServer {
   #createServices(): Services {
     const { limits, logger, name, node, routing, store } = this.#settings;
     const counts = zeroCounts();
+    const traffic = new RoomTraffic();
     const routes = new Routes<Definition>();
     const presence = createPresence(this.#pubsub);
     const members: Members = new Members({
@@ -154,12 +164,15 @@ export class ChannelServer {
       limits,
       logger,
       counts,
+      traffic,
+      topicSizes: new Map(),
       routes,
       rules: { channels: limits.channels, isRoutable: (topic) => routes.find(topic) !== undefined },
       emitter: new PushSender({
         outboundBytes: limits.outboundBytes,
         logger,
         counts,
+        traffic,
         publish: (...broadcast) => topics.broadcast(...broadcast),
         append: (...broadcast) => history().append(...broadcast),
       }),

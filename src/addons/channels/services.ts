@@ -1,5 +1,6 @@
 import type { ClusterNode, Logger, Presence, Routing } from "../../index.ts";
 import type { WarnIfSlow } from "../../kernel/internal.ts";
+import type { RoomTraffic } from "../web/room-traffic.ts";
 import type { Definition } from "./definitions.ts";
 import type { PushSender } from "./emitter.ts";
 import type { History } from "./history/history.ts";
@@ -18,6 +19,9 @@ export interface Services {
   readonly limits: ChannelLimits;
   readonly logger: Logger;
   readonly counts: Counts;
+  readonly traffic: RoomTraffic;
+  /** The number of this node's clients in each topic. */
+  readonly topicSizes: Map<string, number>;
   readonly routes: Routes<Definition>;
   readonly rules: SessionRules;
   readonly emitter: PushSender;

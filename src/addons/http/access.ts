@@ -85,10 +85,7 @@ export class AccessControl {
         "UNAUTHENTICATED",
         `This request needs a token that allows ${needed}. Send it as Authorization: Bearer …`,
       );
-    let rank = 0;
-    // Compare with every token, even after a match, so that timing reveals nothing.
-    for (const { scope, token } of tokens)
-      if (isSameSecret(token, candidate)) rank = Math.max(rank, RANK[scope]);
+    const rank = this.#rankOf(candidate);
     if (rank === 0) throw new ServiceError("UNAUTHENTICATED", "The token is unknown.");
     if (rank < RANK[needed]) throw new ServiceError("FORBIDDEN", `The token does not allow ${needed}.`);
   }
@@ -111,6 +108,20 @@ export class AccessControl {
       "FORBIDDEN",
       "Pages of this origin are not allowed. Allow them with --allow-origin (`origins`).",
     );
+  }
+
+  /** True for an admin's token, and for every request to a service without tokens. */
+  isAdminOrOpen(authorization: string | undefined): boolean {
+    const candidate = BEARER.exec(authorization ?? "")?.[1] ?? "";
+    return this.#options.tokens.length === 0 || this.#rankOf(candidate) === RANK.admin;
+  }
+
+  #rankOf(candidate: string): number {
+    let rank = 0;
+    // Compare with every token, even after a match, so that timing reveals nothing.
+    for (const { scope, token } of this.#options.tokens)
+      if (isSameSecret(token, candidate)) rank = Math.max(rank, RANK[scope]);
+    return rank;
   }
 
   #isAllowedHost(host: string | undefined): boolean {

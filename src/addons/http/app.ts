@@ -11,6 +11,7 @@ import { VERSION } from "./files.ts";
 import { withOwnKeys } from "./own-keys.ts";
 import { INTERNAL_PROBLEM, type Problem, problemOf, ServiceError } from "./problem.ts";
 import { headersOf } from "./problem-headers.ts";
+import { addApplicationRoute } from "./routes/application.ts";
 import { addClusterRoutes } from "./routes/cluster.ts";
 import { addHealthRoutes } from "./routes/health.ts";
 import { addObjectRoutes } from "./routes/objects.ts";
@@ -65,6 +66,7 @@ export function createApp(
   addHealthRoutes(app, parts, metrics);
   addSessionRoutes(app, parts);
   addClusterRoutes(app, parts);
+  addApplicationRoute(app, parts);
   addServiceRoutes(app, parts);
   addObjectRoutes(app, parts);
   addStateRoutes(app, parts);

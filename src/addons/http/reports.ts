@@ -1,12 +1,12 @@
 import { z } from "@hono/zod-openapi";
-import { askNode, type NodeLoad } from "../../api/inside.ts";
+import { askForLoad } from "../../api/inside.ts";
 import type { ClusterNode } from "../../index.ts";
 import type { NodeId } from "../../kernel/ids.ts";
 import { ServiceError } from "./problem.ts";
 
 /* Other nodes' reports on their load, and on the calls of their objects and services. */
 
-const count = (description: string) => z.number().openapi({ description });
+export const count = (description: string) => z.number().openapi({ description });
 const usage = (description: string) =>
   z.object({ used: z.number(), limit: z.number() }).openapi({ description });
 
@@ -30,15 +30,15 @@ export const nodeLoad = z.object({
   outboundBytes: usage("Bytes that the bus has not confirmed"),
   pendingCalls: usage("Calls that wait for an answer"),
   pendingRequests: usage("Other operations that wait, such as registrations"),
-}) satisfies z.ZodType<NodeLoad>;
+});
 
-const latency = z.object({
+export const latency = z.object({
   meanMs: z.number().nullable().openapi({ description: "null: nothing was measured" }),
   p99Ms: z.number().nullable().openapi({
     description: "99 % took at most this long. null: nothing was measured, or more than `maxBucketMs`",
   }),
 });
-const strings = (description: string) => z.array(z.string()).readonly().openapi({ description });
+export const strings = (description: string) => z.array(z.string()).readonly().openapi({ description });
 const methodCalls = z.object({
   method: z.string(),
   calls: z.number(),
@@ -99,9 +99,10 @@ export const serviceView = z
 export async function loadOfNode(
   node: ClusterNode,
   target: string,
-): Promise<{ readonly node: NodeId; readonly load: NodeLoad | null }> {
+): Promise<{ readonly node: NodeId; readonly load: z.output<typeof nodeLoad> | null }> {
   const id = node.nodes().find(({ id, name }) => id === target || name === target)?.id;
   if (id === undefined)
     throw new ServiceError("NOT_FOUND", `No live node has the name or id ${JSON.stringify(target)}.`);
-  return { node: id, load: nodeLoad.safeParse(await askNode(node, id, { kind: "load" })).data ?? null };
+  const load: z.input<typeof nodeLoad> | undefined = await askForLoad(node, id);
+  return { node: id, load: nodeLoad.safeParse(load).data ?? null };
 }

@@ -10,6 +10,7 @@ import type { Settings } from "./options.ts";
 import { SessionRecovery } from "./recovery.ts";
 import { count, type Flags, type Room, type RoomCounts, Router, type Target } from "./router.ts";
 import type { RecoveryHost, Session } from "./session.ts";
+import { SOCKET_ID } from "./traffic.ts";
 
 /** Socket.IO's packet type of an event. */
 export const EVENT = 2;
@@ -23,8 +24,6 @@ const LINGER = { ms: 100, rounds: 10 } as const;
 /** After this time, a closing server starts no further wait for its backlog. Kubernetes grants 30 s. */
 const BACKLOG_MS = 20_000;
 
-/** The form of the ids that Socket.IO gives to sockets. */
-const SOCKET_ID = /^[\w-]{20}$/;
 /** A room that exists only during one broadcast, to leave out single sockets. */
 const SKIPPED = Symbol("skipped") as never;
 
@@ -52,8 +51,6 @@ const local = Adapter.prototype;
 export class Hub extends Router implements RecoveryHost {
   readonly recovery: SessionRecovery | undefined;
   readonly joins = new AwaitedJoins(this);
-  /** A dynamic namespace can briefly have two adapters, while it is removed and created again. */
-  readonly adapters = new Map<string, Set<Adapter>>();
   /** Set when the server has begun to send its clients away. */
   handedOver: Promise<void> | undefined;
   #closed: Promise<void> | undefined;

@@ -1,7 +1,9 @@
+import type { Adapter } from "socket.io-adapter";
 import type { ClusterNode } from "../../index.ts";
 import { nextMicrotask } from "../../kernel/clock.ts";
 import { exposeGauges, sumOf } from "../../kernel/gauges.ts";
 import { getOrCreate } from "../../kernel/get-or-create.ts";
+import { addClientSource } from "../web/room-traffic.ts";
 import { decode, encode } from "./codec.ts";
 import {
   isCurrent,
@@ -15,6 +17,7 @@ import {
   type Role,
 } from "./mesh.ts";
 import type { Settings } from "./options.ts";
+import { SocketTraffic } from "./traffic.ts";
 
 /** How long emits are kept beyond the time up to which every server's joins are known. */
 const LATE_JOIN_MS = 3_000;
@@ -76,6 +79,9 @@ interface SentEmit {
 export class Router implements MeshOwner {
   readonly mesh: Mesh;
   readonly settings: Settings;
+  /** An emitter has none. A dynamic namespace can briefly have two, while it is removed and created again. */
+  readonly adapters = new Map<string, Set<Adapter>>();
+  readonly #traffic = new SocketTraffic(this.adapters);
   protected readonly startedAtMs = now();
   readonly #remote = new WeakMap<Peer, RemoteRooms>();
   #sent: SentEmit[] = [];
@@ -94,6 +100,7 @@ export class Router implements MeshOwner {
     const has = (flag: "hasParser" | "lacksBigints"): boolean =>
       role[flag] ?? this.mesh.servers().some((peer) => peer.role[flag]);
     this.#encodeEvent = (operation) => encode(operation, has("hasParser"), has("lacksBigints"));
+    if (this.mesh.process) addClientSource(node, this.mesh.process.signal, () => this.#traffic.report());
     exposeGauges(this.mesh, (gauges) => {
       gauges.counts({ sentBytes: this.#sentBytes });
       gauges.holds({ sentBytes: sumOf(this.#sent, ({ line }) => sizeOf(line)) });
@@ -109,6 +116,7 @@ export class Router implements MeshOwner {
   ): readonly [id: number, line: string] {
     const id = this.mesh.nextId();
     const line = this.#encodeEvent(["emit", id, target, flags, data]);
+    this.#traffic.count(target[0], target[1]);
     if (isLocal) return [id, line];
     const peers = this.route(target);
     this.#send(id, line, flags.volatile ? peers.filter(({ status }) => status === "up") : peers);
@@ -124,6 +132,7 @@ export class Router implements MeshOwner {
   ): Request {
     const id = this.mesh.nextId();
     const line = this.#encodeEvent(["emitWithAck", id, target, flags, data]);
+    this.#traffic.count(target[0], target[1]);
     const [peers, timeoutMs] = [this.#routeRequest(target), flags.timeout ?? 0];
     // A socket that has just joined on another server gets the event late. The request is held so that its answer counts.
     const others = this.mesh.liveServers().filter((peer) => !peers.includes(peer));

@@ -20,7 +20,10 @@ export const addPrograms: AddCommand = (program, done) => {
   program
     .command("demo")
     .description("show what Rollcall does, with five real nodes")
-    .argument("[arguments...]", "`--once`: exit when the demo ends")
+    .argument(
+      "[arguments...]",
+      "`--once`: exit when the demo ends. `--shop`: a sample application on the live page",
+    )
     .allowUnknownOption()
     .passThroughOptions()
     .helpOption(false)

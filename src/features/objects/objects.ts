@@ -308,6 +308,15 @@ export class Objects {
     };
   }
 
+  /** Returns the hosted types, with their number of running objects and those that failed to start. */
+  hosted() {
+    return Array.from(this.#hosts, ([type, { table }]) => ({
+      type,
+      active: table.active,
+      failing: table.failing(),
+    }));
+  }
+
   #readGauges(gauges: Gauges): void {
     this.#cluster.memory.readGauges(gauges);
     this.#watches.readGauges(gauges);

@@ -8,6 +8,8 @@ interface LostNode {
   readonly name: string;
   /** Why the node went down, in the form of an exit reason. */
   readonly reason: unknown;
+  /** Set if its own connection has closed, so that no network split is to blame. */
+  readonly wentAway?: true;
   /** When the node went down, in ISO 8601, by this machine's wall clock. */
   readonly at: string;
   /** Numbers of registrations and memberships that were purged, across all scopes that the service exposes. */
@@ -60,15 +62,16 @@ export class LostNodesTable {
     else if (table === "groups" && event === "left") this.#purge(data["reason"], "members");
   }
 
-  #down({ id, name, reason }: TimelineEvent["data"], at: string): void {
+  #down({ id, name, reason, wentAway }: TimelineEvent["data"], at: string): void {
     const key = String(id);
     const purged = this.#purged.get(key) ?? { names: 0, members: 0 };
     this.#purged.delete(key);
     // The node's next incarnation may have come up before this down event.
     const back = this.#nodes.hasName(String(name)) ? { backAt: at } : {};
+    const mark = wentAway === true ? ({ wentAway } as const) : {};
     // Delete first, so that the row moves to the end of the insertion order.
     this.#rows.delete(key);
-    this.#rows.set(key, { id: key, name: String(name), reason, at, ...purged, ...back });
+    this.#rows.set(key, { id: key, name: String(name), reason, at, ...purged, ...back, ...mark });
     evictOldest(this.#rows, MAX_LOST_NODES);
     this.#markDirty(key);
   }

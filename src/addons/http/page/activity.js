@@ -45,7 +45,11 @@ export function drawTimeline(model, { kind, text }) {
     (item, { parts }) => setParts(item.children[1], parts),
   );
   const note =
-    shown.length === 0 ? (entries.length === 0 ? "Nothing has happened yet." : "No matching events.") : "";
+    shown.length === 0
+      ? entries.length === 0
+        ? "No recent change of nodes, names or groups."
+        : "No matching events."
+      : "";
   setText(
     element("timeline-note"),
     missed > 0 ? `${note} ${pluralize(missed, "event")} skipped, because too many came at once.` : note,

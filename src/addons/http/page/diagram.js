@@ -1,9 +1,9 @@
 import { createSvgElement, element, reconcile, setText } from "./dom.js";
-import { describeNodeDown, formatDuration, pluralize } from "./format.js";
+import { describeNodeDown, formatDuration, formatList, hasEnded, nonZero, toPlainText } from "./format.js";
 import { missingNodes } from "./health.js";
-import { LABEL_WIDTH, layout, MAX_DRAWN_NODES, zigzagPath } from "./layout.js";
+import { layout, MAX_DRAWN_NODES, zigzagPath } from "./layout.js";
 import { drawNodeList, toggleNode } from "./node-list.js";
-import { escapeInvisible, truncate } from "./safe-text.js";
+import { escapeInvisible } from "./safe-text.js";
 
 /**
  * @typedef {import("./model.js").Model} Model
@@ -13,15 +13,13 @@ import { escapeInvisible, truncate } from "./safe-text.js";
  * @property {string} id
  * @property {string} name
  * @property {"self" | "up" | "suspect" | "down" | "left"} state
- * @property {string} inside
- * @property {readonly [string, string]} below
  * @property {string} title
  * @property {Point} at
  */
 
-const LABEL_CHARS = 13;
+const STATE_ORDER = ["down", "suspect", "self", "up", "left"];
 /** Minimum radius of this node's circle, so that it stands out among many nodes. */
-const MIN_SELF_RADIUS = 18;
+const MIN_SELF_RADIUS = 9;
 
 /**
  * Draws the nodes as a diagram, and as a more detailed list that screen readers can use.
@@ -32,10 +30,10 @@ const MIN_SELF_RADIUS = 18;
 export function drawDiagram(model, nowMs) {
   const svg = element("picture");
   const width = Math.max(280, Math.round(svg.clientWidth));
-  const height = Math.max(220, Math.round(svg.clientHeight));
+  const height = Math.max(80, Math.round(svg.clientHeight));
   const nodes = nodesOf(model, nowMs);
   const self = nodes.find(({ state }) => state === "self");
-  // A node that left gracefully stays in the reachable zone, because no partition separated it from this node.
+  // A node that has ended stays in the reachable zone, because no partition separated it from this node.
   const reachable = nodes.filter(({ state }) => state === "up" || state === "suspect" || state === "left");
   const lost = nodes.filter(({ state }) => state === "down");
   const shownReachable = reachable.slice(0, MAX_DRAWN_NODES);
@@ -49,7 +47,7 @@ export function drawDiagram(model, nowMs) {
 
   const divider = element("rift");
   divider.setAttribute("d", positions.divider === undefined ? "" : zigzagPath(positions.divider));
-  title("heard-title", positions.reachableTitle, reachableTitle(reachable, self, lost.length > 0));
+  title("heard-title", positions.reachableTitle, reachableTitle(reachable, lost.length > 0));
   title("lost-title", positions.lostTitle, lost.length === 0 ? "" : withOverflowCount("Not reachable", lost));
   reconcile(
     element("links"),
@@ -81,65 +79,42 @@ export function drawDiagram(model, nowMs) {
 /**
  * @param {Model} model
  * @param {number} nowMs
- * @returns {DiagramNode[]} this node first, then by name
+ * @returns {DiagramNode[]} by state, then by name
  */
 function nodesOf(model, nowMs) {
   const at = { x: 0, y: 0 };
   const up = model.shownNodes.map((node) => {
     const { members, names, strict } = model.holdings(node.id);
     const state = node.id === model.hello?.self ? /** @type {const} */ ("self") : node.state;
-    const objects = model.objects.get(node.id) ?? 0;
-    const nameCount = names + strict;
-    // If a node runs only objects, "0 names" would suggest that it is idle.
-    const isAllObjects = nameCount === 0 && objects > 0;
-    const first = isAllObjects ? pluralize(objects, "object") : pluralize(nameCount, "name");
-    const second = pluralize(members, "membership");
-    const held = [first, ...(isAllObjects || objects === 0 ? [] : [pluralize(objects, "object")]), second];
-    const stateText = state === "self" ? "this node" : state === "suspect" ? "not answering" : "up";
-    return {
-      id: node.id,
-      name: node.name,
-      state,
-      inside: (isAllObjects ? objects : nameCount).toLocaleString("en"),
-      below:
-        state === "suspect"
-          ? /** @type {const} */ (["not", "answering"])
-          : /** @type {const} */ ([first, second]),
-      title: `${stateText} · ${held.join(", ")}`,
-      at,
-    };
+    const { clients = 0, objects = 0, serviceNames = [], services = 0 } = model.workloads.get(node.id) ?? {};
+    const facts = [
+      { self: "this node", suspect: "not answering", up: "" }[state],
+      services === 0 ? "" : `serves ${toPlainText(formatList(serviceNames, 3, services))}`,
+      ...nonZero({ client: clients, object: objects, name: names + strict, membership: members }),
+    ];
+    return { id: node.id, name: node.name, state, title: facts.filter(Boolean).join(" · ") || "up", at };
   });
   const down = missingNodes(model, nowMs).map((row) => {
-    const gone = `${pluralize(row.names, "name")}, ${pluralize(row.members, "membership")} gone`;
+    const held = nonZero({ name: row.names, membership: row.members }).join(" and ");
     const since = formatDuration(nowMs - Date.parse(row.at));
-    const isLeft = row.reason.cause === "left";
     return {
       id: row.id,
       name: row.name,
-      state: isLeft ? /** @type {const} */ ("left") : /** @type {const} */ ("down"),
-      inside: "",
-      below: isLeft
-        ? /** @type {const} */ (["left", `${since} ago`])
-        : /** @type {const} */ ([
-            `−${pluralize(row.names, "name")}`,
-            `−${pluralize(row.members, "membership")}`,
-          ]),
-      title: `${describeNodeDown(row.reason)} ${since} ago${isLeft ? "" : ` · ${gone}`}`,
+      state: hasEnded(row) ? /** @type {const} */ ("left") : /** @type {const} */ ("down"),
+      title: `${describeNodeDown(row)} ${since} ago${hasEnded(row) || held === "" ? "" : ` · ${held} removed`}`,
       at,
     };
   });
-  const rank = (/** @type {DiagramNode} */ { state }) => (state === "self" ? 0 : 1);
+  const rank = (/** @type {DiagramNode} */ { state }) => STATE_ORDER.indexOf(state);
   return [...up, ...down].sort((a, b) => rank(a) - rank(b) || (a.name < b.name ? -1 : 1));
 }
 
 /**
  * @param {DiagramNode[]} reachable
- * @param {DiagramNode | undefined} self
  * @param {boolean} isSplit
  */
-function reachableTitle(reachable, self, isSplit) {
-  const text = `Reachable from ${truncate(escapeInvisible(self?.name ?? ""), LABEL_CHARS)}`;
-  return isSplit || reachable.length > MAX_DRAWN_NODES ? withOverflowCount(text, reachable) : "";
+function reachableTitle(reachable, isSplit) {
+  return isSplit || reachable.length > MAX_DRAWN_NODES ? withOverflowCount("Reachable", reachable) : "";
 }
 
 /**
@@ -147,7 +122,7 @@ function reachableTitle(reachable, self, isSplit) {
  * @param {DiagramNode[]} nodes
  */
 function withOverflowCount(text, nodes) {
-  return nodes.length > MAX_DRAWN_NODES ? `${text} (and ${nodes.length - MAX_DRAWN_NODES} more)` : text;
+  return nodes.length > MAX_DRAWN_NODES ? `${text}: ${nodes.length}` : text;
 }
 
 /**
@@ -171,10 +146,6 @@ function createNode({ at, id }) {
     createSvgElement("circle", { class: "halo" }),
     createSvgElement("circle", { class: "body" }),
     mark,
-    createSvgElement("text", { class: "inside", dy: "0.35em" }),
-    createSvgElement("text", { class: "label" }),
-    createSvgElement("text", { class: "below" }),
-    createSvgElement("text", { class: "below" }),
     createSvgElement("title"),
   );
   move(group, at);
@@ -187,40 +158,16 @@ function createNode({ at, id }) {
  * @param {import("./layout.js").Layout} layout
  */
 function updateNode(group, node, { reachable, lost }) {
-  const { showsCounts, isLabelled, radius } = node.state === "down" ? lost : reachable;
+  const { radius } = node.state === "down" ? lost : reachable;
   group.setAttribute("class", `node ${node.state}`);
   const size = node.state === "self" ? Math.max(MIN_SELF_RADIUS, radius * 1.25) : radius;
-  const [halo, body, cross, inside, label, below, last, title] = group.children;
-  halo?.setAttribute("r", String(size + 6));
+  const [halo, body, cross, title] = group.children;
+  halo?.setAttribute("r", String(size + 4));
   body?.setAttribute("r", String(size));
   const arm = size * 0.36;
   cross?.setAttribute("d", `M${-arm},${-arm}L${arm},${arm}M${arm},${-arm}L${-arm},${arm}`);
-  const hasRoom = size >= 15;
-  if (inside !== undefined) setText(inside, hasRoom ? node.inside : "");
-  label?.setAttribute("y", String(size + 18));
-  below?.setAttribute("y", String(size + 33));
-  last?.setAttribute("y", String(size + 47));
-  const isNamed = isLabelled || node.state === "self";
-  setLabel(label, isNamed ? truncate(escapeInvisible(node.name), LABEL_CHARS) : "");
-  setLabel(below, showsCounts ? node.below[0] : "");
-  setLabel(last, showsCounts ? node.below[1] : "");
   if (title !== undefined) setText(title, `${escapeInvisible(node.name)}: ${node.title}`);
   move(group, node.at);
-}
-
-/**
- * Sets a label's text, and squeezes it to `LABEL_WIDTH` if needed. Wide letters would otherwise be clipped at the edge.
- *
- * @param {Element | undefined} label
- * @param {string} text
- */
-function setLabel(label, text) {
-  if (!(label instanceof SVGTextElement) || label.textContent === text) return;
-  setText(label, text);
-  label.removeAttribute("textLength");
-  if (label.getComputedTextLength() <= LABEL_WIDTH) return;
-  label.setAttribute("textLength", String(LABEL_WIDTH));
-  label.setAttribute("lengthAdjust", "spacingAndGlyphs");
 }
 
 /**

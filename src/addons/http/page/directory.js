@@ -104,7 +104,7 @@ export function containsText(text, needle) {
  */
 export function formatCountNote(count, shown, total, noun) {
   if (total === 0) return `There are no ${noun}s.`;
-  if (count === 0) return `None of ${pluralize(total, noun)} matches.`;
+  if (count === 0) return `No ${noun} matches.`;
   if (count > shown)
     return `Showing the first ${shown} of ${pluralize(count, noun)}${count < total ? ` that match (${total.toLocaleString("en")} in total)` : ""}. Search to find others.`;
   return count < total

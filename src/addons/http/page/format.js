@@ -83,11 +83,12 @@ export function roundForDisplay(value) {
  *
  * @param {readonly string[]} names untrusted
  * @param {number} [limit]
+ * @param {number} [total] how many there are, if `names` has only the first
  * @returns {Part[]}
  */
-export function formatList(names, limit = 4) {
-  const shown = names.length > limit ? names.slice(0, limit - 1) : names;
-  const rest = names.length - shown.length;
+export function formatList(names, limit = 4, total = names.length) {
+  const shown = total > limit ? names.slice(0, limit - 1) : names;
+  const rest = total - shown.length;
   /** @type {Part[]} */
   const items = shown.map(userText);
   if (rest > 0) items.push(`${rest.toLocaleString("en")} more`);
@@ -100,18 +101,36 @@ export function formatList(names, limit = 4) {
 /** @type {Readonly<Record<string, string>>} */
 const DOWN_CAUSES = {
   left: "left the cluster",
-  disconnected: "lost its connection",
+  disconnected: "disconnected",
   silent: "stopped answering",
-  replaced: "was restarted",
+  replaced: "restarted",
 };
 
 /**
- * Describes why a node went down.
+ * Describes why a node went down. The words fit one node and several.
  *
- * @param {Reason} reason
+ * @param {{ reason?: Reason, wentAway?: boolean }} down
  */
-export function describeNodeDown({ cause = "" }) {
-  return DOWN_CAUSES[cause] ?? "went down";
+export function describeNodeDown({ reason, wentAway }) {
+  return wentAway ? "went away" : (DOWN_CAUSES[reason?.cause ?? ""] ?? "went down");
+}
+
+/**
+ * True if a node that went down has ended. Otherwise it may hang, or run on the other side of a split.
+ *
+ * @param {{ reason?: Reason, wentAway?: boolean }} down
+ */
+export function hasEnded({ reason, wentAway }) {
+  return wentAway === true || reason?.cause === "left" || reason?.cause === "replaced";
+}
+
+/**
+ * Returns texts such as "2 names", and leaves out what is zero.
+ *
+ * @param {Readonly<Record<string, number>>} counts by noun
+ */
+export function nonZero(counts) {
+  return Object.entries(counts).flatMap(([noun, count]) => (count === 0 ? [] : pluralize(count, noun)));
 }
 
 /** @type {Readonly<Record<string, string>>} */
@@ -123,7 +142,7 @@ const END_REASONS = {
   nameClash: "it lost a name clash",
   leaseLost: "its lease was lost",
   noSuchProcess: "its process had ended",
-  released: "released",
+  released: "it was released",
 };
 
 /**
@@ -134,9 +153,9 @@ const END_REASONS = {
  */
 export function describeEnd(reason) {
   if (reason.kind === "nodeDown")
-    return ["removed: ", userText(nodeName(reason.node ?? "")), ` ${describeNodeDown(reason)}`];
-  if (reason.kind === "takenOver") return ["taken over by ", userText(nodeName(reason.by ?? ""))];
-  return [END_REASONS[reason.kind] ?? "ended"];
+    return [userText(nodeName(reason.node ?? "")), ` ${describeNodeDown({ reason })}`];
+  if (reason.kind === "takenOver") return ["it was taken over by ", userText(nodeName(reason.by ?? ""))];
+  return [END_REASONS[reason.kind] ?? "it ended"];
 }
 
 /**
@@ -145,9 +164,9 @@ export function describeEnd(reason) {
  */
 
 const LOSER_OUTCOMES = {
-  exit: " loses it, and its process ends",
-  notify: " loses it, and its process keeps running",
-  lost: " loses it",
+  exit: [" loses it, and its process ends", " lose it, and their processes end"],
+  notify: [" loses it, and its process keeps running", " lose it, and their processes keep running"],
+  lost: [" loses it", " lose it"],
 };
 
 /**
@@ -159,6 +178,16 @@ const LOSER_OUTCOMES = {
 export function describeVerdict({ contenders, verdict }) {
   const losers = contenders.filter(({ pid }) => pid !== verdict.keep).map(({ node }) => nodeName(node));
   if (verdict.keep === "none") return ["no process keeps it. It was held by ", ...formatList(losers)];
-  const outcome = LOSER_OUTCOMES[verdict.losers ?? "lost"];
+  const outcome = LOSER_OUTCOMES[verdict.losers ?? "lost"][losers.length > 1 ? 1 : 0] ?? "";
   return [userText(nodeName(verdict.keep)), " keeps it, ", ...formatList(losers), outcome];
+}
+
+/**
+ * Formats the 99th percentile, which is known only as a bucket.
+ *
+ * @param {number | null} p99Ms null if it is above the highest bucket
+ * @param {number} maxBucketMs
+ */
+export function formatPercentile(p99Ms, maxBucketMs) {
+  return p99Ms === null ? `> ${formatLatency(maxBucketMs)}` : `≤ ${formatLatency(p99Ms)}`;
 }

@@ -142,7 +142,7 @@ function formatNodeCounts(members) {
   const sorted = [...counts].sort(([a, countA], [b, countB]) => countB - countA || (a < b ? -1 : 1));
   const shown = sorted
     .slice(0, MAX_NODES)
-    .map(([node, count]) => `${truncate(escapeInvisible(nodeName(node)), 24)} ${count}`);
+    .map(([node, count]) => `${truncate(escapeInvisible(nodeName(node)), 60)} ${count}`);
   const rest = sorted.length - shown.length;
   return [...shown, ...(rest > 0 ? [pluralize(rest, "more node")] : [])].join(" · ");
 }

@@ -1,4 +1,12 @@
-import { describeNodeDown, formatDuration, formatList, pluralize, userText } from "./format.js";
+import {
+  describeNodeDown,
+  formatDuration,
+  formatList,
+  hasEnded,
+  nonZero,
+  pluralize,
+  userText,
+} from "./format.js";
 
 /**
  * @typedef {import("./model.js").Model} Model
@@ -15,6 +23,8 @@ import { describeNodeDown, formatDuration, formatList, pluralize, userText } fro
 /** How long a down node stays visible if it does not come back: long enough for an on-call operator to see it. */
 const LOST_MS = 600_000;
 const LEFT_MS = 30_000;
+/** A node that went away without a goodbye may have crashed, so it stays longer than one that left. */
+const WENT_AWAY_MS = 120_000;
 /** How long the page reports that lost nodes have come back. */
 const HEALED_MS = 120_000;
 
@@ -26,9 +36,9 @@ const HEALED_MS = 120_000;
  * @returns {LostRow[]}
  */
 export function missingNodes(model, nowMs) {
-  return lostByName(model).filter(({ at, backAt, id, reason }) => {
+  return lostByName(model).filter(({ at, backAt, id, reason, wentAway }) => {
     if (backAt !== undefined || model.nodes.has(id)) return false;
-    return nowMs - Date.parse(at) < (reason.cause === "left" ? LEFT_MS : LOST_MS);
+    return nowMs - Date.parse(at) < (reason.cause === "left" ? LEFT_MS : wentAway ? WENT_AWAY_MS : LOST_MS);
   });
 }
 
@@ -48,7 +58,8 @@ export function summarizeHealth(model, nowMs) {
   const nodes = model.shownNodes;
   if (model.hello === undefined || nodes.length === 0)
     return { tone: "unknown", headline: "Waiting for the node", details: [], announcement: "" };
-  const lost = missingNodes(model, nowMs).filter(({ reason }) => reason.cause !== "left");
+  const missing = missingNodes(model, nowMs);
+  const lost = missing.filter((row) => !hasEnded(row));
   const suspects = nodes.filter(({ state }) => state === "suspect");
   if (lost.length > 0)
     return degradedSummary(lost, nodes.length - suspects.length, nodes.length + lost.length, nowMs);
@@ -61,7 +72,12 @@ export function summarizeHealth(model, nowMs) {
     ];
     return { tone: "warn", headline, details, announcement: headline };
   }
-  return healthySummary(model, nodes.length, nowMs);
+  const summary = healthySummary(model, nodes.length, nowMs);
+  const gone = describeLosses(
+    missing.filter(({ wentAway }) => wentAway),
+    nowMs,
+  );
+  return { ...summary, details: [...gone, ...summary.details] };
 }
 
 /**
@@ -73,10 +89,21 @@ export function summarizeHealth(model, nowMs) {
  */
 function degradedSummary(lost, reachable, total, nowMs) {
   const headline = `${reachable} of ${total} nodes ${reachable === 1 ? "is" : "are"} reachable`;
+  const held = nonZero({ name: sum(lost, "names"), membership: sum(lost, "members") });
+  const purged = held.length === 0 ? "" : `${held.join(" and ")} removed.`;
+  const details = [...describeLosses(lost, nowMs), purged];
+  return { tone: "bad", headline, details, announcement: `${headline}. ${purged}` };
+}
+
+/**
+ * @param {LostRow[]} lost
+ * @param {number} nowMs
+ */
+function describeLosses(lost, nowMs) {
   /** @type {Map<string, LostRow[]>} */
   const byCause = new Map();
   for (const row of lost) {
-    const cause = describeNodeDown(row.reason);
+    const cause = describeNodeDown(row);
     byCause.set(cause, [...(byCause.get(cause) ?? []), row]);
   }
   /** @type {Part[]} */
@@ -85,9 +112,7 @@ function degradedSummary(lost, reachable, total, nowMs) {
     const sinceMs = nowMs - Math.min(...rows.map(({ at }) => Date.parse(at)));
     details.push(...formatList(rows.map(({ name }) => name)), ` ${cause} ${formatDuration(sinceMs)} ago. `);
   }
-  const purged = `${pluralize(sum(lost, "names"), "name")} and ${pluralize(sum(lost, "members"), "membership")} removed.`;
-  details.push(purged);
-  return { tone: "bad", headline, details, announcement: `${headline}. ${purged}` };
+  return details;
 }
 
 /**
@@ -98,10 +123,13 @@ function degradedSummary(lost, reachable, total, nowMs) {
  */
 function healthySummary(model, total, nowMs) {
   const recovered = lostByName(model).filter(
-    ({ backAt, reason }) =>
-      backAt !== undefined && nowMs - Date.parse(backAt) < HEALED_MS && reason.cause !== "replaced",
+    // A program that ended and was started again has a new id, and was not cut off.
+    (row) =>
+      row.backAt !== undefined &&
+      nowMs - Date.parse(row.backAt) < HEALED_MS &&
+      (!hasEnded(row) || (row.wentAway && model.nodes.has(row.id))),
   );
-  if (recovered.length > 0) {
+  if (recovered.length > 0 && total > 1) {
     const headline =
       total === 2 ? "Both nodes are reachable again" : `All ${total} nodes are reachable again`;
     const awayMs = Math.max(...recovered.map(({ at, backAt = at }) => Date.parse(backAt) - Date.parse(at)));

@@ -1,14 +1,14 @@
 /*
  * Positions the nodes in the diagram: this node in the middle of the reachable nodes, and the lost nodes across a dividing line
- * (the divider). The two zones are side by side if there is room, and stacked otherwise.
+ * (the divider). Nodes have no labels, because the list below the diagram names them.
  */
 
 /**
  * @typedef {{ x: number, y: number }} Point
  * @typedef {{ x: number, y: number, width: number, height: number }} Box
  *
- * The positions of a zone's nodes, and whether there is room below each for its name and its counts.
- * @typedef {{ points: Point[], radius: number, isLabelled: boolean, showsCounts: boolean }} Zone
+ * The positions of a zone's nodes.
+ * @typedef {{ points: Point[], radius: number }} Zone
  *
  * @typedef {object} Layout
  * @property {Point} self
@@ -21,14 +21,9 @@
 
 /** Maximum nodes drawn per zone. More would be indistinguishable dots, so the rest are only counted. */
 export const MAX_DRAWN_NODES = 48;
-const WIDE_BREAKPOINT = 640;
-const RADIUS = { min: 7, max: 30 };
-/** The width of a node's label, and the height of the three text lines below a node. */
-export const LABEL_WIDTH = 120;
-const LABEL_HEIGHT = 56;
-/** Vertical margins. The top margin holds the zone titles. */
-const MARGIN_TOP = 34;
-const MARGIN_BOTTOM = 10;
+const RADIUS = { min: 3, max: 9 };
+const MARGIN = 12;
+const TITLE_HEIGHT = 18;
 /** Number of points sampled on the curve that nodes are placed on. */
 const CURVE_SAMPLES = 720;
 
@@ -40,25 +35,18 @@ const CURVE_SAMPLES = 720;
  * @returns {Layout}
  */
 export function layout(reachable, lost, width, height) {
-  const isWide = width >= WIDE_BREAKPOINT;
   // Divide the space by the number of nodes, but leave the lost nodes enough to be visible.
   const share = lost === 0 ? 1 : Math.min(0.66, Math.max(0.5, (reachable + 1) / (reachable + 1 + lost)));
-  const reachableBox = isWide
-    ? { x: 0, y: 0, width: width * share, height }
-    : { x: 0, y: 0, width, height: height * share };
-  const lostBox = isWide
-    ? { x: reachableBox.width, y: 0, width: width - reachableBox.width, height }
-    : { x: 0, y: reachableBox.height, width, height: height - reachableBox.height };
-  const at = isWide ? reachableBox.width : reachableBox.height;
-  const divider = isWide
-    ? { from: { x: at, y: 8 }, to: { x: at, y: height - 8 } }
-    : { from: { x: 8, y: at }, to: { x: width - 8, y: at } };
+  const y = lost > 0 || reachable >= MAX_DRAWN_NODES ? TITLE_HEIGHT : 0;
+  const reachableBox = { x: 0, y, width: width * share, height: height - y };
+  const lostBox = { ...reachableBox, x: reachableBox.width, width: width - reachableBox.width };
+  const divider = { from: { x: lostBox.x, y: 8 }, to: { x: lostBox.x, y: height - 8 } };
   return {
     ...ring(reachableBox, reachable),
     lost: grid(lostBox, lost),
     divider: lost === 0 ? undefined : divider,
-    reachableTitle: { x: reachableBox.x + 16, y: reachableBox.y + 22 },
-    lostTitle: { x: lostBox.x + 16, y: lostBox.y + 22 },
+    reachableTitle: { x: reachableBox.x + 16, y: TITLE_HEIGHT },
+    lostTitle: { x: lostBox.x + 16, y: TITLE_HEIGHT },
   };
 }
 
@@ -70,24 +58,19 @@ export function layout(reachable, lost, width, height) {
  * @returns {{ self: Point, reachable: Zone }}
  */
 function ring(box, count) {
-  const self = {
-    x: box.x + box.width / 2,
-    y: box.y + MARGIN_TOP + (box.height - MARGIN_TOP - LABEL_HEIGHT) / 2,
-  };
+  const self = { x: box.x + box.width / 2, y: box.y + box.height / 2 };
   // Width plus height approximates half the curve's length, whatever its shape.
   const space = (box.width + box.height) / Math.max(1, count);
   const radius = Math.min(RADIUS.max, Math.max(RADIUS.min, space * 0.28));
-  const radiusX = Math.min(330, Math.max(20, box.width / 2 - Math.max(radius + 12, LABEL_WIDTH / 2)));
-  const radiusY = Math.max(20, (box.height - MARGIN_TOP - LABEL_HEIGHT) / 2 - radius);
-  // Avoid placing a node directly above or below the center, where labels would overlap.
-  const offset = count === 2 ? 0.1 : count % 4 === 0 ? 0.5 : 0;
+  const radiusX = Math.min(140, box.width / 2 - 2 * MARGIN - radius);
+  const radiusY = box.height / 2 - MARGIN - radius;
+  // The box is flat, so there is little room directly above and below the center.
+  const offset = count % 4 === 0 ? 0.5 : 0;
   const curve = evenlySpacedPoints(Math.max(1, count), offset, (angle) => ({
     x: self.x + radiusX * towardsEdge(Math.cos(angle)),
     y: self.y + radiusY * towardsEdge(Math.sin(angle)),
   }));
-  const isLabelled = space >= LABEL_WIDTH * 0.75;
-  const showsCounts = space >= LABEL_WIDTH * 1.45;
-  return { self, reachable: { points: curve.slice(0, count), radius, isLabelled, showsCounts } };
+  return { self, reachable: { points: curve.slice(0, count), radius } };
 }
 
 /**
@@ -99,7 +82,7 @@ function ring(box, count) {
  */
 function grid(box, count) {
   const width = box.width - 24;
-  const height = box.height - MARGIN_TOP - MARGIN_BOTTOM;
+  const height = box.height - 2 * MARGIN;
   let columns = 1;
   let best = 0;
   for (let candidate = 1; candidate <= count; candidate += 1) {
@@ -110,18 +93,17 @@ function grid(box, count) {
   }
   const rows = Math.max(1, Math.ceil(count / columns));
   const cell = { width: width / columns, height: height / rows };
-  const isLabelled = cell.width >= LABEL_WIDTH * 0.8 && cell.height >= LABEL_HEIGHT + 4 * RADIUS.min;
-  const room = Math.min(cell.width, isLabelled ? cell.height - LABEL_HEIGHT : cell.height);
+  const room = Math.min(cell.width, cell.height);
   const radius = Math.min(RADIUS.max, Math.max(RADIUS.min, room * 0.4));
   const points = Array.from({ length: count }, (_, index) => {
     const row = Math.floor(index / columns);
     // Center the last row, which may be shorter.
     const inRow = row === rows - 1 ? count - row * columns : columns;
     const x = box.x + box.width / 2 + ((index % columns) - (inRow - 1) / 2) * cell.width;
-    const y = box.y + MARGIN_TOP + (row + 0.5) * cell.height - (isLabelled ? LABEL_HEIGHT / 2 : 0);
+    const y = box.y + MARGIN + (row + 0.5) * cell.height;
     return { x, y };
   });
-  return { points, radius, isLabelled, showsCounts: isLabelled };
+  return { points, radius };
 }
 
 /**
@@ -163,12 +145,11 @@ function towardsEdge(coordinate) {
  * @param {{ from: Point, to: Point }} divider
  */
 export function zigzagPath({ from, to }) {
-  const steps = Math.max(4, Math.round(Math.hypot(to.x - from.x, to.y - from.y) / 18));
+  const steps = Math.max(4, Math.round(Math.hypot(to.x - from.x, to.y - from.y) / 12));
   const points = Array.from({ length: steps + 1 }, (_, index) => {
-    const offset = index === 0 || index === steps ? 0 : index % 2 === 0 ? 7 : -7;
-    const isVertical = from.x === to.x;
-    const x = from.x + ((to.x - from.x) * index) / steps + (isVertical ? offset : 0);
-    const y = from.y + ((to.y - from.y) * index) / steps + (isVertical ? 0 : offset);
+    const offset = index === 0 || index === steps ? 0 : index % 2 === 0 ? 4 : -4;
+    const x = from.x + ((to.x - from.x) * index) / steps + offset;
+    const y = from.y + ((to.y - from.y) * index) / steps;
     return `${x.toFixed(1)},${y.toFixed(1)}`;
   });
   return `M${points.join("L")}`;

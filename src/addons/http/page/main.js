@@ -1,6 +1,7 @@
 import { Access } from "./access.js";
 import { drawClashes, drawRates, drawTimeline } from "./activity.js";
-import { useToken } from "./api.js";
+import { getJson, useToken } from "./api.js";
+import { drawApplication, recordTrends } from "./application.js";
 import { drawDiagram } from "./diagram.js";
 import { drawNames } from "./directory.js";
 import { createElement, element, reconcile, setParts, setText } from "./dom.js";
@@ -9,7 +10,6 @@ import { drawGroups } from "./groups.js";
 import { summarizeHealth } from "./health.js";
 import { LiveStream } from "./live.js";
 import { Model } from "./model.js";
-import { countObjects, drawRunning, fetchRunning } from "./running.js";
 import { escapeInvisible, truncate } from "./safe-text.js";
 import { closeStates } from "./type-states.js";
 
@@ -18,7 +18,7 @@ import { closeStates } from "./type-states.js";
 const LISTS_EVERY_MS = 300;
 const TICK_MS = 1_000;
 const READY_EVERY_MS = 5_000;
-const RUNNING_EVERY_MS = 3_000;
+const APPLICATION_EVERY_MS = 2_000;
 /** How long a hidden tab keeps its connection. A browser allows only six connections per server across all tabs. */
 const HIDDEN_MS = 30_000;
 const RESYNCED_MS = 15_000;
@@ -33,8 +33,9 @@ let isDrawScheduled = false;
 let areListsDirty = true;
 let isListTimerSet = false;
 let listsDrawnAtMs = 0;
-/** @type {import("./running.js").Running} */
-let running = { services: [], types: [], singletons: [] };
+/** @type {import("./application.js").Application | undefined} */
+let application;
+let isPolling = false;
 
 const search = /** @type {HTMLInputElement} */ (element("search"));
 const nameKind = /** @type {HTMLSelectElement} */ (element("name-kind"));
@@ -46,6 +47,8 @@ let isTimelinePaused = false;
 const access = new Access(() => {
   useToken(access.token);
   closeStates();
+  // The new token may not allow the names of rooms.
+  for (const entry of application?.clients ?? []) entry.rooms = null;
   live.start();
   invalidateLists();
 });
@@ -70,7 +73,7 @@ const live = new LiveStream({
       access.promptForToken(`The server says: ${newStatus.why}`);
     status = newStatus;
     statusAtMs = Date.now();
-    void pollRunning();
+    void pollApplication();
     scheduleDraw();
   },
 });
@@ -114,15 +117,14 @@ function draw() {
     evict: (row) => access.confirmEvict(row, scope),
   });
   drawGroups(model, text);
-  drawRunning(running, text);
+  if (application !== undefined) drawApplication(application, text, model.showsInternal);
   if (!isTimelinePaused) drawTimeline(model, { text, kind: eventKind.value });
 }
 
 function drawCounts() {
-  const { groups, members, nodes } = model.hidden;
+  const { members, nodes } = model.hidden;
   setText(element("name-count"), model.names.size.toLocaleString("en"));
   setText(element("strict-count"), model.strictCount.toLocaleString("en"));
-  setText(element("group-count"), (model.groups.size - groups).toLocaleString("en"));
   setText(element("member-count"), pluralize(model.members - members, "membership"));
   setText(element("nodes-note"), nodes === 0 ? "" : `${pluralize(nodes, "command-line node")} hidden`);
 }
@@ -191,10 +193,18 @@ function drawHealth(nodeMs) {
   document.title = tone === "bad" || tone === "warn" ? `⚠ ${headline} · Rollcall` : "Rollcall";
 }
 
-async function pollRunning() {
-  if (document.hidden || status.kind !== "live") return;
-  running = (await fetchRunning()) ?? running;
-  model.objects = countObjects(running.types);
+async function pollApplication() {
+  if (document.hidden || status.kind !== "live" || isPolling) return;
+  isPolling = true;
+  const { token } = access;
+  // The page already shows elsewhere that the server is unreachable or needs a token.
+  /** @type {typeof application} */
+  const fetched = await getJson("v1/application").catch(() => undefined);
+  isPolling = false;
+  if (fetched === undefined || token !== access.token) return;
+  application = fetched;
+  recordTrends(fetched);
+  model.workloads = new Map(fetched.nodes.map((workload) => [workload.node, workload]));
   invalidateLists();
 }
 
@@ -251,6 +261,7 @@ document.addEventListener("visibilitychange", () => {
   else {
     if (status.kind === "paused") live.start();
     void pollReadiness();
+    void pollApplication();
     scheduleDraw();
   }
 });
@@ -258,6 +269,6 @@ addEventListener("resize", scheduleDraw);
 new ResizeObserver(scheduleDraw).observe(element("picture"));
 setInterval(scheduleDraw, TICK_MS);
 setInterval(() => void pollReadiness(), READY_EVERY_MS);
-setInterval(() => void pollRunning(), RUNNING_EVERY_MS);
+setInterval(() => void pollApplication(), APPLICATION_EVERY_MS);
 void pollReadiness();
 live.start();

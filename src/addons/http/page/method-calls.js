@@ -1,6 +1,6 @@
 import { getJson } from "./api.js";
 import { createElement, reconcile, setParts, setText } from "./dom.js";
-import { formatLatency, formatList, pluralize, userText } from "./format.js";
+import { formatLatency, formatList, formatPercentile, pluralize, userText } from "./format.js";
 import { refreshWhileOpen } from "./open-rows.js";
 import { escapeInvisible, nodeName, truncate } from "./safe-text.js";
 
@@ -101,8 +101,7 @@ function drawMethods(rows, { maxBucketMs, methods }) {
       setText(errorsCell, errors.toLocaleString("en"));
       errorsCell.classList.toggle("fault", errors > 0);
       setText(meanCell, meanMs === null ? "–" : formatLatency(meanMs));
-      const p99 = p99Ms === null ? `> ${formatLatency(maxBucketMs)}` : `≤ ${formatLatency(p99Ms)}`;
-      setText(p99Cell, meanMs === null ? "–" : p99);
+      setText(p99Cell, meanMs === null ? "–" : formatPercentile(p99Ms, maxBucketMs));
     },
   );
 }

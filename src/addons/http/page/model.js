@@ -9,7 +9,8 @@ import { Timeline } from "./timeline.js";
 /**
  * @typedef {{ kind: string, node?: string, cause?: string, by?: string, winner?: string, name?: string }} Reason
  * @typedef {{ id: string, name: string, state: "up" | "suspect", scopes: string[] }} NodeRow
- * @typedef {{ id: string, name: string, reason: Reason, at: string, names: number, members: number, backAt?: string }} LostRow
+ * @typedef {{ id: string, name: string, reason: Reason, at: string, names: number, members: number, backAt?: string,
+ *   wentAway?: boolean }} LostRow
  * @typedef {{ name: string, pid: string, node: string, meta: unknown }} NameRow
  * @typedef {NameRow & { token?: string }} StrictRow `token` is missing if only a singleton's group tells of the holder
  * @typedef {{ group: string, pid: string, node: string, meta: unknown, joins: number }} MemberRow
@@ -38,8 +39,8 @@ export class Model {
   members = 0;
   /** Whether internal groups and one-off command-line nodes are shown and counted. */
   showsInternal = false;
-  /** How many objects run on each node, by its id. @type {ReadonlyMap<string, number>} */
-  objects = new Map();
+  /** What each node runs, by its id. @type {ReadonlyMap<string, import("./application.js").Workload>} */
+  workloads = new Map();
   timeline = new Timeline();
   /** When a table was last resynced, by the page's clock. */
   resyncedAtMs = Number.NEGATIVE_INFINITY;

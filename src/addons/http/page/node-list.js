@@ -29,7 +29,7 @@ export function drawNodeList(nodes) {
     ({ id, name }) => {
       const dot = createElement("span", "dot");
       dot.setAttribute("aria-hidden", "true");
-      const label = createElement("bdi", "", truncate(escapeInvisible(name), 40));
+      const label = createElement("bdi", "", truncate(escapeInvisible(name), 64));
       label.title = escapeInvisible(id);
       const item = openNodes.create(id, [dot, label, createElement("small")], (body) =>
         showLoad(item, body, id),

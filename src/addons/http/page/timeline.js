@@ -1,4 +1,12 @@
-import { describeEnd, describeNodeDown, describeVerdict, formatList, pluralize, userText } from "./format.js";
+import {
+  describeEnd,
+  describeNodeDown,
+  describeVerdict,
+  formatList,
+  hasEnded,
+  pluralize,
+  userText,
+} from "./format.js";
 import { isInternalGroup, isOneOffNode } from "./internal.js";
 import { nodeName } from "./safe-text.js";
 
@@ -11,7 +19,7 @@ import { nodeName } from "./safe-text.js";
  * A timeline event from the server.
  * @typedef {{ number: number, at: string, table: Table, event: string, scope?: string, reason?: Reason, name: string, node: string,
  *   pid: string, group: string, token: string, id: string, contenders: { pid: string, node: string }[],
- *   verdict: import("./format.js").Verdict }} TimelineEvent
+ *   verdict: import("./format.js").Verdict, wentAway?: boolean }} TimelineEvent
  *
  * A displayed entry: one event, or several consecutive events of the same kind.
  * @typedef {object} Entry
@@ -235,8 +243,8 @@ export class Timeline {
       tone: toneOf(reason),
       parts: [
         userText(timelineEvent.name),
-        ` (AP) is free: `,
-        ...(reason === undefined ? ["ended"] : describeEnd(reason)),
+        " (AP) is free",
+        ...(reason === undefined ? [] : [" because ", ...describeEnd(reason)]),
       ],
     };
   }
@@ -293,13 +301,13 @@ export class Timeline {
  * @param {TimelineEvent} timelineEvent
  * @returns {{ tone: Tone, parts: Part[] }}
  */
-function describeNodeEvent({ event, name, reason }) {
+function describeNodeEvent(timelineEvent) {
+  const { event, name } = timelineEvent;
   if (event === "up") return { tone: "good", parts: ["Node ", userText(name), " is up"] };
   if (event === "suspect")
     return { tone: "warn", parts: ["Node ", userText(name), " does not answer, and may be down"] };
-  const isGraceful = reason?.cause === "left" || reason?.cause === "replaced";
-  const cause = reason === undefined ? "went down" : describeNodeDown(reason);
-  return { tone: isGraceful ? "calm" : "bad", parts: ["Node ", userText(name), ` is down: it ${cause}`] };
+  const parts = ["Node ", userText(name), ` ${describeNodeDown(timelineEvent)}`];
+  return { tone: hasEnded(timelineEvent) ? "calm" : "bad", parts };
 }
 
 /**
@@ -311,13 +319,17 @@ function describeGroupEvent({ event, group, node, reason }) {
   if (event === "joined") return { tone: "good", parts: [nodeLabel, " joined group ", userText(group)] };
   if (event === "updated")
     return { tone: "calm", parts: ["A member of ", userText(group), " on ", nodeLabel, " has new metadata"] };
-  const why = reason === undefined || reason.kind === "released" ? [] : [" (", ...describeEnd(reason), ")"];
+  /** @type {Part[]} */
+  let why = [];
+  if (reason?.kind === "nodeDown") why = [` because it ${describeNodeDown({ reason })}`];
+  else if (reason !== undefined && reason.kind !== "released") why = [" because ", ...describeEnd(reason)];
   return { tone: toneOf(reason), parts: [nodeLabel, " left group ", userText(group), ...why] };
 }
 
 /** @param {Reason | undefined} reason */
 function toneOf(reason) {
-  return reason?.kind === "nodeDown" || reason?.kind === "error" || reason?.kind === "leaseLost"
+  // Whether a disconnect is a fault shows in the node's own entry.
+  return reason?.cause === "silent" || reason?.kind === "error" || reason?.kind === "leaseLost"
     ? "bad"
     : "calm";
 }
@@ -356,8 +368,9 @@ function describeMerged(entry, timelineEvent) {
   const distinct = [...new Set(entry.names)];
   const examples = [
     ": ",
-    ...formatList(distinct.slice(0, 3), 3),
-    entry.count > 3 && distinct.length > 3 ? " …" : "",
+    ...(distinct.length > 3
+      ? [...distinct.slice(0, 3).flatMap((name) => [userText(name), ", "]), "…"]
+      : formatList(distinct)),
   ];
   const scopeSuffix = scope === undefined || scope === "default" ? [] : [" (scope ", userText(scope), ")"];
   if (reason?.kind === "nodeDown") return [`${what} of `, nodeLabel, " removed", ...examples, ...scopeSuffix];

@@ -44,7 +44,7 @@ const watch = rawEndpoint({
   tag: "watching",
   summary: "A table and every change of it, as server-sent events",
   description:
-    "First come `state` events with the rows (`items`). The last one has `last: true`. Then each change follows under its own event name. Resume with `Last-Event-ID`. If that change is no longer kept, or the reader is too slow, all rows come again in `resync` events. `events` is a numbered timeline of all tables, without rows. `lost-nodes` are nodes that went down recently, with what was removed with each.",
+    "First come `state` events with the rows (`items`). The last one has `last: true`. Then each change follows under its own event name. Resume with `Last-Event-ID`. If that change is no longer kept, or the reader is too slow, all rows come again in `resync` events. `events` is a numbered timeline of all tables, without rows. `lost-nodes` are nodes that went down recently, with what was removed with each. `wentAway` marks a node whose own connection has closed, as when its program ends.",
   request: { params: z.object({ kind: z.enum(WATCH_KINDS) }), query: schemas.watchQuery },
   status: 200,
   returns: "A stream",

@@ -6,6 +6,7 @@ import {
   nameOfKey,
   type ObjectTypeView,
   objectTypesOf,
+  openApplicationOverview,
   type ServiceView,
   servicesOf,
   singletonsOf,
@@ -33,7 +34,7 @@ import type { Internals } from "./internals.ts";
 import type { HttpSession } from "./session.ts";
 import type { Sessions } from "./sessions.ts";
 
-/** How long the lists of object types and services are cached. */
+/** How long the reports on object types, services and the application are cached. */
 const CACHE_MS = 1_000;
 
 /** The fields of the error for a call that was refused before it was sent. */
@@ -65,9 +66,12 @@ export class Operations {
   readonly objectTypes: () => Promise<readonly ObjectTypeView[]> = this.#cached(objectTypesOf);
   /** Lists the services that have an instance. */
   readonly services: () => Promise<readonly ServiceView[]> = this.#cached(servicesOf);
+  /** Sums the traffic of services, objects and clients. */
+  readonly application: ReturnType<typeof openApplicationOverview>;
 
   constructor(options: OperationsOptions) {
     this.#options = options;
+    this.application = this.#cached(openApplicationOverview(options.node, options.clock));
   }
 
   /** Number of requests that are waiting for the cluster. */

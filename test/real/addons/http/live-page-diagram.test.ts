@@ -57,12 +57,11 @@ test("the dashboard's cluster diagram does not show a stopped node as partitione
   }
 });
 
-test("the dashboard's diagram shows the object count of a node without registered names", async () => {
+test("the dashboard's node list shows the object count of a node without registered names", async () => {
   const { node, service } = await fixture.serve({}, { cluster: "objects", name: "worker" });
   const List = defineObject("list", { state: () => 0, calls: { touch: () => undefined } });
   node.host(List);
   for (const key of ["a", "b"]) await node.object(List, key).touch();
   const { page } = await visit(browser, `${service.url}/`);
-  const below = page.locator("#nodes .node.self .below").first();
-  await eventually(async () => (await below.textContent()) === "2 objects");
+  await says(page, "#node-list", /^worker this node · 2 objects$/);
 });

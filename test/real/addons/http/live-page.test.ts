@@ -162,6 +162,7 @@ describe("the live dashboard during a partition", () => {
   test("the live dashboard shows where objects and singletons run, and which fail to start", async () => {
     const { page } = visits.desktop;
     expect(await page.locator("#object-card, #singleton-card").filter({ visible: true }).count()).toBe(0);
+    expect(await page.locator("#empty").isVisible()).toBe(true);
     const Room = defineObject("room", {
       state: (key: Key) => {
         if (key === "cellar") throw new Error(`${HTML_NAME} is flooded`);
@@ -175,7 +176,9 @@ describe("the live dashboard during a partition", () => {
     await eventually(() => cairo.groups.count("objects:room") === 1);
     await cairo.object(Room, "attic").enter();
     await expect(cairo.object(Room, "cellar").enter()).rejects.toThrow("flooded");
-    await says(page, "#object-rows", /^room AP lima 1 object, \d shards? · in memory/);
+    await says(page, "#object-rows", /^room AP 1 object on lima · in memory/);
+    await page.locator("#object-rows summary").click();
+    await says(page, "#object-rows", /lima 1 object, \d shards?/);
     await says(page, "#object-rows", `cellar could not start (1 time): ${HTML_NAME} is flooded`);
     await says(page, "#singleton-rows", "clock AP runs on lima");
     cairo.singleton("clock", () => ({}));
@@ -285,11 +288,7 @@ describe("the live dashboard's table rows", () => {
     const instances = [web, worker].map((node) => node.serve(Pricing, { concurrency: 4 }));
     await web.call({ service: Pricing.name }, { call: HTML_NAME });
     await expect(web.service(Pricing).order()).rejects.toThrow("sold out");
-    await says(
-      page,
-      "#service-rows",
-      `${Pricing.name} 2 instances on web and worker · running 0 of at most 8`,
-    );
+    await says(page, "#service-rows", `${Pricing.name} 2 instances on web and worker 2 calls`);
     await row("#service-rows", "pricing").click();
     await says(page, "#service-rows", `${HTML_NAME} read 1 0 `);
     await says(page, "#service-rows", "order call SOLD_OUT 1 1 1 ");
@@ -323,6 +322,7 @@ describe("the live dashboard's table rows", () => {
     await says(page, "#node-list", "not available. The node runs an earlier version");
     old.host(Cart, { store: memoryObjects() });
     await says(page, "#object-rows", "Calls on old: not available");
+    await says(page, "#coverage", "No current figures from old (earlier version of Rollcall).");
     expect(await fits(page)).toBe(true);
   });
 

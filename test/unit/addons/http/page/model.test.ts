@@ -174,7 +174,7 @@ describe("the dashboard model", () => {
       tone: "bad",
       headline: "3 of 5 nodes are reachable",
       details:
-        "delhi lost its connection 12 s ago. perth stopped answering 12 s ago. 4 names and 6 memberships removed.",
+        "delhi disconnected 12 s ago. perth stopped answering 12 s ago. 4 names and 6 memberships removed.",
     });
     const backAt = new Date(START_MS + 20_000).toISOString();
     applyEvent("nodes", "up", node("perth"));
@@ -193,6 +193,34 @@ describe("the dashboard model", () => {
       details: "delhi and perth were away for 20 s. 1 name clash settled.",
     });
     expect(now(200_000).headline).toBe("All 5 nodes are reachable");
+  });
+
+  test("nodes that went away are no split, and their restart is no healing", () => {
+    const gone = { reason: { kind: "nodeDown", cause: "disconnected" }, wentAway: true };
+    state("nodes", [node("oslo"), node("lima")]);
+    state("lost-nodes", [lost("perth", gone), lost("delhi", gone)]);
+    expect(now(3_000)).toMatchObject({ tone: "good", details: "delhi and perth went away 3 s ago. " });
+    const backAt = new Date(START_MS).toISOString();
+    state("lost-nodes", [lost("lima", { ...gone, backAt, id: "lima@earlier" })]);
+    expect(now(3_000).tone).toBe("good");
+    state("lost-nodes", [lost("lima", { ...gone, backAt })]);
+    expect(now(3_000).tone).toBe("healed");
+  });
+
+  test("sentences fit several nodes, and leave out counts of zero", () => {
+    const cutOff = { reason: { kind: "nodeDown", cause: "disconnected" }, names: 0 };
+    state("nodes", [node("oslo")]);
+    state("lost-nodes", [lost("perth", cutOff), lost("delhi", cutOff)]);
+    expect(now(3_000).details).toBe("delhi and perth disconnected 3 s ago. 6 memberships removed.");
+    const events = new EventBuilder();
+    const contenders = ["oslo", "lima", "perth"].map((city) => ({ pid: pidOf(city), node: nodeOf(city) }));
+    const verdict = { keep: pidOf("oslo"), losers: "exit" };
+    model.timeline.add(events.event("names", "clash", { name: "b", contenders, verdict }));
+    model.timeline.add(events.unregistered("a", "perth", silent("perth")));
+    expect(model.timeline.entries.map(({ parts }) => toPlainText(parts))).toEqual([
+      "a (AP) is free because perth stopped answering",
+      "Clash over b: oslo keeps it, lima and perth lose it, and their processes end",
+    ]);
   });
 
   test("the dashboard's health summary ignores graceful stops and restarts, and its alerts expire", () => {

@@ -25,8 +25,8 @@ describe("the timeline", () => {
       builder.event("nodes", "down", { name: "lima", reason: { ...silent("lima"), cause: "left" } }),
     );
     expect(words()).toEqual([
-      "Node lima is down: it left the cluster",
-      "Node oslo is down: it stopped answering",
+      "Node lima left the cluster",
+      "Node oslo stopped answering",
       "Node oslo does not answer, and may be down",
       "Node oslo is up",
     ]);
@@ -42,7 +42,7 @@ describe("the timeline", () => {
     }
     expect(words()).toEqual([
       "1,000 memberships of perth removed: workers",
-      "1,000 names of perth removed: shard/0, shard/1 and shard/2 …",
+      "1,000 names of perth removed: shard/0, shard/1, shard/2, …",
     ]);
   });
 

@@ -1,0 +1,109 @@
+import type { OpenAPIHono } from "@hono/zod-openapi";
+import { z } from "@hono/zod-openapi";
+import type { ServiceEnv, ServiceParts } from "../context.ts";
+import { count, latency, strings } from "../reports.ts";
+import { singletonView } from "../schemas.ts";
+import { endpoint } from "./endpoint.ts";
+
+const list = <S extends z.ZodRawShape>(description: string, shape: S) =>
+  z.array(z.object(shape)).readonly().openapi({ description });
+const flag = (description: string) => z.boolean().openapi({ description });
+const counter = (description: string) =>
+  z
+    .object({
+      total: count("On the nodes that run now, since their start"),
+      perSecond: z
+        .number()
+        .nullable()
+        .openapi({ description: "null: no node has reported it twice within 30 s" }),
+    })
+    .openapi({ description });
+
+const places = { nodeCount: count("How many nodes run it"), firstNodes: strings("Up to three of them") };
+const calls = {
+  name: z.string(),
+  ...places,
+  counted: count("How many nodes' figures are included"),
+  calls: counter("Finished calls"),
+  errors: counter("Failed calls"),
+  ...latency.shape,
+};
+const messages = {
+  clients: count("Connected clients"),
+  messages: counter("Broadcasts, each counted once. For channels also pushes, and calls to live objects"),
+};
+
+export const applicationView = z.object({
+  services: list("The first 1,000 services, by name", {
+    ...calls,
+    instances: z.number(),
+    active: count("The methods and streams that run now"),
+    concurrency: count("How many may run at once"),
+  }),
+  objects: list("The first 1,000 object types, by name", {
+    ...calls,
+    active: count("The objects that run now"),
+    internal: flag("Whether the type is Rollcall's own"),
+    strict: z.boolean(),
+    stored: z.boolean(),
+    unready: count("Hosts that accept no objects"),
+    missedBy: strings("If no node hosts the type, up to three nodes that have called it"),
+    failing: list("Up to three objects that failed to start", {
+      key: z.union([z.string(), z.array(z.string()).readonly()]),
+      times: z.number(),
+      reason: z.string(),
+    }),
+  }),
+  singletons: z.array(singletonView).readonly(),
+  clients: list("One entry for channels and one for Socket.IO, if they are used", {
+    kind: z.enum(["channels", "socket.io"]),
+    ...places,
+    ...messages,
+    errors: counter("Joins, handlers and messages that failed on a channel server"),
+    roomCount: count("Rooms with clients"),
+    partial: flag(
+      "A server has reported only its 20 busiest rooms, so all figures on rooms are lower bounds",
+    ),
+    rooms: list("The 50 largest rooms. null: the server has tokens, and this one does not allow admin", {
+      name: z.string(),
+      ...messages,
+    }).nullable(),
+  }),
+  nodes: list("What each live node runs", {
+    node: z.string(),
+    status: z.enum(["counted", "waiting", "silent", "unavailable"]).openapi({
+      description:
+        "waiting: no report yet. silent: it does not answer, so its last totals are used. unavailable: its version has no reports",
+    }),
+    services: z.number(),
+    serviceNames: strings("Up to three of its services"),
+    objects: z.number(),
+    clients: z.number(),
+  }),
+  maxBucketMs: count("The highest latency that percentiles can show"),
+});
+
+const showApplication = endpoint({
+  method: "get",
+  path: "/v1/application",
+  tag: "services",
+  summary: "Show the services, object types, clients and rooms of the cluster, with their traffic",
+  description:
+    "Requests within a second share one answer. Each answer asks up to 100 nodes, waits at most 200 ms for them, and uses the last reports of all others.",
+  request: {},
+  status: 200,
+  returns: "What runs, with totals and rates",
+  body: applicationView,
+});
+
+export function addApplicationRoute(
+  app: OpenAPIHono<ServiceEnv>,
+  { access, operations }: ServiceParts,
+): void {
+  app.openapi(showApplication, async (c) => {
+    const view: z.output<typeof applicationView> = await operations.application();
+    // The name of a room may be the key of an object, or the id of a login session.
+    if (access.isAdminOrOpen(c.req.header("authorization"))) return c.json(view, 200);
+    return c.json({ ...view, clients: view.clients.map((entry) => ({ ...entry, rooms: null })) }, 200);
+  });
+}

@@ -1,0 +1,212 @@
+import { hostMetaOf, typeOfGroup } from "../features/objects/host-meta.ts";
+import { serviceOfGroup } from "../features/services/protocol.ts";
+import type { Clock } from "../kernel/clock.ts";
+import { sumOf } from "../kernel/gauges.ts";
+import { getOrCreate } from "../kernel/get-or-create.ts";
+import { compareText, type NodeId } from "../kernel/ids.ts";
+import { LATENCY_BUCKETS_MS } from "../kernel/telemetry.ts";
+import type { ApplicationReport, ClientReport, ReportRow } from "./application-report.ts";
+import { summarize } from "./call-reports.ts";
+import type { ClusterNode } from "./cluster-node.ts";
+import { singletonsOf, unhostedTypes } from "./overview.ts";
+import { type Collected, ReportCollector } from "./report-collector.ts";
+import { askNode } from "./running-node.ts";
+import { instancesOf } from "./service-overview.ts";
+
+/*
+ * Sums what all nodes report on their services, objects and clients. What runs where comes from this node's tables, so it is
+ * listed even if a node does not report.
+ */
+
+/** The most services, and the most object types, in an overview. */
+const MAX_ROWS = 1_000;
+const MAX_ROOMS = 50;
+/** How many of its nodes a row names, and how many of its services a node names. */
+const MAX_EXAMPLES = 3;
+/** Two reports that are further apart say nothing about the current rate. */
+const MAX_RATE_SPAN_MS = 30_000;
+
+type Reports = ReadonlyMap<NodeId, Readonly<Collected<ApplicationReport>>>;
+
+/** A row of a node's latest report. Rates are taken per node, so that a node that joins or leaves causes no jump. */
+interface Sample extends ReportRow {
+  readonly rate: number | undefined;
+  readonly errorRate: number | undefined;
+}
+
+/** Returns a function that builds the overview. Rates need two calls of it. */
+export function openApplicationOverview(node: ClusterNode, clock: Clock) {
+  const collector = new ReportCollector(
+    clock,
+    async (target) => (await askNode(node, target, { kind: "application" })) as ApplicationReport | undefined,
+  );
+  return async () => {
+    const reports = await collector.collect(node.nodes().map(({ id }) => id));
+    const groups = node.groups.list();
+    return {
+      services: servicesIn(node, groups, reports),
+      objects: objectTypesIn(node, groups, reports),
+      singletons: singletonsOf(node).slice(0, MAX_ROWS),
+      clients: (["channels", "socket.io"] as const).flatMap((kind) => clientsIn(kind, reports)),
+      nodes: Array.from(reports, ([id, { latest, status }]) => ({
+        node: id,
+        status,
+        services: latest?.services.length ?? 0,
+        serviceNames: namesOf(latest?.services ?? [], ({ name }) => name).slice(0, MAX_EXAMPLES),
+        objects: sumOf(latest?.objects ?? [], ({ name, size }) => (isInternalType(name) ? 0 : size)),
+        clients: sumOf(latest?.clients ?? [], ({ size }) => size),
+      })),
+      maxBucketMs: Math.max(...LATENCY_BUCKETS_MS),
+    };
+  };
+}
+
+function servicesIn(node: ClusterNode, groups: readonly string[], reports: Reports) {
+  const samples = samplesOf(reports, ({ services }) => services);
+  return namesOf(groups, serviceOfGroup).flatMap((name) => {
+    const instances = instancesOf(node, name);
+    if (instances.length === 0) return [];
+    return {
+      name,
+      instances: instances.length,
+      concurrency: sumOf(instances, ({ concurrency }) => concurrency),
+      ...placesOf(instances),
+      ...callsOf(samples.get(name) ?? []),
+    };
+  });
+}
+
+function objectTypesIn(node: ClusterNode, groups: readonly string[], reports: Reports) {
+  const samples = samplesOf(reports, ({ objects }) => objects);
+  const missed = unhostedTypes(node);
+  const hostsByType = new Map(
+    groups.flatMap((group) => {
+      const type = typeOfGroup(group);
+      const hosts = type === undefined ? [] : node.groups.members(group).filter(hostMetaOf);
+      return hosts.length === 0 ? [] : [[type, hosts] as const];
+    }),
+  );
+  return namesOf([...hostsByType.keys(), ...missed.keys()], (name) => name).map((name) => {
+    const hosts = hostsByType.get(name) ?? [];
+    const metas = hosts.flatMap((host) => hostMetaOf(host) ?? []);
+    const rows = samples.get(name) ?? [];
+    return {
+      name,
+      internal: isInternalType(name),
+      strict: metas[0]?.strict ?? false,
+      stored: metas[0]?.isStored ?? false,
+      unready: metas.filter(({ isAble }) => !isAble).length,
+      missedBy: hosts.length > 0 ? [] : (missed.get(name) ?? []).slice(0, MAX_EXAMPLES),
+      failing: rows
+        .flatMap(({ failing }) => failing ?? [])
+        .slice(0, MAX_EXAMPLES)
+        .map(({ key, reason, times }) => ({ key, reason, times })),
+      ...placesOf(hosts),
+      ...callsOf(rows),
+    };
+  });
+}
+
+function clientsIn(kind: ClientReport["name"], reports: Reports) {
+  const serversOf = ({ clients }: ApplicationReport) => clients.filter(({ name }) => name === kind);
+  const servers = [...reports].flatMap(([node, { latest }]) =>
+    latest === undefined ? [] : serversOf(latest).map((server) => ({ node, ...server })),
+  );
+  if (servers.length === 0) return [];
+  const samples = samplesOf(reports, serversOf).get(kind) ?? [];
+  const rooms = Array.from(
+    samplesOf(reports, (report) => serversOf(report).flatMap((server) => server.rooms)),
+    ([name, rows]) => ({ name, ...messagesOf(rows) }),
+  )
+    .filter(({ clients }) => clients > 0)
+    .sort((a, b) => b.clients - a.clients || compareText(a.name, b.name));
+  return {
+    kind,
+    ...placesOf(servers),
+    ...messagesOf(samples),
+    errors: errorsOf(samples),
+    roomCount: Math.max(rooms.length, ...servers.map(({ roomCount }) => roomCount)),
+    partial: servers.some((server) => server.roomCount > server.rooms.filter(({ size }) => size > 0).length),
+    rooms: rooms.slice(0, MAX_ROOMS),
+  };
+}
+
+/** Returns the samples of all nodes, by the name of their row. */
+export function samplesOf(
+  reports: Reports,
+  rowsOf: (report: ApplicationReport) => readonly ReportRow[],
+): ReadonlyMap<string, readonly Sample[]> {
+  const samples = new Map<string, Sample[]>();
+  for (const { latest, previous } of reports.values()) {
+    if (latest === undefined) continue;
+    const spanMs = latest.atMs - (previous ?? latest).atMs;
+    const hasRates = previous !== undefined && spanMs > 0 && spanMs <= MAX_RATE_SPAN_MS;
+    const earlier = mergeByName(hasRates ? rowsOf(previous) : []);
+    for (const row of mergeByName(rowsOf(latest)).values()) {
+      const before = earlier.get(row.name);
+      // A counter falls if its server has been replaced, or its room was forgotten.
+      const rateOf = (field: "count" | "errors") =>
+        before && (Math.max(0, (row[field] ?? 0) - (before[field] ?? 0)) * 1_000) / spanMs;
+      getOrCreate(samples, row.name, () => []).push({
+        ...row,
+        rate: rateOf("count"),
+        errorRate: rateOf("errors"),
+      });
+    }
+  }
+  return samples;
+}
+
+/** A node may run several servers of one kind, which may have rooms of the same name. */
+function mergeByName(rows: readonly ReportRow[]): ReadonlyMap<string, ReportRow> {
+  const merged = new Map<string, ReportRow>();
+  for (const row of rows) {
+    const other = merged.get(row.name);
+    const add = (field: "size" | "count" | "errors") => (row[field] ?? 0) + (other?.[field] ?? 0);
+    merged.set(
+      row.name,
+      other ? { ...row, size: add("size"), count: add("count"), errors: add("errors") } : row,
+    );
+  }
+  return merged;
+}
+
+function callsOf(samples: readonly Sample[]) {
+  return {
+    counted: samples.length,
+    active: sumOf(samples, ({ size }) => size),
+    calls: counterOf(samples, "count", "rate"),
+    errors: errorsOf(samples),
+    ...summarize(samples.flatMap(({ latency }) => latency ?? [])),
+  };
+}
+
+function messagesOf(samples: readonly Sample[]) {
+  return { clients: sumOf(samples, ({ size }) => size), messages: counterOf(samples, "count", "rate") };
+}
+
+function errorsOf(samples: readonly Sample[]) {
+  return counterOf(samples, "errors", "errorRate");
+}
+
+function counterOf(samples: readonly Sample[], total: "count" | "errors", rate: "rate" | "errorRate") {
+  const hasRate = samples.some((sample) => sample[rate] !== undefined);
+  return {
+    total: sumOf(samples, (sample) => sample[total] ?? 0),
+    perSecond: hasRate ? sumOf(samples, (sample) => sample[rate] ?? 0) : null,
+  };
+}
+
+function placesOf(members: readonly { readonly node: NodeId }[]) {
+  const nodes = [...new Set(members.map(({ node }) => node))].sort(compareText);
+  return { nodeCount: nodes.length, firstNodes: nodes.slice(0, MAX_EXAMPLES) };
+}
+
+function namesOf<T>(items: readonly T[], nameOf: (item: T) => string | undefined): string[] {
+  return [...new Set(items.flatMap((item) => nameOf(item) ?? []))].sort(compareText).slice(0, MAX_ROWS);
+}
+
+/** True for the object types of channel histories. */
+function isInternalType(type: string): boolean {
+  return type.startsWith("rollcall.history.");
+}

@@ -1,0 +1,86 @@
+import type { MethodStats } from "../features/methods/metrics.ts";
+import type { FailingObject } from "../features/objects/host-report.ts";
+import type { Objects } from "../features/objects/objects.ts";
+import type { Services } from "../features/services/services.ts";
+import { sumOf } from "../kernel/gauges.ts";
+import { LATENCY_BUCKETS_MS } from "../kernel/telemetry.ts";
+import type { Histogram } from "../runtime/metrics.ts";
+
+/** A report has at most this many services, and as many object types: those with the most calls. */
+const MAX_REPORTED_ROWS = 200;
+const MAX_REPORTED_SOURCES = 16;
+
+/** The figures of one service, object type or room on one node. */
+export interface ReportRow {
+  readonly name: string;
+  /** The current number of running methods, active objects or clients. */
+  readonly size: number;
+  /** Calls or messages so far. */
+  readonly count: number;
+  readonly errors?: number;
+  readonly latency?: Histogram;
+  readonly failing?: FailingObject | undefined;
+}
+
+/** The figures of a channel server, or of a Socket.IO server or emitter. Its name is its kind. */
+export interface ClientReport extends ReportRow {
+  readonly name: "channels" | "socket.io";
+  /** The busiest rooms. */
+  readonly rooms: readonly ReportRow[];
+  /** How many rooms with clients were seen, including those that are not listed. */
+  readonly roomCount: number;
+}
+
+export type ClientSource = () => ClientReport;
+
+/** What runs on one node. Newer versions may add fields. */
+export interface ApplicationReport {
+  /** By the node's own monotonic clock, so that a delayed reply does not distort rates. */
+  readonly atMs: number;
+  readonly services: readonly ReportRow[];
+  readonly objects: readonly ReportRow[];
+  readonly clients: readonly ClientReport[];
+}
+
+/** Unlike `stats()`, this visits no process. */
+export function applicationReportOf(
+  atMs: number,
+  services: Services,
+  objects: Objects,
+  sources: ReadonlySet<ClientSource>,
+): ApplicationReport {
+  const served = Object.entries(services.stats()).filter(([, { instances }]) => instances > 0);
+  const { byType } = objects.stats();
+  return {
+    atMs,
+    services: busiest(served.map(([name, { methods, running }]) => rowOf(name, running, methods))),
+    objects: busiest(
+      objects.hosted().map(({ active, failing, type }) => ({
+        ...rowOf(type, active, byType[type]?.methods ?? {}),
+        failing: failing[0],
+      })),
+    ),
+    clients: [...sources].slice(0, MAX_REPORTED_SOURCES).map((source) => source()),
+  };
+}
+
+function busiest(rows: ReportRow[]): readonly ReportRow[] {
+  return rows.sort((a, b) => b.count - a.count).slice(0, MAX_REPORTED_ROWS);
+}
+
+function rowOf(name: string, size: number, byMethod: Readonly<Record<string, MethodStats>>): ReportRow {
+  const methods = Object.values(byMethod);
+  return {
+    name,
+    size,
+    count: sumOf(methods, ({ calls }) => calls),
+    errors: sumOf(methods, ({ failures }) => sumOf(Object.values(failures), (count) => count)),
+    latency: {
+      count: sumOf(methods, ({ latency }) => latency.count),
+      sumMs: sumOf(methods, ({ latency }) => latency.sumMs),
+      buckets: LATENCY_BUCKETS_MS.map((_, index) =>
+        sumOf(methods, ({ latency }) => latency.buckets[index] ?? 0),
+      ),
+    },
+  };
+}

@@ -1,0 +1,88 @@
+import { createServer } from "node:http";
+import { Server } from "socket.io";
+import { io as connect } from "socket.io-client";
+import { expect, test } from "vitest";
+import { applicationView } from "../../../../src/addons/http/routes/application.ts";
+import { startService } from "../../../../src/http.ts";
+import { defineObject, defineService, natsBus, startNode } from "../../../../src/index.ts";
+import { createAdapter, createEmitter } from "../../../../src/socket-io.ts";
+import { eventually } from "../../../support/eventually.ts";
+import { freePort } from "../../../support/free-port.ts";
+import { startNatsCluster } from "../../../support/nats-server.ts";
+import { ServiceFixture } from "../../../support/service-fixture.ts";
+
+const tokens = (["write", "admin"] as const).map((scope) => ({ scope, token: `${scope}-token-of-the-test` }));
+
+test("/v1/application sums all nodes, and names rooms only to an admin", async () => {
+  await using fixture = await ServiceFixture.start();
+  const { node, service } = await fixture.serve({ tokens });
+  const { node: other } = await fixture.serve();
+  const Mail = defineService("mail", { calls: { send: () => Promise.reject(new Error("full")) } });
+  const Cart = defineObject("constructor", { state: () => 0, calls: { touch: () => 1 } });
+  for (const each of [node, other]) each.serve(Mail);
+  other.host(Cart);
+  for (const each of [node, other]) await expect(each.service(Mail).send()).rejects.toThrow("full");
+  await node.object(Cart, "a").touch();
+
+  const port = await freePort();
+  const io = new Server(createServer().listen(port, "127.0.0.1"), { adapter: createAdapter(other) });
+  const client = connect(`http://127.0.0.1:${port}`, { transports: ["websocket"], reconnection: false });
+  await eventually(() => client.connected);
+  // This name has the form of a socket's id.
+  io.socketsJoin(["lobby", "general-discussion-1"]);
+  io.to(["lobby", "general-discussion-1"]).emit("news");
+  io.to(String(client.id)).emit("news");
+  createEmitter(node).to("lobby").emit("news");
+
+  const get = (scope: string) =>
+    fetch(`${service.url}/v1/application`, {
+      headers: { authorization: `Bearer ${scope}-token-of-the-test` },
+    });
+  const viewOf = async (scope: string) => applicationView.parse(await (await get(scope)).json());
+  await eventually(async () => (await viewOf("admin")).nodes.every(({ status }) => status === "counted"));
+  const body = await (await get("admin")).json();
+  expect(applicationView.parse(body)).toEqual(body);
+  const rooms = [
+    { name: "general-discussion-1", clients: 1, messages: { total: 1 } },
+    { name: "lobby", clients: 1, messages: { total: 2 } },
+  ];
+  expect(body).toMatchObject({
+    services: [{ name: "mail", instances: 2, calls: { total: 2 }, errors: { total: 2 } }],
+    objects: [{ name: "constructor", active: 1, calls: { total: 1 } }],
+    clients: [{ kind: "socket.io", clients: 1, messages: { total: 3 }, partial: false, rooms }],
+  });
+  expect((await viewOf("write")).clients).toMatchObject([{ clients: 1, roomCount: 2, rooms: null }]);
+  expect((await get("unknown")).status).toBe(401);
+  await io.close();
+  await eventually(async () => (await viewOf("admin")).clients[0]?.nodeCount === 1);
+});
+
+test("a node behind a broken NATS route has not gone away", async () => {
+  await using nats = await startNatsCluster({ size: 2, proxied: true });
+  const failureDetection = {
+    heartbeatMs: 100,
+    suspectAfterMs: 400,
+    disconnectGraceMs: 200,
+    busGraceMs: 1_500,
+  };
+  const start = (index: number) =>
+    startNode({
+      cluster: "split",
+      bus: natsBus({ servers: nats.servers[index]?.url ?? "" }),
+      failureDetection,
+    });
+  await using near = await start(0);
+  await using _far = await start(1);
+  const service = await startService(near, { port: 0 });
+  await using _closing = { [Symbol.asyncDispose]: () => service.close({ deadlineMs: 100 }) };
+  await eventually(() => near.nodes().length === 2);
+  const { body } = await fetch(`${service.url}/v1/watch/lost-nodes`);
+  nats.cut(0, 1);
+  let text = "";
+  for await (const chunk of body ?? []) {
+    text += Buffer.from(chunk);
+    if (/"cause".*\n/.test(text)) break;
+  }
+  expect(text).toContain('"cause":"disconnected"');
+  expect(text).not.toContain("wentAway");
+});

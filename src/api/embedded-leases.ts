@@ -10,12 +10,12 @@ import { pack, unpack } from "../kernel/msgpack.ts";
 import { decodeEntry, encodeEntry } from "../lease/codec/entry.ts";
 import { integer, list } from "../lease/codec/fields.ts";
 import { LOG_START } from "../lease/codec/log-mark.ts";
-import { decodeLeaseHandover, encodeLeaseHandover } from "../lease/handover.ts";
 import { handlersOf, type LinkHandlers, ReconnectBackoff } from "../lease/link.ts";
 import { MemoryLeaseServer } from "../lease/memory/server.ts";
 import type { LeaseLinks, LeaseOpenOptions, LeaseStore } from "../lease/port.ts";
 import type { LeaseReply, LeaseRequest } from "../lease/requests.ts";
 import type { LeaseSettings } from "../lease/settings.ts";
+import { decodeLeaseHandover, encodeLeaseHandover } from "./lease-handover.ts";
 
 /** The subject of requests to the lease server that runs in the host process of the embedded bus. */
 const SUBJECT = "$ROLLCALL.LEASES";

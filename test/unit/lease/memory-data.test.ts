@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { decodeLeaseHandover, encodeLeaseHandover } from "../../../src/lease/handover.ts";
+import { decodeLeaseHandover, encodeLeaseHandover } from "../../../src/api/lease-handover.ts";
 import { RESERVATION_MS, WAITERS_PER_NAME } from "../../../src/lease/limits.ts";
 import { ServerData } from "../../../src/lease/memory/data.ts";
 import { WaiterQueue } from "../../../src/lease/memory/queue.ts";

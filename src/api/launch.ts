@@ -20,6 +20,7 @@ import { ProcessMemory } from "../kernel/process-memory.ts";
 import { quote } from "../kernel/quote.ts";
 import type { Random } from "../kernel/random.ts";
 import { realClock } from "../kernel/real-clock.ts";
+import { simulation } from "../kernel/simulation.ts";
 import { SystemRandom } from "../kernel/system-random.ts";
 import { type EnvVariables, isPadded, readVariable } from "../kernel/variables.ts";
 import { DEFAULT_SCOPE } from "../machine/scope-set.ts";
@@ -152,7 +153,7 @@ class DeferredBusCallbacks {
 
 /**
  * Starts a node and joins its cluster. When the promise resolves, the node knows the names and groups of all other nodes, and
- * they know the node. A node that is alone first waits for `failureDetection.discoveryMs`.
+ * they know the node. A node that is alone first waits for `failureDetection.discoveryMs`. Inside `simulate`, it adds a simulated node.
  *
  * @throws InvalidArgumentError naming the invalid option
  * @throws DuplicateNodeError if a live node in the cluster has the same name
@@ -163,6 +164,8 @@ class DeferredBusCallbacks {
  */
 export async function startNode(options: NodeOptions): Promise<ClusterNode> {
   const parsed = parseOptions(options);
+  const sandbox = simulation.caller?.()?.sandbox;
+  if (sandbox !== undefined) return sandbox.startNode(options) as Promise<ClusterNode>;
   const defaults = defaultsOf(options);
   const settings = { ...parsed, logger: options.logger ?? defaults?.logger ?? parsed.logger };
   const bus = settings.bus ?? defaultBus();

@@ -1,5 +1,7 @@
 import { AsyncLocalStorage, AsyncResource, executionAsyncId } from "node:async_hooks";
+import type { Clock } from "./clock.ts";
 import { InvalidArgumentError } from "./errors.ts";
+import { simulation } from "./simulation.ts";
 
 /** The symbols under which Node.js keeps `AsyncLocalStorage` values on a resource: up to version 22, and from 24 on. */
 const CONTEXT_SYMBOLS = ["kResourceStore", "context_frame"];
@@ -41,9 +43,11 @@ export function isInEmptyContext(): boolean {
 
 /**
  * Runs a function in a new, empty async context: every `AsyncLocalStorage` has no value there. A thenable result becomes a `Promise` in
- * that context, because query builders start their work in `then`.
+ * that context, because query builders start their work in `then`. Simulated code stays in its simulation, on the node with `clock`.
  */
-export function inEmptyContext<T>(run: () => T): T | Promise<Awaited<T>> {
+export function inEmptyContext<T>(run: () => T, clock?: Clock): T | Promise<Awaited<T>> {
+  const simulated = simulation.caller?.(clock)?.wrap(runToPromise.bind(run));
+  if (simulated !== undefined) return EMPTY.runInAsyncScope(inOwnResource, undefined, simulated) as T;
   if (shared === undefined) return EMPTY.runInAsyncScope(inOwnResource, undefined, run) as T;
   if (isInEmptyContext()) return runToPromise.call(run) as T;
   return runInAsyncScope.call(shared, runToPromise as () => unknown, run) as T;

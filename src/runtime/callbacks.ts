@@ -81,7 +81,7 @@ export class Callbacks {
    * @param site undefined for Rollcall's own handlers, which report their own delays
    */
   run<T>(site: CallbackSite | undefined, callback: () => T): T | Promise<Awaited<T>> {
-    const result = inEmptyContext(callback);
+    const result = inEmptyContext(callback, this.#clock);
     if (site !== undefined && result instanceof Promise) this.watch(site, result);
     return result;
   }

@@ -13,6 +13,10 @@ interface Timer {
  * pause, all overdue timers fire before any input is read, as in Node.js.
  */
 export class ProcessClock implements Clock {
+  /** Runs an event of this process. `simulate` replaces it, to give the event the process's async context. */
+  enter = <T>(run: () => T): T => run();
+  /** True while the timers that became due during a pause fire. */
+  isResuming = false;
   readonly #global: Clock;
   readonly #local: SkewedClock;
   readonly #turnMs: () => number;
@@ -84,7 +88,9 @@ export class ProcessClock implements Clock {
     const late = this.#overdue;
     if (late === undefined || this.#isDead) return;
     this.#overdue = undefined;
+    this.isResuming = true;
     for (const timer of late) this.#fire(timer);
+    this.isResuming = false;
     read();
     if (this.#turn.length > 0) this.#setTurn(0);
   }
@@ -112,7 +118,7 @@ export class ProcessClock implements Clock {
     }
     this.#timers.delete(timer);
     this.#floorMs = Math.max(this.#floorMs, timer.dueMs);
-    timer.run();
+    this.enter(timer.run);
   }
 
   #setTurn(inMs: number): void {
@@ -128,7 +134,7 @@ export class ProcessClock implements Clock {
     if (this.#overdue !== undefined) return;
     const run = this.#turn.shift();
     if (run === undefined) return;
-    run();
+    this.enter(run);
     if (this.#turn.length > 0) this.#setNext();
   };
 

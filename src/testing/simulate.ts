@@ -3,9 +3,9 @@ import { checkKeys, checkWholeNumber } from "../kernel/options.ts";
 import { parseOptions } from "../node/options.ts";
 import { checkMs } from "./arguments.ts";
 import { SimulationFailedError, type SimulationLine } from "./failure.ts";
-import { DeterminismGuard } from "./guard.ts";
+import { Sandbox } from "./sandbox/sandbox.ts";
 import { SimulatedCluster } from "./simulated-cluster.ts";
-import { type SimulatedNodeOptions, Simulation } from "./simulation.ts";
+import { type NodeSetup, type SimulatedNodeOptions, Simulation } from "./simulation.ts";
 import { TimeSkipper } from "./time-skipper.ts";
 
 export interface SimulateOptions {
@@ -26,6 +26,11 @@ export interface SimulateOptions {
   readonly bytesPerSecond?: number;
   /** How much virtual time a run may take, in milliseconds. By default, it fails once it has taken both an hour and a million events. */
   readonly withinMs?: number;
+  /**
+   * The program of each node. It runs, and is awaited, whenever the simulation has started or restarted one. Its timers and servers
+   * pause and end with that node.
+   */
+  readonly setup?: NodeSetup;
   /** Runs the scenario: application code and injected faults. If it throws, the seed fails. */
   workload(simulation: Simulation): void | Promise<void>;
   /** Checks the final state after the workload. If it throws, the seed fails. */
@@ -46,7 +51,7 @@ const MAX_NODES = 100;
 const DEFAULT_DELAY_MS = [0.2, 10] as const;
 /** Without `withinMs`, a workload counts as stuck after both `ms` and `events`, or after `maxMs`, a century. */
 const STUCK = { ms: 3_600_000, events: 1_000_000, maxMs: 36_525 * 86_400_000 } as const;
-const STUCK_HINT = "It may be waiting for a killed node, for real time, or for another simulation.";
+const STUCK_HINT = "It may be waiting for a killed node, for a real server, or for another simulation.";
 /** How much virtual time the nodes get to join, and to stop. */
 const START_STOP_TIMEOUT_MS = 120_000;
 
@@ -59,6 +64,7 @@ export const SIMULATE_OPTIONS = {
   delayMs: true,
   bytesPerSecond: true,
   withinMs: true,
+  setup: true,
   workload: true,
   check: true,
 } as const satisfies Record<keyof SimulateOptions, true>;
@@ -121,6 +127,8 @@ function check(options: SimulateOptions): void {
     checkWholeNumber("bytesPerSecond", options.bytesPerSecond, Number.MAX_SAFE_INTEGER);
   if (typeof workload !== "function")
     throw new InvalidArgumentError("workload", workload, "a function that takes the simulation");
+  if (options.setup !== undefined && typeof options.setup !== "function")
+    throw new InvalidArgumentError("setup", options.setup, "a function that takes a node");
   parseOptions({ ...options.options, cluster: "simulated", name: "n1" });
 }
 
@@ -128,17 +136,19 @@ async function runOne(seed: string, nodes: number, options: SimulateOptions): Pr
   const log: SimulationLine[] = [];
   let failure: { readonly cause: unknown } | undefined;
   let stuckAtMs = Number.POSITIVE_INFINITY;
-  const fail = (cause: unknown): void => {
+  const onFailure = (cause: unknown): void => {
     failure ??= { cause };
   };
+  const { delayMs = DEFAULT_DELAY_MS, options: nodeOptions = {} } = options;
   const skipper = new TimeSkipper();
-  const world = new SimulatedCluster({
+  const world: SimulatedCluster = new SimulatedCluster({
     skipper,
     seed,
-    delayMs: options.delayMs ?? DEFAULT_DELAY_MS,
+    delayMs,
     bytesPerSecond: options.bytesPerSecond,
     turnMs: [0, 0],
     onLog: (who, what) => log.push({ atMs: world.nowMs, who, what }),
+    isBlocked: () => sandbox.realWork.isPending,
     afterEvent: () => {
       if (failure !== undefined) throw failure.cause;
       if (world.nowMs > stuckAtMs && world.events > STUCK.events)
@@ -147,24 +157,21 @@ async function runOne(seed: string, nodes: number, options: SimulateOptions): Pr
         );
     },
   });
-  const simulation = new Simulation(seed, world, skipper, options.options ?? {});
-  const guard = new DeterminismGuard((problem, cause) => {
-    log.push({ atMs: world.nowMs, who: "simulation", what: problem });
-    fail(cause);
+  const sandbox = new Sandbox(world, skipper, { nodeOptions, delayMs, onFailure });
+  const simulation = new Simulation(seed, world, skipper, sandbox, options.setup);
+  await sandbox.run(async () => {
+    try {
+      await runToCompletion(world, START_STOP_TIMEOUT_MS, startNodes(simulation, nodes));
+      if (options.withinMs === undefined) stuckAtMs = world.nowMs + STUCK.ms;
+      await runToCompletion(world, options.withinMs ?? STUCK.maxMs, runWorkload(simulation, options));
+      stuckAtMs = Number.POSITIVE_INFINITY;
+      await runToCompletion(world, START_STOP_TIMEOUT_MS, stopNodes(simulation));
+    } catch (cause) {
+      throw new SimulationFailedError(seed, log, cause);
+    } finally {
+      for (const { name } of world.present) world.kill(name);
+    }
   });
-  guard.install();
-  try {
-    await runToCompletion(world, START_STOP_TIMEOUT_MS, startNodes(simulation, nodes));
-    if (options.withinMs === undefined) stuckAtMs = world.nowMs + STUCK.ms;
-    await runToCompletion(world, options.withinMs ?? STUCK.maxMs, runWorkload(simulation, options));
-    stuckAtMs = Number.POSITIVE_INFINITY;
-    await runToCompletion(world, START_STOP_TIMEOUT_MS, stopNodes(simulation));
-  } catch (cause) {
-    throw new SimulationFailedError(seed, log, cause);
-  } finally {
-    for (const { name } of world.present) world.kill(name);
-    guard.remove();
-  }
   return world;
 }
 

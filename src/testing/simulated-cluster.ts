@@ -5,7 +5,7 @@ import { fraction, type Random, SeededRandom } from "../kernel/random.ts";
 import { type NodeOptions, parseOptions } from "../node/options.ts";
 import { keepOldest, WRAPPED } from "../resolve/resolvers.ts";
 import type { Resolver } from "../resolve/types.ts";
-import { flushMicrotasks } from "./guard.ts";
+import { flushMicrotasks } from "./flush-microtasks.ts";
 import { MemoryNetwork, type ObservedFrame } from "./memory-bus.ts";
 import { ProcessClock } from "./process-clock.ts";
 import type { TimeSkipper } from "./time-skipper.ts";
@@ -29,6 +29,8 @@ interface SimulatedClusterOptions {
   readonly skipper?: TimeSkipper | undefined;
   /** Called after each event. It throws to abort the run. */
   readonly afterEvent?: (() => void) | undefined;
+  /** Virtual time stands still while this returns true. */
+  readonly isBlocked?: (() => boolean) | undefined;
 }
 
 /** The kind of a log line: an OS process started (`input`), it ended, or any other event (`seen`). */
@@ -106,7 +108,9 @@ export class SimulatedCluster {
     });
     this.#options.skipper?.extend(clock, settings);
     const bus = this.network.bus(name, { serverId: this.#options.serverOf?.(name) });
-    const started = launch(settings, { clock, random, host: "simulated", bus });
+    const connect: typeof bus.connect = (given) =>
+      bus.connect({ ...given, onMessage: (...frame) => clock.enter(() => given.onMessage(...frame)) });
+    const started = launch(settings, { clock, random, host: "simulated", bus: { ...bus, connect } });
     const member: NodeInstance = {
       name,
       clock,
@@ -215,6 +219,7 @@ export class SimulatedCluster {
     for (;;) {
       await flushMicrotasks();
       this.#options.afterEvent?.();
+      if (this.#options.isBlocked?.() === true) continue;
       if (this.clock.isTurnOpen ? isOverInTurn() : isOver()) return;
       this.events += 1;
       if (!this.clock.runNext()) return;

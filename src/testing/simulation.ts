@@ -2,11 +2,11 @@ import type { ClusterNode } from "../api/cluster-node.ts";
 import { pause } from "../kernel/clock.ts";
 import { BusClosedError, InvalidArgumentError, TimeoutError } from "../kernel/errors.ts";
 import { fraction, type Random } from "../kernel/random.ts";
-import { DEFAULT_LEASE_SETTINGS } from "../lease/settings.ts";
 import type { NodeOptions } from "../node/options.ts";
 import { checkMs } from "./arguments.ts";
-import { CuttableLeases, type MemoryLeaseStore } from "./memory-leases.ts";
-import { SimulatedObjects } from "./memory-objects.ts";
+import type { MemoryLeaseStore } from "./memory-leases.ts";
+import type { SimulatedObjects } from "./memory-objects.ts";
+import type { Sandbox } from "./sandbox/sandbox.ts";
 import type { NodeInstance, SimulatedCluster } from "./simulated-cluster.ts";
 import type { TimeSkipper } from "./time-skipper.ts";
 
@@ -21,12 +21,8 @@ export interface WaitInSimulation {
   readonly withinMs?: number;
 }
 
-/** Lease servers that nodes connect to on first use, so that the many simulations without strict names have no lease traffic. */
-class LazyLeases extends CuttableLeases {
-  override readonly opensLate = true;
-}
+export type NodeSetup = (node: ClusterNode, simulation: Simulation) => unknown;
 
-const LEASE_SERVERS = 3;
 const DEFAULT_WITHIN_MS = 60_000;
 const POLL_MS = 10;
 /** A long `eventually` polls less and less often: about 1,100 times in a month, after the first minute. */
@@ -40,9 +36,7 @@ const STEADY_MS = 3_000;
  * A cluster of real nodes on a simulated bus, in virtual time: hours pass in milliseconds, and the same seed always gives the
  * same run. Time advances whenever all code is waiting. Faults such as a partition, a clog or a pause last until `heal()`.
  *
- * Handlers, resolvers and workloads must get time and randomness from `sleep`, `nowMs` and `random`. `new Date()`, `Math.random`,
- * `setTimeout` and the like throw when called by code outside installed packages. References to them that were captured before
- * the simulation started are not detected.
+ * In the workload and in all callbacks, `new Date()`, `setTimeout`, `Math.random` and the like give virtual time and seeded values.
  */
 export class Simulation {
   /** The seed of all randomness in this run. Use it to reproduce the run. */
@@ -53,26 +47,26 @@ export class Simulation {
   readonly objects: SimulatedObjects;
   readonly #world: SimulatedCluster;
   readonly #skipper: TimeSkipper;
-  readonly #options: SimulatedNodeOptions;
+  readonly #sandbox: Sandbox;
+  readonly #setup: NodeSetup | undefined;
   readonly #random: Random;
   readonly #activeFaults = new Set<() => void>();
 
-  constructor(seed: string, world: SimulatedCluster, skipper: TimeSkipper, options: SimulatedNodeOptions) {
+  constructor(
+    seed: string,
+    world: SimulatedCluster,
+    skipper: TimeSkipper,
+    sandbox: Sandbox,
+    setup?: NodeSetup,
+  ) {
     this.seed = seed;
     this.#world = world;
     this.#skipper = skipper;
-    this.#options = options;
+    this.#sandbox = sandbox;
+    this.#setup = setup;
     this.#random = world.random.fork("workload");
-    const settings = { ...DEFAULT_LEASE_SETTINGS, serverStepMs: 0 };
-    this.objects = new SimulatedObjects(world.clock, world.random.fork("objects"), () => skipper.onFault());
-    const serverClock = skipper.clock.background(world.clock, "stops");
-    this.leases = new LazyLeases(
-      LEASE_SERVERS,
-      settings,
-      world.clock,
-      world.random.fork("leases"),
-      serverClock,
-    );
+    this.objects = sandbox.objects;
+    this.leases = sandbox.leases;
   }
 
   /** The nodes that have joined and were neither killed nor stopped, in the order in which they were started. */
@@ -216,7 +210,16 @@ export class Simulation {
     this.#world.resume(this.#member(node));
   }
 
-  /** Ends all faults: partitions, clogs, one-way losses, dropped connections, cuts of lease servers, store faults and pauses. */
+  /** Moves the node's wall clock by `byMs` milliseconds, backwards if negative. Its timers and its monotonic clock are unaffected. */
+  skew(node: SimulatedNode, byMs: number): void {
+    const { clock, name } = this.#member(node);
+    checkMs("byMs", byMs, -Math.floor(clock.now().wallMs));
+    this.#logFault(`skew: ${name}, by ${byMs} ms`);
+    clock.stepWall(byMs);
+    this.#activeFaults.add(() => clock.stepWall(-byMs));
+  }
+
+  /** Ends all faults: partitions, clogs, one-way losses, dropped connections, cuts of lease servers, store faults, pauses and skews. */
   heal(): void {
     this.#logFault("heal");
     for (const end of this.#activeFaults) end();
@@ -227,7 +230,9 @@ export class Simulation {
 
   /** Ends the node's OS process immediately, like SIGKILL. Its pending promises never settle, so do not await them. */
   kill(node: SimulatedNode): void {
-    this.#world.kill(this.#member(node).name);
+    const member = this.#member(node);
+    this.#world.kill(member.name);
+    this.#sandbox.end(member, "killed");
   }
 
   /** Starts a node with this name, and kills a running node of that name first. Resolves when the new node has joined. */
@@ -252,7 +257,9 @@ export class Simulation {
 
   /** Stops the node gracefully. */
   async stop(node: SimulatedNode): Promise<void> {
-    await this.#world.stop(this.#member(node));
+    const member = this.#member(node);
+    await this.#world.stop(member);
+    if (member.state === "gone") this.#sandbox.end(member, "stopped");
   }
 
   #logFault(what: string): void {
@@ -260,8 +267,11 @@ export class Simulation {
     this.#skipper.onFault();
   }
 
-  #start(name: string): Promise<ClusterNode> {
-    return this.#world.start(name, { ...this.#options, leases: this.leases }).started;
+  async #start(name: string): Promise<ClusterNode> {
+    const { clock, started } = this.#sandbox.start(name);
+    const node = await started;
+    await clock.enter(() => this.#setup?.(node, this));
+    return node;
   }
 
   #member(node: SimulatedNode): NodeInstance {

@@ -43,15 +43,27 @@ console.log(JSON.stringify({ seen, report }));
 console.log("done");
 `;
 
-const LEAK = `
+const UNDER_NODE_TEST = `
+import assert from "node:assert";
+import { randomUUID } from "node:crypto";
+import { test } from "node:test";
 import { setTimeout as delay } from "node:timers/promises";
-import { SimulationFailedError, simulate } from "rollcall/testing";
+import { simulate } from "rollcall/testing";
 
-const run = simulate({ workload: () => delay(1) });
-const error = await run.catch((thrown) => thrown);
-console.log(error instanceof SimulationFailedError, error.code, error.seed, error.cause.message);
-await delay(1);
-console.log("real again");
+const earlyInterval = setInterval;
+test("virtual time", { timeout: 300_000 }, async () => {
+  const ids = new Set();
+  async function workload() {
+    setInterval(() => {}, 60_000);
+    earlyInterval(() => {}, 60_000);
+    await delay(400_000);
+    ids.add(randomUUID() + Date.now());
+  }
+  for (const seed of ["a", "a", "b"]) await simulate({ seed, nodes: 1, workload });
+  assert.equal(ids.size, 2);
+  await delay(1);
+  console.log("real again");
+});
 `;
 
 describe("rollcall/testing, as a program imports it", () => {
@@ -81,10 +93,7 @@ describe("rollcall/testing, as a program imports it", () => {
     expect(other).not.toBe(first);
   });
 
-  test("the simulation test kit forbids real timers during a simulation, and restores them afterwards", async () => {
-    const output = await outputOf(programs.run("leak", LEAK), "real again");
-    expect(output).toBe(
-      "true SIMULATION_FAILED 1 node:timers/promises setTimeout in a simulation. Use the time and random numbers of the simulation instead.\nreal again\n",
-    );
+  test("a simulation runs under node:test, and forgotten intervals do not keep the program alive", async () => {
+    expect(await outputOf(programs.run("runner", UNDER_NODE_TEST), "real again")).toMatch(/pass 1/);
   });
 });

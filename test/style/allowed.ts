@@ -27,14 +27,20 @@ export const ALLOWED: readonly Allowance[] = [
     "the calls of any type of objects: with unknown, what callers give them does not fit",
   ),
   ...allow(
-    "src/testing/nondeterministic-apis.ts",
-    ["hrtime"],
-    "names what must not be used while a simulation runs",
+    "src/testing/flush-microtasks.ts",
+    ["node:timers", "setImmediate"],
+    "waits for promises with a real immediate",
+  ),
+  ...allow("src/testing/sandbox/time.ts", ["hrtime"], "replaces it in a simulation"),
+  ...allow(
+    "src/testing/sandbox/timers.ts",
+    ["node:timers", "setTimeout", "setInterval", "setImmediate"],
+    "replaces them in a simulation",
   ),
   ...allow(
-    "src/testing/guard.ts",
-    ["node:timers", "setImmediate"],
-    "takes the place of timers while a simulation runs, and waits for promises by the one that it put aside",
+    "src/testing/sandbox/randomness.ts",
+    ["randomUUID", "randomBytes", "randomInt", "getRandomValues"],
+    "replaces them in a simulation",
   ),
   ...allow(
     "src/cli/singleton/system-clock.ts",
@@ -63,5 +69,7 @@ export const ALLOWED: readonly Allowance[] = [
     "mistakes that must not compile",
   ),
   ...allow("test/unit/addons/channels/types.test.ts", ["@ts-expect-error"], "mistakes that must not compile"),
+  ...allow("tools/sim/nondeterministic-apis.ts", ["hrtime"], "names what a plan must not use"),
+  ...allow("tools/sim/async-guard.ts", ["node:timers"], "blocks timers while a plan runs"),
   ...allow("tools/demo/main.ts", ["node:events"], "waits for a server of Node's own to listen and to close"),
 ];

@@ -1,9 +1,4 @@
-import {
-  apisOf,
-  GLOBAL_APIS,
-  type NondeterministicApi,
-  replaceProperty,
-} from "../../src/testing/nondeterministic-apis.ts";
+import { apisOf, GLOBAL_APIS, type NondeterministicApi, replaceProperty } from "./nondeterministic-apis.ts";
 
 /** The APIs that throw during a run. State machines are synchronous, so `nextTick` and microtasks are banned too. */
 const NONDETERMINISTIC_APIS_TO_BLOCK: readonly NondeterministicApi[] = [

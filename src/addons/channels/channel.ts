@@ -1,7 +1,6 @@
 import { isDeepStrictEqual } from "node:util";
 import type { Cancel } from "../../kernel/clock.ts";
 import { InvalidArgumentError } from "../../kernel/errors.ts";
-import { realClock } from "../../kernel/real-clock.ts";
 import { refusalIn } from "../../kernel/refusal.ts";
 import { isThenable, syncResult } from "../../kernel/user-code.ts";
 import { ChannelPresence, defaultMeta } from "./channel-presence.ts";
@@ -22,7 +21,7 @@ import { EXPIRED, errorReply, FAILED, NOT_STARTED, type Reply, reasonOf } from "
 import type { Match } from "./routes.ts";
 import { andThen } from "./schema.ts";
 import type { Services } from "./services.ts";
-import { monotonicMs, withinConnectMs } from "./system.ts";
+import { monotonicMs, systemClock, withinConnectMs } from "./system.ts";
 import type { Topic } from "./topics.ts";
 import type { User } from "./types.ts";
 import { ShareExceededError } from "./user-objects.ts";
@@ -147,7 +146,7 @@ export class Channel implements ChannelView {
     }
     this.#phase = "ending";
     this.#cancelTimer?.();
-    this.#cancelTimer = realClock.after(this.services.limits.closeMs, () => this.#end());
+    this.#cancelTimer = systemClock().after(this.services.limits.closeMs, () => this.#end());
     this.#release();
   }
 
@@ -209,7 +208,7 @@ export class Channel implements ChannelView {
   remove({ after, isEarly, message }: Removal): void {
     const { history, limits } = this.services;
     if (this.isJoined && isEarly) {
-      this.#cancelTimer ??= realClock.after(limits.settleMs, () => this.refuse(message));
+      this.#cancelTimer ??= systemClock().after(limits.settleMs, () => this.refuse(message));
       return;
     }
     const hasHistory = this.isJoined && this.definition.kind === "channel" && this.definition.history;

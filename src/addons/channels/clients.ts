@@ -1,7 +1,6 @@
 import type { IncomingMessage } from "node:http";
 import { nextMicrotask, pause } from "../../kernel/clock.ts";
 import { type Gauges, sumOf } from "../../kernel/gauges.ts";
-import { realClock } from "../../kernel/real-clock.ts";
 import { refusalIn } from "../../kernel/refusal.ts";
 import { SetsByKey } from "../../kernel/sets-by-key.ts";
 import { isThenable } from "../../kernel/user-code.ts";
@@ -19,7 +18,7 @@ import { ORIGIN_WARNINGS, type OriginVerdict } from "./origin.ts";
 import { connectRequest, isCurrentClient, speaksVersion } from "./request.ts";
 import type { Services } from "./services.ts";
 import type { RefusalCause } from "./stats.ts";
-import { monotonicMs, wallMs, withinConnectMs } from "./system.ts";
+import { monotonicMs, systemClock, wallMs, withinConnectMs } from "./system.ts";
 import type { Backlog } from "./topic-inbox.ts";
 import type { ConnectRequest, User } from "./types.ts";
 
@@ -160,7 +159,7 @@ export class Clients implements ConnectionOwner {
       );
     }
     const delayMs = this.budget.admissionDelayMs(accountOf(user.id, asked.address));
-    if (delayMs > 0) await pause(realClock, Math.min(delayMs, this.#services.limits.connectMs / 2));
+    if (delayMs > 0) await pause(systemClock(), Math.min(delayMs, this.#services.limits.connectMs / 2));
     return this.#admitted(user, startedMs, { request: asked, isCurrentClient: isCurrentClient(query) });
   }
 

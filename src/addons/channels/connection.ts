@@ -1,7 +1,6 @@
 import { type Cancel, nextMicrotask } from "../../kernel/clock.ts";
 import { InvalidArgumentError, invariant, LimitExceededError } from "../../kernel/errors.ts";
 import { exposeGauges } from "../../kernel/gauges.ts";
-import { realClock } from "../../kernel/real-clock.ts";
 import { inEmptyContext } from "../../kernel/user-code.ts";
 import { ConnectionBudget, type NodeBudget } from "./budgets.ts";
 import { Channel } from "./channel.ts";
@@ -15,7 +14,7 @@ import { loginDigests, watchLoginHeaders, withToken } from "./request.ts";
 import type { Services } from "./services.ts";
 import { ChannelSession, type SessionEffect, type SessionInput } from "./session.ts";
 import type { CloseCause, RefusalCause } from "./stats.ts";
-import { monotonicMs, wallMs } from "./system.ts";
+import { monotonicMs, systemClock, wallMs } from "./system.ts";
 import type { Backlog } from "./topic-inbox.ts";
 import type { ConnectRequest, User } from "./types.ts";
 import { decodeText, encode, HEARTBEAT_TOPIC } from "./wire.ts";
@@ -252,7 +251,7 @@ export class ClientConnection implements ChannelOwner, FrameQueueOwner {
     if (this.#phase !== "open" || this.#backlogs !== undefined) return;
     this.#phase = "draining";
     this.#frames.close();
-    this.#cancelDrain = realClock.after(timeoutMs, () => this.close("restart"));
+    this.#cancelDrain = systemClock().after(timeoutMs, () => this.close("restart"));
     this.closeIfDrained();
   }
 
@@ -273,7 +272,7 @@ export class ClientConnection implements ChannelOwner, FrameQueueOwner {
     this.closeCause = "disconnected";
     this.#frames.close();
     this.#cancelDrain?.();
-    this.#cancelDrain = realClock.after(this.#services.limits.closeMs, close);
+    this.#cancelDrain = systemClock().after(this.#services.limits.closeMs, close);
     void Promise.all(this.#backlogs.map(({ delivered }) => delivered)).then(close);
   }
 
@@ -374,7 +373,7 @@ export class ClientConnection implements ChannelOwner, FrameQueueOwner {
   }
 
   #armExpiry(expiresMs: number): void {
-    this.#cancelExpiry = realClock.after(expiresMs - wallMs(), () => {
+    this.#cancelExpiry = systemClock().after(expiresMs - wallMs(), () => {
       // Timers do not follow the wall clock.
       if (!this.#closeIfExpired()) this.#armExpiry(expiresMs);
     });

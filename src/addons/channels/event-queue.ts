@@ -1,8 +1,7 @@
 import type { Cancel } from "../../kernel/clock.ts";
-import { realClock } from "../../kernel/real-clock.ts";
 import { isPlainObject } from "./json.ts";
 import type { ClientMessage } from "./messages.ts";
-import { monotonicMs } from "./system.ts";
+import { monotonicMs, systemClock } from "./system.ts";
 
 /** An event that its connection has only just let through still gets this long to start. */
 const MIN_WAIT_MS = 100;
@@ -49,7 +48,7 @@ export class EventQueue {
       const leftMs = Math.max(MIN_WAIT_MS, this.#waitMs - (next.message.queuedMs ?? 0)) - waitedMs;
       const isLate = leftMs <= 0;
       if (!isLate && (this.#runningSinceMs !== undefined || !this.#runner.isReady())) {
-        this.#cancelTimer ??= realClock.after(leftMs, () => {
+        this.#cancelTimer ??= systemClock().after(leftMs, () => {
           this.#cancelTimer = undefined;
           this.resume();
         });

@@ -1,9 +1,8 @@
 import type { Cancel } from "../../kernel/clock.ts";
-import { realClock } from "../../kernel/real-clock.ts";
 import type { ConnectionBudget } from "./budgets.ts";
 import { countValues, type Header, type Incoming } from "./frame-scan.ts";
 import type { Services } from "./services.ts";
-import { monotonicMs } from "./system.ts";
+import { monotonicMs, systemClock } from "./system.ts";
 import { decodeHeader, HEARTBEAT_TOPIC, MalformedFrameError } from "./wire.ts";
 
 /** Clients give up after 10 s, and should have the refusal by then. */
@@ -133,7 +132,7 @@ export class FrameQueue {
         return;
       }
       if (this.#sliceMs >= SLICE_MS && nowMs - this.#sliceEndedAtMs < SLICE_MS) {
-        realClock.endOfTurn(() => this.#startSlice());
+        systemClock().endOfTurn(() => this.#startSlice());
         return;
       }
       if (!this.#step()) break;
@@ -212,7 +211,7 @@ export class FrameQueue {
     const waitMs = budgetMs === 0 && this.#owner.isOverloaded ? Math.max(leftMs, 1) : budgetMs;
     if (waitMs > 0 && waitMs <= leftMs) {
       this.#cancelWait?.();
-      this.#cancelWait = realClock.after(waitMs, () => this.proceed());
+      this.#cancelWait = systemClock().after(waitMs, () => this.proceed());
       return false;
     }
     this.#shift();
@@ -280,7 +279,7 @@ export class FrameQueue {
   #pause(nowMs: number): void {
     this.isPaused = true;
     this.#pausesEndAtMs ??= nowMs + MAX_WAIT_MS;
-    this.#cancelPause = realClock.after(MAX_PAUSE_MS, () => {
+    this.#cancelPause = systemClock().after(MAX_PAUSE_MS, () => {
       this.#pausesEndAtMs = 0;
       this.#waitsForHandlers = this.#owner.isOverloaded;
       this.#resume();

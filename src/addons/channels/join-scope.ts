@@ -1,7 +1,6 @@
 import { pause } from "../../kernel/clock.ts";
-import { realClock } from "../../kernel/real-clock.ts";
 import type { ChannelView } from "./channel-types.ts";
-import { monotonicMs } from "./system.ts";
+import { monotonicMs, systemClock } from "./system.ts";
 
 /** How often a push that waits for its client checks again. The delay doubles while the client reads nothing. */
 const RECHECK_MS = { first: 2, last: 250 } as const;
@@ -40,7 +39,7 @@ export class JoinScope {
       this.#heldBytes += bytes;
     } else if (this.hasAgreed) this.#channel.push(event, json);
     // A loop of pushes that ignores the signal must not block the event loop.
-    if (this.#phase === "aborted") return new Promise((resolve) => realClock.endOfTurn(resolve));
+    if (this.#phase === "aborted") return new Promise((resolve) => systemClock().endOfTurn(resolve));
     // `join` itself cannot wait for a client that gets nothing yet.
     if (!this.hasAgreed || this.#hasRoom(bytes)) return undefined;
     this.#room ??= this.#waitForRoom(bytes);
@@ -82,7 +81,7 @@ export class JoinScope {
       const stalledMs = monotonicMs() - readAtMs;
       // The application may hold something that others wait for.
       if (stalledMs >= services.limits.idleMs) owner.close("slow");
-      await pause(realClock, Math.min(RECHECK_MS.first + stalledMs, RECHECK_MS.last), this.signal);
+      await pause(systemClock(), Math.min(RECHECK_MS.first + stalledMs, RECHECK_MS.last), this.signal);
       if (owner.unreadBytes < unreadBytes) readAtMs = monotonicMs();
     } while (this.#phase !== "aborted" && !this.#hasRoom(bytes));
     this.#room = undefined;

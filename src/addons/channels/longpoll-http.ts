@@ -1,7 +1,6 @@
 import type { IncomingMessage, ServerResponse } from "node:http";
 import { Http2ServerResponse } from "node:http2";
 import type { Gauges } from "../../kernel/gauges.ts";
-import { realClock } from "../../kernel/real-clock.ts";
 import type { Body } from "../web/body.ts";
 import type { Clients } from "./clients.ts";
 import type { Incoming } from "./frame-scan.ts";
@@ -9,7 +8,7 @@ import type { ChannelLimits } from "./limits.ts";
 import { type BatchStatus, LongPollTransport } from "./longpoll.ts";
 import { Bodies } from "./longpoll-body.ts";
 import { headerOf, isCurrentClient } from "./request.ts";
-import { randomText } from "./system.ts";
+import { randomText, systemClock } from "./system.ts";
 
 /** Distinguishes a session's token from an application's own `token` parameter. */
 const TOKEN = /^(phx-poll\.[\w-]{43})(?:\.(\d+))?$/;
@@ -86,7 +85,7 @@ export class LongPollHttp {
       // In HTTP/2, this ends only the request's stream.
       request.socket.destroy();
     };
-    message.once("close", realClock.after(this.#limits.transferMs, abort));
+    message.once("close", systemClock().after(this.#limits.transferMs, abort));
   }
 
   #answer(response: ServerResponse, body: object): void {

@@ -1,13 +1,12 @@
 import type { Cancel } from "../../kernel/clock.ts";
 import type { Gauges } from "../../kernel/gauges.ts";
-import { realClock } from "../../kernel/real-clock.ts";
 import type { ClientConnection, Transport } from "./connection.ts";
 import type { Incoming } from "./frame-scan.ts";
 import type { ChannelLimits } from "./limits.ts";
 import type { Frame } from "./messages.ts";
 import { PollBox, type PollEffect, type PollId, type PollInput } from "./poll-box.ts";
 import type { CloseCause } from "./stats.ts";
-import { monotonicMs } from "./system.ts";
+import { monotonicMs, systemClock } from "./system.ts";
 
 interface PollAnswer {
   readonly status: 200 | 204 | 410;
@@ -109,7 +108,7 @@ export class LongPollTransport implements Transport {
       if (connection?.isPaused === true && !(await this.#resumed(deadlineMs - monotonicMs()))) return 408;
       if (connection === undefined || this.ended.aborted) return 410;
       connection.receive(frame);
-      while (connection.isYielding) await new Promise<void>((resolve) => realClock.endOfTurn(resolve));
+      while (connection.isYielding) await new Promise<void>((resolve) => systemClock().endOfTurn(resolve));
       if (connection.closeCause === "malformed") return 400;
     }
     return 200;
@@ -144,7 +143,7 @@ export class LongPollTransport implements Transport {
 
   #resumed(timeoutMs: number): Promise<boolean> {
     return new Promise((resolve) => {
-      const cancel = realClock.after(timeoutMs, () => resolve(false));
+      const cancel = systemClock().after(timeoutMs, () => resolve(false));
       this.#wake = () => {
         cancel();
         resolve(true);
@@ -168,7 +167,7 @@ export class LongPollTransport implements Transport {
         break;
       }
       case "flushSoon":
-        realClock.endOfTurn(() => this.#step({ kind: "flush" }));
+        systemClock().endOfTurn(() => this.#step({ kind: "flush" }));
         break;
       case "ended":
         this.#ending.abort();
@@ -187,7 +186,7 @@ export class LongPollTransport implements Transport {
     this.#cancelTimer?.();
     this.#timerAtMs = deadlineMs;
     if (deadlineMs === Number.POSITIVE_INFINITY) return;
-    this.#cancelTimer = realClock.after(deadlineMs - monotonicMs(), () => {
+    this.#cancelTimer = systemClock().after(deadlineMs - monotonicMs(), () => {
       // A timer can fire slightly early, and is then set again for the same deadline.
       this.#timerAtMs = undefined;
       this.#step({ kind: "tick" });

@@ -3,7 +3,7 @@ import { createPresence, createPubSub, type Process, type PubSub } from "../../i
 import { pause, waitAtMost } from "../../kernel/clock.ts";
 import { announce, exposeGauges, type Gauges } from "../../kernel/gauges.ts";
 import { asInternal, CHANNELS_GROUP_PREFIX, WARN_IF_SLOW } from "../../kernel/internal.ts";
-import { realClock } from "../../kernel/real-clock.ts";
+import { simulation } from "../../kernel/simulation.ts";
 import { addClientSource, RoomTraffic } from "../web/room-traffic.ts";
 import { attach, type Endpoint } from "./attach.ts";
 import { Clients } from "./clients.ts";
@@ -18,7 +18,7 @@ import { PresenceFeeds } from "./presence-feeds.ts";
 import { Routes } from "./routes.ts";
 import type { Services } from "./services.ts";
 import { type ChannelStats, zeroCounts } from "./stats.ts";
-import { monotonicMs, randomText } from "./system.ts";
+import { monotonicMs, randomText, systemClock } from "./system.ts";
 import { Topics } from "./topics.ts";
 import { UserObjects } from "./user-objects.ts";
 import { UsersTopic } from "./users-topic.ts";
@@ -83,6 +83,7 @@ export class ChannelServer {
 
   attach(server: Server): void {
     const detach = attach(server, this.#endpoint);
+    simulation.caller?.()?.sandbox.assign(server, this.#settings.node);
     if (this.#closed === undefined) this.#detach.push(detach);
     else detach();
   }
@@ -145,11 +146,11 @@ export class ChannelServer {
       limits,
       logger,
     });
-    const userObjects = new UserObjects(node, realClock, limits.historyMs);
+    const userObjects = new UserObjects(node, systemClock(), limits.historyMs);
     const history = (): History => {
       this.#history ??= new History({
         node,
-        clock: realClock,
+        clock: systemClock(),
         logger,
         userObjects,
         name,
@@ -181,7 +182,7 @@ export class ChannelServer {
       presence,
       routing,
       presenceFeeds: new PresenceFeeds(presence, logger, limits),
-      liveObjects: new LiveObjects({ node, clock: realClock, logger, userObjects, limits }),
+      liveObjects: new LiveObjects({ node, clock: systemClock(), logger, userObjects, limits }),
       // A node from an older copy of this package has none.
       warnIfSlow: Reflect.get(node, WARN_IF_SLOW) ?? (() => {}),
       history,
@@ -202,13 +203,13 @@ export class ChannelServer {
       const batchesLeft = Math.max(1, Math.floor((this.#lastBatchAtMs - monotonicMs()) / DRAIN_EVERY_MS));
       const size = Math.max(usualSize, Math.ceil(left.length / batchesLeft));
       for (const connection of left.splice(0, size)) connection.drain(this.#settings.limits.closeMs);
-      if (left.length > 0) await pause(realClock, DRAIN_EVERY_MS);
+      if (left.length > 0) await pause(systemClock(), DRAIN_EVERY_MS);
     }
     await this.clients.ended();
   }
 
   async #flush(): Promise<void> {
-    await waitAtMost(realClock, this.#settings.limits.closeMs, this.services.emitter.validated());
+    await waitAtMost(systemClock(), this.#settings.limits.closeMs, this.services.emitter.validated());
     await this.#history?.flushed();
   }
 

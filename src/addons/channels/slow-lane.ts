@@ -1,6 +1,5 @@
 import { AsyncResource } from "node:async_hooks";
-import { realClock } from "../../kernel/real-clock.ts";
-import { monotonicMs } from "./system.ts";
+import { monotonicMs, systemClock } from "./system.ts";
 
 /** An account is heavy once its frames take 1 % of a window. A frame counts little, so that one garbage collection is not enough. */
 const HEAVY = { windowMs: 500, usedMs: 5, maxFrameMs: 0.25 } as const;
@@ -54,9 +53,9 @@ export class SlowLane {
 
   #plan(): void {
     this.#wasOvertaken = false;
-    realClock.endOfTurn(() => {
+    systemClock().endOfTurn(() => {
       // That frame's reply is written later in this turn, and would wait for the slice.
-      if (this.#wasOvertaken) realClock.endOfTurn(() => this.#runSlice());
+      if (this.#wasOvertaken) systemClock().endOfTurn(() => this.#runSlice());
       else this.#runSlice();
     });
   }

@@ -1,9 +1,12 @@
 import { randomBytes } from "node:crypto";
-import { monotonicNow } from "../../kernel/clock.ts";
+import { type Clock, monotonicNow } from "../../kernel/clock.ts";
 import { realClock } from "../../kernel/real-clock.ts";
+import { simulation } from "../../kernel/simulation.ts";
 
-export const monotonicMs = (): number => monotonicNow(realClock);
-export const wallMs = (): number => realClock.now().wallMs;
+/** The real clock, except inside `simulate`. */
+export const systemClock = (): Clock => simulation.caller?.()?.clock ?? realClock;
+export const monotonicMs = (): number => monotonicNow(systemClock());
+export const wallMs = (): number => systemClock().now().wallMs;
 
 /** Returns so many cryptographically random bytes, as base64url. */
 export function randomText(bytes: number): string {
@@ -13,7 +16,7 @@ export function randomText(bytes: number): string {
 /** Rejects if a callback of the application has not settled after `limits.connectMs`. */
 export function withinConnectMs<T>(callback: string, connectMs: number, result: PromiseLike<T>): Promise<T> {
   return new Promise((resolve, reject) => {
-    const cancel = realClock.after(connectMs, () =>
+    const cancel = systemClock().after(connectMs, () =>
       reject(new Error(`${callback} timed out (limits.connectMs is ${connectMs}).`)),
     );
     void Promise.resolve(result).then(resolve, reject).then(cancel);

@@ -1,11 +1,10 @@
 import type { PubSub } from "../../index.ts";
 import { waitAtMost } from "../../kernel/clock.ts";
-import { realClock } from "../../kernel/real-clock.ts";
 import { looseFields } from "../../kernel/unknown-fields.ts";
 import type { Channel } from "./channel.ts";
 import type { Clients } from "./clients.ts";
 import type { Services } from "./services.ts";
-import { randomText } from "./system.ts";
+import { randomText, systemClock } from "./system.ts";
 import { type Backlog, TopicInbox } from "./topic-inbox.ts";
 import { HEARTBEAT_TOPIC } from "./wire.ts";
 
@@ -75,7 +74,7 @@ export class UsersTopic {
     let ends: ReadonlyMap<string, string> = new Map();
     const arrived = new Promise<typeof ends>((resolve) => this.#awaitedEnds.set(id, resolve));
     const stored = arrived.then((cursors) => (ends = cursors));
-    await waitAtMost(realClock, this.#services.limits.closeMs, stored);
+    await waitAtMost(systemClock(), this.#services.limits.closeMs, stored);
     this.#awaitedEnds.delete(id);
     return ends;
   }

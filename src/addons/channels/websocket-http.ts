@@ -1,10 +1,10 @@
 import type { IncomingMessage } from "node:http";
 import type { Duplex } from "node:stream";
 import { WebSocketServer } from "ws";
-import { realClock } from "../../kernel/real-clock.ts";
 import type { Clients } from "./clients.ts";
 import type { ChannelLimits } from "./limits.ts";
 import { headerOf, isCurrentClient, tokenOfProtocols } from "./request.ts";
+import { systemClock } from "./system.ts";
 import { HAS_RAW_SOCKETS, WebSocketGroup, WebSocketTransport } from "./websocket.ts";
 import { encode, HEARTBEAT_TOPIC } from "./wire.ts";
 
@@ -89,7 +89,7 @@ export class WebSocketHttp {
   /** The HTTP server's timeouts do not apply after an upgrade request, so a client that never reads needs one here. */
   #limitClosing(socket: Duplex): void {
     const destroy = (): void => void socket.destroy();
-    socket.once("close", realClock.after(this.#group.limits.closeMs, destroy)).once("finish", destroy);
+    socket.once("close", systemClock().after(this.#group.limits.closeMs, destroy)).once("finish", destroy);
   }
 }
 

@@ -1,13 +1,12 @@
 import type { Duplex } from "node:stream";
 import type { WebSocket } from "ws";
 import type { Cancel } from "../../kernel/clock.ts";
-import { realClock } from "../../kernel/real-clock.ts";
 import { inEmptyContext } from "../../kernel/user-code.ts";
 import type { ClientConnection, Transport } from "./connection.ts";
 import type { ChannelLimits } from "./limits.ts";
 import type { Frame } from "./messages.ts";
 import type { CloseCause } from "./stats.ts";
-import { monotonicMs } from "./system.ts";
+import { monotonicMs, systemClock } from "./system.ts";
 
 /** Clients reconnect after each of these. */
 const CLOSE_CODES: Readonly<Record<CloseCause, number>> = {
@@ -104,7 +103,7 @@ export class WebSocketGroup {
 
   /** A reply waits for no round. Otherwise each step of a client's reconnect would wait for all other clients' broadcasts. */
   flushThisTurn(transport: WebSocketTransport): void {
-    if (this.#replying.push(transport) === 1) realClock.endOfTurn(this.#flushReplies);
+    if (this.#replying.push(transport) === 1) systemClock().endOfTurn(this.#flushReplies);
   }
 
   readonly #flushReplies = (): void => {
@@ -117,15 +116,15 @@ export class WebSocketGroup {
     let waitMs = idleMs;
     for (const each of this.open) waitMs = Math.min(waitMs, each.closeIfIdle(nowMs));
     waitMs = Math.max(waitMs, idleMs / MAX_IDLE_CHECKS);
-    if (this.open.size > 0) this.#cancelIdleCheck = realClock.after(waitMs, () => this.#checkIdle());
+    if (this.open.size > 0) this.#cancelIdleCheck = systemClock().after(waitMs, () => this.#checkIdle());
   }
 
   #planFlush(): void {
     this.#isFlushDue = true;
     this.#otherWorkSinceMs = monotonicMs();
     const waitMs = this.#nextRoundAtMs - this.#otherWorkSinceMs;
-    if (waitMs >= MIN_FLUSH_PAUSE_MS) realClock.after(waitMs, () => this.#planFlush());
-    else realClock.endOfTurn(this.#flushSlice);
+    if (waitMs >= MIN_FLUSH_PAUSE_MS) systemClock().after(waitMs, () => this.#planFlush());
+    else systemClock().endOfTurn(this.#flushSlice);
   }
 
   readonly #flushSlice = (): void => {
@@ -307,14 +306,14 @@ export class WebSocketTransport implements Transport {
     this.#cancelTimer?.();
     const { closeMs } = this.#group.limits;
     if (holdMs > 0) {
-      this.#cancelTimer = realClock.after(Math.min(holdMs, closeMs), () => {
+      this.#cancelTimer = systemClock().after(Math.min(holdMs, closeMs), () => {
         this.close(cause);
         this.pause();
       });
       return;
     }
     const waitMs = cause === "flooding" ? Math.min(closeMs, FLOODING_CLOSE_MS) : closeMs;
-    this.#cancelTimer = realClock.after(waitMs, () => this.#webSocket.terminate());
+    this.#cancelTimer = systemClock().after(waitMs, () => this.#webSocket.terminate());
     // The client's close frame must be read.
     this.resume();
     this.#webSocket.close(CLOSE_CODES[cause], cause);
@@ -367,7 +366,7 @@ export class WebSocketTransport implements Transport {
     if (this.#turnBytes < TURN_BYTES) return;
     this.#turnBytes = 0;
     this.#webSocket.pause();
-    realClock.endOfTurn(() => {
+    systemClock().endOfTurn(() => {
       if (!this.#isPaused) this.#webSocket.resume();
     });
   }

@@ -1,5 +1,6 @@
 import { execFileSync } from "node:child_process";
 import { describe, expect, test } from "vitest";
+import { DeterminismGuard } from "../../../tools/sim/async-guard.ts";
 import { NondeterminismError, withDeterminismGuard } from "../../../tools/sim/determinism-guard.ts";
 import { generateClusterTestPlan } from "../../../tools/sim/generate.ts";
 import type { TestPlan } from "../../../tools/sim/plan.ts";
@@ -124,6 +125,19 @@ describe("nondeterminism guard", () => {
       NondeterminismError,
     );
     expect(Reflect.get(Math, "random")).toBe(random);
+  });
+
+  test("the guard of whole nodes reports real time even if its error is caught", () => {
+    const leaks = [() => new Date(), () => Date.now(), () => setTimeout(() => {}), () => crypto.randomUUID()];
+    const reported: unknown[] = [];
+    const guard = new DeterminismGuard((_, cause) => reported.push(cause));
+    guard.install();
+    try {
+      for (const leak of leaks) expect(leak).toThrow("in a simulation");
+    } finally {
+      guard.remove();
+    }
+    expect(reported).toHaveLength(leaks.length);
   });
 
   test("simulator reports a read of the real clock as a violation", () => {

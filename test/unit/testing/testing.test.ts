@@ -1,7 +1,3 @@
-import { randomBytes, randomUUID } from "node:crypto";
-import { setTimeout as nodesTimeout } from "node:timers";
-import { setTimeout as delay } from "node:timers/promises";
-import { runInThisContext } from "node:vm";
 import { describe, expect, test } from "vitest";
 import { keepTheNewest, mergeCarts } from "../../../examples/resolver-under-test/carts.ts";
 import { shopThroughPartitions } from "../../../examples/resolver-under-test/simulation.ts";
@@ -199,9 +195,14 @@ describe("simulate", () => {
       },
     ],
     [
-      "the use of a real timer",
-      /setTimeout in a simulation/,
-      () => new Promise((resolve) => setTimeout(resolve, 1)),
+      "an exception in a timer",
+      /failed: in a timer.*simulation: a timer's callback threw/s,
+      (simulation) => {
+        setTimeout(() => {
+          throw new Error("in a timer");
+        }, 1);
+        return simulation.sleep(10);
+      },
     ],
     [
       "an unhandled rejection",
@@ -264,7 +265,8 @@ describe("simulate", () => {
     ["a bandwidth of 0", "bytesPerSecond", { bytesPerSecond: 0 }],
     ["a bandwidth of NaN", "bytesPerSecond", { bytesPerSecond: Number.NaN }],
     ["no workload", "workload", { workload: undefined }],
-    ["a node setup that is not a function", "node", { node: 5 }],
+    ["an unknown option", "node", { node: 5 }],
+    ["a node setup that is not a function", "setup", { setup: 5 }],
     ["an unknown conflict resolver", "resolve", { options: { resolve: "mine" } }],
     ["an unknown limit", "limits.mail", { options: { limits: { mail: 5 } } }],
   ])("a simulation refuses to start with an invalid option: %s", async (_label, path, options) => {
@@ -303,6 +305,7 @@ describe("simulate", () => {
     ["dropping messages of an unknown node", "node", (simulation) => simulation.deafen("n7", "n1")],
     ["disconnecting an unknown node", "node", (simulation) => simulation.disconnect("n7")],
     ["reconnecting an unknown node", "node", (simulation) => simulation.reconnect("n7")],
+    ["a skew of NaN", "byMs", (simulation) => simulation.skew("n1", Number.NaN)],
     ["pausing an unknown node", "node", (simulation) => simulation.pause("n7")],
     ["resuming an unknown node", "node", (simulation) => simulation.resume("n7")],
     ["killing an unknown node", "node", (simulation) => simulation.kill("n7")],
@@ -336,89 +339,5 @@ describe("simulate", () => {
         expect(seenBy(late)).toEqual(["late", "n1", "n2", "n3", "other"]);
       },
     });
-  });
-});
-
-describe("real time and randomness in a simulation", () => {
-  test.each<[shown: string, leak: () => unknown]>([
-    ["Date.now", () => Date.now()],
-    ["new Date()", () => new Date()],
-    ["new Date()", () => Date()],
-    ["Math.random", () => Reflect.apply(Reflect.get(Math, "random"), Math, [])],
-    ["Math.random", () => [1].forEach(Reflect.get(Math, "random"))],
-    ["performance.now", () => performance.now()],
-    ["process.hrtime", () => process.hrtime()],
-    ["process.hrtime.bigint", () => process.hrtime.bigint()],
-    ["process.uptime", () => process.uptime()],
-    ["setTimeout", () => setTimeout(() => {}, 1)],
-    ["setInterval", () => setInterval(() => {}, 1)],
-    ["setImmediate", () => setImmediate(() => {})],
-    ["node:timers setTimeout", () => nodesTimeout(() => {}, 1)],
-    ["node:timers/promises setTimeout", () => delay(1)],
-    ["AbortSignal.timeout", () => AbortSignal.timeout(1)],
-    ["crypto.randomUUID", () => crypto.randomUUID()],
-    ["crypto.getRandomValues", () => crypto.getRandomValues(new Uint8Array(1))],
-    ["node:crypto randomUUID", () => randomUUID()],
-    ["node:crypto randomBytes", () => randomBytes(1)],
-    ["fetch", () => fetch("http://127.0.0.1:1")],
-  ])("using real time, randomness or I/O throws and fails the simulation: %s", async (shown, leak) => {
-    // The simulation must fail even if the workload catches the error.
-    const caught: unknown[] = [];
-    const failure = await failureOf(
-      simulate({
-        seeds: 1,
-        nodes: 1,
-        async workload(simulation) {
-          try {
-            await leak();
-          } catch (error) {
-            caught.push(error);
-          }
-          await simulation.sleep(1);
-        },
-      }),
-    );
-    expect(caught).toEqual([failure.cause]);
-    expect(failure.cause).toMatchObject({
-      message: `${shown} in a simulation. Use the time and random numbers of the simulation instead.`,
-    });
-  });
-
-  test("deterministic globals work in a simulation, and all globals are restored afterwards", async () => {
-    const before = [Date, Date.now, setTimeout, delay, randomUUID, crypto.randomUUID, process.hrtime];
-    await simulate({
-      seeds: 1,
-      nodes: 1,
-      async workload() {
-        const date = new Date(86_400_000);
-        expect(date).toBeInstanceOf(Date);
-        expect(date.toISOString()).toBe("1970-01-02T00:00:00.000Z");
-        expect(Date.UTC(1970, 0, 2)).toBe(86_400_000);
-        expect(structuredClone({ date })).toEqual({ date });
-        await Promise.resolve();
-        await new Promise<void>((resolve) => queueMicrotask(resolve));
-        await new Promise<void>((resolve) => process.nextTick(resolve));
-      },
-    });
-    expect([Date, Date.now, setTimeout, delay, randomUUID, crypto.randomUUID, process.hrtime]).toEqual(
-      before,
-    );
-    expect(new Date()).toBeInstanceOf(Date);
-    await delay(1);
-  });
-
-  test("only code in node_modules may use real time and randomness in a simulation", async () => {
-    const callers = [
-      ["/app/node_modules/runner/index.js", true],
-      ["/native-apps/node/test.js", false],
-      ["C:\\work\\node_modules\\runner\\index.js", true],
-      ["file:///app/test.js", false],
-    ] as const;
-    for (const [filename, isLetThrough] of callers) {
-      const now = runInThisContext("() => Date.now()", { filename }) as () => number;
-      const run = simulate({ seeds: 1, nodes: 1, workload: () => void now() });
-      if (isLetThrough) await expect(run, filename).resolves.toMatchObject({ seeds: 1 });
-      else await expect(run, filename).rejects.toThrow("Date.now in a simulation");
-    }
   });
 });

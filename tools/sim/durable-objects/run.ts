@@ -1,4 +1,4 @@
-import { DeterminismGuard } from "../../../src/testing/guard.ts";
+import { DeterminismGuard } from "../async-guard.ts";
 import { originalStackTraceOf, useDeterministicStackTraces } from "../deterministic-stack-traces.ts";
 import { INVARIANT_NO_UNCAUGHT_EXCEPTIONS, type SimulationResult } from "../run.ts";
 import type { TraceLineListener } from "../state-machine/trace-lines.ts";

@@ -1,4 +1,4 @@
-import { DeterminismGuard } from "../../../src/testing/guard.ts";
+import { DeterminismGuard } from "../async-guard.ts";
 import { originalStackTraceOf, useDeterministicStackTraces } from "../deterministic-stack-traces.ts";
 import type { TestPlan } from "../plan.ts";
 import type { PlannedFault } from "../plan-faults.ts";

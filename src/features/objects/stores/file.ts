@@ -1,5 +1,6 @@
 import { dirname, join, resolve } from "node:path";
 import { InvalidArgumentError } from "../../../kernel/errors.ts";
+import { simulation } from "../../../kernel/simulation.ts";
 import { Semaphore } from "../semaphore.ts";
 import { SHARDS } from "../shards.ts";
 import type {
@@ -46,14 +47,16 @@ const MAX_ROUNDS = 1_000;
  * them may be killed at any time without losing acknowledged saves.
  *
  * The folder must be on a local disk. It is created on demand, with access for this user only. A deleted object leaves an empty
- * file.
+ * file. Inside `simulate`, it returns the simulation's store.
  *
  * @throws InvalidArgumentError
  */
 export function fileObjects(folder: string): ObjectStore {
   if (typeof folder !== "string" || folder === "" || folder.includes("\0"))
     throw new InvalidArgumentError("fileObjects.folder", folder, "the path of a folder");
-  return new FileObjects(resolve(folder));
+  return (
+    (simulation.caller?.()?.sandbox.objects as ObjectStore | undefined) ?? new FileObjects(resolve(folder))
+  );
 }
 
 interface DueAlarm {

@@ -239,7 +239,7 @@ export class ObjectState {
     const isOnlyRead = (): boolean =>
       this.#savedForRead !== undefined && this.#savedForRead === this.#saver.latest;
     const compare = async (): Promise<void> => {
-      const fresh = await inEmptyContext(() => this.definition.state(key));
+      const fresh = await inEmptyContext(() => this.definition.state(key), this.#host.cluster.clock);
       const stored = applySchema(this.definition, encodeState(fresh));
       if (isSameState(stored, this.#committed) && isOnlyRead() && !this.#saver.isClosed)
         this.#saver.change(undefined);

@@ -2,6 +2,7 @@ import nodeCrypto from "node:crypto";
 import { syncBuiltinESMExports } from "node:module";
 import timers from "node:timers";
 import timersPromises from "node:timers/promises";
+import { framesAbove, isApplicationFrame } from "../../src/testing/sandbox/replace.ts";
 import { apisOf, GLOBAL_APIS, type NondeterministicApi, replaceProperty } from "./nondeterministic-apis.ts";
 
 /** The global sources of nondeterminism, plus their equivalents in Node's built-in modules. */
@@ -20,14 +21,6 @@ const NONDETERMINISTIC_APIS: readonly NondeterministicApi[] = [
 ];
 
 const DATE_API: NondeterministicApi = { owner: globalThis, key: "Date", displayName: "new Date()" };
-
-/** The real `setImmediate`, captured before any guard is installed. */
-const { setImmediate: immediate } = timers;
-
-/** Resolves when all promise callbacks have run: the microtask and `nextTick` queues are empty before an immediate runs. */
-export function flushMicrotasks(): Promise<void> {
-  return new Promise((resolve) => immediate(resolve));
-}
 
 type Callable = (...args: unknown[]) => unknown;
 
@@ -91,9 +84,7 @@ export class DeterminismGuard {
   #makeCallerCheck({ displayName: shown }: NondeterministicApi): (wrapper: Callable) => void {
     const report = this.#report;
     return (wrapper) => {
-      const trace = { stack: "" };
-      Error.captureStackTrace(trace, wrapper);
-      if (!isApplicationCode(trace.stack)) return;
+      if (!isApplicationFrame(framesAbove(wrapper)[0])) return;
       const leak = new Error(
         `${shown} in a simulation. Use the time and random numbers of the simulation instead.`,
       );
@@ -102,12 +93,3 @@ export class DeterminismGuard {
     };
   }
 }
-
-/** Whether the caller is neither Node nor an installed package. */
-function isApplicationCode(stack: string): boolean {
-  // Skip stack frames without a source location: built-in functions that call back, such as `forEach`.
-  const caller = stack.split("\n").find((line) => /:\d+:\d+\)?$/.test(line));
-  return caller !== undefined && !EXEMPT_PATHS.test(caller);
-}
-
-const EXEMPT_PATHS = /[\\/]node_modules[\\/]|[( ]node:/;

@@ -1,0 +1,104 @@
+import { createHook } from "node:async_hooks";
+import { MAX_TIMER_MS, monotonicNow } from "../../kernel/clock.ts";
+import { realClock } from "../../kernel/real-clock.ts";
+import { currentProcess, type SimulatedProcess } from "./process.ts";
+import { framesAbove, isApplicationFrame, type Restore } from "./replace.ts";
+import { Timeout } from "./timers.ts";
+
+/** Virtual time waits this long for one request. A read from a pipe may never end. */
+const MAX_REQUEST_MS = 5_000;
+const FILE_REQUEST = /^(FSREQ|FILEHANDLECLOSEREQ)/;
+const CRYPTO_REQUEST = /^[A-Z\d]+(?<!HTTPCLIENT)REQUEST$/;
+const TIMER_FRAME = /[( ]node:(internal\/)?(async_hooks|timers)/;
+
+/** The fields of a real timer that Node.js has kept stable, though undocumented. */
+interface RealTimeout extends NodeJS.Timeout {
+  _idleTimeout: number;
+  readonly _repeat: number | null;
+  readonly _timerArgs?: unknown[];
+  _onTimeout(...args: unknown[]): void;
+}
+
+/** Notices the real asynchronous work that simulated code starts, which virtual time would otherwise run away from. */
+export class RealWork {
+  readonly #requests = new Map<
+    number,
+    { readonly untilMs: number; readonly cryptoJob: object | undefined }
+  >();
+  /** Enabled by the first request, because it runs for every promise. */
+  readonly #endings = createHook({ before: (id) => void this.#requests.delete(id) });
+
+  watch(): Restore {
+    const init = (id: number, type: string, _trigger: number, resource: object): void => {
+      if (type === "PROMISE" || type === "Immediate") return;
+      const caller = currentProcess();
+      if (caller === undefined) return;
+      if (type === "Timeout") {
+        const frame = framesAbove(init).find((each) => !TIMER_FRAME.test(each));
+        // Test runners keep real timers on purpose, and so does the real clock.
+        if (isApplicationFrame(frame) && !isOfRealClock(frame)) adopt(caller, resource as RealTimeout);
+      } else if (FILE_REQUEST.test(type)) this.#add(id, undefined);
+      else if (CRYPTO_REQUEST.test(type)) this.#add(id, resource);
+    };
+    const starts = createHook({ init }).enable();
+    return () => {
+      starts.disable();
+      this.#endings.disable();
+    };
+  }
+
+  /** True while a file request, a job of node:crypto or an `import()` is under way. */
+  get isPending(): boolean {
+    if (this.#requests.size === 0) return isVitestImporting();
+    for (const [id, { untilMs, cryptoJob }] of this.#requests) {
+      const isSynchronous = cryptoJob !== undefined && !("ondone" in cryptoJob);
+      if (isSynchronous || monotonicNow(realClock) > untilMs) this.#requests.delete(id);
+    }
+    return true;
+  }
+
+  #add(id: number, cryptoJob: object | undefined): void {
+    this.#requests.set(id, { untilMs: monotonicNow(realClock) + MAX_REQUEST_MS, cryptoJob });
+    this.#endings.enable();
+  }
+}
+
+function isOfRealClock(frame: string | undefined): boolean {
+  return frame?.includes(`${realClock.after.name} [as after]`) === true;
+}
+
+/** Vitest fetches modules from another process, so no file request shows. */
+function isVitestImporting(): boolean {
+  const { __vitest_worker__: worker } = globalThis as {
+    __vitest_worker__?: { resolvingModules?: Set<string> };
+  };
+  return (worker?.resolvingModules?.size ?? 0) > 0;
+}
+
+/**
+ * Moves a real timer to virtual time, before Node.js has scheduled it. Such a timer comes from a reference that was taken before
+ * the simulation, as in `const sleep = promisify(setTimeout)`.
+ */
+function adopt(caller: SimulatedProcess, real: RealTimeout): void {
+  const { cleanups } = caller.sandbox;
+  const { _onTimeout: callback, _repeat: repeat } = real;
+  const close = (): void => {
+    cleanups.delete(close);
+    real.close();
+    // Only the user's own `clearTimeout` may leave this empty, because a timer that has fired can be refreshed.
+    real._onTimeout = callback;
+  };
+  const fire = (): void => {
+    const isCleared = !real._onTimeout;
+    if (isCleared || repeat === null) close();
+    if (isCleared) virtual.close();
+    else callback.apply(real, real._timerArgs ?? []);
+  };
+  const virtual = new Timeout(caller, [fire, real._idleTimeout], repeat !== null);
+  real._idleTimeout = MAX_TIMER_MS;
+  real.refresh = () => {
+    virtual.refresh();
+    return real;
+  };
+  cleanups.add(close);
+}

@@ -99,6 +99,16 @@ describe("alarms in skipped time", () => {
       expect(lateMs).toEqual([0, 0, 0]);
     }));
 
+  test("a stored alarm follows the wall clocks", () =>
+    run(async (sim) => {
+      const { lateMs, reminder } = hostReminder(sim, sim.objects);
+      await reminder.begin(10 * DAY, 1);
+      await sim.sleep(DAY);
+      for (const node of sim.nodes) sim.skew(node, -DAY);
+      await sim.sleep(20 * DAY);
+      expect(lateMs).toEqual([expect.closeTo(DAY, -1)]);
+    }));
+
   test("an alarm from an earlier simulation rings on time", async () => {
     const store = memoryObjects();
     await run((sim) => hostReminder(sim, store).reminder.begin(DAY, 1));
@@ -111,6 +121,21 @@ describe("alarms in skipped time", () => {
 });
 
 describe("a cluster in skipped time", () => {
+  test("users' timers and dates count skipped time", () =>
+    run(async (sim, [a]) => {
+      const sinceMs = Date.now();
+      const hours: number[] = [];
+      const note = (): void => void hours.push(Math.round((Date.now() - sinceMs) / HOUR));
+      await a.call(
+        a.spawn(() => void setInterval(note, DAY)),
+        "start",
+      );
+      await new Promise((resolve) => setTimeout(resolve, 3.5 * DAY));
+      sim.kill(a);
+      await sim.sleep(30 * DAY);
+      expect(hours).toEqual([24, 48, 72]);
+    }));
+
   test("an idle object stops after idleMs", () =>
     run(async (sim, [a]) => {
       const stops: number[] = [];

@@ -31,10 +31,24 @@ if (!existsSync(BUILT_OF) || !existsSync(join(ROOT, "build")) || readFileSync(BU
   // The contents of `src` are at the top of `build`.
   for (const file of filesIn(join("build", "tools")).filter((name) => name.endsWith(".js")))
     writeFileSync(file, readFileSync(file, "utf8").replaceAll(/("(?:\.\.\/)+)src\//g, "$1"));
+  unwrapImport(join(ROOT, "build", "api", "environment-defaults.js"));
   run(join("scripts", "embed.js"));
   run(join("scripts", "bundle.js"));
   run(join("scripts", "declarations.js"));
   writeFileSync(BUILT_OF, sources);
+}
+
+/**
+ * The compiler wraps a computed specifier in a helper, which hides the comments that tell users' bundlers to skip the import. The
+ * helper's lines stay, empty, for the source map.
+ *
+ * @param {string} file
+ */
+function unwrapImport(file) {
+  const code = readFileSync(file, "utf8")
+    .replace(/^var __rewriteRelativeImportExtension.*?^\};$/ms, (helper) => helper.replaceAll(/.+/g, ""))
+    .replace(/__rewriteRelativeImportExtension\((.*?)\)/, "$1");
+  writeFileSync(file, code);
 }
 
 function fingerprint() {

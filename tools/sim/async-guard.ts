@@ -2,7 +2,7 @@ import nodeCrypto from "node:crypto";
 import { syncBuiltinESMExports } from "node:module";
 import timers from "node:timers";
 import timersPromises from "node:timers/promises";
-import { framesAbove, isApplicationFrame } from "../../src/testing/sandbox/replace.ts";
+import { isApplicationFrame } from "../../src/testing/sandbox/replace.ts";
 import { apisOf, GLOBAL_APIS, type NondeterministicApi, replaceProperty } from "./nondeterministic-apis.ts";
 
 /** The global sources of nondeterminism, plus their equivalents in Node's built-in modules. */
@@ -84,7 +84,10 @@ export class DeterminismGuard {
   #makeCallerCheck({ displayName: shown }: NondeterministicApi): (wrapper: Callable) => void {
     const report = this.#report;
     return (wrapper) => {
-      if (!isApplicationFrame(framesAbove(wrapper)[0])) return;
+      // A plain object, because the stacks of errors have no frames during a run.
+      const trace = { stack: "" };
+      Error.captureStackTrace(trace, wrapper);
+      if (!isApplicationFrame(/^.*:\d+:\d+\)?$/m.exec(trace.stack)?.[0])) return;
       const leak = new Error(
         `${shown} in a simulation. Use the time and random numbers of the simulation instead.`,
       );

@@ -14,9 +14,11 @@ beforeAll(async () => {
 afterAll(() => nats?.[Symbol.asyncDispose]());
 
 /** Runs a server program, and connects a client to it. The client retries until the server listens. */
-async function serve(program: string) {
+async function serve(program: string, cluster: string) {
   const port = await freePort();
-  const server = new OsProcess([program], { env: { ...process.env, NATS_URL: nats.url, PORT: `${port}` } });
+  const server = new OsProcess([program], {
+    env: { ...process.env, NATS_URL: nats.url, ROLLCALL_CLUSTER: cluster, PORT: `${port}` },
+  });
   const url = `http://127.0.0.1:${port}`;
   const client = connect(url, {
     transports: ["websocket"],
@@ -37,8 +39,8 @@ const connected = (client: Socket) => eventually(() => client.connected);
 test.concurrent("a client of the Socket.IO chat example recovers its session on another server", async ({
   expect,
 }) => {
-  await using ann = await serve("examples/socket-io-chat/server.js");
-  await using bob = await serve("examples/socket-io-chat/server.js");
+  await using ann = await serve("examples/socket-io-chat/server.js", "example");
+  await using bob = await serve("examples/socket-io-chat/server.js", "example");
   await Promise.all([connected(ann.client), connected(bob.client)]);
   expect(await (await fetch(ann.url)).text()).toContain("<title>Chat</title>");
   const [annName, bobName] = [ann, bob].map(({ client }) => `guest-${client.id?.slice(0, 4)}`);
@@ -70,8 +72,8 @@ test.concurrent("the first Socket.IO program in the docs runs as printed", async
   onTestFinished(() => programs.end());
   const code = /```js\n([\s\S]*?)```/.exec(readFileSync("docs/socket-io.md", "utf8"))?.[1] ?? "";
   const program = programs.write("server.mjs", code);
-  await using ann = await serve(program);
-  await using bob = await serve(program);
+  await using ann = await serve(program, "docs");
+  await using bob = await serve(program, "docs");
   await Promise.all([connected(ann.client), connected(bob.client)]);
   ann.client.emit("say", "hello");
   await eventually(() => bob.said.length > 0);

@@ -16,7 +16,10 @@ export function hostAndProgram(host: string, script = ""): string {
 
 /** Returns the path of the program's main file, if it has one. */
 export function mainScript(): string | undefined {
-  // With `--eval`, the first argument is the user's, and may be secret. Under PM2 it is PM2's own file.
+  // With `--eval`, the first argument is the user's, and may be secret.
   if (process.execArgv.some((flag) => /^(-e|-p|-pe|--eval|--print)(=|$)/.test(flag))) return undefined;
-  return process.env["pm_exec_path"] ?? process.argv[1];
+  // Under PM2 it is PM2's own file. The variable alone says nothing, because child processes inherit it.
+  return /ProcessContainer\w*\.js$/.test(process.argv[1] ?? "")
+    ? process.env["pm_exec_path"]
+    : process.argv[1];
 }

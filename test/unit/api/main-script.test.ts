@@ -17,6 +17,7 @@ function scriptOf(flag: string, argument: string, pm2Script?: string): string | 
 test("the main script is the user's file, also under PM2", () => {
   expect(scriptOf("--enable-source-maps", "/shop.js")).toBe("/shop.js");
   expect(scriptOf("--expose-gc", "/pm2/ProcessContainer.js", "/shop.js")).toBe("/shop.js");
+  expect(scriptOf("--expose-gc", "/forked.js", "/shop.js")).toBe("/forked.js");
 });
 
 test.each(["-e", "-p", "-pe", "--eval", "--eval=1", "--print"])(

@@ -61,7 +61,10 @@ const CHECK_CLIENTS_MS = 1_000;
  *
  * @throws InvalidArgumentError for invalid options; any error from `listen`, such as for a port that is in use
  */
-export async function startService(node: ClusterNode, options: ServiceOptions = {}): Promise<Service> {
+export async function startService(
+  node: ClusterNode,
+  options: ServiceOptions = {},
+): Promise<Service & AsyncDisposable> {
   checkNode(node);
   const settings = parseServiceOptions(options);
   const parts = await createParts(
@@ -236,6 +239,10 @@ class HttpService implements Service {
   leave({ deadlineMs }: { readonly deadlineMs: number }): void {
     this.#parts.readiness.leave();
     this.#parts.sessions.leave(deadlineMs);
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.close();
   }
 
   close({ deadlineMs = CLOSE_TIMEOUT_MS }: { readonly deadlineMs?: number } = {}): Promise<void> {

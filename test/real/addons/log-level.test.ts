@@ -18,7 +18,7 @@ test.each([
     emits: { news: z.object({ text: z.string().min(1) }) },
     join: () => true,
   });
-  const service = await startService(node, { port: 0 });
+  await using service = await startService(node, { port: 0 });
   await using probes = await startProbes(node, { host: "127.0.0.1", port: 0 });
 
   write.mockClear();
@@ -33,5 +33,5 @@ test.each([
     expect((await fetch(`http://127.0.0.1:${port}/metrics`)).status).toBe(500);
     expect(write.mock.calls.length > 0, name).toBe(logs);
   }
-  await Promise.all([channels.close(), service.close()]);
+  await channels.close();
 });

@@ -14,6 +14,7 @@ import { whenAborted } from "../kernel/abort-listeners.ts";
 import { type Clock, countdown } from "../kernel/clock.ts";
 import { InvariantError, messageOf, TimeoutError } from "../kernel/errors.ts";
 import { makeIncarnation, makeName, makeNodeId, type NodeId } from "../kernel/ids.ts";
+import { WENT_AWAY } from "../kernel/internal.ts";
 import { defaultLoggers, safeLogger } from "../kernel/logger.ts";
 import type { MemorySource } from "../kernel/memory-gauge.ts";
 import { ProcessMemory } from "../kernel/process-memory.ts";
@@ -35,6 +36,7 @@ import { withLeases } from "./embedded-leases.ts";
 import { defaultsOf } from "./environment-defaults.ts";
 import { hostAndProgram, mainScript } from "./program-name.ts";
 import { RunningNode } from "./running-node.ts";
+import { wentAway } from "./went-away.ts";
 
 /** A node's external dependencies: real in production, simulated in tests. */
 export interface Environment {
@@ -56,6 +58,9 @@ export async function launch(settings: NodeSettings, environment: Environment): 
   const scope = shell.parts.scopes.get(DEFAULT_SCOPE);
   if (scope === undefined) throw new InvariantError("a node that has started has the default scope open");
   const node = new RunningNode(shell, scope, metrics, environment.neighbours);
+  Object.defineProperty(node, WENT_AWAY, {
+    value: wentAway.bind(undefined, shell.parts.core.machine, environment.bus),
+  });
   const { signal } = settings;
   void node.closed.then(whenAborted(signal, () => void node.stop()));
   if (signal?.aborted === true) void node.stop();

@@ -14,6 +14,8 @@ export const REFUSAL = Symbol.for("rollcall.refusal");
 export const CHECK_SHARE = Symbol.for("rollcall.checkShare");
 /** A property of a node: the set of functions with which add-ons report their clients. */
 export const CLIENT_SOURCES = Symbol.for("rollcall.clientSources");
+/** A method of a node: see `api/went-away.ts`. */
+export const WENT_AWAY = Symbol.for("rollcall.wentAway");
 
 /** The key of a node's `WarnIfSlow`. */
 export const WARN_IF_SLOW = Symbol.for("rollcall.warnIfSlow");
@@ -26,6 +28,8 @@ export type WarnIfSlow = (
 
 /** Each channel server joins the group of this prefix and its name, so that HTTP services know which topics belong to channels. */
 export const CHANNELS_GROUP_PREFIX = "rollcall.channels:";
+
+export const HISTORY_TYPE_PREFIX = "rollcall.history.";
 
 /** The instances of a service join the group of this prefix and its name. */
 export const SERVICE_GROUP_PREFIX = "services:";

@@ -147,6 +147,8 @@ export class NodeMachine implements NodeMachinePort {
 
   readonly isLeaving = (node: NodeId) => this.#membership.isDraining(node) || this.#scopes.isLeaving(node);
 
+  readonly absenceOf = (node: NodeId) => this.#membership.absenceOf(node);
+
   readonly roundTripMs = (node: NodeId): number => this.#membership.roundTripMs(node);
 
   hasEntriesOf(pid: Pid): boolean {

@@ -11,7 +11,7 @@ import type { Gauges } from "../kernel/gauges.ts";
 import type { Stamp } from "../kernel/hlc.ts";
 import type { NodeId, Pid } from "../kernel/ids.ts";
 import type { Value } from "../kernel/value.ts";
-import type { MembershipEffect, MembershipInput, PeerView } from "../monitor/membership-types.ts";
+import type { Absence, MembershipEffect, MembershipInput, PeerView } from "../monitor/membership-types.ts";
 import type { DetectionTimes } from "../monitor/settings.ts";
 import type { Down, NodeEvent, NodeView } from "../monitor/types.ts";
 import type { Registration } from "../resolve/types.ts";
@@ -144,6 +144,7 @@ export interface NodeMachinePort {
   isSuspect(node: NodeId): boolean;
   /** True if the peer has announced that it is draining or stopping. */
   isLeaving(node: NodeId): boolean;
+  absenceOf(node: NodeId): Absence | undefined;
   /** The measured round trip to a peer, or 0 if it is unknown. */
   roundTripMs(node: NodeId): number;
   /** True if the process holds a name or is in a group, in any open scope. */

@@ -90,6 +90,8 @@ export class FailureDetector {
     return Math.min(probeMs, this.#disconnects.nextProbeAtMs(), Math.max(judgeMs, this.#pausedUntilMs));
   }
 
+  readonly absenceOf = (peer: Peer) => this.#disconnects.absenceOf(peer);
+
   add(peer: Peer): void {
     if (this.#ring.size === 0) this.#probeRingAtMs = peer.heardAtMs;
     this.#ring.add(peer);

@@ -7,7 +7,7 @@ import {
   PROBES_UNTIL_CLEARED,
   REPORTS_PER_DISCONNECT,
 } from "./limits.ts";
-import type { MembershipCounts } from "./membership-types.ts";
+import type { Absence, MembershipCounts } from "./membership-types.ts";
 import type { DisconnectEvidence, Peer } from "./peer.ts";
 import type { ServerPaths } from "./server-paths.ts";
 import type { DetectionTimes } from "./settings.ts";
@@ -142,6 +142,11 @@ export class DisconnectTracker {
       return excusedUntilMs;
     // If the path returns at the last moment, the next heartbeat must still count.
     return this.#graceEnd(peer, evidence) + 2 * this.#times.heartbeatMs + roundTripMs;
+  }
+
+  absenceOf(peer: Peer): Absence | undefined {
+    if (peer.evidence !== undefined && !this.#isPathInDoubt(peer)) return "confirmed";
+    return peer.failedProbes > 0 ? "unconfirmed" : undefined;
   }
 
   probeDue(nowMs: number): void {

@@ -147,3 +147,6 @@ export function zeroCounts(): MembershipCounts {
     downReplaced: 0,
   };
 }
+
+/** The bus had no connection of a peer when it went down. `unconfirmed`: a broken link between servers looks the same. */
+export type Absence = "confirmed" | "unconfirmed";

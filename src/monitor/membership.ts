@@ -144,8 +144,10 @@ export class Membership {
 
   /** Returns why an incarnation went down, if that is still remembered. */
   downCause(node: NodeId): NodeDownCause | undefined {
-    return this.#peers.downCause(node);
+    return this.#peers.tombstoneOf(node)?.cause;
   }
+
+  readonly absenceOf = (node: NodeId) => this.#peers.tombstoneOf(node)?.absence;
 
   /** Returns the current table sizes. */
   gauges(): { readonly peers: number; readonly strangers: number; readonly tombstones: number } {
@@ -446,7 +448,7 @@ export class Membership {
   }
 
   #declareDown(peer: Peer, cause: NodeDownCause): void {
-    this.#peers.remove(peer, cause, this.#admission.lastNonce);
+    this.#peers.remove(peer, cause, this.#admission.lastNonce, this.#detector.absenceOf(peer));
     this.#detector.remove(peer);
     this.#admission.peerDown(peer, this.#clock.nowMs);
     this.counts[DOWN_COUNT[cause]] += 1;

@@ -1,6 +1,7 @@
 import type { NodeDownCause } from "../kernel/exit-reason.ts";
 import { type NodeId, nameOfNode } from "../kernel/ids.ts";
 import { MAX_TOMBSTONES } from "./limits.ts";
+import type { Absence } from "./membership-types.ts";
 import type { Peer } from "./peer.ts";
 
 /** The peer incarnations that are up, and tombstones for those that went down. */
@@ -36,12 +37,12 @@ export class Peers {
     this.#byName.set(peer.name, [...this.named(peer.name), peer]);
   }
 
-  remove(peer: Peer, cause: NodeDownCause, lastNonce: number): void {
+  remove(peer: Peer, cause: NodeDownCause, lastNonce: number, absence: Absence | undefined): void {
     this.#byId.delete(peer.id);
     const others = this.named(peer.name).filter((other) => other !== peer);
     if (others.length > 0) this.#byName.set(peer.name, others);
     else this.#byName.delete(peer.name);
-    this.addTombstone(peer.id, cause, lastNonce);
+    this.#tombstones.add(peer.id, cause, lastNonce, absence);
   }
 
   /** @param lastNonce the latest nonce issued; only a later one can bring this incarnation back */
@@ -49,8 +50,8 @@ export class Peers {
     this.#tombstones.add(node, cause, lastNonce);
   }
 
-  downCause(node: NodeId): NodeDownCause | undefined {
-    return this.#tombstones.causeOf(node);
+  tombstoneOf(node: NodeId): Tombstone | undefined {
+    return this.#tombstones.get(node);
   }
 
   /** Returns the highest nonce that is too old to bring `node` up. */
@@ -60,7 +61,7 @@ export class Peers {
 
   /** True if this incarnation may come up: it is not this node, has not left, and has not been replaced. */
   isAdmissible(node: NodeId): boolean {
-    if (node === this.#self || this.#tombstones.causeOf(node) === "left") return false;
+    if (node === this.#self || this.#tombstones.get(node)?.cause === "left") return false;
     return this.successorOf(node) === undefined;
   }
 
@@ -75,6 +76,7 @@ export class Peers {
 
 interface Tombstone {
   readonly cause: NodeDownCause;
+  readonly absence: Absence | undefined;
   readonly nonceFloor: number;
 }
 
@@ -84,9 +86,9 @@ export class Tombstones {
   #evictedNonceFloor = 0;
 
   /** @param floor the latest nonce issued; only a later one can bring this incarnation back */
-  add(node: NodeId, cause: NodeDownCause, floor: number): void {
+  add(node: NodeId, cause: NodeDownCause, floor: number, absence?: Absence): void {
     this.#byNode.delete(node);
-    this.#byNode.set(node, { cause, nonceFloor: floor });
+    this.#byNode.set(node, { cause, absence, nonceFloor: floor });
     if (this.#byNode.size <= MAX_TOMBSTONES) return;
     for (const [oldest, tombstone] of this.#byNode) {
       this.#byNode.delete(oldest);
@@ -100,8 +102,8 @@ export class Tombstones {
     this.#byNode.delete(node);
   }
 
-  causeOf(node: NodeId): NodeDownCause | undefined {
-    return this.#byNode.get(node)?.cause;
+  get(node: NodeId): Tombstone | undefined {
+    return this.#byNode.get(node);
   }
 
   /** Returns the highest nonce that is too old to bring `node` up. */

@@ -170,7 +170,7 @@ describe("handshake", () => {
     tombstones.add(peer, "silent", 70);
     for (let index = 0; index < MAX_TOMBSTONES; index += 1) tombstones.add(ids.newId(`t${index}`), "left", 3);
     expect(tombstones.size).toBe(MAX_TOMBSTONES);
-    expect(tombstones.causeOf(peer)).toBeUndefined();
+    expect(tombstones.get(peer)).toBeUndefined();
     expect(tombstones.floorOf(peer)).toBe(70);
   });
 

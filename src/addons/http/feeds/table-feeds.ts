@@ -5,6 +5,7 @@ import { NoLeasesError } from "../../../kernel/errors.ts";
 import { EvictingBudget } from "../../../kernel/evicting-budget.ts";
 import { type Gauges, sumOf } from "../../../kernel/gauges.ts";
 import type { Pid } from "../../../kernel/ids.ts";
+import { WENT_AWAY } from "../../../kernel/internal.ts";
 import type { Logger } from "../../../kernel/logger.ts";
 import type { Random } from "../../../kernel/random.ts";
 import type { ServiceLimits } from "../limits.ts";
@@ -262,7 +263,10 @@ export class TableFeeds {
   }
 
   #addToTimeline(table: string, scope: string | undefined, entry: TimelineEvent): void {
-    const { event, key, data } = entry;
+    const { event, key } = entry;
+    // A node from an older copy of this package lacks the method.
+    const isGone = Reflect.get(this.#options.node, WENT_AWAY)?.(entry.data["reason"]) === true;
+    const data = isGone ? { ...entry.data, wentAway: true } : entry.data;
     const what = [table, event, metricLabel(data)].filter((word) => word !== undefined).join(" ");
     this.#counts.set(what, (this.#counts.get(what) ?? 0) + 1);
     const at = new Date(this.#options.clock.now().wallMs).toISOString();
@@ -276,7 +280,7 @@ export class TableFeeds {
       ...(scope === undefined ? {} : { scope }),
       ...data,
     });
-    this.#lostNodes.apply(table, entry, at);
+    this.#lostNodes.apply(table, { event, key, data }, at);
     this.#timeline.append({ key, event, text });
   }
 }

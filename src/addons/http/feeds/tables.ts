@@ -8,13 +8,9 @@ import type {
   StrictHolder,
   StrictNameEvent,
 } from "../../../index.ts";
-import type { ExitReason } from "../../../kernel/exit-reason.ts";
 import { toJson } from "../json.ts";
 import type { Row, TableFeed } from "./feed.ts";
 import { type Page, PagedMap, type PageQuery } from "./paged-map.ts";
-
-/** In a larger cluster, heartbeats are so rare that `busGraceMs` can end before a node is suspected. */
-const MAX_NODES_FOR_EARLY_SUSPICION = 250;
 
 /*
  * Copies of the node's tables, built from its watch events. They are updated together with the feeds, so that a snapshot is
@@ -255,22 +251,10 @@ export class NodesTable extends Table<NodeView> {
       return;
     }
     const { kind, node } = event;
-    const mark = kind === "down" && this.#wentAway(node.id, event.reason) ? { wentAway: true } : {};
     if (kind === "down") this.byKey.delete(node.id);
     else this.put(node.id, node);
     const data =
-      kind === "down"
-        ? { ...nodeJson(node), state: "down", reason: toJson(event.reason), ...mark }
-        : nodeJson(node);
+      kind === "down" ? { ...nodeJson(node), state: "down", reason: toJson(event.reason) } : nodeJson(node);
     emitChange(feed, emit, { event: kind, key: node.id, data });
-  }
-
-  /**
-   * True if the node's own connection has closed, as when its program ends. A broken link between NATS servers gives the same cause,
-   * but only after `busGraceMs`, by when the node has become suspect.
-   */
-  #wentAway(id: string, reason: ExitReason): boolean {
-    if (reason.kind !== "nodeDown" || reason.cause !== "disconnected") return false;
-    return this.byKey.size <= MAX_NODES_FOR_EARLY_SUSPICION && this.byKey.get(id)?.value.state === "up";
   }
 }

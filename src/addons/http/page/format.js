@@ -149,11 +149,12 @@ const END_REASONS = {
  * Describes why a registration or membership ended.
  *
  * @param {Reason} reason
+ * @param {boolean} [wentAway]
  * @returns {Part[]}
  */
-export function describeEnd(reason) {
+export function describeEnd(reason, wentAway = false) {
   if (reason.kind === "nodeDown")
-    return [userText(nodeName(reason.node ?? "")), ` ${describeNodeDown({ reason })}`];
+    return [userText(nodeName(reason.node ?? "")), ` ${describeNodeDown({ reason, wentAway })}`];
   if (reason.kind === "takenOver") return ["it was taken over by ", userText(nodeName(reason.by ?? ""))];
   return [END_REASONS[reason.kind] ?? "it ended"];
 }

@@ -240,11 +240,11 @@ export class Timeline {
         ],
       };
     return {
-      tone: toneOf(reason),
+      tone: toneOf(timelineEvent),
       parts: [
         userText(timelineEvent.name),
         " (AP) is free",
-        ...(reason === undefined ? [] : [" because ", ...describeEnd(reason)]),
+        ...(reason === undefined ? [] : [" because ", ...describeEnd(reason, timelineEvent.wentAway)]),
       ],
     };
   }
@@ -314,24 +314,24 @@ function describeNodeEvent(timelineEvent) {
  * @param {TimelineEvent} timelineEvent
  * @returns {{ tone: Tone, parts: Part[] }}
  */
-function describeGroupEvent({ event, group, node, reason }) {
+function describeGroupEvent(timelineEvent) {
+  const { event, group, node, reason } = timelineEvent;
   const nodeLabel = userText(nodeName(node));
   if (event === "joined") return { tone: "good", parts: [nodeLabel, " joined group ", userText(group)] };
   if (event === "updated")
     return { tone: "calm", parts: ["A member of ", userText(group), " on ", nodeLabel, " has new metadata"] };
   /** @type {Part[]} */
   let why = [];
-  if (reason?.kind === "nodeDown") why = [` because it ${describeNodeDown({ reason })}`];
+  if (reason?.kind === "nodeDown") why = [` because it ${describeNodeDown(timelineEvent)}`];
   else if (reason !== undefined && reason.kind !== "released") why = [" because ", ...describeEnd(reason)];
-  return { tone: toneOf(reason), parts: [nodeLabel, " left group ", userText(group), ...why] };
+  return { tone: toneOf(timelineEvent), parts: [nodeLabel, " left group ", userText(group), ...why] };
 }
 
-/** @param {Reason | undefined} reason */
-function toneOf(reason) {
-  // Whether a disconnect is a fault shows in the node's own entry.
-  return reason?.cause === "silent" || reason?.kind === "error" || reason?.kind === "leaseLost"
-    ? "bad"
-    : "calm";
+/** @param {TimelineEvent} timelineEvent */
+function toneOf(timelineEvent) {
+  const { reason } = timelineEvent;
+  if (reason?.kind === "nodeDown") return hasEnded(timelineEvent) ? "calm" : "bad";
+  return reason?.kind === "error" || reason?.kind === "leaseLost" ? "bad" : "calm";
 }
 
 /**

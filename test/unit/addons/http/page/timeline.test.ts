@@ -33,6 +33,17 @@ describe("the timeline", () => {
     expect(tones()).toEqual(["calm", "bad", "warn", "good"]);
   });
 
+  test("the removals of a node that went away are no faults", () => {
+    const gone = { node: nodeOf("oslo"), reason: silent("oslo"), wentAway: true };
+    timeline.add(builder.event("groups", "left", { group: "caches", ...gone }));
+    timeline.add(builder.event("names", "unregistered", { name: "boss", ...gone }));
+    expect(words()).toEqual([
+      "boss (AP) is free because oslo went away",
+      "oslo left group caches because it went away",
+    ]);
+    expect(tones()).toEqual(["calm", "calm"]);
+  });
+
   test("the dashboard timeline groups a lost node's removals into one entry for names and one for members", () => {
     for (let index = 0; index < 1_000; index += 1) {
       timeline.add(builder.unregistered(`shard/${index}`, "perth", silent("perth"), index));

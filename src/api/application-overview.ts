@@ -4,8 +4,14 @@ import type { Clock } from "../kernel/clock.ts";
 import { sumOf } from "../kernel/gauges.ts";
 import { getOrCreate } from "../kernel/get-or-create.ts";
 import { compareText, type NodeId } from "../kernel/ids.ts";
+import { HISTORY_TYPE_PREFIX } from "../kernel/internal.ts";
 import { LATENCY_BUCKETS_MS } from "../kernel/telemetry.ts";
-import type { ApplicationReport, ClientReport, ReportRow } from "./application-report.ts";
+import {
+  type ApplicationReport,
+  type ClientReport,
+  type ReportRow,
+  UNANSWERED_KINDS,
+} from "./application-report.ts";
 import { summarize } from "./call-reports.ts";
 import type { ClusterNode } from "./cluster-node.ts";
 import { singletonsOf, unhostedTypes } from "./overview.ts";
@@ -30,6 +36,7 @@ type Reports = ReadonlyMap<NodeId, Readonly<Collected<ApplicationReport>>>;
 
 /** A row of a node's latest report. Rates are taken per node, so that a node that joins or leaves causes no jump. */
 interface Sample extends ReportRow {
+  readonly node: NodeId;
   readonly rate: number | undefined;
   readonly errorRate: number | undefined;
 }
@@ -46,12 +53,13 @@ export function openApplicationOverview(node: ClusterNode, clock: Clock) {
     return {
       services: servicesIn(node, groups, reports),
       objects: objectTypesIn(node, groups, reports),
+      unanswered: unansweredIn(reports),
       singletons: singletonsOf(node).slice(0, MAX_ROWS),
       clients: (["channels", "socket.io"] as const).flatMap((kind) => clientsIn(kind, reports)),
       nodes: Array.from(reports, ([id, { latest, status }]) => ({
         node: id,
         status,
-        services: latest?.services.length ?? 0,
+        services: latest?.serviceCount ?? 0,
         serviceNames: namesOf(latest?.services ?? [], ({ name }) => name).slice(0, MAX_EXAMPLES),
         objects: sumOf(latest?.objects ?? [], ({ name, size }) => (isInternalType(name) ? 0 : size)),
         clients: sumOf(latest?.clients ?? [], ({ size }) => size),
@@ -107,6 +115,16 @@ function objectTypesIn(node: ClusterNode, groups: readonly string[], reports: Re
   });
 }
 
+function unansweredIn(reports: Reports) {
+  const samples = samplesOf(reports, ({ unanswered = [] }) => unanswered);
+  return UNANSWERED_KINDS.flatMap(({ code, target }) => {
+    const rows = samples.get(`${target} ${code}`)?.filter(({ count }) => count > 0) ?? [];
+    return rows.length === 0
+      ? []
+      : { target, code, ...placesOf(rows), errors: counterOf(rows, "count", "rate") };
+  });
+}
+
 function clientsIn(kind: ClientReport["name"], reports: Reports) {
   const serversOf = ({ clients }: ApplicationReport) => clients.filter(({ name }) => name === kind);
   const servers = [...reports].flatMap(([node, { latest }]) =>
@@ -127,6 +145,7 @@ function clientsIn(kind: ClientReport["name"], reports: Reports) {
     errors: errorsOf(samples),
     roomCount: Math.max(rooms.length, ...servers.map(({ roomCount }) => roomCount)),
     partial: servers.some((server) => server.roomCount > server.rooms.filter(({ size }) => size > 0).length),
+    partialMessages: servers.some(({ omitsMessages }) => omitsMessages),
     rooms: rooms.slice(0, MAX_ROOMS),
   };
 }
@@ -137,7 +156,7 @@ export function samplesOf(
   rowsOf: (report: ApplicationReport) => readonly ReportRow[],
 ): ReadonlyMap<string, readonly Sample[]> {
   const samples = new Map<string, Sample[]>();
-  for (const { latest, previous } of reports.values()) {
+  for (const [node, { latest, previous }] of reports) {
     if (latest === undefined) continue;
     const spanMs = latest.atMs - (previous ?? latest).atMs;
     const hasRates = previous !== undefined && spanMs > 0 && spanMs <= MAX_RATE_SPAN_MS;
@@ -149,6 +168,7 @@ export function samplesOf(
         before && (Math.max(0, (row[field] ?? 0) - (before[field] ?? 0)) * 1_000) / spanMs;
       getOrCreate(samples, row.name, () => []).push({
         ...row,
+        node,
         rate: rateOf("count"),
         errorRate: rateOf("errors"),
       });
@@ -208,5 +228,5 @@ function namesOf<T>(items: readonly T[], nameOf: (item: T) => string | undefined
 
 /** True for the object types of channel histories. */
 function isInternalType(type: string): boolean {
-  return type.startsWith("rollcall.history.");
+  return type.startsWith(HISTORY_TYPE_PREFIX);
 }

@@ -4,11 +4,20 @@ import type { Objects } from "../features/objects/objects.ts";
 import type { Services } from "../features/services/services.ts";
 import { sumOf } from "../kernel/gauges.ts";
 import { LATENCY_BUCKETS_MS } from "../kernel/telemetry.ts";
-import type { Histogram } from "../runtime/metrics.ts";
+import type { CallTarget, Histogram, OutgoingCalls } from "../runtime/metrics.ts";
 
 /** A report has at most this many services, and as many object types: those with the most calls. */
 const MAX_REPORTED_ROWS = 200;
 const MAX_REPORTED_SOURCES = 16;
+
+/** The failures that only a caller can count. An object counts the calls that it refuses, but a service does not. */
+export const UNANSWERED_KINDS = [
+  { target: "service", code: "TIMEOUT" },
+  { target: "service", code: "NODE_DOWN" },
+  { target: "service", code: "LIMIT_EXCEEDED" },
+  { target: "object", code: "TIMEOUT" },
+  { target: "object", code: "NODE_DOWN" },
+] as const;
 
 /** The figures of one service, object type or room on one node. */
 export interface ReportRow {
@@ -29,6 +38,8 @@ export interface ClientReport extends ReportRow {
   readonly rooms: readonly ReportRow[];
   /** How many rooms with clients were seen, including those that are not listed. */
   readonly roomCount: number;
+  /** True if `rooms` may lack some of the messages that were sent to a room. */
+  readonly omitsMessages?: boolean;
 }
 
 export type ClientSource = () => ClientReport;
@@ -40,6 +51,10 @@ export interface ApplicationReport {
   readonly services: readonly ReportRow[];
   readonly objects: readonly ReportRow[];
   readonly clients: readonly ClientReport[];
+  /** Includes the services that are not listed. */
+  readonly serviceCount?: number;
+  /** This node's own calls that got no answer. Each row is named by its target and code. */
+  readonly unanswered?: readonly ReportRow[];
 }
 
 /** Unlike `stats()`, this visits no process. */
@@ -48,6 +63,7 @@ export function applicationReportOf(
   services: Services,
   objects: Objects,
   sources: ReadonlySet<ClientSource>,
+  outgoing: Readonly<Record<CallTarget, OutgoingCalls>>,
 ): ApplicationReport {
   const served = Object.entries(services.stats()).filter(([, { instances }]) => instances > 0);
   const { byType } = objects.stats();
@@ -61,6 +77,12 @@ export function applicationReportOf(
       })),
     ),
     clients: [...sources].slice(0, MAX_REPORTED_SOURCES).map((source) => source()),
+    serviceCount: served.length,
+    unanswered: UNANSWERED_KINDS.map(({ code, target }) => ({
+      name: `${target} ${code}`,
+      size: 0,
+      count: outgoing[target].snapshot().failures[code] ?? 0,
+    })),
   };
 }
 

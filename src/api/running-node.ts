@@ -193,7 +193,8 @@ export class RunningNode implements ClusterNode {
     shell.parts.inbox.reporter = new NodeReporter(
       shell.parts.core,
       () => statsOf(this.#parts, this.#objects, this.#services),
-      (atMs) => applicationReportOf(atMs, this.#services, this.#objects, clientSources),
+      (atMs) =>
+        applicationReportOf(atMs, this.#services, this.#objects, clientSources, this.#parts.core.outgoing),
     );
     attachFactory(this, PUBSUB_FACTORY, (options) => openPubSub(partsOf(this), options));
     const warnIfSlow: WarnIfSlow = (promise, describe) =>

@@ -17,6 +17,7 @@ export class SocketTraffic {
 
   count(namespace: string, rooms: readonly unknown[]): void {
     this.#traffic.countMessage();
+    if (!this.#traffic.countsRooms) return;
     for (const room of rooms)
       if (!this.#isSocketId(namespace, room)) this.#traffic.countInRoom(labelOf(namespace, room));
   }

@@ -6,6 +6,11 @@ export const MAX_COUNTED_ROOMS = 1_000;
 /** A report looks at this many rooms besides the counted ones, and lists the busiest. */
 export const MAX_SCANNED_ROOMS = 10_000;
 export const MAX_REPORTED_ROOMS = 20;
+/**
+ * Counting by room costs a lookup per message, so it pauses after this many messages without a report. The first allowance gives a
+ * small application exact figures, however late its page is opened.
+ */
+export const MAX_UNREPORTED_MESSAGES = { first: 10_000, later: 1_000_000 } as const;
 /** Rooms with longer names are not listed. */
 const MAX_NAME_CHARS = 256;
 
@@ -18,6 +23,7 @@ export interface RoomRow {
 interface RoomReport {
   readonly count: number;
   readonly roomCount: number;
+  readonly omitsMessages: boolean;
   readonly rooms: readonly RoomRow[];
 }
 
@@ -39,14 +45,20 @@ export function addClientSource(node: object, signal: AbortSignal, source: Clien
 /** Counts the messages that one server sends. Only the sender counts a broadcast, so the servers' counts can be added. */
 export class RoomTraffic {
   #total = 0;
+  #pausesAfter: number = MAX_UNREPORTED_MESSAGES.first;
+  #hasLostCounts = false;
   readonly #rooms = new Map<string, { count: number; reported: number }>();
+
+  get countsRooms(): boolean {
+    return this.#total <= this.#pausesAfter;
+  }
 
   countMessage(room?: string): void {
     this.#total += 1;
-    if (room !== undefined) this.countInRoom(room);
+    if (room !== undefined && this.countsRooms) this.countInRoom(room);
   }
 
-  /** For a message that has been counted, and has several rooms. */
+  /** For a message that has been counted, and has several rooms. Call it only while `countsRooms`. */
   countInRoom(room: string): void {
     const counter = this.#rooms.get(room);
     if (counter !== undefined) counter.count += 1;
@@ -68,10 +80,14 @@ export class RoomTraffic {
       counter.reported = counter.count;
     }
     rows.sort((a, b) => b.score - a.score || b.count - a.count);
+    const isFull = this.#rooms.size === MAX_COUNTED_ROOMS;
+    this.#hasLostCounts ||= isFull || !this.countsRooms;
+    this.#pausesAfter = this.#total + MAX_UNREPORTED_MESSAGES.later;
+    const omitsMessages =
+      this.#hasLostCounts || rows.findLastIndex(({ count }) => count > 0) >= MAX_REPORTED_ROOMS;
     // A full table drops its quietest rooms, so that rooms that have become busy get a place.
-    if (this.#rooms.size === MAX_COUNTED_ROOMS)
-      for (const { name } of rows.slice(MAX_COUNTED_ROOMS / 2)) this.#rooms.delete(name);
+    if (isFull) for (const { name } of rows.slice(MAX_COUNTED_ROOMS / 2)) this.#rooms.delete(name);
     const rooms = rows.slice(0, MAX_REPORTED_ROOMS).map(({ score: _, ...row }) => row);
-    return { count: this.#total, roomCount: clients.size, rooms };
+    return { count: this.#total, roomCount: clients.size, omitsMessages, rooms };
   }
 }

@@ -23,7 +23,8 @@ import { nodeName } from "./safe-text.js";
  *   failures: { node: string, reason: string }[] }} Singleton
  * @typedef {{ name: string, clients: number, messages: Counter }} Room
  * @typedef {Places & { kind: "channels" | "socket.io", clients: number, messages: Counter, errors: Counter, roomCount: number,
- *   partial: boolean, rooms: Room[] | null }} Clients
+ *   partial: boolean, partialMessages: boolean, rooms: Room[] | null }} Clients
+ * @typedef {Places & { target: "service" | "object", code: string, errors: Counter }} Unanswered
  *
  * @typedef {{ value: string, caption: string, isFault?: boolean }} Figure
  * @typedef {{ key: string, name: string, summary: Part[], figures: Figure[], faults?: Part[], trend?: number | null,
@@ -31,6 +32,12 @@ import { nodeName } from "./safe-text.js";
  */
 
 const KIND_NAMES = { channels: "Channels", "socket.io": "Socket.IO" };
+/** @type {Readonly<Record<string, string>>} */
+const UNANSWERED_CAUSES = {
+  TIMEOUT: "too slow, or running nowhere",
+  NODE_DOWN: "its node went down",
+  LIMIT_EXCEEDED: "too busy, or over a limit",
+};
 const COMPACT = new Intl.NumberFormat("en", { notation: "compact", maximumSignificantDigits: 3 });
 
 /** @param {number} count */
@@ -41,6 +48,35 @@ export function formatCount(count) {
 /** @param {number} perSecond */
 export function formatRate(perSecond) {
   return `${perSecond < 1_000 ? roundForDisplay(perSecond) : COMPACT.format(perSecond)}/s`;
+}
+
+/**
+ * Puts failing entries first and unused ones last. Sorting by the figures themselves would move rows at every poll.
+ *
+ * @template {Called & { failing?: unknown[] }} T
+ * @param {T[]} entries
+ */
+export function byAttention(entries) {
+  const rankOf = (/** @type {T} */ { active, calls, errors, failing = [], nodeCount }) => {
+    if (errors.total > 0 || failing.length > 0 || nodeCount === 0) return 0;
+    return calls.total + active > 0 ? 1 : 2;
+  };
+  return [...entries].sort((a, b) => rankOf(a) - rankOf(b));
+}
+
+/**
+ * @param {Unanswered} unanswered
+ * @returns {Row}
+ */
+export function describeUnanswered(unanswered) {
+  const { code, errors, target } = unanswered;
+  return {
+    key: `unanswered ${target} ${code}`,
+    name: `${target === "service" ? "A service" : "An object"}: ${UNANSWERED_CAUSES[code] ?? "failed"}`,
+    summary: [`${code} for callers `, ...describePlaces(unanswered)],
+    figures: [{ ...counterFigure(errors, "error"), isFault: true }],
+    trend: errors.perSecond,
+  };
 }
 
 /**
@@ -70,8 +106,7 @@ export function describeType(type, maxBucketMs) {
   const faults = failing.flatMap(({ key, reason, times }) => [
     userText(typeof key === "string" ? key : JSON.stringify(key)),
     ` could not start (${pluralize(times, "time")}): `,
-    userText(reason),
-    ". ",
+    ...asSentence(reason),
   ]);
   if (nodeCount === 0)
     faults.push("No node hosts it. Called by ", ...formatList(missedBy.map(nodeName)), ".");
@@ -102,7 +137,10 @@ export function describeClients(entries) {
   const servers = entries.map((entry) => {
     const { clients, errors, kind, messages, partial, roomCount, rooms } = entry;
     const isCut = partial || roomCount > (rooms?.length ?? 0);
-    const note = rooms === null ? " · room names need an admin token" : " · the busiest rooms are listed";
+    const note =
+      rooms === null
+        ? " · room names need an admin token"
+        : ` · only the busiest rooms are ${partial ? "counted" : "listed"}`;
     return {
       key: kind,
       name: KIND_NAMES[kind],
@@ -117,14 +155,14 @@ export function describeClients(entries) {
     };
   });
   const rooms = entries
-    .flatMap(({ kind, partial, rooms }) => (rooms ?? []).map((room) => ({ kind, partial, ...room })))
+    .flatMap(({ rooms, ...entry }) => (rooms ?? []).map((room) => ({ ...entry, ...room })))
     .sort((a, b) => b.clients - a.clients)
-    .map(({ clients, kind, messages, name, partial }) => ({
+    .map(({ clients, kind, messages, name, partial, partialMessages }) => ({
       key: `${kind} ${name}`,
       name,
       isRoom: true,
       summary: entries.length > 1 ? [KIND_NAMES[kind]] : [],
-      figures: [counterFigure(messages, "message", partial), figure(clients, "client", partial)],
+      figures: [counterFigure(messages, "message", partialMessages), figure(clients, "client", partial)],
       trend: messages.perSecond,
     }));
   return [...servers, ...rooms];
@@ -142,10 +180,14 @@ export function describeSingleton({ failures, name, running, standingBy, strict 
   const faults = failures.flatMap(({ node, reason }) => [
     userText(nodeName(node)),
     ": ",
-    userText(reason),
-    ". ",
+    ...asSentence(reason),
   ]);
   return { key: `singleton ${name}`, name, strict, summary, faults, figures: [] };
+}
+
+/** @param {string} reason */
+function asSentence(reason) {
+  return [userText(reason), /[.!?]$/.test(reason) ? " " : ". "];
 }
 
 /** Longer lists of node names would wrap. The list of nodes shows what each one runs. */

@@ -1,9 +1,11 @@
 import { getJson } from "./api.js";
 import {
+  byAttention,
   describeClients,
   describeService,
   describeSingleton,
   describeType,
+  describeUnanswered,
   formatCount,
   formatRate,
 } from "./application-rows.js";
@@ -20,11 +22,11 @@ import { showStates } from "./type-states.js";
 /* Displays the answer of `/v1/application`. It is polled, because the server has to query other nodes for it. */
 
 /**
- * @import { Clients, Counter, ObjectType, Row, Service, Singleton } from "./application-rows.js"
+ * @import { Clients, Counter, ObjectType, Row, Service, Singleton, Unanswered } from "./application-rows.js"
  * @typedef {{ node: string, status: string, services: number, serviceNames: string[], objects: number, clients: number }} Workload
  * @typedef {{ services: Service[], objects: ObjectType[], singletons: Singleton[], clients: Clients[], nodes: Workload[],
- *   maxBucketMs: number }} Application
- * @typedef {"service" | "object" | "client" | "singleton"} Kind
+ *   unanswered: Unanswered[], maxBucketMs: number }} Application
+ * @typedef {"service" | "unanswered" | "object" | "client" | "singleton"} Kind
  */
 
 const MAX_ROWS = 120;
@@ -71,18 +73,19 @@ export function drawApplication(application, text, showsInternal) {
  * @param {boolean} showsInternal
  * @returns {[Kind, Row[]][]}
  */
-function listsOf({ clients, maxBucketMs, objects, services, singletons }, showsInternal) {
+function listsOf({ clients, maxBucketMs, objects, services, singletons, unanswered }, showsInternal) {
   const types = objects.filter(({ failing, internal }) => showsInternal || !internal || failing.length > 0);
   return [
-    ["service", services.map((service) => describeService(service, maxBucketMs))],
-    ["object", types.map((type) => describeType(type, maxBucketMs))],
+    ["service", byAttention(services).map((service) => describeService(service, maxBucketMs))],
+    ["unanswered", unanswered.map(describeUnanswered)],
+    ["object", byAttention(types).map((type) => describeType(type, maxBucketMs))],
     ["client", describeClients(clients)],
     ["singleton", singletons.map(describeSingleton)],
   ];
 }
 
 /** @param {Application} application */
-function tilesOf({ clients, objects, services }) {
+function tilesOf({ clients, objects, services, unanswered }) {
   const called = [...services, ...objects.filter(({ internal }) => !internal)];
   const tile = (/** @type {string} */ key, /** @type {Counter[]} */ counters) => {
     const rates = counters.flatMap(({ perSecond }) => perSecond ?? []);
@@ -102,7 +105,7 @@ function tilesOf({ clients, objects, services }) {
     ),
     tile(
       "errors",
-      [...called, ...clients].map(({ errors }) => errors),
+      [...called, ...unanswered, ...clients].map(({ errors }) => errors),
     ),
     { key: "clients", total: connected, trend: connected, caption: "connected" },
     tile(

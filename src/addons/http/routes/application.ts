@@ -4,6 +4,7 @@ import type { ServiceEnv, ServiceParts } from "../context.ts";
 import { count, latency, strings } from "../reports.ts";
 import { singletonView } from "../schemas.ts";
 import { endpoint } from "./endpoint.ts";
+import { withoutRoomNames } from "./objects.ts";
 
 const list = <S extends z.ZodRawShape>(description: string, shape: S) =>
   z.array(z.object(shape)).readonly().openapi({ description });
@@ -54,6 +55,13 @@ export const applicationView = z.object({
       reason: z.string(),
     }),
   }),
+  unanswered: list("Calls that got no answer, as their callers count them", {
+    target: z.enum(["service", "object"]),
+    code: z.string(),
+    ...places,
+    nodeCount: count("How many nodes made such calls"),
+    errors: counter("Calls that failed with this code"),
+  }),
   singletons: z.array(singletonView).readonly(),
   clients: list("One entry for channels and one for Socket.IO, if they are used", {
     kind: z.enum(["channels", "socket.io"]),
@@ -62,7 +70,10 @@ export const applicationView = z.object({
     errors: counter("Joins, handlers and messages that failed on a channel server"),
     roomCount: count("Rooms with clients"),
     partial: flag(
-      "A server has reported only its 20 busiest rooms, so all figures on rooms are lower bounds",
+      "A server has reported only its 20 busiest rooms, so `roomCount` and the rooms' clients are lower bounds",
+    ),
+    partialMessages: flag(
+      "The rooms' messages are lower bounds: a server has sent to rooms that it does not report, or paused counting while no client asked",
     ),
     rooms: list("The 50 largest rooms. null: the server has tokens, and this one does not allow admin", {
       name: z.string(),
@@ -104,6 +115,10 @@ export function addApplicationRoute(
     const view: z.output<typeof applicationView> = await operations.application();
     // The name of a room may be the key of an object, or the id of a login session.
     if (access.isAdminOrOpen(c.req.header("authorization"))) return c.json(view, 200);
-    return c.json({ ...view, clients: view.clients.map((entry) => ({ ...entry, rooms: null })) }, 200);
+    const objects = view.objects.map((type) => withoutRoomNames(type.name, type));
+    return c.json(
+      { ...view, objects, clients: view.clients.map((entry) => ({ ...entry, rooms: null })) },
+      200,
+    );
   });
 }

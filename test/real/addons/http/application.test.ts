@@ -1,10 +1,12 @@
 import { createServer } from "node:http";
+import { connect as connectTcp, createServer as createTcpServer } from "node:net";
+import { pipeline } from "node:stream";
 import { Server } from "socket.io";
 import { io as connect } from "socket.io-client";
 import { expect, test } from "vitest";
 import { applicationView } from "../../../../src/addons/http/routes/application.ts";
 import { startService } from "../../../../src/http.ts";
-import { defineObject, defineService, natsBus, startNode } from "../../../../src/index.ts";
+import { defineObject, defineService, embeddedBus, natsBus, startNode } from "../../../../src/index.ts";
 import { createAdapter, createEmitter } from "../../../../src/socket-io.ts";
 import { eventually } from "../../../support/eventually.ts";
 import { freePort } from "../../../support/free-port.ts";
@@ -57,13 +59,82 @@ test("/v1/application sums all nodes, and names rooms only to an admin", async (
   await eventually(async () => (await viewOf("admin")).clients[0]?.nodeCount === 1);
 });
 
+test("/v1/application counts calls that no instance answers", async () => {
+  await using fixture = await ServiceFixture.start();
+  const { node, service } = await fixture.serve();
+  for (let index = 0; index < 201; index += 1)
+    node.serve(defineService(`job${index}`, { calls: { run: () => 1 } }));
+  const Missing = defineService("missing", { calls: { run: () => 1 } });
+  const Cart = defineObject("cart", { state: () => 0, calls: { touch: () => 1 } });
+  await expect(node.service(Missing, { timeoutMs: 20 }).run()).rejects.toThrow();
+  await expect(node.object(Cart, "a", { timeoutMs: 20 }).touch()).rejects.toThrow();
+  const timeout = { code: "TIMEOUT", firstNodes: [node.id], errors: { total: 1 } };
+  expect(await (await fetch(`${service.url}/v1/application`)).json()).toMatchObject({
+    unanswered: [
+      { target: "service", ...timeout },
+      { target: "object", ...timeout },
+    ],
+    nodes: [{ services: 201 }],
+  });
+});
+
+test("a failing history names its room only to an admin", async () => {
+  await using fixture = await ServiceFixture.start();
+  const { node, service } = await fixture.serve({ tokens });
+  const History = defineObject("rollcall.history.chat", {
+    state: () => 0,
+    onStart: () => Promise.reject(new Error("cannot read room:private")),
+    calls: { touch: () => 1 },
+  });
+  node.host(History);
+  await expect(node.object(History, "room:private").touch()).rejects.toThrow();
+  for (const path of ["application", "objects"])
+    for (const { scope, token } of tokens) {
+      const response = await fetch(`${service.url}/v1/${path}`, {
+        headers: { authorization: `Bearer ${token}` },
+      });
+      const text = await response.text();
+      expect(text).toContain('"times":');
+      expect(text.includes("room:private")).toBe(scope === "admin");
+    }
+});
+
+async function firstLossAfter(url: string, fault: () => unknown): Promise<string> {
+  const { body } = await fetch(`${url}/v1/watch/lost-nodes`);
+  await fault();
+  let text = "";
+  for await (const chunk of body ?? []) {
+    text += Buffer.from(chunk);
+    if (/"cause":"(?!left).*\n/.test(text)) break;
+  }
+  return text;
+}
+
+test("a node that ends with the embedded bus's host has gone away", async () => {
+  const [port, proxyPort] = [await freePort(), await freePort()];
+  const failureDetection = { heartbeatMs: 100, suspectAfterMs: 400, busGraceMs: 1_000 };
+  const options = { cluster: "together", failureDetection };
+  await using host = await startNode({ ...options, bus: embeddedBus({ port }) });
+  await using near = await startNode({ ...options, bus: embeddedBus({ port }) });
+  // The proxy takes one connection, so its node never reaches the next host.
+  const proxy = createTcpServer((socket) => {
+    proxy.close();
+    pipeline(socket, connectTcp(port, "127.0.0.1"), socket, () => {});
+  }).listen(proxyPort, "127.0.0.1");
+  await using _far = await startNode({ ...options, bus: natsBus({ servers: `127.0.0.1:${proxyPort}` }) });
+  const service = await startService(near, { port: 0 });
+  await using _closing = { [Symbol.asyncDispose]: () => service.close({ deadlineMs: 100 }) };
+  await eventually(() => near.nodes().length === 3);
+  expect(await firstLossAfter(service.url, () => host.stop())).toMatch(/"cause":"silent".*"wentAway":true/);
+});
+
 test("a node behind a broken NATS route has not gone away", async () => {
   await using nats = await startNatsCluster({ size: 2, proxied: true });
   const failureDetection = {
     heartbeatMs: 100,
-    suspectAfterMs: 400,
+    suspectAfterMs: 3_000,
     disconnectGraceMs: 200,
-    busGraceMs: 1_500,
+    busGraceMs: 500,
   };
   const start = (index: number) =>
     startNode({
@@ -76,13 +147,7 @@ test("a node behind a broken NATS route has not gone away", async () => {
   const service = await startService(near, { port: 0 });
   await using _closing = { [Symbol.asyncDispose]: () => service.close({ deadlineMs: 100 }) };
   await eventually(() => near.nodes().length === 2);
-  const { body } = await fetch(`${service.url}/v1/watch/lost-nodes`);
-  nats.cut(0, 1);
-  let text = "";
-  for await (const chunk of body ?? []) {
-    text += Buffer.from(chunk);
-    if (/"cause".*\n/.test(text)) break;
-  }
+  const text = await firstLossAfter(service.url, () => nats.cut(0, 1));
   expect(text).toContain('"cause":"disconnected"');
   expect(text).not.toContain("wentAway");
 });

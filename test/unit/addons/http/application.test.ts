@@ -1,7 +1,9 @@
 import { expect, test } from "vitest";
+import { byAttention } from "../../../../src/addons/http/page/application-rows.js";
 import {
   MAX_COUNTED_ROOMS,
   MAX_REPORTED_ROOMS,
+  MAX_UNREPORTED_MESSAGES,
   RoomTraffic,
 } from "../../../../src/addons/web/room-traffic.ts";
 import { samplesOf } from "../../../../src/api/application-overview.ts";
@@ -79,4 +81,43 @@ test("a room that becomes busy gets a place in a full table", () => {
   expect([count, rooms.length]).toEqual([MAX_COUNTED_ROOMS + 1, MAX_REPORTED_ROOMS]);
   traffic.countMessage("late");
   expect(traffic.report(clients).rooms[0]).toEqual({ name: "late", size: 5, count: 1 });
+});
+
+test("counting by room pauses until a report is requested", () => {
+  const traffic = new RoomTraffic();
+  const { first } = MAX_UNREPORTED_MESSAGES;
+  for (const [count, inRoom] of [
+    [2 * first, first],
+    [4 * first, 3 * first],
+  ]) {
+    for (let index = 0; index < 2 * first; index += 1) traffic.countMessage("lobby");
+    expect(traffic.report(new Map())).toMatchObject({
+      count,
+      omitsMessages: true,
+      rooms: [{ count: inRoom }],
+    });
+  }
+});
+
+test("a sender without clients reports that it omits rooms", () => {
+  const traffic = new RoomTraffic();
+  for (let index = 0; index < MAX_REPORTED_ROOMS; index += 1) traffic.countMessage(`user:${index}`);
+  expect(traffic.report(new Map()).omitsMessages).toBe(false);
+  traffic.countMessage("lobby");
+  expect(traffic.report(new Map()).omitsMessages).toBe(true);
+});
+
+test("failing services are listed first, and unused ones last", () => {
+  const service = (name: string, calls: number, errors: number) => ({
+    ...{ name, nodeCount: 1, firstNodes: [], counted: 1, active: 0, meanMs: null, p99Ms: null },
+    calls: { total: calls, perSecond: null },
+    errors: { total: errors, perSecond: null },
+  });
+  const sorted = byAttention([
+    service("a", 0, 0),
+    service("b", 1, 0),
+    service("c", 9, 0),
+    service("d", 1, 1),
+  ]);
+  expect(sorted.map(({ name }) => name)).toEqual(["d", "b", "c", "a"]);
 });

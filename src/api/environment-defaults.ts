@@ -62,13 +62,15 @@ export function defaultsOf(options: object): EnvironmentDefaults | undefined {
 
 async function loadDriver(kind: LeaseKind): Promise<LeaseDriver> {
   // Hidden from bundlers, or every bundle would need the optional package of Redis.
-  const specifier = ["rollcall", kind].join("/");
+  const name = ["rollcall", kind].join("/");
+  const isRedis = kind === "redis";
   try {
-    return await import(/* webpackIgnore: true */ /* @vite-ignore */ specifier);
+    // esbuild follows the literal branch, and still writes one file. A plain literal would make other bundlers split their output.
+    return await import(/* webpackIgnore: true */ /* @vite-ignore */ isRedis ? name : "rollcall/jetstream");
   } catch (error) {
     const remedy = messageOf(error).includes("ioredis")
       ? "Run npm install ioredis"
       : `In a bundle, pass leases: ${kind}Leases(…) to startNode`;
-    throw new Error(`${specifier} cannot be loaded. ${remedy}.`, { cause: error });
+    throw new Error(`${name} cannot be loaded. ${remedy}.`, { cause: error });
   }
 }

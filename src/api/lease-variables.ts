@@ -64,16 +64,17 @@ export function readLeaseVariables(
   { nats, natsCredentials }: Pick<LeaseVariables, "nats" | "natsCredentials">,
 ): LeaseVariables {
   const parsed = parseVariables(schema, LEASE_VARIABLES, read);
-  if (
-    (parsed.ROLLCALL_LEASES === "redis" && parsed.REDIS_URLS === undefined) ||
-    (parsed.ROLLCALL_LEASES === "jetstream" && nats === undefined)
-  )
-    throw invalidSetting("ROLLCALL_LEASES", parsed.ROLLCALL_LEASES, LEASE_VARIABLES.ROLLCALL_LEASES);
+  const kind = parsed.ROLLCALL_LEASES;
+  const [needed, servers] = kind === "redis" ? ["REDIS_URLS", parsed.REDIS_URLS] : ["NATS_URL", nats];
+  if (kind !== undefined && servers === undefined) {
+    const message = `ROLLCALL_LEASES is "${kind}", but ${needed} is not set. It must be ${LEASE_VARIABLES.ROLLCALL_LEASES}.`;
+    throw new InvalidArgumentError("ROLLCALL_LEASES", kind, LEASE_VARIABLES.ROLLCALL_LEASES, message);
+  }
   return {
     nats,
     natsCredentials,
     redis: parsed.REDIS_URLS,
-    leases: parsed.ROLLCALL_LEASES ?? (parsed.REDIS_URLS === undefined ? undefined : "redis"),
+    leases: kind ?? (parsed.REDIS_URLS === undefined ? undefined : "redis"),
     leaseTtlMs: parsed.ROLLCALL_LEASE_TTL_MS,
     leaseNamespace: parsed.ROLLCALL_LEASE_NAMESPACE,
     leaseReplicas: parsed.ROLLCALL_LEASE_REPLICAS,

@@ -140,6 +140,7 @@ test.each(["jetstream", "redis"])("a program and the command line share strict n
 
 test.each([
   [{ REDIS_URLS: "redis://:hunter2@127.0.0.1:1,redis://127.0.0.1:2" }, /REDIS_URLS.*odd number/],
+  [{ ROLLCALL_LEASES: "redis", REDIS_URL: "redis://127.0.0.1:1" }, /but REDIS_URLS is not set/],
   [{ ROLLCALL_LEASES: "etcd" }, /ROLLCALL_LEASES/],
   [{ ROLLCALL_LEASES: "jetstream", ROLLCALL_LEASE_NAMESPACE: "a.b" }, /ROLLCALL_LEASE_NAMESPACE/],
 ])("a node starts despite the unusable lease variables %j, and warns", async (variables, reason) => {

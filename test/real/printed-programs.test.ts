@@ -1,5 +1,5 @@
 import { readdirSync, readFileSync } from "node:fs";
-import { cp, readFile, symlink, writeFile } from "node:fs/promises";
+import { cp, readFile, rename, symlink, writeFile } from "node:fs/promises";
 import { join, resolve } from "node:path";
 import type { Page } from "playwright-core";
 import { beforeAll, expect, test } from "vitest";
@@ -9,6 +9,7 @@ import { codeOf, DocReader } from "../support/doc-reader.ts";
 import { eventually } from "../support/eventually.ts";
 import { freePort } from "../support/free-port.ts";
 import { HttpClient } from "../support/http-client.ts";
+import { NatsServer } from "../support/nats-server.ts";
 import type { OsProcess } from "../support/os-process.ts";
 import { PackedArchive } from "../support/packed-archive.ts";
 import { says, textOf, visit } from "../support/page-visit.ts";
@@ -351,6 +352,21 @@ follow(
     await Promise.all(["app.mjs", "bundle.mjs"].map(deploy));
   },
 );
+
+test("a bundle runs the deploy guide's strict singleton on JetStream", async () => {
+  const page = "docs/guides/deploy.md";
+  await using nats = await NatsServer.start({ jetstream: true });
+  await using reader = await DocReader.open(archive, page);
+  const [job] = /node\.singleton\([^`]+/.exec(await readFile(page, "utf8")) ?? [];
+  const program = `import { optionsFromEnvironment, startNode } from "rollcall";
+    const node = await startNode(optionsFromEnvironment());
+    const startBilling = () => console.log("billing runs");
+    ${job}`;
+  await writeFile(join(reader.folder, "app.mjs"), program);
+  await reader.run("npx esbuild");
+  await rename(join(reader.folder, "node_modules"), join(reader.folder, "unused"));
+  await reader.shell(`NATS_URL=${nats.url} ROLLCALL_LEASES=jetstream node bundle.mjs`).says("billing runs");
+});
 
 /** Hosts the type that the backup guide refers to. It answers each line of input with the list. */
 const LISTS = `import { defineObject, fileObjects, optionsFromEnvironment, startNode } from "rollcall";

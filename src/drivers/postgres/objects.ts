@@ -15,7 +15,9 @@ import {
   encodePrefixes,
   TAKES_ANY_KEY,
 } from "../../features/objects/stores/id.ts";
+import { withLocation } from "../../features/objects/stores/location.ts";
 import { withRequest } from "../../features/objects/stores/request.ts";
+import { looseFields } from "../../kernel/unknown-fields.ts";
 import { inEmptyContext } from "../../kernel/user-code.ts";
 import type { PostgresPool } from "./connections.ts";
 import { Database } from "./database.ts";
@@ -43,7 +45,14 @@ export function postgresObjects(pool: PostgresPool, options: PostgresObjectsOpti
   const checked = checkPostgresObjects(pool, options);
   // Without a listener, a server that closes an idle connection would end the program.
   checked.pool.on?.("error", () => undefined);
-  return new PostgresObjects(new Database(checked.pool, checked.table), statementsFor(quoted(checked.table)));
+  const store = new PostgresObjects(
+    new Database(checked.pool, checked.table),
+    statementsFor(quoted(checked.table)),
+  );
+  return withLocation(store, () => {
+    const { connectionString, database, host, port } = looseFields(looseFields<"options">(pool).options);
+    return ["postgres", quoted(checked.table), connectionString, host, port, database];
+  });
 }
 
 class PostgresObjects implements ObjectStore {

@@ -1,4 +1,6 @@
 import type { ObjectStore } from "../../features/objects/store.ts";
+import { withLocation } from "../../features/objects/stores/location.ts";
+import { looseFields } from "../../kernel/unknown-fields.ts";
 import type { RedisClient } from "./objects/access.ts";
 import { checkRedisObjects, type RedisObjectsOptions } from "./objects/options.ts";
 import { RedisObjectStore } from "./objects/store.ts";
@@ -17,5 +19,10 @@ export function redisObjects(
   server: string | RedisClient,
   options: RedisObjectsOptions = {},
 ): ObjectStore & AsyncDisposable {
-  return new RedisObjectStore(checkRedisObjects(server, options));
+  const settings = checkRedisObjects(server, options);
+  return withLocation(new RedisObjectStore(settings), () => {
+    if (typeof server === "string") return ["redis", settings.namespace, server];
+    const { db, host, port } = looseFields<"db" | "host" | "port">(looseFields<"options">(server).options);
+    return ["redis", settings.namespace, host, port, db];
+  });
 }

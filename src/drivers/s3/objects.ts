@@ -2,6 +2,7 @@ import type { S3Client } from "@aws-sdk/client-s3";
 import { z } from "zod";
 import { checkBusOptions } from "../../clients/options.ts";
 import type { ObjectStore } from "../../features/objects/store.ts";
+import { withLocation } from "../../features/objects/stores/location.ts";
 import { SystemRandom } from "../../kernel/system-random.ts";
 import { hasMethod } from "../../kernel/unknown-fields.ts";
 import { BucketFiles } from "./bucket.ts";
@@ -36,5 +37,6 @@ const schema: z.ZodType<S3ObjectsOptions> = z.strictObject({
 export function s3Objects(options: S3ObjectsOptions): ObjectStore {
   const { bucket, client, prefix = "rollcall/" } = checkBusOptions("s3Objects", schema, options, EXPECTED);
   const random = new SystemRandom();
-  return new S3ObjectStore(new BucketFiles(client, bucket, prefix, random), random);
+  const store = new S3ObjectStore(new BucketFiles(client, bucket, prefix, random), random);
+  return withLocation(store, () => ["s3", bucket, prefix]);
 }

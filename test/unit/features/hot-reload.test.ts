@@ -1,3 +1,6 @@
+import { inspect } from "node:util";
+import { Redis } from "ioredis";
+import { Pool } from "pg";
 import { describe, expect, test } from "vitest";
 import { z } from "zod";
 import type { AnyDefinition } from "../../../src/features/objects/types.ts";
@@ -5,10 +8,15 @@ import {
   type ClusterNode,
   defineObject,
   defineService,
+  fileObjects,
   type HostOptions,
   memoryObjects,
+  type ObjectStore,
   type Self,
 } from "../../../src/index.ts";
+import { postgresObjects } from "../../../src/postgres.ts";
+import { redisObjects } from "../../../src/redis.ts";
+import { s3Objects } from "../../../src/s3.ts";
 import { type Simulation, simulate } from "../../../src/testing.ts";
 import { collectGarbage } from "../../support/heap.ts";
 import { collect, ServiceCluster } from "./services/cluster.ts";
@@ -194,6 +202,28 @@ test("another kind of store causes a warning", async () => {
   load("old");
   load("new", {}, { store: { claim, due, save } });
   expect(cluster.log.at(-1)?.message).toContain("keeps its first one");
+});
+
+const poolOf = (connectionString: string) => new Pool({ connectionString });
+
+test.each<[string, (name: string) => ObjectStore]>([
+  ["folder", (name) => fileObjects(`.tmp/${name}`)],
+  ["Redis URL", (name) => redisObjects(`redis://:hunter2@127.0.0.1:1/${name.length}`)],
+  ["Redis client", (name) => redisObjects(new Redis({ lazyConnect: true, port: name.length }))],
+  ["Redis namespace", (namespace) => redisObjects("redis://127.0.0.1:1", { namespace })],
+  ["database", (name) => postgresObjects(poolOf(`postgres://me:hunter2@127.0.0.1:1/${name}`))],
+  ["table", (table) => postgresObjects(poolOf("postgres://127.0.0.1:1"), { table })],
+  ["bucket", (bucket) => s3Objects({ client: { send() {} } as never, bucket })],
+])("a store with another %s causes a warning", async (_, open) => {
+  const { cluster, load } = await setUp(true);
+  // The simulated clock cannot wait for a real server.
+  const offline = { claim: async () => ({ turn: 1n }), due: async () => [], dueShards: async () => [] };
+  const warningsAfter = (name: string) => {
+    load(name, {}, { store: Object.assign(open(name), offline) });
+    return cluster.log.filter(({ message }) => message.includes("keeps its first one")).length;
+  };
+  expect(["first", "first", "second"].map(warningsAfter)).toEqual([0, 0, 1]);
+  expect(inspect([cluster.log, open("first")], { showHidden: true })).not.toContain("hunter2");
 });
 
 test("a replaced service finishes its work, and gives new calls to the new code", async () => {

@@ -2,11 +2,12 @@ import { InvalidArgumentError } from "../../../kernel/errors.ts";
 import { quote } from "../../../kernel/quote.ts";
 import { keyOfText, shardOfObject } from "../shards.ts";
 import type { ObjectStore } from "../store.ts";
+import { isSameLocation } from "../stores/location.ts";
 import type { AnyDefinition } from "../types.ts";
 import type { TypeHost } from "./host.ts";
 
 const STORE_KEPT =
-  "host() with `replace` was given another kind of store, but keeps its first one. Restart the program to change the store.";
+  "host() with `replace` was given another store, but keeps its first one. Restart the program to change the store.";
 
 /**
  * Returns the definition with which a running host continues. It is always a new object, by which activations know that they are
@@ -24,8 +25,8 @@ export function replacementFor(
     const message = `Cannot replace the object type ${quote(host.type)}: ${obstacle}`;
     throw new InvalidArgumentError("type", host.type, "a type that can replace the hosted one", message);
   }
-  // Not an error, because a minifier can give one class two names.
-  if (store?.constructor?.name !== host.store?.store.constructor?.name)
+  // Not an error, because one database can have two addresses, and a minifier can give one class two names.
+  if (store !== undefined && host.store !== undefined && !isSameLocation(store, host.store.store))
     host.cluster.logger.warn({ object: host.type }, STORE_KEPT);
   return Object.create(definition, { together: { value: host.definition.together } });
 }

@@ -31,6 +31,7 @@ import { KeyLister } from "./file/key-lister.ts";
 import { FIRST_MARK, markName, obsoleteStateFiles } from "./file/mark.ts";
 import { ObjectFolder } from "./file/object-folder.ts";
 import { checkType, decodeKey, encodeId, TAKES_ANY_KEY } from "./id.ts";
+import { withLocation } from "./location.ts";
 import { extendWhileReceiving } from "./request.ts";
 
 /** Limit on concurrent operations. Each has one file open, and most systems allow a process 1,024. Node.js works on 4 at a time. */
@@ -54,8 +55,10 @@ const MAX_ROUNDS = 1_000;
 export function fileObjects(folder: string): ObjectStore {
   if (typeof folder !== "string" || folder === "" || folder.includes("\0"))
     throw new InvalidArgumentError("fileObjects.folder", folder, "the path of a folder");
+  const path = resolve(folder);
   return (
-    (simulation.caller?.()?.sandbox.objects as ObjectStore | undefined) ?? new FileObjects(resolve(folder))
+    (simulation.caller?.()?.sandbox.objects as ObjectStore | undefined) ??
+    withLocation(new FileObjects(path), () => ["file", path])
   );
 }
 

@@ -1,10 +1,4 @@
-import {
-  BusClosedError,
-  DuplicateNodeError,
-  InvalidArgumentError,
-  type NodeClosed,
-  RollcallError,
-} from "rollcall";
+import { BusClosedError, DuplicateNodeError, type NodeClosed, RollcallError } from "rollcall";
 
 /** What a node was to start with. */
 export interface Plan {
@@ -45,7 +39,6 @@ export function lossOf({ error }: NodeClosed, { cluster, name }: Plan): string {
 function problemOfCluster(error: RollcallError, { busPort, cluster, name, natsUrl }: Plan): string {
   if (error instanceof DuplicateNodeError)
     return `The cluster ${cluster} already has a node called ${name}. Stop it, or choose your own cluster with --cluster.`;
-  if (natsUrl !== undefined && error instanceof InvalidArgumentError) return `NATS_URL: ${error.message}`;
   if (!(error instanceof BusClosedError)) return `${name} cannot start: ${error.message}`;
   if (natsUrl !== undefined)
     return `${error.message} The address comes from NATS_URL. Without NATS_URL, no server is needed.`;

@@ -1,5 +1,5 @@
 import { createServer, type Server } from "node:http";
-import { embeddedBus, natsBus } from "rollcall";
+import { optionsFromEnvironment } from "rollcall";
 import { lossOf, type Plan, problemOf } from "./problems.ts";
 import { openSite } from "./site.ts";
 
@@ -31,10 +31,13 @@ async function run(): Promise<void> {
   const address = server.address();
   tell({ kind: "listening", port: typeof address === "object" ? address?.port : undefined });
   const ports = await told();
-  const bus =
-    NATS_URL === undefined ? embeddedBus({ port: plan.busPort }) : natsBus({ servers: NATS_URL.split(",") });
+  const options = optionsFromEnvironment({
+    ...process.env,
+    ROLLCALL_CLUSTER: cluster,
+    ROLLCALL_BUS_PORT: busPort,
+  });
   const nowMs = () => performance.now();
-  await using site = await openSite({ name, cluster, bus, server, host, ports, nowMs });
+  await using site = await openSite({ ...options, name, server, host, ports, nowMs });
   tell({ kind: "ready" });
   // A web server without a node would keep visitors for whom nothing happens; without it they go to the others.
   const closed = await Promise.race([ended(), site.closed]);

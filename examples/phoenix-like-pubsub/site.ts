@@ -1,5 +1,5 @@
 import type { Server } from "node:http";
-import { type Bus, createPresence, createPubSub, type NodeClosed, startNode } from "rollcall";
+import { createPresence, createPubSub, type NodeClosed, type NodeOptions, startNode } from "rollcall";
 import { createChannels } from "rollcall/channels";
 import { z } from "zod";
 import { hostsOf } from "./hosts.ts";
@@ -7,10 +7,8 @@ import { addNodes } from "./nodes.ts";
 import { readPage, servePage } from "./page-files.ts";
 import { addTalk, type Visitor } from "./talk.ts";
 
-export interface SiteOptions {
+export interface SiteOptions extends NodeOptions {
   readonly name: string;
-  readonly cluster: string;
-  readonly bus: Bus;
   /** It listens already. It is closed with the site. */
   readonly server: Server;
   /** On which host it does. */
@@ -38,10 +36,10 @@ const Id = z.string().regex(/^[a-z0-9]{8,32}$/);
  * @throws what `startNode` throws
  */
 export async function openSite(options: SiteOptions): Promise<Site> {
-  const { bus, cluster, host, name, nowMs, ports, server } = options;
+  const { host, name, nowMs, ports, server, ...nodeOptions } = options;
   const page = readPage();
   const origins = hostsOf(host).flatMap((each) => ports.map((at) => `http://${each}:${at}`));
-  const node = await startNode({ cluster, name, bus });
+  const node = await startNode({ ...nodeOptions, name });
   const app = createChannels<Visitor>(node, {
     name: NAME,
     connect: ({ params }) => {

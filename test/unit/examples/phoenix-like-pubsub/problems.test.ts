@@ -69,8 +69,9 @@ test.each<[string, unknown, Plan, string]>([
   },
 );
 
-test("an invalid NATS address is reported as an error in NATS_URL", () => {
-  expect(problemOf(new InvalidArgumentError("servers", "x y", "addresses"), ON_NATS)).toMatch(/^NATS_URL: /);
+test("an invalid variable is reported under its own name", () => {
+  const error = new InvalidArgumentError("ROLLCALL_SECRET", "x", "longer");
+  expect(problemOf(error, ON_NATS)).toBe(`${ON_NATS.name} cannot start: ${error.message}`);
 });
 
 test("the pub-sub example gives no advice for a startup error that no option can fix", () => {

@@ -54,6 +54,14 @@ const SCENARIOS: readonly Scenario[] = [
   },
   {
     samples: [
+      ["guides/first-app", "// server.mjs"],
+      ["guides/first-app", "// buy.mjs"],
+    ],
+    use: `sim.sleep(25 * 3_600_000).then(() => node.object(objectNamed("cart"), "ann").add(5))`,
+    prints: "total 12; 5",
+  },
+  {
+    samples: [
       ["guides/worker-pool", "// worker.mjs"],
       ["guides/worker-pool", "// submit.mjs"],
     ],

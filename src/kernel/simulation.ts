@@ -4,7 +4,7 @@ import type { Clock } from "./clock.ts";
 export interface SimulatedCaller {
   readonly clock: Clock;
   readonly sandbox: {
-    readonly objects: unknown;
+    readonly fileStore: unknown;
     startNode(options: unknown): unknown;
     assign(server: object, node: object): void;
   };

@@ -44,12 +44,15 @@ function earlierWorkMs(atMs: number, entry: DeadlineEntry): number {
 
 /** Runs all deadlines of a node on one timer. Setting or cancelling a deadline costs O(log n). */
 export class Deadlines {
+  /** For keep-alives and long polls: see `backgroundOf`. */
+  readonly background: Deadlines;
   readonly #clock: Clock;
   readonly #alarm: Alarm;
   readonly #heap = new DueHeap<DeadlineEntry>();
 
   constructor(clock: Clock) {
     this.#clock = clock;
+    this.background = clock.skipping === undefined ? this : new Deadlines(clock.skipping.background);
     const idleUntil = (): number => this.#heap.entries.reduce(earlierWorkMs, Number.POSITIVE_INFINITY);
     this.#alarm = new Alarm(clock, () => this.#expireDue(), idleUntil);
   }
@@ -81,6 +84,7 @@ export class Deadlines {
   close(): void {
     this.#alarm.close();
     this.#heap.clear();
+    if (this.background !== this) this.background.close();
   }
 
   #expireDue(): void {

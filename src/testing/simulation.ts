@@ -67,6 +67,7 @@ export class Simulation {
     this.#random = world.random.fork("workload");
     this.objects = sandbox.objects;
     this.leases = sandbox.leases;
+    if (setup !== undefined) sandbox.fileStore = sandbox.objects;
   }
 
   /** The nodes that have joined and were neither killed nor stopped, in the order in which they were started. */

@@ -21,6 +21,7 @@ interface Poll {
  */
 export class SkippingClock extends VirtualClock {
   skippedMs = 0;
+  readonly skipping: NonNullable<Clock["skipping"]> = this.viewsOf(this);
   /** For frames in transit. A skip does not pass them, but they do not count for `nextTimerMs`. */
   readonly transit: Clock = {
     now: () => this.now(),
@@ -63,8 +64,10 @@ export class SkippingClock extends VirtualClock {
     };
   }
 
-  /** @param toMs at most `nextTimerMs`, `nextArrivalMs` and `nextPollMs()` */
-  skipTo(toMs: number): void {
+  /** @param untilMs at most `nextTimerMs`, `nextArrivalMs` and `nextPollMs()` */
+  skipTo(untilMs: number): void {
+    // Skipped polls were due before the timer that ends the skip, so they must fire first.
+    const toMs = Math.max(this.now().monotonicMs, untilMs - MIN_DELAY_MS);
     const byMs = toMs - this.now().monotonicMs;
     for (const poll of this.#polls) {
       poll.cancel();
@@ -75,8 +78,20 @@ export class SkippingClock extends VirtualClock {
     this.jumpTo(toMs);
   }
 
+  /** Returns `Clock.skipping` for this clock, or for one that follows it. */
+  viewsOf(clock: Clock): NonNullable<Clock["skipping"]> {
+    const skippedMs = (): number => this.skippedMs;
+    return {
+      background: this.#background(clock, "jumps"),
+      leases: this.#background(clock, "stops"),
+      get skippedMs() {
+        return skippedMs();
+      },
+    };
+  }
+
   /** Returns a view of `clock` in which no monotonic time passes during a skip. */
-  background(clock: Clock, wall: "jumps" | "stops"): Clock {
+  #background(clock: Clock, wall: "jumps" | "stops"): Clock {
     return {
       now: (): Now => {
         const { monotonicMs, wallMs } = clock.now();

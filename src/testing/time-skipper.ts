@@ -1,7 +1,7 @@
 import type { ClusterNode } from "../api/cluster-node.ts";
 import { partsOf } from "../api/running-node.ts";
-import type { SearchHints } from "../features/objects/host/search-hints.ts";
-import type { Clock } from "../kernel/clock.ts";
+import { SEARCH_INTERVAL_MS, type SearchHints } from "../features/objects/host/search-hints.ts";
+import type { Cancel, Clock } from "../kernel/clock.ts";
 import { TaskSchedule } from "../kernel/task-schedule.ts";
 import type { NodeSettings } from "../node/options.ts";
 import { SkippingClock } from "./skipping-clock.ts";
@@ -43,7 +43,9 @@ export class TimeSkipper implements SearchHints {
   /** Nodes' wall clocks may differ, so each search by the wall clock is scheduled for each offset from virtual time. */
   readonly #wall = { searches: new Set<number>(), offsets: new Set<number>() };
   readonly #searches = new TaskSchedule();
-  readonly #preparations: (() => void)[] = [];
+  readonly #storeReaders = new Map<(aheadMs: number) => void, Clock>();
+  /** When the stores were last read, and for a skip to which time. */
+  #lastRead: { readonly atMs: number; readonly toMs: number } | undefined;
   #playUntilMs = 0;
   readonly #lastSeen = { poll: "", leaseChange: "" };
 
@@ -52,23 +54,19 @@ export class TimeSkipper implements SearchHints {
     const { arbiterTimeoutMs, busGraceMs, deadAfterMs, disconnectGraceMs } = failureDetection;
     const timeoutsMs = deadAfterMs + busGraceMs + disconnectGraceMs + arbiterTimeoutMs + limits.resolverMs;
     this.#faultMs = Math.max(this.#faultMs, PLAY_MS.fault + timeoutsMs);
-    const { clock } = this;
-    const skipping: Clock["skipping"] = {
-      background: clock.background(nodeClock, "jumps"),
-      leases: clock.background(nodeClock, "stops"),
-      get skippedMs() {
-        return clock.skippedMs;
-      },
-    };
-    Object.assign(nodeClock, { skipping, searchHints: this });
+    Object.assign(nodeClock, { skipping: this.clock.viewsOf(nodeClock), searchHints: this });
   }
 
   /** Called when a fault begins or ends, and when a node comes or goes. */
   onFault(): void {
+    this.searchNow();
     this.#play(this.#faultMs);
   }
 
-  readonly searchNow = (): void => this.#play(PLAY_MS.poll);
+  readonly searchNow = (): void => {
+    this.#lastRead = undefined;
+    this.#play(PLAY_MS.poll);
+  };
 
   searchAt(wallMs: number): void {
     const { offsets, searches } = this.#wall;
@@ -77,8 +75,10 @@ export class TimeSkipper implements SearchHints {
     for (const offsetMs of offsets) this.#searches.at(wallMs - offsetMs, this.searchNow);
   }
 
-  beforeNextSkip(prepare: () => void): void {
-    this.#preparations.push(prepare);
+  beforeSkips(nodeClock: Clock, read: (aheadMs: number) => void): Cancel {
+    this.#storeReaders.set(read, nodeClock);
+    this.#lastRead = undefined;
+    return () => this.#storeReaders.delete(read);
   }
 
   /** Called between events. Skips ahead if the cluster is quiet, but not beyond `limitMs`. */
@@ -99,7 +99,8 @@ export class TimeSkipper implements SearchHints {
     const toMs = Math.min(timerMs, clock.nextPollMs() - (hasCalls ? CALL_LEAD_MS : 0));
     const mayAwaitIo = toMs === limitMs && nowMs - clock.skippedMs < AWAIT_IO_MS;
     if (toMs < minMs || mayAwaitIo) this.#play(Math.min(toMs - nowMs, PLAY_MS.poll));
-    else if (this.#isSteady(running) && this.#isPrepared()) clock.skipTo(Math.min(toMs, clock.nextArrivalMs));
+    else if (this.#isSteady(running) && this.#hasReadStores(present, toMs))
+      clock.skipTo(Math.min(toMs, clock.nextArrivalMs));
   }
 
   get #nowMs(): number {
@@ -137,10 +138,13 @@ export class TimeSkipper implements SearchHints {
     return this.#playUntilMs <= this.#nowMs;
   }
 
-  #isPrepared(): boolean {
-    if (this.#preparations.length === 0) return true;
-    for (const prepare of this.#preparations.splice(0)) prepare();
-    this.#play(PLAY_MS.poll);
-    return false;
+  /** Starts the reads if they are missing. Short skips share one, so that a store is not read more often than without skips. */
+  #hasReadStores(nodes: readonly SkippedNode[], toMs: number): boolean {
+    const last = this.#lastRead;
+    if (last !== undefined && (toMs === last.toMs || toMs < last.atMs + SEARCH_INTERVAL_MS)) return true;
+    this.#lastRead = { atMs: this.#nowMs, toMs };
+    for (const [read, nodeClock] of this.#storeReaders)
+      if (nodes.some(({ clock }) => clock === nodeClock && !clock.isPaused)) read(toMs - this.#nowMs);
+    return this.#storeReaders.size === 0;
   }
 }

@@ -47,6 +47,6 @@ test("all samples of the users' pages start their node from the environment", ()
   expect(starts.filter((start) => !start.includes("optionsFromEnvironment()"))).toEqual([]);
 });
 
-test("the simulation example in the docs passes", async () => {
-  expect(await runProgram("docs/testing.md", "simulate(").ended()).toBe(0);
+test.each(["sim.partition(", "30 * DAY"])("the docs' simulation with %s passes", async (text) => {
+  expect(await runProgram("docs/testing.md", text).ended()).toBe(0);
 });

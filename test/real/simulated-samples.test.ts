@@ -10,6 +10,8 @@ interface Scenario {
   readonly samples: readonly Sample[];
   /** An expression that uses what the samples have started. Its value is printed. */
   readonly use?: string;
+  /** An expression for the further variables that a fragment needs. */
+  readonly given?: string;
   readonly prints: string;
 }
 
@@ -69,31 +71,113 @@ const SCENARIOS: readonly Scenario[] = [
   },
   { samples: [["guides/run-a-job-once", "// job.mjs"]], prints: "report for 2023-" },
   { samples: [["guides/one-owner-per-user", "// login.mjs"]], prints: "has phone" },
+  {
+    samples: [
+      ["api", "await node.drain()"],
+      ["limits", "startNode("],
+      ["processes", "doubler"],
+    ],
+    prints: "42",
+  },
+  {
+    samples: [["api", "SIGINT"]],
+    given: 'void setTimeout(() => process.emit("SIGTERM"), 2_000)',
+    prints: "up; closed: stopped",
+  },
+  {
+    samples: [["api", "names.watch()"]],
+    given: 'void setTimeout(() => node.names.register("lobby", worker).then(() => node.stop()), 100)',
+    prints: "lobby",
+  },
+  {
+    samples: [["callbacks", "tenants.run"]],
+    given: '{ tenants: new AsyncLocalStorage(), job: "job", work: console.log }',
+    prints: "job",
+  },
+  {
+    samples: [["processes", "node.monitor"]],
+    given: '{ pid: (await sim.start("b")).spawn().pid, timer: setTimeout(() => sim.kill("b"), 100) }',
+    prints: "is unreachable",
+  },
+  {
+    samples: [
+      ["scaling", '"europe"'],
+      ["scaling", "presence.fetch"],
+    ],
+    given: '{ id: "ann", socket: { send: console.log } }',
+    prints: "hello",
+  },
+  { samples: [["names", "mostOrders"]], use: 'node.call({ name: "cart" }, 0)', prints: "worker" },
+  {
+    samples: [
+      ["objects", "LIST_FULL"],
+      ["objects", "node.watch("],
+    ],
+    given: "{ List: hostList(node), timer: setTimeout(() => node.stop(), 5_000) }",
+    prints: "live [ 'milk' ]",
+  },
+  {
+    samples: [["http", "startService("]],
+    use: 'fetch("http://127.0.0.1:4782/livez").then(({ status }) => status)',
+    prints: "; 200",
+  },
+  {
+    samples: [["socket-io", "httpServer.listen"]],
+    use: `new Promise((done) => {
+      const socket = ioClient("http://127.0.0.1:3000", { forceNew: true, transports: ["websocket"] }).on("said", done);
+      socket.on("connect", () => createEmitter(node).to("lobby").emit("said", "from another node"));
+    })`,
+    prints: "from another node",
+  },
+  {
+    samples: [
+      ["socket-io", "httpServer.listen"],
+      ["scaling", '"europe"'], // Takes a round trip, in which the node learns of the server.
+      ["socket-io", "createEmitter(node)"],
+    ],
+    use: "node.closed",
+    prints: "stopped",
+  },
+  {
+    samples: [["guides/deploy", "// app.mjs"]],
+    given: 'void setTimeout(() => process.emit("SIGTERM"), 2_000)',
+    prints: "drained",
+  },
 ];
 
 /** Runs each scenario twice with one seed. Samples that are only fragments find their variables among the globals. */
 const RUNNER = `
+import { AsyncLocalStorage } from "node:async_hooks";
 import { createServer } from "node:http";
 import { format } from "node:util";
 import * as rollcall from "rollcall";
 import { createChannels } from "rollcall/channels";
 import { connect } from "rollcall/channels/client";
+import { createEmitter } from "rollcall/socket.io";
 import { simulate } from "rollcall/testing";
+import { io as ioClient } from "socket.io-client";
 import { z } from "zod";
 
 const { log } = console;
-async function run(files, use) {
-  for (const round of [1, 2]) {
+function hostList(node) {
+  const List = defineObject("list", { state: () => [], calls: { add: (self, todo) => self.state.push(todo) }, reads: { todos: (state) => state } });
+  node.host(List);
+  return List;
+}
+async function run(files, given, use) {
+  // Socket.IO fills its pools of random bytes at the first connection, which adds events. Round 0 is for that.
+  for (const round of String(use).includes("ioClient") ? [0, 1, 2] : [1, 2]) {
     const lines = [];
     console.log = (...values) => lines.push(format(...values));
-    const report = await simulate({ seeds: 1, nodes: 1, async workload(sim) {
+    const report = await simulate({ seeds: 1, nodes: 1, setup() {}, async workload(sim) {
       const [node] = sim.nodes;
       Object.assign(globalThis, rollcall, { createChannels, createServer, z, node, worker: node.spawn(() => "worker") });
+      Object.assign(globalThis, await given(sim));
       for (const file of files) await import(file + "?" + round);
       if (use) console.log(await use(sim));
       await sim.sleep(2_000);
     } });
-    log(JSON.stringify({ printed: lines.join("; "), report }));
+    if (round > 0) log(JSON.stringify({ printed: lines.join("; "), report }));
   }
 }
 `;
@@ -102,7 +186,7 @@ async function codeOf([page, text]: Sample): Promise<string> {
   const blocks = [...readFileSync(`docs/${page}.md`, "utf8").matchAll(/```[jt]s\n(.*?)```/gs)];
   const code =
     blocks.find(([block]) => block.includes(text))?.[1] ?? expect.unreachable(`${text} in ${page}`);
-  return (await transformWithOxc(code, "sample.ts")).code;
+  return (await transformWithOxc(`${code}export {};`, "sample.ts")).code;
 }
 
 test("the docs' samples run unchanged inside simulate, alike in each run of a seed", async ({
@@ -112,12 +196,12 @@ test("the docs' samples run unchanged inside simulate, alike in each run of a se
   onTestFinished(() => programs.end());
   programs.write("shop.mjs", await codeOf(["guides/first-app", "// shop.mjs"]));
   let code = RUNNER;
-  for (const [index, { samples, use }] of SCENARIOS.entries()) {
+  for (const [index, { given, samples, use }] of SCENARIOS.entries()) {
     const files = samples.map(async (sample, part) => {
       programs.write(`${index}-${part}.mjs`, await codeOf(sample));
       return `./${index}-${part}.mjs`;
     });
-    code += `await run(${JSON.stringify(await Promise.all(files))}, ${use && `(sim) => ${use}`});\n`;
+    code += `await run(${JSON.stringify(await Promise.all(files))}, async (sim) => (${given}), ${use && `(sim) => ${use}`});\n`;
   }
   const program = programs.run(
     "runner",

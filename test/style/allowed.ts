@@ -31,6 +31,7 @@ export const ALLOWED: readonly Allowance[] = [
     ["node:timers", "setImmediate"],
     "waits for promises with a real immediate",
   ),
+  ...allow("src/testing/sandbox/ports.ts", ["setTimeout"], "a method of sockets"),
   ...allow("src/testing/sandbox/time.ts", ["hrtime"], "replaces it in a simulation"),
   ...allow(
     "src/testing/sandbox/timers.ts",

@@ -1,4 +1,4 @@
-import type { Cancel } from "../../kernel/clock.ts";
+import { ALWAYS_IDLE, type Cancel } from "../../kernel/clock.ts";
 import type { Gauges } from "../../kernel/gauges.ts";
 import type { ClientConnection, Transport } from "./connection.ts";
 import type { Incoming } from "./frame-scan.ts";
@@ -186,10 +186,12 @@ export class LongPollTransport implements Transport {
     this.#cancelTimer?.();
     this.#timerAtMs = deadlineMs;
     if (deadlineMs === Number.POSITIVE_INFINITY) return;
-    this.#cancelTimer = systemClock().after(deadlineMs - monotonicMs(), () => {
+    const tick = (): void => {
       // A timer can fire slightly early, and is then set again for the same deadline.
       this.#timerAtMs = undefined;
       this.#step({ kind: "tick" });
-    });
+    };
+    const idleUntil = this.#answers.size > 0 ? ALWAYS_IDLE : undefined;
+    this.#cancelTimer = systemClock().after(deadlineMs - monotonicMs(), tick, idleUntil);
   }
 }

@@ -1,10 +1,8 @@
 import { randomBytes } from "node:crypto";
-import { type Clock, monotonicNow } from "../../kernel/clock.ts";
-import { realClock } from "../../kernel/real-clock.ts";
-import { simulation } from "../../kernel/simulation.ts";
+import { monotonicNow } from "../../kernel/clock.ts";
+import { systemClock } from "../web/system-clock.ts";
 
-/** The real clock, except inside `simulate`. */
-export const systemClock = (): Clock => simulation.caller?.()?.clock ?? realClock;
+export { systemClock };
 export const monotonicMs = (): number => monotonicNow(systemClock());
 export const wallMs = (): number => systemClock().now().wallMs;
 

@@ -1,6 +1,6 @@
 import type { Duplex } from "node:stream";
 import type { WebSocket } from "ws";
-import type { Cancel } from "../../kernel/clock.ts";
+import { backgroundOf, type Cancel, monotonicNow } from "../../kernel/clock.ts";
 import { inEmptyContext } from "../../kernel/user-code.ts";
 import type { ClientConnection, Transport } from "./connection.ts";
 import type { ChannelLimits } from "./limits.ts";
@@ -112,11 +112,12 @@ export class WebSocketGroup {
 
   #checkIdle(): void {
     const { idleMs } = this.limits;
-    const nowMs = monotonicMs();
     let waitMs = idleMs;
-    for (const each of this.open) waitMs = Math.min(waitMs, each.closeIfIdle(nowMs));
+    for (const each of this.open) waitMs = Math.min(waitMs, each.closeIfIdle());
     waitMs = Math.max(waitMs, idleMs / MAX_IDLE_CHECKS);
-    if (this.open.size > 0) this.#cancelIdleCheck = systemClock().after(waitMs, () => this.#checkIdle());
+    const idleUntil = (): number => ([...this.open].every((each) => each.beatsInBackground) ? Infinity : 0);
+    if (this.open.size > 0)
+      this.#cancelIdleCheck = systemClock().after(waitMs, () => this.#checkIdle(), idleUntil);
   }
 
   #planFlush(): void {
@@ -251,7 +252,7 @@ export class WebSocketTransport implements Transport {
 
   static readonly #listeners = Object.entries({
     message: shared(function (data: Buffer, isBinary: boolean) {
-      this.#lastReadMs = monotonicMs();
+      this.#lastReadMs = this.#heartbeatNowMs();
       this.#unexplainedBytes -= data.length + FRAME_HEADER_BYTES;
       if (data.length > this.#group.limits.frameBytes) this.#connection?.close("tooLarge");
       else this.#connection?.receive(isBinary ? data : data.toString());
@@ -327,12 +328,13 @@ export class WebSocketTransport implements Transport {
 
   resume(): void {
     this.#isPaused = false;
-    this.#lastReadMs = monotonicMs();
+    this.#lastReadMs = this.#heartbeatNowMs();
     if (HAS_RAW_SOCKETS) this.#webSocket.resume();
   }
 
   /** @returns the time until it must be checked again */
-  closeIfIdle(nowMs: number): number {
+  closeIfIdle(): number {
+    const nowMs = this.#heartbeatNowMs();
     const { idleMs } = this.#group.limits;
     // While reading is paused, the silence is not the client's.
     if (this.#cancelTimer !== undefined || this.#connection?.isPaused === true) return idleMs;
@@ -342,8 +344,17 @@ export class WebSocketTransport implements Transport {
     return idleMs;
   }
 
+  /** Our own client sends no heartbeats in time that `simulate` skips. Other clients do. */
+  get beatsInBackground(): boolean {
+    return this.#connection?.isCurrentClient === true;
+  }
+
+  #heartbeatNowMs(): number {
+    return this.beatsInBackground ? monotonicNow(backgroundOf(systemClock())) : monotonicMs();
+  }
+
   #onControlFrame(): void {
-    this.#lastReadMs = monotonicMs();
+    this.#lastReadMs = this.#heartbeatNowMs();
     this.#closeIfSlow();
     this.#connection?.countExcess(1);
   }

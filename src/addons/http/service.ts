@@ -8,8 +8,8 @@ import { announce, exposeGauges } from "../../kernel/gauges.ts";
 import { defaultLoggers, safeLogger, warningsToStderr } from "../../kernel/logger.ts";
 import { MemoryGauge } from "../../kernel/memory-gauge.ts";
 import { ProcessMemory } from "../../kernel/process-memory.ts";
-import { realClock } from "../../kernel/real-clock.ts";
 import { SystemRandom } from "../../kernel/system-random.ts";
+import { systemClock } from "../web/system-clock.ts";
 import { AccessControl } from "./access.ts";
 import { createApp } from "./app.ts";
 import type { ServiceParts } from "./context.ts";
@@ -112,7 +112,7 @@ export async function createParts(
   { hasDefaultInboxBytes, host, hosts, limits, origins, scopes, tokens }: ServiceSettings,
   logger: ServiceParts["logger"],
 ): Promise<ServiceParts> {
-  const clock = realClock;
+  const clock = systemClock();
   const random = new SystemRandom();
   const opened = new Map<string, Scope>([["default", scopeOf(node)]]);
   for (const scope of scopes) if (!opened.has(scope)) opened.set(scope, await node.scope(scope));

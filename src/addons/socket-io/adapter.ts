@@ -2,7 +2,7 @@ import type { Writable } from "node:stream";
 import { Adapter, type BroadcastOptions, type Session as RestoredSession } from "socket.io-adapter";
 import { nextMicrotask } from "../../kernel/clock.ts";
 import { getOrCreate } from "../../kernel/get-or-create.ts";
-import { realClock } from "../../kernel/real-clock.ts";
+import { systemClock } from "../web/system-clock.ts";
 import { LazyJoin } from "./awaited-join.ts";
 import { EVENT, flagsOf, type Hub, type Packet, targetOf } from "./hub.ts";
 import type { AdapterStats } from "./mesh.ts";
@@ -196,7 +196,7 @@ export class RollcallAdapter extends Adapter {
       : await recovery?.restore(this.#name, pid, offset, recovery.attempts.login);
     // A closing server starts no new session. It waits until the connection has closed, and the client then tries another server.
     if (session === undefined)
-      await this.#hub.handedOver?.then(() => new Promise<void>((resolve) => realClock.after(0, resolve)));
+      await this.#hub.handedOver?.then(() => new Promise<void>((resolve) => systemClock().after(0, resolve)));
     // Socket.IO expects null, although its type does not say so.
     if (session === undefined) return null as never;
     return {

@@ -1,4 +1,4 @@
-import { realClock } from "../../kernel/real-clock.ts";
+import { systemClock } from "../web/system-clock.ts";
 import { now, REQUEST_MS } from "./mesh.ts";
 import { type Router, STALLED_MS } from "./router.ts";
 
@@ -101,7 +101,7 @@ class HeldInput {
   async during(announced: Promise<unknown>): Promise<void> {
     this.#joins += 1;
     await Promise.race([announced, this.#left]);
-    realClock.endOfTurn(() => {
+    systemClock().endOfTurn(() => {
       this.#joins -= 1;
       if (this.isHolding && (this.#joins === 0 || now() > this.#untilMs)) this.#release();
     });

@@ -1,7 +1,7 @@
 import { Adapter, type BroadcastOptions } from "socket.io-adapter";
 import type { ClusterNode } from "../../index.ts";
 import { getOrCreate } from "../../kernel/get-or-create.ts";
-import { realClock } from "../../kernel/real-clock.ts";
+import { systemClock } from "../web/system-clock.ts";
 import { AwaitedJoins } from "./awaited-join.ts";
 import { encodableFields, encode } from "./codec.ts";
 import { EVERYBODY, LOCAL } from "./journal.ts";
@@ -85,7 +85,7 @@ export class Hub extends Router implements RecoveryHost {
       const previousMs = this.#changedAtMs;
       this.#changedAtMs = now();
       if (this.#changedAtMs - previousMs > 2 * BATCH_MS) this.mesh.flushSoon();
-      else realClock.after(BATCH_MS, () => this.mesh.flush());
+      else systemClock().after(BATCH_MS, () => this.mesh.flush());
     }
     getOrCreate(this.#changed, namespace, () => new Set()).add(room);
   }
@@ -205,7 +205,7 @@ export class Hub extends Router implements RecoveryHost {
         this.guard(() => Object.getPrototypeOf(socket)._onclose.call(socket, "transport close"));
       nsp._remove = _remove;
       // The connection may be alive, if an attempt that its client gave up arrives late. Its other namespaces get time to recover first.
-      if (socket !== undefined) realClock.after(graceMs, () => closeConnection(socket.conn));
+      if (socket !== undefined) systemClock().after(graceMs, () => closeConnection(socket.conn));
     }
   }
 
@@ -287,7 +287,7 @@ export class Hub extends Router implements RecoveryHost {
       this.recovery?.deferred.addUnknown(peer, (first as number) + peer.link.peerToLocalMs);
     else if (kind === "withheld")
       // The session may have come in the same frame, and is adopted in a microtask.
-      realClock.endOfTurn(() => this.recovery?.deferred.markWithheld(second as string, target));
+      systemClock().endOfTurn(() => this.recovery?.deferred.markWithheld(second as string, target));
     else if (kind === "release" || kind === "export" || kind === "adopt")
       Promise.resolve(this.recovery?.handover.answer(peer, operation))
         .then(reply)
@@ -341,7 +341,7 @@ export class Hub extends Router implements RecoveryHost {
     ) {
       if (this.mesh.nextId() === lastId + 1 && this.mesh.stats().pendingRequests === 0) break;
       lastId = this.mesh.nextId();
-      await new Promise<void>((resolve) => realClock.after(LINGER.ms, resolve));
+      await new Promise<void>((resolve) => systemClock().after(LINGER.ms, resolve));
     }
   }
 
@@ -361,7 +361,7 @@ export class Hub extends Router implements RecoveryHost {
     );
     // Starts at 1, so that the reply waits until all adapters have counted.
     let missing = 1;
-    const cancel = realClock.after(flags.timeout ?? 0, () => {
+    const cancel = systemClock().after(flags.timeout ?? 0, () => {
       for (const [{ nsp }, packet] of asked)
         for (const socket of nsp.sockets.values()) socket.acks.delete(packet.id);
     });

@@ -6,11 +6,14 @@ import { announce, exposeGauges } from "../../kernel/gauges.ts";
 import { isPrivatePid } from "../../kernel/ids.ts";
 import { asInternal, asUrgent } from "../../kernel/internal.ts";
 import { realClock } from "../../kernel/real-clock.ts";
+import { systemClock } from "../web/system-clock.ts";
 import { decode, encode } from "./codec.ts";
 import { type Frame, type LinkOwner, PeerLink } from "./link.ts";
 import type { Settings } from "./options.ts";
 
 const TIME_ORIGIN_MS = realClock.now().wallMs - monotonicNow(realClock);
+/** Fixed, so that a seed of `simulate` repeats. */
+const SIMULATED_ORIGIN_MS = 1_700_000_000_000;
 const TICK_MS = 100;
 const STOPPED_EARLY =
   "The node stopped before all emits were sent. Await io.close() or emitter.close() first.";
@@ -96,7 +99,10 @@ export interface Request {
 }
 
 /** Milliseconds on a clock that never steps, and starts near the wall clock. */
-export const now = (): number => TIME_ORIGIN_MS + monotonicNow(realClock);
+export function now(): number {
+  const clock = systemClock();
+  return (clock === realClock ? TIME_ORIGIN_MS : SIMULATED_ORIGIN_MS) + monotonicNow(clock);
+}
 
 /** One process in the application's group, with a `PeerLink` to every other server and emitter, and requests over these links. */
 export class Mesh {
@@ -144,7 +150,7 @@ export class Mesh {
       node.groups.join(this.#group, this.process, { meta: { ...role, revision: 2 } });
       this.process.signal.addEventListener("abort", () => this.#stopped());
       void this.#watch(this.process.signal).catch((error) => this.isClosed || settings.onError(error));
-      realClock.after(0, () => this.#tick());
+      systemClock().after(0, () => this.#tick());
     } catch (error) {
       settings.onError(error);
       this.close();
@@ -209,7 +215,7 @@ export class Mesh {
       );
     let finish = (): void => undefined;
     const done = new Promise<Request>((resolve) => {
-      const cancel = realClock.after(timeoutMs, () => finish());
+      const cancel = systemClock().after(timeoutMs, () => finish());
       finish = () => {
         cancel();
         this.#requests.delete(id);
@@ -434,7 +440,7 @@ export class Mesh {
 
   #tick(): void {
     if (this.isClosed) return;
-    realClock.after(TICK_MS, () => this.#tick());
+    systemClock().after(TICK_MS, () => this.#tick());
     const nowMs = now();
     for (const peer of this.all.values()) {
       if (peer.status === "up") peer.link.tick(nowMs);

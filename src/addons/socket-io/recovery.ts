@@ -4,9 +4,9 @@ import { exposeGauges, type Gauges, sumOf } from "../../kernel/gauges.ts";
 import { getOrCreate } from "../../kernel/get-or-create.ts";
 import { hashText } from "../../kernel/hash.ts";
 import { memoryOfMeta } from "../../kernel/memory-estimate.ts";
-import { realClock } from "../../kernel/real-clock.ts";
 import { copyString } from "../../kernel/text.ts";
 import { withStore } from "../../kernel/user-code.ts";
+import { systemClock } from "../web/system-clock.ts";
 import { ConnectAttempts, type Login } from "./attempts.ts";
 import { decode, encodableFields, encode } from "./codec.ts";
 import { DeferredSenders } from "./deferred.ts";
@@ -214,7 +214,7 @@ export class SessionRecovery implements SessionTable {
     this.#resuming.add(session);
     // A further attempt of the client waits for the middlewares, but not so long that its request times out.
     session.settled = new Promise<void>((resolve) => {
-      const cancel = realClock.after(REQUEST_MS / 2, resolve);
+      const cancel = systemClock().after(REQUEST_MS / 2, resolve);
       const end = (): void => {
         session.resuming = undefined;
         this.#resuming.delete(session);
@@ -270,7 +270,7 @@ export class SessionRecovery implements SessionTable {
     const differs = (part: 0 | 1): boolean => login != null && own !== undefined && own[part] !== login[part];
     if (differs(0)) return undefined;
     // Load balancers change cookies all the time, so these only make the client wait.
-    if (differs(1)) await new Promise<void>((resolve) => realClock.after(DISCONNECT_MS, resolve));
+    if (differs(1)) await new Promise<void>((resolve) => systemClock().after(DISCONNECT_MS, resolve));
     const session = this.byPid.get(pid);
     if (session?.namespace !== namespace) return undefined;
     if (session.state === "connected") this.#host.closeSocket(session, isReturningHere);

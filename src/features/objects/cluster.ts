@@ -121,7 +121,7 @@ export interface Cluster {
   rejoins(): number;
   /** How often this node has reconnected to the bus. */
   reconnects(): number;
-  call(pid: Pid, message: unknown, options: WaitingOptions): Promise<unknown>;
+  call(pid: Pid, message: unknown, options: WaitingOptions, isLongPoll?: boolean): Promise<unknown>;
   /** Resolves when every node has applied this node's writes so far. */
   settled(): Promise<void>;
   /** Adds gauges to those of the node. */

@@ -12,6 +12,7 @@ import type { NodeParts } from "../../node/parts.ts";
 import { toWaitOptions } from "../../runtime/option-checks.ts";
 import { markNotStarted } from "../../runtime/outcome.ts";
 import type { WaitingOptions } from "../../runtime/types.ts";
+import { longPoll } from "../methods/long-poll.ts";
 import type { Cluster, HostView } from "./cluster.ts";
 import { ObjectCounts } from "./counts.ts";
 import { hostMetaOf } from "./host-meta.ts";
@@ -77,7 +78,7 @@ export function openObjects(
     rejoins: () => machine.rejoins,
     reconnects: () => core.counts.reconnects,
     isUp: (id) => id === node.id || machine.isUp(id),
-    call: (pid, question, options) => callHost(parts, pid, question, options),
+    call: (pid, question, options, isLongPoll) => callHost(parts, pid, question, options, isLongPoll),
     settled: () => node.settled({ timeoutMs: core.roundTrips.waitMs(SETTLE_TIMEOUT) }),
     exposeGauges: (read) => exposeGauges(core, read),
   };
@@ -90,11 +91,18 @@ export function openObjects(
 }
 
 /** Bypasses `node.call`, which would count and trace it as a user's call to a process. Not `async`, which saves a promise. */
-function callHost({ core, messaging }: NodeParts, pid: Pid, question: unknown, options: WaitingOptions) {
+function callHost(
+  { core, deadlines, messaging }: NodeParts,
+  pid: Pid,
+  question: unknown,
+  options: WaitingOptions,
+  isLongPoll = false,
+) {
   try {
     core.checkOpen();
     const request = Value.encode(new Envelope(question), core.message, "message");
-    return messaging.begin(pid, request, toWaitOptions("call", options, core.limits.callMs)).promise;
+    const call = messaging.begin(pid, request, toWaitOptions("call", options, core.limits.callMs));
+    return isLongPoll ? longPoll(deadlines, call) : call.promise;
   } catch (error) {
     return Promise.reject(markNotStarted(error, options.signal));
   }

@@ -1,4 +1,4 @@
-import type { Server } from "node:net";
+import type { AddressInfo, Server } from "node:net";
 import { Duplex } from "node:stream";
 import type { Cancel, Clock } from "../../kernel/clock.ts";
 import { fraction, type Random } from "../../kernel/random.ts";
@@ -12,6 +12,7 @@ export interface SocketOwner {
 const ADDRESS = "127.0.0.1";
 /** The ports for `listen(0)` begin here. */
 const FIRST_FREE_PORT = 49_152;
+const CLIENT_PORT = 32_768;
 
 /** The TCP servers of one run, in memory. Servers on one port share its connections, as behind a load balancer. */
 export class Ports {
@@ -65,7 +66,7 @@ export class Ports {
     const server = kept ?? running[this.#random.u32() % running.length];
     if (isSticky && server !== undefined) this.#sticky.add(server);
     const owner = server && this.#owners.get(server);
-    const near = this.#open(caller, delayMs);
+    const near = this.#open(caller, delayMs, CLIENT_PORT, port);
     if (server === undefined || owner === undefined) {
       const error = Object.assign(new Error(`connect ECONNREFUSED ${ADDRESS}:${port}`), {
         code: "ECONNREFUSED",
@@ -73,7 +74,7 @@ export class Ports {
       near.receive(() => near.destroy(error));
       return near;
     }
-    const far = Object.assign(this.#open(owner, delayMs), { server, peer: near });
+    const far = Object.assign(this.#open(owner, delayMs, port, CLIENT_PORT), { server, peer: near });
     near.peer = far;
     far.receive(() => server.emit("connection", far));
     near.receive(() => near.emit("connect"));
@@ -92,44 +93,77 @@ export class Ports {
 
   /** An HTTP server has a real timer until it closes. */
   close(): void {
-    for (const servers of this.#servers.values()) for (const server of servers) server.close();
+    for (const servers of this.#servers.values())
+      for (const server of servers) {
+        // Listeners of "close" would run after the simulation, where their timers are real and keep the test from exiting.
+        Reflect.set(server, "_emitCloseIfDrained", () => {});
+        server.close();
+        Reflect.deleteProperty(server, "_emitCloseIfDrained");
+      }
   }
 
-  #open(owner: SocketOwner, delayMs: number): MemorySocket {
+  #open(owner: SocketOwner, delayMs: number, localPort: number, remotePort: number): MemorySocket {
     // The delay passes on the shared clock, so that data for a paused process queues in order.
     const socket = new MemorySocket(
       owner,
       (run) => void this.#clock.after(delayMs, () => owner.after(0, "a socket's listener", run)),
+      localPort,
+      remotePort,
     );
     this.#sockets.add(socket);
     return socket.once("close", () => this.#sockets.delete(socket));
   }
 }
 
-/** One end of a connection, with what `node:http` and `ws` use of a `net.Socket`. It has no idle timeout. */
+/** One end of a connection, with what `node:http` and `ws` use of a `net.Socket`. */
 class MemorySocket extends Duplex {
   readonly remoteAddress = ADDRESS;
   readonly localAddress = ADDRESS;
   peer: MemorySocket | undefined;
+  timeout = 0;
+  #cancelTimeout: Cancel | undefined;
 
   /** @param receive runs a function in the owner, after the connection's delay */
   constructor(
     readonly owner: SocketOwner,
     readonly receive: (run: () => void) => void,
+    readonly localPort: number,
+    readonly remotePort: number,
   ) {
     super({ allowHalfOpen: false });
-    for (const method of ["setTimeout", "setNoDelay", "setKeepAlive", "ref", "unref"])
+    for (const method of ["setNoDelay", "setKeepAlive", "ref", "unref"])
       Reflect.set(this, method, () => this);
+  }
+
+  address(): AddressInfo {
+    return { address: ADDRESS, family: "IPv4", port: this.localPort };
+  }
+
+  setTimeout(ms: number, onTimeout?: () => void): this {
+    this.timeout = ms;
+    this.#restartTimeout();
+    if (onTimeout === undefined) return this;
+    return ms === 0 ? this.off("timeout", onTimeout) : this.once("timeout", onTimeout);
+  }
+
+  #restartTimeout(): void {
+    this.#cancelTimeout?.();
+    if (this.timeout > 0 && !this.destroyed)
+      this.#cancelTimeout = this.owner.after(this.timeout, "a socket's listener", () => this.emit("timeout"));
   }
 
   /** @param data null ends the stream */
   deliver(data: Buffer | null): void {
-    this.receive(() => this.destroyed || this.push(data));
+    this.receive(() => {
+      this.#restartTimeout();
+      if (!this.destroyed) this.push(data);
+    });
   }
 
   override _read(): void {}
 
   override _write(data: Buffer, _encoding: string, done: () => void): void {
+    this.#restartTimeout();
     if (!this.owner.hasEnded) this.peer?.deliver(Buffer.from(data));
     done();
   }
@@ -141,6 +175,7 @@ class MemorySocket extends Duplex {
 
   override _destroy(error: Error | null, done: (error: Error | null) => void): void {
     this.peer?.deliver(null);
+    this.#cancelTimeout?.();
     done(error);
   }
 }

@@ -1,5 +1,5 @@
 import { AsyncLocalStorage } from "node:async_hooks";
-import type { Cancel, Clock } from "../../kernel/clock.ts";
+import { backgroundOf, type Cancel, type Clock } from "../../kernel/clock.ts";
 import type { Random } from "../../kernel/random.ts";
 import type { SimulatedCaller } from "../../kernel/simulation.ts";
 import type { Ports } from "./ports.ts";
@@ -39,7 +39,7 @@ export class SimulatedProcess implements SimulatedCaller {
   }
 
   /** Runs user code later, unless the process has ended by then. An exception fails the seed, as it would crash a program. */
-  after(delayMs: number, what: string, run: () => void): Cancel {
+  after(delayMs: number, what: string, run: () => void, isInBackground = false): Cancel {
     const runCaught = (): void => {
       try {
         if (!this.hasEnded) this.enter(run);
@@ -48,7 +48,7 @@ export class SimulatedProcess implements SimulatedCaller {
       }
     };
     // After a pause the clock fires all overdue timers at once. An event for each lets promises run between them, as in Node.js.
-    let cancel = this.clock.after(delayMs, () => {
+    let cancel = (isInBackground ? backgroundOf(this.clock) : this.clock).after(delayMs, () => {
       if (this.clock.isResuming === true) cancel = this.clock.after(0, runCaught);
       else runCaught();
     });

@@ -2,12 +2,14 @@ import { createHook } from "node:async_hooks";
 import { MAX_TIMER_MS, monotonicNow } from "../../kernel/clock.ts";
 import { realClock } from "../../kernel/real-clock.ts";
 import { currentProcess, type SimulatedProcess } from "./process.ts";
-import { framesAbove, isApplicationFrame, type Restore } from "./replace.ts";
+import { type Callable, framesAbove, isApplicationFrame, type Restore } from "./replace.ts";
 import { Timeout } from "./timers.ts";
 
 /** Virtual time waits this long for one request. A read from a pipe may never end. */
 const MAX_REQUEST_MS = 5_000;
-const FILE_REQUEST = /^(FSREQ|FILEHANDLECLOSEREQ)/;
+/** Virtual time waits for so many real immediates in a row. A longer chain may be polling for it. */
+const MAX_IMMEDIATES = 1_000;
+const SYSTEM_REQUEST = /^(FSREQ|FILEHANDLECLOSEREQ|GETADDRINFOREQ)/;
 const CRYPTO_REQUEST = /^[A-Z\d]+(?<!HTTPCLIENT)REQUEST$/;
 const TIMER_FRAME = /[( ]node:(internal\/)?(async_hooks|timers)/;
 
@@ -27,18 +29,22 @@ export class RealWork {
   >();
   /** Enabled by the first request, because it runs for every promise. */
   readonly #endings = createHook({ before: (id) => void this.#requests.delete(id) });
+  #lastImmediate: { readonly _destroyed?: boolean } | undefined;
+  #immediates = 0;
 
   watch(): Restore {
     const init = (id: number, type: string, _trigger: number, resource: object): void => {
-      if (type === "PROMISE" || type === "Immediate") return;
+      if (type === "PROMISE") return;
       const caller = currentProcess();
       if (caller === undefined) return;
       if (type === "Timeout") {
         const frame = framesAbove(init).find((each) => !TIMER_FRAME.test(each));
         // Test runners keep real timers on purpose, and so does the real clock.
         if (isApplicationFrame(frame) && !isOfRealClock(frame)) adopt(caller, resource as RealTimeout);
-      } else if (FILE_REQUEST.test(type)) this.#add(id, undefined);
+      } else if (SYSTEM_REQUEST.test(type)) this.#add(id, undefined);
       else if (CRYPTO_REQUEST.test(type)) this.#add(id, resource);
+      else if (type === "Immediate") this.#lastImmediate = resource;
+      else if (type === "ZLIB") this.#watchWrites(id, resource as { write: Callable });
     };
     const starts = createHook({ init }).enable();
     return () => {
@@ -47,14 +53,26 @@ export class RealWork {
     };
   }
 
-  /** True while a file request, a job of node:crypto or an `import()` is under way. */
+  /** True while a file request, a job of node:crypto or node:zlib, a real immediate or an `import()` is under way. */
   get isPending(): boolean {
+    if (this.#lastImmediate?._destroyed !== false) this.#immediates = 0;
+    else if (this.#immediates++ < MAX_IMMEDIATES) return true;
     if (this.#requests.size === 0) return isVitestImporting();
     for (const [id, { untilMs, cryptoJob }] of this.#requests) {
       const isSynchronous = cryptoJob !== undefined && !("ondone" in cryptoJob);
       if (isSynchronous || monotonicNow(realClock) > untilMs) this.#requests.delete(id);
     }
     return true;
+  }
+
+  /** A zlib stream has one resource for all its jobs. */
+  #watchWrites(id: number, handle: { write: Callable }): void {
+    const { write } = handle;
+    const sandbox = currentProcess()?.sandbox;
+    handle.write = (...args) => {
+      if (sandbox?.isOver === false) this.#add(id, undefined);
+      return write.apply(handle, args);
+    };
   }
 
   #add(id: number, cryptoJob: object | undefined): void {

@@ -40,6 +40,11 @@ const SHARED_OPTIONS = ["cluster", "bus", "secret"];
 export class Sandbox implements SharedState {
   isOver = false;
   readonly objects: SimulatedObjects;
+  /**
+   * What `fileObjects` returns to a node's program, which runs through `setup` or `startNode`. A workload without one has chosen
+   * files over `sim.objects`, and may read them afterwards.
+   */
+  fileStore: SimulatedObjects | undefined;
   readonly leases: MemoryLeaseStore;
   readonly ports: Ports;
   /** The process of all code that belongs to no node. */
@@ -60,7 +65,7 @@ export class Sandbox implements SharedState {
     this.#options = options;
     const settings = { ...DEFAULT_LEASE_SETTINGS, serverStepMs: 0 };
     this.objects = new SimulatedObjects(clock, random.fork("objects"), () => skipper.onFault());
-    const serverClock = skipper.clock.background(clock, "stops");
+    const serverClock = skipper.clock.skipping.leases;
     this.leases = new LazyLeases(LEASE_SERVERS, settings, clock, random.fork("leases"), serverClock);
     this.ports = new Ports(clock, random.fork("ports"), options.delayMs);
     this.workload = new SimulatedProcess("simulation", clock, random.fork("code"), this);
@@ -109,6 +114,7 @@ export class Sandbox implements SharedState {
   }
 
   startNode(options: NodeOptions): Promise<ClusterNode> {
+    this.fileStore = this.objects;
     let number = 1;
     while (this.#names.has(`n${number}`)) number += 1;
     const { name = `n${number}` } = options;

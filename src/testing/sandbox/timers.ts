@@ -65,6 +65,7 @@ export class Timeout extends VirtualTimer {
   #owner: SimulatedProcess;
   #callback: (() => void) | undefined;
   #cancel: Cancel | undefined;
+  #isInBackground = false;
 
   constructor(owner: SimulatedProcess, [callback, delay, ...args]: readonly unknown[], repeats = false) {
     super();
@@ -103,8 +104,14 @@ export class Timeout extends VirtualTimer {
     if (this.#owner.sandbox.isOver) this.#owner = currentProcess() ?? this.#owner;
     this.#cancel = this.#owner.sandbox.isOver
       ? realClock.after(this.#delayMs, () => this.#fire())
-      : this.#owner.after(this.#delayMs, "a timer's callback", () => this.#fire());
+      : this.#owner.after(this.#delayMs, "a timer's callback", () => this.#fire(), this.#isInBackground);
     return this;
+  }
+
+  /** Makes the timer stand still in skipped time. For the heartbeat of the channel client, which has no `Clock`. */
+  toBackground(): void {
+    this.#isInBackground = true;
+    this.refresh();
   }
 
   close(): this {

@@ -1,4 +1,9 @@
-import { describe, expect, test } from "vitest";
+import { once } from "node:events";
+import { createServer } from "node:http";
+import { describe, expect, onTestFinished, test, vi } from "vitest";
+import { WebSocket } from "ws";
+import { createChannels } from "../../../src/channels.ts";
+import { connect } from "../../../src/channels-client.ts";
 import {
   type ClusterNode,
   defineObject,
@@ -108,6 +113,25 @@ describe("alarms in skipped time", () => {
       await sim.sleep(20 * DAY);
       expect(lateMs).toEqual([expect.closeTo(DAY, -1)]);
     }));
+
+  test.each([
+    ["sim.objects", (sim: Simulation) => sim.objects],
+    ["a user's store", minimalStore],
+  ])("an alarm that is written directly into %s rings on time", async (_, storeOf) => {
+    const backup = minimalStore();
+    const save = vi.spyOn(backup, "save");
+    await run((sim) => hostReminder(sim, backup).reminder.begin(10 * DAY, 1));
+    const [id, , , record] = save.mock.lastCall ?? expect.unreachable();
+    await run(async (sim) => {
+      const store: ObjectStore = storeOf(sim);
+      const { lateMs } = hostReminder(sim, store);
+      await sim.sleep(DAY);
+      const claimed = await store.claim(id, undefined);
+      if (claimed !== "superseded") await store.save(id, claimed.turn, 1, record);
+      await sim.sleep(30 * DAY);
+      expect(lateMs).toEqual([0]);
+    });
+  });
 
   test("an alarm from an earlier simulation rings on time", async () => {
     const store = memoryObjects();
@@ -242,4 +266,97 @@ describe("a cluster in skipped time", () => {
       },
       { nodes: 1 },
     ));
+});
+
+describe("listeners in skipped time", () => {
+  const Counter = defineObject("counter", {
+    state: () => ({ count: 0 }),
+    calls: { add: (self) => ++self.state.count, addIn: (self, ms: number) => self.alarm(ms) },
+    reads: { count: ({ count }) => count },
+    onAlarm: (self) => void ++self.state.count,
+  });
+
+  function serveChannels(sim: Simulation, node: ClusterNode) {
+    node.host(Counter, { store: sim.objects });
+    return createChannels(node, { connect: () => ({ id: "ann" }) })
+      .live("counter:*", Counter, { join: () => true, read: "count" })
+      .channel("room:*", { join: () => true, history: true, presence: true })
+      .attach(createServer().listen(3000));
+  }
+
+  test.each([true, false])("watches stay live for months (store: %s)", async (hasStore) => {
+    const warnings = await run(async (sim, [a, b]) => {
+      a.host(Counter, hasStore ? { store: sim.objects } : {});
+      await a.object(Counter, "one").addIn(30 * DAY);
+      const sinceMs = sim.nowMs;
+      const watches = [a, b].map(async (node) => {
+        const seen = [];
+        for await (const { status, value } of node.watch(Counter, "one", "count"))
+          if (seen.push(`${status} ${value} ${Math.round((sim.nowMs - sinceMs) / 1_000) / 86_400}`) === 3)
+            break;
+        return seen;
+      });
+      await sim.sleep(60 * DAY);
+      await a.object(Counter, "one").add();
+      for (const seen of watches) expect(await seen).toEqual(["live 0 0", "live 1 30", "live 2 60"]);
+    });
+    expect(warnings).toEqual([]);
+  });
+
+  test("a stream waits a month for its writer, and for its reader", async () => {
+    const warnings = await run(async (sim, [a, b]) => {
+      const Slow = defineService("slow", {
+        streams: {
+          async *months() {
+            for (const month of [1, 2, 3]) yield await sim.sleep(30 * DAY).then(() => month);
+          },
+        },
+      });
+      a.serve(Slow);
+      for (const node of [a, b]) {
+        const months = [];
+        for await (const month of node.service(Slow).months())
+          if (months.push(month) === 1) await sim.sleep(90 * DAY);
+        expect(months).toEqual([1, 2, 3]);
+      }
+      expect(sim.nowMs / DAY).toBeCloseTo(240, 3);
+    });
+    expect(warnings).toEqual([]);
+  });
+
+  test.each([
+    ["a WebSocket", WebSocket],
+    ["long polling", undefined],
+  ])("a channel client stays connected for a month with %s", async (_, transport) => {
+    vi.stubGlobal("WebSocket", transport);
+    onTestFinished(() => void vi.unstubAllGlobals());
+    const warnings = await run(async (sim, [a]) => {
+      const app = serveChannels(sim, a);
+      const token = vi.fn(() => "ann");
+      const client = connect<typeof app>("http://localhost:3000/socket", { token });
+      const seen: unknown[] = [];
+      client.channel("room:1").subscribe(() => {});
+      client
+        .live("counter:one")
+        .subscribe(({ status, value }) => seen.push([status, value, Math.floor(sim.nowMs / HOUR)]));
+      await a.object(Counter, "one").addIn(30 * DAY);
+      for (let day = 0; day < 40; day += 1) await sim.sleep(DAY);
+      expect(seen.slice(-2)).toEqual([
+        ["live", 0, 0],
+        ["live", 1, 720],
+      ]);
+      expect(token).toHaveBeenCalledOnce();
+      client.close();
+    });
+    expect(warnings).toEqual([]);
+  });
+
+  test("a WebSocket without heartbeats is still closed on time", () =>
+    run(async (sim, [a]) => {
+      serveChannels(sim, a);
+      await sim.sleep(DAY);
+      const socket = new WebSocket("ws://localhost:3000/socket/websocket?vsn=2.0.0");
+      await Promise.race([once(socket, "close"), sim.sleep(DAY)]);
+      expect(Math.round((sim.nowMs - DAY) / MINUTE)).toBe(1);
+    }));
 });

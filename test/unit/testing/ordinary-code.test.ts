@@ -9,9 +9,11 @@ import {
   randomInt,
   randomUUID,
 } from "node:crypto";
+import { lookup } from "node:dns/promises";
 import { getEventListeners } from "node:events";
-import { readFile } from "node:fs/promises";
+import { mkdtemp, readFile, rm } from "node:fs/promises";
 import { Server } from "node:net";
+import { tmpdir } from "node:os";
 import { setTimeout as namedTimeout } from "node:timers";
 import {
   setTimeout as delay,
@@ -21,12 +23,14 @@ import {
 } from "node:timers/promises";
 import { promisify } from "node:util";
 import { runInThisContext } from "node:vm";
+import { gzip } from "node:zlib";
 import { describe, expect, test, vi } from "vitest";
 import {
   type ClusterNode,
   createPubSub,
   defineObject,
   defineService,
+  fileObjects,
   startNode,
 } from "../../../src/index.ts";
 import { type Simulation, simulate } from "../../../src/testing.ts";
@@ -401,4 +405,39 @@ describe("code outside a simulation", () => {
     );
     expect(Date.now()).toBe(5);
   });
+});
+
+describe("real work in a simulation", () => {
+  const earlyTurn = promisify(setImmediate);
+
+  test.each<[string, () => Promise<unknown>]>([
+    ["compression", () => promisify(gzip)(Buffer.alloc(500_000))],
+    ["a name lookup", () => lookup("localhost")],
+    ["an earlier reference to setImmediate", () => earlyTurn()],
+  ])("%s takes no virtual time", (_, work) =>
+    inSimulation(async (sim) => {
+      const sinceMs = sim.nowMs;
+      for (let round = 0; round < 5; round += 1) await work();
+      expect(sim.nowMs).toBe(sinceMs);
+    }),
+  );
+
+  test("a workload's own file store keeps its states", async ({ onTestFinished }) => {
+    const folder = await mkdtemp(`${tmpdir()}/rollcall-`);
+    onTestFinished(() => rm(folder, { recursive: true }));
+    const Counter = defineObject("counter", {
+      state: () => ({ n: 0 }),
+      calls: { add: (self) => ++self.state.n },
+    });
+    for (const count of [1, 2])
+      await inSimulation(async (_, node) => {
+        node.host(Counter, { store: fileObjects(folder) });
+        expect(await node.object(Counter, "one").add()).toBe(count);
+      });
+  });
+
+  test("a loop of real immediates lets time pass", () =>
+    inSimulation(async (sim) => {
+      for (const untilMs = sim.nowMs + 1_000; sim.nowMs < untilMs; ) await earlyTurn();
+    }));
 });

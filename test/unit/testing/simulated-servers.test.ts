@@ -35,8 +35,8 @@ test.each([
     const heard = new Map<string, number>();
     await simulate({
       seed: "chat",
+      setup: chat,
       async workload(sim) {
-        for (const node of sim.nodes) chat(node);
         const room = connect<ReturnType<typeof chat>>("http://127.0.0.1:3000/socket", options).channel(
           "room:1",
         );
@@ -93,4 +93,39 @@ test("a fetch of a real server fails the seed even if it is caught, unless fetch
   onTestFinished(() => stub.mockRestore());
   await run();
   expect(stub).toHaveBeenCalledOnce();
+});
+
+test("fetch follows redirects and reads data URLs", async () => {
+  const workload = async (): Promise<void> => {
+    createServer(async (request, response) => {
+      const { method, socket, url = "" } = request;
+      if (url === "/")
+        response.end(`${method} ${await text(request)} ${(socket.address() as AddressInfo).port}`);
+      else response.writeHead(Number(url.slice(1)) || 302, { location: url === "/loop" ? url : "/" }).end();
+    }).listen(3000);
+    const post = (path: string, more: RequestInit = {}) =>
+      fetch(`http://localhost:3000/${path}`, { method: "POST", body: "a", ...more });
+    expect(await (await post("303")).text()).toBe("GET  3000");
+    expect(await (await post("307")).text()).toBe("POST a 3000");
+    expect(await post("302")).toMatchObject({ redirected: true, url: "http://localhost:3000/" });
+    expect(await post("302", { redirect: "manual" })).toMatchObject({ status: 302 });
+    await expect(post("302", { redirect: "error" })).rejects.toThrow("fetch failed");
+    await expect(post("loop")).rejects.toThrow("fetch failed");
+    expect(await (await fetch("data:,hi")).text()).toBe("hi");
+  };
+  await simulate({ seeds: 1, nodes: 1, workload });
+});
+
+test("an idle socket times out in virtual time", async () => {
+  await simulate({
+    seeds: 1,
+    nodes: 1,
+    withinMs: 60_000,
+    async workload(sim) {
+      createServer((_, response) => void setTimeout(() => response.write("a"), 2_000)).listen(3000);
+      const sinceMs = sim.nowMs;
+      await once(get("http://localhost:3000").setTimeout(3_000), "timeout");
+      expect(sim.nowMs - sinceMs).toBeCloseTo(5_000, -2);
+    },
+  });
 });

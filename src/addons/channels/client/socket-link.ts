@@ -232,7 +232,7 @@ export class SocketLink {
 
   #planHeartbeat(): void {
     const earlierRef = this.#lastRef;
-    this.#heartbeat.set(HEARTBEAT_MS, () => {
+    this.#heartbeat.setInBackground(HEARTBEAT_MS, () => {
       // The requests of a channel that has ended get no reply.
       for (const [ref, onReply] of this.#unanswered)
         if (!onReply && Number(ref) <= earlierRef) this.#unanswered.delete(ref);

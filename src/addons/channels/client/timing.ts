@@ -66,6 +66,12 @@ export class Timer {
     this.#timeout = setTimeout(run, delayMs);
   }
 
+  /** Like `set`, for an endless routine. Only the timers of `simulate` have this method, which lets it skip quiet time. */
+  setInBackground(delayMs: number, run: () => void): void {
+    this.set(delayMs, run);
+    (this.#timeout as { toBackground?(): void } | undefined)?.toBackground?.();
+  }
+
   clear(): void {
     clearTimeout(this.#timeout);
   }

@@ -185,7 +185,7 @@ export class WatchLoop {
     this.#request = { owner, controller, isWaiting, reconnects: cluster.reconnects() };
     for (const done of this.#queued.splice(0)) this.#asked.push(done);
     try {
-      const reply = await cluster.call(owner, message, { timeoutMs: TIMEOUT_MS, signal });
+      const reply = await cluster.call(owner, message, { timeoutMs: TIMEOUT_MS, signal }, isWaiting);
       this.#request = undefined;
       return signal.aborted ? 0 : this.#onReply(reply as HostReply, owner);
     } catch (error) {

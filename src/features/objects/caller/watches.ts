@@ -1,5 +1,5 @@
 import { whenAborted } from "../../../kernel/abort-listeners.ts";
-import type { Cancel } from "../../../kernel/clock.ts";
+import { backgroundOf, type Cancel } from "../../../kernel/clock.ts";
 import { LimitExceededError } from "../../../kernel/errors.ts";
 import type { Gauges } from "../../../kernel/gauges.ts";
 import { getOrCreate } from "../../../kernel/get-or-create.ts";
@@ -96,7 +96,7 @@ export class Watches {
   }
 
   #checkLater(): void {
-    this.#cancelCheck ??= this.#cluster.clock.after(CHECK_MS, () => {
+    this.#cancelCheck ??= backgroundOf(this.#cluster.clock).after(CHECK_MS, () => {
       this.#cancelCheck = undefined;
       this.#checkLater();
       for (const { loop } of this.#shared.values()) loop.check();

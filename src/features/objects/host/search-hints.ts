@@ -1,4 +1,5 @@
-import type { Clock } from "../../../kernel/clock.ts";
+import { whenAborted } from "../../../kernel/abort-listeners.ts";
+import type { Cancel, Clock } from "../../../kernel/clock.ts";
 import { SHARDS } from "../shards.ts";
 import type { ObjectStore } from "../store.ts";
 import { NEAR_MS } from "./activation/alarm.ts";
@@ -14,7 +15,8 @@ export interface SearchHints {
   /** Lets all hosts poll once at this time of their wall clocks, even if the calling node has ended by then. */
   searchAt(wallMs: number): void;
   searchNow(): void;
-  beforeNextSkip(prepare: () => void): void;
+  /** Calls `read` with the length of each planned skip, while the node of this clock runs. */
+  beforeSkips(clock: Clock, read: (aheadMs: number) => void): Cancel;
 }
 
 export interface HintedClock extends Clock {
@@ -28,22 +30,33 @@ export function hintAlarm(clock: HintedClock, atMs: number | undefined): void {
   clock.searchHints?.searchAt(Math.max(atMs - NEAR_MS, clock.now().wallMs) + SEARCH_INTERVAL_MS);
 }
 
-/** Covers the alarms that were saved before the simulation began. */
+/** Covers the alarms that no host has saved: those from before the simulation, and those that a test writes into the store. */
 export function hintStoredAlarms(
   clock: HintedClock,
   store: ObjectStore,
   type: string,
   signal: AbortSignal,
 ): void {
-  const hintShard = async (shard: number): Promise<void> => {
-    for (const { atMs } of await store.due(type, shard, Number.MAX_SAFE_INTEGER, ALL_ALARMS))
-      hintAlarm(clock, atMs);
+  const { searchHints } = clock;
+  if (searchHints === undefined) return;
+  // An alarm stays in the store while `onAlarm` runs, and must not end every skip meanwhile.
+  let hinted = new Set<string>();
+  const read = async (aheadMs: number): Promise<void> => {
+    const beforeMs = Math.ceil(clock.now().wallMs + aheadMs + NEAR_MS);
+    const found = new Set<string>();
+    const readShard = async (shard: number): Promise<void> => {
+      for (const { atMs, key } of await store.due(type, shard, beforeMs, ALL_ALARMS)) {
+        const alarm = `${atMs} ${key}`;
+        found.add(alarm);
+        if (!hinted.has(alarm)) hintAlarm(clock, atMs);
+      }
+    };
+    const shards = await store.dueShards?.(type, beforeMs);
+    await Promise.all(Array.from(shards ?? Array(SHARDS).keys(), readShard));
+    hinted = found;
   };
-  const hintAll = async (): Promise<void> => {
-    const shards = await store.dueShards?.(type, Number.MAX_SAFE_INTEGER);
-    await Promise.all(Array.from(shards ?? Array(SHARDS).keys(), hintShard));
-  };
-  clock.searchHints?.beforeNextSkip(() => {
-    if (!signal.aborted) hintAll().catch(() => hintStoredAlarms(clock, store, type, signal));
-  });
+  whenAborted(
+    signal,
+    searchHints.beforeSkips(clock, (aheadMs) => read(aheadMs).catch(() => searchHints.searchNow())),
+  );
 }

@@ -57,7 +57,7 @@ export function fileObjects(folder: string): ObjectStore {
     throw new InvalidArgumentError("fileObjects.folder", folder, "the path of a folder");
   const path = resolve(folder);
   return (
-    (simulation.caller?.()?.sandbox.objects as ObjectStore | undefined) ??
+    (simulation.caller?.()?.sandbox.fileStore as ObjectStore | undefined) ??
     withLocation(new FileObjects(path), () => ["file", path])
   );
 }

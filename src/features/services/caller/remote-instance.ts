@@ -11,7 +11,8 @@ import { exponentialBackoff } from "../../../kernel/random.ts";
 import { Envelope, Value } from "../../../kernel/value.ts";
 import type { NodeParts } from "../../../node/parts.ts";
 import { isAnswerBlocked } from "../../../runtime/reply.ts";
-import { CLOSING, type Control, type InstanceMeta, POLL_MS, RELEASE, RESERVE } from "../protocol.ts";
+import { longPoll } from "../../methods/long-poll.ts";
+import { CLOSING, type Control, type InstanceMeta, POLL_MS, PULL, RELEASE, RESERVE } from "../protocol.ts";
 import type { Balancer, Endpoint, InstanceLoad } from "./balancer.ts";
 import { CallQueue, type QueuedCall } from "./call-queue.ts";
 
@@ -123,10 +124,10 @@ export class RemoteInstance implements InstanceLoad {
   }
 
   async controlOnce(message: Control, timeoutMs: number, signal?: AbortSignal): Promise<unknown> {
-    const { core, messaging } = this.#parts;
+    const { core, deadlines, messaging } = this.#parts;
     const value = Value.encode(new Envelope(message), core.message, "message");
-    return await messaging.begin(this.meta.control, value, { operation: "service", timeoutMs, signal })
-      .promise;
+    const call = messaging.begin(this.meta.control, value, { operation: "service", timeoutMs, signal });
+    return await (message[0] === PULL ? longPoll(deadlines, call) : call.promise);
   }
 
   /** Asks for places until no call waits for them. */

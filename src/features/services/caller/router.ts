@@ -80,7 +80,7 @@ export class ServiceRouter implements InstanceListener {
     this.parts = parts;
     this.service = service;
     this.#options = options;
-    const idleUntil = (): number => (this.#calls.size > 0 ? Number.POSITIVE_INFINITY : 0);
+    const idleUntil = (): number => (this.#calls.size + this.outstanding > 0 ? Number.POSITIVE_INFINITY : 0);
     this.#idleTimer = new Deadline(parts.deadlines, () => this.#checkIdle(), idleUntil);
     this.#idleTimer.set(IDLE_MS);
     parts.nodes.add(undefined, () => this.#watcher);

@@ -59,7 +59,7 @@ export class StreamReader implements AsyncIterableIterator<unknown> {
       }
       const instance = await this.#source.open(this.#stopping.signal);
       this.#instance = instance;
-      this.#keepAlive = new Deadline(deadlines, () => {
+      this.#keepAlive = new Deadline(deadlines.background, () => {
         instance.controlOnce([KEEP, id], KEEP_MS).catch(() => undefined);
         this.#keepAlive?.set(KEEP_MS);
       });

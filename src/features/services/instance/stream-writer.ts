@@ -49,8 +49,10 @@ export class StreamWriter implements RunLimits {
     this.#parts = parts;
     this.#run = run;
     this.#batchBytes = Math.min(BATCH_BYTES, parts.core.message.bytes);
-    this.#silence = new Deadline(parts.deadlines, () => this.close("The reader of this stream is gone."));
-    this.#poll = new Deadline(parts.deadlines, this.#flush);
+    this.#silence = new Deadline(parts.deadlines.background, () =>
+      this.close("The reader of this stream is gone."),
+    );
+    this.#poll = new Deadline(parts.deadlines.background, this.#flush);
     this.keep();
   }
 

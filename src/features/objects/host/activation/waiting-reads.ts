@@ -1,4 +1,4 @@
-import { type Cancel, monotonicNow } from "../../../../kernel/clock.ts";
+import { ALWAYS_IDLE, type Cancel, monotonicNow } from "../../../../kernel/clock.ts";
 import type { Cluster } from "../../cluster.ts";
 import { FULL, type HostReply, NOT_OWNER, WATCHED, type WatchRequest } from "../../messages.ts";
 import type { ObjectId } from "../../store.ts";
@@ -77,7 +77,8 @@ export class WaitingReads {
     } else if (!isSameVersion(version, known)) read.readSoon();
     else if (waitMs === 0) read.refuse([WATCHED, version]);
     else if (this.#waiting.size >= mailbox) read.refuse([FULL, "mailbox", mailbox]);
-    else this.#waiting.set(id, { read, cancelTimer: clock.after(waitMs, () => this.#expire(id)) });
+    else
+      this.#waiting.set(id, { read, cancelTimer: clock.after(waitMs, () => this.#expire(id), ALWAYS_IDLE) });
     this.#activation.account.markUsed();
   }
 

@@ -99,7 +99,11 @@ function findingOf(details: Readonly<Record<string, unknown>>, message: string):
   const warning = details["warning"];
   if (typeof warning === "string") {
     const server = typeof details["server"] === "string" ? `${details["server"]}: ` : "";
-    return leaseFinding("warn", server + warning, "See docs/redis.md and docs/jetstream.md.");
+    return leaseFinding(
+      "warn",
+      warning.startsWith(server) ? warning : server + warning,
+      "See docs/redis.md and docs/jetstream.md.",
+    );
   }
   return warn(
     "cluster",

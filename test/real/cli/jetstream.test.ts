@@ -27,4 +27,6 @@ test("the CLI gets leases from a single JetStream server without a configured re
   const findings = JSON.parse(stdout) as readonly { readonly level: string; readonly what: string }[];
   expect(findings.filter(({ level }) => level === "fail")).toEqual([]);
   expect(stdout).toContain("JetStream is enabled");
+  expect(stdout).toContain("JetStream default: ");
+  expect(stdout).not.toContain("JetStream default: JetStream default");
 });

@@ -22,11 +22,13 @@ export class SimulationFailedError extends RollcallError {
     /** All events of the run, in order. */
     readonly log: readonly SimulationLine[],
     cause: unknown,
+    hints: readonly string[] = [],
   ) {
     super(
       [
         `Seed ${seed} failed: ${messageOf(cause)}`,
         `To repeat only this run, pass { seed: ${JSON.stringify(seed)} } to simulate() instead of \`seeds\`.`,
+        ...hints,
         `The end of the log, which has ${log.length} lines:`,
         ...log.slice(-LOG_TAIL_LINES).map(formatLine),
       ].join("\n"),

@@ -7,3 +7,21 @@ const { setImmediate: immediate } = timers;
 export function flushMicrotasks(): Promise<void> {
   return new Promise((resolve) => immediate(resolve));
 }
+
+/**
+ * Calls `step` once per immediate, until it returns false or throws. In a loop with `await`, a step would itself be a microtask,
+ * and its promises would run before its `nextTick` callbacks.
+ */
+export function repeatInImmediates(step: () => boolean): Promise<void> {
+  return new Promise((resolve, reject) => {
+    const run = (): void => {
+      try {
+        if (step()) immediate(run);
+        else resolve();
+      } catch (error) {
+        reject(error);
+      }
+    };
+    immediate(run);
+  });
+}

@@ -52,6 +52,10 @@ const DEFAULT_DELAY_MS = [0.2, 10] as const;
 /** Without `withinMs`, a workload counts as stuck after both `ms` and `events`, or after `maxMs`, a century. */
 const STUCK = { ms: 3_600_000, events: 1_000_000, maxMs: 36_525 * 86_400_000 } as const;
 const STUCK_HINT = "It may be waiting for a killed node, for a real server, or for another simulation.";
+const BUSY_HINT =
+  "Frequent timers, such as Socket.IO's or a short setInterval, make long waits slow. Leave them out of this test, or set withinMs to let it run longer.";
+const LEFTOVER_HINT =
+  "If it passes alone, it depends on what earlier seeds left in a module, such as a cache, a debounced function or nanoid's pool. Create such state in setup or the workload, or run the same seeds again.";
 /** How much virtual time the nodes get to join, and to stop. */
 const START_STOP_TIMEOUT_MS = 120_000;
 
@@ -153,7 +157,7 @@ async function runOne(seed: string, nodes: number, options: SimulateOptions): Pr
       if (failure !== undefined) throw failure.cause;
       if (world.nowMs > stuckAtMs && world.events > STUCK.events)
         throw new Error(
-          `Not finished after ${Math.round(world.nowMs)} ms of virtual time and ${world.events} events. ${STUCK_HINT} If it needs longer, set withinMs.`,
+          `Not finished after ${Math.round(world.nowMs)} ms of virtual time and ${world.events} events. ${STUCK_HINT} ${BUSY_HINT}`,
         );
     },
   });
@@ -167,7 +171,11 @@ async function runOne(seed: string, nodes: number, options: SimulateOptions): Pr
       stuckAtMs = Number.POSITIVE_INFINITY;
       await runToCompletion(world, START_STOP_TIMEOUT_MS, stopNodes(simulation));
     } catch (cause) {
-      throw new SimulationFailedError(seed, log, cause);
+      const hints = [...sandbox.realWork.unawaited].map(
+        (what) => `Virtual time did not wait for ${what}. Stub it if this run needs its answer.`,
+      );
+      if (options.seed === undefined && seed !== "1") hints.push(LEFTOVER_HINT);
+      throw new SimulationFailedError(seed, log, cause, hints);
     } finally {
       for (const { name } of world.present) world.kill(name);
     }
@@ -198,5 +206,6 @@ async function runToCompletion(
   // Avoid an unhandled rejection if another failure ends the run before this promise is awaited.
   promise.catch(() => {});
   if (await world.runUntilSettled(promise, withinMs)) return promise;
-  throw new Error(`Not finished after ${withinMs} ms of virtual time. ${STUCK_HINT}`);
+  const limit = withinMs === STUCK.maxMs ? "a century" : `${withinMs} ms`;
+  throw new Error(`Not finished after ${limit} of virtual time. ${STUCK_HINT}`);
 }

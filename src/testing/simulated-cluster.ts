@@ -5,7 +5,7 @@ import { fraction, type Random, SeededRandom } from "../kernel/random.ts";
 import { type NodeOptions, parseOptions } from "../node/options.ts";
 import { keepOldest, WRAPPED } from "../resolve/resolvers.ts";
 import type { Resolver } from "../resolve/types.ts";
-import { flushMicrotasks } from "./flush-microtasks.ts";
+import { flushMicrotasks, repeatInImmediates } from "./flush-microtasks.ts";
 import { MemoryNetwork, type ObservedFrame } from "./memory-bus.ts";
 import { ProcessClock } from "./process-clock.ts";
 import type { TimeSkipper } from "./time-skipper.ts";
@@ -215,15 +215,14 @@ export class SimulatedCluster {
     return isSettled;
   }
 
-  async #run(isOver: () => boolean, isOverInTurn: () => boolean = () => false): Promise<void> {
-    for (;;) {
-      await flushMicrotasks();
+  #run(isOver: () => boolean, isOverInTurn: () => boolean = () => false): Promise<void> {
+    return repeatInImmediates(() => {
       this.#options.afterEvent?.();
-      if (this.#options.isBlocked?.() === true) continue;
-      if (this.clock.isTurnOpen ? isOverInTurn() : isOver()) return;
+      if (this.#options.isBlocked?.() === true) return true;
+      if (this.clock.isTurnOpen ? isOverInTurn() : isOver()) return false;
       this.events += 1;
-      if (!this.clock.runNext()) return;
-    }
+      return this.clock.runNext();
+    });
   }
 
   #end(member: NodeInstance): void {

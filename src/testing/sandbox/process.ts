@@ -23,6 +23,7 @@ export class SimulatedProcess implements SimulatedCaller {
   hasEnded = false;
   /** When the last immediate ran, and how many ran before it in a chain. */
   lastImmediate = { atMs: -1, depth: 0 };
+  readonly #byteStreams: Random[] = [];
 
   constructor(
     readonly name: string,
@@ -32,6 +33,16 @@ export class SimulatedProcess implements SimulatedCaller {
   ) {}
 
   readonly enter = <T>(run: () => T): T => storage.run(this, run);
+
+  /**
+   * Each power of two has its own stream. Packages such as ws and nanoid fill a pool in one run and use it in later ones, which
+   * must not shift the other values of that seed.
+   */
+  randomForBytes(count: number): Random {
+    const sizeClass = Math.clz32(count);
+    this.#byteStreams[sizeClass] ??= this.random.fork(`bytes:${sizeClass}`);
+    return this.#byteStreams[sizeClass];
+  }
 
   /** Returns a function that runs in this process, wherever it is called. */
   wrap<T>(run: () => T): () => T {

@@ -1,5 +1,6 @@
 import nodeCrypto from "node:crypto";
 import type { Random } from "../../kernel/random.ts";
+import type { SimulatedProcess } from "./process.ts";
 import { type Call, type Callable, type Restore, replace } from "./replace.ts";
 import { Immediate } from "./timers.ts";
 
@@ -9,9 +10,9 @@ export function replaceRandomness(): Restore[] {
   const randomUUID = ({ caller }: Call): string => uuid(caller.random);
   const fillPart = ({ caller, args }: Call): unknown => {
     Reflect.apply(randomFillSync, undefined, args);
-    return fill(caller.random, ...(args as [ArrayBufferView, number?, number?]));
+    return fill(caller, ...(args as [ArrayBufferView, number?, number?]));
   };
-  const overwrite = ({ caller, args, real }: Call): unknown => fill(caller.random, real(...args) as Buffer);
+  const overwrite = ({ caller, args, real }: Call): unknown => fill(caller, real(...args) as Buffer);
   return [
     ...replace(Math, { random: ({ caller }) => double(caller.random) }),
     // `getRandomValues` of node:crypto cannot be replaced, but it calls that of `webcrypto`.
@@ -50,7 +51,7 @@ function double(random: Random): number {
 
 /** `offset` and `size` count elements. */
 function fill<T extends ArrayBufferView | ArrayBuffer>(
-  random: Random,
+  caller: SimulatedProcess,
   target: T,
   offset = 0,
   size?: number,
@@ -60,12 +61,13 @@ function fill<T extends ArrayBufferView | ArrayBuffer>(
     : new Uint8Array(target as ArrayBuffer);
   const width = (target as Partial<Uint8Array>).BYTES_PER_ELEMENT ?? 1;
   const end = size === undefined ? bytes.length : (offset + size) * width;
+  const random = caller.randomForBytes(end - offset * width);
   for (let index = offset * width; index < end; index += 1) bytes[index] = random.u32();
   return target;
 }
 
 function uuid(random: Random): string {
-  const digits = fill(random, Buffer.alloc(15)).toString("hex");
+  const digits = Buffer.from(Array.from({ length: 15 }, () => random.u32())).toString("hex");
   const variant = "89ab"[random.u32() % 4];
   return digits.replace(/(.{8})(.{4})(.{3})(.{3})/, (_, a, b, c, d) => `${a}-${b}-4${c}-${variant}${d}-`);
 }

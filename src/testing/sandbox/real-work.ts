@@ -1,11 +1,13 @@
 import { createHook } from "node:async_hooks";
+import type { ChildProcess } from "node:child_process";
+import { subscribe, unsubscribe } from "node:diagnostics_channel";
 import { MAX_TIMER_MS, monotonicNow } from "../../kernel/clock.ts";
 import { realClock } from "../../kernel/real-clock.ts";
 import { currentProcess, type SimulatedProcess } from "./process.ts";
 import { type Callable, framesAbove, isApplicationFrame, type Restore } from "./replace.ts";
 import { Timeout } from "./timers.ts";
 
-/** Virtual time waits this long for one request. A read from a pipe may never end. */
+/** Virtual time waits this long for one request or child process. A read from a pipe may never end. */
 const MAX_REQUEST_MS = 5_000;
 /** Virtual time waits for so many real immediates in a row. A longer chain may be polling for it. */
 const MAX_IMMEDIATES = 1_000;
@@ -23,6 +25,10 @@ interface RealTimeout extends NodeJS.Timeout {
 
 /** Notices the real asynchronous work that simulated code starts, which virtual time would otherwise run away from. */
 export class RealWork {
+  /** The kinds of real work that virtual time has not waited for. */
+  readonly unawaited = new Set<string>();
+  /** Each child process whose output is still open, with the end of the wait for it. */
+  readonly #children = new Map<ChildProcess & { readonly _handle?: { hasRef?(): boolean } | null }, number>();
   readonly #requests = new Map<
     number,
     { readonly untilMs: number; readonly cryptoJob: object | undefined }
@@ -45,24 +51,46 @@ export class RealWork {
       else if (CRYPTO_REQUEST.test(type)) this.#add(id, resource);
       else if (type === "Immediate") this.#lastImmediate = resource;
       else if (type === "ZLIB") this.#watchWrites(id, resource as { write: Callable });
+      else if (type === "WORKER") this.unawaited.add("a worker thread");
+      else if (type === "TCPCONNECTWRAP") this.unawaited.add("a real connection");
     };
+    subscribe("child_process", this.#onChild);
     const starts = createHook({ init }).enable();
     return () => {
+      unsubscribe("child_process", this.#onChild);
       starts.disable();
       this.#endings.disable();
     };
   }
 
-  /** True while a file request, a job of node:crypto or node:zlib, a real immediate or an `import()` is under way. */
+  /** True while a file request, a job of node:crypto or node:zlib, a child process, a real immediate or an `import()` is under way. */
   get isPending(): boolean {
     if (this.#lastImmediate?._destroyed !== false) this.#immediates = 0;
     else if (this.#immediates++ < MAX_IMMEDIATES) return true;
+    if (this.#awaitsChild()) return true;
     if (this.#requests.size === 0) return isVitestImporting();
     for (const [id, { untilMs, cryptoJob }] of this.#requests) {
       const isSynchronous = cryptoJob !== undefined && !("ondone" in cryptoJob);
       if (isSynchronous || monotonicNow(realClock) > untilMs) this.#requests.delete(id);
     }
     return true;
+  }
+
+  readonly #onChild = (message: unknown): void => {
+    if (currentProcess() === undefined) return;
+    const { process: child } = message as { process: ChildProcess };
+    this.#children.set(child, monotonicNow(realClock) + MAX_REQUEST_MS);
+    child.once("close", () => this.#children.delete(child));
+  };
+
+  #awaitsChild(): boolean {
+    for (const [child, untilMs] of this.#children) {
+      // An unreferenced child, such as a compiler's service, is meant to keep running.
+      if (child._handle?.hasRef?.() !== false && monotonicNow(realClock) <= untilMs) return true;
+      this.#children.delete(child);
+      this.unawaited.add("a long-running child process");
+    }
+    return false;
   }
 
   /** A zlib stream has one resource for all its jobs. */

@@ -218,6 +218,8 @@ class Candidate<T> implements Singleton {
           await pause(clock, BACKOFF_MS.first, signal);
       }
     }
+    // After a failed `start`, this candidate still has the state that it received.
+    if (this.#handover !== undefined && !this.#member.signal.aborted) await this.#awaitSuccessor();
     counts.singletons -= 1;
     this.#member.exit();
   }
@@ -397,8 +399,8 @@ class Candidate<T> implements Singleton {
   async #offerHandover(state: Value | undefined): Promise<void> {
     if (state === undefined) return;
     this.#handover = { state, given: deferred() };
-    if (this.#others().length === 0) return;
     this.#updateStatus({ hands: true, stateBytes: state.bytes.length });
+    if (this.#others().length === 0) return;
     await this.#core.drainDeadline.wait(
       "handover",
       ANNOUNCE_MS,

@@ -210,8 +210,10 @@ test.each<[string, (name: string) => ObjectStore]>([
   ["folder", (name) => fileObjects(`.tmp/${name}`)],
   ["Redis URL", (name) => redisObjects(`redis://:hunter2@127.0.0.1:1/${name.length}`)],
   ["Redis client", (name) => redisObjects(new Redis({ lazyConnect: true, port: name.length }))],
+  ["Redis database", (name) => redisObjects(new Redis({ lazyConnect: true, port: 1, db: name.length }))],
   ["Redis namespace", (namespace) => redisObjects("redis://127.0.0.1:1", { namespace })],
   ["database", (name) => postgresObjects(poolOf(`postgres://me:hunter2@127.0.0.1:1/${name}`))],
+  ["database option", (database) => postgresObjects(new Pool({ host: "127.0.0.1", port: 1, database }))],
   ["table", (table) => postgresObjects(poolOf("postgres://127.0.0.1:1"), { table })],
   ["bucket", (bucket) => s3Objects({ client: { send() {} } as never, bucket })],
 ])("a store with another %s causes a warning", async (_, open) => {
@@ -291,6 +293,24 @@ test("simulated nodes may run different definitions without a warning", async ()
   node.serve(defineService("s", { reads: { get: () => 1 } }));
   caller.serve(defineService("s", { reads: { get: () => 2 } }));
   expect(cluster.log.filter(({ level }) => level === "warn")).toEqual([]);
+});
+
+test("a singleton's state survives an edit whose start throws", async () => {
+  const { cluster, node } = await setUp();
+  const received: unknown[] = [];
+  for (const isBroken of [false, true, true, false]) {
+    node.singleton<number>(
+      "job",
+      ({ handed }) => {
+        if (isBroken) throw new Error("typo");
+        received.push(handed);
+        return () => 7;
+      },
+      replace,
+    );
+    await cluster.run(5_000);
+  }
+  expect(received).toEqual([undefined, 7]);
 });
 
 test("reloads keep no old code in memory", async () => {

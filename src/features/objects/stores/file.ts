@@ -77,13 +77,15 @@ class FileObjects implements ObjectStore {
   readonly #semaphore = new Semaphore(MAX_CONCURRENT);
   readonly #syncs = new SharedSyncs();
   readonly #lister = new KeyLister();
+  /** The finished steps of all claims and saves. */
+  #steps = 0;
 
   constructor(folder: string) {
     this.#folder = folder;
   }
 
   claim(id: ObjectId, token: bigint | undefined, request?: StoreRequest): Promise<Claimed | "superseded"> {
-    return this.#semaphore.run(request?.signal, () => this.#claim(id, token));
+    return this.#runInFolder(id, request, (folder) => this.#claim(id, folder, token));
   }
 
   save(
@@ -93,7 +95,7 @@ class FileObjects implements ObjectStore {
     record: ObjectRecord | undefined,
     request?: StoreRequest,
   ): Promise<"saved" | "superseded"> {
-    return this.#semaphore.run(request?.signal, () => this.#save(id, turn, seq, record));
+    return this.#runInFolder(id, request, (folder) => this.#save(id, folder, turn, seq, record));
   }
 
   due(
@@ -144,8 +146,32 @@ class FileObjects implements ObjectStore {
     });
   }
 
-  async #claim(id: ObjectId, token: bigint | undefined): Promise<Claimed | "superseded"> {
-    const folder = this.#folderOf(id);
+  /**
+   * Extends the deadline while the request advances, or those that it waits for. The requests of a burst advance in step, so on a
+   * busy machine none is answered for a long time.
+   */
+  #runInFolder<T>(
+    id: ObjectId,
+    request: StoreRequest | undefined,
+    work: (folder: ObjectFolder) => Promise<T>,
+  ): Promise<T> {
+    let lastOwnStep: number | undefined;
+    if (request !== undefined) extendWhileReceiving(request, () => lastOwnStep ?? this.#steps);
+    const onStep = (): void => {
+      this.#steps += 1;
+      lastOwnStep = this.#steps;
+    };
+    return this.#semaphore.run(request?.signal, () => {
+      lastOwnStep = this.#steps;
+      return work(this.#folderOf(id, onStep));
+    });
+  }
+
+  async #claim(
+    id: ObjectId,
+    folder: ObjectFolder,
+    token: bigint | undefined,
+  ): Promise<Claimed | "superseded"> {
     for (let round = 0; round < MAX_ROUNDS; round += 1) {
       const { mark } = (await folder.list()) ?? {};
       if (mark === undefined) {
@@ -170,11 +196,11 @@ class FileObjects implements ObjectStore {
 
   async #save(
     id: ObjectId,
+    folder: ObjectFolder,
     turn: bigint,
     seq: number,
     record: ObjectRecord | undefined,
   ): Promise<"saved" | "superseded"> {
-    const folder = this.#folderOf(id);
     /** The state file that this save wrote. Cleared once the mark refers to it. */
     let state: string | undefined;
     try {
@@ -245,8 +271,8 @@ class FileObjects implements ObjectStore {
     await this.#syncs.sync(alarms);
   }
 
-  #folderOf(id: ObjectId): ObjectFolder {
-    return new ObjectFolder(this.#folderOfType(id.type), hashOf(encodeId(id).key));
+  #folderOf(id: ObjectId, onStep?: () => void): ObjectFolder {
+    return new ObjectFolder(this.#folderOfType(id.type), hashOf(encodeId(id).key), onStep);
   }
 
   #folderOfType(type: string): string {

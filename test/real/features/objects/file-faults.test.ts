@@ -302,6 +302,20 @@ test("a file store request past its deadline changes nothing", async () => {
   expect(await fs.readdir(folder)).toEqual([]);
 });
 
+test("the file store extends a request's deadline only for its own progress", async () => {
+  const checks: (() => boolean)[] = [];
+  const request = {
+    timeoutMs: 5_000,
+    signal: new AbortController().signal,
+    extendWhile: (check: () => boolean) => void checks.push(check),
+  };
+  await store.claim(OTHER, undefined, request);
+  await store.save(HOME, (await take(store, HOME)).turn, 1, recordOf("home"), request);
+  expect(checks.map((check) => check())).toEqual([true, true]);
+  await take(store, HOME);
+  expect(checks.map((check) => check())).toEqual([false, false]);
+});
+
 test("the file store handles the file system errors of Windows", async () => {
   const refuse = failWith("EPERM");
   changeHandles("r", (handle) => Object.assign(handle, { sync: refuse }));

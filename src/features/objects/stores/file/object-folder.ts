@@ -39,8 +39,11 @@ export class ObjectFolder {
   readonly path: string;
   /** The hash of the key. */
   readonly name: string;
+  readonly #onStep: (() => void) | undefined;
 
-  constructor(typeFolder: string, name: string) {
+  /** @param onStep called whenever the disk has answered a read, write or rename */
+  constructor(typeFolder: string, name: string, onStep?: () => void) {
+    this.#onStep = onStep;
     this.path = join(typeFolder, name);
     this.name = name;
   }
@@ -63,7 +66,7 @@ export class ObjectFolder {
 
   /** @returns false if another writer has replaced the former mark */
   replaceMark(former: Mark, mark: Mark): Promise<boolean> {
-    return renameFile(this.path, markName(former), markName(mark));
+    return renameFile(this.path, markName(former), markName(mark)).finally(this.#onStep);
   }
 
   /** @returns the name of the file */
@@ -76,7 +79,7 @@ export class ObjectFolder {
     const parts = [Buffer.from(`${JSON.stringify({ ...id, version })}\n`), state];
     for (let attempt = 0; ; attempt += 1) {
       const name = stateName(turn, seq, attempt);
-      if (await writeNewFile(join(this.path, name), parts)) return name;
+      if (await writeNewFile(join(this.path, name), parts).finally(this.#onStep)) return name;
     }
   }
 
@@ -124,7 +127,7 @@ export class ObjectFolder {
 
   async #checkedRead<T>(step: Promise<T>): Promise<T> {
     try {
-      return await step;
+      return await step.finally(this.#onStep);
     } catch (error) {
       if (!DAMAGE_CODES.includes(codeOf(error))) throw error;
       throw new DamagedError(`The folder ${this.path} cannot be read (${messageOf(error)}). ${ACCESS_HINT}`, {

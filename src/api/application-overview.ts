@@ -39,7 +39,10 @@ interface Sample extends ReportRow {
   readonly node: NodeId;
   readonly rate: number | undefined;
   readonly errorRate: number | undefined;
+  readonly lateErrorRate: number | undefined;
 }
+
+type CounterField = "count" | "errors" | "lateErrors";
 
 /** Returns a function that builds the overview. Rates need two calls of it. */
 export function openApplicationOverview(node: ClusterNode, clock: Clock) {
@@ -164,13 +167,14 @@ export function samplesOf(
     for (const row of mergeByName(rowsOf(latest)).values()) {
       const before = earlier.get(row.name);
       // A counter falls if its server has been replaced, or its room was forgotten.
-      const rateOf = (field: "count" | "errors") =>
+      const rateOf = (field: CounterField) =>
         before && (Math.max(0, (row[field] ?? 0) - (before[field] ?? 0)) * 1_000) / spanMs;
       getOrCreate(samples, row.name, () => []).push({
         ...row,
         node,
         rate: rateOf("count"),
         errorRate: rateOf("errors"),
+        lateErrorRate: rateOf("lateErrors"),
       });
     }
   }
@@ -197,6 +201,7 @@ function callsOf(samples: readonly Sample[]) {
     active: sumOf(samples, ({ size }) => size),
     calls: counterOf(samples, "count", "rate"),
     errors: errorsOf(samples),
+    lateErrors: counterOf(samples, "lateErrors", "lateErrorRate"),
     ...summarize(samples.flatMap(({ latency }) => latency ?? [])),
   };
 }
@@ -209,7 +214,11 @@ function errorsOf(samples: readonly Sample[]) {
   return counterOf(samples, "errors", "errorRate");
 }
 
-function counterOf(samples: readonly Sample[], total: "count" | "errors", rate: "rate" | "errorRate") {
+function counterOf(
+  samples: readonly Sample[],
+  total: CounterField,
+  rate: "rate" | "errorRate" | "lateErrorRate",
+) {
   const hasRate = samples.some((sample) => sample[rate] !== undefined);
   return {
     total: sumOf(samples, (sample) => sample[total] ?? 0),

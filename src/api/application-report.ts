@@ -27,6 +27,8 @@ export interface ReportRow {
   /** Calls or messages so far. */
   readonly count: number;
   readonly errors?: number;
+  /** Those of `errors` whose caller had already given up. */
+  readonly lateErrors?: number;
   readonly latency?: Histogram;
   readonly failing?: FailingObject | undefined;
 }
@@ -69,11 +71,17 @@ export function applicationReportOf(
   const { byType } = objects.stats();
   return {
     atMs,
-    services: busiest(served.map(([name, { methods, running }]) => rowOf(name, running, methods))),
+    services: busiest(
+      served.map(([name, { methods, running }]) => ({
+        ...rowOf(name, running, methods),
+        lateErrors: services.lateFailuresOf(name),
+      })),
+    ),
     objects: busiest(
-      objects.hosted().map(({ active, failing, type }) => ({
+      objects.hosted().map(({ active, failing, lateFailures, type }) => ({
         ...rowOf(type, active, byType[type]?.methods ?? {}),
         failing: failing[0],
+        lateErrors: lateFailures,
       })),
     ),
     clients: [...sources].slice(0, MAX_REPORTED_SOURCES).map((source) => source()),

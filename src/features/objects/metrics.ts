@@ -21,6 +21,8 @@ export class TypeMetrics {
   readonly queueWait: Durations;
   readonly saveLatency: Durations;
   mailboxBytes = 0;
+  /** The failures of calls whose caller had already given up. */
+  lateFailures = 0;
   readonly #refusals: CountersByLabel;
   readonly #methods = new Map<string, MethodMetrics>();
   readonly #sink: MetricSink | undefined;

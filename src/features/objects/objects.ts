@@ -310,10 +310,11 @@ export class Objects {
 
   /** Returns the hosted types, with their number of running objects and those that failed to start. */
   hosted() {
-    return Array.from(this.#hosts, ([type, { table }]) => ({
+    return Array.from(this.#hosts, ([type, { observer, table }]) => ({
       type,
       active: table.active,
       failing: table.failing(),
+      lateFailures: observer.metrics.lateFailures,
     }));
   }
 

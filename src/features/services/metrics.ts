@@ -4,6 +4,8 @@ import { MethodMetrics, type MethodStats } from "../methods/metrics.ts";
 /** The metrics of one service on this node. They outlive its instances, so that counters never go down. */
 export class ServiceMetrics {
   busy = 0;
+  /** The failures of calls whose caller had already given up. */
+  lateFailures = 0;
   readonly #methods = new Map<string, MethodMetrics>();
   readonly #sink: MetricSink | undefined;
   readonly #service: string;

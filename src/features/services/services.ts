@@ -202,6 +202,10 @@ export class Services implements ContextHost {
     );
   }
 
+  lateFailuresOf(service: string): number {
+    return this.#served.get(service)?.metrics.lateFailures ?? 0;
+  }
+
   nowMs(): number {
     return monotonicNow(this.#parts.core.clock);
   }

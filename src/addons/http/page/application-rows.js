@@ -14,8 +14,8 @@ import { nodeName } from "./safe-text.js";
  * @typedef {import("./format.js").Part} Part
  * @typedef {{ total: number, perSecond: number | null }} Counter
  * @typedef {{ nodeCount: number, firstNodes: string[] }} Places
- * @typedef {Places & { name: string, counted: number, active: number, calls: Counter, errors: Counter, meanMs: number | null,
- *   p99Ms: number | null }} Called
+ * @typedef {Places & { name: string, counted: number, active: number, calls: Counter, errors: Counter, lateErrors: Counter,
+ *   meanMs: number | null, p99Ms: number | null }} Called
  * @typedef {Called & { instances: number, concurrency: number }} Service
  * @typedef {Called & { internal: boolean, strict: boolean, stored: boolean, unready: number, missedBy: string[],
  *   failing: { key: string | string[], times: number, reason: string }[] }} ObjectType
@@ -62,6 +62,19 @@ export function byAttention(entries) {
     return calls.total + active > 0 ? 1 : 2;
   };
   return [...entries].sort((a, b) => rankOf(a) - rankOf(b));
+}
+
+/**
+ * Leaves out the failures that came after a timeout, which their callers have counted already.
+ *
+ * @param {Pick<Called, "errors" | "lateErrors">} called
+ * @returns {Counter}
+ */
+export function answeredErrorsOf({ errors, lateErrors }) {
+  return {
+    total: errors.total - lateErrors.total,
+    perSecond: errors.perSecond === null ? null : errors.perSecond - (lateErrors.perSecond ?? 0),
+  };
 }
 
 /**

@@ -1,5 +1,6 @@
 import { getJson } from "./api.js";
 import {
+  answeredErrorsOf,
   byAttention,
   describeClients,
   describeService,
@@ -103,10 +104,10 @@ function tilesOf({ clients, objects, services, unanswered }) {
       "calls",
       called.map(({ calls }) => calls),
     ),
-    tile(
-      "errors",
-      [...called, ...unanswered, ...clients].map(({ errors }) => errors),
-    ),
+    tile("errors", [
+      ...called.map(answeredErrorsOf),
+      ...[...unanswered, ...clients].map(({ errors }) => errors),
+    ]),
     { key: "clients", total: connected, trend: connected, caption: "connected" },
     tile(
       "messages",

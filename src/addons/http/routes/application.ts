@@ -27,6 +27,9 @@ const calls = {
   counted: count("How many nodes' figures are included"),
   calls: counter("Finished calls"),
   errors: counter("Failed calls"),
+  lateErrors: counter(
+    "Those of `errors` whose caller had already given up. If it timed out, `unanswered` has the call too",
+  ),
   ...latency.shape,
 };
 const messages = {

@@ -236,7 +236,10 @@ export class IncomingCall implements PendingRequest, Turn {
   }
 
   reportUnsaved(...[outcome, isFinal]: Parameters<Turn["reportUnsaved"]>): void {
-    if (this.#recordReply()) this.#metrics.method(this.name).failures.increment("OBJECT_MOVED");
+    if (this.#recordReply()) {
+      this.#metrics.method(this.name).failures.increment("OBJECT_MOVED");
+      this.#countIfLate();
+    }
     this.span?.fail(undefined, "OBJECT_MOVED");
     this.#resolve([MOVED, outcome, isFinal]);
   }
@@ -298,8 +301,15 @@ export class IncomingCall implements PendingRequest, Turn {
   }
 
   #recordError(error: unknown): void {
-    if (this.#recordReply()) this.#metrics.method(this.name).failures.incrementFor(error);
+    if (this.#recordReply()) {
+      this.#metrics.method(this.name).failures.incrementFor(error);
+      this.#countIfLate();
+    }
     this.span?.fail(error);
+  }
+
+  #countIfLate(): void {
+    if (this.caller !== undefined && !this.isAwaited()) this.#metrics.lateFailures += 1;
   }
 
   /** A call that is sent back is counted by its next host. A watch counts only when its read runs. */
@@ -309,6 +319,7 @@ export class IncomingCall implements PendingRequest, Turn {
     if (answer[0] === NOT_STARTED && name !== undefined) this.#recordError(answer[1]);
     else if (answer[0] === FULL) {
       this.#metrics.refused(name, answer[1]);
+      if (name !== undefined) this.#countIfLate();
       this.span?.fail(undefined, "LIMIT_EXCEEDED");
     } else if (answer[0] === CYCLE) {
       this.#metrics.notBegun(this.name, "CALL_CIRCLE");

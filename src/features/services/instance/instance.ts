@@ -7,7 +7,6 @@ import type { NodeEvent } from "../../../monitor/types.ts";
 import { spawnProcess } from "../../../node/core.ts";
 import type { NodeParts } from "../../../node/parts.ts";
 import type { Groups } from "../../../node/types.ts";
-import type { BlockedCall } from "../../../runtime/callbacks.ts";
 import { Deadline } from "../../../runtime/deadlines.ts";
 import type { Delivery } from "../../../runtime/delivery.ts";
 import type { Watcher } from "../../../runtime/event-streams.ts";
@@ -293,7 +292,7 @@ export class Instance {
     { args, method }: Request,
     { trace }: Pick<Delivery, "trace">,
     limits: RunLimits,
-    caller: BlockedCall | undefined,
+    caller: ReplyTo | undefined,
     onEnded: (() => void) | undefined,
     read?: (iterable: unknown) => Promise<void>,
   ): unknown {
@@ -310,6 +309,7 @@ export class Instance {
     };
     const fail = (error: unknown): void => {
       measured.failures.incrementFor(error);
+      if (caller?.isAbandoned(this.#nowMs()) === true) metrics.lateFailures += 1;
       span?.fail(error, codeOf(error));
       end();
     };

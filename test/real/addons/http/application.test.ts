@@ -4,6 +4,7 @@ import { pipeline } from "node:stream";
 import { Server } from "socket.io";
 import { io as connect } from "socket.io-client";
 import { expect, test } from "vitest";
+import { answeredErrorsOf } from "../../../../src/addons/http/page/application-rows.js";
 import { applicationView } from "../../../../src/addons/http/routes/application.ts";
 import { startService } from "../../../../src/http.ts";
 import { defineObject, defineService, embeddedBus, natsBus, startNode } from "../../../../src/index.ts";
@@ -78,6 +79,32 @@ test("/v1/application counts calls that no instance answers", async () => {
   });
 });
 
+test("a call that fails after its timeout counts as one error", async () => {
+  await using fixture = await ServiceFixture.start();
+  const { node, service } = await fixture.serve();
+  let gate: Promise<unknown> = Promise.resolve();
+  const calls = { run: () => gate.then(() => Promise.reject(new Error("broken"))) };
+  const Mail = defineService("mail", { calls });
+  const Cart = defineObject("cart", { state: () => 0, calls });
+  node.serve(Mail);
+  node.host(Cart);
+  const callBoth = () => Promise.allSettled([node.service(Mail).run(), node.object(Cart, "a").run()]);
+  await callBoth();
+  let open = (): void => undefined;
+  gate = new Promise<void>((resolve) => {
+    open = resolve;
+  });
+  const brief = { timeoutMs: 250 };
+  const cart = node.object(Cart, "a", brief);
+  // The object's second call expires in its queue.
+  await Promise.allSettled([node.service(Mail, brief).run(), cart.run(), cart.run()]);
+  open();
+  await callBoth();
+  const view = applicationView.parse(await (await fetch(`${service.url}/v1/application`)).json());
+  expect([...view.services, ...view.objects].map((row) => answeredErrorsOf(row).total)).toEqual([2, 2]);
+  expect(view.unanswered.map(({ errors }) => errors.total)).toEqual([1, 2]);
+});
+
 test("a failing history names its room only to an admin", async () => {
   await using fixture = await ServiceFixture.start();
   const { node, service } = await fixture.serve({ tokens });
@@ -126,6 +153,26 @@ test("a node that ends with the embedded bus's host has gone away", async () => 
   await using _closing = { [Symbol.asyncDispose]: () => service.close({ deadlineMs: 100 }) };
   await eventually(() => near.nodes().length === 3);
   expect(await firstLossAfter(service.url, () => host.stop())).toMatch(/"cause":"silent".*"wentAway":true/);
+});
+
+test("a node that hangs on the embedded bus has not gone away", async () => {
+  const [port, proxyPort] = [await freePort(), await freePort()];
+  const failureDetection = { heartbeatMs: 100, suspectAfterMs: 400, deadAfterMs: 1_000 };
+  const options = { cluster: "hanging", failureDetection };
+  await using near = await startNode({ ...options, bus: embeddedBus({ port }) });
+  const upstream = connectTcp(port, "127.0.0.1");
+  const proxy = createTcpServer((socket) => {
+    proxy.close();
+    pipeline(socket, upstream, socket, () => {});
+  }).listen(proxyPort, "127.0.0.1");
+  await using _far = await startNode({ ...options, bus: natsBus({ servers: `127.0.0.1:${proxyPort}` }) });
+  const service = await startService(near, { port: 0 });
+  await using _closing = { [Symbol.asyncDispose]: () => service.close({ deadlineMs: 100 }) };
+  await eventually(() => near.nodes().length === 2);
+  const text = await firstLossAfter(service.url, () => upstream.cork());
+  upstream.uncork();
+  expect(text).toContain('"cause":"silent"');
+  expect(text).not.toContain("wentAway");
 });
 
 test("a node behind a broken NATS route has not gone away", async () => {

@@ -112,6 +112,7 @@ test("failing services are listed first, and unused ones last", () => {
     ...{ name, nodeCount: 1, firstNodes: [], counted: 1, active: 0, meanMs: null, p99Ms: null },
     calls: { total: calls, perSecond: null },
     errors: { total: errors, perSecond: null },
+    lateErrors: { total: 0, perSecond: null },
   });
   const sorted = byAttention([
     service("a", 0, 0),

@@ -149,6 +149,13 @@ test.each([
   expect(warnings[0]).not.toContain("hunter2");
 });
 
+test("JetStream leases without NATS_URL name that variable", async () => {
+  const variables = { ROLLCALL_BUS_PORT: `${await freePort()}`, ROLLCALL_LEASES: "jetstream" };
+  expect(await warningsOfStart(optionsFromEnvironment(variables))).toEqual([
+    expect.stringContaining("but NATS_URL is not set"),
+  ]);
+});
+
 test("REDIS_URLS alone does not move the strict names of the embedded bus", async () => {
   const variables = { ROLLCALL_BUS_PORT: `${await freePort()}`, REDIS_URLS: "redis://127.0.0.1:1" };
   expect(await warningsOfStart(optionsFromEnvironment(variables))).toEqual([

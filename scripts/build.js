@@ -47,7 +47,7 @@ if (!existsSync(BUILT_OF) || !existsSync(join(ROOT, "build")) || readFileSync(BU
 function unwrapImport(file) {
   const code = readFileSync(file, "utf8")
     .replace(/^var __rewriteRelativeImportExtension.*?^\};$/ms, (helper) => helper.replaceAll(/.+/g, ""))
-    .replace(/__rewriteRelativeImportExtension\((.*?)\)/s, "$1");
+    .replaceAll(/__rewriteRelativeImportExtension\((.*?)\)/gs, "$1");
   writeFileSync(file, code);
 }
 

@@ -63,10 +63,10 @@ export function defaultsOf(options: object): EnvironmentDefaults | undefined {
 async function loadDriver(kind: LeaseKind): Promise<LeaseDriver> {
   // Hidden from bundlers, or every bundle would need the optional package of Redis.
   const name = ["rollcall", kind].join("/");
-  const isRedis = kind === "redis";
   try {
-    // esbuild follows the literal branch, and still writes one file. A plain literal would make other bundlers split their output.
-    return await import(/* webpackIgnore: true */ /* @vite-ignore */ isRedis ? name : "rollcall/jetstream");
+    if (kind === "redis") return await import(/* webpackIgnore: true */ /* @vite-ignore */ name);
+    // esbuild follows this sum, and still writes one file. A literal, also in a conditional, can make others split their output.
+    return await import(/* webpackIgnore: true */ /* @vite-ignore */ "rollcall/" + "jetstream");
   } catch (error) {
     const remedy = messageOf(error).includes("ioredis")
       ? "Run npm install ioredis"

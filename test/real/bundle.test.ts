@@ -1,6 +1,7 @@
 import { readdirSync, readFileSync } from "node:fs";
 import { dirname, join, relative } from "node:path";
 import { fileURLToPath } from "node:url";
+import { build } from "rolldown";
 import { parseSync } from "vite";
 import { expect, test } from "vitest";
 import { type SyntaxNode, visit } from "../style/rules.ts";
@@ -46,6 +47,12 @@ test("the built bundle keeps every statement and function call of the source mod
   );
   expect(compiled.length).toBeGreaterThan(1_000);
   expect(compiled.filter(([key, count]) => (bundled.get(key) ?? 0) < count)).toEqual([]);
+});
+
+test("a bundler that splits at dynamic imports writes one file", async () => {
+  const input = join(ROOT, "dist/index.js");
+  const { output } = await build({ input, platform: "node", tsconfig: false, write: false });
+  expect(output.map(({ fileName }) => fileName)).toEqual(["index.js"]);
 });
 
 test("the browser client is small, and imports no package", () => {

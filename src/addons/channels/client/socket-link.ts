@@ -232,14 +232,16 @@ export class SocketLink {
 
   #planHeartbeat(): void {
     const earlierRef = this.#lastRef;
-    this.#heartbeat.setInBackground(HEARTBEAT_MS, () => {
-      // The requests of a channel that has ended get no reply.
-      for (const [ref, onReply] of this.#unanswered)
-        if (!onReply && Number(ref) <= earlierRef) this.#unanswered.delete(ref);
-      if (!this.isChecking) this.#expect(HEARTBEAT_MS);
-      this.#ask("heartbeat", {});
-      this.#planHeartbeat();
-    });
+    this.#heartbeat
+      .set(HEARTBEAT_MS, () => {
+        // The requests of a channel that has ended get no reply.
+        for (const [ref, onReply] of this.#unanswered)
+          if (!onReply && Number(ref) <= earlierRef) this.#unanswered.delete(ref);
+        if (!this.isChecking) this.#expect(HEARTBEAT_MS);
+        this.#ask("heartbeat", {});
+        this.#planHeartbeat();
+      })
+      .toBackground?.();
   }
 
   /** Tries again and again until the expiry, because `token()` may fail, or return its cached token until shortly before. */

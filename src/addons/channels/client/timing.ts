@@ -61,15 +61,11 @@ export function stopwatch(): () => number {
 export class Timer {
   #timeout: ReturnType<typeof setTimeout> | undefined;
 
-  set(delayMs: number, run: () => void): void {
+  /** Only the timeouts of `simulate` have `toBackground`. It marks an endless routine, so that quiet time can be skipped. */
+  set(delayMs: number, run: () => void): { toBackground?(): void } {
     this.clear();
     this.#timeout = setTimeout(run, delayMs);
-  }
-
-  /** Like `set`, for an endless routine. Only the timers of `simulate` have this method, which lets it skip quiet time. */
-  setInBackground(delayMs: number, run: () => void): void {
-    this.set(delayMs, run);
-    (this.#timeout as { toBackground?(): void } | undefined)?.toBackground?.();
+    return this.#timeout as never;
   }
 
   clear(): void {

@@ -53,7 +53,7 @@ const DEFAULT_DELAY_MS = [0.2, 10] as const;
 const STUCK = { ms: 3_600_000, events: 1_000_000, maxMs: 36_525 * 86_400_000 } as const;
 const STUCK_HINT = "It may be waiting for a killed node, for a real server, or for another simulation.";
 const BUSY_HINT =
-  "Frequent timers, such as Socket.IO's or a short setInterval, make long waits slow. Leave them out of this test, or set withinMs to let it run longer.";
+  "Frequent timers, such as a Socket.IO client's pings or a short setInterval, make long waits slow. Leave them out of this test, or set withinMs to let it run longer.";
 const LEFTOVER_HINT =
   "If it passes alone, it depends on what earlier seeds left in a module, such as a cache, a debounced function or nanoid's pool. Create such state in setup or the workload, or run the same seeds again.";
 /** How much virtual time the nodes get to join, and to stop. */

@@ -135,6 +135,10 @@ export class DeferredSenders {
     return sids;
   }
 
+  get needsTick(): boolean {
+    return this.#senders.size > 0;
+  }
+
   tick(): void {
     const { mesh } = this.#host;
     for (const [sender, waiting] of this.#senders) {

@@ -311,6 +311,10 @@ export class Hub extends Router implements RecoveryHost {
     this.recovery?.journal.markLoss();
   }
 
+  override needsTick(): boolean {
+    return super.needsTick() || this.recovery?.needsTick === true;
+  }
+
   override onTick(nowMs: number): void {
     super.onTick(nowMs);
     this.recovery?.tick(nowMs);

@@ -79,11 +79,18 @@ export class PeerLink {
     }
   }
 
+  get needsTick(): boolean {
+    return this.#needsProbe || this.hasUnsent || this.#in.unackedBytes > 0;
+  }
+
+  /** A peer whose stream this side has forgotten has nothing unacknowledged, so the side that sees a gap must ask too. */
+  get #needsProbe(): boolean {
+    return !this.#out.isKnown || this.#out.chunks.length > 0 || this.#in.next < this.#in.sent;
+  }
+
   tick(nowMs: number): void {
     this.flush(nowMs);
-    // A peer whose stream this side has forgotten has nothing unacknowledged, so the side that sees a gap must ask too.
-    const isIdle = this.#out.isKnown && this.#out.chunks.length === 0 && this.#in.next >= this.#in.sent;
-    const isProbeDue = !isIdle && nowMs - this.#probedAtMs >= PROBE_MS;
+    const isProbeDue = this.#needsProbe && nowMs - this.#probedAtMs >= PROBE_MS;
     if (isProbeDue) this.#probedAtMs = nowMs;
     if (isProbeDue || this.#in.unackedBytes > 0) this.#transmit(nowMs, isProbeDue ? "" : undefined);
   }

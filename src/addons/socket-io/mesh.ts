@@ -77,6 +77,8 @@ export interface MeshOwner {
   /** The last chance to queue operations before frames are sent. */
   beforeFlush(): void;
   onTick(nowMs: number): void;
+  /** False while ticks would only free memory, so that `simulate` may skip them. */
+  needsTick(): boolean;
   /** `node.drain()` waits for the result. */
   onDraining(): Promise<unknown>;
 }
@@ -438,9 +440,14 @@ export class Mesh {
     }
   }
 
+  readonly #idleUntil = (): number => {
+    const isBusy = [...this.all.values()].some(({ link, status }) => status !== "up" || link.needsTick);
+    return isBusy || this.#owner.needsTick() ? 0 : Infinity;
+  };
+
   #tick(): void {
     if (this.isClosed) return;
-    systemClock().after(TICK_MS, () => this.#tick());
+    systemClock().after(TICK_MS, () => this.#tick(), this.#idleUntil);
     const nowMs = now();
     for (const peer of this.all.values()) {
       if (peer.status === "up") peer.link.tick(nowMs);

@@ -278,6 +278,10 @@ export class SessionRecovery implements SessionTable {
     return this.parked.has(session) ? session : undefined;
   }
 
+  get needsTick(): boolean {
+    return this.parked.size + this.#resuming.size > 0 || this.deferred.needsTick;
+  }
+
   tick(nowMs: number): void {
     // Sessions that were handed over or parked again are out of order, so all are checked.
     if (nowMs - this.#checkedAtMs >= this.parked.size / EXPIRY_CHECKS_PER_MS) {

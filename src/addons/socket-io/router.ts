@@ -335,6 +335,10 @@ export class Router implements MeshOwner {
 
   beforeFlush(): void {}
 
+  needsTick(): boolean {
+    return this.#sent.length > 0;
+  }
+
   /** A confirmation takes effect one round later, which leaves a server that was away the time to ask for the `recent` emits. */
   onTick(nowMs: number): void {
     if (this.#sent.length === 0 || nowMs < this.#confirmAtMs) return;

@@ -1,5 +1,6 @@
 import { once } from "node:events";
 import { createServer } from "node:http";
+import { Server } from "socket.io";
 import { describe, expect, onTestFinished, test, vi } from "vitest";
 import { WebSocket } from "ws";
 import { createChannels } from "../../../src/channels.ts";
@@ -11,6 +12,7 @@ import {
   memoryObjects,
   type ObjectStore,
 } from "../../../src/index.ts";
+import { createAdapter } from "../../../src/socket-io.ts";
 import { type SimulateOptions, type Simulation, simulate } from "../../../src/testing.ts";
 
 const MINUTE = 60_000;
@@ -360,3 +362,20 @@ describe("listeners in skipped time", () => {
       expect(Math.round((sim.nowMs - DAY) / MINUTE)).toBe(1);
     }));
 });
+
+test("a month with Socket.IO servers is skipped, and a lost emit is still resent at once", () =>
+  run(async (sim, [a, b]) => {
+    const serverOf = (node: ClusterNode) =>
+      new Server({ adapter: createAdapter(node), connectionStateRecovery: {} });
+    const [sender, receiver] = [serverOf(a), serverOf(b)];
+    const heardAtMs: number[] = [];
+    receiver.on("news", () => heardAtMs.push(sim.nowMs));
+    sender.emit("hello");
+    await sim.sleep(30 * DAY);
+    const sentAtMs = sim.nowMs;
+    // A fault of the simulation would itself delay the next skip.
+    vi.spyOn(a, "send").mockImplementationOnce(() => undefined);
+    sender.serverSideEmit("news");
+    await sim.sleep(DAY);
+    expect(heardAtMs.map((atMs) => atMs - sentAtMs < 1_000)).toEqual([true]);
+  }));

@@ -273,7 +273,9 @@ test.concurrent("a reconnecting node loses its leases if JetStream compacted log
   const renewedAfter = async (entries: number) => {
     proxy.cut();
     await eventually(() => !a.peer.isConnected(0));
-    await Promise.all(Array.from({ length: entries }, () => b.renew()));
+    // On a busy machine, the driver may replace its connection during this burst, and `ask` would then never settle.
+    const renewal = { kind: "renew", session: b.id, connection: b.connection } as const;
+    await Promise.all(Array.from({ length: entries }, () => b.peer.askWithRetry(0, renewal)));
     proxy.heal();
     a.connection += 1;
     return a.peer.askWithRetry(0, { kind: "renew", session: a.id, connection: a.connection });

@@ -41,14 +41,13 @@ export function readDefaults(
   const level = LOG_LEVELS.get(readVariable(environment, "LOG_LEVEL")?.toLowerCase());
   const logger = stderrLogger(level ?? "warn");
   const values = new Map(Object.keys(LEASE_VARIABLES).map((name) => [name, readVariable(environment, name)]));
-  const isExplicit = values.get("ROLLCALL_LEASES") !== undefined;
-  if (!isExplicit && values.get("REDIS_URLS") === undefined)
+  if (values.get("ROLLCALL_LEASES") === undefined && values.get("REDIS_URLS") === undefined)
     return level === undefined ? {} : { [DEFAULTS]: { logger } };
   const leases = async (hasEmbeddedLeases: boolean): Promise<LeaseStore> => {
-    // The program may have its own use for `REDIS_URLS`, which must not move strict names that work.
-    if (hasEmbeddedLeases && !isExplicit)
-      throw new Error("On the embedded bus, REDIS_URLS also needs ROLLCALL_LEASES=redis.");
     const variables = readLeaseVariables((name) => values.get(name), bus);
+    // Nodes of 0.2.0 keep their strict names on that bus whatever the variables say, so a name could get two holders.
+    if (hasEmbeddedLeases)
+      throw new Error("The embedded bus keeps leases itself. Set NATS_URL, or pass leases to startNode.");
     const store = leasesOf(variables, await loadDriver(variables.leases ?? "redis"));
     // Programs without strict names often share their variables. They need no connection, and are ready without one.
     return Object.assign(store, { opensLate: true });

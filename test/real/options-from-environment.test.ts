@@ -156,12 +156,19 @@ test("JetStream leases without NATS_URL name that variable", async () => {
   ]);
 });
 
-test("REDIS_URLS alone does not move the strict names of the embedded bus", async () => {
-  const variables = { ROLLCALL_BUS_PORT: `${await freePort()}`, REDIS_URLS: "redis://127.0.0.1:1" };
-  expect(await warningsOfStart(optionsFromEnvironment(variables))).toEqual([
-    expect.stringContaining("also needs ROLLCALL_LEASES=redis"),
-  ]);
-});
+test.each(["", "redis"])(
+  "strict names stay on the embedded bus with ROLLCALL_LEASES=%j",
+  async (ROLLCALL_LEASES) => {
+    const variables = {
+      ROLLCALL_LEASES,
+      ROLLCALL_BUS_PORT: `${await freePort()}`,
+      REDIS_URLS: "redis://127.0.0.1:1",
+    };
+    expect(await warningsOfStart(optionsFromEnvironment(variables))).toEqual([
+      expect.stringContaining("embedded bus keeps leases itself"),
+    ]);
+  },
+);
 
 test("a program's own leases and logger win over the variables, even if they come first", async () => {
   const warnings: string[] = [];

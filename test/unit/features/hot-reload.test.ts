@@ -313,6 +313,21 @@ test("a singleton's state survives an edit whose start throws", async () => {
   expect(received).toEqual([undefined, 7]);
 });
 
+test("a call during a singleton's reload fails, and its retry runs the new code", async () => {
+  const workload = async (sim: Simulation) => {
+    const node = sim.nodes[0] as ClusterNode;
+    const load = (tag: string) => node.singleton("job", () => ({ handle: () => tag }), replace);
+    const call = () => node.call({ name: "job" }, "tag");
+    load("old");
+    await sim.settle();
+    const job = load("new");
+    await expect(call()).rejects.toMatchObject({ code: "NO_SUCH_PROCESS", outcome: "none" });
+    await sim.eventually(() => job.runsHere);
+    expect(await call()).toBe("new");
+  };
+  await simulate({ seeds: 1, nodes: 1, workload });
+});
+
 test("reloads keep no old code in memory", async () => {
   const { cluster, node } = await setUp();
   const load = async (on: ClusterNode): Promise<WeakRef<object>> => {

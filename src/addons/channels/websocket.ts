@@ -112,8 +112,10 @@ export class WebSocketGroup {
 
   #checkIdle(): void {
     const { idleMs } = this.limits;
+    const [nowMs, backgroundMs] = [monotonicMs(), monotonicNow(backgroundOf(systemClock()))];
     let waitMs = idleMs;
-    for (const each of this.open) waitMs = Math.min(waitMs, each.closeIfIdle());
+    for (const each of this.open)
+      waitMs = Math.min(waitMs, each.closeIfIdle(each.beatsInBackground ? backgroundMs : nowMs));
     waitMs = Math.max(waitMs, idleMs / MAX_IDLE_CHECKS);
     const idleUntil = (): number => ([...this.open].every((each) => each.beatsInBackground) ? Infinity : 0);
     if (this.open.size > 0)
@@ -333,8 +335,7 @@ export class WebSocketTransport implements Transport {
   }
 
   /** @returns the time until it must be checked again */
-  closeIfIdle(): number {
-    const nowMs = this.#heartbeatNowMs();
+  closeIfIdle(nowMs: number): number {
     const { idleMs } = this.#group.limits;
     // While reading is paused, the silence is not the client's.
     if (this.#cancelTimer !== undefined || this.#connection?.isPaused === true) return idleMs;

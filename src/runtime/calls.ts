@@ -36,10 +36,10 @@ export class PendingCall extends Wait<unknown> {
     this.callee = callee;
   }
 
-  /** Resends the call. The callee wrongly judged it expired and did not start it. */
+  /** Resends a call that the callee skipped as expired, unless it is: this node may read the notice before its timer fires. */
   resend(): void {
     try {
-      this.remote?.resend();
+      if (this.#calls.nowMs() < this.dueAtMs) this.remote?.resend();
     } catch (error) {
       this.reject(markNotStarted(error));
     }

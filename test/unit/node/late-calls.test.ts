@@ -175,6 +175,33 @@ describe("a delayed call whose caller is still waiting", () => {
     });
   }
 
+  test("an expired call is not resent behind later messages when the caller's timer is late", async () => {
+    const shells = new Shells("late timer");
+    let heldTimers: (() => void)[] | undefined;
+    const clock: Clock = {
+      now: () => shells.clock.now(),
+      // A busy event loop may read its sockets before it runs a timer that is due.
+      after: (delayMs, run) => shells.clock.after(delayMs, () => (heldTimers ? heldTimers.push(run) : run())),
+      endOfTurn: (run) => shells.clock.endOfTurn(run),
+    };
+    const a = await shells.start("a", {}, clock);
+    const b = await shells.start("b");
+    const received: unknown[] = [];
+    const callee = b.spawn((message) => received.push(message));
+    await shells.run(3_000);
+    shells.network.pause("b");
+    const result = a.call(callee, "first", { timeoutMs: 400 }).catch((error) => error.code);
+    a.send(callee, "second");
+    await shells.run(390);
+    heldTimers = [];
+    await shells.run(100);
+    shells.network.resume("b");
+    await shells.run(100);
+    for (const run of heldTimers) run();
+    expect(received).toEqual(["second"]);
+    expect(await result).toBe("TIMEOUT");
+  });
+
   test("calls are not rejected as expired when the caller's clock falls behind", async () => {
     const shells = new Shells("clock");
     let behindMs = 0;

@@ -74,7 +74,7 @@ export class Requests {
   flush(
     isLastJoin: boolean,
     link: { readonly backlogMs: number },
-    send: (event: string, payload: object) => Sent,
+    send: (event: string, payload: unknown) => Sent,
   ): void {
     for (const request of this.#unsent) {
       if (request.isForNextJoin && !isLastJoin) return;

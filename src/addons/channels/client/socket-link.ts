@@ -142,7 +142,7 @@ export class SocketLink {
   }
 
   /** @param joinRef undefined for a join, whose ref becomes the join ref */
-  send(topic: string, event: string, payload: object, joinRef?: string | null, onReply?: OnReply): Sent {
+  send(topic: string, event: string, payload: unknown, joinRef?: string | null, onReply?: OnReply): Sent {
     const ref = String(++this.#lastRef);
     const text = JSON.stringify([joinRef === undefined ? ref : joinRef, ref, topic, event, payload]);
     const bytes = bytesOf(text);
@@ -296,7 +296,7 @@ const bytesOf = (text: string): number => new TextEncoder().encode(text).length;
 function frameProblem(
   limits: ServerLimits | undefined,
   event: string,
-  payload: object,
+  payload: unknown,
   bytes: number,
 ): string | undefined {
   if (typeof event !== "string" || bytesOf(event) > EVENT_BYTES)

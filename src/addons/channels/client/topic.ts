@@ -340,12 +340,12 @@ export abstract class Topic implements Member, Joiner {
   }
 }
 
-/** @throws ChannelError if the payload is not a JSON object or array */
+/** @throws ChannelError if the payload cannot be sent as JSON */
 function encode(payload: unknown): string {
-  let problem = "It is not an object.";
+  let problem = `It is a ${typeof payload}.`;
   try {
     const json: string | undefined = JSON.stringify(payload);
-    if (/^[{[]/.test(json ?? "")) return json;
+    if (json) return json;
   } catch (error) {
     problem = String(error);
   }

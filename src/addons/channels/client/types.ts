@@ -134,7 +134,7 @@ export interface Client<App extends { routes: { topic: string } }> {
 export interface UntypedApp {
   routes: {
     topic: string;
-    input: Record<string, object>;
+    input: Record<string, unknown>;
     emits: Record<string, Record<string, unknown>>;
     on: Record<string, () => unknown>;
     value: unknown;

@@ -89,6 +89,17 @@ test("the browser client creates a new presence value on each change, without mu
   expect(room.get()).toEqual({ status: "live", value: {} });
 });
 
+test("push sends any JSON value, and refuses what JSON omits", async () => {
+  const { client, accept } = scripted();
+  const room = client.channel("a");
+  for (const input of [0, "text", false, null]) void failure(room.push("bid", input));
+  expect((await accept()).sent("bid").map(({ payload }) => payload)).toEqual([0, "text", false, null]);
+  expect(await failure(room.push("bid", ignore))).toMatchObject({
+    outcome: "none",
+    code: "INVALID_ARGUMENT",
+  });
+});
+
 test("the browser client never resends an event that it has pushed to a channel", async () => {
   const { client, accept } = scripted();
   const room = client.channel("a");

@@ -18,10 +18,11 @@ import { type NodeCore, spawnProcess } from "../../node/core.ts";
 import type { Lease } from "../../node/strict/types.ts";
 import { SLOW_LINK_BYTES_PER_MS } from "../../replication/limits.ts";
 import { checkFunction, checkMethodOptions, keysOf } from "../../runtime/option-checks.ts";
-import type { Process } from "../../runtime/types.ts";
+import type { Process, WaitingOptions } from "../../runtime/types.ts";
 import { type Deferred, deferred } from "../../runtime/waits.ts";
 import { type CandidateStatus, checkSameStrictness, groupOf, isCandidateStatus } from "./singleton-group.ts";
 import { SingletonResolver, watchName } from "./singleton-name.ts";
+import { untilRunning } from "./singleton-ready.ts";
 import { SingletonRun } from "./singleton-run.ts";
 import type { Role, Singleton, SingletonOptions, Started } from "./types.ts";
 
@@ -93,8 +94,17 @@ export class Singletons {
     // This throws if no lease servers are configured. The candidate would otherwise wait forever.
     if (strict) node.strictNames.whereis(name);
     checkSameStrictness(node, name, strict);
-    const candidate = new Candidate(node, this.#core, name, start, strict, this.#runsServiceMethod);
-    if (replace) for (const old of [...(this.#candidates.get(name)?.keys() ?? [])]) void old.leave();
+    const runsOnNode = (): boolean => this.#candidatesOf(name).some(({ runsHere }) => runsHere);
+    const candidate = new Candidate(
+      node,
+      this.#core,
+      name,
+      start,
+      strict,
+      this.#runsServiceMethod,
+      runsOnNode,
+    );
+    if (replace) for (const old of this.#candidatesOf(name)) void old.leave();
     const candidates = getOrCreate(this.#candidates, name, () => new Map()).set(candidate, start);
     candidate.leaving.addEventListener("abort", () => {
       candidates.delete(candidate);
@@ -105,6 +115,10 @@ export class Singletons {
 
   definitionsOf(name: string): readonly object[] {
     return [...(this.#candidates.get(name)?.values() ?? [])];
+  }
+
+  #candidatesOf(name: string): readonly Singleton[] {
+    return [...(this.#candidates.get(name)?.keys() ?? [])];
   }
 }
 
@@ -118,6 +132,7 @@ class Candidate<T> implements Singleton {
   readonly #name: string;
   readonly #start: (role: Role<T>) => Started<T>;
   readonly #strict: boolean;
+  readonly #runsOnNode: () => boolean;
   /** The process that represents this node in the singleton's group, and serves the handover state to the next holder. */
   readonly #member: Process;
   readonly #leaving = new AbortController();
@@ -135,12 +150,14 @@ class Candidate<T> implements Singleton {
     start: (role: Role<T>) => Started<T>,
     strict: boolean,
     runsServiceMethod: () => boolean,
+    runsOnNode: () => boolean,
   ) {
     this.#node = node;
     this.#core = core;
     this.#name = name;
     this.#start = start;
     this.#strict = strict;
+    this.#runsOnNode = runsOnNode;
     this.#status = { strict, runs: false, hands: false, failed: undefined };
     const give = (): unknown => {
       const state = this.#popHandover();
@@ -168,6 +185,10 @@ class Candidate<T> implements Singleton {
   get holder(): Pid | undefined {
     const { names, strictNames } = this.#node;
     return (this.#strict ? strictNames.whereis(this.#name) : names.whereis(this.#name))?.pid;
+  }
+
+  ready(options?: WaitingOptions): Promise<void> {
+    return untilRunning(this.#node, this.#core, this.#name, this.#runsOnNode, options);
   }
 
   leave(): Promise<void> {

@@ -1,5 +1,5 @@
 import type { Pid } from "../../kernel/ids.ts";
-import type { HandlerContext } from "../../runtime/types.ts";
+import type { HandlerContext, WaitingOptions } from "../../runtime/types.ts";
 
 /** The argument of a singleton's `start` function. */
 export interface Role<T> {
@@ -45,6 +45,13 @@ export interface Singleton {
   readonly runsHere: boolean;
   /** The process that holds the singleton's name, as known to this node. */
   readonly holder: Pid | undefined;
+  /**
+   * Resolves when `start` has returned on some node, so that the name can be called. An instance that this node has replaced does not
+   * count. The default timeout is `limits.registerMs`.
+   *
+   * @throws TimeoutError, which names the error of a failed `start`; BusClosedError
+   */
+  ready(options?: WaitingOptions): Promise<void>;
   /** Withdraws this node. Resolves when the local instance has stopped and the next holder has received its state. */
   leave(): Promise<void>;
 }

@@ -313,19 +313,43 @@ test("a singleton's state survives an edit whose start throws", async () => {
   expect(received).toEqual([undefined, 7]);
 });
 
-test("a call during a singleton's reload fails, and its retry runs the new code", async () => {
+test.each([false, true])("a call after ready() runs a singleton's new code (strict: %s)", async (strict) => {
   const workload = async (sim: Simulation) => {
     const node = sim.nodes[0] as ClusterNode;
-    const load = (tag: string) => node.singleton("job", () => ({ handle: () => tag }), replace);
-    const call = () => node.call({ name: "job" }, "tag");
-    load("old");
-    await sim.settle();
-    const job = load("new");
-    await expect(call()).rejects.toMatchObject({ code: "NO_SUCH_PROCESS", outcome: "none" });
-    await sim.eventually(() => job.runsHere);
-    expect(await call()).toBe("new");
+    const load = (tag: string) =>
+      node.singleton("job", () => ({ handle: () => tag, stop: () => sim.sleep(300) }), {
+        strict,
+        ...replace,
+      });
+    for (const tag of ["first", "second", "third"]) {
+      const replaced = load("skipped");
+      const job = load(tag);
+      await (tag === "third" ? replaced : job).ready({ timeoutMs: 60_000 });
+      expect(await node.call(strict ? { strictName: "job" } : { name: "job" }, "tag")).toBe(tag);
+    }
   };
-  await simulate({ seeds: 1, nodes: 1, workload });
+  await simulate({ seeds: 3, nodes: 1, workload });
+});
+
+test("ready() resolves when another node runs the singleton", async () => {
+  const { caller, cluster, node } = await setUp();
+  await cluster.until(node.singleton("job", () => ({ handle: () => "a" })).ready());
+  await cluster.until(caller.singleton("job", () => ({ handle: () => "b" })).ready());
+  expect(await cluster.until(caller.call({ name: "job" }, "tag"))).toBe("a");
+});
+
+test("ready() ends at its timeout with the error of start, on abort, and when the node stops", async () => {
+  const { cluster, node } = await setUp();
+  const job = node.singleton("job", () => Promise.reject(new Error("typo")));
+  await expect(cluster.until(job.ready({ timeoutMs: 500 }))).rejects.toThrow(/after 500 ms.*typo/);
+  await expect(job.ready({ timeout: 1 } as never)).rejects.toMatchObject({ code: "INVALID_ARGUMENT" });
+  const controller = new AbortController();
+  const aborted = job.ready({ signal: controller.signal });
+  controller.abort("gave up");
+  await expect(aborted).rejects.toBe("gave up");
+  const stopped = job.ready().catch(({ code }) => code);
+  await cluster.until(node.stop());
+  expect(await cluster.until(stopped)).toBe("BUS_CLOSED");
 });
 
 test("reloads keep no old code in memory", async () => {

@@ -129,7 +129,8 @@ export default defineConfig({
           setupFiles,
           name: "real",
           include: ["test/**/*.test.ts"],
-          exclude: unit,
+          // Next.js takes about 400 MB, so only `npm run test:next` runs its tests.
+          exclude: process.env["NEXT_VERSION"] === undefined ? [...unit, "test/next/**"] : unit,
           globalSetup: "test/programs/setup.ts",
           pool: "forks",
           execArgv: [...TEST_WORKER_FLAGS],

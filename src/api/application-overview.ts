@@ -122,9 +122,9 @@ function unansweredIn(reports: Reports) {
   const samples = samplesOf(reports, ({ unanswered = [] }) => unanswered);
   return UNANSWERED_KINDS.flatMap(({ code, target }) => {
     const rows = samples.get(`${target} ${code}`)?.filter(({ count }) => count > 0) ?? [];
-    return rows.length === 0
-      ? []
-      : { target, code, ...placesOf(rows), errors: counterOf(rows, "count", "rate") };
+    if (rows.length === 0) return [];
+    const names = namesOf(rows, ({ lastCalled }) => lastCalled).slice(0, MAX_EXAMPLES);
+    return { target, code, names, ...placesOf(rows), errors: counterOf(rows, "count", "rate") };
   });
 }
 

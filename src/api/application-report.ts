@@ -31,6 +31,8 @@ export interface ReportRow {
   readonly lateErrors?: number;
   readonly latency?: Histogram;
   readonly failing?: FailingObject | undefined;
+  /** For unanswered calls: the service or object type of the last one. */
+  readonly lastCalled?: string | undefined;
 }
 
 /** The figures of a channel server, or of a Socket.IO server or emitter. Its name is its kind. */
@@ -90,6 +92,7 @@ export function applicationReportOf(
       name: `${target} ${code}`,
       size: 0,
       count: outgoing[target].snapshot().failures[code] ?? 0,
+      lastCalled: outgoing[target].lastFailed.get(code),
     })),
   };
 }

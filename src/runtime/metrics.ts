@@ -128,6 +128,8 @@ export type CallTarget = "process" | "object" | "service";
 
 /** Counts the calls that a node makes to one kind of target. */
 export class OutgoingCalls {
+  /** The service or object type of the last failure with each code. */
+  readonly lastFailed = new Map<string, string | undefined>();
   readonly #calls: Counter;
   readonly #failures: CountersByLabel;
 
@@ -140,7 +142,8 @@ export class OutgoingCalls {
     this.#calls.increment();
   }
 
-  failed(error: unknown): void {
+  failed(error: unknown, name?: string): void {
+    this.lastFailed.set(callerCodeOf(error), name);
     this.#failures.increment(callerCodeOf(error));
   }
 

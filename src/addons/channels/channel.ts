@@ -412,10 +412,13 @@ export class Channel implements ChannelView {
     this.#runningCalls += 1;
     this.services.traffic.countMessage(this.topic);
     void feed.call(withAge(message), this.user, waitedMs).then((reply) => {
-      const { counts } = this.services;
+      const { counts, traffic } = this.services;
       const code: unknown = reply.status === "error" ? JSON.parse(reply.json).code : null;
       if (code === "INVALID_ARGUMENT") counts.refused.event += 1;
-      else if (code === undefined && this.isJoined) counts.errors += 1;
+      else if (code === undefined && this.isJoined) {
+        counts.errors += 1;
+        if (reply.isObjectError === true) traffic.objectErrors += 1;
+      }
       this.#runningCalls -= 1;
       this.#reply(message, reply, startMs);
     });

@@ -7,6 +7,8 @@ import { toJson } from "./json.ts";
 export interface Reply {
   readonly status: "ok" | "error";
   readonly json: string;
+  /** True if a call to an object failed, which the node counts as well. */
+  readonly isObjectError?: boolean;
 }
 
 /** An error that the client may read. `isForClient` tells whether a thrown value is one. */

@@ -75,7 +75,7 @@ export class ChannelServer {
     addClientSource(node, this.#process.signal, () => ({
       name: "channels",
       size: this.clients.connectionCount,
-      errors: counts.errors,
+      errors: counts.errors - traffic.objectErrors,
       ...traffic.report(topicSizes),
     }));
     void node.closed.then(() => this.close());

@@ -44,6 +44,8 @@ export function addClientSource(node: object, signal: AbortSignal, source: Clien
 
 /** Counts the messages that one server sends. Only the sender counts a broadcast, so the servers' counts can be added. */
 export class RoomTraffic {
+  /** The server's errors that the node's report already lists under objects. */
+  objectErrors = 0;
   #total = 0;
   #pausesAfter: number = MAX_UNREPORTED_MESSAGES.first;
   #hasLostCounts = false;

@@ -232,7 +232,8 @@ export class LiveObjects {
       if (shown === undefined)
         logger.warn({ object: type.name, key, call: name, error }, "A client's call to an object failed.");
       const isKnown = !hasRun && ageMs === undefined && error instanceof RollcallError;
-      return errorReply(shown, isKnown ? (error.outcome ?? "none") : "unknown");
+      const reply = errorReply(shown, isKnown ? (error.outcome ?? "none") : "unknown");
+      return hasRun ? reply : { ...reply, isObjectError: true };
     }
   }
 }

@@ -24,7 +24,7 @@ import { nodeName } from "./safe-text.js";
  * @typedef {{ name: string, clients: number, messages: Counter }} Room
  * @typedef {Places & { kind: "channels" | "socket.io", clients: number, messages: Counter, errors: Counter, roomCount: number,
  *   partial: boolean, partialMessages: boolean, rooms: Room[] | null }} Clients
- * @typedef {Places & { target: "service" | "object", code: string, errors: Counter }} Unanswered
+ * @typedef {Places & { target: "service" | "object", code: string, names: string[], errors: Counter }} Unanswered
  *
  * @typedef {{ value: string, caption: string, isFault?: boolean }} Figure
  * @typedef {{ key: string, name: string, summary: Part[], figures: Figure[], faults?: Part[], trend?: number | null,
@@ -82,11 +82,12 @@ export function answeredErrorsOf({ errors, lateErrors }) {
  * @returns {Row}
  */
 export function describeUnanswered(unanswered) {
-  const { code, errors, target } = unanswered;
+  const { code, errors, names, target } = unanswered;
+  const lastCalled = names.length === 0 ? [] : [", most recently calling ", ...formatList(names)];
   return {
     key: `unanswered ${target} ${code}`,
     name: `${target === "service" ? "A service" : "An object"}: ${UNANSWERED_CAUSES[code] ?? "failed"}`,
-    summary: [`${code} for callers `, ...describePlaces(unanswered)],
+    summary: [`${code} for callers `, ...describePlaces(unanswered), ...lastCalled],
     figures: [{ ...counterFigure(errors, "error"), isFault: true }],
     trend: errors.perSecond,
   };

@@ -61,6 +61,7 @@ export const applicationView = z.object({
   unanswered: list("Calls that got no answer, as their callers count them", {
     target: z.enum(["service", "object"]),
     code: z.string(),
+    names: strings("Up to three services or object types, from the last such call of each node"),
     ...places,
     nodeCount: count("How many nodes made such calls"),
     errors: counter("Calls that failed with this code"),

@@ -276,7 +276,7 @@ export class ObjectCall implements RoutedCall {
     const isUnknown = this.#settings.ageMs !== undefined || (outcome === "none" && this.#wasRepeated);
     const value = isUnknown ? "unknown" : outcome;
     setOutcome(error, value);
-    this.#cluster.outgoing.failed(error);
+    this.#cluster.outgoing.failed(error, this.#settings.type);
     this.#reject(error);
   }
 

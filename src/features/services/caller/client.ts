@@ -244,7 +244,7 @@ export class ServiceClient {
     span: Span | undefined,
   ): unknown {
     const { failures, outgoing } = this.#parts.core;
-    outgoing.service.failed(error);
+    outgoing.service.failed(error, invocation.service);
     failures.explain(completeOutcome(error, invocation.signal), site, invocation, nameOf(invocation), span);
     span?.fail(error, callerCodeOf(error));
     return error;

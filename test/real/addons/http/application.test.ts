@@ -4,10 +4,21 @@ import { pipeline } from "node:stream";
 import { Server } from "socket.io";
 import { io as connect } from "socket.io-client";
 import { expect, test } from "vitest";
-import { answeredErrorsOf } from "../../../../src/addons/http/page/application-rows.js";
+import { WebSocket } from "ws";
+import { z } from "zod";
+import { answeredErrorsOf, describeUnanswered } from "../../../../src/addons/http/page/application-rows.js";
 import { applicationView } from "../../../../src/addons/http/routes/application.ts";
+import { createChannels } from "../../../../src/channels.ts";
+import { connect as connectChannels } from "../../../../src/channels-client.ts";
 import { startService } from "../../../../src/http.ts";
-import { defineObject, defineService, embeddedBus, natsBus, startNode } from "../../../../src/index.ts";
+import {
+  checked,
+  defineObject,
+  defineService,
+  embeddedBus,
+  natsBus,
+  startNode,
+} from "../../../../src/index.ts";
 import { createAdapter, createEmitter } from "../../../../src/socket-io.ts";
 import { eventually } from "../../../support/eventually.ts";
 import { freePort } from "../../../support/free-port.ts";
@@ -72,8 +83,8 @@ test("/v1/application counts calls that no instance answers", async () => {
   const timeout = { code: "TIMEOUT", firstNodes: [node.id], errors: { total: 1 } };
   expect(await (await fetch(`${service.url}/v1/application`)).json()).toMatchObject({
     unanswered: [
-      { target: "service", ...timeout },
-      { target: "object", ...timeout },
+      { target: "service", names: ["missing"], ...timeout },
+      { target: "object", names: ["cart"], ...timeout },
     ],
     nodes: [{ services: 201 }],
   });
@@ -103,6 +114,37 @@ test("a call that fails after its timeout counts as one error", async () => {
   const view = applicationView.parse(await (await fetch(`${service.url}/v1/application`)).json());
   expect([...view.services, ...view.objects].map((row) => answeredErrorsOf(row).total)).toEqual([2, 2]);
   expect(view.unanswered.map(({ errors }) => errors.total)).toEqual([1, 2]);
+  expect(JSON.stringify(view.unanswered.map((row) => describeUnanswered(row as never)))).toMatch(
+    /calling.*mail.*calling.*cart/,
+  );
+});
+
+test("a client's failed call to a live object counts as one error", async () => {
+  await using fixture = await ServiceFixture.start();
+  const { node, service } = await fixture.serve();
+  const Cart = defineObject("cart", {
+    state: () => 0,
+    reads: { total: (state) => state },
+    calls: {
+      fail: checked(z.object({}), () => Promise.reject(new Error("full"))),
+      notJson: checked(z.object({}), () => Number.NaN),
+    },
+  });
+  node.host(Cart);
+  const port = await freePort();
+  await using server = createServer().listen(port, "127.0.0.1");
+  await using app = createChannels(node, { connect: () => ({ id: "ann" }) })
+    .live("cart:*", Cart, { join: () => true, read: "total", calls: ["fail", "notJson"] })
+    .attach(server);
+  const client = connectChannels<typeof app>(`http://127.0.0.1:${port}/socket`, { transport: WebSocket });
+  const cart = client.live("cart:a");
+  await Promise.allSettled([cart.calls.fail({}), cart.calls.fail({}), cart.calls.notJson({})]);
+  client.close();
+  expect(await (await fetch(`${service.url}/v1/application`)).json()).toMatchObject({
+    objects: [{ errors: { total: 2 } }],
+    clients: [{ errors: { total: 1 } }],
+  });
+  expect(app.stats().errors).toBe(3);
 });
 
 test("a failing history names its room only to an admin", async () => {

@@ -1,7 +1,7 @@
 import { MalformedError } from "../kernel/malformed.ts";
 import { pack, unpack } from "../kernel/msgpack.ts";
+import { queueFields, readData, voteFields } from "../lease/codec/data.ts";
 import { finite, list, text } from "../lease/codec/fields.ts";
-import { queueFields, readData, voteFields } from "../lease/codec/snapshot.ts";
 import type { DataDump } from "../lease/memory/data.ts";
 
 /** The lease state that the host of the embedded bus hands over to the next host. */

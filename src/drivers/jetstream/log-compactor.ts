@@ -1,8 +1,8 @@
-import { encodeSnapshot } from "../../lease/codec/snapshot.ts";
 import type { JetstreamConnection } from "./connection.ts";
 import { type JetstreamFailure, refusalOf, remedyFor, STORE_FAILED } from "./errors.ts";
 import type { LogReader } from "./log-reader.ts";
 import type { LogWarnings } from "./log-warnings.ts";
+import { encodeSnapshot } from "./snapshot.ts";
 import type { StreamSpec } from "./stream.ts";
 
 interface LogCompactorOptions {

@@ -1,7 +1,6 @@
 import { MalformedError } from "../../kernel/malformed.ts";
 import { decodeEntry, type LogEntry } from "../../lease/codec/entry.ts";
 import type { LogMark } from "../../lease/codec/log-mark.ts";
-import { type Snapshot, SnapshotAssembler, type WholeSnapshot } from "../../lease/codec/snapshot.ts";
 import type { LeaseReply } from "../../lease/requests.ts";
 import { maxNextEpoch, maxNextToken } from "./jump-limits.ts";
 import {
@@ -13,6 +12,7 @@ import {
 } from "./limits.ts";
 import { MarkHistory } from "./mark-history.ts";
 import type { LeaseReplica, LogPosition } from "./replica.ts";
+import { type Snapshot, SnapshotAssembler, type WholeSnapshot } from "./snapshot.ts";
 
 /** One message of the stream. */
 export interface LogMessage extends LogPosition {

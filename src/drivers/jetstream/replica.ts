@@ -1,9 +1,9 @@
 import type { LogEntry, LogNote } from "../../lease/codec/entry.ts";
-import type { ReplicaDump } from "../../lease/codec/snapshot.ts";
 import { ServerData } from "../../lease/memory/data.ts";
 import { acquire, attach, confirm, read, release } from "../../lease/memory/votes.ts";
 import type { LeaseReply, LeaseRequest, SessionId } from "../../lease/requests.ts";
 import { type LeaseSettings, type LeaseTimes, leaseTimes } from "../../lease/settings.ts";
+import type { ReplicaDump } from "./snapshot.ts";
 
 type LostNote = Extract<LogNote, { readonly kind: "lost" }>;
 

@@ -3,6 +3,7 @@ import { describe, expect, test } from "vitest";
 import { isFull, readAcknowledgement, refusalOf, remedyFor } from "../../../src/drivers/jetstream/errors.ts";
 import { LogReader } from "../../../src/drivers/jetstream/log-reader.ts";
 import { LeaseReplica } from "../../../src/drivers/jetstream/replica.ts";
+import { encodeSnapshot, type Snapshot, SnapshotAssembler } from "../../../src/drivers/jetstream/snapshot.ts";
 import { planOf } from "../../../src/drivers/jetstream/stream.ts";
 import { decodeReply } from "../../../src/drivers/redis/leases/wire.ts";
 import { MalformedError } from "../../../src/kernel/malformed.ts";
@@ -13,7 +14,6 @@ import {
   MAX_SNAPSHOT_PARTS,
   SNAPSHOT_PART_BYTES,
 } from "../../../src/lease/codec/limits.ts";
-import { encodeSnapshot, type Snapshot, SnapshotAssembler } from "../../../src/lease/codec/snapshot.ts";
 import { type LeaseReply, type LeaseRequest, makeSessionId } from "../../../src/lease/requests.ts";
 
 const session = makeSessionId("a", 1);

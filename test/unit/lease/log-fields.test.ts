@@ -1,5 +1,6 @@
 import { describe, expect, test } from "vitest";
 import { MarkHistory } from "../../../src/drivers/jetstream/mark-history.ts";
+import { encodeSnapshot, SnapshotAssembler } from "../../../src/drivers/jetstream/snapshot.ts";
 import { InvalidArgumentError } from "../../../src/kernel/errors.ts";
 import { MalformedError } from "../../../src/kernel/malformed.ts";
 import { pack } from "../../../src/kernel/msgpack.ts";
@@ -7,7 +8,6 @@ import { decodeEntry, encodeEntry } from "../../../src/lease/codec/entry.ts";
 import { bytes, counter, finite, integer, list, text } from "../../../src/lease/codec/fields.ts";
 import { MARK_HISTORY_SIZE, MAX_MARK, MAX_SNAPSHOT_PARTS } from "../../../src/lease/codec/limits.ts";
 import { LOG_START } from "../../../src/lease/codec/log-mark.ts";
-import { encodeSnapshot, SnapshotAssembler } from "../../../src/lease/codec/snapshot.ts";
 import { ServerData } from "../../../src/lease/memory/data.ts";
 import { type LeaseRequest, makeSessionId } from "../../../src/lease/requests.ts";
 import { leaseTimes } from "../../../src/lease/settings.ts";

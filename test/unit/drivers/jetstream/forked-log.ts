@@ -2,9 +2,9 @@ import { LOSS_REPORTS_PER_TTL } from "../../../../src/drivers/jetstream/limits.t
 import { LogLossTracker } from "../../../../src/drivers/jetstream/log-loss-tracker.ts";
 import { type LogMessage, LogReader, type ReadResult } from "../../../../src/drivers/jetstream/log-reader.ts";
 import { LeaseReplica } from "../../../../src/drivers/jetstream/replica.ts";
+import { encodeSnapshot } from "../../../../src/drivers/jetstream/snapshot.ts";
 import { SeededRandom } from "../../../../src/kernel/random.ts";
 import { encodeEntry, type LogEntry } from "../../../../src/lease/codec/entry.ts";
-import { encodeSnapshot } from "../../../../src/lease/codec/snapshot.ts";
 import type { LeaseReply, SessionId } from "../../../../src/lease/requests.ts";
 
 export const SETTINGS = { ttlMs: 6_000, clockRateBound: 0.01, serverStepMs: 0 };

@@ -7,9 +7,9 @@ import {
 } from "../../../../src/drivers/jetstream/limits.ts";
 import { LogReader } from "../../../../src/drivers/jetstream/log-reader.ts";
 import { LeaseReplica } from "../../../../src/drivers/jetstream/replica.ts";
+import { encodeSnapshot } from "../../../../src/drivers/jetstream/snapshot.ts";
 import { encodeEntry, type LogEntry } from "../../../../src/lease/codec/entry.ts";
 import { LOG_START } from "../../../../src/lease/codec/log-mark.ts";
-import { encodeSnapshot } from "../../../../src/lease/codec/snapshot.ts";
 import { MemoryLeaseServer } from "../../../../src/lease/memory/server.ts";
 import { type LeaseRequest, makeSessionId } from "../../../../src/lease/requests.ts";
 import { leaseTimes } from "../../../../src/lease/settings.ts";

@@ -1,9 +1,9 @@
 import { expect, test } from "vitest";
 import { LogReader } from "../../../../src/drivers/jetstream/log-reader.ts";
 import { LeaseReplica } from "../../../../src/drivers/jetstream/replica.ts";
+import { encodeSnapshot } from "../../../../src/drivers/jetstream/snapshot.ts";
 import { encodeEntry, type LogEntry } from "../../../../src/lease/codec/entry.ts";
 import { LOG_START } from "../../../../src/lease/codec/log-mark.ts";
-import { encodeSnapshot } from "../../../../src/lease/codec/snapshot.ts";
 import { ITEMS_PER_REQUEST } from "../../../../src/lease/limits.ts";
 import { type LeaseRequest, makeSessionId, type SessionId } from "../../../../src/lease/requests.ts";
 

@@ -50,8 +50,7 @@ export function readOptions(argv: readonly string[]): BenchOptions | undefined {
   if (values.help) return undefined;
   const { against: commit } = values;
   if (commit === undefined && values.passes !== undefined) throw new UsageError("--passes needs --against");
-  if (commit !== undefined && (values.docs || values.profile !== undefined))
-    throw new UsageError("--against cannot be combined with --docs or --profile");
+  if (commit !== undefined && values.docs) throw new UsageError("--against cannot be combined with --docs");
   const passes = readCount("--passes", values.passes, MOST_ROUNDS) ?? (values.quick ? 1 : DEFAULT_PASSES);
   return {
     benchmarks: values.only === undefined ? BENCHMARKS : values.only.map(find),

@@ -135,7 +135,7 @@ async function startSide(
       countsAllocations: options.against !== undefined,
       nodeOptions: (index) => [
         ...(options.quick ? TEST_WORKER_FLAGS : []),
-        ...profiling(options.profile, `${name}-${index}`),
+        ...profiling(options.profile, `${label}-${index}`),
       ],
     });
     const dispose = (): Promise<void> =>

@@ -48,7 +48,7 @@ export const UNHOSTED_GROUP = "objects-missed";
  * gets a private pid, which HTTP clients cannot send to.
  */
 export function asInternal<const O extends object>(options: O): O {
-  return { ...options, [INTERNAL]: true };
+  return { [INTERNAL]: true, ...options };
 }
 
 export function isInternal(options: unknown): boolean {

@@ -1,5 +1,6 @@
 import { type Clock, monotonicNow } from "../kernel/clock.ts";
 import { CallFailedError, RollcallError } from "../kernel/errors.ts";
+import { isInternal } from "../kernel/internal.ts";
 import type { TracingLogger } from "../kernel/logger.ts";
 import type { TracePosition } from "../kernel/span-context.ts";
 import { isThenable } from "../kernel/user-code.ts";
@@ -77,7 +78,7 @@ export class Failures {
     begin: () => A | Promise<A>,
     finish?: (answer: A, site?: CallSite) => T,
   ): Promise<T> {
-    const site = this.capture();
+    const site = isInternal(wait) ? undefined : this.capture();
     try {
       const begun = begin();
       const answer = (isThenable(begun) ? await begun : begun) as A;

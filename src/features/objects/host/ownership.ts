@@ -247,7 +247,7 @@ export class Ownership {
     const controller = new AbortController();
     const waiting = [waiter];
     this.#shards.set(shard, { phase: "asked", controller: controller, waiting, sinceMs: this.#nowMs });
-    const wait = { wait: true, timeoutMs: Number.POSITIVE_INFINITY, signal: controller.signal } as const;
+    const wait = asInternal({ wait: true, timeoutMs: Number.POSITIVE_INFINITY, signal: controller.signal });
     try {
       const hold = this.#options.hold?.();
       if (hold !== undefined) {
@@ -256,7 +256,7 @@ export class Ownership {
       }
       const { names, strictNames } = await this.#names();
       const lease = strict
-        ? await strictNames.register(this.#nameOf(shard), process, asInternal({ ...wait, onLost: "notify" }))
+        ? await strictNames.register(this.#nameOf(shard), process, { ...wait, onLost: "notify" })
         : undefined;
       if (!strict) await names.register(this.#nameOf(shard), process, wait);
       this.#shards.set(shard, { phase: "held", lease });
@@ -313,7 +313,7 @@ export class Ownership {
     const { cluster, process } = this.#options;
     while (!process.signal.aborted) {
       try {
-        await (await this.#names()).names.unregister(this.#nameOf(shard), { pid: process });
+        await (await this.#names()).names.unregister(this.#nameOf(shard), asInternal({ pid: process }));
         return;
       } catch (error) {
         if (!(error instanceof LimitExceededError)) throw error;

@@ -98,7 +98,7 @@ export class MemoryAccount implements Evictable {
   }
 
   releaseBacklog(bytes: number): void {
-    this.addBacklog(-bytes);
+    this.addBacklog(0 - bytes);
     // Effects that had to wait in the run queue release their memory only after the save, so resume paused calls here.
     if (this.#backlogBytes === 0 && this.isPaused) this.resume();
   }
@@ -164,7 +164,8 @@ export class MemoryAccount implements Evictable {
     if (this.#resume !== undefined) this.#memory.unpause(this.#resume);
     this.list?.remove(this);
     this.#memory.markStopped(this);
-    this.#add(-this.#bytes, -this.#unsavedBytes);
+    // Negating 0 gives -0, a float. V8 would change the layout of every account for it, and discard their optimized code.
+    this.#add(0 - this.#bytes, 0 - this.#unsavedBytes);
     this.#phase = "closed";
   }
 

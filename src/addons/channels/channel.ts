@@ -358,7 +358,7 @@ export class Channel implements ChannelView {
   #listen({ history, recent: maxRecent }: ChannelDefinition): Topic | HistorySubscription {
     if (!history) return this.services.topics.subscribe(this.topic, this.owner);
     const asked = typeof this.#recent === "number" && this.#recent > 0 ? Math.floor(this.#recent) : 0;
-    const options = { recent: Math.min(asked, maxRecent), sender: senderOf(this.owner) };
+    const options = { recent: Math.min(asked, maxRecent), sender: () => senderOf(this.owner) };
     return this.services.history().subscribe(this.topic, this.params["since"], this, options);
   }
 

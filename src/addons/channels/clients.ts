@@ -13,6 +13,7 @@ import {
   type Login,
   type Transport,
 } from "./connection.ts";
+import { withSignal } from "./context.ts";
 import type { Settings } from "./options.ts";
 import { ORIGIN_WARNINGS, type OriginVerdict } from "./origin.ts";
 import { connectRequest, isCurrentClient, speaksVersion } from "./request.ts";
@@ -177,7 +178,7 @@ export class Clients implements ConnectionOwner {
     this.#logins.set(client, login);
     try {
       const { connect } = this.#settings;
-      const result = connect({ ...request, signal: login.signal });
+      const result = connect(withSignal({ ...request }, () => login.signal));
       const user = checkUser(
         isThenable(result) ? await withinConnectMs("connect", limits.connectMs, result) : result,
       );

@@ -26,7 +26,7 @@ const SIGNAL = {
   },
 };
 
-function withSignal<T extends object>(
+export function withSignal<T extends object>(
   fields: T,
   read: () => AbortSignal,
 ): T & { readonly signal: AbortSignal } {

@@ -33,7 +33,7 @@ interface SubscribeOptions {
   /** How many of the last messages follow each `reset`. Default: 0. */
   readonly recent?: number | undefined;
   /** The client gets only the cursors of the messages that were appended with this sender, as `phx_cursor`. */
-  readonly sender?: string | undefined;
+  readonly sender?: () => string;
 }
 
 export interface HistorySubscription extends FeedSubscription {

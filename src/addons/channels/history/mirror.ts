@@ -11,8 +11,8 @@ export interface Joiner {
   readonly firstRead: number;
   /** How many of the last messages follow each `reset`. */
   readonly recent: number;
-  /** The client does not get the messages of this sender, except as recent ones. */
-  readonly sender: string | undefined;
+  /** The client does not get the messages of this sender, except as recent ones. A function, because few joins need this hash. */
+  readonly sender: (() => string) | undefined;
   /** The cursor of the last recent message, until the client has it. */
   readonly recentEnd?: string | undefined;
   readonly held?: HeldEvents;
@@ -202,9 +202,9 @@ function toDelivery([event, stored]: Message, cursor: string): Delivery {
  * A skipped message still advances the cursor. Otherwise a client that only talks would fall out of the log. A client that keeps
  * recent messages for its later listeners also needs the message.
  */
-function deliver({ held, recent, subscriber }: Joiner, message: Delivery, skipped: string | undefined): void {
+function deliver({ held, recent, subscriber }: Joiner, message: Delivery, skipped: Joiner["sender"]): void {
   const { cursor, event, json, payload, sender } = message;
-  if (skipped === undefined || sender !== skipped) subscriber.push(event, json);
+  if (sender === undefined || sender !== skipped?.()) subscriber.push(event, json);
   else {
     const rest = recent > 0 ? `,"skipped":[${JSON.stringify(event)},${payload}]` : "";
     subscriber.push("phx_cursor", `{"_cursor":"${cursor}"${rest}}`);

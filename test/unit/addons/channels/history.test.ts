@@ -190,15 +190,16 @@ test("a client's own broadcasts count as recent messages, but not as messages th
   const { cursor } = await visit();
   const frames: string[] = [];
   const push = (event: string, json: string) => frames.push(`${event} ${json.replace(/t\d+/, "t")}`);
-  for (const sender of ["ann", "bob"]) history.subscribe("room", cursor, { owner, push }, { sender }).start();
+  for (const sender of ["ann", "bob"])
+    history.subscribe("room", cursor, { owner, push }, { sender: () => sender }).start();
   await shells.run(100);
   await shells.until(history.append("room", "said", "{}", "ann"));
   await shells.run(100);
   expect(frames).toEqual(['phx_cursor {"_cursor":"t.0"}', 'said {"_cursor":"t.0"}']);
   await shells.until(history.append("room", "said", '{"n":1}', "bob"));
   await shells.run(100);
-  expect((await visit(cursor, { sender: "ann" })).got).toEqual(["phx_cursor", 1]);
-  expect((await visit(undefined, { sender: "ann", recent: 2 })).got).toEqual(["reset", "said", 1]);
+  expect((await visit(cursor, { sender: () => "ann" })).got).toEqual(["phx_cursor", 1]);
+  expect((await visit(undefined, { sender: () => "ann", recent: 2 })).got).toEqual(["reset", "said", 1]);
 });
 
 test("a client that tracks recent messages gets a copy of its own broadcast, marked as not for delivery", async () => {
@@ -206,7 +207,7 @@ test("a client that tracks recent messages gets a copy of its own broadcast, mar
   const { cursor } = await visit();
   const frames: unknown[] = [];
   const push = (event: string, json: string) => frames.push([event, JSON.parse(json).skipped]);
-  history.subscribe("room", cursor, { owner, push }, { sender: "ann", recent: 1 }).start();
+  history.subscribe("room", cursor, { owner, push }, { sender: () => "ann", recent: 1 }).start();
   await shells.until(history.append("room", "said", '{"n":1}', "ann"));
   await shells.run(100);
   expect(frames).toEqual([["phx_cursor", ["said", { n: 1 }]]]);

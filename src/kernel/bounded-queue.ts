@@ -31,14 +31,6 @@ export class BoundedQueue<T> {
     return this.#length;
   }
 
-  /** Replaces each item with what the function returns for it. */
-  replace(replacement: (item: T) => T): void {
-    for (let index = 0; index < this.#length; index += 1) {
-      const slot = (this.#head + index) & (this.#ring.length - 1);
-      this.#ring[slot] = replacement(this.#ring[slot] as T);
-    }
-  }
-
   /** Appends the item. Returns false, without adding it, if the queue is full. */
   push(item: T): boolean {
     const length = this.#length;

@@ -9,9 +9,9 @@ const RESERVED_SHARE = 1 / 16;
 
 /** One option under `limits` that bounds memory. A value that the user has set is exact. A default grows until memory is short. */
 export class MemoryLimit {
-  readonly limit: string;
+  declare readonly limit: string;
   /** The option's value. */
-  readonly bytes: number;
+  declare readonly bytes: number;
   readonly #gauge: MemoryGauge | undefined;
 
   /** @param gauge given only for a default */

@@ -20,6 +20,11 @@ export function isBytes(value: unknown): value is Uint8Array {
   return prototype === Uint8Array.prototype || prototype === Buffer.prototype;
 }
 
+/** `instanceof Buffer` alone is slow for a plain Uint8Array, because V8 does not inline it. */
+export function isBuffer(bytes: Uint8Array): boolean {
+  return bytes.constructor !== Uint8Array && bytes instanceof Buffer;
+}
+
 /** Copies bytes into memory of their own. A pooled Buffer would expose other data through its `buffer`, and keep it alive. */
 export function copyBytes(bytes: Uint8Array, asBuffer: boolean): Uint8Array {
   if (!asBuffer) return new Uint8Array(bytes);
@@ -29,7 +34,12 @@ export function copyBytes(bytes: Uint8Array, asBuffer: boolean): Uint8Array {
 }
 
 /** Returns a view of the byte array encoded in the range, in the class that was sent. Undefined unless the range holds exactly one. */
-export function viewBytes(bytes: Uint8Array, start: number, end: number): Uint8Array | undefined {
+export function viewBytes(
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+  buffer?: ArrayBufferLike,
+): Uint8Array | undefined {
   const token = bytes[start];
   if (token !== BIN_8 && token !== BIN_16 && token !== BIN_32) return undefined;
   const header = token === BIN_32 ? 5 : token === BIN_16 ? 3 : 2;
@@ -38,8 +48,8 @@ export function viewBytes(bytes: Uint8Array, start: number, end: number): Uint8A
   const offset = bytes.byteOffset + start + header;
   // `subarray` would take twice as long on a `Buffer`.
   return isMarked(bytes, start + header, length)
-    ? Buffer.from(bytes.buffer, offset, length)
-    : new Uint8Array(bytes.buffer, offset, length);
+    ? Buffer.from(buffer ?? bytes.buffer, offset, length)
+    : new Uint8Array(buffer ?? bytes.buffer, offset, length);
 }
 
 /** True if the byte array whose content begins at `start` was sent as a Buffer. */

@@ -4,7 +4,7 @@ import { MalformedError } from "./malformed.ts";
 import { pack, unpack } from "./msgpack.ts";
 import { readValue } from "./tuple-reader.ts";
 import { TupleWriter } from "./tuple-writer.ts";
-import { copyBytes, isBytes, MAX_TREE_BUFFER, viewBytes } from "./value-bytes.ts";
+import { copyBytes, isBuffer, isBytes, MAX_TREE_BUFFER, viewBytes } from "./value-bytes.ts";
 import { flatten, type GraphNode, isBufferNode } from "./value-graph.ts";
 import { type DecodedValue, rebuild } from "./value-rebuild.ts";
 import { readText } from "./value-text.ts";
@@ -204,7 +204,7 @@ export class Value {
 /** Encodes one byte array. @param bytes if a Buffer, at most `MAX_TREE_BUFFER` long */
 export function packBytes(bytes: Uint8Array): Uint8Array {
   flatValues.reset();
-  if (bytes instanceof Buffer) flatValues.markedBytes(bytes);
+  if (isBuffer(bytes)) flatValues.markedBytes(bytes);
   else flatValues.item(bytes);
   return flatValues.end();
 }
@@ -219,7 +219,7 @@ function packGraph(nodes: readonly GraphNode[]): Uint8Array {
 /** Fast path for a string or a byte array. Returns undefined for any other value. */
 function decodeFlat(bytes: Uint8Array): string | Uint8Array | undefined {
   const flat = readText(bytes, 0, bytes.length) ?? viewBytes(bytes, 0, bytes.length);
-  return typeof flat === "object" ? copyBytes(flat, flat instanceof Buffer) : flat;
+  return typeof flat === "object" ? copyBytes(flat, isBuffer(flat)) : flat;
 }
 
 function decode(bytes: Uint8Array): DecodedValue {

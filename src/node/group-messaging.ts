@@ -119,10 +119,11 @@ export class GroupMessaging {
   ): void {
     const { counts, processes } = this.#core;
     if (route.locals.length === 0) counts.messages.undelivered += 1;
+    const forwarders = this.#forwarders.size === 0 ? undefined : this.#forwarders;
     let delivery: Delivery | undefined;
     for (const process of route.locals) {
-      if (process.pid === except) continue;
-      const forwarder = this.#forwarders.size === 0 ? undefined : this.#forwarders.get(process.pid);
+      if (except !== undefined && process.pid === except) continue;
+      const forwarder = forwarders?.get(process.pid);
       if (forwarder !== undefined) {
         forwarder(group, message, from, except);
         continue;

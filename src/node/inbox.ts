@@ -195,9 +195,10 @@ export class Inbox {
     }
     const receive = this.#receiverOf(prelude);
     const destination = prelude.kind === "group" ? prelude.group : undefined;
+    const { buffer } = content;
     while (reader.next()) {
       try {
-        receive(withTrace(readPayload(content, reader.start, reader.end), prelude.span, destination));
+        receive(withTrace(readPayload(content, reader.start, reader.end, buffer), prelude.span, destination));
       } catch (error) {
         this.reportMalformed(error);
       }

@@ -40,11 +40,11 @@ interface NodeProcessHostOptions {
 
 /** The services that a node provides to its processes. */
 export class NodeProcessHost implements ProcessHost<LocalProcess> {
-  readonly callbacks: Callbacks;
-  readonly runQueue: RunQueue;
-  readonly inbound: ByteBudget;
-  readonly mailboxBytes: MemoryLimit;
-  readonly nowMs: () => number;
+  declare readonly callbacks: Callbacks;
+  declare readonly runQueue: RunQueue;
+  declare readonly inbound: ByteBudget;
+  declare readonly mailboxBytes: MemoryLimit;
+  declare readonly nowMs: () => number;
   readonly #options: NodeProcessHostOptions;
 
   constructor(options: NodeProcessHostOptions) {

@@ -3,11 +3,10 @@ import type { NodeId } from "../kernel/ids.ts";
 import { type Linked, LinkedList } from "../kernel/linked-list.ts";
 import type { TracingLogger } from "../kernel/logger.ts";
 import { spanOf } from "../kernel/span-context.ts";
-import { inEmptyContext, isInEmptyContext, isThenable } from "../kernel/user-code.ts";
+import { inEmptyContext } from "../kernel/user-code.ts";
 import { Deadline, type Deadlines } from "./deadlines.ts";
 import type { CallDeadline } from "./missed-deadlines.ts";
 import type { RunQueue } from "./run-queue.ts";
-import type { Handler, HandlerContext } from "./types.ts";
 
 /** How often pending callbacks are checked. A younger callback does not count as blocking its callers. */
 const CHECK_EVERY_MS = 100;
@@ -84,21 +83,6 @@ export class Callbacks {
     const result = inEmptyContext(callback, this.#clock);
     if (site !== undefined && result instanceof Promise) this.watch(site, result);
     return result;
-  }
-
-  /** Like `run`, for a message handler. It allocates nothing for synchronous handlers, which run millions of times a second. */
-  runHandler(
-    site: CallbackSite | undefined,
-    handler: Handler,
-    message: unknown,
-    context: HandlerContext,
-  ): unknown {
-    if (!isInEmptyContext()) return this.run(site, handler.bind(undefined, message, context));
-    const result = handler(message, context);
-    if (!isThenable(result)) return result;
-    const promise = Promise.resolve(result);
-    if (site !== undefined) this.watch(site, promise);
-    return promise;
   }
 
   /** Warns if a callback's promise stays pending for too long. */

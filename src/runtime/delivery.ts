@@ -9,16 +9,16 @@ const OVERHEAD_BYTES = { message: 96, call: 768 } as const;
 
 /** One message queued for the handler of one process, or for all group members on this node. */
 export class Delivery {
-  readonly from: Pid | undefined;
+  declare readonly from: Pid | undefined;
   /** The reply channel of a call. Undefined for a one-way message. */
-  readonly reply: ReplyTo | undefined;
+  declare readonly reply: ReplyTo | undefined;
   /** The strict name that the message was sent to. The handler runs only if the process still holds that name at that time. */
-  readonly strictKey: string | undefined;
+  declare readonly strictKey: string | undefined;
   /** The callers that may be waiting for the answer. */
-  readonly chain: CallChain | undefined;
-  readonly trace: MessageTrace | undefined;
+  declare readonly chain: CallChain | undefined;
+  declare readonly trace: MessageTrace | undefined;
   /** The estimated memory of this delivery. */
-  bytes: number;
+  declare bytes: number;
   /** True if the call arrived so late that its cancellation may already be waiting, unread, in the socket. */
   isLate = false;
   /** True if the `onStop` of an object waits for the reply. */

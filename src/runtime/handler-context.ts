@@ -12,10 +12,10 @@ interface HandlingProcess {
 
 /** The second argument of a handler. */
 export class MessageContext implements ProcessContext {
-  readonly self: Process;
-  readonly from: Pid | undefined;
-  readonly token: bigint | undefined;
-  readonly missed: number;
+  declare readonly self: Process;
+  declare readonly from: Pid | undefined;
+  declare readonly token: bigint | undefined;
+  declare readonly missed: number;
   readonly #process: HandlingProcess;
   /** Undefined if the message is not a call. */
   readonly #call: Delivery | undefined;

@@ -1,4 +1,3 @@
-import { BoundedQueue } from "../kernel/bounded-queue.ts";
 import type { ByteBudget, MemoryLimit } from "../kernel/byte-budget.ts";
 import { type Gauges, sumOf } from "../kernel/gauges.ts";
 import { Delivery } from "./delivery.ts";
@@ -12,6 +11,14 @@ export const SWEEP_MS = 500;
 /** The memory of one queue slot. */
 const SLOT_BYTES = 8;
 
+const CHUNK_SLOTS = 32;
+
+/** A part of a queue. A growing array would be copied again and again, for each member of a large group. */
+interface Chunk {
+  readonly slots: (Delivery | undefined)[];
+  next: Chunk | undefined;
+}
+
 /** Counts the messages dropped just before message number `before`. There are never more gaps than queued messages. */
 interface Gap {
   readonly before: number;
@@ -24,10 +31,11 @@ export class Mailbox {
   length = 0;
   /** The oldest message is not in the queue, so that a process that keeps up needs none. */
   first: Delivery | undefined;
-  #rest: BoundedQueue<Delivery> | undefined;
+  /** The others are in a list of chunks. Message number `n` has slot `n % CHUNK_SLOTS`. */
+  #head: Chunk | undefined;
+  #tail: Chunk | undefined;
   readonly #inbound: ByteBudget;
   #gaps: Gap[] | undefined;
-  #accepted = 0;
   /** How many messages have left the queue. */
   dequeuedCount = 0;
   /** How many of the queued messages are calls. */
@@ -40,12 +48,12 @@ export class Mailbox {
     this.#inbound = inbound;
   }
 
-  /** Fast path for most messages: true if the mailbox uses less than a sixteenth of each limit, and the node less than half. */
-  hasAmpleRoom({ bytes }: Delivery, mailboxBytes: MemoryLimit): boolean {
+  /** True if, with `count` such messages, the mailbox uses less than a sixteenth of each limit, and the node less than half. */
+  hasAmpleRoom({ bytes }: Delivery, mailboxBytes: MemoryLimit, count: number): boolean {
     return (
-      this.length * 16 < this.#capacity &&
-      (this.queuedBytes + bytes) * 16 < mailboxBytes.bytes &&
-      this.#inbound.isAmple(bytes)
+      (this.length + count - 1) * 16 < this.#capacity &&
+      (this.queuedBytes + count * bytes) * 16 < mailboxBytes.bytes &&
+      this.#inbound.isAmple(count * bytes)
     );
   }
 
@@ -68,11 +76,11 @@ export class Mailbox {
     const { bytes } = delivery;
     if (this.length === 0) this.first = delivery;
     else {
-      this.#rest ??= new BoundedQueue({ name: "mailbox", items: this.#capacity });
-      this.#rest.push(delivery);
+      const slot = (this.dequeuedCount + this.length) % CHUNK_SLOTS;
+      const tail = slot === 0 || this.#tail === undefined ? this.#addChunk() : this.#tail;
+      tail.slots[slot] = delivery;
     }
     this.length += 1;
-    this.#accepted += 1;
     if (delivery.reply !== undefined) this.calls += 1;
     this.queuedBytes += bytes;
     this.#heldBytes += bytes;
@@ -85,8 +93,8 @@ export class Mailbox {
     const delivery = this.first;
     if (delivery === undefined) return undefined;
     this.length -= 1;
-    this.first = this.length === 0 ? undefined : this.#rest?.shift();
     this.dequeuedCount += 1;
+    this.first = this.#head && this.#shiftFrom(this.#head);
     if (delivery !== EXPIRED) this.#dequeued(delivery);
     return delivery;
   }
@@ -114,15 +122,17 @@ export class Mailbox {
       return EXPIRED;
     };
     this.first &&= replace(this.first);
-    this.#rest?.replace(replace);
+    for (let chunk = this.#head; chunk !== undefined; chunk = chunk.next)
+      for (const [slot, delivery] of chunk.slots.entries()) chunk.slots[slot] = delivery && replace(delivery);
     while (this.first === EXPIRED) this.shift();
   }
 
   noteDropped(): void {
     this.#gaps ??= [];
     const last = this.#gaps.at(-1);
-    if (last?.before === this.#accepted) last.missed += 1;
-    else this.#gaps.push({ before: this.#accepted, missed: 1 });
+    const before = this.dequeuedCount + this.length;
+    if (last?.before === before) last.missed += 1;
+    else this.#gaps.push({ before, missed: 1 });
   }
 
   /** Returns and resets the number of messages that were dropped before the most recently dequeued message. */
@@ -149,7 +159,25 @@ export class Mailbox {
 
   *[Symbol.iterator](): IterableIterator<Delivery> {
     if (this.first !== undefined) yield this.first;
-    yield* this.#rest ?? [];
+    for (let chunk = this.#head; chunk !== undefined; chunk = chunk.next)
+      for (const delivery of chunk.slots) if (delivery !== undefined) yield delivery;
+  }
+
+  #addChunk(): Chunk {
+    const chunk: Chunk = { slots: new Array(CHUNK_SLOTS), next: undefined };
+    if (this.#tail === undefined) this.#head = chunk;
+    else this.#tail.next = chunk;
+    this.#tail = chunk;
+    return chunk;
+  }
+
+  #shiftFrom(head: Chunk): Delivery | undefined {
+    const slot = this.dequeuedCount % CHUNK_SLOTS;
+    const delivery = head.slots[slot];
+    head.slots[slot] = undefined;
+    if (this.length === 1) this.#tail = undefined;
+    if (this.length === 1 || slot === CHUNK_SLOTS - 1) this.#head = head.next;
+    return delivery;
   }
 
   #dequeued(delivery: Delivery): void {

@@ -4,7 +4,7 @@ import type { ExitReason } from "../kernel/exit-reason.ts";
 import type { Gauges } from "../kernel/gauges.ts";
 import type { Pid } from "../kernel/ids.ts";
 import { type Linked, LinkedList } from "../kernel/linked-list.ts";
-import { abortInEmptyContext, runCaught } from "../kernel/user-code.ts";
+import { abortInEmptyContext, isInEmptyContext, isThenable, runCaught } from "../kernel/user-code.ts";
 import { type CallChain, extendChain, findCallCycle } from "../wire/call-chain.ts";
 import { cycleGraceMs } from "./call-cycle.ts";
 import { isCausedByAbort } from "./call-signal.ts";
@@ -33,15 +33,15 @@ interface Run extends Linked<Run> {
 
 /** A process, its mailbox, and its handler. */
 export class LocalProcess implements Process, Runnable, CallbackSite {
-  readonly pid: Pid;
-  readonly serial: number;
+  declare readonly pid: Pid;
+  declare readonly serial: number;
   /** The public view of this process. */
-  readonly handle: Process;
+  declare readonly handle: Process;
   /** True for Rollcall's own processes. */
-  readonly isInternal: boolean;
+  declare readonly isInternal: boolean;
   queued = false;
   readonly #host: ProcessHost<LocalProcess>;
-  readonly settings: ProcessSettings;
+  declare readonly settings: ProcessSettings;
   #reason: ExitReason | undefined;
   // These are allocated lazily: a process that only holds a name needs none of them, and there may be a million such processes.
   #mailbox: Mailbox | undefined;
@@ -144,11 +144,11 @@ export class LocalProcess implements Process, Runnable, CallbackSite {
   deliver(delivery: Delivery): boolean {
     const { mailboxBytes, runQueue } = this.#host;
     const mailbox = this.#mailbox ?? this.#openMailbox();
-    if (!mailbox.hasAmpleRoom(delivery, mailboxBytes) && !this.#admit().makeRoom(mailbox, delivery))
-      return false;
+    const hasRoomForTwo = mailbox.hasAmpleRoom(delivery, mailboxBytes, 2);
+    if (!hasRoomForTwo && !this.#makeRoom(mailbox, delivery)) return false;
     if (delivery.reply === undefined) mailbox.push(delivery);
     else if (!this.#queueCall(mailbox, delivery, delivery.reply)) return false;
-    if (runQueue.waitsForRead) runQueue.waitsForRead = mailbox.hasAmpleRoom(delivery, mailboxBytes);
+    if (!hasRoomForTwo) runQueue.waitsForRead = false;
     if (!this.queued && this.handling() < this.settings.concurrency) this.#schedule();
     return true;
   }
@@ -194,10 +194,11 @@ export class LocalProcess implements Process, Runnable, CallbackSite {
         continue;
       }
       const mailbox = this.#mailbox;
-      if (mailbox === undefined || !this.#canRun()) return false;
-      const isShared = (mailbox.first as Delivery).holders >= MANY_RECEIVERS;
-      if (!budget.take(isShared ? WEIGHT.shared : WEIGHT.normal)) return true;
-      const delivery = mailbox.shift() as Delivery;
+      if (mailbox?.first === undefined) return false;
+      if ((this.#running !== undefined || this.#isDeferred) && !this.#canRun()) return false;
+      const delivery = mailbox.first;
+      if (!budget.take(delivery.holders >= MANY_RECEIVERS ? WEIGHT.shared : WEIGHT.normal)) return true;
+      mailbox.shift();
       if (delivery !== EXPIRED && !this.#handle(mailbox, delivery)) mailbox.release(delivery);
     }
     return this.#canRun() || this.#notices !== undefined;
@@ -270,6 +271,12 @@ export class LocalProcess implements Process, Runnable, CallbackSite {
     return this.#mailbox;
   }
 
+  #makeRoom(mailbox: Mailbox, delivery: Delivery): boolean {
+    return (
+      mailbox.hasAmpleRoom(delivery, this.#host.mailboxBytes, 1) || this.#admit().makeRoom(mailbox, delivery)
+    );
+  }
+
   #queueCall(mailbox: Mailbox, delivery: Delivery, reply: ReplyTo): boolean {
     if (!this.#admit().admits(mailbox, delivery, reply)) return false;
     mailbox.push(delivery);
@@ -304,27 +311,31 @@ export class LocalProcess implements Process, Runnable, CallbackSite {
   /** Runs the handler for one message. Returns true if the handler is still running. */
   #handle(mailbox: Mailbox, delivery: Delivery): boolean {
     const { describe, handler } = this.settings;
-    const { reply } = delivery;
+    const { reply, strictKey } = delivery;
+    const host = this.#host;
     if (reply !== undefined && !this.#admit().mayBegin(mailbox, delivery, reply)) return false;
     this.started += 1;
-    this.#host.beforeHandler();
-    const token = delivery.strictKey === undefined ? undefined : this.#host.tokenOf(this, delivery.strictKey);
-    const isReachable =
-      this.#reason === undefined && (delivery.strictKey === undefined || token !== undefined);
+    host.beforeHandler();
+    const token = strictKey === undefined ? undefined : host.tokenOf(this, strictKey);
+    const isReachable = this.#reason === undefined && (strictKey === undefined || token !== undefined);
     if (!isReachable || handler === undefined) return this.#drop(delivery, isReachable);
     this.#current = delivery;
     const isPlain = delivery.trace === undefined && !delivery.isForOnStop;
     try {
+      const run = isPlain ? handler : host.wrap(handler, delivery, this);
+      const { message } = delivery;
       const context = new MessageContext(this, delivery, token, mailbox.takeMissed());
-      const result = this.#host.callbacks.runHandler(
-        typeof describe === "string" ? undefined : this,
-        isPlain ? handler : this.#host.wrap(handler, delivery, this),
-        delivery.message,
-        context,
-      );
+      // The direct call allocates nothing, which matters at millions of messages a second.
+      const result = isInEmptyContext()
+        ? run(message, context)
+        : host.callbacks.run(undefined, run.bind(undefined, message, context));
       this.#current = undefined;
       if (result === undefined && reply === undefined) return false;
-      if (result instanceof Promise) return this.#await(mailbox, delivery, result);
+      if (isThenable(result)) {
+        const promise = Promise.resolve(result);
+        if (typeof describe !== "string") host.callbacks.watch(this, promise);
+        return this.#await(mailbox, delivery, promise);
+      }
       if (this.alive) reply?.answer(result);
       else reply?.fail({ cause: "noSuchProcess" });
     } catch (error) {

@@ -1,6 +1,5 @@
-import { Buffer } from "node:buffer";
 import { Value } from "../kernel/value.ts";
-import { copyBytes, isBytes, viewBytes } from "../kernel/value-bytes.ts";
+import { copyBytes, isBuffer, isBytes, viewBytes } from "../kernel/value-bytes.ts";
 import { readText } from "../kernel/value-text.ts";
 
 /** A message, decoded as far as all its receivers can share it. */
@@ -29,10 +28,16 @@ export function withTrace(payload: Payload, context: string | undefined, destina
 /**
  * Decodes a value within a larger byte array. Strings and byte arrays are read in place.
  *
+ * @param buffer `bytes.buffer`, from a caller that reads many values: that getter is slow
  * @throws MalformedError if the bytes are not a valid value
  */
-export function readPayload(bytes: Uint8Array, start: number, end: number): Payload {
-  const content = readText(bytes, start, end) ?? viewBytes(bytes, start, end);
+export function readPayload(
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+  buffer?: ArrayBufferLike,
+): Payload {
+  const content = readText(bytes, start, end) ?? viewBytes(bytes, start, end, buffer);
   if (content !== undefined) return { content, bytes: end - start };
   return decoded(Value.fromBytes(bytes.subarray(start, end)));
 }
@@ -73,12 +78,10 @@ function decoded(value: Value): Payload {
  * frame.
  */
 export function isShared(message: unknown): boolean {
-  return typeof message !== "object" || !(message instanceof Value || message instanceof Uint8Array);
+  return typeof message !== "object" || !(message instanceof Uint8Array || message instanceof Value);
 }
 
 /** Returns one receiver's own copy of a message that is not shared. */
 export function copyOf(message: unknown): unknown {
-  return message instanceof Value
-    ? message.get()
-    : copyBytes(message as Uint8Array, message instanceof Buffer);
+  return message instanceof Uint8Array ? copyBytes(message, isBuffer(message)) : (message as Value).get();
 }

@@ -22,7 +22,7 @@ export const SHELL: readonly Mutant[] = [
     edits: [
       {
         file: "src/node/group-messaging.ts",
-        find: "if (process.pid === except) continue;",
+        find: "if (except !== undefined && process.pid === except) continue;",
         replace: "",
       },
     ],

@@ -380,7 +380,7 @@ export const SMALL_MISTAKES: readonly Mutant[] = [
     edits: [
       {
         file: "src/runtime/mailbox.ts",
-        find: "if (last?.before === this.#accepted) last.missed += 1;",
+        find: "if (last?.before === before) last.missed += 1;",
         replace: "if (last !== undefined) last.missed += 1;",
       },
     ],

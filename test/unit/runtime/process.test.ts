@@ -1,4 +1,4 @@
-import { describe, expect, test } from "vitest";
+import { describe, expect, test, vi } from "vitest";
 import { ByteBudget, MemoryLimit } from "../../../src/kernel/byte-budget.ts";
 import type { ExitReason } from "../../../src/kernel/exit-reason.ts";
 import { makeIncarnation, makeNodeId, makePid } from "../../../src/kernel/ids.ts";
@@ -92,7 +92,7 @@ function setUp() {
   };
   const send = (process: LocalProcess, message: unknown, reply?: Reply) =>
     process.deliver(new Delivery({ content: message, bytes: 1 }, undefined, undefined, reply));
-  return { clock, counts, ends, send, spawn };
+  return { clock, counts, ends, queue, send, spawn };
 }
 
 const throwHostile = () => {
@@ -359,4 +359,29 @@ describe("process exit", () => {
     await settled();
     expect(counts.failed).toBe(2);
   });
+});
+
+test.each([1, 2, 17])("a fast handler with a mailbox of %i gets all frames of a socket read", (mailbox) => {
+  const { queue, send, spawn } = setUp();
+  const sent = Array.from({ length: 40 }, (_, number) => number);
+  const received: unknown[] = [];
+  const process = spawn((message) => void received.push(message), { mailbox });
+  for (const message of sent) {
+    queue.runAfterRead();
+    send(process, message);
+  }
+  queue.run();
+  expect(received).toEqual(sent);
+});
+
+test("a query builder that a handler returns runs only once", async () => {
+  const { queue, send, spawn } = setUp();
+  const then = vi.fn((resolve: (rows: string) => void) => resolve("rows"));
+  const process = spawn(() => ({ then }));
+  const reply = new Reply();
+  send(process, 1, reply);
+  queue.run();
+  await settled();
+  expect(reply.outcomes).toEqual(["rows"]);
+  expect(then).toHaveBeenCalledOnce();
 });

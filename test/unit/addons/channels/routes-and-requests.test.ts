@@ -1,10 +1,12 @@
+import crypto from "node:crypto";
 import type { IncomingHttpHeaders } from "node:http";
 import { Socket } from "node:net";
-import { describe, expect, test } from "vitest";
+import { describe, expect, onTestFinished, test } from "vitest";
 import { checkLimits } from "../../../../src/addons/channels/limits.ts";
 import { originCheck } from "../../../../src/addons/channels/origin.ts";
 import {
   connectRequest,
+  loginDigests,
   speaksVersion,
   splitTarget,
   tokenOfProtocols,
@@ -183,4 +185,13 @@ describe("limits", () => {
   ])("the invalid WebSocket channel limits %j are rejected", (limits) => {
     expect(() => checkLimits(limits)).toThrow(InvalidArgumentError);
   });
+});
+
+test("login digests are the same without crypto.hash, which Node.js lacks before 20.12", () => {
+  const request = { headers: { cookie: "a=b" }, params: {}, token: "é" } as never;
+  const digests = loginDigests("zoë", request);
+  const { hash } = crypto;
+  onTestFinished(() => void Object.assign(crypto, { hash }));
+  Object.assign(crypto, { hash: undefined });
+  expect(loginDigests("zoë", request)).toBe(digests);
 });

@@ -24,6 +24,9 @@ const SIGNAL = {
   get(this: { [READ_SIGNAL](): AbortSignal }): AbortSignal {
     return this[READ_SIGNAL]();
   },
+  set(this: object, value: AbortSignal): void {
+    Object.defineProperty(this, "signal", { value, writable: true, enumerable: true, configurable: true });
+  },
 };
 
 export function withSignal<T extends object>(

@@ -2,6 +2,7 @@ import crypto from "node:crypto";
 import type { IncomingHttpHeaders } from "node:http";
 import { Socket } from "node:net";
 import { describe, expect, onTestFinished, test } from "vitest";
+import { withSignal } from "../../../../src/addons/channels/context.ts";
 import { checkLimits } from "../../../../src/addons/channels/limits.ts";
 import { originCheck } from "../../../../src/addons/channels/origin.ts";
 import {
@@ -194,4 +195,11 @@ test("login digests are the same without crypto.hash, which Node.js lacks before
   onTestFinished(() => void Object.assign(crypto, { hash }));
   Object.assign(crypto, { hash: undefined });
   expect(loginDigests("zoë", request)).toBe(digests);
+});
+
+test("the lazy signal of a request can be replaced like any other property", () => {
+  const request = withSignal({}, () => new AbortController().signal);
+  const signal = AbortSignal.abort();
+  Object.assign(request, { signal });
+  expect({ ...request }.signal).toBe(signal);
 });

@@ -290,8 +290,7 @@ function pairsOf(params: object, parent?: string): [string, string][] {
   });
 }
 
-const bytesOf = (text: string): number =>
-  (/[^ -~]/.test(text) ? new TextEncoder().encode(text) : text).length;
+const bytesOf = (text: string): number => new TextEncoder().encode(text).length;
 
 /** Returns why the server would not accept a frame of this size, or undefined if it would. */
 function frameProblem(

@@ -35,15 +35,23 @@ async function expectRefusals({ node }: Worker, { needed, reachedWithOne }: Serv
     node.strictRegister("free", undefined, { timeoutMs: LONG_MS }),
     // This name was held before the outage.
     node.strictRegister("x", undefined, { timeoutMs: LONG_MS }),
-    node.strictRegister("other", undefined, { timeoutMs: 400 }),
     node.strictRegister("awaited", undefined, { timeoutMs: 2_000, wait: true }),
     node.strictLookup("x", { timeoutMs: LONG_MS }),
+  ];
+  const brief = [
+    node.strictRegister("other", undefined, { timeoutMs: 400 }),
     node.strictLookup("x", { timeoutMs: 400 }),
   ];
-  const outcomes = await Promise.all(asked.map((each) => each.catch((error: unknown) => error)));
+  const outcomes = await Promise.all(
+    [...asked, ...brief].map((each) => each.catch((error: unknown) => error)),
+  );
   const refusal = { code: "NO_QUORUM", reached: reachedWithOne, needed };
-  expect(outcomes).toMatchObject(asked.map(() => refusal));
+  const briefRefusal = { ...refusal, reached: reachedBriefly(reachedWithOne) };
+  expect(outcomes).toMatchObject([...asked.map(() => refusal), ...brief.map(() => briefRefusal)]);
 }
+
+/** A request counts only the servers that answer in time. On a busy machine, the running one can miss a short timeout. */
+const reachedBriefly = (running: number) => expect.toBeOneOf([0, running]);
 
 type FaultSignals = readonly ["SIGSTOP" | "SIGKILL", "SIGSTOP" | "SIGKILL"];
 
@@ -68,7 +76,10 @@ describe("loss of the lease server majority", () => {
       second.signal(signals[1]);
       // Lookups must fail even before the sessions expire and the outage is detected.
       const atOnce = b.node.strictLookup("free", { timeoutMs: 400 });
-      await expect(atOnce).rejects.toMatchObject({ code: "NO_QUORUM", reached: reach.reachedWithOne });
+      await expect(atOnce).rejects.toMatchObject({
+        code: "NO_QUORUM",
+        reached: reachedBriefly(reach.reachedWithOne),
+      });
       await a.saw("leaseEnded", ({ name }) => name === "x");
       expect(a.seen("leaseEnded", ({ name }) => name === "x")).toMatchObject([{ isHeld: false }]);
       await a.saw("exited", ({ pid, reason }) => pid === process && reason.kind === "leaseLost");

@@ -104,7 +104,8 @@ function judge(
     return findings.figure ?? (better === "less" ? tookMs : (items * unitsPerItem * 1_000) / tookMs);
   });
   const spans = laps.map(({ beganMs, endedMs }) => ({ beganMs, endedMs }));
-  const costOf = (key: keyof Cost): Summary => summarize(laps.map(({ cost }) => cost[key] / items));
+  const costOf = (key: keyof Cost): Summary =>
+    summarize(laps.map(({ cost, findings }) => cost[key] / (findings.items ?? items)));
   const cost = { cpuMicroseconds: costOf("cpuMicroseconds"), allocatedBytes: costOf("allocatedBytes") };
   return { name, does, spans, figures, figure: summarize(figures), extras: extrasOf(laps), cost };
 }

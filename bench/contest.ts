@@ -63,6 +63,8 @@ export interface Servers {
 export interface Findings {
   /** Of the sender, or else of the one receiver that has one: counts instead of the time that the round took. */
   readonly figure?: number;
+  /** How many items `figure` is about, if the round ended before all were done. */
+  readonly items?: number;
   /** Further figures. Their names say their units. Of all places the highest counts. */
   readonly extras?: Readonly<Record<string, number>>;
 }

@@ -35,7 +35,7 @@ function reading(read: (item: number) => number): Part {
         tookUs = user + system;
       }
       if (sum !== item) throw new Error(`${item - sum} of ${item} reads found something else`);
-      return { figure: (tookUs * 1_000) / item };
+      return { figure: (tookUs * 1_000) / item, items: item };
     },
     async arrived() {},
     async clear() {},

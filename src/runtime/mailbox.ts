@@ -29,8 +29,8 @@ interface Gap {
 export class Mailbox {
   readonly #capacity: number;
   length = 0;
-  /** The oldest message is not in the queue, so that a process that keeps up needs none. */
-  first: Delivery | undefined;
+  /** A message that found the mailbox empty, so that a process that keeps up needs no chunks. */
+  #front: Delivery | undefined;
   /** The others are in a list of chunks. Message number `n` has slot `n % CHUNK_SLOTS`. */
   #head: Chunk | undefined;
   #tail: Chunk | undefined;
@@ -46,6 +46,10 @@ export class Mailbox {
   constructor(capacity: number, inbound: ByteBudget) {
     this.#capacity = capacity;
     this.#inbound = inbound;
+  }
+
+  get first(): Delivery | undefined {
+    return this.#front ?? this.#head?.slots[this.dequeuedCount % CHUNK_SLOTS];
   }
 
   /** True if, with `count` such messages, the mailbox uses less than a sixteenth of each limit, and the node less than half. */
@@ -74,7 +78,7 @@ export class Mailbox {
   /** Queues a message. The caller must have checked `limitReached`. */
   push(delivery: Delivery): void {
     const { bytes } = delivery;
-    if (this.length === 0) this.first = delivery;
+    if (this.length === 0) this.#front = delivery;
     else {
       const slot = (this.dequeuedCount + this.length) % CHUNK_SLOTS;
       const tail = slot === 0 || this.#tail === undefined ? this.#addChunk() : this.#tail;
@@ -84,7 +88,7 @@ export class Mailbox {
     if (delivery.reply !== undefined) this.calls += 1;
     this.queuedBytes += bytes;
     this.#heldBytes += bytes;
-    this.#inbound.take(delivery.holders === 0 ? bytes + SLOT_BYTES : SLOT_BYTES);
+    this.#inbound.take(SLOT_BYTES + (delivery.holders === 0 ? bytes : 0));
     delivery.holders += 1;
   }
 
@@ -92,9 +96,10 @@ export class Mailbox {
   shift(): Delivery | undefined {
     const delivery = this.first;
     if (delivery === undefined) return undefined;
+    if (this.#front === undefined) this.#clearSlot(this.#head as Chunk);
+    else this.#front = undefined;
     this.length -= 1;
     this.dequeuedCount += 1;
-    this.first = this.#head && this.#shiftFrom(this.#head);
     if (delivery !== EXPIRED) this.#dequeued(delivery);
     return delivery;
   }
@@ -103,7 +108,7 @@ export class Mailbox {
     const { bytes } = delivery;
     this.#heldBytes -= bytes;
     delivery.holders -= 1;
-    this.#inbound.release(delivery.holders === 0 ? bytes + SLOT_BYTES : SLOT_BYTES);
+    this.#inbound.release(SLOT_BYTES + (delivery.holders === 0 ? bytes : 0));
   }
 
   /** Releases the message of a call whose handler is still running, but no longer needs it. */
@@ -121,7 +126,7 @@ export class Mailbox {
       this.release(delivery);
       return EXPIRED;
     };
-    this.first &&= replace(this.first);
+    this.#front &&= replace(this.#front);
     for (let chunk = this.#head; chunk !== undefined; chunk = chunk.next)
       for (const [slot, delivery] of chunk.slots.entries()) chunk.slots[slot] = delivery && replace(delivery);
     while (this.first === EXPIRED) this.shift();
@@ -158,7 +163,7 @@ export class Mailbox {
   }
 
   *[Symbol.iterator](): IterableIterator<Delivery> {
-    if (this.first !== undefined) yield this.first;
+    if (this.#front !== undefined) yield this.#front;
     for (let chunk = this.#head; chunk !== undefined; chunk = chunk.next)
       for (const delivery of chunk.slots) if (delivery !== undefined) yield delivery;
   }
@@ -171,13 +176,12 @@ export class Mailbox {
     return chunk;
   }
 
-  #shiftFrom(head: Chunk): Delivery | undefined {
+  #clearSlot(head: Chunk): void {
     const slot = this.dequeuedCount % CHUNK_SLOTS;
-    const delivery = head.slots[slot];
     head.slots[slot] = undefined;
-    if (this.length === 1) this.#tail = undefined;
-    if (this.length === 1 || slot === CHUNK_SLOTS - 1) this.#head = head.next;
-    return delivery;
+    if (this.length > 1 && slot < CHUNK_SLOTS - 1) return;
+    this.#head = head.next;
+    this.#tail = this.#head && this.#tail;
   }
 
   #dequeued(delivery: Delivery): void {

@@ -16,7 +16,7 @@ import { MailboxAdmission } from "./mailbox-admission.ts";
 import { ProcessHandle } from "./process-handle.ts";
 import type { ProcessHost, ProcessSettings } from "./process-types.ts";
 import { type ReplyTo, undelivered } from "./reply.ts";
-import { type Runnable, type TimeBudget, WEIGHT } from "./run-queue.ts";
+import type { Runnable, TimeBudget } from "./run-queue.ts";
 import type { Process } from "./types.ts";
 import { type Deferred, deferred } from "./waits.ts";
 
@@ -194,14 +194,14 @@ export class LocalProcess implements Process, Runnable, CallbackSite {
         continue;
       }
       const mailbox = this.#mailbox;
-      if (mailbox?.first === undefined) return false;
+      const delivery = mailbox?.first;
+      if (mailbox === undefined || delivery === undefined) return false;
       if ((this.#running !== undefined || this.#isDeferred) && !this.#canRun()) return false;
-      const delivery = mailbox.first;
-      if (!budget.take(delivery.holders >= MANY_RECEIVERS ? WEIGHT.shared : WEIGHT.normal)) return true;
+      if (!budget.take(delivery.holders >= MANY_RECEIVERS)) return true;
       mailbox.shift();
       if (delivery !== EXPIRED && !this.#handle(mailbox, delivery)) mailbox.release(delivery);
     }
-    return this.#canRun() || this.#notices !== undefined;
+    return this.#notices !== undefined || this.#canRun();
   }
 
   /** Marks the process as dead, and fails its pending calls. Only for the host, which reports the exit. */

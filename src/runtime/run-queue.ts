@@ -29,7 +29,8 @@ const CALLBACKS_PER_TURN = 65_536;
  * message that many processes share. That many slow callbacks can follow fast ones in one turn.
  */
 const CLOCK_READ_WEIGHT = 8;
-export const WEIGHT = { normal: 4, shared: 1 } as const;
+const NORMAL_WEIGHT = 4;
+const SHARED_WEIGHT = 1;
 
 /** After callbacks that took longer than this, the clock is read after each one. */
 const SLOW_MS = 1;
@@ -82,9 +83,9 @@ export class TimeBudget {
   }
 
   /** Like `check`, but also counts the callback. */
-  take(weight: number = WEIGHT.normal): boolean {
+  take(isShared = false): boolean {
     if (!this.check()) return false;
-    this.#weight += weight;
+    this.#weight += isShared ? SHARED_WEIGHT : NORMAL_WEIGHT;
     this.#callbacks += 1;
     return true;
   }
@@ -302,12 +303,27 @@ export class RunQueue {
 
   readonly #runReady = (): void => {
     this.#isRunning = true;
+    const ready = this.#ready;
+    this.#runWithinBudget(ready);
+    // Do not compact after every run, because a long queue of async callbacks is interrupted every few callbacks.
+    if (2 * this.#head >= ready.length) {
+      this.#ready = ready.slice(this.#head);
+      this.#head = 0;
+    }
+    this.#isRunning = false;
+    if (this.#ready.length > 0) this.#scheduleTurn();
+    if (this.#waiting() > 0 || !this.#isBacklogged) return;
+    this.#isBacklogged = false;
+    this.#tasksAheadMs = 0;
+    this.#shedder.emptied(this.#budget.nowMs);
+  };
+
+  #runWithinBudget(ready: readonly Runnable[]): void {
     const budget = this.#budget;
     budget.interrupt();
-    const ready = this.#ready;
     for (;;) {
       if (this.#internal.length > 0) this.#runInternal();
-      const runnable = ready[this.#head];
+      const runnable = this.#head < ready.length ? ready[this.#head] : undefined;
       const hasTasks = this.#tasks.length > 0;
       // Checked here as well, so that a runnable keeps its place if it cannot run at all.
       if ((runnable === undefined && !hasTasks) || !budget.check()) break;
@@ -326,18 +342,7 @@ export class RunQueue {
       }
       if (isShared) this.#tasksAheadMs += (this.#now() - startMs) * (isTask ? 1 : -1);
     }
-    // Do not compact after every run, because a long queue of async callbacks is interrupted every few callbacks.
-    if (2 * this.#head >= ready.length) {
-      this.#ready = ready.slice(this.#head);
-      this.#head = 0;
-    }
-    this.#isRunning = false;
-    if (this.#ready.length > 0) this.#scheduleTurn();
-    if (this.#waiting() > 0 || !this.#isBacklogged) return;
-    this.#isBacklogged = false;
-    this.#tasksAheadMs = 0;
-    this.#shedder.emptied(this.#budget.nowMs);
-  };
+  }
 
   #runInternal(): void {
     const internal = this.#internal;

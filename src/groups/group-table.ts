@@ -27,6 +27,7 @@ type LeaveReason = ExitReason | typeof RELEASED;
 export class GroupTable {
   /** True if the groups have a watcher. Otherwise the mutating methods create and return no events. */
   watched = false;
+  version = 0;
 
   readonly #self: NodeId;
   readonly #budget: ByteBudget;
@@ -230,6 +231,7 @@ export class GroupTable {
   }
 
   #changed(group: string, node: NodeId): void {
+    this.version += 1;
     this.#lists.invalidate(group);
     if (node === this.#self) this.#localLists.invalidate(group);
   }

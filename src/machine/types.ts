@@ -168,6 +168,8 @@ export interface NameReader {
 
 /** Synchronous access to the local replica of a scope's groups. */
 export interface GroupReader {
+  /** Increases whenever a member of any group joins, leaves or is updated. */
+  readonly version: number;
   members(group: string): readonly Member[];
   /** Returns the same list object until the group changes. */
   memberList(group: string): MemberList;

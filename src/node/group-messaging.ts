@@ -1,10 +1,9 @@
 import { checkNodeId, type NodeId, nodeOfPid, type Pid, serialOfPid } from "../kernel/ids.ts";
 import { Value } from "../kernel/value.ts";
-import type { GroupReader, NodeEffect, NodeInput } from "../machine/types.ts";
+import type { GroupReader } from "../machine/types.ts";
 import { Delivery } from "../runtime/delivery.ts";
 import type { LocalProcess } from "../runtime/process.ts";
 import type { ProcessTable } from "../runtime/process-table.ts";
-import type { Pump } from "../runtime/pump.ts";
 import type { Span } from "../runtime/tracer.ts";
 import type { Stream } from "../wire/frame.ts";
 import { repeatedStream } from "../wire/message-wire.ts";
@@ -37,7 +36,7 @@ export class GroupMessaging {
     this.#core = core;
     this.#scope = scope;
     this.#reader = reader;
-    this.#routes = new GroupRouteCache(core.self, scope, reader, core.pump, core.processes);
+    this.#routes = new GroupRouteCache(core.self, scope, reader, core.processes);
   }
 
   /**
@@ -159,7 +158,7 @@ function checkOnly(only: "local" | NodeId | undefined, self: NodeId): NodeId | u
 /** The maximum number of cached routes per scope. */
 const MAX_CACHED_ROUTES = 10_000;
 
-/** The recipients of a group's messages. Valid until a table changes. */
+/** The recipients of a group's messages. Valid until any of the scope's groups changes. */
 interface GroupRoute {
   readonly members: number;
   readonly locals: readonly LocalProcess[];
@@ -169,7 +168,7 @@ interface GroupRoute {
 }
 
 interface CachedRoute extends GroupRoute {
-  readonly step: number;
+  readonly version: number;
 }
 
 /** Caches the routes of one scope's groups, because looking a group up in the tables costs more than sending a message to it. */
@@ -177,28 +176,19 @@ class GroupRouteCache {
   readonly #self: NodeId;
   readonly #scope: string;
   readonly #reader: GroupReader;
-  readonly #pump: Pump<NodeInput, NodeEffect>;
   readonly #processes: ProcessTable;
   readonly #routes = new Map<string, CachedRoute>();
 
-  constructor(
-    self: NodeId,
-    scope: string,
-    reader: GroupReader,
-    pump: Pump<NodeInput, NodeEffect>,
-    processes: ProcessTable,
-  ) {
+  constructor(self: NodeId, scope: string, reader: GroupReader, processes: ProcessTable) {
     this.#self = self;
     this.#scope = scope;
     this.#reader = reader;
-    this.#pump = pump;
     this.#processes = processes;
   }
 
   of(group: string): GroupRoute {
     const known = this.#routes.get(group);
-    // Tables change only in a step of the state machine, so the route is valid while the step count is the same.
-    return known !== undefined && known.step === this.#pump.steps ? known : this.#buildRoute(group, known);
+    return known?.version === this.#reader.version ? known : this.#buildRoute(group, known);
   }
 
   #buildRoute(group: string, known: CachedRoute | undefined): GroupRoute {
@@ -224,7 +214,7 @@ class GroupRouteCache {
         except: undefined,
         span: undefined,
       });
-    const route = { members, locals, remotes, stream, step: this.#pump.steps };
+    const route = { members, locals, remotes, stream, version: this.#reader.version };
     this.#routes.set(group, route);
     return route;
   }

@@ -25,7 +25,6 @@ export class Pump<Input, Effect> {
   #inputs: (Input | Tick)[] = [];
   #postponed: Input | undefined;
   #deferred: (() => void)[] = [];
-  #steps = 0;
   #running = false;
   #closed = false;
 
@@ -41,11 +40,6 @@ export class Pump<Input, Effect> {
     this.#execute = execute;
     this.#onBug = onBug;
     this.#alarm = new Alarm(clock, () => this.feed({ kind: "tick" }));
-  }
-
-  /** The number of steps that the machine has made. The tables cannot change while this stays the same. */
-  get steps(): number {
-    return this.#steps;
   }
 
   /** The maximum lateness of the timer so far. */
@@ -98,7 +92,6 @@ export class Pump<Input, Effect> {
   }
 
   #step(input: Input | Tick): void {
-    this.#steps += 1;
     let effects: readonly Effect[];
     try {
       effects = this.#machine.step(input, this.#clock.now());

@@ -27,6 +27,15 @@ describe("names", () => {
     expect(b.names.namesOf(holder)).toEqual(["svc"]);
   });
 
+  test("a cached lookup returns every field of the registration", async () => {
+    const shells = new Shells("cached lookup");
+    const a = await shells.start("a");
+    await shells.until(a.names.register("svc", a.spawn(), { meta: 1 }));
+    await shells.until(a.names.update("svc", () => 2));
+    const [registration] = a.names.list();
+    for (let lookup = 0; lookup < 3; lookup += 1) expect(a.names.whereis("svc")).toEqual(registration);
+  });
+
   test("updating a name's metadata reruns the update function after a concurrent write", async () => {
     const shells = new Shells("update");
     const [a, b] = await shells.startAll("a", "b");

@@ -10,7 +10,7 @@ import { Delivery } from "../../../src/runtime/delivery.ts";
 import { LocalProcess } from "../../../src/runtime/process.ts";
 import type { ProcessHost, ProcessSettings } from "../../../src/runtime/process-types.ts";
 import type { Failure, ReplyTo } from "../../../src/runtime/reply.ts";
-import { RunQueue } from "../../../src/runtime/run-queue.ts";
+import { RunQueue, TimeBudget } from "../../../src/runtime/run-queue.ts";
 import { TurnScheduler } from "../../../src/runtime/turn.ts";
 import type { Handler } from "../../../src/runtime/types.ts";
 import { VirtualClock } from "../../../src/testing/virtual-clock.ts";
@@ -384,4 +384,36 @@ test("a query builder that a handler returns runs only once", async () => {
   await settled();
   expect(reply.outcomes).toEqual(["rows"]);
   expect(then).toHaveBeenCalledOnce();
+});
+
+describe("the time budget of a process", () => {
+  test.each([
+    [15, 2],
+    [16, 8],
+  ])("messages with %i receivers are handled %i per clock reading", (receivers, expected) => {
+    const { spawn } = setUp();
+    const now = vi.fn(() => 0);
+    const readings: number[] = [];
+    const processes = Array.from({ length: receivers }, () =>
+      spawn(() => readings.push(now.mock.calls.length)),
+    );
+    for (let content = 0; content < 10; content += 1) {
+      const delivery = new Delivery({ content, bytes: 1 }, undefined, undefined, undefined);
+      for (const process of processes) process.deliver(delivery);
+    }
+    processes[0]?.runSome(new TimeBudget(now, () => {}));
+    // The first reading of a turn always covers a single callback.
+    expect(readings.filter((reading) => reading === 2)).toHaveLength(expected);
+  });
+
+  test("queued notices all run, even if they take several slices", () => {
+    const { clock, queue, spawn } = setUp();
+    const onNotice = vi.fn();
+    const process = spawn(undefined, { onNotice });
+    vi.spyOn(queue, "tryTake").mockReturnValueOnce(false);
+    for (let count = 0; count < 200; count += 1) void process.notify({} as never);
+    expect(onNotice).not.toHaveBeenCalled();
+    clock.runUntil(0);
+    expect(onNotice).toHaveBeenCalledTimes(200);
+  });
 });

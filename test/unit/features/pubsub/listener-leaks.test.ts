@@ -76,13 +76,13 @@ describe("a process that exits", () => {
     expect([listeners(), a.stats().subscriptions, a.groups.list()]).toEqual([0, 0, []]);
     await shells.run(20);
     const { pump } = partsOf(a).core;
-    const { steps } = pump;
+    const feed = vi.spyOn(pump, "feed");
     // These calls would cause work if the node had kept any state for the process.
     presence.untrack(process);
     presence.untrack(process, "x");
     presence.untrack(process, "y", "ann");
     controller.abort();
-    expect([pump.steps, a.stats().bugs, a.stats().processes]).toEqual([steps, 0, 0]);
+    expect([feed.mock.calls.length, a.stats().bugs, a.stats().processes]).toEqual([0, 0, 0]);
   });
 });
 

@@ -1,5 +1,5 @@
 import { runInNewContext } from "node:vm";
-import { describe, expect, test } from "vitest";
+import { describe, expect, test, vi } from "vitest";
 import { partsOf } from "../../../../src/api/running-node.ts";
 import { createPresence, type Presence, type PresenceEvent, type Presences } from "../../../../src/index.ts";
 import {
@@ -481,9 +481,9 @@ describe("presences in groups", () => {
     const process = a.spawn();
     onA.track(process, "room", "ann");
     process.exit();
-    const { steps } = core.pump;
+    const feed = vi.spyOn(core.pump, "feed");
     onA.untrack(process, "room");
-    expect(core.pump.steps).toBe(steps);
+    expect(feed).not.toHaveBeenCalled();
   });
 
   test("a presence watch that is refused by the limit on watches leaves no watcher registered", async () => {

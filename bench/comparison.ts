@@ -2,6 +2,7 @@ import type { Benchmark } from "./contest.ts";
 import type { Outcome } from "./contest-run.ts";
 import { written } from "./report.ts";
 import { summarize } from "./statistics.ts";
+import { WorkerError } from "./worker-process.ts";
 
 /** Student's t for a two-sided 95 % interval, by degrees of freedom from 1. The last one stands for all higher ones. */
 const T_95 = [12.71, 4.3, 3.18, 2.78, 2.57, 2.45, 2.36, 2.31, 2.26, 2.23, 2.2, 2.18, 2.16, 2.14, 2.13];
@@ -17,12 +18,12 @@ export interface Change {
   readonly now: number;
   readonly before: number;
   readonly ratio: number;
-  /** The 95 % confidence interval of the ratio. Undefined after a single pass. */
+  /** The 95 % confidence interval of the ratio. Undefined after a single pass, or if only one side had a figure of 0. */
   readonly interval: readonly [low: number, high: number] | undefined;
 }
 
 export type Comparison = { readonly name: string } & (
-  | { readonly verdict: "skipped"; readonly reason: string }
+  | { readonly verdict: "skipped" | "failed"; readonly reason: string }
   | {
       readonly verdict: "better" | "worse" | "within the noise";
       readonly unit: string;
@@ -41,10 +42,12 @@ export function compare(
   const changeOf = (read: (outcome: Outcome) => number): Change =>
     change(passes.map(({ now, before }) => [read(now), read(before)]));
   const figure = changeOf((outcome) => outcome.figure.median);
-  const [low = 1, high = 1] = figure.interval ?? [];
-  const isHigher = low > 1;
+  const differences = passes.map(({ now, before }) => now.figure.median - before.figure.median);
+  // A figure of 0 on one side leaves the ratio without an interval. Then the differences decide.
+  const [low = 0, high = 0] = figure.interval?.map(Math.log) ?? intervalOf(differences) ?? [];
+  const isHigher = low > 0;
   const verdict =
-    !isHigher && !(high < 1) ? "within the noise" : isHigher === (better === "more") ? "better" : "worse";
+    !isHigher && !(high < 0) ? "within the noise" : isHigher === (better === "more") ? "better" : "worse";
   const cpuMicroseconds = changeOf((outcome) => outcome.cost.cpuMicroseconds.median);
   const allocatedBytes = changeOf((outcome) => outcome.cost.allocatedBytes.median);
   return { name, verdict, unit, figure, cpuMicroseconds, allocatedBytes };
@@ -53,32 +56,54 @@ export function compare(
 function change(pairs: readonly (readonly [now: number, before: number])[]): Change {
   // Both figures can be 0, such as failed reads.
   const logs = pairs.map(([now, before]) => (now === before ? 0 : Math.log(now / before)));
-  const mean = logs.reduce((sum, log) => sum + log, 0) / logs.length;
-  const variance = logs.reduce((sum, log) => sum + (log - mean) ** 2, 0) / (logs.length - 1);
-  const margin =
-    (T_95[Math.min(logs.length - 1, T_95.length) - 1] ?? Number.NaN) * Math.sqrt(variance / logs.length);
+  const interval = intervalOf(logs);
   return {
     now: summarize(pairs.map(([now]) => now)).median,
     before: summarize(pairs.map(([, before]) => before)).median,
-    ratio: Math.exp(mean),
-    interval: Number.isFinite(margin) ? [Math.exp(mean - margin), Math.exp(mean + margin)] : undefined,
+    ratio: Math.exp(meanOf(logs)),
+    interval: interval && [Math.exp(interval[0]), Math.exp(interval[1])],
   };
+}
+
+function meanOf(values: readonly number[]): number {
+  return values.reduce((sum, value) => sum + value, 0) / values.length;
+}
+
+/** The 95 % confidence interval of the mean. */
+function intervalOf(values: readonly number[]): Change["interval"] {
+  const mean = meanOf(values);
+  const variance = values.reduce((sum, value) => sum + (value - mean) ** 2, 0) / (values.length - 1);
+  const margin =
+    (T_95[Math.min(values.length - 1, T_95.length) - 1] ?? Number.NaN) * Math.sqrt(variance / values.length);
+  return Number.isFinite(margin) ? [mean - margin, mean + margin] : undefined;
+}
+
+/** The other commit may lack a feature or a fix that a row needs. No other failure counts as a reason to skip it. */
+export function describeFailure(name: string, error: unknown, otherProgram: string): Comparison {
+  const isOtherCommit = error instanceof WorkerError && error.program === otherProgram;
+  const [reason = ""] = (error instanceof Error ? error.message : String(error)).split("\n");
+  return { name, verdict: isOtherCommit ? "skipped" : "failed", reason };
+}
+
+/** As a row of a Markdown table. */
+export function writeComparison(commit: string, row: Comparison): string {
+  if ("reason" in row) {
+    const shown = row.verdict === "skipped" ? `skipped, fails on ${commit}` : "**failed**";
+    return `| ${row.name} | | | | ${shown}: ${row.reason} | | |`;
+  }
+  const pair = ({ now, before }: Change): string => `${written(before)} → ${written(now)}`;
+  const { figure, name, unit, verdict } = row;
+  const interval = figure.interval?.map((end) => end.toFixed(2)).join(" – ") ?? "";
+  const shown = verdict === "worse" ? "**worse**" : verdict;
+  const cells = [`${name}, ${unit}`, pair(figure), figure.ratio.toFixed(2), interval, shown];
+  return `| ${[...cells, pair(row.cpuMicroseconds), pair(row.allocatedBytes)].join(" | ")} |`;
 }
 
 /** As Markdown. */
 export function writeComparisons(commit: string, comparisons: readonly Comparison[]): string {
-  const pair = ({ now, before }: Change): string => `${written(before)} → ${written(now)}`;
-  const lines = comparisons.map((row) => {
-    if (row.verdict === "skipped") return `| ${row.name} | | | | skipped: ${row.reason} | | |`;
-    const { figure, name, unit, verdict } = row;
-    const interval = figure.interval?.map((end) => end.toFixed(2)).join(" – ") ?? "";
-    const shown = verdict === "worse" ? "**worse**" : verdict;
-    const cells = [`${name}, ${unit}`, pair(figure), figure.ratio.toFixed(2), interval, shown];
-    return `| ${[...cells, pair(row.cpuMicroseconds), pair(row.allocatedBytes)].join(" | ")} |`;
-  });
   return [
     `| | ${commit} → now | ratio | 95 % interval | | processor µs per item | allocated bytes per item |`,
     "| --- | ---: | ---: | ---: | --- | ---: | ---: |",
-    ...lines,
+    ...comparisons.map((row) => writeComparison(commit, row)),
   ].join("\n");
 }

@@ -6,7 +6,14 @@ import { TEST_WORKER_FLAGS } from "../test/support/node-flags.ts";
 import { PostgresServer } from "../test/support/postgres-server.ts";
 import { buildAgainst } from "./against-build.ts";
 import { type Build, buildWorkers } from "./build.ts";
-import { type Comparison, compare, type Pass, writeComparisons } from "./comparison.ts";
+import {
+  type Comparison,
+  compare,
+  describeFailure,
+  type Pass,
+  writeComparison,
+  writeComparisons,
+} from "./comparison.ts";
 import { type Benchmark, PLACES } from "./contest.ts";
 import { type ContestOptions, type Outcome, type Row, runContest, runInTurns } from "./contest-run.ts";
 import { Crew } from "./crew.ts";
@@ -171,30 +178,34 @@ async function runAgainst(options: BenchOptions, commit: string, passes: number)
   const comparisons: Comparison[] = [];
   for (const benchmark of options.benchmarks) {
     const results: Pass[] = [];
+    let comparison: Comparison;
     try {
       while (results.length < passes) results.push(await runPass(benchmark, now, before, results.length));
-      comparisons.push(compare(benchmark, results));
+      comparison = compare(benchmark, results);
     } catch (error) {
       if (process.exitCode === INTERRUPTED) throw error;
-      // The row may need a feature that the other commit lacks. A failure of today's code must not pass for that.
-      await runBenchmark(benchmark, { ...now, options: { ...options, quick: true, rounds: 1 } }, undefined);
-      const reason = (error instanceof Error ? error.message : String(error)).split("\n")[0] ?? "";
-      comparisons.push({ name: benchmark.name, verdict: "skipped", reason });
+      comparison = describeFailure(benchmark.name, error, otherBuild.worker);
     }
-    console.error(`${benchmark.name}: ${comparisons.at(-1)?.verdict}`);
+    if (comparison.verdict === "failed") process.exitCode = FAILED;
+    comparisons.push(comparison);
+    console.error(writeComparison(commit, comparison));
   }
   print(options, { commit, machine: machineFacts(), comparisons }, writeComparisons(commit, comparisons));
 }
 
 async function runPass(benchmark: Benchmark, now: Stage, before: Stage, pass: number): Promise<Pass> {
-  await using other = await startSide(benchmark, before, `${benchmark.name}-before-${pass}`);
-  await using own = await startSide(benchmark, now, `${benchmark.name}-now-${pass}`);
-  const crews = [other.crew, own.crew];
+  const start = (stage: Stage) =>
+    startSide(benchmark, stage, `${benchmark.name}-${stage === now ? "now" : "before"}-${pass}`);
+  // The side that starts first is idle while the other one sets up, so the order alternates.
+  const isNowFirst = pass % 2 === 1;
+  await using first = await start(isNowFirst ? now : before);
+  await using second = await start(isNowFirst ? before : now);
+  const crews = [first.crew, second.crew];
   const rounds = now.options.rounds ?? Math.min(benchmark.rounds ?? ROUNDS_PER_PASS, ROUNDS_PER_PASS);
   const turns = runInTurns(crews, benchmark, contestOptions(benchmark, now.options, rounds));
-  const [theirs, ours] = (await Promise.race([turns, now.interruption])) as [Outcome, Outcome];
+  const [ofFirst, ofSecond] = (await Promise.race([turns, now.interruption])) as [Outcome, Outcome];
   for (const crew of crews) await crew.stop();
-  return { now: ours, before: theirs };
+  return isNowFirst ? { now: ofFirst, before: ofSecond } : { now: ofSecond, before: ofFirst };
 }
 
 function redisServersFor({ benchmarks }: BenchOptions): number {

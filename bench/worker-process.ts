@@ -9,8 +9,19 @@ interface Pending {
   reject(error: Error): void;
 }
 
+/** A worker failed, ended or did not answer. `program` tells which build it ran. */
+export class WorkerError extends Error {
+  readonly program: string;
+
+  constructor(program: string, cause: Error) {
+    super(cause.message, { cause });
+    this.program = program;
+  }
+}
+
 /** One process of a contest: the bench's end of it. */
 export class WorkerProcess implements AsyncDisposable {
+  readonly #program: string;
   readonly #child: ChildProcess;
   readonly #pending = new Map<number, Pending>();
   readonly #ended: Promise<void>;
@@ -19,6 +30,7 @@ export class WorkerProcess implements AsyncDisposable {
   #lastId = 0;
 
   constructor(program: string, nodeOptions: readonly string[]) {
+    this.#program = program;
     this.#child = fork(program, {
       execArgv: ["--expose-gc", ...nodeOptions],
       // What it prints goes where messages go: standard output is for the figures.
@@ -108,6 +120,8 @@ export class WorkerProcess implements AsyncDisposable {
     });
     try {
       return await Promise.race([promise, tooLate]);
+    } catch (error) {
+      throw new WorkerError(this.#program, error as Error);
     } finally {
       clearTimeout(timer);
     }

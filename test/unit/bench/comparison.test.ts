@@ -1,8 +1,9 @@
 import { expect, test } from "vitest";
-import { compare, writeComparisons } from "../../../bench/comparison.ts";
+import { compare, describeFailure, writeComparisons } from "../../../bench/comparison.ts";
 import type { Outcome } from "../../../bench/contest-run.ts";
 import { measureCost } from "../../../bench/cost.ts";
 import { summarize } from "../../../bench/statistics.ts";
+import { WorkerProcess } from "../../../bench/worker-process.ts";
 
 function outcome(figure: number): Outcome {
   const cost = { cpuMicroseconds: summarize([1_000 / (figure || 1)]), allocatedBytes: summarize([500]) };
@@ -26,6 +27,9 @@ test.each([
   ["more", [104, 105, 103, 104], "better"],
   ["less", [104, 105, 103, 104], "worse"],
   ["more", [70, 110, 85, 95], "within the noise"],
+  ["more", [0, 1, 0, 2], "worse"],
+  ["less", [0, 1, 0, 2], "better"],
+  ["more", [0, 110, 100, 120], "within the noise"],
   ["more", [50], "within the noise"],
 ] as const)("where %s is better, %j against 100 is %s", (better, figures, verdict) => {
   expect(compare({ name: "row", unit: "calls", better }, passesOf(100, figures)).verdict).toBe(verdict);
@@ -40,11 +44,22 @@ test("the table has the figures, the interval and the cost per item", () => {
   const rows = [
     compare({ name: "calls", unit: "a second", better: "more" }, passesOf(100, [50, 50])),
     { name: "services", verdict: "skipped", reason: "no export" } as const,
+    { name: "joins", verdict: "failed", reason: "timeout" } as const,
   ];
   expect(writeComparisons("abc", rows).split("\n").slice(2)).toEqual([
     "| calls, a second | 100 → 50 | 0.50 | 0.50 – 0.50 | **worse** | 10 → 20 | 500 → 500 |",
-    "| services | | | | skipped: no export | | |",
+    "| services | | | | skipped, fails on abc: no export | | |",
+    "| joins | | | | **failed**: timeout | | |",
   ]);
+});
+
+test("a row is skipped only when a worker of the other commit fails", async () => {
+  await using worker = new WorkerProcess("a.js", ["--eval", 'process.on("message", () => process.exit(3))']);
+  const error = await worker.ask({ kind: "tally" }).catch((thrown: unknown) => thrown);
+  const reason = "worker 0 ended, code 3";
+  expect(describeFailure("row", error, "a.js")).toEqual({ name: "row", verdict: "skipped", reason });
+  expect(describeFailure("row", error, "b.js")).toEqual({ name: "row", verdict: "failed", reason });
+  expect(describeFailure("row", new Error("no server"), "a.js").verdict).toBe("failed");
 });
 
 test("allocated bytes include garbage that has been collected", () => {

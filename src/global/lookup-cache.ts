@@ -7,19 +7,25 @@ import { MAX_CACHED_LOOKUPS } from "./limits.ts";
  * more than finding the entry.
  */
 export class LookupCache {
-  readonly #cache = new Map<string, Omit<Registration, "name">>();
+  readonly #cache = new Map<string, Registration>();
 
   /** Returns a copy of the cached result, which the caller may modify. */
   get(name: string): Registration | undefined {
     const found = this.#cache.get(name);
-    return found && { name, pid: found.pid, meta: found.meta, node: found.node, revision: found.revision };
+    if (found === undefined) return undefined;
+    return {
+      name: found.name,
+      pid: found.pid,
+      meta: found.meta,
+      node: found.node,
+      revision: found.revision,
+    };
   }
 
   add(found: Registration): void {
     if (!hasPlainMeta(found)) return;
     if (this.#cache.size >= MAX_CACHED_LOOKUPS) this.#cache.clear();
-    const { meta, name, node, pid, revision } = found;
-    this.#cache.set(name, { pid, meta, node, revision });
+    this.#cache.set(found.name, { ...found });
   }
 
   /** Invalidates the cached result for the name. */

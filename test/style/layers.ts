@@ -2,7 +2,7 @@
 export const TOP = "(top)";
 
 /** The highest layer of the core. */
-export const CORE = 8;
+const CORE = 8;
 
 /** The lowest layer that uses the library through its entry points, as users do. */
 export const ADDONS = 13;

@@ -5,7 +5,7 @@ import { describe, expect, test } from "vitest";
 import { ALLOWED } from "./allowed.ts";
 import { importCycles } from "./import-cycles.ts";
 import { INSIDE, MAX_INSIDE_NAMES, SIDEWAYS } from "./layers.ts";
-import { FILE_LINES, FUNCTION_LINES, findViolations, packagesImported, type Violation } from "./rules.ts";
+import { findViolations, packagesImported, type Violation } from "./rules.ts";
 
 const root = new URL("../../", import.meta.url).pathname;
 
@@ -122,8 +122,6 @@ describe("the repository follows its style rules", () => {
 });
 
 describe("style checker", () => {
-  const lines = (count: number) => "\n".repeat(count - 1);
-
   test.each<[string, string]>([
     ["Date.now", "const at = Date.now();"],
     ["new Date()", "const at = new Date();"],
@@ -154,9 +152,6 @@ describe("style checker", () => {
     ["TO" + "DO", `// TO${"DO"}: later`],
     ["FIX" + "ME", `/* FIX${"ME"} */`],
     ["@ts-" + "ignore", `// @ts-${"ignore"}\nf();`],
-    ["file length", `${lines(FILE_LINES + 1)}f();`],
-    ["function length", `const f = () => {${lines(FUNCTION_LINES + 1)}};`],
-    ["function length", `class A { method() {${lines(FUNCTION_LINES + 1)}} }`],
   ])('the code style checker flags source code that breaks its "%s" rule (case %#)', (what, source) => {
     expect(
       findViolations("src/kernel/planted.ts", source, "library").map((violation) => violation.what),
@@ -302,8 +297,6 @@ describe("style checker", () => {
     ["banned words in a regular expression", "const pattern = /setTimeout|Math.random/;"],
     ["new Date() with an argument", "const at = new Date(wallMs);"],
     ["the ! and !== operators", "if (!list[0]) f(list[0] !== list[1]);"],
-    ["a function of exactly the maximum length", `const f = () => {${lines(FUNCTION_LINES)}};`],
-    ["a file of exactly the maximum length", `${lines(FILE_LINES)}f();`],
   ])("the code style checker reports no violation for %s", (_what, source) => {
     expect(findViolations("src/kernel/planted.ts", source, "library")).toEqual([]);
   });

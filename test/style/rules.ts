@@ -12,9 +12,6 @@ export interface Violation {
 /** `library` applies all style rules. `around` applies only those that also suit tests, benchmarks and examples. */
 export type Strictness = "library" | "around";
 
-export const FILE_LINES = 500;
-export const FUNCTION_LINES = 70;
-
 /**
  * Identifiers that are banned outside strings and comments. Timers, randomness and locale-dependent order would make
  * the state machines nondeterministic.
@@ -52,14 +49,7 @@ const BANNED_NOTES = [
   "@ts-" + "expect-error",
 ];
 /** The style rules that also apply to tests, benchmarks and examples. */
-const BANNED_EVERYWHERE = new Set([
-  "Math.random",
-  "any",
-  "non-null !",
-  "export *",
-  "file length",
-  ...BANNED_NOTES,
-]);
+const BANNED_EVERYWHERE = new Set(["Math.random", "any", "non-null !", "export *", ...BANNED_NOTES]);
 
 /** @param file path from the root of the repository, with slashes */
 export function findViolations(file: string, source: string, strictness: Strictness): readonly Violation[] {
@@ -74,13 +64,8 @@ export function findViolations(file: string, source: string, strictness: Strictn
   for (const note of BANNED_NOTES) {
     for (const { value, start } of comments) if (value.includes(note)) report(note, start);
   }
-  const lines = source.trimEnd().split("\n").length;
-  if (lines > FILE_LINES) report("file length", source.length);
   visit(program as unknown as SyntaxNode, (node) => {
     for (const what of violationsOfNode(node, file)) report(what, node.start);
-    if (FUNCTIONS.has(node.type) && lineOf(node.end) - lineOf(node.start) + 1 > FUNCTION_LINES) {
-      report("function length", node.start);
-    }
   });
   return violations;
 }

@@ -113,6 +113,8 @@ export class MirroredCluster implements SimulatedNodeEnvironment {
     return Object.fromEntries(entries) as T;
   }
 
+  queryServerAbout(): void {}
+
   checkForBroadcastSubscribers(): void {}
 
   /** Each node probes one other, so it is probed as often as it probes. */

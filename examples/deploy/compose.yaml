@@ -9,7 +9,7 @@ services:
     environment:
       ROLLCALL_CLUSTER: counters
       ROLLCALL_SECRET: ${ROLLCALL_SECRET:-for-development-only}
-      NATS_URL: nats://nats:4222
+      NATS_URL: nats://app:for-development-only@nats:4222
       DATABASE_URL: postgres://postgres:for-development-only@postgres/postgres
       # No load balancer has to notice anything here.
       LINGER_MS: "0"
@@ -28,8 +28,12 @@ services:
         condition: service_healthy
 
   nats:
-    image: nats:2.11-alpine
-    command: ["--http_port", "8222"]
+    image: nats:2.15.1-alpine
+    command: ["--config", "/etc/nats/rollcall.conf", "--http_port", "8222"]
+    environment:
+      NATS_PASSWORD: for-development-only
+    volumes:
+      - ./nats.conf:/etc/nats/rollcall.conf:ro
     healthcheck:
       test: ["CMD", "wget", "-q", "-O", "/dev/null", "http://127.0.0.1:8222/healthz"]
       interval: 2s

@@ -125,6 +125,7 @@ spec:
       app: counters
 ---
 # One NATS server without a login, to try things out. In production, run a cluster of three, with logins and TLS.
+# nats.conf has the permissions, including $SYS.REQ.ACCOUNT.PING.CONNZ, which matters with several servers.
 apiVersion: apps/v1
 kind: Deployment
 metadata:
@@ -144,7 +145,7 @@ spec:
     spec:
       containers:
         - name: nats
-          image: nats:2.11-alpine
+          image: nats:2.15.1-alpine
           args: ["--http_port", "8222"]
           ports:
             - name: client

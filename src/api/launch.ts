@@ -116,6 +116,7 @@ async function connect(
       signal: controller.signal,
       onMessage: callbacks.onMessage,
       onNoResponders: callbacks.onNoResponders,
+      onAbsent: callbacks.onAbsent,
       onStatus: callbacks.onStatus,
       onRefusal: callbacks.onRefusal,
       pingServers: callbacks.pingServers,
@@ -127,7 +128,10 @@ async function connect(
 }
 
 type Callbacks = Required<
-  Pick<BusConnectOptions, "onMessage" | "onNoResponders" | "onStatus" | "onRefusal" | "pingServers">
+  Pick<
+    BusConnectOptions,
+    "onMessage" | "onNoResponders" | "onAbsent" | "onStatus" | "onRefusal" | "pingServers"
+  >
 >;
 
 /** Forwards bus callbacks to a target that is attached later: the connection needs its callbacks before the shell exists. */
@@ -145,6 +149,8 @@ class DeferredBusCallbacks {
     this.#target?.onMessage(subject, data, tag);
 
   readonly onNoResponders = (subject: string): void => this.#target?.onNoResponders(subject);
+
+  readonly onAbsent = (subject: string, serverId: string): void => this.#target?.onAbsent(subject, serverId);
 
   readonly onRefusal = (refusal: BusRefusal): boolean => this.#target?.onRefusal(refusal) === true;
 

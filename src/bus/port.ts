@@ -29,6 +29,8 @@ export interface BusConnectOptions {
   onMessage(subject: string, data: Uint8Array, tag?: object): void;
   /** Called when a probe has reached the server and no other client subscribes to its subject. */
   onNoResponders(subject: string): void;
+  /** Called for each server that replies to `queryServer` that none of its clients subscribes to the subject. */
+  onAbsent?(subject: string, serverId: string): void;
   onStatus(status: BusStatus): void;
   /** Returns true if the refusal concerns an optional subscription or subject. The bus then does not report it any further. */
   onRefusal?(refusal: BusRefusal): boolean;
@@ -73,6 +75,8 @@ export type BusStatus =
 export interface BusConnection {
   /** The id of the server that this connection currently uses. Two nodes with the same id share a server. */
   readonly serverId: string;
+  /** The name by which `queryServer` selects that server. */
+  readonly serverName?: string;
   /** Starts at 1 and increases with each reconnect. */
   readonly epoch: number;
   readonly connected: boolean;
@@ -98,6 +102,11 @@ export interface BusConnection {
    * Returns false if it was not sent: while disconnected, or if the server is too old to reply.
    */
   probe(subject: string): boolean;
+  /**
+   * Asks a server whether one of its own clients subscribes to the subject, and triggers `onAbsent` if none does. An empty name
+   * asks all servers. Unlike a probe, it gets no reply across a broken link. Absent or without effect if the bus cannot ask.
+   */
+  queryServer?(serverName: string, subject: string): void;
   /** Resolves when the server has accepted everything published so far. Rejects if the connection drops first. */
   flush(): Promise<void>;
   /**

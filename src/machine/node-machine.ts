@@ -202,6 +202,7 @@ export class NodeMachine implements NodeMachinePort {
       case "noResponders":
       case "noSubscribers":
       case "advisory":
+      case "absent":
       case "goodbye":
       case "busLagging":
       case "busStopping":
@@ -382,6 +383,7 @@ export class NodeMachine implements NodeMachinePort {
     switch (effect.kind) {
       case "send":
       case "probe":
+      case "queryServer":
       case "probeSubscribers":
       case "subscribe":
       case "log":

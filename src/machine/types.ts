@@ -52,7 +52,7 @@ export type NodeInput =
   | Omit<Extract<MembershipInput, { kind: "start" }>, "scopes">
   | Extract<
       MembershipInput,
-      { kind: "busLagging" | "busStopping" | "noResponders" | "noSubscribers" | "advisory" }
+      { kind: "busLagging" | "busStopping" | "noResponders" | "noSubscribers" | "advisory" | "absent" }
     >
   | { readonly kind: "tick" }
   /** The messages of one frame. The runtime has checked the frame's cluster, secret, version and order. */
@@ -62,7 +62,7 @@ export type NodeInput =
       readonly stamp: Stamp;
       readonly messages: readonly ClusterMessage[];
     }
-  | { readonly kind: "busConnected"; readonly epoch: number; readonly serverId: string }
+  | (Extract<MembershipInput, { kind: "busConnected" }> & { readonly epoch: number })
   | { readonly kind: "busDisconnected" }
   | { readonly kind: "spawned"; readonly pid: Pid }
   | { readonly kind: "exited"; readonly pid: Pid; readonly reason: ExitReason }
@@ -101,7 +101,7 @@ export type NodeEffect =
   | { readonly kind: "send"; readonly to: NodeId; readonly message: ClusterMessage }
   /** Sends to every node in the scope, or in the cluster if `scope` is undefined. */
   | { readonly kind: "broadcast"; readonly scope: string | undefined; readonly message: ClusterMessage }
-  | Extract<MembershipEffect, { kind: "probe" | "probeSubscribers" | "subscribe" }>
+  | Extract<MembershipEffect, { kind: "probe" | "queryServer" | "probeSubscribers" | "subscribe" }>
   /** Log entries are waiting to be sent, so the runtime must schedule a `flush`. */
   | { readonly kind: "wrote" }
   /** The result of the command with this request id, from which its public method resolves or rejects. */

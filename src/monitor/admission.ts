@@ -9,7 +9,10 @@ import type { Peers } from "./peers.ts";
 import type { Hello, MembershipMessage } from "./protocol.ts";
 
 /** The fields that describe the sender in every hello. */
-type SelfDescription = Pick<Hello, "serverId" | "replaces" | "scopes" | "scopesRevision" | "beatMs">;
+type SelfDescription = Pick<
+  Hello,
+  "serverId" | "serverName" | "replaces" | "scopes" | "scopesRevision" | "beatMs"
+>;
 
 interface AdmissionPort {
   describeSelf(): SelfDescription;

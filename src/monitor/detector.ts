@@ -200,6 +200,11 @@ export class FailureDetector {
       this.#disconnects.advisory(peer, this.#isResponsibleFor(peer), nowMs);
   }
 
+  /** Handles the reply of the peer's own server that the peer is not connected. */
+  absent(peer: Peer, nowMs: number): void {
+    this.#disconnects.absent(peer, nowMs);
+  }
+
   /** Probes a peer that another node reported as disconnected. Only this node's own probes count as evidence. */
   disconnectReported(peer: Peer): void {
     if (this.#disconnectedAtMs === undefined && peer.evidence === undefined) this.#port.probe(peer);

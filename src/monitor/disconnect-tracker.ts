@@ -26,7 +26,7 @@ export interface DisconnectTrackerPort {
  * the evidence.
  *
  * A peer on another bus server gives the same replies if only the path to that server is broken. So it gets `busGraceMs`, unless
- * a witness shows that the path works, or an advisory reports the disconnect.
+ * a witness shows that the path works, its server reports it as absent, or an advisory reports the disconnect.
  */
 export class DisconnectTracker {
   readonly #times: DetectionTimes;
@@ -105,6 +105,15 @@ export class DisconnectTracker {
       if (evidence === undefined || evidence.sinceMs > pingedAtMs || peer.server !== witness.server) continue;
       if (this.#isPathInDoubt(peer)) evidence.witness = { peer: witness, repliedAtMs: nowMs };
     }
+  }
+
+  absent(peer: Peer, nowMs: number): void {
+    if (peer.evidence === undefined || !this.#isPathInDoubt(peer)) return;
+    peer.evidence.witness = { peer: undefined, repliedAtMs: nowMs };
+    // Peers that were killed together must not wait a query interval each.
+    this.#paths.allowQuery(peer.server);
+    for (const other of this.#tracked)
+      if (other.server === peer.server && this.#isPathInDoubt(other)) this.#paths.query(other, nowMs);
   }
 
   markMaybeReplaced(peer: Peer, nowMs: number): void {
@@ -206,7 +215,8 @@ export class DisconnectTracker {
     if (this.#paths.isStopping(peer)) return true;
     if (evidence.hasAdvisory || !this.#paths.isRemote(peer)) return false;
     const { witness } = evidence;
-    return witness === undefined || witness.peer.refusedAtMs >= witness.repliedAtMs;
+    if (witness === undefined) return true;
+    return witness.peer !== undefined && witness.peer.refusedAtMs >= witness.repliedAtMs;
   }
 
   #probeEvery(peer: Peer): number {
@@ -251,7 +261,9 @@ export class DisconnectTracker {
       const sinceMs = Math.max(evidence.sinceMs, nowMs - this.#probeEvery(peer) / 2);
       const witness = this.#paths.test(peer.server, sinceMs, nowMs);
       if (witness !== undefined) this.#port.probe(witness);
-    } else if (evidence?.witness !== undefined) {
+      // A query costs the server more than a ping, so a witness has until the next probe to reply.
+      if (witness === undefined || nowMs > evidence.sinceMs) this.#paths.query(peer, nowMs);
+    } else if (evidence?.witness?.peer !== undefined) {
       // If the path breaks again, the witness gets "no responders" first.
       this.#port.probe(evidence.witness.peer);
     }

@@ -73,6 +73,12 @@ export const REMEASURE_AFTER_MS = 30_000;
 /** Maximum bus servers for which the state of the path is kept. */
 export const MAX_SERVER_PATHS = 1_024;
 
+/**
+ * Minimum interval between queries to a bus server that has not reported a peer as absent. For each query, the server scans its
+ * subscriptions, and nats-server 2.9 blocks the route meanwhile.
+ */
+export const SERVER_QUERY_EVERY_MS = 1_000;
+
 /** A queue between bus servers extends `deadAfterMs` by at most this much. */
 export const MAX_QUEUED_SILENCE_MS = 60_000;
 

@@ -13,6 +13,7 @@ export type MembershipInput =
   | {
       readonly kind: "start";
       readonly serverId: string;
+      readonly serverName?: string | undefined;
       readonly scopes: readonly string[];
       /** True if the startup check found no other live node with this name. */
       readonly replaces: boolean;
@@ -23,7 +24,7 @@ export type MembershipInput =
     }
   /** The complete list of scopes that this node now has open. */
   | { readonly kind: "scopes"; readonly scopes: readonly string[] }
-  | { readonly kind: "busConnected"; readonly serverId: string }
+  | { readonly kind: "busConnected"; readonly serverId: string; readonly serverName?: string | undefined }
   | { readonly kind: "busDisconnected" }
   /** This node's bus server has announced that it will close its connections. */
   | { readonly kind: "busStopping" }
@@ -38,6 +39,8 @@ export type MembershipInput =
   | { readonly kind: "noSubscribers" }
   /** The bus reported that the connection of `node` has closed. */
   | { readonly kind: "advisory"; readonly node: NodeId }
+  /** A bus server replied to `queryServer` that `node` is not one of its clients. */
+  | { readonly kind: "absent"; readonly node: NodeId; readonly serverId: string }
   | { readonly kind: "tick" }
   /** Announces that this node has begun to drain. */
   | { readonly kind: "draining" }
@@ -58,6 +61,8 @@ export type MembershipEffect =
   | { readonly kind: "send"; readonly to: NodeId; readonly message: MembershipMessage }
   | { readonly kind: "broadcast"; readonly message: MembershipMessage }
   | { readonly kind: "probe"; readonly node: NodeId }
+  /** Ask a bus server whether `node` is one of its clients. An empty name asks all servers. */
+  | { readonly kind: "queryServer"; readonly node: NodeId; readonly serverName: string }
   /** Probe the cluster's broadcast subject, and then this node's own subject. */
   | { readonly kind: "probeSubscribers" }
   /** Subscribe to the cluster's broadcasts. Emitted once, during discovery. */

@@ -46,6 +46,7 @@ export class Membership {
   #phase: "new" | "running" | "gone" = "new";
   #disconnectedAtMs: number | undefined;
   #serverId = "";
+  #serverName: string | undefined;
   #isServerStopping = false;
   #isDraining = false;
   #replaces = false;
@@ -73,6 +74,7 @@ export class Membership {
     this.#admission = new Admission(options.self, options.versions, shared, {
       describeSelf: () => ({
         serverId: this.#serverId,
+        serverName: this.#serverName,
         replaces: this.#replaces,
         scopes: this.#scopes,
         scopesRevision: this.#scopesRevision,
@@ -177,6 +179,8 @@ export class Membership {
         this.counts.probes += 1;
         this.#effects.emit({ kind: "probe", node: peer.id });
       },
+      queryServer: ({ id, serverName = "" }) =>
+        this.#effects.emit({ kind: "queryServer", node: id, serverName }),
       ping: (peer) => this.#admission.requestHello(peer, this.#clock.nowMs),
       // Ask only the suspect. With a broadcast, one hung node would cost O(n²) messages.
       pingSuspect: (peer) =>
@@ -199,6 +203,7 @@ export class Membership {
         this.#changeScopes(input.scopes);
         break;
       case "busConnected":
+        this.#serverName = input.serverName;
         this.#reconnected(input.serverId, nowMs);
         break;
       case "busDisconnected":
@@ -226,6 +231,12 @@ export class Membership {
         const peer = this.#peers.get(input.node);
         if (peer !== undefined) this.#detector[input.kind](peer, nowMs);
         else if (input.node === this.#self) this.#discovery.probesAnswered(nowMs);
+        break;
+      }
+      case "absent": {
+        const peer = this.#peers.get(input.node);
+        // Other servers may reply too, and so does a restarted one, which keeps its name but has a new id.
+        if (peer?.server === hashText(input.serverId)) this.#detector.absent(peer, nowMs);
         break;
       }
       case "noSubscribers":
@@ -256,6 +267,7 @@ export class Membership {
     this.#phase = "running";
     this.#scopes = scopes;
     this.#replaces = replaces;
+    this.#serverName = input.serverName;
     this.#startWaitEndsMs = nowMs + maxWaitMs;
     this.#discovery.begin(hasSubscribers, Math.min(this.#times.deadAfterMs, maxWaitMs), nowMs);
     this.#connected(serverId, nowMs);
@@ -427,6 +439,7 @@ export class Membership {
   #refresh(peer: Peer, hello: Hello, nowMs: number): void {
     peer.serverId = hello.serverId;
     this.#setServer(peer, hashText(hello.serverId), nowMs);
+    peer.serverName = hello.serverName;
     peer.helloOnConnection = this.#detector.connection;
     peer.beatMs = hello.beatMs;
     this.#setScopes(peer, hello.scopesRevision, hello.scopes);
@@ -436,8 +449,10 @@ export class Membership {
   }
 
   #setServer(peer: Peer, server: number, nowMs: number): void {
-    if (server !== peer.server) markRoundTripStale(peer, nowMs);
+    if (server === peer.server) return;
+    markRoundTripStale(peer, nowMs);
     peer.server = server;
+    peer.serverName = undefined;
   }
 
   #setScopes(peer: Peer, revision: number, scopes: readonly string[]): void {

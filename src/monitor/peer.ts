@@ -14,6 +14,8 @@ export interface Peer {
   serverId: string;
   /** The hash of the id of the peer's bus server, from its last hello or heartbeat. */
   server: number;
+  /** The name of that server, if a hello has told it. */
+  serverName: string | undefined;
   /** Number of this node's bus connection on which the peer's last hello arrived. */
   helloOnConnection: number;
   /** True if the peer checked before starting that no other node with its name was alive. */
@@ -62,6 +64,7 @@ export function newPeer(id: NodeId, hello: Hello, version: number, connection: n
     scopesRevision: hello.scopesRevision,
     serverId: hello.serverId,
     server: hashText(hello.serverId),
+    serverName: hello.serverName,
     helloOnConnection: connection,
     replaces: hello.replaces,
     blockedPredecessor: undefined,
@@ -101,8 +104,11 @@ export interface DisconnectEvidence {
   probeFailedAtMs: number;
   /** How long this node's own server took to reply to a probe. */
   readonly probeReplyMs: number;
-  /** A peer on the same remote server that has since replied to a ping, which shows that the path to that server works. */
-  witness: { readonly peer: Peer; readonly repliedAtMs: number } | undefined;
+  /**
+   * The reply that rules out a broken path to the peer's server. Either another `peer` on that server has replied to a ping, or
+   * the server itself has reported the disconnected peer as absent.
+   */
+  witness: { readonly peer: Peer | undefined; readonly repliedAtMs: number } | undefined;
   /** True if the grace period has ended, and only a fresh "no responders" is needed to declare the peer down. */
   graceExpired: boolean;
   /** True if a bus advisory reported the disconnect. */

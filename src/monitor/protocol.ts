@@ -4,6 +4,7 @@ import {
   list,
   nat,
   nodeId,
+  OMITTED,
   optional,
   text,
   trailingFlag,
@@ -18,6 +19,12 @@ const maybeText = optional(text);
 const serverId: Field<string> = {
   read: (wire) => maybeText.read(wire) ?? "",
   write: (held) => maybeText.write(held === "" ? undefined : held),
+};
+
+/** Name of the sender's bus server. Earlier releases do not send it, and not every bus has one. */
+const serverName: Field<string | undefined> = {
+  read: (wire) => maybeText.read(wire),
+  write: (held) => (held === undefined ? OMITTED : text.write(held)),
 };
 
 const scopes = list(text, MAX_SCOPES);
@@ -51,6 +58,7 @@ export const membershipMessages = {
       clockMs: optional(nat),
       /** The `clockMs` that this hello replies to, plus the time for which the reply was held back. */
       echoClockMs: optional(nat),
+      serverName,
     },
   ],
   goodbye: [2, {}],

@@ -1,6 +1,12 @@
 import { evictOldest } from "../kernel/evict-oldest.ts";
 import { hashText } from "../kernel/hash.ts";
-import { MAX_QUEUED_SILENCE_MS, MAX_ROUND_TRIP_MS, MAX_SERVER_PATHS, QUEUE_REPORT_BEATS } from "./limits.ts";
+import {
+  MAX_QUEUED_SILENCE_MS,
+  MAX_ROUND_TRIP_MS,
+  MAX_SERVER_PATHS,
+  QUEUE_REPORT_BEATS,
+  SERVER_QUERY_EVERY_MS,
+} from "./limits.ts";
 import type { Peer } from "./peer.ts";
 import type { Ring } from "./ring.ts";
 import type { DetectionTimes } from "./settings.ts";
@@ -8,6 +14,8 @@ import type { DetectionTimes } from "./settings.ts";
 export interface ServerPathsPort {
   /** Asks the peer for an immediate reply. */
   ping(peer: Peer): void;
+  /** Asks the peer's server whether the peer is connected. */
+  queryServer(peer: Peer): void;
   /** Broadcasts that frames are queued between bus servers. */
   reportQueue(): void;
 }
@@ -15,6 +23,8 @@ export interface ServerPathsPort {
 /** What is known about the path to another bus server. */
 interface Path {
   pingedAtMs: number;
+  /** The server itself is not queried before this time. */
+  nextQueryAtMs: number;
   /** The shortest round trip to a witness. */
   roundTripMs: number;
   /** When the oldest unanswered ping was sent. */
@@ -29,7 +39,8 @@ interface Path {
 /**
  * Tests the paths to other bus servers. A broken route, gateway or leaf connection gives "no responders" for healthy peers, and a
  * full one delays their heartbeats. To tell this from a failed peer, the node pings a **witness**: another peer on that server. It
- * takes a round trip, because a gateway has a connection for each direction, and one may break alone.
+ * takes a round trip, because a gateway has a connection for each direction, and one may break alone. If no peer replies, the node
+ * queries the server itself.
  */
 export class ServerPaths {
   readonly #times: DetectionTimes;
@@ -81,6 +92,18 @@ export class ServerPaths {
     path.unansweredFromMs ??= nowMs;
     this.#port.ping(witness);
     return witness;
+  }
+
+  /** Asks the peer's server whether the peer is connected, unless that server is stopping or has just been asked. */
+  query(peer: Peer, nowMs: number): void {
+    const path = this.#pathTo(peer.server);
+    if (path.isStopping || nowMs < path.nextQueryAtMs) return;
+    path.nextQueryAtMs = nowMs + SERVER_QUERY_EVERY_MS;
+    this.#port.queryServer(peer);
+  }
+
+  allowQuery(server: number): void {
+    this.#pathTo(server).nextQueryAtMs = Number.NEGATIVE_INFINITY;
   }
 
   /** Tests whether the silence of a suspected peer is caused by a queue. Frames of another server may fill a shared link. */
@@ -166,6 +189,7 @@ export class ServerPaths {
     const never = Number.NEGATIVE_INFINITY;
     const path: Path = {
       pingedAtMs: never,
+      nextQueryAtMs: never,
       roundTripMs: MAX_ROUND_TRIP_MS,
       unansweredFromMs: undefined,
       confirmedMs: never,

@@ -50,6 +50,9 @@ export class Effects {
       case "probe":
         connection.probe(subjects.node(effect.node));
         return;
+      case "queryServer":
+        connection.queryServer?.(effect.serverName, subjects.node(effect.node));
+        return;
       case "probeSubscribers":
         connection.probe(subjects.all);
         connection.probe(subjects.node(core.self));

@@ -198,6 +198,13 @@ export class Shell {
     }
   }
 
+  onAbsent(subject: string, serverId: string): void {
+    const { pump, subjects } = this.parts.core;
+    const destination = subjects.parse(subject);
+    if (destination?.kind === "node" && this.#isJoined)
+      pump.feed({ kind: "absent", node: destination.node, serverId });
+  }
+
   onRefusal(refusal: BusRefusal): boolean {
     return this.parts.topicTraffic?.onRefusal(refusal) === true;
   }
@@ -282,8 +289,8 @@ export class Shell {
     // Waiting for a subscriber that hangs must not make the start time out.
     const maxWaitMs = subscribers === "silent" ? 0 : (endsAtMs - monotonicNow(core.clock)) / 2;
     const hasSubscribers = subscribers === "some";
-    const { serverId } = this.connection;
-    core.pump.feed({ kind: "start", serverId, replaces: true, hasSubscribers, maxWaitMs });
+    const { serverId, serverName } = this.connection;
+    core.pump.feed({ kind: "start", serverId, serverName, replaces: true, hasSubscribers, maxWaitMs });
     if (!this.connection.connected) core.pump.feed({ kind: "busDisconnected" });
     await this.#ready.promise;
   }
@@ -336,7 +343,8 @@ export class Shell {
     const { core } = this.parts;
     const payloadError = checkMaxPayload(this.connection.maxPayload);
     if (payloadError !== undefined) core.logger.warn({}, payloadError.message);
-    if (this.#isJoined) core.pump.feed({ kind: "busConnected", epoch, serverId });
+    const { serverName } = this.connection;
+    if (this.#isJoined) core.pump.feed({ kind: "busConnected", epoch, serverId, serverName });
     else this.#claim?.feed({ kind: "busConnected" });
   }
 

@@ -8,9 +8,15 @@ import {
   type NatsServerInfo,
   readPermission,
 } from "../../clients/nats/client.ts";
+import {
+  CONNECTIONS_SUBJECT,
+  encodeQuery,
+  QUERY_REFUSED,
+  readAbsence,
+  readClientName,
+} from "../../clients/nats/system-messages.ts";
 import { type Cancel, waitAtMost } from "../../kernel/clock.ts";
 import { BusClosedError, UnauthorizedError } from "../../kernel/errors.ts";
-import { looseFields } from "../../kernel/unknown-fields.ts";
 import { WarningFilter } from "../../kernel/warning-filter.ts";
 import type { BusConnection, BusConnectOptions } from "../port.ts";
 import { PermissionTracker, readRefusal } from "./permission-tracker.ts";
@@ -27,6 +33,9 @@ const CLOSE_FLUSH_MS = 1_000;
 
 /** Interval between checks of a connection that is down or lacks permissions. */
 const RECHECK_MS = 500;
+
+/** Marks the reply token of a server query. The tokens of probes have no capital letters. */
+const QUERY_PREFIX = "Q";
 
 const NO_RESPONDERS = 503;
 const EMPTY_PAYLOAD = new Uint8Array(0);
@@ -69,12 +78,15 @@ export class NatsBusConnection implements BusConnection {
   readonly #stopFollowing: () => void;
   readonly #permissions: PermissionTracker;
   readonly #probes = new ProbeTable();
+  readonly #queries = new ProbeTable();
   readonly #flushes = new Set<(error: Error) => void>();
   readonly #warnings = new WarningFilter(WARNING_SILENCE_MS);
   /** Callbacks that wait for a reconnect. */
   #connectWaiters: (() => void)[] = [];
   #cancelRecheck: Cancel = () => undefined;
   #isRetryingPermissions = false;
+  /** The epoch in which NATS last refused a server query. The next connection may have other permissions. */
+  #queryRefusedInEpoch: number | undefined;
   #info: NatsServerInfo;
   #epoch = 1;
   #open = true;
@@ -92,7 +104,7 @@ export class NatsBusConnection implements BusConnection {
     this.#options = options;
     this.#settings = settings;
     this.#permissions = new PermissionTracker(client);
-    this.#listen(`${settings.inbox}.*`, (message) => this.#onProbeReply(message));
+    this.#listen(`${settings.inbox}.*`, (message) => this.#onReply(message));
     if (settings.advisories !== undefined)
       this.#listen(settings.advisories, (message) => this.#onAdvisory(message));
     this.#stopFollowing = settings.follow((event) => this.#onClientEvent(event));
@@ -113,6 +125,10 @@ export class NatsBusConnection implements BusConnection {
 
   get serverId(): string {
     return this.#info.server_id;
+  }
+
+  get serverName(): string {
+    return this.#info.server_name;
   }
 
   get epoch(): number {
@@ -167,6 +183,12 @@ export class NatsBusConnection implements BusConnection {
     if (this.#tryPublish(subject, EMPTY_PAYLOAD, { reply: `${this.#settings.inbox}.${token}` })) return true;
     this.#probes.take(token);
     return false;
+  }
+
+  queryServer(serverName: string, subject: string): void {
+    if (!this.#isUp() || this.#queryRefusedInEpoch === this.#epoch) return;
+    const reply = `${this.#settings.inbox}.${QUERY_PREFIX}${this.#queries.add(subject)}`;
+    this.#tryPublish(CONNECTIONS_SUBJECT, encodeQuery(serverName, subject), { reply });
   }
 
   flush(): Promise<void> {
@@ -246,10 +268,17 @@ export class NatsBusConnection implements BusConnection {
     );
   }
 
-  #onProbeReply(message: NatsMessage): void {
-    if (message.data.length > 0 || message.headers?.code !== NO_RESPONDERS) return;
-    const subject = this.#probes.take(message.subject.slice(this.#settings.inbox.length + 1));
-    if (subject !== undefined) this.#options.onNoResponders(subject);
+  #onReply(message: NatsMessage): void {
+    const token = message.subject.slice(this.#settings.inbox.length + 1);
+    if (token.startsWith(QUERY_PREFIX)) {
+      // The query stays in the table, because several servers may reply.
+      const subject = this.#queries.get(token.slice(QUERY_PREFIX.length));
+      const serverId = readAbsence(message.data);
+      if (subject !== undefined && serverId !== undefined) this.#options.onAbsent?.(subject, serverId);
+    } else if (message.data.length === 0 && message.headers?.code === NO_RESPONDERS) {
+      const subject = this.#probes.take(token);
+      if (subject !== undefined) this.#options.onNoResponders(subject);
+    }
   }
 
   #onAdvisory(message: NatsMessage): void {
@@ -303,6 +332,11 @@ export class NatsBusConnection implements BusConnection {
 
   #refused(errorText: string): void {
     const refusal = readRefusal(errorText);
+    if (refusal?.subject === CONNECTIONS_SUBJECT) {
+      if (this.#queryRefusedInEpoch === undefined) this.#warn(QUERY_REFUSED);
+      this.#queryRefusedInEpoch = this.#epoch;
+      return;
+    }
     if (refusal !== undefined && this.#options.onRefusal?.(refusal) === true) return;
     const forbidden = this.#permissions.refused(errorText);
     this.#warn(
@@ -321,6 +355,7 @@ export class NatsBusConnection implements BusConnection {
     if (!this.#open || this.#ended) return;
     this.#open = false;
     this.#probes.clear();
+    this.#queries.clear();
     this.#rejectFlushes();
     this.#options.onStatus({ kind: "disconnected" });
     this.#recheck();
@@ -463,15 +498,4 @@ function refusedBy(errorText: string): BusClosedError | UnauthorizedError {
     : new UnauthorizedError(
         `${message}. Check the permissions of this user. docs/nats.md lists what a node needs.`,
       );
-}
-
-/** Returns the name in a `$SYS.ACCOUNT.*.DISCONNECT` advisory, `{ "client": { "name": … } }`, or undefined for anything else. */
-function readClientName(data: Uint8Array): string | undefined {
-  try {
-    const advisory: unknown = JSON.parse(new TextDecoder().decode(data));
-    const { name } = looseFields<"name">(looseFields<"client">(advisory).client);
-    return typeof name === "string" && name !== "" ? name : undefined;
-  } catch {
-    return undefined;
-  }
 }

@@ -19,6 +19,10 @@ export class ProbeTable {
     return token;
   }
 
+  get(token: string): string | undefined {
+    return this.#subjects.get(token);
+  }
+
   /** Removes the probe and returns its subject. */
   take(token: string): string | undefined {
     const subject = this.#subjects.get(token);

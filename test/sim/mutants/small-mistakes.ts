@@ -124,12 +124,12 @@ export const SMALL_MISTAKES: readonly Mutant[] = [
     seeds: 16000,
   },
   {
-    name: "disconnect detection ignores the reply of a witness node",
+    name: "disconnect detection ignores the reply of a witness",
     edits: [
       {
         file: "src/monitor/disconnect-tracker.ts",
-        find: "return witness === undefined || witness.peer.refusedAtMs >= witness.repliedAtMs;",
-        replace: "return witness === undefined || witness.peer.refusedAtMs >= Number.NEGATIVE_INFINITY;",
+        find: "return witness.peer !== undefined && witness.peer.refusedAtMs >= witness.repliedAtMs;",
+        replace: "return witness.peer === undefined || witness.peer.refusedAtMs >= Number.NEGATIVE_INFINITY;",
       },
     ],
     detectedBy: ["an isolated crash is detected quickly"],

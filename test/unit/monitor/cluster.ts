@@ -79,6 +79,8 @@ export class Cluster {
   reaches: (from: SimulatedNode, to: SimulatedNode) => boolean = () => true;
   /** Whether a probe across a broken link gets a "no responders" reply. If false, the probe is silently lost. */
   reportsCuts = true;
+  /** Whether bus servers answer queries about their clients. */
+  answersQueries = false;
   loses: (from: SimulatedNode, message: MembershipMessage) => boolean = () => false;
   rewrites: (message: MembershipMessage) => MembershipMessage = (message) => message;
   /** Extra delay for a frame between two nodes. */
@@ -111,6 +113,7 @@ export class Cluster {
     this.feed(node, {
       kind: "start",
       serverId: node.server,
+      serverName: `name of ${node.server}`,
       scopes: options.scopes ?? ["default"],
       replaces: options.replaces ?? false,
       hasSubscribers: this.#hasSubscribers(node),
@@ -153,7 +156,7 @@ export class Cluster {
     if (node.connected || !node.alive) return;
     node.connected = true;
     node.server = server;
-    this.feed(node, { kind: "busConnected", serverId: server });
+    this.feed(node, { kind: "busConnected", serverId: server, serverName: `name of ${server}` });
   }
 
   feed(node: SimulatedNode, input: MembershipInput): void {
@@ -220,6 +223,15 @@ export class Cluster {
       case "probe":
         this.#probe(node, effect.node);
         break;
+      case "queryServer": {
+        const about = this.nodes.get(effect.node);
+        if (!this.answersQueries || about === undefined || !this.reaches(node, about)) break;
+        if (!`name of ${about.server}`.includes(effect.serverName) || (about.alive && about.connected)) break;
+        this.clock.after(2 * this.extraDelayMs(node, about), () =>
+          this.#answer(node, { kind: "absent", node: about.id, serverId: about.server }),
+        );
+        break;
+      }
       case "up":
       case "rejoined": {
         const id = effect.kind === "up" ? effect.peer.id : effect.node;

@@ -62,6 +62,7 @@ function hello(parts: Partial<Hello>): Hello {
     beatMs: 1_000,
     clockMs: undefined,
     echoClockMs: undefined,
+    serverName: undefined,
     ...parts,
   };
 }

@@ -4,6 +4,7 @@ import { Cluster, type SimulatedNode } from "./cluster.ts";
 /** Starts `count` nodes on each server, lets them meet, and clears the recorded effects. */
 function onServers(counts: Record<string, number>, delayMs = 0) {
   const cluster = new Cluster();
+  cluster.answersQueries = true;
   cluster.extraDelayMs = (from, to) => (from.server === to.server ? 0 : delayMs);
   const nodes = Object.entries(counts).flatMap(([server, count]) =>
     Array.from({ length: count }, (_, index) => cluster.start(`${server}-${100 + index}`, { server })),
@@ -292,6 +293,83 @@ describe("links between bus servers", () => {
     for (const index of [1, 2]) cluster.freeze(node("b", index));
     cluster.kill(node("b", 0));
     expect(timesToDown(cluster, node("b", 0), 2_600)).toHaveLength(2);
+  });
+});
+
+describe("queries to the server of a disconnected peer", () => {
+  test.each([1, 2, 5])("%i killed nodes that leave their server empty are detected quickly", (count) => {
+    const { cluster, nodes } = onServers({ a: 1, b: 1, c: count });
+    for (const node of nodes.slice(2)) cluster.kill(node);
+    cluster.run(1_000);
+    expect(cluster.of("down")).toHaveLength(2 * count);
+    const asked = cluster.of("queryServer").map(({ effect }) => effect.serverName);
+    expect(asked).toEqual(Array(2 * count).fill("name of c"));
+  });
+
+  test("the server is not queried if a peer on it replies", () => {
+    const { cluster, node } = onServers({ a: 1, b: 2 });
+    cluster.kill(node("b"));
+    expect(timesToDown(cluster, node("b"), 1_000)).toHaveLength(2);
+    expect(cluster.of("queryServer")).toEqual([]);
+  });
+
+  test("the server is queried if its only other peer hangs", () => {
+    const { cluster, node } = onServers({ a: 1, b: 2 });
+    cluster.freeze(node("b", 1));
+    cluster.kill(node("b"));
+    expect(timesToDown(cluster, node("b"), 1_600)).toHaveLength(1);
+  });
+
+  test("the late reply of a distant server counts", () => {
+    const { cluster, node } = onServers({ a: 1, b: 1 }, 400);
+    cluster.kill(node("b"));
+    expect(timesToDown(cluster, node("b"), 2_000)).toHaveLength(1);
+  });
+
+  test("all servers are queried about a peer of an earlier release", () => {
+    const cluster = new Cluster();
+    cluster.answersQueries = true;
+    cluster.rewrites = (message) =>
+      message.kind === "hello" ? { ...message, serverName: undefined } : message;
+    const [, old] = [cluster.start("a"), cluster.start("b", { server: "b" })];
+    cluster.run(2_000);
+    cluster.kill(old);
+    expect(timesToDown(cluster, old, 1_000)).toHaveLength(1);
+  });
+
+  test("a kill is detected quickly after a change of server whose hello was lost", () => {
+    const { cluster, node } = onServers({ a: 1, b: 1 });
+    cluster.loses = (_, { kind }) => kind === "hello";
+    cluster.disconnect(node("b"));
+    cluster.reconnect(node("b"), "c");
+    cluster.run(2_000);
+    cluster.kill(node("c"));
+    expect(timesToDown(cluster, node("c"), 1_000)).toHaveLength(1);
+  });
+
+  test("a server that does not reply is queried once a second", () => {
+    const { cluster, node } = onServers({ a: 1, b: 5 });
+    cluster.reaches = (from, to) => from.server === to.server;
+    cluster.run(4_900);
+    expect(cluster.of("queryServer", node("a"))).toHaveLength(5);
+  });
+
+  test("the reply of a restarted server does not shorten the grace period", () => {
+    const { cluster, node } = onServers({ a: 1, b: 1 });
+    cluster.answersQueries = false;
+    cluster.disconnect(node("b"));
+    cluster.run(500);
+    cluster.feed(node("a"), { kind: "absent", node: node("b").id, serverId: "restarted" });
+    expect(timesToDown(cluster, node("b"), 9_000)).toEqual([]);
+    expect(timesToDown(cluster, node("b"), 1_000)).toHaveLength(1);
+  });
+
+  test("a peer that reconnects within disconnectGraceMs stays up", () => {
+    const { cluster, node } = onServers({ a: 1, b: 1 });
+    cluster.disconnect(node("b"));
+    cluster.run(700);
+    cluster.reconnect(node("b"), "c");
+    expect(timesToDown(cluster, node("c"), 12_000)).toEqual([]);
   });
 });
 

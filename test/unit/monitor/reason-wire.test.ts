@@ -116,6 +116,7 @@ test("every membership and monitor message survives encoding and decoding", () =
       beatMs: 1_000,
       clockMs: 7,
       echoClockMs: undefined,
+      serverName: undefined,
     },
     { kind: "goodbye" },
     { kind: "rumour", about: node, silent: true, silentMs: 3_000 },

@@ -43,13 +43,6 @@ export class CrashDetectionChecker implements InvariantChecker {
     for (const node of world.runningNodes) {
       if (node.startedAtMs > atMs - FAULT_FREE_BEFORE_CRASH_MS || !node.stateMachine.isUp(crashed.id))
         continue;
-      // Without another node on the same bus server, a crash looks the same as a broken link between servers.
-      const hasWitness = [...world.runningNodes].some(
-        (other) =>
-          other.brokerServerId === crashed.brokerServerId &&
-          other.startedAtMs <= atMs - FAULT_FREE_BEFORE_CRASH_MS,
-      );
-      if (!hasWitness) continue;
       this.#failureMessage ??= `${crashed.id} is up on ${node.id}`;
     }
   }

@@ -30,6 +30,7 @@ const INTERNAL_SIDE_EFFECT_KINDS: ReadonlySet<NodeEffect["kind"]> = new Set([
   "send",
   "broadcast",
   "probe",
+  "queryServer",
   "probeSubscribers",
   "wrote",
   "log",
@@ -229,6 +230,14 @@ export class SimulatedCluster {
     if (node === undefined) return;
     this.network.probeNodeLiveness(from, node, node.nodeIndex, () =>
       from.enqueueInput({ kind: "noResponders", node: to }),
+    );
+  }
+
+  queryServerAbout(from: SimulatedNode, about: NodeId): void {
+    const node = this.#nodesById.get(about);
+    if (node === undefined) return;
+    this.network.queryServerAbout(from, node, () =>
+      from.enqueueInput({ kind: "absent", node: about, serverId: node.brokerServerId }),
     );
   }
 

@@ -127,6 +127,12 @@ export class SimulatedNetwork {
       this.deliverBrokerReply(from, absent, this.#linkBetween(nodeIndex, from.nodeIndex).lastDeliveryAtMs);
   }
 
+  /** Unlike a probe, a query gets no reply across a partition. */
+  queryServerAbout(from: NetworkEndpoint, about: NetworkEndpoint, absent: () => void): void {
+    if (this.#canReach(from.nodeIndex, about.nodeIndex))
+      this.probeNodeLiveness(from, about, about.nodeIndex, absent);
+  }
+
   /** True if the server of `from` believes that `to` is connected. */
   isConnectedAccordingToBroker(
     from: NetworkEndpoint,

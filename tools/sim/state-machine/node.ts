@@ -44,6 +44,7 @@ export interface SimulatedNodeEnvironment {
   onNodeReady(node: SimulatedNode): void;
   onNodeExited(node: SimulatedNode): void;
   probeNodeLiveness(from: SimulatedNode, to: NodeId): void;
+  queryServerAbout(from: SimulatedNode, about: NodeId): void;
   checkForBroadcastSubscribers(from: SimulatedNode): void;
   runConflictResolver(node: SimulatedNode, effect: Extract<NodeEffect, { kind: "resolve" }>): void;
   transmitMessages(
@@ -310,6 +311,9 @@ export class SimulatedNode implements NetworkEndpoint {
         return;
       case "probe":
         if (this.#believesItIsConnected) this.#environment.probeNodeLiveness(this, effect.node);
+        return;
+      case "queryServer":
+        if (this.#believesItIsConnected) this.#environment.queryServerAbout(this, effect.node);
         return;
       case "probeSubscribers":
         if (this.#believesItIsConnected) this.#environment.checkForBroadcastSubscribers(this);

@@ -10,6 +10,7 @@ import type { Finding, Level } from "./finding.ts";
 import { checkNodeVersion, checkRedisEncryption } from "./machine.ts";
 import { checkBus, checkJetstream } from "./nats.ts";
 import { checkRedis } from "./redis-servers.ts";
+import { checkServerQuery } from "./server-query.ts";
 
 /**
  * Runs all checks of `rollcall doctor` and prints the findings.
@@ -31,10 +32,14 @@ export async function runDoctor(flags: CommonFlags): Promise<number> {
     redis.isUsed || jetstream.isUsed,
     interrupts.signal,
   );
+  // This runs alone, so that its connection does not count against a connection limit in the other checks.
+  const hasNats = environment.nats !== undefined && !bus.some(({ level }) => level === "fail");
+  const detection = hasNats ? [await checkServerQuery(environment, interrupts.signal)] : [];
   if (interrupts.exitCode !== undefined) return interrupts.exitCode;
   const findings = [
     checkNodeVersion(process.version),
     ...bus,
+    ...detection,
     ...checkRedisEncryption(environment),
     ...redis.findings,
     ...jetstream.findings,

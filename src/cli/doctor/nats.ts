@@ -50,7 +50,7 @@ export function checkNatsServer(
   const needed = MESSAGE_BYTES + OVERHEAD_BYTES;
   return [
     old === undefined
-      ? ok("bus", `The NATS server ${address} has version ${version}.`)
+      ? ok("bus", `The NATS server ${address} has version ${version}.${writeDeadlineAdvice(version)}`)
       : warn("bus", `NATS server ${address}: ${old}`, "Rollcall was not tested with older versions."),
     ...(tls || negotiateTls(undefined, info) || isLoopback(host)
       ? []
@@ -71,6 +71,13 @@ export function checkNatsServer(
           ),
         ]),
   ];
+}
+
+/** NATS does not tell a client this setting, so it cannot be checked. On later versions, a short deadline only loses messages. */
+function writeDeadlineAdvice(version: string): string {
+  const [, minor, patch = 0] = /^2\.(9|10)\.(\d+)/.exec(version)?.map(Number) ?? [];
+  if (minor === undefined || (minor === 10 && patch >= 26)) return "";
+  return ' Before 2.10.26, set write_deadline to "2s" if you use routing "bus".';
 }
 
 /** Checks JetStream, if leases are to be stored there. */

@@ -16,8 +16,6 @@ const STEP_TIMEOUT_MS = 3_000;
 
 const SUBJECTS = '"rc.*.topic.>"';
 const ONLY_IF_USED = 'If a pub-sub or channels use routing "bus",';
-/** NATS does not tell a client this setting, so it cannot be checked. */
-const WRITE_DEADLINE = 'If you use it, set write_deadline to "2s".';
 
 /** Checks whether NATS allows what `routing: "bus"` needs. Problems are only warnings, because a cluster may not use it. */
 export class TopicCheck {
@@ -62,10 +60,7 @@ async function trySubscriptions(node: ClusterNode, pubsub: PubSub): Promise<Find
       // Like `settled()`, this waits for the server's verdict, but not for other nodes, which may hang.
       await createPresence(pubsub).fetch(String(count), { timeoutMs: STEP_TIMEOUT_MS });
     }
-    return ok(
-      "topics",
-      `NATS allows routing "bus", with at least ${topics} topics per node. ${WRITE_DEADLINE}`,
-    );
+    return ok("topics", `NATS allows routing "bus", with at least ${topics} topics per node.`);
   } catch (error) {
     if (error instanceof BusClosedError)
       return warn("topics", error.message, `${ONLY_IF_USED} allow two NATS connections for each node.`);

@@ -147,8 +147,9 @@ test("`doctor` detects missing NATS permissions and a max_payload that is too sm
   expect(allowed.lines.some((line) => line.includes("accepts only 65536 bytes per message"))).toBe(true);
   expect(allowed.lines.filter((line) => line.includes("permissions"))).toStrictEqual([]);
   expect(allowed.lines).toContain(
-    'ok topics: NATS allows routing "bus", with at least 5000 topics per node. If you use it, set write_deadline to "2s".',
+    'ok topics: NATS allows routing "bus", with at least 5000 topics per node.',
   );
+  expect(allowed.findings).toContainEqual(expect.objectContaining({ check: "detection", level: "ok" }));
   expect(allowed.code).toBe(0);
   const refused = await doctor(at("web-1"), "--node", "web-1");
   expect(
@@ -165,22 +166,27 @@ test("`doctor` detects missing NATS permissions and a max_payload that is too sm
 
 test.each([
   [
-    "missing topic permissions",
+    "missing optional permissions",
     `authorization { users: [{ user: u, password: p, permissions: {
-      publish: { deny: "rc.*.topic.>" }, subscribe: { deny: "rc.*.topic.>" } } }] }`,
-    ["publish", "subscribe"].map((verb) => `NATS does not allow this user to ${verb} to "rc.*.topic.>".`),
+      publish: { deny: ["rc.*.topic.>", "$SYS.>"] }, subscribe: { deny: "rc.*.topic.>" } } }] }`,
+    [
+      expect.stringContaining(
+        "warn detection: NATS does not allow this user to publish to $SYS.REQ.ACCOUNT.PING.CONNZ.",
+      ),
+      ...["publish", "subscribe"].map(
+        (verb) => `warn topics: NATS does not allow this user to ${verb} to "rc.*.topic.>".`,
+      ),
+    ],
   ],
   [
     "a low subscription limit",
     "max_subscriptions: 50",
-    ["NATS refused subscriptions when a node tried 100 topics."],
+    ["warn topics: NATS refused subscriptions when a node tried 100 topics."],
   ],
 ])("`doctor` only warns of %s", async (_problem, config, expected) => {
   await using server = await NatsServer.start({ config });
   const { code, lines } = await doctor({ NATS_URL: `nats://u:p@127.0.0.1:${server.port}` });
-  expect(lines.filter((line) => /^(warn|fail) (?!cluster: Found no other)/.test(line))).toEqual(
-    expected.map((what) => `warn topics: ${what}`),
-  );
+  expect(lines.filter((line) => /^(warn|fail) (?!cluster: Found no other)/.test(line))).toEqual(expected);
   expect(code).toBe(0);
 });
 

@@ -137,3 +137,13 @@ describe("the doctor command", () => {
     expect(isLoopback(host)).toBe(is);
   });
 });
+
+test.each([
+  ["2.9.10", true],
+  ["2.10.25", true],
+  ["2.10.26", false],
+  ["2.15.1", false],
+])("doctor advises a short write_deadline for nats-server %s: %s", (version, isAdvised) => {
+  const [finding] = checkNatsServer({ host: "localhost", text: "localhost:4222", tls: false }, { version });
+  expect(finding?.what.includes("write_deadline")).toBe(isAdvised);
+});

@@ -73,3 +73,16 @@ export async function drain(
   if (leftMs > 0 && !isIdle()) await Promise.race([pollUntilDone(shell.parts, isIdle, leftMs), shell.closed]);
   await shell.close("stopped");
 }
+
+/** Waits for a drain that has already begun, and shortens it if `deadlineMs` from now is before its deadline. */
+export async function joinDrain(shell: Shell, deadlineMs: number): Promise<void> {
+  const { clock, drainDeadline, processes, roundTrips } = shell.parts.core;
+  if (shell.phase === "draining" && monotonicNow(clock) + deadlineMs < drainDeadline.endsAtMs) {
+    drainDeadline.set(deadlineMs, roundTrips);
+    new Deadline(shell.parts.deadlines, () => void shell.close("stopped")).set(deadlineMs);
+    // A channel server paces its disconnects by the deadline. A user's `onNotice` may not be safe to run twice.
+    for (const process of processes.all())
+      if (process.isInternal) void process.notify({ kind: "draining", deadlineMs });
+  }
+  await shell.closed;
+}

@@ -1,4 +1,4 @@
-import type { Clock } from "../kernel/clock.ts";
+import { type Clock, monotonicNow } from "../kernel/clock.ts";
 import { Deadline, type Deadlines } from "./deadlines.ts";
 import type { RoundTrips } from "./round-trips.ts";
 
@@ -27,6 +27,8 @@ type DrainStage = keyof typeof STAGES;
 export class DrainDeadline {
   /** True if the node is draining. */
   isSet = false;
+  /** The earliest deadline of any `drain()` call, on the monotonic clock. */
+  endsAtMs = Number.POSITIVE_INFINITY;
   readonly #clock: Clock;
   readonly #deadlines: Deadlines;
   readonly #passed = new Set<DrainStage>();
@@ -37,9 +39,10 @@ export class DrainDeadline {
     this.#deadlines = deadlines;
   }
 
-  /** Starts the drain's stage timers. They also cut short waits that have already started. */
+  /** Starts the drain's stage timers, or earlier ones for a shorter deadline. They also cut short waits that have already started. */
   set(deadlineMs: number, roundTrips: RoundTrips): void {
     this.isSet = true;
+    this.endsAtMs = monotonicNow(this.#clock) + deadlineMs;
     const reserveMs = Math.min(roundTrips.waitMs(RESERVE), deadlineMs / 2);
     for (const stage of Object.keys(STAGES) as DrainStage[])
       new Deadline(this.#deadlines, () => this.#endStage(stage)).set(deadlineMs - reserveMs * STAGES[stage]);

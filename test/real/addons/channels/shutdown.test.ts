@@ -98,3 +98,12 @@ test("node.drain() closes all channel sockets within a short deadline", async ()
   await draining;
   for (const client of clients) expect(await client.whenClosed()).toEqual(RESTART);
 });
+
+test("a second node.drain() with a short deadline closes the remaining sockets in one batch", async () => {
+  await Promise.all(Array.from({ length: 20 }, () => RawSocket.open(staged.url)));
+  const drains = [staged.node.drain(), staged.node.drain({ deadlineMs: 190 })];
+  // The first drain has already closed a tenth.
+  await eventually(() => staged.app.stats().closed.restart > 2);
+  expect(staged.app.stats().closed.restart).toBe(20);
+  await Promise.all(drains);
+});

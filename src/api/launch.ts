@@ -92,7 +92,7 @@ export async function launchShell(
   const { tracer } = shell.parts.core;
   if (tracer !== undefined) void shell.closed.then(() => tracer.detach());
   callbacks.attach(shell);
-  await shell.start({ operation: "startNode", timeoutMs: Math.max(1, leftMs()), signal });
+  await shell.start({ operation: "startNode", timeoutMs: Math.max(1, leftMs()), totalMs: startMs, signal });
   return shell;
 }
 

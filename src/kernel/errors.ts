@@ -296,7 +296,7 @@ export class TimeoutError extends RollcallError {
   ) {
     const nodes = lagging.length > 0 ? ` These nodes did not answer: ${lagging.join(", ")}.` : "";
     const blocked = blockedBy === undefined ? "" : ` ${blockedBy}`;
-    super(`${operation} timed out after ${timeoutMs} ms.${nodes}${hint}${blocked}`);
+    super(`${operation} timed out after ${Math.round(timeoutMs)} ms.${nodes}${hint}${blocked}`);
   }
 }
 

@@ -8,11 +8,13 @@ import type { DeadlineEntry, Deadlines } from "./deadlines.ts";
 
 /** How long a caller waits, and what may end the wait early. */
 export interface WaitOptions {
-  /** The operation's name in a timeout message, before "took longer than 5000 ms". */
+  /** The operation's name in a timeout message, before "timed out after 5000 ms". */
   readonly operation: string;
   /** The operation's argument, shown in parentheses after its name. */
   readonly subject?: string | undefined;
   readonly timeoutMs: number;
+  /** If this wait is one step of an operation: the timeout that the caller set, which a `TimeoutError` names. */
+  readonly totalMs?: number;
   readonly signal?: AbortSignal | undefined;
 }
 
@@ -81,7 +83,7 @@ export class Wait<T> implements DeadlineEntry {
     const what = this.describe(formatOperation(this.#options));
     const error = new TimeoutError(
       what,
-      this.#options.timeoutMs,
+      callerTimeoutMs(this.#options),
       this.lagging(),
       this.hint(),
       this.blockedBy(),
@@ -139,13 +141,22 @@ export function formatOperation({ operation, subject }: Pick<WaitOptions, "opera
   return `${operation}(${subject === undefined ? "" : JSON.stringify(subject)})`;
 }
 
+export function callerTimeoutMs(wait: WaitOptions): number {
+  return wait.totalMs ?? wait.timeoutMs;
+}
+
+/** Returns the options for one step of an operation, which has only `timeoutMs` of the operation's time. */
+export function stepOf(wait: WaitOptions, timeoutMs: number): WaitOptions {
+  return { ...wait, timeoutMs, totalMs: callerTimeoutMs(wait) };
+}
+
 /** For an operation with several steps. The returned function gives the next step the time that is left, or throws `TimeoutError`. */
 export function remainderOf(clock: Clock, wait: WaitOptions): () => WaitOptions {
   const leftMs = countdown(clock, wait.timeoutMs);
   return () => {
     const timeoutMs = leftMs();
-    if (timeoutMs <= 0) throw new TimeoutError(formatOperation(wait), wait.timeoutMs);
-    return { ...wait, timeoutMs };
+    if (timeoutMs <= 0) throw new TimeoutError(formatOperation(wait), callerTimeoutMs(wait));
+    return stepOf(wait, timeoutMs);
   };
 }
 

@@ -23,7 +23,7 @@ import { clusterMessages } from "../../machine/protocol.ts";
 import type { Deadlines } from "../../runtime/deadlines.ts";
 import type { LogLimiter } from "../../runtime/log-limiter.ts";
 import type { LocalProcess } from "../../runtime/process.ts";
-import { formatOperation, type WaitOptions } from "../../runtime/waits.ts";
+import { callerTimeoutMs, formatOperation, type WaitOptions } from "../../runtime/waits.ts";
 import { STATE } from "../../wire/frame.ts";
 import type { NodeCore } from "../core.ts";
 import { type CommandTable, LookupCommand, RegisterCommand, type RegisterRequest } from "./commands.ts";
@@ -237,7 +237,7 @@ export class Leases implements LeaseHost, CommandTable {
 
   timeoutError(wait: WaitOptions): Error {
     const error = this.#driver.noQuorum(formatOperation(wait));
-    if (error === undefined) return new TimeoutError(formatOperation(wait), wait.timeoutMs);
+    if (error === undefined) return new TimeoutError(formatOperation(wait), callerTimeoutMs(wait));
     this.counts.noQuorum += 1;
     return error;
   }
@@ -377,7 +377,7 @@ export class Leases implements LeaseHost, CommandTable {
       case "indeterminate":
         return new IndeterminateError(name);
       case "timeout":
-        return new TimeoutError(formatOperation(wait), wait.timeoutMs);
+        return new TimeoutError(formatOperation(wait), callerTimeoutMs(wait));
       case "exhausted":
         return new LimitExceededError("token", MAX_TOKEN, "No higher token", `the highest is ${MAX_TOKEN}`);
     }

@@ -79,7 +79,7 @@ export class ConnectionWatchdog {
         silence = { oldest, bytesRead, limitMs: this.#limitOf(oldest), sinceMs: nowMs };
       this.#silences.set(connection, silence);
       if (nowMs - silence.sinceMs >= silence.limitMs && this.#mayClose(connection))
-        stream.destroy(new Error(`The server has sent nothing for ${silence.limitMs} ms.`));
+        stream.destroy(new Error(`The server has sent nothing for ${Math.round(silence.limitMs)} ms.`));
     }
     if (this.#silences.size > 0) this.#scheduleCheck();
   }

@@ -261,7 +261,7 @@ export class ObjectCall implements RoutedCall {
       return new LimitExceededError(limit, allowed, LIMIT_MESSAGES[limit] ?? "The node is full");
     const { timeoutMs } = this.#settings;
     const what = `${this.#name} has not begun: the object or its store is too busy to answer it in time`;
-    return new LimitExceededError(limit, timeoutMs, what, `timeoutMs is ${timeoutMs}`);
+    return new LimitExceededError(limit, timeoutMs, what, `timeoutMs is ${Math.round(timeoutMs)}`);
   }
 
   #timeout(hint: string, blockedBy?: string): TimeoutError {

@@ -19,7 +19,7 @@ export function transferMs(bytes: number): number {
 /** A store request timed out. It may have taken effect, or may still do so. */
 export class StoreTimeoutError extends Error {
   constructor(timeoutMs: number) {
-    super(`The store did not answer within ${timeoutMs} ms.`);
+    super(`The store did not answer within ${Math.round(timeoutMs)} ms.`);
     this.name = "StoreTimeoutError";
   }
 }

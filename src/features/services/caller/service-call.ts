@@ -157,7 +157,8 @@ export class ServiceCall implements WaitingCall {
       this.#send(endpoint, nowMs);
     else {
       const what = `${nameOf(this.#settings)} has not begun: the service is too busy to answer it in time`;
-      this.fail(new LimitExceededError("timeoutMs", this.timeoutMs, what, `timeoutMs is ${this.timeoutMs}`));
+      const timeoutMs = Math.round(this.timeoutMs);
+      this.fail(new LimitExceededError("timeoutMs", timeoutMs, what, `timeoutMs is ${timeoutMs}`));
     }
   }
 

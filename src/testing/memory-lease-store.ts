@@ -19,6 +19,9 @@ interface MemoryLeasesOptions {
   readonly sharesClock?: boolean | undefined;
 }
 
+/** Returns true if a partition lies between this server and this client. */
+type Separates = (server: number, client: string) => boolean;
+
 /** The initial uptime of the servers: long enough that their guard period is over. */
 const INITIAL_UPTIME_MS = 86_400_000;
 
@@ -32,6 +35,7 @@ export class MemoryLeases implements LeaseStore {
   readonly #clients = new Set<MemoryLinks>();
   /** The active cuts, keyed by server and by client name or `ALL`. */
   readonly #cuts = new Set<string>();
+  readonly #partitions = new Set<Separates>();
 
   constructor(options: MemoryLeasesOptions) {
     const { clock, servers = 3, serverNow = () => clock.now().wallMs } = options;
@@ -63,12 +67,22 @@ export class MemoryLeases implements LeaseStore {
   /** Breaks the connection of one client, or of all clients, to a server until `heal`. */
   cut(server: number, client = ALL): void {
     this.#cuts.add(keyOf(server, client));
-    for (const links of this.#clients) if (!this.#reaches(links, server)) links.disconnect(server);
+    this.#breakLinks(server);
   }
 
   heal(server: number, client = ALL): void {
     this.#cuts.delete(keyOf(server, client));
-    for (const links of this.#clients) this.#connect(links, server);
+    this.#restoreLinks(server);
+  }
+
+  /** Separates current and future clients from servers. Returns a function that ends the partition. */
+  partition(separates: Separates): () => void {
+    this.#partitions.add(separates);
+    for (const server of this.members.keys()) this.#breakLinks(server);
+    return () => {
+      this.#partitions.delete(separates);
+      for (const server of this.members.keys()) this.#restoreLinks(server);
+    };
   }
 
   /** For `MemoryLinks` only. */
@@ -92,11 +106,20 @@ export class MemoryLeases implements LeaseStore {
     this.#clients.delete(links);
   }
 
+  #breakLinks(server: number): void {
+    for (const links of this.#clients) if (!this.#reaches(links, server)) links.disconnect(server);
+  }
+
+  #restoreLinks(server: number): void {
+    for (const links of this.#clients) this.#connect(links, server);
+  }
+
   #connect(links: MemoryLinks, server: number): void {
     if (this.#clients.has(links) && this.#reaches(links, server)) links.connect(server);
   }
 
   #reaches(links: MemoryLinks, server: number): boolean {
+    for (const separates of this.#partitions) if (separates(server, links.name)) return false;
     return !this.#cuts.has(keyOf(server, ALL)) && !this.#cuts.has(keyOf(server, links.name));
   }
 

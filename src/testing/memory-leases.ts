@@ -1,6 +1,6 @@
 import type { Clock } from "../kernel/clock.ts";
 import { InvalidArgumentError } from "../kernel/errors.ts";
-import { checkNodeId, type NodeId } from "../kernel/ids.ts";
+import { checkNodeId, type NodeId, nameOfNode } from "../kernel/ids.ts";
 import { checkKeys, checkWholeNumber } from "../kernel/options.ts";
 import type { Random } from "../kernel/random.ts";
 import { realClock } from "../kernel/real-clock.ts";
@@ -96,6 +96,15 @@ export class CuttableLeases implements MemoryLeaseStore {
     const cut = { server, node: node === undefined ? undefined : checkNodeId(node) };
     this.#cuts.push(cut);
     this.#store.cut(cut.server, cut.node);
+  }
+
+  /** Makes each listed server reachable only for the node names on its side. Returns a function that ends the partition. */
+  partition(sides: readonly (readonly string[])[]): () => void {
+    const sideOf = this.servers.map((server) => sides.filter((side) => side.includes(server)).flat());
+    return this.#store.partition((server, client) => {
+      const side = sideOf[server] ?? [];
+      return side.length > 0 && !side.includes(nameOfNode(checkNodeId(client)));
+    });
   }
 
   heal(): void {

@@ -206,6 +206,6 @@ async function runToCompletion(
   // Avoid an unhandled rejection if another failure ends the run before this promise is awaited.
   promise.catch(() => {});
   if (await world.runUntilSettled(promise, withinMs)) return promise;
-  const limit = withinMs === STUCK.maxMs ? "a century" : `${withinMs} ms`;
+  const limit = withinMs === STUCK.maxMs ? "a century" : `${Math.round(withinMs)} ms`;
   throw new Error(`Not finished after ${limit} of virtual time. ${STUCK_HINT}`);
 }

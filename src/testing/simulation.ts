@@ -145,18 +145,21 @@ export class Simulation {
       if (found === undefined) continue;
       sinceMs = this.nowMs;
       if (this.nowMs >= endsAtMs)
-        throw new Error(`The cluster did not settle within ${withinMs} ms: ${found}`);
+        throw new Error(`The cluster did not settle within ${Math.round(withinMs)} ms: ${found}`);
     }
   }
 
   /**
    * Partitions the network into these sides. Unlisted nodes, including those that start later, form one more side. A new
    * partition does not replace an earlier one: both apply.
+   *
+   * A side may also list lease servers, from `leases.servers`. Only its nodes then reach them. All nodes reach an unlisted server.
    */
   partition(...sides: readonly (readonly SimulatedNode[])[]): void {
     const names = sides.map((side) => side.map(nameOf));
     this.#logFault(`partition: ${names.map((side) => side.join(", ")).join(" | ")}`);
     this.#activeFaults.add(this.#world.network.cut(names, { apart: true }));
+    this.#activeFaults.add(this.#sandbox.leases.partition(names));
   }
 
   /**
@@ -167,7 +170,7 @@ export class Simulation {
   clog(from: SimulatedNode, to: SimulatedNode, byMs: number): void {
     const names = [this.#member(from).name, this.#member(to).name] as const;
     checkMs("byMs", byMs);
-    this.#logFault(`clog: ${names.join(" to ")}, by ${byMs} ms`);
+    this.#logFault(`clog: ${names.join(" to ")}, by ${Math.round(byMs)} ms`);
     this.#activeFaults.add(this.#world.network.clog(...names, byMs));
   }
 
@@ -215,7 +218,7 @@ export class Simulation {
   skew(node: SimulatedNode, byMs: number): void {
     const { clock, name } = this.#member(node);
     checkMs("byMs", byMs, -Math.floor(clock.now().wallMs));
-    this.#logFault(`skew: ${name}, by ${byMs} ms`);
+    this.#logFault(`skew: ${name}, by ${Math.round(byMs)} ms`);
     clock.stepWall(byMs);
     this.#activeFaults.add(() => clock.stepWall(-byMs));
   }

@@ -6,7 +6,7 @@ import { DuplicateNodeError } from "../../kernel/errors.ts";
 import { simulation } from "../../kernel/simulation.ts";
 import { DEFAULT_LEASE_SETTINGS } from "../../lease/settings.ts";
 import type { NodeOptions } from "../../node/options.ts";
-import { CuttableLeases, type MemoryLeaseStore } from "../memory-leases.ts";
+import { CuttableLeases } from "../memory-leases.ts";
 import { SimulatedObjects } from "../memory-objects.ts";
 import type { NodeInstance, SimulatedCluster } from "../simulated-cluster.ts";
 import type { TimeSkipper } from "../time-skipper.ts";
@@ -45,7 +45,7 @@ export class Sandbox implements SharedState {
    * files over `sim.objects`, and may read them afterwards.
    */
   fileStore: SimulatedObjects | undefined;
-  readonly leases: MemoryLeaseStore;
+  readonly leases: CuttableLeases;
   readonly ports: Ports;
   /** The process of all code that belongs to no node. */
   readonly workload: SimulatedProcess;

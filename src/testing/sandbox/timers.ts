@@ -72,7 +72,7 @@ export class Timeout extends VirtualTimer {
     const delayMs = Number(delay);
     if (delayMs > MAX_TIMER_MS)
       process.emitWarning(
-        `A timer of ${delayMs} ms is too long for Node.js, and fires after 1 ms.`,
+        `A timer of ${Math.round(delayMs)} ms is too long for Node.js, and fires after 1 ms.`,
         "TimeoutOverflowWarning",
       );
     this.#delayMs = delayMs >= 1 && delayMs <= MAX_TIMER_MS ? Math.trunc(delayMs) : 1;

@@ -341,3 +341,26 @@ describe("simulate", () => {
     });
   });
 });
+
+test("a partition splits the lease servers that its sides list", () =>
+  simulate({
+    seeds: 2,
+    nodes: 2,
+    async workload(sim) {
+      const reachesMajority = (node: ClusterNode) =>
+        node.strictNames.register(`lock-${sim.random()}`, node.spawn()).then(
+          () => `${node.name} `,
+          () => "",
+        );
+      const withMajority = async () => (await Promise.all(sim.nodes.map(reachesMajority))).join("").trim();
+      sim.partition(["n1", "memory-1"], ["n2"]);
+      expect(await withMajority()).toBe("n1 n2");
+      sim.partition(["n1", "memory-2"], ["n2"]);
+      expect(await withMajority()).toBe("n1");
+      for (const name of ["n1", "n2", "later"]) await sim.restart(name);
+      expect(await withMajority()).toBe("n1");
+      sim.heal();
+      await sim.settle();
+      expect(await withMajority()).toBe("n1 n2 later");
+    },
+  }));

@@ -251,7 +251,7 @@ function print(options: BenchOptions, report: object, table: string): void {
 function interrupted(): Promise<never> {
   const promise = new Promise<never>((_resolve, reject) => {
     for (const signal of ["SIGINT", "SIGTERM"] as const) {
-      process.once(signal, () => {
+      process.on(signal, () => {
         process.exitCode = INTERRUPTED;
         reject(new Error(`ended by ${signal}`));
       });

@@ -54,7 +54,7 @@ async function measure(options: GrowthOptions): Promise<readonly Curve[]> {
     build.growthWorker,
     JSON.stringify(options),
   ]);
-  for (const signal of ["SIGINT", "SIGTERM"]) process.once(signal, () => running.child.kill());
+  for (const signal of ["SIGINT", "SIGTERM"]) process.on(signal, () => running.child.kill());
   const { stdout, stderr } = await running;
   process.stderr.write(stderr);
   return JSON.parse(stdout);

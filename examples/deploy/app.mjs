@@ -21,7 +21,7 @@ const Counter = defineObject("counter", {
 });
 
 // Listen for signals first: as process 1 of a container, Node.js would otherwise ignore one that comes during the start.
-const signalled = Promise.race([once(process, "SIGTERM"), once(process, "SIGINT")]);
+const signalled = new Promise((resolve) => process.on("SIGTERM", resolve).on("SIGINT", resolve));
 
 const node = await startNode(optionsFromEnvironment());
 // Without a database, states move along in a drain, but are lost in a crash and when a counter is idle.

@@ -25,7 +25,7 @@ async function main(): Promise<number> {
   const interrupted = new Promise<number>((resolve) => {
     interruption.signal.addEventListener("abort", () => resolve(INTERRUPTED));
   });
-  for (const signal of ["SIGINT", "SIGTERM"] as const) process.once(signal, () => interruption.abort());
+  for (const signal of ["SIGINT", "SIGTERM"] as const) process.on(signal, () => interruption.abort());
   const { only, port } = options;
   const numbers = only === undefined ? NODES.map((_name, index) => index + 1) : [only];
   const started = numbers.map((number) => ({

@@ -70,7 +70,7 @@ function told(): Promise<readonly number[]> {
 function ended(): Promise<void> {
   process.on("SIGINT", () => undefined);
   return new Promise((resolve) => {
-    process.once("SIGTERM", () => resolve());
+    process.on("SIGTERM", () => resolve());
     process.once("disconnect", () => resolve());
   });
 }

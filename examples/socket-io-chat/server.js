@@ -29,7 +29,7 @@ io.on("connection", (socket) => {
 });
 
 for (const signal of ["SIGINT", "SIGTERM"])
-  process.once(signal, async () => {
+  process.on(signal, async () => {
     await io.close(); // first: it hands the sessions to another server
     await node.drain();
   });

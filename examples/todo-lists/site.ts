@@ -41,4 +41,4 @@ async function end(): Promise<void> {
   await node.drain();
   process.exit();
 }
-for (const event of ["SIGINT", "SIGTERM", "disconnect"]) process.once(event, end);
+for (const event of ["SIGINT", "SIGTERM", "disconnect"]) process.on(event, end);

@@ -5,7 +5,7 @@ import { invalidSetting } from "../kernel/errors.ts";
 import { realClock } from "../kernel/real-clock.ts";
 import type { CommonFlags } from "./command.ts";
 import { type Environment, readEnvironment } from "./environment.ts";
-import { CommandError, EXIT, exitCodeOfSignal } from "./exit-codes.ts";
+import { CommandError, EXIT } from "./exit-codes.ts";
 import { Interrupts } from "./interrupts.ts";
 import { loggerOf, openNode } from "./open-node.ts";
 
@@ -29,8 +29,6 @@ interface ServeFlags extends CommonFlags {
 export async function serve(flags: ServeFlags): Promise<number> {
   const environment = readEnvironment(process.env, flags);
   const interrupts = new Interrupts();
-  // A second signal exits immediately.
-  interrupts.onRepeat((signal) => process.exit(exitCodeOfSignal(signal)));
   const { signal } = interrupts;
   let started: Started;
   try {

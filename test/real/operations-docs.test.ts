@@ -47,6 +47,17 @@ test("all samples of the users' pages start their node from the environment", ()
   expect(starts.filter((start) => !start.includes("optionsFromEnvironment()"))).toEqual([]);
 });
 
-test.each(["sim.partition(", "30 * DAY"])("the docs' simulation with %s passes", async (text) => {
-  expect(await runProgram("docs/testing.md", text).ended()).toBe(0);
+test.each(["sim.partition([a]", "sim.leases.servers", "30 * DAY"])(
+  "the docs' simulation with %s passes",
+  async (text) => {
+    expect(await runProgram("docs/testing.md", text).ended()).toBe(0);
+  },
+);
+
+test("no sample stops listening after its first signal", () => {
+  const files = ["docs", "examples"]
+    .flatMap((folder) => readdirSync(folder, { recursive: true }).map((name) => join(folder, String(name))))
+    .filter((file) => /\.(md|m?js|ts)$/.test(file) && !file.includes("node_modules"));
+  const listensOnce = /(process\.once\(|once\(process, )("SIG|signal)/;
+  expect(["README.md", ...files].filter((file) => listensOnce.test(readFileSync(file, "utf8")))).toEqual([]);
 });

@@ -2,6 +2,7 @@ import { once } from "node:events";
 import { type AddressInfo, createServer } from "node:net";
 import { parseArgs } from "node:util";
 import { EXIT, exitCodeOfSignal } from "../../src/cli/exit-codes.ts";
+import { Interrupts } from "../../src/cli/interrupts.ts";
 import { realClock } from "../../src/kernel/real-clock.ts";
 import { readVariable } from "../../src/kernel/variables.ts";
 import { DemoCluster, DemoStepError } from "./demo-cluster.ts";
@@ -91,7 +92,7 @@ async function findFreePort(): Promise<number> {
 
 function waitForInterrupt(): Promise<"interrupted"> {
   return new Promise((resolve) => {
-    for (const signal of ["SIGINT", "SIGTERM"] as const) process.once(signal, () => resolve("interrupted"));
+    new Interrupts(["SIGINT", "SIGTERM"]).signal.addEventListener("abort", () => resolve("interrupted"));
   });
 }
 

@@ -7,6 +7,7 @@ import type { Now } from "../../kernel/clock.ts";
 import { messageOf } from "../../kernel/errors.ts";
 import { realClock } from "../../kernel/real-clock.ts";
 import { exitCodeOf } from "../exit-codes.ts";
+import { onSignals } from "../interrupts.ts";
 import type { HeldName, NameAcquirer } from "./acquirers.ts";
 import { isGroupRunning, signalGroup } from "./process-group.ts";
 import { type FromWatchdog, type GuardTimes, readLines, type ToWatchdog, writeLine } from "./protocol.ts";
@@ -57,8 +58,7 @@ export class Singleton {
 
   /** Resolves when the command has exited, or the name is permanently lost. */
   run(): Promise<SingletonEnd> {
-    const onSignal = (signal: NodeJS.Signals): void => this.#feed({ kind: "signal", signal });
-    for (const signal of FORWARDED_SIGNALS) process.on(signal, onSignal);
+    onSignals(FORWARDED_SIGNALS, (signal) => this.#feed({ kind: "signal", signal }));
     return new Promise<SingletonEnd>((resolve) => {
       this.#finish = resolve;
       for (const effect of this.#runner.begin()) this.#execute(effect);

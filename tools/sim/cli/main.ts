@@ -1,5 +1,6 @@
 import { readFileSync, writeFileSync } from "node:fs";
 import { EXIT, exitCodeOfSignal } from "../../../src/cli/exit-codes.ts";
+import { Interrupts } from "../../../src/cli/interrupts.ts";
 import { StandardStreams } from "../../../src/cli/standard-streams.ts";
 import { decodeText } from "../../../src/kernel/decode-text.ts";
 import { messageOf } from "../../../src/kernel/errors.ts";
@@ -52,9 +53,7 @@ async function runAllSeeds<P extends BaseTestPlan>(
   tier: Simulator<P>,
   options: SimulatorCliOptions,
 ): Promise<number> {
-  const interrupted = new AbortController();
-  process.once("SIGINT", () => interrupted.abort());
-  const abortSignal = interrupted.signal;
+  const abortSignal = new Interrupts(["SIGINT"]).signal;
   const runOptions = {
     ...options,
     simulator: tier,

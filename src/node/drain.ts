@@ -82,7 +82,7 @@ export async function joinDrain(shell: Shell, deadlineMs: number): Promise<void>
     new Deadline(shell.parts.deadlines, () => void shell.close("stopped")).set(deadlineMs);
     // A channel server paces its disconnects by the deadline. A user's `onNotice` may not be safe to run twice.
     for (const process of processes.all())
-      if (process.isInternal) void process.notify({ kind: "draining", deadlineMs });
+      if (process.settings.isPrivate === true) void process.notify({ kind: "draining", deadlineMs });
   }
   await shell.closed;
 }

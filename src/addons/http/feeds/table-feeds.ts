@@ -182,7 +182,7 @@ export class TableFeeds {
     const { signal } = this.#abort;
     const namesTable = new NamesTable();
     const groupsTable = new GroupsTable();
-    const strictTable = new StrictNamesTable();
+    const strictTable = new StrictNamesTable(this.#options.node.id, strictNames);
     const feeds = {
       namesTable,
       groupsTable,

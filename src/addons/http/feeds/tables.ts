@@ -7,6 +7,7 @@ import type {
   Registration,
   StrictHolder,
   StrictNameEvent,
+  StrictNames,
 } from "../../../index.ts";
 import { toJson } from "../json.ts";
 import type { Row, TableFeed } from "./feed.ts";
@@ -204,21 +205,57 @@ function rowOf(group: string, member: Member): TableRow<Member> {
   return new TableRow(group, member, memberJson);
 }
 
+/** The maximum number of rows per scope for strict names held on other nodes. A node caches no more than this. */
+export const MAX_REMOTE_HOLDERS = 10_000;
+
+/** How many strict names of other nodes an eviction keeps. It frees many rows at once, because watchers then need a snapshot. */
+const KEPT_REMOTE_HOLDERS = 0.75 * MAX_REMOTE_HOLDERS;
+
 export class StrictNamesTable extends Table<StrictHolder> {
-  constructor() {
+  readonly #self: string;
+  readonly #strictNames: StrictNames;
+  /** Names held on other nodes. They need a limit, because this node does not hear of every release. */
+  readonly #remote = new Set<string>();
+
+  constructor(self: string, strictNames: StrictNames) {
     super(holderJson);
+    this.#self = self;
+    this.#strictNames = strictNames;
   }
 
   apply(event: StrictNameEvent, feed: TableFeed, emit: EmitToTimeline): void {
     if ("holders" in event) {
+      this.#remote.clear();
       this.replace(event.holders, feed);
       return;
     }
     const { holder, kind, name } = event;
     if (kind === "registered") this.put(name, holder);
-    else if (this.byKey.get(name)?.value.token === holder.token) this.byKey.delete(name);
+    else if (this.byKey.get(name)?.value.token === holder.token) this.#delete(name);
     const timelineName = kind === "registered" ? "granted" : "ended";
     emitChange(feed, emit, { event: kind, key: name, data: holderJson(name, holder) }, timelineName);
+    if (this.#remote.size > MAX_REMOTE_HOLDERS) this.#evict(feed);
+  }
+
+  protected override put(name: string, holder: StrictHolder): void {
+    super.put(name, holder);
+    if (holder.node === this.#self) this.#remote.delete(name);
+    else this.#remote.add(name);
+  }
+
+  #delete(name: string): void {
+    this.byKey.delete(name);
+    this.#remote.delete(name);
+  }
+
+  /** Drops the names that the node has not heard of for longest. They may still be held, so no `unregistered` is emitted. */
+  #evict(feed: TableFeed): void {
+    const newestFirst = Array.from(this.#remote, (name) => ({
+      name,
+      ageMs: this.#strictNames.whereis(name)?.ageMs ?? Number.MAX_VALUE,
+    })).sort((a, b) => a.ageMs - b.ageMs);
+    for (const { name } of newestFirst.slice(KEPT_REMOTE_HOLDERS)) this.#delete(name);
+    feed.restart();
   }
 }
 

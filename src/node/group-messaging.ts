@@ -52,16 +52,15 @@ export class GroupMessaging {
     if (span !== undefined) return this.#publishIn(span, group, message, options ?? {});
     if (options !== undefined) return this.#publishWith(group, message, options, undefined);
     const value = Value.encode(message, this.#core.message, "message");
-    const route = this.#routes.of(group);
-    if (route.remotes.length > 0)
-      this.#sendToNodes(route.remotes, route.stream, value.bytes, route.locals.length > 0);
-    if (route.locals.length > 0) this.#deliver(group, route, payloadOf(value, message), undefined, undefined);
-    return route.members;
+    const { locals, members, remotes, stream } = this.#routes.of(group);
+    if (remotes.length > 0) this.#sendToNodes(remotes, stream, value.bytes, locals.length > 0);
+    if (locals.length > 0) this.#deliver(group, locals, payloadOf(value, message), undefined, undefined);
+    return members;
   }
 
   /** Delivers to the members on this node. */
   receive(group: string, message: Payload, from: Pid | undefined, except: Pid | undefined): void {
-    this.#deliver(group, this.#routes.of(group), message, from, except);
+    this.#deliver(group, this.#routes.of(group).locals, message, from, except);
   }
 
   addForwarder(member: Pid, forwarder: Forwarder): void {
@@ -75,6 +74,11 @@ export class GroupMessaging {
   /** Called when a node came up, went down, or opened a scope. */
   membershipChanged(): void {
     this.#peerCount = undefined;
+  }
+
+  /** Called when a local process has ended and left its groups. A stale route would keep it and its handler in memory. */
+  processEnded(): void {
+    this.#routes.releaseStale();
   }
 
   /** A method of its own, because a closure in `publish` would make every call of it allocate. */
@@ -111,23 +115,23 @@ export class GroupMessaging {
 
   #deliver(
     group: string,
-    route: GroupRoute,
+    locals: readonly LocalProcess[],
     message: Payload,
     from: Pid | undefined,
     except: Pid | undefined,
   ): void {
     const { counts, processes } = this.#core;
-    if (route.locals.length === 0) counts.messages.undelivered += 1;
+    if (locals.length === 0) counts.messages.undelivered += 1;
     const forwarders = this.#forwarders.size === 0 ? undefined : this.#forwarders;
     let delivery: Delivery | undefined;
-    for (const process of route.locals) {
+    for (const process of locals) {
       if (except !== undefined && process.pid === except) continue;
       const forwarder = forwarders?.get(process.pid);
       if (forwarder !== undefined) {
         forwarder(group, message, from, except);
         continue;
       }
-      delivery ??= Delivery.forMany(message, from, route.locals.length);
+      delivery ??= Delivery.forMany(message, from, locals.length);
       processes.deliverTo(process, delivery, this.#scope, group);
     }
   }
@@ -168,6 +172,7 @@ interface GroupRoute {
 }
 
 interface CachedRoute extends GroupRoute {
+  locals: readonly LocalProcess[];
   readonly version: number;
 }
 
@@ -178,6 +183,8 @@ class GroupRouteCache {
   readonly #reader: GroupReader;
   readonly #processes: ProcessTable;
   readonly #routes = new Map<string, CachedRoute>();
+  /** The routes that refer to local processes. All have the same version. */
+  #withLocals: CachedRoute[] = [];
 
   constructor(self: NodeId, scope: string, reader: GroupReader, processes: ProcessTable) {
     this.#self = self;
@@ -191,8 +198,20 @@ class GroupRouteCache {
     return known?.version === this.#reader.version ? known : this.#buildRoute(group, known);
   }
 
+  /** Removes the processes from stale routes. The routes stay, because their streams are costly to rebuild. */
+  releaseStale(): void {
+    const first = this.#withLocals[0];
+    if (first === undefined || first.version === this.#reader.version) return;
+    for (const route of this.#withLocals) route.locals = [];
+    this.#withLocals = [];
+  }
+
   #buildRoute(group: string, known: CachedRoute | undefined): GroupRoute {
-    if (known === undefined && this.#routes.size >= MAX_CACHED_ROUTES) this.#routes.clear();
+    if (known === undefined && this.#routes.size >= MAX_CACHED_ROUTES) {
+      this.#routes.clear();
+      this.#withLocals = [];
+    }
+    this.releaseStale();
     let members = 0;
     const remotes: NodeId[] = [];
     for (const [node, count] of this.#reader.nodesOf(group)) {
@@ -216,6 +235,7 @@ class GroupRouteCache {
       });
     const route = { members, locals, remotes, stream, version: this.#reader.version };
     this.#routes.set(group, route);
+    if (locals.length > 0) this.#withLocals.push(route);
     return route;
   }
 }

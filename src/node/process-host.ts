@@ -36,6 +36,8 @@ interface NodeProcessHostOptions {
   processes(): ProcessTable;
   /** Returns undefined if no lease servers are configured. */
   leases(): Leases | undefined;
+  /** Called once an ended process has lost its names and memberships. */
+  onEnded(): void;
 }
 
 /** The services that a node provides to its processes. */
@@ -67,7 +69,11 @@ export class NodeProcessHost implements ProcessHost<LocalProcess> {
     // Remove the process's names and memberships locally first. Only then is its own code notified of the exit.
     pump.feed({ kind: "exited", pid: process.pid, reason });
     this.#options.leases()?.processExited(process.pid);
-    pump.whenIdle(() => process.announceEnd());
+    pump.whenIdle(() => {
+      this.#options.onEnded();
+      if (reason.kind === "error") releaseStackFrames(reason.error);
+      process.announceEnd();
+    });
   }
 
   failed(process: LocalProcess, error: unknown, delivery?: Delivery): void {
@@ -126,6 +132,27 @@ export class NodeProcessHost implements ProcessHost<LocalProcess> {
 
   checkReason(reason: ExitReason): ExitReason {
     return checkReason(reason);
+  }
+}
+
+/** The maximum number of errors in one exit reason whose stack frames are released. Causes may form a cycle. */
+const MAX_NESTED_ERRORS = 100;
+
+/**
+ * V8 keeps the functions and receivers of an error's stack frames until `stack` is first read. The node remembers exit reasons, and
+ * would otherwise keep the handlers of failed processes in memory.
+ */
+function releaseStackFrames(thrown: unknown): void {
+  const errors = [thrown];
+  try {
+    for (let index = 0; index < Math.min(errors.length, MAX_NESTED_ERRORS); index += 1) {
+      const error = errors[index];
+      // The stack is part of the condition, because a bundler may drop an unused read.
+      if (!(error instanceof Error) || error.stack === undefined) continue;
+      errors.push(error.cause, ...(error instanceof AggregateError ? error.errors : []));
+    }
+  } catch {
+    // A getter of the user's error has thrown, which must not disturb the exit.
   }
 }
 

@@ -19,7 +19,7 @@ const SILENT_MS = 1_000;
 const NOT_OPENED =
   'Topics with routing "bus" need a second connection to NATS, and it cannot be opened. This node keeps trying.';
 const LOST =
-  'The connection for topics with routing "bus" was lost for a while, so this node may have missed messages. NATS closes a connection that reads too slowly.';
+  'The connection for topics with routing "bus" was lost for a while, so this node may have missed messages. For the cause, see earlier warnings or the log of the NATS server.';
 const CUT_SHORT =
   'The NATS server closed the connection for topics with routing "bus" during its move, so this node may have missed messages. Raise lame_duck_grace_period.';
 const NOT_SENT =

@@ -14,6 +14,7 @@ export class TcpProxy implements AsyncDisposable {
   readonly #server: Server;
   readonly #target: { host: string; port: number };
   readonly #pairs = new Set<Pair>();
+  readonly #nextPorts: number[] = [];
   #state: "open" | "cut" | "stalled" = "open";
   #connections = 0;
   #forwarded = 0;
@@ -62,6 +63,11 @@ export class TcpProxy implements AsyncDisposable {
   /** Forwards new connections to this port. */
   redirect(targetPort: number): void {
     this.#target.port = targetPort;
+  }
+
+  /** Forwards one new connection to each of these ports, as a load balancer would. Later ones go to the target again. */
+  divertNext(ports: readonly number[]): void {
+    this.#nextPorts.push(...ports);
   }
 
   cut(): void {
@@ -137,7 +143,7 @@ export class TcpProxy implements AsyncDisposable {
       near.resetAndDestroy();
       return;
     }
-    const far = createConnection(this.#target);
+    const far = createConnection(this.#nextPorts.shift() ?? this.#target.port, this.#target.host);
     const pair = { near, far, outlivesClient: false };
     this.#pairs.add(pair);
     this.#connections += 1;

@@ -11,6 +11,8 @@ import {
   readPermission,
   ServerRefusal,
 } from "../../clients/nats/client.ts";
+import { type Attempt, causesOf, firstSuccessful } from "../../clients/nats/first-successful.ts";
+import { HostResolver } from "../../clients/nats/host-resolver.ts";
 import { authenticatorFor, type NatsSettings } from "../../clients/nats/options.ts";
 import { TlsError } from "../../clients/nats/tls.ts";
 import { type Cancel, type Clock, pause } from "../../kernel/clock.ts";
@@ -20,9 +22,7 @@ import { looseFields } from "../../kernel/unknown-fields.ts";
 import type { PingServers } from "../port.ts";
 import { AuthFailureTracker } from "./auth-failure-tracker.ts";
 import { ClientSubscriptions } from "./client-subscriptions.ts";
-import { DIALS_PER_ADDRESS, failOverIfSilent } from "./failover.ts";
-import { type Attempt, firstSuccessful } from "./first-successful.ts";
-import { HostResolver } from "./host-resolver.ts";
+import { failOverIfSilent } from "./failover.ts";
 import { Link } from "./link.ts";
 import { type KnownServer, ServerList } from "./server-list.ts";
 import { isLameDuck, ServerMove } from "./server-move.ts";
@@ -46,6 +46,8 @@ interface ClientOptions {
   readonly pingServers?: PingServers | undefined;
   /** The client whose server this one tries first, so that both see the same cluster. */
   readonly beside?: BuiltInNatsClient | undefined;
+  /** The embedded broker is never behind a load balancer. */
+  readonly isEmbedded?: boolean;
   readonly redialDelayMs?: (() => number) | undefined;
   /** Ping interval for tests, which cannot wait 15 s for a silent server to time out. */
   readonly pingMs?: number | undefined;
@@ -117,7 +119,7 @@ export class BuiltInNatsClient implements Omit<NatsClient, "status"> {
    */
   static async connect(plan: ClientOptions, signal: AbortSignal): Promise<BuiltInNatsClient> {
     const client = new BuiltInNatsClient(plan);
-    client.#useLink(await client.#dial(signal));
+    client.#useLink(await client.#dial(signal, { willRetry: false }));
     if (signal.aborted) client.#end(undefined);
     signal.throwIfAborted();
     return client;
@@ -168,7 +170,7 @@ export class BuiltInNatsClient implements Omit<NatsClient, "status"> {
       inbox: this.#options.inbox,
       silentMs,
       dial: async (signal) => {
-        const dialed = await this.#dial(signal, DIALS_PER_ADDRESS);
+        const dialed = await this.#dial(signal);
         // If this address leads to the same server, the next attempt begins with another.
         this.#servers.connected(dialed.server, undefined);
         return dialed;
@@ -214,10 +216,12 @@ export class BuiltInNatsClient implements Omit<NatsClient, "status"> {
     this.#resolveClosed(reason);
   }
 
-  async #dial(signal: AbortSignal, rounds = 1): Promise<Dialed> {
-    const servers = Array.from({ length: rounds }, () => this.#servers.inOrder()).flat();
+  async #dial(signal: AbortSignal, { willRetry } = { willRetry: true }): Promise<Dialed> {
+    const { clock, isEmbedded, settings } = this.#options;
+    const servers = this.#servers.inOrder();
+    const repeat = isEmbedded ? [] : this.#servers.configured;
     const discard = ({ link }: Dialed): void => link.destroy();
-    const options = { clock: this.#options.clock, signal };
+    const options = { clock, signal, repeat, willRetry, timeoutMs: settings.dialTimeoutMs };
     try {
       return await firstSuccessful(
         servers,
@@ -227,7 +231,7 @@ export class BuiltInNatsClient implements Omit<NatsClient, "status"> {
       );
     } catch (error) {
       if (!(error instanceof AggregateError)) throw error;
-      const named = this.#options.settings.servers.map(({ text }) => text);
+      const named = settings.servers.map(({ text }) => text);
       throw failureOf(servers, error.errors, named);
     }
   }
@@ -236,7 +240,7 @@ export class BuiltInNatsClient implements Omit<NatsClient, "status"> {
   async #dialServer(server: KnownServer, outer: Attempt): Promise<Dialed> {
     const { clientName, clock, settings } = this.#options;
     const { dialTimeoutMs, tls } = settings;
-    const open = (address: string, { signal, onProgress }: Attempt): Promise<Link> =>
+    const open = (address: string, { signal, onGreeted }: Attempt): Promise<Link> =>
       Link.open({
         address,
         port: server.port,
@@ -247,9 +251,9 @@ export class BuiltInNatsClient implements Omit<NatsClient, "status"> {
         timeoutMs: dialTimeoutMs,
         clock,
         signal,
-        onGreeted: () => {
-          onProgress();
-          outer.onProgress();
+        onGreeted: (serverId) => {
+          onGreeted(serverId);
+          outer.onGreeted(serverId);
         },
       }).catch((error: unknown) => {
         // Warn even if another server accepts the connection, because this one will be unavailable in the next failover.
@@ -309,7 +313,8 @@ export class BuiltInNatsClient implements Omit<NatsClient, "status"> {
   async #leave(current: Link): Promise<void> {
     for (let attempt = 0; this.#link === current; attempt += 1) {
       // A server in lame duck mode accepts no connections, so its own address works only if it leads to another server.
-      const dialed = await this.#dial(this.#ending.signal).catch(() => undefined);
+      // The first failure is reported, so one dead server must not cause it.
+      const dialed = await this.#dial(this.#ending.signal, { willRetry: attempt > 0 }).catch(() => undefined);
       if (dialed !== undefined && this.#link === current) {
         await this.#beginMove(current, dialed).overlap();
         if (this.#link === current) this.#finishMove();
@@ -437,11 +442,6 @@ export class BuiltInNatsClient implements Omit<NatsClient, "status"> {
 function shuffled(addresses: readonly ServerAddress[], random: Random): readonly ServerAddress[] {
   const keyed = addresses.map((address) => ({ address, key: random.u32() }));
   return keyed.sort((left, right) => left.key - right.key).map(({ address }) => address);
-}
-
-/** Flattens a failure into the errors for each address of each server. */
-export function causesOf(failure: unknown): readonly unknown[] {
-  return failure instanceof AggregateError ? failure.errors.flatMap(causesOf) : [failure];
 }
 
 function reasonOf(failure: unknown): string {

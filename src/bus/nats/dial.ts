@@ -1,11 +1,12 @@
 import { followStatuses, isUnauthorized, type NatsClient } from "../../clients/nats/client.ts";
+import { causesOf } from "../../clients/nats/first-successful.ts";
 import type { NatsSettings } from "../../clients/nats/options.ts";
 import { TlsError } from "../../clients/nats/tls.ts";
 import { BusClosedError, InvalidArgumentError, messageOf, UnauthorizedError } from "../../kernel/errors.ts";
 import { randomId } from "../../kernel/random.ts";
 import { isRecord, looseFields } from "../../kernel/unknown-fields.ts";
 import type { BusConnectOptions } from "../port.ts";
-import { BuiltInNatsClient, causesOf } from "./built-in-client.ts";
+import { BuiltInNatsClient } from "./built-in-client.ts";
 import { NatsBusConnection, type NatsLinkSettings } from "./connection.ts";
 
 interface DialOptions {
@@ -32,6 +33,7 @@ export async function dial(plan: DialOptions, options: BusConnectOptions): Promi
       inbox,
       pingServers,
       beside,
+      isEmbedded: plan.link !== undefined,
       redialDelayMs,
       pingMs,
     },

@@ -10,9 +10,6 @@ const RESUME_MS = 300;
 /** How long the other server has to answer a ping. */
 const REACH_MS = 2_500;
 
-/** How often a dial tries each address, because a load balancer may choose the frozen server again. */
-export const DIALS_PER_ADDRESS = 3;
-
 interface FailoverOptions<Dialed> {
   readonly clock: Clock;
   /** The silent link subscribes to all subjects one level below this one, and ignores empty messages there. */

@@ -7,6 +7,7 @@ import {
   type NatsServerInfo,
   ServerRefusal,
 } from "../../clients/nats/client.ts";
+import { ConnectionClosed } from "../../clients/nats/first-successful.ts";
 import { NOT_NATS, ServerReader, type ServerSink } from "../../clients/nats/server-reader.ts";
 import {
   explainTls,
@@ -34,8 +35,8 @@ interface LinkOptions {
   readonly timeoutMs: number;
   readonly clock: Clock;
   readonly signal: AbortSignal;
-  /** Called when the server has sent its greeting, just before the login. */
-  onGreeted(): void;
+  /** Called when the server has sent its greeting. If it throws, the link ends without logging in. */
+  onGreeted(serverId: string | undefined): void;
 }
 
 interface LinkHandlers {
@@ -76,7 +77,7 @@ export class Link implements ServerSink {
   /** The handshake step that is being awaited. */
   #step: Deferred | undefined;
   /** The reason to report when the connection ends: the last socket error or server error. */
-  #reason: Error = new Error("the server closed the connection");
+  #reason: Error = new ConnectionClosed("the server closed the connection");
 
   private constructor(plan: LinkOptions) {
     this.#options = plan;
@@ -223,14 +224,14 @@ export class Link implements ServerSink {
       await this.#encrypt();
     }
     await this.#runStep(silence, () => this.#listen());
+    this.#options.onGreeted(this.#info?.server_id);
     if (isHandshakeFirst(tls) || !negotiateTls(tls, this.#info)) return;
     await this.#encrypt();
     this.#listen();
   }
 
   async #logIn(): Promise<void> {
-    const { clientName, onGreeted, timeoutMs } = this.#options;
-    onGreeted();
+    const { clientName, timeoutMs } = this.#options;
     const headers = this.#info?.headers === true;
     const options = {
       protocol: 1,

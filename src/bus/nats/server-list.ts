@@ -28,6 +28,10 @@ export class ServerList {
     }));
   }
 
+  get configured(): readonly KnownServer[] {
+    return this.#configured;
+  }
+
   /** Returns the servers in the order to try. The previous server comes last, because its connection has just ended. */
   inOrder(): readonly KnownServer[] {
     const all = [...this.#configured, ...this.#discovered];

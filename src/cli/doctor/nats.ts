@@ -1,10 +1,10 @@
 import type { NatsConnection } from "nats";
 import type { ServerAddress } from "../../clients/nats/address.ts";
 import { hideSplitLogins, parseAddress } from "../../clients/nats/address.ts";
-import { readGreeting } from "../../clients/nats/greeting.ts";
+import { HostResolver } from "../../clients/nats/host-resolver.ts";
 import { checkNatsOptions } from "../../clients/nats/options.ts";
 import { negotiateTls } from "../../clients/nats/tls.ts";
-import { connectTo } from "../../drivers/jetstream/connect.ts";
+import { connectTo, probeServer } from "../../drivers/jetstream/connect.ts";
 import { checkVersion, planFor, planOf, warnOfVersion } from "../../drivers/jetstream/stream.ts";
 import { waitAtMost } from "../../kernel/clock.ts";
 import { messageOf } from "../../kernel/errors.ts";
@@ -28,7 +28,10 @@ export async function checkBus(environment: Environment): Promise<readonly Findi
   }
   const addresses = natsAddresses(environment);
   const greetings = await Promise.all(
-    addresses.map(async (address) => ({ address, info: await fetchServerInfo(address) })),
+    addresses.map(async (address) => ({
+      address,
+      info: await probe(address).then(({ info }) => info, messageOf),
+    })),
   );
   const isAnyReachable = greetings.some(({ info }) => typeof info !== "string");
   return greetings.flatMap(({ address, info }) => {
@@ -142,14 +145,17 @@ export async function checkJetstream(
 /** Connects to the first server that accepts its login. */
 async function dial({ nats, natsCredentials }: Environment): Promise<NatsConnection> {
   const settings = checkNatsOptions({ servers: nats, credentialsFile: natsCredentials });
-  const greetings = settings.servers.map((address) => ({ address, greeting: fetchServerInfo(address) }));
+  const greetings = settings.servers.map((address) => ({
+    address,
+    greeting: probe(address).catch(messageOf),
+  }));
   const failures: string[] = [];
   for (const { address, greeting } of greetings) {
-    const info = await greeting;
+    const server = await greeting;
     try {
-      if (typeof info !== "string")
-        return await connectTo({ address, info }, settings, { name: "rollcall doctor" });
-      failures.push(`${address.label} (${info})`);
+      if (typeof server !== "string")
+        return await connectTo(server, settings, { name: "rollcall doctor" }, realClock);
+      failures.push(`${address.label} (${server})`);
     } catch (error) {
       failures.push(`${address.label} (${messageOf(error)})`);
     }
@@ -160,14 +166,9 @@ async function dial({ nats, natsCredentials }: Environment): Promise<NatsConnect
 /** How long a server may take to answer. */
 const REPLY_TIMEOUT_MS = 3_000;
 
-/** Returns a NATS server's INFO greeting, or an error message if it cannot be read. */
-async function fetchServerInfo({
-  host,
-  port,
-}: ServerAddress): Promise<Readonly<Record<string, unknown>> | string> {
-  const { signal } = new AbortController();
-  const greeting = await readGreeting({ host, port, timeoutMs: REPLY_TIMEOUT_MS, clock: realClock, signal });
-  return greeting.kind === "greeted" ? greeting.info : greeting.error.message;
+function probe(address: ServerAddress): ReturnType<typeof probeServer> {
+  const resolver = new HostResolver(realClock, REPLY_TIMEOUT_MS);
+  return probeServer(address, resolver, { timeoutMs: REPLY_TIMEOUT_MS, clock: realClock });
 }
 
 function natsAddresses({ nats = [] }: Environment): readonly ServerAddress[] {

@@ -3,6 +3,7 @@ import { afterActiveTime } from "../../kernel/active-time.ts";
 import type { Clock } from "../../kernel/clock.ts";
 import { isRecord } from "../../kernel/unknown-fields.ts";
 import { withoutHostName } from "../options.ts";
+import { ConnectionClosed } from "./first-successful.ts";
 import { NOT_NATS, ServerReader, type ServerSink } from "./server-reader.ts";
 
 type Greeting =
@@ -53,7 +54,7 @@ export function readGreeting(request: GreetingRequest): Promise<Greeting> {
       settle({ kind: "refused", error: withoutHostName(described) });
     });
     socket.on("close", () =>
-      settle({ kind: "refused", error: new Error("the connection was closed before an answer") }),
+      settle({ kind: "refused", error: new ConnectionClosed("the connection was closed before an answer") }),
     );
     const collector = new GreetingCollector();
     const reader = new ServerReader(collector);

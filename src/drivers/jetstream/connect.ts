@@ -1,14 +1,50 @@
+import { createConnection, isIPv6 } from "node:net";
 import { type ConnectionOptions, connect, type NatsConnection } from "nats";
 import { certificateNameOf, type ServerAddress } from "../../clients/nats/address.ts";
+import {
+  type Attempt,
+  firstSuccessful,
+  type RaceOptions,
+  throwMainCause,
+} from "../../clients/nats/first-successful.ts";
+import { readGreeting } from "../../clients/nats/greeting.ts";
+import type { HostResolver } from "../../clients/nats/host-resolver.ts";
 import { authenticatorFor, type NatsSettings } from "../../clients/nats/options.ts";
 import { explainTls, isHandshakeFirst, negotiateTls, tlsOptionsFor } from "../../clients/nats/tls.ts";
+import type { Clock } from "../../kernel/clock.ts";
 import { looseFields } from "../../kernel/unknown-fields.ts";
+import { abortableConnect } from "./sockets.ts";
 
-/** A server that has just sent its INFO line. Package `nats` cannot abort a connect, so probe with `readGreeting` first. */
+/** A server that has just sent its INFO line. The TLS options for package `nats` depend on that line. */
 export interface GreetedServer {
   readonly address: ServerAddress;
   /** Undefined with `tls.handshakeFirst`, because such a server sends nothing before the handshake. */
   readonly info: Readonly<Record<string, unknown>> | undefined;
+  /** The IP addresses of its host name, starting with the one that answered. */
+  readonly hosts: readonly string[];
+}
+
+type ClientOptions = Pick<ConnectionOptions, "name" | "pingInterval" | "maxPingOut">;
+
+/** Resolves as soon as any server behind the address sends its greeting. */
+export function probeServer(
+  address: ServerAddress,
+  resolver: HostResolver,
+  options: Omit<RaceOptions<never>, "repeat"> & { readonly timeoutMs: number },
+): Promise<GreetedServer & { readonly info: object }> {
+  const probe = async (_address: ServerAddress, outer: Attempt) => {
+    const { clock, timeoutMs } = options;
+    const hosts = await resolver.find(address.host);
+    const probeHost = async (host: string, { signal }: Attempt) => {
+      const greeting = await readGreeting({ host, port: address.port, clock, timeoutMs, signal });
+      if (greeting.kind !== "greeted") throw greeting.error;
+      return { address, info: greeting.info, hosts: [...new Set([host, ...hosts])] };
+    };
+    return firstSuccessful(hosts, probeHost, () => undefined, { clock, signal: outer.signal });
+  };
+  return firstSuccessful([address], probe, () => undefined, { ...options, repeat: [address] }).catch(
+    throwMainCause,
+  );
 }
 
 /**
@@ -17,28 +53,57 @@ export interface GreetedServer {
  *
  * @throws TlsError, or an error of the package
  */
-export async function connectTo(
-  { address, info }: GreetedServer,
+export function connectTo(
+  server: GreetedServer,
   settings: NatsSettings,
-  options: Pick<ConnectionOptions, "name" | "pingInterval" | "maxPingOut">,
+  options: ClientOptions,
+  clock: Clock,
+): Promise<NatsConnection> {
+  const { hosts } = server;
+  return firstSuccessful(
+    hosts,
+    (host, attempt) => connectOnce(server, host, settings, options, clock, attempt),
+    (late) => void late.close(),
+    { clock, repeat: hosts, timeoutMs: settings.dialTimeoutMs },
+  ).catch(throwMainCause);
+}
+
+async function connectOnce(
+  { address, info }: GreetedServer,
+  host: string,
+  settings: NatsSettings,
+  options: ClientOptions,
+  clock: Clock,
+  attempt: Attempt,
 ): Promise<NatsConnection> {
   const authenticator = authenticatorFor(settings, address.text);
   const isEncrypted = isHandshakeFirst(settings.tls) || negotiateTls(settings.tls, info);
+  const tlsOptions = isEncrypted ? await tlsOptionsFor(settings.tls, [certificateNameOf(address)]) : null;
   // The package passes all TLS options on to Node.js, and `null` disables TLS. Its types declare neither.
-  const tls: unknown = isEncrypted ? await tlsOptionsFor(settings.tls, [certificateNameOf(address)]) : null;
+  // `abortableConnect` would not see a socket that `tls.connect` creates itself.
+  const tls = (): unknown =>
+    isHandshakeFirst(settings.tls)
+      ? { ...tlsOptions, socket: createConnection(address.port, host).on("error", () => undefined) }
+      : tlsOptions;
   try {
-    return await connect({
-      ...options,
-      servers: address.text,
-      // Lets the system resolve the name: the package's own lookup ignores the hosts file.
-      resolve: false,
-      reconnect: false,
-      ignoreClusterUpdates: true,
-      inboxPrefix: settings.inboxPrefix,
-      timeout: settings.dialTimeoutMs,
-      tls: tls as NonNullable<ConnectionOptions["tls"]>,
-      ...(authenticator === undefined ? {} : { authenticator }),
-    });
+    return await abortableConnect(clock, attempt.signal, () =>
+      connect({
+        ...options,
+        servers: `${isIPv6(host) ? `[${host}]` : host}:${address.port}`,
+        // The name is resolved already: the package's own lookup ignores the hosts file.
+        resolve: false,
+        reconnect: false,
+        ignoreClusterUpdates: true,
+        inboxPrefix: settings.inboxPrefix,
+        timeout: settings.dialTimeoutMs,
+        tls: tls() as NonNullable<ConnectionOptions["tls"]>,
+        // The package gives no other sign of the greeting.
+        authenticator: (nonce) => {
+          attempt.onGreeted();
+          return authenticator?.(nonce);
+        },
+      }),
+    );
   } catch (error) {
     const { code, chainedError } = looseFields<"code" | "chainedError">(error);
     throw explainTls(code === "TLS" ? (chainedError ?? error) : error);

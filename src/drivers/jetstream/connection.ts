@@ -94,11 +94,16 @@ export class JetstreamConnection {
     handlers: ConnectionHandlers,
   ): Promise<JetstreamConnection> {
     const { nats, silentMs } = settings;
-    const client = await connectTo(server, nats, {
-      name: settings.clientName,
-      pingInterval: Math.ceil(silentMs / 2),
-      maxPingOut: 2,
-    });
+    const client = await connectTo(
+      server,
+      nats,
+      {
+        name: settings.clientName,
+        pingInterval: Math.ceil(silentMs / 2),
+        maxPingOut: 2,
+      },
+      settings.clock,
+    );
     return new JetstreamConnection(client, settings, handlers);
   }
 

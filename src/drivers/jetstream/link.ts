@@ -171,7 +171,7 @@ export class JetstreamLink {
   async #connect(session: ConnectionState): Promise<void> {
     const { author } = session;
     const { bucket, nats } = this.#settings.jetstream;
-    const server = await this.#servers.find();
+    const server = await this.#servers.find(this.#connectionCount === 1);
     if (this.#session !== session) return;
     session.address = server.address;
     const settings: ConnectionSettings = {

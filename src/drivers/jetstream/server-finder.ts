@@ -1,16 +1,18 @@
 import type { ServerAddress } from "../../clients/nats/address.ts";
-import { readGreeting } from "../../clients/nats/greeting.ts";
+import { HostResolver } from "../../clients/nats/host-resolver.ts";
 import type { NatsSettings } from "../../clients/nats/options.ts";
 import { isHandshakeFirst } from "../../clients/nats/tls.ts";
 import type { Clock } from "../../kernel/clock.ts";
+import { messageOf } from "../../kernel/errors.ts";
 import { fraction, type Random } from "../../kernel/random.ts";
-import type { GreetedServer } from "./connect.ts";
+import { type GreetedServer, probeServer } from "./connect.ts";
 
 /** Picks the first server to send its NATS greeting, because the client would wait on a hung one. Failed servers come last. */
 export class ServerFinder {
   readonly #nats: NatsSettings;
   readonly #clock: Clock;
   readonly #random: Random;
+  readonly #resolver: HostResolver;
   /** Oldest failure first. Such a server may send a greeting but reject the login, or be partitioned from the others. */
   readonly #failed = new Set<ServerAddress>();
   #search = new AbortController();
@@ -19,6 +21,7 @@ export class ServerFinder {
     this.#nats = nats;
     this.#clock = clock;
     this.#random = random;
+    this.#resolver = new HostResolver(clock, nats.dialTimeoutMs);
   }
 
   /** @param wasConnected true if the server had accepted the login, which clears earlier failures */
@@ -33,15 +36,14 @@ export class ServerFinder {
     this.#search.abort();
   }
 
-  async find(): Promise<GreetedServer> {
+  /** @param isStart true for the first connection, whose failure is reported to callers that wait for it */
+  async find(isStart = false): Promise<GreetedServer> {
     const { dialTimeoutMs: timeoutMs, servers, tls } = this.#nats;
     const [only] = servers;
     if (only === undefined) throw new Error("no server is configured");
     if (isHandshakeFirst(tls)) {
-      return {
-        address: servers[Math.floor(fraction(this.#random) * servers.length)] ?? only,
-        info: undefined,
-      };
+      const address = servers[Math.floor(fraction(this.#random) * servers.length)] ?? only;
+      return { address, info: undefined, hosts: await this.#resolver.find(address.host) };
     }
     this.#search.abort();
     const search = new AbortController();
@@ -51,15 +53,16 @@ export class ServerFinder {
       const fallbacks = new Map<ServerAddress, GreetedServer>();
       let left = servers.length;
       for (const address of servers) {
-        const { host, label, port } = address;
-        const request = { host, port, timeoutMs, clock: this.#clock, signal: search.signal };
-        void readGreeting(request).then((greeting) => {
-          left -= 1;
-          if (greeting.kind !== "greeted") failures.push(`${label} (${greeting.error.message})`);
-          else if (this.#failed.has(address)) fallbacks.set(address, { address, info: greeting.info });
-          else resolve({ address, info: greeting.info });
-          if (left === 0) resolve([...this.#failed].flatMap((each) => fallbacks.get(each) ?? [])[0]);
-        });
+        const options = { timeoutMs, clock: this.#clock, signal: search.signal, willRetry: !isStart };
+        void probeServer(address, this.#resolver, options)
+          .then(
+            (server) => (this.#failed.has(address) ? fallbacks.set(address, server) : resolve(server)),
+            (error: unknown) => failures.push(`${address.label} (${messageOf(error)})`),
+          )
+          .then(() => {
+            left -= 1;
+            if (left === 0) resolve([...this.#failed].flatMap((each) => fallbacks.get(each) ?? [])[0]);
+          });
       }
     });
     search.abort();

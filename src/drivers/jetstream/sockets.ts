@@ -1,4 +1,30 @@
+import { subscribe, unsubscribe } from "node:diagnostics_channel";
+import type { Clock } from "../../kernel/clock.ts";
 import { hasMethod, looseFields } from "../../kernel/unknown-fields.ts";
+
+const NEW_SOCKETS = "net.client.socket";
+
+/**
+ * Runs `connect` of package `nats`, and destroys its socket when the signal aborts. The package never closes a socket that got no
+ * greeting, which keeps the process alive. There is no client yet to take the socket from. So `connect` gets a task of its own,
+ * and the socket is the one that this task and its microtasks create. An `AsyncLocalStorage` would slow down every later promise.
+ */
+export async function abortableConnect<T>(
+  clock: Clock,
+  signal: AbortSignal,
+  connect: () => Promise<T>,
+): Promise<T> {
+  const onSocket = (message: unknown): void => {
+    const { socket } = looseFields<"socket">(message);
+    if (hasMethod(socket, "destroy")) signal.addEventListener("abort", () => socket.destroy());
+  };
+  await new Promise<void>((resolve) => {
+    clock.endOfTurn(() => resolve(subscribe(NEW_SOCKETS, onSocket)));
+    clock.endOfTurn(() => void unsubscribe(NEW_SOCKETS, onSocket));
+  });
+  signal.throwIfAborted();
+  return connect();
+}
 
 /**
  * Destroys the socket that a closed client of package `nats` 2.29.3, its final release, leaves open. A socket whose peer has

@@ -7,9 +7,9 @@ import { createSecureContext, TLSSocket } from "node:tls";
 import { connect as connectV3 } from "@nats-io/transport-node";
 import { connect as connectV2 } from "nats";
 import { afterEach, describe, expect, test, vi } from "vitest";
-import { firstSuccessful } from "../../../src/bus/nats/first-successful.ts";
 import { natsBus } from "../../../src/bus/nats.ts";
 import type { Bus } from "../../../src/bus/port.ts";
+import { firstSuccessful } from "../../../src/clients/nats/first-successful.ts";
 import { readGreeting } from "../../../src/clients/nats/greeting.ts";
 import { VirtualClock } from "../../../src/testing/virtual-clock.ts";
 import { BusPeer } from "../../support/bus-peer.ts";
@@ -174,8 +174,8 @@ describe("a host with several addresses", () => {
         given.set(address, attempt.signal);
         if (address === "dead") return Promise.reject(new Error("refused"));
         if (address === "silent") return new Promise<string>(() => undefined);
-        attempt.onProgress();
-        return new Promise<string>((resolve) => clock.after(5_000, () => resolve(address)));
+        attempt.onGreeted();
+        return new Promise<string>((resolve) => clock.after(900, () => resolve(address)));
       },
       () => undefined,
       { clock, signal },
@@ -184,9 +184,9 @@ describe("a host with several addresses", () => {
     expect(begun).toEqual(["dead", "silent"]);
     clock.advanceBy(1_000);
     await settle();
-    // An address that has sent its greeting gets the full timeout.
+    // An address that has sent its greeting gets a longer head start.
     expect(begun).toEqual(["dead", "silent", "well"]);
-    clock.advanceBy(5_000);
+    clock.advanceBy(200);
     await expect(outcome).resolves.toBe("well");
     expect([given.get("silent")?.aborted, clock.pending]).toEqual([true, 0]);
   });

@@ -1,8 +1,8 @@
 import { lookup } from "node:dns/promises";
 import { isIP } from "node:net";
-import { withoutHostName } from "../../clients/options.ts";
 import { afterActiveTime } from "../../kernel/active-time.ts";
 import type { Clock } from "../../kernel/clock.ts";
+import { withoutHostName } from "../options.ts";
 
 /** Lookup timeout for a host name that was resolved before. After it, the cached addresses are used. */
 const REFRESH_TIMEOUT_MS = 500;

@@ -27,7 +27,10 @@ export abstract class RollcallError extends Error {
  */
 export type Outcome = "none" | "unsaved" | "unknown";
 
-/** The name is held by a live process. Use `reregister` to take it over, or wait until it is free. */
+/**
+ * The name is held by a live process. Use `reregister` to take it over, or wait until it is free. For a strict name, `holder` may
+ * be a process whose attempt to register is later withdrawn.
+ */
 export class NameTakenError extends RollcallError {
   readonly code = "NAME_TAKEN";
 

@@ -99,7 +99,8 @@ const lookup = endpoint({
   method: "get",
   path: "/v1/strict-names/{name}",
   tag: "names",
-  summary: "Ask a majority of the lease servers for the holder of a strict name (linearizable)",
+  summary:
+    "Ask a majority of the lease servers for the holder of a strict name (may show an attempt that is later withdrawn)",
   request: { ...named, query: schemas.waitQuery },
   status: 200,
   returns: "The holder",

@@ -54,6 +54,8 @@ export interface NodeStats {
   readonly reconnects: number;
   /** How often topics with `routing: "bus"` lost their connection. NATS does not tell how many messages it dropped meanwhile. */
   readonly topicGaps: number;
+  /** Why topics with `routing: "bus"` do not work on this node. Null if they do, or are not used. */
+  readonly topicProblem: string | null;
   /** How often a resolver threw or returned no verdict. */
   readonly resolverErrors: number;
   /** Internal errors of Rollcall. Please report it if this is not zero. */
@@ -102,6 +104,7 @@ export function statsOf(parts: NodeParts, objects: Objects, services: Services):
     resyncs: watchQuota.resyncs,
     reconnects: counts.reconnects,
     topicGaps: counts.topicGaps,
+    topicProblem: parts.topicTraffic?.problem ?? null,
     resolverErrors: counts.resolverErrors,
     bugs: counts.bugs,
     worstStallMs: pump.worstLatenessMs,

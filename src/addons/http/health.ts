@@ -21,8 +21,8 @@ interface Health {
 /** How long a readiness result is cached, because the checks are not free. */
 const CACHE_MS = 500;
 const CHECK_TIMEOUT_MS = 2_000;
-/** A check right after `host()` waits this long for the store's first answer, so that a healthy node is ready at once. */
-const STORE_WAIT = { polls: 25, everyMs: 20 } as const;
+/** A check waits this long for a store's first answer or the topics' connection, so that a healthy node is ready at once. */
+const STARTUP_WAIT = { polls: 25, everyMs: 20 } as const;
 /** The scope in which a service registers for its self-check call. It keeps that name out of users' name lists. */
 export const SERVICE_SCOPE = "rollcall.service";
 
@@ -116,7 +116,7 @@ export class Readiness {
       this.#checkTables(),
       this.#checkLeases(),
     ]);
-    checks.push(...(await this.#checkStores()));
+    checks.push(...(await Promise.all([this.#checkStores(), this.#checkTopics()])).flat());
     return { ready: checks.every(({ ok }) => ok), checks };
   }
 
@@ -155,10 +155,22 @@ export class Readiness {
       const awaitsStore = (type: string): boolean =>
         this.#node.groups.localMembers(groupOf(type)).some((host) => hostMetaOf(host)?.isUnready === true);
       const types = Object.keys(this.#node.stats().objects.byType);
-      for (let poll = 0; poll < STORE_WAIT.polls && types.some(awaitsStore); poll += 1)
-        await pause(this.#clock, STORE_WAIT.everyMs);
+      for (let poll = 0; poll < STARTUP_WAIT.polls && types.some(awaitsStore); poll += 1)
+        await pause(this.#clock, STARTUP_WAIT.everyMs);
       const type = types.find(awaitsStore);
       if (type !== undefined) throw new Error(`The store of type ${quote(type)} has not answered yet.`);
+    });
+    return result.ok ? [] : [result];
+  }
+
+  async #checkTopics(): Promise<readonly Check[]> {
+    const result = await check("topics", "", async () => {
+      for (let poll = 0; ; poll += 1) {
+        const { topicProblem } = this.#node.stats();
+        if (typeof topicProblem !== "string") return;
+        if (poll === STARTUP_WAIT.polls) throw new Error(topicProblem);
+        await pause(this.#clock, STARTUP_WAIT.everyMs);
+      }
     });
     return result.ok ? [] : [result];
   }

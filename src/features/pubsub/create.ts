@@ -83,7 +83,7 @@ function openTopics(parts: NodeParts, name: string, routing: Routing): NodeTopic
   if (routing === "bus") {
     const announce = prepareBusRouting(parts, name);
     const router = routerOf(parts);
-    router.whenReady(announce);
+    router.onReadyChange(announce);
     return new NodeTopics(parts, (topics) => new BusRoute(core, router, name, topics));
   }
   watchForBusRouting(parts, name);

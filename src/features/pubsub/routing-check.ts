@@ -26,11 +26,11 @@ export function busNodesOf(parts: NodeParts, name: string): readonly NodeId[] {
 }
 
 /**
- * Returns a function that tells the other nodes that the bus routes this pub-sub here.
+ * Returns a function that tells the other nodes whether the bus routes this pub-sub here.
  *
  * @throws LimitExceededError, without side effects
  */
-export function prepareBusRouting(parts: NodeParts, name: string): () => void {
+export function prepareBusRouting(parts: NodeParts, name: string): (isRouting: boolean) => void {
   const { core, scopes } = parts;
   const warn = (node: unknown): void =>
     parts.log.warn({ object: `pub-sub ${name}`, name, routing: "bus", node }, MISMATCH);
@@ -42,9 +42,10 @@ export function prepareBusRouting(parts: NodeParts, name: string): () => void {
     ?.list()
     .find((group) => prefixes.some((each) => group !== each && group.startsWith(each)));
   if (used !== undefined) warn(groups?.members(used)[0]?.node);
-  return () => {
+  return (isRouting) => {
     if (core.processes.find(pid) === undefined) return;
-    core.pump.feed({ kind: "join", scope: DEFAULT_SCOPE, group: prefixes[0], pids: [pid], meta: undefined });
+    const member = { scope: DEFAULT_SCOPE, group: prefixes[0], pids: [pid] };
+    core.pump.feed(isRouting ? { kind: "join", ...member, meta: undefined } : { kind: "leave", ...member });
   };
 }
 

@@ -55,7 +55,7 @@ export class SimulationRecorder {
   readonly nodesById = new Map<NodeId, NodeInstance>();
   /** The nodes for which a duplicate with the same name was started, and when that duplicate stopped. */
   readonly duplicateNodeStopTimesMs = new Map<NodeId, number>();
-  /** How many frames were routed to a node on the subjects of `routing: "bus"`. */
+  /** How many frames were routed to a node on the subjects of single topics. Probes use those of nodes. */
   topicFrames = 0;
   firstInvariantViolation: InvariantViolation | undefined;
   readonly #faultPeriods: FaultPeriod[] = [];
@@ -83,8 +83,8 @@ export class SimulationRecorder {
         const isOfTopic = TOPIC_SUBJECT.test(frame.subject);
         tracer?.traceFrame(frame, isOfTopic);
         resentFrames.checkFrame(frame, isOfTopic);
-        if (isOfTopic) this.topicFrames += 1;
-        else this.networkTrafficChecker?.recordFrame(frame);
+        if (!isOfTopic) this.networkTrafficChecker?.recordFrame(frame);
+        else if (!frame.subject.includes(".topic.=")) this.topicFrames += 1;
       },
       afterEvent: () => this.throwIfFailed(),
     });

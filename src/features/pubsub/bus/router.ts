@@ -13,15 +13,25 @@ import { Barrier, type RoundResult } from "./barrier.ts";
 import { BusPresence } from "./bus-presence.ts";
 import { TopicConnection } from "./connection.ts";
 import { Interest } from "./interest.ts";
-import { type ControlMessage, TopicSubjects } from "./protocol.ts";
+import { PeerLiveness } from "./peer-liveness.ts";
+import { type ControlMessage, PROBE, TopicSubjects } from "./protocol.ts";
 import { TopicReceiver } from "./receiver.ts";
 import { notConnectedError, refusalError, refusalMessage } from "./refusals.ts";
 import { TopicSender } from "./sender.ts";
+import type { Task } from "./task-queue.ts";
 
 const TICK_MS = 1_000;
 
 /** How often a node is asked to repeat its presences. One that does not route topics over the bus never replies. */
 const RESYNC_ATTEMPTS = 30;
+
+/** A probe costs one reply of each peer. One lost probe must not exclude a peer, however short `deadAfterMs` is. */
+const PROBES = { everyTicks: 2, minMissed: 2 } as const;
+
+const NOT_CONNECTED = 'The connection for topics with routing "bus" is not open.';
+const STALLED = 'NATS does not reply on the connection for topics with routing "bus".';
+const UNRESPONSIVE =
+  'A node is up, but its topics with routing "bus" do not work. This node goes on without it and its presences. See its log.';
 
 /** The shell of all pub-subs of one node that have `routing: "bus"`. It owns their timers, and dispatches events. */
 export class BusRouter implements TopicTraffic {
@@ -43,8 +53,15 @@ export class BusRouter implements TopicTraffic {
   /** The attempts that are left for each node that was asked to repeat its presences. */
   readonly #resyncs = new Map<NodeId, number>();
   readonly #flushes = new Set<Wait<void>>();
-  /** Callbacks of `whenReady` that wait for a round to succeed. */
-  readonly #notReady: (() => void)[] = [];
+  /** Callbacks of `onReadyChange` that wait for a round to succeed, and those that have seen one. */
+  readonly #notReady: ((isReady: boolean) => void)[] = [];
+  readonly #ready: ((isReady: boolean) => void)[] = [];
+  /** Why NATS has refused a round or a probe, until a round succeeds. */
+  #refusal: BusRefusal | undefined;
+  readonly #liveness = new PeerLiveness();
+  #ticks = 0;
+  /** For how many ticks in a row this node has been on the bus, but unable to reply on the subjects of topics. */
+  #failedTicks = 0;
   #isCheckingReady = false;
   #checkedAtMs = Number.NEGATIVE_INFINITY;
   /** The subjects on which peers reply during a move to another server. */
@@ -92,8 +109,18 @@ export class BusRouter implements TopicTraffic {
     return this.sender;
   }
 
-  /** Calls back once this node can reply to the others. Until then, they must not wait for it. */
-  whenReady(callback: () => void): void {
+  get problem(): string | undefined {
+    const { failure } = this.#connection;
+    if (failure !== undefined) return notConnectedError(failure.cause).message;
+    if (this.sender.isAway) return NOT_CONNECTED;
+    if (this.sender.waitedMs >= this.#silenceLimitMs) return STALLED;
+    return this.#refusal === undefined
+      ? this.interest.refusalOf()?.().message
+      : refusalMessage(this.#refusal);
+  }
+
+  /** Reports when this node can reply to the others, and when it no longer can. They wait for it only in between. */
+  onReadyChange(callback: (isReady: boolean) => void): void {
     this.#notReady.push(callback);
     this.#checkReady();
   }
@@ -159,7 +186,7 @@ export class BusRouter implements TopicTraffic {
   }
 
   #checkReady(): void {
-    if (this.#notReady.length === 0 || this.#isCheckingReady) return;
+    if ((this.#notReady.length === 0 && this.#refusal === undefined) || this.#isCheckingReady) return;
     this.#isCheckingReady = true;
     void this.barrier.next().then(({ error }) => {
       this.#isCheckingReady = false;
@@ -168,7 +195,81 @@ export class BusRouter implements TopicTraffic {
   }
 
   #reportReady(): void {
-    for (const callback of this.#notReady.splice(0)) callback();
+    this.#refusal = undefined;
+    this.#failedTicks = 0;
+    for (const callback of this.#notReady.splice(0)) {
+      this.#ready.push(callback);
+      callback(true);
+    }
+  }
+
+  get #silenceLimitMs(): number {
+    const { core, deadAfterMs } = this.#parts;
+    const minMs = PROBES.minMissed * PROBES.everyTicks * TICK_MS;
+    return core.roundTrips.waitMs({ minMs: Math.max(minMs, deadAfterMs), roundTrips: 4 });
+  }
+
+  get #canReply(): boolean {
+    if (this.sender.isAway || this.#refusal?.operation === "publish") return false;
+    return !this.#ownSubjects.some((subject) => this.interest.refusalOf(subject));
+  }
+
+  /** Probes do not spare everyone the wait: nodes of 0.3.0 send none, and a node that has just started has no results yet. */
+  #withdrawIfFailed(): void {
+    const { connected } = this.#parts.connection;
+    this.#failedTicks = this.#canReply || !connected ? 0 : this.#failedTicks + 1;
+    if (!connected || Math.max(this.#failedTicks * TICK_MS, this.#ownStallMs) < this.#silenceLimitMs) return;
+    for (const callback of this.#ready.splice(0)) {
+      this.#notReady.push(callback);
+      callback(false);
+    }
+  }
+
+  /** A stall of the node's only connection is left to failure detection. */
+  get #ownStallMs(): number {
+    return this.#connection.isShared ? 0 : this.sender.waitedMs;
+  }
+
+  /** A node without peers probes too, because that reveals a silent connection or a revoked permission. */
+  readonly #probe: Task = {
+    run: () => {
+      const { core, log } = this.#parts;
+      const { sender, subjects } = this;
+      // Missing replies say nothing about the peers while this node's own connection is at fault.
+      if (!this.#canReply || sender.waitedMs > TICK_MS + core.roundTrips.longestMs) return;
+      sender.sendControl(subjects.all, PROBE);
+      // A peer that is renewing its subscriptions replies only to `sync`.
+      if (this.#liveness.hasLatePeers)
+        sender.sendControl(subjects.all, { kind: "sync", round: 0, groups: [] });
+      for (const { id } of this.#peers()) this.#liveness.add(id);
+      const reachable = new Set(
+        core.machine.nodes().flatMap(({ id, state }) => (state === "up" ? [id] : [])),
+      );
+      for (const node of this.#liveness.probed(
+        reachable,
+        this.#silenceLimitMs / (PROBES.everyTicks * TICK_MS),
+      )) {
+        log.warn({ node }, UNRESPONSIVE);
+        this.#dropPresencesOf(node);
+        this.barrier.review();
+      }
+    },
+  };
+
+  #onReply(node: NodeId): void {
+    if (this.#liveness.replied(node)) this.#loadPresencesOf(node);
+  }
+
+  #loadPresencesOf(node: NodeId): void {
+    if (!this.presence.replica.isEmpty) {
+      this.#resyncs.set(node, RESYNC_ATTEMPTS);
+      this.#requestResync(node);
+    }
+  }
+
+  #dropPresencesOf(node: NodeId): void {
+    this.#resyncs.delete(node);
+    this.presence.batch(() => this.presence.replica.nodeDown(node));
   }
 
   #refused(refusal: BusRefusal): boolean {
@@ -179,9 +280,14 @@ export class BusRouter implements TopicTraffic {
     if (operation === "subscription") {
       this.interest.refused(subject, error);
       const needed = [...this.#ownSubjects, this.barrier.subject ?? ""];
-      if (needed.some((each) => this.interest.refusalOf(each))) this.barrier.finish(error);
-    } else if (subject === this.subjects.all) this.#fail(error);
-    else for (const wait of [...this.#flushes]) wait.reject(error());
+      if (needed.some((each) => this.interest.refusalOf(each))) {
+        this.#refusal = refusal;
+        this.barrier.finish(error);
+      }
+    } else if (subject === this.subjects.all) {
+      this.#refusal = refusal;
+      this.#fail(error);
+    } else for (const wait of [...this.#flushes]) wait.reject(error());
     return true;
   }
 
@@ -215,7 +321,8 @@ export class BusRouter implements TopicTraffic {
   /** Asks all peers, because this node does not know the servers of their second connections. */
   async #pingPeers(signal: AbortSignal): ReturnType<PingServers> {
     if (signal.aborted) return undefined;
-    const pongs = this.#peers().map(({ id }) => this.subjects.pongs(this.#parts.core.self, id));
+    const peers = this.#peers();
+    const pongs = peers.map(({ id }) => this.subjects.pongs(this.#parts.core.self, id));
     // They stay subscribed for the whole move, since a peer's server may learn of them only after several attempts.
     signal.addEventListener("abort", this.#forgetPongs);
     for (const subject of pongs) {
@@ -227,7 +334,8 @@ export class BusRouter implements TopicTraffic {
     await untilAborted(signal, round);
     if (signal.aborted) return undefined;
     const { error, missing } = await round;
-    return error === undefined && missing.length === 0 ? pongs : undefined;
+    const haveReplied = missing.length === 0 && !peers.some(({ id }) => this.#liveness.isUnresponsive(id));
+    return error === undefined && haveReplied ? pongs : undefined;
   }
 
   readonly #forgetPongs = (): void => {
@@ -238,7 +346,9 @@ export class BusRouter implements TopicTraffic {
   #peers(): readonly NodeView[] {
     const { machine, self } = this.#parts.core;
     const routing = new Set([...this.topics.keys()].flatMap((name) => busNodesOf(this.#parts, name)));
-    return machine.nodes().filter(({ id }) => id !== self && routing.has(id));
+    return machine
+      .nodes()
+      .filter(({ id }) => id !== self && routing.has(id) && !this.#liveness.isUnresponsive(id));
   }
 
   #onTick(): void {
@@ -246,8 +356,11 @@ export class BusRouter implements TopicTraffic {
     this.#connection.tick();
     this.#receiver.tick();
     this.barrier.review();
+    this.#withdrawIfFailed();
     this.#checkReady();
     if (this.sender.isAway) return;
+    this.#ticks += 1;
+    if (this.#ticks % PROBES.everyTicks === 0) this.sender.schedule(this.#probe);
     this.#checkStall();
     this.interest.retryRefused();
     this.presence.replica.tick();
@@ -272,14 +385,11 @@ export class BusRouter implements TopicTraffic {
     if (event.kind === "up" && id !== self) {
       this.hasPeers = true;
       this.#receiver.nodeUp(id);
-      if (!this.presence.replica.isEmpty) {
-        this.#resyncs.set(id, RESYNC_ATTEMPTS);
-        this.#requestResync(id);
-      }
+      this.#loadPresencesOf(id);
     } else if (event.kind === "down") {
       this.#receiver.nodeDown(id, event.reason.kind === "nodeDown" && event.reason.cause === "left");
-      this.#resyncs.delete(id);
-      this.presence.batch(() => this.presence.replica.nodeDown(id));
+      this.#liveness.nodeDown(id);
+      this.#dropPresencesOf(id);
       this.hasPeers = machine.nodes().length > 1;
       if (!this.hasPeers) this.sender.dropMessages();
     }
@@ -302,18 +412,23 @@ export class BusRouter implements TopicTraffic {
     switch (message.kind) {
       case "change":
       case "check":
-        this.presence.batch(() => replica.receive(from, message));
+        if (message.kind === "change" && message.group === PROBE.group) this.#onReply(from);
+        else this.presence.batch(() => replica.receive(from, message));
         return;
       case "sync":
+        // It may have recovered. If so, it replies before its own round ends.
+        if (this.#liveness.isUnresponsive(from)) this.#reply(this.subjects.node(from), PROBE);
         if (this.interest.isRenewing) this.sender.sendControl(this.subjects.node(from), { kind: "renewing" });
         for (const group of message.groups) replica.answerLoad(from, group);
         if (message.round !== 0)
           this.#reply(this.subjects.replies(from, message.round), { kind: "synced", round: message.round });
         return;
       case "synced":
+        this.#onReply(from);
         this.barrier.replied(from, message.round);
         return;
       case "renewing":
+        this.#onReply(from);
         this.barrier.extend();
         return;
       case "ping":

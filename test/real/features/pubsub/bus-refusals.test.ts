@@ -3,6 +3,7 @@ import type { AddressInfo } from "node:net";
 import { connect } from "@nats-io/transport-node";
 import { describe, expect, test } from "vitest";
 import { createChannels } from "../../../../src/channels.ts";
+import { startProbes } from "../../../../src/http.ts";
 import { type Bus, natsBus } from "../../../../src/index.ts";
 import { loggerTo } from "../../../support/channels-fixture.ts";
 import { eventually } from "../../../support/eventually.ts";
@@ -51,6 +52,17 @@ function untilSettled({ node }: Site): Promise<void> {
       () => false,
     ),
   );
+}
+
+async function failedChecks({ node }: Site): Promise<readonly string[]> {
+  const probes = await startProbes(node, { host: "127.0.0.1", port: 0 });
+  try {
+    const response = await fetch(new URL("/readyz", probes.url));
+    const { checks } = (await response.json()) as { checks: { name: string; ok: boolean }[] };
+    return checks.filter(({ ok }) => !ok).map(({ name }) => name);
+  } finally {
+    await probes.close();
+  }
 }
 
 let names = 0;
@@ -131,8 +143,10 @@ describe.concurrent.each(Object.entries(CLIENTS))("refused topics on the %s clie
     for (const { node, presence } of [a, b]) presence.track(node.spawn(), "room", node.name);
     for (const leaver of leavers) leaver.exit();
     await expectOnlyTopicsFail(a, b, lacks(verb));
+    expect(await Promise.all([a, b].map(failedChecks))).toEqual([["topics"], []]);
     await reload(server, users());
     await untilSettled(a);
+    expect(await failedChecks(a)).toEqual([]);
     for (const topic of topics) b.topics.broadcast(topic, topic);
     await eventually(() => received.length >= topics.length);
     expect(received).toEqual(topics);
@@ -149,6 +163,8 @@ describe.concurrent.each(Object.entries(CLIENTS))("refused topics on the %s clie
     const watched = a.presence.watch("lobby").next();
     await expect(a.presence.fetch("hall")).rejects.toMatchObject(TOO_MANY);
     await expectOnlyTopicsFail(a, b, RAISE_LIMIT);
+    // On a shared connection, the limit leaves no room for the probes' own scope.
+    if (client === "built-in") expect(await failedChecks(a)).toEqual(["topics"]);
     crowd.exit();
     expect((await watched).value).toEqual({ kind: "state", presences: {} });
     await untilSettled(a);
@@ -193,8 +209,10 @@ test("a connection limit that leaves no room for topics is an error until it is 
   const a = await start("a", busAt(server));
   await expect(a.node.settled()).rejects.toThrow(/need a second connection/);
   await expectOnlyTopicsFail(a, b, /need a second connection/);
+  expect(await failedChecks(a)).toEqual(["topics"]);
   await reload(server, "max_connections: 100");
   await untilSettled(a);
+  expect(await failedChecks(a)).toEqual([]);
   await expectTopicsWork(b, a);
 });
 

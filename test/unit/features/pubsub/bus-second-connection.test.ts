@@ -78,7 +78,7 @@ test("a presence that left during a silent loss of the second connection disappe
   await shells.until(presence.watch("room").next());
   shells.network.disconnectUnnoticed("a2");
   process.exit();
-  await shells.run(10_000);
+  await shells.run(7_000);
   expect(Object.keys(presence.list("room"))).toEqual(["ann"]);
   shells.network.reconnect("a2");
   await shells.run(50);
@@ -351,4 +351,47 @@ test("messages of a node that was declared down are not delivered", async () => 
   shells.network.deafen("a", "b");
   await shells.run(16_000);
   expect([b.nodes().length, got]).toEqual([1, []]);
+});
+
+test.each(["disconnect", "disconnectUnnoticed"] as const)(
+  "a node without topics holds up no other, and returns: %s",
+  async (fault) => {
+    const { shells, a, b, onB } = await setUp(fault);
+    const presence = createPresence(onB);
+    createPresence(createPubSub(a, { routing: "bus" })).track(a.spawn(), "room", "ann");
+    await shells.until(a.settled());
+    await shells.until(presence.watch("room").next());
+    shells.network[fault]("a2");
+    await shells.run(12_000);
+    expect([a, b].map((node) => node.stats().topicProblem)).toEqual([
+      expect.stringContaining("connection for topics"),
+      null,
+    ]);
+    expect(presence.list("room")).toEqual({});
+    for (const node of [b, await shells.start("late")]) {
+      const other = createPresence(createPubSub(node, { routing: "bus" }));
+      expect(await shells.until(other.fetch("hall", { timeoutMs: 100 }))).toEqual({});
+      await shells.until(node.settled({ timeoutMs: 100 }));
+    }
+    shells.network.reconnect("a2");
+    await shells.until(a.settled());
+    await shells.run(100);
+    expect([a.stats().topicProblem, Object.keys(presence.list("room"))]).toEqual([null, ["ann"]]);
+    shells.network.disconnect("a2");
+    await expect(shells.until(b.settled({ timeoutMs: 1_000 }))).rejects.toMatchObject({ lagging: [a.id] });
+  },
+);
+
+test("a node that is deaf without knowing it is left out until it replies", async () => {
+  const { shells, a, b, onB } = await setUp("deaf");
+  const presence = createPresence(onB);
+  createPresence(createPubSub(a, { routing: "bus" })).track(a.spawn(), "room", "ann");
+  await shells.until(a.settled());
+  const heal = shells.network.deafen("b", "a2");
+  await shells.run(11_000);
+  await shells.until(b.settled({ timeoutMs: 100 }));
+  expect((await shells.until(presence.watch("room").next())).value).toEqual({ kind: "state", presences: {} });
+  heal();
+  await shells.run(2_500);
+  expect(Object.keys(presence.list("room"))).toEqual(["ann"]);
 });

@@ -314,6 +314,7 @@ describe("nodes on a NATS server that announces its shutdown", () => {
       suspectAfterMs: 600,
       deadAfterMs: 300_000,
       busGraceMs: 300_000,
+      ...(victimAt === 0 ? {} : { disconnectGraceMs: 200_000 }),
     };
     const start = async (name: string, { port }: { port: number }) => {
       const bus = natsBus({ servers: `127.0.0.1:${port}` });

@@ -97,17 +97,15 @@ export function checkFrom(self: NodeId, from: PidLike | undefined): Pid | undefi
   return pid;
 }
 
-/** Returns the name in an address, for an error message. */
-export function nameIn(to: Address): string {
-  return typeof to === "object" && "name" in to ? to.name : "";
-}
-
 function notOpen(scope: string, path: string): InvalidArgumentError {
   return new InvalidArgumentError(`${path}.scope`, scope, "a scope that this node has opened with scope()");
 }
 
-/** Returns a hint for errors about a missing name if this node has no peers, which usually means that a setting differs. */
-export function noPeersHint({ cluster, machine }: Pick<NodeCore, "cluster" | "machine">): string {
+/** Returns a hint for errors about a missing name: it is a strict name, or this node has no peers because a setting differs. */
+export function missingNameHint(core: NodeCore, name: string, scope = DEFAULT_SCOPE): string {
+  const { cluster, machine } = core;
+  if (core.knowsStrictName(scope, name))
+    return ` There is a strict name ${quote(name)}. To reach it, use { strictName } or node.strictNames.`;
   if (machine.nodes().length > 1) return "";
   return ` This node is alone in cluster ${quote(cluster)}. Nodes meet only if they have the same cluster, secret and bus.`;
 }

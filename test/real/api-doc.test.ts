@@ -23,7 +23,16 @@ import { Programs } from "../support/program.ts";
 const page = (name: string): string => readFileSync(`docs/${name}`, "utf8");
 
 /** The pages whose code is compiled and run here. */
-const REFERENCE = ["api.md", "limits.md", "nats.md", "services.md", "processes.md", "names.md", "groups.md"]
+const REFERENCE = [
+  "api.md",
+  "limits.md",
+  "nats.md",
+  "services.md",
+  "processes.md",
+  "names.md",
+  "groups.md",
+  "typed-names.md",
+]
   .map(page)
   .join("\n");
 

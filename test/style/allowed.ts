@@ -70,6 +70,7 @@ export const ALLOWED: readonly Allowance[] = [
     "mistakes that must not compile",
   ),
   ...allow("test/unit/addons/channels/types.test.ts", ["@ts-expect-error"], "mistakes that must not compile"),
+  ...allow("test/unit/node/handle-types.test.ts", ["@ts-expect-error"], "mistakes that must not compile"),
   ...allow("tools/sim/nondeterministic-apis.ts", ["hrtime"], "names what a plan must not use"),
   ...allow("tools/sim/async-guard.ts", ["node:timers"], "blocks timers while a plan runs"),
   ...allow("tools/demo/main.ts", ["node:events"], "waits for a server of Node's own to listen and to close"),

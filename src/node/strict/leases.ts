@@ -149,6 +149,17 @@ export class Leases implements LeaseHost, CommandTable {
     return this.#held.get(key)?.isHeld() === true;
   }
 
+  holderHere(key: string): StrictHolder | undefined {
+    return this.isHeldHere(key) ? this.known.get(key)?.holder : undefined;
+  }
+
+  namesHeld(scope: string, prefix: string): string[] {
+    const matching = this.#held
+      .values()
+      .filter((lease) => lease.scope === scope && lease.name.startsWith(prefix));
+    return matching.map(({ name }) => name);
+  }
+
   /** Called before a handler runs, so that leases lost during an event-loop stall are reported first. */
   beforeHandler(): void {
     this.#driver.checkExpiry();

@@ -29,3 +29,6 @@ export const MAX_IN_FLIGHT = 512;
  * time.
  */
 export const RETRY_MS = { first: 10, last: 250 } as const;
+
+/** The maximum number of leases in one page of a listing, so that a page does not block the event loop at either end. */
+export const MAX_PAGE_ROWS = 2_048;

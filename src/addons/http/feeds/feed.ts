@@ -157,6 +157,10 @@ export class TableFeed {
     return () => this.#watchers.delete(watcher);
   }
 
+  get isWatched(): boolean {
+    return this.#watchers.size > 0 && !this.#isEnded;
+  }
+
   /** True if the feed has ended. Its table is no longer updated. */
   get isEnded(): boolean {
     return this.#isEnded;

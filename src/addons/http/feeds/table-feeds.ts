@@ -13,6 +13,7 @@ import { ServiceError } from "../problem.ts";
 import { secretId } from "../secrets.ts";
 import { type RowSource, TableFeed } from "./feed.ts";
 import { LostNodesTable } from "./lost-nodes.ts";
+import { StrictLister } from "./strict-lister.ts";
 import { GroupsTable, NamesTable, NodesTable, StrictNamesTable, type TimelineEvent } from "./tables.ts";
 import { WriteScheduler } from "./write-scheduler.ts";
 
@@ -47,6 +48,8 @@ interface ScopeFeeds {
   readonly namesTable: NamesTable;
   readonly groupsTable: GroupsTable;
   readonly strictTable: StrictNamesTable;
+  /** Absent without lease servers. */
+  readonly strictLister?: StrictLister;
 }
 
 /** Watches each of the node's tables once, and provides a feed per table and a timeline of all changes. */
@@ -137,6 +140,7 @@ export class TableFeeds {
   watch(feeds: Iterable<TableFeed>, wake: () => void, end: () => void): () => void {
     const unwatch = Array.from(feeds, (feed) => feed.watch(wake, end));
     this.#streams += 1;
+    for (const { strictLister } of this.#scopes.values()) strictLister?.poll();
     let isUnwatched = false;
     return () => {
       if (isUnwatched) return;
@@ -182,7 +186,7 @@ export class TableFeeds {
     const { signal } = this.#abort;
     const namesTable = new NamesTable();
     const groupsTable = new GroupsTable();
-    const strictTable = new StrictNamesTable(this.#options.node.id, strictNames);
+    const strictTable = new StrictNamesTable();
     const feeds = {
       namesTable,
       groupsTable,
@@ -204,13 +208,19 @@ export class TableFeeds {
       if ("groups" in event) for (const [group] of event.groups) this.#options.onJoined(group);
       else if (event.kind === "joined") this.#options.onJoined(event.group);
     });
-    if (this.#options.hasLeaseServers)
-      this.#follow(strictNames.watch(undefined, { signal }), [feeds.strictNames], (event) =>
-        strictTable.apply(event, feeds.strictNames, (entry) =>
-          this.#addToTimeline("strict-names", scope, entry),
-        ),
-      );
-    return feeds;
+    if (!this.#options.hasLeaseServers) return feeds;
+    const strictLister = new StrictLister({
+      strictNames,
+      table: strictTable,
+      feed: feeds.strictNames,
+      emit: (entry) => this.#addToTimeline("strict-names", scope, entry),
+      clock: this.#options.clock,
+      signal,
+    });
+    this.#follow(strictNames.watch(undefined, { signal }), [feeds.strictNames], (event) =>
+      strictLister.apply(event),
+    );
+    return { ...feeds, strictLister };
   }
 
   #feed(rows: RowSource): TableFeed {

@@ -7,7 +7,6 @@ import type {
   Registration,
   StrictHolder,
   StrictNameEvent,
-  StrictNames,
 } from "../../../index.ts";
 import { toJson } from "../json.ts";
 import type { Row, TableFeed } from "./feed.ts";
@@ -44,7 +43,7 @@ class TableRow<T> implements Row {
 
 type RowFormatter<T> = (key: string, value: T) => unknown;
 
-type EmitToTimeline = (timelineName: TimelineEvent) => void;
+export type EmitToTimeline = (timelineName: TimelineEvent) => void;
 
 /** Emits a change to the table's feed and to the timeline, where the event may have a different name. */
 function emitChange(
@@ -205,57 +204,46 @@ function rowOf(group: string, member: Member): TableRow<Member> {
   return new TableRow(group, member, memberJson);
 }
 
-/** The maximum number of rows per scope for strict names held on other nodes. A node caches no more than this. */
-export const MAX_REMOTE_HOLDERS = 10_000;
+/** If a listing differs from the table in more rows than this, watchers get a snapshot instead of each change. */
+const MAX_LISTED_CHANGES = 1_000;
 
-/** How many strict names of other nodes an eviction keeps. It frees many rows at once, because watchers then need a snapshot. */
-const KEPT_REMOTE_HOLDERS = 0.75 * MAX_REMOTE_HOLDERS;
+export type StrictChange = Extract<StrictNameEvent, { readonly name: string }>;
 
 export class StrictNamesTable extends Table<StrictHolder> {
-  readonly #self: string;
-  readonly #strictNames: StrictNames;
-  /** Names held on other nodes. They need a limit, because this node does not hear of every release. */
-  readonly #remote = new Set<string>();
-
-  constructor(self: string, strictNames: StrictNames) {
+  constructor() {
     super(holderJson);
-    this.#self = self;
-    this.#strictNames = strictNames;
   }
 
   apply(event: StrictNameEvent, feed: TableFeed, emit: EmitToTimeline): void {
     if ("holders" in event) {
-      this.#remote.clear();
-      this.replace(event.holders, feed);
+      // The node's cache lacks the rows that came from listings, so it cannot replace them.
+      for (const [name, holder] of event.holders) if (!this.byKey.has(name)) this.put(name, holder);
+      feed.restart();
       return;
     }
     const { holder, kind, name } = event;
-    if (kind === "registered") this.put(name, holder);
-    else if (this.byKey.get(name)?.value.token === holder.token) this.#delete(name);
+    const known = this.byKey.get(name)?.value;
+    // A listing and a lookup can both report the same change.
+    if (kind === "registered") {
+      if (known !== undefined && known.token >= holder.token) return;
+      if (known !== undefined) this.apply({ kind: "unregistered", name, holder: known }, feed, emit);
+      this.put(name, holder);
+    } else if (known?.token === holder.token) this.byKey.delete(name);
+    else return;
     const timelineName = kind === "registered" ? "granted" : "ended";
     emitChange(feed, emit, { event: kind, key: name, data: holderJson(name, holder) }, timelineName);
-    if (this.#remote.size > MAX_REMOTE_HOLDERS) this.#evict(feed);
   }
 
-  protected override put(name: string, holder: StrictHolder): void {
-    super.put(name, holder);
-    if (holder.node === this.#self) this.#remote.delete(name);
-    else this.#remote.add(name);
-  }
-
-  #delete(name: string): void {
-    this.byKey.delete(name);
-    this.#remote.delete(name);
-  }
-
-  /** Drops the names that the node has not heard of for longest. They may still be held, so no `unregistered` is emitted. */
-  #evict(feed: TableFeed): void {
-    const newestFirst = Array.from(this.#remote, (name) => ({
-      name,
-      ageMs: this.#strictNames.whereis(name)?.ageMs ?? Number.MAX_VALUE,
-    })).sort((a, b) => a.ageMs - b.ageMs);
-    for (const { name } of newestFirst.slice(KEPT_REMOTE_HOLDERS)) this.#delete(name);
-    feed.restart();
+  /** Makes the table equal to `holders`, and emits the differences. */
+  reconcile(holders: ReadonlyMap<string, StrictHolder>, feed: TableFeed, emit: EmitToTimeline): void {
+    const changes: StrictChange[] = [];
+    for (const { key: name, value: holder } of this.rows())
+      if (holders.get(name)?.token !== holder.token) changes.push({ kind: "unregistered", name, holder });
+    for (const [name, holder] of holders)
+      if (this.byKey.get(name)?.value.token !== holder.token)
+        changes.push({ kind: "registered", name, holder });
+    if (changes.length > MAX_LISTED_CHANGES) this.replace(holders, feed);
+    else for (const change of changes) this.apply(change, feed, emit);
   }
 }
 

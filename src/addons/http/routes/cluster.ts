@@ -88,11 +88,16 @@ const listStrict = endpoint({
   method: "get",
   path: "/v1/strict-names",
   tag: "names",
-  summary: "List the strict names that this node knows of. The list may be incomplete or outdated",
+  summary: "List the strict names of the whole cluster and their holders, sorted by name",
   request: { query: schemas.pageQuery },
   status: 200,
-  returns: "A page",
-  body: paged(schemas.holderView),
+  returns: "A page. The first asks every live node; pages with `after` reuse a recent listing",
+  body: paged(schemas.holderView).extend({
+    unanswered: z.array(z.object({ node: z.string(), reason: z.enum(["silent", "unsupported"]) })).openapi({
+      description:
+        "The nodes that did not answer in time, or run 0.3.0 or earlier. Their names may be missing or outdated",
+    }),
+  }),
 });
 
 const lookup = endpoint({
@@ -209,10 +214,16 @@ function addLists(app: OpenAPIHono<ServiceEnv>, { operations, tableFeeds: watchi
     const { name } = c.req.valid("param");
     return c.json(operations.whereis(c.req.valid("query").scope, name), 200);
   });
-  app.openapi(listStrict, (c) => {
+  app.openapi(listStrict, async (c) => {
     const query = c.req.valid("query");
-    const { items, ...rest } = tablesOf(query.scope).strictTable.page(query);
-    return c.json({ items: items.map(([key, { value }]) => holderJson(key, value)), ...rest }, 200);
+    const { strictLister, strictTable } = tablesOf(query.scope);
+    await (query.after ? strictLister?.refreshIfStale() : strictLister?.refresh());
+    const { items, ...rest } = strictTable.page(query);
+    const unanswered = [...(strictLister?.unanswered ?? [])];
+    return c.json(
+      { items: items.map(([key, { value }]) => holderJson(key, value)), ...rest, unanswered },
+      200,
+    );
   });
   app.openapi(lookup, async (c) => {
     const { name } = c.req.valid("param");

@@ -109,10 +109,15 @@ export function addStreamRoutes(app: OpenAPIHono<ServiceEnv>, parts: ServicePart
     });
     return RESPONSE_ALREADY_SENT;
   });
-  app.openapi(watch, (c): Response => {
+  app.openapi(watch, async (c): Promise<Response> => {
     if (isHead(c)) return c.body(null, 200, { "content-type": SSE });
     const { kind } = c.req.valid("param");
     const { key, prefix, scope } = c.req.valid("query");
+    if (kind === "strict-names") {
+      // If the listing fails because the node has stopped, `feed` below reports that.
+      await Promise.allSettled([parts.tableFeeds.scope(scope)?.strictLister?.refresh()]);
+      if (c.env.outgoing.destroyed) return RESPONSE_ALREADY_SENT;
+    }
     const feed = parts.tableFeeds.feed(kind, scope) ?? noSuchScope(scope);
     const isOfPrefix = prefix === "" ? undefined : (rowKey: string): boolean => rowKey.startsWith(prefix);
     const isWanted = key === undefined ? isOfPrefix : (rowKey: string): boolean => rowKey === key;

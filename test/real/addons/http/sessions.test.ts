@@ -117,6 +117,16 @@ describe("an HTTP session", () => {
     await reading.ask("DELETE", "");
   });
 
+  test("another server lists a strict name as soon as it is registered, until it is released", async () => {
+    const session = await here.openSession();
+    const list = async () => (await there.get("/v1/strict-names?prefix=lock:")).body;
+    const held = await session.ask("PUT", "/strict-names/lock:1", { timeoutMs: 20_000 });
+    const items = [{ name: "lock:1", pid: session.pid, token: held.body["token"] }];
+    expect(await list()).toMatchObject({ items, unanswered: [] });
+    await session.ask("DELETE", "");
+    expect(await list()).toEqual({ items: [], unanswered: [] });
+  });
+
   test("each HTTP client that acquires a lease gets a higher fencing token than the last", async () => {
     const one = await here.openSession();
     const other = await there.openSession();

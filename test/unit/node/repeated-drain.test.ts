@@ -29,8 +29,9 @@ test.each([
   [20_000, 3_000, 4],
   [3_000, 20_000, 3],
   [20_000, 0, 1],
+  [120_000, undefined, 120],
 ])(
-  "deadlines of %i ms and, a second later, %i ms end a drain after %i s",
+  "deadlines of %i ms and, a second later, %s ms end a drain after %i s",
   async (firstMs, secondMs, seconds) => {
     await simulate({
       seeds: 1,
@@ -38,7 +39,7 @@ test.each([
         const node = sim.pick(sim.nodes);
         node.spawn(undefined, { onNotice: hang });
         const startMs = sim.nowMs;
-        const drain = (deadlineMs: number) =>
+        const drain = (deadlineMs: number | undefined) =>
           node.drain({ deadlineMs }).then(() => Math.round((sim.nowMs - startMs) / 1_000));
         const ends = [drain(firstMs), sim.sleep(1_000).then(() => drain(secondMs))];
         expect(await Promise.all(ends)).toEqual([seconds, seconds]);

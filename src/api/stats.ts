@@ -55,7 +55,7 @@ export interface NodeStats {
   /** How often topics with `routing: "bus"` lost their connection. NATS does not tell how many messages it dropped meanwhile. */
   readonly topicGaps: number;
   /** Why topics with `routing: "bus"` do not work on this node. Null if they do, or are not used. */
-  readonly topicProblem: string | null;
+  readonly topicProblem?: string | null;
   /** How often a resolver threw or returned no verdict. */
   readonly resolverErrors: number;
   /** Internal errors of Rollcall. Please report it if this is not zero. */

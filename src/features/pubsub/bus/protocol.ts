@@ -33,6 +33,11 @@ export class TopicSubjects {
     this.all = `${prefix}=all`;
   }
 
+  /** True for the subjects of nodes, as opposed to those of topics. */
+  isControl(subject: string): boolean {
+    return subject.startsWith(`${this.prefix}=`);
+  }
+
   messages(name: string, topic: string): string {
     return `${this.prefix}${name}.${tokenOf(topic)}`;
   }

@@ -25,8 +25,14 @@ const TICK_MS = 1_000;
 /** How often a node is asked to repeat its presences. One that does not route topics over the bus never replies. */
 const RESYNC_ATTEMPTS = 30;
 
-/** A probe costs one reply of each peer. One lost probe must not exclude a peer, however short `deadAfterMs` is. */
+/** One lost probe must not exclude a peer, however short `deadAfterMs` is. */
 const PROBES = { everyTicks: 2, minMissed: 2 } as const;
+
+/**
+ * For how many ticks silence is excused after a hanging node was declared down. Before 2.10.26, NATS stalls all nodes that send to
+ * it until `write_deadline`, which is 10 s by default. They must not all become unready together.
+ */
+const HUNG_PEER_TICKS = 15;
 
 const NOT_CONNECTED = 'The connection for topics with routing "bus" is not open.';
 const STALLED = 'NATS does not reply on the connection for topics with routing "bus".';
@@ -60,6 +66,7 @@ export class BusRouter implements TopicTraffic {
   #refusal: BusRefusal | undefined;
   readonly #liveness = new PeerLiveness();
   #ticks = 0;
+  #excusedTicks = 0;
   /** For how many ticks in a row this node has been on the bus, but unable to reply on the subjects of topics. */
   #failedTicks = 0;
   #isCheckingReady = false;
@@ -204,6 +211,7 @@ export class BusRouter implements TopicTraffic {
   }
 
   get #silenceLimitMs(): number {
+    if (this.#excusedTicks > 0) return Number.POSITIVE_INFINITY;
     const { core, deadAfterMs } = this.#parts;
     const minMs = PROBES.minMissed * PROBES.everyTicks * TICK_MS;
     return core.roundTrips.waitMs({ minMs: Math.max(minMs, deadAfterMs), roundTrips: 4 });
@@ -237,18 +245,20 @@ export class BusRouter implements TopicTraffic {
       const { sender, subjects } = this;
       // Missing replies say nothing about the peers while this node's own connection is at fault.
       if (!this.#canReply || sender.waitedMs > TICK_MS + core.roundTrips.longestMs) return;
-      sender.sendControl(subjects.all, PROBE);
-      // A peer that is renewing its subscriptions replies only to `sync`.
-      if (this.#liveness.hasLatePeers)
-        sender.sendControl(subjects.all, { kind: "sync", round: 0, groups: [] });
-      for (const { id } of this.#peers()) this.#liveness.add(id);
+      const routing = new Set(this.#peers().map(({ id }) => id));
+      const lagging = new Set(this.barrier.subject === undefined ? [] : this.barrier.lagging);
+      const targets = this.#liveness.nextTargets(routing, lagging);
+      if (targets.length === 0) sender.sendControl(subjects.all, PROBE);
       const reachable = new Set(
         core.machine.nodes().flatMap(({ id, state }) => (state === "up" ? [id] : [])),
       );
-      for (const node of this.#liveness.probed(
-        reachable,
-        this.#silenceLimitMs / (PROBES.everyTicks * TICK_MS),
-      )) {
+      const maxMissed = this.#silenceLimitMs / (PROBES.everyTicks * TICK_MS);
+      for (const node of targets) {
+        sender.sendControl(subjects.node(node), PROBE);
+        // A peer that is renewing its subscriptions replies only to `sync`.
+        if (this.#liveness.isLate(node))
+          sender.sendControl(subjects.node(node), { kind: "sync", round: 0, groups: [] });
+        if (!this.#liveness.probed(node, reachable.has(node), maxMissed)) continue;
         log.warn({ node }, UNRESPONSIVE);
         this.#dropPresencesOf(node);
         this.barrier.review();
@@ -284,7 +294,7 @@ export class BusRouter implements TopicTraffic {
         this.#refusal = refusal;
         this.barrier.finish(error);
       }
-    } else if (subject === this.subjects.all) {
+    } else if (subject !== undefined && this.subjects.isControl(subject)) {
       this.#refusal = refusal;
       this.#fail(error);
     } else for (const wait of [...this.#flushes]) wait.reject(error());
@@ -353,6 +363,7 @@ export class BusRouter implements TopicTraffic {
 
   #onTick(): void {
     this.#tick.set(TICK_MS);
+    this.#excusedTicks = Math.max(0, this.#excusedTicks - 1);
     this.#connection.tick();
     this.#receiver.tick();
     this.barrier.review();
@@ -387,7 +398,9 @@ export class BusRouter implements TopicTraffic {
       this.#receiver.nodeUp(id);
       this.#loadPresencesOf(id);
     } else if (event.kind === "down") {
-      this.#receiver.nodeDown(id, event.reason.kind === "nodeDown" && event.reason.cause === "left");
+      const cause = event.reason.kind === "nodeDown" ? event.reason.cause : undefined;
+      if (cause === "silent") this.#excusedTicks = HUNG_PEER_TICKS;
+      this.#receiver.nodeDown(id, cause === "left");
       this.#liveness.nodeDown(id);
       this.#dropPresencesOf(id);
       this.hasPeers = machine.nodes().length > 1;

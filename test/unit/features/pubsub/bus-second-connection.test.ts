@@ -395,3 +395,37 @@ test("a node that is deaf without knowing it is left out until it replies", asyn
   await shells.run(2_500);
   expect(Object.keys(presence.list("room"))).toEqual(["ann"]);
 });
+
+/** Starts more nodes with topics than one round of probes covers. */
+async function addPeers(shells: Shells, count: number): Promise<void> {
+  for (let index = 0; index < count; index += 1)
+    createPubSub(await shells.start(`peer${index}`), { routing: "bus" });
+  await shells.run(4_000);
+}
+
+test("idle probes do not grow with the cluster, and a node that holds up a wait is still left out", async () => {
+  const { shells, a, b, second } = await setUp("many");
+  createPubSub(a, { routing: "bus" });
+  await addPeers(shells, 23);
+  const before = second.frames;
+  await shells.run(12_000);
+  // Six rounds, each with four probes and as many replies.
+  expect(second.frames - before).toBeLessThanOrEqual(6 * 8);
+  shells.network.deafen("b", "a2");
+  await shells.until(b.settled({ timeoutMs: 10_500 }));
+});
+
+test("a stall after another node has hung counts only once NATS must have dropped that node", async () => {
+  const { shells, a, onB } = await setUp("hung");
+  const presence = createPresence(onB);
+  createPresence(createPubSub(a, { routing: "bus" })).track(a.spawn(), "room", "ann");
+  await addPeers(shells, 1);
+  await shells.until(presence.watch("room").next());
+  for (const listener of ["a", "b"]) shells.network.deafen("peer0", listener);
+  await shells.run(1_000);
+  shells.network.disconnectUnnoticed("a2");
+  await shells.run(12_000);
+  expect([a.stats().topicProblem, Object.keys(presence.list("room"))]).toEqual([null, ["ann"]]);
+  await shells.run(13_000);
+  expect([a.stats().topicProblem, presence.list("room")]).toEqual([expect.any(String), {}]);
+});

@@ -1,5 +1,6 @@
 import type { OpenAPIHono } from "@hono/zod-openapi";
 import { z } from "@hono/zod-openapi";
+import type { NodeStats } from "../../../index.ts";
 import { InvariantError } from "../../../kernel/errors.ts";
 import { checkText } from "../../../kernel/text.ts";
 import type { ServiceEnv, ServiceParts } from "../context.ts";
@@ -175,7 +176,7 @@ export function addClusterRoutes(app: OpenAPIHono<ServiceEnv>, parts: ServicePar
     c.json({ self: node.id, cluster: node.cluster, items: node.nodes().map(nodeJson) }, 200),
   );
   app.openapi(showLoad, async (c) => c.json(await operations.loadOfNode(c.req.valid("param").node), 200));
-  app.openapi(stats, (c) => c.json(node.stats(), 200));
+  app.openapi(stats, (c) => c.json(node.stats() as Required<NodeStats>, 200));
   app.openapi(evict, async (c) => {
     const { name } = c.req.valid("param");
     await operations.evict(c.req.valid("query").scope, name);

@@ -2,7 +2,7 @@ import { parseArgs } from "node:util";
 
 export const USAGE = `Usage: npm run example:ap-and-cp [-- [--once] [--out DIR]]
 
-Runs a program on available and on strict names during a network split, and shows which nodes ran it when.
+Runs a program on names and on strict names during a network split, and shows which nodes ran it when.
 
   --once     stop after one round of about 12 s, with exit code 0 if all went as expected. Otherwise, rounds
              repeat until Ctrl-C, and the first node changes sides each time

@@ -3,7 +3,7 @@ import { type ClusterNode, embeddedBus, keepOldest, type Logger, type Resolver, 
 import { type MemoryLeaseStore, memoryLeases } from "rollcall/testing";
 import { Notebook } from "./notebook.ts";
 import { type PartableBus, partable } from "./partable-bus.ts";
-import { type Ask, byAvailableName, byStrictName, pause, runTicker } from "./ticker.ts";
+import { type Ask, byName, byStrictName, pause, runTicker } from "./ticker.ts";
 import type { Kind, Side, Timeline } from "./timeline.ts";
 
 /** It has two of the three lease servers. */
@@ -38,7 +38,7 @@ export interface RoundOptions {
 }
 
 /**
- * Starts five nodes with two tickers on each, one by an available name and one by a strict name, cuts the network, heals it, and
+ * Starts five nodes with two tickers on each, one by a name and one by a strict name, cuts the network, heals it, and
  * tells what was written down of each ticker. Both go through the very same partition.
  *
  * @throws Error when the nodes do not come to run the tickers, as `startNode`, and the signal's reason when it aborts first
@@ -144,7 +144,7 @@ class Round {
     const node = this.#parts.nodes.find((each) => each.name === name);
     if (node === undefined) throw new Error(`There is no node ${name}.`);
     const asks: readonly (readonly [Kind, Ask])[] = [
-      ["available", byAvailableName],
+      ["available", byName],
       ["strict", byStrictName],
     ];
     for (const [kind, ask] of asks) {

@@ -1,5 +1,5 @@
 import { measure, totalMs } from "./measure.ts";
-import type { Kind, Timeline } from "./timeline.ts";
+import { type Kind, LABELS, type Timeline } from "./timeline.ts";
 
 /** What is said of a timeline in words: beneath the drawing in the terminal, and in place of the picture for who does not see it. */
 export interface Line {
@@ -8,7 +8,7 @@ export interface Line {
 }
 
 export const TITLES: Readonly<Record<Kind, string>> = {
-  available: "Available names (node.names): both sides go on",
+  available: "Names (node.names): both sides go on",
   strict: "Strict names (node.strictNames): the majority goes on, alone",
 };
 
@@ -51,7 +51,7 @@ export function comparison(timelines: readonly Timeline[]): readonly (readonly s
     ...measured.map(cell),
   ];
   return [
-    row("", ({ timeline }) => `${timeline.kind} names`),
+    row("", ({ timeline }) => LABELS[timeline.kind]),
     row("two ran at once", ({ measures }) => written(totalMs(measures.overlaps))),
     row("nobody ran", ({ measures }) => written(totalMs(measures.gaps))),
     row("work done twice", ({ measures }) => share(measures.twice, measures.due)),

@@ -25,8 +25,8 @@ export interface Right {
 /** Waits until this process is the one that may run. The only thing in which the two tickers differ. */
 export type Ask = (node: ClusterNode, process: Process, stop: AbortSignal) => Promise<Right>;
 
-/** By an available name: whoever has it, runs. Who does not, waits for the end of who has. */
-export const byAvailableName: Ask = async (node, process, stop) => {
+/** With a name (AP): the holder runs, and the others wait until it ends. */
+export const byName: Ask = async (node, process, stop) => {
   for (;;) {
     try {
       await node.names.register(NAME, process, { signal: stop });

@@ -1,5 +1,7 @@
-/** Which names the ticker hangs on: available (`node.names`), or strict (`node.strictNames`). */
+/** What the ticker uses: names (`node.names`), or strict names (`node.strictNames`). */
 export type Kind = "available" | "strict";
+
+export const LABELS: Readonly<Record<Kind, string>> = { available: "names", strict: "strict names" };
 
 /** What is on one side of the partition. */
 export interface Side {

@@ -1,12 +1,12 @@
 import { measure } from "./measure.ts";
-import type { Holding, Kind, Side, Timeline } from "./timeline.ts";
+import { type Holding, type Kind, LABELS, type Side, type Timeline } from "./timeline.ts";
 
 /** What both tickers of a round have to show; each thing that they do not, as a sentence. None: all is as it should be. */
 export function shortcomings(timelines: readonly Timeline[]): readonly string[] {
   const kinds: readonly Kind[] = ["available", "strict"];
   return kinds.flatMap((kind) => {
     const timeline = timelines.find((each) => each.kind === kind);
-    if (timeline === undefined) return [`nothing was recorded of ${kind} names`];
+    if (timeline === undefined) return [`nothing was recorded of ${LABELS[kind]}`];
     return kind === "available" ? shortcomingsOfAvailable(timeline) : shortcomingsOfStrict(timeline);
   });
 }
@@ -17,12 +17,10 @@ function shortcomingsOfAvailable(timeline: Timeline): readonly string[] {
   const without = sides.filter((side) => !holdings.some((holding) => ran(holding, side, during)));
   const left = holdings.filter(({ toMs }) => toMs >= endMs);
   return [
-    ...without.map(({ name }) => `available names: nobody ran in the ${name} during the partition`),
-    ...(measure(timeline).overlaps.length > 0 ? [] : ["available names: two never ran at once"]),
-    ...(decisions.length === 1
-      ? []
-      : [`available names: the resolver ran ${decisions.length} times, not once`]),
-    ...(left.length === 1 ? [] : [`available names: ${left.length} ran at the end, not one`]),
+    ...without.map(({ name }) => `names: nobody ran in the ${name} during the partition`),
+    ...(measure(timeline).overlaps.length > 0 ? [] : ["names: two never ran at once"]),
+    ...(decisions.length === 1 ? [] : [`names: the resolver ran ${decisions.length} times, not once`]),
+    ...(left.length === 1 ? [] : [`names: ${left.length} ran at the end, not one`]),
   ];
 }
 

@@ -60,7 +60,7 @@ class Client:
         return request
 
     def whereis(self, name: str) -> Optional[Dict[str, Any]]:
-        """The holder of a non-strict name, as the node behind the service knows it."""
+        """The holder of a name (AP), as the node behind the service knows it."""
         return self._or_none("/v1/names/" + part(name))
 
     def lookup(self, name: str) -> Optional[Dict[str, Any]]:
@@ -123,7 +123,7 @@ class Session:
                 raise
 
     def register(self, name: str, meta: Any = None) -> None:
-        """Registers a non-strict name. Raises the problem NAME_TAKEN if it has a holder."""
+        """Registers a name (AP). Raises the problem NAME_TAKEN if it has a holder."""
         self._ask("PUT", "/names/" + part(name), {"meta": meta})
 
     def register_strict(self, name: str, meta: Any = None, wait: float = 0) -> int:

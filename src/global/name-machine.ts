@@ -23,7 +23,7 @@ import { SeenClashes } from "./seen-clashes.ts";
 import type { Task } from "./task.ts";
 import type { NameEvent, UnregisterReason } from "./types.ts";
 
-/** State machine for the available (non-strict) names of one scope on one node. */
+/** State machine for the names (AP) of one scope on one node. */
 export class NameMachine {
   readonly counts: NameCounts = {
     clashes: 0,

@@ -43,7 +43,7 @@ describe.concurrent("the availability-versus-consistency example", () => {
     using out = new OutputFolder();
     await using example = new OsProcess([...AS_SCRIPT, "--once", "--out", out.path]);
     expect(await example.ended(), example.output).toBe(0);
-    const [, available = "", strict = ""] = example.output.split(/^(?:Available|Strict) names \(/m);
+    const [, available = "", strict = ""] = example.output.split(/^(?:Names|Strict names) \(/m);
     expect(available).toMatch(/^west-\d +.*XXX/m);
     expect(available).toMatch(/^east-1 +.*XXX/m);
     expect(strict).toMatch(/^west-\d +.*█/m);

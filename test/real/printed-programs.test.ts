@@ -50,7 +50,51 @@ test("every introductory page with code has a test that runs it", () => {
   expect([...followed].sort()).toEqual(withCode.sort());
 });
 
-follow("README.md", "two copies of the service answer a call, and both get a broadcast", async (reader) => {
+follow("README.md", "another copy takes the name when the leader is killed", async (reader) => {
+  await reader.save("app.mjs");
+  const leader = await ready(reader.start("node app.mjs"), "leads");
+  const others = await Promise.all([1, 2].map(() => ready(reader.start("node app.mjs"), "joined")));
+  for (const { pid } of others) await leader.says(`PID ${pid} joined`);
+  for (const { output } of others) expect(output).not.toContain("leads");
+  await reader.run("kill -9", { PID: `${leader.pid}` });
+  for (const copy of others) await copy.says("leads");
+  const announced = others.flatMap(({ lines }) => lines.filter((line) => line.endsWith("leads")));
+  expect(new Set(announced).size).toBe(1);
+});
+
+const GATEWAY_GUIDE = "docs/guides/name-per-connection.md";
+
+follow(GATEWAY_GUIDE, "the gateway compiles, passes its test, and follows a device", async (reader) => {
+  // The reader's project already has these packages.
+  for (const start of ["npm init", "npm install git+", "npm install -D"]) reader.command(start);
+  await reader.run("npm pkg set");
+  for (const file of ["tsconfig.json", "gateway.ts", "main.ts", "gateway.test.ts"]) await reader.save(file);
+  const [firstPort, secondPort] = [await reader.port(3001), await reader.port(3002)];
+  const gateways = await Promise.all(
+    [3001, 3002].map((port) => ready(reader.start(`npx tsx main.ts ${port}`), "ready")),
+  );
+  const device = reader.start("curl -N http://127.0.0.1:3001");
+
+  await saveFrom("README.md", "app.mjs", reader);
+  await rename(join(reader.folder, "app.mjs"), join(reader.folder, "readme.ts"));
+  await reader.run("npx tsc");
+  expect(await reader.run("npx tsx --test")).toMatch(/\bpass 1\b/);
+  const source = join(reader.folder, "gateway.ts");
+  await writeFile(source, (await readFile(source, "utf8")).replace("resolve: keepNewest,", ""));
+  await expect(reader.run("npx tsx --test")).rejects.toThrow("the wrong connection survived");
+
+  await device.says('"time"');
+  expect(await reader.run("curl -X POST")).toContain(`connected to gateway-${firstPort}`);
+  await device.says('"ping"');
+  reader.start("curl -N http://127.0.0.1:3002");
+  expect(await device.ended()).toBe(0);
+  expect(await reader.run("curl -X POST")).toContain(`connected to gateway-${secondPort}`);
+  for (const gateway of gateways) await interrupt(gateway);
+});
+
+const SERVICE_GUIDE = "docs/guides/call-a-service.md";
+
+follow(SERVICE_GUIDE, "two copies of the service answer a call, and both get a broadcast", async (reader) => {
   await reader.save("service.mjs");
   await reader.save("client.mjs");
   const port = await freePort();
@@ -68,8 +112,8 @@ follow("README.md", "two copies of the service answer a call, and both get a bro
   await eventually(async () => !(await isListed()));
 });
 
-test("the Python example of the HTTP API calls the README's service", async () => {
-  await using reader = await DocReader.open(archive, "README.md");
+test("the Python example of the HTTP API calls the guide's service", async () => {
+  await using reader = await DocReader.open(archive, SERVICE_GUIDE);
   await reader.save("service.mjs");
   const port = await freePort();
   await ready(reader.shell(`npx rollcall serve --port ${port}`), `:${port}`);
@@ -97,7 +141,7 @@ process.stdin.on("data", async (line) => {
   console.log(String(line).trim() + ":", JSON.stringify(failures));
 });`;
 
-/** Starts three copies of the README's service, and its client with a load in place of the single read. */
+/** Starts three copies of the guide's service, and its client with a load in place of the single read. */
 async function startUnderLoad(reader: DocReader) {
   await reader.save("service.mjs");
   await reader.save("client.mjs");
@@ -116,8 +160,8 @@ async function startUnderLoad(reader: DocReader) {
   return { busHost, others, start, expectNoFailedRead };
 }
 
-test("the README example fails no read when instances are replaced or killed", async () => {
-  await using reader = await DocReader.open(archive, "README.md");
+test("the guide's service fails no read when instances are replaced or killed", async () => {
+  await using reader = await DocReader.open(archive, SERVICE_GUIDE);
   const { busHost, others, start, expectNoFailedRead } = await startUnderLoad(reader);
   const replacements: OsProcess[] = [];
   for (const old of [busHost, ...others]) {
@@ -130,8 +174,8 @@ test("the README example fails no read when instances are replaced or killed", a
   await expectNoFailedRead("killed");
 });
 
-test("the README example fails no read when the embedded bus host is killed", async () => {
-  await using reader = await DocReader.open(archive, "README.md");
+test("the guide's service fails no read when the embedded bus host is killed", async () => {
+  await using reader = await DocReader.open(archive, SERVICE_GUIDE);
   const { busHost, expectNoFailedRead } = await startUnderLoad(reader);
   await busHost.kill();
   await expectNoFailedRead("killed");
@@ -212,10 +256,10 @@ follow("docs/tutorial.md", "the chat example survives a killed node", async (rea
   expect(new Set(JSON.stringify(body).match(/chat-\d+/g)).size).toBe(3);
 });
 
-test("the live page's first screen shows the tutorial's chat and the README's service", async () => {
+test("the live page's first screen shows the tutorial's chat and the guide's service", async () => {
   await using reader = await DocReader.open(archive, "docs/tutorial.md");
   for (const file of ["server.mjs", "index.html", "page.js"]) await reader.save(file);
-  const [service = "", client = ""] = codeOf(await readFile("README.md", "utf8")).files;
+  const [service = "", client = ""] = codeOf(await readFile(SERVICE_GUIDE, "utf8")).files;
   await writeFile(join(reader.folder, "service.mjs"), service.replace(/^.*SIGINT.*$/m, ""));
   await writeFile(join(reader.folder, "client.mjs"), client);
   const [chatPort, pagePort] = [await reader.port(3001), await freePort()];

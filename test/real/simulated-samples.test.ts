@@ -23,10 +23,11 @@ const SAY = `new Promise((done) => {
 })`;
 
 const SCENARIOS: readonly Scenario[] = [
+  { samples: [["../README", "// app.mjs"]], prints: "leads" },
   {
     samples: [
-      ["../README", "// service.mjs"],
-      ["../README", "// client.mjs"],
+      ["guides/call-a-service", "// service.mjs"],
+      ["guides/call-a-service", "// client.mjs"],
     ],
     prints: "an apple costs 12; clearing apple",
   },

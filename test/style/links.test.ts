@@ -66,7 +66,10 @@ test("docs shipped in the npm package link only to files that are also shipped",
   ]);
   const installed = LINKS.filter(({ page }) => INSTALLED.test(page));
   expect(installed.length).toBeGreaterThan(50);
-  expect(installed.filter(({ path }) => !INSTALLED.test(path))).toEqual([]);
+  // The README says that this example is in the repository.
+  expect(installed.filter(({ path }) => !INSTALLED.test(path))).toEqual([
+    { page: "README.md", path: "examples/phoenix-like-pubsub" },
+  ]);
 });
 
 test("the README links to every doc page shipped in the npm package", () => {

@@ -14,15 +14,18 @@ const SHIMS = {
   node: `exec "${process.execPath}" ${SHORT_LIVED_FLAGS.join(" ")} "$@"`,
   npx: `name=$1; shift
 [ "$name" = rollcall ] && exec node node_modules/rollcall/${manifest.bin.rollcall} "$@"
+[ "$name" = tsx ] && [ "$1" != --test ] && exec node --import tsx "$@"
 exec "${resolve("node_modules/.bin")}/$name" "$@"`,
 };
 
-/** Extracts a doc page's code blocks: `sh` blocks as single commands, and the others as files. */
+/** Extracts a doc page's code blocks: `sh` blocks as single commands, and the others, except `text`, as files. */
 export function codeOf(text: string): { files: readonly string[]; commands: readonly string[] } {
-  const blocks = [...text.matchAll(/^ *```(\w*)\n(.*?)^ *```/gms)].map(([, language, code = ""]) => ({
-    isShell: language === "sh",
-    code,
-  }));
+  const blocks = [...text.matchAll(/^ *```(\w*)\n(.*?)^ *```/gms)]
+    .filter(([, language]) => language !== "text")
+    .map(([, language, code = ""]) => ({
+      isShell: language === "sh",
+      code,
+    }));
   return {
     files: blocks.filter(({ isShell }) => !isShell).map(({ code }) => code),
     commands: blocks.filter(({ isShell }) => isShell).flatMap(({ code }) => code.trim().split(/(?<!\\)\n/)),
@@ -59,7 +62,7 @@ export class DocReader implements AsyncDisposable {
     const text = await readFile(page, "utf8");
     const extras = [...text.matchAll(/npm install ([^`\n]+)/g)]
       .flatMap(([, names = ""]) => names.split(" "))
-      .filter((name) => /^[a-z][a-z-]*$/.test(name));
+      .filter((name) => /^(@types\/)?[a-z][a-z-]*$/.test(name));
     const { dependencies, optionalDependencies } = manifest;
     const own = Object.keys({ ...dependencies, ...optionalDependencies });
     const folder = await archive.install([...own, ...extras]);

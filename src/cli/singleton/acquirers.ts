@@ -13,7 +13,7 @@ export interface HeldName {
   release(): Promise<void>;
 }
 
-/** A strategy for acquiring the runner's name, either strict or available. */
+/** A strategy for acquiring the runner's name or strict name. */
 export interface NameAcquirer {
   /** Acquires the name. Rejects if that fails or the signal aborts. */
   acquire(process: Process, signal: AbortSignal): Promise<HeldName>;

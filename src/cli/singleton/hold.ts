@@ -18,7 +18,7 @@ interface HoldFlags extends CommonFlags {
   readonly graceMs: number;
 }
 
-/** How long before the deadline of an available (non-strict) name the command gets SIGTERM. */
+/** How long before the deadline of a name (AP) the command gets SIGTERM. */
 const AVAILABLE_WARN_MS = 2_000;
 const AVAILABLE_BEAT_MS = 500;
 /** Safety margin for late timers. On a responsive machine, they are late by less than this. */

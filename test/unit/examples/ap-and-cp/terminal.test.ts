@@ -9,7 +9,7 @@ const PLAIN = { columns: 68, colour: false };
 describe("the terminal timeline", () => {
   test("the example's terminal timeline marks the time when two nodes held the lock with an X", () => {
     expect(drawTimeline(AVAILABLE, PLAIN)).toEqual([
-      "Available names (node.names): both sides go on",
+      "Names (node.names): both sides go on",
       "",
       "                  cut                 heal",
       "west-1            ┆                   ┆",
@@ -75,7 +75,7 @@ describe("the terminal timeline", () => {
 
   test("the example's terminal timeline ends with a table of measurements", () => {
     expect(drawComparison([AVAILABLE, STRICT])).toEqual([
-      "                                 available names           strict names",
+      "                                 names                     strict names",
       "two ran at once                  2,500 ms                  0 ms",
       "nobody ran                       0 ms                      40 ms",
       "work done twice                  2 of 8 (numbers 5 to 6)   none of 8",

@@ -10,26 +10,26 @@ describe("the example's self-check", () => {
 
   const [east, west] = STRICT.holdings as [Timeline["holdings"][number], Timeline["holdings"][number]];
   test.each<[string, string, readonly Timeline[]]>([
-    ["AP mode recorded nothing", "nothing was recorded of available names", [STRICT]],
+    ["AP mode recorded nothing", "nothing was recorded of names", [STRICT]],
     ["CP mode recorded nothing", "nothing was recorded of strict names", [AVAILABLE]],
     [
       "AP mode never had two lock holders at once",
-      "available names: two never ran at once",
+      "names: two never ran at once",
       [{ ...AVAILABLE, holdings: STRICT.holdings }, STRICT],
     ],
     [
       "AP mode had no lock holder on one side of the partition",
-      "available names: nobody ran in the west during the partition",
+      "names: nobody ran in the west during the partition",
       [{ ...AVAILABLE, holdings: [{ ...east, toMs: 10_000 }] }, STRICT],
     ],
     [
       "AP mode never resolved its conflict",
-      "available names: the resolver ran 0 times, not once",
+      "names: the resolver ran 0 times, not once",
       [{ ...AVAILABLE, decisions: [] }, STRICT],
     ],
     [
       "AP mode ended with two lock holders",
-      "available names: 2 ran at the end, not one",
+      "names: 2 ran at the end, not one",
       [{ ...AVAILABLE, holdings: AVAILABLE.holdings.map((each) => ({ ...each, toMs: 10_000 })) }, STRICT],
     ],
     [

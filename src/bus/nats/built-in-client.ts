@@ -216,12 +216,15 @@ export class BuiltInNatsClient implements Omit<NatsClient, "status"> {
     this.#resolveClosed(reason);
   }
 
-  async #dial(signal: AbortSignal, { willRetry } = { willRetry: true }): Promise<Dialed> {
+  async #dial(
+    signal: AbortSignal,
+    { isUrgent = false, willRetry = !isUrgent }: { isUrgent?: boolean; willRetry?: boolean } = {},
+  ): Promise<Dialed> {
     const { clock, isEmbedded, settings } = this.#options;
     const servers = this.#servers.inOrder();
     const repeat = isEmbedded ? [] : this.#servers.configured;
     const discard = ({ link }: Dialed): void => link.destroy();
-    const options = { clock, signal, repeat, willRetry, timeoutMs: settings.dialTimeoutMs };
+    const options = { clock, signal, repeat, isUrgent, willRetry, timeoutMs: settings.dialTimeoutMs };
     try {
       return await firstSuccessful(
         servers,
@@ -382,10 +385,11 @@ export class BuiltInNatsClient implements Omit<NatsClient, "status"> {
     this.#emit({ kind: "dropped" });
     const releaseProcess = keepProcessAlive();
     try {
-      while (!this.isClosed()) {
+      // The first round repeats closed connections without a pause, to get past a dead server within `disconnectGraceMs`.
+      for (let isUrgent = true; !this.isClosed(); isUrgent = false) {
         this.#emit({ kind: "dialing" });
         try {
-          this.#useLink(await (ready ?? this.#dial(signal)));
+          this.#useLink(await (ready ?? this.#dial(signal, { isUrgent })));
           this.#emit({ kind: "reconnected" });
           return;
         } catch (error) {

@@ -13,6 +13,12 @@ const LOGIN_HEAD_START_MS = 1_000;
  */
 const MAX_ATTEMPTS_PER_ADDRESS = 10;
 
+/**
+ * The first repeats of a reconnect get this shorter head start. If the previous server is alive, the peers wait only `disconnectGraceMs` for a
+ * reconnect, so most attempts must begin within its default.
+ */
+const QUICK_REPEATS = { headStartMs: 60, whilePendingBelow: 7 } as const;
+
 /** The last one is from package `nats`, which also uses it for a connection that was closed. */
 const CLOSED_CODES: ReadonlySet<unknown> = new Set([
   "ECONNREFUSED",
@@ -43,6 +49,8 @@ export interface RaceOptions<T> {
   readonly repeat?: readonly T[];
   /** True if the caller tries again after a pause. Addresses are then repeated only while an attempt is pending. */
   readonly willRetry?: boolean;
+  /** True for the first round of a reconnect, which uses `QUICK_REPEATS`. */
+  readonly isUrgent?: boolean;
 }
 
 interface Pending<T> {
@@ -114,7 +122,9 @@ export function firstSuccessful<T, R>(
         cancel = clock.after(headStartMs, beginNext);
       };
       pending.add(own);
-      cancel = clock.after(Math.min(HEAD_START_MS, timeoutMs / MAX_ATTEMPTS_PER_ADDRESS), beginNext);
+      const isQuick = options.isUrgent === true && isRepeat && pending.size < QUICK_REPEATS.whilePendingBelow;
+      const waitMs = isQuick ? QUICK_REPEATS.headStartMs : HEAD_START_MS;
+      cancel = clock.after(Math.min(waitMs, timeoutMs / MAX_ATTEMPTS_PER_ADDRESS), beginNext);
       attempt(address, { signal: own.controller.signal, onGreeted }).then(
         (result) => (pending.delete(own) ? finish(() => resolve(result)) : discard(result)),
         (error: unknown) => {

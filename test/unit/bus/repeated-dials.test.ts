@@ -15,7 +15,7 @@ interface Server {
 }
 
 /** Dials one address, behind which every attempt finds the same server. */
-async function dial({ error, greetingMs, loginMs = 0 }: Server, willRetry = false) {
+async function dial({ error, greetingMs, loginMs = 0 }: Server, options = {}) {
   const clock = new VirtualClock();
   const seen = { attempts: 0, logins: 0, outcome: "pending", afterMs: 0 };
   const attempt = async (_address: string, { onGreeted, signal }: Attempt): Promise<string> => {
@@ -27,7 +27,12 @@ async function dial({ error, greetingMs, loginMs = 0 }: Server, willRetry = fals
     await pause(clock, loginMs, signal);
     return "connected";
   };
-  void firstSuccessful(["a"], attempt, () => undefined, { clock, repeat: ["a"], timeoutMs: 3_000, willRetry })
+  void firstSuccessful(["a"], attempt, () => undefined, {
+    clock,
+    repeat: ["a"],
+    timeoutMs: 3_000,
+    ...options,
+  })
     .catch(() => "failed")
     .then((outcome) => Object.assign(seen, { outcome }));
   for (; seen.afterMs < 20_000; seen.afterMs += 50) {
@@ -44,10 +49,15 @@ test("a silent NATS address is dialed ten times, and fails at the first timeout"
   expect(seen).toMatchObject({ attempts: 10, outcome: "failed", afterMs: 3_000 });
 });
 
-test("a NATS address that closes connections fails at once, and is dialed once per reconnect", async () => {
+test("a NATS address that closes connections fails at once, and is dialed once if the caller retries", async () => {
   const server = { greetingMs: 0, error: new ConnectionClosed() };
   expect(await dial(server)).toMatchObject({ attempts: 10, outcome: "failed", afterMs: 0 });
-  expect(await dial(server, true)).toMatchObject({ attempts: 1, outcome: "failed" });
+  expect(await dial(server, { willRetry: true })).toMatchObject({ attempts: 1, outcome: "failed" });
+});
+
+test("a reconnect dials a silent address seven times within the default disconnectGraceMs", async () => {
+  expect(await dial({ greetingMs: 700 })).toMatchObject({ attempts: 3 });
+  expect(await dial({ greetingMs: 700 }, { isUrgent: true })).toMatchObject({ attempts: 7, logins: 1 });
 });
 
 test("a NATS address that rejects the client is not dialed again", async () => {

@@ -20,8 +20,8 @@ import { askNode } from "./running-node.ts";
 import { instancesOf } from "./service-overview.ts";
 
 /*
- * Sums what all nodes report on their services, objects and clients. What runs where comes from this node's tables, so it is
- * listed even if a node does not report.
+ * Sums what all nodes report on their processes, services, objects and clients. What runs where comes from this node's tables,
+ * so it is listed even if a node does not report.
  */
 
 /** The most services, and the most object types, in an overview. */
@@ -54,6 +54,7 @@ export function openApplicationOverview(node: ClusterNode, clock: Clock) {
     const reports = await collector.collect(node.nodes().map(({ id }) => id));
     const groups = node.groups.list();
     return {
+      processes: processTrafficIn(reports),
       services: servicesIn(node, groups, reports),
       objects: objectTypesIn(node, groups, reports),
       unanswered: unansweredIn(reports),
@@ -69,6 +70,16 @@ export function openApplicationOverview(node: ClusterNode, clock: Clock) {
       })),
       maxBucketMs: Math.max(...LATENCY_BUCKETS_MS),
     };
+  };
+}
+
+function processTrafficIn(reports: Reports) {
+  const samples = samplesOf(reports, ({ processes = [] }) => processes);
+  const calls = samples.get("calls") ?? [];
+  return {
+    calls: counterOf(calls, "count", "rate"),
+    errors: errorsOf(calls),
+    messages: counterOf(samples.get("messages") ?? [], "count", "rate"),
   };
 }
 

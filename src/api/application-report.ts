@@ -4,7 +4,8 @@ import type { Objects } from "../features/objects/objects.ts";
 import type { Services } from "../features/services/services.ts";
 import { sumOf } from "../kernel/gauges.ts";
 import { LATENCY_BUCKETS_MS } from "../kernel/telemetry.ts";
-import type { CallTarget, Histogram, OutgoingCalls } from "../runtime/metrics.ts";
+import type { NodeCore } from "../node/core.ts";
+import type { Histogram } from "../runtime/metrics.ts";
 
 /** A report has at most this many services, and as many object types: those with the most calls. */
 const MAX_REPORTED_ROWS = 200;
@@ -59,6 +60,8 @@ export interface ApplicationReport {
   readonly serviceCount?: number;
   /** This node's own calls that got no answer. Each row is named by its target and code. */
   readonly unanswered?: readonly ReportRow[];
+  /** The rows `calls` and `messages`: what this node has sent to names, strict names, groups and pids. */
+  readonly processes?: readonly ReportRow[];
 }
 
 /** Unlike `stats()`, this visits no process. */
@@ -67,10 +70,11 @@ export function applicationReportOf(
   services: Services,
   objects: Objects,
   sources: ReadonlySet<ClientSource>,
-  outgoing: Readonly<Record<CallTarget, OutgoingCalls>>,
+  { counts, outgoing }: Pick<NodeCore, "counts" | "outgoing">,
 ): ApplicationReport {
   const served = Object.entries(services.stats()).filter(([, { instances }]) => instances > 0);
   const { byType } = objects.stats();
+  const { calls, failures } = outgoing.process.snapshot();
   return {
     atMs,
     services: busiest(
@@ -88,6 +92,10 @@ export function applicationReportOf(
     ),
     clients: [...sources].slice(0, MAX_REPORTED_SOURCES).map((source) => source()),
     serviceCount: served.length,
+    processes: [
+      { name: "calls", size: 0, count: calls, errors: sumOf(Object.values(failures), (count) => count) },
+      { name: "messages", size: 0, count: counts.messagesSent },
+    ],
     unanswered: UNANSWERED_KINDS.map(({ code, target }) => ({
       name: `${target} ${code}`,
       size: 0,

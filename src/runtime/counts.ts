@@ -54,6 +54,8 @@ export class Counts {
     unasked: 0,
     stateDropped: 0,
   };
+  /** The program's own messages to processes and groups. A broadcast counts once. */
+  messagesSent = 0;
   framesReceived = 0;
   bytesReceived = 0;
   reconnects = 0;

@@ -105,8 +105,6 @@ export class LivePageFixture {
     this.node("delhi").groups.join("alarms", this.node("delhi").spawn());
     await this.node("perth").strictNames.register("ledger", this.node("perth").spawn());
     await this.node("oslo").strictNames.register("scheduler", this.node("oslo").spawn());
-    // A node learns about a remote holder of a strict name only through a lookup.
-    await this.node("oslo").strictNames.lookup("ledger");
     await Promise.all(Array.from(this.#nodes.values(), (node) => node.settled()));
   }
 }

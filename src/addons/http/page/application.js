@@ -26,7 +26,7 @@ import { showStates } from "./type-states.js";
  * @import { Clients, Counter, ObjectType, Row, Service, Singleton, Unanswered } from "./application-rows.js"
  * @typedef {{ node: string, status: string, services: number, serviceNames: string[], objects: number, clients: number }} Workload
  * @typedef {{ services: Service[], objects: ObjectType[], singletons: Singleton[], clients: Clients[], nodes: Workload[],
- *   unanswered: Unanswered[], maxBucketMs: number }} Application
+ *   unanswered: Unanswered[], processes: Record<"calls" | "errors" | "messages", Counter>, maxBucketMs: number }} Application
  * @typedef {"service" | "unanswered" | "object" | "client" | "singleton"} Kind
  */
 
@@ -55,10 +55,15 @@ export function drawApplication(application, text, showsInternal) {
       kind,
       rows.filter(({ name }) => containsText(name, needle)),
     );
-  const isEmpty = lists.every(([, rows]) => rows.length === 0);
+  const tiles = tilesOf(application);
+  const isEmpty =
+    document.querySelector(".directory:not([hidden])") === null &&
+    lists.every(([, rows]) => rows.length === 0) &&
+    tiles.every(({ total }) => total === 0);
   element("empty").hidden = !isEmpty || needle !== "";
   element("tiles").hidden = isEmpty;
-  for (const { caption, key, total } of tilesOf(application)) {
+  element("clients-tile").hidden = application.clients.length === 0;
+  for (const { caption, key, total } of tiles) {
     const tile = element(`${key}-tile`);
     const [value, note, trend] = tile.querySelectorAll("b, small, .trend");
     tile.classList.toggle("fault", key === "errors" && total > 0);
@@ -66,7 +71,8 @@ export function drawApplication(application, text, showsInternal) {
     if (note !== undefined) setText(note, caption);
     if (trend !== undefined) trends.draw(trend, key);
   }
-  drawCoverage(application.nodes.filter(({ node }) => !isOneOffNode(node)));
+  const nodes = application.nodes.map(({ node, status }) => ({ node, reason: status }));
+  drawCoverage("coverage", "No current figures from ", nodes);
 }
 
 /**
@@ -86,7 +92,7 @@ function listsOf({ clients, maxBucketMs, objects, services, singletons, unanswer
 }
 
 /** @param {Application} application */
-function tilesOf({ clients, objects, services, unanswered }) {
+function tilesOf({ clients, objects, processes, services, unanswered }) {
   const called = [...services, ...objects.filter(({ internal }) => !internal)];
   const tile = (/** @type {string} */ key, /** @type {Counter[]} */ counters) => {
     const rates = counters.flatMap(({ perSecond }) => perSecond ?? []);
@@ -102,16 +108,16 @@ function tilesOf({ clients, objects, services, unanswered }) {
   return [
     tile(
       "calls",
-      called.map(({ calls }) => calls),
+      [processes, ...called].map(({ calls }) => calls),
     ),
     tile("errors", [
       ...called.map(answeredErrorsOf),
-      ...[...unanswered, ...clients].map(({ errors }) => errors),
+      ...[processes, ...unanswered, ...clients].map(({ errors }) => errors),
     ]),
     { key: "clients", total: connected, trend: connected, caption: "connected" },
     tile(
       "messages",
-      clients.map(({ messages }) => messages),
+      [processes, ...clients].map(({ messages }) => messages),
     ),
   ];
 }
@@ -121,16 +127,24 @@ function sum(values) {
   return values.reduce((total, value) => total + value, 0);
 }
 
-/** @param {Workload[]} nodes */
-function drawCoverage(nodes) {
-  const parts = Object.entries({ silent: "no answer", unavailable: "earlier version of Rollcall" }).flatMap(
-    ([status, why]) => {
-      const names = nodes.filter((node) => node.status === status).map(({ node }) => nodeName(node));
-      return names.length === 0 ? [] : ["No current figures from ", ...formatList(names), ` (${why}). `];
-    },
-  );
-  element("coverage").hidden = parts.length === 0;
-  setParts(element("coverage"), parts);
+/**
+ * Shows which nodes did not answer, and why.
+ *
+ * @param {string} id
+ * @param {string} lead
+ * @param {{ node: string, reason: string }[]} nodes
+ */
+export function drawCoverage(id, lead, nodes) {
+  const earlier = "earlier version of Rollcall";
+  const reasons = { silent: "no answer", unavailable: earlier, unsupported: earlier };
+  const parts = Object.entries(reasons).flatMap(([key, why]) => {
+    const names = nodes.flatMap(({ node, reason }) =>
+      reason === key && !isOneOffNode(node) ? nodeName(node) : [],
+    );
+    return names.length === 0 ? [] : [lead, ...formatList(names), ` (${why}). `];
+  });
+  element(id).hidden = parts.length === 0;
+  setParts(element(id), parts);
 }
 
 /**

@@ -90,7 +90,13 @@ function nodesOf(model, nowMs) {
     const facts = [
       { self: "this node", suspect: "not answering", up: "" }[state],
       services === 0 ? "" : `serves ${toPlainText(formatList(serviceNames, 3, services))}`,
-      ...nonZero({ client: clients, object: objects, name: names + strict, membership: members }),
+      ...nonZero({
+        client: clients,
+        object: objects,
+        name: names,
+        "strict name": strict,
+        membership: members,
+      }),
     ];
     return { id: node.id, name: node.name, state, title: facts.filter(Boolean).join(" · ") || "up", at };
   });

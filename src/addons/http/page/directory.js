@@ -1,5 +1,6 @@
-import { createElement, element, reconcile, setBadge, setText } from "./dom.js";
+import { createElement, element, reconcile, setText } from "./dom.js";
 import { formatJson, pluralize } from "./format.js";
+import { SINGLETON_PREFIX } from "./internal.js";
 import { escapeInvisible, nodeName, truncate } from "./safe-text.js";
 
 /**
@@ -7,8 +8,7 @@ import { escapeInvisible, nodeName, truncate } from "./safe-text.js";
  * @typedef {import("./model.js").NameRow} NameRow
  * @typedef {import("./model.js").StrictRow} StrictRow
  *
- * @typedef {{ kind: "AP", row: NameRow } | { kind: "CP", row: StrictRow }} NameItem
- * @typedef {{ text: string, kind: string, canEvict: boolean, evict: (row: NameRow) => void }} DirectoryOptions
+ * @typedef {{ text: string, canEvict: boolean, evict: (row: NameRow) => void }} DirectoryOptions
  */
 
 /** Maximum rows displayed. Users can find the others by searching. */
@@ -54,38 +54,32 @@ export function topMatches(items, matches, isBefore, limit) {
  * @param {Model} model
  * @param {DirectoryOptions} options
  */
-export function drawNames(model, { canEvict, evict, kind, text }) {
+export function drawNames(model, { canEvict, evict, text }) {
   const needle = text.toLowerCase();
-  const matches = (/** @type {NameItem} */ { row }) =>
-    needle === "" || containsText(row.name, needle) || containsText(row.pid, needle);
-  const { count, first } = topMatches(
-    nameItems(model, kind),
-    matches,
-    (a, b) => a.row.name < b.row.name || (a.row.name === b.row.name && a.kind < b.kind),
-    MAX_NAMES,
-  );
+  const matches = (/** @type {NameRow} */ { name, pid }) =>
+    needle === "" || containsText(name, needle) || containsText(pid, needle);
   element("names").classList.toggle("evicting", canEvict);
-  reconcile(
-    element("name-rows"),
-    first,
-    (item) => `${item.kind} ${item.row.name}`,
-    (item) => createNameRow(item, evict),
-    (/** @type {HTMLTableRowElement} */ row, item) => updateNameRow(row, item, canEvict),
-  );
-  setText(
-    element("names-note"),
-    formatCountNote(count, first.length, model.names.size + model.strictCount, "name"),
-  );
-}
-
-/**
- * @param {Model} model
- * @param {string} kind
- * @returns {Generator<NameItem>}
- */
-function* nameItems(model, kind) {
-  if (kind !== "CP") for (const row of model.names.values()) yield { kind: "AP", row };
-  if (kind !== "AP") for (const row of model.strictRows()) yield { kind: "CP", row };
+  for (const { id, noteId, noun, onEvict, rows } of [
+    { id: "name", noteId: "names-note", noun: "name", rows: [...model.names.values()], onEvict: evict },
+    { id: "strict", noteId: "strict-names-note", noun: "strict name", rows: [...model.strictRows()] },
+  ]) {
+    const card = element(`${id}-card`);
+    const isPartial = card.querySelector(".stale-note:not([hidden])") !== null;
+    // A card keeps its place once it is used, so that a short-lived lock does not make the page jump.
+    if (rows.some(({ name }) => !model.groups.has(SINGLETON_PREFIX + name))) card.classList.add("used");
+    card.hidden = rows.length === 0 && !card.matches(".used") && !isPartial;
+    const { count, first } = topMatches(rows, matches, (a, b) => a.name < b.name, MAX_NAMES);
+    reconcile(
+      element(`${id}-rows`),
+      first,
+      ({ name }) => name,
+      (row) => createNameRow(row, onEvict),
+      updateNameRow,
+    );
+    setText(element(`${id}-count`), rows.length.toLocaleString("en"));
+    const showsAll = (count > 0 || isPartial) && first.length === rows.length;
+    setText(element(noteId), showsAll ? "" : formatCountNote(count, first.length, rows.length, noun));
+  }
 }
 
 /**
@@ -116,45 +110,39 @@ export function formatCountNote(count, shown, total, noun) {
 const renderedRows = new WeakMap();
 
 /**
- * @param {NameItem} item
- * @param {(row: NameRow) => void} evict
+ * @param {NameRow} row
+ * @param {((row: NameRow) => void) | undefined} evict undefined for a strict name, whose last cell shows its token
  */
-function createNameRow({ kind, row }, evict) {
+function createNameRow(row, evict) {
   const rowElement = createElement("tr");
   const name = createElement("td", "name");
   const bdi = createElement("bdi", "", truncate(escapeInvisible(row.name), NAME_CHARS));
   bdi.title = truncate(escapeInvisible(row.name), 600);
   name.append(bdi);
-  const kindCell = createElement("td", "kind");
-  kindCell.append(setBadge(createElement("span"), kind), createElement("small", "token"));
   const holder = createElement("td", "holder");
   holder.append(createElement("bdi"), createElement("small"));
-  const actions = createElement("td", "act");
-  if (kind === "AP") {
+  const last = createElement("td", evict === undefined ? "token" : "act");
+  if (evict !== undefined) {
     const button = createElement("button", "evict", "Evict");
     button.type = "button";
     button.addEventListener("click", () => evict(renderedRows.get(rowElement) ?? row));
     button.setAttribute("aria-label", `Evict ${truncate(escapeInvisible(row.name), NAME_CHARS)}`);
-    actions.append(button);
+    last.append(button);
   }
-  rowElement.append(name, kindCell, holder, createElement("td", "meta"), actions);
+  rowElement.append(name, holder, createElement("td", "meta"), last);
   return rowElement;
 }
 
 /**
  * @param {HTMLTableRowElement} rowElement
- * @param {NameItem} item
- * @param {boolean} canEvict
+ * @param {StrictRow} row
  */
-function updateNameRow(rowElement, { kind, row }, canEvict) {
-  const [, kindCell, holder, meta, actions] = rowElement.children;
-  if (actions instanceof HTMLElement) actions.hidden = !canEvict;
+function updateNameRow(rowElement, row) {
+  const [, holder, meta, last] = rowElement.children;
   const previous = renderedRows.get(rowElement);
   if (previous === row) return;
   renderedRows.set(rowElement, row);
-  const token = kindCell?.children[1];
-  if (token !== undefined && kind === "CP")
-    setText(token, row.token === undefined ? "singleton" : `token ${escapeInvisible(row.token)}`);
+  if (last?.className === "token") setText(last, escapeInvisible(row.token ?? "unknown"));
   const [node, pid] = holder?.children ?? [];
   if (node !== undefined) setText(node, truncate(escapeInvisible(nodeName(row.node)), 40));
   if (pid !== undefined) setText(pid, escapeInvisible(row.pid.slice(row.node.length)));

@@ -29,6 +29,9 @@ export function drawGroups(model, text) {
   const groups = [];
   for (const [group, members] of model.groups)
     if (model.showsInternal || !isInternalGroup(group)) groups.push({ group, members });
+  const card = element("group-card");
+  if (groups.some(({ group }) => !isInternalGroup(group))) card.classList.add("used");
+  card.hidden = groups.length === 0 && !card.classList.contains("used");
   const matches = (/** @type {Group} */ { group }) => needle === "" || containsText(group, needle);
   const { count, first } = topMatches(
     groups,
@@ -142,7 +145,7 @@ function formatNodeCounts(members) {
   const sorted = [...counts].sort(([a, countA], [b, countB]) => countB - countA || (a < b ? -1 : 1));
   const shown = sorted
     .slice(0, MAX_NODES)
-    .map(([node, count]) => `${truncate(escapeInvisible(nodeName(node)), 60)} ${count}`);
+    .map(([node, count]) => `${count} on ${truncate(escapeInvisible(nodeName(node)), 60)}`);
   const rest = sorted.length - shown.length;
   return [...shown, ...(rest > 0 ? [pluralize(rest, "more node")] : [])].join(" · ");
 }

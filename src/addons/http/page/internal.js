@@ -3,7 +3,7 @@
 /** The groups of service instances, object hosts, singleton candidates, Socket.IO and channel servers, topics and presence. */
 const INTERNAL_GROUP =
   /^(?:objects-missed$|(?:services|objects|singleton|socket\.io|rollcall\.channels):|(?:pubsub|presence):[\w-]{1,64}:)/;
-const SINGLETON_PREFIX = "singleton:";
+export const SINGLETON_PREFIX = "singleton:";
 const ONE_OFF_PREFIX = "rollcall-cli-";
 
 /** @param {string} group */

@@ -1,7 +1,7 @@
 import { Access } from "./access.js";
 import { drawClashes, drawRates, drawTimeline } from "./activity.js";
 import { getJson, useToken } from "./api.js";
-import { drawApplication, recordTrends } from "./application.js";
+import { drawApplication, drawCoverage, recordTrends } from "./application.js";
 import { drawDiagram } from "./diagram.js";
 import { drawNames } from "./directory.js";
 import { createElement, element, reconcile, setParts, setText } from "./dom.js";
@@ -38,7 +38,6 @@ let application;
 let isPolling = false;
 
 const search = /** @type {HTMLInputElement} */ (element("search"));
-const nameKind = /** @type {HTMLSelectElement} */ (element("name-kind"));
 const eventKind = /** @type {HTMLSelectElement} */ (element("event-kind"));
 const pauseButton = /** @type {HTMLButtonElement} */ (element("hold"));
 const internalSwitch = /** @type {HTMLInputElement} */ (element("internal"));
@@ -112,7 +111,6 @@ function draw() {
   const text = search.value.trim();
   drawNames(model, {
     text,
-    kind: nameKind.value,
     canEvict: access.canEvict,
     evict: (row) => access.confirmEvict(row, scope),
   });
@@ -123,8 +121,6 @@ function draw() {
 
 function drawCounts() {
   const { members, nodes } = model.hidden;
-  setText(element("name-count"), model.names.size.toLocaleString("en"));
-  setText(element("strict-count"), model.strictCount.toLocaleString("en"));
   setText(element("member-count"), pluralize(model.members - members, "membership"));
   setText(element("nodes-note"), nodes === 0 ? "" : `${pluralize(nodes, "command-line node")} hidden`);
 }
@@ -208,6 +204,16 @@ async function pollApplication() {
   invalidateLists();
 }
 
+/** The watch has the strict names, but not the nodes that did not answer. With `after`, the server reuses the watch's listing. */
+async function pollUnanswered() {
+  if (!document.hidden && status.kind === "live") {
+    const url = `v1/strict-names?scope=${encodeURIComponent(scope)}&limit=1&after=~`;
+    const listing = await getJson(url).catch(() => undefined);
+    if (listing !== undefined) drawCoverage("strict-coverage", "No current list from ", listing.unanswered);
+  }
+  setTimeout(pollUnanswered, APPLICATION_EVERY_MS);
+}
+
 async function pollReadiness() {
   if (document.hidden) return;
   const pill = element("ready");
@@ -238,7 +244,7 @@ async function pollReadiness() {
   }
 }
 
-for (const input of [search, nameKind, eventKind, internalSwitch])
+for (const input of [search, eventKind, internalSwitch])
   input.addEventListener("input", () => {
     listsDrawnAtMs = 0;
     invalidateLists();
@@ -271,4 +277,5 @@ setInterval(scheduleDraw, TICK_MS);
 setInterval(() => void pollReadiness(), READY_EVERY_MS);
 setInterval(() => void pollApplication(), APPLICATION_EVERY_MS);
 void pollReadiness();
+void pollUnanswered();
 live.start();

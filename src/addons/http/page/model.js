@@ -52,8 +52,8 @@ export class Model {
   #internalMembers = new Map();
   #internalGroups = 0;
   /**
-   * The running strict singletons, by name. A node knows only the strict names that it holds or has looked up, but every node sees
-   * the singletons' groups.
+   * The running strict singletons, by name. Their groups also name the holders that the listing lacks, such as nodes of
+   * earlier versions.
    *
    * @type {Map<string, StrictRow>}
    */
@@ -75,20 +75,14 @@ export class Model {
     return { names, strict, members };
   }
 
-  /** Returns the strict names that this node knows of, and those of running singletons. */
+  /** Returns the strict names of the listing, and those of running singletons. */
   *strictRows() {
     for (const row of this.strict.values()) if (!this.#strictSingletons.has(row.name)) yield row;
     for (const row of this.#strictSingletons.values()) {
-      // A holder that was looked up earlier may be outdated, unlike the group.
+      // The listing may be older than the group.
       const known = this.strict.get(row.name);
       yield known?.node === row.node ? known : row;
     }
-  }
-
-  get strictCount() {
-    let count = this.strict.size;
-    for (const name of this.#strictSingletons.keys()) count += Number(!this.strict.has(name));
-    return count;
   }
 
   get shownNodes() {

@@ -38,6 +38,15 @@ const messages = {
 };
 
 export const applicationView = z.object({
+  processes: z
+    .object({
+      calls: counter("Started calls"),
+      errors: counter("Failed calls"),
+      messages: counter("Messages. A broadcast counts once"),
+    })
+    .openapi({
+      description: "What nodes of 0.4.0 or later have sent to names, strict names, groups and pids",
+    }),
   services: list("The first 1,000 services, by name", {
     ...calls,
     instances: z.number(),

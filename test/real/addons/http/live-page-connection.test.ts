@@ -108,7 +108,7 @@ describe("the live dashboard's connection", () => {
     expect(await page.locator("#name-rows tr").count()).toBe(200);
     await page.getByRole("searchbox").fill("USER:77777");
     await says(page, "#names-note", "1 name of 100,000");
-    expect(await textOf(page, "#name-rows")).toMatch(/^user:77777 AP oslo/);
+    expect(await textOf(page, "#name-rows")).toMatch(/^user:77777 oslo/);
     holder.exit();
     await says(page, "#names-note", "There are no names.");
     await says(page, "#name-count", /^0$/);

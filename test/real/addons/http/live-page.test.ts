@@ -39,6 +39,37 @@ async function fits(page: Page): Promise<boolean> {
   return page.evaluate("document.documentElement.scrollWidth <= document.documentElement.clientWidth");
 }
 
+test("the live dashboard shows a cluster that uses only the registry, with its traffic", async () => {
+  const port = await freePort();
+  const leases = memoryLeases({ ttlMs: 3_000 });
+  const start = (name: string) =>
+    startNode({ cluster: "registry", name, bus: embeddedBus({ port }), leases });
+  await using web = await start("web");
+  await using gateway = await start("gateway");
+  await using service = await startService(web, { port: 0 });
+  const { page, problems } = await visit(browser, `${service.url}/`, PHONE);
+  await page.locator("#empty").waitFor();
+  await says(page, "#empty dl", /^Names .*names\.register.* Groups .*groups\.join/);
+  expect(await fits(page)).toBe(true);
+  const device = gateway.spawn(() => "ok");
+  await gateway.strictNames.register("leader", device, { wait: true });
+  await page.locator("#empty").waitFor({ state: "hidden" });
+  await gateway.names.register("device:1", device);
+  for (const member of [device, gateway.spawn(() => {})]) gateway.groups.join("site", member);
+  await web.call({ strictName: "leader" }, "ping");
+  await gateway.multicall({ group: "site" }, "ping");
+  await expect(web.call({ name: "missing" }, "ping")).rejects.toThrow();
+  gateway.send({ name: "device:1" }, "hello");
+  gateway.groups.publish("site", "hello");
+  await says(
+    page,
+    "main",
+    /^Calls 4 .*Errors 1 .*Messages 2 .*Names AP 1 .*device:1 gateway.* Strict names CP 1 .*leader gateway.* Groups/,
+  );
+  expect(problems).toEqual([]);
+  await page.context().close();
+});
+
 describe("the live dashboard during a partition", () => {
   let fixture: LivePageFixture;
   let visits: Readonly<Record<"desktop" | "phone" | "dark", Visit>>;
@@ -72,14 +103,14 @@ describe("the live dashboard during a partition", () => {
     const { page } = visits.desktop;
     expect(await nodesThatAre(page, "self")).toEqual(["oslo"]);
     expect(await nodesThatAre(page, "up")).toEqual(["cairo", "delhi", "lima", "perth"]);
-    expect(await textOf(page, "#name-count")).toBe("16");
-    expect(await textOf(page, "#strict-count")).toBe("2");
+    await says(page, "#name-count", /^16$/);
+    await says(page, "#strict-count", /^2$/);
     expect(await textOf(page, "#member-count")).toBe("21 memberships");
     await page.getByRole("searchbox").fill("ledger");
-    await says(page, "#names-note", "1 name of 18");
-    expect(await textOf(page, "#name-rows tr")).toMatch(/^ledger CP ?token \d+ perth/);
+    await says(page, "#strict-names-note", "1 strict name of 2");
+    expect(await textOf(page, "#strict-rows tr")).toMatch(/^ledger perth\S+ \d+$/);
     await page.getByRole("searchbox").fill("");
-    await says(page, "#names-note", "18 names");
+    await says(page, "#strict-rows", "scheduler oslo");
     await expectToFit();
   });
 
@@ -155,14 +186,12 @@ describe("the live dashboard during a partition", () => {
       "#timeline",
       /^((?!registered|removed|Clash).)*Node perth is up((?!registered|removed|Clash).)*$/,
     );
-    await page.getByLabel("Which names").selectOption("Strict (CP)");
-    await says(page, "#names-note", "2 names of 19");
   });
 
   test("the live dashboard shows where objects and singletons run, and which fail to start", async () => {
     const { page } = visits.desktop;
     expect(await page.locator("#object-card, #singleton-card").filter({ visible: true }).count()).toBe(0);
-    expect(await page.locator("#empty").isVisible()).toBe(true);
+    expect(await page.locator("#empty").isVisible()).toBe(false);
     const Room = defineObject("room", {
       state: (key: Key) => {
         if (key === "cellar") throw new Error(`${HTML_NAME} is flooded`);
@@ -326,11 +355,12 @@ describe("the live dashboard's table rows", () => {
     expect(await fits(page)).toBe(true);
   });
 
-  test("the live dashboard counts another node's cluster singleton among the names held by lease", async () => {
+  test("the live dashboard shows another node's strict names, and the nodes that did not list theirs", async () => {
     expect(await textOf(page, "#strict-count")).toBe("0");
     worker.singleton("billing", () => ({}), { strict: true });
     await says(page, "#strict-count", /^1$/);
-    await says(page, "#name-rows", /^billing CP ?singleton worker/);
+    await says(page, "#strict-rows", /^billing worker\S+ \d+$/);
+    await says(page, "#strict-coverage", "No current list from old (earlier version of Rollcall).");
   });
 
   test("the live dashboard has a toggle that shows internal groups and command-line nodes", async () => {

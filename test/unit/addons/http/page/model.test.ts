@@ -62,7 +62,6 @@ describe("the dashboard model", () => {
     applyEvent("groups", "left", candidate("oslo", true));
     applyEvent("groups", "updated", candidate("lima", true));
     expect([...model.strictRows()]).toMatchObject([{ name: "job", node: nodeOf("lima") }]);
-    expect(model.strictCount).toBe(1);
     expect(["oslo", "lima"].map((city) => model.holdings(nodeOf(city)).strict)).toEqual([0, 1]);
   });
 

@@ -69,7 +69,7 @@ function addTables({ node, tableFeeds }: ServiceParts, gauge: AddMetric, counter
   );
   gauge(
     "names",
-    "Registered non-strict names in the whole cluster",
+    "Registered names (AP) in the whole cluster",
     () => scopes.map(([scope, { namesTable }]) => [{ scope }, namesTable.size]),
     "scope",
   );

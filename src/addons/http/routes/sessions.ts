@@ -48,7 +48,7 @@ const register = endpoint({
   method: "put",
   path: "/v1/sessions/{session}/names/{name}",
   tag: "sessions",
-  summary: "Register a non-strict name. In a network split, each side may have a holder",
+  summary: "Register a name (AP). In a network split, each side may have a holder",
   request: { params: nameParams, ...scoped, body: jsonBody(schemas.register, false) },
   status: 201,
   returns: "The session holds it",

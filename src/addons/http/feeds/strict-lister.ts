@@ -4,9 +4,9 @@ import { type Cancel, type Clock, monotonicNow, pause } from "../../../kernel/cl
 import type { TableFeed } from "./feed.ts";
 import type { EmitToTimeline, StrictChange, StrictNamesTable } from "./tables.ts";
 
-/** How long a listing waits for a hung node, and for one that has sent only part of its names. */
+/** How long a listing waits for a hung node. If a node has sent only part of its names, it is repeated with four times as long. */
 const TIMEOUT_MS = 1_000;
-const LONG_TIMEOUT_MS = 5_000;
+const MAX_TIMEOUT_MS = 16_000;
 /** A watched table is listed every second, or less often if it is large: every 10 s with 100,000 names. */
 const MIN_POLL_MS = 1_000;
 const POLL_MS_PER_ROW = 0.1;
@@ -109,7 +109,7 @@ export class StrictLister {
     const reasons = new Map(listing.unanswered.map(({ node, reason }) => [node, reason]));
     if (reasons.size > 0) {
       const isCutShort = [...holders.values()].some(({ node }) => reasons.has(node));
-      if (isCutShort && timeoutMs < LONG_TIMEOUT_MS) return this.#list(LONG_TIMEOUT_MS);
+      if (isCutShort && timeoutMs < MAX_TIMEOUT_MS) return this.#list(4 * timeoutMs);
       for (const { key, value } of table.rows())
         if (reasons.get(value.node) === "silent" && !holders.has(key)) holders.set(key, value);
       for (const [name, holder] of await cachedHolders(strictNames))

@@ -1,0 +1,32 @@
+import { expect, test } from "vitest";
+import { embeddedBus, startNode } from "../../../src/index.ts";
+import { rollcallInProcess } from "../../support/cli/in-process.ts";
+import { freePort } from "../../support/free-port.ts";
+
+test("`names --strict` lists the holders of strict names by scope and prefix", async () => {
+  const port = await freePort();
+  await using node = await startNode({ cluster: "strict", bus: embeddedBus({ port }) });
+  const variables = { ROLLCALL_BUS_PORT: String(port), ROLLCALL_CLUSTER: "strict" };
+  const list = (...words: string[]) => rollcallInProcess(["names", "--strict", ...words], variables);
+  const { pid } = node.spawn();
+  const { token } = await node.strictNames.register("lock:1", pid, { meta: 7 });
+  await node.strictNames.register("leader", pid);
+  await (await node.scope("tenant")).strictNames.register("lock:2", pid, { meta: 8 });
+
+  const { code, stdout } = await list("lock:");
+  expect(code).toBe(0);
+  expect(stdout.trim().split(/\s+/)).toEqual([
+    "NAME",
+    "PID",
+    "TOKEN",
+    "META",
+    "lock:1",
+    pid,
+    `${token}`,
+    "7",
+  ]);
+  expect(JSON.parse((await list("--scope", "tenant", "--json")).stdout)).toMatchObject({
+    items: [{ name: "lock:2", pid, node: node.id, meta: 8 }],
+    unanswered: [],
+  });
+});

@@ -320,7 +320,9 @@ describe("server shutdown", () => {
     await eventually(async () => (await session.ask("GET", "")).body["expiresInMs"] === null);
     third.signal("SIGTERM");
     await events.saw(({ event }) => event === "draining");
-    third.signal("SIGTERM");
+    // An immediate repeat is ignored.
+    const repeats = setInterval(() => third.signal("SIGTERM"), 100);
+    await third.ended().finally(() => clearInterval(repeats));
     expect(await third.ended()).toBe(143);
   });
 });

@@ -155,10 +155,10 @@ function printWelcome({ port, probes, url }: Service, node: ClusterNode, { nats 
   const isClone = process.env["npm_lifecycle_event"] === "start";
   const command = isClone ? "npm start --" : "npx rollcall serve";
   const suggestions = [
-    [`open ${url}/ in a browser`, "your services, objects, clients and nodes, live"],
+    [`open ${url}/ in a browser`, "your names, groups, services and nodes, live"],
     [
       `${isClone ? "npm run demo --" : "npx rollcall demo"} --shop`,
-      "a sample application on a page of its own, as in the README's picture",
+      "a sample application on a page of its own",
     ],
     [`curl -s -X POST ${url}/v1/sessions`, "opens a session, which can register names and receive messages"],
     [`curl -sN ${url}/v1/watch/names`, "all names, then every change"],

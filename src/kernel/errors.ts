@@ -437,7 +437,7 @@ export class NotHostedError extends RollcallError {
   }
 }
 
-/** The store of an object type, or the release of one of its hosts, lacks an operation on states, or Socket.IO is older than 4.6. Retrying does not help. */
+/** The store of an object type, or the release of one of its hosts, lacks an operation on states, or an optional package is too old. Retrying does not help. */
 export class NotSupportedError extends RollcallError {
   readonly code = "NOT_SUPPORTED";
 }

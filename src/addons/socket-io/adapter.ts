@@ -1,9 +1,10 @@
 import type { Writable } from "node:stream";
-import { Adapter, type BroadcastOptions, type Session as RestoredSession } from "socket.io-adapter";
+import type { BroadcastOptions, Session as RestoredSession } from "socket.io-adapter";
 import { nextMicrotask } from "../../kernel/clock.ts";
 import { getOrCreate } from "../../kernel/get-or-create.ts";
 import { systemClock } from "../web/system-clock.ts";
 import { LazyJoin } from "./awaited-join.ts";
+import { Adapter } from "./base-adapter.ts";
 import { EVENT, flagsOf, type Hub, type Packet, targetOf } from "./hub.ts";
 import type { AdapterStats } from "./mesh.ts";
 import type { Flags } from "./router.ts";

@@ -1,8 +1,9 @@
-import { Adapter, type BroadcastOptions } from "socket.io-adapter";
+import type { BroadcastOptions } from "socket.io-adapter";
 import type { ClusterNode } from "../../index.ts";
 import { getOrCreate } from "../../kernel/get-or-create.ts";
 import { systemClock } from "../web/system-clock.ts";
 import { AwaitedJoins } from "./awaited-join.ts";
+import { Adapter } from "./base-adapter.ts";
 import { encodableFields, encode } from "./codec.ts";
 import { EVERYBODY, LOCAL } from "./journal.ts";
 import { now, type Operation, type Peer } from "./mesh.ts";

@@ -162,7 +162,7 @@ export class BucketFiles {
       (await isWritten("conditions", undefined)) && (await isWritten("conditions", undefined));
     if (ignoresNoneMatch || (await isWritten("conditions", WRONG_ETAG)))
       throw new Error(
-        `The S3 bucket ${this.#label} cannot keep objects, because its server ignores If-Match or If-None-Match. Use one with conditional writes.`,
+        `The S3 bucket ${this.#label} cannot keep objects, because its server ignores If-Match or If-None-Match. Use one with conditional writes. Also check that @aws-sdk/client-s3 is 3.750 or later.`,
       );
     const missing = this.#unusedName();
     this.#refusesMissing = !(await isWritten(missing, WRONG_ETAG));

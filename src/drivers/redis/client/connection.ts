@@ -1,8 +1,8 @@
 import { isIP } from "node:net";
 import type { ConnectionOptions } from "node:tls";
-import { Redis } from "ioredis";
+import * as ioredis from "ioredis";
 import { messageWithoutValue, withoutHostName } from "../../../clients/options.ts";
-import { messageOf } from "../../../kernel/errors.ts";
+import { messageOf, NotSupportedError } from "../../../kernel/errors.ts";
 import type { RedisAddress } from "./address.ts";
 
 // ioredis subclasses `String`, which leaves its prototype in V8's dictionary mode: no string method in the process is inlined any
@@ -29,16 +29,17 @@ export interface ConnectionSettings {
  * commands. All of that is disabled, and each client is used for one connection only, so every command runs at most once.
  */
 export class RedisConnection {
-  readonly #client: Redis;
+  readonly #client: ioredis.Redis;
   readonly #ended: Promise<void>;
   #lastError: string | undefined;
   #isBatching = false;
 
   /** @param onOpen called when the server has accepted the connection, before anything is sent */
   constructor(settings: ConnectionSettings, onOpen: () => void, onEnd: (reason: string) => void) {
+    checkVersion();
     const { address, silentMs, tls } = settings;
     const serverName = isIP(address.host) === 0 ? { servername: address.host.replace(/\.$/, "") } : {};
-    this.#client = new Redis({
+    this.#client = new ioredis.Redis({
       host: address.host,
       port: address.port,
       family: address.family,
@@ -111,6 +112,15 @@ export class RedisConnection {
     this.#client.disconnect();
     return this.#ended;
   }
+}
+
+/** Before 5.4, ioredis ignores `socketTimeout`, so a hung server would go unnoticed. Version 6 has the option `protocol`. */
+function checkVersion(): void {
+  const { defaultOptions, prototype } = Object(ioredis.Redis);
+  if (defaultOptions?.protocol === undefined && prototype?.setSocketTimeout === undefined)
+    throw new NotSupportedError(
+      "This version of ioredis is too old for Rollcall. Install ioredis 5.4 or later.",
+    );
 }
 
 interface CommandResult {

@@ -15,7 +15,8 @@ for (const file of reached) {
   const text = readFileSync(new URL(file), "utf8");
   const copy = new URL(file.slice(ALL.href.length), DIST);
   mkdirSync(new URL(".", copy), { recursive: true });
-  writeFileSync(copy, text);
+  // The compiler spells out this default type argument in inferred types. Before TypeScript 5.7, it is an error.
+  writeFileSync(copy, text.replaceAll(/(Uint8Array|Buffer)<ArrayBufferLike>/g, "$1"));
   for (const [, path] of text.matchAll(/(?:from |import[ (])"(\.[^"]+)\.[jt]s"/g))
     reached.add(new URL(`${path}.d.ts`, file).href);
 }

@@ -28,6 +28,8 @@ type Side<S extends Schemas, W extends "input" | "output"> = {
 /** The topics that a pattern matches. */
 type Topic<P> = P extends `${infer Start}*` ? `${Start}${string}` : P;
 type Send<O> = <E extends keyof O>(event: E, payload: O[E]) => Promise<void>;
+/** Like the built-in `NoInfer`, which TypeScript 5.2 lacks. */
+type Uninferred<T> = [T][T extends unknown ? 0 : never];
 type NoEvents = Record<never, never>;
 type Handlers<U, I extends Schemas, O extends Schemas, M> = {
   [E in keyof I]: (
@@ -205,7 +207,7 @@ export interface Channels<U, A> extends AsyncDisposable {
       /** Runs at every join, rejoin and renewal of the token. Only `true` admits the client. */
       join(context: Context<U, Side<O, "input">, Meta<M, "input">>): Maybe<boolean>;
       /** A handler for each accepted event. Its result is the reply, and must be plain JSON. */
-      on?: H & NoInfer<Handlers<U, I, O, M>>;
+      on?: H & Uninferred<Handlers<U, I, O, M>>;
     } & ([keyof I] extends [never] ? unknown : { on: unknown }) &
       ({ history: true } | { recent?: never }),
   ): Channels<

@@ -1,0 +1,41 @@
+import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
+import { dirname, join } from "node:path";
+
+/** What a sample may use without declaring it. */
+const ASSUMED = `import type * as rollcall from "rollcall";
+type SomeObject = rollcall.ObjectType<object, { add(self: unknown, title: string): number }, {}>;
+declare global {
+  const node: rollcall.ClusterNode, worker: rollcall.Process, other: rollcall.Process, pid: rollcall.Pid;
+  const List: SomeObject, Session: SomeObject, StoredDocument: SomeObject;
+  const { CallFailedError, defineObject }: typeof rollcall;
+  type Resolver = rollcall.Resolver;
+  type Contender = rollcall.Contender;
+}
+`;
+
+/** The `tsconfig.json` that the docs recommend. */
+export function documentedSettings(): { compilerOptions: object } {
+  return JSON.parse(/\{ "compilerOptions".*/.exec(readFileSync("docs/api.md", "utf8"))?.[0] ?? "");
+}
+
+/** Saves each TypeScript sample of these pages as a module in the folder, and returns the files to compile. */
+export function writeDocSamples(pages: readonly string[], folder: string): readonly string[] {
+  const files = new Map([[join(folder, "assumed.ts"), ASSUMED]]);
+  for (const page of pages)
+    for (const [index, [, code = ""]] of [
+      ...readFileSync(page, "utf8").matchAll(/```ts\n(.*?)```/gs),
+    ].entries()) {
+      // That page's fragments are parts of other samples. `CHANNEL_PROGRAMS` has them as whole programs.
+      if (page.endsWith("channels.md") && !code.startsWith("import ")) continue;
+      // A relative import means the page's first sample. `Document` is also a global of browsers.
+      const module = code
+        .replace(/from "\.\/[\w-]+\.js"/, 'from "./sample-1.js"')
+        .replace("host(Document", "host(StoredDocument");
+      files.set(join(folder, page, `sample-${index + 1}.ts`), `${module}export {};\n`);
+    }
+  for (const [file, code] of files) {
+    mkdirSync(dirname(file), { recursive: true });
+    writeFileSync(file, code);
+  }
+  return [...files.keys()];
+}

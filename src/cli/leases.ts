@@ -17,8 +17,13 @@ export function leaseKindOf({ leases, nats }: Environment): LeaseKind | undefine
  */
 export async function openLeases(
   environment: Environment,
-  need: boolean | undefined,
+  need: boolean | "listing" | undefined,
 ): Promise<LeaseStore | undefined> {
+  if (need === "listing") {
+    // A listing asks only the nodes. It must not connect, because the first node on a lease server fixes the settings for all.
+    const store = await openLeases(environment, true);
+    return store && Object.assign(store, { opensLate: true });
+  }
   const kind = need === true ? leaseKindOf(environment) : environment.leases;
   if (need === false || kind === undefined) return undefined;
   try {

@@ -11,7 +11,7 @@ interface OpenNodeOptions {
   /** Overrides the node name from the environment. */
   readonly name?: string | undefined;
   /** Whether the command uses strict names. If omitted, lease servers are used if they are configured. */
-  readonly needsLeases?: boolean | undefined;
+  readonly needsLeases?: boolean | "listing" | undefined;
   /** The log level if the environment sets none. Default: `warn`. */
   readonly logLevel?: LogLevel | undefined;
   /** Aborting this signal cancels startup, or stops the running node. */

@@ -28,7 +28,7 @@ export interface CommandContext {
 }
 
 export interface RunOptions {
-  readonly needsLeases?: boolean;
+  readonly needsLeases?: boolean | "listing";
   /** Suppresses the hint that no other node was found, for long-running commands that may start alone. */
   readonly mayBeAlone?: boolean;
   /** True if other nodes deal with the command's processes. Its node then gets an ordinary name, and the live page shows it. */

@@ -15,7 +15,10 @@ interface Flags extends CommonFlags {
   readonly strict?: boolean;
 }
 
-const UNANSWERED = { silent: "did not answer", unsupported: "runs Rollcall 0.3.0 or earlier" };
+const UNANSWERED = {
+  silent: "did not answer",
+  unsupported: "is still starting, or runs Rollcall 0.3.0 or earlier",
+};
 
 export const addNames: AddCommand = (program, done) => {
   const command = withCommonFlags(program.command("names"))
@@ -26,7 +29,7 @@ export const addNames: AddCommand = (program, done) => {
     .action(async (prefix = "") => {
       const flags = flagsOf<Flags>(command);
       const isStrict = flags.strict === true;
-      const work = runInCluster(flags, { needsLeases: isStrict }, async (context) => {
+      const work = runInCluster(flags, { needsLeases: isStrict && "listing" }, async (context) => {
         if (isStrict) await printStrictNames(context, prefix);
         else printNames(context, prefix);
         return EXIT.ok;

@@ -1,7 +1,9 @@
+import { connect } from "nats";
 import { expect, test } from "vitest";
 import { embeddedBus, startNode } from "../../../src/index.ts";
 import { rollcallInProcess } from "../../support/cli/in-process.ts";
 import { freePort } from "../../support/free-port.ts";
+import { NatsServer } from "../../support/nats-server.ts";
 
 test("`names --strict` lists the holders of strict names by scope and prefix", async () => {
   const port = await freePort();
@@ -29,4 +31,13 @@ test("`names --strict` lists the holders of strict names by scope and prefix", a
     items: [{ name: "lock:2", pid, node: node.id, meta: 8 }],
     unanswered: [],
   });
+});
+
+test("`names --strict` does not create the stream of JetStream leases", async () => {
+  await using nats = await NatsServer.start({ jetstream: true });
+  expect((await rollcallInProcess(["names", "--strict"], { NATS_URL: nats.url })).code).toBe(0);
+  const connection = await connect({ servers: nats.url });
+  const { streams } = await (await connection.jetstreamManager()).getAccountInfo();
+  await connection.close();
+  expect(streams).toBe(0);
 });

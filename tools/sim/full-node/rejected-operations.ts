@@ -66,7 +66,7 @@ export function exceedResourceLimits(
   record.recordCoverage("limits are exhausted");
 }
 
-/** Checks that a stopped node rejects every API call with `BusClosedError`. */
+/** Checks that a stopped node rejects every API call with `BusClosedError`, except for `stop` and `drain`, which may be repeated. */
 export function checkStoppedNodeRejectsCalls(
   record: SimulationRecorder,
   { secondNamespace, simulatedNode, node, presence, processes, pubSub }: TestApp,
@@ -85,7 +85,6 @@ export function checkStoppedNodeRejectsCalls(
     ...{
       call: () => node.call(pid, 1),
       multicall: () => node.multicall([pid], 1),
-      drain: () => node.drain(),
     },
     ...{ settled: () => node.settled(), flushed: () => node.flushed(), scope: () => node.scope("later") },
     ...{ subscribe: () => pubSub.subscribe("t", () => {}), broadcast: () => pubSub.broadcast("t", 1) },

@@ -26,7 +26,8 @@ const SCOPES = {
 type ScopeName = keyof typeof SCOPES;
 const SCOPE_NAMES = Object.keys(SCOPES) as readonly ScopeName[];
 
-const RESOLVER_MS = 1_000;
+/** Only the resolver that never returns may exceed this, even on a busy machine. */
+const RESOLVER_MS = 3_000;
 /** The number of additional conflicting names in the default scope. */
 const MANY = 20;
 

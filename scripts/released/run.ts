@@ -1,0 +1,172 @@
+import { execFileSync, spawnSync } from "node:child_process";
+import {
+  cpSync,
+  existsSync,
+  mkdirSync,
+  readdirSync,
+  readFileSync,
+  renameSync,
+  rmSync,
+  symlinkSync,
+  writeFileSync,
+} from "node:fs";
+import { delimiter, join, relative } from "node:path";
+import { fileURLToPath, pathToFileURL } from "node:url";
+import type { JsonTestResults } from "vitest/reporters";
+import manifest from "../../package.json" with { type: "json" };
+import { documentedSettings, writeDocSamples } from "../../test/support/doc-samples.ts";
+import { ACCEPTED, RELEASE } from "./accepted.ts";
+import { changedDefaults } from "./defaults.ts";
+
+// Checks that programs written for the last release still compile and work. It unpacks that release, replaces its library with the
+// current build, and runs its tests with its own configuration. Arguments select the files whose path contains one of them.
+const ROOT = fileURLToPath(new URL("../..", import.meta.url));
+const FOLDER = join(ROOT, ".tmp", "released");
+const FILTERS = process.argv.slice(2);
+
+/** These import no internals, but test the repository's text and tools, the live page's modules, or need Next.js installed. */
+const LEFT_OUT =
+  /^test\/(style|next|unit\/(bench|sim|addons\/http\/page))\/|\/(bench-growth|real\/bundle|count|erlang-cases|guarantees-covered|guarantees\/doc|model|name-history)\.test/;
+/** These import internals, but check the docs' samples and defaults, or the public types. */
+const INCLUDED = /\/(api-doc|documented-limits|types)\.test/;
+
+interface Difference {
+  readonly file: string;
+  readonly what: string;
+}
+
+const isSelected = (file: string): boolean =>
+  FILTERS.length === 0 || FILTERS.some((part) => file.includes(part));
+const read = (file: string): string => readFileSync(file, "utf8");
+
+unpackRelease();
+const tests = await publicTests();
+const examples = selectedIn("examples", ".ts");
+const pages = selectedIn("docs", ".md");
+const sources = selectedIn("src", ".ts");
+if ([tests, examples, pages, sources].flat().length === 0) {
+  console.error(
+    `No public test, example, doc page or source file of ${RELEASE} matches: ${FILTERS.join(" ")}`,
+  );
+  process.exit(1);
+}
+const defaults = compareDefaults();
+useCurrentBuild();
+report([...defaults, ...checkTypes(), ...runTests()]);
+
+/** Also makes the release's folder the working directory. */
+function unpackRelease(): void {
+  rmSync(FOLDER, { recursive: true, force: true });
+  // A clone, because some of its tests build a still older release from the history.
+  execFileSync("git", ["clone", "--quiet", "--shared", "--no-checkout", ROOT, FOLDER]);
+  process.chdir(FOLDER);
+  if (spawnSync("git", ["checkout", "--quiet", RELEASE]).status !== 0)
+    throw new Error(`Commit ${RELEASE} is not in this copy's history. Use a full Git clone.`);
+  symlinkSync(join(ROOT, "node_modules"), "node_modules", "junction");
+  mkdirSync(".tmp");
+  // The tests look for optional programs in their own `.tmp`.
+  for (const name of readdirSync(".."))
+    if (["bin", "usr"].some((part) => existsSync(join("..", name, part))))
+      symlinkSync(join(ROOT, ".tmp", name), join(".tmp", name), "junction");
+  execFileSync(process.execPath, ["scripts/build.js"], { stdio: "inherit" });
+}
+
+function selectedIn(folder: string, ending: string): readonly string[] {
+  const files = execFileSync("git", ["ls-files", folder], { encoding: "utf8" }).split("\n");
+  return files.filter((file) => file.endsWith(ending) && isSelected(file));
+}
+
+async function publicTests(): Promise<readonly string[]> {
+  const { isPublicOnly } = await import(pathToFileURL("scripts/test-target.ts").href);
+  return selectedIn("test", ".test.ts").filter(
+    (file) => INCLUDED.test(file) || (!LEFT_OUT.test(file) && isPublicOnly(join(FOLDER, file))),
+  );
+}
+
+function compareDefaults(): readonly Difference[] {
+  return sources.flatMap((file) => {
+    const built = file.replace(/^src(.+)\.ts$/, "build$1.js");
+    if (!existsSync(join(ROOT, built))) return [];
+    return changedDefaults(read(built), read(join(ROOT, built))).map((what) => ({ file, what }));
+  });
+}
+
+function useCurrentBuild(): void {
+  rmSync("dist", { recursive: true });
+  // Modules that have since been moved stay, because test helpers take types and constants from them.
+  for (const folder of ["dist", "build", "src", "tools"])
+    cpSync(join(ROOT, folder), folder, { recursive: true });
+  const { scripts } = JSON.parse(read("package.json"));
+  writeFileSync("package.json", JSON.stringify({ ...manifest, scripts }, undefined, 2));
+  // Tests run npm scripts that start with a build, which would replace `dist`.
+  writeFileSync("scripts/build.js", "");
+}
+
+function checkTypes(): readonly Difference[] {
+  const samples = writeDocSamples(pages, ".tmp");
+  // Tests import the entry points from `src`. This gives them the built declarations, as users have them.
+  renameSync("src", ".tmp/src");
+  cpSync("build/types", "src", { recursive: true });
+  writeFileSync("tsconfig.types.json", read("tsconfig.json").replaceAll(/(\.\/src\/[\w-]+)\.ts/g, "$1.d.ts"));
+  // The setup file declares what tests can inject.
+  const setup = tests.length > 0 ? ["test/programs/setup.ts"] : [];
+  const errors = [
+    ...compile([...setup, ...tests, ...examples], { extends: "./tsconfig.types.json", include: [] }),
+    ...compile(samples, documentedSettings()),
+  ];
+  rmSync("src", { recursive: true });
+  renameSync(".tmp/src", "src");
+  return errors;
+}
+
+function compile(files: readonly string[], settings: object): readonly Difference[] {
+  if (files.length === 0) return [];
+  writeFileSync("tsconfig.selected.json", JSON.stringify({ ...settings, files }));
+  const words = ["node_modules/typescript/bin/tsc", "--noEmit", "-p", "tsconfig.selected.json"];
+  const { status, stderr, stdout } = spawnSync(process.execPath, words, { encoding: "utf8" });
+  process.stdout.write(stdout + stderr);
+  const errors = [...stdout.matchAll(/^(?:\.tmp\/)?(\S+)\((\d+),\d+\): error (TS\d+)/gm)];
+  if (status !== 0 && errors.length === 0) throw new Error("The compiler failed.");
+  return errors.map(([, file = "", line, code]) => ({ file, what: `${code} in line ${line}` }));
+}
+
+function runTests(): readonly Difference[] {
+  if (tests.length === 0) return [];
+  const reporters = ["dot", "json", join(ROOT, "scripts/released/unhandled-errors.ts")].map(
+    (name) => `--reporter=${name}`,
+  );
+  const words = ["run", "--mode", "built", ...reporters, "--outputFile.json=.tmp/report.json", ...tests];
+  const env = { ...process.env, PATH: [process.env["PATH"], join(ROOT, ".tmp", "bin")].join(delimiter) };
+  spawnSync(process.execPath, ["node_modules/vitest/vitest.mjs", ...words], { env, stdio: "inherit" });
+  const { testResults }: JsonTestResults = JSON.parse(read(".tmp/report.json"));
+  const failures = tests.flatMap((file) => {
+    const result = testResults.find(({ name }) => relative(name, file) === "");
+    if (result === undefined) return { file, what: "did not run" };
+    const failed = result.assertionResults
+      .filter(({ status }) => status === "failed")
+      .map(({ title }) => title);
+    if (result.message !== "" || (result.status === "failed" && failed.length === 0))
+      failed.push("failed outside its tests");
+    return failed.map((what) => ({ file, what }));
+  });
+  return [...failures, ...JSON.parse(read(".tmp/unhandled-errors.json"))];
+}
+
+function report(differences: readonly Difference[]): void {
+  const label = ({ file, what }: Difference): string => `${file}: ${what}`;
+  const found = differences.map(label);
+  const accepted = Object.entries(ACCEPTED).flatMap(([file, reasons]) =>
+    Object.keys(reasons).map((what) => ({ file, what })),
+  );
+  const unexpected = differences.filter(({ file, what }) => ACCEPTED[file]?.[what] === undefined);
+  const stale = accepted.filter((entry) => isSelected(entry.file) && !found.includes(label(entry)));
+  for (const entry of unexpected) console.log(`DIFFERENT ${label(entry)}`);
+  for (const entry of stale) console.log(`STALE ${label(entry)}`);
+  console.log(
+    `Release ${RELEASE}: ${tests.length} test files, ${examples.length} example files, ${pages.length} doc pages, defaults in ${sources.length} source files.`,
+  );
+  console.log(
+    `Differences: ${unexpected.length} new, ${found.length - unexpected.length} accepted, ${stale.length} stale (scripts/released/accepted.ts).`,
+  );
+  if (unexpected.length + stale.length > 0) process.exitCode = 1;
+}

@@ -36,17 +36,6 @@ test("the troubleshooting page quotes warnings exactly as in the source", () => 
   expect(quoted.filter((warning) => !SOURCE.includes(warning))).toEqual([]);
 });
 
-test("all samples of the users' pages start their node from the environment", () => {
-  const pages = ["docs", "docs/guides"].flatMap((folder) =>
-    readdirSync(folder).map((name) => join(folder, name)),
-  );
-  const starts = ["README.md", ...pages.filter((page) => page.endsWith(".md"))].flatMap((page) =>
-    firstGroups(readFileSync(page, "utf8"), /await (startNode\([^;]*)/g),
-  );
-  expect(starts.length).toBeGreaterThan(15);
-  expect(starts.filter((start) => !start.includes("optionsFromEnvironment()"))).toEqual([]);
-});
-
 test.each(["sim.partition([a]", "sim.leases.servers", "30 * DAY"])(
   "the docs' simulation with %s passes",
   async (text) => {

@@ -1,21 +1,11 @@
 import { readdirSync, readFileSync } from "node:fs";
-import { join } from "node:path/posix";
+import { join } from "node:path";
 import { expect, test } from "vitest";
 
-const GUARANTEES = [
-  ...["A1", "A2", "A3", "A4", "A5"],
-  ...["C1", "C2", "C3", "C4", "C5"],
-  ...["G1", "G2", "G3"],
-  ...["M1", "M2", "M3", "M4"],
-  ...["O1", "O2", "O3", "O4", "O5", "O6"],
-  ...["S1", "S2", "S3"],
-  ...["V1", "V2", "V3", "V4", "V5", "V6", "V7", "V8", "V9", "V10", "V11", "V12"],
-  ...["X1", "X2", "X3"],
-];
+const GUARANTEES = readFileSync("docs/guarantees.md", "utf8").match(/(?<=^- \*\*)[A-Z]\d+(?=\*\*)/gm) ?? [];
 
 /** Returns the guarantees that the tests in this folder are named after. */
-function claimsIn(path: string): readonly string[] {
-  const folder = new URL(path, import.meta.url).pathname;
+function claimsIn(folder: string): readonly string[] {
   const sources = readdirSync(folder, { recursive: true, encoding: "utf8" })
     .filter((file) => file.endsWith(".test.ts"))
     .map((file) => readFileSync(join(folder, file), "utf8"))
@@ -25,6 +15,7 @@ function claimsIn(path: string): readonly string[] {
 }
 
 test("each documented guarantee has a test on real servers that is named after it", () => {
-  const claims = claimsIn("../real/");
+  const claims = claimsIn("test/real");
+  expect(GUARANTEES).toContain("A1");
   expect(GUARANTEES.filter((id) => !claims.includes(id))).toStrictEqual([]);
 });

@@ -3,6 +3,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { parseArgs } from "node:util";
 import { MUTANTS } from "./all.ts";
+import { mutate } from "./bundle.ts";
 import { type DetectionResult, detectMutant } from "./detect.ts";
 import type { Mutant } from "./mutant.ts";
 import { baselineErrorsOf, errorsOf, summaryOf, toRow } from "./report.ts";
@@ -30,6 +31,8 @@ const selected = (values.survivors ? SURVIVORS : MUTANTS).filter(
 );
 // Without this check, a filter that matches no mutant would look like a successful run.
 if (selected.length === 0) exitWithUsageError(`no mutant has ${JSON.stringify(values.only)} in its name`);
+// A patch that no longer applies throws here, and not an hour into the run.
+for (const mutant of [...MUTANTS, ...SURVIVORS]) await mutate(mutant);
 const FOUND_AT_FILE = new URL("found-at.json", import.meta.url);
 const foundAt = JSON.parse(await readFile(FOUND_AT_FILE, "utf8")) as Record<string, number>;
 const folder = await mkdtemp(join(tmpdir(), "rollcall-mutants-"));

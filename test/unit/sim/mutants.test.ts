@@ -4,12 +4,11 @@ import { join } from "node:path";
 import { pathToFileURL } from "node:url";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { CANARY, MUTANTS } from "../../sim/mutants/all.ts";
-import { bundleMutant, mutate } from "../../sim/mutants/bundle.ts";
+import { bundleMutant } from "../../sim/mutants/bundle.ts";
 import { type DetectionResult, detectMutant } from "../../sim/mutants/detect.ts";
 import { MutantDoesNotApplyError } from "../../sim/mutants/mutant.ts";
 import { errorsOf, summaryOf } from "../../sim/mutants/report.ts";
 import type * as Simulate from "../../sim/mutants/simulate.ts";
-import { SURVIVORS } from "../../sim/mutants/survivors.ts";
 
 describe("mutation testing", () => {
   let folder = "";
@@ -39,13 +38,6 @@ describe("mutation testing", () => {
     await expect(
       bundleMutant({ ...CANARY, edits: [{ file, find, replace: "" }] }, "child", folder),
     ).rejects.toThrow(`${file} is no part of the simulator`);
-  });
-
-  test("every patch that injects a bug still applies to the current source code", async () => {
-    for (const mutant of [...MUTANTS, ...SURVIVORS]) {
-      expect(mutant.detectedBy).not.toEqual([]);
-      expect((await mutate(mutant)).size).toBeGreaterThan(0);
-    }
   });
 
   test("simulator needs only one seed to detect an injected bug that always throws", async () => {

@@ -1,14 +1,24 @@
+import { readFileSync } from "node:fs";
 import { availableParallelism } from "node:os";
 import { fileURLToPath } from "node:url";
 import { defineConfig } from "vitest/config";
 import { BaseSequencer, type TestSpecification } from "vitest/node";
 import { SkippedReporter } from "./scripts/skipped.ts";
+import { TEST_PATH } from "./scripts/test-needs.ts";
+import { projectOf } from "./scripts/test-suites.ts";
 import { ENTRY_POINTS, useBuild } from "./scripts/test-target.ts";
 import { TEST_WORKER_FLAGS } from "./test/support/node-flags.ts";
 
 // The `unit` project needs only Node.js and stays fast, so `npm run check` runs it. The `real` project starts servers
 // and OS processes.
 const unit = ["test/unit/**/*.test.ts", "test/style/**/*.test.ts"];
+
+/** What `scripts/test.ts` has selected. Without it, Vitest finds all tests. */
+const { TEST_PLAN } = process.env;
+const plan: { files?: string[]; timeoutMs?: number } = TEST_PLAN
+  ? JSON.parse(readFileSync(TEST_PLAN, "utf8"))
+  : {};
+const planned = (project: string) => plan.files?.filter((file) => projectOf(file) === project);
 
 /**
  * Test files that take 30 s or more start first, so that none runs alone at the end. Files that mostly wait, for an
@@ -45,9 +55,11 @@ const CPU_HEAVY = [
 
 /**
  * Slow unit tests. In a run of both projects they follow all files of `real`, because vitest replaces a worker whenever
- * the project changes. `.ci/run` runs the projects side by side.
+ * the project changes. `scripts/test.ts` runs the projects side by side.
  */
 const LONG_UNIT = [
+  // Its garbage collections are quick only while the heap of the worker is small.
+  "unit/garbage-collection",
   "unit/sim/",
   "unit/features/objects/store-overload",
   "unit/features/objects/moving",
@@ -97,7 +109,7 @@ const server = { deps: { external: [BUILT_FILES, MUTANT_BUNDLES] } };
 const setupFiles = ["test/support/leak-hooks.ts"];
 
 /** These timeouts only stop hanging tests. They are far above the time that any test takes on a busy machine. */
-const TIMEOUTS = { testTimeout: 600_000, hookTimeout: 600_000 };
+const TIMEOUTS = { testTimeout: plan.timeoutMs ?? 600_000, hookTimeout: plan.timeoutMs ?? 600_000 };
 
 export default defineConfig({
   test: {
@@ -113,7 +125,7 @@ export default defineConfig({
           server,
           setupFiles,
           name: "unit",
-          include: unit,
+          include: planned("unit") ?? unit,
           pool: "forks",
           execArgv: [...TEST_WORKER_FLAGS],
           // Reloading the library for each file would take longer than the tests, and its modules have no global state.
@@ -128,7 +140,7 @@ export default defineConfig({
           server,
           setupFiles,
           name: "real",
-          include: ["test/**/*.test.ts"],
+          include: planned("real") ?? ["test/**/*.test.ts"],
           // Next.js takes about 400 MB, so only `npm run test:next` runs its tests.
           exclude: process.env["NEXT_VERSION"] === undefined ? [...unit, "test/next/**"] : unit,
           globalSetup: "test/programs/setup.ts",
@@ -136,8 +148,7 @@ export default defineConfig({
           execArgv: [...TEST_WORKER_FLAGS],
           isolate: false,
           env: {
-            // Debian installs servers in folders that are not on an ordinary user's PATH.
-            PATH: `${process.env["PATH"] ?? ""}:/usr/sbin:/usr/local/bin:/usr/local/sbin`,
+            PATH: TEST_PATH,
             // Each Node.js process would spend 70 ms parsing the extra CA certificates at startup. Tests use their own
             // certificates.
             NODE_EXTRA_CA_CERTS: "",

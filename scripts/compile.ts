@@ -16,9 +16,9 @@ export function compile(configuration: string): Compiled {
   mkdirSync(join(root, ".tmp"), { recursive: true });
   const folder = mkdtempSync(join(root, ".tmp", "compiled-"));
   const remove = (): void => rmSync(folder, { recursive: true, force: true });
-  const compiler = join(root, "node_modules", ".bin", "tsc");
+  const compiler = join(root, "node_modules", "typescript", "bin", "tsc");
   const words = ["-p", join(root, configuration), "--outDir", folder];
-  const { status, stdout, error } = spawnSync(compiler, words, { encoding: "utf8" });
+  const { status, stdout, error } = spawnSync(process.execPath, [compiler, ...words], { encoding: "utf8" });
   if (status !== 0) {
     remove();
     throw new Error(`${configuration} was not compiled:\n${stdout ?? ""}`, { cause: error });

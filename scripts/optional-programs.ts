@@ -1,6 +1,7 @@
 import { spawnSync } from "node:child_process";
-import { mkdirSync, readdirSync, rmSync } from "node:fs";
+import { rmSync } from "node:fs";
 import { join, resolve } from "node:path";
+import { unpackPackages } from "./debian-packages.ts";
 
 /** Programs that some tests need, and that are not installed on the machine: their package, and the oldest version that will do. */
 const PROGRAMS = {
@@ -17,6 +18,7 @@ const PROGRAMS = {
     minor: 20,
     versionArgument: "version",
   },
+  actionlint: { from: "conda-forge", name: "actionlint", major: 1, minor: 7, versionArgument: "-version" },
   // The package of conda-forge has only the server.
   promtool: { from: "Debian", name: "prometheus", major: 2, minor: 42, versionArgument: "--version" },
 } as const;
@@ -26,8 +28,10 @@ export type OptionalProgram = keyof typeof PROGRAMS;
 /** An unreachable package server must not hold the tests up. */
 const QUIETLY = { stdio: "ignore", timeout: 120_000 } as const;
 
-export function isOptional(program: string): program is OptionalProgram {
-  return Object.hasOwn(PROGRAMS, program);
+/** Fetches the missing programs into `.tmp/`, where it can. The tests of the others are skipped. */
+export function provideOptionalPrograms(): void {
+  for (const program of Object.keys(PROGRAMS) as OptionalProgram[])
+    if (findProgram(program) === undefined) installProgram(program);
 }
 
 /** The command that starts the program. Undefined: it is missing or too old. */
@@ -47,12 +51,12 @@ export function findProgram(program: OptionalProgram): string | undefined {
 /** Why the tests that need the program are skipped when it is not found. */
 export function whyMissing(program: OptionalProgram): string {
   const { from, name, major, minor } = PROGRAMS[program];
-  const remedy = from === "Debian" ? "run apt-get update" : "install micromamba";
-  return `${program} ${major}.${minor} or later is not installed. Put it on the PATH, or ${remedy} so that npm test can fetch ${name} from ${from}`;
+  const remedy = from === "Debian" ? "use a system with apt" : "install micromamba";
+  return `${program} ${major}.${minor} or later is not installed. Put it on the PATH, or ${remedy} so that npm run test:all can fetch ${name} from ${from}`;
 }
 
 /** Puts the program into a folder, which needs no rights and starts no service. Does nothing without the package manager. */
-export function installProgram(program: OptionalProgram): void {
+function installProgram(program: OptionalProgram): void {
   const { from, name, major, minor } = PROGRAMS[program];
   const folder = folderOf(program);
   rmSync(folder, { recursive: true, force: true });
@@ -62,13 +66,9 @@ export function installProgram(program: OptionalProgram): void {
     spawnSync("micromamba", ["create", ...options, `${name}>=${major}.${minor}${below}`], QUIETLY);
     return;
   }
-  mkdirSync(folder, { recursive: true });
   // Newer releases have moved the program into a package of its own name.
-  [program, name].some(
-    (one) => spawnSync("apt-get", ["download", one], { ...QUIETLY, cwd: folder }).status === 0,
-  );
-  for (const archive of readdirSync(folder))
-    spawnSync("dpkg-deb", ["--extract", archive, "."], { ...QUIETLY, cwd: folder });
+  unpackPackages([program], folder);
+  if (findProgram(program) === undefined) unpackPackages([name], folder);
 }
 
 function folderOf(program: OptionalProgram): string {

@@ -57,10 +57,19 @@ function importsOf(file: string): readonly string[] {
 
 /** The modules of `src` that a file imports, itself or through helpers, examples and tools. */
 export function sourcesUsedBy(file: string): readonly string[] {
+  return reachedFrom(file).filter((path) => path.startsWith(SOURCES));
+}
+
+/** A file, and the helpers, examples and tools that it imports. */
+export function filesUsedBy(file: string): readonly string[] {
+  return reachedFrom(file).filter((path) => !path.startsWith(SOURCES));
+}
+
+function reachedFrom(file: string): readonly string[] {
   const reached = new Set([file]);
   for (const next of reached)
     if (!next.startsWith(SOURCES)) for (const imported of importsOf(next)) reached.add(imported);
-  return [...reached].filter((path) => path.startsWith(SOURCES));
+  return [...reached];
 }
 
 /** True if a file imports nothing from `src` but entry points and `TEST_INPUTS`. */

@@ -18,7 +18,6 @@ const BROKEN: ModelRun = {
 };
 const EARLY_END: ModelRun = { ...BROKEN, define: ["ACQUISITIONS=2", "JUMPS=1", "ONE_RENEWAL_ENDS_GUARD"] };
 
-// `npm test` provides both programs. Only a direct run of vitest can lack them.
 describeUnless(reason, "the formal model of lease-backed (strict) names", () => {
   test("the Spin model checker finds no violation in the correct lease model", () => {
     const found = search(MODEL, SOUND);

@@ -1,3 +1,5 @@
+// Needs: curl, jq, python3
+
 import { readdirSync, readFileSync } from "node:fs";
 import { cp, readFile, rename, symlink, writeFile } from "node:fs/promises";
 import { join, resolve } from "node:path";

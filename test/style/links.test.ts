@@ -1,5 +1,5 @@
 import { existsSync, readdirSync, readFileSync } from "node:fs";
-import { dirname, join } from "node:path";
+import { dirname, join } from "node:path/posix";
 import { expect, test } from "vitest";
 
 /** The docs that ship in the npm package. npm always includes the README and the license. */
@@ -9,7 +9,9 @@ const INSTALLED =
 const PAGES = [
   ...readdirSync("."),
   ...["docs", "examples", "src"].flatMap((folder) =>
-    readdirSync(folder, { recursive: true, encoding: "utf8" }).map((name) => join(folder, name)),
+    readdirSync(folder, { recursive: true, encoding: "utf8" }).map((name) =>
+      join(folder, name.replaceAll("\\", "/")),
+    ),
   ),
 ].filter((name) => name.endsWith(".md") && !name.includes("node_modules"));
 

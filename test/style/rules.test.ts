@@ -1,5 +1,6 @@
 import { existsSync, readdirSync, readFileSync } from "node:fs";
 import { basename, join } from "node:path/posix";
+import { fileURLToPath } from "node:url";
 import { parseSync } from "vite";
 import { describe, expect, test } from "vitest";
 import { ALLOWED } from "./allowed.ts";
@@ -7,12 +8,12 @@ import { importCycles } from "./import-cycles.ts";
 import { INSIDE, MAX_INSIDE_NAMES, SIDEWAYS } from "./layers.ts";
 import { findViolations, packagesImported, type Violation } from "./rules.ts";
 
-const root = new URL("../../", import.meta.url).pathname;
+const root = fileURLToPath(new URL("../../", import.meta.url));
 
 function sourcesIn(folder: string): readonly { readonly file: string; readonly source: string }[] {
   if (!existsSync(join(root, folder))) return [];
   return readdirSync(join(root, folder), { recursive: true, encoding: "utf8" })
-    .map((file) => join(folder, file))
+    .map((file) => join(folder, file.replaceAll("\\", "/")))
     .filter((file) => file.endsWith(".ts"))
     .sort()
     .map((file) => ({ file, source: readFileSync(join(root, file), "utf8") }));

@@ -1,3 +1,5 @@
+// Needs: openssl
+
 import { execFileSync } from "node:child_process";
 import { existsSync, writeFileSync } from "node:fs";
 import { join } from "node:path";

@@ -1,3 +1,5 @@
+// Needs: chromium
+
 import { existsSync } from "node:fs";
 import { delimiter, join } from "node:path";
 import { type Browser, chromium } from "playwright-core";

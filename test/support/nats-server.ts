@@ -1,3 +1,5 @@
+// Needs: nats-server
+
 import { join } from "node:path";
 import { freePort } from "./free-port.ts";
 import { firstResponse, placeFor, type ServerPlace, ServerProcess } from "./server-process.ts";

@@ -1,4 +1,4 @@
-import { describe } from "vitest";
+import { describe, test } from "vitest";
 import { findProgram, type OptionalProgram, whyMissing } from "../../scripts/optional-programs.ts";
 import { skippedTitle } from "../../scripts/skipped.ts";
 
@@ -12,4 +12,10 @@ export function describeUnless(reason: string | undefined, title: string, tests:
 export function describeWith(name: OptionalProgram, title: string, tests: (command: string) => void): void {
   const command = findProgram(name);
   describeUnless(command === undefined ? whyMissing(name) : undefined, title, () => tests(command ?? name));
+}
+
+/** Defines a test that is skipped on other systems, for example because it uses a loopback address besides 127.0.0.1. */
+export function testOnLinux(title: string, run: () => Promise<void>): void {
+  const isLinux = process.platform === "linux";
+  test.runIf(isLinux)(isLinux ? title : skippedTitle(title, "they need Linux"), run);
 }

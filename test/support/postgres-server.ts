@@ -1,3 +1,5 @@
+// Needs: postgres
+
 import { execFile } from "node:child_process";
 import { existsSync, readdirSync } from "node:fs";
 import { join } from "node:path";

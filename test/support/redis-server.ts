@@ -1,3 +1,5 @@
+// Needs: redis-server
+
 import { Redis } from "ioredis";
 import { firstResponse, placeFor, type ServerPlace, ServerProcess } from "./server-process.ts";
 

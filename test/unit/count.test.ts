@@ -3,7 +3,7 @@ import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
-import { count, type Report } from "../../scripts/count.ts";
+import { count, type Report, summarize } from "../../scripts/count.ts";
 import { skippedLines, skippedTitle } from "../../scripts/skipped.ts";
 
 function reportOf(files: Readonly<Record<string, readonly string[]>>, failed: readonly string[]): Report {
@@ -70,13 +70,24 @@ test("the test run summary lists each failed test and the first line of its erro
   writeFileSync(join(folder, "report.json"), JSON.stringify(report));
   const words = ["--import", "tsx", "scripts/summarize.ts", join(folder, "report.json")];
   const { status, stdout } = spawnSync(process.execPath, words, { encoding: "utf8" });
-  expect(stdout.split("\n").slice(1)).toEqual([
+  expect(stdout.split("\n")).toEqual([
     "FAILED test/a.test.ts > store reads",
     "  Error: lost",
     "FAILED test/b.test.ts, before or around its tests",
     "  No module",
-    "1 passed, 2 failed",
+    expect.stringContaining("1 skipped"),
+    "1 passed, 3 failed",
     "",
   ]);
   expect(status).toBe(1);
+});
+
+test("a skipped file is reported with its reason, and fails only in CI", () => {
+  const skippedFiles = { "a.test.ts": ["they need Linux"], "b.test.ts": ["they need Linux"] };
+  const report: Report = { numPassedTests: 1, numFailedTests: 0, testResults: [], skippedFiles };
+  expect(summarize([report])).toEqual({
+    lines: ["2 test files skipped: they need Linux", "1 passed, 0 failed"],
+    hasPassed: true,
+  });
+  expect(summarize([report], { failsOnSkip: true }).hasPassed).toBe(false);
 });

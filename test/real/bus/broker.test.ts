@@ -6,6 +6,7 @@ import type { BrokerLimits } from "../../../src/bus/embedded/limits.ts";
 import { BusPeer } from "../../support/bus-peer.ts";
 import { eventually } from "../../support/eventually.ts";
 import { freePort } from "../../support/free-port.ts";
+import { testOnLinux } from "../../support/optional.ts";
 
 const disposables: AsyncDisposable[] = [];
 let port: number;
@@ -284,7 +285,7 @@ describe("the embedded broker with misbehaving clients", () => {
     expect(host.texts).toEqual([]);
   });
 
-  test("the embedded broker listens on 127.0.0.1 only", async () => {
+  testOnLinux("the embedded broker listens on 127.0.0.1 only", async () => {
     await startHost();
     const socket = createConnection({ host: "127.0.0.2", port });
     const outcome = await new Promise((resolve) => {

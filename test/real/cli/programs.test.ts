@@ -1,3 +1,5 @@
+// Needs: Linux
+
 import { readFileSync } from "node:fs";
 import { constants } from "node:os";
 import { expect, test } from "vitest";

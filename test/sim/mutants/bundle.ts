@@ -1,9 +1,10 @@
 import { readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
+import { fileURLToPath } from "node:url";
 import { build, type Plugin } from "rolldown";
 import { allEdits, applyEdits, type Mutant } from "./mutant.ts";
 
-const root = new URL("../../../", import.meta.url).pathname;
+const root = fileURLToPath(new URL("../../../", import.meta.url));
 
 /** Returns the mutated source of each file that the mutant changes, keyed by path. */
 export async function mutate(mutant: Mutant): Promise<ReadonlyMap<string, string>> {

@@ -1,4 +1,5 @@
 import { execFileSync } from "node:child_process";
+import { fileURLToPath } from "node:url";
 import { describe, expect, test } from "vitest";
 import { DeterminismGuard } from "../../../tools/sim/async-guard.ts";
 import { NondeterminismError, withDeterminismGuard } from "../../../tools/sim/determinism-guard.ts";
@@ -24,7 +25,7 @@ describe("simulator determinism", () => {
   });
 
   test("simulator produces the same trace for a seed in another OS process", () => {
-    const root = new URL("../../../", import.meta.url).pathname;
+    const root = fileURLToPath(new URL("../../../", import.meta.url));
     const program = `
       import { simulateSeedOrPlan } from "${root}tools/sim/run.ts";
       const prints = ${JSON.stringify(SAMPLE)}.map((seed) => simulateSeedOrPlan(seed)).map(({ traceHash, eventCount }) => traceHash + " " + eventCount);

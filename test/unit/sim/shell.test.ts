@@ -1,5 +1,6 @@
 import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
+import { fileURLToPath } from "node:url";
 import { afterEach, beforeEach, describe, expect, test, vi } from "vitest";
 import { RunningNode } from "../../../src/api/running-node.ts";
 import { type AdmittedFrame, FrameGate } from "../../../src/wire/frame-gate.ts";
@@ -15,7 +16,7 @@ import { SIMULATORS } from "../../../tools/sim/simulators.ts";
 import type { TraceLine } from "../../../tools/sim/state-machine/trace-lines.ts";
 import { repeated } from "../marathon.ts";
 
-const regressions = new URL("../../sim/regressions/", import.meta.url).pathname;
+const regressions = fileURLToPath(new URL("../../sim/regressions/", import.meta.url));
 /** A few seeds are enough, because `test/sim/fresh.test.ts` tries new seeds whenever the source changes. */
 const SEEDS = repeated(6);
 

@@ -1,3 +1,5 @@
+// Needs: POSIX
+
 import { execFile, spawn } from "node:child_process";
 import { randomBytes, randomFillSync, randomInt, randomUUID } from "node:crypto";
 import { once } from "node:events";

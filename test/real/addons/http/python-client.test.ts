@@ -1,3 +1,5 @@
+// Needs: python3
+
 import { type ChildProcess, spawn } from "node:child_process";
 import { afterEach, expect, test } from "vitest";
 import { eventually } from "../../../support/eventually.ts";

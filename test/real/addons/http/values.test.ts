@@ -2,6 +2,7 @@ import { connect } from "node:net";
 import { brotliCompressSync, deflateRawSync, deflateSync, gzipSync } from "node:zlib";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { eventually } from "../../../support/eventually.ts";
+import { testOnLinux } from "../../../support/optional.ts";
 import { type Served, ServiceFixture } from "../../../support/service-fixture.ts";
 import { SocketClient } from "../../../support/socket-client.ts";
 
@@ -229,7 +230,7 @@ describe("behind a proxy", () => {
     expect((await fetch(`${service.url}/livez`)).headers.get("keep-alive")).toBe("timeout=5");
   });
 
-  test("an HTTP service that listens on 127.0.0.2 accepts requests for its own URL", async () => {
+  testOnLinux("an HTTP service that listens on 127.0.0.2 accepts requests for its own URL", async () => {
     const { service } = await fixture.serve({ host: "127.0.0.2" });
     expect((await fetch(`${service.url}/v1/nodes`)).status).toBe(200);
   });

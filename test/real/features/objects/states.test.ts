@@ -1,3 +1,5 @@
+// Needs: curl, jq
+
 import { spawn } from "node:child_process";
 import { createHash } from "node:crypto";
 import { once } from "node:events";

@@ -1,3 +1,4 @@
+import { fileURLToPath } from "node:url";
 import { gzipSync } from "node:zlib";
 import { build, type Rollup } from "vite";
 import { expect, test, vi } from "vitest";
@@ -7,7 +8,7 @@ import { advance, failure, scripted } from "./scripted-server.ts";
 const ignore = () => {};
 
 test("the browser client's bundle is at most 13 kB gzipped and imports nothing", async () => {
-  const input = new URL("../../../../../src/channels-client.ts", import.meta.url).pathname;
+  const input = fileURLToPath(new URL("../../../../../src/channels-client.ts", import.meta.url));
   const { output } = (await build({
     configFile: false,
     logLevel: "silent",

@@ -128,3 +128,26 @@ test("a successful start resets a singleton's backoff and its reported failure",
       await sim.sleep(100);
     }
   }));
+
+test("a job that is a class instance hands its state over twice", () =>
+  onThreeNodes(async (nodes, sim) => {
+    class Job {
+      constructor(readonly starts: number) {}
+
+      stop(): number {
+        return this.starts;
+      }
+    }
+    const seen: number[] = [];
+    const jobs = nodes.map((node) =>
+      node.singleton<number>("job", ({ handed = 0 }) => {
+        seen.push(handed);
+        return new Job(handed + 1);
+      }),
+    );
+    for (const _ of jobs) {
+      await sim.settle();
+      await jobs.find(({ runsHere }) => runsHere)?.leave();
+    }
+    expect(seen).toEqual([0, 1, 2]);
+  }));

@@ -67,8 +67,8 @@ function installProgram(program: OptionalProgram): void {
     return;
   }
   // Newer releases have moved the program into a package of its own name.
-  unpackPackages([program], folder);
-  if (findProgram(program) === undefined) unpackPackages([name], folder);
+  unpackPackages([name], folder);
+  if (findProgram(program) === undefined) unpackPackages([program], folder);
 }
 
 function folderOf(program: OptionalProgram): string {

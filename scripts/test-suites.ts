@@ -57,7 +57,14 @@ const NOT_QUICK = [
   "unit/features/objects/memory-limit.",
   "unit/features/objects/drain-shards.",
   "unit/features/objects/states-json.",
-  "unit/features/objects/eviction-workloads.",
+  "unit/features/objects/states-bulk.",
+  "unit/features/objects/states-lost-host.",
+  "unit/features/objects/eviction-",
+  "unit/features/objects/distant-hosts.",
+  "unit/node/load-shedding.",
+  "unit/node/traffic-growth.",
+  "unit/kernel/tuple-reader.",
+  "unit/monitor/chaos.",
   "unit/testing/long-waits.",
 ];
 

@@ -34,6 +34,9 @@ export const HISTORY_TYPE_PREFIX = "rollcall.history.";
 /** The instances of a service join the group of this prefix and its name. */
 export const SERVICE_GROUP_PREFIX = "services:";
 
+/** An instance is in the group of this prefix instead while its `ready` check fails, so that operators still see it. */
+export const UNREADY_GROUP_PREFIX = "rollcall.unready:";
+
 /**
  * Scope of the names that record who owns each object shard. Exempt from `limits.tableBytes`: they are few, and shards must be
  * able to move while the tables are full.

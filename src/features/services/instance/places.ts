@@ -12,7 +12,6 @@ export interface Waiter {
  * with waiting calls take turns, and a freed place is reserved for the next of them.
  */
 export class Places {
-  running = 0;
   #free: number;
   /** In the order of their turns. */
   readonly #waiters = new Map<NodeId, Waiter>();
@@ -27,13 +26,10 @@ export class Places {
     if (this.#reserved.size > 0) this.#unreserve(node, 1);
     if (this.#free === 0) return false;
     this.#free -= 1;
-    this.running += 1;
     return true;
   }
 
-  /** Frees the place of a method that has ended. */
   give(nowMs: number): void {
-    this.running -= 1;
     this.#free += 1;
     this.#grant(nowMs);
   }

@@ -35,12 +35,20 @@ interface Scenario {
   readonly victims?: number;
   /** How long a read takes at the place with this index. Default: 0. */
   delayMs?(index: number): number;
+  readonly checksUser?: boolean;
   caller(client: Client, place: Place, kind: SystemKind): Part;
 }
 
 const RESTING: Part = { async prepare() {}, async send() {}, async arrived() {}, async clear() {} };
 
-function contest({ peers = ["moleculer", "nats", "pick"], victims = 0, delayMs, caller }: Scenario) {
+function contest(scenario: Scenario) {
+  const {
+    peers = ["moleculer", "nats", "pick"],
+    victims = 0,
+    checksUser = false,
+    delayMs,
+    caller,
+  } = scenario;
   const contestant = (kind: SystemKind): Contestant => ({
     ...DESCRIPTIONS[kind],
     async open(place) {
@@ -51,7 +59,7 @@ function contest({ peers = ["moleculer", "nats", "pick"], victims = 0, delayMs, 
         const instances = INSTANCES[quick ? "quick" : "full"] - victims;
         return caller(keep(await system.connect(host, instances)), place, kind);
       }
-      keep(await system.serve(host, { delayMs: delayMs?.(index) ?? 0, isVictim: false }));
+      keep(await system.serve(host, { delayMs: delayMs?.(index) ?? 0, isVictim: false, checksUser }));
       return RESTING;
     },
   });
@@ -111,6 +119,26 @@ export const serviceRows: readonly Benchmark[] = [
       caller: (client) => ({
         ...RESTING,
         send: ({ items }) => sendInLanes(items, IN_FLIGHT, () => client.read()),
+      }),
+    }),
+  },
+  {
+    name: "service-meta",
+    what: `as service-calls, but each read carries a user in its meta, which one middleware checks`,
+    unit: "calls a second",
+    better: "more",
+    wanted: { ratio: 1.6 },
+    quickAlone: true,
+    items: { full: 100_000, quick: 50 },
+    ...contest({
+      peers: ["moleculer"],
+      checksUser: true,
+      caller: ({ readAs }) => ({
+        ...RESTING,
+        send({ items }) {
+          if (readAs === undefined) throw new Error("this system has no meta");
+          return sendInLanes(items, IN_FLIGHT, (id) => readAs({ user: { id, role: "member" } }));
+        },
       }),
     }),
   },

@@ -1,7 +1,7 @@
 import { Readable } from "node:stream";
 import Moleculer from "moleculer";
 import { until } from "../arrivals.ts";
-import { type Answer, answer, QUESTION, type Question, type System, values } from "./system.ts";
+import { type Answer, answer, checkUser, QUESTION, type Question, type System, values } from "./system.ts";
 
 function createBroker(url: string, options: Moleculer.BrokerOptions = {}): Moleculer.ServiceBroker {
   return new Moleculer.ServiceBroker({
@@ -14,10 +14,21 @@ function createBroker(url: string, options: Moleculer.BrokerOptions = {}): Molec
   });
 }
 
+const userCheck = {
+  name: "userCheck",
+  localAction: (next: (context: Moleculer.Context) => unknown) => (context: Moleculer.Context) => {
+    checkUser(context.meta);
+    return next(context);
+  },
+};
+
 export const moleculer: System = {
-  async serve({ url }, { delayMs, isVictim }) {
+  async serve({ url }, { checksUser, delayMs, isVictim }) {
     // With tracking, stop() waits for running calls. It costs time in each call, so only the victim has it.
-    const broker = createBroker(url, { tracking: { enabled: isVictim } });
+    const broker = createBroker(url, {
+      tracking: { enabled: isVictim },
+      middlewares: checksUser ? [userCheck] : [],
+    });
     broker.createService({
       name: "echo",
       actions: {
@@ -34,6 +45,7 @@ export const moleculer: System = {
     await until(() => broker.registry.getServiceList({ skipInternal: true }).length >= instances);
     return {
       read: () => broker.call<Answer, Question>("echo.read", QUESTION),
+      readAs: (meta) => broker.call<Answer, Question>("echo.read", QUESTION, { meta }),
       stream: (count) => broker.call<Readable, { count: number }>("echo.values", { count }),
       [Symbol.asyncDispose]: () => broker.stop(),
     };

@@ -1,6 +1,6 @@
-import { defineService } from "../../src/index.ts";
+import { defineService, type ServiceAround } from "../../src/index.ts";
 import { until } from "../arrivals.ts";
-import { type Answer, answer, QUESTION, type Question, type System, values } from "./system.ts";
+import { type Answer, answer, checkUser, QUESTION, type Question, type System, values } from "./system.ts";
 
 const SERVICE = "echo";
 const GROUP = "echoes";
@@ -14,14 +14,22 @@ function echoService(delayMs: number) {
   });
 }
 
+const around: ServiceAround = (context, _call, next) => {
+  checkUser(context.meta);
+  return next();
+};
+
 export const services: System = {
-  serve: async (host, { delayMs }) => (await host.node()).serve(echoService(delayMs)),
+  serve: async (host, { checksUser, delayMs }) =>
+    (await host.node()).serve(echoService(delayMs), checksUser ? { around } : {}),
   async connect(host, instances) {
     const node = await host.node();
     await until(() => node.groups.count(`services:${SERVICE}`) >= instances);
-    const echo = node.service(echoService(0));
+    const Echo = echoService(0);
+    const echo = node.service(Echo);
     return {
       read: () => echo.read(QUESTION),
+      readAs: (meta) => node.service(Echo, { meta }).read(QUESTION),
       stream: async (count) => echo.values(count),
       async [Symbol.asyncDispose]() {},
     };

@@ -22,10 +22,14 @@ export interface InstanceSetup {
   readonly delayMs: number;
   /** Whether the instance gets a signal while it has work. */
   readonly isVictim: boolean;
+  /** Whether a middleware passes the `meta` of each call to `checkUser`. */
+  readonly checksUser?: boolean;
 }
 
 export interface Client extends AsyncDisposable {
   read(): Promise<Answer>;
+  /** A read that carries `meta`, which is set anew for each call, as in a request handler. */
+  readAs?(meta: object): Promise<Answer>;
   stream?(count: number): Promise<AsyncIterable<unknown>>;
 }
 
@@ -39,6 +43,10 @@ export interface Answer extends Question {
 }
 
 export const QUESTION: Question = { text: "sixteen letters." };
+
+export function checkUser(meta: object | undefined): void {
+  if (meta === undefined || !("user" in meta)) throw new Error("the call has no user");
+}
 
 /** The read that all systems serve. */
 export function answer({ text }: Question, delayMs: number): Answer | Promise<Answer> {

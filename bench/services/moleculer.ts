@@ -15,7 +15,6 @@ function createBroker(url: string, options: Moleculer.BrokerOptions = {}): Molec
 }
 
 const userCheck = {
-  name: "userCheck",
   localAction: (next: (context: Moleculer.Context) => unknown) => (context: Moleculer.Context) => {
     checkUser(context.meta);
     return next(context);

@@ -15,6 +15,7 @@ import { NatsServer } from "../support/nats-server.ts";
 import type { OsProcess } from "../support/os-process.ts";
 import { PackedArchive } from "../support/packed-archive.ts";
 import { says, textOf, visit } from "../support/page-visit.ts";
+import { PostgresServer } from "../support/postgres-server.ts";
 
 let archive: PackedArchive;
 const followed = new Set<string>();
@@ -344,6 +345,35 @@ follow(
     ];
     await Promise.all(servers.map((server) => server.kill()));
     await interrupt(await login("tablet", "refused: Too many devices."));
+  },
+);
+
+const CHAIN_GUIDE = "docs/guides/chain-services.md";
+
+follow(
+  CHAIN_GUIDE,
+  "the chain passes on logins and errors, and survives a database restart",
+  async (reader) => {
+    await using postgres = await PostgresServer.start();
+    reader.env["DATABASE_URL"] = postgres.url;
+    await writeFile(join(reader.folder, "package.json"), '{ "type": "module" }');
+    await saveFrom(GATEWAY_GUIDE, "tsconfig.json", reader);
+    for (const file of ["schema.sql", "shop.ts", "server.ts", "buy.ts"]) await reader.save(file);
+    await postgres.ask(await readFile(join(reader.folder, "schema.sql"), "utf8"));
+    await reader.run("npx tsc");
+    const servers = await Promise.all(
+      ["checkout", "orders", "stock"].map((name) =>
+        ready(reader.start(`npx tsx server.ts ${name}`), "started"),
+      ),
+    );
+    expect(await reader.run("npx tsx buy.ts wrong-token")).toContain("please log in");
+    expect(await reader.run("npx tsx buy.ts ann-token")).toContain("ann pays 36");
+
+    await postgres.stop();
+    for (const server of servers) await server.says("not ready");
+    await postgres.run();
+    expect(await reader.run("npx tsx buy.ts ann-token")).toContain("only 2 left");
+    await Promise.all(servers.map(interrupt));
   },
 );
 

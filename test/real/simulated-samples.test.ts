@@ -32,6 +32,8 @@ const SCENARIOS: readonly Scenario[] = [
     prints: "an apple costs 12; clearing apple",
   },
   { samples: [["services", "startNode("]], prints: "5; 12" },
+  { samples: [["services", "interface ServiceMeta"]], prints: "acme" },
+  { samples: [["services", "OUT_OF_STOCK"]], prints: "3" },
   { samples: [["objects", "startNode("]], prints: "1; [ 'milk' ]" },
   { samples: [["names", '"lobby"']], use: 'node.call({ name: "lobby" }, 0)', prints: "worker" },
   {

@@ -91,6 +91,7 @@ function servicesIn(node: ClusterNode, groups: readonly string[], reports: Repor
     return {
       name,
       instances: instances.length,
+      unready: instances.filter(({ ready }) => !ready).length,
       concurrency: sumOf(instances, ({ concurrency }) => concurrency),
       ...placesOf(instances),
       ...callsOf(samples.get(name) ?? []),

@@ -17,6 +17,8 @@ import {
   TimeoutError,
   UnauthorizedError,
 } from "../kernel/errors.ts";
+import { definedIn } from "../kernel/refusal.ts";
+import { formatJson } from "./format-values.ts";
 
 /** The exit codes of `rollcall`. They are documented in docs/cli.md, and scripts depend on them. */
 export const EXIT = {
@@ -64,15 +66,17 @@ export function exitCodeOf(error: unknown): number {
 }
 
 /**
- * Returns an error's message. For a failed call it adds the code of the error that the callee threw, and the outcome, which tells
- * whether a retry is safe.
+ * Returns an error's message. For a failed call it adds the code of the error that the callee threw, a defined error's data,
+ * and the outcome, which tells whether a retry is safe.
  */
 export function describeError(error: unknown): string {
   const code: unknown = error instanceof CallFailedError ? Object(error.cause).code : undefined;
+  const data = definedIn(error)?.data;
   const outcome = error instanceof RollcallError ? error.outcome : undefined;
   return (
     messageOf(error) +
     (typeof code === "string" || typeof code === "number" ? ` (code: ${code})` : "") +
+    (data === undefined ? "" : ` (data: ${formatJson(data)})`) +
     (outcome === undefined ? "" : ` (outcome: ${outcome})`)
   );
 }

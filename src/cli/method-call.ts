@@ -3,7 +3,7 @@ import { groupOf } from "../api/inside.ts";
 import type { CallOptions, ClusterNode, Key, ObjectAddress } from "../index.ts";
 import { TimeoutError } from "../kernel/errors.ts";
 import { CommandError, describeError, EXIT } from "./exit-codes.ts";
-import { looksLikeJson, parseMessage, readMessage } from "./message.ts";
+import { looksLikeJson, parseMessage, parseMeta, readMessage } from "./message.ts";
 
 /* What `call` and `send` share to reach the methods of objects and services. */
 
@@ -11,6 +11,7 @@ export interface MethodFlags {
   readonly object?: string;
   readonly service?: boolean;
   readonly key?: string;
+  readonly meta?: string;
 }
 
 /** Adds the arguments and flags that address a method. The command must already have its MESSAGE. */
@@ -19,7 +20,8 @@ export function withMethodFlags(command: Command): Command {
     .argument("[args...]", "with --object or --service, the arguments of the method that the message names")
     .option("--object <type>", "the name is the key of an object of this type")
     .addOption(new Option("--service", "the name is that of a service").conflicts(["object", "strict"]))
-    .option("--key <key>", "with --service, use the instance that this key belongs to");
+    .option("--key <key>", "with --service, use the instance that this key belongs to")
+    .option("--meta <json>", "with --service, a JSON object that the method gets as context.meta");
 }
 
 export function isForMethod({ object, service }: MethodFlags): boolean {
@@ -36,12 +38,14 @@ export async function readMessageFor(
   argument: string | undefined,
   args: readonly string[],
 ): Promise<unknown> {
-  if (flags.key !== undefined && flags.service !== true)
-    throw new CommandError(EXIT.usage, "--key needs --service.");
+  for (const flag of ["key", "meta"] as const)
+    if (flags[flag] !== undefined && flags.service !== true)
+      throw new CommandError(EXIT.usage, `--${flag} needs --service.`);
+  const withMeta = flags.meta === undefined ? undefined : { meta: parseMeta(flags.meta) };
   const message = await readMessage(argument);
   if (isForMethod(flags) && typeof message === "string")
-    return { call: message, args: args.map(parseMessage) };
-  if (args.length === 0) return message;
+    return { call: message, args: args.map(parseMessage), ...withMeta };
+  if (args.length === 0) return withMeta === undefined ? message : { ...Object(message), ...withMeta };
   throw new CommandError(
     EXIT.usage,
     "There are too many arguments. Quote a message that has spaces. Only the name of a method, with --object or --service, takes arguments.",

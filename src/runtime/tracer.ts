@@ -1,4 +1,5 @@
 import type { Logger } from "../kernel/logger.ts";
+import { definedIn } from "../kernel/refusal.ts";
 import { attachSpan, type TracePosition, type WorkSpan } from "../kernel/span-context.ts";
 import type {
   MetricName,
@@ -162,9 +163,9 @@ export class Span implements WorkSpan {
     this.#end(undefined);
   }
 
-  /** @param error undefined if there is only a code */
+  /** A defined error is an answer, so the span ends normally. @param error undefined if there is only a code */
   fail(error: unknown, code = codeOf(error)): void {
-    this.#end({ code, error });
+    this.#end(definedIn(error) === undefined ? { code, error } : undefined);
   }
 
   #end(failure: Parameters<TelemetrySpan["end"]>[0]): void {

@@ -80,6 +80,9 @@ function addServices(add: Collectors, services: () => Series<NodeStats["services
     duration: "Time that a method ran",
   });
   add.gauge("rollcall_service_instances", "Instances on this node", () => valuesOf(services(), "instances"));
+  add.gauge("rollcall_service_unready_instances", "Instances on this node that are not ready", () =>
+    services().map(([labels, { unready = 0 }]) => [labels, unready]),
+  );
   add.gauge("rollcall_service_running", "Methods and streams that run now", () =>
     valuesOf(services(), "running"),
   );

@@ -6,6 +6,8 @@ import {
   NoQuorumError,
   RollcallError,
 } from "../../kernel/errors.ts";
+import { definedIn } from "../../kernel/refusal.ts";
+import { toJson } from "./json.ts";
 
 /** An error response in the format of RFC 9457. `code` is stable; `detail` is for humans. */
 export interface Problem {
@@ -118,6 +120,8 @@ function extraFieldsOf(error: RollcallError): Readonly<Record<string, unknown>> 
   if (error instanceof LimitExceededError) return { limit: error.limit, allowed: error.allowed };
   if (error instanceof CallFailedError && error.cause instanceof Error) {
     const { code, name } = error.cause as Error & { readonly code?: unknown };
+    const data = definedIn(error)?.data;
+    if (data !== undefined) return { cause: { name, code, data: toJson(data) } };
     return { cause: typeof code === "string" ? { name, code } : { name } };
   }
   if (error instanceof NoQuorumError) {

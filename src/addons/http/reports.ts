@@ -71,6 +71,9 @@ export const serviceView = z
       .array(
         z.object({
           node: z.string(),
+          ready: z
+            .boolean()
+            .openapi({ description: "False while its `ready` check keeps calls away from it" }),
           concurrency: count("How many methods the instance runs at once"),
           calls: strings("Its methods that may have side effects"),
           reads: strings("Its methods that are safe to repeat"),

@@ -135,7 +135,7 @@ const service = z
     service: z.string().openapi({ example: "pricing" }),
     key: z.string().optional().openapi({ description: "Calls with the same key go to the same instance" }),
   })
-  .openapi({ description: "A service. The message is { call, args? }, and must not name a stream" });
+  .openapi({ description: "A service. The message is { call, args?, meta? }, and must not name a stream" });
 
 /** The recipient of a message, in exactly one of these forms. */
 const address = oneOf([
@@ -305,9 +305,11 @@ export const problemView = z
         'The name "prices" is held by web-1@0mwqi6o6xhqrpxhn5/3. To wait until it is free, set `wait: true`. To replace that process on purpose, use reregister().',
     }),
     cause: z
-      .object({ name: z.string(), code: z.string().optional() })
+      .object({ name: z.string(), code: z.string().optional(), data: z.unknown().optional() })
       .optional()
-      .openapi({ description: "For CALL_FAILED: the error that the callee threw" }),
+      .openapi({
+        description: "For CALL_FAILED: the error that the callee threw. Only a defined error has `data`",
+      }),
     outcome: z.enum(["none", "unsaved", "unknown"]).optional().openapi({
       description:
         "The outcome of a failed call. none: it has not begun. unsaved: the object's state is as before. unknown: it may have had an effect",

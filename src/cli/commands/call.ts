@@ -61,6 +61,7 @@ export const addCall: AddCommand = (program, done) => {
     "call billing status --strict --timeout-ms 1000",
     "call pricing quote apple --service",
     `call pricing order '{"sku":"apple"}' --service --key user-7`,
+    `call pricing quote apple --service --meta '{"tenant":"acme"}'`,
     "call home todos --object list",
     `call home '{"call":"add","args":["milk"]}' --object list`,
   ]);

@@ -27,9 +27,14 @@ export const addServices: AddCommand = (program, done) => {
 
 function show(output: Output, services: readonly ServiceView[]): void {
   output.table(
-    ["SERVICE", "NODE", "CONCURRENCY"],
+    ["SERVICE", "NODE", "CONCURRENCY", ""],
     services.flatMap(({ instances, service }) =>
-      instances.map(({ concurrency, node }) => [escapeText(service), nameOfNode(node), String(concurrency)]),
+      instances.map(({ concurrency, node, ready }) => [
+        escapeText(service),
+        nameOfNode(node),
+        String(concurrency),
+        ready ? "" : "not ready",
+      ]),
     ),
   );
   if (services.length === 0) return;

@@ -1,5 +1,5 @@
 import { afterAll, beforeAll, expect, test } from "vitest";
-import { defineService } from "../../../src/index.ts";
+import { defineError, defineService } from "../../../src/index.ts";
 import { SingleNodeCluster } from "../../support/cli/cluster.ts";
 import { rollcallInProcess } from "../../support/cli/in-process.ts";
 import { eventually } from "../../support/eventually.ts";
@@ -66,6 +66,8 @@ test.each([
 
 test.each([
   ["--key without --service", "call pricing echo --key a", "--key needs --service"],
+  ["--meta without --service", "call home todos --object list --meta {}", "--meta needs --service"],
+  ["--meta that is not an object", "call pricing echo --service --meta 5", "a plain object"],
   ["--service with --object", "call pricing echo --service --object list", "cannot be used with"],
   ["--service with --strict", "send pricing echo --service --strict", "cannot be used with"],
   ["extra arguments in a message to a registered name", "send printer hello world", "too many arguments"],
@@ -127,4 +129,32 @@ test("the `services` command lists service instances, and each method's kind and
     { service: "pricing", running: 1, instances: [{ node: shop.node.id, concurrency: 8 }] },
   ]);
   expect(await run("services", "lost")).toMatchObject({ code: 3, stderr: 'No node serves "lost".\n' });
+});
+
+test("`call` and `send` pass meta to a service, from the message or from --meta", async () => {
+  const seen: unknown[] = [];
+  const Audit = defineService("audit", { calls: { note: ({ meta }) => seen.push(meta) } });
+  await using _ = shop.node.serve(Audit);
+  await run("call", "audit", '{"call":"note","meta":{"user":1}}', "--service");
+  await run("call", "audit", '{"call":"note"}', "--service", "--meta", '{"user":2}');
+  await run("send", "audit", "note", "--service", "--meta", '{"user":3}');
+  expect(seen).toEqual([{ user: 1 }, { user: 2 }, { user: 3 }]);
+});
+
+test("`call` prints a defined error's code and data", async () => {
+  const SoldOut = defineError<{ left: bigint }>("SOLD_OUT");
+  const take = () => Promise.reject(new SoldOut({ left: 3n }));
+  await using _ = shop.node.serve(defineService("stock", { calls: { take } }));
+  expect(await run("call", "stock", "take", "--service")).toMatchObject({
+    code: 1,
+    stderr: expect.stringContaining('(code: SOLD_OUT) (data: {"left":"3"}) (outcome: unknown)'),
+  });
+});
+
+test("`services` marks an instance that is not ready, and lists its service once", async () => {
+  await using _ = shop.node.serve(Pricing, { concurrency: 2, ready: () => false });
+  expect((await run("services")).stdout.match(/^pricing +web-1.*/gm)).toEqual([
+    expect.stringMatching(/ 8$/),
+    expect.stringMatching(/ 2 +not ready$/),
+  ]);
 });

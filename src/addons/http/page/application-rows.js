@@ -16,7 +16,7 @@ import { nodeName } from "./safe-text.js";
  * @typedef {{ nodeCount: number, firstNodes: string[] }} Places
  * @typedef {Places & { name: string, counted: number, active: number, calls: Counter, errors: Counter, lateErrors: Counter,
  *   meanMs: number | null, p99Ms: number | null }} Called
- * @typedef {Called & { instances: number, concurrency: number }} Service
+ * @typedef {Called & { instances: number, unready: number, concurrency: number }} Service
  * @typedef {Called & { internal: boolean, strict: boolean, stored: boolean, unready: number, missedBy: string[],
  *   failing: { key: string | string[], times: number, reason: string }[] }} ObjectType
  * @typedef {{ name: string, strict: boolean, running: string[], standingBy: string[],
@@ -53,12 +53,12 @@ export function formatRate(perSecond) {
 /**
  * Puts failing entries first and unused ones last. Sorting by the figures themselves would move rows at every poll.
  *
- * @template {Called & { failing?: unknown[] }} T
+ * @template {Called & { failing?: unknown[], unready?: number }} T
  * @param {T[]} entries
  */
 export function byAttention(entries) {
-  const rankOf = (/** @type {T} */ { active, calls, errors, failing = [], nodeCount }) => {
-    if (errors.total > 0 || failing.length > 0 || nodeCount === 0) return 0;
+  const rankOf = (/** @type {T} */ { active, calls, errors, failing = [], nodeCount, unready = 0 }) => {
+    if (errors.total > 0 || failing.length > 0 || unready > 0 || nodeCount === 0) return 0;
     return calls.total + active > 0 ? 1 : 2;
   };
   return [...entries].sort((a, b) => rankOf(a) - rankOf(b));
@@ -99,12 +99,13 @@ export function describeUnanswered(unanswered) {
  * @returns {Row}
  */
 export function describeService(service, maxBucketMs) {
-  const { active, calls, concurrency, instances, name } = service;
+  const { active, calls, concurrency, instances, name, unready } = service;
   const running = active === 0 ? "" : ` · running ${formatCount(active)} of ${formatCount(concurrency)}`;
   return {
     key: `service ${name}`,
     name,
     summary: [`${pluralize(instances, "instance")} `, ...describePlaces(service), running],
+    faults: unready > 0 ? [`${pluralize(unready, "instance")} not ready.`] : [],
     figures: callFigures(service, maxBucketMs),
     trend: calls.perSecond,
   };

@@ -2,7 +2,7 @@
 
 /** The groups of service instances, object hosts, singleton candidates, Socket.IO and channel servers, topics and presence. */
 const INTERNAL_GROUP =
-  /^(?:objects-missed$|(?:services|objects|singleton|socket\.io|rollcall\.channels):|(?:pubsub|presence):[\w-]{1,64}:)/;
+  /^(?:objects-missed$|(?:services|objects|singleton|socket\.io|rollcall\.(?:channels|unready)):|(?:pubsub|presence):[\w-]{1,64}:)/;
 export const SINGLETON_PREFIX = "singleton:";
 const ONE_OFF_PREFIX = "rollcall-cli-";
 

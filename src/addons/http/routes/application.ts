@@ -50,6 +50,7 @@ export const applicationView = z.object({
   services: list("The first 1,000 services, by name", {
     ...calls,
     instances: z.number(),
+    unready: count("Those of `instances` that are not ready"),
     active: count("The methods and streams that run now"),
     concurrency: count("How many may run at once"),
   }),

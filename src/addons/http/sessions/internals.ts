@@ -7,6 +7,7 @@ import {
   SERVICE_GROUP_PREFIX,
   SHARD_SCOPE,
   UNHOSTED_GROUP,
+  UNREADY_GROUP_PREFIX,
 } from "../../../kernel/internal.ts";
 import { quote } from "../../../kernel/quote.ts";
 import { looseFields } from "../../../kernel/unknown-fields.ts";
@@ -45,7 +46,7 @@ const GROUP_KINDS: readonly GroupKind[] = [
     isOwn: (meta) => Boolean(looseFields<"isServer">(meta).isServer),
   },
   {
-    hasName: (group) => group.startsWith(SERVICE_GROUP_PREFIX),
+    hasName: (group) => group.startsWith(SERVICE_GROUP_PREFIX) || group.startsWith(UNREADY_GROUP_PREFIX),
     // Every instance has a private pid.
     isOwn: () => false,
     isReserved: (meta) => isPid(looseFields<"control">(meta).control),

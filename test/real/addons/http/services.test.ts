@@ -1,6 +1,8 @@
 import { spawnSync } from "node:child_process";
 import { afterAll, beforeAll, expect, test } from "vitest";
-import { defineService } from "../../../../src/index.ts";
+import { describeService } from "../../../../src/addons/http/page/application-rows.js";
+import { isInternalGroup } from "../../../../src/addons/http/page/internal.js";
+import { defineError, defineObject, defineService } from "../../../../src/index.ts";
 import { eventually } from "../../../support/eventually.ts";
 import { HttpClient } from "../../../support/http-client.ts";
 import { describeWith } from "../../../support/optional.ts";
@@ -240,4 +242,49 @@ describeWith("promtool", "the metrics of services", (promtool) => {
     const { status, stderr } = spawnSync(promtool, ["check", "metrics"], { input, encoding: "utf8" });
     expect([status, stderr]).toEqual([0, ""]);
   });
+});
+
+test("HTTP and WebSocket clients pass meta to a service", async () => {
+  const seen: unknown[] = [];
+  const Audit = defineService("audit", { calls: { note: ({ meta }) => seen.push(meta) } });
+  await using _ = there.node.serve(Audit);
+  const request = { to: { service: "audit" }, message: { call: "note", meta: { user: "ann" } } };
+  using socket = await SocketClient.connect(here.service.url);
+  for (const how of ["call", "send"]) {
+    await post(how, request.to, request.message);
+    await socket.ask(how, request);
+  }
+  await eventually(() => seen.length === 4);
+  expect(seen).toEqual(Array(4).fill({ user: "ann" }));
+});
+
+test("a problem has the code and data of a defined error from a service, object or process", async () => {
+  const SoldOut = defineError<unknown[]>("SOLD_OUT");
+  const take = () => Promise.reject(new SoldOut([3n, new Date(0), Buffer.from("a")]));
+  there.node.serve(defineService("stock", { calls: { take } }));
+  there.node.host(defineObject("shelf", { state: () => ({}), calls: { take } }));
+  const { pid } = there.node.spawn(take);
+  const data = [{ $bigint: "3" }, { $date: "1970-01-01T00:00:00.000Z" }, { $bytes: "YQ==" }];
+  const problem = { status: 502, code: "CALL_FAILED", cause: { name: "Error", code: "SOLD_OUT", data } };
+  using socket = await SocketClient.connect(here.service.url);
+  for (const to of [{ service: "stock" }, { object: "shelf", key: "a" }, { pid }]) {
+    expect((await post("call", to, { call: "take" })).body).toMatchObject(problem);
+    expect((await socket.ask("call", { to, message: { call: "take" } })).error).toMatchObject(problem);
+  }
+});
+
+test("reports, metrics and the page show an unready instance, whose group is internal", async () => {
+  await using _ = there.node.serve(defineService("cold", {}), { ready: () => false });
+  const { client } = there;
+  expect((await client.get("/v1/services/cold")).body).toMatchObject({ instances: [{ ready: false }] });
+  expect(await metricsOf(there)).toContain('\nrollcall_service_unready_instances{service="cold"} 1\n');
+  const services = (await client.get("/v1/application")).body["services"] as Parameters<
+    typeof describeService
+  >[0][];
+  expect(services.flatMap((service) => describeService(service, 1).faults)).toEqual([
+    "1 instance not ready.",
+  ]);
+  const group = "rollcall.unready:cold";
+  expect(isInternalGroup(group)).toBe(true);
+  expect((await client.ask("POST", `/v1/groups/${group}/publish`, { message: 1 })).status).toBe(403);
 });

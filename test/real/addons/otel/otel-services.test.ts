@@ -1,6 +1,13 @@
+import { inspect } from "node:util";
 import { SpanKind, SpanStatusCode, trace } from "@opentelemetry/api";
 import { expect, test } from "vitest";
-import { defineService, type Logger, serviceNamed } from "../../../../src/index.ts";
+import {
+  defineError,
+  defineObject,
+  defineService,
+  type Logger,
+  serviceNamed,
+} from "../../../../src/index.ts";
 import { openTelemetry } from "../../../../src/otel.ts";
 import { Shells } from "../../../support/shells.ts";
 import { exporter, own, paths, pointsOf, useSdk } from "./sdk.ts";
@@ -173,4 +180,40 @@ test("a service's warnings about failed messages and slow methods carry the requ
       .find((span) => span.name === name)
       ?.spanContext().traceId ?? expect.fail();
   expect(traceIds).toEqual([traceOf("pricing/refund"), traceOf("slow/wait")]);
+});
+
+test("a defined error is no failure in the spans and metrics of services, objects and processes", async () => {
+  const { a, b, shells } = await start();
+  const SoldOut = defineError("SOLD_OUT");
+  const take = () => Promise.reject(new SoldOut());
+  b.serve(defineService("stock", { calls: { take } }));
+  b.host(defineObject("shelf", { state: () => ({}), calls: { take } }));
+  await shells.run(1_000);
+  for (const to of [{ service: "stock" }, { object: "shelf", key: "a" }, b.spawn(take).pid])
+    await expect(shells.until(a.call(to, { call: "take" }))).rejects.toBeInstanceOf(SoldOut);
+  const spans = exporter.getFinishedSpans().filter(({ kind }) => kind !== SpanKind.INTERNAL);
+  expect(spans.map(({ events, status }) => [status.code, events])).toEqual(
+    Array(6).fill([SpanStatusCode.UNSET, []]),
+  );
+  expect(JSON.stringify([a.stats(), b.stats()])).not.toMatch(/SOLD_OUT|CALL_FAILED/);
+});
+
+test("meta appears in no span or log line", async () => {
+  const lines: unknown[] = [];
+  const log = (...line: unknown[]) => void lines.push(line);
+  const { a, shells } = await start({ debug: log, info: log, warn: log, error: log });
+  for (const call of ["order", "refund", "lost"]) {
+    const message = { call, meta: { token: "hunter2" } };
+    a.send({ service: "pricing" }, message);
+    a.call({ service: "pricing" }, message).catch(log);
+  }
+  await shells.run(6_000);
+  const spans = exporter
+    .getFinishedSpans()
+    .map(({ attributes, events, status }) => [attributes, events, status]);
+  for (const written of [lines, spans]) {
+    const text = inspect(written, { depth: null, maxArrayLength: null });
+    expect(text).toContain("too late");
+    expect(text).not.toContain("hunter2");
+  }
 });

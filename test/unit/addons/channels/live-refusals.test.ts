@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { z } from "zod";
-import { checked, defineObject } from "../../../../src/index.ts";
+import { checked, defineError, defineObject } from "../../../../src/index.ts";
 import { serveWithoutSockets } from "../../../support/channels-connection.ts";
 import { Shells } from "../../../support/shells.ts";
 
@@ -8,6 +8,9 @@ const Notes = defineObject("notes", {
   state: () => ({ texts: [] as string[] }),
   calls: {
     add: checked(z.object({ text: z.string() }), ({ state }, { text }) => void state.texts.push(text)),
+    fail: checked(z.string(), (_, code) => {
+      throw new (defineError<string>(code, () => "Not today."))("secret");
+    }),
   },
   reads: {
     texts({ texts }) {
@@ -25,7 +28,7 @@ async function serve() {
   await shells.run(1_000);
   // With this limit, one large call makes the connection refuse the next large one.
   const served = serveWithoutSockets(node, { limits: { largeBytesPerSecond: 1_000 } });
-  served.app.live("notes:*", Notes, { join: () => true, read: "texts", calls: ["add"] });
+  served.app.live("notes:*", Notes, { join: () => true, read: "texts", calls: ["add", "fail"] });
   const join = async () => {
     const { send, transport } = served.connect({ id: "ann" }, true);
     const ask = async (event: string, payload: object) => {
@@ -62,3 +65,16 @@ test("clients receive the error message when an object refuses to let them read 
   expect(await ask("call", { name: "add", input: { text: "lock" } })).toContainEqual(refused);
   expect((await join()).frames).toContainEqual(refused);
 });
+
+test.each([
+  ["REFUSED", { code: "REFUSED", message: "Not today." }],
+  ["SOLD_OUT", {}],
+])(
+  "clients see only the message of a defined refusal, and no other defined error: %s",
+  async (code, shown) => {
+    const { ask } = await (await serve()).join();
+    expect(await ask("call", { name: "fail", input: code })).toEqual([
+      ["1", "2", "notes:1", "phx_reply", { status: "error", response: { outcome: "unsaved", ...shown } }],
+    ]);
+  },
+);

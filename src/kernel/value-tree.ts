@@ -62,6 +62,7 @@ export class TreeEncoder {
   }
 
   #container(value: object): boolean {
+    if (this.#walk.mayReplace(value)) return false;
     const prototype: unknown = Object.getPrototypeOf(value);
     if (prototype === Object.prototype) return this.#object(value as Readonly<Record<string, unknown>>);
     if (prototype === Array.prototype && Array.isArray(value)) return this.#array(value);

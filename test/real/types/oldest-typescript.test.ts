@@ -13,11 +13,25 @@ const require = createRequire(import.meta.url);
 /** Files that assert what compiles and what does not. `npm run types` checks them with the current compiler. */
 const TYPE_TESTS = [
   "test/real/types/hand-made-contexts.ts",
+  "test/real/types/service-chains.ts",
   "test/unit/addons/channels/client/types.test.ts",
   "test/unit/addons/channels/types.test.ts",
   "test/unit/features/objects/types.test.ts",
   "test/unit/node/handle-types.test.ts",
 ];
+
+/** Not among the type tests, because the augmentation would apply to every file of `npm run types`. */
+const AUGMENTED_META = `
+import { type ClusterNode, defineService } from "rollcall";
+declare module "rollcall" {
+  interface ServiceMeta { shard: number }
+}
+declare const node: ClusterNode;
+const Shards = defineService("shards", { reads: { own: ({ meta }) => meta?.shard } });
+node.service(Shards, { meta: { shard: 1 } }).own() satisfies Promise<number | undefined>;
+// @ts-expect-error
+node.service(Shards, { meta: { shard: "1" } });
+`;
 
 /** Returns the errors in these files and in Rollcall's declarations, which `skipLibCheck` would hide. Other packages are not checked. */
 function compile(files: readonly string[]): string {
@@ -57,6 +71,7 @@ test("declarations, doc samples and hand-made contexts compile on TypeScript 5.2
     const code = readFileSync(file, "utf8").replaceAll(/"[./]+src\/([\w-]+)\.ts"/g, '"../../dist/$1.js"');
     return programs.write(file.replaceAll("/", "-"), code.replace('"vitest"', '"./vitest.js"'));
   });
+  typeTests.push(programs.write("augmented-meta.ts", AUGMENTED_META));
   expect(compile([...entryPoints, ...samples, ...channels, ...typeTests])).toBe("");
 });
 

@@ -74,7 +74,7 @@ export const SERVICES: readonly Mutant[] = [
     [INVARIANT_DRAIN_ENDS_PROMPTLY],
     300,
     INSTANCE,
-    'if (this.#phase !== "open" && this.places.running === 0) this.#idle.resolve();',
+    'if (this.#phase !== "open" && this.running === 0) this.#idle.resolve();',
     "",
   ),
   {

@@ -81,7 +81,7 @@ export const WIRE: readonly Mutant[] = [
     edits: [
       {
         file: "src/node/inbox.ts",
-        find: "this.#pendingReplies.get(node)?.get(message.call)?.cancel(monotonicNow(this.#options.core.clock));",
+        find: "?.cancel(monotonicNow(this.#options.core.clock), message.isSuperseded)",
         replace: "",
       },
     ],

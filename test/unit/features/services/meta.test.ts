@@ -1,0 +1,90 @@
+import { expect, test } from "vitest";
+import { defineService, type ServiceContext } from "../../../../src/index.ts";
+import { collect, ServiceCluster } from "./cluster.ts";
+
+const Echo = defineService("echo", {
+  calls: {
+    meta: ({ meta }) => meta,
+    has: (context) => "meta" in context,
+    isFrozen: ({ meta }) => meta !== undefined && Object.isFrozen(meta),
+    length: (_, text: string) => text.length,
+  },
+  streams: { metas: ({ meta }) => [meta] },
+});
+
+test("meta reaches calls, both runs of a read, streams and one-way messages", async () => {
+  const cluster = new ServiceCluster("meta");
+  const seen: unknown[] = [];
+  const note = ({ meta }: ServiceContext, ...args: string[]) => seen.push([meta, ...args]);
+  const Notes = await cluster.open("ab", () =>
+    defineService("notes", {
+      calls: { note },
+      reads: { slow: (context) => cluster.sleep(note(context, "read") === 1 ? 2_000 : 1) },
+      streams: { list: (context) => [note(context, "stream")] },
+    }),
+  );
+  const meta = { tenant: "acme" };
+  const notes = cluster.caller.service(Notes, { meta });
+  await cluster.until(notes.slow());
+  await cluster.until(notes.note("call"));
+  await cluster.until(collect(notes.list()));
+  await cluster.until(cluster.caller.call({ service: "notes" }, { call: "note", args: ["address"], meta }));
+  cluster.caller.send({ service: "notes" }, { call: "note", args: ["one-way"], meta });
+  await cluster.run(2_000);
+  expect(seen).toEqual(["read", "read", "call", "stream", "address", "one-way"].map((way) => [meta, way]));
+});
+
+test("nested calls and streams merge their meta over what arrived", async () => {
+  const cluster = new ServiceCluster("merge");
+  await cluster.open("a", () => Echo);
+  const Front = defineService("front", {
+    calls: {
+      pass(context) {
+        context.meta = { tenant: "assigned" };
+        const own = context.service(Echo, { meta: { user: { id: 2 } } });
+        return Promise.all([context.service(Echo).meta(), own.meta(), collect(own.metas())]);
+      },
+    },
+  });
+  await cluster.add("front", Front);
+  const meta = { tenant: "acme", user: { id: 1, isAdmin: true } };
+  const merged = { tenant: "acme", user: { id: 2 } };
+  expect(await cluster.until(cluster.caller.service(Front, { meta }).pass())).toEqual([
+    meta,
+    merged,
+    [merged],
+  ]);
+});
+
+test("meta is copied by service(), arrives frozen, and is absent by default", async () => {
+  const cluster = new ServiceCluster("copy");
+  await cluster.open("a", () => Echo);
+  const meta = { at: new Date(1) };
+  const echo = cluster.caller.service(Echo, { meta });
+  meta.at.setTime(2);
+  const answers = Promise.all([echo.meta(), echo.isFrozen(), cluster.caller.service(Echo).has()]);
+  expect(await cluster.until(answers)).toEqual([{ at: new Date(1) }, true, false]);
+});
+
+test("service() refuses meta that is not a small plain object", async () => {
+  const node = await new ServiceCluster("invalid").start("a");
+  for (const meta of [null, "acme", [], new Map(), new (class User {})(), { log() {} }])
+    expect(() => node.service(Echo, { meta: meta as object })).toThrow(
+      expect.objectContaining({ code: "INVALID_ARGUMENT" }),
+    );
+  expect(() => node.service(Echo, { meta: { text: "x".repeat(8_192) } })).toThrow("metadataBytes");
+});
+
+test.each([1_024, 524_288])(
+  "meta does not count toward a limits.messageBytes of %i",
+  async (messageBytes) => {
+    const cluster = new ServiceCluster("sizes");
+    const options = { limits: { messageBytes } };
+    const server = await cluster.start("a", options);
+    server.serve(Echo);
+    for (const node of [server, await cluster.start("caller", options)]) {
+      const echo = node.service(Echo, { meta: { text: "x".repeat(8_180) } });
+      expect(await cluster.until(echo.length("x".repeat(messageBytes)))).toBe(messageBytes);
+    }
+  },
+);

@@ -10,6 +10,7 @@ import {
   Budget,
   backoffMs,
   CHECK_MS,
+  nextTask,
   REFUSED_MS,
   slowBackoffMs,
   stopwatch,
@@ -226,7 +227,7 @@ export class Connection implements LinkOwner {
     if (this.#overlap) this.#overlap.received(link, frame);
     else if (link === this.#link) this.members.get(frame.topic)?.receive(frame);
     // Later, so that the rest of the poll's frames is not lost.
-    if (this.#isUpgrading) void Promise.resolve().then(() => this.#upgradeIfQuiet());
+    if (this.#isUpgrading) void nextTask().then(() => this.#upgradeIfQuiet());
   }
 
   ended(link: SocketLink, code?: number): void {

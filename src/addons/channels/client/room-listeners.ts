@@ -1,110 +1,91 @@
 import { notify } from "./listeners.ts";
-import { Damper } from "./timing.ts";
+import { Budget, Timer } from "./timing.ts";
 
-/**
- * A new `reset` listener that replaces one with the same code is a remounted component, or an effect that runs at every render.
- * They look alike. The former needs a `reset`, and each one makes the latter render again. So none is dropped, but while
- * replacements follow within `quietMs`, the pauses grow so fast that such a page loads 9 times in its first hour. A person who
- * remounts a list every few seconds is slower than that, and never waits.
- */
-const SWAPS = { growth: 4, maxMs: 86_400_000, quietMs: 2_000 };
+/** Further replays wait, because a `reset` can make a page render, and a render can add a `reset` listener. */
+const REPLAYS = { eachMs: 2_000, burstMs: 6_000 } as const;
 
 export type Message = readonly [event: string, payload: object];
-type Listener = (payload: object) => void;
 
-/** The place of a listener. One that is removed passes it on to the next with its event and code in the same turn. */
-interface Slot {
+interface Entry {
   readonly event: string;
-  /** The event and the source text of the listener. */
-  readonly key: string;
-  listener?: Listener | undefined;
+  readonly listener: (payload: object) => void;
+  awaitsReplay?: boolean;
 }
 
-/** The event listeners of a room. Those that come after its `reset` are given what a first join would bring. */
+/** The event listeners of a room. A new `reset` listener, and those added in its turn, get what a first join would bring. */
 export class RoomListeners {
   /** The `reset`, and the recent messages. Empty before a `reset`. */
   opening: Message[] = [];
-  readonly #slots = new Set<Slot>();
-  /** The slots that wait for the opening. */
-  readonly #late = new Set<Slot>();
-  readonly #catchUps = new Damper(() => this.catchUp());
-  /** The slots that have changed in this turn, each with the listener that it had before. */
-  readonly #changed = new Map<Slot, Listener | undefined>();
-  /** The slots that wait for the opening after a replacement. They get messages meanwhile, since each may cause a render. */
-  readonly #owed = new Set<Slot>();
-  readonly #swaps = new Damper(() => this.#reopen(), SWAPS);
+  readonly #entries = new Set<Entry>();
+  /** The entries at the start of this turn, if it has changed them. */
+  #before: Set<Entry> | undefined;
+  readonly #replays = new Budget();
+  readonly #timer = new Timer();
 
   /** @param release called once, when the listener is removed */
-  add(event: string, listener: Listener, release: () => void): () => void {
-    const key = event + listener;
-    const vacant = [...this.#changed.keys()].find((each) => each.key === key && !each.listener);
-    const slot = vacant ?? { event, key };
-    let isGone = false;
-    this.#slots.add(slot);
-    this.#fill(slot, listener);
-    if (!vacant) this.#addLate(slot);
+  add(event: string, listener: Entry["listener"], release: () => void): () => void {
+    const entry = { event, listener };
+    this.#beginTurn();
+    this.#entries.add(entry);
     return () => {
-      if (isGone) return;
-      isGone = true;
-      this.#fill(slot);
-      release();
+      this.#beginTurn();
+      if (this.#entries.delete(entry)) release();
     };
   }
 
   restart(): void {
     this.opening = [];
-    this.#late.clear();
-    this.#catchUps.cancel();
-    this.#owed.clear();
-    this.#swaps.cancel();
+    this.#before = undefined;
+    this.#stopWaiting();
   }
 
-  catchUp(): void {
-    if (this.#late.size === 0) return;
-    const late = [...this.#late];
-    this.#late.clear();
-    this.emit(this.opening, late);
+  /** Replays the opening to the listeners that wait for it, now or after the pause. */
+  catchUp(skipsPause = false): void {
+    this.#endTurn();
+    const entries = [...this.#entries];
+    if (!entries.some(({ awaitsReplay }) => awaitsReplay)) return;
+    const waitMs = this.#replays.take(REPLAYS.eachMs, REPLAYS.burstMs);
+    if (waitMs > 0 && !skipsPause) this.#timer.set(waitMs, () => this.catchUp());
+    else {
+      const others = new Set(entries.filter(({ awaitsReplay }) => !awaitsReplay));
+      this.#stopWaiting();
+      this.emit(this.opening, others);
+    }
   }
 
-  emit(messages: readonly Message[], slots = [...this.#slots]): void {
+  emit(messages: readonly Message[], except?: ReadonlySet<Entry>): void {
     // A listener that closes or reconnects the client replaces the opening.
     const { opening } = this;
-    for (const [name, payload] of messages)
-      for (const { event, listener } of slots)
-        if (listener && name === event && this.opening === opening) notify(listener, payload);
+    for (const [event, payload] of messages)
+      for (const entry of [...this.#entries].filter((each) => each.event === event && !except?.has(each)))
+        if (this.#entries.has(entry) && this.opening === opening) notify(entry.listener, payload);
   }
 
-  #addLate(slot: Slot): void {
-    if (!this.opening.some(([name]) => name === slot.event)) return;
-    this.#late.add(slot);
-    this.#catchUps.ask();
+  #stopWaiting(): void {
+    for (const entry of this.#entries) entry.awaitsReplay = false;
+    this.#timer.clear();
   }
 
-  #fill(slot: Slot, listener?: Listener): void {
-    if (this.#changed.size === 0) void Promise.resolve().then(() => this.#endTurn());
-    if (!this.#changed.has(slot)) this.#changed.set(slot, slot.listener);
-    slot.listener = listener;
+  #beginTurn(): void {
+    if (this.#before || this.opening.length === 0) return;
+    this.#before = new Set(this.#entries);
+    void Promise.resolve().then(() => this.#endTurn());
   }
 
   #endTurn(): void {
-    const fresh = [...this.#changed].filter(([{ listener }, former]) => listener && listener !== former);
-    for (const [slot] of this.#changed)
-      if (!slot.listener) for (const set of [this.#slots, this.#owed]) set.delete(slot);
-    this.#changed.clear();
-    const resets = fresh.filter(([{ event }]) => event === "reset");
-    if (resets[0] && this.opening[0])
-      for (const [slot, former] of fresh)
-        if (resets.some(([, each]) => each)) this.#owed.add(slot);
-        else if (former) this.#addLate(slot);
-    if (this.#owed.size > 0) this.#swaps.ask();
-    else this.#swaps.cancel();
-  }
-
-  #reopen(): void {
-    const slots = [...this.#owed];
-    this.#owed.clear();
-    // A `reset` may empty a list that only an older listener can fill again.
-    const needsAll = this.opening[1] && slots.every(({ event }) => event === "reset");
-    this.emit(this.opening, needsAll ? undefined : slots);
+    const before = this.#before;
+    if (!before) return;
+    this.#before = undefined;
+    const added = [...this.#entries].filter((entry) => !before.has(entry));
+    const removed = [...before].filter((entry) => !this.#entries.has(entry));
+    const hasNewReset = added.some(
+      ({ event, listener }) => event === "reset" && !removed.some((each) => each.listener === listener),
+    );
+    // A render may replace a listener before its replay.
+    for (const entry of added)
+      entry.awaitsReplay =
+        hasNewReset || removed.some((each) => each.awaitsReplay && each.event === entry.event);
+    if (![...this.#entries].some((each) => each.awaitsReplay && each.event === "reset")) this.#stopWaiting();
+    else this.#timer.set(0, () => this.catchUp());
   }
 }

@@ -55,7 +55,8 @@ export class RoomTopic extends Topic {
     const listeners = this.#listeners;
     // The cursor goes too. If this `reset` is skipped, the next join must bring another.
     if (event === "reset") this.forget();
-    else listeners.catchUp();
+    // A listener that got this message during the pause would get it again with the recent ones.
+    else listeners.catchUp(cursor !== undefined && this.#recent > 0);
     if (!this.isJoined) return;
     if (cursor !== undefined) {
       this.#hasSkipped ||= this.isIdle;

@@ -57,6 +57,8 @@ export function stopwatch(): () => number {
   return () => Math.ceil(Math.max(Date.now() - wallMs, performance.now() - monotonicMs));
 }
 
+export const nextTask = (): Promise<void> => new Promise((resolve) => setTimeout(resolve));
+
 /** Holds at most one timeout. */
 export class Timer {
   #timeout: ReturnType<typeof setTimeout> | undefined;
@@ -94,8 +96,8 @@ export class Budget {
   }
 }
 
-/** Each further pause is `growth` times as long, up to `maxMs`. The series ends if nothing is asked for `quietMs` after a run. */
-const PAUSE_MS = 250;
+/** The pauses double from `first` to `last`. The series ends if nothing is asked for `last` after a run. */
+const PAUSE_MS = { first: 250, last: 2_000 } as const;
 
 /**
  * Runs a task in a later turn, and ever more seldom while it is asked for again and again. What the task shows can make a page
@@ -107,20 +109,16 @@ export class Damper {
   #pauseMs = 0;
   #isDue = false;
 
-  constructor(
-    private readonly task: () => void,
-    private readonly pace = { growth: 2, maxMs: 2_000, quietMs: 2_000 },
-  ) {}
+  constructor(private readonly task: () => void) {}
 
   ask(): void {
     if (this.#isDue) return;
     this.#isDue = true;
-    const { growth, maxMs, quietMs } = this.pace;
-    if (this.#idleMs() > quietMs) this.#pauseMs = 0;
+    if (this.#idleMs() > PAUSE_MS.last) this.#pauseMs = 0;
     this.#timer.set(Math.max(0, this.#pauseMs - this.#idleMs()), () => {
       this.#isDue = false;
       this.#idleMs = stopwatch();
-      this.#pauseMs = Math.min(growth * this.#pauseMs || PAUSE_MS, maxMs);
+      this.#pauseMs = Math.min(2 * this.#pauseMs || PAUSE_MS.first, PAUSE_MS.last);
       this.task();
     });
   }

@@ -1,4 +1,4 @@
-import { CHECK_MS } from "./timing.ts";
+import { CHECK_MS, nextTask } from "./timing.ts";
 import type { ConnectOptions } from "./types.ts";
 
 /** Carries text frames. After `close`, its events may still fire and must be ignored. */
@@ -120,7 +120,12 @@ export class LongPoll implements Transport {
       do {
         answer = await this.#request();
         this.#session = answer.token ?? this.#session;
-        for (const text of answer.messages ?? []) this.#events.received(text);
+        // As with a WebSocket, each frame has its own task, so code that awaits a reply runs before the next frame.
+        // The timers start together, because a background tab would delay each one of a chain by a second.
+        const deliveries = (answer.messages ?? []).map((text, index) =>
+          (index === 0 ? Promise.resolve() : nextTask()).then(() => this.#events.received(text)),
+        );
+        await Promise.all(deliveries);
       } while (answer.status === 200 || answer.status === 204);
     } else if (answer.reason === "refused")
       this.#events.received(JSON.stringify([null, null, "phoenix", "refused", { message: answer.message }]));

@@ -36,10 +36,10 @@ export type Room<R> = R extends { input: infer I; emits: infer O; on: infer H }
   ? Handle<PresencesOf<R>> & {
       /**
        * Listens to an event, and returns a function that stops listening. With `history: true`, the event `reset` means that
-       * earlier messages are not available: load your data now. A listener that comes later gets a `reset` of its own. If
-       * listeners keep being replaced within 2 s of their `reset`, each further one waits longer for it.
+       * earlier messages are not available: load your data now. A `reset` listener that comes later gets a `reset` of its own, within
+       * 2 s. The recent messages follow it, but only for the listeners that were added with it, with no `await` in between.
        *
-       * Other events are not replayed, so a listener that comes later misses what `join` pushed.
+       * Nothing else is replayed, so a listener that comes later misses what `join` pushed.
        */
       on<E extends keyof O | "reset">(event: E, listener: (payload: (O & Reset)[E]) => void): () => void;
       /** Sends an event at most once. Resolves with the handler's result, or rejects with a `ChannelError`, within 10 s. */

@@ -237,13 +237,13 @@ test.each([
       };
       render();
     });
-    const loads: number[] = [];
-    for (let n = 2; n < 22; n++) {
-      await advance(10_000);
-      socket.push("said", { n, _cursor: `c${n}` });
-      loads.push(load.mock.calls.length);
+    await advance(30_000);
+    load.mockClear();
+    for (let count = 0; count < 200; count++) {
+      await advance(100);
+      socket.push("said", {});
     }
-    expect([loads[0], loads[4], loads[9], loads[19]]).toEqual([5, 6, 7, 7]);
+    expect(load).toHaveBeenCalledTimes(10);
   },
 );
 
@@ -260,7 +260,7 @@ test.each([
       if (gapMs !== undefined) await advance(gapMs);
       list = mountList(room);
     }
-    await advance(7_000);
+    await advance(2_000);
     expect(list.heard).toEqual(["reset", 1]);
   }
 });
@@ -277,36 +277,51 @@ test("a UI component remounted every 3 s gets the channel's recent messages with
   }
 });
 
-test("replacing a channel's reset listener makes the browser client replay recent messages to existing listeners", async () => {
-  const heard: unknown[] = [];
-  let mount = () => ignore;
-  let unmount = ignore;
-  await openedRoom((room) => {
-    room.on("said", (payload) => heard.push((payload as { n: number }).n));
-    mount = () => room.on("reset", () => heard.push("reset"));
-    unmount = mount();
-  });
-  await advance(0);
-  unmount();
-  mount();
-  await advance(0);
-  expect(heard).toEqual(["reset", 1, "reset", 1]);
+test("a remounted reset listener replays nothing to another component's listener", async () => {
+  const [count, load] = [vi.fn(), vi.fn()];
+  const { room } = await openedRoom((handle) => handle.on("said", count));
+  for (let mounts = 0; mounts < 3; mounts++) {
+    const unmount = room.on("reset", () => load());
+    await advance(0);
+    unmount();
+  }
+  expect([count.mock.calls.length, load.mock.calls.length]).toEqual([1, 3]);
 });
 
-test("frequent remounts of one UI component do not delay another component's initial data load", async () => {
-  let list = { heard: [] as unknown[], unmount: ignore };
-  const { room } = await openedRoom((handle) => (list = mountList(handle)));
-  for (let count = 0; count < 5; count++) {
-    await advance(1_000);
-    list.unmount();
-    list = mountList(room);
+test("a listener added without a reset listener gets only new messages", async () => {
+  const { room, socket } = await openedRoom(mountList);
+  const list = mountList(room);
+  await Promise.resolve();
+  const heard = vi.fn();
+  room.on("said", heard);
+  await advance(2_000);
+  socket.push("said", { n: 2, _cursor: "c2" });
+  expect([list.heard, heard.mock.calls]).toEqual([["reset", 1, 2], [[{ n: 2 }]]]);
+});
+
+test("a message that arrives while a replay is paused is delivered once, in order", async () => {
+  const { room, socket } = await openedRoom(mountList);
+  let heard: unknown[] = [];
+  for (let mounts = 0; mounts < 4; mounts++) {
+    heard = mountList(room).heard;
+    await advance(10);
   }
+  expect(heard).toEqual([]);
+  socket.push("said", { n: 2, _cursor: "c2" });
+  await advance(2_000);
+  expect(heard).toEqual(["reset", 1, 2]);
+});
+
+test("a listener that a render replaces before its replay still gets the recent messages", async () => {
+  const { room } = await openedRoom(mountList);
+  const heard = vi.fn();
+  room.on("reset", ignore);
+  const stop = room.on("said", ignore);
+  await Promise.resolve();
+  stop();
+  room.on("said", heard);
   await advance(0);
-  list.unmount();
-  let loads = 0;
-  room.on("reset", () => loads++);
-  await advance(0);
-  expect(loads).toBe(1);
+  expect(heard.mock.calls).toEqual([[{ n: 1 }]]);
 });
 
 test("the browser client refetches recent messages if the server reset the channel while nobody was listening", async () => {

@@ -311,3 +311,22 @@ test.each([
   }
   expect(statuses).toEqual([last]);
 });
+
+test("with long polling, the code that awaits a reply runs before the next frame", async () => {
+  const { client, fetch, attempt } = scripted();
+  const polling = new ScriptedPolling(fetch);
+  const room = client.channel("a");
+  const heard = vi.fn();
+  void room.push("start", {}).then(async () => {
+    // Like an application's layers of async functions.
+    for (let depth = 0; depth < 20; depth++) await undefined;
+    room.on("progress", heard);
+  });
+  for (let count = 0; count < 2; count++) (await attempt()).close();
+  await advance(500);
+  polling.broadcast("a", "progress", { n: 0 });
+  for (const frame of polling.sent("start")) polling.reply(frame);
+  for (const n of [1, 2]) polling.broadcast("a", "progress", { n });
+  await advance(10);
+  expect(heard.mock.calls).toEqual([[{ n: 1 }], [{ n: 2 }]]);
+});

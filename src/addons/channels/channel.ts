@@ -8,7 +8,7 @@ import type { ChannelOwner, ChannelView } from "./channel-types.ts";
 import { contextOf, senderOf, visitOf } from "./context.ts";
 import type { ChannelDefinition, Definition, LiveDefinition } from "./definitions.ts";
 import { EventQueue, withAge } from "./event-queue.ts";
-import { HandlerStreams } from "./handler-streams.ts";
+import { HandlerStreams, type OnStream } from "./handler-streams.ts";
 import { refuseUnknown, runHandler } from "./handlers.ts";
 import type { HeldEvent } from "./history/held-events.ts";
 import type { HistorySubscription } from "./history/history.ts";
@@ -400,9 +400,11 @@ export class Channel implements ChannelView {
     if (definition.kind === "channel" && accepted !== undefined) {
       if (this.user.expiresMs !== undefined)
         this.#streams ??= new HandlerStreams(this.owner, () => this.#restart());
-      const onStream = this.#streams?.begin();
-      const context = () => contextOf(this, definition, this.#handlers, this.user, onStream);
-      const result = runHandler(this, message, accepted, context);
+      const handle = (onStream?: OnStream) =>
+        runHandler(this, message, accepted, () =>
+          contextOf(this, definition, this.#handlers, this.user, onStream),
+        );
+      const result = this.#streams?.run(handle) ?? handle();
       return andThen(result, (reply) => this.#reply(message, reply, startMs));
     }
     if (event !== "call" || feed === undefined || !("call" in feed))

@@ -74,6 +74,10 @@ const WARNINGS: Partial<Record<RefusalCause, string>> = {
   channels: "A client tried to join too many topics (see limits.channels).",
   rate: "A client sent too much and was refused (see limits.eventsPerSecond and limits.largeBytesPerSecond).",
 };
+const READS_HEADERS =
+  "A login was not renewed, because connect read a cookie or the Authorization header. Such clients reconnect at expiresMs, and can miss broadcasts. If the token identifies the user, pass other values in params.";
+/** The servers that have logged `READS_HEADERS`, which every client would repeat. */
+const warnedOfHeaders = new WeakSet<Services>();
 const MAX_CLIENT_ID_CHARS = 64;
 
 /** One client, over either transport. It passes the frames from its frame queue to its session, and carries out the effects. */
@@ -345,7 +349,11 @@ export class ClientConnection implements ChannelOwner, FrameQueueOwner {
     const login = await this.#owner.logIn(watched, this);
     // A `disconnect` or the expiry may have come first.
     if (this.#phase === "closed" || this.#closeIfExpired()) return;
-    if (usesHeaders) return this.#reply(message, NOT_RENEWED);
+    if (usesHeaders) {
+      if (!warnedOfHeaders.has(this.#services)) this.#services.logger.warn({}, READS_HEADERS);
+      warnedOfHeaders.add(this.#services);
+      return this.#reply(message, NOT_RENEWED);
+    }
     if (login.kind !== "user" || login.user.id !== this.userId) {
       this.#request = request;
       this.#services.counts.refused.connect += 1;

@@ -1,5 +1,7 @@
 import { isDeepStrictEqual } from "node:util";
 import type { ChannelOwner } from "./channel-types.ts";
+import type { Reply } from "./reply.ts";
+import { andThen } from "./schema.ts";
 import type { User } from "./types.ts";
 
 export type OnStream = (use: "signal" | "push") => void;
@@ -15,7 +17,8 @@ export class HandlerStreams {
   #user: User;
   /** Counts the renewals that have changed the user. */
   #changes = 0;
-  #isSignalTaken = false;
+  /** The handlers that have not returned yet. */
+  readonly #running = new Set<{ hasSignal: boolean }>();
 
   constructor(owner: ChannelOwner, restart: () => void) {
     this.#owner = owner;
@@ -23,13 +26,17 @@ export class HandlerStreams {
     this.#user = { ...owner.user, expiresMs: 0 };
   }
 
-  /** Call it before each handler. Most handlers that push have ended by the next renewal, so only a later push is a stream. */
-  begin(): OnStream {
+  /** Runs a handler. Once it has returned, only a later use of its context restarts the channel. */
+  run(handle: (onStream: OnStream) => Reply | Promise<Reply>): Reply | Promise<Reply> {
     const changes = this.#changes;
-    return (use) => {
-      this.#isSignalTaken ||= use === "signal";
+    const handler = { hasSignal: false };
+    this.#running.add(handler);
+    const reply = handle((use) => {
+      handler.hasSignal ||= use === "signal";
       if (changes !== this.#changes) this.#restart();
-    };
+    });
+    void andThen(reply, () => this.#running.delete(handler));
+    return reply;
   }
 
   renewed(): void {
@@ -37,6 +44,6 @@ export class HandlerStreams {
     if (isDeepStrictEqual(user, this.#user)) return;
     this.#user = user;
     this.#changes += 1;
-    if (this.#isSignalTaken) this.#restart();
+    if ([...this.#running].some(({ hasSignal }) => hasSignal)) this.#restart();
   }
 }

@@ -1,3 +1,4 @@
+import { once } from "node:events";
 import { expect, test } from "vitest";
 import { z } from "zod";
 import type { Context, User } from "../../../../src/channels.ts";
@@ -16,12 +17,13 @@ async function joinFeed() {
   const contexts: Feed[] = [];
   world.here.app.channel("feed", {
     join: () => true,
-    accepts: { ping: Any, follow: Any, watch: Any },
+    accepts: { ping: Any, follow: Any, watch: Any, wait: Any },
     emits: { news: Any },
     on: {
       ping() {},
       follow: (_input, context) => void contexts.push(context),
-      watch: (_input, { signal }) => signal.throwIfAborted(),
+      watch: async (_input, { signal }) => signal.throwIfAborted(),
+      wait: async (_input, { signal }) => void (await once(signal, "abort")),
     },
   });
   const { push, send, take } = await world.join("feed", { user: userWith("member") });
@@ -41,7 +43,7 @@ async function joinFeed() {
     return take();
   };
   await ask("ping");
-  return { ask, pushNews, renew };
+  return { ask, push, pushNews, renew, take };
 }
 
 test("an event handler can keep pushing to its client after a token renewal that leaves the role unchanged", async () => {
@@ -53,10 +55,11 @@ test("an event handler can keep pushing to its client after a token renewal that
 });
 
 test("a channel with a long-running handler restarts when the user's role changes back to an earlier one", async () => {
-  const { ask, renew } = await joinFeed();
+  const { push, renew, take } = await joinFeed();
   await renew("admin 1");
-  await ask("watch");
-  expect(await renew("member 2")).toEqual(RESTARTED);
+  push("wait");
+  await take();
+  expect(await renew("member 2")).toContainEqual(RESTARTED[0]);
 });
 
 test("a channel restarts rather than deliver a message from a handler started under the user's previous role", async () => {
@@ -66,9 +69,9 @@ test("a channel restarts rather than deliver a message from a handler started un
   expect([await renew("member 2"), await pushNews()]).toEqual([[], RESTARTED]);
 });
 
-test("a change of the user's role restarts a channel if any of its handlers uses an abort signal", async () => {
+test("a change of the user's role does not restart a channel for a finished handler that took its signal", async () => {
   const { ask, pushNews, renew } = await joinFeed();
   await ask("watch");
   await ask("follow");
-  expect([await pushNews(), await renew("guest 1")]).toEqual([[["news", {}]], RESTARTED]);
+  expect([await pushNews(), await renew("guest 1")]).toEqual([[["news", {}]], []]);
 });

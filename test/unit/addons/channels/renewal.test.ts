@@ -11,6 +11,7 @@ import { Shells } from "../../../support/shells.ts";
 
 const LIFETIME_MS = 60_000;
 
+const warn = vi.fn();
 let served: Served;
 let requests: (ConnectRequest & { signal: AbortSignal })[];
 let verify: (token: string | undefined, request: ConnectRequest) => User | undefined | Promise<User>;
@@ -26,7 +27,8 @@ beforeEach(async () => {
     requests.push(request);
     return verify(request.token, request);
   };
-  served = serveWithoutSockets(node, { connect, limits: { frameBytes: 1_000 } });
+  const logger = { debug() {}, info() {}, warn: warn.mockClear(), error() {} };
+  served = serveWithoutSockets(node, { connect, logger, limits: { frameBytes: 1_000 } });
 });
 
 afterEach(() => {
@@ -187,6 +189,8 @@ test.each([
   const { ask } = await open("2.1.0", { [sent]: "session" });
   for (const token of ["ann2", "ann3"]) expect(await ask("renew", { token })).toMatchObject({ status });
   expect(requests).toHaveLength(runs);
+  await (await open("2.1.0", { [sent]: "session" })).ask("renew", { token: "ann2" });
+  expect(warn.mock.calls).toEqual(status === "ok" ? [] : [[{}, expect.stringContaining("read a cookie")]]);
 });
 
 test("the server's heartbeat reply lets a client detect that its Authorization header has changed", async () => {

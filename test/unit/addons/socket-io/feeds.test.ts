@@ -55,22 +55,7 @@ function received(
 }
 
 test.for([
-  ["numbered", 4, 900],
-  ["numbered", 100, 4_000],
-  ["numbered", 3_000, 2_000],
-  ["repeating", 4, 900],
-  ["repeating", 100, 4_000],
-  ["equal", 100, 40],
-  ["equal", 2_000, 40],
-] as const)(
-  "a long io.local feed stays exact: %s items every %i ms, %i ms apart",
-  ([kind, periodMs, skewMs]) => {
-    const all = allItems(periodMs);
-    for (const lagMs of [skewMs, 0, -skewMs]) expect(received(PAYLOADS[kind], periodMs, lagMs)).toEqual(all);
-  },
-);
-
-test.for([
+  [4, 900],
   [100, 6_000],
   [1_000, 25_000],
   [10_000, 4_000],
@@ -84,6 +69,18 @@ test("each server's own io.local ticker does not prevent a move", () => {
     expect(received((index, isOld) => `${isOld}${index}`, periodMs, 0)).toEqual(allItems(periodMs));
   expect(received(PAYLOADS.equal, 20_000, 8_000)).toEqual(allItems(20_000));
   for (const lagMs of [8_000, -8_000]) expect(received(PAYLOADS.numbered, 1_000, lagMs)).toBeDefined();
+});
+
+test("an undeclared emit arrives although it equals one of the former server", () => {
+  const got = received(PAYLOADS.numbered, 1_000, 1_000);
+  expect(got?.filter((index) => index === 32)).toHaveLength(2);
+});
+
+test("a server ignores the feeds that only the former server declares", () => {
+  const [old, next] = [new LocalFeeds(Infinity, ["item"], sids), new LocalFeeds(Infinity, [], sids)];
+  old.record(["/", [], []], "item", 1, "line", 0);
+  expect(next.aligner(old.tailsOf([session], 0), 0, 0, 0)(session, 0)).toEqual({ lastId: 0, missed: [] });
+  expect(next.record(["/", [], []], "item", 1, "line", 0)).toBeUndefined();
 });
 
 /** Moves a client among three servers that emit a declared feed in random bursts. Returns how many moves succeeded. */
@@ -156,7 +153,7 @@ test.for([1, Infinity])(
 );
 
 test("recent io.local emits stay within their byte limit", () => {
-  const feeds = new LocalFeeds(10_000, [], sids);
+  const feeds = new LocalFeeds(10_000, ["item"], sids);
   for (let id = 1; id < 100; id += 1) {
     feeds.record(["/", [id], []], "item", id, "x".repeat(id === 50 ? 20_000 : 100), id);
     expect(feeds.bytes).toBeLessThanOrEqual(10_000);

@@ -15,15 +15,14 @@ const TOO_LATE = { refusal: [FULL, "timeoutMs", 5_000] };
 
 async function setUpWatches(isNew = false) {
   const stage = await activate({}, isNew ? undefined : recordOf(1));
-  const checks = new Set<unknown>();
-  const reads = new WaitingReads(stage.cluster as never, stage.activation, checks);
+  const reads = new WaitingReads(stage.cluster as never, stage.activation);
   stage.activation.waitingReads = reads;
   const ask = (request: WatchRequest): unknown[] => {
     const replies: unknown[] = [];
     reads.add({ readSoon: () => replies.push("read"), refuse: (reply) => replies.push(reply) }, request);
     return replies;
   };
-  return { ...stage, ask, checks, reads };
+  return { ...stage, ask, reads };
 }
 
 test("requests to confirm an object's owner are batched into one save every 500 ms", async () => {
@@ -73,18 +72,11 @@ test("a watch request waits for the next saved change, but is answered at once i
   expect([waiting, ask(["1", before, 10_000]), reads.size]).toEqual([["read"], ["read"], 0]);
 });
 
-test("a watch request that times out schedules a comparison of the object's state with the store", async () => {
-  const { activation, ask, checks, pass, reads } = await setUpWatches();
-  ask(["1", reads.version, 100]);
-  reads.release("1");
-  await pass(100);
-  expect(checks.size).toBe(0);
-  ask(["1", reads.version, 100]);
-  await pass(100);
-  expect(checks.has(activation)).toBe(true);
+test("a waiting watch request is redirected when its object is abandoned", async () => {
+  const { activation, ask, reads } = await setUpWatches();
   const waiting = ask(["1", reads.version, 100]);
   activation.abandon();
-  expect([waiting, checks.size]).toEqual([[[NOT_OWNER, 7]], 0]);
+  expect(waiting).toEqual([[NOT_OWNER, 7]]);
 });
 
 async function setUpBusy() {

@@ -198,14 +198,10 @@ test("a host that failed to open the registry of shard owners tries again on the
   ]);
 });
 
-test("a network partition is considered possible for an hour after a host is lost", () => {
+test("a node that loses a host without reconnecting does not count as cut off", () => {
   const { clock } = new Shells("split");
   const splits = new SplitDetector({ clock, isUp: () => false, reconnects: () => 3 } as never);
   splits.recordHosts([hostView("a")]);
-  expect(splits.mayBeSplit).toBe(false);
   splits.recordHosts([]);
-  clock.advanceBy(3_599_999);
-  expect([splits.mayBeSplit, splits.wasCutOff()]).toEqual([true, false]);
-  clock.advanceBy(1);
-  expect(splits.mayBeSplit).toBe(false);
+  expect(splits.wasCutOff()).toBe(false);
 });

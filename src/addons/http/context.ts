@@ -7,6 +7,7 @@ import type { TableFeeds } from "./feeds/table-feeds.ts";
 import type { Readiness } from "./health.ts";
 import type { ServiceLimits } from "./limits.ts";
 import type { RateLimiter } from "./rate-limiter.ts";
+import type { Internals } from "./sessions/internals.ts";
 import type { Operations } from "./sessions/operations.ts";
 import type { Relay } from "./sessions/relay.ts";
 import type { Sessions } from "./sessions/sessions.ts";
@@ -18,6 +19,7 @@ export interface ServiceParts {
   readonly logger: TracingLogger;
   readonly limits: ServiceLimits;
   readonly access: AccessControl;
+  readonly internals: Internals;
   readonly rateLimiter: RateLimiter;
   readonly sessions: Sessions;
   readonly relay: Relay;

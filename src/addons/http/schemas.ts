@@ -177,6 +177,7 @@ export const memberView = z
     node,
     meta: anyJson,
     joins: z.number().openapi({ example: 1 }),
+    internal: z.boolean().optional().openapi({ description: "True if the membership is Rollcall's own" }),
   })
   .openapi("Member");
 export const nodeView = z

@@ -1,6 +1,7 @@
 import { describe, expect, test } from "vitest";
 import { TableFeeds } from "../../../src/addons/http/feeds/table-feeds.ts";
 import { DEFAULT_LIMITS } from "../../../src/addons/http/limits.ts";
+import { Internals } from "../../../src/addons/http/sessions/internals.ts";
 import { type ClusterNode, createPubSub, type Limits } from "../../../src/index.ts";
 import { SeededRandom } from "../../../src/kernel/random.ts";
 import { REQUEST_WEIGHT, WINDOW_WEIGHT } from "../../../src/runtime/request-queue.ts";
@@ -113,6 +114,7 @@ describe("registry memory limit", () => {
         clock: shells.clock,
         random: new SeededRandom("rows"),
         limits: DEFAULT_LIMITS,
+        internals: new Internals(a, await shells.until(a.scope("default"))),
       },
       ...{ logger: console, hasLeaseServers: false, onFreed() {}, onJoined() {} },
     });

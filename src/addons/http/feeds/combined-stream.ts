@@ -12,6 +12,7 @@ interface CombinedStreamOptions {
   readonly feeds: ReadonlyMap<string, TableFeed>;
   /** The feed that has no rows. A new client gets its `latest` most recent changes instead of a snapshot. */
   readonly timeline: { readonly table: string; readonly latest: number };
+  readonly isAdmin?: boolean;
   readonly stream: SseStream;
   readonly lastEventId: string | undefined;
   /** The JSON data of the `hello` event, which starts every connection. */
@@ -29,7 +30,7 @@ export class CombinedStream implements ChunkWriter {
   readonly #readers: readonly FeedReader[];
   #digest: { readonly of: string; readonly text: string } | undefined;
 
-  constructor({ feeds, hello, lastEventId, stream, timeline }: CombinedStreamOptions) {
+  constructor({ feeds, hello, isAdmin = false, lastEventId, stream, timeline }: CombinedStreamOptions) {
     this.#feeds = [...feeds.values()];
     this.#stream = stream;
     const positions = this.#parse(lastEventId);
@@ -38,7 +39,8 @@ export class CombinedStream implements ChunkWriter {
         positions?.[index] ?? (table === timeline.table ? feed.latest(timeline.latest) : undefined);
       return new FeedReader({
         feed,
-        position: position,
+        position,
+        isAdmin,
         isReconnect: lastEventId !== undefined,
         isWanted: undefined,
         format: (event, text) => sseEvent(event, `{"table":"${table}","data":${text}}`, this.#id()),

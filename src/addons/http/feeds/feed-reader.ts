@@ -14,6 +14,7 @@ interface FeedReaderOptions {
   readonly position: FeedPosition | undefined;
   /** True if the client is reconnecting. A snapshot is then sent as `resync` instead of `state`. */
   readonly isReconnect: boolean;
+  readonly isAdmin: boolean;
   readonly format: FormatEvent;
 }
 
@@ -53,9 +54,9 @@ export class FeedReader {
   }
 
   #rows(): string {
-    const { feed, isWanted, format } = this.#options;
+    const { feed, isAdmin, isWanted, format } = this.#options;
     // Take the snapshot lazily, so that clients waiting for their turn do not each hold one in memory.
-    this.#snapshot ??= feed.snapshot(isWanted);
+    this.#snapshot ??= feed.snapshot(isWanted, isAdmin);
     const { position } = this.#snapshot;
     const { next, text } = this.#snapshot.part(this.#nextRow);
     this.#nextRow = next ?? 0;
@@ -67,7 +68,7 @@ export class FeedReader {
   }
 
   #changes(from: FeedPosition): string {
-    const { feed, isWanted, format } = this.#options;
+    const { feed, isAdmin, isWanted, format } = this.#options;
     let text = "";
     let position = from;
     while (text.length < CHUNK_CHARS) {
@@ -75,7 +76,9 @@ export class FeedReader {
       if (change === undefined) break;
       position = { epoch: position.epoch, number: change.number };
       this.#position = position;
-      if (isWanted?.(change.key) ?? true) text += format(change.event, change.text, position);
+      // Redact first, or a client could probe for hidden keys with its filter.
+      const shown = isAdmin ? change : feed.redact(change);
+      if (shown && (isWanted?.(shown.key) ?? true)) text += format(shown.event, shown.text, position);
     }
     return text;
   }

@@ -20,11 +20,13 @@ export class FeedStream implements ChunkWriter {
     stream: FeedSink,
     isWanted: ((key: string) => boolean) | undefined,
     lastEventId: string | undefined,
+    isAdmin = false,
   ) {
     this.#feed = feed;
     this.#stream = stream;
     this.#reader = new FeedReader({
       feed,
+      isAdmin,
       isWanted,
       position: parsePosition(lastEventId),
       isReconnect: lastEventId !== undefined,

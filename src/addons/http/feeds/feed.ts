@@ -10,7 +10,7 @@ const LARGE_ROWS = 2_000;
 const MAX_STALE_CHANGES = 1_000;
 
 /** A change to a table, or an entry in the timeline. */
-interface Change {
+export interface Change {
   /** The name, group or node that changed. Watchers filter by this key. */
   readonly key: string;
   readonly event: string;
@@ -30,7 +30,10 @@ export interface Row {
 }
 
 /** Returns the table's current rows, for taking a snapshot. */
-export type RowSource = () => Iterable<Row>;
+export type RowSource = (isAdmin: boolean) => Iterable<Row>;
+
+/** Returns what a client other than an admin may see of a change, if anything. */
+export type Redact = (change: Change) => Change | undefined;
 
 interface Watcher {
   readonly wake: () => void;
@@ -50,6 +53,7 @@ export interface FeedPosition {
 export class TableFeed {
   /** The scheduler through which this feed's streams write. */
   readonly scheduler: WriteScheduler;
+  readonly redact: Redact;
   readonly #rows: RowSource;
   readonly #clock: Clock;
   readonly #capacity: number;
@@ -61,11 +65,12 @@ export class TableFeed {
   #epoch: string;
   #isWakeScheduled = false;
   #isEnded = false;
-  /** The most recent snapshot, cached for as long as a reader uses it. */
-  #cachedSnapshot: WeakRef<TableSnapshot> | undefined;
+  /** The most recent snapshots for admins and for others, each cached for as long as a reader uses it. */
+  readonly #cachedSnapshots = new Map<boolean, WeakRef<TableSnapshot>>();
 
   constructor(options: {
     readonly rows: RowSource;
+    readonly redact?: Redact | undefined;
     readonly clock: Clock;
     readonly scheduler: WriteScheduler;
     readonly capacity: number;
@@ -74,6 +79,7 @@ export class TableFeed {
   }) {
     this.#log = new NumberedLog(options.capacity, options.budget);
     this.#rows = options.rows;
+    this.redact = options.redact ?? ((change) => change);
     this.#clock = options.clock;
     this.scheduler = options.scheduler;
     this.#capacity = options.capacity;
@@ -118,19 +124,19 @@ export class TableFeed {
    *
    * @param isWanted filters rows by key; by default all rows are included
    */
-  snapshot(isWanted?: (key: string) => boolean): TableSnapshot {
+  snapshot(isWanted?: (key: string) => boolean, isAdmin = false): TableSnapshot {
     if (isWanted !== undefined) {
       const rows: Row[] = [];
-      for (const row of this.#rows()) if (isWanted(row.key)) rows.push(row);
+      for (const row of this.#rows(isAdmin)) if (isWanted(row.key)) rows.push(row);
       const snapshot = new TableSnapshot(this.head, rows);
       snapshot.stopCaching();
       return snapshot;
     }
-    const shared = this.#cachedSnapshot?.deref();
+    const shared = this.#cachedSnapshots.get(isAdmin)?.deref();
     if (shared !== undefined && this.#isFresh(shared)) return shared;
     shared?.stopCaching();
-    const snapshot = new TableSnapshot(this.head, [...this.#rows()]);
-    this.#cachedSnapshot = new WeakRef(snapshot);
+    const snapshot = new TableSnapshot(this.head, [...this.#rows(isAdmin)]);
+    this.#cachedSnapshots.set(isAdmin, new WeakRef(snapshot));
     return snapshot;
   }
 

@@ -47,17 +47,17 @@ export class PagedMap<V> extends Map<string, V> {
     super.clear();
   }
 
-  page(query: PageQuery): Page<readonly [key: string, value: V]> {
+  page(query: PageQuery, isShown = (_key: string) => true): Page<readonly [key: string, value: V]> {
     const { after, limit, prefix } = query;
     const { sorted, added } = this.#sort();
     const keys = new Set<string>();
     const first = lowerBound(sorted, (key) => key < prefix || (after !== undefined && key <= after));
     for (let index = first; keys.size <= limit; index += 1) {
       const key = sorted[index];
-      if (key === undefined) break;
-      if (this.has(key)) keys.add(key);
+      if (!key?.startsWith(prefix)) break;
+      if (this.has(key) && isShown(key)) keys.add(key);
     }
-    for (const key of added) keys.add(key);
+    for (const key of added) if (isShown(key)) keys.add(key);
     const { items, ...rest } = pageOf(keys, (key) => key, query);
     return { items: items.map((key) => [key, this.get(key) as V]), ...rest };
   }

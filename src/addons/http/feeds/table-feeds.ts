@@ -11,7 +11,8 @@ import type { Random } from "../../../kernel/random.ts";
 import type { ServiceLimits } from "../limits.ts";
 import { ServiceError } from "../problem.ts";
 import { secretId } from "../secrets.ts";
-import { type RowSource, TableFeed } from "./feed.ts";
+import { HIDDEN, type Internals } from "../sessions/internals.ts";
+import { type Change, type Redact, type RowSource, TableFeed } from "./feed.ts";
 import { LostNodesTable } from "./lost-nodes.ts";
 import { StrictLister } from "./strict-lister.ts";
 import { GroupsTable, NamesTable, NodesTable, StrictNamesTable, type TimelineEvent } from "./tables.ts";
@@ -33,6 +34,7 @@ interface TableFeedsOptions {
   readonly random: Random;
   readonly limits: ServiceLimits;
   readonly logger: Logger;
+  readonly internals: Internals;
   /** Whether the node has lease servers. */
   readonly hasLeaseServers: boolean;
   /** Called when a name was released, whether by its holder or by another caller. */
@@ -76,7 +78,10 @@ export class TableFeeds {
     this.#options = options;
     this.#budget = new EvictingBudget("watchLogBytes", options.limits.watchLogBytes);
     this.#scheduler = new WriteScheduler(options.clock);
-    this.#timeline = this.#feed(() => []);
+    this.#timeline = this.#feed(
+      () => [],
+      (change) => (options.internals.isRoom(change.key) ? withoutRoom(change) : change),
+    );
     this.#nodesFeed = this.#feed(() => this.nodes.rows());
     const { clock, node, scopes } = options;
     this.#lostNodes = new LostNodesTable((run) => clock.endOfTurn(run), this.nodes);
@@ -108,7 +113,7 @@ export class TableFeeds {
     for (const feed of this.#feeds()) feed.readGauges(gauges);
     for (const { groupsTable } of this.#scopes.values()) {
       gauges.counts({ members: groupsTable.members });
-      gauges.holds({ members: [...groupsTable.rows()].length });
+      gauges.holds({ members: [...groupsTable.rows(true)].length });
     }
   }
 
@@ -185,14 +190,17 @@ export class TableFeeds {
   #watchScope({ groups, names, scope, strictNames }: Scope): ScopeFeeds {
     const { signal } = this.#abort;
     const namesTable = new NamesTable();
-    const groupsTable = new GroupsTable();
+    const groupsTable = new GroupsTable(scope === "default" ? this.#options.internals : undefined);
     const strictTable = new StrictNamesTable();
     const feeds = {
       namesTable,
       groupsTable,
       strictTable,
       names: this.#feed(() => namesTable.rows()),
-      groups: this.#feed(() => groupsTable.rows()),
+      groups: this.#feed(
+        (isAdmin) => groupsTable.rows(isAdmin),
+        (change) => (groupsTable.shows(change.key, false) ? change : undefined),
+      ),
       strictNames: this.#feed(() => strictTable.rows()),
     };
     // Without lease servers there is no watch of strict names, so that feed ends together with the names feed.
@@ -223,10 +231,11 @@ export class TableFeeds {
     return { ...feeds, strictLister };
   }
 
-  #feed(rows: RowSource): TableFeed {
+  #feed(rows: RowSource, redact?: Redact): TableFeed {
     const { clock, limits, random } = this.#options;
     return new TableFeed({
       rows,
+      redact,
       clock,
       scheduler: this.#scheduler,
       capacity: limits.watchLog,
@@ -293,6 +302,15 @@ export class TableFeeds {
     this.#lostNodes.apply(table, { event, key, data }, at);
     this.#timeline.append({ key, event, text });
   }
+}
+
+/** The event of a room stays in the timeline, because clients take a gap in its numbers for lost events. */
+function withoutRoom(change: Change): Change {
+  const { meta: _meta, reason, ...data } = JSON.parse(change.text);
+  if (data.table !== "groups" || data.scope !== "default") return change;
+  // Other reasons may have a program's own text.
+  const shown = reason?.kind === "nodeDown" ? reason : reason && { kind: reason.kind };
+  return { ...change, key: HIDDEN, text: JSON.stringify({ ...data, group: HIDDEN, reason: shown }) };
 }
 
 /** True if the node was configured with lease servers. Probes with a lookup, because the node has no property for this. */

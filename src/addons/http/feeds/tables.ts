@@ -9,6 +9,7 @@ import type {
   StrictNameEvent,
 } from "../../../index.ts";
 import { toJson } from "../json.ts";
+import type { Internals } from "../sessions/internals.ts";
 import type { Row, TableFeed } from "./feed.ts";
 import { type Page, PagedMap, type PageQuery } from "./paged-map.ts";
 
@@ -91,10 +92,6 @@ export function registrationJson({ meta, name, node, pid }: Registration) {
   return { name, pid, node, meta: toJson(meta) };
 }
 
-export function memberJson(group: string, { joins, meta, node, pid }: Member) {
-  return { group, pid, node, meta: toJson(meta), joins };
-}
-
 export function holderJson(name: string, { meta, node, pid, token }: StrictHolder) {
   return { name, pid, node, token: token.toString(), meta: toJson(meta) };
 }
@@ -149,7 +146,13 @@ export class NamesTable extends Table<Registration> {
 
 export class GroupsTable {
   readonly #rows = new PagedMap<PagedMap<TableRow<Member>>>();
+  readonly #internals: Internals | undefined;
   #members = 0;
+
+  /** @param internals only for the default scope, which has all of Rollcall's own groups */
+  constructor(internals?: Internals) {
+    this.#internals = internals;
+  }
 
   get groups(): number {
     return this.#rows.size;
@@ -159,16 +162,22 @@ export class GroupsTable {
     return this.#members;
   }
 
-  *rows(): Iterable<Row> {
-    for (const members of this.#rows.values()) yield* members.values();
+  shows(group: string, isAdmin: boolean): boolean {
+    return isAdmin || !this.#internals?.isRoom(group);
   }
 
-  page(query: PageQuery): Page<readonly [group: string, members: { readonly size: number }]> {
-    return this.#rows.page(query);
+  *rows(isAdmin: boolean): Iterable<Row> {
+    for (const [group, members] of this.#rows) if (this.shows(group, isAdmin)) yield* members.values();
   }
 
-  pageOfMembers(group: string, query: PageQuery): Page<readonly [pid: string, row: TableRow<Member>]> {
-    return this.#rows.get(group)?.page(query) ?? { items: [] };
+  page(query: PageQuery, isAdmin: boolean): Page<readonly [group: string, { readonly size: number }]> {
+    return this.#rows.page(query, (group) => this.shows(group, isAdmin));
+  }
+
+  pageOfMembers(group: string, query: PageQuery, isAdmin: boolean) {
+    const members = this.shows(group, isAdmin) ? this.#rows.get(group) : undefined;
+    const { items, ...rest } = members?.page(query) ?? { items: [] };
+    return { items: items.map(([, { value }]) => this.#json(group, value)), ...rest };
   }
 
   apply(event: GroupEvent, feed: TableFeed, emit: EmitToTimeline): void {
@@ -177,7 +186,7 @@ export class GroupsTable {
       this.#members = 0;
       for (const [group, members] of event.groups) {
         const rows = new PagedMap<TableRow<Member>>();
-        for (const member of members) rows.set(member.pid, rowOf(group, member));
+        for (const member of members) rows.set(member.pid, this.#rowOf(group, member));
         this.#rows.set(group, rows);
         this.#members += rows.size;
       }
@@ -188,20 +197,31 @@ export class GroupsTable {
     const members = this.#rows.get(group) ?? new PagedMap<TableRow<Member>>();
     this.#members -= members.size;
     if (event.kind === "left") members.delete(member.pid);
-    else members.set(member.pid, rowOf(group, member));
+    else members.set(member.pid, this.#rowOf(group, member));
     this.#members += members.size;
     if (members.size === 0) this.#rows.delete(group);
     else this.#rows.set(group, members);
+    const { node, pid } = member;
     const data =
       event.kind === "left"
-        ? { group, pid: member.pid, node: member.node, reason: toJson(event.reason) }
-        : memberJson(group, member);
+        ? { group, pid, node, reason: toJson(event.reason), ...this.#markOf(group, member) }
+        : this.#json(group, member);
     emitChange(feed, emit, { event: event.kind, key: group, data });
   }
-}
 
-function rowOf(group: string, member: Member): TableRow<Member> {
-  return new TableRow(group, member, memberJson);
+  #rowOf(group: string, member: Member): TableRow<Member> {
+    this.#internals?.recordMember(group, member);
+    return new TableRow(group, member, this.#json);
+  }
+
+  readonly #json = (group: string, member: Member) => {
+    const { joins, meta, node, pid } = member;
+    return { group, pid, node, meta: toJson(meta), joins, ...this.#markOf(group, member) };
+  };
+
+  #markOf(group: string, member: Member) {
+    return this.#internals?.isInternal(group, member) ? { internal: true } : undefined;
+  }
 }
 
 /** If a listing differs from the table in more rows than this, watchers get a snapshot instead of each change. */

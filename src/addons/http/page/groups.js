@@ -1,7 +1,6 @@
 import { containsText, formatCountNote, isJsonEqual, NAME_CHARS, setMeta, topMatches } from "./directory.js";
 import { createElement, element, reconcile, setText } from "./dom.js";
 import { pluralize } from "./format.js";
-import { isInternalGroup } from "./internal.js";
 import { OpenRows, partsOfRow } from "./open-rows.js";
 import { escapeInvisible, nodeName, truncate } from "./safe-text.js";
 
@@ -28,9 +27,9 @@ export function drawGroups(model, text) {
   /** @type {Group[]} */
   const groups = [];
   for (const [group, members] of model.groups)
-    if (model.showsInternal || !isInternalGroup(group)) groups.push({ group, members });
+    if (model.showsInternal || model.programGroups.has(group)) groups.push({ group, members });
   const card = element("group-card");
-  if (groups.some(({ group }) => !isInternalGroup(group))) card.classList.add("used");
+  if (model.programGroups.size > 0) card.classList.add("used");
   card.hidden = groups.length === 0 && !card.classList.contains("used");
   const matches = (/** @type {Group} */ { group }) => needle === "" || containsText(group, needle);
   const { count, first } = topMatches(

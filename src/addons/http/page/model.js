@@ -1,4 +1,4 @@
-import { isInternalGroup, isOneOffNode, singletonOfGroup } from "./internal.js";
+import { isOneOffNode, singletonOfGroup } from "./internal.js";
 import { Timeline } from "./timeline.js";
 
 /*
@@ -13,7 +13,7 @@ import { Timeline } from "./timeline.js";
  *   wentAway?: boolean }} LostRow
  * @typedef {{ name: string, pid: string, node: string, meta: unknown }} NameRow
  * @typedef {NameRow & { token?: string }} StrictRow `token` is missing if only a singleton's group tells of the holder
- * @typedef {{ group: string, pid: string, node: string, meta: unknown, joins: number }} MemberRow
+ * @typedef {{ group: string, pid: string, node: string, meta: unknown, joins: number, internal?: boolean }} MemberRow
  * @typedef {{ names: number, strict: number, members: number }} Holdings
  * @typedef {{ self: string, name: string, cluster: string, version: string, scope: string, scopes: string[], at: string,
  *   timeline: string }} Hello
@@ -36,6 +36,8 @@ export class Model {
   strict = new Map();
   /** @type {Map<string, Map<string, MemberRow>>} */
   groups = new Map();
+  /** The groups that have members which are not internal, with their number. @type {Map<string, number>} */
+  programGroups = new Map();
   members = 0;
   /** Whether internal groups and one-off command-line nodes are shown and counted. */
   showsInternal = false;
@@ -48,9 +50,8 @@ export class Model {
   revision = 0;
   /** @type {Map<string, Holdings>} */
   #holdings = new Map();
-  /** The part of the memberships that is in internal groups, by node. @type {Map<string, number>} */
+  /** The number of memberships that the server has marked as internal, by node. @type {Map<string, number>} */
   #internalMembers = new Map();
-  #internalGroups = 0;
   /**
    * The running strict singletons, by name. Their groups also name the holders that the listing lacks, such as nodes of
    * earlier versions.
@@ -98,7 +99,8 @@ export class Model {
     if (this.showsInternal) return { nodes: 0, groups: 0, members: 0 };
     let members = 0;
     for (const count of this.#internalMembers.values()) members += count;
-    return { nodes: this.nodes.size - this.shownNodes.length, groups: this.#internalGroups, members };
+    const groups = this.groups.size - this.programGroups.size;
+    return { nodes: this.nodes.size - this.shownNodes.length, groups, members };
   }
 
   /** @param {NodeRow | LostRow} node */
@@ -166,7 +168,7 @@ export class Model {
       this.groups.clear();
       this.members = 0;
       this.#internalMembers.clear();
-      this.#internalGroups = 0;
+      this.programGroups.clear();
       this.#strictSingletons.clear();
       for (const holdings of this.#holdings.values()) holdings.members = 0;
     }
@@ -230,22 +232,27 @@ export class Model {
    */
   #changeGroup(event, row) {
     const members = this.groups.get(row.group) ?? new Map();
-    const wasMember = members.has(row.pid);
-    const existed = members.size > 0;
+    this.#countMember(members.get(row.pid), -1);
     if (event === "left") members.delete(row.pid);
     else members.set(row.pid, row);
     if (members.size === 0) this.groups.delete(row.group);
     else this.groups.set(row.group, members);
-    const change = Number(members.has(row.pid)) - Number(wasMember);
-    this.members += change;
-    this.#count(row.node, "members", change);
-    if (!isInternalGroup(row.group)) return;
-    this.#internalGroups += Number(members.size > 0) - Number(existed);
-    const internal = (this.#internalMembers.get(row.node) ?? 0) + change;
-    if (internal === 0) this.#internalMembers.delete(row.node);
-    else this.#internalMembers.set(row.node, internal);
+    this.#countMember(members.get(row.pid), 1);
     const singleton = singletonOfGroup(row.group);
     if (singleton !== undefined) this.#changeSingleton(singleton, members);
+  }
+
+  /**
+   * @param {MemberRow | undefined} row
+   * @param {number} change
+   */
+  #countMember(row, change) {
+    if (row === undefined) return;
+    this.members += change;
+    this.#count(row.node, "members", change);
+    const [counts, key] = row.internal ? [this.#internalMembers, row.node] : [this.programGroups, row.group];
+    counts.set(key, (counts.get(key) ?? 0) + change);
+    if (counts.get(key) === 0) counts.delete(key);
   }
 
   /**

@@ -7,7 +7,7 @@ import {
   pluralize,
   userText,
 } from "./format.js";
-import { isInternalGroup, isOneOffNode } from "./internal.js";
+import { isOneOffNode } from "./internal.js";
 import { nodeName } from "./safe-text.js";
 
 /**
@@ -19,7 +19,7 @@ import { nodeName } from "./safe-text.js";
  * A timeline event from the server.
  * @typedef {{ number: number, at: string, table: Table, event: string, scope?: string, reason?: Reason, name: string, node: string,
  *   pid: string, group: string, token: string, id: string, contenders: { pid: string, node: string }[],
- *   verdict: import("./format.js").Verdict, wentAway?: boolean }} TimelineEvent
+ *   verdict: import("./format.js").Verdict, wentAway?: boolean, internal?: boolean }} TimelineEvent
  *
  * A displayed entry: one event, or several consecutive events of the same kind.
  * @typedef {object} Entry
@@ -186,10 +186,7 @@ export class Timeline {
     const { parts, tone } = this.#describe(timelineEvent, atMs);
     const isNamed = table !== "nodes" && event !== "clash" && tone !== "moved";
     const subject = reason?.kind === "nodeDown" ? (reason.node ?? "") : timelineEvent.node;
-    const isInternal =
-      table === "nodes"
-        ? isOneOffNode(timelineEvent.name)
-        : table === "groups" && isInternalGroup(timelineEvent.group);
+    const isInternal = table === "nodes" ? isOneOffNode(timelineEvent.name) : timelineEvent.internal === true;
     return {
       tone,
       isInternal,

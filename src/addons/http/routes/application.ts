@@ -4,7 +4,6 @@ import type { ServiceEnv, ServiceParts } from "../context.ts";
 import { count, latency, strings } from "../reports.ts";
 import { singletonView } from "../schemas.ts";
 import { endpoint } from "./endpoint.ts";
-import { withoutRoomNames } from "./objects.ts";
 
 const list = <S extends z.ZodRawShape>(description: string, shape: S) =>
   z.array(z.object(shape)).readonly().openapi({ description });
@@ -123,13 +122,13 @@ const showApplication = endpoint({
 
 export function addApplicationRoute(
   app: OpenAPIHono<ServiceEnv>,
-  { access, operations }: ServiceParts,
+  { access, internals, operations }: ServiceParts,
 ): void {
   app.openapi(showApplication, async (c) => {
     const view: z.output<typeof applicationView> = await operations.application();
     // The name of a room may be the key of an object, or the id of a login session.
     if (access.isAdminOrOpen(c.req.header("authorization"))) return c.json(view, 200);
-    const objects = view.objects.map((type) => withoutRoomNames(type.name, type));
+    const objects = view.objects.map((type) => internals.withoutRoomKeys(type.name, type));
     return c.json(
       { ...view, objects, clients: view.clients.map((entry) => ({ ...entry, rooms: null })) },
       200,

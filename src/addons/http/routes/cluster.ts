@@ -4,7 +4,7 @@ import type { NodeStats } from "../../../index.ts";
 import { InvariantError } from "../../../kernel/errors.ts";
 import { checkText } from "../../../kernel/text.ts";
 import type { ServiceEnv, ServiceParts } from "../context.ts";
-import { holderJson, memberJson, nodeJson, registrationJson } from "../feeds/tables.ts";
+import { holderJson, nodeJson, registrationJson } from "../feeds/tables.ts";
 import { nodeLoad } from "../reports.ts";
 import * as schemas from "../schemas.ts";
 import { endpoint, jsonBody } from "./endpoint.ts";
@@ -198,11 +198,11 @@ export function addClusterRoutes(app: OpenAPIHono<ServiceEnv>, parts: ServicePar
   addLists(app, parts);
 }
 
-function addLists(app: OpenAPIHono<ServiceEnv>, { operations, tableFeeds: watching }: ServiceParts): void {
+function addLists(app: OpenAPIHono<ServiceEnv>, { access, operations, tableFeeds }: ServiceParts): void {
   const tablesOf = (scope: string) => {
     // Throws for an unknown scope, or if the node has stopped and its tables are stale.
     operations.scope(scope).names.count();
-    const tables = watching.scope(scope);
+    const tables = tableFeeds.scope(scope);
     if (tables === undefined) throw new InvariantError("every scope of the service is watched");
     return tables;
   };
@@ -233,16 +233,15 @@ function addLists(app: OpenAPIHono<ServiceEnv>, { operations, tableFeeds: watchi
   });
   app.openapi(listGroups, (c) => {
     const query = c.req.valid("query");
-    const { items, ...rest } = tablesOf(query.scope).groupsTable.page(query);
+    const isAdmin = access.isAdminOrOpen(c.req.header("authorization"));
+    const { items, ...rest } = tablesOf(query.scope).groupsTable.page(query, isAdmin);
     return c.json({ items: items.map(([group, { size }]) => ({ group, members: size })), ...rest }, 200);
   });
   app.openapi(listMembers, (c) => {
     const { group } = c.req.valid("param");
     const query = c.req.valid("query");
-    const { items, ...rest } = tablesOf(query.scope).groupsTable.pageOfMembers(
-      checkText(group, "group"),
-      query,
-    );
-    return c.json({ items: items.map(([, { value }]) => memberJson(group, value)), ...rest }, 200);
+    const isAdmin = access.isAdminOrOpen(c.req.header("authorization"));
+    const { groupsTable } = tablesOf(query.scope);
+    return c.json(groupsTable.pageOfMembers(checkText(group, "group"), query, isAdmin), 200);
   });
 }

@@ -1,6 +1,5 @@
 import type { OpenAPIHono } from "@hono/zod-openapi";
 import { z } from "@hono/zod-openapi";
-import { HISTORY_TYPE_PREFIX } from "../../../kernel/internal.ts";
 import type { ServiceEnv, ServiceParts } from "../context.ts";
 import { typeCalls } from "../reports.ts";
 import * as schemas from "../schemas.ts";
@@ -39,24 +38,17 @@ const listSingletons = endpoint({
   body: z.object({ items: z.array(schemas.singletonView).readonly() }),
 });
 
-/** The key of a channel's history is the name of its room, and the reason of a failure may repeat it. */
-export function withoutRoomNames<T extends { readonly failing: readonly object[] }>(
-  type: string,
-  view: T,
-): T {
-  if (!type.startsWith(HISTORY_TYPE_PREFIX)) return view;
-  const hidden = { key: "(hidden)", reason: "Details need an admin token." };
-  return { ...view, failing: view.failing.map((failure) => ({ ...failure, ...hidden })) };
-}
-
 /** Adds the routes that list object types and singletons, with the nodes that run them. */
-export function addObjectRoutes(app: OpenAPIHono<ServiceEnv>, { access, operations }: ServiceParts): void {
+export function addObjectRoutes(
+  app: OpenAPIHono<ServiceEnv>,
+  { access, internals, operations }: ServiceParts,
+): void {
   app.openapi(listObjects, async (c) => {
     const types = await operations.objectTypes();
     if (access.isAdminOrOpen(c.req.header("authorization"))) return c.json({ items: types }, 200);
     const items = types.map((view) => ({
       ...view,
-      hosts: view.hosts.map((host) => withoutRoomNames(view.type, host)),
+      hosts: view.hosts.map((host) => internals.withoutRoomKeys(view.type, host)),
     }));
     return c.json({ items }, 200);
   });

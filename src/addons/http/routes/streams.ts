@@ -97,13 +97,14 @@ export function addStreamRoutes(app: OpenAPIHono<ServiceEnv>, parts: ServicePart
       // The timeline's epoch, which identifies the sequence that its entry numbers belong to.
       timeline: tableFeeds.feed("events", scope)?.head.epoch,
     });
-    streamFeeds(c, parts, [...feeds.values()], (stream) => {
+    streamFeeds(c, parts, [...feeds.values()], (stream, isAdmin) => {
       const timeline = { table: "events", latest: INITIAL_TIMELINE_EVENTS };
       return new CombinedStream({
         feeds,
         timeline,
         stream,
         hello,
+        isAdmin,
         lastEventId: c.req.header("last-event-id"),
       });
     });
@@ -125,7 +126,7 @@ export function addStreamRoutes(app: OpenAPIHono<ServiceEnv>, parts: ServicePart
       c,
       parts,
       [feed],
-      (stream) => new FeedStream(feed, stream, isWanted, c.req.header("last-event-id")),
+      (stream, isAdmin) => new FeedStream(feed, stream, isWanted, c.req.header("last-event-id"), isAdmin),
     );
     return RESPONSE_ALREADY_SENT;
   });
@@ -147,9 +148,9 @@ function noSuchScope(scope: string): never {
 
 function streamFeeds(
   c: Context<ServiceEnv>,
-  { clock, limits, tableFeeds }: ServiceParts,
+  { access, clock, limits, tableFeeds }: ServiceParts,
   feeds: readonly TableFeed[],
-  begin: (stream: SseStream) => { pump(): void },
+  begin: (stream: SseStream, isAdmin: boolean) => { pump(): void },
 ): void {
   if (tableFeeds.watchers >= limits.watchers)
     throw new LimitExceededError("watchers", limits.watchers, "Too many clients are watching");
@@ -162,7 +163,7 @@ function streamFeeds(
     onWritable: () => watcher.pump(),
     onClose: () => unwatch(),
   });
-  const watcher = begin(stream);
+  const watcher = begin(stream, access.isAdminOrOpen(c.req.header("authorization")));
   unwatch = tableFeeds.watch(
     feeds,
     () => watcher.pump(),

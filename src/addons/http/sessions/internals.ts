@@ -1,8 +1,10 @@
 import { hostMetaOf, isCandidateStatus, singletonOfGroup, typeOfGroup } from "../../../api/inside.ts";
 import type { ClusterNode, Member, Scope } from "../../../index.ts";
+import { evictOldest } from "../../../kernel/evict-oldest.ts";
 import { isPid, isPrivatePid, type Pid } from "../../../kernel/ids.ts";
 import {
   CHANNELS_GROUP_PREFIX,
+  HISTORY_TYPE_PREFIX,
   type MessageFilter,
   SERVICE_GROUP_PREFIX,
   SHARD_SCOPE,
@@ -14,11 +16,13 @@ import { looseFields } from "../../../kernel/unknown-fields.ts";
 import { SERVICE_SCOPE } from "../health.ts";
 import { ServiceError } from "../problem.ts";
 
-/** The object types of channel histories. */
-const OWN_TYPE = /^rollcall\.history\./;
+/** Replaces what only admins may see. */
+export const HIDDEN = "(hidden)";
+/** Beyond this many names of channel servers, the oldest are recognized only while they run. */
+const MAX_CHANNEL_NAMES = 10_000;
 const SOCKET_IO_PREFIX = "socket.io:";
 const TOPIC_GROUP = /^(?:pubsub|presence):([\w-]{1,64}):/;
-const DISCONNECT_GROUP = /^pubsub:[\w-]{1,64}:phoenix$/;
+const DISCONNECT_GROUP = /^pubsub:([\w-]{1,64}):phoenix$/;
 const DEFAULT_CHANNELS_NAME = /^channels(?:-[0-9a-f]{12})?$/;
 
 /** A kind of group that Rollcall's processes join. Programs may use the same names, so only the members tell whose a group is. */
@@ -58,10 +62,13 @@ const GROUP_KINDS: readonly GroupKind[] = [
 /**
  * Keeps clients away from Rollcall's own processes. These trust their messages, because only nodes send them: an object host
  * takes states from them, and a Socket.IO server emits. No token lifts this, since states have routes of their own.
+ * It also decides what only admins may see of channels.
  */
 export class Internals {
   readonly #node: ClusterNode;
   readonly #services: Scope;
+  /** The names of channel servers. They outlast the servers, as the events of their rooms do in the logs of watches. */
+  readonly #channelNames = new Set<string>();
 
   /** @param services the scope in which each HTTP service registers its relay */
   constructor(node: ClusterNode, services: Scope) {
@@ -72,6 +79,33 @@ export class Internals {
   /** True if the pid is the relay of an HTTP service. */
   isService(pid: Pid): boolean {
     return this.#services.names.namesOf(pid).length > 0;
+  }
+
+  /** Must be called for each new member of the default scope, before clients can see it. */
+  recordMember(group: string, { pid }: Member): void {
+    const name = DISCONNECT_GROUP.exec(group)?.[1] ?? "";
+    if (DEFAULT_CHANNELS_NAME.test(name)) this.#channelNames.add(name);
+    else if (group.startsWith(CHANNELS_GROUP_PREFIX) && isPrivatePid(pid))
+      this.#channelNames.add(group.slice(CHANNELS_GROUP_PREFIX.length));
+    evictOldest(this.#channelNames, MAX_CHANNEL_NAMES);
+  }
+
+  /** True if this group of the default scope is a topic or presence of channels. Only admins may see it. */
+  isRoom(group: string): boolean {
+    const name = TOPIC_GROUP.exec(group)?.[1];
+    return name !== undefined && (this.#channelNames.has(name) || this.#isChannelTopic(group));
+  }
+
+  /** True if this membership of the default scope is Rollcall's own. */
+  isInternal(group: string, { meta, pid }: Member): boolean {
+    return isPrivatePid(pid) || kindOf(group)?.isOwn(meta) === true || this.isRoom(group);
+  }
+
+  /** The key of a history or live object names a room, and a failure's reason may repeat it. Any type may be live on some server. */
+  withoutRoomKeys<T extends { readonly failing: readonly object[] }>(type: string, view: T): T {
+    if (this.#channelNames.size === 0 && !type.startsWith(HISTORY_TYPE_PREFIX)) return view;
+    const hidden = { key: HIDDEN, reason: "Details need an admin token." };
+    return { ...view, failing: view.failing.map((failure) => ({ ...failure, ...hidden })) };
   }
 
   /** @throws ServiceError if clients may not send to this process */
@@ -105,7 +139,7 @@ export class Internals {
 
   /** @throws ServiceError if clients may not call objects of this type */
   checkObjectType(type: string): void {
-    if (OWN_TYPE.test(type)) throw forbidden("object type", type);
+    if (type.startsWith(HISTORY_TYPE_PREFIX)) throw forbidden("object type", type);
   }
 
   /** @throws ServiceError if clients may not join this group or publish to it */

@@ -1,7 +1,6 @@
 import { spawnSync } from "node:child_process";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { describeService } from "../../../../src/addons/http/page/application-rows.js";
-import { isInternalGroup } from "../../../../src/addons/http/page/internal.js";
 import { defineError, defineObject, defineService } from "../../../../src/index.ts";
 import { eventually } from "../../../support/eventually.ts";
 import { HttpClient } from "../../../support/http-client.ts";
@@ -285,6 +284,8 @@ test("reports, metrics and the page show an unready instance, whose group is int
     "1 instance not ready.",
   ]);
   const group = "rollcall.unready:cold";
-  expect(isInternalGroup(group)).toBe(true);
+  expect((await client.get(`/v1/groups/${group}/members`)).body).toMatchObject({
+    items: [{ internal: true }],
+  });
   expect((await client.ask("POST", `/v1/groups/${group}/publish`, { message: 1 })).status).toBe(403);
 });

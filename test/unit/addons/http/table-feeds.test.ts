@@ -1,6 +1,7 @@
 import { beforeEach, describe, expect, test } from "vitest";
 import { TableFeeds, WATCH_KINDS } from "../../../../src/addons/http/feeds/table-feeds.ts";
 import { DEFAULT_LIMITS } from "../../../../src/addons/http/limits.ts";
+import { Internals } from "../../../../src/addons/http/sessions/internals.ts";
 import type { ClusterNode } from "../../../../src/api/cluster-node.ts";
 import { SeededRandom } from "../../../../src/kernel/random.ts";
 import type { Scope } from "../../../../src/node/types.ts";
@@ -57,6 +58,7 @@ describe("table feeds of a stopping node", () => {
       random: new SeededRandom("watching"),
       limits: DEFAULT_LIMITS,
       logger: { debug: ignore, info: ignore, warn: ignore, error: ignore },
+      internals: new Internals({} as ClusterNode, {} as Scope),
       hasLeaseServers: false,
       onFreed: () => {},
       onJoined: () => {},

@@ -68,10 +68,10 @@ describe("the dashboard model", () => {
   test("the dashboard hides internal groups and CLI nodes from its counts by default", () => {
     state("nodes", [node("oslo"), node("lima"), node("rollcall-cli-a")]);
     state("lost-nodes", [lost("rollcall-cli-b")]);
-    state(
-      "groups",
-      ["objects:cart", "pubsub:app:news", "presence:lobby"].map((group) => member(group, "lima")),
-    );
+    state("groups", [
+      ...["objects:cart", "pubsub:app:news"].map((group) => ({ ...member(group, "lima"), internal: true })),
+      member("services:mail", "lima"),
+    ]);
     expect(model.hidden).toEqual({ nodes: 1, groups: 2, members: 2 });
     expect(model.holdings(nodeOf("lima")).members).toBe(1);
     expect(summarizeHealth(model, START_MS).headline).toBe("Both nodes are reachable");

@@ -2,7 +2,6 @@ import { evictOldest } from "../../kernel/evict-oldest.ts";
 import { OldGeneration } from "../../kernel/process-memory.ts";
 import type { ChannelLimits } from "./limits.ts";
 import type { Frame } from "./messages.ts";
-import { SlowLane } from "./slow-lane.ts";
 import { monotonicMs } from "./system.ts";
 
 const SECOND_MS = 1_000;
@@ -24,7 +23,7 @@ const LARGE = {
 } as const;
 
 /**
- * Some schema libraries block the node while they describe each issue of an input. An account gets this share of the time for that,
+ * Some schema libraries block the node while they describe each issue of an input. A connection gets this share of the time for that,
  * which is too little to move the 99th percentile of the others' latency. The measured time may include waits, so it has a maximum.
  */
 const INVALID = { share: 1 / 200, maxValueMs: 0.01, burstMs: 30_000, maxDebtMs: 300_000 } as const;
@@ -76,11 +75,9 @@ interface UserAccount {
   floods: Debt;
   /** Like `NodeBudget.time`, for this account alone. */
   time: Debt;
-  /** The time that invalid inputs took. It holds back only frames with many values. */
-  invalid: Debt;
   /** What its connections owed for large frames when they were closed for flooding. Its next connections start with that. */
   large: Debt;
-  /** The time to read the rest of oversized frames, with the share and burst of `invalid`. */
+  /** The time to read the rest of oversized frames, with the share and burst of `INVALID`. */
   discarded: Debt;
 }
 
@@ -109,7 +106,6 @@ export class NodeBudget {
   readonly limits: ChannelLimits;
   readonly population: Population;
   time: Debt = 0;
-  readonly slowLane = new SlowLane();
   /** The size of the frames that wait in all frame queues. */
   queuedBytes = 0;
   /** Each connection counts itself in `served` once per round, when it is sent a frame. A round lasts at least a second. */
@@ -144,11 +140,6 @@ export class NodeBudget {
     return Math.max(0, owedMs(this.#accounts.get(name)?.time, nowMs) - TIME.nodeBurstMs);
   }
 
-  /** The time until an account may send frames with many values again. */
-  invalidMs(name: string, nowMs: number): number {
-    return owedMs(this.#accounts.get(name)?.invalid, nowMs) - INVALID.burstMs;
-  }
-
   /** Returns the account, if one of its connections was recently closed for flooding. */
   flooder(name: string, nowMs: number): UserAccount | undefined {
     const account = this.#accounts.get(name);
@@ -163,7 +154,7 @@ export class NodeBudget {
   }
 
   open(name: string): UserAccount {
-    const account = this.#accounts.get(name) ?? { floods: 0, time: 0, invalid: 0, large: 0, discarded: 0 };
+    const account = this.#accounts.get(name) ?? { floods: 0, time: 0, large: 0, discarded: 0 };
     this.#accounts.delete(name);
     this.#accounts.set(name, account);
     evictOldest(this.#accounts, MAX_USER_ACCOUNTS);
@@ -175,7 +166,7 @@ export class NodeBudget {
     const nowMs = monotonicMs();
     const { floods, large } = this.#accounts.get(account) ?? {};
     if (owedMs(floods, nowMs) <= FLOODS.burstMs) return 0;
-    const debtMs = Math.max(owedMs(large, nowMs) - LARGE.burstMs, this.invalidMs(account, nowMs));
+    const debtMs = owedMs(large, nowMs) - LARGE.burstMs;
     return Math.min(FLOODS.admissionMs, Math.max(debtMs, this.busyMs(account, nowMs)));
   }
 
@@ -198,6 +189,8 @@ export class ConnectionBudget {
   #events: Debt = 0;
   #bytes: Debt = 0;
   #large: Debt = 0;
+  /** The time that invalid inputs took. It holds back only frames with many values. */
+  #invalid: Debt = 0;
   #joins: Debt = 0;
   #time: Debt = 0;
   #excess: Debt = 0;
@@ -238,7 +231,7 @@ export class ConnectionBudget {
       owedMs(this.#bytes, nowMs) - SECOND_MS,
       isLarge ? owedMs(this.#large, nowMs) - LARGE.burstMs : 0,
       isLarge ? this.node.busyMs(this.#account, nowMs) : 0,
-      values > LARGE.freeValues ? this.node.invalidMs(this.#account, nowMs) : 0,
+      values > LARGE.freeValues ? owedMs(this.#invalid, nowMs) - INVALID.burstMs : 0,
       isJoin ? owedMs(this.#joins, nowMs) - LARGE.burstMs : 0,
       this.#takesOthersTime(nowMs) || ((isLarge || isJoin) && this.#takesOthersMemory(nowMs))
         ? TIME.retryMs
@@ -262,17 +255,6 @@ export class ConnectionBudget {
   /** Takes back the event of a frame that started no work, so that refused joins do not delay the topics that work. */
   refund(nowMs: number): void {
     this.#events = charged(this.#events, -this.#eventMs, nowMs);
-  }
-
-  /** True if the next frame must wait for a slice of the slow lane. */
-  isInSlowLane(nowMs: number): boolean {
-    return this.node.slowLane.holds(this.#account, nowMs);
-  }
-
-  /** Charges the time of a frame that has left the queue. */
-  spendOnFrame(ms: number, startMs: number): void {
-    this.spend(ms, startMs);
-    this.node.slowLane.spend(this.#account, ms, startMs);
   }
 
   /** Charges processor time. Users have equal shares, and so have the connections of one user. */
@@ -329,9 +311,9 @@ export class ConnectionBudget {
     if (bytes <= 0) return;
     this.#large = this.#chargedLarge(this.#large, bytes, nowMs);
     const debtMs = Math.min(ms, values * INVALID.maxValueMs) / INVALID.share;
-    const account = this.node.open(this.#account);
-    account.invalid = charged(account.invalid, debtMs, nowMs, INVALID.maxDebtMs);
-    this.node.spend(this.#account, bytes / LARGE.bytesPerMs, nowMs);
+    this.#invalid = charged(this.#invalid, debtMs, nowMs, INVALID.maxDebtMs);
+    // From now on the account's processor time counts, so that many connections cannot take all of the node's.
+    this.node.open(this.#account);
   }
 
   /** How long a client that floods now is left waiting for its close. It is 0 for an account's first flood. */

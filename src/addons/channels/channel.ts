@@ -27,8 +27,6 @@ import type { User } from "./types.ts";
 import { ShareExceededError } from "./user-objects.ts";
 import { checkFrameSize, encodePush, framePrefix } from "./wire.ts";
 
-/** Rollcall's client gives up after 10 s. It is told in time that its event will not run. */
-const CLIENT_WAIT_MS = 9_000;
 const NO_ROOM = {
   reason: "rate limited",
   message: "The server is nearly full, and this user has too many topics.",
@@ -376,9 +374,7 @@ export class Channel implements ChannelView {
 
   #createQueue(): EventQueue {
     const { counts, limits } = this.services;
-    // Other clients choose their own timeout.
-    const waitMs = this.owner.isCurrentClient ? Math.min(CLIENT_WAIT_MS, limits.handlerMs) : limits.handlerMs;
-    return new EventQueue(waitMs, {
+    return new EventQueue(limits.handlerMs, {
       isReady: () => this.#phase !== "joining" && this.#join.hasAgreed,
       run: (message, waitedMs) => this.#dispatch(message, waitedMs),
       expire: (message, runningMs) => {

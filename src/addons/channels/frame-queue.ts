@@ -5,8 +5,8 @@ import type { Services } from "./services.ts";
 import { monotonicMs, systemClock } from "./system.ts";
 import { decodeHeader, HEARTBEAT_TOPIC, MalformedFrameError } from "./wire.ts";
 
-/** Clients give up after 10 s, and should have the refusal by then. */
-const MAX_WAIT_MS = 9_700;
+/** Rollcall's client gives up after 10 s, and should have the refusal by then. Other clients choose their own timeout. */
+const CLIENT_WAIT_MS = 9_700;
 /**
  * A queue may always hold `ownBytes`. It may grow to `maxBytes` while all frame queues together hold less than `nodeBytes`, unless
  * its account has just flooded. Slow handlers lift that exception, because another guest may have been the one who flooded.
@@ -17,8 +17,8 @@ const QUEUE = {
   nodeBytes: 64 * 2 ** 20,
   entryBytes: 256,
 } as const;
-/** A pause hides the client's heartbeats and its close. */
-const MAX_PAUSE_MS = 1_000;
+/** A pause hides the heartbeats and the close of Rollcall's client. */
+const CLIENT_PAUSE_MS = 1_000;
 /** After so much work for one client, the others get a turn. */
 const SLICE_MS = 1;
 /** Reading this much takes as long as refusing a small frame. */
@@ -39,6 +39,7 @@ export interface Arrival {
 
 /** A connection, as its frame queue sees it. */
 export interface FrameQueueOwner {
+  readonly isCurrentClient: boolean;
   /** True while too many events are unanswered. Call `proceed` when that ends. */
   readonly isOverloaded: boolean;
   /**
@@ -80,7 +81,7 @@ export class FrameQueue {
   #sliceEndedAtMs = 0;
   /** From then on a full queue refuses frames instead of pausing. Undefined until the present backlog first pauses. */
   #pausesEndAtMs: number | undefined;
-  /** True if a pause of the present backlog ran out while handlers held it up. */
+  /** True if handlers have held up the present backlog. */
   #waitsForHandlers = false;
   #cancelWait: Cancel | undefined;
   #cancelPause: Cancel | undefined;
@@ -127,10 +128,6 @@ export class FrameQueue {
     this.isRunning = true;
     while (this.#queue.length > 0) {
       const nowMs = monotonicMs();
-      if (this.#budget.isInSlowLane(nowMs)) {
-        this.#budget.node.slowLane.add(() => this.#startSlice());
-        return;
-      }
       if (this.#sliceMs >= SLICE_MS && nowMs - this.#sliceEndedAtMs < SLICE_MS) {
         systemClock().endOfTurn(() => this.#startSlice());
         return;
@@ -162,6 +159,11 @@ export class FrameQueue {
     return this.#queuedBytes >= QUEUE.maxBytes || node.queuedBytes >= QUEUE.nodeBytes;
   }
 
+  get #maxWaitMs(): number {
+    if (this.#owner.isCurrentClient && !this.#waitsForHandlers) return CLIENT_WAIT_MS;
+    return Math.max(CLIENT_WAIT_MS, this.#budget.node.limits.handlerMs);
+  }
+
   #startSlice(): void {
     this.isRunning = false;
     this.#sliceMs = 0;
@@ -182,7 +184,9 @@ export class FrameQueue {
     }
     const mayPause = atMs < (this.#pausesEndAtMs ?? Number.POSITIVE_INFINITY);
     const fits = this.isPaused || mayPause || !this.#isFull;
-    if (!fits || this.#budget.turnMs(this.#queue.length, atMs) > MAX_WAIT_MS) {
+    // Bun cannot pause, so there only this wait limits the size of the queue.
+    const maxWaitMs = this.#queuedBytes < QUEUE.nodeBytes ? this.#maxWaitMs : CLIENT_WAIT_MS;
+    if (!fits || this.#budget.turnMs(this.#queue.length, atMs) > maxWaitMs) {
       const mayWait = header.event === "phx_leave" && this.#leaveBytes < QUEUE.ownBytes;
       if (!mayWait) this.#owner.refuse(header, arrival.frame);
       this.countExcess(1 + bytes / EXCESS_BYTES);
@@ -203,7 +207,8 @@ export class FrameQueue {
     const [next] = this.#queue;
     if (next === undefined) return false;
     const startMs = monotonicMs();
-    const leftMs = next.atMs + MAX_WAIT_MS - startMs;
+    this.#waitsForHandlers ||= this.#owner.isOverloaded;
+    const leftMs = next.atMs + this.#maxWaitMs - startMs;
     // The values can only lengthen the wait, so a large frame that is too late without them is refused unscanned.
     if (next.bytes <= EXCESS_BYTES || this.#budget.waitMs(next, startMs) <= leftMs) countIn(next);
     const budgetMs = this.#budget.waitMs(next, startMs);
@@ -223,7 +228,7 @@ export class FrameQueue {
       this.#fail(error);
     }
     const endMs = monotonicMs();
-    this.#budget.spendOnFrame(endMs - startMs, startMs);
+    this.#budget.spend(endMs - startMs, startMs);
     this.#sliceMs = (startMs - this.#sliceEndedAtMs < SLICE_MS ? this.#sliceMs : 0) + endMs - startMs;
     this.#sliceEndedAtMs = endMs;
     return true;
@@ -278,10 +283,10 @@ export class FrameQueue {
   /** Lets an upload that is larger than the queue wait in the client, as long as it moves and can still be in time. */
   #pause(nowMs: number): void {
     this.isPaused = true;
-    this.#pausesEndAtMs ??= nowMs + MAX_WAIT_MS;
-    this.#cancelPause = systemClock().after(MAX_PAUSE_MS, () => {
+    this.#pausesEndAtMs ??= nowMs + this.#maxWaitMs;
+    const pauseMs = this.#owner.isCurrentClient ? CLIENT_PAUSE_MS : this.#maxWaitMs;
+    this.#cancelPause = systemClock().after(pauseMs, () => {
       this.#pausesEndAtMs = 0;
-      this.#waitsForHandlers = this.#owner.isOverloaded;
       this.#resume();
     });
     this.#reader.pause();

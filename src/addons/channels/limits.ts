@@ -20,7 +20,7 @@ export type ChannelLimits = {
   readonly channels: number;
   /**
    * Events and joins per second from one connection, and the size of a burst. Further ones wait, and are refused if they cannot
-   * start within 10 s. Default: 100.
+   * start within `handlerMs` (at least 10 s), or 10 s for Rollcall's client. Default: 100.
    */
   readonly eventsPerSecond: number;
   /** Bytes per second from one connection, and the size of a burst. Default: `eventsPerSecond` times `frameBytes`. */
@@ -46,7 +46,7 @@ export type ChannelLimits = {
   /** The time for `connect` (then HTTP 503), and for `join`. Default: 10,000. */
   readonly connectMs: number;
   /**
-   * How long an event may wait behind earlier handlers; for Rollcall's client at most 9 s. If a handler that is older than this
+   * How long an event may wait behind earlier handlers, even if its client has timed out. If a handler that is older than this
    * makes an event miss its turn, the channel is restarted. Default: 120,000.
    */
   readonly handlerMs: number;

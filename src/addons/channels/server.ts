@@ -3,6 +3,7 @@ import { createPresence, createPubSub, type Process, type PubSub } from "../../i
 import { pause, waitAtMost } from "../../kernel/clock.ts";
 import { announce, exposeGauges, type Gauges } from "../../kernel/gauges.ts";
 import { asInternal, CHANNELS_GROUP_PREFIX, WARN_IF_SLOW } from "../../kernel/internal.ts";
+import { LogLimiter } from "../../kernel/log-limiter.ts";
 import { simulation } from "../../kernel/simulation.ts";
 import { addClientSource, RoomTraffic } from "../web/room-traffic.ts";
 import { attach, type Endpoint } from "./attach.ts";
@@ -24,6 +25,8 @@ import { UserObjects } from "./user-objects.ts";
 import { UsersTopic } from "./users-topic.ts";
 import { WebSocketHttp } from "./websocket-http.ts";
 
+/** For each kind of warning or error. One line would hide a second mistake in the same handler. */
+const LOG_LINES_PER_MINUTE = 10;
 /** Draining closes a tenth of the connections every 50 ms, but at most 2,000 a second unless a deadline needs more. */
 const DRAIN_BATCHES = 10;
 const MAX_DRAIN_BATCH = 100;
@@ -127,7 +130,9 @@ export class ChannelServer {
   }
 
   #createServices(): Services {
-    const { limits, logger, name, node, routing, store } = this.#settings;
+    const { limits, logger: unlimited, name, node, routing, store } = this.#settings;
+    const limiter = new LogLimiter(unlimited, systemClock(), LOG_LINES_PER_MINUTE);
+    const logger = { ...unlimited, warn: limiter.warn.bind(limiter), error: limiter.error.bind(limiter) };
     const counts = zeroCounts();
     const traffic = new RoomTraffic();
     const routes = new Routes<Definition>();

@@ -258,7 +258,6 @@ export class WebSocketTransport implements Transport {
       this.#unexplainedBytes -= data.length + FRAME_HEADER_BYTES;
       if (data.length > this.#group.limits.frameBytes) this.#connection?.close("tooLarge");
       else this.#connection?.receive(isBinary ? data : data.toString());
-      // Last, so that the write follows the slice of the slow lane, if the frame waits for that.
       this.#group.flushThisTurn(this);
     }),
     ping: shared(function (data: Buffer) {

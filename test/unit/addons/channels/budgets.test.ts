@@ -29,12 +29,15 @@ const UPLOAD = { text: "x".repeat(250_000) };
 
 let shells: Shells;
 let served: Served;
+/** The protocol version of new clients. Phoenix's client sends 2.0.0. */
+let vsn: string;
 let held: (() => void)[];
 /** Synchronous work moves the clock, but fires no timer. */
 let workedMs: number;
 
 beforeEach(() => {
   shells = new Shells("budgets");
+  vsn = "2.1.0";
   held = [];
   workedMs = 0;
 });
@@ -75,7 +78,7 @@ async function serve(limits: Partial<ChannelLimits> = {}, nodeLimits = {}): Prom
 
 function admit(user: string, remoteAddress = "127.0.0.1") {
   const request = { headers: {}, socket: { remoteAddress } } as IncomingMessage;
-  return served.clients.admit(request, new URLSearchParams("vsn=2.0.0"), user);
+  return served.clients.admit(request, new URLSearchParams({ vsn }), user);
 }
 
 async function open(user: string, address?: string) {
@@ -142,6 +145,36 @@ describe("bursts of client events", () => {
     expect([served.app.stats().refused.rate, served.problems.length]).toEqual([931, 1]);
   });
 
+  test("a Phoenix client's burst is slowed, as far as it can start within handlerMs", async () => {
+    await serve();
+    vsn = "2.0.0";
+    const { replies, send } = await joined("ann");
+    send("any", {}, 12_105);
+    expect(replies()).toEqual({ ok: 100, RATE_LIMITED: 5 });
+    await vi.advanceTimersByTimeAsync(120_000);
+    expect(replies()).toEqual({ ok: 12_000 });
+  });
+
+  test("a Phoenix client's upload to a slow handler pauses reading, and loses nothing", async () => {
+    await serve();
+    vsn = "2.0.0";
+    const { replies, send, transport } = await joined("ann");
+    for (let sent = 0, seconds = 0; seconds <= 100; seconds += 1) {
+      for (; sent < 100 && !transport.isPaused; sent += 1) send("hold", UPLOAD);
+      expect(served.clients.budget.queuedBytes).toBeLessThan(17 * 2 ** 20);
+      await vi.advanceTimersByTimeAsync(1_000);
+      held.shift()?.();
+    }
+    expect(replies()).toEqual({ ok: 100 });
+  });
+
+  test("a Phoenix client's queue is limited even if its socket cannot pause", async () => {
+    await serve({ eventsPerSecond: 10 });
+    vsn = "2.0.0";
+    (await joined("ann")).send("any", UPLOAD, 300);
+    expect(served.clients.budget.queuedBytes / 2 ** 20).toBeCloseTo(64, 0);
+  });
+
   test("a request to leave a channel is never refused, even if the client's event queue is full", async () => {
     await serve();
     const { send } = await joined("ann");
@@ -166,12 +199,15 @@ describe("bursts of client events", () => {
     expect(await (await open("ann")).join("x".repeat(2 ** 24))).toEqual({ refused: 1 });
   });
 
-  test("events stuck behind a busy handler get RATE_LIMITED before the client times out", async () => {
+  test("events beyond inboundMessages wait for a slow handler", async () => {
     await serve({ inboundMessages: 2 });
     const { replies, send } = await joined("ann");
-    send("hold", {}, 5);
-    await vi.advanceTimersByTimeAsync(9_800);
-    expect([replies(), held.length]).toEqual([{ RATE_LIMITED: 3 }, 1]);
+    send("hold");
+    send("any", {}, 300);
+    await vi.advanceTimersByTimeAsync(60_000);
+    held.shift()?.();
+    await vi.advanceTimersByTimeAsync(3_000);
+    expect(replies()).toEqual({ ok: 301 });
   });
 
   test("an upload larger than the channel server's queue pauses reading from the socket, and loses nothing", async () => {
@@ -354,42 +390,33 @@ describe("large frames", () => {
     ["an event", "work:1", "tag", (input: object) => input],
     ["a call to an object", "counter:1", "call", (input: object) => ({ name: "tag", input })],
   ])(
-    "a user throttled for input that is slow to validate stays throttled after reconnecting (%s)",
+    "input that is slow to validate throttles only its own connection (%s)",
     async (_what, topic, event, wrap) => {
       await serve();
-      const ask = async (user: string, input: object) => {
-        const { replies, send } = await joined(user, topic);
+      const [sender, other] = [await joined("guest", topic), await joined("guest", topic)];
+      const ask = async ({ replies, send }: typeof sender, input: object) => {
         send(event, wrap(input), 1, topic);
         await shells.run(200);
-        await vi.advanceTimersByTimeAsync(10_000);
+        await vi.advanceTimersByTimeAsync(1_000);
         return replies();
       };
       const slow = { tags: Array(30_000).fill("slow") };
-      expect(await ask("ann", slow)).toEqual({ INVALID_ARGUMENT: 1 });
-      expect(await ask("ann", slow)).toEqual({ RATE_LIMITED: 1 });
-      expect([await ask("ann", { tags: [1], ...UPLOAD }), await ask("bob", DENSE)]).toEqual([
+      expect(await ask(sender, slow)).toEqual({ INVALID_ARGUMENT: 1 });
+      expect(await ask(sender, slow)).toEqual({ RATE_LIMITED: 1 });
+      expect([await ask(sender, { tags: [1], ...UPLOAD }), await ask(other, DENSE)]).toEqual([
         { ok: 1 },
         { ok: 1 },
       ]);
-      await vi.advanceTimersByTimeAsync(10_000);
-      expect(await ask("ann", DENSE)).toEqual({ ok: 1 });
+      await vi.advanceTimersByTimeAsync(30_000);
+      expect(await ask(sender, DENSE)).toEqual({ ok: 1 });
     },
   );
 
-  test("opening more connections does not raise a user's rate limit for invalid input", async () => {
+  test("large frames wait while invalid input from a user's many connections keeps the node busy", async () => {
     await serve();
-    for (let count = 0; count < 8; count += 1) (await joined("ann")).send("tag", INVALID);
+    const slow = { tags: Array(300).fill("slow") };
+    for (let count = 0; count < 8; count += 1) (await joined("ann")).send("tag", slow);
     expect(served.app.stats().refused.event).toBe(2);
-  });
-
-  test("a user who sent large invalid input has later large frames delayed, even on a new socket", async () => {
-    await serve();
-    for (const _ of [1, 2]) (await joined("guest")).send("tag", INVALID);
-    const { replies, send } = await joined("guest");
-    send("any", UPLOAD);
-    expect(replies()).toEqual({});
-    await vi.advanceTimersByTimeAsync(2_000);
-    expect(replies()).toEqual({ ok: 1 });
   });
 
   test.each([
@@ -412,6 +439,22 @@ describe("large frames", () => {
     for (let count = 0; count < 60; count += 1) admitted += (await join("heavy:1"))["ok"] ?? 0;
     expect(admitted).toBe(43);
   });
+});
+
+test("failed broadcasts are all counted, but logged only ten times a minute per event", async () => {
+  await serve();
+  const app = served.app.channel("news", { join: () => true, emits: { first: Tags, second: Tags } });
+  const fail = (event: "first" | "second") =>
+    app
+      .to("news")
+      .broadcast(event, { tags: [] })
+      .catch(() => {});
+  for (let count = 0; count < 50; count += 1) await fail("first");
+  await fail("second");
+  expect([served.problems.length, app.stats().errors]).toEqual([11, 51]);
+  await vi.advanceTimersByTimeAsync(60_000);
+  await fail("first");
+  expect(served.problems).toHaveLength(12);
 });
 
 describe("a node at full capacity", () => {

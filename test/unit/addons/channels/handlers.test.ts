@@ -32,31 +32,19 @@ describe("slow handlers", () => {
     running.shift()?.();
   });
 
-  test("a client event that times out behind a slow handler never runs", async () => {
-    const { push, running, take } = await behindSlowHandler("tab");
-    vi.advanceTimersByTime(9_000);
-    expect(await take()).toEqual([expired]);
-    vi.advanceTimersByTime(51_000);
-    push("do");
-    running.shift()?.();
-    expect([await take(), running.length]).toEqual([[ok()], 1]);
-    running.shift()?.();
-    expect([await take(), running.length]).toEqual([[ok()], 0]);
-  });
-
   test("time spent waiting for the rate limit counts towards a client event's deadline", async () => {
     const { connection, running, take } = await behindSlowHandler("tab");
-    vi.advanceTimersByTime(9_000);
+    running.shift()?.();
     await take();
-    const message = { joinRef: "1", ref: "3", topic: "slow", event: "do", payload: {}, queuedMs: 8_000 };
+    const message = { joinRef: "1", ref: "3", topic: "slow", event: "do", payload: {}, queuedMs: 119_000 };
     connection.report({ kind: "received", message });
     vi.advanceTimersByTime(1_000);
     expect(await take()).toEqual([expired]);
     running.shift()?.();
   });
 
-  test("an event from a client without a client id never times out while waiting behind a slow handler", async () => {
-    const { running, take } = await behindSlowHandler(null);
+  test.each(["tab", null])("an event waits a minute behind a slow handler (client id: %s)", async (id) => {
+    const { running, take } = await behindSlowHandler(id);
     vi.advanceTimersByTime(60_000);
     running.shift()?.();
     expect([await take(), running.length]).toEqual([[ok()], 1]);

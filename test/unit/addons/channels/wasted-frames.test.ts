@@ -33,7 +33,7 @@ afterEach(() => {
 });
 
 async function joinAsGuest() {
-  const { connection, transport } = served.connect({ id: "guest" });
+  const { connection, transport } = served.connect({ id: "guest" }, true);
   /** Returns how many frames were sent before the connection closed. */
   const send = (frame: string | Uint8Array, times = 1): number => {
     let sent = 0;
@@ -87,7 +87,7 @@ test("the server refuses a large frame that is over the budget without scanning 
     name: "slow",
     limits: { bytesPerSecond: 100 },
   });
-  const { connection } = connect();
+  const { connection } = connect({ id: "ann" }, true);
   const frame = frameOf("save", { numbers: Array(5_000).fill(0) });
   connection.receive(frame);
   const read = vi.spyOn(String.prototype, "charCodeAt");

@@ -6,9 +6,9 @@ import { InMemorySpanExporter, NodeTracerProvider, SimpleSpanProcessor } from "@
 import { stdSerializers } from "pino";
 import { afterAll, beforeAll, expect, onTestFinished, test, vi } from "vitest";
 import { z } from "zod";
-import { toJson } from "../../src/addons/channels/json.ts";
 import { validate } from "../../src/addons/channels/schema.ts";
 import { parseServiceOptions } from "../../src/addons/http/options.ts";
+import { toJson } from "../../src/addons/web/plain-json.ts";
 import { createChannels } from "../../src/channels.ts";
 import { readEnvironment } from "../../src/cli/environment.ts";
 import { readGreeting } from "../../src/clients/nats/greeting.ts";

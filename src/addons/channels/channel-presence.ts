@@ -2,10 +2,10 @@ import { isDeepStrictEqual } from "node:util";
 import type { Process } from "../../index.ts";
 import { InvalidArgumentError } from "../../kernel/errors.ts";
 import { syncResult } from "../../kernel/user-code.ts";
+import { isPlainObject, toJson } from "../web/plain-json.ts";
 import type { ChannelView } from "./channel-types.ts";
 import type { PresenceOption } from "./definitions.ts";
 import type { FeedSubscription } from "./feed.ts";
-import { isPlainObject, toJson } from "./json.ts";
 import { type Validated, validate } from "./schema.ts";
 
 /** One client's presence in a topic, and its view of the others. */

@@ -1,9 +1,9 @@
 import type { Logger } from "../../index.ts";
 import { InvalidArgumentError } from "../../kernel/errors.ts";
 import type { Gauges } from "../../kernel/gauges.ts";
+import { isPlainObject, toJson } from "../web/plain-json.ts";
 import type { RoomTraffic } from "../web/room-traffic.ts";
 import type { ChannelDefinition } from "./definitions.ts";
-import { isPlainObject, toJson } from "./json.ts";
 import { andThen, validate } from "./schema.ts";
 import type { Counts } from "./stats.ts";
 import type { Receiver } from "./topics.ts";

@@ -1,5 +1,5 @@
 import type { Cancel } from "../../kernel/clock.ts";
-import { isPlainObject } from "./json.ts";
+import { isPlainObject } from "../web/plain-json.ts";
 import type { ClientMessage } from "./messages.ts";
 import { monotonicMs, systemClock } from "./system.ts";
 

@@ -1,7 +1,7 @@
 import type { Outcome } from "../../index.ts";
 import { RollcallError } from "../../kernel/errors.ts";
 import { looseFields } from "../../kernel/unknown-fields.ts";
-import { toJson } from "./json.ts";
+import { toJson } from "../web/plain-json.ts";
 
 /** The reply to an event or a call. `json` is Phoenix's `response`. */
 export interface Reply {

@@ -1,7 +1,7 @@
 import { isIP } from "node:net";
 import { InvalidArgumentError } from "../../kernel/errors.ts";
 import { isOriginOf } from "../web/origin.ts";
-import { ServiceError } from "./problem.ts";
+import { ServiceError } from "../web/problem.ts";
 import { isSameSecret } from "./secrets.ts";
 
 /** The permission level of a token. `write` includes `read`, and `admin` includes both. */

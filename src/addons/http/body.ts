@@ -4,7 +4,7 @@ import { brotliDecompress, gunzip, inflate, inflateRaw, type ZlibOptions } from 
 import { decodeText } from "../../kernel/decode-text.ts";
 import { JsonLossError, readJson } from "../../kernel/json.ts";
 import { readBytes } from "../web/body.ts";
-import { ServiceError } from "./problem.ts";
+import { ServiceError } from "../web/problem.ts";
 
 const CHARSET = /;\s*charset\s*=\s*"?([^\s";]+)/i;
 const ZLIB_METHOD = 8;

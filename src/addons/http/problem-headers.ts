@@ -1,4 +1,4 @@
-import type { Problem } from "./problem.ts";
+import type { Problem } from "../web/problem.ts";
 
 /** Returns the headers of an error response, including those that HTTP requires for its status (RFC 9110, 15.5). */
 export function headersOf(problem: Problem): Readonly<Record<string, string>> {

@@ -2,7 +2,7 @@ import { z } from "@hono/zod-openapi";
 import { askForLoad } from "../../api/inside.ts";
 import type { ClusterNode } from "../../index.ts";
 import type { NodeId } from "../../kernel/ids.ts";
-import { ServiceError } from "./problem.ts";
+import { ServiceError } from "../web/problem.ts";
 
 /* Other nodes' reports on their load, and on the calls of their objects and services. */
 

@@ -9,6 +9,7 @@ import { defaultLoggers, safeLogger, warningsToStderr } from "../../kernel/logge
 import { MemoryGauge } from "../../kernel/memory-gauge.ts";
 import { ProcessMemory } from "../../kernel/process-memory.ts";
 import { SystemRandom } from "../../kernel/system-random.ts";
+import { INTERNAL_PROBLEM, type Problem, problemOf, ServiceError } from "../web/problem.ts";
 import { systemClock } from "../web/system-clock.ts";
 import { AccessControl } from "./access.ts";
 import { createApp } from "./app.ts";
@@ -20,7 +21,6 @@ import { baseUrlOf, listen } from "./listen.ts";
 import { createMetrics } from "./metrics.ts";
 import { isLoopback, parseServiceOptions, type ServiceOptions, type ServiceSettings } from "./options.ts";
 import { ProbeServer } from "./probe-server.ts";
-import { INTERNAL_PROBLEM, type Problem, problemOf, ServiceError } from "./problem.ts";
 import { headersOf } from "./problem-headers.ts";
 import { RateLimiter } from "./rate-limiter.ts";
 import { secretId } from "./secrets.ts";

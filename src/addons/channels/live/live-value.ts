@@ -1,8 +1,8 @@
 import { LimitExceededError, type ObjectWatch, type Seen } from "../../../index.ts";
 import { confirmWatch, refusalOf } from "../../../kernel/internal.ts";
+import { toJson } from "../../web/plain-json.ts";
 import { isOlder } from "../client/version.ts";
 import type { Subscriber } from "../feed.ts";
-import { toJson } from "../json.ts";
 import { patchBetween } from "./patch.ts";
 import type { SendQueue, WaitingValue } from "./send-queue.ts";
 

@@ -8,7 +8,7 @@ import type {
   StrictHolder,
   StrictNameEvent,
 } from "../../../index.ts";
-import { toJson } from "../json.ts";
+import { toJson } from "../../web/json.ts";
 import type { Internals } from "../sessions/internals.ts";
 import type { Row, TableFeed } from "./feed.ts";
 import { type Page, PagedMap, type PageQuery } from "./paged-map.ts";

@@ -4,9 +4,9 @@ import { type OpenAPIHono, z } from "@hono/zod-openapi";
 import type { Context } from "hono";
 import { EMPTY_INPUT, isEmptyImport, keyOfInput } from "../../../api/inside.ts";
 import { quote } from "../../../kernel/quote.ts";
+import { ServiceError } from "../../web/problem.ts";
 import type { ServiceEnv, ServiceParts } from "../context.ts";
 import { cutConnection, markEndedByClose } from "../cut-connection.ts";
-import { ServiceError } from "../problem.ts";
 import * as schemas from "../schemas.ts";
 import { endpoint, rawEndpoint } from "./endpoint.ts";
 

@@ -13,8 +13,8 @@ import {
 } from "../../../kernel/internal.ts";
 import { quote } from "../../../kernel/quote.ts";
 import { looseFields } from "../../../kernel/unknown-fields.ts";
+import { ServiceError } from "../../web/problem.ts";
 import { SERVICE_SCOPE } from "../health.ts";
-import { ServiceError } from "../problem.ts";
 
 /** Replaces what only admins may see. */
 export const HIDDEN = "(hidden)";

@@ -24,10 +24,10 @@ import { InvalidArgumentError, LimitExceededError, NoSuchNameError } from "../..
 import type { Gauges } from "../../../kernel/gauges.ts";
 import type { NodeId, Pid } from "../../../kernel/ids.ts";
 import { looseFields } from "../../../kernel/unknown-fields.ts";
+import { toJson } from "../../web/json.ts";
+import { ServiceError } from "../../web/problem.ts";
 import { holderJson, registrationJson } from "../feeds/tables.ts";
-import { toJson } from "../json.ts";
 import type { ServiceLimits } from "../limits.ts";
-import { ServiceError } from "../problem.ts";
 import { loadOfNode } from "../reports.ts";
 import type * as schemas from "../schemas.ts";
 import type { Internals } from "./internals.ts";

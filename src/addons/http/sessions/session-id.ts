@@ -1,6 +1,6 @@
 import { HIDDEN } from "../../../kernel/describe.ts";
 import { isPid, makeNodeId, nodeOfPid, type Pid } from "../../../kernel/ids.ts";
-import { ServiceError } from "../problem.ts";
+import { ServiceError } from "../../web/problem.ts";
 
 /** A session id: the secret, then the owning service's node name, node incarnation and process serial. */
 const SESSION_ID_PATTERN = /^[\w-]+\.(.+)\.([0-9a-z]+)\.([0-9a-z]+)$/;

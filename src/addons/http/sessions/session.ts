@@ -6,9 +6,9 @@ import type { ExitReason } from "../../../kernel/exit-reason.ts";
 import type { Gauges } from "../../../kernel/gauges.ts";
 import type { Pid } from "../../../kernel/ids.ts";
 import { withFilter } from "../../../kernel/internal.ts";
-import { toJson } from "../json.ts";
+import { toJson } from "../../web/json.ts";
+import { ServiceError } from "../../web/problem.ts";
 import type { ServiceLimits } from "../limits.ts";
-import { ServiceError } from "../problem.ts";
 import { type InboxEvent, SessionInbox, type SharedBudget } from "./inbox.ts";
 import type { Internals } from "./internals.ts";
 

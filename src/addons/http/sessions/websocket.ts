@@ -5,10 +5,10 @@ import { type RawData, type WebSocket, WebSocketServer } from "ws";
 import type { Cancel } from "../../../kernel/clock.ts";
 import { showValue } from "../../../kernel/describe.ts";
 import { describeLoss, findJsonLosses, type JsonLoss } from "../../../kernel/json.ts";
+import { INTERNAL_PROBLEM, type Problem, problemOf, ServiceError } from "../../web/problem.ts";
 import type { ServiceParts } from "../context.ts";
 import { SESSION_GRACE } from "../limits.ts";
 import { sanitizeRequest } from "../own-keys.ts";
-import { INTERNAL_PROBLEM, type Problem, problemOf, ServiceError } from "../problem.ts";
 import * as schemas from "../schemas.ts";
 import type { HttpSession } from "./session.ts";
 

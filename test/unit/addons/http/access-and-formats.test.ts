@@ -2,10 +2,10 @@ import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { AccessControl, type AccessScope, parseTokens } from "../../../../src/addons/http/access.ts";
 import { pageOf } from "../../../../src/addons/http/feeds/paged-map.ts";
-import { toJson } from "../../../../src/addons/http/json.ts";
 import { parseServiceOptions } from "../../../../src/addons/http/options.ts";
-import { problemOf, ServiceError } from "../../../../src/addons/http/problem.ts";
 import { RateLimiter } from "../../../../src/addons/http/rate-limiter.ts";
+import { toJson } from "../../../../src/addons/web/json.ts";
+import { problemOf, ServiceError } from "../../../../src/addons/web/problem.ts";
 import { InvalidArgumentError, LimitExceededError, NameTakenError, type Pid } from "../../../../src/index.ts";
 
 const READ = "read-token-0123456789";

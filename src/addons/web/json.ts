@@ -1,4 +1,4 @@
-import { ExpansionBudget } from "../web/expansion-budget.ts";
+import { ExpansionBudget } from "./expansion-budget.ts";
 
 /**
  * Converts a cluster value to JSON-compatible data. Types that JSON lacks become an object with one key that starts with a dollar

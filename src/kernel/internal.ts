@@ -17,6 +17,9 @@ export const CLIENT_SOURCES = Symbol.for("rollcall.clientSources");
 /** A method of a node: see `api/went-away.ts`. */
 export const WENT_AWAY = Symbol.for("rollcall.wentAway");
 
+/** A method of a node: it checks `timeoutMs` and `signal`, and returns the timeout, by default `limits.callMs`. */
+export const CALL_TIMEOUT = Symbol.for("rollcall.callTimeout");
+
 /** The key of a node's `WarnIfSlow`. */
 export const WARN_IF_SLOW = Symbol.for("rollcall.warnIfSlow");
 
@@ -28,6 +31,9 @@ export type WarnIfSlow = (
 
 /** Each channel server joins the group of this prefix and its name, so that HTTP services know which topics belong to channels. */
 export const CHANNELS_GROUP_PREFIX = "rollcall.channels:";
+
+/** The NATS bridges that have a feed join the group of this prefix, its name and its subject. */
+export const FEED_GROUP_PREFIX = "rollcall.feed:";
 
 export const HISTORY_TYPE_PREFIX = "rollcall.history.";
 

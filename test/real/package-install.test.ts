@@ -159,6 +159,7 @@ describeWith("node", "on the newest LTS release of Node.js", (node) => {
     ["context", () => [], ["none", "none"]],
     ["http", () => [], { meta: { floor: 2 }, page: 200 }],
     ["socket-io", () => [], { answers: [42], servers: 1 }],
+    ["nats", () => [], { answer: 42 }],
     ["otel", () => [], { answer: 42 }],
     ["channels", () => [], { line: "ann: hi", codes: [1007, 1009, 1012] }],
     ["channels-client", () => [], { status: "stale" }],

@@ -63,6 +63,11 @@ export const ALLOWED: readonly Allowance[] = [
     ["randomBytes"],
     "ids and tokens that clients must not be able to guess",
   ),
+  ...allow(
+    "src/addons/nats/discovery.ts",
+    ["randomUUID"],
+    "an id that differs between clusters, and names none",
+  ),
   ...allow("src/drivers/s3/bucket.ts", ["node:events"], "allows many listeners on one abort signal"),
   ...allow(
     "test/unit/features/services/types.test.ts",

@@ -39,6 +39,7 @@ export const LAYERS: ReadonlyMap<string, number> = new Map([
   ["addons/web", 12],
   ["addons/channels", ADDONS],
   ["addons/http", ADDONS],
+  ["addons/nats", ADDONS],
   ["addons/otel", ADDONS],
   ["addons/socket-io", ADDONS],
   ["cli", ADDONS],

@@ -7,7 +7,7 @@ const PLAIN_JSON = "plain JSON: null, a boolean, a finite number, a string, an a
 const MAX_DEPTH = 200;
 
 /**
- * Encodes a value for browsers. It refuses what JSON would change, such as dates and maps, because the client's types would then
+ * Encodes a value for browsers and NATS services. It refuses what JSON would change, such as dates and maps, because the client's types would then
  * be wrong. Properties that are `undefined` are left out.
  *
  * @param path the name of the value in errors

@@ -68,10 +68,16 @@ const LIBRARY_PROBLEMS: Readonly<Record<string, readonly [number, string]>> = {
 const NO_LEASES =
   "Strict names need lease servers. Start the server with REDIS_URLS, or with ROLLCALL_LEASES=jetstream and NATS_URL.";
 /** Size limits, which the request would exceed again if it were retried. */
-const SIZE_LIMITS = new Set(["messageBytes", "metadataBytes", "inputBytes", "importMemoryBytes"]);
+const SIZE_LIMITS = new Set([
+  "messageBytes",
+  "metadataBytes",
+  "inputBytes",
+  "importMemoryBytes",
+  "max_payload",
+]);
 const TYPE_URN_PREFIX = "urn:rollcall:problem:";
 
-/** An error that originates in the HTTP service rather than in the library. */
+/** An error that originates in the HTTP service or the NATS bridge rather than in the library. */
 export class ServiceError extends Error {
   readonly code: ServiceErrorCode;
   /** Extra fields of the problem response. */

@@ -1,4 +1,4 @@
-import { CHECKED, WRAPPED } from "../../kernel/checked.ts";
+import { CHECKED, SCHEMA, WRAPPED } from "../../kernel/checked.ts";
 import { describeValue } from "../../kernel/describe.ts";
 import { InvalidArgumentError } from "../../kernel/errors.ts";
 import { checkWholeNumber } from "../../kernel/options.ts";
@@ -71,7 +71,7 @@ export function checked<S, In, Value, Out, Rest extends unknown[] = [], First = 
     const message = `input${showPath(keys)} is ${describeValue(part)}. The call's schema does not accept it: ${expected}`;
     throw new InvalidArgumentError(path, part, expected, message);
   };
-  Object.defineProperty(call, WRAPPED, { value: run });
+  Object.defineProperties(call, { [WRAPPED]: { value: run }, [SCHEMA]: { value: schema } });
   return validator === undefined ? call : Object.defineProperty(call, CHECKED, { value: true });
 }
 

@@ -4,6 +4,7 @@ import { evictOldest } from "../../../kernel/evict-oldest.ts";
 import { isPid, isPrivatePid, type Pid } from "../../../kernel/ids.ts";
 import {
   CHANNELS_GROUP_PREFIX,
+  FEED_GROUP_PREFIX,
   HISTORY_TYPE_PREFIX,
   type MessageFilter,
   SERVICE_GROUP_PREFIX,
@@ -57,6 +58,7 @@ const GROUP_KINDS: readonly GroupKind[] = [
   },
   { hasName: (group) => group === UNHOSTED_GROUP, isOwn: Array.isArray },
   { hasName: (group) => group.startsWith(CHANNELS_GROUP_PREFIX), isOwn: () => false },
+  { hasName: (group) => group.startsWith(FEED_GROUP_PREFIX), isOwn: () => false },
 ];
 
 /**

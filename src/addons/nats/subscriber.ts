@@ -1,0 +1,195 @@
+import type { Msg, NatsConnection, Subscription } from "nats";
+import { tracerOf } from "../../api/inside.ts";
+import type { ClusterNode, Process } from "../../index.ts";
+import { whenAborted } from "../../kernel/abort-listeners.ts";
+import { type Clock, countdown, pause, untilAborted } from "../../kernel/clock.ts";
+import { BusClosedError, LimitExceededError, TimeoutError, UnauthorizedError } from "../../kernel/errors.ts";
+import { asInternal } from "../../kernel/internal.ts";
+import { LogLimiter } from "../../kernel/log-limiter.ts";
+import type { TracingLogger } from "../../kernel/logger.ts";
+import { inEmptyContext } from "../../kernel/user-code.ts";
+import { NOT_STARTED, traceContextOf } from "./messages.ts";
+import type { BridgeLimits, Intake } from "./types.ts";
+
+/** How long `expose` and `feed` wait for a subscription. It covers a reconnect, or the detection of a dead reader. */
+const START_MS = 30_000;
+/** How long a close waits for a server that sends nothing. */
+const SILENCE_MS = 2_000;
+/** Only starting and closing poll, so that a message costs no more than two counters. */
+const POLL_MS = 5;
+export const CONNECTION_CLOSED = "The NATS connection of the bridge is closed.";
+
+export interface BridgeParts {
+  readonly node: ClusterNode;
+  readonly connection: NatsConnection;
+  readonly connectionClosed: AbortSignal;
+  readonly clock: Clock;
+  readonly logger: TracingLogger;
+  readonly limits: Readonly<Record<keyof BridgeLimits, number>>;
+}
+
+export interface Route {
+  readonly subject: string;
+  readonly queue?: string;
+  /** Must not throw or reject. */
+  handle(message: Msg): unknown;
+}
+
+interface SubscriberOptions {
+  readonly name: string;
+  /** How long a close waits for pending messages. */
+  readonly finishMs: number;
+  beforeClose?(): Promise<unknown>;
+}
+
+/** The subscriptions of one `expose` or `feed`. They drain and stop with the node. */
+export class Subscriber {
+  readonly process: Pick<Process, "pid" | "signal" | "exit">;
+  readonly log: LogLimiter;
+  readonly #parts: BridgeParts;
+  readonly #options: SubscriberOptions;
+  readonly #subscriptions: Subscription[] = [];
+  readonly #stopWatching: (() => void) | undefined;
+  #received = 0;
+  #pendingMessages = 0;
+  #pendingBytes = 0;
+  #hasStarted = false;
+  #failure: unknown;
+  #closed: Promise<void> | undefined;
+
+  constructor(parts: BridgeParts, options: SubscriberOptions) {
+    const { clock, connection, connectionClosed, logger, node } = parts;
+    if (connection.isClosed() || connection.isDraining()) throw new BusClosedError(CONNECTION_CLOSED);
+    this.#parts = parts;
+    this.#options = options;
+    this.log = new LogLimiter(logger, clock);
+    this.process = node.spawn(undefined, {
+      ...asInternal({}),
+      onNotice: ({ kind }) => kind === "draining" && this.close(),
+    });
+    this.process.signal.addEventListener("abort", () => {
+      void this.unsubscribe();
+      void this.close();
+    });
+    this.#stopWatching = whenAborted(connectionClosed, () =>
+      this.fail(new BusClosedError(CONNECTION_CLOSED, { cause: connectionClosed.reason })),
+    );
+  }
+
+  get isOpen(): boolean {
+    return this.#closed === undefined;
+  }
+
+  get isListening(): boolean {
+    return this.#subscriptions.length > 0 && this.#parts.connection.info !== undefined;
+  }
+
+  /** Waits until `isReady`. A failure leaves no subscription behind. */
+  async start(isReady: () => boolean): Promise<Intake> {
+    if (!(await this.until(() => !this.isOpen || isReady(), START_MS)))
+      this.fail(new TimeoutError("Subscribing to NATS", START_MS));
+    this.#hasStarted = this.isOpen;
+    if (this.isOpen) return { close: this.close, [Symbol.asyncDispose]: this.close };
+    await this.#closed;
+    throw this.#failure ?? new BusClosedError();
+  }
+
+  /** Resolves when the server has the subscriptions, or this subscriber has closed. */
+  async subscribe(routes: readonly Route[]): Promise<void> {
+    const { connection, node } = this.#parts;
+    const tracer = tracerOf(node);
+    for (const { handle, subject, ...options } of routes) {
+      const callback = (error: Error | null, message: Msg): void => {
+        this.#received += 1;
+        const trace = tracer?.at(traceContextOf(message));
+        const run = (): void => void handle(message);
+        if (error)
+          this.fail(new UnauthorizedError(`NATS refused a subscription of the bridge: ${error.message}`));
+        else inEmptyContext(trace === undefined ? run : () => trace.enter(run));
+      };
+      this.#subscriptions.push(connection.subscribe(subject, { ...options, callback }));
+    }
+    // A flush fails at each attempt to reconnect. The client renews the subscriptions itself.
+    let isConfirmed = false;
+    const confirm = (): void => {
+      isConfirmed = true;
+    };
+    while (!isConfirmed && this.isOpen && !connection.isClosed())
+      await untilAborted(this.process.signal, connection.flush().then(confirm));
+  }
+
+  /** Messages that the server has already sent are still handled. */
+  async unsubscribe(): Promise<void> {
+    const subscriptions = this.#subscriptions.splice(0);
+    await this.#waitForServer(subscriptions.map((subscription) => subscription.drain()));
+    for (const subscription of subscriptions) subscription.unsubscribe();
+  }
+
+  /** Counts a message as pending, until `release`. @throws LimitExceededError, after which `release` is due too */
+  admit(bytes: number): void {
+    const { limits } = this.#parts;
+    this.#pendingMessages += 1;
+    this.#pendingBytes += bytes;
+    const isTooMany = this.#pendingMessages > limits.pendingMessages;
+    if (!isTooMany && this.#pendingBytes <= limits.pendingBytes) return;
+    const limit = isTooMany ? "pendingMessages" : "pendingBytes";
+    throw Object.assign(
+      new LimitExceededError(limit, limits[limit], "The NATS bridge has too much work under way"),
+      NOT_STARTED,
+    );
+  }
+
+  release(bytes: number): void {
+    this.#pendingMessages -= 1;
+    this.#pendingBytes -= bytes;
+  }
+
+  readonly fail = (error: unknown): void => {
+    if (!this.isOpen) return;
+    this.#failure = error;
+    if (this.#hasStarted)
+      this.log.error(
+        { intake: this.#options.name, error },
+        "The NATS bridge has closed a service or feed, because it lost its connection or a subscription.",
+      );
+    void this.close();
+  };
+
+  readonly close = (): Promise<void> => {
+    this.#closed ??= this.#finish();
+    return this.#closed;
+  };
+
+  /** Returns false if `isDone` has not become true in time, or before the node stopped. */
+  async until(isDone: () => boolean, withinMs: number): Promise<boolean> {
+    const leftMs = countdown(this.#parts.clock, withinMs);
+    while (!isDone() && leftMs() > 0 && !this.process.signal.aborted)
+      await pause(this.#parts.clock, POLL_MS, this.process.signal);
+    return isDone();
+  }
+
+  async #finish(): Promise<void> {
+    this.#stopWatching?.();
+    // It throws if the node stops meanwhile.
+    await this.#options.beforeClose?.().catch(() => undefined);
+    await this.unsubscribe();
+    await this.until(() => this.#pendingMessages === 0, this.#options.finishMs);
+    await this.#waitForServer([this.#parts.connection.flush()]);
+    if (!this.process.signal.aborted) this.process.exit();
+  }
+
+  /** The server's confirmation comes after the messages that it has queued, so the wait goes on while those arrive. */
+  async #waitForServer(confirmations: readonly Promise<unknown>[]): Promise<void> {
+    const { clock, connection, connectionClosed } = this.#parts;
+    const done = new AbortController();
+    const stopWatching = whenAborted(connectionClosed, () => done.abort());
+    void Promise.allSettled(confirmations).then(() => done.abort());
+    for (
+      let seen = -1;
+      seen < this.#received && connection.info !== undefined;
+      await pause(clock, SILENCE_MS, done.signal)
+    )
+      seen = this.#received;
+    stopWatching?.();
+  }
+}

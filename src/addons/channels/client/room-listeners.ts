@@ -3,12 +3,15 @@ import { Budget, Timer } from "./timing.ts";
 
 /** Further replays wait, because a `reset` can make a page render, and a render can add a `reset` listener. */
 const REPLAYS = { eachMs: 2_000, burstMs: 6_000 } as const;
+const MAX_CURSORS = 1_000;
 
 export type Message = readonly [event: string, payload: object];
 
 interface Entry {
   readonly event: string;
   readonly listener: (payload: object) => void;
+  /** The last messages that it got while the room had no `reset` listener. Raising `recent` must not repeat them. */
+  readonly cursors: Set<unknown>;
   awaitsReplay?: boolean;
 }
 
@@ -24,7 +27,7 @@ export class RoomListeners {
 
   /** @param release called once, when the listener is removed */
   add(event: string, listener: Entry["listener"], release: () => void): () => void {
-    const entry = { event, listener };
+    const entry = { event, listener, cursors: new Set() };
     this.#beginTurn();
     this.#entries.add(entry);
     return () => {
@@ -33,7 +36,8 @@ export class RoomListeners {
     };
   }
 
-  restart(): void {
+  restart(keepsCursors: boolean): void {
+    if (!keepsCursors) for (const { cursors } of this.#entries) cursors.clear();
     this.opening = [];
     this.#before = undefined;
     this.#stopWaiting();
@@ -49,15 +53,25 @@ export class RoomListeners {
     else {
       const others = new Set(entries.filter(({ awaitsReplay }) => !awaitsReplay));
       this.#stopWaiting();
-      this.emit(this.opening, others);
+      this.#emit(this.opening, others);
     }
   }
 
-  emit(messages: readonly Message[], except?: ReadonlySet<Entry>): void {
+  deliver(message: Message, cursor: unknown): void {
+    const entries = [...this.#entries];
+    const except = new Set(entries.filter(({ cursors }) => cursors.has(cursor)));
+    if (cursor !== undefined && !entries.some(({ event }) => event === "reset"))
+      for (const { cursors, event } of entries)
+        if (event === message[0] && cursors.add(cursor).size > MAX_CURSORS)
+          cursors.delete(cursors.values().next().value);
+    this.#emit([message], except);
+  }
+
+  #emit(messages: readonly Message[], except: ReadonlySet<Entry>): void {
     // A listener that closes or reconnects the client replaces the opening.
     const { opening } = this;
     for (const [event, payload] of messages)
-      for (const entry of [...this.#entries].filter((each) => each.event === event && !except?.has(each)))
+      for (const entry of [...this.#entries].filter((each) => each.event === event && !except.has(each)))
         if (this.#entries.has(entry) && this.opening === opening) notify(entry.listener, payload);
   }
 

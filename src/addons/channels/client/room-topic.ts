@@ -35,7 +35,7 @@ export class RoomTopic extends Topic {
 
   protected joinParams(): object {
     // The server sends recent messages only after a `reset`.
-    if (this.wantsMore) this.forget();
+    if (this.wantsMore) this.forget(true);
     this.#sentRecent = this.#recent;
     return {
       ...(this.#cursor !== undefined && { since: this.#cursor }),
@@ -54,7 +54,7 @@ export class RoomTopic extends Topic {
     const message: Message = [event, cursor === undefined ? body : rest];
     const listeners = this.#listeners;
     // The cursor goes too. If this `reset` is skipped, the next join must bring another.
-    if (event === "reset") this.forget();
+    if (event === "reset") this.forget(true);
     // A listener that got this message during the pause would get it again with the recent ones.
     else listeners.catchUp(cursor !== undefined && this.#recent > 0);
     if (!this.isJoined) return;
@@ -67,7 +67,7 @@ export class RoomTopic extends Topic {
       if (kept && (event === "reset" || opening.length > 0)) opening.push(kept);
       if (opening.length > this.#recent + 1) opening.splice(1, 1);
     }
-    listeners.emit([message]);
+    listeners.deliver(message, cursor);
   }
 
   protected override resumed(): void {
@@ -79,8 +79,8 @@ export class RoomTopic extends Topic {
     this.forget();
   }
 
-  protected forget(): void {
+  protected forget(keepsCursors = false): void {
     this.#cursor = undefined;
-    this.#listeners.restart();
+    this.#listeners.restart(keepsCursors);
   }
 }

@@ -379,3 +379,23 @@ test("recent messages replayed to a new listener include the client's own broadc
   await advance(0);
   expect([first.heard.join(), late.heard.join()]).toEqual(["reset,1", "reset,1,2"]);
 });
+
+test("a list that raises recent repeats no message to a counter, and is refilled when it raises it again", async () => {
+  const { client, accept } = scripted();
+  const count = vi.fn();
+  client.channel("a").on("said", count);
+  const socket = await accept();
+  const sendHistory = async () => {
+    await advance(2_000);
+    socket.admit();
+    socket.push("reset", { _cursor: "c0" });
+    for (const n of [1, 2]) socket.push("said", { n, _cursor: `c${n}` });
+  };
+  await sendHistory();
+  const { heard } = mountList(client.channel("a", {}, { recent: 5 }));
+  await sendHistory();
+  client.channel("a", {}, { recent: 10 });
+  await sendHistory();
+  expect(heard.slice(-6)).toEqual(["reset", 1, 2, "reset", 1, 2]);
+  expect(count).toHaveBeenCalledTimes(2);
+});

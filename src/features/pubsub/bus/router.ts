@@ -64,6 +64,7 @@ export class BusRouter implements TopicTraffic {
   readonly #ready: ((isReady: boolean) => void)[] = [];
   /** Why NATS has refused a round or a probe, until a round succeeds. */
   #refusal: BusRefusal | undefined;
+  #lastRefusedSubscription: BusRefusal | undefined;
   readonly #liveness = new PeerLiveness();
   #ticks = 0;
   #excusedTicks = 0;
@@ -121,9 +122,9 @@ export class BusRouter implements TopicTraffic {
     if (failure !== undefined) return notConnectedError(failure.cause).message;
     if (this.sender.isAway) return NOT_CONNECTED;
     if (this.sender.waitedMs >= this.#silenceLimitMs) return STALLED;
-    return this.#refusal === undefined
-      ? this.interest.refusalOf()?.().message
-      : refusalMessage(this.#refusal);
+    // Health checks show this, so it omits the server's text, which names the topic.
+    const refusal = this.#refusal ?? (this.interest.refusalOf() && this.#lastRefusedSubscription);
+    return refusal && refusalMessage(refusal);
   }
 
   /** Reports when this node can reply to the others, and when it no longer can. They wait for it only in between. */
@@ -288,6 +289,7 @@ export class BusRouter implements TopicTraffic {
     const error = (): RollcallError => refusalError(refusal, this.interest.accepted);
     this.#parts.log.error({ bus: errorText }, refusalMessage(refusal));
     if (operation === "subscription") {
+      this.#lastRefusedSubscription = refusal;
       this.interest.refused(subject, error);
       const needed = [...this.#ownSubjects, this.barrier.subject ?? ""];
       if (needed.some((each) => this.interest.refusalOf(each))) {

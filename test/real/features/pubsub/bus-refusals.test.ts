@@ -262,3 +262,14 @@ describe.concurrent("a channel whose subscription is refused", () => {
     expect([earlier.errors, earlier.closes]).toEqual([0, 0]);
   });
 });
+
+test("topicProblem does not name a refused topic, because health checks show it", async () => {
+  const permissions = '{ subscribe: { deny: "rc.*.topic.*.secret-room" } }';
+  const config = `authorization { users: [{ user: a, password: p, permissions: ${permissions} }] }`;
+  const site = await start("a", await CLIENTS["built-in"](keep(await NatsServer.start({ config })), "a"));
+  site.listen("secret-room");
+  await expect(site.node.settled()).rejects.toThrow("secret-room");
+  const { topicProblem } = site.node.stats();
+  expect(topicProblem).toMatch(lacks("subscribe"));
+  expect(topicProblem).not.toContain("secret-room");
+});

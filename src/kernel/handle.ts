@@ -32,15 +32,28 @@ export interface HandleTarget {
  * @param label precedes the description when the handle is printed
  */
 export function makeHandle(label: string, remote: HandleTarget): object {
+  return new Proxy(new Handle(label, remote), Handle.traps);
+}
+
+function isReserved(method: string, { hasDefinition }: HandleTarget): boolean {
   // Without the type's definition, `inspect` could be one of its methods.
-  const isReserved = (method: string): boolean =>
-    method in Handle.prototype ||
-    (PROBED_PROPERTIES.has(method) && (remote.hasDefinition || method !== "inspect"));
-  return new Proxy(Object.freeze(new Handle(label, remote)), {
+  return (
+    method in Handle.prototype || (PROBED_PROPERTIES.has(method) && (hasDefinition || method !== "inspect"))
+  );
+}
+
+const PRINT = Symbol("print");
+
+class Handle {
+  /** Programs make a handle for each request, so all share their traps. Refusing writes is also cheaper than freezing each. */
+  static readonly traps: ProxyHandler<Handle> = {
+    set: () => false,
+    defineProperty: () => false,
     get(target, method) {
       if (method === "then") return undefined;
+      const remote = target.#remote;
       const isDefined = typeof method === "string" && remote.defines(method);
-      if (typeof method === "string" && (isDefined || !isReserved(method)))
+      if (typeof method === "string" && (isDefined || !isReserved(method, remote)))
         return (...args: unknown[]) => {
           const answer = remote.call(method, args);
           // Another library may be probing the handle, and would leave the rejection unhandled.
@@ -50,12 +63,8 @@ export function makeHandle(label: string, remote: HandleTarget): object {
       const own: unknown = Reflect.get(target, method);
       return typeof own === "function" && method !== "constructor" ? own.bind(target) : own;
     },
-  });
-}
+  };
 
-const PRINT = Symbol("print");
-
-class Handle {
   readonly #label: string;
   readonly #remote: HandleTarget;
 

@@ -2,7 +2,7 @@ import type { Msg } from "nats";
 import type { AnyServiceType, UntypedService } from "../../index.ts";
 import { SCHEMA } from "../../kernel/checked.ts";
 import { monotonicNow } from "../../kernel/clock.ts";
-import { InvalidArgumentError, messageOf } from "../../kernel/errors.ts";
+import { InvalidArgumentError, LimitExceededError, messageOf } from "../../kernel/errors.ts";
 import { checkKeys } from "../../kernel/options.ts";
 import { createValidator } from "../../kernel/schema.ts";
 import { looseFields } from "../../kernel/unknown-fields.ts";
@@ -79,7 +79,8 @@ function routeOf(
       const result = await (bytes === 0 ? call() : call(parseBody(message)));
       if (message.reply) message.respond(encodeBody(connection, JSON.stringify(toJson(result))));
     } catch (error) {
-      const problem = problemOf(schemaErrorOf(error, endpoint, message) ?? error) ?? INTERNAL_PROBLEM;
+      const problem =
+        problemOf(schemaErrorOf(error, endpoint, message) ?? sizeErrorOf(error) ?? error) ?? INTERNAL_PROBLEM;
       endpoint.errors += 1;
       endpoint.lastError = problem.code;
       if (!sendProblem(message, { outcome: "unknown", ...problem }) || problem === INTERNAL_PROBLEM)
@@ -107,6 +108,19 @@ function schemaErrorOf(error: unknown, { schema }: Endpoint, message: Msg): Erro
   } catch {
     return undefined;
   }
+}
+
+/** By default, a result exceeds `limits.messageBytes` before `max_payload`. Only the text tells that from an error of the method. */
+function sizeErrorOf(error: unknown): Error | undefined {
+  const { cause } = looseFields<"cause">(error);
+  const { allowed, code } = looseFields<"allowed" | "code">(cause);
+  if (code !== "LIMIT_EXCEEDED" || !/^(The )?answer\b.* too large/.test(messageOf(cause))) return undefined;
+  return new LimitExceededError(
+    "messageBytes",
+    Number(allowed),
+    "The result is too large",
+    `the cluster accepts ${allowed} bytes`,
+  );
 }
 
 /** A problem above `max_payload` is sent with a short `detail`, and without a defined error's `data`. */

@@ -13,8 +13,8 @@ import type { FeedListener, Intake } from "./types.ts";
 
 /** How long a closing reader stays subscribed while it waits for its successor. */
 const HANDOVER_MS = 5_000;
-/** How long a node waits to hear of competing claims. A missed one only reorders messages briefly. */
-const CLAIM_MS = 500;
+/** How long a node waits until the others have seen its join or claim. A hanging peer must not hold up the feed. */
+const SETTLE_MS = 500;
 /** How long a close waits for the promises of listeners. */
 const LISTENERS_MS = 30_000;
 
@@ -48,7 +48,13 @@ export async function feed(
   });
   const route = { subject, queue, handle: handlerOf(subscriber, name, listener) };
   readWhileElected(node, group, subscriber, route).catch(subscriber.fail);
+  // A reader that closes next must know of this node, or it would not wait for it.
+  await settle(node);
   return subscriber.start(hasReader);
+}
+
+function settle(node: ClusterNode): Promise<unknown> {
+  return node.settled({ timeoutMs: SETTLE_MS }).catch(() => undefined);
 }
 
 async function readWhileElected(
@@ -72,7 +78,7 @@ async function readWhileElected(
     if (isElected() && role === "standby") {
       // Nodes that start together each see only themselves at first.
       become("claiming");
-      await node.settled({ timeoutMs: CLAIM_MS }).catch(() => undefined);
+      await settle(node);
     } else if (isElected() && role === "claiming") {
       await subscriber.subscribe([route]);
       become("reading");

@@ -14,6 +14,7 @@ const QUICK = [
   "real/addons/http/limits.",
   "real/addons/http/objects.",
   "real/addons/http/several-servers.",
+  "real/addons/nats/bridge.",
   "real/addons/otel/otel-services.",
   "real/addons/otel/otel.",
   "real/addons/socket-io/awaited-join.",

@@ -13,6 +13,7 @@ const require = createRequire(import.meta.url);
 /** Files that assert what compiles and what does not. `npm run types` checks them with the current compiler. */
 const TYPE_TESTS = [
   "test/real/types/hand-made-contexts.ts",
+  "test/real/types/nats-bridge.ts",
   "test/real/types/service-chains.ts",
   "test/unit/addons/channels/client/types.test.ts",
   "test/unit/addons/channels/types.test.ts",

@@ -1,3 +1,4 @@
+import { connect } from "nats";
 import { Server } from "socket.io";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { z } from "zod";
@@ -11,8 +12,10 @@ import {
   type Pid,
   type Process,
 } from "../../../../src/index.ts";
+import { createBridge } from "../../../../src/nats.ts";
 import { createAdapter, createEmitter } from "../../../../src/socket-io.ts";
 import { eventually } from "../../../support/eventually.ts";
+import { NatsServer } from "../../../support/nats-server.ts";
 import { type Served, ServiceFixture } from "../../../support/service-fixture.ts";
 import { SocketClient } from "../../../support/socket-client.ts";
 
@@ -351,4 +354,13 @@ test("HTTP clients can reach the application's objects, singletons and pub-sub t
   await there.node.settled();
   await publish("pubsub:default:phoenix");
   await eventually(() => received.length === 1);
+});
+
+test("HTTP clients cannot use the group or process of a NATS feed", async () => {
+  await using server = await NatsServer.start();
+  const connection = await connect({ servers: server.url, reconnect: false });
+  await using _feed = await createBridge(here.node, { connection }).feed("orders", "orders", () => {});
+  const group = "rollcall.feed:orders:orders";
+  expect(await publish(group)).toMatchObject(FORBIDDEN);
+  expect(await post("/v1/send", { to: { pid: memberOf(group) }, message: 1 })).toMatchObject(FORBIDDEN);
 });

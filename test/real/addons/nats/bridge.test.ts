@@ -1,0 +1,431 @@
+import { inspect } from "node:util";
+import { connect as connectV3 } from "@nats-io/transport-node";
+import { connect, headers, type Msg, type NatsConnection } from "nats";
+import { afterAll, afterEach, beforeAll, describe, expect, test } from "vitest";
+import { z } from "zod";
+import {
+  type ClusterNode,
+  checked,
+  defineError,
+  defineService,
+  InvalidArgumentError,
+  type NodeOptions,
+  natsBus,
+  startNode,
+} from "../../../../src/index.ts";
+import { type BridgeLimits, createBridge } from "../../../../src/nats.ts";
+import { openTelemetry } from "../../../../src/otel.ts";
+import { eventually } from "../../../support/eventually.ts";
+import { NatsServer } from "../../../support/nats-server.ts";
+import { RecordedSpans } from "../../../support/recorded-spans.ts";
+import { TcpProxy } from "../../../support/tcp-proxy.ts";
+
+const CONFIG = `max_payload: 65536
+no_auth_user: node
+accounts {
+  NODES { users: [{ user: node, password: x }] }
+  APPS { users: [
+    { user: app, password: x }
+    { user: limited, password: x, permissions: { subscribe: { deny: ["shop.echo"] }, publish: { deny: ["tax.>"] } } }
+  ] }
+}`;
+const SoldOut = defineError<string>("SOLD_OUT");
+const held: (() => void)[] = [];
+const hold = () => new Promise<void>((resolve) => held.push(resolve));
+const release = () => held.splice(0).map((resolve) => resolve());
+const Shop = defineService("shop", {
+  calls: {
+    echo: ({ meta }, ...args: unknown[]) => ({ args, meta }),
+    quote: checked(z.string(), (_context, item) => {
+      throw new InvalidArgumentError("item", item, `in\r\nstöck ${"x".repeat(300)}`);
+    }),
+    dated: checked(z.date().optional(), () => new Date(0)),
+    buy: (_context, size: number) => Promise.reject(new SoldOut("x".repeat(size))),
+    large: (_context, size: number) => "x".repeat(size),
+    hold,
+    unlisted: () => 1,
+  },
+  streams: {
+    async *items() {
+      yield 1;
+    },
+  },
+});
+const methods = ["echo", "quote", "dated", "buy", "large", "hold"] as const;
+
+let server: NatsServer;
+let client: NatsConnection;
+const cleanups: (() => Promise<unknown>)[] = [];
+const nodes: ClusterNode[] = [];
+const log: string[] = [];
+const write = (details: object, message: string) => log.push(`${message} ${inspect(details)}`);
+const logger = { debug: write, info: write, warn: write, error: write };
+const request = (subject: string, body: string | Uint8Array = "", more = {}) =>
+  client.request(subject, body, { timeout: 60_000, ...more });
+const ask = async <T>(subject: string, body = "") => (await request(subject, body)).json<T>();
+const isServed = (subject: string) =>
+  request(subject).then(
+    () => true,
+    ({ code }) => code !== "503",
+  );
+const range = (length: number) => Array.from({ length }, (_, index) => index);
+
+beforeAll(async () => {
+  server = await NatsServer.start({ config: CONFIG });
+  client = await connect({ servers: server.url, user: "app", pass: "x" });
+});
+afterEach(async () => {
+  release();
+  for (const cleanup of cleanups.splice(0).reverse()) await cleanup();
+  log.length = 0;
+  nodes.length = 0;
+});
+afterAll(async () => {
+  await client.close();
+  await server[Symbol.asyncDispose]();
+});
+
+async function respond(subject: string, answer: (message: Msg) => unknown): Promise<void> {
+  const subscription = client.subscribe(subject, { callback: (_error, message) => answer(message) });
+  cleanups.push(() => subscription.drain());
+  await client.flush();
+}
+
+describe.each([
+  ["nats", connect],
+  ["@nats-io/transport-node", connectV3],
+] as const)("the bridge with %s", (_name, open) => {
+  async function start(
+    options: { node?: Partial<NodeOptions>; limits?: BridgeLimits; user?: string; port?: number } = {},
+  ) {
+    const { limits, port = server.port, user = "app" } = options;
+    const connection = await open({
+      servers: `127.0.0.1:${port}`,
+      user,
+      pass: "x",
+      maxReconnectAttempts: -1,
+      reconnectTimeWait: 20,
+    });
+    const node = await startNode({
+      cluster: "bridged",
+      failureDetection: { discoveryMs: 30 },
+      bus: natsBus({ servers: server.url }),
+      ...options.node,
+    });
+    cleanups.push(
+      () => connection.close(),
+      () => node.stop(),
+    );
+    nodes.push(node);
+    // Discovery is short, so on a busy machine a node may start before it has found the others.
+    const peers = nodes.filter(({ cluster }) => cluster === node.cluster);
+    node.groups.join("started", node.spawn());
+    await eventually(() => peers.length === 1 || node.groups.count("started") > 1);
+    return { node, connection, bridge: createBridge(node, { connection, logger, limits }) };
+  }
+
+  async function startShop(options?: Parameters<typeof start>[0]) {
+    const started = await start(options);
+    started.node.serve(Shop);
+    return { ...started, intake: await started.bridge.expose(Shop, { methods }) };
+  }
+
+  test("only listed methods are reachable, and bad options are refused (guarantee B1)", async () => {
+    const { bridge } = await startShop();
+    expect([await isServed("shop.echo"), await isServed("shop.unlisted")]).toEqual([true, false]);
+    const lists = [[], ["items"], ["toString"], "echo"].map((list) => ({ methods: list }));
+    for (const bad of [...lists, { name: "a.b" }, { version: "1.0.0-01" }, { timeoutMs: 0 }, { meta: {} }])
+      await expect(bridge.expose(Shop, { methods, ...(bad as object) })).rejects.toThrow(
+        InvalidArgumentError,
+      );
+    for (const subject of ["", "a b", "a..b", "a.>.b", "a\n", "a".repeat(5_000)])
+      await expect(bridge.feed("a", subject, hold)).rejects.toThrow(InvalidArgumentError);
+    expect(() => bridge.service("a.*")).toThrow(InvalidArgumentError);
+    expect(() => bridge.service("a", { timeoutMs: -1 })).toThrow(InvalidArgumentError);
+  });
+
+  test("the body is one argument, and the reply is the result (guarantee B2)", async () => {
+    await startShop();
+    expect(await ask("shop.echo", "[1,2]")).toEqual({ args: [[1, 2]], meta: null });
+    expect(await ask("shop.echo", '{"meta":{}}')).toEqual({ args: [{ meta: {} }], meta: null });
+    expect(await ask("shop.echo")).toEqual({ args: [], meta: null });
+    expect(await ask("shop.dated")).toEqual({ $date: "1970-01-01T00:00:00.000Z" });
+    client.publish("shop.buy", "1");
+    await eventually(() => log.join().includes("SOLD_OUT"));
+  });
+
+  test("requests run concurrently on another node, up to the limits (guarantee B3)", async () => {
+    (await start()).node.serve(Shop);
+    const { bridge } = await start({ limits: { pendingMessages: 2, pendingBytes: 5 } });
+    await bridge.expose(Shop, { methods });
+    const refused = { status: 429, outcome: "none" };
+    const pending = [ask("shop.hold", "123")];
+    expect(await ask("shop.echo", "123")).toMatchObject({ ...refused, limit: "pendingBytes" });
+    pending.push(ask("shop.hold"));
+    expect(await ask("shop.echo")).toMatchObject({ ...refused, limit: "pendingMessages" });
+    await eventually(() => held.length === 2);
+    release();
+    expect(await Promise.all(pending)).toEqual([null, null]);
+    expect(await ask("shop.echo", "12345")).toMatchObject({ args: [12345] });
+  });
+
+  test.each(["local", "remote"])(
+    "a failure of a %s instance replies with a problem (guarantee B4)",
+    async (place) => {
+      const { bridge, node } = await start();
+      (place === "local" ? node : (await start()).node).serve(Shop);
+      await bridge.expose(Shop, { methods });
+      for (const [method, body, status, code, outcome] of [
+        ["echo", "{", 400, "BAD_JSON", "none"],
+        ["echo", Uint8Array.of(34, 255, 34), 400, "BAD_JSON", "none"],
+        ["echo", "9007199254740993", 400, "BAD_REQUEST", "none"],
+        ["quote", "1", 400, "INVALID_ARGUMENT", "none"],
+        ["quote", '"tea"', 502, "CALL_FAILED", "unknown"],
+        ["buy", "70000", 502, "CALL_FAILED", "unknown"],
+        ["large", "70000", 413, "LIMIT_EXCEEDED", "unknown"],
+        ["large", "20000000", 413, "LIMIT_EXCEEDED", "unknown"],
+      ] as const) {
+        const reply = await request(`shop.${method}`, body);
+        expect(reply.json(), reply.string()).toMatchObject({ status, code, outcome });
+        expect(reply.string()).not.toMatch(/ {4}at |undefined/);
+        expect(reply.headers?.get("Nats-Service-Error-Code")).toBe(String(status));
+        expect(reply.headers?.get("Nats-Service-Error")).toMatch(/^[ -~]{1,200}$/);
+      }
+      expect(await ask("shop.buy", "2")).toMatchObject({ cause: { code: "SOLD_OUT", data: "xx" } });
+      await bridge.expose(Shop, { methods, name: "hasty", timeoutMs: 20 });
+      expect(await ask("hasty.hold")).toMatchObject({ status: 504, code: "TIMEOUT" });
+    },
+  );
+
+  test("discovery reports methods, schemas and statistics (guarantees B5, B6)", async () => {
+    await startShop();
+    const { id, ...ping } = await ask<{ id: string }>("$SRV.PING");
+    expect(ping).toEqual({
+      type: "io.nats.micro.v1.ping_response",
+      name: "shop",
+      version: "0.0.0",
+      metadata: {},
+    });
+    const info = await ask<{ endpoints: { metadata: object }[] }>(`$SRV.INFO.shop.${id}`);
+    expect(info.endpoints.slice(0, 3).map(({ metadata }) => metadata)).toEqual([
+      {},
+      { request_schema: expect.stringContaining('"string"') },
+      {},
+    ]);
+    expect(JSON.stringify(info)).not.toContain("bridged");
+    await Promise.all([ask("shop.echo"), ask("shop.echo", "{")]);
+    const time = expect.toSatisfy((ns: number) => Number.isInteger(ns) && ns > 0);
+    expect((await ask<typeof info>("$SRV.STATS.shop")).endpoints[0]).toEqual({
+      name: "echo",
+      subject: "shop.echo",
+      queue_group: "q",
+      num_requests: 2,
+      num_errors: 1,
+      last_error: "BAD_JSON",
+      processing_time: time,
+      average_processing_time: time,
+      data: null,
+    });
+  });
+
+  test.each(["close", "drain"])(
+    "a %s on the last node answers all that it received (guarantee B7)",
+    async (how) => {
+      const { connection, intake, node } = await startShop();
+      const slow = ask("shop.hold");
+      await eventually(() => held.length === 1);
+      // These reach the server before the unsubscription, and the node after it.
+      const late = range(50).map(async () =>
+        (await connection.request("shop.large", "1", { timeout: 60_000 })).string(),
+      );
+      const closed = (how === "close" ? intake.close() : node.drain()).then(() => connection.close());
+      expect(new Set(await Promise.all(late))).toEqual(new Set(['"x"']));
+      await eventually(async () => !(await isServed("shop.echo")));
+      release();
+      expect(await slow).toBeNull();
+      await Promise.all([closed, intake.close()]);
+      expect(log).toEqual([]);
+    },
+  );
+
+  test("a stop unsubscribes, and leaves the connection open (guarantee B7)", async () => {
+    const { bridge, connection, node } = await startShop();
+    await bridge.feed("orders", "orders", () => {});
+    await node.stop();
+    await connection.flush();
+    expect(await Promise.all(["shop.echo", "$SRV.PING", "orders"].map(isServed))).toEqual([
+      false,
+      false,
+      false,
+    ]);
+    expect(log).toEqual([]);
+  });
+
+  test("a handle sends one request, and types each failure (guarantee B8)", async () => {
+    const { bridge, connection } = await startShop();
+    type Remote = Record<"echo" | "bad" | "silent" | "missing" | "buy", (input?: unknown) => unknown>;
+    let requests = 0;
+    await respond("tax.echo", (message) => message.respond(message.data));
+    await respond("tax.bad", (message) => message.respond("{"));
+    await respond("tax.silent", () => requests++);
+    const tax = await bridge.service<Remote>("tax");
+    const sent = connection.stats().outMsgs;
+    expect(`${tax} ${inspect(tax)} ${JSON.stringify(tax)}`).toBe('tax NatsHandle tax {"prefix":"tax"}');
+    expect(connection.stats().outMsgs).toBe(sent);
+    expect([await tax.echo([1]), await tax.echo()]).toEqual([[1], undefined]);
+    const fails = (call: Promise<unknown>, code: string, outcome: string) =>
+      expect(call).rejects.toMatchObject({ code, outcome });
+    await fails(tax.echo(new Date()), "INVALID_ARGUMENT", "none");
+    await fails(tax.echo("x".repeat(70_000)), "LIMIT_EXCEEDED", "none");
+    await fails(tax.missing(), "NO_SUCH_NAME", "none");
+    await fails(tax.bad(), "CALL_FAILED", "unknown");
+    const text = expect.stringContaining("SOLD_OUT");
+    await expect(bridge.service<Remote>("shop").buy(1)).rejects.toMatchObject({
+      cause: { code: "502", message: text, body: text },
+    });
+    const hasty = await start({ node: { limits: { callMs: 20 } } });
+    await expect(hasty.bridge.service<Remote>("tax").silent()).rejects.toMatchObject({
+      code: "TIMEOUT",
+      timeoutMs: 20,
+      outcome: "unknown",
+    });
+    const controller = new AbortController();
+    const aborted = bridge.service<Remote>("tax", { signal: controller.signal }).silent();
+    controller.abort("enough");
+    await expect(aborted).rejects.toBe("enough");
+    const cut = fails(tax.silent(), "BUS_CLOSED", "unknown");
+    await eventually(() => requests === 3);
+    await Promise.all([connection.close(), cut]);
+    await fails(tax.echo(), "BUS_CLOSED", "none");
+  });
+
+  test("one listener of each feed and cluster gets every message in order (guarantee B9)", async () => {
+    const [a, b, other] = [await start(), await start(), await start({ node: { cluster: "other" } })];
+    const feeds = [
+      [a, "orders.>"],
+      [b, "orders.>"],
+      [a, "orders.*"],
+      [other, "orders.>"],
+    ] as const;
+    const lists = await Promise.all(
+      feeds.map(async ([{ bridge }, subject]) => {
+        const list: unknown[] = [];
+        await bridge.feed("orders", subject, (message) => list.push(message) && hold());
+        return list;
+      }),
+    );
+    for (const index of range(200)) client.publish("orders.new", String(index));
+    await eventually(() => held.length >= 600);
+    expect(lists.filter(({ length }) => length > 0)).toEqual([range(200), range(200), range(200)]);
+  });
+
+  test("a feed moves without loss in a close or drain, and survives a stop (guarantee B10)", async () => {
+    const got: number[] = [];
+    const join = async () => {
+      const { bridge, node } = await start();
+      return { node, intake: await bridge.feed("orders", "orders", (index) => got.push(Number(index))) };
+    };
+    const [a, b] = [await join(), await join()];
+    let sent = 0;
+    async function publishUntil(isDone: () => boolean): Promise<void> {
+      for (; !isDone(); await client.flush()) client.publish("orders", String(sent++));
+    }
+    let hasMoved = false;
+    const publishing = publishUntil(() => hasMoved);
+    await a.intake.close();
+    const c = await join();
+    await b.node.drain();
+    hasMoved = true;
+    await publishing;
+    await eventually(() => got.includes(sent - 1));
+    expect(got.toSorted((left, right) => left - right)).toEqual(range(sent));
+    await join();
+    await c.node.stop();
+    const before = got.length;
+    await publishUntil(() => got.length > before + 10);
+    expect(new Set(got).size).toBe(got.length);
+  });
+
+  test("a feed drops only bad and excess messages, with few warnings (guarantee B11)", async () => {
+    const { bridge } = await start({ limits: { pendingBytes: 40 } });
+    const got: unknown[] = [];
+    await bridge.feed("orders", "orders", (message) => {
+      if (message === 1) throw new Error("thrown");
+      return message === 2 ? Promise.reject(new Error("rejected")) : got.push(message) && hold();
+    });
+    const long = "x".repeat(25);
+    for (const body of ['{"pears":1,"pears":2}', "pears", "1", `"${long}"`, `"${long}"`, "2", ""])
+      client.publish("orders", body);
+    await eventually(() => got.includes(undefined));
+    expect(got).toEqual([long, undefined]);
+    expect(log).toEqual(
+      [/JSON/, /thrown/, /dropped: 4.*pendingBytes/s].map((line) => expect.stringMatching(line)),
+    );
+    expect(log.join()).not.toContain("pears");
+  });
+
+  test("methods and listeners pass a trace on to handles (guarantee B12)", async () => {
+    new RecordedSpans();
+    const { bridge, node } = await start({ node: { telemetry: openTelemetry() } });
+    const seen: string[] = [];
+    await respond("tax.rate", (message) => {
+      seen.push(`${message.headers?.get("traceparent")} ${message.headers?.get("tracestate")}`);
+      message.respond();
+    });
+    const run = () => bridge.service<{ rate(): void }>("tax").rate();
+    const Relay = defineService("relay", { calls: { run } });
+    node.serve(Relay);
+    await bridge.expose(Relay, { methods: ["run"] });
+    await using _feed = await bridge.feed("relay", "relay.run", run);
+    const trace = headers();
+    trace.set("Traceparent", `00-${"a".repeat(32)}-${"b".repeat(16)}-01`);
+    trace.set("TRACESTATE", "vendor=1");
+    await request("relay.run", "", { headers: trace });
+    await eventually(() => seen.length === 2);
+    for (const line of seen) expect(line).toMatch(/^00-a{32}-\w{16}-01 vendor=1$/);
+  });
+
+  test("a reconnect resumes all but what was closed in the outage (guarantees B7, B13)", async () => {
+    await using proxy = await TcpProxy.start(server.port);
+    const { bridge } = await startShop({ port: proxy.port });
+    await bridge.feed("orders", "orders", hold);
+    const closing = [
+      await bridge.expose(Shop, { methods, name: "old" }),
+      await bridge.feed("old", "old", hold),
+    ];
+    proxy.cut();
+    await Promise.all(closing.map((intake) => intake.close()));
+    const late = bridge.expose(Shop, { methods, name: "late" });
+    proxy.heal();
+    await late;
+    expect(await Promise.all(["shop.echo", "late.echo", "old.echo", "old"].map(isServed))).toEqual([
+      true,
+      true,
+      false,
+      false,
+    ]);
+    client.publish("orders");
+    await eventually(() => held.length === 1);
+  });
+
+  test("a refused subscription leaves none, and a closed connection moves its feeds (guarantee B13)", async () => {
+    const [{ bridge, connection }, other] = [await start({ user: "limited" }), await start()];
+    const refused = { code: "UNAUTHORIZED" };
+    await expect(bridge.expose(Shop, { methods })).rejects.toMatchObject(refused);
+    await expect(bridge.feed("echo", "shop.echo", hold)).rejects.toMatchObject(refused);
+    await expect(bridge.service<{ rate(): void }>("tax").rate()).rejects.toMatchObject({
+      ...refused,
+      outcome: "none",
+    });
+    expect([await isServed("shop.buy"), await isServed("$SRV.PING")]).toEqual([false, false]);
+    await bridge.feed("orders", "orders", () => {});
+    await other.bridge.feed("orders", "orders", hold);
+    await connection.close();
+    await eventually(() => {
+      client.publish("orders");
+      return held.length > 0;
+    });
+    expect(log).toEqual([expect.stringContaining("lost its connection")]);
+    await expect(bridge.expose(Shop, { methods })).rejects.toMatchObject({ code: "BUS_CLOSED" });
+  });
+});

@@ -92,13 +92,15 @@ export class RoomListeners {
     this.#before = undefined;
     const added = [...this.#entries].filter((entry) => !before.has(entry));
     const removed = [...before].filter((entry) => !this.#entries.has(entry));
-    const hasNewReset = added.some(
-      ({ event, listener }) => event === "reset" && !removed.some((each) => each.listener === listener),
-    );
+    const isNew = ({ listener }: Entry): boolean => !removed.some((each) => each.listener === listener);
+    const hasNewReset = added.some((entry) => entry.event === "reset" && isNew(entry));
+    // A function that is added again has had the messages. It needs them again only if its own `reset` may have been replaced.
+    const hasRemovedReset = removed.some(({ event }) => event === "reset");
     // A render may replace a listener before its replay.
     for (const entry of added)
       entry.awaitsReplay =
-        hasNewReset || removed.some((each) => each.awaitsReplay && each.event === entry.event);
+        (hasNewReset && (hasRemovedReset || isNew(entry))) ||
+        removed.some((each) => each.awaitsReplay && each.event === entry.event);
     if (![...this.#entries].some((each) => each.awaitsReplay && each.event === "reset")) this.#stopWaiting();
     else this.#timer.set(0, () => this.catchUp());
   }

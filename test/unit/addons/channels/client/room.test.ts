@@ -399,3 +399,22 @@ test("a list that raises recent repeats no message to a counter, and is refilled
   expect(heard.slice(-6)).toEqual(["reset", 1, 2, "reset", 1, 2]);
   expect(count).toHaveBeenCalledTimes(2);
 });
+
+test("a counter that is added again while a list mounts gets no message twice", async () => {
+  const { client, accept } = scripted();
+  const room = client.channel("a", {}, { recent: 5 });
+  const count = vi.fn();
+  const off = room.on("said", count);
+  const socket = await accept();
+  await advance(2_000);
+  socket.admit();
+  socket.push("reset", { _cursor: "c0" });
+  for (const n of [1, 2]) socket.push("said", { n, _cursor: `c${n}` });
+  await advance(2_000);
+  off();
+  room.on("said", count);
+  const { heard } = mountList(room);
+  await advance(2_000);
+  expect(heard).toEqual(["reset", 1, 2]);
+  expect(count).toHaveBeenCalledTimes(2);
+});

@@ -82,7 +82,7 @@ export class Arbiter {
       this.#sendGrant(queue, claim);
       return;
     }
-    if (granted === undefined && queue.claims.length === 0 && this.#isKnownFree(claim)) {
+    if (granted === undefined && queue.claims.length === 0 && this.#needsNoWait(claim)) {
       this.#grantClaim(queue, claim, nowMs);
       return;
     }
@@ -287,9 +287,11 @@ export class Arbiter {
     return known.find(({ owner, id }) => log.positionOf(owner) < id && mayArrive(owner));
   }
 
-  /** Fast path for most claims: true if neither the claimer nor this node knows of a holder. */
-  #isKnownFree({ name, takeover, seen }: Claim): boolean {
-    return !takeover && seen.length === 0 && this.#context.table.holder(name) === undefined;
+  /** True for most claims: a takeover from any holder, or a name of which neither the claimer nor this node knows a holder. */
+  #needsNoWait({ expect, name, takeover, seen }: Claim): boolean {
+    return takeover
+      ? expect === undefined
+      : seen.length === 0 && this.#context.table.holder(name) === undefined;
   }
 
   #mayTakeOver(claim: Claim, visible: readonly EntryRef[]): boolean {

@@ -1,4 +1,4 @@
-import { EMPTY } from "../kernel/appended.ts";
+import { appended, EMPTY } from "../kernel/appended.ts";
 import { sumOf } from "../kernel/gauges.ts";
 import { getOrCreate } from "../kernel/get-or-create.ts";
 import { HashTable } from "../kernel/hash-table.ts";
@@ -34,12 +34,10 @@ export function collectSuperseded(
   taken: readonly EntryRef[],
 ): readonly Superseded[] {
   if (known.length + ended.length + taken.length === 0) return current;
-  return [
-    ...current,
-    ...known,
-    ...ended.map(({ owner, id }) => ({ owner, id, how: "ended" as const })),
-    ...taken.map(({ owner, id }) => ({ owner, id, how: "takenOver" as const })),
-  ];
+  const all = [...current, ...known];
+  for (const { owner, id } of ended) all.push({ owner, id, how: "ended" });
+  for (const { owner, id } of taken) all.push({ owner, id, how: "takenOver" });
+  return all;
 }
 
 /** Merges the superseded list of this node's previous entry with newly superseded registrations, without duplicates. */
@@ -48,13 +46,16 @@ export function mergeSuperseded(
   since: readonly Superseded[],
   self: NodeId,
 ): readonly Superseded[] {
-  const merged = new Map<string, Superseded>(kept.map((each) => [`${each.owner}:${each.id}`, each]));
-  for (const each of since) {
-    const key = `${each.owner}:${each.id}`;
-    // A clash reason wins over "takenOver", so that a loser learns of the clash even if the winner was taken over since.
-    if (each.owner !== self && (each.how !== "takenOver" || !merged.has(key))) merged.set(key, each);
-  }
-  return [...merged.values()];
+  const merged: Superseded[] = [];
+  const add = (ref: Superseded, replaces: boolean): void => {
+    const index = merged.findIndex((known) => sameRegistration(known, ref));
+    if (index < 0) merged.push(ref);
+    else if (replaces) merged[index] = ref;
+  };
+  for (const each of kept) add(each, true);
+  // A clash reason wins over "takenOver", so that a loser learns of the clash even if the winner was taken over since.
+  for (const each of since) if (each.owner !== self) add(each, each.how !== "takenOver");
+  return merged;
 }
 
 /** Returns the entry's superseded list, extended by the registrations that the entries it replaces had superseded. */
@@ -73,20 +74,20 @@ export function splitSuperseded(
   before: readonly Superseded[],
 ): SupersededSplit {
   if (before.length === 0) return NONE;
-  const supersedes: Superseded[] = [];
-  const ended: EntryRef[] = [];
+  let supersedes: Superseded[] | undefined;
+  let ended: EntryRef[] | undefined;
   for (const ref of before) {
     if (ref.how === "ended") {
-      ended.push({ owner: ref.owner, id: ref.id });
+      ended = appended(ended, { owner: ref.owner, id: ref.id });
       continue;
     }
     // Omit registrations of down nodes. They are gone here, but must not be declared ended: another node may still reach the
     // owner.
     if (!log.follows(ref.owner)) continue;
-    if (table.mayBeLive(ref, name)) supersedes.push(ref);
-    else ended.push({ owner: ref.owner, id: ref.id });
+    if (table.mayBeLive(ref, name)) supersedes = appended(supersedes, ref);
+    else ended = appended(ended, { owner: ref.owner, id: ref.id });
   }
-  return { supersedes, ended: ended.length === 0 ? undefined : ended };
+  return { supersedes: supersedes ?? EMPTY, ended };
 }
 
 /**

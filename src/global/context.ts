@@ -2,6 +2,7 @@ import type { ExitReason } from "../kernel/exit-reason.ts";
 import type { NodeId, Pid } from "../kernel/ids.ts";
 import type { NodeContext } from "../monitor/node-context.ts";
 import type { ScopeLog } from "../replication/scope-log.ts";
+import type { TableEffect } from "../replication/table-event.ts";
 import type { Clash } from "../resolve/types.ts";
 import { ROUND_TRIPS_TO_TIMEOUT } from "./limits.ts";
 import type { NameMessage } from "./messages.ts";
@@ -15,7 +16,7 @@ export type NameEffect =
   | { readonly kind: "answer"; readonly request: number; readonly answer: NameAnswer }
   | { readonly kind: "exit"; readonly pid: Pid; readonly reason: ExitReason }
   | { readonly kind: "notify"; readonly pid: Pid; readonly notice: Notice }
-  | { readonly kind: "nameEvent"; readonly scope: string; readonly event: NameEvent }
+  | TableEffect<"nameEvent", NameEvent>
   | { readonly kind: "resolve"; readonly clash: string; readonly resolver: number; readonly details: Clash }
   /** No registration uses this resolver any more. */
   | { readonly kind: "forgetResolver"; readonly resolver: number };

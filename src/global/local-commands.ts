@@ -1,3 +1,4 @@
+import { appended } from "../kernel/appended.ts";
 import {
   LimitExceededError,
   NameTakenError,
@@ -8,7 +9,6 @@ import {
 import { HashTable } from "../kernel/hash-table.ts";
 import { type NodeId, nodeOfPid, type Pid } from "../kernel/ids.ts";
 import { quote } from "../kernel/quote.ts";
-import { SetsByKey } from "../kernel/sets-by-key.ts";
 import type { Value } from "../kernel/value.ts";
 import { hasTimedOutOn, isOverdue, type NameContext } from "./context.ts";
 import type { Command, Outcome } from "./messages.ts";
@@ -54,8 +54,10 @@ class PendingCommand {
   cancel: (() => void) | undefined;
   outcome: Outcome | undefined;
   outcomeAtMs = 0;
+  wasParked = false;
 
   constructor(
+    readonly request: number,
     readonly command: Command,
     readonly owner: NodeId,
     readonly tries: number,
@@ -84,7 +86,7 @@ export class LocalCommands {
   /** Commands that have their outcome and are waiting for it to become visible on this node. */
   readonly #waiting = new HashTable<number, PendingCommand>();
   /** Requests waiting for another holder to go, by name. Thousands of takeovers can wait, so they are not checked on every step. */
-  readonly #parked = new SetsByKey<string, number>();
+  readonly #parked = new HashTable<string, number[]>();
 
   constructor(context: NameContext, owner: Owner, remoteCommands: RemoteCommands) {
     this.#context = context;
@@ -168,7 +170,10 @@ export class LocalCommands {
 
   /** Schedules the commands parked on this name for the next `review`. */
   wake(name: string): void {
-    for (const request of this.#parked.take(name)) {
+    const parked = this.#parked.get(name);
+    if (parked === undefined) return;
+    this.#parked.delete(name);
+    for (const request of parked) {
       const pending = this.#pending.get(request);
       if (pending !== undefined) this.#waiting.set(request, pending);
     }
@@ -182,13 +187,13 @@ export class LocalCommands {
   /** Answers the commands whose outcome has become visible after a log advanced, a name changed or a node went down. */
   review(): void {
     if (this.#waiting.size === 0) return;
-    for (const [request, pending] of this.#waiting.entries()) {
-      if (pending.outcome !== undefined) this.#tryAnswer(request, pending, pending.outcome);
+    for (const pending of this.#waiting.values()) {
+      if (pending.outcome !== undefined) this.#tryAnswer(pending.request, pending, pending.outcome);
     }
   }
 
   #start(request: number, owner: NodeId, command: Command, resolver: number, tries = 0): void {
-    const pending = new PendingCommand(command, owner, tries, this.#context.nowMs);
+    const pending = new PendingCommand(request, command, owner, tries, this.#context.nowMs);
     this.#pending.set(request, pending);
     const done = (outcome: Outcome) => {
       if (this.#pending.get(request) !== pending) return;
@@ -196,7 +201,7 @@ export class LocalCommands {
       pending.outcomeAtMs = this.#context.nowMs;
       this.#noteWrite(pending, outcome);
       this.#tryAnswer(request, pending, outcome);
-      if (this.#pending.get(request) === pending) this.#waiting.set(request, pending);
+      if (this.#pending.get(request) === pending && !pending.wasParked) this.#waiting.set(request, pending);
     };
     if (owner === this.#context.node.self) {
       pending.task = this.#owner.execute(command, resolver, done);
@@ -318,12 +323,17 @@ export class LocalCommands {
     const isLive = entry !== undefined && entry.id === id && entry.serial !== 0;
     if (isLive && (this.#isHiddenByOlder(entry) || this.#awaitsPreviousHolder(pending, entry))) {
       this.#waiting.delete(request);
-      this.#parked.add(name, request);
+      this.#parked.set(name, appended(this.#parked.get(name), request));
+      pending.wasParked = true;
       return;
     }
     const { command } = pending;
     const pid = targetOf(command);
-    if (isLive) this.#answer(request, { kind: "registration", registration: toRegistration(entry, pid) });
+    if (isLive)
+      this.#answer(request, {
+        kind: "registration",
+        registration: toRegistration(entry, pid, entry.meta.uncached()),
+      });
     else if (pid === undefined) this.#answer(request, noSuchName(name));
     else {
       const meta = "meta" in command ? command.meta.get() : undefined;

@@ -7,7 +7,6 @@ import { hashNumber } from "../kernel/hash.ts";
 import { HashTable } from "../kernel/hash-table.ts";
 import { packStamp, type Stamp, unpackStamp } from "../kernel/hlc.ts";
 import { compareText, makePid, type NodeId, type Pid } from "../kernel/ids.ts";
-import { memoryOfMeta } from "../kernel/memory-estimate.ts";
 import { exposeMeta, type Value } from "../kernel/value.ts";
 import type { Contender, Registration } from "../resolve/types.ts";
 import type { NameEnd, NamePut, Successor, Superseded } from "./name-ops.ts";
@@ -139,7 +138,7 @@ const ENTRY_BYTES = 176;
 
 /** Returns the bytes that an entry counts against `limits.tableBytes`. */
 export function memoryOfName(name: string, meta: Value): number {
-  return ENTRY_BYTES + 2 * name.length + memoryOfMeta(meta);
+  return ENTRY_BYTES + 2 * name.length + meta.metaBytes;
 }
 
 /** Identifies a registration. */
@@ -161,8 +160,8 @@ export function byAge(left: NameEntry, right: NameEntry): number {
   return compareText(left.stamp, right.stamp) || compareText(left.owner, right.owner) || left.id - right.id;
 }
 
-export function toRegistration(entry: NameEntry, pid = pidOf(entry)): Registration {
-  const { meta, name, owner, sequence } = entry;
+export function toRegistration(entry: NameEntry, pid = pidOf(entry), meta = entry.meta): Registration {
+  const { name, owner, sequence } = entry;
   return exposeMeta({ name, pid, meta: undefined, node: owner, revision: `${owner}:${sequence}` }, meta);
 }
 
@@ -188,6 +187,7 @@ export interface HolderChange {
 export class EntriesByProcess {
   readonly #bySerial = new HashTable<number, NameEntry | EntryList>();
   readonly #budget: ByteBudget;
+  #bytes = 0;
   size = 0;
   /** Order-independent checksum of the entries' sequence numbers. Equal on nodes that have the same entries. */
   digest = 0;
@@ -213,7 +213,9 @@ export class EntriesByProcess {
     if (entries === undefined) this.#bySerial.set(entry.serial, entry);
     else if (entries instanceof EntryList) entries.add(entry);
     else this.#bySerial.set(entry.serial, new EntryList([entries, entry]));
-    this.#budget.take(memoryOfName(entry.name, entry.meta));
+    const bytes = memoryOfName(entry.name, entry.meta);
+    this.#budget.take(bytes);
+    this.#bytes += bytes;
     this.size += 1;
     this.digest = (this.digest + hashNumber(entry.sequence)) >>> 0;
   }
@@ -223,9 +225,17 @@ export class EntriesByProcess {
     if (entries === entry) this.#bySerial.delete(entry.serial);
     if (entries instanceof EntryList && entries.remove(entry) === 1)
       for (const only of entries.list()) this.#bySerial.set(entry.serial, only);
-    this.#budget.release(memoryOfName(entry.name, entry.meta));
+    const bytes = memoryOfName(entry.name, entry.meta);
+    this.#budget.release(bytes);
+    this.#bytes -= bytes;
     this.size -= 1;
     this.digest = (this.digest - hashNumber(entry.sequence)) >>> 0;
+  }
+
+  /** Frees the budget of all entries, and returns them. This object must not be used afterwards. */
+  release(): readonly NameEntry[] {
+    this.#budget.release(this.#bytes);
+    return this.all();
   }
 
   readGauges(gauges: Gauges): void {

@@ -4,6 +4,7 @@ import type { Gauges } from "../kernel/gauges.ts";
 import { type NodeId, nodeOfPid, type Pid } from "../kernel/ids.ts";
 import { exposeMeta } from "../kernel/value.ts";
 import type { SequencedOp } from "../replication/messages.ts";
+import { LazyTableEffect } from "../replication/table-event.ts";
 import type { Contender, Verdict } from "../resolve/types.ts";
 import { Arbiter } from "./arbiter.ts";
 import { ArbiterMembership } from "./arbiter-membership.ts";
@@ -13,7 +14,7 @@ import { ClashParticipant } from "./clash-participant.ts";
 import type { NameContext, NameCounts, ReadableNameTable } from "./context.ts";
 import { LocalCommands, type NameCommand } from "./local-commands.ts";
 import type { NameMessage } from "./messages.ts";
-import { type HolderChange, sameRegistration, toRegistration } from "./name-entry.ts";
+import { type HolderChange, type NameEntry, sameRegistration, toRegistration } from "./name-entry.ts";
 import type { NameEnd, NameOperation, NamePut, SettledClash } from "./name-ops.ts";
 import { NameTable, type NameTablePort } from "./name-table.ts";
 import { OwnVerdicts } from "./own-verdicts.ts";
@@ -21,7 +22,7 @@ import { Owner } from "./owner.ts";
 import { RemoteCommands } from "./remote-commands.ts";
 import { SeenClashes } from "./seen-clashes.ts";
 import type { Task } from "./task.ts";
-import type { NameEvent, UnregisterReason } from "./types.ts";
+import type { NameEvent } from "./types.ts";
 
 /** State machine for the names (AP) of one scope on one node. */
 export class NameMachine {
@@ -322,7 +323,7 @@ export class NameMachine {
     this.#owner.nameTouched(name);
     this.#localCommands.wake(name);
     if (!this.#verdicts.isEmpty) this.#verdicts.dropIfEnded(name, this.#owner.entry(name));
-    if (!this.#hasClashed) this.#hasClashed = this.table.visible(name).length > 1;
+    if (!this.#hasClashed) this.#hasClashed = this.#table.isContested(name);
     if (this.#hasClashed) this.#participant.nameTouched(name);
     this.#arbiter.nameTouched(name, nowMs);
     if (this.#hasClashed) this.#coordinator.nameTouched(name, nowMs);
@@ -401,9 +402,9 @@ export class NameMachine {
   #makeTable(log: NameContext["log"], budget: ByteBudget): NameTable {
     const port: NameTablePort = {
       holderChanged: this.#holderChanged,
-      nameTouched: (name, isNew) => {
+      nameTouched: (name, isAlone) => {
         // A name's only entry supersedes nothing and cannot clash.
-        if (isNew && !this.#hasClashed && !this.#arbiter.hasWaitingClaims(name)) return;
+        if (isAlone && !this.#hasClashed && !this.#arbiter.hasWaitingClaims(name)) return;
         // The same name often changes several times in a row. Queue it once.
         const isQueued = this.#processedCount < this.#touched.length && this.#touched.at(-1) === name;
         if (!isQueued) this.#touched.push(name);
@@ -415,34 +416,36 @@ export class NameMachine {
 
   #emitClash({ name, settled, supersedes }: NamePut): void {
     if (settled !== undefined && this.#seenClashes.addIfNew(settled) && this.watched)
-      this.#event(clashEvent(name, settled, supersedes));
+      this.#event(name, (clash) => clashEvent(name, clash, supersedes), settled, undefined);
   }
 
-  #event(event: NameEvent): void {
-    this.#context.emit({ kind: "nameEvent", scope: this.#context.log.scope, event });
+  #event<E, R>(name: string, toEvent: (entry: E, reason: R) => NameEvent, entry: E, reason: R): void {
+    this.#context.emit(
+      new LazyTableEffect("nameEvent", this.#context.log.scope, name, toEvent, entry, reason),
+    );
   }
 
-  readonly #holderChanged = (change: HolderChange): void => {
+  readonly #holderChanged = ({ after, before, end, name }: HolderChange): void => {
     if (!this.watched) return;
-    const { before, after } = change;
     if (before !== undefined && after !== undefined && sameRegistration(before, after)) {
-      if (!before.meta.equals(after.meta))
-        this.#event({ kind: "updated", registration: toRegistration(after) });
+      if (!before.meta.equals(after.meta)) this.#event(name, heldEvent, after, "updated");
       return;
     }
-    if (before !== undefined) {
-      this.#event({
-        kind: "unregistered",
-        registration: toRegistration(before),
-        reason: toReason(change.end),
-      });
-    }
-    if (after !== undefined) this.#event({ kind: "registered", registration: toRegistration(after) });
+    if (before !== undefined) this.#event(name, unregisteredEvent, before, end);
+    if (after !== undefined) this.#event(name, heldEvent, after, "registered");
   };
 }
 
-function toReason(end: NameEnd): UnregisterReason {
-  return end.kind === "ended" ? end.reason : end;
+function heldEvent(entry: NameEntry, kind: "registered" | "updated"): NameEvent {
+  return { kind, registration: toRegistration(entry) };
+}
+
+function unregisteredEvent(entry: NameEntry, end: NameEnd): NameEvent {
+  return {
+    kind: "unregistered",
+    registration: toRegistration(entry),
+    reason: end.kind === "ended" ? end.reason : end,
+  };
 }
 
 /** @param supersedes of the write that commits the verdict. It lists the losers last, and tells whether they are notified. */

@@ -11,6 +11,7 @@ import {
   nodeId,
   oneOf,
   optional,
+  partsOf,
   pid,
   stamp,
   text,
@@ -128,9 +129,17 @@ const HOWS: readonly SupersededHow[] = [
 ];
 const LOSERS = ["exit", "notify", "none"] as const;
 
-const supersededHow: Field<SupersededHow> = {
-  read: (wire) => HOWS[nat.read(wire)] ?? "takenOver",
-  write: (how) => HOWS.indexOf(how),
+/** Each takeover carries several, and `tuple` takes longer to loop over a shape's keys than to convert them. */
+const superseded: Field<Superseded> = {
+  read(wire) {
+    const parts = partsOf(wire);
+    return {
+      owner: nodeId.read(parts[0]),
+      id: nat.read(parts[1]),
+      how: HOWS[nat.read(parts[2])] ?? "takenOver",
+    };
+  },
+  write: ({ owner, id, how }) => [owner, id, HOWS.indexOf(how)],
 };
 
 const losers: Field<SettledClash["losers"]> = {
@@ -138,7 +147,7 @@ const losers: Field<SettledClash["losers"]> = {
   write: (how) => LOSERS.indexOf(how),
 };
 
-export const supersedes = list(tuple({ owner: nodeId, id: nat, how: supersededHow }), MAX_CONTENDERS);
+export const supersedes = list(superseded, MAX_CONTENDERS);
 
 const nameEnd: Field<NameEnd> = oneOf({
   released: [0, {}],
@@ -152,9 +161,29 @@ const settledClash: Field<SettledClash> = tuple({
   losers,
 });
 
-const successor = optional(
-  tuple({ owner: nodeId, id: nat, sequence: nat, serial: nat, meta: value, stamp, supersedes }),
-);
+const successor = optional<Successor>({
+  read(wire) {
+    const parts = partsOf(wire);
+    return {
+      owner: nodeId.read(parts[0]),
+      id: nat.read(parts[1]),
+      sequence: nat.read(parts[2]),
+      serial: nat.read(parts[3]),
+      meta: value.read(parts[4]),
+      stamp: stamp.read(parts[5]),
+      supersedes: supersedes.read(parts[6]),
+    };
+  },
+  write: (next) => [
+    next.owner,
+    next.id,
+    next.sequence,
+    next.serial,
+    next.meta.bytes,
+    next.stamp,
+    supersedes.write(next.supersedes),
+  ],
+});
 
 const ended = optional(list(tuple({ owner: nodeId, id: nat }), MAX_CONTENDERS));
 

@@ -32,8 +32,8 @@ import type {
 export interface NameTablePort {
   /** The name has a different holder, or the holder's entry was rewritten. */
   holderChanged(change: HolderChange): void;
-  /** Any of the name's entries changed. `isNew` is true if the name had no entry and now has a holder. */
-  nameTouched(name: string, isNew: boolean): void;
+  /** Any of the name's entries changed. `isAlone` is true if its only entry is a new holder, or has been purged. */
+  nameTouched(name: string, isAlone: boolean): void;
   /** Returns how far the log of `owner` is applied, or Infinity if this node does not replicate that log. */
   positionOf(owner: NodeId): number;
 }
@@ -74,7 +74,20 @@ export class NameTable {
     const present = this.#byName.get(name);
     if (present === undefined) return undefined;
     if (!isMany(present)) return this.#isLive(present) ? present : undefined;
-    return this.visible(name)[0];
+    let oldest: NameEntry | undefined;
+    for (const entry of present)
+      if (this.#isVisible(entry, present) && (oldest === undefined || byAge(entry, oldest) < 0))
+        oldest = entry;
+    return oldest;
+  }
+
+  /** True if more than one registration of the name is visible. */
+  isContested(name: string): boolean {
+    const present = this.#byName.get(name);
+    if (present === undefined || !isMany(present)) return false;
+    let count = 0;
+    for (const entry of present) if (this.#isVisible(entry, present)) count += 1;
+    return count > 1;
   }
 
   whereis(name: string): Registration | undefined {
@@ -93,10 +106,7 @@ export class NameTable {
     const present = this.#byName.get(name);
     if (present === undefined) return EMPTY;
     if (!isMany(present)) return this.#isLive(present) ? [present] : [];
-    const visibleEntries = present.filter(
-      (entry) => this.#isLive(entry) && !present.some((other) => supersededBy(other, entry) !== undefined),
-    );
-    return visibleEntries.sort(byAge);
+    return present.filter((entry) => this.#isVisible(entry, present)).sort(byAge);
   }
 
   /** Returns all entries of the name, including tombstones but not provisional entries. */
@@ -256,13 +266,16 @@ export class NameTable {
   /** Removes all entries of a node that is down, including provisional ones. Returns how many it had written. */
   purge(owner: NodeId, end: NameEnd): number {
     this.#forgetProvisional(owner, Number.POSITIVE_INFINITY, end);
-    const table = this.#owners.get(owner);
-    const names = [...this.entriesOf(owner)].map(({ name }) => name);
-    if (table !== undefined) for (const name of names) this.#remove(table, name, end);
+    const entries = this.#owners.get(owner)?.entries.release() ?? [];
+    for (const entry of entries) {
+      const before = this.holder(entry.name);
+      this.#removeFromIndex(entry);
+      this.#reportChange(entry.name, before, end, !this.#byName.has(entry.name));
+    }
     // Clear the end marks last. Otherwise an ended entry would revive, and watchers would see the end of a holder they never saw.
     this.#ended.forget(owner);
     this.#owners.delete(owner);
-    return names.length;
+    return entries.length;
   }
 
   readGauges(gauges: Gauges): void {
@@ -337,16 +350,6 @@ export class NameTable {
     end: NameEnd,
     details?: Pick<NameDrop, "successor" | "ended">,
   ): void {
-    const former = this.#remove(table, name, end, details);
-    if (former !== undefined) this.#recentEnds.note(name, former);
-  }
-
-  #remove(
-    table: OwnerTable,
-    name: string,
-    end: NameEnd,
-    details?: Pick<NameDrop, "successor" | "ended">,
-  ): NameEntry | undefined {
     const before = this.holder(name);
     const former = this.entryOf(table.owner, name);
     if (former !== undefined) {
@@ -357,7 +360,7 @@ export class NameTable {
     if (details?.successor !== undefined) this.#addProvisional(name, details.successor);
     if (details?.ended !== undefined) this.#noteEnded(name, details.ended, before);
     this.#reportChange(name, before, end);
-    return former;
+    if (former !== undefined) this.#recentEnds.note(name, former);
   }
 
   /** Adds a provisional entry for the successor, unless its owner's log is already applied that far. */
@@ -386,6 +389,11 @@ export class NameTable {
     if (expected.size === 0) this.#provisional.delete(owner);
   }
 
+  #isVisible(entry: NameEntry, present: readonly NameEntry[]): boolean {
+    for (const other of present) if (supersededBy(other, entry) !== undefined) return false;
+    return this.#isLive(entry);
+  }
+
   #isLive(entry: NameEntry): boolean {
     return entry.serial !== 0 && !this.#ended.has(entry);
   }
@@ -404,11 +412,8 @@ export class NameTable {
   #addToIndex(entry: NameEntry, former: NameEntry | undefined): void {
     const present = this.#byName.get(entry.name);
     if (present === undefined || present === former) this.#byName.set(entry.name, entry);
-    else
-      this.#byName.set(entry.name, [
-        ...(isMany(present) ? present.filter((other) => other !== former) : [present]),
-        entry,
-      ]);
+    else if (!isMany(present)) this.#byName.set(entry.name, [present, entry]);
+    else this.#byName.set(entry.name, [...present.filter((other) => other !== former), entry]);
   }
 
   #removeFromIndex(entry: NameEntry): void {
@@ -416,14 +421,16 @@ export class NameTable {
     if (present === entry) {
       this.#byName.delete(entry.name);
     } else if (present !== undefined && isMany(present)) {
-      const rest = present.filter((other) => other !== entry);
-      const [only] = rest;
-      if (only === undefined) this.#byName.delete(entry.name);
-      else this.#byName.set(entry.name, rest.length === 1 ? only : rest);
+      const index = present.indexOf(entry);
+      if (index >= 0)
+        this.#byName.set(
+          entry.name,
+          present.length === 2 ? (present[1 - index] as NameEntry) : present.toSpliced(index, 1),
+        );
     }
   }
 
-  #reportChange(name: string, before: NameEntry | undefined, end: NameEnd): void {
+  #reportChange(name: string, before: NameEntry | undefined, end: NameEnd, isAlone = false): void {
     this.#lookups?.invalidate(name);
     const after = this.holder(name);
     if (before !== after) {
@@ -437,7 +444,7 @@ export class NameTable {
       if (changed)
         this.#port.holderChanged({ name, before, after, end: this.#endReason(before, after, end) });
     }
-    this.#port.nameTouched(name, false);
+    this.#port.nameTouched(name, isAlone);
   }
 
   /** Returns why the previous holder lost the name. If it was superseded rather than dropped, the reason names its successor. */

@@ -3,7 +3,6 @@ import { evictOldest } from "../kernel/evict-oldest.ts";
 import { type Gauges, sumOf } from "../kernel/gauges.ts";
 import { getOrCreate } from "../kernel/get-or-create.ts";
 import { type NodeId, nodeOfPid } from "../kernel/ids.ts";
-import { memoryOfMeta } from "../kernel/memory-estimate.ts";
 import { type Resendable, recordRetry, resendDelayMs, takeRetry } from "../monitor/retries.ts";
 import type { ArbiterMembership } from "./arbiter-membership.ts";
 import type { NameContext } from "./context.ts";
@@ -225,7 +224,7 @@ export class RemoteCommands {
       return;
     }
     const bytes =
-      REMOTE_COMMAND_BYTES + 2 * command.name.length + ("meta" in command ? memoryOfMeta(command.meta) : 0);
+      REMOTE_COMMAND_BYTES + 2 * command.name.length + ("meta" in command ? command.meta.metaBytes : 0);
     if (!this.#budget.hasRoom(bytes)) {
       const { allowed, limit } = this.#budget;
       this.#finish(from, request, serving, { kind: "limit", limit, allowed });
@@ -319,7 +318,7 @@ export class RemoteCommands {
 
 /** Approximate size of the command on the wire, in bytes. */
 function sizeOf(command: Command): number {
-  return 128 + command.name.length + ("meta" in command ? command.meta.bytes.length : 0);
+  return 128 + command.name.length + ("meta" in command ? command.meta.size : 0);
 }
 
 function setBounded<T>(byNode: Map<NodeId, T>, node: NodeId, value: T): void {

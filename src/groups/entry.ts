@@ -4,7 +4,6 @@ import { type Gauges, sumOf } from "../kernel/gauges.ts";
 import { hashNumber } from "../kernel/hash.ts";
 import { HashTable } from "../kernel/hash-table.ts";
 import { makePid, type NodeId } from "../kernel/ids.ts";
-import { memoryOfMeta } from "../kernel/memory-estimate.ts";
 import { exposeMeta, Value } from "../kernel/value.ts";
 import type { Group } from "./group.ts";
 import type { MemberPut } from "./group-ops.ts";
@@ -130,6 +129,13 @@ export class NodeMemberships {
     this.#digest = (this.#digest - hashNumber(entry.sequence)) >>> 0;
   }
 
+  /** Frees the budget of all entries, and returns them. This object must not be used afterwards. */
+  release(): Entry[] {
+    const entries = this.entries();
+    for (const entry of entries) this.#release(entry);
+    return entries;
+  }
+
   /** Replaces a member's entry with its rewritten version, keeping its position in the join order. */
   replace(before: Entry, after: Entry): void {
     this.#chargeBudget(after);
@@ -147,8 +153,7 @@ export class NodeMemberships {
   /** Returns the shared fields for a new entry, reusing the previous object if they are equal. */
   sharedFieldsFor({ meta, joins }: MemberPut): SharedFields {
     if (meta === Value.undefined && joins === 1) return this.#defaultFields;
-    const isSame =
-      this.#latestFields.joins === joins && Buffer.compare(this.#latestFields.meta.bytes, meta.bytes) === 0;
+    const isSame = this.#latestFields.joins === joins && this.#latestFields.meta.hasSameBytes(meta);
     if (!isSame) this.#latestFields = { owner: this, meta, joins, refCount: 0 };
     return this.#latestFields;
   }
@@ -166,19 +171,19 @@ export class NodeMemberships {
 
   readGauges(gauges: Gauges): void {
     const entries = this.#bySerial.values().flatMap(listOf);
-    const metaBytes = sumOf(new Set(entries.map(({ shared }) => shared)), ({ meta }) => memoryOfMeta(meta));
+    const metaBytes = sumOf(new Set(entries.map(({ shared }) => shared)), ({ meta }) => meta.metaBytes);
     gauges.counts({ memberships: this.#size });
     gauges.holds({ memberships: entries.length, tableBytes: entries.length * MEMBER_BYTES + metaBytes });
   }
 
   #chargeBudget({ shared: terms }: Entry): void {
-    this.#budget.take(MEMBER_BYTES + (terms.refCount === 0 ? memoryOfMeta(terms.meta) : 0));
+    this.#budget.take(MEMBER_BYTES + (terms.refCount === 0 ? terms.meta.metaBytes : 0));
     terms.refCount += 1;
   }
 
   #release({ shared: terms }: Entry): void {
     terms.refCount -= 1;
-    this.#budget.release(MEMBER_BYTES + (terms.refCount === 0 ? memoryOfMeta(terms.meta) : 0));
+    this.#budget.release(MEMBER_BYTES + (terms.refCount === 0 ? terms.meta.metaBytes : 0));
   }
 
   #store(serial: number, entries: readonly Entry[]): void {

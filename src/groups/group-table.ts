@@ -2,7 +2,6 @@ import { ByteBudget } from "../kernel/byte-budget.ts";
 import type { ExitReason } from "../kernel/exit-reason.ts";
 import type { Gauges } from "../kernel/gauges.ts";
 import { makePid, type NodeId, nodeOfPid, type Pid, serialOfPid } from "../kernel/ids.ts";
-import { memoryOfMeta } from "../kernel/memory-estimate.ts";
 import { copyString } from "../kernel/text.ts";
 import { Value } from "../kernel/value.ts";
 import type { SequencedOp } from "../replication/messages.ts";
@@ -12,7 +11,9 @@ import type { GroupOperation, MemberDrop, MemberPut } from "./group-ops.ts";
 import { type MemberList, MemberListCache } from "./member-lists.ts";
 import type { GroupEvent, Member } from "./types.ts";
 
-const NONE: readonly GroupEvent[] = Object.freeze([]);
+export type GroupChange = Extract<GroupEvent, { readonly group: string }>;
+
+const NONE: readonly GroupChange[] = Object.freeze([]);
 const RELEASED = { kind: "released" } as const;
 type LeaveReason = ExitReason | typeof RELEASED;
 
@@ -82,11 +83,11 @@ export class GroupTable {
 
   growthOf(group: string, pids: readonly Pid[], meta: Value | undefined): number {
     let bytes = this.#groups.has(group) ? 0 : memoryOfGroup(group);
-    if (meta !== undefined) bytes += memoryOfMeta(meta);
+    if (meta !== undefined) bytes += meta.metaBytes;
     for (const [serial] of tally(pids)) {
       const entry = this.#find(this.#self, group, serial);
       if (entry === undefined) bytes += MEMBER_BYTES;
-      else if (meta !== undefined && entry.shared.refCount === 1) bytes -= memoryOfMeta(entry.meta);
+      else if (meta !== undefined && entry.shared.refCount === 1) bytes -= entry.meta.metaBytes;
     }
     return bytes;
   }
@@ -96,7 +97,7 @@ export class GroupTable {
   }
 
   /** Applies the next group operation from an owner's log, and returns the resulting events. */
-  apply(owner: NodeId, sequence: number, operation: GroupOperation): readonly GroupEvent[] {
+  apply(owner: NodeId, sequence: number, operation: GroupOperation): readonly GroupChange[] {
     const events = this.#newEvents();
     switch (operation.kind) {
       case "memberPut":
@@ -119,30 +120,34 @@ export class GroupTable {
    * Replaces all members of an owner with a snapshot. Members missing from the snapshot have left. The reason is no longer known,
    * so watchers see "released".
    */
-  reset(owner: NodeId, entries: readonly SequencedOp<MemberPut>[]): readonly GroupEvent[] {
+  reset(owner: NodeId, entries: readonly SequencedOp<MemberPut>[]): readonly GroupChange[] {
     const events = this.#newEvents();
     const kept = new Set<Entry>();
     for (const { operation } of entries) {
       const entry = this.#find(owner, operation.group, operation.serial);
       if (entry !== undefined) kept.add(entry);
     }
-    this.#removeAll(owner, (entry) => !kept.has(entry), RELEASED, events);
+    const leaving = (this.#owners.get(owner)?.entries() ?? []).filter((entry) => !kept.has(entry));
+    if (events !== undefined) leaving.sort(inLogOrder);
+    for (const entry of leaving) this.#remove(entry, RELEASED, events);
     for (const { sequence, operation } of entries) this.#put(owner, sequence, operation, events);
     return events ?? NONE;
   }
 
   /** Applies one part of a snapshot from an owner that had no entries here before the snapshot. */
-  applySnapshotPart(owner: NodeId, entries: readonly SequencedOp<MemberPut>[]): readonly GroupEvent[] {
+  applySnapshotPart(owner: NodeId, entries: readonly SequencedOp<MemberPut>[]): readonly GroupChange[] {
     const events = this.#newEvents();
     for (const { sequence, operation } of entries) this.#put(owner, sequence, operation, events);
     return events ?? NONE;
   }
 
-  /** Removes all members of an owner that is down or has closed the scope. */
-  purge(owner: NodeId, reason: ExitReason): readonly GroupEvent[] {
-    const events = this.#newEvents();
-    this.#removeAll(owner, () => true, reason, events);
-    return events ?? NONE;
+  /** Removes all members of an owner that is down or has closed the scope. If the groups are watched, it returns their entries. */
+  purge(owner: NodeId): readonly Entry[] {
+    const entries = this.#owners.get(owner)?.release() ?? [];
+    this.#owners.delete(owner);
+    this.#memberCount -= entries.length;
+    for (const { group } of entries) if (group.removeNode(owner)) this.#shrank(group, owner);
+    return this.watched ? entries.sort(inLogOrder) : [];
   }
 
   /** Returns the owner's entries for a snapshot. Later changes do not affect the result. */
@@ -236,7 +241,7 @@ export class GroupTable {
     if (node === this.#self) this.#localLists.invalidate(group);
   }
 
-  #newEvents(): GroupEvent[] | undefined {
+  #newEvents(): GroupChange[] | undefined {
     return this.watched ? [] : undefined;
   }
 
@@ -244,7 +249,7 @@ export class GroupTable {
     return this.#owners.get(node)?.find(group, serial);
   }
 
-  #put(node: NodeId, sequence: number, operation: MemberPut, events: GroupEvent[] | undefined): void {
+  #put(node: NodeId, sequence: number, operation: MemberPut, events: GroupChange[] | undefined): void {
     this.#changed(operation.group, node);
     const entry = this.#find(node, operation.group, operation.serial);
     if (entry === undefined) {
@@ -281,29 +286,30 @@ export class GroupTable {
     return entry;
   }
 
-  #remove(entry: Entry, reason: LeaveReason, events: GroupEvent[] | undefined): void {
+  #remove(entry: Entry, reason: LeaveReason, events: GroupChange[] | undefined): void {
     const { group, owner } = entry;
-    this.#changed(group.name, owner.id);
     group.remove(entry);
-    if (group.size === 0) this.#groups.delete(group.name);
-    if (group.size === 0) this.#budget.release(memoryOfGroup(group.name));
+    this.#shrank(group, owner.id);
     owner.remove(entry);
     if (owner.isEmpty) this.#owners.delete(owner.id);
     this.#memberCount -= 1;
-    events?.push({ kind: "left", group: group.name, member: entry.toMember(), reason });
+    events?.push(leftEvent(entry, reason));
   }
 
-  #removeAll(
-    node: NodeId,
-    shouldRemove: (entry: Entry) => boolean,
-    reason: LeaveReason,
-    events: GroupEvent[] | undefined,
-  ): void {
-    const leaving = (this.#owners.get(node)?.entries() ?? []).filter(shouldRemove);
-    // Emit events in log order, which is the same on every node. Map order depends on how this node received the entries.
-    if (events !== undefined) leaving.sort((left, right) => left.sequence - right.sequence);
-    for (const entry of leaving) this.#remove(entry, reason, events);
+  #shrank(group: Group, node: NodeId): void {
+    this.#changed(group.name, node);
+    if (group.size === 0) this.#groups.delete(group.name);
+    if (group.size === 0) this.#budget.release(memoryOfGroup(group.name));
   }
+}
+
+export function leftEvent(entry: Entry, reason: LeaveReason): GroupChange {
+  return { kind: "left", group: entry.group.name, member: entry.toMember(), reason };
+}
+
+/** Events come in log order, which is the same on every node. A table's order depends on how this node received the entries. */
+function inLogOrder(left: Entry, right: Entry): number {
+  return left.sequence - right.sequence;
 }
 
 /** Returns the bytes that a group counts against `limits.tableBytes`, without its members. */

@@ -36,6 +36,14 @@ export class Group {
     else this.#members = this.#members.filter((other) => other !== entry);
   }
 
+  /** Removes all members on a node. Returns false if there were none. */
+  removeNode(node: NodeId): boolean {
+    const { size } = this;
+    if (this.#members instanceof LargeGroup) this.#members.removeNode(node);
+    else this.#members = this.#members.filter((entry) => entry.owner.id !== node);
+    return this.size < size;
+  }
+
   entries(): Iterable<Entry> {
     return this.#members instanceof LargeGroup ? this.#members.all() : this.#members;
   }
@@ -96,6 +104,12 @@ class LargeGroup {
     list.size -= 1;
     if (list.size === 0) this.#byNode.delete(entry.owner.id);
     this.size -= 1;
+  }
+
+  removeNode(node: NodeId): void {
+    const count = this.countOn(node);
+    if (count > 0) this.#byNode.delete(node);
+    this.size -= count;
   }
 
   countOn(node: NodeId): number {

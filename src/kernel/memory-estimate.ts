@@ -1,6 +1,5 @@
 import { isAscii } from "node:buffer";
 import { HEADER_BYTES, readLength } from "./msgpack.ts";
-import { Value } from "./value.ts";
 
 /** Sizes in V8, in bytes: a property or array item, and the header of a string, of an object or array, and of a buffer. */
 const SLOT = 8;
@@ -11,13 +10,8 @@ const BUFFER = 200;
 /** Shorter strings are not checked for characters that make V8 use two bytes for each. */
 const LONG_STRING = 64;
 
-/**
- * Estimates the heap size of metadata after it has been read, because a `Value` caches its decoded form. That can be 60 times the
- * encoded size. This function does not decode the value, and accepts malformed bytes.
- */
-export function memoryOfMeta(meta: Value): number {
-  if (meta === Value.undefined) return 0;
-  const { bytes } = meta;
+/** Estimates the heap size of an encoded value and its decoded form, which can be 60 times as large. Accepts malformed bytes. */
+export function memoryOfEncoded(bytes: Uint8Array): number {
   let memory = BUFFER + OBJECT;
   for (let position = 0; position < bytes.length; memory += SLOT) {
     const token = bytes[position] as number;

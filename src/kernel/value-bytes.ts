@@ -1,6 +1,6 @@
 // The global `Buffer` is a getter, which each use would call.
 import { Buffer } from "node:buffer";
-import { readLength } from "./msgpack.ts";
+import { plainView, readLength } from "./msgpack.ts";
 
 // MessagePack has one type for bytes, and earlier releases refuse extensions. So a `Buffer` is marked in ways that they read as a
 // Uint8Array. In a tree, its header is one size wider than its length needs. From 64 KiB on there is no wider header, and the
@@ -56,4 +56,22 @@ export function viewBytes(
 export function isMarked(packed: Uint8Array, start: number, length: number): boolean {
   if (length > MAX_TREE_BUFFER) return false;
   return length < 0x100 ? packed[start - 2] !== BIN_8 : packed[start - 3] !== BIN_16;
+}
+
+/** It works on any Uint8Array, which saves creating a Buffer view. */
+const { latin1Slice } = Buffer.prototype as Buffer & { latin1Slice(start: number, end: number): string };
+
+/** V8 allocates a byte array of up to this size on its heap, which is quick. */
+const MAX_HEAP_ARRAY = 64;
+
+/** Returns a string with one character for each byte. */
+export function toLatin1(bytes: Uint8Array): string {
+  return latin1Slice.call(bytes, 0, bytes.length);
+}
+
+export function fromLatin1(text: string): Uint8Array {
+  if (text.length > MAX_HEAP_ARRAY) return plainView(Buffer.from(text, "latin1"));
+  const bytes = new Uint8Array(text.length);
+  for (let index = 0; index < text.length; index += 1) bytes[index] = text.charCodeAt(index);
+  return bytes;
 }

@@ -1,10 +1,19 @@
 import { Buffer } from "node:buffer";
 import { inspect, isDeepStrictEqual } from "node:util";
 import { MalformedError } from "./malformed.ts";
+import { memoryOfEncoded } from "./memory-estimate.ts";
 import { pack, unpack } from "./msgpack.ts";
 import { readValue } from "./tuple-reader.ts";
 import { TupleWriter } from "./tuple-writer.ts";
-import { copyBytes, isBuffer, isBytes, MAX_TREE_BUFFER, viewBytes } from "./value-bytes.ts";
+import {
+  copyBytes,
+  fromLatin1,
+  isBuffer,
+  isBytes,
+  MAX_TREE_BUFFER,
+  toLatin1,
+  viewBytes,
+} from "./value-bytes.ts";
 import { flatten, type GraphNode, isBufferNode } from "./value-graph.ts";
 import { type DecodedValue, rebuild } from "./value-rebuild.ts";
 import { readText } from "./value-text.ts";
@@ -16,6 +25,9 @@ import { type ByteLimit, tooLargeError, ValueWalk } from "./value-walk.ts";
  * prefix.
  */
 const GRAPH_PREFIX = 0xc1;
+
+/** Beyond this size, a byte array's overhead matters less than converting a string for each use. */
+const MAX_STRING_META_BYTES = 512;
 
 const flatValues = new TupleWriter();
 
@@ -52,13 +64,30 @@ export class Value {
   /** The encoding of `undefined`, used when no metadata is given. */
   static readonly undefined: Value = new Value(UNDEFINED_BYTES);
 
-  /** MessagePack, optionally prefixed with the byte 0xc1. Must not be modified. */
-  readonly bytes: Uint8Array;
+  /** The encoded bytes. Those of small metadata are a string with one character for each byte. */
+  declare readonly content: Uint8Array | string;
+  #metaBytes = 0;
   #decoded: DecodedValue | undefined;
 
-  private constructor(bytes: Uint8Array, decoded?: DecodedValue) {
-    this.bytes = bytes;
+  private constructor(content: Uint8Array | string, decoded?: DecodedValue) {
+    this.content = content;
     this.#decoded = decoded;
+  }
+
+  /** MessagePack, optionally prefixed with the byte 0xc1. Must not be modified. */
+  get bytes(): Uint8Array {
+    return typeof this.content === "string" ? fromLatin1(this.content) : this.content;
+  }
+
+  /** Estimates the heap size of metadata after it has been read, which caches its decoded form. It does not decode the value. */
+  get metaBytes(): number {
+    if (this !== Value.undefined) this.#metaBytes ||= memoryOfEncoded(this.bytes);
+    return this.#metaBytes;
+  }
+
+  /** The number of encoded bytes. */
+  get size(): number {
+    return this.content.length;
   }
 
   /**
@@ -115,15 +144,27 @@ export class Value {
     return new Value(bytes);
   }
 
-  /** Like `fromBytes`, but copies the bytes. */
-  static copyOf(bytes: Uint8Array): Value {
+  /**
+   * Copies encoded metadata for a table. A byte array takes 200 bytes besides its content, in three objects that the garbage
+   * collector must move. A string takes 16, so small metadata is kept as one.
+   */
+  static metaOf(bytes: Uint8Array): Value {
     // Most metadata is undefined, and no other encoding starts with the same byte.
-    return bytes[0] === UNDEFINED_BYTES[0] ? Value.undefined : new Value(new Uint8Array(bytes));
+    if (bytes[0] === UNDEFINED_BYTES[0]) return Value.undefined;
+    const meta = new Value(bytes.length > MAX_STRING_META_BYTES ? new Uint8Array(bytes) : toLatin1(bytes));
+    meta.#metaBytes = memoryOfEncoded(bytes);
+    return meta;
   }
 
-  /** Returns a copy that owns its bytes, for storing in tables. A received value is a view that keeps its whole frame in memory. */
+  /** Returns the same value for a single read, whose decoded form this one does not keep in memory. */
+  uncached(): Value {
+    return this.#decoded === undefined && this !== Value.undefined ? new Value(this.content) : this;
+  }
+
+  /** Returns a copy that owns its bytes. A received value is a view that keeps its whole frame in memory. */
   ownedCopy(): Value {
-    return Value.copyOf(this.bytes);
+    const { bytes } = this;
+    return bytes[0] === UNDEFINED_BYTES[0] ? Value.undefined : new Value(new Uint8Array(bytes));
   }
 
   /**
@@ -144,7 +185,7 @@ export class Value {
    */
   get decodedBytes(): number {
     this.#decoded ??= decode(this.bytes);
-    return this.bytes.length + this.#decoded.objectBytes;
+    return this.size + this.#decoded.objectBytes;
   }
 
   /**
@@ -186,13 +227,19 @@ export class Value {
    * a Set or as Map keys) are compared by their bytes only. Never throws.
    */
   equals(other: Value): boolean {
-    if (this === other || Buffer.compare(this.bytes, other.bytes) === 0) return true;
+    if (this.hasSameBytes(other)) return true;
     try {
       return this.#comparable() && other.#comparable() && isDeepStrictEqual(this.get(), other.get());
     } catch (error) {
       if (error instanceof MalformedError) return false;
       throw error;
     }
+  }
+
+  hasSameBytes(other: Value): boolean {
+    if (typeof this.content === "string" && typeof other.content === "string")
+      return this.content === other.content;
+    return this === other || (this.size === other.size && Buffer.compare(this.bytes, other.bytes) === 0);
   }
 
   #comparable(): boolean {

@@ -1,7 +1,6 @@
 import type { EntryRef } from "../global/name-entry.ts";
 import { nameOperations, type SettledClash, type Successor } from "../global/name-ops.ts";
 import { groupOperations } from "../groups/group-ops.ts";
-import { memoryOfMeta } from "../kernel/memory-estimate.ts";
 import { processExit } from "../replication/process-exit.ts";
 import { type Field, oneOf, type UnionOf } from "../wire/schema.ts";
 import { readFrequent, writeFrequent } from "./frequent-operations.ts";
@@ -38,7 +37,7 @@ export function sizeOfOperation(op: Operation): number {
       return (
         64 +
         op.name.length * 2 +
-        op.meta.bytes.length +
+        op.meta.size +
         op.supersedes.length * 64 +
         (op.settled === undefined ? 0 : sizeOfClash(op.settled)) +
         sizeOfSuccessor(op.successor) +
@@ -47,7 +46,7 @@ export function sizeOfOperation(op: Operation): number {
     case "nameDrop":
       return 192 + op.name.length * 2 + sizeOfSuccessor(op.successor) + sizeOfRefs(op.ended);
     case "memberPut":
-      return 32 + op.group.length * 2 + op.meta.bytes.length;
+      return 32 + op.group.length * 2 + op.meta.size;
     case "memberDrop":
       return 32 + op.group.length * 2;
     case "exit":
@@ -61,12 +60,12 @@ const OPERATION_BYTES = 200;
 
 /** Returns the approximate memory that an operation retains, in bytes. */
 export function memoryOfOperation(op: Operation): number {
-  const meta = op.kind === "memberPut" || op.kind === "namePut" ? memoryOfMeta(op.meta) : 0;
+  const meta = op.kind === "memberPut" || op.kind === "namePut" ? op.meta.metaBytes : 0;
   return OPERATION_BYTES + sizeOfOperation(op) + meta;
 }
 
 function sizeOfSuccessor(successor: Successor | undefined): number {
-  return successor === undefined ? 0 : 64 + successor.meta.bytes.length + successor.supersedes.length * 64;
+  return successor === undefined ? 0 : 64 + successor.meta.size + successor.supersedes.length * 64;
 }
 
 function sizeOfRefs(refs: readonly EntryRef[] | undefined): number {
@@ -74,5 +73,5 @@ function sizeOfRefs(refs: readonly EntryRef[] | undefined): number {
 }
 
 function sizeOfClash(clash: SettledClash): number {
-  return clash.contenders.reduce((size, contender) => size + 96 + contender.meta.bytes.length, 0);
+  return clash.contenders.reduce((size, contender) => size + 96 + contender.meta.size, 0);
 }

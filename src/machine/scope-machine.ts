@@ -3,7 +3,7 @@ import type { NameMessage } from "../global/messages.ts";
 import { NameMachine } from "../global/name-machine.ts";
 import type { NamePut } from "../global/name-ops.ts";
 import type { MemberPut } from "../groups/group-ops.ts";
-import { GroupTable } from "../groups/group-table.ts";
+import { type GroupChange, GroupTable, leftEvent } from "../groups/group-table.ts";
 import type { GroupEvent } from "../groups/types.ts";
 import type { ExitReason } from "../kernel/exit-reason.ts";
 import type { NodeId, Pid } from "../kernel/ids.ts";
@@ -12,6 +12,7 @@ import type { Fetcher } from "../replication/fetcher.ts";
 import type { LogSizes } from "../replication/limits.ts";
 import type { ReplicationMessage, SequencedOp } from "../replication/messages.ts";
 import { Replication } from "../replication/replication.ts";
+import { LazyTableEffect, type TableEffect } from "../replication/table-event.ts";
 import type { ScopeBudgets } from "./budgets.ts";
 import { memoryOfOperation, type Operation, sizeOfOperation } from "./operations.ts";
 import type { ScopeCommand } from "./types.ts";
@@ -21,7 +22,7 @@ export type ScopeEffect =
   | NameEffect
   | { readonly kind: "send"; readonly to: NodeId; readonly message: ReplicationMessage<Operation> }
   | { readonly kind: "broadcast"; readonly scope: string; readonly message: ReplicationMessage<Operation> }
-  | { readonly kind: "groupEvent"; readonly scope: string; readonly event: GroupEvent };
+  | TableEffect<"groupEvent", GroupEvent>;
 
 /** The node-level state and services that all scopes share. */
 export interface ScopePort {
@@ -121,7 +122,10 @@ export class ScopeMachine {
   peerDown(node: NodeId, reason: ExitReason, nowMs: number): void {
     if (!this.log.follows(node)) return;
     this.log.peerDown(node);
-    this.#emit(this.groups.purge(node, reason));
+    for (const entry of this.groups.purge(node))
+      this.#port.emit(
+        new LazyTableEffect("groupEvent", this.log.scope, entry.group.name, leftEvent, entry, reason),
+      );
     this.names.peerDown(node, reason, nowMs);
     this.processPending(nowMs);
   }
@@ -256,8 +260,9 @@ export class ScopeMachine {
     this.#emit(this.groups.applySnapshotPart(owner, members));
   };
 
-  #emit(events: readonly GroupEvent[]): void {
-    for (const event of events) this.#port.emit({ kind: "groupEvent", scope: this.log.scope, event });
+  #emit(events: readonly GroupChange[]): void {
+    for (const event of events)
+      this.#port.emit({ kind: "groupEvent", scope: this.log.scope, key: event.group, event });
   }
 }
 

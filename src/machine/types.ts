@@ -14,6 +14,7 @@ import type { Value } from "../kernel/value.ts";
 import type { Absence, MembershipEffect, MembershipInput, PeerView } from "../monitor/membership-types.ts";
 import type { DetectionTimes } from "../monitor/settings.ts";
 import type { Down, NodeEvent, NodeView } from "../monitor/types.ts";
+import type { TableEffect } from "../replication/table-event.ts";
 import type { Registration } from "../resolve/types.ts";
 import type { ScopeBudgets } from "./budgets.ts";
 import type { LeaseMessage } from "./lease-messages.ts";
@@ -107,7 +108,7 @@ export type NodeEffect =
   /** The result of the command with this request id, from which its public method resolves or rejects. */
   | { readonly kind: "answer"; readonly request: RequestId; readonly answer: Answer }
   | Exclude<NameEffect, { kind: "send" | "answer" }>
-  | { readonly kind: "groupEvent"; readonly scope: string; readonly event: GroupEvent }
+  | TableEffect<"groupEvent", GroupEvent>
   | { readonly kind: "nodeEvent"; readonly event: NodeEvent }
   | { readonly kind: "down"; readonly monitor: number; readonly down: Down }
   /** A lease message from a live peer, passed on to the node's lease code. */

@@ -1,14 +1,15 @@
 import { evictOldest } from "../kernel/evict-oldest.ts";
 import type { ExitReason } from "../kernel/exit-reason.ts";
-import { isPidOnNode, type NodeId, nodeOfPid, type Pid, serialOfPid } from "../kernel/ids.ts";
+import { HashTable } from "../kernel/hash-table.ts";
+import { isPidOnNode, type NodeId, type Pid, serialOfPid } from "../kernel/ids.ts";
 import { MAX_EXIT_REASONS } from "./limits.ts";
 
 /** Tracks this node's live processes, and the exit reasons of recently ended ones, by serial. */
 export class LocalProcesses {
   readonly #self: NodeId;
-  readonly #alive = new Set<number>();
+  readonly #alive = new HashTable<number, true>();
   /** Serials of the live processes. */
-  readonly alive: ReadonlySet<number> = this.#alive;
+  readonly alive: Pick<ReadonlySet<number>, "has" | "size"> = this.#alive;
   readonly #ended = new Map<number, ExitReason>();
   /** Caches the last pid found alive. Every step of a registration checks its pid, and parsing a pid is slow. */
   #lastAlive: Pid | undefined;
@@ -25,13 +26,15 @@ export class LocalProcesses {
   }
 
   spawned(pid: Pid): void {
-    if (nodeOfPid(pid) === this.#self) this.#alive.add(serialOfPid(pid));
+    if (!isPidOnNode(pid, this.#self)) return;
+    this.#alive.set(serialOfPid(pid), true);
+    this.#lastAlive = pid;
   }
 
   /** Records an exit. Returns false if the process was not alive. */
   exited(pid: Pid, reason: ExitReason): boolean {
     const serial = serialOfPid(pid);
-    if (nodeOfPid(pid) !== this.#self || !this.#alive.delete(serial)) return false;
+    if (!isPidOnNode(pid, this.#self) || !this.#alive.delete(serial)) return false;
     this.#lastAlive = undefined;
     this.#ended.set(serial, reason);
     evictOldest(this.#ended, MAX_EXIT_REASONS);

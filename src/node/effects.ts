@@ -1,5 +1,4 @@
 import type { BusConnection } from "../bus/port.ts";
-import type { NameEvent } from "../global/types.ts";
 import type { RollcallError } from "../kernel/errors.ts";
 import type { NodeId } from "../kernel/ids.ts";
 import type { ClusterMessage } from "../machine/protocol.ts";
@@ -73,12 +72,10 @@ export class Effects {
         pump.whenIdle(() => void processes.find(effect.pid)?.notify(effect.notice));
         return;
       case "nameEvent":
-        scopes.get(effect.scope)?.names.streams.emit(nameIn(effect.event), effect.event);
+        scopes.get(effect.scope)?.names.streams.emitIfWatched(effect);
         return;
       case "groupEvent":
-        scopes
-          .get(effect.scope)
-          ?.groups.streams.emit("group" in effect.event ? effect.event.group : undefined, effect.event);
+        scopes.get(effect.scope)?.groups.streams.emitIfWatched(effect);
         return;
       case "nodeEvent":
         this.#nodeEvent(effect.event);
@@ -153,17 +150,4 @@ export class Effects {
 /** True for messages that failure detection needs promptly. They do not concern logs or processes, so they may skip the queues. */
 function isUrgent({ kind }: ClusterMessage): boolean {
   return kind === "pulse" || kind === "rumour";
-}
-
-function nameIn(event: NameEvent): string | undefined {
-  switch (event.kind) {
-    case "registered":
-    case "updated":
-    case "unregistered":
-      return event.registration.name;
-    case "clash":
-      return event.name;
-    default:
-      return undefined;
-  }
 }

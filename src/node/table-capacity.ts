@@ -1,5 +1,4 @@
 import type { Pid } from "../kernel/ids.ts";
-import { memoryOfMeta } from "../kernel/memory-estimate.ts";
 import { Value } from "../kernel/value.ts";
 import type { NodeCore } from "./core.ts";
 
@@ -10,7 +9,7 @@ const MAX_JOIN_BYTES = 2_048;
 
 /** Encodes metadata for a table, into its own buffer. The encoder returns a view, which would keep a larger buffer alive. */
 export function encodeMeta(core: NodeCore, meta: unknown): Value {
-  return meta === undefined ? Value.undefined : Value.encode(meta, core.metadata, "meta").ownedCopy();
+  return meta === undefined ? Value.undefined : Value.metaOf(Value.encode(meta, core.metadata, "meta").bytes);
 }
 
 /**
@@ -28,7 +27,7 @@ export function checkGroupCapacity(
 ): void {
   const { machine, processes } = core;
   const { tables } = machine.budgets;
-  if (tables.hasRoom(pids.length * MAX_JOIN_BYTES + (meta === undefined ? 0 : memoryOfMeta(meta)))) return;
+  if (tables.hasRoom(pids.length * MAX_JOIN_BYTES + (meta === undefined ? 0 : meta.metaBytes))) return;
   const growth = machine.groups(scope)?.growthOf(group, pids, meta) ?? 0;
   if (growth <= 0 || tables.hasRoom(growth)) return;
   if (pids.every((pid) => processes.find(pid)?.isInternal === true)) return;

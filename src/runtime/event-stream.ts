@@ -65,6 +65,10 @@ export class EventStream<T> implements WatchIterator<T>, Evictable {
     return this.#ended;
   }
 
+  get isBehind(): boolean {
+    return this.#needsResync;
+  }
+
   get queued(): Iterable<QueuedEvent<T>> {
     return this.#queue;
   }

@@ -2,7 +2,6 @@ import { type Clock, monotonicNow } from "../kernel/clock.ts";
 import { InvariantError, LimitExceededError } from "../kernel/errors.ts";
 import type { Gauges } from "../kernel/gauges.ts";
 import type { NodeId } from "../kernel/ids.ts";
-import { memoryOfMeta } from "../kernel/memory-estimate.ts";
 import { Value } from "../kernel/value.ts";
 import type { Answer, NodeEffect, NodeInput, NodeMachinePort, RequestId } from "../machine/types.ts";
 import type { Registration } from "../resolve/types.ts";
@@ -42,7 +41,7 @@ const TOO_SLOW =
  * metadata.
  */
 export function memoryOfRequest(name: string, meta = Value.undefined): number {
-  return QUEUED_BYTES + 2 * name.length + meta.bytes.length + memoryOfMeta(meta);
+  return QUEUED_BYTES + 2 * name.length + meta.size + meta.metaBytes;
 }
 
 /** A pending request to the state machine. */
@@ -65,7 +64,7 @@ class Request extends Wait<SuccessAnswer> implements Queueable {
     this.#input = input;
     this.#timeoutMs = options.timeoutMs;
     const meta = "meta" in input ? input.meta : undefined;
-    this.weight = "name" in input ? REQUEST_WEIGHT + (meta?.bytes.length ?? 0) : 0;
+    this.weight = "name" in input ? REQUEST_WEIGHT + (meta?.size ?? 0) : 0;
     if ("name" in input) this.chargeBytes(memoryOfRequest(input.name, meta));
   }
 

@@ -1,5 +1,6 @@
 import { LimitExceededError, NoSuchProcessError, NotLocalError } from "../kernel/errors.ts";
 import { sumOf } from "../kernel/gauges.ts";
+import { HashTable } from "../kernel/hash-table.ts";
 import { isPidOnNode, makePid, type NodeId, type Pid, PRIVATE_SERIALS, serialOfPid } from "../kernel/ids.ts";
 import type { Counts } from "./counts.ts";
 import type { Delivery } from "./delivery.ts";
@@ -13,7 +14,7 @@ export class ProcessTable {
   readonly #host: ProcessHost<LocalProcess>;
   readonly #counts: Counts;
   readonly #allowed: number;
-  readonly #bySerial = new Map<number, LocalProcess>();
+  readonly #bySerial = new HashTable<number, LocalProcess>();
   #serial = 0;
   #privateSerial = PRIVATE_SERIALS;
 
@@ -106,6 +107,6 @@ export class ProcessTable {
   }
 
   all(): LocalProcess[] {
-    return [...this.#bySerial.values()];
+    return this.#bySerial.values();
   }
 }

@@ -84,10 +84,18 @@ export const bytes: Field<Uint8Array> = {
   write: identity,
 };
 
+/** Valid node ids that were read recently. Entries then share one string for a node, and it is checked only once. */
+const knownNodeIds = new Map<unknown, NodeId>();
+const MAX_KNOWN_NODE_IDS = 1_024;
+
 export const nodeId: Field<NodeId> = {
   read(value) {
-    if (isNodeId(value)) return value;
-    throw unexpected(value, "a node id");
+    const known = knownNodeIds.get(value);
+    if (known !== undefined) return known;
+    if (!isNodeId(value)) throw unexpected(value, "a node id");
+    if (knownNodeIds.size === MAX_KNOWN_NODE_IDS) knownNodeIds.clear();
+    knownNodeIds.set(value, value);
+    return value;
   },
   write: identity,
 };
@@ -140,12 +148,15 @@ export function list<T>(inner: Field<T>, max: number): Field<readonly T[]> {
 export function tuple<const S extends Shape>(shape: S): Field<RecordOf<S>> {
   const layout = layOut(shape, 0);
   return {
-    read(value) {
-      if (!Array.isArray(value)) throw new MalformedError(`${quote(value)} instead of a tuple`);
-      return readParts(layout, value) as RecordOf<S>;
-    },
+    read: (value) => readParts(layout, partsOf(value)) as RecordOf<S>,
     write: (record) => writeParts(layout, record, []),
   };
+}
+
+/** Returns the fields of a tuple. @throws MalformedError */
+export function partsOf(value: unknown): readonly unknown[] {
+  if (Array.isArray(value)) return value;
+  throw unexpected(value, "a tuple");
 }
 
 /** One of the causes, encoded as its index. So new causes are only ever added at the end. */
@@ -318,9 +329,9 @@ function indexVariants(variants: Variants): {
   return { byCode, byKind };
 }
 
-/** A user's value. Copied when read, because it outlives its frame. */
+/** A user's metadata. Copied when read, because it outlives its frame. */
 export const value: Field<Value> = {
-  read: (wire) => Value.copyOf(bytes.read(wire)),
+  read: (wire) => Value.metaOf(bytes.read(wire)),
   write: (held) => held.bytes,
 };
 

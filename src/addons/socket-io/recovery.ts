@@ -3,7 +3,6 @@ import { evictOldest } from "../../kernel/evict-oldest.ts";
 import { exposeGauges, type Gauges, sumOf } from "../../kernel/gauges.ts";
 import { getOrCreate } from "../../kernel/get-or-create.ts";
 import { hashText } from "../../kernel/hash.ts";
-import { memoryOfMeta } from "../../kernel/memory-estimate.ts";
 import { copyString } from "../../kernel/text.ts";
 import { withStore } from "../../kernel/user-code.ts";
 import { systemClock } from "../web/system-clock.ts";
@@ -336,7 +335,7 @@ export class SessionRecovery implements SessionTable {
 /** Class instances count as their JSON. Following all of their references could lead through the whole server. */
 function memoryOf(data: unknown): number {
   const copy = copyOf(data);
-  if (!(copy instanceof Error)) return memoryOfMeta(copy);
+  if (!(copy instanceof Error)) return copy.metaBytes;
   try {
     return encode([encodableFields(data)]).length;
   } catch {

@@ -1,7 +1,6 @@
 import { LimitExceededError } from "../../kernel/errors.ts";
 import { type Gauges, sumOf } from "../../kernel/gauges.ts";
 import { HashTable } from "../../kernel/hash-table.ts";
-import { memoryOfMeta } from "../../kernel/memory-estimate.ts";
 import { MAX_COMMANDS } from "../../lease/limits.ts";
 import type { NodeCore } from "../core.ts";
 import { tablesFullError } from "../table-capacity.ts";
@@ -82,5 +81,5 @@ export class LeaseQuota {
 }
 
 function memoryOf({ meta, name }: RegisterRequest): number {
-  return LEASE_BYTES + 4 * name.length + memoryOfMeta(meta);
+  return LEASE_BYTES + 4 * name.length + meta.metaBytes;
 }

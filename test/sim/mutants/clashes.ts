@@ -235,9 +235,13 @@ export const CLASHES: readonly Mutant[] = [
     edits: [
       {
         file: "src/global/name-table.ts",
-        find: "return visibleEntries.sort(byAge);",
-        replace:
-          "return visibleEntries.sort((left, right) => (left.stamp === right.stamp ? 0 : byAge(left, right)));",
+        find: ".sort(byAge);",
+        replace: ".sort((left, right) => (left.stamp === right.stamp ? 0 : byAge(left, right)));",
+      },
+      {
+        file: "src/global/name-table.ts",
+        find: "byAge(entry, oldest) < 0",
+        replace: "entry.stamp < oldest.stamp",
       },
     ],
     detectedBy: ["while a clash is open all show the same holder"],

@@ -60,8 +60,8 @@ export const GROUPS: readonly Mutant[] = [
     edits: [
       {
         file: "src/groups/entry.ts",
-        find: "Buffer.compare(this.#latestFields.meta.bytes, meta.bytes) === 0",
-        replace: "this.#latestFields.meta.bytes.length === meta.bytes.length",
+        find: "this.#latestFields.meta.hasSameBytes(meta)",
+        replace: "this.#latestFields.meta.size === meta.size",
       },
     ],
     detectedBy: [LATEST_METADATA_RULE],
@@ -120,8 +120,8 @@ export const GROUPS: readonly Mutant[] = [
     edits: [
       {
         file: "src/groups/group-table.ts",
-        find: "this.#removeAll(owner, () => true, reason, events);",
-        replace: "this.#removeAll(owner, () => true, reason, undefined);",
+        find: "this.watched ? entries.sort(inLogOrder) : []",
+        replace: "[]",
       },
     ],
     detectedBy: [WATCH_EVENTS_RULE],
@@ -132,8 +132,9 @@ export const GROUPS: readonly Mutant[] = [
     edits: [
       {
         file: "src/groups/group-table.ts",
-        find: "this.#removeAll(owner, () => true, reason, events);",
-        replace: "this.#removeAll(owner, (entry) => entry.joins < 3, reason, events);",
+        find: "purge(owner: NodeId): readonly Entry[] {",
+        replace:
+          "purge(owner: NodeId): readonly Entry[] { const gone = this.entriesOf(owner).filter(({ joins }) => joins < 3).sort(inLogOrder); for (const entry of gone) this.#remove(entry); return gone;",
       },
     ],
     detectedBy: ["a node that is down has no names or members"],

@@ -74,10 +74,14 @@ export const NAMES: readonly Mutant[] = [
     edits: [
       {
         file: "src/global/name-table.ts",
-        find: "if (table !== undefined) for (const name of names) this.#remove(table, name, end);",
+        find: "this.#owners.get(owner)?.entries.release() ?? []",
+        replace: "[]",
+      },
+      {
+        file: "src/global/name-table.ts",
+        find: "    this.#owners.delete(owner);\n",
         replace: "",
       },
-      { file: "src/global/name-table.ts", find: "    this.#owners.delete(owner);\n", replace: "" },
     ],
     detectedBy: [...NAME_AGREEMENT_RULES, "a node that is down has no names or members"],
     seeds: 30,

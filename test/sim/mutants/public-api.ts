@@ -32,7 +32,11 @@ export const PUBLIC_API: readonly Mutant[] = [
     name: "a watcher of a single name gets no clash events",
     tier: "shell",
     edits: [
-      { file: "src/node/effects.ts", find: '    case "clash":\n      return event.name;\n', replace: "" },
+      {
+        file: "src/global/name-machine.ts",
+        find: "this.#event(name, (clash)",
+        replace: "this.#event(undefined, (clash)",
+      },
     ],
     detectedBy: ["a filtered watch gets every matching event"],
     seeds: 60,

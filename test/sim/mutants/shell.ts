@@ -187,8 +187,8 @@ export const SHELL: readonly Mutant[] = [
     edits: [
       {
         file: "src/runtime/event-streams.ts",
-        find: "if (key === undefined) return;\n    for",
-        replace: "if (key === undefined || this.#tableWatchers.size > 0) return;\n    for",
+        find: "key !== undefined && this.#keyWatchers.size > 0",
+        replace: "key !== undefined && this.#tableWatchers.size === 0",
       },
     ],
     detectedBy: ["watch events add up to the node's tables"],

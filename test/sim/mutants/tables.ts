@@ -55,7 +55,7 @@ export const TABLES: readonly Mutant[] = [
     edits: [
       {
         file: "src/groups/group-table.ts",
-        find: "this.#removeAll(owner, (entry) => !kept.has(entry), RELEASED, events);",
+        find: "for (const entry of leaving) this.#remove(entry, RELEASED, events);",
         replace: "",
       },
     ],
@@ -67,8 +67,8 @@ export const TABLES: readonly Mutant[] = [
     edits: [
       {
         file: "src/machine/scope-machine.ts",
-        find: "this.#emit(this.groups.purge(node, reason));",
-        replace: "",
+        find: "this.groups.purge(node)",
+        replace: "[]",
       },
     ],
     detectedBy: [...GROUP_AGREEMENT_RULES, "a node that is down has no names or members"],
@@ -187,9 +187,9 @@ export const TABLES: readonly Mutant[] = [
     edits: [
       {
         file: "src/groups/group-table.ts",
-        find: "this.#removeAll(owner, (entry) => !kept.has(entry), RELEASED, events);",
+        find: "for (const entry of leaving) this.#remove(entry, RELEASED, events);",
         replace:
-          "if (entries.length > 0) this.#removeAll(owner, (entry) => !kept.has(entry), RELEASED, events);",
+          "if (entries.length > 0) for (const entry of leaving) this.#remove(entry, RELEASED, events);",
       },
     ],
     detectedBy: ["all nodes agree on the groups", "no work is left unfinished", "all read methods agree"],

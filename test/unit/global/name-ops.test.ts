@@ -10,7 +10,7 @@ import { operation } from "../../../src/machine/operations.ts";
 const owner = `n@${"1".repeat(17)}` as NodeId;
 const pid = makePid(owner, 1);
 const stamp = "0123456789abc" as Stamp;
-const meta = Value.fromBytes(Uint8Array.of(42));
+const meta = Value.metaOf(Uint8Array.of(42));
 const HOWS: readonly SupersededHow[] = [
   "takenOver",
   "clashExit",

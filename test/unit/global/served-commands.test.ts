@@ -4,7 +4,6 @@ import type { Command, Outcome, RequestMessage } from "../../../src/global/messa
 import { RemoteCommands } from "../../../src/global/remote-commands.ts";
 import { ByteBudget } from "../../../src/kernel/byte-budget.ts";
 import { makePid, type NodeId } from "../../../src/kernel/ids.ts";
-import { memoryOfMeta } from "../../../src/kernel/memory-estimate.ts";
 import { retainedBy } from "../retained.ts";
 import { metaOf, nodeNamed } from "./entries.ts";
 import { FakeNameContext } from "./fake-name-context.ts";
@@ -36,7 +35,7 @@ test.each(["finishes", "is cancelled", "loses its caller"])(
   "a name request from another node frees its memory when it %s",
   (how) => {
     const { budget, finish, owner, receive, remote } = setUp();
-    const bytes = REMOTE_COMMAND_BYTES + 2 * REGISTER.name.length + memoryOfMeta(meta);
+    const bytes = REMOTE_COMMAND_BYTES + 2 * REGISTER.name.length + meta.metaBytes;
     const gauges = { counts: vi.fn(), holds: vi.fn(), releases: vi.fn() };
     receive("request");
     remote.readGauges(gauges);

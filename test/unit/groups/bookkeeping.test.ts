@@ -74,7 +74,7 @@ test("group queries agree with the replication log after each change", () => {
       expect(table.entryOf(owner, group, serial)?.operation.joins ?? 0).toBe(joins);
     }
     for (let serial = 1; serial <= MANY; serial += 1) write([{ kind: "exit", serial, reason: NORMAL }]);
-    table.purge(there, NORMAL);
+    table.purge(there);
     expect([budget.used, table.digestOf(here), table.counters]).toEqual([0, 0, { groups: 0, members: 0 }]);
     expect(retainedBy(table)).toEqual([]);
   });

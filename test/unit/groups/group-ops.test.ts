@@ -35,7 +35,7 @@ const meta = metaOf("m").bytes;
 test.each<[string, GroupOperation, unknown[]]>([
   [
     "join",
-    { kind: "memberPut", group: "g", serial: 7, meta: Value.copyOf(meta), joins: 2 },
+    { kind: "memberPut", group: "g", serial: 7, meta: Value.metaOf(meta), joins: 2 },
     [3, "g", 7, Uint8Array.from(meta), 2],
   ],
   ["leave", { kind: "memberDrop", group: "g", serial: 7 }, [4, "g", 7]],

@@ -1,7 +1,7 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import type { GroupOperation, MemberPut } from "../../../src/groups/group-ops.ts";
-import { GroupTable } from "../../../src/groups/group-table.ts";
+import { GroupTable, leftEvent } from "../../../src/groups/group-table.ts";
 import type { GroupEvent, Member } from "../../../src/groups/types.ts";
 import { makeIncarnation, makeNodeId, makePid, type NodeId, type Pid } from "../../../src/kernel/ids.ts";
 import type { SequencedOp } from "../../../src/replication/messages.ts";
@@ -258,7 +258,11 @@ class Replica {
   }
 
   purge(owner: LoggedOwner): void {
-    this.#see(this.table.purge(owner.node, { kind: "nodeDown", node: owner.node, cause: "silent" }));
+    this.#see(
+      this.table
+        .purge(owner.node)
+        .map((entry) => leftEvent(entry, { kind: "nodeDown", node: owner.node, cause: "silent" })),
+    );
     this.positions.set(owner.node, "away");
     expect(this.table.digestOf(owner.node)).toBe(0);
   }

@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
 import type { GroupOperation } from "../../../src/groups/group-ops.ts";
-import { GroupTable } from "../../../src/groups/group-table.ts";
+import { GroupTable, leftEvent } from "../../../src/groups/group-table.ts";
 import type { GroupEvent, Member } from "../../../src/groups/types.ts";
 import { makeIncarnation, makeNodeId, makePid, type NodeId, type Pid } from "../../../src/kernel/ids.ts";
 import { Value } from "../../../src/kernel/value.ts";
@@ -166,7 +166,7 @@ describe("members on other nodes", () => {
     join("g", [p1]);
     table.apply(there, 1, put("g", 1));
     table.apply(there, 2, put("h", 2));
-    table.purge(there, NODE_DOWN);
+    table.purge(there);
     expect(pids(table.members("g"))).toStrictEqual([p1]);
     expect(table.list()).toStrictEqual(["g"]);
     expect(table.digestOf(there)).toBe(0);
@@ -188,7 +188,7 @@ describe("members on other nodes", () => {
     table.watched = true;
     expect(table.apply(there, 1, { kind: "memberDrop", group: "g", serial: 1 })).toStrictEqual([]);
     expect(table.apply(there, 2, { kind: "exit", serial: 1, reason: { kind: "normal" } })).toStrictEqual([]);
-    expect(table.purge(there, NODE_DOWN)).toStrictEqual([]);
+    expect(table.purge(there)).toStrictEqual([]);
     expect(table.reset(there, [])).toStrictEqual([]);
     expect(table.counters).toStrictEqual({ groups: 0, members: 0 });
   });
@@ -339,7 +339,7 @@ describe("group events", () => {
       { sequence: 7, operation: put("late", 1) },
       { sequence: 3, operation: put("early", 2) },
     ]);
-    expect(brief(table.purge(there, NODE_DOWN))).toStrictEqual([
+    expect(brief(table.purge(there).map((entry) => leftEvent(entry, NODE_DOWN)))).toStrictEqual([
       ["left", "early", q2, NODE_DOWN],
       ["left", "late", q1, NODE_DOWN],
     ]);

@@ -5,7 +5,6 @@ import { MemberListCache } from "../../../src/groups/member-lists.ts";
 import type { Member } from "../../../src/groups/types.ts";
 import { ByteBudget } from "../../../src/kernel/byte-budget.ts";
 import { makePid, serialOfPid } from "../../../src/kernel/ids.ts";
-import { memoryOfMeta } from "../../../src/kernel/memory-estimate.ts";
 import { nodeNamed } from "../global/entries.ts";
 import { metaOf } from "./meta.ts";
 
@@ -51,7 +50,7 @@ test("each group and member counts against the memory limit with its documented 
     apply(operation);
     return budget.used - before;
   });
-  const meta = memoryOfMeta(metaOf("m"));
+  const meta = metaOf("m").metaBytes;
   expect(changes).toEqual([192 + 8 + 128, 128 + meta, 128, -128, -128 - meta, -192 - 8 - 128]);
 });
 

@@ -1,7 +1,6 @@
 import type { ByteBudget } from "../../../kernel/byte-budget.ts";
 import { type Gauges, sumOf } from "../../../kernel/gauges.ts";
 import type { NodeId } from "../../../kernel/ids.ts";
-import { memoryOfMeta } from "../../../kernel/memory-estimate.ts";
 import { SetsByKey } from "../../../kernel/sets-by-key.ts";
 import type { Value } from "../../../kernel/value.ts";
 import { PresenceRepairs } from "./presence-repairs.ts";
@@ -344,7 +343,7 @@ export class PresenceReplica {
       }
       const meta = topic.members.get(serial);
       members.push({ serial, meta });
-      bytes += meta?.bytes.length ?? 0;
+      bytes += meta?.size ?? 0;
     }
     this.#port.send(to, {
       kind: "change",
@@ -379,7 +378,7 @@ function emptyChange(group: string): Change {
 }
 
 function sizeOf(meta: Value | undefined): number {
-  return meta === undefined ? 0 : MEMBER_BYTES + memoryOfMeta(meta);
+  return meta === undefined ? 0 : MEMBER_BYTES + meta.metaBytes;
 }
 
 function sizeOfTopic(group: string): number {

@@ -1,6 +1,7 @@
 import { AlreadyTrackedError, InvalidArgumentError, NotTrackedError } from "../../kernel/errors.ts";
 import type { Pid } from "../../kernel/ids.ts";
 import { checkText } from "../../kernel/text.ts";
+import { checkTopic, presenceGroupPrefix } from "../../kernel/topic-names.ts";
 import { syncResult } from "../../kernel/user-code.ts";
 import { Value } from "../../kernel/value.ts";
 import { checkOptions, toPid } from "../../node/arguments.ts";
@@ -10,7 +11,6 @@ import { runWaiting } from "../../node/waiting.ts";
 import { checkSignal } from "../../runtime/option-checks.ts";
 import type { PidLike, WaitingOptions, WatchIterator, WatchOptions } from "../../runtime/types.ts";
 import { byName } from "./by-name.ts";
-import { checkTopic, presenceGroupPrefix } from "./names.ts";
 import {
   fromMemberMeta,
   isPlainObject,

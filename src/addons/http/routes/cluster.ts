@@ -140,10 +140,27 @@ const publish = endpoint({
   path: "/v1/groups/{group}/publish",
   tag: "messages",
   summary: "Send a message to every member of a group",
+  description: "A topic is not the group of the same name. Use `/v1/topics/{topic}/publish` for topics.",
   request: { ...grouped, query: schemas.scopeQuery, body: jsonBody(schemas.publish) },
   status: 202,
   returns: "The number of members that this node sent it to",
   body: z.object({ members: z.number().openapi({ example: 3 }) }),
+});
+
+const publishToTopic = endpoint({
+  method: "post",
+  path: "/v1/topics/{topic}/publish",
+  tag: "messages",
+  summary: "Broadcast a message to the subscribers of a topic, at most once",
+  description: "`pubsub` is the `name` given to `createPubSub`. The topics of channels cannot be reached.",
+  request: {
+    params: z.object({ topic: schemas.nameSchema }),
+    query: z.strictObject({ pubsub: z.string().default("default") }),
+    body: jsonBody(schemas.publish.omit({ from: true })),
+  },
+  status: 202,
+  returns: 'The number of nodes with subscribers, or null with `routing: "bus"`, where it is unknown',
+  body: z.object({ nodes: z.number().nullable().openapi({ example: 3 }) }),
 });
 
 const send = endpoint({
@@ -186,6 +203,12 @@ export function addClusterRoutes(app: OpenAPIHono<ServiceEnv>, parts: ServicePar
     const { group } = c.req.valid("param");
     const members = operations.publish(c.req.valid("query").scope, group, c.req.valid("json"));
     return c.json({ members }, 202);
+  });
+  app.openapi(publishToTopic, async (c) => {
+    const { topic } = c.req.valid("param");
+    const { message } = c.req.valid("json");
+    const nodes = await operations.publishToTopic(c.req.valid("query").pubsub, topic, message);
+    return c.json({ nodes }, 202);
   });
   app.openapi(send, (c) => {
     operations.send(c.req.valid("json"));

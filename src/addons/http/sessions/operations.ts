@@ -11,18 +11,20 @@ import {
   servicesOf,
   singletonsOf,
 } from "../../../api/inside.ts";
-import type {
-  Address,
-  ClusterNode,
-  MonitorTarget,
-  ObjectAddress,
-  Scope,
-  ServiceAddress,
+import {
+  type Address,
+  type ClusterNode,
+  createPubSub,
+  type MonitorTarget,
+  type ObjectAddress,
+  type Scope,
+  type ServiceAddress,
 } from "../../../index.ts";
 import type { Clock } from "../../../kernel/clock.ts";
 import { InvalidArgumentError, LimitExceededError, NoSuchNameError } from "../../../kernel/errors.ts";
 import type { Gauges } from "../../../kernel/gauges.ts";
-import type { NodeId, Pid } from "../../../kernel/ids.ts";
+import { isPrivatePid, type NodeId, type Pid } from "../../../kernel/ids.ts";
+import { checkPubSubName, checkTopic, subscriberGroupPrefix } from "../../../kernel/topic-names.ts";
 import { looseFields } from "../../../kernel/unknown-fields.ts";
 import { toJson } from "../../web/json.ts";
 import { ServiceError } from "../../web/problem.ts";
@@ -176,6 +178,25 @@ export class Operations {
 
   publish(scope: string, group: string, { from, message }: Publish): number {
     return this.#groupsFor(scope, group).publish(group, message, this.#from(from));
+  }
+
+  /** Returns the number of nodes with subscribers, or null with `routing: "bus"`, where only NATS knows them. */
+  async publishToTopic(name: string, topic: string, message: unknown): Promise<number | null> {
+    const { node } = this.#options;
+    const prefix = subscriberGroupPrefix(checkPubSubName(name));
+    const subscribers = prefix + checkTopic(topic);
+    const groups = this.#groupsFor("default", subscribers);
+    // Each node with that routing has a member in the group of the empty topic.
+    const onBus = groups.sharedMembers(prefix).filter(({ pid }) => isPrivatePid(pid));
+    // A pub-sub lasts as long as the node, so a client can open only those that the cluster already has.
+    if (onBus.length === 0) return groups.publish(subscribers, message);
+    const pubsub = createPubSub(node, { name, routing: "bus" });
+    // This rejects if NATS refuses the connection or the subjects of topics.
+    if (!onBus.some((member) => member.node === node.id)) await this.#withWaitLimit(() => node.settled());
+    pubsub.broadcast(topic, message);
+    // This node keeps its routing if a deploy changes that of the others to "table".
+    if (groups.count(subscribers) > 0) groups.publish(subscribers, message);
+    return null;
   }
 
   send({ from, message, to }: Send): void {

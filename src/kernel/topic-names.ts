@@ -1,5 +1,5 @@
-import { InvalidArgumentError } from "../../kernel/errors.ts";
-import { checkText } from "../../kernel/text.ts";
+import { InvalidArgumentError } from "./errors.ts";
+import { checkText } from "./text.ts";
 
 /** Maximum length of a topic in UTF-8 bytes. A topic is any non-empty Unicode string; with a prefix it forms a group name. */
 const MAX_TOPIC_BYTES = 400;

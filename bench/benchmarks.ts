@@ -1,3 +1,4 @@
+import { bridgeCalls } from "./benchmarks/bridge.ts";
 import { calls, hotObject, objectCalls, objectStarts } from "./benchmarks/calls.ts";
 import { channelRows } from "./benchmarks/channels.ts";
 import { crowd, textCrowd } from "./benchmarks/crowd.ts";
@@ -30,6 +31,7 @@ export const BENCHMARKS: readonly Benchmark[] = [
   hotObject,
   objectStarts,
   ...serviceRows,
+  bridgeCalls,
   ...postgresRows,
   ...overloads,
   ...socketIoRows,

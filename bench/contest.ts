@@ -43,6 +43,8 @@ export interface Wanted {
   readonly figure?: number;
   /** Of our figure to that of the first reference. */
   readonly ratio?: number;
+  /** Of our figure to those of further references, by their names. */
+  readonly ratios?: Readonly<Record<string, number>>;
   /** The most that we want of further figures, by their names. */
   readonly extras?: Readonly<Record<string, number>>;
 }

@@ -80,7 +80,13 @@ function linesOf(row: Row, quick: boolean): readonly Cells[] {
   const mark = marks.filter((text) => text !== "").join("; ");
   return [
     [`**${name}**, ${unit}`, ...figureCells(ours.figure), ...referenceCells(first), mark],
-    ...others.map((other) => ["", "", "", ...referenceCells(other), ""]),
+    ...others.map((other) => [
+      "",
+      "",
+      "",
+      ...referenceCells(other),
+      markOf(wanted.ratios?.[other.name], other.ratio, most, " ×", quick),
+    ]),
     ...Object.entries(ours.extras).flatMap(([extra, figure]) => {
       const [beside, ...more] = references.flatMap((reference) => extraCells(reference, extra, figure));
       const extraMark = markOf(wanted.extras?.[extra], figure, true, "", quick);

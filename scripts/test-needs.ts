@@ -7,6 +7,8 @@ const UNPACKED = resolve(".tmp", "debian");
 const WRAPPERS = resolve(".tmp", "bin");
 /** Debian has a folder here for each version of PostgreSQL. */
 const POSTGRES = "/usr/lib/postgresql";
+/** Debian installs the sources of Go libraries here. */
+export const DEBIAN_GOPATH = "/usr/share/gocode";
 
 /** Debian installs servers in folders that are not on an ordinary user's PATH. */
 export const TEST_PATH = [
@@ -20,6 +22,7 @@ export const TEST_PATH = [
 /** The packages of the programs whose package has another name. */
 const PACKAGES: Readonly<Record<string, { readonly apt: string; readonly brew: string }>> = {
   "redis-server": { apt: "redis-server", brew: "redis" },
+  go: { apt: "golang-go", brew: "go" },
   postgres: { apt: "postgresql", brew: "postgresql" },
   chromium: { apt: "chromium-headless-shell", brew: "chromium" },
 };
@@ -37,6 +40,10 @@ export function whyUnmet(need: string, platform = process.platform): string | un
   if (need === "Linux") return platform === "linux" ? undefined : "they need Linux";
   if (need === "POSIX")
     return platform === "win32" ? "they need POSIX signals or a shell. Run them in WSL" : undefined;
+  if (need === "nats.go")
+    return existsSync(join(DEBIAN_GOPATH, "src/github.com/nats-io/nats.go"))
+      ? undefined
+      : "they need Debian's NATS client for Go: sudo apt-get install golang-github-nats-io-go-nats-dev";
   if (isInstalled(need)) return undefined;
   const { apt = need, brew = need } = PACKAGES[need] ?? {};
   const command = platform === "darwin" ? `brew install ${brew}` : `sudo apt-get install ${apt}`;

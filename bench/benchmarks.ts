@@ -4,6 +4,7 @@ import { channelRows } from "./benchmarks/channels.ts";
 import { crowd, textCrowd } from "./benchmarks/crowd.ts";
 import { death } from "./benchmarks/death.ts";
 import { deliveries, textDeliveries } from "./benchmarks/deliveries.ts";
+import { gatewayRows } from "./benchmarks/gateways.ts";
 import { idleCluster } from "./benchmarks/idle.ts";
 import { join } from "./benchmarks/join.ts";
 import { joins } from "./benchmarks/joins.ts";
@@ -12,15 +13,16 @@ import { memberMemory, nameMemory, objectMemories } from "./benchmarks/memory.ts
 import { objectMoves } from "./benchmarks/moves.ts";
 import { overloads } from "./benchmarks/overload.ts";
 import { postgresRows } from "./benchmarks/postgres.ts";
-import { memberLists, whereis } from "./benchmarks/reads.ts";
+import { lookups, memberLists } from "./benchmarks/reads.ts";
 import { registrations } from "./benchmarks/registrations.ts";
 import { serviceRows } from "./benchmarks/services.ts";
 import { socketIoRows } from "./benchmarks/socket-io.ts";
-import { contenders, strictPairs, strictThroughput } from "./benchmarks/strict.ts";
+import { coldStrictPairs, contenders, strictPairs, strictThroughput } from "./benchmarks/strict.ts";
 import { topicRows } from "./benchmarks/topics.ts";
 import type { Benchmark, Contestant } from "./contest.ts";
 
 export const BENCHMARKS: readonly Benchmark[] = [
+  ...gatewayRows,
   registrations,
   joins,
   deliveries,
@@ -40,7 +42,7 @@ export const BENCHMARKS: readonly Benchmark[] = [
   ...registerLatencies,
   crowd,
   textCrowd,
-  whereis,
+  ...lookups,
   ...memberLists,
   nameMemory,
   memberMemory,
@@ -50,6 +52,7 @@ export const BENCHMARKS: readonly Benchmark[] = [
   idleCluster,
   // Last, when their servers have run for long enough to give out leases at once.
   strictPairs,
+  coldStrictPairs,
   strictThroughput,
   contenders,
   ...objectMoves,

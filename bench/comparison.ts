@@ -1,6 +1,6 @@
 import type { Benchmark } from "./contest.ts";
 import type { Outcome } from "./contest-run.ts";
-import { written } from "./report.ts";
+import { reasonOf, written } from "./report.ts";
 import { summarize } from "./statistics.ts";
 import { WorkerError } from "./worker-process.ts";
 
@@ -22,16 +22,21 @@ export interface Change {
   readonly interval: readonly [low: number, high: number] | undefined;
 }
 
+interface JudgedChange {
+  readonly verdict: "better" | "worse" | "within the noise";
+  readonly figure: Change;
+}
+
 export type Comparison = { readonly name: string } & (
   | { readonly verdict: "skipped" | "failed"; readonly reason: string }
-  | {
-      readonly verdict: "better" | "worse" | "within the noise";
+  | (JudgedChange & {
       readonly unit: string;
-      readonly figure: Change;
+      /** The further figures, by their names. Less is better. */
+      readonly extras: Readonly<Record<string, JudgedChange>>;
       /** Per item, in all processes of Rollcall. The servers are not included. */
       readonly cpuMicroseconds: Change;
       readonly allocatedBytes: Change;
-    }
+    })
 );
 
 /** The noise is taken from the differences between passes, because the rounds of one process share its compiled code and heap. */
@@ -39,21 +44,37 @@ export function compare(
   { better, name, unit }: Pick<Benchmark, "better" | "name" | "unit">,
   passes: readonly Pass[],
 ): Comparison {
-  const changeOf = (read: (outcome: Outcome) => number): Change =>
-    change(passes.map(({ now, before }) => [read(now), read(before)]));
-  const figure = changeOf((outcome) => outcome.figure.median);
-  const differences = passes.map(({ now, before }) => now.figure.median - before.figure.median);
+  const pairsOf = (read: (outcome: Outcome) => number): Pairs =>
+    passes.map(({ now, before }) => [read(now), read(before)]);
+  const extras = Object.keys(passes[0]?.now.extras ?? {}).map((extra) => {
+    const pairs = pairsOf((outcome) => outcome.extras[extra]?.median ?? Number.NaN);
+    return [extra, judge(pairs, "less")] as const;
+  });
+  const figures = pairsOf((outcome) => outcome.figure.median);
+  return {
+    name,
+    unit,
+    ...judge(figures, better),
+    extras: Object.fromEntries(extras),
+    cpuMicroseconds: change(pairsOf((outcome) => outcome.cost.cpuMicroseconds.median)),
+    allocatedBytes: change(pairsOf((outcome) => outcome.cost.allocatedBytes.median)),
+  };
+}
+
+type Pairs = readonly (readonly [now: number, before: number])[];
+
+function judge(pairs: Pairs, better: Benchmark["better"]): JudgedChange {
+  const figure = change(pairs);
+  const differences = pairs.map(([now, before]) => now - before);
   // A figure of 0 on one side leaves the ratio without an interval. Then the differences decide.
   const [low = 0, high = 0] = figure.interval?.map(Math.log) ?? intervalOf(differences) ?? [];
   const isHigher = low > 0;
   const verdict =
     !isHigher && !(high < 0) ? "within the noise" : isHigher === (better === "more") ? "better" : "worse";
-  const cpuMicroseconds = changeOf((outcome) => outcome.cost.cpuMicroseconds.median);
-  const allocatedBytes = changeOf((outcome) => outcome.cost.allocatedBytes.median);
-  return { name, verdict, unit, figure, cpuMicroseconds, allocatedBytes };
+  return { verdict, figure };
 }
 
-function change(pairs: readonly (readonly [now: number, before: number])[]): Change {
+function change(pairs: Pairs): Change {
   // Both figures can be 0, such as failed reads.
   const logs = pairs.map(([now, before]) => (now === before ? 0 : Math.log(now / before)));
   const interval = intervalOf(logs);
@@ -81,22 +102,25 @@ function intervalOf(values: readonly number[]): Change["interval"] {
 /** The other commit may lack a feature or a fix that a row needs. No other failure counts as a reason to skip it. */
 export function describeFailure(name: string, error: unknown, otherProgram: string): Comparison {
   const isOtherCommit = error instanceof WorkerError && error.program === otherProgram;
-  const [reason = ""] = (error instanceof Error ? error.message : String(error)).split("\n");
-  return { name, verdict: isOtherCommit ? "skipped" : "failed", reason };
+  return { name, verdict: isOtherCommit ? "skipped" : "failed", reason: reasonOf(error) };
 }
 
-/** As a row of a Markdown table. */
+/** As rows of a Markdown table: one for each figure. */
 export function writeComparison(commit: string, row: Comparison): string {
   if ("reason" in row) {
     const shown = row.verdict === "skipped" ? `skipped, fails on ${commit}` : "**failed**";
     return `| ${row.name} | | | | ${shown}: ${row.reason} | | |`;
   }
   const pair = ({ now, before }: Change): string => `${written(before)} → ${written(now)}`;
-  const { figure, name, unit, verdict } = row;
-  const interval = figure.interval?.map((end) => end.toFixed(2)).join(" – ") ?? "";
-  const shown = verdict === "worse" ? "**worse**" : verdict;
-  const cells = [`${name}, ${unit}`, pair(figure), figure.ratio.toFixed(2), interval, shown];
-  return `| ${[...cells, pair(row.cpuMicroseconds), pair(row.allocatedBytes)].join(" | ")} |`;
+  const line = (label: string, { figure, verdict }: JudgedChange, costs: readonly string[]): string => {
+    const interval = figure.interval?.map((end) => end.toFixed(2)).join(" – ") ?? "";
+    const shown = verdict === "worse" ? "**worse**" : verdict;
+    return `| ${[label, pair(figure), figure.ratio.toFixed(2), interval, shown, ...costs].join(" | ")} |`;
+  };
+  return [
+    line(`${row.name}, ${row.unit}`, row, [pair(row.cpuMicroseconds), pair(row.allocatedBytes)]),
+    ...Object.entries(row.extras).map(([extra, judged]) => line(`${row.name}: ${extra}`, judged, ["", ""])),
+  ].join("\n");
 }
 
 /** As Markdown. */

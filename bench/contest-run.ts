@@ -1,7 +1,7 @@
 import { contestantsOf } from "./benchmarks.ts";
 import type { Benchmark, Contestant, ItemBytes, Wanted } from "./contest.ts";
 import type { Cost } from "./cost.ts";
-import type { Crew, Lap, Span } from "./crew.ts";
+import type { Lap, RoundRunner, Span } from "./crew.ts";
 import { type Summary, summarize } from "./statistics.ts";
 
 export interface ContestOptions {
@@ -48,7 +48,11 @@ export interface Reference extends Outcome {
 }
 
 /** Has the contestants take turns, so that whatever else the machine does meanwhile falls on all of them. */
-export async function runContest(crew: Crew, benchmark: Benchmark, options: ContestOptions): Promise<Row> {
+export async function runContest(
+  crew: RoundRunner,
+  benchmark: Benchmark,
+  options: ContestOptions,
+): Promise<Row> {
   const { items, rounds, warmsUp, alone } = options;
   const contestants = alone ? [benchmark.ours] : contestantsOf(benchmark);
   for (const contestant of contestants) await crew.open(contestant);
@@ -57,8 +61,10 @@ export async function runContest(crew: Crew, benchmark: Benchmark, options: Cont
   for (let number = warmsUp ? 0 : 1; number <= rounds; number += 1) {
     options.onRound(number);
     for (const contestant of contestants) {
-      const lap = await crew.race(contestant, { number, items, itemBytes });
-      if (contestant === benchmark.ours) itemBytes = perItem(lap.sent, items);
+      if (contestant.runsOnce === true && number !== 1) continue;
+      const round = { number, items: itemsIn(number, benchmark, items), itemBytes };
+      const lap = await crew.race(contestant, round);
+      if (contestant === benchmark.ours) itemBytes = perItem(lap.sent, round.items);
       if (number > 0) laps.get(contestant)?.push(lap);
     }
   }
@@ -75,22 +81,27 @@ export async function runContest(crew: Crew, benchmark: Benchmark, options: Cont
 
 /** Has Rollcall take turns with itself in other processes, which run another commit. Returns an outcome for each crew. */
 export async function runInTurns(
-  crews: readonly Crew[],
+  crews: readonly RoundRunner[],
   benchmark: Benchmark,
   { items, onRound, rounds, warmsUp }: ContestOptions,
 ): Promise<readonly Outcome[]> {
   const { ours } = benchmark;
   for (const crew of crews) await crew.open(ours);
-  const laps = new Map<Crew, Lap[]>(crews.map((crew) => [crew, []]));
+  const laps = new Map<RoundRunner, Lap[]>(crews.map((crew) => [crew, []]));
   for (let number = warmsUp ? 0 : 1; number <= rounds; number += 1) {
     onRound(number);
     // Changing who goes first cancels a steady drift of the machine.
     for (const crew of number % 2 === 0 ? crews : [...crews].reverse()) {
-      const lap = await crew.race(ours, { number, items, itemBytes: { toAll: 0, toOne: 0 } });
+      const round = { number, items: itemsIn(number, benchmark, items), itemBytes: { toAll: 0, toOne: 0 } };
+      const lap = await crew.race(ours, round);
       if (number > 0) laps.get(crew)?.push(lap);
     }
   }
   return crews.map((crew) => judge(benchmark, ours, laps.get(crew) ?? [], items));
+}
+
+function itemsIn(round: number, { warmUpFactor = 1 }: Benchmark, items: number): number {
+  return round === 0 ? items * warmUpFactor : items;
 }
 
 function judge(
@@ -120,7 +131,7 @@ function extrasOf(laps: readonly Lap[]): Readonly<Record<string, Summary>> {
 
 function compare(ours: Outcome, other: Outcome): Reference {
   const ratios = ours.figures.map((figure, round) => {
-    const theirs = other.figures[round] ?? Number.NaN;
+    const theirs = other.figures[round] ?? other.figure.median;
     // Both can be 0.
     return figure === theirs ? 1 : figure / theirs;
   });

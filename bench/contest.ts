@@ -1,5 +1,6 @@
 import type { NatsConnection } from "nats";
 import type { ClusterNode } from "../src/index.ts";
+import type { Cost } from "./cost.ts";
 
 /** The processes of most contests. The first one sends; all of them receive. */
 export const PLACES = 3;
@@ -22,6 +23,12 @@ export interface Benchmark {
   readonly unitsPerItem?: number;
   /** Rounds that count. Default: 5. */
   readonly rounds?: number;
+  /** Limits `--rounds`, for a row whose round takes minutes. */
+  readonly maxRounds?: number;
+  /** How many times the items of a round the warm-up has. Default: 1. */
+  readonly warmUpFactor?: number;
+  /** There is no warm-up, and each round of each contestant has new processes. */
+  readonly cold?: boolean;
   /** Processes. Default: `PLACES`. */
   readonly places?: number;
   /** In a quick run. Default: `places`. */
@@ -47,6 +54,8 @@ export interface Wanted {
   readonly ratios?: Readonly<Record<string, number>>;
   /** The most that we want of further figures, by their names. */
   readonly extras?: Readonly<Record<string, number>>;
+  /** The highest ratios that we want of further figures: by the name of the reference, then by that of the figure. */
+  readonly extraRatios?: Readonly<Record<string, Readonly<Record<string, number>>>>;
 }
 
 /** What a contest needs besides one nats-server. */
@@ -67,6 +76,8 @@ export interface Findings {
   readonly figure?: number;
   /** How many items `figure` is about, if the round ended before all were done. */
   readonly items?: number;
+  /** Replaces the cost of the workers, if the part ran its nodes in other processes. */
+  readonly cost?: Cost;
   /** Further figures. Their names say their units. Of all places the highest counts. */
   readonly extras?: Readonly<Record<string, number>>;
 }
@@ -75,6 +86,8 @@ export interface Contestant {
   readonly name: string;
   /** Exactly what it does: printed with the figures, which mean nothing without it. */
   readonly does: string;
+  /** A reference whose figure is set by a long timeout runs only in the first round that counts. */
+  readonly runsOnce?: boolean;
   /** Resolves when all places can reach each other. */
   open(place: Place): Promise<Part>;
 }

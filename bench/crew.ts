@@ -26,6 +26,8 @@ export interface Span {
   readonly endedMs: number;
 }
 
+export type RoundRunner = Pick<Crew, "open" | "race" | "stop">;
+
 /** The processes of one contest. */
 export class Crew implements AsyncDisposable {
   #workers: readonly WorkerProcess[];
@@ -76,7 +78,7 @@ export class Crew implements AsyncDisposable {
       ...measured?.findings,
       extras: highest(all.map((done) => done.findings.extras ?? {})),
     };
-    return { beganMs: sending.beganMs, endedMs, sent, findings, cost };
+    return { beganMs: sending.beganMs, endedMs, sent, findings, cost: findings.cost ?? cost };
   }
 
   /** In good order: whoever is not kept for the next contest writes its CPU profile, if it has one. */

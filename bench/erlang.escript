@@ -7,6 +7,8 @@
 -define(LOOPBACK, {127, 0, 0, 1}).
 
 main([Own | Others]) ->
+    %% The warnings of `global` about a killed node would go to standard output.
+    logger:set_primary_config(level, error),
     application:set_env(kernel, inet_dist_use_interface, ?LOOPBACK),
     {ok, _} = net_kernel:start([node_at(Own), longnames]),
     erlang:set_cookie(node(), list_to_atom(os:getenv("COOKIE"))),
@@ -35,7 +37,14 @@ answer({whereis, Count, Ms}) ->
     reading(fun(Name) -> true = is_pid(global:whereis_name(Name)) end, names(Count), Ms);
 answer({members, Ms}) ->
     reading(fun(Group) -> [_ | _] = pg:get_members(Group) end, lists:duplicate(1000, group), Ms);
-answer({register, Count}) ->
+answer({await_names, Count, Ports}) ->
+    Wait = fun() -> until(fun() -> ets:info(global_names, size) =:= Count end) end,
+    Nodes = [node_at(integer_to_list(Port)) || Port <- Ports],
+    [{ok, true} = Result || Result <- erpc:multicall(Nodes, Wait)],
+    [];
+answer({register, Count, AtOnce}) when Count > AtOnce ->
+    answer({register, AtOnce, AtOnce}) ++ answer({register, Count - AtOnce, AtOnce});
+answer({register, Count, _AtOnce}) ->
     Holders = [{Name, holder()} || Name <- names(Count)],
     TookUs = [took_us(fun() -> yes = global:register_name(Name, Pid) end) || {Name, Pid} <- Holders],
     [exit(Pid, kill) || {_, Pid} <- Holders],

@@ -6,12 +6,14 @@ import { delimiter, join } from "node:path";
 import { createInterface } from "node:readline";
 import { fileURLToPath } from "node:url";
 import { freePort } from "../test/support/free-port.ts";
-import { type Contestant, type Findings, PLACES, type Place } from "./contest.ts";
+import { type Contestant, type Findings, type Part, PLACES, type Place } from "./contest.ts";
 import { latenciesOf } from "./latency.ts";
 
 export const HAS_ERLANG = (process.env["PATH"] ?? "")
   .split(delimiter)
   .some((folder) => existsSync(join(folder, "erl")));
+
+export const ERLANG_GLOBAL = "Erlang global";
 
 const SCRIPT = fileURLToPath(new URL("erlang.escript", import.meta.url));
 
@@ -19,14 +21,21 @@ const SCRIPT = fileURLToPath(new URL("erlang.escript", import.meta.url));
 const FLAGS = "-start_epmd false -epmd_module bench -nocookie";
 
 /** A registration in `global` takes longer with each name that it has. */
-const NAMES = { full: 1_000, quick: 100 };
+export const ERLANG_NAMES = { full: 1_000, quick: 100 };
+const NAMES_AT_ONCE = 300;
 
 /** Erlang's rounds are shorter than ours, to add little to a run. */
-const MOST_ITEMS = 300;
+const MOST_REGISTRATIONS = 2_000;
+const MOST_MESSAGES = 300;
 const READING_MS = { full: 100, quick: 10 };
 
-/** Sends an Erlang term to a node, and gives the figures that it answers with. */
-type Ask = (request: string) => Promise<readonly number[]>;
+interface ErlangNode {
+  /** Sends an Erlang term to the node, and gives the figures that it answers with. */
+  ask(request: string): Promise<readonly number[]>;
+  kill(): void;
+}
+
+const IDLE: Part = { async prepare() {}, async send() {}, async arrived() {}, async clear() {} };
 
 interface Task {
   readonly name: string;
@@ -39,18 +48,18 @@ interface Task {
 }
 
 export const erlangWhereis = erlang({
-  name: `Erlang global, ${NAMES.full} names`,
-  does: `global:whereis_name() of all names in turn. It has only ${NAMES.full}, because each registration takes longer than the last`,
+  name: ERLANG_GLOBAL,
+  does: "global:whereis_name() of as many names in turn",
   nodes: 1,
-  fill: (run) => `{fill_names, ${NAMES[run]}}`,
-  round: (run) => `{whereis, ${NAMES[run]}, ${READING_MS[run]}}`,
+  fill: (run) => `{fill_names, ${ERLANG_NAMES[run]}}`,
+  round: (run) => `{whereis, ${ERLANG_NAMES[run]}, ${READING_MS[run]}}`,
 });
 
 export const erlangRegister = erlang({
-  name: "Erlang global",
-  does: `global:register_name() of at most ${MOST_ITEMS} free names, one after the other, on one of three nodes. It returns when all have the name`,
+  name: ERLANG_GLOBAL,
+  does: `global:register_name() of free names, one after the other, on one of three nodes. It returns when all have the name. The names are removed after every ${NAMES_AT_ONCE}`,
   nodes: PLACES,
-  round: (_run, items) => `{register, ${items}}`,
+  round: (_run, items) => `{register, ${Math.min(items, MOST_REGISTRATIONS)}, ${NAMES_AT_ONCE}}`,
   judge: latenciesOf,
 });
 
@@ -67,30 +76,58 @@ export function erlangMembers(members: number): readonly Contestant[] {
 export function erlangCrowd(members: number, bytes: number): readonly Contestant[] {
   return erlang({
     name: "Erlang pg",
-    does: `a binary of ${bytes} bytes to each of pg:get_members(), at most ${MOST_ITEMS} times, until every member on three nodes has confirmed its count`,
+    does: `a binary of ${bytes} bytes to each of pg:get_members(), at most ${MOST_MESSAGES} times, until every member on three nodes has confirmed its count`,
     nodes: PLACES,
     fill: () => `{fill_group, ${members}}`,
-    round: (_run, items) => `{publish, ${items}, ${bytes}}`,
+    round: (_run, items) => `{publish, ${Math.min(items, MOST_MESSAGES)}, ${bytes}}`,
   });
 }
 
-/** The first place starts all Erlang nodes, which measure themselves. */
+export const erlangDeath = contestant(
+  ERLANG_GLOBAL,
+  "SIGKILL of a fourth node, until its names are gone on the three others. They see its TCP connections close, and give it no time to come back",
+  async (place) => {
+    const { cookie, last, ports } = await startCluster(place, PLACES);
+    let victim: ErlangNode | undefined;
+    return {
+      ...IDLE,
+      async prepare({ items }) {
+        victim = await startErlang(place, cookie, [await freePort(), ...ports]);
+        await victim.ask(`{fill_names, ${items}}`);
+        await last.ask(`{await_names, ${items}, [${ports}]}`);
+      },
+      async send() {
+        victim?.kill();
+        await last.ask(`{await_names, 0, [${ports}]}`);
+      },
+    };
+  },
+);
+
+/** A contestant whose nodes measure themselves. */
 function erlang({ name, does, nodes, fill, round, judge = onlyFigure }: Task): readonly Contestant[] {
-  const open: Contestant["open"] = async (place) => {
-    const idle = { async prepare() {}, async send() {}, async arrived() {}, async clear() {} };
-    if (place.index > 0) return idle;
+  return contestant(name, does, async (place) => {
     const run = place.quick ? "quick" : "full";
-    const cookie = randomUUID();
-    const ports = [await freePort()];
-    let ask = await startErlang(place, cookie, ports);
-    while (ports.length < nodes) {
-      ports.unshift(await freePort());
-      ask = await startErlang(place, cookie, ports);
-    }
-    if (fill !== undefined) await ask(fill(run));
-    return { ...idle, send: async ({ items }) => judge(await ask(round(run, Math.min(items, MOST_ITEMS)))) };
-  };
-  return HAS_ERLANG ? [{ name, does, open }] : [];
+    const { last } = await startCluster(place, nodes);
+    if (fill !== undefined) await last.ask(fill(run));
+    return { ...IDLE, send: async ({ items }) => judge(await last.ask(round(run, items))) };
+  });
+}
+
+/** The first place starts all Erlang nodes. */
+function contestant(name: string, does: string, open: Contestant["open"]): readonly Contestant[] {
+  return HAS_ERLANG ? [{ name, does, open: async (place) => (place.index > 0 ? IDLE : open(place)) }] : [];
+}
+
+async function startCluster(place: Place, nodes: number) {
+  const cookie = randomUUID();
+  const ports = [await freePort()];
+  let last = await startErlang(place, cookie, ports);
+  while (ports.length < nodes) {
+    ports.unshift(await freePort());
+    last = await startErlang(place, cookie, ports);
+  }
+  return { cookie, last, ports };
 }
 
 function onlyFigure([figure = Number.NaN]: readonly number[]): Findings {
@@ -98,12 +135,13 @@ function onlyFigure([figure = Number.NaN]: readonly number[]): Findings {
 }
 
 /** @param ports its own, then those of the nodes that run already */
-async function startErlang(place: Place, cookie: string, ports: readonly number[]): Promise<Ask> {
+async function startErlang(place: Place, cookie: string, ports: readonly number[]): Promise<ErlangNode> {
   const child = spawn("escript", [SCRIPT, ...ports.map(String)], {
     env: { ...process.env, COOKIE: cookie, ERL_FLAGS: FLAGS, ERL_CRASH_DUMP_SECONDS: "0" },
     stdio: ["pipe", "pipe", "inherit"],
   });
-  place.keep({ [Symbol.asyncDispose]: async () => void child.kill("SIGKILL") });
+  const kill = (): void => void child.kill("SIGKILL");
+  place.keep({ [Symbol.asyncDispose]: async () => kill() });
   const lines = createInterface({ input: child.stdout })[Symbol.asyncIterator]();
   const answer = async (): Promise<readonly number[]> => {
     const { value: line = "it has ended" } = await lines.next();
@@ -111,8 +149,11 @@ async function startErlang(place: Place, cookie: string, ports: readonly number[
     return JSON.parse(line);
   };
   await answer();
-  return (request) => {
-    child.stdin.write(`${request}.\n`);
-    return answer();
+  return {
+    kill,
+    ask(request) {
+      child.stdin.write(`${request}.\n`);
+      return answer();
+    },
   };
 }

@@ -1,6 +1,8 @@
 import type { Findings } from "./contest.ts";
 import { percentile } from "./statistics.ts";
 
+export const P99 = "p99, µs";
+
 /** Does one after the other, and finds how many microseconds half of them take at most. */
 export async function oneByOne(items: number, send: (item: number) => Promise<unknown>): Promise<Findings> {
   const tookUs = new Float64Array(items);
@@ -13,5 +15,5 @@ export async function oneByOne(items: number, send: (item: number) => Promise<un
 }
 
 export function latenciesOf(tookUs: Iterable<number>): Findings {
-  return { figure: percentile(tookUs, 0.5), extras: { "p99, µs": percentile(tookUs, 0.99) } };
+  return { figure: percentile(tookUs, 0.5), extras: { [P99]: percentile(tookUs, 0.99) } };
 }

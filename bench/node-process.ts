@@ -19,8 +19,9 @@ export class NodeProcess<Commands extends Record<string, (...args: never[]) => P
     name: string,
     ...args: readonly string[]
   ) {
+    const loader = program.pathname.endsWith(".ts") ? ["--import", "tsx"] : [];
     this.#child = fork(fileURLToPath(program), [name, ...args], {
-      execArgv: ["--import", "tsx", "--expose-gc", `--max-old-space-size=${heapMb}`],
+      execArgv: [...loader, "--expose-gc", `--max-old-space-size=${heapMb}`],
       env: { ...process.env, TSX_TSCONFIG_PATH: TSCONFIG },
       serialization: "advanced",
     });

@@ -8,6 +8,18 @@ export interface BenchReport {
   readonly machine: MachineFacts;
   readonly quick: boolean;
   readonly rows: readonly Row[];
+  readonly failures: readonly Failure[];
+}
+
+/** A benchmark that gave no row. */
+export interface Failure {
+  readonly name: string;
+  readonly reason: string;
+}
+
+/** The first line of an error's message. A worker's message includes its stack. */
+export function reasonOf(error: unknown): string {
+  return (error instanceof Error ? error.message : String(error)).split("\n")[0] ?? "";
 }
 
 const HEADINGS = ["", "Rollcall", "range", "beside", "its figure", "ratio", "range", "wanted"] as const;
@@ -22,7 +34,9 @@ export function writeReport(report: BenchReport): string {
   return [writeFigures(report), "", ...report.rows.flatMap(notesOf)].join("\n");
 }
 
-function writeFigures({ startedAt, machine, quick, rows }: BenchReport): string {
+function writeFigures({ startedAt, machine, quick, rows, failures }: BenchReport): string {
+  const failed = failures.flatMap(({ name, reason }) => ["", `**${name} failed:** ${reason}`]);
+  if (rows.length === 0) return ["No benchmark finished.", ...failed].join("\n");
   const { cores, processor, system, node, natsServer, erlang, loadAverage } = machine;
   const peer = erlang === null ? ". Erlang was left out: `erl` is not on the PATH" : `, Erlang/OTP ${erlang}`;
   const counts = rows.map((row) => row.rounds);
@@ -34,6 +48,7 @@ function writeFigures({ startedAt, machine, quick, rows }: BenchReport): string 
     ...(quick ? ["", "**A quick run:** it shows that the bench works, and judges nothing."] : []),
     "",
     ...tableOf(rows.flatMap((row) => linesOf(row, quick))),
+    ...failed,
   ].join("\n");
 }
 
@@ -73,11 +88,10 @@ function linesOf(row: Row, quick: boolean): readonly Cells[] {
   const { name, unit, ours, references, wanted, better } = row;
   const [first, ...others] = references;
   const most = better === "less";
-  const marks = [
-    markOf(wanted.figure, ours.figure, most, "", quick),
-    markOf(wanted.ratio, first?.ratio, most, " ×", quick),
-  ];
-  const mark = marks.filter((text) => text !== "").join("; ");
+  const mark = joinMarks(
+    markOf(wanted.figure, ours.figure.median, most, "", quick),
+    markOf(wanted.ratio, first?.ratio.median, most, " ×", quick),
+  );
   return [
     [`**${name}**, ${unit}`, ...figureCells(ours.figure), ...referenceCells(first), mark],
     ...others.map((other) => [
@@ -85,17 +99,35 @@ function linesOf(row: Row, quick: boolean): readonly Cells[] {
       "",
       "",
       ...referenceCells(other),
-      markOf(wanted.ratios?.[other.name], other.ratio, most, " ×", quick),
+      markOf(wanted.ratios?.[other.name], other.ratio.median, most, " ×", quick),
     ]),
-    ...Object.entries(ours.extras).flatMap(([extra, figure]) => {
-      const [beside, ...more] = references.flatMap((reference) => extraCells(reference, extra, figure));
-      const extraMark = markOf(wanted.extras?.[extra], figure, true, "", quick);
-      return [
-        [`${name}: ${extra}`, ...figureCells(figure), ...(beside ?? NO_REFERENCE), extraMark],
-        ...more.map((cells) => ["", "", "", ...cells, ""]),
-      ];
-    }),
+    ...Object.entries(ours.extras).flatMap(([extra, figure]) => extraLines(row, extra, figure, quick)),
   ];
+}
+
+/** One line for each reference that has this further figure, and at least one. */
+function extraLines(
+  { name, references, wanted }: Row,
+  extra: string,
+  ours: Summary,
+  quick: boolean,
+): readonly Cells[] {
+  const [first = { cells: NO_REFERENCE, mark: "" }, ...others] = references.flatMap((reference) => {
+    const theirs = reference.extras[extra];
+    if (theirs === undefined) return [];
+    const ratio = ours.median / theirs.median;
+    const mark = markOf(wanted.extraRatios?.[reference.name]?.[extra], ratio, true, " ×", quick);
+    return { cells: [reference.name, written(theirs.median), ratio.toFixed(2), ""], mark };
+  });
+  const firstMark = joinMarks(markOf(wanted.extras?.[extra], ours.median, true, "", quick), first.mark);
+  return [
+    [`${name}: ${extra}`, ...figureCells(ours), ...first.cells, firstMark],
+    ...others.map(({ cells, mark }) => ["", "", "", ...cells, mark]),
+  ];
+}
+
+function joinMarks(...marks: readonly string[]): string {
+  return marks.filter((mark) => mark !== "").join("; ");
 }
 
 function figureCells(figure: Summary): Cells {
@@ -103,13 +135,6 @@ function figureCells(figure: Summary): Cells {
 }
 
 const NO_REFERENCE: Cells = ["", "", "", ""];
-
-/** None, if the reference has no such figure. */
-function extraCells({ name, extras }: Reference, extra: string, ours: Summary): readonly Cells[] {
-  const theirs = extras[extra];
-  if (theirs === undefined) return [];
-  return [[name, written(theirs.median), (ours.median / theirs.median).toFixed(2), ""]];
-}
 
 function referenceCells(reference: Reference | undefined): Cells {
   if (reference === undefined) return NO_REFERENCE;
@@ -120,7 +145,7 @@ function referenceCells(reference: Reference | undefined): Cells {
 
 function markOf(
   wanted: number | undefined,
-  found: Summary | undefined,
+  found: number | undefined,
   most: boolean,
   unit: string,
   quick: boolean,
@@ -129,7 +154,7 @@ function markOf(
   const text = `${most ? "≤" : "≥"} ${written(wanted)}${unit}`;
   // Of a few items nothing follows.
   if (quick || found === undefined) return text;
-  const isReached = most ? found.median <= wanted : found.median >= wanted;
+  const isReached = most ? found <= wanted : found >= wanted;
   return `${text} ${isReached ? "reached" : "missed"}`;
 }
 

@@ -16,10 +16,10 @@ import {
 } from "./comparison.ts";
 import { type Benchmark, PLACES } from "./contest.ts";
 import { type ContestOptions, type Outcome, type Row, runContest, runInTurns } from "./contest-run.ts";
-import { Crew } from "./crew.ts";
+import { Crew, type RoundRunner } from "./crew.ts";
 import { machineFacts } from "./machine.ts";
 import { type BenchOptions, readOptions, USAGE, UsageError } from "./options.ts";
-import { type BenchReport, replaceFigures, writeReport } from "./report.ts";
+import { type BenchReport, type Failure, reasonOf, replaceFigures, writeReport, written } from "./report.ts";
 import { createDatabase, RedisServers } from "./servers.ts";
 import { SpareWorkers } from "./worker-process.ts";
 
@@ -73,25 +73,30 @@ async function run(options: BenchOptions): Promise<BenchReport> {
   const stage: Stage = { options, build, redis, postgres, interruption };
   const waiting = [...options.benchmarks];
   const rows = new Map<Benchmark, Row>();
+  const failures: Failure[] = [];
   const lane = async (): Promise<void> => {
     // In a quick run the contests of a lane share their processes: most of the time of each would go into loading the library.
     await using spare = new SpareWorkers();
     for (let batch = takeNext(waiting); batch.length > 0; batch = takeNext(waiting)) {
       for (const next of batch) {
+        if (process.exitCode === INTERRUPTED) return;
+        const beganMs = performance.now();
         try {
-          rows.set(next, await runBenchmark(next, stage, options.quick ? spare : undefined));
+          const row = await runBenchmark(next, stage, options.quick ? spare : undefined);
+          rows.set(next, row);
+          console.error(`${row.name}: ${written(row.ours.figure.median)} ${row.unit} ${elapsed(beganMs)}`);
         } catch (error) {
-          waiting.length = 0;
-          throw process.exitCode === INTERRUPTED ? error : new Error(`${next.name} failed`, { cause: error });
+          process.exitCode ||= FAILED;
+          failures.push({ name: next.name, reason: reasonOf(error) });
+          if (process.exitCode !== INTERRUPTED)
+            console.error(`${next.name} failed ${elapsed(beganMs)}:`, error);
         }
       }
     }
   };
-  const lanes = await Promise.allSettled(Array.from({ length: options.quick ? QUICK_AT_ONCE : 1 }, lane));
-  const failed = lanes.find((each) => each.status === "rejected");
-  if (failed !== undefined) throw failed.reason;
+  await Promise.all(Array.from({ length: options.quick ? QUICK_AT_ONCE : 1 }, lane));
   const inOrder = options.benchmarks.flatMap((benchmark) => rows.get(benchmark) ?? []);
-  return { startedAt, machine, quick: options.quick, rows: inOrder };
+  return { startedAt, machine, quick: options.quick, rows: inOrder, failures };
 }
 
 /** Removes the next benchmark from the list, together with those of its family that follow it. */
@@ -113,17 +118,37 @@ async function runBenchmark(
   const contest = runContest(side.crew, benchmark, contestOptions(benchmark, options, rounds));
   const row = await Promise.race([contest, stage.interruption]);
   await side.crew.stop();
-  if (!options.quick) tellRow(row);
   return row;
 }
 
-/** With a nats-server and processes of its own, so that no benchmark finds what another has left in them. */
+interface Side extends AsyncDisposable {
+  readonly crew: RoundRunner;
+}
+
 async function startSide(
+  benchmark: Benchmark,
+  stage: Stage,
+  label: string,
+  spare?: SpareWorkers,
+): Promise<Side> {
+  if (benchmark.cold !== true) return startProcesses(benchmark, stage, label, spare);
+  const race: RoundRunner["race"] = async (contestant, round) => {
+    await using side = await startProcesses(benchmark, stage, `${label}-${round.number}`, spare);
+    const racing = side.crew.open(contestant).then(() => side.crew.race(contestant, round));
+    const lap = await Promise.race([racing, stage.interruption]);
+    await side.crew.stop();
+    return lap;
+  };
+  return { crew: { async open() {}, race, async stop() {} }, async [Symbol.asyncDispose]() {} };
+}
+
+/** With a nats-server and processes of its own, so that no benchmark finds what another has left in them. */
+async function startProcesses(
   { name, places = PLACES, quickPlaces = places, servers = {} }: Benchmark,
   { options, build, redis, postgres }: Stage,
   label: string,
   spare?: SpareWorkers,
-): Promise<{ readonly crew: Crew } & AsyncDisposable> {
+): Promise<Side> {
   const nats = await NatsServer.start({ config: servers.natsConfig ?? "" });
   try {
     const crew = await Crew.start({
@@ -154,12 +179,17 @@ async function startSide(
   }
 }
 
-function contestOptions(benchmark: Benchmark, options: BenchOptions, rounds: number): ContestOptions {
+function contestOptions(
+  benchmark: Benchmark,
+  options: BenchOptions,
+  requestedRounds: number,
+): ContestOptions {
+  const rounds = Math.min(requestedRounds, benchmark.maxRounds ?? requestedRounds);
   return {
     items: options.items ?? (options.quick ? benchmark.items.quick : benchmark.items.full),
     rounds,
     // A first round also frees what earlier contests have left in the process, which can make a figure of memory negative.
-    warmsUp: !options.quick || benchmark.unit === "bytes",
+    warmsUp: benchmark.cold !== true && (!options.quick || benchmark.unit === "bytes"),
     alone: options.profile !== undefined || (options.quick && benchmark.quickAlone === true),
     onRound: (number) => progress(benchmark, number, rounds),
   };
@@ -177,6 +207,7 @@ async function runAgainst(options: BenchOptions, commit: string, passes: number)
   const before: Stage = { ...now, build: otherBuild, redis: otherRedis };
   const comparisons: Comparison[] = [];
   for (const benchmark of options.benchmarks) {
+    const beganMs = performance.now();
     const results: Pass[] = [];
     let comparison: Comparison;
     try {
@@ -188,7 +219,7 @@ async function runAgainst(options: BenchOptions, commit: string, passes: number)
     }
     if (comparison.verdict === "failed") process.exitCode = FAILED;
     comparisons.push(comparison);
-    console.error(writeComparison(commit, comparison));
+    console.error(writeComparison(commit, comparison), elapsed(beganMs));
   }
   print(options, { commit, machine: machineFacts(), comparisons }, writeComparisons(commit, comparisons));
 }
@@ -228,16 +259,15 @@ function progress(benchmark: Benchmark, number: number, rounds: number): void {
   if (number === rounds) process.stderr.write("\r\u001b[K");
 }
 
-/** For who waits for the rest. */
-function tellRow({ name, unit, ours }: Row): void {
-  console.error(`${name}: ${ours.figure.median.toPrecision(3)} ${unit}`);
+function elapsed(beganMs: number): string {
+  return `(${((performance.now() - beganMs) / 1_000).toFixed(1)} s)`;
 }
 
 function publish(report: BenchReport, options: BenchOptions): void {
-  if (options.docs !== undefined) {
+  print(options, report, writeReport(report));
+  if (options.docs !== undefined && report.rows.length > 0 && process.exitCode !== INTERRUPTED) {
     writeFileSync(options.docs, replaceFigures(readFileSync(options.docs, "utf8"), report));
   }
-  print(options, report, writeReport(report));
 }
 
 function print(options: BenchOptions, report: object, table: string): void {

@@ -51,7 +51,7 @@ async function start(given: Setup): Promise<void> {
   setup = given;
   const name = `bench-${given.index}`;
   const hasLeases = given.redisUrls.length > 0 && benchmarkNamed(given.benchmark).servers?.leases !== false;
-  connection = await connect({ servers: given.url, name });
+  connection = await connect({ servers: given.url, name, noAsyncTraces: true });
   node = await startNode({
     cluster: `bench-${given.benchmark}`,
     name,

@@ -2,13 +2,12 @@ import { defineObject, memoryObjects, type ObjectStore, type Process } from "../
 import { redisObjects } from "../../src/redis.ts";
 import { until } from "../arrivals.ts";
 import type { Benchmark, Contestant, Part, Place, Round } from "../contest.ts";
+import { plainRequests } from "../plain-requests.ts";
 import { sendInLanes } from "../sending.ts";
 
 /** Calls that are under way at once. */
 const IN_FLIGHT = 256;
 const OBJECTS = 1_000;
-const ECHO = "bench.calls.echo";
-const PAYLOAD = 16;
 
 /** Whatever is called answers: nothing is left to arrive or to remove. */
 function part(send: (item: number, round: Round) => Promise<unknown>): Part {
@@ -20,17 +19,7 @@ function part(send: (item: number, round: Round) => Promise<unknown>): Part {
   };
 }
 
-const plainRequest: Contestant = {
-  name: "plain request",
-  does: `request() of ${PAYLOAD} bytes to one other process, which sends them back, ${IN_FLIGHT} under way at once`,
-  async open({ connection, index }: Place): Promise<Part> {
-    if (index === 1)
-      connection.subscribe(ECHO, { callback: (_error, message) => void message.respond(message.data) });
-    await connection.flush();
-    const payload = new Uint8Array(PAYLOAD);
-    return part(() => connection.request(ECHO, payload, { timeout: 30_000 }));
-  },
-};
+const { plainRequest, replyInbox } = plainRequests(`${IN_FLIGHT} under way at once`, part);
 
 const call: Contestant = {
   name: "rollcall",
@@ -83,7 +72,7 @@ export const calls: Benchmark = {
   wanted: { ratio: 3 },
   items: { full: 30_000, quick: 1_000 },
   ours: call,
-  references: [plainRequest],
+  references: [plainRequest, replyInbox],
 };
 
 export const objectCalls: Benchmark = {

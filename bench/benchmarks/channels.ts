@@ -114,7 +114,7 @@ export const channelRows: readonly Benchmark[] = [
     wanted: { figure: 2 },
     items: { full: 15_000, quick: 20 },
     places: 4,
-    rounds: 1,
+    maxRounds: 1,
     ours: {
       name: "rollcall",
       does: "default limits. Each client broadcasts five times a second to a room of ten with presence, and times the reply. The flooding client has a process of its own, is in one of the rooms, and reconnects when it is closed. As a control, each flood first goes to a sink for half as long: a plain ws server in another process, which reads all of it",

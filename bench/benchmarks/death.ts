@@ -4,6 +4,7 @@ import { fileURLToPath } from "node:url";
 import { startNode } from "../../src/index.ts";
 import { until } from "../arrivals.ts";
 import { type Benchmark, type Contestant, type Part, PLACES, type Place } from "../contest.ts";
+import { erlangDeath } from "../erlang.ts";
 import { ADVISORIES, nodeOptions, type VictimSetup } from "../victim-setup.ts";
 
 const PROGRAM = fileURLToPath(new URL("../victim.js", import.meta.url));
@@ -58,5 +59,5 @@ export const death: Benchmark = {
   items: { full: 1_000, quick: 100 },
   servers: { natsConfig: ADVISING },
   ours: killing("rollcall", true, "with advisories of NATS, and a disconnectGraceMs of 0"),
-  references: [killing("Rollcall by default", false, "all settings have their defaults")],
+  references: [killing("Rollcall by default", false, "all settings have their defaults"), ...erlangDeath],
 };

@@ -1,39 +1,29 @@
 import type { Process } from "../../src/index.ts";
 import { until } from "../arrivals.ts";
-import { type Benchmark, type Contestant, type Part, PLACES, type Place } from "../contest.ts";
-import { erlangRegister } from "../erlang.ts";
+import { type Benchmark, type Part, PLACES, type Place } from "../contest.ts";
+import { ERLANG_GLOBAL, erlangRegister } from "../erlang.ts";
 import { fillNames } from "../filling.ts";
-import { oneByOne } from "../latency.ts";
+import { oneByOne, P99 } from "../latency.ts";
+import { plainRequests } from "../plain-requests.ts";
 
-const ECHO = "bench.latencies.echo";
 const WORDS = "sixteen letters.";
 
 /** In a quick run, for any table. */
 const FEW = 1_000;
 
-const plainRequest: Contestant = {
-  name: "plain request",
-  does: `request() of ${WORDS.length} bytes to one other process, which sends them back, one after the other`,
-  async open({ connection, index }: Place): Promise<Part> {
-    if (index === 1)
-      connection.subscribe(ECHO, { callback: (_error, message) => void message.respond(message.data) });
-    await connection.flush();
-    const payload = Buffer.from(WORDS);
-    return {
-      async prepare() {},
-      send: ({ items }) => oneByOne(items, () => connection.request(ECHO, payload, { timeout: 30_000 })),
-      async arrived() {},
-      async clear() {},
-    };
-  },
-};
+const { plainRequest, replyInbox } = plainRequests("one after the other", (request) => ({
+  async prepare() {},
+  send: ({ items }) => oneByOne(items, request),
+  async arrived() {},
+  async clear() {},
+}));
 
 const common = {
   unit: "µs (p50)",
   better: "less",
   items: { full: 2_000, quick: 50 },
   // One at a time, it takes some thousands until the engine has compiled all that they need.
-  rounds: 9,
+  warmUpFactor: 5,
   references: [plainRequest],
 } as const;
 
@@ -42,6 +32,7 @@ export const callLatency: Benchmark = {
   name: "call",
   what: "one call at a time to a process on another node",
   wanted: { ratio: 1.15 },
+  references: [plainRequest, replyInbox],
   ours: {
     name: "rollcall",
     does: "node.call() of a process on another node, which returns the message, one after the other",
@@ -69,7 +60,6 @@ function registerAmong(name: string, present: number): Benchmark {
     name,
     what: `one registration at a time, while the cluster has ${present === 0 ? "no other names" : `${present} names`}`,
     wanted: { ratio: 1.4 },
-    references: [plainRequest, ...(present === 0 ? erlangRegister : [])],
     ours: {
       name: "rollcall",
       does: "names.register() of a fresh name, one after the other",
@@ -105,8 +95,24 @@ function registerAmong(name: string, present: number): Benchmark {
   };
 }
 
-export const registerLatencies = [
-  registerAmong("register", 0),
+const extraRatios = { [ERLANG_GLOBAL]: { [P99]: 1 } };
+
+const register: Benchmark = {
+  ...registerAmong("register", 0),
+  wanted: { ratio: 1.4, extraRatios },
+  references: [plainRequest, ...erlangRegister],
+};
+
+export const registerLatencies: readonly Benchmark[] = [
+  register,
+  {
+    ...register,
+    name: "register-cold",
+    what: "the first registrations of new processes, one at a time",
+    wanted: { extraRatios },
+    cold: true,
+    quickAlone: true,
+  },
   registerAmong("register-100k", 100_000),
   registerAmong("register-1m", 999_000),
 ];

@@ -1,8 +1,7 @@
 import type { Benchmark, Part, Place } from "../contest.ts";
-import { erlangMembers, erlangWhereis } from "../erlang.ts";
+import { ERLANG_NAMES, erlangMembers, erlangWhereis } from "../erlang.ts";
 import { fillNames } from "../filling.ts";
 
-const NAMES = 100_000;
 const GROUP = "group";
 
 /** Names in a quick run. */
@@ -43,8 +42,11 @@ function reading(read: (item: number) => number): Part {
 }
 
 /** Names, and the order in which they are looked up. */
-function namesFor({ quick }: Place): { readonly names: readonly string[]; nameAt(item: number): string } {
-  const names = Array.from({ length: quick ? FEW : NAMES }, (_, index) => `name-${index}`);
+function namesFor(
+  { quick }: Place,
+  count: number,
+): { readonly names: readonly string[]; nameAt(item: number): string } {
+  const names = Array.from({ length: quick ? FEW : count }, (_, index) => `name-${index}`);
   const mixed = names.map((_, index) => names[(index * STRIDE) % names.length] ?? "");
   return { names, nameAt: (item) => mixed[item % mixed.length] ?? "" };
 }
@@ -57,40 +59,44 @@ const common = {
   places: 1,
 } as const;
 
-export const whereis: Benchmark = {
-  ...common,
-  name: "whereis",
-  what: `one look at who holds a name, of ${NAMES}`,
-  wanted: { ratio: 2 },
-  ours: {
-    name: "rollcall",
-    does: "names.whereis() of all names in turn, on the node that holds them",
-    async open(place) {
-      const { node } = place;
-      const { names, nameAt } = namesFor(place);
-      const holder = node.spawn();
-      await fillNames(
-        node,
-        names.length,
-        (item) => names[item] ?? "",
-        () => holder,
-      );
-      return reading((item) => (node.names.whereis(nameAt(item)) === undefined ? 0 : 1));
-    },
-  },
-  references: [
-    {
-      name: "Map.get",
-      does: "the same of a Map with as many entries",
+function whereisAmong(row: string, count: number): Benchmark {
+  return {
+    ...common,
+    name: row,
+    what: `one look at who holds a name, of ${count}`,
+    wanted: { ratio: 2 },
+    ours: {
+      name: "rollcall",
+      does: "names.whereis() of all names in turn, on the node that holds them",
       async open(place) {
-        const { names, nameAt } = namesFor(place);
-        const table = new Map(names.map((name) => [name, { pid: name, meta: undefined }]));
-        return reading((item) => (table.get(nameAt(item)) === undefined ? 0 : 1));
+        const { node } = place;
+        const { names, nameAt } = namesFor(place, count);
+        const holder = node.spawn();
+        await fillNames(
+          node,
+          names.length,
+          (item) => names[item] ?? "",
+          () => holder,
+        );
+        return reading((item) => (node.names.whereis(nameAt(item)) === undefined ? 0 : 1));
       },
     },
-    ...erlangWhereis,
-  ],
-};
+    references: [
+      {
+        name: "Map.get",
+        does: "the same of a Map with as many entries",
+        async open(place) {
+          const { names, nameAt } = namesFor(place, count);
+          const table = new Map(names.map((name) => [name, { pid: name, meta: undefined }]));
+          return reading((item) => (table.get(nameAt(item)) === undefined ? 0 : 1));
+        },
+      },
+      ...(count === ERLANG_NAMES.full ? erlangWhereis : []),
+    ],
+  };
+}
+
+export const lookups = [whereisAmong("whereis", 100_000), whereisAmong("whereis-1k", ERLANG_NAMES.full)];
 
 function membersOf(name: string, count: number, method: "members" | "sharedMembers"): Benchmark {
   return {

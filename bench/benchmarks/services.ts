@@ -19,7 +19,7 @@ const DESCRIPTIONS: Readonly<Record<SystemKind, Pick<Contestant, "name" | "does"
   },
   nats: {
     name: "NATS services",
-    does: "request() of JSON to an endpoint of the services API, with a timeout of 5 s and no retries. On SIGTERM, it stops the service, finishes its reads and drains the connection",
+    does: "request() of JSON, with noAsyncTraces, to an endpoint of the services API, with a timeout of 5 s and no retries. On SIGTERM, it stops the service, finishes its reads and drains the connection",
   },
   pick: {
     name: "pick and call",
@@ -36,6 +36,8 @@ interface Scenario {
   /** How long a read takes at the place with this index. Default: 0. */
   delayMs?(index: number): number;
   readonly checksUser?: boolean;
+  /** Peers that wait for a long timeout, and so run only one round. */
+  readonly slowPeers?: readonly SystemKind[];
   caller(client: Client, place: Place, kind: SystemKind): Part;
 }
 
@@ -51,6 +53,7 @@ function contest(scenario: Scenario) {
   } = scenario;
   const contestant = (kind: SystemKind): Contestant => ({
     ...DESCRIPTIONS[kind],
+    runsOnce: scenario.slowPeers?.includes(kind) === true,
     async open(place) {
       const { index, url, node, quick, keep } = place;
       const system = await SYSTEMS[kind]();
@@ -99,6 +102,7 @@ function signalRow(signal: NodeJS.Signals, wanted: Benchmark["wanted"]): Benchma
     rounds: 3,
     ...contest({
       victims: 1,
+      slowPeers: signal === "SIGKILL" ? ["moleculer"] : [],
       delayMs: () => READ_MS,
       caller: (client, place, kind) => signalling(place, kind, client, signal),
     }),

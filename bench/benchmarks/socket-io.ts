@@ -1,6 +1,7 @@
 import { setImmediate as nextTurn } from "node:timers/promises";
 import type { Socket } from "socket.io";
-import { Arrivals } from "../arrivals.ts";
+import { Arrivals, until } from "../arrivals.ts";
+import { answer, ask } from "../channels/requests.ts";
 import type { Benchmark, Contestant, Part, Place } from "../contest.ts";
 import { oneByOne } from "../latency.ts";
 import type { AdapterKind } from "../socket-io/adapters.ts";
@@ -10,6 +11,8 @@ const SERVERS = 4;
 const QUICK_SERVERS = 2;
 const ROOMS = { full: 1_000, quick: 5 } as const;
 const ROOM_SIZE = 2;
+/** On each server, in the row of emits to everybody. */
+const WEB_SOCKETS = { full: 25, quick: 2 } as const;
 const PER_TURN = 100;
 /** Receivers report their progress after this many emits. */
 const REPORT_EVERY = 1_000;
@@ -22,9 +25,12 @@ const MESSAGE = { user: "ann", sentAt: 1_700_000_000_000, text: "a".repeat(100) 
 const REDIS = "over ioredis, with one write per turn";
 const ADAPTERS: Readonly<Record<AdapterKind, readonly [name: string, does: string]>> = {
   rollcall: ["rollcall", "createAdapter(node) over NATS"],
-  plain: ["Redis adapter", `createAdapter() of @socket.io/redis-adapter, ${REDIS}`],
+  plain: [
+    "Redis adapter",
+    `createAdapter() of @socket.io/redis-adapter with publishOnSpecificResponseChannel, ${REDIS}`,
+  ],
   sharded: ["sharded Redis adapter", `createShardedAdapter() of @socket.io/redis-adapter, ${REDIS}`],
-  streams: ["Redis Streams adapter", `@socket.io/redis-streams-adapter, ${REDIS}`],
+  streams: ["Redis Streams adapter", `@socket.io/redis-streams-adapter with onlyPlaintext, ${REDIS}`],
   memory: ["in-memory adapter", "one server that has all sockets, and no bus: the limit"],
 };
 
@@ -49,12 +55,14 @@ function contestant(row: string, kind: AdapterKind, workload: Workload): Contest
     name,
     does,
     async open(place) {
+      const subject = `${row}.${kind}`;
+      const hostOf = (index: number): number => (kind === "memory" ? 0 : index);
+      if (place.index > lastServer(place)) return webSocketClients({ place, subject, hostOf });
       if (kind === "memory" && place.index > 0) return IDLE;
       // Loaded late, because the workers of all other rows import this file too.
       const { BenchServer } = await import("../socket-io/server.ts");
       const server = await BenchServer.open(kind, place, row);
-      const hostOf = (index: number): number => (kind === "memory" ? 0 : index);
-      const part = { ...IDLE, ...(await workload({ server, place, subject: `${row}.${kind}`, hostOf })) };
+      const part = { ...IDLE, ...(await workload({ server, place, subject, hostOf })) };
       await server.ready(place.index === 0);
       return {
         ...part,
@@ -74,40 +82,36 @@ function contestant(row: string, kind: AdapterKind, workload: Workload): Contest
   };
 }
 
-/** Puts `ROOM_SIZE` sockets into each room on each of these servers. Returns the rooms, and how many of the servers are here. */
-async function fillRooms(site: Site, servers: readonly number[], count: number, onEvent: () => void) {
-  const rooms = Array.from({ length: count }, (_, index) => `room:${index}`);
-  const hosted = servers.filter((server) => site.hostOf(server) === site.place.index).length;
+/** Puts `ROOM_SIZE` sockets into each room on that server. Returns the rooms. */
+async function fillRooms({ hostOf, place, server }: Site, on: number, onEvent: () => void) {
+  const rooms = Array.from({ length: ROOMS[place.quick ? "quick" : "full"] }, (_, index) => `room:${index}`);
+  if (hostOf(on) !== place.index) return rooms;
   for (const room of rooms)
-    for (let member = 0; member < hosted * ROOM_SIZE; member += 1) await site.server.connect(room, onEvent);
-  return { rooms, hosted };
+    for (let member = 0; member < ROOM_SIZE; member += 1) await server.connect(room, onEvent);
+  return rooms;
 }
 
 const lastServer = ({ quick }: Place): number => (quick ? QUICK_SERVERS : SERVERS) - 1;
 
-/** @param to everybody, or the server that has the rooms */
-function emits(to: "all" | number): Workload {
+/** @param to the server that has the rooms */
+function emits(to: number): Workload {
   return async (site) => {
-    const { connection, index, quick } = site.place;
-    const servers = to === "all" ? [...Array(lastServer(site.place) + 1).keys()] : [to];
+    const { connection, index } = site.place;
     const arrivals = new Arrivals();
     let received = 0;
-    const roomCount = to === "all" ? 1 : ROOMS[quick ? "quick" : "full"];
-    const { hosted, rooms } = await fillRooms(site, servers, roomCount, () => {
+    const rooms = await fillRooms(site, to, () => {
       arrivals.add();
       received += 1;
       if (index > 0 && received % (REPORT_EVERY * ROOM_SIZE) === 0)
-        connection.publish(site.subject, JSON.stringify([index, received / ROOM_SIZE]));
+        connection.publish(site.subject, String(received / ROOM_SIZE));
     });
-    // By receiver, over all rounds.
-    const progress = new Map(
-      servers.filter((server) => site.hostOf(server) > 0).map((server) => [server, 0]),
-    );
+    // Over all rounds.
+    let confirmed = 0;
     let onProgress = (): void => {};
     if (index === 0) {
       connection.subscribe(site.subject, {
         callback(_error, message) {
-          progress.set(...message.json<[number, number]>());
+          confirmed = message.json<number>();
           onProgress();
         },
       });
@@ -116,21 +120,49 @@ function emits(to: "all" | number): Workload {
     const { io } = site.server;
     let sent = 0;
     return {
-      prepare: async ({ items }) => arrivals.expect(items * hosted * ROOM_SIZE),
+      prepare: async ({ items }) => arrivals.expect(items * ROOM_SIZE),
       async send({ items }) {
         for (let item = 0; item < items; item += 1) {
-          if (to === "all") io.emit("message", MESSAGE);
-          else io.to(rooms[item % rooms.length] ?? "").emit("message", MESSAGE);
+          io.to(rooms[item % rooms.length] ?? "").emit("message", MESSAGE);
           sent += 1;
           if (sent % PER_TURN > 0) continue;
           await nextTurn();
-          while (sent - Math.min(...progress.values()) >= AHEAD)
+          while (site.hostOf(to) > 0 && sent - confirmed >= AHEAD)
             await new Promise<void>((resolve) => (onProgress = resolve));
         }
       },
-      arrived: async () => (hosted > 0 ? arrivals.completion : undefined),
+      arrived: async () => (site.hostOf(to) === index ? arrivals.completion : undefined),
     };
   };
+}
+
+const emitsToAll: Workload = async ({ place, server, subject }) => {
+  const port = await server.listen();
+  answer(place, `${subject}.port.${place.index}`, () => port);
+  let sent = 0;
+  return {
+    async send({ items }) {
+      for (let item = 1; item <= items; item += 1) {
+        server.io.emit("message", MESSAGE);
+        sent += 1;
+        if (item % PER_TURN === 0) await nextTurn();
+        if (item % AHEAD === 0 || item === items) await ask(place, `${subject}.received`, sent);
+      }
+    },
+  };
+};
+
+/** The clients of `emitsToAll`, in the place after the servers. */
+async function webSocketClients({ hostOf, place, subject }: Omit<Site, "server">): Promise<Part> {
+  const { Crowd, PROTOCOLS } = await import("../channels/crowd.ts");
+  const servers = lastServer(place) + 1;
+  const each = WEB_SOCKETS[place.quick ? "quick" : "full"];
+  let frames = 0;
+  const crowd = place.keep(new Crowd(PROTOCOLS.plain, () => (frames += 1)));
+  answer<number>(place, `${subject}.received`, (sent) => until(() => frames === sent * servers * each));
+  for (let server = 0; server < servers; server += 1)
+    await crowd.connect(await ask(place, `${subject}.port.${hostOf(server)}`), each);
+  return IDLE;
 }
 
 const bytes: Workload = async (site) => {
@@ -150,7 +182,7 @@ const bytes: Workload = async (site) => {
 };
 
 const fetches: Workload = async (site) => {
-  const { rooms } = await fillRooms(site, [1], ROOMS[site.place.quick ? "quick" : "full"], () => {});
+  const rooms = await fillRooms(site, 1, () => {});
   const fetch = async (item: number): Promise<void> => {
     const { length } = await site.server.io.in(rooms[item % rooms.length] ?? "").fetchSockets();
     if (length !== ROOM_SIZE) throw new Error(`${length} sockets of ${ROOM_SIZE}`);
@@ -187,9 +219,9 @@ function row(
 ): Benchmark {
   const redis = ["plain", "sharded", "streams"] as const;
   return {
-    ...description,
     places: SERVERS,
     quickPlaces: QUICK_SERVERS,
+    ...description,
     servers: { redis: 1, leases: false },
     family: "socket.io",
     rivals: redis.length,
@@ -215,10 +247,12 @@ export const socketIoRows: readonly Benchmark[] = [
     {
       ...EMITS,
       name: "socket-io-all",
-      what: `emits to everybody, with ${ROOM_SIZE} sockets on each of ${SERVERS} servers, ${PACING}`,
-      items: { full: 40_000, quick: 20 },
+      what: `emits to everybody, with ${WEB_SOCKETS.full} WebSockets on each of ${SERVERS} servers, ${PACING}. The clients are in a further process, and only count frames`,
+      items: { full: 1_500, quick: 20 },
+      places: SERVERS + 1,
+      quickPlaces: QUICK_SERVERS + 1,
     },
-    emits("all"),
+    emitsToAll,
   ),
   row(
     {

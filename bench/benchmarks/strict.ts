@@ -33,20 +33,24 @@ function part(send: (round: Round) => Promise<Findings | undefined>): Part {
   };
 }
 
-async function connectAll({ redisUrls, keep }: Place): Promise<readonly Redis[]> {
-  const clients = redisUrls.map((url) => new Redis(url));
+/** @param enableAutoPipelining helps concurrent commands, and only delays a single one */
+async function connectAll(
+  { redisUrls, keep }: Place,
+  enableAutoPipelining = false,
+): Promise<readonly Redis[]> {
+  const clients = redisUrls.map((url) => new Redis(url, { enableAutoPipelining }));
   for (const client of clients) keep({ [Symbol.asyncDispose]: async () => client.disconnect() });
   await Promise.all(clients.map((client) => client.ping()));
   return clients;
 }
 
 /** @param patient whether it tries for as long as it takes. Delays are the package's own */
-async function redlockOn(place: Place, patient: boolean): Promise<Redlock> {
+function redlockOn(clients: readonly Redis[], patient: boolean): Redlock {
   const Constructor = createRequire(import.meta.url)("redlock") as new (
     clients: readonly Redis[],
     options?: object,
   ) => Redlock;
-  return new Constructor(await connectAll(place), patient ? { retryCount: -1 } : {});
+  return new Constructor(clients, patient ? { retryCount: -1 } : {});
 }
 
 async function rollcallPair({ node }: Place): Promise<Pair> {
@@ -60,8 +64,8 @@ async function rollcallPair({ node }: Place): Promise<Pair> {
   return pair;
 }
 
-async function redlockPair(place: Place): Promise<Pair> {
-  const redlock = await redlockOn(place, false);
+async function redlockPair(place: Place, pipelines: boolean): Promise<Pair> {
+  const redlock = redlockOn(await connectAll(place, pipelines), false);
   return async (name) => {
     const lock = await redlock.lock(name, TTL_MS);
     await lock.unlock();
@@ -75,8 +79,8 @@ const GIVE_BACK = `if redis.call("get", KEYS[1]) == ARGV[1] then return redis.ca
 return 0`;
 
 /** One script on all servers, until a majority has answered yes. */
-async function rawPair(place: Place): Promise<Pair> {
-  const clients = await connectAll(place);
+async function rawPair(place: Place, pipelines: boolean): Promise<Pair> {
+  const clients = await connectAll(place, pipelines);
   const take = await Promise.all(clients.map((client) => client.script("LOAD", TAKE)));
   const giveBack = await Promise.all(clients.map((client) => client.script("LOAD", GIVE_BACK)));
   const onMajority = (hashes: readonly unknown[], ...args: readonly string[]): Promise<void> =>
@@ -111,12 +115,15 @@ const PAIRS = [
   },
 ] as const;
 
-function contestants(use: Use): readonly [Contestant, Contestant, Contestant] {
+function contestants(
+  { pipelines }: { readonly pipelines: boolean },
+  use: Use,
+): readonly [Contestant, Contestant, Contestant] {
   const [ours, raw, redlock] = PAIRS.map(({ name, does, open }) => ({
     name,
-    does,
+    does: pipelines && open !== rollcallPair ? `${does}; ioredis has enableAutoPipelining` : does,
     async open(place: Place): Promise<Part> {
-      const pair = await open(place);
+      const pair = await open(place, pipelines);
       return part((round) => use(pair, round));
     },
   }));
@@ -124,10 +131,10 @@ function contestants(use: Use): readonly [Contestant, Contestant, Contestant] {
   return [ours, raw, redlock];
 }
 
-const [oneOurs, oneRaw, oneRedlock] = contestants((pair, { items, number }) =>
+const [oneOurs, oneRaw, oneRedlock] = contestants({ pipelines: false }, (pair, { items, number }) =>
   oneByOne(items, (item) => pair(`one-${number}-${item}`)),
 );
-const [manyOurs, manyRaw, manyRedlock] = contestants(async (pair, { items, number }) => {
+const [manyOurs, manyRaw, manyRedlock] = contestants({ pipelines: true }, async (pair, { items, number }) => {
   await sendInLanes(items, IN_FLIGHT, (item) => pair(`many-${number}-${item}`));
   return undefined;
 });
@@ -142,8 +149,19 @@ export const strictPairs: Benchmark = {
   better: "less",
   wanted: { ratio: 1.4 },
   items: { full: 1_000, quick: 20 },
+  warmUpFactor: 10,
   ours: oneOurs,
   references: [oneRedlock, oneRaw],
+};
+
+export const coldStrictPairs: Benchmark = {
+  ...strictPairs,
+  name: "strict-cold",
+  what: `the first strict names of a new process, registered and released one at a time, on ${SERVERS} Redis servers`,
+  wanted: { ratio: 2 },
+  cold: true,
+  quickAlone: true,
+  references: [oneRedlock],
 };
 
 export const strictThroughput: Benchmark = {
@@ -221,7 +239,7 @@ export const contenders: Benchmark = {
       async open(place: Place): Promise<Part> {
         const takers = await Promise.all(
           Array.from({ length: CONTENDERS }, async (): Promise<Take> => {
-            const redlock = await redlockOn(place, true);
+            const redlock = redlockOn(await connectAll(place), true);
             return async () => {
               const lock = await redlock.lock("wanted", TTL_MS);
               return () => lock.unlock();

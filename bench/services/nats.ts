@@ -10,7 +10,7 @@ const json = JSONCodec();
 
 export const natsServices: System = {
   async serve({ url }, { delayMs }) {
-    const connection = await connect({ servers: url });
+    const connection = await connect({ servers: url, noAsyncTraces: true });
     const service = await connection.services.add({ name: "echo", version: "1.0.0" });
     let running = 0;
     service.addEndpoint("read", {
@@ -34,7 +34,7 @@ export const natsServices: System = {
   },
   // The server knows the instances, and each of them has flushed its subscription before a round begins.
   async connect({ url }) {
-    const connection = await connect({ servers: url });
+    const connection = await connect({ servers: url, noAsyncTraces: true });
     return {
       read: async () =>
         (await connection.request(SUBJECT, json.encode(QUESTION), { timeout: TIMEOUT_MS })).json<Answer>(),

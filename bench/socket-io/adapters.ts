@@ -36,9 +36,11 @@ export async function openBackend(kind: AdapterKind, place: Place, key: string):
   }) as Redis["duplicate"];
   const channelPrefix = `${key}-${kind}`;
   const create = {
-    plain: () => plainAdapter(publisher, subscriber, { key: channelPrefix }),
+    plain: () =>
+      plainAdapter(publisher, subscriber, { key: channelPrefix, publishOnSpecificResponseChannel: true }),
     sharded: () => createShardedAdapter(publisher, subscriber, { channelPrefix }),
-    streams: () => streamsAdapter(publisher, { channelPrefix, streamName: channelPrefix }),
+    streams: () =>
+      streamsAdapter(publisher, { channelPrefix, streamName: channelPrefix, onlyPlaintext: true }),
   };
   return {
     options: { adapter: create[kind]() },

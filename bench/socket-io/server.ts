@@ -1,4 +1,6 @@
 import { EventEmitter } from "node:events";
+import { createServer } from "node:http";
+import type { AddressInfo } from "node:net";
 import { Server, type Socket } from "socket.io";
 import type { Place } from "../contest.ts";
 import { type AdapterKind, type Backend, openBackend } from "./adapters.ts";
@@ -8,7 +10,7 @@ const MARKERS = "markers";
 const READY = -1;
 const READY_EVERY_MS = 100;
 
-/** A real Socket.IO server. Only its engine is replaced: a connection passes encoded packets to a function. */
+/** A real Socket.IO server. The sockets of `connect` have no transport: they pass encoded packets to a function. */
 export class BenchServer implements AsyncDisposable {
   readonly io: Server;
   readonly backend: Backend;
@@ -24,6 +26,14 @@ export class BenchServer implements AsyncDisposable {
 
   static async open(kind: AdapterKind, place: Place, key: string): Promise<BenchServer> {
     return place.keep(new BenchServer(await openBackend(kind, place, key)));
+  }
+
+  /** Also accepts real WebSockets. Returns the port. */
+  async listen(): Promise<number> {
+    const http = createServer();
+    this.io.attach(http);
+    await EventEmitter.once(http.listen(0, "127.0.0.1"), "listening");
+    return (http.address() as AddressInfo).port;
   }
 
   /** Connects a socket. Resolves when it is in the room. */

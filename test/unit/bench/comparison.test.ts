@@ -53,6 +53,15 @@ test("the table has the figures, the interval and the cost per item", () => {
   ]);
 });
 
+test("an extra metric gets its own line and verdict", () => {
+  const withHeap = (mb: number): Outcome => ({ ...outcome(100), extras: { "heap, MB": summarize([mb]) } });
+  const pass = { before: withHeap(200), now: withHeap(100) };
+  const row = compare({ name: "calls", unit: "a second", better: "more" }, [pass, pass]);
+  expect(writeComparisons("abc", [row])).toContain(
+    "| calls: heap, MB | 200 → 100 | 0.50 | 0.50 – 0.50 | better |",
+  );
+});
+
 test("a row is skipped only when a worker of the other commit fails", async () => {
   await using worker = new WorkerProcess("a.js", ["--eval", 'process.on("message", () => process.exit(3))']);
   const error = await worker.ask({ kind: "tally" }).catch((thrown: unknown) => thrown);

@@ -1,5 +1,6 @@
 import { expect, test } from "vitest";
-import { runInTurns } from "../../../bench/contest-run.ts";
+import type { Contestant, Round } from "../../../bench/contest.ts";
+import { runContest, runInTurns } from "../../../bench/contest-run.ts";
 
 test.each([
   ["all items of a complete round", {}, 1],
@@ -13,4 +14,21 @@ test.each([
     cpuMicroseconds: { median: perItem },
     allocatedBytes: { median: 2 * perItem },
   });
+});
+
+test("a reference that runs once skips the warm-up and is compared with every round", async () => {
+  const raced: string[] = [];
+  const race = ({ name }: Contestant, { items, number }: Round) => {
+    raced.push(`${name} ${items}`);
+    return { sent: {}, findings: { figure: number }, cost: {} };
+  };
+  const benchmark = {
+    warmUpFactor: 5,
+    ours: { name: "ours" },
+    references: [{ name: "slow", runsOnce: true }],
+  };
+  const options = { items: 10, rounds: 2, warmsUp: true, alone: false, onRound() {} };
+  const row = await runContest({ open() {}, race } as never, benchmark as never, options);
+  expect(raced).toEqual(["ours 50", "ours 10", "slow 10", "ours 10"]);
+  expect(row.references[0]?.ratios).toEqual([1, 2]);
 });

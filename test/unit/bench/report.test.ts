@@ -37,7 +37,7 @@ function bench(rows: readonly Row[], quick: boolean): BenchReport {
     erlang: null,
     loadAverage: [0, 0, 0],
   };
-  return { startedAt: "2026-01-02T03:04:05Z", machine, quick, rows };
+  return { startedAt: "2026-01-02T03:04:05Z", machine, quick, rows, failures: [] };
 }
 
 function reportOf(rows: readonly Row[], quick = false): string {
@@ -89,4 +89,17 @@ describe("the benchmark report", () => {
     expect(replaceFigures(replaced, report)).toBe(replaced);
     expect(() => replaceFigures("above", report)).toThrow("needs these two lines");
   });
+});
+
+test("a failed benchmark is listed below the other rows", () => {
+  const report = writeReport({ ...bench([row], false), failures: [{ name: "calls", reason: "timeout" }] });
+  expect(report).toMatch(/\| \*\*joins\*\*.*\*\*calls failed:\*\* timeout/s);
+});
+
+test("the wanted ratio of an extra metric is judged beside its reference", () => {
+  const wanted = { extraRatios: { "plain request": { "longest wait, ms": 0.5 } } };
+  const lines = reportOf([{ ...row, wanted }]).split("\n");
+  expect(lines.filter((line) => line.includes("×"))).toEqual([
+    expect.stringMatching(/plain request .* 1\.00 .* ≤ 0\.50 × missed/),
+  ]);
 });

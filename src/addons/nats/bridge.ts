@@ -14,6 +14,9 @@ import type { Bridge, BridgeOptions, NatsHandle } from "./types.ts";
 const OPTIONS = new Set(["connection", "logger", "limits"]);
 const LIMITS = new Set(["pendingMessages", "pendingBytes"]);
 const LEVELS = ["debug", "info", "warn", "error"];
+/** NATS cannot slow a publisher down, so a whole burst may arrive before the first listener has finished. */
+const PENDING_MESSAGES = 100_000;
+const PENDING_BYTES = 64 * 2 ** 20;
 
 /**
  * Lets programs in any language work with the node's cluster through their NATS client.
@@ -39,8 +42,8 @@ export function createBridge(node: ClusterNode, options: BridgeOptions): Bridge 
     clock: systemClock(),
     logger: safeLogger(logger),
     limits: {
-      pendingMessages: checkWholeNumber("limits.pendingMessages", limits.pendingMessages ?? 10_000),
-      pendingBytes: checkWholeNumber("limits.pendingBytes", limits.pendingBytes ?? 64 * 2 ** 20),
+      pendingMessages: checkWholeNumber("limits.pendingMessages", limits.pendingMessages ?? PENDING_MESSAGES),
+      pendingBytes: checkWholeNumber("limits.pendingBytes", limits.pendingBytes ?? PENDING_BYTES),
     },
   };
   return {

@@ -3,6 +3,7 @@ import type { AnyServiceType, UntypedService } from "../../index.ts";
 import { SCHEMA } from "../../kernel/checked.ts";
 import { monotonicNow } from "../../kernel/clock.ts";
 import { InvalidArgumentError, LimitExceededError, messageOf } from "../../kernel/errors.ts";
+import { LogLimiter } from "../../kernel/log-limiter.ts";
 import { checkKeys } from "../../kernel/options.ts";
 import { createValidator } from "../../kernel/schema.ts";
 import { looseFields } from "../../kernel/unknown-fields.ts";
@@ -12,6 +13,7 @@ import { discoveryRoutes, type Endpoint, QUEUE_GROUP } from "./discovery.ts";
 import {
   ERROR_HEADER,
   encodeBody,
+  logFieldsOf,
   NOT_STARTED,
   parseBody,
   STATUS_HEADER,
@@ -65,12 +67,14 @@ function endpointsOf({ definition }: AnyServiceType, service: string, methods: u
 }
 
 function routeOf(
-  { clock, connection }: BridgeParts,
+  { clock, connection, logger }: BridgeParts,
   subscriber: Subscriber,
   endpoint: Endpoint,
   call: Call,
 ): Route {
   const { subject } = endpoint;
+  // One method's warnings must not hide those of another.
+  const log = new LogLimiter(logger, clock);
   async function handle(message: Msg): Promise<void> {
     const startMs = monotonicNow(clock);
     const bytes = message.data.length;
@@ -84,7 +88,10 @@ function routeOf(
       endpoint.errors += 1;
       endpoint.lastError = problem.code;
       if (!sendProblem(message, { outcome: "unknown", ...problem }) || problem === INTERNAL_PROBLEM)
-        subscriber.log.warn({ subject, error }, "A NATS request failed, and its sender was not told why.");
+        log.warn(
+          { subject, ...logFieldsOf(error) },
+          "A NATS request failed, and its sender was not told why.",
+        );
     } finally {
       subscriber.release(bytes);
       endpoint.requests += 1;

@@ -5,8 +5,7 @@ import { InvalidArgumentError } from "../../kernel/errors.ts";
 import { isPrivatePid, type Pid } from "../../kernel/ids.ts";
 import { FEED_GROUP_PREFIX } from "../../kernel/internal.ts";
 import { isThenable } from "../../kernel/user-code.ts";
-import { ServiceError } from "../web/problem.ts";
-import { parseBody } from "./messages.ts";
+import { logFieldsOf, parseBody } from "./messages.ts";
 import { type BridgeParts, type Route, Subscriber } from "./subscriber.ts";
 import { checkSyntax } from "./syntax.ts";
 import type { FeedListener, Intake } from "./types.ts";
@@ -112,10 +111,8 @@ function handlerOf(subscriber: Subscriber, name: string, listener: FeedListener)
       if (isThenable(result)) await result;
     } catch (error) {
       dropped += 1;
-      // The parser's error quotes parts of the body.
-      const details = error instanceof ServiceError ? {} : { error };
       subscriber.log.warn(
-        { feed: name, subject, dropped, ...details },
+        { feed: name, subject, dropped, ...logFieldsOf(error) },
         `A feed has dropped a message, because ${reason}.`,
       );
     } finally {

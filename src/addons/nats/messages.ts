@@ -19,6 +19,11 @@ export function parseBody({ data }: Msg): unknown {
   }
 }
 
+/** Returns the fields for a log line. An error of `parseBody` may quote the body, so only its code is logged. */
+export function logFieldsOf(error: unknown): object {
+  return error instanceof ServiceError ? { code: error.code } : { error };
+}
+
 /** @throws LimitExceededError if the body and the headers exceed the server's `max_payload` */
 export function encodeBody({ info }: NatsConnection, json: string, sentHeaders?: MsgHdrs): Uint8Array {
   const body = Buffer.from(json);

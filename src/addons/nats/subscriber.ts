@@ -184,12 +184,12 @@ export class Subscriber {
     const done = new AbortController();
     const stopWatching = whenAborted(connectionClosed, () => done.abort());
     void Promise.allSettled(confirmations).then(() => done.abort());
-    for (
-      let seen = -1;
-      seen < this.#received && connection.info !== undefined;
-      await pause(clock, SILENCE_MS, done.signal)
-    )
+    let seen = -1;
+    // The client has no `info` while it is disconnected.
+    while (seen < this.#received && connection.info !== undefined) {
       seen = this.#received;
+      await pause(clock, SILENCE_MS, done.signal);
+    }
     stopWatching?.();
   }
 }

@@ -11,7 +11,7 @@ export interface BridgeOptions {
 
 /** Limits for each `expose` and each `feed`. Past one, a request is refused with 429, and a feed's message is dropped. */
 export interface BridgeLimits {
-  /** Requests under way, or messages whose listener's promise is pending. Default 10,000. */
+  /** Requests under way, or messages whose listener's promise is pending. Default 100,000. */
   readonly pendingMessages?: number | undefined;
   /** The total size of their bodies. Default 64 MiB. */
   readonly pendingBytes?: number | undefined;

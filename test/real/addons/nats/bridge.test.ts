@@ -154,6 +154,17 @@ describe.each([
     await eventually(() => log.join().includes("SOLD_OUT"));
   });
 
+  test("each method logs its unanswered failures, without the body", async () => {
+    const { intake } = await startShop();
+    client.publish("shop.echo", '{"pears":1,"pears":2}');
+    client.publish("shop.echo", "{");
+    client.publish("shop.buy", "1");
+    await client.flush();
+    await intake.close();
+    expect.soft(log.join()).not.toContain("pears");
+    expect(log).toEqual([/BAD_REQUEST/, /SOLD_OUT/].map((line) => expect.stringMatching(line)));
+  });
+
   test("requests run concurrently on another node, up to the limits (guarantee B3)", async () => {
     (await start()).node.serve(Shop);
     const { bridge } = await start({ limits: { pendingMessages: 2, pendingBytes: 5 } });
@@ -317,6 +328,14 @@ describe.each([
     for (const index of range(200)) client.publish("orders.new", String(index));
     await eventually(() => held.length >= 600);
     expect(lists.filter(({ length }) => length > 0)).toEqual([range(200), range(200), range(200)]);
+  });
+
+  test("a slow listener gets a whole burst (guarantee B9)", async () => {
+    const { bridge, connection } = await start();
+    await bridge.feed("orders", "orders", hold);
+    for (const index of range(25_000)) connection.publish("orders", String(index));
+    await connection.flush();
+    expect(held.length).toBe(25_000);
   });
 
   test("a feed moves without loss in a close or drain, and survives a stop (guarantee B10)", async () => {

@@ -74,6 +74,7 @@ type Memberships = Entry | readonly Entry[] | Map<string, Entry>;
 export class NodeMemberships {
   readonly #bySerial = new HashTable<number, Memberships>();
   #size = 0;
+  #bytes = 0;
   #digest = 0;
   readonly #defaultFields: SharedFields = { owner: this, meta: Value.undefined, joins: 1, refCount: 0 };
   #latestFields = this.#defaultFields;
@@ -131,9 +132,8 @@ export class NodeMemberships {
 
   /** Frees the budget of all entries, and returns them. This object must not be used afterwards. */
   release(): Entry[] {
-    const entries = this.entries();
-    for (const entry of entries) this.#release(entry);
-    return entries;
+    this.#budget.release(this.#bytes);
+    return this.entries();
   }
 
   /** Replaces a member's entry with its rewritten version, keeping its position in the join order. */
@@ -176,14 +176,18 @@ export class NodeMemberships {
     gauges.holds({ memberships: entries.length, tableBytes: entries.length * MEMBER_BYTES + metaBytes });
   }
 
-  #chargeBudget({ shared: terms }: Entry): void {
-    this.#budget.take(MEMBER_BYTES + (terms.refCount === 0 ? terms.meta.metaBytes : 0));
-    terms.refCount += 1;
+  #chargeBudget({ shared }: Entry): void {
+    const bytes = MEMBER_BYTES + (shared.refCount === 0 ? shared.meta.metaBytes : 0);
+    this.#budget.take(bytes);
+    this.#bytes += bytes;
+    shared.refCount += 1;
   }
 
-  #release({ shared: terms }: Entry): void {
-    terms.refCount -= 1;
-    this.#budget.release(MEMBER_BYTES + (terms.refCount === 0 ? terms.meta.metaBytes : 0));
+  #release({ shared }: Entry): void {
+    shared.refCount -= 1;
+    const bytes = MEMBER_BYTES + (shared.refCount === 0 ? shared.meta.metaBytes : 0);
+    this.#budget.release(bytes);
+    this.#bytes -= bytes;
   }
 
   #store(serial: number, entries: readonly Entry[]): void {

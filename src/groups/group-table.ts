@@ -146,7 +146,9 @@ export class GroupTable {
     const entries = this.#owners.get(owner)?.release() ?? [];
     this.#owners.delete(owner);
     this.#memberCount -= entries.length;
-    for (const { group } of entries) if (group.removeNode(owner)) this.#shrank(group, owner);
+    const groups =
+      this.#groups.size < entries.length ? this.#groups.values() : entries.map(({ group }) => group);
+    for (const group of groups) if (group.removeNode(owner)) this.#shrank(group, owner);
     return this.watched ? entries.sort(inLogOrder) : [];
   }
 

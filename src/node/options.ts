@@ -265,8 +265,9 @@ function schemaAt(path: readonly string[]): { readonly out: { readonly shape: ob
 }
 
 /**
- * The limits of every queue, table and wait. Reaching a limit causes an error or is counted; nothing is lost silently. A limit that
- * you set is exact. A default "or more" is exceeded only when the heap, or the memory of the machine or container, is nearly full.
+ * The limits of every queue, table and wait. Reaching a limit causes an error or is counted; nothing is lost silently. A default
+ * marked "or more" applies only when the heap, or the memory of the machine or container, is nearly full. A limit that you set always
+ * applies.
  */
 export interface Limits {
   /** The maximum encoded size of the metadata of a name or group member. */

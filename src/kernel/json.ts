@@ -74,7 +74,8 @@ export function* findJsonLosses(text: string): Generator<JsonLoss> {
     if (character === '"') {
       const end = endOfString(text, index);
       if (isKeyNext && container?.keys !== undefined) {
-        const key = JSON.parse(text.slice(index, end)) as string;
+        const raw = text.slice(index + 1, end - 1);
+        const key = raw.includes("\\") ? (JSON.parse(`"${raw}"`) as string) : raw;
         container.currentKey = key;
         if (container.keys.has(key)) yield loss("appears twice. Send each key only once.");
         container.keys.add(key);

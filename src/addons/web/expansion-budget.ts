@@ -10,7 +10,7 @@ const MAX_REPEATED_CHARS = 1024 * 1024;
 export class ExpansionBudget {
   readonly #seen = new Set<object>();
   /** For each buffer, the bytes that its views can still write out without being charged. */
-  readonly #freeBytes = new Map<ArrayBufferLike, number>();
+  #freeBytes: Map<ArrayBufferLike, number> | undefined;
   #partsLeft = MAX_REPEATED_PARTS;
   #charsLeft = MAX_REPEATED_CHARS;
 
@@ -37,6 +37,7 @@ export class ExpansionBudget {
   }
 
   #hasRoomForBytes(buffer: ArrayBufferLike, length: number): boolean {
+    this.#freeBytes ??= new Map();
     const freeBytes = this.#freeBytes.get(buffer) ?? buffer.byteLength;
     this.#freeBytes.set(buffer, Math.max(0, freeBytes - length));
     this.#charsLeft -= Math.max(0, length - freeBytes);

@@ -6,7 +6,7 @@ import { ExpansionBudget } from "./expansion-budget.ts";
  * mark omitted parts. Undefined becomes null.
  */
 export function toJson(value: unknown): unknown {
-  return convert(value, { depth: 0, isRepeat: false, parents: new Set(), budget: new ExpansionBudget() });
+  return convert(value, { isRepeat: false, parents: [], budget: new ExpansionBudget() });
 }
 
 /** Cluster values may be cyclic, or nested deeper than JSON parsers accept. Such parts are replaced by `$deep`. */
@@ -14,12 +14,12 @@ const MAX_JSON_DEPTH = 200;
 const TOO_DEEP = { $deep: true };
 /** Replaces a repeated reference whose expansion would make the output too large. */
 const TOO_LARGE = { $large: true };
+const DATA_PROPERTY = { configurable: true, enumerable: true, writable: true };
 
 interface ConvertContext {
-  readonly depth: number;
   /** True inside an object that has already been written once. */
   readonly isRepeat: boolean;
-  readonly parents: Set<object>;
+  readonly parents: object[];
   readonly budget: ExpansionBudget;
 }
 
@@ -44,28 +44,36 @@ function convertBigint(text: string, { isRepeat, budget }: ConvertContext): unkn
   return isRepeat && !budget.hasRoomForText(text) ? TOO_LARGE : { $bigint: text };
 }
 
-function convertObject(value: object, { depth, parents, budget, ...context }: ConvertContext): unknown {
-  if (depth >= MAX_JSON_DEPTH || parents.has(value)) return TOO_DEEP;
+function convertObject(value: object, context: ConvertContext): unknown {
+  const { parents, budget } = context;
+  if (parents.length >= MAX_JSON_DEPTH) return TOO_DEEP;
   const isRepeat = budget.isRepeat(value) || context.isRepeat;
+  if (isRepeat && parents.includes(value)) return TOO_DEEP;
   if (!budget.hasRoomFor(value, isRepeat)) return TOO_LARGE;
   if (value instanceof Date) return { $date: Number.isNaN(value.getTime()) ? null : value.toISOString() };
   if (ArrayBuffer.isView(value)) return { $bytes: base64(value.buffer, value.byteOffset, value.byteLength) };
   if (value instanceof ArrayBuffer) return { $bytes: base64(value, 0, value.byteLength) };
-  parents.add(value);
-  const inner = (part: unknown): unknown => convert(part, { depth: depth + 1, isRepeat, parents, budget });
-  const converted = convertChildren(value, inner);
-  parents.delete(value);
+  parents.push(value);
+  const converted = convertChildren(value, { isRepeat, parents, budget });
+  parents.pop();
   return converted;
 }
 
-function convertChildren(value: object, inner: (part: unknown) => unknown): unknown {
+function convertChildren(value: object, context: ConvertContext): unknown {
+  const inner = (part: unknown): unknown => convert(part, context);
   // `Array.from` visits holes, which `map` would skip.
   if (Array.isArray(value)) return Array.from(value, inner);
   if (value instanceof Map) return { $map: Array.from(value, ([key, of]) => [inner(key), inner(of)]) };
   if (value instanceof Set) return { $set: Array.from(value, inner) };
   if (value instanceof Error) return { $error: { name: value.name, message: value.message } };
-  // `Object.fromEntries` preserves an own `__proto__` key, which assignment would lose.
-  return Object.fromEntries(Object.entries(value).map(([key, part]) => [key.toWellFormed(), inner(part)]));
+  const converted: Record<string, unknown> = {};
+  for (const key of Object.keys(value)) {
+    const part = inner((value as Record<string, unknown>)[key]);
+    // Assignment would lose a key such as `__proto__`. `Object.fromEntries` would keep it, but is several times slower.
+    if (key in converted) Object.defineProperty(converted, key, { ...DATA_PROPERTY, value: part });
+    else converted[key.toWellFormed()] = part;
+  }
+  return converted;
 }
 
 function base64(buffer: ArrayBufferLike, offset: number, length: number): string {

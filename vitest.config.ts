@@ -7,7 +7,7 @@ import { SkippedReporter } from "./scripts/skipped.ts";
 import { TEST_PATH } from "./scripts/test-needs.ts";
 import { projectOf } from "./scripts/test-suites.ts";
 import { ENTRY_POINTS, useBuild } from "./scripts/test-target.ts";
-import { TEST_WORKER_FLAGS } from "./test/support/node-flags.ts";
+import { TEST_WORKER_FLAGS } from "./test/support/processes/node-flags.ts";
 
 // The `unit` project needs only Node.js and stays fast, so `npm run check` runs it. The `real` project starts servers
 // and OS processes.
@@ -27,30 +27,30 @@ const planned = (project: string) => plan.files?.filter((file) => projectOf(file
 const MOSTLY_WAITING = [
   "real/drivers/s3/contract",
   "real/drivers/jetstream/faults",
-  "real/strict-",
+  "real/strict/strict-",
   "real/cli/register-strict",
   "real/cli/doctor",
   "real/lease/",
   "real/drivers/jetstream/",
   "real/drivers/redis/leases-",
   "real/addons/http/restarts",
-  "real/bus-partition",
+  "real/node/bus-partition",
   "real/guarantees/",
 ];
 const CPU_HEAVY = [
-  "real/talk-page",
-  "real/printed-programs",
+  "real/examples/talk-page",
+  "real/docs/printed-programs",
   "sim/fresh",
-  "real/sim",
-  "real/bench",
-  "real/package",
-  "real/demo",
+  "real/tools/sim",
+  "real/tools/bench",
+  "real/package/package",
+  "real/tools/demo",
   "real/features/objects/",
   "real/drivers/",
   "real/cli/",
-  "real/ap-and-cp",
-  "real/todo-lists",
-  "real/changed-intrinsics",
+  "real/examples/ap-and-cp",
+  "real/examples/todo-lists",
+  "real/node/changed-intrinsics",
 ];
 
 /**
@@ -61,13 +61,13 @@ const LONG_UNIT = [
   // Its garbage collections are quick only while the heap of the worker is small.
   "unit/garbage-collection",
   "unit/sim/",
-  "unit/features/objects/store-overload",
-  "unit/features/objects/moving",
-  "unit/features/objects/drain-shards",
-  "unit/features/objects/memory",
-  "unit/features/objects/states",
-  "unit/features/objects/eviction",
-  "unit/node/load-shedding",
+  "unit/features/objects/host/store/store-overload",
+  "unit/features/objects/host/shards/moving",
+  "unit/features/objects/host/shards/drain-shards",
+  "unit/features/objects/eviction/memory",
+  "unit/features/objects/states/states",
+  "unit/features/objects/eviction/eviction",
+  "unit/node/overload/load-shedding",
   "unit/monitor/detection",
   "style/rules",
 ];
@@ -106,7 +106,7 @@ const MUTANT_BUNDLES = /\/rollcall-mutants-[^/]+\/[^/]+\.mjs$/;
 /** Node.js loads these files itself, which saves their transformation and the module runner's indirect calls. */
 const server = { deps: { external: [BUILT_FILES, MUTANT_BUNDLES] } };
 
-const setupFiles = ["test/support/leak-hooks.ts"];
+const setupFiles = ["test/support/memory/leak-hooks.ts"];
 
 /** These timeouts only stop hanging tests. They are far above the time that any test takes on a busy machine. */
 const TIMEOUTS = { testTimeout: plan.timeoutMs ?? 600_000, hookTimeout: plan.timeoutMs ?? 600_000 };

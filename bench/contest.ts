@@ -1,6 +1,6 @@
 import type { NatsConnection } from "nats";
 import type { ClusterNode } from "../src/index.ts";
-import type { Cost } from "./cost.ts";
+import type { Cost } from "./measuring/cost.ts";
 
 /** The processes of most contests. The first one sends; all of them receive. */
 export const PLACES = 3;

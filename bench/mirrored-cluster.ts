@@ -4,7 +4,7 @@ import { type ClusterMessage, clusterMessages } from "../src/machine/protocol.ts
 import { DEFAULT_TIMES } from "../src/monitor/settings.ts";
 import { VirtualClock } from "../src/testing/virtual-clock.ts";
 import { SEGMENT_BYTES } from "../src/wire/frame.ts";
-import type { TestPlan } from "../tools/sim/plan.ts";
+import type { TestPlan } from "../tools/sim/plans/plan.ts";
 import { SimulatedNode, type SimulatedNodeEnvironment } from "../tools/sim/state-machine/node.ts";
 
 const DELAY_MS = [0.1, 5] as const;

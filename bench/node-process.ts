@@ -1,7 +1,7 @@
 import { type ChildProcess, fork } from "node:child_process";
 import { once } from "node:events";
 import { fileURLToPath } from "node:url";
-import { killOnExit } from "../test/support/kill-on-exit.ts";
+import { killOnExit } from "../test/support/processes/kill-on-exit.ts";
 
 /** It has no `paths`, so "rollcall" is the built package and not the sources. */
 const TSCONFIG = fileURLToPath(new URL("../tsconfig.build.json", import.meta.url));

@@ -1,11 +1,10 @@
 // `npm run bench`: measures Rollcall beside what one would write without it. See docs/internals/benchmarks.md.
 import { readFileSync, writeFileSync } from "node:fs";
 import { delimiter, resolve } from "node:path";
-import { NatsServer } from "../test/support/nats-server.ts";
-import { TEST_WORKER_FLAGS } from "../test/support/node-flags.ts";
-import { PostgresServer } from "../test/support/postgres-server.ts";
-import { buildAgainst } from "./against-build.ts";
-import { type Build, buildWorkers } from "./build.ts";
+import { TEST_WORKER_FLAGS } from "../test/support/processes/node-flags.ts";
+import { NatsServer } from "../test/support/servers/nats-server.ts";
+import { PostgresServer } from "../test/support/servers/postgres-server.ts";
+import { type Benchmark, PLACES } from "./contest.ts";
 import {
   type Comparison,
   compare,
@@ -13,15 +12,23 @@ import {
   type Pass,
   writeComparison,
   writeComparisons,
-} from "./comparison.ts";
-import { type Benchmark, PLACES } from "./contest.ts";
-import { type ContestOptions, type Outcome, type Row, runContest, runInTurns } from "./contest-run.ts";
-import { Crew, type RoundRunner } from "./crew.ts";
-import { machineFacts } from "./machine.ts";
-import { type BenchOptions, readOptions, USAGE, UsageError } from "./options.ts";
-import { type BenchReport, type Failure, reasonOf, replaceFigures, writeReport, written } from "./report.ts";
-import { createDatabase, RedisServers } from "./servers.ts";
-import { SpareWorkers } from "./worker-process.ts";
+} from "./results/comparison.ts";
+import { machineFacts } from "./results/machine-facts.ts";
+import {
+  type BenchReport,
+  type Failure,
+  reasonOf,
+  replaceFigures,
+  writeReport,
+  written,
+} from "./results/report.ts";
+import { buildAgainst } from "./runner/against-build.ts";
+import { type Build, buildWorkers } from "./runner/build.ts";
+import { type ContestOptions, type Outcome, type Row, runContest, runInTurns } from "./runner/contest-run.ts";
+import { Crew, type RoundRunner } from "./runner/crew.ts";
+import { type BenchOptions, readOptions, USAGE, UsageError } from "./runner/options.ts";
+import { createDatabase, RedisServers } from "./runner/servers.ts";
+import { SpareWorkers } from "./runner/worker-process.ts";
 
 /** As a shell reports a program that was ended by Ctrl-C. */
 const INTERRUPTED = 130;

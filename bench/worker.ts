@@ -3,10 +3,10 @@ import { connect, type NatsConnection } from "nats";
 import { type ClusterNode, startNode } from "../src/index.ts";
 import { benchmarkNamed, contestantsOf } from "./benchmarks.ts";
 import type { Findings, Part } from "./contest.ts";
-import { type Cost, measureCost } from "./cost.ts";
-import { countingBus, type SentBytes } from "./counting-bus.ts";
 import { leasesOn, patientLogger } from "./leases.ts";
-import type { Command, Done, Report, Request, Setup } from "./protocol.ts";
+import { type Cost, measureCost } from "./measuring/cost.ts";
+import { countingBus, type SentBytes } from "./measuring/counting-bus.ts";
+import type { Command, Done, Report, Request, Setup } from "./runner/protocol.ts";
 
 const sent: SentBytes = { toAll: 0, toOne: 0 };
 const parts = new Map<string, Part>();

@@ -3,8 +3,8 @@ import { fileURLToPath } from "node:url";
 import { startService } from "../src/http.ts";
 import { type ClusterNode, embeddedBus, keepNewest, startNode } from "../src/index.ts";
 import { memoryLeases } from "../src/testing.ts";
-import { openBrowser } from "../test/support/chromium.ts";
-import { freePort } from "../test/support/free-port.ts";
+import { openBrowser } from "../test/support/browser/chromium.ts";
+import { freePort } from "../test/support/network/free-port.ts";
 import { createPartitionableBus } from "../tools/demo/partitionable-bus.ts";
 
 /* Writes the README's picture: the live page of five nodes, after a device has connected to both sides of a split. */

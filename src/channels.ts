@@ -1,5 +1,5 @@
 export { createChannels } from "./addons/channels/builder.ts";
-export type { ChannelLimits } from "./addons/channels/limits.ts";
+export type { ChannelLimits } from "./addons/channels/limits/limits.ts";
 export type { ChannelStats } from "./addons/channels/stats.ts";
 export type {
   Channels,

@@ -2,10 +2,10 @@ import { once } from "node:events";
 import { Agent, type IncomingMessage, request } from "node:http";
 import { json } from "node:stream/consumers";
 import { defineService } from "../../src/index.ts";
-import { until } from "../arrivals.ts";
 import type { Benchmark, Contestant, Part, Place } from "../contest.ts";
-import { measureCost } from "../cost.ts";
-import { sendInLanes } from "../sending.ts";
+import { sendInLanes } from "../load/sending.ts";
+import { until } from "../measuring/arrivals.ts";
+import { measureCost } from "../measuring/cost.ts";
 import { natsServices } from "../services/nats.ts";
 import { type Answer, answer, QUESTION, type Question } from "../services/system.ts";
 

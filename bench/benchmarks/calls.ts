@@ -1,9 +1,9 @@
 import { defineObject, memoryObjects, type ObjectStore, type Process } from "../../src/index.ts";
 import { redisObjects } from "../../src/redis.ts";
-import { until } from "../arrivals.ts";
+import { plainRequests } from "../baselines/plain-requests.ts";
 import type { Benchmark, Contestant, Part, Place, Round } from "../contest.ts";
-import { plainRequests } from "../plain-requests.ts";
-import { sendInLanes } from "../sending.ts";
+import { sendInLanes } from "../load/sending.ts";
+import { until } from "../measuring/arrivals.ts";
 
 /** Calls that are under way at once. */
 const IN_FLIGHT = 256;

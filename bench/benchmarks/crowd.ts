@@ -1,7 +1,7 @@
-import { Arrivals, until } from "../arrivals.ts";
+import { erlangCrowd } from "../baselines/erlang.ts";
 import { type Benchmark, type Contestant, type Part, PLACES, type Place } from "../contest.ts";
-import { erlangCrowd } from "../erlang.ts";
-import { sendInWindows } from "../sending.ts";
+import { sendInWindows } from "../load/sending.ts";
+import { Arrivals, until } from "../measuring/arrivals.ts";
 
 const MEMBERS = 1_000;
 const GROUP = "crowd";

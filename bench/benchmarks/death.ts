@@ -2,12 +2,12 @@ import { type ChildProcess, fork } from "node:child_process";
 import { once } from "node:events";
 import { fileURLToPath } from "node:url";
 import { startNode } from "../../src/index.ts";
-import { until } from "../arrivals.ts";
+import { erlangDeath } from "../baselines/erlang.ts";
 import { type Benchmark, type Contestant, type Part, PLACES, type Place } from "../contest.ts";
-import { erlangDeath } from "../erlang.ts";
-import { ADVISORIES, nodeOptions, type VictimSetup } from "../victim-setup.ts";
+import { until } from "../measuring/arrivals.ts";
+import { ADVISORIES, nodeOptions, type VictimSetup } from "../programs/victim-setup.ts";
 
-const PROGRAM = fileURLToPath(new URL("../victim.js", import.meta.url));
+const PROGRAM = fileURLToPath(new URL("../programs/victim.js", import.meta.url));
 
 /** The nodes' account is told of the end of each of its connections. */
 const ADVISING = `accounts {

@@ -1,7 +1,7 @@
 import type { Msg } from "nats";
-import { Arrivals, until } from "../arrivals.ts";
 import { type Benchmark, type Contestant, type Part, PLACES, type Place } from "../contest.ts";
-import { sendInWindows } from "../sending.ts";
+import { sendInWindows } from "../load/sending.ts";
+import { Arrivals, until } from "../measuring/arrivals.ts";
 
 const MESSAGE_BYTES = 128;
 

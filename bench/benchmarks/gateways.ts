@@ -1,9 +1,9 @@
 import type { Benchmark, Findings } from "../contest.ts";
-import type { Cost } from "../cost.ts";
-import type { Commands } from "../gateway.ts";
+import type { Cost } from "../measuring/cost.ts";
 import { NodeProcess } from "../node-process.ts";
+import type { Commands } from "../programs/gateway.ts";
 
-const GATEWAY = { program: new URL("../gateway.js", import.meta.url), heapMb: 4_096 };
+const GATEWAY = { program: new URL("../programs/gateway.js", import.meta.url), heapMb: 4_096 };
 
 type Gateway = NodeProcess<Commands>;
 type Mode = "plain" | "watch";

@@ -1,9 +1,9 @@
 import { type ClusterNode, natsBus, startNode } from "../../src/index.ts";
-import { Arrivals, until } from "../arrivals.ts";
 import { type Benchmark, type Contestant, type Part, PLACES, type Place } from "../contest.ts";
-import { type LoopWatch, watchLoop } from "../event-loop.ts";
-import { fillNames } from "../filling.ts";
-import { sendInWindows } from "../sending.ts";
+import { fillNames } from "../load/filling.ts";
+import { sendInWindows } from "../load/sending.ts";
+import { Arrivals, until } from "../measuring/arrivals.ts";
+import { type LoopWatch, watchLoop } from "../measuring/event-loop.ts";
 
 /** Members of groups take less time than names. */
 const NAMES = 1_100_000;

@@ -1,8 +1,8 @@
 import type { ClusterNode, Process } from "../../src/index.ts";
-import { Arrivals, until } from "../arrivals.ts";
+import { keyOf, numberOf, PlainItems } from "../baselines/plain-item.ts";
 import { type Benchmark, type Contestant, type Part, PLACES, type Place, type Round } from "../contest.ts";
-import { keyOf, numberOf, PlainItems } from "../plain-item.ts";
-import { sendInWindows } from "../sending.ts";
+import { sendInWindows } from "../load/sending.ts";
+import { Arrivals, until } from "../measuring/arrivals.ts";
 
 const GROUPS = 1_000;
 

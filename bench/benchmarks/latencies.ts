@@ -1,10 +1,10 @@
 import type { Process } from "../../src/index.ts";
-import { until } from "../arrivals.ts";
+import { ERLANG_GLOBAL, erlangRegister } from "../baselines/erlang.ts";
+import { plainRequests } from "../baselines/plain-requests.ts";
 import { type Benchmark, type Part, PLACES, type Place } from "../contest.ts";
-import { ERLANG_GLOBAL, erlangRegister } from "../erlang.ts";
-import { fillNames } from "../filling.ts";
-import { oneByOne, P99 } from "../latency.ts";
-import { plainRequests } from "../plain-requests.ts";
+import { fillNames } from "../load/filling.ts";
+import { until } from "../measuring/arrivals.ts";
+import { oneByOne, P99 } from "../measuring/latency.ts";
 
 const WORDS = "sixteen letters.";
 

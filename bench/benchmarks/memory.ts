@@ -1,8 +1,8 @@
 import { setImmediate } from "node:timers/promises";
 import { type ClusterNode, defineObject, type ObjectStore, type Process } from "../../src/index.ts";
-import { until } from "../arrivals.ts";
 import type { Benchmark, Contestant, Part, Place, Round } from "../contest.ts";
-import { fillNames } from "../filling.ts";
+import { fillNames } from "../load/filling.ts";
+import { until } from "../measuring/arrivals.ts";
 
 const GROUPS = 1_000;
 

@@ -3,13 +3,13 @@ import { once } from "node:events";
 import { fileURLToPath } from "node:url";
 import type { ObjectHost } from "../../src/index.ts";
 import { redisObjects } from "../../src/redis.ts";
-import { until } from "../arrivals.ts";
 import type { Benchmark, Contestant, Findings, Part, Place, Round } from "../contest.ts";
-import { counterOf, startObjectNode, TTL_MS } from "../object-host-setup.ts";
-import { sendInLanes } from "../sending.ts";
-import { percentile } from "../statistics.ts";
+import { sendInLanes } from "../load/sending.ts";
+import { until } from "../measuring/arrivals.ts";
+import { counterOf, startObjectNode, TTL_MS } from "../programs/object-host-setup.ts";
+import { percentile } from "../results/statistics.ts";
 
-const PROGRAM = fileURLToPath(new URL("../object-host.js", import.meta.url));
+const PROGRAM = fileURLToPath(new URL("../programs/object-host.js", import.meta.url));
 const CALLERS = 16;
 const IN_FLIGHT = 256;
 const PAUSE = "p99 of the calls meanwhile, ms";

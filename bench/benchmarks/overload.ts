@@ -1,9 +1,9 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { defineObject, LimitExceededError, TimeoutError } from "../../src/index.ts";
 import { redisObjects } from "../../src/redis.ts";
-import { until } from "../arrivals.ts";
 import type { Benchmark, Findings, Part, Place } from "../contest.ts";
-import { measureCapacity, runOpenLoop } from "../open-loop.ts";
+import { measureCapacity, runOpenLoop } from "../load/open-loop.ts";
+import { until } from "../measuring/arrivals.ts";
 
 /** What each call waits for, as for a query. */
 const WORK_MS = 4;

@@ -1,9 +1,9 @@
 import pg from "pg";
 import { defineObject } from "../../src/index.ts";
 import { postgresObjects } from "../../src/postgres.ts";
-import { until } from "../arrivals.ts";
 import type { Benchmark, Contestant, Part, Place } from "../contest.ts";
-import { sendInLanes } from "../sending.ts";
+import { sendInLanes } from "../load/sending.ts";
+import { until } from "../measuring/arrivals.ts";
 
 interface Shape {
   readonly callers: number;

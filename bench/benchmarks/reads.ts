@@ -1,6 +1,6 @@
+import { ERLANG_NAMES, erlangMembers, erlangWhereis } from "../baselines/erlang.ts";
 import type { Benchmark, Part, Place } from "../contest.ts";
-import { ERLANG_NAMES, erlangMembers, erlangWhereis } from "../erlang.ts";
-import { fillNames } from "../filling.ts";
+import { fillNames } from "../load/filling.ts";
 
 const GROUP = "group";
 

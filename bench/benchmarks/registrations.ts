@@ -1,9 +1,9 @@
 import type { NatsConnection } from "nats";
 import type { Process } from "../../src/index.ts";
-import { Arrivals, until } from "../arrivals.ts";
+import { keyOf, numberOf, PlainItems } from "../baselines/plain-item.ts";
 import { type Benchmark, type Contestant, type Part, PLACES, type Place, type Round } from "../contest.ts";
-import { keyOf, numberOf, PlainItems } from "../plain-item.ts";
-import { sendInLanes, sendInWindows } from "../sending.ts";
+import { sendInLanes, sendInWindows } from "../load/sending.ts";
+import { Arrivals, until } from "../measuring/arrivals.ts";
 
 /** Registrations that are under way at once. */
 const IN_FLIGHT = 256;

@@ -1,10 +1,10 @@
 import type { Benchmark, Contestant, Findings, Part, Place } from "../contest.ts";
-import { oneByOne } from "../latency.ts";
-import { sendInLanes } from "../sending.ts";
+import { sendInLanes } from "../load/sending.ts";
+import { oneByOne } from "../measuring/latency.ts";
+import { percentile } from "../results/statistics.ts";
 import { LONGEST_READ, READ_MS, READERS, signalling } from "../services/signals.ts";
 import type { Client, Host } from "../services/system.ts";
 import { SYSTEMS, type SystemKind } from "../services/systems.ts";
-import { percentile } from "../statistics.ts";
 
 /** A quick run has fewer, so that it needs no more processes than the other rows. */
 const INSTANCES = { full: 3, quick: 2 } as const;

@@ -1,9 +1,9 @@
 import { setImmediate as nextTurn } from "node:timers/promises";
 import type { Socket } from "socket.io";
-import { Arrivals, until } from "../arrivals.ts";
 import { answer, ask } from "../channels/requests.ts";
 import type { Benchmark, Contestant, Part, Place } from "../contest.ts";
-import { oneByOne } from "../latency.ts";
+import { Arrivals, until } from "../measuring/arrivals.ts";
+import { oneByOne } from "../measuring/latency.ts";
 import type { AdapterKind } from "../socket-io/adapters.ts";
 import type { BenchServer } from "../socket-io/server.ts";
 

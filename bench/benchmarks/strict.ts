@@ -2,10 +2,10 @@ import { createRequire } from "node:module";
 import { Redis } from "ioredis";
 import { natsBus, type StrictNames, startNode } from "../../src/index.ts";
 import type { Benchmark, Contestant, Findings, Part, Place, Round } from "../contest.ts";
-import { oneByOne } from "../latency.ts";
 import { leasesOn, patientLogger } from "../leases.ts";
-import { sendInLanes } from "../sending.ts";
-import { percentile } from "../statistics.ts";
+import { sendInLanes } from "../load/sending.ts";
+import { oneByOne } from "../measuring/latency.ts";
+import { percentile } from "../results/statistics.ts";
 
 /** What we use of package `redlock`, which has no types. */
 interface Redlock {

@@ -1,8 +1,8 @@
 import { Redis } from "ioredis";
 import { createPubSub } from "../../src/index.ts";
-import { Arrivals } from "../arrivals.ts";
 import { type Benchmark, type Contestant, type Part, PLACES, type Place } from "../contest.ts";
-import { sendInWindows } from "../sending.ts";
+import { sendInWindows } from "../load/sending.ts";
+import { Arrivals } from "../measuring/arrivals.ts";
 
 const USERS = { full: 100_000, quick: 1_000 };
 const MESSAGE = "a".repeat(128);

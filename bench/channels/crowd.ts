@@ -1,5 +1,5 @@
 import { WebSocket } from "ws";
-import { sendInLanes } from "../sending.ts";
+import { sendInLanes } from "../load/sending.ts";
 import { ROOM, type ServerKind } from "./servers.ts";
 
 /** Below the listen backlog of a server. */

@@ -1,7 +1,7 @@
 import { setImmediate as nextTurn } from "node:timers/promises";
-import { Arrivals, until } from "../arrivals.ts";
 import { heapBytes } from "../benchmarks/memory.ts";
 import type { Part, Place } from "../contest.ts";
+import { Arrivals, until } from "../measuring/arrivals.ts";
 import { Crowd, PROTOCOLS } from "./crowd.ts";
 import { answer, ask } from "./requests.ts";
 import { messageOf } from "./rooms.ts";

@@ -6,7 +6,7 @@ import { z } from "zod";
 import { createChannels } from "../../src/channels.ts";
 import { heapBytes } from "../benchmarks/memory.ts";
 import type { Findings, Part, Place, Round } from "../contest.ts";
-import { percentile } from "../statistics.ts";
+import { percentile } from "../results/statistics.ts";
 import { IDLE } from "./fan-out.ts";
 import { answer, ask } from "./requests.ts";
 import { listen } from "./rooms.ts";

@@ -1,8 +1,8 @@
 import { createServer } from "node:http";
 import { createChannels } from "../../src/channels.ts";
 import { defineObject, memoryObjects } from "../../src/index.ts";
-import { Arrivals } from "../arrivals.ts";
 import type { Part, Place } from "../contest.ts";
+import { Arrivals } from "../measuring/arrivals.ts";
 import { Crowd, phoenix } from "./crowd.ts";
 import { IDLE } from "./fan-out.ts";
 import { listen } from "./rooms.ts";

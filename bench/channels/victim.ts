@@ -3,7 +3,7 @@
 import { createServer } from "node:http";
 import { natsBus, startNode } from "../../src/index.ts";
 import { redisObjects } from "../../src/redis.ts";
-import { until } from "../arrivals.ts";
+import { until } from "../measuring/arrivals.ts";
 import { createRooms, listen, messageOf } from "./rooms.ts";
 
 process.once("disconnect", () => process.exit(1));

@@ -1,4 +1,4 @@
-import { written } from "../report.ts";
+import { written } from "../results/report.ts";
 
 /** What is measured for one item, and its heading. */
 export const COSTS = [

@@ -2,8 +2,8 @@ import { Agent, type IncomingMessage, request } from "node:http";
 import { text } from "node:stream/consumers";
 import { startService } from "../../src/http.ts";
 import { type ClusterNode, createPubSub, type Process, type Subscription } from "../../src/index.ts";
-import { Arrivals } from "../arrivals.ts";
-import { sendInLanes, sendInWindows } from "../sending.ts";
+import { sendInLanes, sendInWindows } from "../load/sending.ts";
+import { Arrivals } from "../measuring/arrivals.ts";
 
 /** Something of which a node can have many. */
 export interface Subject {

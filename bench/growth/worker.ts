@@ -1,10 +1,10 @@
 // Measures every subject at three sizes, and prints the curves as JSON. Both nodes and their bus are in this process.
 import { setTimeout } from "node:timers/promises";
 import { type ClusterNode, embeddedBus, startNode } from "../../src/index.ts";
-import { freePort } from "../../test/support/free-port.ts";
-import { until } from "../arrivals.ts";
-import { processorMs } from "../event-loop.ts";
-import { summarize } from "../statistics.ts";
+import { freePort } from "../../test/support/network/free-port.ts";
+import { until } from "../measuring/arrivals.ts";
+import { processorMs } from "../measuring/event-loop.ts";
+import { summarize } from "../results/statistics.ts";
 import type { Curve, Point } from "./report.ts";
 import { type Items, SUBJECTS, type Subject } from "./subjects.ts";
 

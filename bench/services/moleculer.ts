@@ -1,6 +1,6 @@
 import { Readable } from "node:stream";
 import Moleculer from "moleculer";
-import { until } from "../arrivals.ts";
+import { until } from "../measuring/arrivals.ts";
 import { type Answer, answer, checkUser, QUESTION, type Question, type System, values } from "./system.ts";
 
 function createBroker(url: string, options: Moleculer.BrokerOptions = {}): Moleculer.ServiceBroker {

@@ -1,5 +1,5 @@
 import { connect, JSONCodec } from "nats";
-import { until } from "../arrivals.ts";
+import { until } from "../measuring/arrivals.ts";
 import { type Answer, answer, QUESTION, type Question, type System } from "./system.ts";
 
 const SUBJECT = "bench.services.read";

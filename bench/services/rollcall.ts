@@ -1,5 +1,5 @@
 import { defineService, type ServiceAround } from "../../src/index.ts";
-import { until } from "../arrivals.ts";
+import { until } from "../measuring/arrivals.ts";
 import { type Answer, answer, checkUser, QUESTION, type Question, type System, values } from "./system.ts";
 
 const SERVICE = "echo";

@@ -3,8 +3,8 @@
 import { monitorEventLoopDelay } from "node:perf_hooks";
 import { createPubSub, LimitExceededError, type Logger, natsBus, RollcallError, startNode } from "rollcall";
 import { redisObjects } from "rollcall/redis";
-import { measureCapacity, runOpenLoop } from "../open-loop.ts";
-import { percentile } from "../statistics.ts";
+import { measureCapacity, runOpenLoop } from "../load/open-loop.ts";
+import { percentile } from "../results/statistics.ts";
 import {
   Counter,
   ObjectChanges,

@@ -2,8 +2,8 @@
 import { delimiter } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { parseArgs } from "node:util";
-import { NatsServer } from "../../test/support/nats-server.ts";
-import { RedisServer } from "../../test/support/redis-server.ts";
+import { NatsServer } from "../../test/support/servers/nats-server.ts";
+import { RedisServer } from "../../test/support/servers/redis-server.ts";
 import { NodeProcess } from "../node-process.ts";
 import type { Commands } from "./node.ts";
 

@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { type ClusterNode, createPubSub, defineObject, type Process } from "rollcall";
-import { sendInLanes } from "../sending.ts";
+import { sendInLanes } from "../load/sending.ts";
 
 /** One kind of operation that a node sends to the cluster. */
 export interface Workload {

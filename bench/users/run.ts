@@ -3,7 +3,7 @@ import { readFileSync } from "node:fs";
 import { delimiter } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { parseArgs } from "node:util";
-import { NatsServer } from "../../test/support/nats-server.ts";
+import { NatsServer } from "../../test/support/servers/nats-server.ts";
 import { NodeProcess } from "../node-process.ts";
 import type { Commands } from "./node.ts";
 

@@ -14,7 +14,7 @@ import { delimiter, join, relative } from "node:path";
 import { fileURLToPath, pathToFileURL } from "node:url";
 import type { JsonTestResults } from "vitest/reporters";
 import manifest from "../../package.json" with { type: "json" };
-import { documentedSettings, writeDocSamples } from "../../test/support/doc-samples.ts";
+import { documentedSettings, writeDocSamples } from "../../test/support/docs/doc-samples.ts";
 import { ACCEPTED, RELEASE } from "./accepted.ts";
 import { changedDefaults } from "./defaults.ts";
 
@@ -38,6 +38,7 @@ interface Difference {
 const isSelected = (file: string): boolean =>
   FILTERS.length === 0 || FILTERS.some((part) => file.includes(part));
 const read = (file: string): string => readFileSync(file, "utf8");
+const builtPath = (source: string): string => source.replace(/^src(.+)\.ts$/, "build$1.js");
 
 unpackRelease();
 const tests = await publicTests();
@@ -50,6 +51,7 @@ if ([tests, examples, pages, sources].flat().length === 0) {
   );
   process.exit(1);
 }
+const moved = movedSources();
 const defaults = compareDefaults();
 useCurrentBuild();
 report([...defaults, ...checkTypes(), ...runTests()]);
@@ -83,11 +85,20 @@ async function publicTests(): Promise<readonly string[]> {
   );
 }
 
+/** Maps each source file of the release that has been moved to its current path. */
+function movedSources(): ReadonlyMap<string, string> {
+  const words = ["diff", "--find-renames=30%", "-l0", "--name-status", RELEASE, "--", "src"];
+  const changes = execFileSync("git", words, { cwd: ROOT, encoding: "utf8" });
+  return new Map(
+    Array.from(changes.matchAll(/^R\d+\t(.+\.ts)\t(.+)$/gm), ([, from = "", to = ""]) => [from, to]),
+  );
+}
+
 function compareDefaults(): readonly Difference[] {
   return sources.flatMap((file) => {
-    const built = file.replace(/^src(.+)\.ts$/, "build$1.js");
-    if (!existsSync(join(ROOT, built))) return [];
-    return changedDefaults(read(built), read(join(ROOT, built))).map((what) => ({ file, what }));
+    const current = join(ROOT, builtPath(moved.get(file) ?? file));
+    if (!existsSync(current)) return [];
+    return changedDefaults(read(builtPath(file)), read(current)).map((what) => ({ file, what }));
   });
 }
 

@@ -1,11 +1,11 @@
 import { hostMetaOf, typeOfGroup } from "../features/objects/host-meta.ts";
 import { serviceOfGroup } from "../features/services/protocol.ts";
-import type { Clock } from "../kernel/clock.ts";
-import { sumOf } from "../kernel/gauges.ts";
-import { getOrCreate } from "../kernel/get-or-create.ts";
+import { getOrCreate } from "../kernel/collections/get-or-create.ts";
 import { compareText, type NodeId } from "../kernel/ids.ts";
-import { HISTORY_TYPE_PREFIX } from "../kernel/internal.ts";
-import { LATENCY_BUCKETS_MS } from "../kernel/telemetry.ts";
+import { HISTORY_TYPE_PREFIX } from "../kernel/internal-symbols.ts";
+import { sumOf } from "../kernel/telemetry/gauges.ts";
+import { LATENCY_BUCKETS_MS } from "../kernel/telemetry/telemetry.ts";
+import type { Clock } from "../kernel/time/clock.ts";
 import {
   type ApplicationReport,
   type ClientReport,

@@ -2,7 +2,7 @@ import { embeddedBus } from "../bus/embedded/bus.ts";
 import { natsBus } from "../bus/nats.ts";
 import type { Bus } from "../bus/port.ts";
 import { splitServers } from "../clients/nats/address.ts";
-import { type EnvVariables, readVariable } from "../kernel/variables.ts";
+import { type EnvVariables, readVariable } from "../kernel/environment/variables.ts";
 
 /** Buses created by default, without any configuration. `startNode` warns about them if the cluster may span several machines. */
 const defaultBuses = new WeakSet<Bus>();

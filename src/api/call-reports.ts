@@ -1,7 +1,7 @@
 import type { MethodStats } from "../features/methods/metrics.ts";
 import { compareText, type NodeId } from "../kernel/ids.ts";
-import { LATENCY_BUCKETS_MS } from "../kernel/telemetry.ts";
-import type { Histogram } from "../runtime/metrics.ts";
+import { LATENCY_BUCKETS_MS } from "../kernel/telemetry/telemetry.ts";
+import type { Histogram } from "../runtime/telemetry/metrics.ts";
 import type { ClusterNode } from "./cluster-node.ts";
 import type { NodeLoad, ReportRequest } from "./node-report.ts";
 import { askNode } from "./running-node.ts";

@@ -1,6 +1,6 @@
-import { WRAPPED } from "../kernel/checked.ts";
-import { quote } from "../kernel/quote.ts";
-import type { NodeParts } from "../node/parts.ts";
+import { quote } from "../kernel/errors/quote.ts";
+import { WRAPPED } from "../kernel/validation/checked.ts";
+import type { NodeParts } from "../node/assemble-node.ts";
 
 type Kind = "object" | "service" | "singleton";
 

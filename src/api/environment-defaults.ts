@@ -1,6 +1,6 @@
-import { messageOf } from "../kernel/errors.ts";
-import { type Logger, stderrLogger } from "../kernel/logger.ts";
-import { type EnvVariables, readVariable } from "../kernel/variables.ts";
+import { type EnvVariables, readVariable } from "../kernel/environment/variables.ts";
+import { messageOf } from "../kernel/errors/errors.ts";
+import { type Logger, stderrLogger } from "../kernel/logging/logger.ts";
 import type { LeaseStore } from "../lease/port.ts";
 import {
   LEASE_VARIABLES,

@@ -3,10 +3,15 @@ import { embeddedBus } from "../bus/embedded/bus.ts";
 import { natsBus } from "../bus/nats.ts";
 import type { Bus } from "../bus/port.ts";
 import { parseAddress, splitServers } from "../clients/nats/address.ts";
-import { InvalidArgumentError, invalidSetting } from "../kernel/errors.ts";
-import { commaList, parseVariables, type ReadValue, wholeNumber } from "../kernel/parse-variables.ts";
-import { isText, MAX_NAME_BYTES } from "../kernel/text.ts";
-import { type EnvVariables, readVariable } from "../kernel/variables.ts";
+import {
+  commaList,
+  parseVariables,
+  type ReadValue,
+  wholeNumber,
+} from "../kernel/environment/parse-variables.ts";
+import { type EnvVariables, readVariable } from "../kernel/environment/variables.ts";
+import { InvalidArgumentError, invalidSetting } from "../kernel/errors/errors.ts";
+import { isText, MAX_NAME_BYTES } from "../kernel/validation/text.ts";
 import { MIN_SECRET_CHARS } from "../node/options.ts";
 import { defaultBus } from "./bus-from-environment.ts";
 import { readDefaults } from "./environment-defaults.ts";

@@ -1,4 +1,4 @@
-import { InvalidArgumentError } from "../kernel/errors.ts";
+import { InvalidArgumentError } from "../kernel/errors/errors.ts";
 
 /**
  * An argument or option is invalid. `path` identifies it, and `expected` describes the valid values. The message quotes the value

@@ -1,5 +1,5 @@
-import { MalformedError } from "../kernel/malformed.ts";
-import { pack, unpack } from "../kernel/msgpack.ts";
+import { MalformedError } from "../kernel/errors/malformed.ts";
+import { pack, unpack } from "../kernel/values/msgpack.ts";
 import { queueFields, readData, voteFields } from "../lease/codec/data.ts";
 import { finite, list, text } from "../lease/codec/fields.ts";
 import type { DataDump } from "../lease/memory/data.ts";

@@ -1,6 +1,11 @@
 import { z } from "zod";
-import { InvalidArgumentError, invalidSetting } from "../kernel/errors.ts";
-import { commaList, parseVariables, type ReadValue, wholeNumber } from "../kernel/parse-variables.ts";
+import {
+  commaList,
+  parseVariables,
+  type ReadValue,
+  wholeNumber,
+} from "../kernel/environment/parse-variables.ts";
+import { InvalidArgumentError, invalidSetting } from "../kernel/errors/errors.ts";
 import { MAX_SERVERS, MIN_STREAM_BYTES } from "../lease/limits.ts";
 import type { LeaseStore } from "../lease/port.ts";
 

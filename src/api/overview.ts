@@ -10,8 +10,8 @@ import { REPORT } from "../features/objects/messages.ts";
 import { hasBit, SHARDS } from "../features/objects/shards.ts";
 import { type CandidateStatus, singletonOfGroup } from "../features/singleton/singleton-group.ts";
 import { compareText, type NodeId } from "../kernel/ids.ts";
-import { asInternal, UNHOSTED_GROUP } from "../kernel/internal.ts";
-import { isText } from "../kernel/text.ts";
+import { asInternal, UNHOSTED_GROUP } from "../kernel/internal-symbols.ts";
+import { isText } from "../kernel/validation/text.ts";
 import {
   askNodes,
   type Coverage,

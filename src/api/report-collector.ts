@@ -1,5 +1,5 @@
-import { type Clock, monotonicNow, waitAtMost } from "../kernel/clock.ts";
 import type { NodeId } from "../kernel/ids.ts";
+import { type Clock, monotonicNow, waitAtMost } from "../kernel/time/clock.ts";
 
 /** One round asks at most this many nodes, those with the oldest reports. A larger cluster's figures are refreshed in turns. */
 export const MAX_ASKED_NODES = 100;

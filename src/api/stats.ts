@@ -2,10 +2,10 @@ import type { ObjectStats } from "../features/objects/counts.ts";
 import type { Objects } from "../features/objects/objects.ts";
 import type { Services } from "../features/services/services.ts";
 import type { ServiceStats } from "../features/services/types.ts";
-import type { NodeParts } from "../node/parts.ts";
+import type { NodeParts } from "../node/assemble-node.ts";
 import { type LeaseStats, NO_LEASES } from "../node/strict/stats.ts";
-import type { MessageCounts } from "../runtime/counts.ts";
-import type { CallStats } from "../runtime/metrics.ts";
+import type { MessageCounts } from "../runtime/telemetry/counts.ts";
+import type { CallStats } from "../runtime/telemetry/metrics.ts";
 import type { DropCause } from "../wire/frame-gate.ts";
 
 /** A node's counters (since its start) and current sizes. It is plain data that can be sent, printed and compared. */

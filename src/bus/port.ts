@@ -1,5 +1,5 @@
-import type { Clock } from "../kernel/clock.ts";
 import type { Random } from "../kernel/random.ts";
+import type { Clock } from "../kernel/time/clock.ts";
 
 /**
  * Carries frames between nodes, with only the guarantees of core NATS: at-most-once delivery, in order between any two

@@ -1,4 +1,4 @@
-import { getOrCreate } from "../kernel/get-or-create.ts";
+import { getOrCreate } from "../kernel/collections/get-or-create.ts";
 
 /**
  * Maximum number of subjects in the match cache, which makes a message cost one lookup however many wildcards there are. Every

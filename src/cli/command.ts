@@ -1,5 +1,5 @@
 import type { Command } from "commander";
-import { InvalidArgumentError } from "../kernel/errors.ts";
+import { InvalidArgumentError } from "../kernel/errors/errors.ts";
 import type { CommandContext, CommonFlags, RunOptions } from "./run-in-cluster.ts";
 
 export type { CommandContext as Visit, CommonFlags } from "./run-in-cluster.ts";

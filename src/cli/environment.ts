@@ -2,10 +2,10 @@ import { z } from "zod";
 import { type ClusterVariables, MAX_SERVERS, readClusterVariables } from "../api/inside.ts";
 import { LEASE_VARIABLES, type LeaseVariables, readLeaseVariables } from "../api/lease-variables.ts";
 import { readRedisAddress } from "../drivers/redis/client/address.ts";
-import { InvalidArgumentError, invalidSetting } from "../kernel/errors.ts";
+import { parseVariables, wholeNumber } from "../kernel/environment/parse-variables.ts";
+import { type EnvVariables, readVariable } from "../kernel/environment/variables.ts";
+import { InvalidArgumentError, invalidSetting } from "../kernel/errors/errors.ts";
 import { checkNodeName } from "../kernel/ids.ts";
-import { parseVariables, wholeNumber } from "../kernel/parse-variables.ts";
-import { type EnvVariables, readVariable } from "../kernel/variables.ts";
 import { CommandError, EXIT } from "./exit-codes.ts";
 
 /** The validated configuration of the CLI and the service, read from environment variables. */

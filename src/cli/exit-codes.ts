@@ -16,8 +16,8 @@ import {
   RollcallError,
   TimeoutError,
   UnauthorizedError,
-} from "../kernel/errors.ts";
-import { definedIn } from "../kernel/refusal.ts";
+} from "../kernel/errors/errors.ts";
+import { definedIn } from "../kernel/errors/refusal.ts";
 import { formatJson } from "./format-values.ts";
 
 /** The exit codes of `rollcall`. They are documented in docs/cli.md, and scripts depend on them. */

@@ -1,5 +1,5 @@
-import { monotonicNow } from "../kernel/clock.ts";
-import { realClock } from "../kernel/real-clock.ts";
+import { monotonicNow } from "../kernel/time/clock.ts";
+import { realClock } from "../kernel/time/real-clock.ts";
 import { exitCodeOfSignal } from "./exit-codes.ts";
 
 /** Signals that ask a program to terminate, as opposed to those caused by its own faults. */

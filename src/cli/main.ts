@@ -3,7 +3,7 @@
  * Entry point of the `rollcall` command. The CLI is imported dynamically, because its packages are optional dependencies of the
  * library, and a missing package should produce a readable message.
  */
-import { realClock } from "../kernel/real-clock.ts";
+import { realClock } from "../kernel/time/real-clock.ts";
 import { StandardStreams } from "./standard-streams.ts";
 
 const FORCE_EXIT_MS = 2_000;

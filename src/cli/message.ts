@@ -1,5 +1,5 @@
-import { decodeText } from "../kernel/decode-text.ts";
-import { JsonLossError, readJson } from "../kernel/json.ts";
+import { decodeText } from "../kernel/text/decode-text.ts";
+import { JsonLossError, readJson } from "../kernel/text/json.ts";
 import { CommandError, EXIT } from "./exit-codes.ts";
 import { escapeText } from "./format-values.ts";
 

@@ -1,7 +1,7 @@
 import { type Command, Option } from "commander";
 import { groupOf } from "../api/inside.ts";
 import type { CallOptions, ClusterNode, Key, ObjectAddress } from "../index.ts";
-import { TimeoutError } from "../kernel/errors.ts";
+import { TimeoutError } from "../kernel/errors/errors.ts";
 import { CommandError, describeError, EXIT } from "./exit-codes.ts";
 import { looksLikeJson, parseMessage, parseMeta, readMessage } from "./message.ts";
 

@@ -1,6 +1,6 @@
 import { spawn } from "node:child_process";
 import { fstatSync } from "node:fs";
-import { untilAborted } from "../kernel/clock.ts";
+import { untilAborted } from "../kernel/time/clock.ts";
 import { escapeText, formatJson, jsonDocument } from "./format-values.ts";
 import { written } from "./standard-streams.ts";
 

@@ -1,8 +1,8 @@
 import { readFileSync } from "node:fs";
 import { inspect } from "node:util";
 import { Command, CommanderError } from "commander";
-import { describeValue } from "../kernel/describe.ts";
-import { readVariable } from "../kernel/variables.ts";
+import { readVariable } from "../kernel/environment/variables.ts";
+import { describeValue } from "../kernel/errors/describe-value.ts";
 import { type AddCommand, withClusterFlags } from "./command.ts";
 import { addCall } from "./commands/call.ts";
 import { addCompletion } from "./commands/completion.ts";

@@ -1,8 +1,8 @@
 import { type ProbeAddress, parseTokens, type Service, startService } from "../http.ts";
 import { type ClusterNode, InvalidArgumentError } from "../index.ts";
-import { pause, untilAborted } from "../kernel/clock.ts";
-import { invalidSetting } from "../kernel/errors.ts";
-import { realClock } from "../kernel/real-clock.ts";
+import { invalidSetting } from "../kernel/errors/errors.ts";
+import { pause, untilAborted } from "../kernel/time/clock.ts";
+import { realClock } from "../kernel/time/real-clock.ts";
 import type { CommonFlags } from "./command.ts";
 import { type Environment, readEnvironment } from "./environment.ts";
 import { CommandError, EXIT } from "./exit-codes.ts";

@@ -1,8 +1,8 @@
 import { writeSync } from "node:fs";
 import { Socket } from "node:net";
 import type { Writable } from "node:stream";
-import { waitAtMost } from "../kernel/clock.ts";
-import { realClock } from "../kernel/real-clock.ts";
+import { waitAtMost } from "../kernel/time/clock.ts";
+import { realClock } from "../kernel/time/real-clock.ts";
 import { EXIT } from "./exit-codes.ts";
 import { Interrupts } from "./interrupts.ts";
 

@@ -1,9 +1,9 @@
 import { addAbortSignal } from "node:stream";
 import { EMPTY_INPUT, isEmptyImport, keyOfInput, textOfKey } from "../api/inside.ts";
 import type { Key, States, WaitingOptions } from "../index.ts";
-import { monotonicNow } from "../kernel/clock.ts";
-import { quote } from "../kernel/quote.ts";
-import { realClock } from "../kernel/real-clock.ts";
+import { quote } from "../kernel/errors/quote.ts";
+import { monotonicNow } from "../kernel/time/clock.ts";
+import { realClock } from "../kernel/time/real-clock.ts";
 import { CommandError, EXIT } from "./exit-codes.ts";
 import { escapeText } from "./format-values.ts";
 import { indentJson } from "./indent-json.ts";

@@ -1,8 +1,8 @@
 import { type ChildProcess, spawn } from "node:child_process";
 import { Socket } from "node:net";
 import type { Writable } from "node:stream";
-import { messageOf } from "../kernel/errors.ts";
-import { realClock } from "../kernel/real-clock.ts";
+import { messageOf } from "../kernel/errors/errors.ts";
+import { realClock } from "../kernel/time/real-clock.ts";
 import { EXIT } from "./exit-codes.ts";
 import { Guard, type GuardEffect, type GuardInput } from "./singleton/guard.ts";
 import { signalGroup } from "./singleton/process-group.ts";

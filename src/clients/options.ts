@@ -1,10 +1,10 @@
 import { isIP } from "node:net";
 import type { z } from "zod";
-import { describeValue, HIDDEN } from "../kernel/describe.ts";
-import { InvalidArgumentError, messageOf } from "../kernel/errors.ts";
-import { invalidOption } from "../kernel/options.ts";
-import { withoutPollution } from "../kernel/strict-object.ts";
-import { looseFields } from "../kernel/unknown-fields.ts";
+import { describeValue, HIDDEN } from "../kernel/errors/describe-value.ts";
+import { InvalidArgumentError, messageOf } from "../kernel/errors/errors.ts";
+import { invalidOption } from "../kernel/validation/options.ts";
+import { withoutPollution } from "../kernel/validation/strict-object.ts";
+import { looseFields } from "../kernel/validation/unknown-fields.ts";
 
 /**
  * Validates the options of a bus or store. Throws the first problem as an `InvalidArgumentError` whose path starts with `owner`.

@@ -6,8 +6,8 @@ import type { TableEffect } from "../replication/table-event.ts";
 import type { Clash } from "../resolve/types.ts";
 import { ROUND_TRIPS_TO_TIMEOUT } from "./limits.ts";
 import type { NameMessage } from "./messages.ts";
-import type { NameOperation } from "./name-ops.ts";
-import type { NameTable } from "./name-table.ts";
+import type { NameOperation } from "./table/name-ops.ts";
+import type { NameTable } from "./table/name-table.ts";
 import type { NameAnswer, NameEvent, Notice } from "./types.ts";
 
 /** Effects that the name machine asks the node to carry out. */

@@ -13,7 +13,7 @@ import {
   type Variants,
   value,
 } from "../wire/schema.ts";
-import { MAX_CONTENDERS, supersedes } from "./name-ops.ts";
+import { MAX_CONTENDERS, supersedes } from "./table/name-ops.ts";
 
 const MAX_NODES = 10_000;
 

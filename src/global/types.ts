@@ -1,4 +1,4 @@
-import type { RollcallError } from "../kernel/errors.ts";
+import type { RollcallError } from "../kernel/errors/errors.ts";
 import type { ExitReason } from "../kernel/exit-reason.ts";
 import type { Pid } from "../kernel/ids.ts";
 import type { Contender, Registration, Verdict } from "../resolve/types.ts";

@@ -1,10 +1,10 @@
-import type { ByteBudget } from "../kernel/byte-budget.ts";
-import { flattened } from "../kernel/flattened.ts";
-import { type Gauges, sumOf } from "../kernel/gauges.ts";
+import { flattened } from "../kernel/collections/flattened.ts";
+import { HashTable } from "../kernel/collections/hash-table.ts";
 import { hashNumber } from "../kernel/hash.ts";
-import { HashTable } from "../kernel/hash-table.ts";
 import { makePid, type NodeId } from "../kernel/ids.ts";
-import { exposeMeta, Value } from "../kernel/value.ts";
+import type { ByteBudget } from "../kernel/memory/byte-budget.ts";
+import { type Gauges, sumOf } from "../kernel/telemetry/gauges.ts";
+import { exposeMeta, Value } from "../kernel/values/value.ts";
 import type { Group } from "./group.ts";
 import type { MemberPut } from "./group-ops.ts";
 import type { Member } from "./types.ts";

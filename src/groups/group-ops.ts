@@ -1,4 +1,4 @@
-import { MalformedError } from "../kernel/malformed.ts";
+import { MalformedError } from "../kernel/errors/malformed.ts";
 import type { ProcessExit } from "../replication/process-exit.ts";
 import { type Field, nat, type RecordOf, type Shape, text, type Variants, value } from "../wire/schema.ts";
 

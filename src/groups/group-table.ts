@@ -1,9 +1,9 @@
-import { ByteBudget } from "../kernel/byte-budget.ts";
 import type { ExitReason } from "../kernel/exit-reason.ts";
-import type { Gauges } from "../kernel/gauges.ts";
 import { makePid, type NodeId, nodeOfPid, type Pid, serialOfPid } from "../kernel/ids.ts";
-import { copyString } from "../kernel/text.ts";
-import { Value } from "../kernel/value.ts";
+import { ByteBudget } from "../kernel/memory/byte-budget.ts";
+import type { Gauges } from "../kernel/telemetry/gauges.ts";
+import { copyString } from "../kernel/validation/text.ts";
+import { Value } from "../kernel/values/value.ts";
 import type { SequencedOp } from "../replication/messages.ts";
 import { Entry, MEMBER_BYTES, NodeMemberships } from "./entry.ts";
 import { Group } from "./group.ts";

@@ -1,6 +1,6 @@
-import { type Gauges, sumOf } from "../kernel/gauges.ts";
-import { copyString } from "../kernel/text.ts";
-import { defineMetaGetter, hasPlainMeta } from "../kernel/value.ts";
+import { type Gauges, sumOf } from "../kernel/telemetry/gauges.ts";
+import { copyString } from "../kernel/validation/text.ts";
+import { defineMetaGetter, hasPlainMeta } from "../kernel/values/value.ts";
 import type { Member } from "./types.ts";
 
 /** Maximum members in all cached lists together, unless a single list is larger. A full cache is cleared. */

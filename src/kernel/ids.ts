@@ -1,6 +1,6 @@
-import { readBase36 } from "./base36.ts";
-import { InvalidArgumentError } from "./errors.ts";
+import { InvalidArgumentError } from "./errors/errors.ts";
 import type { Random } from "./random.ts";
+import { readBase36 } from "./text/base36.ts";
 
 declare const brand: unique symbol;
 

@@ -1,4 +1,4 @@
-import type { Clock } from "./clock.ts";
+import type { Clock } from "./time/clock.ts";
 
 /** The simulated OS process that some code runs in. `testing/sandbox` implements it, with the types of higher layers. */
 export interface SimulatedCaller {

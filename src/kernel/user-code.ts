@@ -1,7 +1,7 @@
 import { AsyncLocalStorage, AsyncResource, executionAsyncId } from "node:async_hooks";
-import type { Clock } from "./clock.ts";
-import { InvalidArgumentError } from "./errors.ts";
+import { InvalidArgumentError } from "./errors/errors.ts";
 import { simulation } from "./simulation.ts";
+import type { Clock } from "./time/clock.ts";
 
 /** The symbols under which Node.js keeps `AsyncLocalStorage` values on a resource: up to version 22, and from 24 on. */
 const CONTEXT_SYMBOLS = ["kResourceStore", "context_frame"];

@@ -1,5 +1,5 @@
-import type { Cancel, Clock } from "../kernel/clock.ts";
 import { type BackoffRange, exponentialBackoff, fraction, type Random } from "../kernel/random.ts";
+import type { Cancel, Clock } from "../kernel/time/clock.ts";
 import type { LeaseOpenOptions } from "./port.ts";
 import type { LeaseReply } from "./requests.ts";
 

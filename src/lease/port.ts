@@ -1,5 +1,5 @@
-import type { Clock } from "../kernel/clock.ts";
 import type { Random } from "../kernel/random.ts";
+import type { Clock } from "../kernel/time/clock.ts";
 import type { LeaseReply, LeaseRequest } from "./requests.ts";
 import type { LeaseSettings } from "./settings.ts";
 

@@ -1,4 +1,4 @@
-import { InvalidArgumentError } from "../kernel/errors.ts";
+import { InvalidArgumentError } from "../kernel/errors/errors.ts";
 
 /** Settings that must be the same on all nodes and servers of one store. */
 export interface LeaseSettings {

@@ -1,5 +1,5 @@
-import { ByteBudget } from "../kernel/byte-budget.ts";
-import type { Gauges } from "../kernel/gauges.ts";
+import { ByteBudget } from "../kernel/memory/byte-budget.ts";
+import type { Gauges } from "../kernel/telemetry/gauges.ts";
 import { LogBudgets } from "../replication/log-budgets.ts";
 
 /** Memory limits. Optional, because machine-level simulations omit them. */

@@ -1,5 +1,5 @@
 import { type ClaimMessage, claimMessages } from "../global/messages.ts";
-import { type NamePut, nameOperations } from "../global/name-ops.ts";
+import { type NamePut, nameOperations } from "../global/table/name-ops.ts";
 import { groupOperations, type MemberPut } from "../groups/group-ops.ts";
 
 // Unrolled codecs for the two most frequent log operations and the two messages of each registration. The generic codec loops

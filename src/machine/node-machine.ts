@@ -1,11 +1,11 @@
 import type { NameLimits } from "../global/context.ts";
-import { appended, EMPTY } from "../kernel/appended.ts";
-import type { Now } from "../kernel/clock.ts";
-import { DuplicateNodeError, IncompatibleVersionError } from "../kernel/errors.ts";
+import { appended, EMPTY } from "../kernel/collections/appended.ts";
+import { DuplicateNodeError, IncompatibleVersionError } from "../kernel/errors/errors.ts";
 import type { ExitReason, NodeDownCause } from "../kernel/exit-reason.ts";
-import type { Gauges } from "../kernel/gauges.ts";
-import { HybridClock, type Stamp } from "../kernel/hlc.ts";
 import { type NodeId, nameOfNode, type Pid, serialOfPid } from "../kernel/ids.ts";
+import type { Gauges } from "../kernel/telemetry/gauges.ts";
+import type { Now } from "../kernel/time/clock.ts";
+import { HybridClock, type Stamp } from "../kernel/time/hybrid-logical-clock.ts";
 import { LocalProcesses } from "../monitor/local-processes.ts";
 import { Membership } from "../monitor/membership.ts";
 import type { MembershipEffect, MembershipInput } from "../monitor/membership-types.ts";

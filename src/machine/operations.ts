@@ -1,5 +1,5 @@
-import type { EntryRef } from "../global/name-entry.ts";
-import { nameOperations, type SettledClash, type Successor } from "../global/name-ops.ts";
+import type { EntryRef } from "../global/table/name-entry.ts";
+import { nameOperations, type SettledClash, type Successor } from "../global/table/name-ops.ts";
 import { groupOperations } from "../groups/group-ops.ts";
 import { processExit } from "../replication/process-exit.ts";
 import { type Field, oneOf, type UnionOf } from "../wire/schema.ts";

@@ -1,6 +1,6 @@
-import { type Gauges, sumOf } from "../kernel/gauges.ts";
+import { MalformedError } from "../kernel/errors/malformed.ts";
 import type { NodeId } from "../kernel/ids.ts";
-import { MalformedError } from "../kernel/malformed.ts";
+import { type Gauges, sumOf } from "../kernel/telemetry/gauges.ts";
 import { MAX_SPLIT_MESSAGE_BYTES, PIECE_OVERHEAD_BYTES, type Piece } from "../wire/pieces.ts";
 import { type ClusterMessage, clusterMessages } from "./protocol.ts";
 

@@ -1,9 +1,9 @@
 import type { NameMessage } from "../global/messages.ts";
-import type { Now } from "../kernel/clock.ts";
-import { invariant } from "../kernel/errors.ts";
+import { invariant } from "../kernel/errors/errors.ts";
 import type { ExitReason } from "../kernel/exit-reason.ts";
-import type { Gauges } from "../kernel/gauges.ts";
 import { type NodeId, type Pid, serialOfPid } from "../kernel/ids.ts";
+import type { Gauges } from "../kernel/telemetry/gauges.ts";
+import type { Now } from "../kernel/time/clock.ts";
 import { Fetcher } from "../replication/fetcher.ts";
 import type { ReplicationMessage } from "../replication/messages.ts";
 import type { Operation } from "./operations.ts";

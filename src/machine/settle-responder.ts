@@ -1,5 +1,5 @@
 import type { NodeId } from "../kernel/ids.ts";
-import { MAX_RETRY_MS } from "../kernel/retry-delay.ts";
+import { MAX_RETRY_MS } from "../kernel/time/retry-delay.ts";
 import type { TableMessage } from "./protocol.ts";
 
 type SettleAsk = Extract<TableMessage, { kind: "settleAsk" }>;

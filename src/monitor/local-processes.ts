@@ -1,6 +1,6 @@
-import { evictOldest } from "../kernel/evict-oldest.ts";
+import { evictOldest } from "../kernel/collections/evict-oldest.ts";
+import { HashTable } from "../kernel/collections/hash-table.ts";
 import type { ExitReason } from "../kernel/exit-reason.ts";
-import { HashTable } from "../kernel/hash-table.ts";
 import { isPidOnNode, type NodeId, type Pid, serialOfPid } from "../kernel/ids.ts";
 import { MAX_EXIT_REASONS } from "./limits.ts";
 

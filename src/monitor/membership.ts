@@ -1,8 +1,8 @@
-import type { Now } from "../kernel/clock.ts";
-import { invariant } from "../kernel/errors.ts";
+import { invariant } from "../kernel/errors/errors.ts";
 import type { NodeDownCause } from "../kernel/exit-reason.ts";
 import { hashText } from "../kernel/hash.ts";
 import { type NodeId, nameOfNode } from "../kernel/ids.ts";
+import type { Now } from "../kernel/time/clock.ts";
 import { Admission } from "./admission.ts";
 import { FailureDetector } from "./detector.ts";
 import { Discovery } from "./discovery.ts";

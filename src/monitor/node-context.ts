@@ -1,5 +1,5 @@
-import type { Stamp } from "../kernel/hlc.ts";
 import type { NodeId, Pid } from "../kernel/ids.ts";
+import type { Stamp } from "../kernel/time/hybrid-logical-clock.ts";
 
 /** Node-level queries for the state machines inside a node. Created once by `NodeMachine` and shared. */
 export interface NodeContext {

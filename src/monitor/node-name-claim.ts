@@ -1,5 +1,5 @@
-import type { Now } from "../kernel/clock.ts";
 import type { NodeId } from "../kernel/ids.ts";
+import type { Now } from "../kernel/time/clock.ts";
 import { MAX_CLOCK_STEP_MS, NAME_PROBE_EVERY_MS } from "./limits.ts";
 import { ObservedClock } from "./observed-clock.ts";
 import type { DetectionTimes } from "./settings.ts";

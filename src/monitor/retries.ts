@@ -1,5 +1,5 @@
 import type { NodeId } from "../kernel/ids.ts";
-import { retryDelayMs } from "../kernel/retry-delay.ts";
+import { retryDelayMs } from "../kernel/time/retry-delay.ts";
 import type { NodeContext } from "./node-context.ts";
 
 /** A request that is resent until it is answered. */

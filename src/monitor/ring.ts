@@ -1,5 +1,5 @@
+import { lowerBound } from "../kernel/collections/lower-bound.ts";
 import type { NodeId } from "../kernel/ids.ts";
-import { lowerBound } from "../kernel/lower-bound.ts";
 import type { Peer } from "./peer.ts";
 
 /** The peers in a ring sorted by id. Each node probes its successor, so every node is probed by another. */

@@ -1,4 +1,4 @@
-import { evictOldest } from "../kernel/evict-oldest.ts";
+import { evictOldest } from "../kernel/collections/evict-oldest.ts";
 import { hashText } from "../kernel/hash.ts";
 import {
   MAX_QUEUED_SILENCE_MS,

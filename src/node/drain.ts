@@ -1,6 +1,6 @@
-import { monotonicNow, waitAtMost } from "../kernel/clock.ts";
-import { Deadline } from "../runtime/deadlines.ts";
-import type { NodeParts } from "./parts.ts";
+import { monotonicNow, waitAtMost } from "../kernel/time/clock.ts";
+import { Deadline } from "../runtime/scheduling/deadlines.ts";
+import type { NodeParts } from "./assemble-node.ts";
 import type { Shell } from "./shell.ts";
 
 /** How often a drain polls whether the work is done, in milliseconds. */

@@ -1,17 +1,17 @@
 import type { BusConnection } from "../bus/port.ts";
-import type { RollcallError } from "../kernel/errors.ts";
+import type { RollcallError } from "../kernel/errors/errors.ts";
 import type { NodeId } from "../kernel/ids.ts";
 import type { ClusterMessage } from "../machine/protocol.ts";
 import type { NodeEffect } from "../machine/types.ts";
 import type { NodeEvent } from "../monitor/types.ts";
-import type { EventStreams } from "../runtime/event-streams.ts";
+import type { EventStreams } from "../runtime/watches/event-streams.ts";
 import { STATE } from "../wire/frame.ts";
 import type { Messages } from "../wire/schema.ts";
+import type { ServerCheck } from "./connectivity/server-check.ts";
 import type { NodeCore } from "./core.ts";
-import type { Inbox } from "./inbox.ts";
+import type { Inbox } from "./messaging/inbox.ts";
 import type { MonitorHandles } from "./monitor-handles.ts";
-import type { Scopes } from "./scopes.ts";
-import type { ServerCheck } from "./server-check.ts";
+import type { Scopes } from "./scopes/scopes.ts";
 import type { Leases } from "./strict/leases.ts";
 
 interface EffectsOptions {

@@ -1,7 +1,7 @@
-import { type Gauges, sumOf } from "../kernel/gauges.ts";
-import { EventStream } from "../runtime/event-stream.ts";
-import type { WatchQuota } from "../runtime/event-streams.ts";
-import type { NodeParts } from "./parts.ts";
+import { type Gauges, sumOf } from "../kernel/telemetry/gauges.ts";
+import { EventStream } from "../runtime/watches/event-stream.ts";
+import type { WatchQuota } from "../runtime/watches/event-streams.ts";
+import type { NodeParts } from "./assemble-node.ts";
 
 /** Reads the gauges of a node. Parts that are made later, such as topics and object types, expose their own. */
 export function readNodeGauges({ core, inbox, leases, monitors, scopes }: NodeParts, gauges: Gauges): void {

@@ -1,7 +1,7 @@
-import { ByteBudget, MemoryLimit } from "../kernel/byte-budget.ts";
-import type { Clock } from "../kernel/clock.ts";
-import { MemoryGauge, type MemorySource } from "../kernel/memory-gauge.ts";
-import { WatchBudget } from "../runtime/watch-budget.ts";
+import { ByteBudget, MemoryLimit } from "../kernel/memory/byte-budget.ts";
+import { MemoryGauge, type MemorySource } from "../kernel/memory/memory-gauge.ts";
+import type { Clock } from "../kernel/time/clock.ts";
+import { WatchBudget } from "../runtime/watches/watch-budget.ts";
 import type { Limits, NodeSettings } from "./options.ts";
 
 /** The limits of a node whose defaults apply only when memory is short. */

@@ -1,20 +1,20 @@
 import { getHeapStatistics } from "node:v8";
 import { z } from "zod";
 import type { Bus } from "../bus/port.ts";
-import { MAX_TIMER_MS } from "../kernel/clock.ts";
 import {
   type BusClosedError,
   InvalidArgumentError,
   invalidSetting,
   type LimitExceededError,
-} from "../kernel/errors.ts";
+} from "../kernel/errors/errors.ts";
 import { checkNodeName } from "../kernel/ids.ts";
-import { type Logger, warningsToStderr } from "../kernel/logger.ts";
-import { invalidOption, type OptionRules } from "../kernel/options.ts";
-import { strictObject, withoutPollution } from "../kernel/strict-object.ts";
-import type { Telemetry } from "../kernel/telemetry.ts";
-import { isText, MAX_NAME_BYTES } from "../kernel/text.ts";
-import { isRecord } from "../kernel/unknown-fields.ts";
+import { type Logger, warningsToStderr } from "../kernel/logging/logger.ts";
+import type { Telemetry } from "../kernel/telemetry/telemetry.ts";
+import { MAX_TIMER_MS } from "../kernel/time/clock.ts";
+import { invalidOption, type OptionRules } from "../kernel/validation/options.ts";
+import { strictObject, withoutPollution } from "../kernel/validation/strict-object.ts";
+import { isText, MAX_NAME_BYTES } from "../kernel/validation/text.ts";
+import { isRecord } from "../kernel/validation/unknown-fields.ts";
 import { MAX_COMMANDS, MAX_SERVERS } from "../lease/limits.ts";
 import type { LeaseStore } from "../lease/port.ts";
 import { leaseTimes } from "../lease/settings.ts";
@@ -24,7 +24,7 @@ import { DEFAULT_TIMES } from "../monitor/settings.ts";
 import { LOG_BYTES } from "../replication/limits.ts";
 import { keepOldest } from "../resolve/resolvers.ts";
 import type { Resolver } from "../resolve/types.ts";
-import { isAbortSignal } from "../runtime/option-checks.ts";
+import { isAbortSignal } from "../runtime/waiting/wait-options.ts";
 
 /** The reason why a valid message could not be sent. */
 export type Refusal = LimitExceededError | BusClosedError;

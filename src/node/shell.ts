@@ -1,32 +1,32 @@
 import type { BusConnection, BusRefusal, BusStatus, PingServers } from "../bus/port.ts";
-import { monotonicNow } from "../kernel/clock.ts";
 import {
   BusClosedError,
   DuplicateNodeError,
   type RollcallError,
   TimeoutError,
   UnauthorizedError,
-} from "../kernel/errors.ts";
+} from "../kernel/errors/errors.ts";
 import type { ExitReason } from "../kernel/exit-reason.ts";
-import { announce, exposeGauges } from "../kernel/gauges.ts";
 import { isNodeId, type NodeId, nameOfNode, type Pid } from "../kernel/ids.ts";
+import { announce, exposeGauges } from "../kernel/telemetry/gauges.ts";
+import { monotonicNow } from "../kernel/time/clock.ts";
 import { clusterMessages } from "../machine/protocol.ts";
 import { DEFAULT_SCOPE } from "../machine/scope-set.ts";
-import { Deadline } from "../runtime/deadlines.ts";
 import { NodeNameClaimer } from "../runtime/node-name-claimer.ts";
-import type { LocalProcess } from "../runtime/process.ts";
-import { ReconnectWait } from "../runtime/reconnect-wait.ts";
-import { type Deferred, deferred, Wait, type WaitOptions } from "../runtime/waits.ts";
+import type { LocalProcess } from "../runtime/processes/process.ts";
+import { Deadline } from "../runtime/scheduling/deadlines.ts";
+import { ReconnectWait } from "../runtime/waiting/reconnect-wait.ts";
+import { type Deferred, deferred, Wait, type WaitOptions } from "../runtime/waiting/waits.ts";
 import { STATE } from "../wire/frame.ts";
 import type { AdmittedFrame } from "../wire/frame-gate.ts";
 import { checkMaxPayload } from "../wire/payload-limit.ts";
 import { Subjects } from "../wire/subjects.ts";
+import { assembleNode, type NodeDependencies, type NodeParts } from "./assemble-node.ts";
+import { SubscriberCheck, type Subscribers } from "./connectivity/subscriber-check.ts";
+import { pingWitnesses } from "./connectivity/witnesses.ts";
 import { readNodeGauges } from "./gauges.ts";
-import { assembleNode, type NodeDependencies, type NodeParts } from "./parts.ts";
-import { ReadThrottle } from "./read-throttle.ts";
-import { SubscriberCheck, type Subscribers } from "./subscriber-check.ts";
+import { ReadThrottle } from "./messaging/read-throttle.ts";
 import type { NodeClosed } from "./types.ts";
-import { pingWitnesses } from "./witnesses.ts";
 
 type Phase = "claiming" | "joining" | "running" | "draining" | "stopping" | "stopped";
 

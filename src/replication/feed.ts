@@ -1,6 +1,6 @@
-import type { ByteBudget } from "../kernel/byte-budget.ts";
-import type { Gauges } from "../kernel/gauges.ts";
 import type { NodeId } from "../kernel/ids.ts";
+import type { ByteBudget } from "../kernel/memory/byte-budget.ts";
+import type { Gauges } from "../kernel/telemetry/gauges.ts";
 import type { Fetchable, Fetcher } from "./fetcher.ts";
 import { MAX_BUFFERED_OPERATIONS, MESSAGES_PER_REPLY, SMALL_GAP_OPERATIONS } from "./limits.ts";
 import type { SequencedOp, SnapshotChunk } from "./messages.ts";

@@ -1,5 +1,5 @@
 import type { NodeId } from "../kernel/ids.ts";
-import { retryDelayMs } from "../kernel/retry-delay.ts";
+import { retryDelayMs } from "../kernel/time/retry-delay.ts";
 import {
   ASSUMED_ROUND_TRIP_MS,
   BYTES_PER_MESSAGE,

@@ -1,5 +1,5 @@
-import { ByteBudget } from "../kernel/byte-budget.ts";
-import { EvictingBudget } from "../kernel/evicting-budget.ts";
+import { ByteBudget } from "../kernel/memory/byte-budget.ts";
+import { EvictingBudget } from "../kernel/memory/evicting-budget.ts";
 import { LOG_BYTES } from "./limits.ts";
 
 /** Memory budgets for logs, shared by all scopes of a node. */

@@ -1,4 +1,4 @@
-import { MalformedError } from "../kernel/malformed.ts";
+import { MalformedError } from "../kernel/errors/malformed.ts";
 import { type Field, flag, list, nat, text, type Variants } from "../wire/schema.ts";
 import { OPERATIONS_PER_MESSAGE } from "./limits.ts";
 

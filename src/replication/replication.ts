@@ -1,6 +1,6 @@
-import type { Gauges } from "../kernel/gauges.ts";
+import { NumberedLog } from "../kernel/collections/numbered-log.ts";
 import type { NodeId } from "../kernel/ids.ts";
-import { NumberedLog } from "../kernel/numbered-log.ts";
+import type { Gauges } from "../kernel/telemetry/gauges.ts";
 import { Feed, type FeedPort } from "./feed.ts";
 import type { Fetcher } from "./fetcher.ts";
 import { BYTES_PER_MESSAGE, LOG_SIZES, type LogSizes, MESSAGES_PER_REPLY } from "./limits.ts";

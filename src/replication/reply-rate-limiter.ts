@@ -1,5 +1,5 @@
 import type { NodeId } from "../kernel/ids.ts";
-import { MIN_RETRY_MS } from "../kernel/retry-delay.ts";
+import { MIN_RETRY_MS } from "../kernel/time/retry-delay.ts";
 import { REPLIES_PER_RETRY } from "./limits.ts";
 
 interface Window {

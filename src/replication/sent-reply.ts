@@ -1,4 +1,4 @@
-import { retryDelayMs } from "../kernel/retry-delay.ts";
+import { retryDelayMs } from "../kernel/time/retry-delay.ts";
 import { MAX_TRANSFER_DOUBLINGS, MESSAGE_TRANSFER_MS, SLOW_LINK_BYTES_PER_MS } from "./limits.ts";
 
 /**

@@ -1,15 +1,15 @@
-import { type Clock, monotonicNow } from "../kernel/clock.ts";
-import { InvariantError, LimitExceededError } from "../kernel/errors.ts";
-import type { Gauges } from "../kernel/gauges.ts";
+import { InvariantError, LimitExceededError } from "../kernel/errors/errors.ts";
 import type { NodeId } from "../kernel/ids.ts";
-import { Value } from "../kernel/value.ts";
+import type { Gauges } from "../kernel/telemetry/gauges.ts";
+import { type Clock, monotonicNow } from "../kernel/time/clock.ts";
+import { Value } from "../kernel/values/value.ts";
 import type { Answer, NodeEffect, NodeInput, NodeMachinePort, RequestId } from "../machine/types.ts";
 import type { Registration } from "../resolve/types.ts";
-import type { LimitErrorCache } from "./limit-error-cache.ts";
-import { MissedDeadlines } from "./missed-deadlines.ts";
-import type { Pump } from "./pump.ts";
-import { type Queueable, REQUEST_WEIGHT, type RequestQueue } from "./request-queue.ts";
-import { WAIT_BYTES, Wait, type WaitOptions, type Waits } from "./waits.ts";
+import type { Pump } from "./machine-driver.ts";
+import type { LimitErrorCache } from "./overload/limit-error-cache.ts";
+import { MissedDeadlines } from "./overload/missed-deadlines.ts";
+import { type Queueable, REQUEST_WEIGHT, type RequestQueue } from "./overload/request-queue.ts";
+import { WAIT_BYTES, Wait, type WaitOptions, type Waits } from "./waiting/waits.ts";
 
 /** Any answer except an error, which rejects the request instead. */
 type SuccessAnswer = Exclude<Answer, { kind: "error" }>;

@@ -1,13 +1,13 @@
-import type { Clock } from "../kernel/clock.ts";
-import { DuplicateNodeError } from "../kernel/errors.ts";
+import { DuplicateNodeError } from "../kernel/errors/errors.ts";
+import type { Clock } from "../kernel/time/clock.ts";
 import {
   NodeNameClaim,
   type NodeNameClaimEffect,
   type NodeNameClaimInput,
 } from "../monitor/node-name-claim.ts";
 import type { DetectionTimes } from "../monitor/settings.ts";
-import { Pump } from "./pump.ts";
-import { deferred } from "./waits.ts";
+import { Pump } from "./machine-driver.ts";
+import { deferred } from "./waiting/waits.ts";
 
 interface NodeNameClaimerOptions {
   readonly clock: Clock;

@@ -1,4 +1,4 @@
-import { InvalidArgumentError } from "../kernel/errors.ts";
+import { InvalidArgumentError } from "../kernel/errors/errors.ts";
 
 /** @throws InvalidArgumentError unless the value is a finite number of milliseconds, and at least `min` */
 export function checkMs(path: string, value: number, min = 0): number {

@@ -1,4 +1,4 @@
-import { messageOf, RollcallError } from "../kernel/errors.ts";
+import { messageOf, RollcallError } from "../kernel/errors/errors.ts";
 
 /** How many log lines the message of a failure includes. */
 const LOG_TAIL_LINES = 40;

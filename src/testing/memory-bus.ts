@@ -1,8 +1,8 @@
 import type { Bus, BusConnection, BusConnectOptions } from "../bus/port.ts";
 import { SubscriberIndex } from "../bus/subscriber-index.ts";
-import type { Clock } from "../kernel/clock.ts";
-import { InvalidArgumentError } from "../kernel/errors.ts";
+import { InvalidArgumentError } from "../kernel/errors/errors.ts";
 import type { Random } from "../kernel/random.ts";
+import type { Clock } from "../kernel/time/clock.ts";
 import { MemoryConnection, type MemorySubscription, type Transport } from "./memory-bus/connection.ts";
 import { type DelayRange, type LinkSettings, MemoryLink } from "./memory-bus/link.ts";
 import { once } from "./memory-bus/once.ts";

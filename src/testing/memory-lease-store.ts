@@ -1,5 +1,5 @@
-import type { Clock } from "../kernel/clock.ts";
 import { fraction, type Random } from "../kernel/random.ts";
+import type { Clock } from "../kernel/time/clock.ts";
 import { MemoryLeaseServer } from "../lease/memory/server.ts";
 import type { LeaseLinks, LeaseOpenOptions, LeaseStore } from "../lease/port.ts";
 import type { LeaseReply, LeaseRequest } from "../lease/requests.ts";

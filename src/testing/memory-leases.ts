@@ -1,10 +1,10 @@
-import type { Clock } from "../kernel/clock.ts";
-import { InvalidArgumentError } from "../kernel/errors.ts";
+import { InvalidArgumentError } from "../kernel/errors/errors.ts";
 import { checkNodeId, type NodeId, nameOfNode } from "../kernel/ids.ts";
-import { checkKeys, checkWholeNumber } from "../kernel/options.ts";
 import type { Random } from "../kernel/random.ts";
-import { realClock } from "../kernel/real-clock.ts";
 import { SystemRandom } from "../kernel/system-random.ts";
+import type { Clock } from "../kernel/time/clock.ts";
+import { realClock } from "../kernel/time/real-clock.ts";
+import { checkKeys, checkWholeNumber } from "../kernel/validation/options.ts";
 import { MAX_SERVERS } from "../lease/limits.ts";
 import type { LeaseLinks, LeaseOpenOptions, LeaseStore } from "../lease/port.ts";
 import { DEFAULT_LEASE_SETTINGS, type LeaseSettings, leaseTimes } from "../lease/settings.ts";

@@ -1,7 +1,7 @@
 import type { KeyPage, KeyQuery, ObjectId, ObjectRecord, ObjectStore } from "../features/objects/store.ts";
 import { memoryObjects } from "../features/objects/stores/memory.ts";
-import { type Clock, pause } from "../kernel/clock.ts";
 import { fraction, type Random } from "../kernel/random.ts";
+import { type Clock, pause } from "../kernel/time/clock.ts";
 
 /** The minimum and maximum latency of the store, in milliseconds. */
 const DELAY_MS = [0.2, 5] as const;

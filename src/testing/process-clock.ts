@@ -1,4 +1,4 @@
-import type { Cancel, Clock, IdleUntil, Now } from "../kernel/clock.ts";
+import type { Cancel, Clock, IdleUntil, Now } from "../kernel/time/clock.ts";
 import { SkewedClock } from "./skewed-clock.ts";
 
 interface Timer {

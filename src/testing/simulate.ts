@@ -1,5 +1,5 @@
-import { InvalidArgumentError } from "../kernel/errors.ts";
-import { checkKeys, checkWholeNumber } from "../kernel/options.ts";
+import { InvalidArgumentError } from "../kernel/errors/errors.ts";
+import { checkKeys, checkWholeNumber } from "../kernel/validation/options.ts";
 import { parseOptions } from "../node/options.ts";
 import { checkMs } from "./arguments.ts";
 import { SimulationFailedError, type SimulationLine } from "./failure.ts";

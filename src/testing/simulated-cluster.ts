@@ -1,6 +1,6 @@
 import type { ClusterNode } from "../api/cluster-node.ts";
 import { launch } from "../api/launch.ts";
-import type { Logger } from "../kernel/logger.ts";
+import type { Logger } from "../kernel/logging/logger.ts";
 import { fraction, type Random, SeededRandom } from "../kernel/random.ts";
 import { type NodeOptions, parseOptions } from "../node/options.ts";
 import { keepOldest, WRAPPED } from "../resolve/resolvers.ts";

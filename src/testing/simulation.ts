@@ -1,7 +1,7 @@
 import type { ClusterNode } from "../api/cluster-node.ts";
-import { pause } from "../kernel/clock.ts";
-import { BusClosedError, InvalidArgumentError, TimeoutError } from "../kernel/errors.ts";
+import { BusClosedError, InvalidArgumentError, TimeoutError } from "../kernel/errors/errors.ts";
 import { fraction, type Random } from "../kernel/random.ts";
+import { pause } from "../kernel/time/clock.ts";
 import type { NodeOptions } from "../node/options.ts";
 import { checkMs } from "./arguments.ts";
 import type { MemoryLeaseStore } from "./memory-leases.ts";

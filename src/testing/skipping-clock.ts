@@ -1,5 +1,5 @@
-import type { Cancel, Clock, IdleUntil, Now } from "../kernel/clock.ts";
-import { TaskSchedule } from "../kernel/task-schedule.ts";
+import type { Cancel, Clock, IdleUntil, Now } from "../kernel/time/clock.ts";
+import { TaskSchedule } from "../kernel/time/task-schedule.ts";
 import { VirtualClock } from "./virtual-clock.ts";
 
 /** Marks the timers of background clocks. */

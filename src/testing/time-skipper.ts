@@ -1,8 +1,8 @@
 import type { ClusterNode } from "../api/cluster-node.ts";
 import { partsOf } from "../api/running-node.ts";
-import { SEARCH_INTERVAL_MS, type SearchHints } from "../features/objects/host/search-hints.ts";
-import type { Cancel, Clock } from "../kernel/clock.ts";
-import { TaskSchedule } from "../kernel/task-schedule.ts";
+import { SEARCH_INTERVAL_MS, type SearchHints } from "../features/objects/host/alarms/search-hints.ts";
+import type { Cancel, Clock } from "../kernel/time/clock.ts";
+import { TaskSchedule } from "../kernel/time/task-schedule.ts";
 import type { NodeSettings } from "../node/options.ts";
 import { SkippingClock } from "./skipping-clock.ts";
 

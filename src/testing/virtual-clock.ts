@@ -1,6 +1,6 @@
-import type { Cancel, Clock, Now } from "../kernel/clock.ts";
-import { invariant } from "../kernel/errors.ts";
-import { TaskSchedule } from "../kernel/task-schedule.ts";
+import { invariant } from "../kernel/errors/errors.ts";
+import type { Cancel, Clock, Now } from "../kernel/time/clock.ts";
+import { TaskSchedule } from "../kernel/time/task-schedule.ts";
 
 /** More callbacks than this in one turn indicate an infinite loop. */
 const TURN_LIMIT = 1_000_000;

@@ -1,6 +1,6 @@
-import { type Cancel, type Clock, monotonicNow } from "../kernel/clock.ts";
 import type { NodeId } from "../kernel/ids.ts";
-import { retryDelayMs } from "../kernel/retry-delay.ts";
+import { type Cancel, type Clock, monotonicNow } from "../kernel/time/clock.ts";
+import { retryDelayMs } from "../kernel/time/retry-delay.ts";
 import type { FlushWindow } from "./flush-window.ts";
 import type { OutgoingFrame } from "./outgoing-frame.ts";
 import { PeerQueue, type QueuedFrame } from "./peer-queue.ts";

@@ -1,5 +1,5 @@
 import type { BusConnection } from "../bus/port.ts";
-import { backgroundOf, type Cancel, type Clock, monotonicNow } from "../kernel/clock.ts";
+import { backgroundOf, type Cancel, type Clock, monotonicNow } from "../kernel/time/clock.ts";
 import type { OutgoingFrame } from "./outgoing-frame.ts";
 import { SendWindow, type WindowSettings } from "./send-window.ts";
 

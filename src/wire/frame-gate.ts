@@ -1,5 +1,5 @@
-import { isStamp, type Stamp } from "../kernel/hlc.ts";
 import { isNodeId, type NodeId, nameOfNode } from "../kernel/ids.ts";
+import { isStamp, type Stamp } from "../kernel/time/hybrid-logical-clock.ts";
 import {
   type FrameSigner,
   isOfCluster,

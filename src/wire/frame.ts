@@ -1,12 +1,12 @@
 // The global `Buffer` is a getter, which each use would call.
 import { Buffer } from "node:buffer";
 import { createHmac, createSecretKey, type KeyObject, timingSafeEqual } from "node:crypto";
-import { appended } from "../kernel/appended.ts";
-import { secretVariants } from "../kernel/bom-and-newline.ts";
-import type { Stamp } from "../kernel/hlc.ts";
+import { appended } from "../kernel/collections/appended.ts";
 import type { NodeId } from "../kernel/ids.ts";
-import { asPlain } from "../kernel/msgpack.ts";
-import { readRecentText } from "../kernel/recent-text.ts";
+import { secretVariants } from "../kernel/text/bom-and-newline.ts";
+import type { Stamp } from "../kernel/time/hybrid-logical-clock.ts";
+import { readRecentText } from "../kernel/values/decoded-text-cache.ts";
+import { asPlain } from "../kernel/values/msgpack.ts";
 
 // The layout of a frame, by byte offset:
 //

@@ -1,5 +1,5 @@
 import type { BusConnection } from "../bus/port.ts";
-import { LimitExceededError } from "../kernel/errors.ts";
+import { LimitExceededError } from "../kernel/errors/errors.ts";
 import type { NodeId } from "../kernel/ids.ts";
 import type { FlowControl } from "./flow-control.ts";
 import type { PeerQueue } from "./peer-queue.ts";

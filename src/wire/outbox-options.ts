@@ -1,7 +1,7 @@
 import type { BusConnection } from "../bus/port.ts";
-import type { LimitExceededError } from "../kernel/errors.ts";
-import type { Stamp } from "../kernel/hlc.ts";
+import type { LimitExceededError } from "../kernel/errors/errors.ts";
 import type { NodeId } from "../kernel/ids.ts";
+import type { Stamp } from "../kernel/time/hybrid-logical-clock.ts";
 import type { FlowOptions } from "./flow-control.ts";
 import type { FrameWriter } from "./frame.ts";
 import type { Subjects } from "./subjects.ts";

@@ -1,7 +1,7 @@
-import { appended } from "../kernel/appended.ts";
-import type { LimitExceededError } from "../kernel/errors.ts";
-import { type Gauges, sumOf } from "../kernel/gauges.ts";
+import { appended } from "../kernel/collections/appended.ts";
+import type { LimitExceededError } from "../kernel/errors/errors.ts";
 import type { NodeId } from "../kernel/ids.ts";
+import { type Gauges, sumOf } from "../kernel/telemetry/gauges.ts";
 import { FlowControl } from "./flow-control.ts";
 import { FlushWindow } from "./flush-window.ts";
 import { FLOW, MAX_FRAME_BYTES, OVERHEAD_BYTES, STATE, type Stream, USER } from "./frame.ts";

@@ -1,4 +1,4 @@
-import { appended } from "../kernel/appended.ts";
+import { appended } from "../kernel/collections/appended.ts";
 import type { NodeId } from "../kernel/ids.ts";
 import {
   isState,

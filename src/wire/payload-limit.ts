@@ -1,4 +1,4 @@
-import { BusClosedError, LimitExceededError } from "../kernel/errors.ts";
+import { BusClosedError, LimitExceededError } from "../kernel/errors/errors.ts";
 
 /** The smallest usable `max_payload`. It fits a short group message with the longest possible group, scope and node names. */
 const MIN_PAYLOAD_BYTES = 2_048;

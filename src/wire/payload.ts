@@ -1,6 +1,6 @@
-import { Value } from "../kernel/value.ts";
-import { copyBytes, isBuffer, isBytes, viewBytes } from "../kernel/value-bytes.ts";
-import { readText } from "../kernel/value-text.ts";
+import { Value } from "../kernel/values/value.ts";
+import { copyBytes, isBuffer, isBytes, viewBytes } from "../kernel/values/value-bytes.ts";
+import { readText } from "../kernel/values/value-text.ts";
 
 /** A message, decoded as far as all its receivers can share it. */
 export interface Payload {

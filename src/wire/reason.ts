@@ -1,8 +1,8 @@
-import { messageOf } from "../kernel/errors.ts";
+import { messageOf } from "../kernel/errors/errors.ts";
+import { MalformedError } from "../kernel/errors/malformed.ts";
+import { quote } from "../kernel/errors/quote.ts";
 import type { ExitReason, NodeDownCause } from "../kernel/exit-reason.ts";
-import { MalformedError } from "../kernel/malformed.ts";
-import { quote } from "../kernel/quote.ts";
-import { Value } from "../kernel/value.ts";
+import { Value } from "../kernel/values/value.ts";
 import { bytes, causeIn, type Field, nodeId, oneOf, optional, pid, text, tuple } from "./schema.ts";
 
 /** Maximum length of a transmitted error message, in UTF-16 code units of up to three bytes each. */

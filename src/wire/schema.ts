@@ -1,13 +1,13 @@
-import { EMPTY } from "../kernel/appended.ts";
-import { invariant, RollcallError } from "../kernel/errors.ts";
-import { isStamp, type Stamp } from "../kernel/hlc.ts";
+import { EMPTY } from "../kernel/collections/appended.ts";
+import { invariant, RollcallError } from "../kernel/errors/errors.ts";
+import { MalformedError } from "../kernel/errors/malformed.ts";
+import { quote } from "../kernel/errors/quote.ts";
 import { isNodeId, isPid, type NodeId, type Pid } from "../kernel/ids.ts";
-import { MalformedError } from "../kernel/malformed.ts";
-import { quote } from "../kernel/quote.ts";
-import { isText, MAX_NAME_BYTES } from "../kernel/text.ts";
-import { readTuples } from "../kernel/tuple-reader.ts";
-import { TupleWriter } from "../kernel/tuple-writer.ts";
-import { Value } from "../kernel/value.ts";
+import { isStamp, type Stamp } from "../kernel/time/hybrid-logical-clock.ts";
+import { isText, MAX_NAME_BYTES } from "../kernel/validation/text.ts";
+import { readTuples } from "../kernel/values/tuple-reader.ts";
+import { TupleWriter } from "../kernel/values/tuple-writer.ts";
+import { Value } from "../kernel/values/value.ts";
 
 /** Converts one field of a message to and from its wire form. */
 export interface Field<T> {

@@ -1,6 +1,6 @@
-import { type Clock, monotonicNow } from "../kernel/clock.ts";
-import { evictOldest } from "../kernel/evict-oldest.ts";
+import { evictOldest } from "../kernel/collections/evict-oldest.ts";
 import type { NodeId } from "../kernel/ids.ts";
+import { type Clock, monotonicNow } from "../kernel/time/clock.ts";
 
 /** Longer than the `write_deadline` of NATS, after which the server closes a connection that takes no data. */
 const PAUSE_MS = 15_000;

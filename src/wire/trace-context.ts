@@ -1,4 +1,4 @@
-import { isTraceContext } from "../kernel/telemetry.ts";
+import { isTraceContext } from "../kernel/telemetry/telemetry.ts";
 import { type Field, OMITTED } from "./schema.ts";
 
 /** The span that sent a message. It takes no byte if there is none. An invalid one is ignored, so that the message still arrives. */

@@ -1,4 +1,4 @@
-import { Value } from "../kernel/value.ts";
+import { Value } from "../kernel/values/value.ts";
 import { ERROR_CAUSES, ERROR_STACK_UNITS, thrownError, truncatedText } from "./reason.ts";
 import { bytes, type Field, list, optional, tuple } from "./schema.ts";
 

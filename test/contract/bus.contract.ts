@@ -1,6 +1,6 @@
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
-import type { BusPeer } from "../support/bus-peer.ts";
 import { eventually } from "../support/eventually.ts";
+import type { BusPeer } from "../support/network/bus-peer.ts";
 
 /** What the bus contract tests need from an adapter: connections, and a way to break one. */
 export interface BusHarness extends AsyncDisposable {

@@ -4,11 +4,11 @@ import { cp, readFile, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { promisify } from "node:util";
 import { beforeAll, beforeEach, expect, onTestFinished, test } from "vitest";
-import { codeOf } from "../support/doc-reader.ts";
+import { codeOf } from "../support/docs/doc-reader.ts";
 import { eventually } from "../support/eventually.ts";
-import { freePort } from "../support/free-port.ts";
-import { OsProcess } from "../support/os-process.ts";
-import { PackedArchive } from "../support/packed-archive.ts";
+import { freePort } from "../support/network/free-port.ts";
+import { PackedArchive } from "../support/package/packed-archive.ts";
+import { OsProcess } from "../support/processes/os-process.ts";
 
 let folder: string;
 

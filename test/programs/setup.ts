@@ -18,11 +18,11 @@ declare module "vitest" {
 const DIST = fileURLToPath(new URL("../../dist", import.meta.url));
 
 const STARTED_OFTEN = [
-  "test/support/worker",
-  "test/support/channels-faults-server",
-  "test/support/ledger-host",
+  "test/support/worker/worker",
+  "test/support/channels/channels-faults-server",
+  "test/support/objects/ledger-host",
   "test/support/services/host",
-  "test/support/channels-server",
+  "test/support/channels/channels-server",
   "test/support/singleton-program",
   "test/real/bus/fixtures/embedded-process",
   "test/real/bus/fixtures/waiting-process",

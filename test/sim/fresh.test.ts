@@ -1,9 +1,9 @@
 import { existsSync, readdirSync, readFileSync } from "node:fs";
 import { describe, expect, test } from "vitest";
-import type { BaseTestPlan } from "../../tools/sim/base-plan.ts";
-import { buildFailureReport, formatFailureReport } from "../../tools/sim/report.ts";
-import type { Simulator } from "../../tools/sim/simulator.ts";
-import { callWithNamedSimulator, type SimulatorName } from "../../tools/sim/simulators.ts";
+import type { BaseTestPlan } from "../../tools/sim/plans/base-plan.ts";
+import { buildFailureReport, formatFailureReport } from "../../tools/sim/reports/report.ts";
+import type { Simulator } from "../../tools/sim/runner/simulator.ts";
+import { callWithNamedSimulator, type SimulatorName } from "../../tools/sim/runner/simulators.ts";
 
 interface TierConfig {
   readonly name: SimulatorName;

@@ -11,11 +11,15 @@ function allow(file: string, whats: readonly string[], reason: string): readonly
 
 export const ALLOWED: readonly Allowance[] = [
   ...allow(
-    "src/kernel/real-clock.ts",
+    "src/kernel/time/real-clock.ts",
     ["setTimeout", "setImmediate", "node:timers", "node:perf_hooks", "performance.now"],
     "the one real clock",
   ),
-  ...allow("src/kernel/hash-table.ts", ["randomInt"], "a secret seed for hashes, which no result depends on"),
+  ...allow(
+    "src/kernel/collections/hash-table.ts",
+    ["randomInt"],
+    "a secret seed for hashes, which no result depends on",
+  ),
   ...allow(
     "src/runtime/types.ts",
     ["any"],
@@ -59,7 +63,7 @@ export const ALLOWED: readonly Allowance[] = [
     "client and call ids that differ between pages",
   ),
   ...allow(
-    "src/addons/channels/system.ts",
+    "src/addons/channels/clock-and-random.ts",
     ["randomBytes"],
     "ids and tokens that clients must not be able to guess",
   ),
@@ -75,8 +79,12 @@ export const ALLOWED: readonly Allowance[] = [
     "mistakes that must not compile",
   ),
   ...allow("test/unit/addons/channels/types.test.ts", ["@ts-expect-error"], "mistakes that must not compile"),
-  ...allow("test/unit/node/handle-types.test.ts", ["@ts-expect-error"], "mistakes that must not compile"),
-  ...allow("tools/sim/nondeterministic-apis.ts", ["hrtime"], "names what a plan must not use"),
-  ...allow("tools/sim/async-guard.ts", ["node:timers"], "blocks timers while a plan runs"),
+  ...allow(
+    "test/unit/node/handles/handle-types.test.ts",
+    ["@ts-expect-error"],
+    "mistakes that must not compile",
+  ),
+  ...allow("tools/sim/determinism/nondeterministic-apis.ts", ["hrtime"], "names what a plan must not use"),
+  ...allow("tools/sim/determinism/async-guard.ts", ["node:timers"], "blocks timers while a plan runs"),
   ...allow("tools/demo/main.ts", ["node:events"], "waits for a server of Node's own to listen and to close"),
 ];

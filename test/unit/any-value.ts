@@ -1,5 +1,5 @@
 import fc from "fast-check";
-import { Value } from "../../src/kernel/value.ts";
+import { Value } from "../../src/kernel/values/value.ts";
 
 const limit = { name: "messageBytes", bytes: 512 * 1024 };
 

@@ -9,7 +9,7 @@ import {
   objectNamed,
 } from "../../src/index.ts";
 import { jetstreamLeases } from "../../src/jetstream.ts";
-import { Value } from "../../src/kernel/value.ts";
+import { Value } from "../../src/kernel/values/value.ts";
 import { parseOptions } from "../../src/node/options.ts";
 import { redisLeases } from "../../src/redis.ts";
 import { type Simulation, simulate } from "../../src/testing.ts";

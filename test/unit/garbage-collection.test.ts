@@ -22,7 +22,7 @@ import {
 } from "../../src/index.ts";
 import { createAdapter } from "../../src/socket-io.ts";
 import { type Simulation, simulate } from "../../src/testing.ts";
-import { collectGarbage } from "../support/heap.ts";
+import { collectGarbage } from "../support/memory/heap.ts";
 
 /** Virtual time for messages to arrive, and for grace periods to pass. */
 const SETTLE_MS = 3_000;

@@ -2,9 +2,9 @@ import { subscribe, unsubscribe } from "node:diagnostics_channel";
 import { expect, onTestFinished, test } from "vitest";
 import { partsOf } from "../../src/api/running-node.ts";
 import { createPubSub, defineObject } from "../../src/index.ts";
-import type { GaugeReader } from "../../src/kernel/gauges.ts";
-import { LeakCheck } from "../support/leaks.ts";
-import { Shells } from "../support/shells.ts";
+import type { GaugeReader } from "../../src/kernel/telemetry/gauges.ts";
+import { Shells } from "../support/clusters/shells.ts";
+import { LeakCheck } from "../support/memory/leaks.ts";
 
 /** Starts a node with a second leak check. Each test must undo its leak before the standard check runs. */
 async function setUp() {

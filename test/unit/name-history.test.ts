@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import { NameHistory } from "../support/name-history.ts";
+import { NameHistory } from "../support/clusters/name-history.ts";
 import type { Note } from "../support/worker/fenced-resource-client.ts";
 
 type ClientNote = readonly [client: number, note: Note];

@@ -1,5 +1,5 @@
 import { Session } from "node:inspector";
-import { HashTable } from "../../src/kernel/hash-table.ts";
+import { HashTable } from "../../src/kernel/collections/hash-table.ts";
 
 interface RemoteObject {
   readonly objectId?: string;

@@ -1,4 +1,4 @@
-import { type Clock, pause } from "../../src/kernel/clock.ts";
+import { type Clock, pause } from "../../src/kernel/time/clock.ts";
 import { NodeProcess, type TimestampedEvent } from "./node-process.ts";
 import type { DemoPrinter } from "./printer.ts";
 import type { NodeStartupConfig, ObservedClusterState, ObservedEvent } from "./protocol.ts";

@@ -1,7 +1,7 @@
 import { type ChildProcess, fork } from "node:child_process";
 import { extname } from "node:path";
 import { fileURLToPath } from "node:url";
-import type { Cancel, Clock } from "../../src/kernel/clock.ts";
+import type { Cancel, Clock } from "../../src/kernel/time/clock.ts";
 import type {
   CommandArgs,
   CommandKind,

@@ -12,7 +12,7 @@ import {
   startNode,
 } from "../../src/index.ts";
 import { nameOfNode } from "../../src/kernel/ids.ts";
-import { realClock } from "../../src/kernel/real-clock.ts";
+import { realClock } from "../../src/kernel/time/real-clock.ts";
 import { createPartitionableBus, type PartitionableBus } from "./partitionable-bus.ts";
 import type {
   CommandArgs,

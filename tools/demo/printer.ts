@@ -1,4 +1,4 @@
-import type { Clock } from "../../src/kernel/clock.ts";
+import type { Clock } from "../../src/kernel/time/clock.ts";
 
 /** The destination of the demo's output, and whether it supports colour. */
 interface TerminalOutput {

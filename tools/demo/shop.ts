@@ -5,9 +5,9 @@ import { z } from "zod";
 import { createChannels } from "../../src/channels.ts";
 import { startService } from "../../src/http.ts";
 import { type ClusterNode, defineObject, defineService, embeddedBus, startNode } from "../../src/index.ts";
-import { pause } from "../../src/kernel/clock.ts";
-import { realClock } from "../../src/kernel/real-clock.ts";
 import { SystemRandom } from "../../src/kernel/system-random.ts";
+import { pause } from "../../src/kernel/time/clock.ts";
+import { realClock } from "../../src/kernel/time/real-clock.ts";
 
 /* A sample application for the live page: five nodes in this process, and simulated customers. It has a bus of its own. */
 

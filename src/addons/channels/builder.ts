@@ -1,10 +1,10 @@
 import type { Server } from "node:net";
 import type { AnyObjectType, ClusterNode } from "../../index.ts";
-import { InvalidArgumentError } from "../../kernel/errors.ts";
+import { InvalidArgumentError } from "../../kernel/errors/errors.ts";
+import type { Target } from "./broadcast/push-sender.ts";
 import { defineChannel, defineLive } from "./definitions.ts";
-import type { Target } from "./emitter.ts";
 import { parseOptions } from "./options.ts";
-import { reasonOf } from "./reply.ts";
+import { reasonOf } from "./protocol/reply.ts";
 import { ChannelServer } from "./server.ts";
 import type { ChannelStats } from "./stats.ts";
 import type { Channels, ChannelsOptions, User } from "./types.ts";

@@ -1,23 +1,23 @@
-import { type Cancel, nextMicrotask } from "../../kernel/clock.ts";
-import { InvalidArgumentError, invariant, LimitExceededError } from "../../kernel/errors.ts";
-import { exposeGauges } from "../../kernel/gauges.ts";
+import { InvalidArgumentError, invariant, LimitExceededError } from "../../kernel/errors/errors.ts";
+import { exposeGauges } from "../../kernel/telemetry/gauges.ts";
+import { type Cancel, nextMicrotask } from "../../kernel/time/clock.ts";
 import { inEmptyContext } from "../../kernel/user-code.ts";
 import { isPlainObject } from "../web/plain-json.ts";
-import { ConnectionBudget, type NodeBudget } from "./budgets.ts";
-import { Channel } from "./channel.ts";
-import type { ChannelOwner } from "./channel-types.ts";
-import { type Arrival, FrameQueue, type FrameQueueOwner } from "./frame-queue.ts";
-import { decodeOutline, type Header, type Incoming } from "./frame-scan.ts";
-import type { ClientMessage, Frame } from "./messages.ts";
-import { errorReply, type Reply } from "./reply.ts";
-import { loginDigests, watchLoginHeaders, withToken } from "./request.ts";
-import type { Services } from "./services.ts";
-import { ChannelSession, type SessionEffect, type SessionInput } from "./session.ts";
+import type { Backlog } from "./broadcast/topic-inbox.ts";
+import { Channel } from "./channel/channel.ts";
+import type { ChannelOwner } from "./channel/channel-types.ts";
+import { monotonicMs, systemClock, wallMs } from "./clock-and-random.ts";
+import { ConnectionBudget, type NodeBudget } from "./limits/budgets.ts";
+import { type Arrival, FrameQueue, type FrameQueueOwner } from "./limits/frame-queue.ts";
+import { decodeOutline, type Header, type Incoming } from "./protocol/frame-scan.ts";
+import type { ClientMessage, Frame } from "./protocol/messages.ts";
+import { errorReply, type Reply } from "./protocol/reply.ts";
+import { ChannelSession, type SessionEffect, type SessionInput } from "./protocol/session.ts";
+import { decodeText, encode, HEARTBEAT_TOPIC } from "./protocol/wire.ts";
+import type { Services } from "./shared-parts.ts";
 import type { CloseCause, RefusalCause } from "./stats.ts";
-import { monotonicMs, systemClock, wallMs } from "./system.ts";
-import type { Backlog } from "./topic-inbox.ts";
+import { loginDigests, watchLoginHeaders, withToken } from "./transports/request.ts";
 import type { ConnectRequest, User } from "./types.ts";
-import { decodeText, encode, HEARTBEAT_TOPIC } from "./wire.ts";
 
 /** Carries the frames of one client. */
 export interface Transport {

@@ -1,12 +1,12 @@
 import type { AnyObjectType, StandardSchema } from "../../index.ts";
-import { InvalidArgumentError } from "../../kernel/errors.ts";
-import { checkKeys, checkWholeNumber } from "../../kernel/options.ts";
-import { quote } from "../../kernel/quote.ts";
-import { isSchema } from "../../kernel/schema.ts";
-import { isText } from "../../kernel/text.ts";
+import { InvalidArgumentError } from "../../kernel/errors/errors.ts";
+import { quote } from "../../kernel/errors/quote.ts";
+import { checkKeys, checkWholeNumber } from "../../kernel/validation/options.ts";
+import { isSchema } from "../../kernel/validation/schema.ts";
+import { isText } from "../../kernel/validation/text.ts";
 import { checkLiveRoute } from "./live/live-objects.ts";
+import { HEADER_BYTES } from "./protocol/wire.ts";
 import type { Context, User, Visit } from "./types.ts";
-import { HEADER_BYTES } from "./wire.ts";
 
 export type AnyContext = Context<User, Record<string, unknown>>;
 

@@ -1,10 +1,10 @@
 import { createHash } from "node:crypto";
 import type { ClusterNode, Logger, ObjectStore, Routing } from "../../index.ts";
-import { InvalidArgumentError } from "../../kernel/errors.ts";
-import { defaultLoggers, safeLogger, warningsToStderr } from "../../kernel/logger.ts";
-import { checkKeys } from "../../kernel/options.ts";
-import { type ChannelLimits, checkLimits } from "./limits.ts";
-import { type OriginCheck, originCheck } from "./origin.ts";
+import { InvalidArgumentError } from "../../kernel/errors/errors.ts";
+import { defaultLoggers, safeLogger, warningsToStderr } from "../../kernel/logging/logger.ts";
+import { checkKeys } from "../../kernel/validation/options.ts";
+import { type ChannelLimits, checkLimits } from "./limits/limits.ts";
+import { type OriginCheck, originCheck } from "./transports/origin.ts";
 import type { ChannelsOptions } from "./types.ts";
 
 /** The validated options of `createChannels`, with defaults. */

@@ -1,7 +1,7 @@
-import { InvalidArgumentError } from "../../kernel/errors.ts";
-import { quote } from "../../kernel/quote.ts";
-import { isText } from "../../kernel/text.ts";
-import { HEADER_BYTES, HEARTBEAT_TOPIC } from "./wire.ts";
+import { InvalidArgumentError } from "../../kernel/errors/errors.ts";
+import { quote } from "../../kernel/errors/quote.ts";
+import { isText } from "../../kernel/validation/text.ts";
+import { HEADER_BYTES, HEARTBEAT_TOPIC } from "./protocol/wire.ts";
 
 export interface Match<Route> {
   readonly route: Route;

@@ -1,8 +1,8 @@
 import type { SchemaIssue, SchemaResult, StandardSchema } from "../../index.ts";
-import { validateUntilIssues } from "../../kernel/bounded-issues.ts";
-import { InvalidArgumentError } from "../../kernel/errors.ts";
-import { formatPath, readIssue, showPath } from "../../kernel/schema.ts";
+import { InvalidArgumentError } from "../../kernel/errors/errors.ts";
 import { isThenable } from "../../kernel/user-code.ts";
+import { validateUntilIssues } from "../../kernel/validation/bounded-issues.ts";
+import { formatPath, readIssue, showPath } from "../../kernel/validation/schema.ts";
 
 /** The path has keys of the input, and goes back to the client. */
 const MAX_ISSUE_CHARS = 500;

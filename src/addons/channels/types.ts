@@ -11,7 +11,7 @@ import type {
   Routing,
   StandardSchema,
 } from "../../index.ts";
-import type { ChannelLimits } from "./limits.ts";
+import type { ChannelLimits } from "./limits/limits.ts";
 import type { ChannelStats } from "./stats.ts";
 
 /** A value, or a promise of it. */

@@ -1,5 +1,5 @@
 import { isIP } from "node:net";
-import { InvalidArgumentError } from "../../kernel/errors.ts";
+import { InvalidArgumentError } from "../../kernel/errors/errors.ts";
 import { isOriginOf } from "../web/origin.ts";
 import { ServiceError } from "../web/problem.ts";
 import { isSameSecret } from "./secrets.ts";

@@ -1,8 +1,8 @@
 import type { IncomingMessage } from "node:http";
 import { promisify } from "node:util";
 import { brotliDecompress, gunzip, inflate, inflateRaw, type ZlibOptions } from "node:zlib";
-import { decodeText } from "../../kernel/decode-text.ts";
-import { JsonLossError, readJson } from "../../kernel/json.ts";
+import { decodeText } from "../../kernel/text/decode-text.ts";
+import { JsonLossError, readJson } from "../../kernel/text/json.ts";
 import { readBytes } from "../web/body.ts";
 import { ServiceError } from "../web/problem.ts";
 

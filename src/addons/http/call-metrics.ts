@@ -1,6 +1,6 @@
 import type { Metric, Registry } from "prom-client";
 import type { CallStats, Histogram, NodeStats } from "../../index.ts";
-import { LATENCY_BUCKETS_MS } from "../../kernel/telemetry.ts";
+import { LATENCY_BUCKETS_MS } from "../../kernel/telemetry/telemetry.ts";
 
 type Labels = Readonly<Record<string, string>>;
 type Series<T> = readonly (readonly [labels: Labels, value: T])[];

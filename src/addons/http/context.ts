@@ -1,7 +1,7 @@
 import type { HttpBindings } from "@hono/node-server";
 import type { ClusterNode } from "../../index.ts";
-import type { Clock } from "../../kernel/clock.ts";
-import type { TracingLogger } from "../../kernel/logger.ts";
+import type { TracingLogger } from "../../kernel/logging/logger.ts";
+import type { Clock } from "../../kernel/time/clock.ts";
 import type { AccessControl } from "./access.ts";
 import type { TableFeeds } from "./feeds/table-feeds.ts";
 import type { Readiness } from "./health.ts";

@@ -12,7 +12,11 @@ const SERVED_EXTENSIONS = /\.(html|css|js|svg)$/;
 /** The version of this package. */
 export const VERSION = String(JSON.parse(readFileSync(new URL("package.json", ROOT), "utf8"))["version"]);
 
-/** The live page's files, as pairs of file name and content. */
-export const PAGE_FILES: readonly (readonly [name: string, text: string])[] = readdirSync(PAGE)
+/** The live page's files, as pairs of relative path and content. */
+export const PAGE_FILES: readonly (readonly [name: string, text: string])[] = readdirSync(PAGE, {
+  recursive: true,
+  encoding: "utf8",
+})
+  .map((name) => name.replaceAll("\\", "/"))
   .filter((name) => SERVED_EXTENSIONS.test(name))
   .map((name) => [name, readFileSync(new URL(name, PAGE), "utf8")]);

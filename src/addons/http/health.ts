@@ -1,10 +1,10 @@
 import { groupOf, hostMetaOf } from "../../api/inside.ts";
 import type { ClusterNode, Process, Scope } from "../../index.ts";
-import { type Clock, monotonicNow, pause, waitAtMost } from "../../kernel/clock.ts";
-import { messageOf, TimeoutError } from "../../kernel/errors.ts";
-import { asInternal } from "../../kernel/internal.ts";
-import { quote } from "../../kernel/quote.ts";
-import { MAX_RETRY_MS, retryDelayMs } from "../../kernel/retry-delay.ts";
+import { messageOf, TimeoutError } from "../../kernel/errors/errors.ts";
+import { quote } from "../../kernel/errors/quote.ts";
+import { asInternal } from "../../kernel/internal-symbols.ts";
+import { type Clock, monotonicNow, pause, waitAtMost } from "../../kernel/time/clock.ts";
+import { MAX_RETRY_MS, retryDelayMs } from "../../kernel/time/retry-delay.ts";
 
 /** The result of one readiness check. */
 interface Check {

@@ -1,5 +1,5 @@
 import { Counter, collectDefaultMetrics, Gauge, Registry } from "prom-client";
-import { withoutPollution } from "../../kernel/strict-object.ts";
+import { withoutPollution } from "../../kernel/validation/strict-object.ts";
 import { addCallMetrics } from "./call-metrics.ts";
 import type { ServiceParts } from "./context.ts";
 import type { WebSockets } from "./sessions/websocket.ts";

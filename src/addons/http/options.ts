@@ -1,10 +1,10 @@
 import { isIP } from "node:net";
 import { z } from "zod";
-import { InvalidArgumentError } from "../../kernel/errors.ts";
-import type { Logger } from "../../kernel/logger.ts";
-import { invalidOption, type OptionRules } from "../../kernel/options.ts";
-import { strictObject } from "../../kernel/strict-object.ts";
-import { isText } from "../../kernel/text.ts";
+import { InvalidArgumentError } from "../../kernel/errors/errors.ts";
+import type { Logger } from "../../kernel/logging/logger.ts";
+import { invalidOption, type OptionRules } from "../../kernel/validation/options.ts";
+import { strictObject } from "../../kernel/validation/strict-object.ts";
+import { isText } from "../../kernel/validation/text.ts";
 import { type AccessToken, checkToken } from "./access.ts";
 import { DEFAULT_LIMITS, type ServiceLimits } from "./limits.ts";
 import type { ListenAddress } from "./listen.ts";

@@ -1,5 +1,5 @@
 import type { MiddlewareHandler } from "hono";
-import { isPrototypePolluted, withoutPollution } from "../../kernel/strict-object.ts";
+import { isPrototypePolluted, withoutPollution } from "../../kernel/validation/strict-object.ts";
 import type { ServiceEnv } from "./context.ts";
 
 /** Nested request objects that the service validates. Message payloads are left unchanged. */

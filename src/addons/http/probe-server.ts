@@ -1,6 +1,6 @@
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from "node:http";
 import type { Registry } from "prom-client";
-import type { Logger } from "../../kernel/logger.ts";
+import type { Logger } from "../../kernel/logging/logger.ts";
 import type { Readiness } from "./health.ts";
 import { baseUrlOf, type ListenAddress, listen } from "./listen.ts";
 

@@ -1,5 +1,5 @@
 import type { ClusterNode } from "../../index.ts";
-import { defaultLoggers, safeLogger, warningsToStderr } from "../../kernel/logger.ts";
+import { defaultLoggers, safeLogger, warningsToStderr } from "../../kernel/logging/logger.ts";
 import { createMetrics } from "./metrics.ts";
 import { type ProbeOptions, parseProbeOptions, parseServiceOptions } from "./options.ts";
 import { ProbeServer } from "./probe-server.ts";

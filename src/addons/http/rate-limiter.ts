@@ -1,5 +1,5 @@
-import type { Now } from "../../kernel/clock.ts";
-import { evictOldest } from "../../kernel/evict-oldest.ts";
+import { evictOldest } from "../../kernel/collections/evict-oldest.ts";
+import type { Now } from "../../kernel/time/clock.ts";
 import { TokenBucket } from "../web/token-bucket.ts";
 
 interface BucketLimits {

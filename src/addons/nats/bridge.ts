@@ -1,9 +1,9 @@
 import type { NatsConnection } from "nats";
 import type { ClusterNode, WaitingOptions } from "../../index.ts";
-import { InvalidArgumentError, invalidSetting } from "../../kernel/errors.ts";
-import { defaultLoggers, safeLogger, warningsToStderr } from "../../kernel/logger.ts";
-import { checkKeys, checkWholeNumber } from "../../kernel/options.ts";
-import { hasMethod } from "../../kernel/unknown-fields.ts";
+import { InvalidArgumentError, invalidSetting } from "../../kernel/errors/errors.ts";
+import { defaultLoggers, safeLogger, warningsToStderr } from "../../kernel/logging/logger.ts";
+import { checkKeys, checkWholeNumber } from "../../kernel/validation/options.ts";
+import { hasMethod } from "../../kernel/validation/unknown-fields.ts";
 import { systemClock } from "../web/system-clock.ts";
 import { expose } from "./expose.ts";
 import { feed } from "./feed.ts";

@@ -1,5 +1,5 @@
 import { randomUUID } from "node:crypto";
-import type { StandardSchema } from "../../kernel/schema.ts";
+import type { StandardSchema } from "../../kernel/validation/schema.ts";
 import { tryRespond } from "./messages.ts";
 import type { Route } from "./subscriber.ts";
 

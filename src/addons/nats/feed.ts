@@ -1,9 +1,9 @@
 import { createHash } from "node:crypto";
 import type { Msg } from "nats";
 import type { ClusterNode } from "../../index.ts";
-import { InvalidArgumentError } from "../../kernel/errors.ts";
+import { InvalidArgumentError } from "../../kernel/errors/errors.ts";
 import { isPrivatePid, type Pid } from "../../kernel/ids.ts";
-import { FEED_GROUP_PREFIX } from "../../kernel/internal.ts";
+import { FEED_GROUP_PREFIX } from "../../kernel/internal-symbols.ts";
 import { isThenable } from "../../kernel/user-code.ts";
 import { logFieldsOf, parseBody } from "./messages.ts";
 import { type BridgeParts, type Route, Subscriber } from "./subscriber.ts";

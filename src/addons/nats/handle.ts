@@ -9,11 +9,11 @@ import {
   NoSuchNameError,
   TimeoutError,
   UnauthorizedError,
-} from "../../kernel/errors.ts";
-import { makeHandle } from "../../kernel/handle.ts";
-import { CALL_TIMEOUT } from "../../kernel/internal.ts";
-import { checkKeys } from "../../kernel/options.ts";
-import { hasMethod, looseFields } from "../../kernel/unknown-fields.ts";
+} from "../../kernel/errors/errors.ts";
+import { CALL_TIMEOUT } from "../../kernel/internal-symbols.ts";
+import { makeHandle } from "../../kernel/method-proxy.ts";
+import { checkKeys } from "../../kernel/validation/options.ts";
+import { hasMethod, looseFields } from "../../kernel/validation/unknown-fields.ts";
 import { toJson } from "../web/plain-json.ts";
 import {
   ERROR_HEADER,

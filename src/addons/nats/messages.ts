@@ -1,6 +1,6 @@
 import { headers, type Msg, type MsgHdrs, type NatsConnection } from "nats";
-import { LimitExceededError, messageOf } from "../../kernel/errors.ts";
-import { JsonLossError, readJson } from "../../kernel/json.ts";
+import { LimitExceededError, messageOf } from "../../kernel/errors/errors.ts";
+import { JsonLossError, readJson } from "../../kernel/text/json.ts";
 import { ServiceError } from "../web/problem.ts";
 
 export const ERROR_HEADER = "Nats-Service-Error";

@@ -2,11 +2,16 @@ import type { Msg, NatsConnection, Subscription } from "nats";
 import { tracerOf } from "../../api/inside.ts";
 import type { ClusterNode, Process } from "../../index.ts";
 import { whenAborted } from "../../kernel/abort-listeners.ts";
-import { type Clock, countdown, pause, untilAborted } from "../../kernel/clock.ts";
-import { BusClosedError, LimitExceededError, TimeoutError, UnauthorizedError } from "../../kernel/errors.ts";
-import { asInternal } from "../../kernel/internal.ts";
-import { LogLimiter } from "../../kernel/log-limiter.ts";
-import type { TracingLogger } from "../../kernel/logger.ts";
+import {
+  BusClosedError,
+  LimitExceededError,
+  TimeoutError,
+  UnauthorizedError,
+} from "../../kernel/errors/errors.ts";
+import { asInternal } from "../../kernel/internal-symbols.ts";
+import { LogLimiter } from "../../kernel/logging/log-limiter.ts";
+import type { TracingLogger } from "../../kernel/logging/logger.ts";
+import { type Clock, countdown, pause, untilAborted } from "../../kernel/time/clock.ts";
 import { inEmptyContext } from "../../kernel/user-code.ts";
 import { NOT_STARTED, traceContextOf } from "./messages.ts";
 import type { BridgeLimits, Intake } from "./types.ts";

@@ -1,5 +1,5 @@
-import { InvalidArgumentError } from "../../kernel/errors.ts";
-import { checkText } from "../../kernel/text.ts";
+import { InvalidArgumentError } from "../../kernel/errors/errors.ts";
+import { checkText } from "../../kernel/validation/text.ts";
 
 /** NATS closes a connection that sends a protocol line of over 4 KiB. */
 const MAX_BYTES = 512;

@@ -1,7 +1,7 @@
 import type { Meter, ObservableResult } from "@opentelemetry/api";
-import { getOrCreate } from "../../kernel/get-or-create.ts";
-import type { MetricName, TelemetryNode } from "../../kernel/telemetry.ts";
-import { LATENCY_BUCKETS_MS } from "../../kernel/telemetry.ts";
+import { getOrCreate } from "../../kernel/collections/get-or-create.ts";
+import type { MetricName, TelemetryNode } from "../../kernel/telemetry/telemetry.ts";
+import { LATENCY_BUCKETS_MS } from "../../kernel/telemetry/telemetry.ts";
 
 const INSTRUMENTS: Readonly<Record<MetricName, readonly [unit: "s" | "{call}", description: string]>> = {
   calls: ["{call}", "Calls that this node made, by target"],

@@ -13,10 +13,10 @@ import {
   type Tracer,
   trace,
 } from "@opentelemetry/api";
-import { messageOf } from "../../kernel/errors.ts";
-import type { Operation, TelemetryNode, TelemetrySpan } from "../../kernel/telemetry.ts";
-import { isTraceContext } from "../../kernel/telemetry.ts";
-import { looseFields } from "../../kernel/unknown-fields.ts";
+import { messageOf } from "../../kernel/errors/errors.ts";
+import type { Operation, TelemetryNode, TelemetrySpan } from "../../kernel/telemetry/telemetry.ts";
+import { isTraceContext } from "../../kernel/telemetry/telemetry.ts";
+import { looseFields } from "../../kernel/validation/unknown-fields.ts";
 
 const SYSTEM = "rollcall";
 

@@ -1,7 +1,7 @@
 import { type MeterProvider, metrics, type TracerProvider, trace } from "@opentelemetry/api";
-import { InvalidArgumentError } from "../../kernel/errors.ts";
-import { checkKeys } from "../../kernel/options.ts";
-import type { Telemetry } from "../../kernel/telemetry.ts";
+import { InvalidArgumentError } from "../../kernel/errors/errors.ts";
+import type { Telemetry } from "../../kernel/telemetry/telemetry.ts";
+import { checkKeys } from "../../kernel/validation/options.ts";
 import { observeMailboxes, openSeries } from "./metrics.ts";
 import { resume, startSpan } from "./spans.ts";
 

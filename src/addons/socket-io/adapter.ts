@@ -1,7 +1,7 @@
 import type { Writable } from "node:stream";
 import type { BroadcastOptions, Session as RestoredSession } from "socket.io-adapter";
-import { nextMicrotask } from "../../kernel/clock.ts";
-import { getOrCreate } from "../../kernel/get-or-create.ts";
+import { getOrCreate } from "../../kernel/collections/get-or-create.ts";
+import { nextMicrotask } from "../../kernel/time/clock.ts";
 import { systemClock } from "../web/system-clock.ts";
 import { LazyJoin } from "./awaited-join.ts";
 import { Adapter } from "./base-adapter.ts";

@@ -1,4 +1,4 @@
-import { getOrCreate } from "../../kernel/get-or-create.ts";
+import { getOrCreate } from "../../kernel/collections/get-or-create.ts";
 import { bytesOf, type Cut, type Entry, markerOf, type Part } from "./journal.ts";
 
 /** Entries, chains and cuts refer to each other by their indexes. */

@@ -1,4 +1,4 @@
-import { getOrCreate } from "../../kernel/get-or-create.ts";
+import { getOrCreate } from "../../kernel/collections/get-or-create.ts";
 import { hashText } from "../../kernel/hash.ts";
 import { encode } from "./codec.ts";
 import { now, REQUEST_MS } from "./mesh.ts";

@@ -1,5 +1,5 @@
 import * as installed from "socket.io-adapter";
-import { NotSupportedError } from "../../kernel/errors.ts";
+import { NotSupportedError } from "../../kernel/errors/errors.ts";
 
 // The package of Socket.IO 2 lacks this export, so a named import would fail with a syntax error.
 if (typeof installed.Adapter !== "function")

@@ -1,5 +1,5 @@
 import type { ClusterNode } from "../../index.ts";
-import { InvalidArgumentError, NotSupportedError } from "../../kernel/errors.ts";
+import { InvalidArgumentError, NotSupportedError } from "../../kernel/errors/errors.ts";
 import { type Namespace, RollcallAdapter } from "./adapter.ts";
 import { Hub, type ServerOptions } from "./hub.ts";
 import { createOldAdapter, runBeside } from "./migration.ts";

@@ -1,5 +1,5 @@
-import { evictOldest } from "../../kernel/evict-oldest.ts";
-import { getOrCreate } from "../../kernel/get-or-create.ts";
+import { evictOldest } from "../../kernel/collections/evict-oldest.ts";
+import { getOrCreate } from "../../kernel/collections/get-or-create.ts";
 import { nodeOfPid, startTimeOf } from "../../kernel/ids.ts";
 import { decode, encode } from "./codec.ts";
 import { type Cut, EVERYBODY, eventsOf, keysOf } from "./journal.ts";

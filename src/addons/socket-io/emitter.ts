@@ -1,6 +1,6 @@
 import type { ClusterNode } from "../../index.ts";
-import { nextMicrotask } from "../../kernel/clock.ts";
-import { InvalidArgumentError, TimeoutError } from "../../kernel/errors.ts";
+import { InvalidArgumentError, TimeoutError } from "../../kernel/errors/errors.ts";
+import { nextMicrotask } from "../../kernel/time/clock.ts";
 import { REQUEST_MS } from "./mesh.ts";
 import { type EmitterOptions, parseOptions } from "./options.ts";
 import { type Flags, Router, type Target } from "./router.ts";

@@ -1,6 +1,6 @@
 import { isDeepStrictEqual } from "node:util";
-import { messageOf } from "../../kernel/errors.ts";
-import { Value } from "../../kernel/value.ts";
+import { messageOf } from "../../kernel/errors/errors.ts";
+import { Value } from "../../kernel/values/value.ts";
 import {
   type Archive,
   type EventLists,

@@ -1,6 +1,6 @@
 import type { BroadcastOptions } from "socket.io-adapter";
 import type { ClusterNode } from "../../index.ts";
-import { getOrCreate } from "../../kernel/get-or-create.ts";
+import { getOrCreate } from "../../kernel/collections/get-or-create.ts";
 import { systemClock } from "../web/system-clock.ts";
 import { AwaitedJoins } from "./awaited-join.ts";
 import { Adapter } from "./base-adapter.ts";

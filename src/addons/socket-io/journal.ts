@@ -1,7 +1,7 @@
-import { BoundedQueue } from "../../kernel/bounded-queue.ts";
-import { type Gauges, sumOf } from "../../kernel/gauges.ts";
-import { getOrCreate } from "../../kernel/get-or-create.ts";
-import { lowerBound } from "../../kernel/lower-bound.ts";
+import { BoundedQueue } from "../../kernel/collections/bounded-queue.ts";
+import { getOrCreate } from "../../kernel/collections/get-or-create.ts";
+import { lowerBound } from "../../kernel/collections/lower-bound.ts";
+import { type Gauges, sumOf } from "../../kernel/telemetry/gauges.ts";
 import { type Room, sizeOf, type Target } from "./router.ts";
 
 /** The key of the events to a whole namespace. Not `undefined` or `null`, which Socket.IO takes as the names of rooms. */

@@ -1,5 +1,5 @@
-import { BoundedQueue } from "../../kernel/bounded-queue.ts";
-import { type Gauges, sumOf } from "../../kernel/gauges.ts";
+import { BoundedQueue } from "../../kernel/collections/bounded-queue.ts";
+import { type Gauges, sumOf } from "../../kernel/telemetry/gauges.ts";
 
 /** At most 96 KiB of UTF-8 per frame. Longer lines span several frames. */
 const CHUNK_CHARS = 32_768;

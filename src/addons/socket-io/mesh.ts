@@ -1,11 +1,11 @@
 import type { ClusterNode, Member, Pid, Process, SendOptions } from "../../index.ts";
-import { monotonicNow, nextMicrotask } from "../../kernel/clock.ts";
-import { BusClosedError, LimitExceededError } from "../../kernel/errors.ts";
-import { evictOldest } from "../../kernel/evict-oldest.ts";
-import { announce, exposeGauges } from "../../kernel/gauges.ts";
+import { evictOldest } from "../../kernel/collections/evict-oldest.ts";
+import { BusClosedError, LimitExceededError } from "../../kernel/errors/errors.ts";
 import { isPrivatePid } from "../../kernel/ids.ts";
-import { asInternal, asUrgent } from "../../kernel/internal.ts";
-import { realClock } from "../../kernel/real-clock.ts";
+import { asInternal, asUrgent } from "../../kernel/internal-symbols.ts";
+import { announce, exposeGauges } from "../../kernel/telemetry/gauges.ts";
+import { monotonicNow, nextMicrotask } from "../../kernel/time/clock.ts";
+import { realClock } from "../../kernel/time/real-clock.ts";
 import { systemClock } from "../web/system-clock.ts";
 import { decode, encode } from "./codec.ts";
 import { type Frame, type LinkOwner, PeerLink } from "./link.ts";

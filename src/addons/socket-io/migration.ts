@@ -1,5 +1,5 @@
 import type { Adapter } from "socket.io-adapter";
-import { InvalidArgumentError } from "../../kernel/errors.ts";
+import { InvalidArgumentError } from "../../kernel/errors/errors.ts";
 import { type Namespace, RollcallAdapter } from "./adapter.ts";
 import type { Hub } from "./hub.ts";
 import type { Migration } from "./options.ts";

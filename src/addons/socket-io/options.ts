@@ -1,9 +1,9 @@
 import { getHeapStatistics } from "node:v8";
 import type { ClusterNode } from "../../index.ts";
-import { InvalidArgumentError, messageOf } from "../../kernel/errors.ts";
-import { checkKeys } from "../../kernel/options.ts";
-import { checkText } from "../../kernel/text.ts";
-import { WarningFilter } from "../../kernel/warning-filter.ts";
+import { InvalidArgumentError, messageOf } from "../../kernel/errors/errors.ts";
+import { WarningFilter } from "../../kernel/logging/warning-filter.ts";
+import { checkKeys } from "../../kernel/validation/options.ts";
+import { checkText } from "../../kernel/validation/text.ts";
 
 export interface EmitterOptions {
   /** Separates Socket.IO applications in one cluster. Default: `default`. */

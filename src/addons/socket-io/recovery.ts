@@ -1,10 +1,10 @@
 import { AsyncLocalStorage } from "node:async_hooks";
-import { evictOldest } from "../../kernel/evict-oldest.ts";
-import { exposeGauges, type Gauges, sumOf } from "../../kernel/gauges.ts";
-import { getOrCreate } from "../../kernel/get-or-create.ts";
+import { evictOldest } from "../../kernel/collections/evict-oldest.ts";
+import { getOrCreate } from "../../kernel/collections/get-or-create.ts";
 import { hashText } from "../../kernel/hash.ts";
-import { copyString } from "../../kernel/text.ts";
+import { exposeGauges, type Gauges, sumOf } from "../../kernel/telemetry/gauges.ts";
 import { withStore } from "../../kernel/user-code.ts";
+import { copyString } from "../../kernel/validation/text.ts";
 import { systemClock } from "../web/system-clock.ts";
 import { ConnectAttempts, type Login } from "./attempts.ts";
 import { decode, encodableFields, encode } from "./codec.ts";

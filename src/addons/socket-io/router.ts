@@ -1,8 +1,8 @@
 import type { Adapter } from "socket.io-adapter";
 import type { ClusterNode } from "../../index.ts";
-import { nextMicrotask } from "../../kernel/clock.ts";
-import { exposeGauges, sumOf } from "../../kernel/gauges.ts";
-import { getOrCreate } from "../../kernel/get-or-create.ts";
+import { getOrCreate } from "../../kernel/collections/get-or-create.ts";
+import { exposeGauges, sumOf } from "../../kernel/telemetry/gauges.ts";
+import { nextMicrotask } from "../../kernel/time/clock.ts";
 import { addClientSource } from "../web/room-traffic.ts";
 import { decode, encode } from "./codec.ts";
 import {

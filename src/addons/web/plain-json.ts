@@ -1,6 +1,6 @@
-import { showValue } from "../../kernel/describe.ts";
-import { InvalidArgumentError } from "../../kernel/errors.ts";
-import { formatPath, showPath } from "../../kernel/schema.ts";
+import { showValue } from "../../kernel/errors/describe-value.ts";
+import { InvalidArgumentError } from "../../kernel/errors/errors.ts";
+import { formatPath, showPath } from "../../kernel/validation/schema.ts";
 
 const PLAIN_JSON = "plain JSON: null, a boolean, a finite number, a string, an array or a plain object";
 /** Also ends the search in a value that contains itself. */

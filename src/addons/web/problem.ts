@@ -5,8 +5,8 @@ import {
   NoLeasesError,
   NoQuorumError,
   RollcallError,
-} from "../../kernel/errors.ts";
-import { definedIn } from "../../kernel/refusal.ts";
+} from "../../kernel/errors/errors.ts";
+import { definedIn } from "../../kernel/errors/refusal.ts";
 import { toJson } from "./json.ts";
 
 /** An error response in the format of RFC 9457. `code` is stable; `detail` is for humans. */

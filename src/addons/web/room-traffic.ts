@@ -1,5 +1,5 @@
-import { CLIENT_SOURCES } from "../../kernel/internal.ts";
-import { copyString } from "../../kernel/text.ts";
+import { CLIENT_SOURCES } from "../../kernel/internal-symbols.ts";
+import { copyString } from "../../kernel/validation/text.ts";
 
 /** Messages are counted for this many rooms. A full table takes no further room, so that sending never pays for an eviction. */
 export const MAX_COUNTED_ROOMS = 1_000;

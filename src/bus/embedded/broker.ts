@@ -1,6 +1,6 @@
 import type { Server, Socket } from "node:net";
-import { afterActiveTime } from "../../kernel/active-time.ts";
-import { type Clock, waitAtMost } from "../../kernel/clock.ts";
+import { afterActiveTime } from "../../kernel/time/active-time.ts";
+import { type Clock, waitAtMost } from "../../kernel/time/clock.ts";
 import { SubscriberIndex } from "../subscriber-index.ts";
 import type { BrokerLimits } from "./limits.ts";
 import { Session, type Subscription } from "./session.ts";

@@ -2,7 +2,7 @@ import { z } from "zod";
 import { readGreeting } from "../../clients/nats/greeting.ts";
 import { checkNatsOptions } from "../../clients/nats/options.ts";
 import { checkBusOptions } from "../../clients/options.ts";
-import { BusClosedError } from "../../kernel/errors.ts";
+import { BusClosedError } from "../../kernel/errors/errors.ts";
 import type { NatsBusConnection } from "../nats/connection.ts";
 import { dial } from "../nats/dial.ts";
 import type { Bus, BusConnectOptions } from "../port.ts";

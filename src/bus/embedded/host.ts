@@ -1,7 +1,7 @@
 import { createServer, type Server } from "node:net";
-import type { Clock } from "../../kernel/clock.ts";
-import { BusClosedError } from "../../kernel/errors.ts";
+import { BusClosedError } from "../../kernel/errors/errors.ts";
 import type { Random } from "../../kernel/random.ts";
+import type { Clock } from "../../kernel/time/clock.ts";
 import { Broker, type HostService } from "./broker.ts";
 import { BROKER_LIMITS, type BrokerLimits } from "./limits.ts";
 

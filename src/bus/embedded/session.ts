@@ -1,5 +1,5 @@
 import type { Socket } from "node:net";
-import { looseFields } from "../../kernel/unknown-fields.ts";
+import { looseFields } from "../../kernel/validation/unknown-fields.ts";
 import { WriteBuffer } from "../write-buffer.ts";
 import type { Broker } from "./broker.ts";
 import { CommandParser, type CommandSink } from "./command-parser.ts";

@@ -1,6 +1,6 @@
-import type { Clock } from "../../kernel/clock.ts";
-import { MalformedError } from "../../kernel/malformed.ts";
-import { pack, unpack } from "../../kernel/msgpack.ts";
+import { MalformedError } from "../../kernel/errors/malformed.ts";
+import type { Clock } from "../../kernel/time/clock.ts";
+import { pack, unpack } from "../../kernel/values/msgpack.ts";
 
 // When a host shuts down gracefully, it hands over its service's state:
 // 1. The host asks all nodes for a successor. Each replies with the time on its own clock.

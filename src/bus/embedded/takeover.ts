@@ -1,7 +1,7 @@
 import type { NatsServerInfo } from "../../clients/nats/client.ts";
-import type { Cancel } from "../../kernel/clock.ts";
 import { exponentialBackoff, fraction, type Random } from "../../kernel/random.ts";
-import { looseFields } from "../../kernel/unknown-fields.ts";
+import type { Cancel } from "../../kernel/time/clock.ts";
+import { looseFields } from "../../kernel/validation/unknown-fields.ts";
 import type { NatsBusConnection } from "../nats/connection.ts";
 import type { BusConnectOptions } from "../port.ts";
 import { BROKER_INFO_FIELD } from "./broker.ts";

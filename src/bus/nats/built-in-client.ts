@@ -15,10 +15,10 @@ import { type Attempt, causesOf, firstSuccessful } from "../../clients/nats/firs
 import { HostResolver } from "../../clients/nats/host-resolver.ts";
 import { authenticatorFor, type NatsSettings } from "../../clients/nats/options.ts";
 import { TlsError } from "../../clients/nats/tls.ts";
-import { type Cancel, type Clock, pause } from "../../kernel/clock.ts";
-import { messageOf } from "../../kernel/errors.ts";
+import { messageOf } from "../../kernel/errors/errors.ts";
 import { fraction, type Random } from "../../kernel/random.ts";
-import { looseFields } from "../../kernel/unknown-fields.ts";
+import { type Cancel, type Clock, pause } from "../../kernel/time/clock.ts";
+import { looseFields } from "../../kernel/validation/unknown-fields.ts";
 import type { PingServers } from "../port.ts";
 import { AuthFailureTracker } from "./auth-failure-tracker.ts";
 import { ClientSubscriptions } from "./client-subscriptions.ts";

@@ -15,9 +15,9 @@ import {
   readAbsence,
   readClientName,
 } from "../../clients/nats/system-messages.ts";
-import { type Cancel, waitAtMost } from "../../kernel/clock.ts";
-import { BusClosedError, UnauthorizedError } from "../../kernel/errors.ts";
-import { WarningFilter } from "../../kernel/warning-filter.ts";
+import { BusClosedError, UnauthorizedError } from "../../kernel/errors/errors.ts";
+import { WarningFilter } from "../../kernel/logging/warning-filter.ts";
+import { type Cancel, waitAtMost } from "../../kernel/time/clock.ts";
 import type { BusConnection, BusConnectOptions } from "../port.ts";
 import { PermissionTracker, readRefusal } from "./permission-tracker.ts";
 import { ProbeTable } from "./probe-table.ts";

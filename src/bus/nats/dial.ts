@@ -2,9 +2,14 @@ import { followStatuses, isUnauthorized, type NatsClient } from "../../clients/n
 import { causesOf } from "../../clients/nats/first-successful.ts";
 import type { NatsSettings } from "../../clients/nats/options.ts";
 import { TlsError } from "../../clients/nats/tls.ts";
-import { BusClosedError, InvalidArgumentError, messageOf, UnauthorizedError } from "../../kernel/errors.ts";
+import {
+  BusClosedError,
+  InvalidArgumentError,
+  messageOf,
+  UnauthorizedError,
+} from "../../kernel/errors/errors.ts";
 import { randomId } from "../../kernel/random.ts";
-import { isRecord, looseFields } from "../../kernel/unknown-fields.ts";
+import { isRecord, looseFields } from "../../kernel/validation/unknown-fields.ts";
 import type { BusConnectOptions } from "../port.ts";
 import { BuiltInNatsClient } from "./built-in-client.ts";
 import { NatsBusConnection, type NatsLinkSettings } from "./connection.ts";

@@ -1,4 +1,4 @@
-import { type Clock, pause } from "../../kernel/clock.ts";
+import { type Clock, pause } from "../../kernel/time/clock.ts";
 import type { Link } from "./link.ts";
 
 /** Pause between dials that found no other server. */

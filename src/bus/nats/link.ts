@@ -16,10 +16,10 @@ import {
   type TlsSetting,
   tlsOptionsFor,
 } from "../../clients/nats/tls.ts";
-import { afterActiveTime } from "../../kernel/active-time.ts";
-import type { Cancel, Clock } from "../../kernel/clock.ts";
-import { plainView } from "../../kernel/msgpack.ts";
-import { isRecord } from "../../kernel/unknown-fields.ts";
+import { afterActiveTime } from "../../kernel/time/active-time.ts";
+import type { Cancel, Clock } from "../../kernel/time/clock.ts";
+import { isRecord } from "../../kernel/validation/unknown-fields.ts";
+import { plainView } from "../../kernel/values/msgpack.ts";
 import { WriteBuffer } from "../write-buffer.ts";
 
 interface LinkOptions {

@@ -1,4 +1,4 @@
-import { evictOldest } from "../../kernel/evict-oldest.ts";
+import { evictOldest } from "../../kernel/collections/evict-oldest.ts";
 
 /**
  * Maximum number of remembered probes. A "no responders" reply comes within a round trip, or never if there is a subscriber, so

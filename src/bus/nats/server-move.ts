@@ -1,7 +1,7 @@
 import type { NatsMessage, NatsServerInfo, ServerRefusal } from "../../clients/nats/client.ts";
-import { type Clock, pause } from "../../kernel/clock.ts";
-import { MIN_RETRY_MS, retryDelayMs } from "../../kernel/retry-delay.ts";
-import { looseFields } from "../../kernel/unknown-fields.ts";
+import { type Clock, pause } from "../../kernel/time/clock.ts";
+import { MIN_RETRY_MS, retryDelayMs } from "../../kernel/time/retry-delay.ts";
+import { looseFields } from "../../kernel/validation/unknown-fields.ts";
 import type { PingServers } from "../port.ts";
 import type { Link } from "./link.ts";
 

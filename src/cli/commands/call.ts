@@ -1,5 +1,5 @@
-import { MAX_TIMER_MS } from "../../kernel/clock.ts";
-import { NoSuchNameError } from "../../kernel/errors.ts";
+import { NoSuchNameError } from "../../kernel/errors/errors.ts";
+import { MAX_TIMER_MS } from "../../kernel/time/clock.ts";
 import {
   type AddCommand,
   addExamples,

@@ -1,4 +1,4 @@
-import { untilAborted } from "../../kernel/clock.ts";
+import { untilAborted } from "../../kernel/time/clock.ts";
 import {
   type AddCommand,
   addExamples,

@@ -1,5 +1,5 @@
-import { MAX_TIMER_MS } from "../../kernel/clock.ts";
-import { asOneWay } from "../../kernel/internal.ts";
+import { asOneWay } from "../../kernel/internal-symbols.ts";
+import { MAX_TIMER_MS } from "../../kernel/time/clock.ts";
 import {
   type AddCommand,
   addExamples,

@@ -1,6 +1,6 @@
 import { createColors } from "picocolors";
-import { pause } from "../../kernel/clock.ts";
-import { realClock } from "../../kernel/real-clock.ts";
+import { pause } from "../../kernel/time/clock.ts";
+import { realClock } from "../../kernel/time/real-clock.ts";
 import {
   type AddCommand,
   addExamples,

@@ -1,8 +1,8 @@
 import { busOf, objectTypesOf, singletonsOf } from "../../api/inside.ts";
 import { type ClusterNode, startNode } from "../../index.ts";
-import { pause } from "../../kernel/clock.ts";
-import { messageOf } from "../../kernel/errors.ts";
-import { realClock } from "../../kernel/real-clock.ts";
+import { messageOf } from "../../kernel/errors/errors.ts";
+import { pause } from "../../kernel/time/clock.ts";
+import { realClock } from "../../kernel/time/real-clock.ts";
 import { anyAborted } from "../any-aborted.ts";
 import type { Environment } from "../environment.ts";
 import { leaseTtlOf, openLeases } from "../leases.ts";

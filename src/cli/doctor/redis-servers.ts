@@ -1,8 +1,8 @@
 import { majorityOf } from "../../api/inside.ts";
 import { parseRedisAddress, type RedisAddress } from "../../drivers/redis/client/address.ts";
 import { parseInfo } from "../../drivers/redis/client/info.ts";
-import { messageOf } from "../../kernel/errors.ts";
-import { realClock } from "../../kernel/real-clock.ts";
+import { messageOf } from "../../kernel/errors/errors.ts";
+import { realClock } from "../../kernel/time/real-clock.ts";
 import type { Environment } from "../environment.ts";
 import { leaseKindOf } from "../leases.ts";
 import { type Finding, fail, leaseFinding, ok, skipped, warn } from "./finding.ts";

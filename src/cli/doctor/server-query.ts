@@ -1,9 +1,9 @@
 import { busOf } from "../../api/inside.ts";
 import { CONNECTIONS_SUBJECT, QUERY_REFUSED } from "../../clients/nats/system-messages.ts";
-import { waitAtMost } from "../../kernel/clock.ts";
-import { messageOf } from "../../kernel/errors.ts";
+import { messageOf } from "../../kernel/errors/errors.ts";
 import { SeededRandom } from "../../kernel/random.ts";
-import { realClock } from "../../kernel/real-clock.ts";
+import { waitAtMost } from "../../kernel/time/clock.ts";
+import { realClock } from "../../kernel/time/real-clock.ts";
 import type { Environment } from "../environment.ts";
 import { oneOffName } from "../open-node.ts";
 import { type Finding, ok, skipped, warn } from "./finding.ts";

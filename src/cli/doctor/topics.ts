@@ -7,7 +7,7 @@ import {
   LimitExceededError,
   type PubSub,
 } from "../../index.ts";
-import { messageOf } from "../../kernel/errors.ts";
+import { messageOf } from "../../kernel/errors/errors.ts";
 import { type Finding, ok, skipped, warn } from "./finding.ts";
 
 /** NATS does not tell its subscription limit, so the node tries these numbers of topics. The server logs each one that it refuses. */

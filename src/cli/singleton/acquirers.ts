@@ -1,6 +1,6 @@
 import { type ClusterNode, NameTakenError, type Process, type Scope, TimeoutError } from "../../index.ts";
-import { MAX_TIMER_MS } from "../../kernel/clock.ts";
-import { realClock } from "../../kernel/real-clock.ts";
+import { MAX_TIMER_MS } from "../../kernel/time/clock.ts";
+import { realClock } from "../../kernel/time/real-clock.ts";
 
 /** A name that the runner currently holds. */
 export interface HeldName {

@@ -1,4 +1,4 @@
-import type { Now } from "../../kernel/clock.ts";
+import type { Now } from "../../kernel/time/clock.ts";
 import type { CommandEnd, GuardTimes } from "./protocol.ts";
 import { msUntil } from "./system-clock.ts";
 

@@ -1,5 +1,5 @@
 import type { Socket } from "node:net";
-import type { Now } from "../../kernel/clock.ts";
+import type { Now } from "../../kernel/time/clock.ts";
 
 /*
  * Messages between a runner and its watchdog: JSON lines over a pipe that closes when either exits. Deadlines are absolute times

@@ -1,4 +1,4 @@
-import type { Now } from "../../kernel/clock.ts";
+import type { Now } from "../../kernel/time/clock.ts";
 import { EXIT, exitCodeOfSignal } from "../exit-codes.ts";
 import type { CommandEnd, GuardTimes, ToWatchdog } from "./protocol.ts";
 import { msUntil } from "./system-clock.ts";

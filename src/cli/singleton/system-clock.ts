@@ -1,5 +1,5 @@
-import type { Now } from "../../kernel/clock.ts";
-import { realClock } from "../../kernel/real-clock.ts";
+import type { Now } from "../../kernel/time/clock.ts";
+import { realClock } from "../../kernel/time/real-clock.ts";
 
 const NS_PER_MS = 1e6;
 

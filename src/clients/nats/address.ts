@@ -1,6 +1,6 @@
 import { isIP, isIPv6 } from "node:net";
 import { domainToASCII } from "node:url";
-import { HIDDEN } from "../../kernel/describe.ts";
+import { HIDDEN } from "../../kernel/errors/describe-value.ts";
 import { mayBeSecret } from "../options.ts";
 
 /** A NATS server as users write it: `host`, `host:port`, `nats://user:pass@host:port`, `tls://…`, IPv6 with or without brackets. */

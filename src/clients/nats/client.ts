@@ -1,4 +1,4 @@
-import { hasMethod, looseFields } from "../../kernel/unknown-fields.ts";
+import { hasMethod, looseFields } from "../../kernel/validation/unknown-fields.ts";
 
 /**
  * The subset of a NATS connection that Rollcall uses. Package `nats` (version 2) and `@nats-io/transport-node` (version 3) both

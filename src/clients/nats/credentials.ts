@@ -2,7 +2,7 @@ import { readFileSync } from "node:fs";
 import type { Authenticator } from "nats";
 // The bus has its own client. The rest of the package would add a third to the time that importing Rollcall takes.
 import { credsAuthenticator, nkeyAuthenticator } from "nats/lib/nats-base-client/authenticator.js";
-import { decodeSettingsFile } from "../../kernel/decode-text.ts";
+import { decodeSettingsFile } from "../../kernel/text/decode-text.ts";
 
 // From here, so that only this file knows the private path.
 export { nkeyAuthenticator };

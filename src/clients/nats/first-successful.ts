@@ -1,5 +1,5 @@
-import type { Cancel, Clock } from "../../kernel/clock.ts";
-import { looseFields } from "../../kernel/unknown-fields.ts";
+import type { Cancel, Clock } from "../../kernel/time/clock.ts";
+import { looseFields } from "../../kernel/validation/unknown-fields.ts";
 
 /** How long an attempt may wait for a greeting before the next one starts in parallel. */
 const HEAD_START_MS = 250;

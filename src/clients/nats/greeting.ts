@@ -1,7 +1,7 @@
 import { createConnection } from "node:net";
-import { afterActiveTime } from "../../kernel/active-time.ts";
-import type { Clock } from "../../kernel/clock.ts";
-import { isRecord } from "../../kernel/unknown-fields.ts";
+import { afterActiveTime } from "../../kernel/time/active-time.ts";
+import type { Clock } from "../../kernel/time/clock.ts";
+import { isRecord } from "../../kernel/validation/unknown-fields.ts";
 import { withoutHostName } from "../options.ts";
 import { ConnectionClosed } from "./first-successful.ts";
 import { NOT_NATS, ServerReader, type ServerSink } from "./server-reader.ts";

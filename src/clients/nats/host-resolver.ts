@@ -1,7 +1,7 @@
 import { lookup } from "node:dns/promises";
 import { isIP } from "node:net";
-import { afterActiveTime } from "../../kernel/active-time.ts";
-import type { Clock } from "../../kernel/clock.ts";
+import { afterActiveTime } from "../../kernel/time/active-time.ts";
+import type { Clock } from "../../kernel/time/clock.ts";
 import { withoutHostName } from "../options.ts";
 
 /** Lookup timeout for a host name that was resolved before. After it, the cached addresses are used. */

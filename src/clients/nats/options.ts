@@ -1,8 +1,8 @@
 import type { Authenticator, TlsOptions } from "nats";
 import { z } from "zod";
-import { stripBomAndNewline } from "../../kernel/bom-and-newline.ts";
-import { InvalidArgumentError, invalidSetting } from "../../kernel/errors.ts";
-import { isRecord, looseFields } from "../../kernel/unknown-fields.ts";
+import { InvalidArgumentError, invalidSetting } from "../../kernel/errors/errors.ts";
+import { stripBomAndNewline } from "../../kernel/text/bom-and-newline.ts";
+import { isRecord, looseFields } from "../../kernel/validation/unknown-fields.ts";
 import { checkBusOptions } from "../options.ts";
 import { hideSplitLogins, InvalidAddressError, readAddresses, type ServerAddress } from "./address.ts";
 import type { NatsClient } from "./client.ts";

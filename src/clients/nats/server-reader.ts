@@ -1,5 +1,5 @@
-import { plainView } from "../../kernel/msgpack.ts";
-import { readRecentText } from "../../kernel/recent-text.ts";
+import { readRecentText } from "../../kernel/values/decoded-text-cache.ts";
+import { plainView } from "../../kernel/values/msgpack.ts";
 
 /** Receives parsed protocol messages from a server. Bodies are views into buffers that are never reused, so they may be kept. */
 export interface ServerSink {

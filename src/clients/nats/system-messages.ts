@@ -1,4 +1,4 @@
-import { looseFields } from "../../kernel/unknown-fields.ts";
+import { looseFields } from "../../kernel/validation/unknown-fields.ts";
 
 /** Each NATS server answers on this subject with the connections of the asking client's account. */
 export const CONNECTIONS_SUBJECT = "$SYS.REQ.ACCOUNT.PING.CONNZ";

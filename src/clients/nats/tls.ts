@@ -2,10 +2,10 @@ import { readFile } from "node:fs/promises";
 import { isIP } from "node:net";
 import { type ConnectionOptions, checkServerIdentity } from "node:tls";
 import type { TlsOptions } from "nats";
-import { decodeSettingsFile } from "../../kernel/decode-text.ts";
-import { describeValue, isHarmless } from "../../kernel/describe.ts";
-import { messageOf } from "../../kernel/errors.ts";
-import { looseFields } from "../../kernel/unknown-fields.ts";
+import { describeValue, isHarmless } from "../../kernel/errors/describe-value.ts";
+import { messageOf } from "../../kernel/errors/errors.ts";
+import { decodeSettingsFile } from "../../kernel/text/decode-text.ts";
+import { looseFields } from "../../kernel/validation/unknown-fields.ts";
 import { messageWithoutValue } from "../options.ts";
 
 /** An options object requires TLS, `false` declines it, and undefined uses it if the server offers it. */

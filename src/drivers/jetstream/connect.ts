@@ -11,8 +11,8 @@ import { readGreeting } from "../../clients/nats/greeting.ts";
 import type { HostResolver } from "../../clients/nats/host-resolver.ts";
 import { authenticatorFor, type NatsSettings } from "../../clients/nats/options.ts";
 import { explainTls, isHandshakeFirst, negotiateTls, tlsOptionsFor } from "../../clients/nats/tls.ts";
-import type { Clock } from "../../kernel/clock.ts";
-import { looseFields } from "../../kernel/unknown-fields.ts";
+import type { Clock } from "../../kernel/time/clock.ts";
+import { looseFields } from "../../kernel/validation/unknown-fields.ts";
 import { abortableConnect } from "./sockets.ts";
 
 /** A server that has just sent its INFO line. The TLS options for package `nats` depend on that line. */

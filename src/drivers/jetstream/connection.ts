@@ -10,7 +10,7 @@ import {
 } from "nats";
 import { followStatuses, readPermission } from "../../clients/nats/client.ts";
 import type { NatsSettings } from "../../clients/nats/options.ts";
-import { type Cancel, type Clock, waitAtMost } from "../../kernel/clock.ts";
+import { type Cancel, type Clock, waitAtMost } from "../../kernel/time/clock.ts";
 import { connectTo, type GreetedServer } from "./connect.ts";
 import { type JetstreamFailure, NO_RESPONDERS, readAcknowledgement, refusalOf, remedyFor } from "./errors.ts";
 import { GapHandler, type GapResult } from "./gap-handler.ts";

@@ -1,5 +1,5 @@
 import { ErrorCode, NatsError } from "nats";
-import { messageOf } from "../../kernel/errors.ts";
+import { messageOf } from "../../kernel/errors/errors.ts";
 import type { StreamSpec } from "./stream.ts";
 
 /** Why a JetStream operation failed, with the server's own message. */

@@ -1,8 +1,8 @@
 import type { ServerAddress } from "../../clients/nats/address.ts";
 import { TlsError } from "../../clients/nats/tls.ts";
-import type { Cancel } from "../../kernel/clock.ts";
-import { messageOf } from "../../kernel/errors.ts";
+import { messageOf } from "../../kernel/errors/errors.ts";
 import { fraction } from "../../kernel/random.ts";
+import type { Cancel } from "../../kernel/time/clock.ts";
 import { encodeEntry, type LogEntry, type LogNote } from "../../lease/codec/entry.ts";
 import { LOG_START } from "../../lease/codec/log-mark.ts";
 import { type LinkDependencies, type LinkHandlers, ReconnectBackoff } from "../../lease/link.ts";

@@ -1,4 +1,4 @@
-import { MalformedError } from "../../kernel/malformed.ts";
+import { MalformedError } from "../../kernel/errors/malformed.ts";
 import { decodeEntry, type LogEntry } from "../../lease/codec/entry.ts";
 import type { LogMark } from "../../lease/codec/log-mark.ts";
 import type { LeaseReply } from "../../lease/requests.ts";

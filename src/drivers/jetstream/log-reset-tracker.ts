@@ -1,4 +1,4 @@
-import { evictOldest } from "../../kernel/evict-oldest.ts";
+import { evictOldest } from "../../kernel/collections/evict-oldest.ts";
 import type { SessionId } from "../../lease/requests.ts";
 import { MAX_TRACKED_SESSIONS } from "./limits.ts";
 

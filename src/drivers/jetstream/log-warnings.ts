@@ -1,5 +1,5 @@
-import type { Clock } from "../../kernel/clock.ts";
-import { WarningFilter } from "../../kernel/warning-filter.ts";
+import { WarningFilter } from "../../kernel/logging/warning-filter.ts";
+import type { Clock } from "../../kernel/time/clock.ts";
 import { isFull, type JetstreamFailure, NO_ANSWER, NO_RESPONDERS, remedyFor } from "./errors.ts";
 import { REFUSAL_GRACE_MS, WARNING_REPEAT_MS } from "./limits.ts";
 import type { StreamSpec } from "./stream.ts";

@@ -1,4 +1,4 @@
-import { evictOldest } from "../../kernel/evict-oldest.ts";
+import { evictOldest } from "../../kernel/collections/evict-oldest.ts";
 import { MAX_TRACKED_OUTCOMES } from "./limits.ts";
 
 type Outcome = "read" | "refused";

@@ -1,5 +1,5 @@
-import type { Cancel, Clock } from "../../kernel/clock.ts";
 import { exponentialBackoff, fraction, type Random } from "../../kernel/random.ts";
+import type { Cancel, Clock } from "../../kernel/time/clock.ts";
 import { REFUSAL_BACKOFF_MS } from "./limits.ts";
 
 /**

@@ -2,9 +2,9 @@ import type { ServerAddress } from "../../clients/nats/address.ts";
 import { HostResolver } from "../../clients/nats/host-resolver.ts";
 import type { NatsSettings } from "../../clients/nats/options.ts";
 import { isHandshakeFirst } from "../../clients/nats/tls.ts";
-import type { Clock } from "../../kernel/clock.ts";
-import { messageOf } from "../../kernel/errors.ts";
+import { messageOf } from "../../kernel/errors/errors.ts";
 import { fraction, type Random } from "../../kernel/random.ts";
+import type { Clock } from "../../kernel/time/clock.ts";
 import { type GreetedServer, probeServer } from "./connect.ts";
 
 /** Picks the first server to send its NATS greeting, because the client would wait on a hung one. Failed servers come last. */

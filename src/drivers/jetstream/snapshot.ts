@@ -1,6 +1,6 @@
-import { evictOldest } from "../../kernel/evict-oldest.ts";
-import { MalformedError } from "../../kernel/malformed.ts";
-import { pack, unpack } from "../../kernel/msgpack.ts";
+import { evictOldest } from "../../kernel/collections/evict-oldest.ts";
+import { MalformedError } from "../../kernel/errors/malformed.ts";
+import { pack, unpack } from "../../kernel/values/msgpack.ts";
 import { queueFields, readData, voteFields } from "../../lease/codec/data.ts";
 import { markFields, readMark } from "../../lease/codec/entry.ts";
 import { bytes, integer, list, text } from "../../lease/codec/fields.ts";

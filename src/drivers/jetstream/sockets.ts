@@ -1,6 +1,6 @@
 import { subscribe, unsubscribe } from "node:diagnostics_channel";
-import type { Clock } from "../../kernel/clock.ts";
-import { hasMethod, looseFields } from "../../kernel/unknown-fields.ts";
+import type { Clock } from "../../kernel/time/clock.ts";
+import { hasMethod, looseFields } from "../../kernel/validation/unknown-fields.ts";
 
 const NEW_SOCKETS = "net.client.socket";
 

@@ -1,8 +1,8 @@
 import { connect, type NetConnectOpts, type Socket } from "node:net";
 import type { StoreRequest } from "../../features/objects/store.ts";
 import { extendWhileReceiving, withDeadline } from "../../features/objects/stores/request.ts";
-import { realClock } from "../../kernel/real-clock.ts";
-import { isRecord, valueAt } from "../../kernel/unknown-fields.ts";
+import { realClock } from "../../kernel/time/real-clock.ts";
+import { isRecord, valueAt } from "../../kernel/validation/unknown-fields.ts";
 import { isConflict, isNotPrepared } from "./errors.ts";
 import { PreparedStatements } from "./prepared.ts";
 

@@ -1,4 +1,4 @@
-import { valueAt } from "../../kernel/unknown-fields.ts";
+import { valueAt } from "../../kernel/validation/unknown-fields.ts";
 
 /** The SQLSTATE, if the server has sent the error. */
 function codeOf(error: unknown): string {

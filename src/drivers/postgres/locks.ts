@@ -1,7 +1,7 @@
 import type { StoreRequest } from "../../features/objects/store.ts";
-import { monotonicNow, pause } from "../../kernel/clock.ts";
 import { exponentialBackoff } from "../../kernel/random.ts";
-import { realClock } from "../../kernel/real-clock.ts";
+import { monotonicNow, pause } from "../../kernel/time/clock.ts";
+import { realClock } from "../../kernel/time/real-clock.ts";
 import { isLockTimeout } from "./errors.ts";
 
 /** Another transaction has locked the object's row, and nothing was changed. */

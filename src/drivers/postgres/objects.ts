@@ -17,8 +17,8 @@ import {
 } from "../../features/objects/stores/id.ts";
 import { withLocation } from "../../features/objects/stores/location.ts";
 import { withRequest } from "../../features/objects/stores/request.ts";
-import { looseFields } from "../../kernel/unknown-fields.ts";
 import { inEmptyContext } from "../../kernel/user-code.ts";
+import { looseFields } from "../../kernel/validation/unknown-fields.ts";
 import type { PostgresPool } from "./connections.ts";
 import { Database } from "./database.ts";
 import { asLocked, LOCKED, retryWhileLocked } from "./locks.ts";

@@ -1,6 +1,6 @@
 import { z } from "zod";
 import { checkBusOptions } from "../../clients/options.ts";
-import { InvalidArgumentError } from "../../kernel/errors.ts";
+import { InvalidArgumentError } from "../../kernel/errors/errors.ts";
 import type { PostgresPool } from "./connections.ts";
 
 export interface PostgresObjectsOptions {

@@ -1,6 +1,6 @@
-import { monotonicNow } from "../../kernel/clock.ts";
-import { realClock } from "../../kernel/real-clock.ts";
-import { isRecord, valueAt } from "../../kernel/unknown-fields.ts";
+import { monotonicNow } from "../../kernel/time/clock.ts";
+import { realClock } from "../../kernel/time/real-clock.ts";
+import { isRecord, valueAt } from "../../kernel/validation/unknown-fields.ts";
 import { rowsOf } from "./rows.ts";
 
 /**

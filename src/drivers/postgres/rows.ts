@@ -1,5 +1,5 @@
 import type { ObjectRecord } from "../../features/objects/store.ts";
-import { valueAt } from "../../kernel/unknown-fields.ts";
+import { valueAt } from "../../kernel/validation/unknown-fields.ts";
 
 // Every column is selected as text. Anything else was changed on the way, or the row is damaged.
 

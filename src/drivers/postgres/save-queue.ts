@@ -2,10 +2,10 @@ import type { ObjectRecord, StoreRequest } from "../../features/objects/store.ts
 import { StoreTimeoutError, transferMs } from "../../features/objects/stores/deadline.ts";
 import type { EncodedId } from "../../features/objects/stores/id.ts";
 import { withDeadline } from "../../features/objects/stores/request.ts";
-import { monotonicNow, nextMicrotask } from "../../kernel/clock.ts";
-import { evictOldest } from "../../kernel/evict-oldest.ts";
-import { realClock } from "../../kernel/real-clock.ts";
-import { inTraceOnly, shareSpans, spanOf, type WorkSpan } from "../../kernel/span-context.ts";
+import { evictOldest } from "../../kernel/collections/evict-oldest.ts";
+import { inTraceOnly, shareSpans, spanOf, type WorkSpan } from "../../kernel/telemetry/span-context.ts";
+import { monotonicNow, nextMicrotask } from "../../kernel/time/clock.ts";
+import { realClock } from "../../kernel/time/real-clock.ts";
 import type { LOCKED } from "./locks.ts";
 
 export interface Save {

@@ -1,4 +1,4 @@
-import { realClock } from "../../kernel/real-clock.ts";
+import { realClock } from "../../kernel/time/real-clock.ts";
 
 /** The table's schema version. Incremented for changes that older programs cannot handle. */
 const VERSION = 1;

@@ -1,6 +1,6 @@
 import type { ObjectStore } from "../../features/objects/store.ts";
 import { withLocation } from "../../features/objects/stores/location.ts";
-import { looseFields } from "../../kernel/unknown-fields.ts";
+import { looseFields } from "../../kernel/validation/unknown-fields.ts";
 import type { RedisClient } from "./objects/access.ts";
 import { checkRedisObjects, type RedisObjectsOptions } from "./objects/options.ts";
 import { RedisObjectStore } from "./objects/store.ts";

@@ -11,13 +11,13 @@ import type { StoreRequest } from "../../features/objects/store.ts";
 import { CachedCheck } from "../../features/objects/stores/cached-check.ts";
 import { STORE_TIMEOUT_MS } from "../../features/objects/stores/deadline.ts";
 import { withDeadline } from "../../features/objects/stores/request.ts";
-import { pause } from "../../kernel/clock.ts";
-import { HIDDEN } from "../../kernel/describe.ts";
-import { messageOf } from "../../kernel/errors.ts";
-import { quote } from "../../kernel/quote.ts";
+import { HIDDEN } from "../../kernel/errors/describe-value.ts";
+import { messageOf } from "../../kernel/errors/errors.ts";
+import { quote } from "../../kernel/errors/quote.ts";
 import type { Random } from "../../kernel/random.ts";
-import { realClock } from "../../kernel/real-clock.ts";
-import { valueAt } from "../../kernel/unknown-fields.ts";
+import { pause } from "../../kernel/time/clock.ts";
+import { realClock } from "../../kernel/time/real-clock.ts";
+import { valueAt } from "../../kernel/validation/unknown-fields.ts";
 import { type Page, readBody, readEtag, readPage } from "./replies.ts";
 
 /** Cloudflare R2 takes one write a second for each name, and answers others with 429. The SDK's own retries may all come sooner. */

@@ -4,7 +4,7 @@ import { checkBusOptions } from "../../clients/options.ts";
 import type { ObjectStore } from "../../features/objects/store.ts";
 import { withLocation } from "../../features/objects/stores/location.ts";
 import { SystemRandom } from "../../kernel/system-random.ts";
-import { hasMethod } from "../../kernel/unknown-fields.ts";
+import { hasMethod } from "../../kernel/validation/unknown-fields.ts";
 import { BucketFiles } from "./bucket.ts";
 import { S3ObjectStore } from "./store.ts";
 

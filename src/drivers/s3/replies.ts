@@ -2,8 +2,8 @@ import { addAbortSignal, Readable } from "node:stream";
 import type { GetObjectCommandOutput, ListObjectsV2CommandOutput } from "@aws-sdk/client-s3";
 import type { StoreRequest } from "../../features/objects/store.ts";
 import { extendWhileReceiving } from "../../features/objects/stores/request.ts";
-import { quote } from "../../kernel/quote.ts";
-import { hasMethod } from "../../kernel/unknown-fields.ts";
+import { quote } from "../../kernel/errors/quote.ts";
+import { hasMethod } from "../../kernel/validation/unknown-fields.ts";
 
 // The client belongs to the program, and a proxy may answer in the server's place. The SDK reads any reply with status 200 as a
 // success, so a login page would pass for a written file or an empty list.

@@ -18,9 +18,9 @@ import {
   TAKES_ANY_KEY,
 } from "../../features/objects/stores/id.ts";
 import { withRequest } from "../../features/objects/stores/request.ts";
-import { evictOldest } from "../../kernel/evict-oldest.ts";
+import { evictOldest } from "../../kernel/collections/evict-oldest.ts";
 import type { Random } from "../../kernel/random.ts";
-import { realClock } from "../../kernel/real-clock.ts";
+import { realClock } from "../../kernel/time/real-clock.ts";
 import { type AlarmEntry, entriesBefore, entryName, findDueShards, shardFolder } from "./alarm-index.ts";
 import { type Decoded, decodeBody, encodeBody, type FileHeader, recordOf } from "./body.ts";
 import type { BucketFiles } from "./bucket.ts";

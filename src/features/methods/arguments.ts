@@ -1,10 +1,10 @@
-import { InvalidArgumentError } from "../../kernel/errors.ts";
-import { checkKeys } from "../../kernel/options.ts";
-import { checkText } from "../../kernel/text.ts";
-import { type Envelope, Value } from "../../kernel/value.ts";
-import type { ByteLimit } from "../../kernel/value-walk.ts";
+import { InvalidArgumentError } from "../../kernel/errors/errors.ts";
+import { checkKeys } from "../../kernel/validation/options.ts";
+import { checkText } from "../../kernel/validation/text.ts";
+import { type Envelope, Value } from "../../kernel/values/value.ts";
+import type { ByteLimit } from "../../kernel/values/value-walk.ts";
 import type { ObjectMessage } from "../../node/types.ts";
-import { markNotStarted } from "../../runtime/outcome.ts";
+import { markNotStarted } from "../../runtime/calls/outcome.ts";
 
 /**
  * Copies the arguments of a call. The call may be queued, and the caller may change them in the meantime.

@@ -1,4 +1,4 @@
-import { InvalidArgumentError } from "../../kernel/errors.ts";
+import { InvalidArgumentError } from "../../kernel/errors/errors.ts";
 
 /**
  * Checks the parts of a definition against their `typeof`.

@@ -1,5 +1,5 @@
-import type { PendingCall } from "../../runtime/calls.ts";
-import { Deadline, type Deadlines } from "../../runtime/deadlines.ts";
+import type { PendingCall } from "../../runtime/calls/pending-calls.ts";
+import { Deadline, type Deadlines } from "../../runtime/scheduling/deadlines.ts";
 
 /** Awaits a call that the callee holds until it has news. Time that `simulate` skips does not count towards its timeout. */
 export function longPoll(deadlines: Deadlines, call: PendingCall): Promise<unknown> {

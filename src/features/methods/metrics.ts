@@ -5,7 +5,7 @@ import {
   Durations,
   type Histogram,
   type MetricSink,
-} from "../../runtime/metrics.ts";
+} from "../../runtime/telemetry/metrics.ts";
 
 /** The finished runs of one method or hook. `calls` includes those that failed, and for an object those that it refused. */
 export interface MethodStats extends CallStats {

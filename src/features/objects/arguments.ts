@@ -1,8 +1,8 @@
 import { types } from "node:util";
+import { MalformedError } from "../../kernel/errors/malformed.ts";
 import { digestBytes, hashNumber, hashText } from "../../kernel/hash.ts";
-import { MalformedError } from "../../kernel/malformed.ts";
-import { Value } from "../../kernel/value.ts";
-import { MAX_DEPTH } from "../../kernel/value-walk.ts";
+import { Value } from "../../kernel/values/value.ts";
+import { MAX_DEPTH } from "../../kernel/values/value-walk.ts";
 
 /** @throws MalformedError */
 export function readArguments(bytes: Uint8Array): readonly unknown[] {

@@ -1,4 +1,4 @@
-import type { Cancel, Clock } from "../../kernel/clock.ts";
+import type { Cancel, Clock } from "../../kernel/time/clock.ts";
 import { type CallLink, CYCLE, type CycleSearch, type HostReply } from "./messages.ts";
 
 /** Deadlock detection starts when a call from another object has been queued for this long. */

@@ -1,15 +1,15 @@
-import { CHECKED, SCHEMA, WRAPPED } from "../../kernel/checked.ts";
-import { describeValue } from "../../kernel/describe.ts";
-import { InvalidArgumentError } from "../../kernel/errors.ts";
-import { checkWholeNumber } from "../../kernel/options.ts";
+import { describeValue } from "../../kernel/errors/describe-value.ts";
+import { InvalidArgumentError } from "../../kernel/errors/errors.ts";
+import { CHECKED, SCHEMA, WRAPPED } from "../../kernel/validation/checked.ts";
+import { checkWholeNumber } from "../../kernel/validation/options.ts";
 import {
   createValidator,
   formatPath,
   type StandardSchema,
   showPath,
   valueAtPath,
-} from "../../kernel/schema.ts";
-import { checkText } from "../../kernel/text.ts";
+} from "../../kernel/validation/schema.ts";
+import { checkText } from "../../kernel/validation/text.ts";
 import { checkFields, checkMethods } from "../methods/definition.ts";
 import type { AnyObjectType, Calls, ObjectDefinition, ObjectType, Reads, Self } from "./types.ts";
 

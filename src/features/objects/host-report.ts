@@ -1,4 +1,4 @@
-import { messageOf } from "../../kernel/errors.ts";
+import { messageOf } from "../../kernel/errors/errors.ts";
 import type { Key } from "./store.ts";
 
 /** The status report that a host sends on request. Newer versions may add fields. */

@@ -1,7 +1,7 @@
-import type { Outcome } from "../../kernel/errors.ts";
+import type { Outcome } from "../../kernel/errors/errors.ts";
+import { MalformedError } from "../../kernel/errors/malformed.ts";
 import type { Pid } from "../../kernel/ids.ts";
-import type { CallSequence } from "../../kernel/internal.ts";
-import { MalformedError } from "../../kernel/malformed.ts";
+import type { CallSequence } from "../../kernel/internal-symbols.ts";
 import type { Key, ObjectRecord } from "./store.ts";
 import type { Version } from "./version.ts";
 

@@ -1,5 +1,10 @@
-import { getOrCreate } from "../../kernel/get-or-create.ts";
-import { CountersByLabel, Durations, type Histogram, type MetricSink } from "../../runtime/metrics.ts";
+import { getOrCreate } from "../../kernel/collections/get-or-create.ts";
+import {
+  CountersByLabel,
+  Durations,
+  type Histogram,
+  type MetricSink,
+} from "../../runtime/telemetry/metrics.ts";
 import { MethodMetrics, type MethodStats } from "../methods/metrics.ts";
 
 /** What the objects of one type have done on this node, since the node started. */

@@ -1,14 +1,19 @@
-import { InvalidArgumentError, LimitExceededError, NoLeasesError } from "../../kernel/errors.ts";
-import type { Gauges } from "../../kernel/gauges.ts";
+import { InvalidArgumentError, LimitExceededError, NoLeasesError } from "../../kernel/errors/errors.ts";
+import { quote } from "../../kernel/errors/quote.ts";
 import type { Pid } from "../../kernel/ids.ts";
-import { type FullLimit, isInternal, type ObjectShare, sequenceOf } from "../../kernel/internal.ts";
-import { asPlain } from "../../kernel/msgpack.ts";
-import { checkBoolean, checkWholeNumber } from "../../kernel/options.ts";
-import { quote } from "../../kernel/quote.ts";
-import { spanOf } from "../../kernel/span-context.ts";
-import { checkText } from "../../kernel/text.ts";
-import type { Value } from "../../kernel/value.ts";
-import { checkMethodOptions, checkSignal, keysOf, toWaitOptions } from "../../runtime/option-checks.ts";
+import { type FullLimit, isInternal, type ObjectShare, sequenceOf } from "../../kernel/internal-symbols.ts";
+import type { Gauges } from "../../kernel/telemetry/gauges.ts";
+import { spanOf } from "../../kernel/telemetry/span-context.ts";
+import { checkBoolean, checkWholeNumber } from "../../kernel/validation/options.ts";
+import { checkText } from "../../kernel/validation/text.ts";
+import { asPlain } from "../../kernel/values/msgpack.ts";
+import type { Value } from "../../kernel/values/value.ts";
+import {
+  checkMethodOptions,
+  checkSignal,
+  keysOf,
+  toWaitOptions,
+} from "../../runtime/waiting/wait-options.ts";
 import { copyArguments } from "../methods/arguments.ts";
 import { CallRouter } from "./caller/call-router.ts";
 import { CallSpans } from "./caller/call-spans.ts";
@@ -23,7 +28,7 @@ import { type CycleProbe, MAX_CYCLE_LENGTH } from "./deadlock-detector.ts";
 import { readHostGauges } from "./host/gauges.ts";
 import { TypeHost } from "./host/host.ts";
 import { HostHandle } from "./host/host-handle.ts";
-import { replacementFor } from "./host/replace.ts";
+import { replacementFor } from "./host/replace-definition.ts";
 import { groupOf, hostMetaOf } from "./host-meta.ts";
 import { CALL, type CallLink, type HostReply, NOT_OWNER, PROBE, VALUE } from "./messages.ts";
 import { copyKey, keyOfText, shardOf, shardOfObject } from "./shards.ts";

@@ -1,8 +1,8 @@
-import { InvalidArgumentError } from "../../kernel/errors.ts";
+import { InvalidArgumentError } from "../../kernel/errors/errors.ts";
+import { quote } from "../../kernel/errors/quote.ts";
 import { hashText, rendezvousWeight } from "../../kernel/hash.ts";
-import { quote } from "../../kernel/quote.ts";
-import { isText } from "../../kernel/text.ts";
 import { syncResult } from "../../kernel/user-code.ts";
+import { isText } from "../../kernel/validation/text.ts";
 import type { Key } from "./store.ts";
 
 /** Number of shards per object type. This and `shardOf` are part of the protocol, so all nodes must agree on them. */

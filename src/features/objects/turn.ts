@@ -1,8 +1,8 @@
-import type { Outcome } from "../../kernel/errors.ts";
-import { quote } from "../../kernel/quote.ts";
-import type { Value } from "../../kernel/value.ts";
-import type { BlockedCall, CallbackName } from "../../runtime/callbacks.ts";
-import type { Span } from "../../runtime/tracer.ts";
+import type { Outcome } from "../../kernel/errors/errors.ts";
+import { quote } from "../../kernel/errors/quote.ts";
+import type { Value } from "../../kernel/values/value.ts";
+import type { BlockedCall, CallbackName } from "../../runtime/callbacks/callbacks.ts";
+import type { Span } from "../../runtime/telemetry/tracer.ts";
 import type { CallLink, HostReply } from "./messages.ts";
 import type { ObjectId } from "./store.ts";
 import type { Self } from "./types.ts";

@@ -1,5 +1,5 @@
 import type { Pid } from "../../kernel/ids.ts";
-import type { StandardSchema } from "../../kernel/schema.ts";
+import type { StandardSchema } from "../../kernel/validation/schema.ts";
 import type { WaitingOptions, WatchIterator } from "../../runtime/types.ts";
 import type { Key, ObjectStore } from "./store.ts";
 

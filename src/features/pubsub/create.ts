@@ -1,12 +1,12 @@
 import type { ClusterNode } from "../../api/cluster-node.ts";
-import { InvalidArgumentError, InvariantError } from "../../kernel/errors.ts";
+import { InvalidArgumentError, InvariantError } from "../../kernel/errors/errors.ts";
+import { quote } from "../../kernel/errors/quote.ts";
 import { incarnationOf } from "../../kernel/ids.ts";
-import { quote } from "../../kernel/quote.ts";
-import { createValidator, type StandardSchema } from "../../kernel/schema.ts";
-import { checkPubSubName } from "../../kernel/topic-names.ts";
+import { createValidator, type StandardSchema } from "../../kernel/validation/schema.ts";
+import { checkPubSubName } from "../../kernel/validation/topic-names.ts";
 import { DEFAULT_SCOPE } from "../../machine/scope-set.ts";
-import type { NodeParts } from "../../node/parts.ts";
-import { checkMethodOptions, keysOf } from "../../runtime/option-checks.ts";
+import type { NodeParts } from "../../node/assemble-node.ts";
+import { checkMethodOptions, keysOf } from "../../runtime/waiting/wait-options.ts";
 import { BusRoute } from "./bus/bus-route.ts";
 import { BusRouter } from "./bus/router.ts";
 import { attachFactory, getFactory, PRESENCE_FACTORY, PUBSUB_FACTORY } from "./factories.ts";

@@ -1,5 +1,5 @@
-import { InvalidArgumentError } from "../../kernel/errors.ts";
-import { isRecord } from "../../kernel/unknown-fields.ts";
+import { InvalidArgumentError } from "../../kernel/errors/errors.ts";
+import { isRecord } from "../../kernel/validation/unknown-fields.ts";
 
 /**
  * A program may load several copies of this package, such as an installed and a bundled one, and their internals are not

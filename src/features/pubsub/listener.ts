@@ -1,13 +1,13 @@
-import { filterOf, isInternal } from "../../kernel/internal.ts";
-import { quote } from "../../kernel/quote.ts";
+import { quote } from "../../kernel/errors/quote.ts";
+import { filterOf, isInternal } from "../../kernel/internal-symbols.ts";
 import { runCaught } from "../../kernel/user-code.ts";
 import { checkSpawnOptions } from "../../node/arguments.ts";
+import type { NodeParts } from "../../node/assemble-node.ts";
 import { spawnProcess } from "../../node/core.ts";
-import type { NodeParts } from "../../node/parts.ts";
-import { failSpanOf } from "../../node/tracing.ts";
-import { MessageContext } from "../../runtime/handler-context.ts";
-import type { LocalProcess } from "../../runtime/process.ts";
-import type { ProcessSettings } from "../../runtime/process-types.ts";
+import { failSpanOf } from "../../node/messaging/tracing.ts";
+import { MessageContext } from "../../runtime/processes/handler-context.ts";
+import type { LocalProcess } from "../../runtime/processes/process.ts";
+import type { ProcessSettings } from "../../runtime/processes/process-types.ts";
 import type { Handler, HandlerContext } from "../../runtime/types.ts";
 import type { Listener, SubscribeOptions } from "./types.ts";
 

@@ -1,15 +1,15 @@
-import { AlreadyTrackedError, InvalidArgumentError, NotTrackedError } from "../../kernel/errors.ts";
+import { AlreadyTrackedError, InvalidArgumentError, NotTrackedError } from "../../kernel/errors/errors.ts";
 import type { Pid } from "../../kernel/ids.ts";
-import { checkText } from "../../kernel/text.ts";
-import { checkTopic, presenceGroupPrefix } from "../../kernel/topic-names.ts";
 import { syncResult } from "../../kernel/user-code.ts";
-import { Value } from "../../kernel/value.ts";
+import { checkText } from "../../kernel/validation/text.ts";
+import { checkTopic, presenceGroupPrefix } from "../../kernel/validation/topic-names.ts";
+import { Value } from "../../kernel/values/value.ts";
 import { checkOptions, toPid } from "../../node/arguments.ts";
-import type { NodeParts } from "../../node/parts.ts";
-import { encodeMeta } from "../../node/table-capacity.ts";
-import { runWaiting } from "../../node/waiting.ts";
-import { checkSignal } from "../../runtime/option-checks.ts";
+import type { NodeParts } from "../../node/assemble-node.ts";
+import { runWaiting } from "../../node/run-waiting.ts";
+import { encodeMeta } from "../../node/scopes/table-capacity.ts";
 import type { PidLike, WaitingOptions, WatchIterator, WatchOptions } from "../../runtime/types.ts";
+import { checkSignal } from "../../runtime/waiting/wait-options.ts";
 import { byName } from "./by-name.ts";
 import {
   fromMemberMeta,

@@ -1,9 +1,9 @@
-import { exposeGauges, sumOf } from "../../kernel/gauges.ts";
 import type { NodeId, Pid } from "../../kernel/ids.ts";
-import type { NodeParts } from "../../node/parts.ts";
-import { tablesFullError } from "../../node/table-capacity.ts";
-import { Delivery } from "../../runtime/delivery.ts";
-import type { ProcessTable } from "../../runtime/process-table.ts";
+import { exposeGauges, sumOf } from "../../kernel/telemetry/gauges.ts";
+import type { NodeParts } from "../../node/assemble-node.ts";
+import { tablesFullError } from "../../node/scopes/table-capacity.ts";
+import { Delivery } from "../../runtime/processes/delivery.ts";
+import type { ProcessTable } from "../../runtime/processes/process-table.ts";
 import type { Payload } from "../../wire/payload.ts";
 import { type Subscriber, Subscriptions, type TopicSubscriptions } from "./subscriptions.ts";
 

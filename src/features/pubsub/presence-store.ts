@@ -1,12 +1,12 @@
 import type { Pid } from "../../kernel/ids.ts";
-import type { Value } from "../../kernel/value.ts";
+import type { Value } from "../../kernel/values/value.ts";
 import { DEFAULT_SCOPE } from "../../machine/scope-set.ts";
 import type { NodeCore } from "../../node/core.ts";
-import type { ScopeGroups } from "../../node/scope-groups.ts";
-import { checkGroupCapacity } from "../../node/table-capacity.ts";
-import type { EventStream } from "../../runtime/event-stream.ts";
-import type { Watcher } from "../../runtime/event-streams.ts";
-import type { WaitOptions } from "../../runtime/waits.ts";
+import type { ScopeGroups } from "../../node/scopes/scope-groups.ts";
+import { checkGroupCapacity } from "../../node/scopes/table-capacity.ts";
+import type { WaitOptions } from "../../runtime/waiting/waits.ts";
+import type { EventStream } from "../../runtime/watches/event-stream.ts";
+import type { Watcher } from "../../runtime/watches/event-streams.ts";
 import type { PresenceEvent } from "./presence.ts";
 
 /** A process that is present in a topic. Its metadata lists its keys. */

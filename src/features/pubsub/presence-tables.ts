@@ -1,7 +1,7 @@
-import type { RollcallError } from "../../kernel/errors.ts";
+import type { RollcallError } from "../../kernel/errors/errors.ts";
 import type { NodeCore } from "../../node/core.ts";
-import { EventStreams, type Watcher } from "../../runtime/event-streams.ts";
 import type { WatchIterator } from "../../runtime/types.ts";
+import { EventStreams, type Watcher } from "../../runtime/watches/event-streams.ts";
 import { PresenceChanges, type PresenceEvent, PresenceTable, ProcessPresences } from "./presence.ts";
 import type { MemberEvent, PresenceMember, PresenceStore } from "./presence-store.ts";
 

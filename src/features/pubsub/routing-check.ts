@@ -1,12 +1,12 @@
-import { ALWAYS_IDLE } from "../../kernel/clock.ts";
 import { isPrivatePid, type NodeId, nodeOfPid, type Pid } from "../../kernel/ids.ts";
-import { asInternal } from "../../kernel/internal.ts";
-import { presenceGroupPrefix, subscriberGroupPrefix } from "../../kernel/topic-names.ts";
+import { asInternal } from "../../kernel/internal-symbols.ts";
+import { ALWAYS_IDLE } from "../../kernel/time/clock.ts";
+import { presenceGroupPrefix, subscriberGroupPrefix } from "../../kernel/validation/topic-names.ts";
 import { DEFAULT_SCOPE } from "../../machine/scope-set.ts";
 import { checkSpawnOptions } from "../../node/arguments.ts";
+import type { NodeParts } from "../../node/assemble-node.ts";
 import { spawnProcess } from "../../node/core.ts";
-import type { NodeParts } from "../../node/parts.ts";
-import { Deadline } from "../../runtime/deadlines.ts";
+import { Deadline } from "../../runtime/scheduling/deadlines.ts";
 
 const CHECK_EVERY_MS = 1_000;
 

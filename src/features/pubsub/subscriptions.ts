@@ -1,4 +1,4 @@
-import type { LocalProcess } from "../../runtime/process.ts";
+import type { LocalProcess } from "../../runtime/processes/process.ts";
 import type { Payload } from "../../wire/payload.ts";
 
 /** A local recipient of a topic's messages. */

@@ -1,9 +1,9 @@
-import { subscriberGroupPrefix } from "../../kernel/topic-names.ts";
+import { subscriberGroupPrefix } from "../../kernel/validation/topic-names.ts";
 import { DEFAULT_SCOPE } from "../../machine/scope-set.ts";
 import { checkSpawnOptions } from "../../node/arguments.ts";
 import type { NodeCore } from "../../node/core.ts";
-import type { GroupMessaging } from "../../node/group-messaging.ts";
-import type { LocalProcess } from "../../runtime/process.ts";
+import type { GroupMessaging } from "../../node/messaging/group-messaging.ts";
+import type { LocalProcess } from "../../runtime/processes/process.ts";
 import { withTrace } from "../../wire/payload.ts";
 import type { NodeTopics, Recipients, TopicRoute } from "./node-topics.ts";
 

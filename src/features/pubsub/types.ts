@@ -1,5 +1,5 @@
 import type { NodeId, Pid } from "../../kernel/ids.ts";
-import type { InputOf, OutputOf, StandardSchema, TopicSchemas } from "../../kernel/schema.ts";
+import type { InputOf, OutputOf, StandardSchema, TopicSchemas } from "../../kernel/validation/schema.ts";
 import type { PidLike, WaitingOptions, WatchIterator, WatchOptions } from "../../runtime/types.ts";
 import type { PresenceEvent, PresenceMeta, Presences } from "./presence.ts";
 

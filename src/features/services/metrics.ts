@@ -1,4 +1,4 @@
-import type { MetricSink } from "../../runtime/metrics.ts";
+import type { MetricSink } from "../../runtime/telemetry/metrics.ts";
 import { MethodMetrics, type MethodStats } from "../methods/metrics.ts";
 
 /** The metrics of one service on this node. They outlive its instances, so that counters never go down. */

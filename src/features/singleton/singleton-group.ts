@@ -1,9 +1,9 @@
 import { createHash } from "node:crypto";
 import type { ClusterNode } from "../../api/cluster-node.ts";
-import { InvalidArgumentError } from "../../kernel/errors.ts";
-import { quote } from "../../kernel/quote.ts";
-import { isText } from "../../kernel/text.ts";
-import { looseFields } from "../../kernel/unknown-fields.ts";
+import { InvalidArgumentError } from "../../kernel/errors/errors.ts";
+import { quote } from "../../kernel/errors/quote.ts";
+import { isText } from "../../kernel/validation/text.ts";
+import { looseFields } from "../../kernel/validation/unknown-fields.ts";
 
 /** The status that each candidate publishes as its metadata in the singleton's group. */
 export interface CandidateStatus {

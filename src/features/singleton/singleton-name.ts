@@ -1,8 +1,8 @@
 import type { ClusterNode } from "../../api/cluster-node.ts";
 import { nodeOfPid, type Pid, serialOfPid } from "../../kernel/ids.ts";
 import { DEFAULT_SCOPE } from "../../machine/scope-set.ts";
+import { SAME_OUTAGE_MS } from "../../node/connectivity/lost-nodes.ts";
 import type { NodeCore } from "../../node/core.ts";
-import { SAME_OUTAGE_MS } from "../../node/lost-nodes.ts";
 import { isKeepOldest } from "../../resolve/resolvers.ts";
 import type { Contender, Resolver } from "../../resolve/types.ts";
 

@@ -1,10 +1,10 @@
 import type { ClusterNode } from "../../api/cluster-node.ts";
-import { countdown, pause } from "../../kernel/clock.ts";
-import { TimeoutError } from "../../kernel/errors.ts";
-import { quote } from "../../kernel/quote.ts";
+import { TimeoutError } from "../../kernel/errors/errors.ts";
+import { quote } from "../../kernel/errors/quote.ts";
+import { countdown, pause } from "../../kernel/time/clock.ts";
 import type { NodeCore } from "../../node/core.ts";
-import { checkMethodOptions, keysOf, toWaitOptions } from "../../runtime/option-checks.ts";
 import type { WaitingOptions } from "../../runtime/types.ts";
+import { checkMethodOptions, keysOf, toWaitOptions } from "../../runtime/waiting/wait-options.ts";
 import { groupOf, isCandidateStatus } from "./singleton-group.ts";
 
 const OPTION_KEYS = keysOf<WaitingOptions>({ timeoutMs: true, signal: true });

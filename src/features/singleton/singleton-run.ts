@@ -1,14 +1,14 @@
-import { describeValue } from "../../kernel/describe.ts";
-import { InvalidArgumentError } from "../../kernel/errors.ts";
-import { quote } from "../../kernel/quote.ts";
-import { Value } from "../../kernel/value.ts";
+import { describeValue } from "../../kernel/errors/describe-value.ts";
+import { InvalidArgumentError } from "../../kernel/errors/errors.ts";
+import { quote } from "../../kernel/errors/quote.ts";
+import { Value } from "../../kernel/values/value.ts";
 import type { NodeCore } from "../../node/core.ts";
-import type { CallbackName } from "../../runtime/callbacks.ts";
-import type { Delivery } from "../../runtime/delivery.ts";
-import { callOf } from "../../runtime/handler-context.ts";
-import { undelivered } from "../../runtime/reply.ts";
+import type { CallbackName } from "../../runtime/callbacks/callbacks.ts";
+import { undelivered } from "../../runtime/calls/reply.ts";
+import type { Delivery } from "../../runtime/processes/delivery.ts";
+import { callOf } from "../../runtime/processes/handler-context.ts";
 import type { Handler, HandlerContext } from "../../runtime/types.ts";
-import { deferred } from "../../runtime/waits.ts";
+import { deferred } from "../../runtime/waiting/waits.ts";
 import type { Role, Running, Started } from "./types.ts";
 
 const BAD_RESULT =

@@ -1,5 +1,5 @@
-import { MalformedError } from "../../kernel/malformed.ts";
-import { pack, unpack } from "../../kernel/msgpack.ts";
+import { MalformedError } from "../../kernel/errors/malformed.ts";
+import { pack, unpack } from "../../kernel/values/msgpack.ts";
 import type { AcquireItem, ConfirmItem, LeaseRequest, ReleaseItem, SessionId } from "../requests.ts";
 import { bytes, counter, flag, integer, list, text } from "./fields.ts";
 import { LOG_START, type LogMark } from "./log-mark.ts";

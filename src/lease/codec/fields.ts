@@ -1,4 +1,4 @@
-import { MalformedError } from "../../kernel/malformed.ts";
+import { MalformedError } from "../../kernel/errors/malformed.ts";
 import { MAX_MARK } from "./limits.ts";
 
 // Validators for the fields of log entries and snapshots. Each throws a MalformedError for an invalid value.

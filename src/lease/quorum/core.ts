@@ -1,7 +1,7 @@
-import type { Now } from "../../kernel/clock.ts";
 import { hashText } from "../../kernel/hash.ts";
 import { exponentialBackoff } from "../../kernel/random.ts";
-import { TaskSchedule } from "../../kernel/task-schedule.ts";
+import type { Now } from "../../kernel/time/clock.ts";
+import { TaskSchedule } from "../../kernel/time/task-schedule.ts";
 import { BACKOFF_MS, MAX_TOKEN } from "../limits.ts";
 import { type LeaseSettings, type LeaseTimes, leaseTimes, majorityOf } from "../settings.ts";
 import { ServerLatency } from "./server-latency.ts";

@@ -1,5 +1,5 @@
-import { HashTable } from "../../kernel/hash-table.ts";
-import { SetsByKey } from "../../kernel/sets-by-key.ts";
+import { HashTable } from "../../kernel/collections/hash-table.ts";
+import { SetsByKey } from "../../kernel/collections/sets-by-key.ts";
 import { ITEMS_PER_REQUEST } from "../limits.ts";
 import type { SessionId } from "../requests.ts";
 import type { Voter } from "./ballot.ts";

@@ -1,6 +1,6 @@
-import type { Now } from "../../kernel/clock.ts";
-import { HashTable } from "../../kernel/hash-table.ts";
-import { SetsByKey } from "../../kernel/sets-by-key.ts";
+import { HashTable } from "../../kernel/collections/hash-table.ts";
+import { SetsByKey } from "../../kernel/collections/sets-by-key.ts";
+import type { Now } from "../../kernel/time/clock.ts";
 import { ownerOf, type SessionId } from "../requests.ts";
 import { Acquisition } from "./acquisition.ts";
 import type { Command, CommandPort } from "./command.ts";

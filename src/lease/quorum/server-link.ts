@@ -1,4 +1,4 @@
-import { HashTable } from "../../kernel/hash-table.ts";
+import { HashTable } from "../../kernel/collections/hash-table.ts";
 import { EXTRA_RENEWALS, ITEMS_PER_REQUEST, MAX_IN_FLIGHT, MAX_PENDING_RELEASES } from "../limits.ts";
 import {
   type AcquireItem,

@@ -1,7 +1,7 @@
-import { sumOf } from "../../kernel/gauges.ts";
+import { SetsByKey } from "../../kernel/collections/sets-by-key.ts";
 import type { NodeId } from "../../kernel/ids.ts";
-import { retryDelayMs } from "../../kernel/retry-delay.ts";
-import { SetsByKey } from "../../kernel/sets-by-key.ts";
+import { sumOf } from "../../kernel/telemetry/gauges.ts";
+import { retryDelayMs } from "../../kernel/time/retry-delay.ts";
 import { EXITS_PER_MESSAGE, WATCHER_SILENCE_MS } from "../limits.ts";
 import type { LocalProcesses } from "../local-processes.ts";
 import type { ExitNotice, MonitorMessage } from "./protocol.ts";

@@ -1,7 +1,7 @@
-import type { Now } from "../../kernel/clock.ts";
-import { evictOldest } from "../../kernel/evict-oldest.ts";
+import { evictOldest } from "../../kernel/collections/evict-oldest.ts";
 import type { ExitReason, NodeDownCause } from "../../kernel/exit-reason.ts";
 import { type NodeId, nodeOfPid, type Pid, serialOfPid } from "../../kernel/ids.ts";
+import type { Now } from "../../kernel/time/clock.ts";
 import { BEAT_MS_PER_NODE, MAX_DOWN_CAUSES, SERIALS_PER_MESSAGE } from "../limits.ts";
 import type { LocalProcesses } from "../local-processes.ts";
 import type { Down } from "../types.ts";

@@ -1,9 +1,9 @@
-import { type Clock, MAX_TIMER_MS, waitAtMost } from "../../kernel/clock.ts";
-import { NoSuchProcessError } from "../../kernel/errors.ts";
-import type { Value } from "../../kernel/value.ts";
+import { NoSuchProcessError } from "../../kernel/errors/errors.ts";
+import { type Clock, MAX_TIMER_MS, waitAtMost } from "../../kernel/time/clock.ts";
+import type { Value } from "../../kernel/values/value.ts";
 import { memoryOfRequest } from "../../runtime/machine-requests.ts";
-import type { LocalProcess } from "../../runtime/process.ts";
-import { Wait, type WaitOptions, type Waits } from "../../runtime/waits.ts";
+import type { LocalProcess } from "../../runtime/processes/process.ts";
+import { Wait, type WaitOptions, type Waits } from "../../runtime/waiting/waits.ts";
 import type { LeaseHandle } from "./lease.ts";
 import { BACKSTOP_MS } from "./limits.ts";
 import type { StrictHolder } from "./types.ts";

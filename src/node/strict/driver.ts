@@ -1,11 +1,11 @@
-import type { Cancel, Clock, Now } from "../../kernel/clock.ts";
-import { NoQuorumError } from "../../kernel/errors.ts";
+import { NoQuorumError } from "../../kernel/errors/errors.ts";
 import type { NodeId } from "../../kernel/ids.ts";
 import type { Random } from "../../kernel/random.ts";
+import type { Cancel, Clock, Now } from "../../kernel/time/clock.ts";
 import type { LeaseLinks, LeaseStore } from "../../lease/port.ts";
 import { QuorumMachine } from "../../lease/quorum/machine.ts";
 import type { HolderQuery, LeaseEffect, LeaseInput, Quorum } from "../../lease/quorum/types.ts";
-import { Pump } from "../../runtime/pump.ts";
+import { Pump } from "../../runtime/machine-driver.ts";
 
 /** The effects that the driver passes to its owner instead of handling them itself. */
 export type OwnerEffect = Exclude<LeaseEffect, { kind: "send" | "warning" }>;

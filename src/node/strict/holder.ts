@@ -1,6 +1,6 @@
+import { MalformedError } from "../../kernel/errors/malformed.ts";
 import { type NodeId, nodeOfPid, type Pid } from "../../kernel/ids.ts";
-import { MalformedError } from "../../kernel/malformed.ts";
-import { exposeMeta, Value } from "../../kernel/value.ts";
+import { exposeMeta, Value } from "../../kernel/values/value.ts";
 import { ownerOf, type Vote } from "../../lease/requests.ts";
 import { bytes, defineMessages, pid as pidField } from "../../wire/schema.ts";
 import type { StrictHolder } from "./types.ts";

@@ -1,5 +1,5 @@
-import { evictOldest } from "../../kernel/evict-oldest.ts";
-import { HashTable } from "../../kernel/hash-table.ts";
+import { evictOldest } from "../../kernel/collections/evict-oldest.ts";
+import { HashTable } from "../../kernel/collections/hash-table.ts";
 import { keyOf, nameOfKey, type ScopedName } from "./key.ts";
 import { MAX_CACHED_HOLDERS } from "./limits.ts";
 import type { StrictHolder, StrictNameEvent } from "./types.ts";

@@ -1,9 +1,9 @@
-import { LimitExceededError } from "../../kernel/errors.ts";
-import { type Gauges, sumOf } from "../../kernel/gauges.ts";
-import { HashTable } from "../../kernel/hash-table.ts";
+import { HashTable } from "../../kernel/collections/hash-table.ts";
+import { LimitExceededError } from "../../kernel/errors/errors.ts";
+import { type Gauges, sumOf } from "../../kernel/telemetry/gauges.ts";
 import { MAX_COMMANDS } from "../../lease/limits.ts";
 import type { NodeCore } from "../core.ts";
-import { tablesFullError } from "../table-capacity.ts";
+import { tablesFullError } from "../scopes/table-capacity.ts";
 import type { RegisterRequest } from "./commands.ts";
 
 /** The memory of one lease, including its state in the quorum machine and its table entries. */

@@ -1,5 +1,5 @@
 import type { Pid } from "../../kernel/ids.ts";
-import { printAs } from "../../kernel/print.ts";
+import { printAs } from "../../kernel/logging/custom-inspect.ts";
 import { abortInEmptyContext } from "../../kernel/user-code.ts";
 import type { Lease } from "./types.ts";
 

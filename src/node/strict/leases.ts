@@ -1,4 +1,6 @@
-import { monotonicNow, waitAtMost } from "../../kernel/clock.ts";
+import { evictOldest } from "../../kernel/collections/evict-oldest.ts";
+import { HashTable } from "../../kernel/collections/hash-table.ts";
+import { SetsByKey } from "../../kernel/collections/sets-by-key.ts";
 import {
   IndeterminateError,
   LeaseLostError,
@@ -7,23 +9,21 @@ import {
   NoQuorumError,
   type RollcallError,
   TimeoutError,
-} from "../../kernel/errors.ts";
-import { evictOldest } from "../../kernel/evict-oldest.ts";
-import type { Gauges } from "../../kernel/gauges.ts";
-import { HashTable } from "../../kernel/hash-table.ts";
+} from "../../kernel/errors/errors.ts";
+import { MalformedError } from "../../kernel/errors/malformed.ts";
 import { isNodeId, type NodeId, type Pid } from "../../kernel/ids.ts";
-import type { LogLimiter } from "../../kernel/log-limiter.ts";
-import { MalformedError } from "../../kernel/malformed.ts";
-import { SetsByKey } from "../../kernel/sets-by-key.ts";
+import type { LogLimiter } from "../../kernel/logging/log-limiter.ts";
+import type { Gauges } from "../../kernel/telemetry/gauges.ts";
+import { monotonicNow, waitAtMost } from "../../kernel/time/clock.ts";
 import { MAX_TOKEN } from "../../lease/limits.ts";
 import type { LeaseStore } from "../../lease/port.ts";
 import type { Refusal } from "../../lease/quorum/types.ts";
 import type { Vote } from "../../lease/requests.ts";
 import type { LeaseMessage } from "../../machine/lease-messages.ts";
 import { clusterMessages } from "../../machine/protocol.ts";
-import type { Deadlines } from "../../runtime/deadlines.ts";
-import type { LocalProcess } from "../../runtime/process.ts";
-import { callerTimeoutMs, formatOperation, type WaitOptions } from "../../runtime/waits.ts";
+import type { LocalProcess } from "../../runtime/processes/process.ts";
+import type { Deadlines } from "../../runtime/scheduling/deadlines.ts";
+import { callerTimeoutMs, formatOperation, type WaitOptions } from "../../runtime/waiting/waits.ts";
 import { STATE } from "../../wire/frame.ts";
 import type { NodeCore } from "../core.ts";
 import { type CommandTable, LookupCommand, RegisterCommand, type RegisterRequest } from "./commands.ts";

@@ -1,8 +1,8 @@
-import { NoSuchProcessError } from "../../kernel/errors.ts";
+import { lowerBound } from "../../kernel/collections/lower-bound.ts";
+import { NoSuchProcessError } from "../../kernel/errors/errors.ts";
 import { compareText, type NodeId, type Pid } from "../../kernel/ids.ts";
-import { lowerBound } from "../../kernel/lower-bound.ts";
-import { Value } from "../../kernel/value.ts";
-import { remainderOf, type WaitOptions } from "../../runtime/waits.ts";
+import { Value } from "../../kernel/values/value.ts";
+import { remainderOf, type WaitOptions } from "../../runtime/waiting/waits.ts";
 import type { NodeCore } from "../core.ts";
 import { makeHolder } from "./holder.ts";
 import { keyOf } from "./key.ts";

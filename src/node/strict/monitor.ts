@@ -1,8 +1,8 @@
-import { BusClosedError, NoLeasesError } from "../../kernel/errors.ts";
+import { BusClosedError, NoLeasesError } from "../../kernel/errors/errors.ts";
 import type { Pid } from "../../kernel/ids.ts";
-import { Deadline } from "../../runtime/deadlines.ts";
-import { checkName } from "../addressing.ts";
-import type { NodeParts } from "../parts.ts";
+import { Deadline } from "../../runtime/scheduling/deadlines.ts";
+import type { NodeParts } from "../assemble-node.ts";
+import { checkName } from "../messaging/addressing.ts";
 import type { Monitor, StrictNameAddress } from "../types.ts";
 import { keyOf } from "./key.ts";
 

@@ -1,5 +1,5 @@
 import type { BusConnection, BusConnectOptions } from "../../bus/port.ts";
-import { BusClosedError } from "../../kernel/errors.ts";
+import { BusClosedError } from "../../kernel/errors/errors.ts";
 import type { Pipe } from "./pipe.ts";
 
 /** The operations that a connection needs from its network. */

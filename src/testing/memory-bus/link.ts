@@ -1,5 +1,5 @@
-import type { Clock } from "../../kernel/clock.ts";
 import { fraction, type Random } from "../../kernel/random.ts";
+import type { Clock } from "../../kernel/time/clock.ts";
 
 export interface DelayRange {
   readonly min: number;

@@ -1,5 +1,5 @@
-import { BoundedQueue } from "../../kernel/bounded-queue.ts";
-import type { Cancel, Clock } from "../../kernel/clock.ts";
+import { BoundedQueue } from "../../kernel/collections/bounded-queue.ts";
+import type { Cancel, Clock } from "../../kernel/time/clock.ts";
 
 export interface PipeShape {
   /** The one-way latency. Default: 0. */

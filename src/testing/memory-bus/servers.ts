@@ -1,6 +1,6 @@
 import { SubscriberIndex } from "../../bus/subscriber-index.ts";
-import type { Clock } from "../../kernel/clock.ts";
-import { InvalidArgumentError } from "../../kernel/errors.ts";
+import { InvalidArgumentError } from "../../kernel/errors/errors.ts";
+import type { Clock } from "../../kernel/time/clock.ts";
 import type { MemoryConnection, MemorySubscription } from "./connection.ts";
 import { once } from "./once.ts";
 import { type PipeShape, through } from "./pipe.ts";

@@ -1,7 +1,7 @@
 import type { AddressInfo, Server } from "node:net";
 import { Duplex } from "node:stream";
-import type { Cancel, Clock } from "../../kernel/clock.ts";
 import { fraction, type Random } from "../../kernel/random.ts";
+import type { Cancel, Clock } from "../../kernel/time/clock.ts";
 
 /** The process at one end of a connection. */
 export interface SocketOwner {

@@ -1,7 +1,7 @@
 import { AsyncLocalStorage } from "node:async_hooks";
-import { backgroundOf, type Cancel, type Clock } from "../../kernel/clock.ts";
 import type { Random } from "../../kernel/random.ts";
 import type { SimulatedCaller } from "../../kernel/simulation.ts";
+import { backgroundOf, type Cancel, type Clock } from "../../kernel/time/clock.ts";
 import type { Ports } from "./ports.ts";
 
 /** What the processes of one run share. */

@@ -1,8 +1,8 @@
 import { createHook } from "node:async_hooks";
 import type { ChildProcess } from "node:child_process";
 import { subscribe, unsubscribe } from "node:diagnostics_channel";
-import { MAX_TIMER_MS, monotonicNow } from "../../kernel/clock.ts";
-import { realClock } from "../../kernel/real-clock.ts";
+import { MAX_TIMER_MS, monotonicNow } from "../../kernel/time/clock.ts";
+import { realClock } from "../../kernel/time/real-clock.ts";
 import { currentProcess, type SimulatedProcess } from "./process.ts";
 import { type Callable, framesAbove, isApplicationFrame, type Restore } from "./replace.ts";
 import { Timeout } from "./timers.ts";

@@ -1,9 +1,9 @@
 import { syncBuiltinESMExports } from "node:module";
 import type { Server } from "node:net";
 import type { ClusterNode } from "../../api/cluster-node.ts";
-import type { Clock } from "../../kernel/clock.ts";
-import { DuplicateNodeError } from "../../kernel/errors.ts";
+import { DuplicateNodeError } from "../../kernel/errors/errors.ts";
 import { simulation } from "../../kernel/simulation.ts";
+import type { Clock } from "../../kernel/time/clock.ts";
 import { DEFAULT_LEASE_SETTINGS } from "../../lease/settings.ts";
 import type { NodeOptions } from "../../node/options.ts";
 import { CuttableLeases } from "../memory-leases.ts";

@@ -1,4 +1,4 @@
-import type { Now } from "../../kernel/clock.ts";
+import type { Now } from "../../kernel/time/clock.ts";
 import { currentProcess, type SimulatedProcess } from "./process.ts";
 import { type Restore, redefine, replace } from "./replace.ts";
 

@@ -2,8 +2,8 @@ import { AsyncResource } from "node:async_hooks";
 import timers from "node:timers";
 import timersPromises from "node:timers/promises";
 import { whenAborted } from "../../kernel/abort-listeners.ts";
-import { type Cancel, MAX_TIMER_MS } from "../../kernel/clock.ts";
-import { realClock } from "../../kernel/real-clock.ts";
+import { type Cancel, MAX_TIMER_MS } from "../../kernel/time/clock.ts";
+import { realClock } from "../../kernel/time/real-clock.ts";
 import { currentProcess, type SimulatedProcess } from "./process.ts";
 import { type Call, type Callable, type Restore, replace } from "./replace.ts";
 

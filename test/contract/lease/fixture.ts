@@ -1,7 +1,7 @@
 import { expect } from "vitest";
 import type { LeaseStore } from "../../../src/lease/port.ts";
 import type { LeaseReply } from "../../../src/lease/requests.ts";
-import { LeasePeer } from "../../support/lease-peer.ts";
+import { LeasePeer } from "../../support/strict/lease-peer.ts";
 import { SessionClient } from "./session-client.ts";
 
 /** What the lease contract tests need from a store: unused servers that have been running for longer than `ttlMs`. */

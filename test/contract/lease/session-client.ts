@@ -6,7 +6,7 @@ import {
   type ReadResult,
   type SessionId,
 } from "../../../src/lease/requests.ts";
-import type { LeasePeer } from "../../support/lease-peer.ts";
+import type { LeasePeer } from "../../support/strict/lease-peer.ts";
 
 type Session = "renew" | "acquire" | "confirm" | "attach" | "release" | "close" | "open";
 type Part<K extends Session> = Omit<Extract<LeaseRequest, { kind: K }>, "kind" | "session" | "connection">;

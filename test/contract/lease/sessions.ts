@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { type LeaseReply, makeSessionId } from "../../../src/lease/requests.ts";
 import { eventually } from "../../support/eventually.ts";
-import { LeasePeer } from "../../support/lease-peer.ts";
+import { LeasePeer } from "../../support/strict/lease-peer.ts";
 import { type Get, SERVER } from "./fixture.ts";
 import { only, SessionClient, VALUE } from "./session-client.ts";
 

@@ -1,6 +1,6 @@
 import { expect } from "vitest";
 import type { ObjectId, ObjectStore } from "../../../src/features/objects/store.ts";
-import { deferred } from "../../../src/runtime/waits.ts";
+import { deferred } from "../../../src/runtime/waiting/waits.ts";
 import { idOf, read, recordOf, type StoreTest, take } from "./fixture.ts";
 
 /** More than the 64 operations that the file store runs at once, and the 50 connections of an S3 client. */

@@ -1,10 +1,10 @@
 import { afterEach, test, vi } from "vitest";
-import { pause } from "../../../src/kernel/clock.ts";
-import { realClock } from "../../../src/kernel/real-clock.ts";
-import { ChannelsFixture } from "../../support/channels-fixture.ts";
+import { pause } from "../../../src/kernel/time/clock.ts";
+import { realClock } from "../../../src/kernel/time/real-clock.ts";
+import { ChannelsFixture } from "../../support/channels/channels-fixture.ts";
+import { RawSocket } from "../../support/channels/raw-socket.ts";
 import { eventually } from "../../support/eventually.ts";
-import { RawSocket } from "../../support/raw-socket.ts";
-import { ServiceFixture } from "../../support/service-fixture.ts";
+import { ServiceFixture } from "../../support/http/service-fixture.ts";
 import { fixturePerTest } from "./socket-io/fixture.ts";
 
 const socketIo = fixturePerTest();

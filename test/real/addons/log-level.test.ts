@@ -3,7 +3,7 @@ import { z } from "zod";
 import { createChannels } from "../../../src/channels.ts";
 import { startProbes, startService } from "../../../src/http.ts";
 import { optionsFromEnvironment, startNode } from "../../../src/index.ts";
-import { freePort } from "../../support/free-port.ts";
+import { freePort } from "../../support/network/free-port.ts";
 
 afterEach(() => void vi.restoreAllMocks());
 

@@ -1,9 +1,9 @@
 import { createConnection } from "node:net";
 import { expect, test } from "vitest";
 import { embeddedBus } from "../../../src/index.ts";
-import { BusPeer } from "../../support/bus-peer.ts";
-import { freePort } from "../../support/free-port.ts";
-import { NatsServer } from "../../support/nats-server.ts";
+import { BusPeer } from "../../support/network/bus-peer.ts";
+import { freePort } from "../../support/network/free-port.ts";
+import { NatsServer } from "../../support/servers/nats-server.ts";
 
 const SUBSCRIBED = [
   "a>b.c",

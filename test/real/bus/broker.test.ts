@@ -3,9 +3,9 @@ import { connect, headers, type NatsConnection } from "nats";
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
 import { embeddedBusWithLimits } from "../../../src/bus/embedded/bus.ts";
 import type { BrokerLimits } from "../../../src/bus/embedded/limits.ts";
-import { BusPeer } from "../../support/bus-peer.ts";
 import { eventually } from "../../support/eventually.ts";
-import { freePort } from "../../support/free-port.ts";
+import { BusPeer } from "../../support/network/bus-peer.ts";
+import { freePort } from "../../support/network/free-port.ts";
 import { testOnLinux } from "../../support/optional.ts";
 
 const disposables: AsyncDisposable[] = [];

@@ -1,8 +1,8 @@
 import { embeddedBus } from "../../../src/index.ts";
 import { type BusHarness, describeBus } from "../../contract/bus.contract.ts";
-import { BusPeer } from "../../support/bus-peer.ts";
-import { freePort } from "../../support/free-port.ts";
-import { TcpProxy } from "../../support/tcp-proxy.ts";
+import { BusPeer } from "../../support/network/bus-peer.ts";
+import { freePort } from "../../support/network/free-port.ts";
+import { TcpProxy } from "../../support/network/tcp-proxy.ts";
 
 /**
  * Starts a broker host, and a proxy for each other peer. A cut proxy keeps listening, so its peer finds the port in use

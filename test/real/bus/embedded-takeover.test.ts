@@ -1,12 +1,12 @@
 import { afterEach, describe, expect, test } from "vitest";
 import { embeddedBus, embeddedBusWithLimits } from "../../../src/bus/embedded/bus.ts";
 import type { EmbeddedConnection } from "../../../src/bus/embedded/connection.ts";
-import { BusPeer } from "../../support/bus-peer.ts";
 import { eventually, pause } from "../../support/eventually.ts";
-import { freePort } from "../../support/free-port.ts";
-import { NatsServer } from "../../support/nats-server.ts";
-import { NodeProcess } from "../../support/node-process.ts";
-import { SilentServer } from "../../support/silent-server.ts";
+import { BusPeer } from "../../support/network/bus-peer.ts";
+import { freePort } from "../../support/network/free-port.ts";
+import { NodeProcess } from "../../support/processes/node-process.ts";
+import { NatsServer } from "../../support/servers/nats-server.ts";
+import { SilentServer } from "../../support/servers/silent-server.ts";
 
 const disposables: AsyncDisposable[] = [];
 afterEach(async () => {

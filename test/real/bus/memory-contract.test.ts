@@ -1,8 +1,8 @@
 import { SeededRandom } from "../../../src/kernel/random.ts";
 import { MemoryNetwork } from "../../../src/testing/memory-bus.ts";
 import { type BusHarness, describeBus } from "../../contract/bus.contract.ts";
-import { BusPeer } from "../../support/bus-peer.ts";
-import { RealClock } from "../../support/real-clock.ts";
+import { RealClock } from "../../support/clocks/real-clock.ts";
+import { BusPeer } from "../../support/network/bus-peer.ts";
 
 async function memoryHarness(): Promise<BusHarness> {
   const network = new MemoryNetwork({ clock: new RealClock(), random: new SeededRandom("contract") });

@@ -3,7 +3,7 @@ import { beforeEach, describe, expect, test } from "vitest";
 import { SeededRandom } from "../../../src/kernel/random.ts";
 import { MemoryNetwork, type MemoryNetworkOptions } from "../../../src/testing/memory-bus.ts";
 import { VirtualClock } from "../../../src/testing/virtual-clock.ts";
-import { BusPeer } from "../../support/bus-peer.ts";
+import { BusPeer } from "../../support/network/bus-peer.ts";
 
 let clock: VirtualClock;
 let network: MemoryNetwork;

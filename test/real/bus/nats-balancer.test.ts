@@ -4,13 +4,13 @@ import { join } from "node:path";
 import { describe, expect, test } from "vitest";
 import { natsBus } from "../../../src/index.ts";
 import { jetstreamLeases } from "../../../src/jetstream.ts";
-import { BusPeer } from "../../support/bus-peer.ts";
-import { makeCertificates } from "../../support/certificates.ts";
 import { eventually } from "../../support/eventually.ts";
-import { LeasePeer } from "../../support/lease-peer.ts";
-import { NatsServer } from "../../support/nats-server.ts";
-import { SilentServer } from "../../support/silent-server.ts";
-import { TcpProxy } from "../../support/tcp-proxy.ts";
+import { BusPeer } from "../../support/network/bus-peer.ts";
+import { TcpProxy } from "../../support/network/tcp-proxy.ts";
+import { makeCertificates } from "../../support/servers/certificates.ts";
+import { NatsServer } from "../../support/servers/nats-server.ts";
+import { SilentServer } from "../../support/servers/silent-server.ts";
+import { LeasePeer } from "../../support/strict/lease-peer.ts";
 
 /** Longer than a test may take, so that waiting for a dead server fails it. */
 const dialTimeoutMs = 60_000;

@@ -3,13 +3,13 @@ import { join } from "node:path";
 import { connect, nkeys } from "nats";
 import { afterEach, describe, expect, test } from "vitest";
 import { natsBus } from "../../../src/index.ts";
-import { BusPeer } from "../../support/bus-peer.ts";
-import { makeCertificates } from "../../support/certificates.ts";
 import { eventually } from "../../support/eventually.ts";
-import { freePort } from "../../support/free-port.ts";
-import { makeOperatorSetup } from "../../support/nats-jwt.ts";
-import { NatsServer, type NatsServerOptions } from "../../support/nats-server.ts";
-import { SilentServer } from "../../support/silent-server.ts";
+import { BusPeer } from "../../support/network/bus-peer.ts";
+import { freePort } from "../../support/network/free-port.ts";
+import { makeCertificates } from "../../support/servers/certificates.ts";
+import { makeOperatorSetup } from "../../support/servers/nats-jwt.ts";
+import { NatsServer, type NatsServerOptions } from "../../support/servers/nats-server.ts";
+import { SilentServer } from "../../support/servers/silent-server.ts";
 
 const disposables: AsyncDisposable[] = [];
 afterEach(async () => {

@@ -8,7 +8,7 @@ import {
   type NatsServerInfo,
 } from "../../../src/clients/nats/client.ts";
 import { VirtualClock } from "../../../src/testing/virtual-clock.ts";
-import { BusPeer } from "../../support/bus-peer.ts";
+import { BusPeer } from "../../support/network/bus-peer.ts";
 
 /**
  * A NATS client that the test controls step by step. The client packages allow the event orders tested here, but a real

@@ -4,9 +4,9 @@ import { afterAll, beforeAll } from "vitest";
 import type { Bus } from "../../../src/bus/port.ts";
 import { natsBus } from "../../../src/index.ts";
 import { type BusHarness, describeBus } from "../../contract/bus.contract.ts";
-import { BusPeer } from "../../support/bus-peer.ts";
-import { NatsServer } from "../../support/nats-server.ts";
-import { TcpProxy } from "../../support/tcp-proxy.ts";
+import { BusPeer } from "../../support/network/bus-peer.ts";
+import { TcpProxy } from "../../support/network/tcp-proxy.ts";
+import { NatsServer } from "../../support/servers/nats-server.ts";
 
 let server: NatsServer;
 beforeAll(async () => {

@@ -12,13 +12,13 @@ import type { Bus } from "../../../src/bus/port.ts";
 import { firstSuccessful } from "../../../src/clients/nats/first-successful.ts";
 import { readGreeting } from "../../../src/clients/nats/greeting.ts";
 import { VirtualClock } from "../../../src/testing/virtual-clock.ts";
-import { BusPeer } from "../../support/bus-peer.ts";
-import { makeCertificates } from "../../support/certificates.ts";
+import { RealClock } from "../../support/clocks/real-clock.ts";
 import { eventually } from "../../support/eventually.ts";
-import { NatsServer } from "../../support/nats-server.ts";
-import { NodeProcess } from "../../support/node-process.ts";
-import { RealClock } from "../../support/real-clock.ts";
-import { withSilentDnsServer } from "../../support/silent-dns-server.ts";
+import { BusPeer } from "../../support/network/bus-peer.ts";
+import { NodeProcess } from "../../support/processes/node-process.ts";
+import { makeCertificates } from "../../support/servers/certificates.ts";
+import { NatsServer } from "../../support/servers/nats-server.ts";
+import { withSilentDnsServer } from "../../support/servers/silent-dns-server.ts";
 
 const disposables: AsyncDisposable[] = [];
 afterEach(async () => {

@@ -1,11 +1,11 @@
 import { describe, expect, test } from "vitest";
 import { natsBus, startNode } from "../../../src/index.ts";
-import { BusPeer } from "../../support/bus-peer.ts";
 import { eventually } from "../../support/eventually.ts";
-import { NatsServer, startNatsCluster } from "../../support/nats-server.ts";
+import { BusPeer } from "../../support/network/bus-peer.ts";
+import { TcpProxy } from "../../support/network/tcp-proxy.ts";
 import { ownedPerTest } from "../../support/per-test.ts";
-import { SilentServer } from "../../support/silent-server.ts";
-import { TcpProxy } from "../../support/tcp-proxy.ts";
+import { NatsServer, startNatsCluster } from "../../support/servers/nats-server.ts";
+import { SilentServer } from "../../support/servers/silent-server.ts";
 
 const keep = ownedPerTest();
 const logger = { debug() {}, info() {}, warn() {}, error() {} };

@@ -1,15 +1,15 @@
 import { describe, expect, test } from "vitest";
 import { MIN_OVERLAP_MS } from "../../../src/bus/nats/server-move.ts";
 import { type ClusterNode, natsBus, startNode } from "../../../src/index.ts";
-import type { Clock } from "../../../src/kernel/clock.ts";
-import { retryDelayMs } from "../../../src/kernel/retry-delay.ts";
-import { deferred } from "../../../src/runtime/waits.ts";
-import { BusPeer } from "../../support/bus-peer.ts";
+import type { Clock } from "../../../src/kernel/time/clock.ts";
+import { retryDelayMs } from "../../../src/kernel/time/retry-delay.ts";
+import { deferred } from "../../../src/runtime/waiting/waits.ts";
+import { RealClock } from "../../support/clocks/real-clock.ts";
 import { eventually, pause } from "../../support/eventually.ts";
-import { NatsServer, startNatsCluster } from "../../support/nats-server.ts";
+import { BusPeer } from "../../support/network/bus-peer.ts";
+import { TcpProxy } from "../../support/network/tcp-proxy.ts";
 import { ownedPerTest } from "../../support/per-test.ts";
-import { RealClock } from "../../support/real-clock.ts";
-import { TcpProxy } from "../../support/tcp-proxy.ts";
+import { NatsServer, startNatsCluster } from "../../support/servers/nats-server.ts";
 
 const keep = ownedPerTest();
 

@@ -6,11 +6,11 @@ import { dial } from "../../../src/bus/nats/dial.ts";
 import { natsBus } from "../../../src/bus/nats.ts";
 import type { Bus } from "../../../src/bus/port.ts";
 import { checkNatsOptions } from "../../../src/clients/nats/options.ts";
-import { BusPeer } from "../../support/bus-peer.ts";
 import { eventually, pause } from "../../support/eventually.ts";
-import { NatsServer, startNatsCluster } from "../../support/nats-server.ts";
-import { SilentServer } from "../../support/silent-server.ts";
-import { TcpProxy } from "../../support/tcp-proxy.ts";
+import { BusPeer } from "../../support/network/bus-peer.ts";
+import { TcpProxy } from "../../support/network/tcp-proxy.ts";
+import { NatsServer, startNatsCluster } from "../../support/servers/nats-server.ts";
+import { SilentServer } from "../../support/servers/silent-server.ts";
 
 const disposables: AsyncDisposable[] = [];
 afterEach(async () => {

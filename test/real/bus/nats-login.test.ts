@@ -5,11 +5,11 @@ import { afterEach, describe, expect, test } from "vitest";
 import { AuthFailureTracker } from "../../../src/bus/nats/auth-failure-tracker.ts";
 import { natsBus } from "../../../src/bus/nats.ts";
 import type { NatsBusOptions } from "../../../src/clients/nats/options.ts";
-import { BusPeer } from "../../support/bus-peer.ts";
+import { RealClock } from "../../support/clocks/real-clock.ts";
 import { eventually } from "../../support/eventually.ts";
-import { makeOperatorSetup } from "../../support/nats-jwt.ts";
-import { NatsServer } from "../../support/nats-server.ts";
-import { RealClock } from "../../support/real-clock.ts";
+import { BusPeer } from "../../support/network/bus-peer.ts";
+import { makeOperatorSetup } from "../../support/servers/nats-jwt.ts";
+import { NatsServer } from "../../support/servers/nats-server.ts";
 
 const disposables: AsyncDisposable[] = [];
 afterEach(async () => {

@@ -6,7 +6,7 @@ import { type ClusterNode, natsBus, startNode } from "../../../src/index.ts";
 import { makeIncarnation, makeNodeId } from "../../../src/kernel/ids.ts";
 import { Subjects } from "../../../src/wire/subjects.ts";
 import { eventually } from "../../support/eventually.ts";
-import { NatsServer } from "../../support/nats-server.ts";
+import { NatsServer } from "../../support/servers/nats-server.ts";
 
 const disposables: AsyncDisposable[] = [];
 afterEach(async () => {

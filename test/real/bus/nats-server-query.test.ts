@@ -2,8 +2,8 @@ import { readFileSync } from "node:fs";
 import { expect, test } from "vitest";
 import { natsBus, startNode } from "../../../src/index.ts";
 import { eventually } from "../../support/eventually.ts";
-import { NatsServer, startNatsCluster } from "../../support/nats-server.ts";
-import { TcpProxy } from "../../support/tcp-proxy.ts";
+import { TcpProxy } from "../../support/network/tcp-proxy.ts";
+import { NatsServer, startNatsCluster } from "../../support/servers/nats-server.ts";
 
 const SUBJECT = "$SYS.REQ.ACCOUNT.PING.CONNZ";
 const EXAMPLE = readFileSync("examples/deploy/nats.conf", "utf8").replace("$NATS_PASSWORD", "p");

@@ -8,12 +8,12 @@ import { readEnvironment } from "../../../src/cli/environment.ts";
 import { checkNatsOptions } from "../../../src/clients/nats/options.ts";
 import { type NatsBusOptions, natsBus, startNode } from "../../../src/index.ts";
 import { jetstreamLeases } from "../../../src/jetstream.ts";
-import { BusPeer } from "../../support/bus-peer.ts";
-import { makeCertificates } from "../../support/certificates.ts";
 import { eventually } from "../../support/eventually.ts";
-import { freePort } from "../../support/free-port.ts";
-import { NatsServer } from "../../support/nats-server.ts";
-import { firstResponse } from "../../support/server-process.ts";
+import { BusPeer } from "../../support/network/bus-peer.ts";
+import { freePort } from "../../support/network/free-port.ts";
+import { makeCertificates } from "../../support/servers/certificates.ts";
+import { NatsServer } from "../../support/servers/nats-server.ts";
+import { firstResponse } from "../../support/servers/server-process.ts";
 
 type Certificate = ReturnType<typeof makeCertificates>;
 

@@ -5,7 +5,7 @@ import { SingleNodeCluster } from "../../support/cli/cluster.ts";
 import { Cli, environmentOf, rollcall } from "../../support/cli/command.ts";
 import { rollcallInProcess } from "../../support/cli/in-process.ts";
 import { eventually } from "../../support/eventually.ts";
-import { freePort } from "../../support/free-port.ts";
+import { freePort } from "../../support/network/free-port.ts";
 
 let shop: SingleNodeCluster;
 

@@ -6,9 +6,9 @@ import { redisLeases } from "../../../src/redis.ts";
 import { type Ended, rollcall, type Variables } from "../../support/cli/command.ts";
 import { rollcallInProcess } from "../../support/cli/in-process.ts";
 import { eventually, pause } from "../../support/eventually.ts";
-import { freePort } from "../../support/free-port.ts";
-import { NatsServer } from "../../support/nats-server.ts";
-import { RedisServer } from "../../support/redis-server.ts";
+import { freePort } from "../../support/network/free-port.ts";
+import { NatsServer } from "../../support/servers/nats-server.ts";
+import { RedisServer } from "../../support/servers/redis-server.ts";
 
 /**
  * Long enough for a busy machine: a server suspends grants after half a TTL without requests, which the doctor would

@@ -2,7 +2,7 @@ import { execFile } from "node:child_process";
 import { promisify } from "node:util";
 import { connect } from "nats";
 import { expect, test } from "vitest";
-import { NatsServer } from "../../support/nats-server.ts";
+import { NatsServer } from "../../support/servers/nats-server.ts";
 
 const run = promisify(execFile);
 

@@ -3,11 +3,11 @@
 import { readFileSync } from "node:fs";
 import { constants } from "node:os";
 import { expect, test } from "vitest";
-import type { SimulationSummary } from "../../../tools/sim/summary.ts";
+import type { SimulationSummary } from "../../../tools/sim/reports/summary.ts";
 import { shippedProgram } from "../../programs/program.ts";
 import { eventually } from "../../support/eventually.ts";
-import { STDERR_AS_TERMINAL } from "../../support/node-flags.ts";
-import { OsProcess } from "../../support/os-process.ts";
+import { STDERR_AS_TERMINAL } from "../../support/processes/node-flags.ts";
+import { OsProcess } from "../../support/processes/os-process.ts";
 
 /** A `rollcall sim` run that is too long to finish. It has its own process group, as it would in a terminal. */
 class LongSimulation extends OsProcess {

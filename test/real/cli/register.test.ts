@@ -4,8 +4,8 @@ import { Cli, rollcall } from "../../support/cli/command.ts";
 import { isAlive } from "../../support/cli/journal.ts";
 import { RunnerFixture } from "../../support/cli/runner-fixture.ts";
 import { eventually } from "../../support/eventually.ts";
-import { freePort } from "../../support/free-port.ts";
-import { NatsServer } from "../../support/nats-server.ts";
+import { freePort } from "../../support/network/free-port.ts";
+import { NatsServer } from "../../support/servers/nats-server.ts";
 
 test("killing the CLI's job runner kills its job, and a standby runner takes over", async () => {
   await using fixture = await RunnerFixture.start();

@@ -2,8 +2,8 @@ import { connect } from "node:net";
 import { describe, expect, test } from "vitest";
 import { Cli } from "../../support/cli/command.ts";
 import { eventually } from "../../support/eventually.ts";
-import { freePort } from "../../support/free-port.ts";
-import { SilentServer } from "../../support/silent-server.ts";
+import { freePort } from "../../support/network/free-port.ts";
+import { SilentServer } from "../../support/servers/silent-server.ts";
 
 function accepts(port: number): Promise<boolean> {
   return new Promise((resolve) => {

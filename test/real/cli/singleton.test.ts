@@ -2,7 +2,7 @@ import { afterEach, beforeEach, expect, test } from "vitest";
 import type { NameAcquirer } from "../../../src/cli/singleton/acquirers.ts";
 import { Singleton } from "../../../src/cli/singleton/singleton.ts";
 import { embeddedBus, startNode } from "../../../src/index.ts";
-import { freePort } from "../../support/free-port.ts";
+import { freePort } from "../../support/network/free-port.ts";
 
 // A watchdog starts with the same flags as this process, which here runs the sources.
 beforeEach(() => {

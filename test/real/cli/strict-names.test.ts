@@ -2,8 +2,8 @@ import { connect } from "nats";
 import { expect, test } from "vitest";
 import { embeddedBus, startNode } from "../../../src/index.ts";
 import { rollcallInProcess } from "../../support/cli/in-process.ts";
-import { freePort } from "../../support/free-port.ts";
-import { NatsServer } from "../../support/nats-server.ts";
+import { freePort } from "../../support/network/free-port.ts";
+import { NatsServer } from "../../support/servers/nats-server.ts";
 
 test("`names --strict` lists the holders of strict names by scope and prefix", async () => {
   const port = await freePort();

@@ -1,8 +1,8 @@
 import { afterAll, afterEach, beforeAll, describe, expect, test } from "vitest";
 import { SeededRandom } from "../../../src/kernel/random.ts";
-import { type BusMessage, BusObserver } from "../../support/bus-observer.ts";
-import { droppedBy, expectClusterWorks, totalOf } from "../../support/cluster-health.ts";
+import { droppedBy, expectClusterWorks, totalOf } from "../../support/clusters/cluster-health.ts";
 import { eventually } from "../../support/eventually.ts";
+import { type BusMessage, BusObserver } from "../../support/network/bus-observer.ts";
 import {
   CLUSTER_BYTE,
   fromUnknownNode,
@@ -12,9 +12,9 @@ import {
   VERSION_BYTE,
   withChangedByte,
   withHigherSequence,
-} from "../../support/hostile-frames.ts";
-import type { Worker } from "../../support/worker-client.ts";
-import { holderOf, pidsIn, WorkerCluster } from "../../support/worker-cluster.ts";
+} from "../../support/network/hostile-frames.ts";
+import type { Worker } from "../../support/worker/worker-client.ts";
+import { holderOf, pidsIn, WorkerCluster } from "../../support/worker/worker-cluster.ts";
 
 const SECRET = "a secret that only the nodes know";
 /** Larger than any frame of a healthy node, and than the default max_payload of NATS. */

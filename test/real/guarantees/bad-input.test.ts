@@ -1,9 +1,9 @@
 import { afterAll, afterEach, beforeAll, expect, test } from "vitest";
 import { type ClusterNode, type Logger, natsBus, type Pid, startNode } from "../../../src/index.ts";
-import { droppedBy, expectClusterWorks } from "../../support/cluster-health.ts";
+import { droppedBy, expectClusterWorks } from "../../support/clusters/cluster-health.ts";
 import { eventually } from "../../support/eventually.ts";
-import type { Worker } from "../../support/worker-client.ts";
-import { agree, holderOf, pidsIn, WorkerCluster } from "../../support/worker-cluster.ts";
+import type { Worker } from "../../support/worker/worker-client.ts";
+import { agree, holderOf, pidsIn, WorkerCluster } from "../../support/worker/worker-cluster.ts";
 
 const SILENT: Logger = { debug() {}, info() {}, warn() {}, error() {} };
 const SECRET = "a secret that only the nodes know";

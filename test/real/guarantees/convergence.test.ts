@@ -2,8 +2,8 @@ import { afterAll, beforeAll, expect, test } from "vitest";
 import type { Pid } from "../../../src/index.ts";
 import { fraction, SeededRandom } from "../../../src/kernel/random.ts";
 import { eventually, pause } from "../../support/eventually.ts";
-import type { Worker, WorkerCommandError } from "../../support/worker-client.ts";
-import { agree, WorkerCluster } from "../../support/worker-cluster.ts";
+import type { Worker, WorkerCommandError } from "../../support/worker/worker-client.ts";
+import { agree, WorkerCluster } from "../../support/worker/worker-cluster.ts";
 
 /** Short timeouts, so that many partitions, crashes and restarts fit in. False failure detections are harmless here. */
 const SHORT_TIMEOUTS = {

@@ -1,11 +1,11 @@
 import { afterAll, afterEach, beforeAll, beforeEach, expect, test } from "vitest";
 import type { Pid } from "../../../src/index.ts";
-import { BusObserver } from "../../support/bus-observer.ts";
 import { eventually } from "../../support/eventually.ts";
+import { BusObserver } from "../../support/network/bus-observer.ts";
 import type { Received } from "../../support/worker/protocol.ts";
 import { isCalled } from "../../support/worker/traffic.ts";
-import type { Worker } from "../../support/worker-client.ts";
-import { agree, pidsIn, WorkerCluster } from "../../support/worker-cluster.ts";
+import type { Worker } from "../../support/worker/worker-client.ts";
+import { agree, pidsIn, WorkerCluster } from "../../support/worker/worker-cluster.ts";
 
 let cluster: WorkerCluster<3>;
 let a: Worker;

@@ -2,8 +2,8 @@ import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, test } fr
 import type { Pid } from "../../../src/index.ts";
 import { eventually } from "../../support/eventually.ts";
 import type { OpenResources } from "../../support/worker/protocol.ts";
-import type { Worker } from "../../support/worker-client.ts";
-import { WorkerCluster } from "../../support/worker-cluster.ts";
+import type { Worker } from "../../support/worker/worker-client.ts";
+import { WorkerCluster } from "../../support/worker/worker-cluster.ts";
 
 let cluster: WorkerCluster<3>;
 let a: Worker;

@@ -1,14 +1,14 @@
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, test } from "vitest";
 import type { NodeId, Pid } from "../../../src/index.ts";
 import { eventually, pause } from "../../support/eventually.ts";
-import type { Worker, WorkerEventOf } from "../../support/worker-client.ts";
+import type { Worker, WorkerEventOf } from "../../support/worker/worker-client.ts";
 import {
   agree,
   FAST_FAILURE_DETECTION,
   holderOf,
   pidsIn,
   WorkerCluster,
-} from "../../support/worker-cluster.ts";
+} from "../../support/worker/worker-cluster.ts";
 
 let cluster: WorkerCluster<3>;
 let a: Worker;

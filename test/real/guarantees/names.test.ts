@@ -1,14 +1,14 @@
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, test } from "vitest";
 import type { Pid } from "../../../src/index.ts";
 import type { RaceOutcome } from "../../support/worker/scope-commands.ts";
-import type { Worker } from "../../support/worker-client.ts";
+import type { Worker } from "../../support/worker/worker-client.ts";
 import {
   agree,
   FAST_FAILURE_DETECTION,
   holderOf,
   pidsIn,
   WorkerCluster,
-} from "../../support/worker-cluster.ts";
+} from "../../support/worker/worker-cluster.ts";
 
 let cluster: WorkerCluster<3>;
 let a: Worker;

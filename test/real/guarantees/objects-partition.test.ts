@@ -1,9 +1,9 @@
 import { afterAll, beforeAll, test, vi } from "vitest";
 import { type ClusterNode, defineObject, type Role } from "../../../src/index.ts";
 import { redisObjects } from "../../../src/redis.ts";
+import { SplitCluster } from "../../support/clusters/split-cluster.ts";
 import { eventually, pause } from "../../support/eventually.ts";
-import { RedisServer } from "../../support/redis-server.ts";
-import { SplitCluster } from "../../support/split-cluster.ts";
+import { RedisServer } from "../../support/servers/redis-server.ts";
 
 // The tests mostly wait for failure detection, so they run at once, each on NATS servers of its own.
 vi.setConfig({ maxConcurrency: 10 });

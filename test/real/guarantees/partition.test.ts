@@ -2,14 +2,14 @@ import { afterAll, afterEach, beforeAll, describe, expect, test } from "vitest";
 import type { NameEvent, Pid } from "../../../src/index.ts";
 import { eventually } from "../../support/eventually.ts";
 import type { ResolverName } from "../../support/worker/resolvers.ts";
-import type { Worker } from "../../support/worker-client.ts";
+import type { Worker } from "../../support/worker/worker-client.ts";
 import {
   agree,
   FAST_FAILURE_DETECTION,
   holderOf,
   pidsIn,
   WorkerCluster,
-} from "../../support/worker-cluster.ts";
+} from "../../support/worker/worker-cluster.ts";
 
 /** The resolver of each scope, which is the same on every node. */
 const SCOPES = {

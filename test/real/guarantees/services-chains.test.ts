@@ -9,7 +9,7 @@ import {
   startNode,
 } from "../../../src/index.ts";
 import { eventually } from "../../support/eventually.ts";
-import { NatsServer } from "../../support/nats-server.ts";
+import { NatsServer } from "../../support/servers/nats-server.ts";
 
 let server: NatsServer;
 let clusters = 0;

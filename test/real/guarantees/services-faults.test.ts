@@ -2,7 +2,7 @@ import { getEventListeners } from "node:events";
 import { expect, test } from "vitest";
 import type { NodeStats } from "../../../src/index.ts";
 import { eventually, pause } from "../../support/eventually.ts";
-import { NatsServer } from "../../support/nats-server.ts";
+import { NatsServer } from "../../support/servers/nats-server.ts";
 import {
   countOf,
   idsOf,

@@ -1,12 +1,12 @@
 import { expect, test } from "vitest";
 import { eventually } from "../../support/eventually.ts";
-import { StrictCluster } from "../../support/strict-cluster.ts";
+import { StrictCluster } from "../../support/strict/strict-cluster.ts";
 
 /** Long enough for a busy machine: a server whose replies are a sixth of the TTL late gets no further requests. */
 const TTL_MS = 6_000;
 const MANY = 10_000;
 
-// `test/unit/lease/quorum.test.ts` and `contention.test.ts` check renewal cost and takeover time in virtual time.
+// `test/unit/lease/quorum/quorum.test.ts` and `contention.test.ts` check renewal cost and takeover time in virtual time.
 // `test/real/drivers/redis/leases-cost.test.ts` checks what a renewal costs Redis.
 test("a node takes over all 10,000 leases of a killed node (guarantee C4)", async () => {
   await using strict = await StrictCluster.start(2, TTL_MS);

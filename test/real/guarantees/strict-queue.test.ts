@@ -1,15 +1,15 @@
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { eventually } from "../../support/eventually.ts";
-import { StrictCluster } from "../../support/strict-cluster.ts";
+import { StrictCluster } from "../../support/strict/strict-cluster.ts";
 import type { Holding } from "../../support/worker/strict-commands.ts";
-import type { Worker } from "../../support/worker-client.ts";
+import type { Worker } from "../../support/worker/worker-client.ts";
 
 /** A waiter that is killed as its turn comes may block the name for this long. */
 const TTL_MS = 5_000;
 const HOLD_MS = 20;
 const WAIT_MS = 60_000;
 
-// `test/unit/lease/contention.test.ts` checks waiting times and starvation in virtual time, on three and five servers.
+// `test/unit/lease/quorum/contention.test.ts` checks waiting times and starvation in virtual time, on three and five servers.
 let strict: StrictCluster<4>;
 
 beforeAll(async () => {

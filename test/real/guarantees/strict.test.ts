@@ -3,9 +3,9 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
 import { eventually } from "../../support/eventually.ts";
-import { FencedResource } from "../../support/fenced-resource.ts";
 import { ownedPerTest } from "../../support/per-test.ts";
-import { StrictCluster } from "../../support/strict-cluster.ts";
+import { FencedResource } from "../../support/strict/fenced-resource.ts";
+import { StrictCluster } from "../../support/strict/strict-cluster.ts";
 import type { Written } from "../../support/worker/strict-commands.ts";
 
 const TTL_MS = 3_000;
@@ -56,7 +56,7 @@ describe.concurrent("a stalled holder of a lease-backed name", () => {
   );
 });
 
-// `test/unit/lease/contention.test.ts` checks in virtual time that this takes at most one TTL plus a second.
+// `test/unit/lease/quorum/contention.test.ts` checks in virtual time that this takes at most one TTL plus a second.
 test.concurrent("a killed process's lease goes to another node, with a higher fencing token (guarantees C1, C2)", async () => {
   const strict = own(await StrictCluster.start(2, TTL_MS));
   const [doomed, heir] = strict.cluster.workers;

@@ -3,11 +3,11 @@ import { withLeases } from "../../../src/api/embedded-leases.ts";
 import { type EmbeddedBus, embeddedBus } from "../../../src/bus/embedded/bus.ts";
 import type { LeaseStore } from "../../../src/lease/port.ts";
 import { describeLeases, type LeaseHarness } from "../../contract/lease.contract.ts";
-import { BusPeer } from "../../support/bus-peer.ts";
+import { RealClock } from "../../support/clocks/real-clock.ts";
 import { pause } from "../../support/eventually.ts";
-import { freePort } from "../../support/free-port.ts";
-import { RealClock } from "../../support/real-clock.ts";
-import { TcpProxy } from "../../support/tcp-proxy.ts";
+import { BusPeer } from "../../support/network/bus-peer.ts";
+import { freePort } from "../../support/network/free-port.ts";
+import { TcpProxy } from "../../support/network/tcp-proxy.ts";
 
 /** The same TTL as in the JetStream tests: short, but long enough for a busy machine. */
 const SETTINGS = { ttlMs: 2_000, clockRateBound: 0, serverStepMs: 0 };

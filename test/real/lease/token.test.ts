@@ -2,7 +2,7 @@ import { readFileSync } from "node:fs";
 import { Redis } from "ioredis";
 import { expect, onTestFinished, test } from "vitest";
 import { MAX_TOKEN } from "../../../src/lease/limits.ts";
-import { RedisServer } from "../../support/redis-server.ts";
+import { RedisServer } from "../../support/servers/redis-server.ts";
 
 test("the documented Redis fencing script rejects lower tokens without writing", async () => {
   const doc = readFileSync(new URL("../../../docs/guarantees.md", import.meta.url), "utf8");

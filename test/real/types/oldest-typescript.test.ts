@@ -4,9 +4,9 @@ import { createRequire } from "node:module";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 import manifest from "../../../package.json" with { type: "json" };
-import { CHANNEL_PROGRAMS } from "../../support/channel-programs.ts";
-import { documentedSettings, writeDocSamples } from "../../support/doc-samples.ts";
-import { Programs } from "../../support/program.ts";
+import { CHANNEL_PROGRAMS } from "../../support/channels/sample-programs.ts";
+import { documentedSettings, writeDocSamples } from "../../support/docs/doc-samples.ts";
+import { Programs } from "../../support/docs/sample-runner.ts";
 
 const require = createRequire(import.meta.url);
 
@@ -18,7 +18,7 @@ const TYPE_TESTS = [
   "test/unit/addons/channels/client/types.test.ts",
   "test/unit/addons/channels/types.test.ts",
   "test/unit/features/objects/types.test.ts",
-  "test/unit/node/handle-types.test.ts",
+  "test/unit/node/handles/handle-types.test.ts",
 ];
 
 /** Not among the type tests, because the augmentation would apply to every file of `npm run types`. */

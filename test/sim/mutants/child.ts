@@ -1,4 +1,4 @@
-import type { SimulatorName } from "../../../tools/sim/simulators.ts";
+import type { SimulatorName } from "../../../tools/sim/runner/simulators.ts";
 import { trySeed } from "./simulate.ts";
 
 // Entry point of the child process, bundled with the mutated source: `node <bundle> <tier> <seed count> [seed to try

@@ -22,7 +22,7 @@ export const CLASHES: readonly Mutant[] = [
     name: "the winner of a name clash is not recorded in the log",
     edits: [
       {
-        file: "src/global/clash-participant.ts",
+        file: "src/global/clash/clash-participant.ts",
         find: "this.#owner.pin(\n        entry,",
         replace: "((..._: readonly unknown[]) => {})(\n        entry,",
       },
@@ -34,7 +34,7 @@ export const CLASHES: readonly Mutant[] = [
     name: "the process that loses a name clash is not terminated",
     edits: [
       {
-        file: "src/global/loser.ts",
+        file: "src/global/clash/loser.ts",
         find: 'if (how === "clashExit") context.emit({ kind: "exit", pid, reason: { kind: "nameClash", name, winner } });',
         replace: 'if (how === "clashExit") void 0;',
       },
@@ -46,7 +46,7 @@ export const CLASHES: readonly Mutant[] = [
     name: "the process that loses a name clash is not notified",
     edits: [
       {
-        file: "src/global/loser.ts",
+        file: "src/global/clash/loser.ts",
         find: 'else if (how === "clashNotify" || how === "clashFreed") {',
         replace: 'else if (how === "clashFreed") {',
       },
@@ -58,7 +58,7 @@ export const CLASHES: readonly Mutant[] = [
     name: "the newer holder of a name is terminated before the clash is resolved",
     edits: [
       {
-        file: "src/global/owner.ts",
+        file: "src/global/commands/owner.ts",
         find: "const by = this.#context.table.superseder(entry, name);",
         replace:
           'const [oldest] = this.#context.table.visible(name);\n      const by =\n        this.#context.table.superseder(entry, name) ??\n        (oldest === undefined || oldest.owner === entry.owner\n          ? undefined\n          : { entry: oldest, how: "clashExit" as const });',
@@ -71,12 +71,12 @@ export const CLASHES: readonly Mutant[] = [
     name: "both sides of a name clash resolve it independently",
     edits: [
       {
-        file: "src/global/clash-participant.ts",
+        file: "src/global/clash/clash-participant.ts",
         find: "held !== undefined && held.id === id && held.clash !== clash && held.coordinator !== from",
         replace: "false as boolean",
       },
       {
-        file: "src/global/clash-coordinator.ts",
+        file: "src/global/clash/clash-coordinator.ts",
         find: "const ours = visible.length > 1 && oldest?.owner === this.#context.node.self;",
         replace:
           "const ours = visible.length > 1 && oldest !== undefined && visible.some((entry) => entry.owner === this.#context.node.self);",
@@ -89,7 +89,7 @@ export const CLASHES: readonly Mutant[] = [
     name: "the resolver runs twice for one name clash",
     edits: [
       {
-        file: "src/global/clash-coordinator.ts",
+        file: "src/global/clash/clash-coordinator.ts",
         find: 'this.#context.emit({\n      kind: "resolve",',
         replace: 'for (let run = 0; run < 2; run += 1) this.#context.emit({\n      kind: "resolve",',
       },
@@ -101,7 +101,7 @@ export const CLASHES: readonly Mutant[] = [
     name: "a resolver that never returns blocks its name clash forever",
     edits: [
       {
-        file: "src/global/clash-coordinator.ts",
+        file: "src/global/clash/clash-coordinator.ts",
         find: 'this.#applyOutcome(decision, { kind: "failed" }, nowMs);',
         replace: "",
       },
@@ -113,7 +113,7 @@ export const CLASHES: readonly Mutant[] = [
     name: "a promise to a clash coordinator is kept after the coordinator goes down",
     edits: [
       {
-        file: "src/global/clash-participant.ts",
+        file: "src/global/clash/clash-participant.ts",
         find: "if (promised.coordinator === node) this.#promised.delete(name);",
         replace: "if (promised.coordinator === this.#context.node.self) this.#promised.delete(name);",
       },
@@ -125,7 +125,7 @@ export const CLASHES: readonly Mutant[] = [
     name: "a resolver that returns after its timeout decides the clash again",
     edits: [
       {
-        file: "src/global/clash-coordinator.ts",
+        file: "src/global/clash/clash-coordinator.ts",
         find: "    const { name } = decision;\n    this.#resolving.delete(decision.clash);",
         replace: "    const { name } = decision;",
       },
@@ -150,7 +150,7 @@ export const CLASHES: readonly Mutant[] = [
     name: "a node reports a name clash again when it reconnects to the winner",
     edits: [
       {
-        file: "src/global/seen-clashes.ts",
+        file: "src/global/clash/seen-clashes.ts",
         find: "if (this.#seen.has(key)) return false;",
         replace: "",
       },
@@ -162,7 +162,7 @@ export const CLASHES: readonly Mutant[] = [
     name: "nodes order registrations with equal timestamps differently",
     edits: [
       {
-        file: "src/global/name-entry.ts",
+        file: "src/global/table/name-entry.ts",
         find: "compareText(left.stamp, right.stamp) || compareText(left.owner, right.owner) || left.id - right.id",
         replace: "compareText(left.stamp, right.stamp) || left.id - right.id",
       },
@@ -174,7 +174,7 @@ export const CLASHES: readonly Mutant[] = [
     name: "registrations with equal timestamps are sorted in reverse node order",
     edits: [
       {
-        file: "src/global/name-entry.ts",
+        file: "src/global/table/name-entry.ts",
         find: "compareText(left.owner, right.owner)",
         replace: "compareText(right.owner, left.owner)",
       },
@@ -222,7 +222,7 @@ export const CLASHES: readonly Mutant[] = [
     name: "the hybrid logical clock ignores received timestamps",
     edits: [
       {
-        file: "src/kernel/hlc.ts",
+        file: "src/kernel/time/hybrid-logical-clock.ts",
         find: "if (wallMs > this.#wallMs || (wallMs === this.#wallMs && counter > this.#counter)) {",
         replace: "if (counter < 0) {",
       },
@@ -234,12 +234,12 @@ export const CLASHES: readonly Mutant[] = [
     name: "registrations with equal timestamps are sorted by arrival order",
     edits: [
       {
-        file: "src/global/name-table.ts",
+        file: "src/global/table/name-table.ts",
         find: ".sort(byAge);",
         replace: ".sort((left, right) => (left.stamp === right.stamp ? 0 : byAge(left, right)));",
       },
       {
-        file: "src/global/name-table.ts",
+        file: "src/global/table/name-table.ts",
         find: "byAge(entry, oldest) < 0",
         replace: "entry.stamp < oldest.stamp",
       },
@@ -251,7 +251,7 @@ export const CLASHES: readonly Mutant[] = [
     name: "a cached name lookup hides an older conflicting registration",
     edits: [
       {
-        file: "src/global/name-table.ts",
+        file: "src/global/table/name-table.ts",
         find: "this.#lookups?.invalidate(name);",
         replace:
           "if (before === undefined || !this.visible(name).includes(before)) this.#lookups?.invalidate(name);",

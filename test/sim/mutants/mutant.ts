@@ -1,4 +1,4 @@
-import type { SimulatorName } from "../../../tools/sim/simulators.ts";
+import type { SimulatorName } from "../../../tools/sim/runner/simulators.ts";
 
 /** A text replacement in one source file. */
 export interface Edit {

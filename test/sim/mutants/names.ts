@@ -13,7 +13,7 @@ export const NAMES: readonly Mutant[] = [
     name: "a cancelled registration is undone although another caller also requested it",
     edits: [
       {
-        file: "src/global/owner.ts",
+        file: "src/global/commands/owner.ts",
         find: "if (others > 0) this.#repeatCounts.set(name, others - 1);\n    else this.execute",
         replace: "if (others < 0) this.#repeatCounts.set(name, others - 1);\n    else this.execute",
       },
@@ -25,7 +25,7 @@ export const NAMES: readonly Mutant[] = [
     name: "the next queued command does not start after a command is cancelled",
     edits: [
       {
-        file: "src/global/owner.ts",
+        file: "src/global/commands/owner.ts",
         find: "this.#abort(task);\n    this.#next(task);",
         replace: "this.#abort(task);",
       },
@@ -37,7 +37,7 @@ export const NAMES: readonly Mutant[] = [
     name: "two concurrent updates of the same revision both succeed",
     edits: [
       {
-        file: "src/global/owner.ts",
+        file: "src/global/commands/owner.ts",
         find: "entry.id !== command.id || entry.sequence !== command.sequence",
         replace: "entry.id !== command.id",
       },
@@ -49,7 +49,7 @@ export const NAMES: readonly Mutant[] = [
     name: "unregister ignores its pid argument",
     edits: [
       {
-        file: "src/global/owner.ts",
+        file: "src/global/commands/owner.ts",
         find: "const mine = entry !== undefined && (command.pid === undefined || pidOf(entry) === command.pid);",
         replace: "const mine = entry !== undefined;",
       },
@@ -61,7 +61,7 @@ export const NAMES: readonly Mutant[] = [
     name: "a process keeps its names after it exits",
     edits: [
       {
-        file: "src/global/name-table.ts",
+        file: "src/global/table/name-table.ts",
         find: "for (const entry of this.entriesOfSerial(owner, operation.serial)) this.#drop(table, entry.name, end);",
         replace: "void end;",
       },
@@ -73,12 +73,12 @@ export const NAMES: readonly Mutant[] = [
     name: "a node keeps its names after it goes down",
     edits: [
       {
-        file: "src/global/name-table.ts",
+        file: "src/global/table/name-table.ts",
         find: "this.#owners.get(owner)?.entries.release() ?? []",
         replace: "[]",
       },
       {
-        file: "src/global/name-table.ts",
+        file: "src/global/table/name-table.ts",
         find: "    this.#owners.delete(owner);\n",
         replace: "",
       },
@@ -90,7 +90,7 @@ export const NAMES: readonly Mutant[] = [
     name: "a takeover does not supersede the previous registration",
     edits: [
       {
-        file: "src/global/owner.ts",
+        file: "src/global/commands/owner.ts",
         find: "const replaced = collectSuperseded(end.current, table.supersededFor(command.name), ended, taken);",
         replace: "const replaced: readonly Superseded[] = [];",
       },
@@ -102,7 +102,7 @@ export const NAMES: readonly Mutant[] = [
     name: "releasing a name writes no tombstone for the registrations it superseded",
     edits: [
       {
-        file: "src/global/owner.ts",
+        file: "src/global/commands/owner.ts",
         find: "if (supersedes.length > 0) this.#writeTombstone(",
         replace: "if (supersedes.length < 0) this.#writeTombstone(",
       },
@@ -114,7 +114,7 @@ export const NAMES: readonly Mutant[] = [
     name: "the arbiter grants a name twice",
     edits: [
       {
-        file: "src/global/arbiter.ts",
+        file: "src/global/arbiter/arbiter.ts",
         find: "if (queue.granted !== undefined) {\n        this.#requestConfirm(",
         replace: "if (queue.granted === first) {\n        this.#requestConfirm(",
       },
@@ -126,7 +126,7 @@ export const NAMES: readonly Mutant[] = [
     name: "the arbiter keeps the queued claims of a node that is down",
     edits: [
       {
-        file: "src/global/arbiter.ts",
+        file: "src/global/arbiter/arbiter.ts",
         find: "      this.#remove(queue, (waiting) => waiting.from === node);\n",
         replace: "",
       },
@@ -138,7 +138,7 @@ export const NAMES: readonly Mutant[] = [
     name: "a joining node counts as an active arbiter too early",
     edits: [
       {
-        file: "src/global/arbiter-membership.ts",
+        file: "src/global/arbiter/arbiter-membership.ts",
         find: 'status: "joining",',
         replace: 'status: "active",',
       },
@@ -150,7 +150,7 @@ export const NAMES: readonly Mutant[] = [
     name: "a leaving node still counts as an active arbiter",
     edits: [
       {
-        file: "src/global/arbiter-choice.ts",
+        file: "src/global/arbiter/arbiter-choice.ts",
         find: 'const active = peer.status === "active";',
         replace: 'const active = peer.status === "active" || (peer !== self && peer.status === "leaving");',
       },
@@ -162,7 +162,7 @@ export const NAMES: readonly Mutant[] = [
     name: "a leaving node does not wait for peers to confirm its arbiter handover",
     edits: [
       {
-        file: "src/global/arbiter-handover.ts",
+        file: "src/global/arbiter/arbiter-handover.ts",
         find: "return this.#areSuspected(this.#unconfirmed.keys());",
         replace: "return this.#unconfirmed.size < this.#acked.size;",
       },
@@ -174,7 +174,7 @@ export const NAMES: readonly Mutant[] = [
     name: "a claim completes on a grant from an arbiter that is not active",
     edits: [
       {
-        file: "src/global/claimer.ts",
+        file: "src/global/arbiter/claimer.ts",
         find: "if (this.#membership.isActive(from)) this.#complete(open, nowMs);",
         replace: 'if (from !== "") this.#complete(open, nowMs);',
       },
@@ -198,7 +198,7 @@ export const NAMES: readonly Mutant[] = [
     name: "register resolves before the registration is applied locally",
     edits: [
       {
-        file: "src/global/local-commands.ts",
+        file: "src/global/commands/local-commands.ts",
         find: "if (!this.#applied(owner, position)) return;\n    const { name }",
         replace: "const { name }",
       },
@@ -210,7 +210,7 @@ export const NAMES: readonly Mutant[] = [
     name: "a cancelled registration is not undone",
     edits: [
       {
-        file: "src/global/remote-commands.ts",
+        file: "src/global/commands/remote-commands.ts",
         find: "this.#owner.undoRegistration(serving.name, serving.registered);",
         replace: "",
       },
@@ -222,7 +222,7 @@ export const NAMES: readonly Mutant[] = [
     name: "a node's name count does not decrease when a name is removed",
     edits: [
       {
-        file: "src/global/name-table.ts",
+        file: "src/global/table/name-table.ts",
         find: "this.#table(entry.owner).heldCount += by;",
         replace: "if (by > 0) this.#table(entry.owner).heldCount += by;",
       },
@@ -234,7 +234,7 @@ export const NAMES: readonly Mutant[] = [
     name: "a process that lost a name is still listed as holding it",
     edits: [
       {
-        file: "src/global/name-table.ts",
+        file: "src/global/table/name-table.ts",
         find: "return holder !== undefined && holder.owner === owner && holder.serial === serial;",
         replace: "return holder !== undefined;",
       },
@@ -246,7 +246,7 @@ export const NAMES: readonly Mutant[] = [
     name: "a name transferred to another node loses its metadata",
     edits: [
       {
-        file: "src/global/owner.ts",
+        file: "src/global/commands/owner.ts",
         find: "          : command.meta;\n    const takes",
         replace:
           '          : command.kind === "adopt"\n            ? Value.undefined\n            : command.meta;\n    const takes',
@@ -259,7 +259,7 @@ export const NAMES: readonly Mutant[] = [
     name: "the winner of a name clash loses its metadata",
     edits: [
       {
-        file: "src/global/owner.ts",
+        file: "src/global/commands/owner.ts",
         find: "meta: meta ?? entry.meta,",
         replace: "meta: meta ?? Value.undefined,",
       },
@@ -271,7 +271,7 @@ export const NAMES: readonly Mutant[] = [
     name: "a metadata update is acknowledged but not applied",
     edits: [
       {
-        file: "src/global/owner.ts",
+        file: "src/global/commands/owner.ts",
         find: "if (entry.meta.equals(meta)) return entry.sequence;",
         replace: "if (entry.meta.equals(meta) || meta !== entry.meta) return entry.sequence;",
       },
@@ -283,7 +283,7 @@ export const NAMES: readonly Mutant[] = [
     name: "a process is not notified when its name is taken over",
     edits: [
       {
-        file: "src/global/loser.ts",
+        file: "src/global/clash/loser.ts",
         find: 'notify({ kind: "nameTakenOver", name, scope, by: newHolder });',
         replace: "void newHolder;",
       },
@@ -295,7 +295,7 @@ export const NAMES: readonly Mutant[] = [
     name: "unregister resolves before the release is applied locally",
     edits: [
       {
-        file: "src/global/local-commands.ts",
+        file: "src/global/commands/local-commands.ts",
         find: "if (!this.#applied(pending.owner, outcome.position)) return;\n        if (!outcome.value",
         replace: "if (!outcome.value",
       },
@@ -307,7 +307,7 @@ export const NAMES: readonly Mutant[] = [
     name: "a command that was cancelled while queued still runs",
     edits: [
       {
-        file: "src/global/owner.ts",
+        file: "src/global/commands/owner.ts",
         find: "queue.tasks.splice(index, 1);\n      return;",
         replace: "return;",
       },
@@ -319,7 +319,7 @@ export const NAMES: readonly Mutant[] = [
     name: "a name's resolver is kept after the name is released",
     edits: [
       {
-        file: "src/global/owner.ts",
+        file: "src/global/commands/owner.ts",
         find: "this.#setResolver(entry.name, 0);\n    this.#end(entry, reason);",
         replace: "this.#end(entry, reason);",
       },

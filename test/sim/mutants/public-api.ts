@@ -7,7 +7,7 @@ export const PUBLIC_API: readonly Mutant[] = [
     tier: "shell",
     edits: [
       {
-        file: "src/runtime/process.ts",
+        file: "src/runtime/processes/process.ts",
         find: "if (!this.queued && this.handling() < this.settings.concurrency)",
         replace: "if (!this.queued && this.handling() === 0)",
       },

@@ -6,7 +6,7 @@ export const REPLICATION: readonly Mutant[] = [
     name: "the log's ring buffer grows one entry past its capacity",
     edits: [
       {
-        file: "src/kernel/numbered-log.ts",
+        file: "src/kernel/collections/numbered-log.ts",
         find: "this.#tail.length < this.#tailOperations",
         replace: "this.#tail.length <= this.#tailOperations",
       },
@@ -22,7 +22,7 @@ export const REPLICATION: readonly Mutant[] = [
     name: "the log serves one entry more than it retains",
     edits: [
       {
-        file: "src/kernel/numbered-log.ts",
+        file: "src/kernel/collections/numbered-log.ts",
         find: "missing < 0 || missing > this.#tail.length",
         replace: "missing < 0 || missing > this.#tail.length + 1",
       },

@@ -1,5 +1,5 @@
-import { formatReplayCommand } from "../../../tools/sim/report.ts";
-import { SIMULATORS } from "../../../tools/sim/simulators.ts";
+import { formatReplayCommand } from "../../../tools/sim/reports/report.ts";
+import { SIMULATORS } from "../../../tools/sim/runner/simulators.ts";
 import type { DetectionResult } from "./detect.ts";
 import type { Mutant } from "./mutant.ts";
 

@@ -21,7 +21,7 @@ export const SHELL: readonly Mutant[] = [
     tier: "shell",
     edits: [
       {
-        file: "src/node/group-messaging.ts",
+        file: "src/node/messaging/group-messaging.ts",
         find: "if (except !== undefined && process.pid === except) continue;",
         replace: "",
       },
@@ -47,7 +47,7 @@ export const SHELL: readonly Mutant[] = [
     tier: "shell",
     edits: [
       {
-        file: "src/runtime/process.ts",
+        file: "src/runtime/processes/process.ts",
         find: "this.handling() >= this.settings.concurrency) return false;",
         replace: "this.handling() > this.settings.concurrency) return false;",
       },
@@ -60,7 +60,7 @@ export const SHELL: readonly Mutant[] = [
     tier: "shell",
     edits: [
       {
-        file: "src/runtime/mailbox.ts",
+        file: "src/runtime/processes/mailbox.ts",
         find: "?? this.dequeuedCount) < this.dequeuedCount)",
         replace: "?? this.dequeuedCount) < this.dequeuedCount - 1)",
       },
@@ -76,7 +76,7 @@ export const SHELL: readonly Mutant[] = [
     tier: "shell",
     edits: [
       {
-        file: "src/runtime/process.ts",
+        file: "src/runtime/processes/process.ts",
         find: "this.#fail(delivery, error);\n        this.#runNext();",
         replace: "this.#fail(delivery, error);",
       },
@@ -93,7 +93,7 @@ export const SHELL: readonly Mutant[] = [
     tier: "shell",
     edits: [
       {
-        file: "src/runtime/process.ts",
+        file: "src/runtime/processes/process.ts",
         find: "if (delivery.reply === undefined) lost += 1;\n      else delivery.reply.fail(undelivered(delivery));",
         replace: "lost += 1;",
       },
@@ -106,7 +106,7 @@ export const SHELL: readonly Mutant[] = [
     tier: "shell",
     edits: [
       {
-        file: "src/runtime/process.ts",
+        file: "src/runtime/processes/process.ts",
         find: 'delivery.reply?.fail({ cause: "noSuchProcess" });\n      mailbox.release(delivery);',
         replace: "",
       },
@@ -119,7 +119,7 @@ export const SHELL: readonly Mutant[] = [
     tier: "shell",
     edits: [
       {
-        file: "src/runtime/process.ts",
+        file: "src/runtime/processes/process.ts",
         find: "if (this.#controller !== undefined) this.#abort(this.#controller);",
         replace: "",
       },
@@ -158,7 +158,7 @@ export const SHELL: readonly Mutant[] = [
     tier: "shell",
     edits: [
       {
-        file: "src/runtime/calls.ts",
+        file: "src/runtime/calls/pending-calls.ts",
         find: "call.reject(call.id > lastReceived ? markNotStarted(error) : error);",
         replace: "call.reject(call.id > lastReceived ? markNotStarted(error) : error);\n      return;",
       },
@@ -172,7 +172,7 @@ export const SHELL: readonly Mutant[] = [
     edits: [
       {
         // Only for deadlines: the virtual clock uses the same heap, and must stay correct.
-        file: "src/kernel/due-heap.ts",
+        file: "src/kernel/collections/due-heap.ts",
         find: "this.#siftDown(last, lastMs, this.#siftUp(last, lastMs, index))",
         replace:
           '"expire" in last ? this.#siftUp(last, lastMs, index) : this.#siftDown(last, lastMs, this.#siftUp(last, lastMs, index))',
@@ -186,7 +186,7 @@ export const SHELL: readonly Mutant[] = [
     tier: "shell",
     edits: [
       {
-        file: "src/runtime/event-streams.ts",
+        file: "src/runtime/watches/event-streams.ts",
         find: "key !== undefined && this.#keyWatchers.size > 0",
         replace: "key !== undefined && this.#tableWatchers.size === 0",
       },
@@ -199,7 +199,7 @@ export const SHELL: readonly Mutant[] = [
     tier: "shell",
     edits: [
       {
-        file: "src/runtime/event-streams.ts",
+        file: "src/runtime/watches/event-streams.ts",
         find: "if (key !== undefined && watchers.size === 0) this.#keyWatchers.delete(key);",
         replace: "if (key !== undefined && watchers.size <= 1) this.#keyWatchers.delete(key);",
       },
@@ -212,7 +212,7 @@ export const SHELL: readonly Mutant[] = [
     tier: "shell",
     edits: [
       {
-        file: "src/runtime/event-streams.ts",
+        file: "src/runtime/watches/event-streams.ts",
         find: "return this.#tableWatchers.size === 0 && this.#keyWatchers.size === 0;",
         replace: "return this.#tableWatchers.size === 0;",
       },
@@ -225,7 +225,7 @@ export const SHELL: readonly Mutant[] = [
     tier: "shell",
     edits: [
       {
-        file: "src/runtime/event-stream.ts",
+        file: "src/runtime/watches/event-stream.ts",
         find: "this.#needsResync = false;\n      return",
         replace: "return",
       },
@@ -238,7 +238,7 @@ export const SHELL: readonly Mutant[] = [
     tier: "shell",
     edits: [
       {
-        file: "src/runtime/event-stream.ts",
+        file: "src/runtime/watches/event-stream.ts",
         find: "this.#source.onEnd(this);",
         replace: "if (this.#signal === undefined) this.#source.onEnd(this);",
       },
@@ -317,7 +317,7 @@ export const SHELL: readonly Mutant[] = [
     tier: "shell",
     edits: [
       {
-        file: "src/node/addressing.ts",
+        file: "src/node/messaging/addressing.ts",
         find: 'return reader.members(checkText(to.group, "to.group")).map',
         replace: 'return reader.localMembers(checkText(to.group, "to.group")).map',
       },
@@ -330,7 +330,7 @@ export const SHELL: readonly Mutant[] = [
     tier: "shell",
     edits: [
       {
-        file: "src/node/addressing.ts",
+        file: "src/node/messaging/addressing.ts",
         find: 'const scope = to.scope === undefined ? DEFAULT_SCOPE : checkText(to.scope, "to.scope");',
         replace: "const scope = DEFAULT_SCOPE;",
       },
@@ -343,7 +343,7 @@ export const SHELL: readonly Mutant[] = [
     tier: "shell",
     edits: [
       {
-        file: "src/node/addressing.ts",
+        file: "src/node/messaging/addressing.ts",
         find: "const scope = address.scope === undefined",
         replace: "const scope = address.scope !== null",
       },
@@ -361,7 +361,7 @@ export const SHELL: readonly Mutant[] = [
     tier: "shell",
     edits: [
       {
-        file: "src/node/group-messaging.ts",
+        file: "src/node/messaging/group-messaging.ts",
         find: "const nodeRecipients = node === excludedNode ? members - 1 : members;",
         replace: "const nodeRecipients = members;",
       },
@@ -375,7 +375,7 @@ export const SHELL: readonly Mutant[] = [
     edits: [
       {
         // Only for deadlines: the virtual clock uses the same heap, and must stay correct.
-        file: "src/kernel/due-heap.ts",
+        file: "src/kernel/collections/due-heap.ts",
         find: "this.#siftUp(last, lastMs, index)",
         replace: '"expire" in last ? index : this.#siftUp(last, lastMs, index)',
       },
@@ -388,7 +388,7 @@ export const SHELL: readonly Mutant[] = [
     tier: "shell",
     edits: [
       {
-        file: "src/runtime/process.ts",
+        file: "src/runtime/processes/process.ts",
         find: "if (this.handling() > 0 && this.started === message)",
         replace: "if (this.handling() > 0)",
       },
@@ -401,7 +401,7 @@ export const SHELL: readonly Mutant[] = [
     tier: "shell",
     edits: [
       {
-        file: "src/global/local-commands.ts",
+        file: "src/global/commands/local-commands.ts",
         find: "this.#recordRemoteWrite(outcome.owner, outcome.position)",
         replace: "this.#recordRemoteWrite(pending.owner, outcome.position)",
       },
@@ -414,7 +414,7 @@ export const SHELL: readonly Mutant[] = [
     tier: "shell",
     edits: [
       {
-        file: "src/node/scope-names.ts",
+        file: "src/node/scopes/scope-names.ts",
         find: "this.resolve(event.registration);\n  }\n\n  /** Does nothing: when the node stops, it rejects this wait together with all other waits. */\n  end(): void {}\n\n  protected override onSettled(): void {\n    this.#streams.remove(this, this.#name);",
         replace:
           "this.resolve(event.registration);\n  }\n\n  end(): void {}\n\n  protected override onSettled(): void {\n    void this.#streams;\n    void this.#name;",

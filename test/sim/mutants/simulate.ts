@@ -1,5 +1,5 @@
-import { INVARIANT_NO_UNCAUGHT_EXCEPTIONS } from "../../../tools/sim/run.ts";
-import { callWithNamedSimulator, type SimulatorName } from "../../../tools/sim/simulators.ts";
+import { INVARIANT_NO_UNCAUGHT_EXCEPTIONS } from "../../../tools/sim/runner/run.ts";
+import { callWithNamedSimulator, type SimulatorName } from "../../../tools/sim/runner/simulators.ts";
 
 export interface Failure {
   readonly seed: number;

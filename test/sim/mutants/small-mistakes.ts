@@ -6,12 +6,12 @@ export const SMALL_MISTAKES: readonly Mutant[] = [
     name: "a name's repeat-registration count outlives the registration",
     edits: [
       {
-        file: "src/global/owner.ts",
+        file: "src/global/commands/owner.ts",
         find: "    this.#repeatCounts.delete(name);\n    const inherited",
         replace: "    const inherited",
       },
       {
-        file: "src/global/owner.ts",
+        file: "src/global/commands/owner.ts",
         find: "    if (resolver === 0 && this.#repeatCounts.size > 0) this.#repeatCounts.delete(name);\n",
         replace: "",
       },
@@ -36,7 +36,7 @@ export const SMALL_MISTAKES: readonly Mutant[] = [
     name: "one arbiter's silence counts toward the next arbiter's timeout",
     edits: [
       {
-        file: "src/global/claimer.ts",
+        file: "src/global/arbiter/claimer.ts",
         find: "    open.sentAtMs = nowMs;\n    open.lastReplyAtMs = nowMs;\n    if (next",
         replace: "    open.sentAtMs = nowMs;\n    if (next",
       },
@@ -158,7 +158,7 @@ export const SMALL_MISTAKES: readonly Mutant[] = [
     tier: "shell",
     edits: [
       {
-        file: "src/node/messaging.ts",
+        file: "src/node/messaging/messaging.ts",
         find: "this.#lastStream?.to === to && this.#lastStream.from === from",
         replace: "this.#lastStream?.to === to",
       },
@@ -171,7 +171,7 @@ export const SMALL_MISTAKES: readonly Mutant[] = [
     tier: "shell",
     edits: [
       {
-        file: "src/node/group-messaging.ts",
+        file: "src/node/messaging/group-messaging.ts",
         find: "if (only !== undefined && node !== only) continue;",
         replace: "if (only !== undefined && node !== only) break;",
       },
@@ -184,7 +184,7 @@ export const SMALL_MISTAKES: readonly Mutant[] = [
     tier: "shell",
     edits: [
       {
-        file: "src/runtime/event-stream.ts",
+        file: "src/runtime/watches/event-stream.ts",
         find: "    if (this.#signal !== undefined) this.#aborts.remove(this.#signal, this.#stop);\n",
         replace: "",
       },
@@ -197,7 +197,7 @@ export const SMALL_MISTAKES: readonly Mutant[] = [
     tier: "shell",
     edits: [
       {
-        file: "src/runtime/waits.ts",
+        file: "src/runtime/waiting/waits.ts",
         find: "    if (this.#settled) return;\n    this.onAbandoned();\n    this.reject(this.#options.signal?.reason);",
         replace: "    if (this.#settled) return;\n    this.reject(this.#options.signal?.reason);",
       },
@@ -210,7 +210,7 @@ export const SMALL_MISTAKES: readonly Mutant[] = [
     tier: "shell",
     edits: [
       {
-        file: "src/runtime/process.ts",
+        file: "src/runtime/processes/process.ts",
         find: "(this.handling() === 1 ?",
         replace: "(this.handling() >= 1 ?",
       },
@@ -237,7 +237,7 @@ export const SMALL_MISTAKES: readonly Mutant[] = [
     tier: "shell",
     edits: [
       {
-        file: "src/global/local-commands.ts",
+        file: "src/global/commands/local-commands.ts",
         find: 'else if (outcome.kind === "flag" && outcome.value)\n      this.#recordRemoteWrite(pending.owner, outcome.position);',
         replace: "",
       },
@@ -276,7 +276,7 @@ export const SMALL_MISTAKES: readonly Mutant[] = [
     tier: "shell",
     edits: [
       {
-        file: "src/runtime/resolver-table.ts",
+        file: "src/runtime/callbacks/resolver-table.ts",
         find: 'verdict.meta === undefined ? undefined : Value.encode(verdict.meta, this.#options.metadata, "meta");',
         replace: 'verdict.meta ? Value.encode(verdict.meta, this.#options.metadata, "meta") : undefined;',
       },
@@ -288,7 +288,7 @@ export const SMALL_MISTAKES: readonly Mutant[] = [
     name: "the arbiter ends a grant before it has read the resulting registration",
     edits: [
       {
-        file: "src/global/arbiter.ts",
+        file: "src/global/arbiter/arbiter.ts",
         find: "    if (!message.stands) {\n",
         replace: "    if (!message.stands) {\n      if (message.claim !== 0) queue.granted = undefined;\n",
       },
@@ -300,7 +300,7 @@ export const SMALL_MISTAKES: readonly Mutant[] = [
     name: "when a resolver fails, the lowest pid wins instead of the oldest registration",
     edits: [
       {
-        file: "src/global/clash-coordinator.ts",
+        file: "src/global/clash/clash-coordinator.ts",
         find: "const [oldest] = [...decision.contenders].sort(byAge);",
         replace: "const [oldest] = decision.contenders;",
       },
@@ -326,7 +326,7 @@ export const SMALL_MISTAKES: readonly Mutant[] = [
     tier: "shell",
     edits: [
       {
-        file: "src/global/name-table.ts",
+        file: "src/global/table/name-table.ts",
         find: "        before.sequence !== after.sequence ||\n",
         replace: "        before.id !== after.id ||\n",
       },
@@ -339,7 +339,7 @@ export const SMALL_MISTAKES: readonly Mutant[] = [
     tier: "shell",
     edits: [
       {
-        file: "src/global/owner.ts",
+        file: "src/global/commands/owner.ts",
         find: 'if (entry.supersedes.length > 0) this.#end(entry, { kind: "ended", reason });',
         replace:
           'if (entry.supersedes.length > 0) this.#end(entry, { kind: "ended", reason: { kind: "normal" } });',
@@ -353,7 +353,7 @@ export const SMALL_MISTAKES: readonly Mutant[] = [
     tier: "shell",
     edits: [
       {
-        file: "src/global/owner.ts",
+        file: "src/global/commands/owner.ts",
         find: "      if (task.resolver !== 0) this.#setResolver(command.name, task.resolver);\n",
         replace: "",
       },
@@ -366,7 +366,7 @@ export const SMALL_MISTAKES: readonly Mutant[] = [
     tier: "shell",
     edits: [
       {
-        file: "src/global/owner.ts",
+        file: "src/global/commands/owner.ts",
         find: 'this.#setResolver(command.name, command.kind === "register" ? task.resolver : 0);',
         replace: "if (task.resolver !== 0) this.#setResolver(command.name, task.resolver);",
       },
@@ -379,7 +379,7 @@ export const SMALL_MISTAKES: readonly Mutant[] = [
     tier: "shell",
     edits: [
       {
-        file: "src/runtime/mailbox.ts",
+        file: "src/runtime/processes/mailbox.ts",
         find: "if (last?.before === before) last.missed += 1;",
         replace: "if (last !== undefined) last.missed += 1;",
       },
@@ -392,7 +392,7 @@ export const SMALL_MISTAKES: readonly Mutant[] = [
     tier: "shell",
     edits: [
       {
-        file: "src/runtime/process.ts",
+        file: "src/runtime/processes/process.ts",
         find: 'if (this.settings.onError === "exit" && ',
         replace: 'if (this.settings.onError === "exit" && delivery.reply !== undefined && ',
       },
@@ -405,7 +405,7 @@ export const SMALL_MISTAKES: readonly Mutant[] = [
     tier: "shell",
     edits: [
       {
-        file: "src/runtime/handler-context.ts",
+        file: "src/runtime/processes/handler-context.ts",
         find: "isAbandoned(this.#process.nowMs()) === false",
         replace: "isAbandoned(this.#process.nowMs()) !== true",
       },
@@ -418,7 +418,7 @@ export const SMALL_MISTAKES: readonly Mutant[] = [
     tier: "shell",
     edits: [
       {
-        file: "src/node/scope-names.ts",
+        file: "src/node/scopes/scope-names.ts",
         find: 'if (kind === "unregistered") this.wake();',
         replace: 'if (kind === "updated") this.wake();',
       },
@@ -431,7 +431,7 @@ export const SMALL_MISTAKES: readonly Mutant[] = [
     tier: "shell",
     edits: [
       {
-        file: "src/node/messaging.ts",
+        file: "src/node/messaging/messaging.ts",
         find: "to: addresses[index] as Address",
         replace: "to: addresses[failures.length] as Address",
       },

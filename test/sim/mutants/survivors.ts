@@ -13,7 +13,7 @@ export const SURVIVORS: readonly Survivor[] = [
       "one arbiter that grants before another refuses. This is rare, because each arbiter knows what the claimer has seen and rechecks old grants",
     edits: [
       {
-        file: "src/global/claimer.ts",
+        file: "src/global/arbiter/claimer.ts",
         find: 'this.#releaseGrants(open, nowMs);\n    this.#onEnded(open.subject, { kind: "refused"',
         replace: 'this.#onEnded(open.subject, { kind: "refused"',
       },
@@ -27,7 +27,7 @@ export const SURVIVORS: readonly Survivor[] = [
       "two coordinators at once: three partitions that merge one after another while a resolver is running",
     edits: [
       {
-        file: "src/global/clash-participant.ts",
+        file: "src/global/clash/clash-participant.ts",
         find: "held !== undefined && held.id === id && held.clash !== clash && held.coordinator !== from",
         replace: "false as boolean",
       },
@@ -55,7 +55,7 @@ export const SURVIVORS: readonly Survivor[] = [
     needs:
       "a call that waits in a mailbox while its cancellation is lost. Today the invariant allows any outcome after a lost cancellation",
     tier: "shell",
-    edits: [{ file: "src/node/inbox.ts", find: "lateMs: lateMs ?? 0 };", replace: "lateMs: 0 };" }],
+    edits: [{ file: "src/node/messaging/inbox.ts", find: "lateMs: lateMs ?? 0 };", replace: "lateMs: 0 };" }],
     detectedBy: ["an expired or cancelled call is not started"],
     seeds: 800,
   },
@@ -66,7 +66,7 @@ export const SURVIVORS: readonly Survivor[] = [
     tier: "shell",
     edits: [
       {
-        file: "src/node/inbox.ts",
+        file: "src/node/messaging/inbox.ts",
         find: "for (const segment of this.#options.early.take(node)) this.#handleUserSegment(node, segment);",
         replace: "this.#options.early.take(node);",
       },

@@ -37,7 +37,7 @@ export const TABLES: readonly Mutant[] = [
     setupEdits: [SHORT_LOG_RETENTION],
     edits: [
       {
-        file: "src/global/name-table.ts",
+        file: "src/global/table/name-table.ts",
         find: "if (!kept.has(name)) this.#drop(table, name, RELEASED);",
         replace: "",
       },
@@ -173,7 +173,7 @@ export const TABLES: readonly Mutant[] = [
     name: "a name update that arrives in a snapshot is reported as a release and a registration",
     edits: [
       {
-        file: "src/global/name-table.ts",
+        file: "src/global/table/name-table.ts",
         find: "    this.applySnapshotPart(owner, entries);\n    const table = this.#table(owner);\n",
         replace:
           "    const table = this.#table(owner);\n    for (const { operation, sequence } of entries)\n      if (this.entryOf(owner, operation.name)?.sequence !== sequence) this.#drop(table, operation.name, RELEASED);\n    this.applySnapshotPart(owner, entries);\n",
@@ -199,7 +199,7 @@ export const TABLES: readonly Mutant[] = [
     name: "a holder known only through other nodes is reported as released when its node goes down",
     edits: [
       {
-        file: "src/global/name-table.ts",
+        file: "src/global/table/name-table.ts",
         find: "this.#forgetProvisional(owner, Number.POSITIVE_INFINITY, end);",
         replace: "this.#forgetProvisional(owner, Number.POSITIVE_INFINITY);",
       },

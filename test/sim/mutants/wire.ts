@@ -80,7 +80,7 @@ export const WIRE: readonly Mutant[] = [
     tier: "shell",
     edits: [
       {
-        file: "src/node/inbox.ts",
+        file: "src/node/messaging/inbox.ts",
         find: "?.cancel(monotonicNow(this.#options.core.clock), message.isSuperseded)",
         replace: "",
       },
@@ -93,7 +93,7 @@ export const WIRE: readonly Mutant[] = [
     tier: "shell",
     edits: [
       {
-        file: "src/node/inbox.ts",
+        file: "src/node/messaging/inbox.ts",
         find: "delivery.isLate = lateMs === undefined || lateMs > LATE_MS;",
         replace: "",
       },
@@ -104,7 +104,9 @@ export const WIRE: readonly Mutant[] = [
   {
     name: "a call to a node that is declared down is not cancelled remotely",
     tier: "shell",
-    edits: [{ file: "src/runtime/calls.ts", find: "      call.remote?.cancel();\n", replace: "" }],
+    edits: [
+      { file: "src/runtime/calls/pending-calls.ts", find: "      call.remote?.cancel();\n", replace: "" },
+    ],
     detectedBy: CANCELLED_CALL_RULES,
     seeds: 800,
   },
@@ -152,7 +154,7 @@ export const WIRE: readonly Mutant[] = [
     tier: "shell",
     edits: [
       {
-        file: "src/global/owner.ts",
+        file: "src/global/commands/owner.ts",
         find: "entry.id !== command.id || entry.sequence !== command.sequence",
         replace: "entry.id !== command.id",
       },

@@ -1,5 +1,5 @@
 import { type ClusterNode, natsBus, startNode } from "../../../src/index.ts";
-import { NatsServer } from "../nats-server.ts";
+import { NatsServer } from "../servers/nats-server.ts";
 import type { Variables } from "./command.ts";
 
 const CLUSTER = "shop";

@@ -1,5 +1,5 @@
 import { shippedProgram } from "../../programs/program.ts";
-import { OsProcess } from "../os-process.ts";
+import { OsProcess } from "../processes/os-process.ts";
 
 /** Environment variables of the test run that must not leak into the commands under test. */
 const FOREIGN = /^(?:ROLLCALL_|NATS_|REDIS_URLS$|LOG_LEVEL$)/;

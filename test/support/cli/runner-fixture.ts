@@ -1,5 +1,5 @@
-import { NatsServer } from "../nats-server.ts";
-import { RedisServer } from "../redis-server.ts";
+import { NatsServer } from "../servers/nats-server.ts";
+import { RedisServer } from "../servers/redis-server.ts";
 import { Cli, type Variables } from "./command.ts";
 import { Journal, type JournalLine } from "./journal.ts";
 

@@ -3,8 +3,8 @@ import { afterAll, beforeAll } from "vitest";
 import { type ClusterNode, type NodeOptions, natsBus, startNode } from "../../../src/index.ts";
 import { programOf } from "../../programs/program.ts";
 import { eventually, WAIT_TIMEOUT_MS } from "../eventually.ts";
-import { NatsServer } from "../nats-server.ts";
-import { OsProcess } from "../os-process.ts";
+import { OsProcess } from "../processes/os-process.ts";
+import { NatsServer } from "../servers/nats-server.ts";
 import type { Command, InstanceSetup, NodeCommands, NodeSetup, Report } from "./host.ts";
 import { type JobEvent, SERVICE } from "./jobs.ts";
 

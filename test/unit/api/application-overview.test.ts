@@ -2,7 +2,7 @@ import { expect, test } from "vitest";
 import { openApplicationOverview } from "../../../src/api/application-overview.ts";
 import { partsOf } from "../../../src/api/running-node.ts";
 import { defineObject, defineService } from "../../../src/index.ts";
-import { Shells } from "../../support/shells.ts";
+import { Shells } from "../../support/clusters/shells.ts";
 
 const calls = {
   work(_: unknown, fails: boolean) {

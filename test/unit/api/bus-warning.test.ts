@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { busFromEnvironment, isDefaultBus } from "../../../src/api/bus-from-environment.ts";
 import { busWarning } from "../../../src/api/launch.ts";
-import { InvalidArgumentError } from "../../../src/kernel/errors.ts";
+import { InvalidArgumentError } from "../../../src/kernel/errors/errors.ts";
 
 const nowhere = (): boolean => false;
 

@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { objectTypesOf, singletonsOf } from "../../../src/api/overview.ts";
 import { defineObject, type Key, memoryObjects } from "../../../src/index.ts";
-import { Shells } from "../../support/shells.ts";
+import { Shells } from "../../support/clusters/shells.ts";
 import { setUp } from "../node/strict/fixture.ts";
 
 const Counter = defineObject("counter", {

@@ -2,7 +2,7 @@ import { expect, test } from "vitest";
 import { partsOf } from "../../../src/api/running-node.ts";
 import { servicesOf } from "../../../src/api/service-overview.ts";
 import { defineService } from "../../../src/index.ts";
-import { Shells } from "../../support/shells.ts";
+import { Shells } from "../../support/clusters/shells.ts";
 
 const quote = (_: unknown, sku: string) => {
   if (sku === "") throw Object.assign(new Error("no sku"), { code: "NO_SKU" });

@@ -1,9 +1,9 @@
 import { expect, test } from "vitest";
-import { compare, describeFailure, writeComparisons } from "../../../bench/comparison.ts";
-import type { Outcome } from "../../../bench/contest-run.ts";
-import { measureCost } from "../../../bench/cost.ts";
-import { summarize } from "../../../bench/statistics.ts";
-import { WorkerProcess } from "../../../bench/worker-process.ts";
+import { measureCost } from "../../../bench/measuring/cost.ts";
+import { compare, describeFailure, writeComparisons } from "../../../bench/results/comparison.ts";
+import { summarize } from "../../../bench/results/statistics.ts";
+import type { Outcome } from "../../../bench/runner/contest-run.ts";
+import { WorkerProcess } from "../../../bench/runner/worker-process.ts";
 
 function outcome(figure: number): Outcome {
   const cost = { cpuMicroseconds: summarize([1_000 / (figure || 1)]), allocatedBytes: summarize([500]) };

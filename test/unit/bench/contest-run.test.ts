@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import type { Contestant, Round } from "../../../bench/contest.ts";
-import { runContest, runInTurns } from "../../../bench/contest-run.ts";
+import { runContest, runInTurns } from "../../../bench/runner/contest-run.ts";
 
 test.each([
   ["all items of a complete round", {}, 1],

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { MirroredCluster } from "../../../bench/mirrored-cluster.ts";
-import { MachineCluster } from "../../support/machine-cluster.ts";
+import { MachineCluster } from "../../support/clusters/machine-cluster.ts";
 
 const NODES = 12;
 const SETTLING_MS = 20_000;

@@ -1,7 +1,7 @@
 import { readFileSync } from "node:fs";
 import { expect, test } from "vitest";
-import { readOptions } from "../../../bench/options.ts";
-import { replaceWritten } from "../../../bench/report.ts";
+import { replaceWritten } from "../../../bench/results/report.ts";
+import { readOptions } from "../../../bench/runner/options.ts";
 
 test("the docs page that benchmarks update contains the markers for the results table", () => {
   expect(readOptions([])?.docs).toBeUndefined();

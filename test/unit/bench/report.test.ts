@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
-import type { Outcome, Row } from "../../../bench/contest-run.ts";
-import { type BenchReport, replaceFigures, writeReport } from "../../../bench/report.ts";
+import { type BenchReport, replaceFigures, writeReport } from "../../../bench/results/report.ts";
+import type { Outcome, Row } from "../../../bench/runner/contest-run.ts";
 
 const outcome: Outcome = {
   name: "rollcall",

@@ -4,7 +4,7 @@ import {
   ConnectionClosed,
   firstSuccessful,
 } from "../../../src/clients/nats/first-successful.ts";
-import { pause } from "../../../src/kernel/clock.ts";
+import { pause } from "../../../src/kernel/time/clock.ts";
 import { VirtualClock } from "../../../src/testing/virtual-clock.ts";
 
 interface Server {

@@ -1,7 +1,7 @@
 import { describe, expect, test } from "vitest";
 import type { Link } from "../../../src/bus/nats/link.ts";
 import { MIN_OVERLAP_MS, ServerMove, SUBSCRIPTIONS_PER_BATCH } from "../../../src/bus/nats/server-move.ts";
-import { MIN_RETRY_MS } from "../../../src/kernel/retry-delay.ts";
+import { MIN_RETRY_MS } from "../../../src/kernel/time/retry-delay.ts";
 import { VirtualClock } from "../../../src/testing/virtual-clock.ts";
 
 const MARKER = "inbox.move-1";

@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
 import { Guard, type GuardEffect, type GuardInput } from "../../../src/cli/singleton/guard.ts";
-import type { Now } from "../../../src/kernel/clock.ts";
+import type { Now } from "../../../src/kernel/time/clock.ts";
 
 const TIMES = { warnMs: 2_000, graceMs: 5_000, marginMs: 100 };
 const WALL_MS = 1_700_000_000_000;

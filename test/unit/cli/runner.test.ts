@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
 import { Runner, type RunnerEffect, type RunnerInput } from "../../../src/cli/singleton/runner.ts";
-import type { Now } from "../../../src/kernel/clock.ts";
+import type { Now } from "../../../src/kernel/time/clock.ts";
 
 const TIMES = { warnMs: 2_000, graceMs: 5_000, marginMs: 100 };
 const GROUP = 4_711;

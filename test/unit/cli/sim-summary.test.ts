@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { formatSummary, hasSeedBatchFailed } from "../../../tools/sim/cli/summary-text.ts";
-import { SIMULATORS } from "../../../tools/sim/simulators.ts";
-import type { SimulationSummary } from "../../../tools/sim/summary.ts";
+import type { SimulationSummary } from "../../../tools/sim/reports/summary.ts";
+import { SIMULATORS } from "../../../tools/sim/runner/simulators.ts";
 
 const GOOD: SimulationSummary = {
   seeds: 1,

@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import { MachineCluster, type MachineNode } from "../../support/machine-cluster.ts";
+import { MachineCluster, type MachineNode } from "../../support/clusters/machine-cluster.ts";
 
 const NAMES = Array.from({ length: 30 }, (_, index) => `n${index}`);
 

@@ -1,6 +1,6 @@
 import type { Pid } from "../../../src/kernel/ids.ts";
 import { fraction, type Random } from "../../../src/kernel/random.ts";
-import { MachineCluster, type MachineNode } from "../../support/machine-cluster.ts";
+import { MachineCluster, type MachineNode } from "../../support/clusters/machine-cluster.ts";
 
 export interface ChurnOptions {
   readonly seed: string;

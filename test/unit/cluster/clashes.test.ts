@@ -1,6 +1,10 @@
 import { describe, expect, test } from "vitest";
 import type { Pid } from "../../../src/kernel/ids.ts";
-import { type ClusterOptions, MachineCluster, type MachineNode } from "../../support/machine-cluster.ts";
+import {
+  type ClusterOptions,
+  MachineCluster,
+  type MachineNode,
+} from "../../support/clusters/machine-cluster.ts";
 import { repeated } from "../marathon.ts";
 
 type Choice = NonNullable<ClusterOptions["resolver"]>;

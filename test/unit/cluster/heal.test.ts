@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { MachineCluster } from "../../support/machine-cluster.ts";
+import { MachineCluster } from "../../support/clusters/machine-cluster.ts";
 
 const NAMES = Array.from({ length: 20 }, (_, index) => `brief-${index}`);
 

@@ -1,6 +1,6 @@
 import type { Pid } from "../../../src/kernel/ids.ts";
 import { fraction, type Random } from "../../../src/kernel/random.ts";
-import { MachineCluster, type MachineNode } from "../../support/machine-cluster.ts";
+import { MachineCluster, type MachineNode } from "../../support/clusters/machine-cluster.ts";
 
 const RACERS = ["a", "b", "c", "d", "e"];
 /** The races for these names run concurrently, so their frames and claims interleave. */

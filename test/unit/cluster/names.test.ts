@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import { MachineCluster, type MachineNode } from "../../support/machine-cluster.ts";
+import { MachineCluster, type MachineNode } from "../../support/clusters/machine-cluster.ts";
 
 describe("names across nodes with delayed links", () => {
   test("nodes that start together see each other and become ready", () => {

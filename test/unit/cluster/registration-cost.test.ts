@@ -1,6 +1,6 @@
 import { beforeAll, expect, test } from "vitest";
+import { MachineCluster, type MachineNode } from "../../support/clusters/machine-cluster.ts";
 import { countCollectionWork } from "../../support/counted-collections.ts";
-import { MachineCluster, type MachineNode } from "../../support/machine-cluster.ts";
 
 const FEW = 300;
 const MANY = 6_000;

@@ -1,8 +1,8 @@
 import { describe, expect, test } from "vitest";
 import type { Pid } from "../../../src/kernel/ids.ts";
-import { Value } from "../../../src/kernel/value.ts";
+import { Value } from "../../../src/kernel/values/value.ts";
 import type { NodeEffect } from "../../../src/machine/types.ts";
-import { MachineCluster, type MachineNode } from "../../support/machine-cluster.ts";
+import { MachineCluster, type MachineNode } from "../../support/clusters/machine-cluster.ts";
 
 /** Enough names that every node is the arbiter of some. */
 const NAMES = Array.from({ length: 30 }, (_, index) => `n${index}`);

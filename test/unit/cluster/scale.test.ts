@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { MachineCluster } from "../../support/machine-cluster.ts";
+import { MachineCluster } from "../../support/clusters/machine-cluster.ts";
 
 /** The test's running time grows with the square of the node count. */
 const NODES = 40;

@@ -1,5 +1,5 @@
 import { makeIncarnation, makeNodeId, type NodeId, type Pid } from "../../../src/kernel/ids.ts";
-import { Value } from "../../../src/kernel/value.ts";
+import { Value } from "../../../src/kernel/values/value.ts";
 import { type Packet, ScopeNode } from "./scope-node.ts";
 
 type NameKind = "register" | "takeOver" | "transfer";

@@ -1,8 +1,8 @@
-import type { NameCommand } from "../../../src/global/local-commands.ts";
+import type { NameCommand } from "../../../src/global/commands/local-commands.ts";
 import type { ExitReason } from "../../../src/kernel/exit-reason.ts";
-import { HybridClock } from "../../../src/kernel/hlc.ts";
 import { makePid, type NodeId, type Pid, serialOfPid } from "../../../src/kernel/ids.ts";
-import { Value } from "../../../src/kernel/value.ts";
+import { HybridClock } from "../../../src/kernel/time/hybrid-logical-clock.ts";
+import { Value } from "../../../src/kernel/values/value.ts";
 import { ScopeBudgets } from "../../../src/machine/budgets.ts";
 import { type ClusterMessage, clusterMessages } from "../../../src/machine/protocol.ts";
 import { type ScopeEffect, ScopeMachine } from "../../../src/machine/scope-machine.ts";

@@ -1,8 +1,8 @@
 import { beforeAll, describe, expect, test } from "vitest";
-import type { NameEntry } from "../../../src/global/name-entry.ts";
-import { NameTable } from "../../../src/global/name-table.ts";
+import type { NameEntry } from "../../../src/global/table/name-entry.ts";
+import { NameTable } from "../../../src/global/table/name-table.ts";
 import { fraction } from "../../../src/kernel/random.ts";
-import { MachineCluster, type MachineNode } from "../../support/machine-cluster.ts";
+import { MachineCluster, type MachineNode } from "../../support/clusters/machine-cluster.ts";
 import { repeated } from "../marathon.ts";
 
 const NODES = ["a", "b", "c", "d", "e"];

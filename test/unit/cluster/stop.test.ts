@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
 import type { ClusterNode } from "../../../src/index.ts";
-import { Shells } from "../../support/shells.ts";
+import { Shells } from "../../support/clusters/shells.ts";
 import { repeated } from "../marathon.ts";
 
 const ROUNDS = repeated(6);

@@ -18,7 +18,7 @@ import { postgresObjects } from "../../../src/postgres.ts";
 import { redisObjects } from "../../../src/redis.ts";
 import { s3Objects } from "../../../src/s3.ts";
 import { type Simulation, simulate } from "../../../src/testing.ts";
-import { collectGarbage } from "../../support/heap.ts";
+import { collectGarbage } from "../../support/memory/heap.ts";
 import { collect, ServiceCluster } from "./services/cluster.ts";
 
 const replace = { replace: true };

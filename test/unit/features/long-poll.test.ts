@@ -1,6 +1,6 @@
 import { expect, test, vi } from "vitest";
 import { longPoll } from "../../../src/features/methods/long-poll.ts";
-import { Deadline, Deadlines } from "../../../src/runtime/deadlines.ts";
+import { Deadline, Deadlines } from "../../../src/runtime/scheduling/deadlines.ts";
 import { VirtualClock } from "../../../src/testing/virtual-clock.ts";
 
 test("a simulated long poll times out in background time", () => {

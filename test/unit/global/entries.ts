@@ -1,10 +1,10 @@
-import { type EntryRef, type HolderChange, pidOf } from "../../../src/global/name-entry.ts";
-import type { NameDrop, NamePut, Superseded } from "../../../src/global/name-ops.ts";
-import { NameTable } from "../../../src/global/name-table.ts";
-import { ByteBudget } from "../../../src/kernel/byte-budget.ts";
-import type { Stamp } from "../../../src/kernel/hlc.ts";
+import { type EntryRef, type HolderChange, pidOf } from "../../../src/global/table/name-entry.ts";
+import type { NameDrop, NamePut, Superseded } from "../../../src/global/table/name-ops.ts";
+import { NameTable } from "../../../src/global/table/name-table.ts";
 import { makeIncarnation, makeNodeId, type NodeId } from "../../../src/kernel/ids.ts";
-import { Value } from "../../../src/kernel/value.ts";
+import { ByteBudget } from "../../../src/kernel/memory/byte-budget.ts";
+import type { Stamp } from "../../../src/kernel/time/hybrid-logical-clock.ts";
+import { Value } from "../../../src/kernel/values/value.ts";
 
 /** Returns a node id that sorts in the same order as its name. */
 export function nodeNamed(name: string): NodeId {

@@ -1,15 +1,15 @@
 import { expect, test } from "vitest";
-import { Arbiter } from "../../../src/global/arbiter.ts";
+import { Arbiter } from "../../../src/global/arbiter/arbiter.ts";
 import {
   MAX_CACHED_LOOKUPS,
   MAX_QUEUED_PER_NAME,
   MAX_WAITING_CLAIMS,
   REMOTE_COMMAND_BYTES,
 } from "../../../src/global/limits.ts";
-import { LookupCache } from "../../../src/global/lookup-cache.ts";
-import { memoryOfName } from "../../../src/global/name-entry.ts";
+import { LookupCache } from "../../../src/global/table/lookup-cache.ts";
+import { memoryOfName } from "../../../src/global/table/name-entry.ts";
 import { makePid } from "../../../src/kernel/ids.ts";
-import { SHARD_SCOPE } from "../../../src/kernel/internal.ts";
+import { SHARD_SCOPE } from "../../../src/kernel/internal-symbols.ts";
 import { metaOf, nodeNamed } from "./entries.ts";
 import { FakeNameContext, OPEN_CLAIMS } from "./fake-name-context.ts";
 import { NameCluster } from "./name-cluster.ts";

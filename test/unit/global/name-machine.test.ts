@@ -1,9 +1,9 @@
 import { expect, test } from "vitest";
 import type { NameMessage } from "../../../src/global/messages.ts";
 import { NameMachine } from "../../../src/global/name-machine.ts";
-import type { NamePut } from "../../../src/global/name-ops.ts";
-import { ByteBudget } from "../../../src/kernel/byte-budget.ts";
+import type { NamePut } from "../../../src/global/table/name-ops.ts";
 import { makePid, type NodeId } from "../../../src/kernel/ids.ts";
+import { ByteBudget } from "../../../src/kernel/memory/byte-budget.ts";
 import { drop, metaOf, nodeNamed, put, stampAt } from "./entries.ts";
 import { FakeNameContext } from "./fake-name-context.ts";
 

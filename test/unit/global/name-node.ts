@@ -1,13 +1,13 @@
 import { expect } from "vitest";
-import type { ResolverOutcome } from "../../../src/global/clash-coordinator.ts";
+import type { ResolverOutcome } from "../../../src/global/clash/clash-coordinator.ts";
+import type { NameCommand } from "../../../src/global/commands/local-commands.ts";
 import type { NameLimits } from "../../../src/global/context.ts";
-import type { NameCommand } from "../../../src/global/local-commands.ts";
 import type { NameMessage } from "../../../src/global/messages.ts";
 import type { NameAnswer, NameEvent, Notice } from "../../../src/global/types.ts";
-import { ByteBudget } from "../../../src/kernel/byte-budget.ts";
 import type { ExitReason } from "../../../src/kernel/exit-reason.ts";
-import { HybridClock } from "../../../src/kernel/hlc.ts";
 import { makePid, type NodeId, type Pid, serialOfPid } from "../../../src/kernel/ids.ts";
+import { ByteBudget } from "../../../src/kernel/memory/byte-budget.ts";
+import { HybridClock } from "../../../src/kernel/time/hybrid-logical-clock.ts";
 import { ScopeBudgets } from "../../../src/machine/budgets.ts";
 import type { ClusterMessage } from "../../../src/machine/protocol.ts";
 import { type ScopeEffect, ScopeMachine } from "../../../src/machine/scope-machine.ts";

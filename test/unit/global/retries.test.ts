@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
 import { CLAIMS_PER_TIMEOUT, MAX_CACHED_REPLIES, MAX_RESEND_BYTES } from "../../../src/global/limits.ts";
-import { MIN_RETRY_MS } from "../../../src/kernel/retry-delay.ts";
+import { MIN_RETRY_MS } from "../../../src/kernel/time/retry-delay.ts";
 import { NameCluster, TICK_MS } from "./name-cluster.ts";
 import { ARBITER_TIMEOUT_MS } from "./name-node.ts";
 

@@ -1,8 +1,8 @@
 import { expect, test } from "vitest";
 import { type GroupOperation, memberDrop, memberPut } from "../../../src/groups/group-ops.ts";
-import { MalformedError } from "../../../src/kernel/malformed.ts";
-import { pack } from "../../../src/kernel/msgpack.ts";
-import { Value } from "../../../src/kernel/value.ts";
+import { MalformedError } from "../../../src/kernel/errors/malformed.ts";
+import { pack } from "../../../src/kernel/values/msgpack.ts";
+import { Value } from "../../../src/kernel/values/value.ts";
 import { operation as logOperation } from "../../../src/machine/operations.ts";
 import { defineMessages, type MessageOf } from "../../../src/wire/schema.ts";
 import { metaOf } from "./meta.ts";

@@ -3,7 +3,7 @@ import type { GroupOperation } from "../../../src/groups/group-ops.ts";
 import { GroupTable, leftEvent } from "../../../src/groups/group-table.ts";
 import type { GroupEvent, Member } from "../../../src/groups/types.ts";
 import { makeIncarnation, makeNodeId, makePid, type NodeId, type Pid } from "../../../src/kernel/ids.ts";
-import { Value } from "../../../src/kernel/value.ts";
+import { Value } from "../../../src/kernel/values/value.ts";
 import type { GroupReader } from "../../../src/machine/types.ts";
 import { metaOf } from "./meta.ts";
 

@@ -3,8 +3,8 @@ import type { GroupOperation } from "../../../src/groups/group-ops.ts";
 import { GroupTable } from "../../../src/groups/group-table.ts";
 import { MemberListCache } from "../../../src/groups/member-lists.ts";
 import type { Member } from "../../../src/groups/types.ts";
-import { ByteBudget } from "../../../src/kernel/byte-budget.ts";
 import { makePid, serialOfPid } from "../../../src/kernel/ids.ts";
+import { ByteBudget } from "../../../src/kernel/memory/byte-budget.ts";
 import { nodeNamed } from "../global/entries.ts";
 import { metaOf } from "./meta.ts";
 

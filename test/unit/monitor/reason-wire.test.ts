@@ -1,9 +1,9 @@
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
+import { MalformedError } from "../../../src/kernel/errors/malformed.ts";
 import type { ExitReason, NodeDownCause } from "../../../src/kernel/exit-reason.ts";
 import { makeNodeId, makePid } from "../../../src/kernel/ids.ts";
-import { MalformedError } from "../../../src/kernel/malformed.ts";
-import { pack, unpack } from "../../../src/kernel/msgpack.ts";
+import { pack, unpack } from "../../../src/kernel/values/msgpack.ts";
 import { membershipMessages } from "../../../src/monitor/protocol.ts";
 import { monitorMessages } from "../../../src/monitor/watches/protocol.ts";
 import { exitReason } from "../../../src/wire/reason.ts";

@@ -7,9 +7,9 @@ import { defineObject, objectNamed } from "../../../src/features/objects/define.
 import type { ObjectStore } from "../../../src/features/objects/store.ts";
 import type { AnyDefinition } from "../../../src/features/objects/types.ts";
 import { createPresence, createPubSub, keepBy } from "../../../src/index.ts";
-import { pause } from "../../../src/kernel/clock.ts";
-import { allowLeftovers } from "../../support/leaks.ts";
-import type { Shells } from "../../support/shells.ts";
+import { pause } from "../../../src/kernel/time/clock.ts";
+import type { Shells } from "../../support/clusters/shells.ts";
+import { allowLeftovers } from "../../support/memory/leaks.ts";
 import { failureOf, startCluster } from "../features/objects/cluster.ts";
 
 /** Replaces a user callback. `proper` is the value that a correct callback would return. */

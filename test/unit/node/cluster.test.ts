@@ -1,7 +1,7 @@
 import { describe, expect, test } from "vitest";
 import type { Bus } from "../../../src/bus/port.ts";
-import { DuplicateNodeError, InvalidArgumentError, TimeoutError } from "../../../src/kernel/errors.ts";
-import { Shells } from "../../support/shells.ts";
+import { DuplicateNodeError, InvalidArgumentError, TimeoutError } from "../../../src/kernel/errors/errors.ts";
+import { Shells } from "../../support/clusters/shells.ts";
 
 describe("nodes", () => {
   test("two nodes list each other and themselves", async () => {

@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import { InvalidArgumentError } from "../../../src/kernel/errors.ts";
+import { InvalidArgumentError } from "../../../src/kernel/errors/errors.ts";
 import { parseOptions } from "../../../src/node/options.ts";
 import { keepOldest } from "../../../src/resolve/resolvers.ts";
 

@@ -1,6 +1,10 @@
 import { describe, expect, test } from "vitest";
-import { CallFailedError, InvalidArgumentError, NoSuchProcessError } from "../../../src/kernel/errors.ts";
-import { Shells } from "../../support/shells.ts";
+import {
+  CallFailedError,
+  InvalidArgumentError,
+  NoSuchProcessError,
+} from "../../../src/kernel/errors/errors.ts";
+import { Shells } from "../../support/clusters/shells.ts";
 
 describe("processes and monitors", () => {
   test("a monitor of a process, a name or a node fires once, with the reason", async () => {

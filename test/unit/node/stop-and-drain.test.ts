@@ -4,9 +4,9 @@ import {
   DuplicateNodeError,
   NodeDownError,
   NoSuchProcessError,
-} from "../../../src/kernel/errors.ts";
+} from "../../../src/kernel/errors/errors.ts";
 import { ProcessClock } from "../../../src/testing/process-clock.ts";
-import { Shells } from "../../support/shells.ts";
+import { Shells } from "../../support/clusters/shells.ts";
 
 describe("stopping a node", () => {
   test("calls to a node that stopped while the caller was paused report whether they may have run", async () => {

@@ -3,8 +3,8 @@ import { trace } from "@opentelemetry/api";
 import { expect, test } from "vitest";
 import { type ClusterNode, createPubSub, defineObject, memoryObjects } from "../../../src/index.ts";
 import { openTelemetry } from "../../../src/otel.ts";
+import { Shells } from "../../support/clusters/shells.ts";
 import { RecordedSpans } from "../../support/recorded-spans.ts";
-import { Shells } from "../../support/shells.ts";
 
 const fail = (): never => {
   throw new Error("no");

@@ -14,7 +14,7 @@ import {
 import { SeededRandom } from "../../../src/kernel/random.ts";
 import { DEFAULT_LEASE_SETTINGS } from "../../../src/lease/settings.ts";
 import { CuttableLeases } from "../../../src/testing/memory-leases.ts";
-import { Shells } from "../../support/shells.ts";
+import { Shells } from "../../support/clusters/shells.ts";
 
 const Cart = defineObject("cart", {
   state: () => 0,

@@ -1,6 +1,6 @@
 import { beforeEach, describe, expect, test } from "vitest";
+import { NumberedLog } from "../../../src/kernel/collections/numbered-log.ts";
 import { makeIncarnation, makeNodeId, type NodeId } from "../../../src/kernel/ids.ts";
-import { NumberedLog } from "../../../src/kernel/numbered-log.ts";
 import {
   MAX_CONCURRENT_SNAPSHOTS,
   MESSAGES_PER_REPLY,

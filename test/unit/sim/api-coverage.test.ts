@@ -3,14 +3,14 @@ import { expect, test } from "vitest";
 import { RunningNode } from "../../../src/api/running-node.ts";
 import { NodePresence } from "../../../src/features/pubsub/node-presence.ts";
 import { NodePubSub } from "../../../src/features/pubsub/node-pubsub.ts";
-import { ScopeGroups } from "../../../src/node/scope-groups.ts";
-import { ScopeNames } from "../../../src/node/scope-names.ts";
+import { ScopeGroups } from "../../../src/node/scopes/scope-groups.ts";
+import { ScopeNames } from "../../../src/node/scopes/scope-names.ts";
 import { ScopeStrictNames } from "../../../src/node/strict/scope-strict-names.ts";
-import { generateFullNodeTestPlan } from "../../../tools/sim/full-node/generate.ts";
-import { generateTopicTestPlan } from "../../../tools/sim/full-node/generate-topics.ts";
+import { generateFullNodeTestPlan } from "../../../tools/sim/full-node/plans/generate.ts";
+import { generateTopicTestPlan } from "../../../tools/sim/full-node/plans/generate-topics.ts";
 import { runFullNodeSimulation } from "../../../tools/sim/full-node/run.ts";
-import type { PlannedOperation } from "../../../tools/sim/plan.ts";
-import { generateStateMachineTestPlan } from "../../../tools/sim/state-machine-scenarios.ts";
+import type { PlannedOperation } from "../../../tools/sim/plans/plan.ts";
+import { generateStateMachineTestPlan } from "../../../tools/sim/plans/state-machine-scenarios.ts";
 
 /** The public API classes, keyed by the name that the docs use for each. */
 const PUBLIC_CLASSES = {

@@ -1,13 +1,16 @@
 import { execFileSync } from "node:child_process";
 import { fileURLToPath } from "node:url";
 import { describe, expect, test } from "vitest";
-import { DeterminismGuard } from "../../../tools/sim/async-guard.ts";
-import { NondeterminismError, withDeterminismGuard } from "../../../tools/sim/determinism-guard.ts";
-import { generateClusterTestPlan } from "../../../tools/sim/generate.ts";
-import type { TestPlan } from "../../../tools/sim/plan.ts";
-import { simulateSeedOrPlan } from "../../../tools/sim/run.ts";
+import { DeterminismGuard } from "../../../tools/sim/determinism/async-guard.ts";
+import {
+  NondeterminismError,
+  withDeterminismGuard,
+} from "../../../tools/sim/determinism/determinism-guard.ts";
+import { generateClusterTestPlan } from "../../../tools/sim/plans/generate.ts";
+import type { TestPlan } from "../../../tools/sim/plans/plan.ts";
+import { simulateSeedOrPlan } from "../../../tools/sim/runner/run.ts";
 import type { TraceLine } from "../../../tools/sim/state-machine/trace-lines.ts";
-import { TEST_WORKER_FLAGS } from "../../support/node-flags.ts";
+import { TEST_WORKER_FLAGS } from "../../support/processes/node-flags.ts";
 import { repeated } from "../marathon.ts";
 
 const SAMPLE = Array.from({ length: repeated(4) }, (_, index) => `sample ${index}`);
@@ -27,7 +30,7 @@ describe("simulator determinism", () => {
   test("simulator produces the same trace for a seed in another OS process", () => {
     const root = fileURLToPath(new URL("../../../", import.meta.url));
     const program = `
-      import { simulateSeedOrPlan } from "${root}tools/sim/run.ts";
+      import { simulateSeedOrPlan } from "${root}tools/sim/runner/run.ts";
       const prints = ${JSON.stringify(SAMPLE)}.map((seed) => simulateSeedOrPlan(seed)).map(({ traceHash, eventCount }) => traceHash + " " + eventCount);
       process.stdout.write(JSON.stringify(prints));`;
     const args = [...TEST_WORKER_FLAGS, "--import", "tsx", "--input-type=module", "-e", program];

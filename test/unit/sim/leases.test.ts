@@ -1,7 +1,5 @@
 import { beforeAll, describe, expect, test } from "vitest";
 import { SeededRandom } from "../../../src/kernel/random.ts";
-import { diagramToSvg } from "../../../tools/sim/diagram-svg.ts";
-import { generateClusterTestPlan } from "../../../tools/sim/generate.ts";
 import { generateLeaseTestPlan } from "../../../tools/sim/leases/generate.ts";
 import { type LeaseFault, type LeaseTestPlan, parseLeaseTestPlan } from "../../../tools/sim/leases/plan.ts";
 import { runLeaseTestPlan } from "../../../tools/sim/leases/run.ts";
@@ -11,16 +9,18 @@ import {
   type LeaseScenarioGenerator,
   slowRenewalReplyScenario,
 } from "../../../tools/sim/leases/scenarios.ts";
-import { parseTestPlan } from "../../../tools/sim/plan.ts";
-import { RandomPicker } from "../../../tools/sim/random-picker.ts";
+import { generateClusterTestPlan } from "../../../tools/sim/plans/generate.ts";
+import { parseTestPlan } from "../../../tools/sim/plans/plan.ts";
+import { RandomPicker } from "../../../tools/sim/plans/random-picker.ts";
+import { diagramToSvg } from "../../../tools/sim/reports/diagram-svg.ts";
 import {
   buildFailureReport,
   type FailureReport,
   formatFailureReport,
   formatTestPlan,
-} from "../../../tools/sim/report.ts";
-import type { Simulator } from "../../../tools/sim/simulator.ts";
-import { SIMULATORS } from "../../../tools/sim/simulators.ts";
+} from "../../../tools/sim/reports/report.ts";
+import type { Simulator } from "../../../tools/sim/runner/simulator.ts";
+import { SIMULATORS } from "../../../tools/sim/runner/simulators.ts";
 import { repeated } from "../marathon.ts";
 
 const SEEDS = repeated(30);

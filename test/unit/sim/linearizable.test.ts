@@ -5,7 +5,7 @@ import {
   type NameRegistryOperation,
   SearchLimitError,
   type TimedRegistryOperation,
-} from "../../../tools/sim/linearizability-checker.ts";
+} from "../../../tools/sim/checking/linearizability-checker.ts";
 
 const NEVER = Number.POSITIVE_INFINITY;
 const at = (beganMs: number, endedMs: number, action: NameRegistryOperation): TimedRegistryOperation => ({

@@ -4,12 +4,12 @@ import { NodePubSub } from "../../../src/features/pubsub/node-pubsub.ts";
 import { NodeTopics } from "../../../src/features/pubsub/node-topics.ts";
 import { Subscriptions } from "../../../src/features/pubsub/subscriptions.ts";
 import type { Listener } from "../../../src/features/pubsub/types.ts";
-import { GroupMessaging } from "../../../src/node/group-messaging.ts";
-import { LocalProcess } from "../../../src/runtime/process.ts";
+import { GroupMessaging } from "../../../src/node/messaging/group-messaging.ts";
+import { LocalProcess } from "../../../src/runtime/processes/process.ts";
 import { FrameGate } from "../../../src/wire/frame-gate.ts";
-import { generateFullNodeTestPlan } from "../../../tools/sim/full-node/generate.ts";
+import { generateFullNodeTestPlan } from "../../../tools/sim/full-node/plans/generate.ts";
 import { runFullNodeSimulation } from "../../../tools/sim/full-node/run.ts";
-import { parseTestPlan, type TestPlan } from "../../../tools/sim/plan.ts";
+import { parseTestPlan, type TestPlan } from "../../../tools/sim/plans/plan.ts";
 
 afterEach(() => {
   vi.restoreAllMocks();

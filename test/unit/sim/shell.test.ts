@@ -4,15 +4,19 @@ import { fileURLToPath } from "node:url";
 import { afterEach, beforeEach, describe, expect, test, vi } from "vitest";
 import { RunningNode } from "../../../src/api/running-node.ts";
 import { type AdmittedFrame, FrameGate } from "../../../src/wire/frame-gate.ts";
-import { diagramToSvg } from "../../../tools/sim/diagram-svg.ts";
-import { generateFullNodeTestPlan } from "../../../tools/sim/full-node/generate.ts";
-import type { NumberedMessage } from "../../../tools/sim/full-node/numbered-message.ts";
+import type { NumberedMessage } from "../../../tools/sim/full-node/messaging/numbered-message.ts";
+import { generateFullNodeTestPlan } from "../../../tools/sim/full-node/plans/generate.ts";
 import { runFullNodeSimulation } from "../../../tools/sim/full-node/run.ts";
-import { generateClusterTestPlan } from "../../../tools/sim/generate.ts";
-import { parseTestPlan, type TestPlan } from "../../../tools/sim/plan.ts";
-import { planLosesNoMessages } from "../../../tools/sim/plan-predicates.ts";
-import { buildFailureReport, formatFailureReport, formatTestPlan } from "../../../tools/sim/report.ts";
-import { SIMULATORS } from "../../../tools/sim/simulators.ts";
+import { generateClusterTestPlan } from "../../../tools/sim/plans/generate.ts";
+import { parseTestPlan, type TestPlan } from "../../../tools/sim/plans/plan.ts";
+import { planLosesNoMessages } from "../../../tools/sim/plans/plan-predicates.ts";
+import { diagramToSvg } from "../../../tools/sim/reports/diagram-svg.ts";
+import {
+  buildFailureReport,
+  formatFailureReport,
+  formatTestPlan,
+} from "../../../tools/sim/reports/report.ts";
+import { SIMULATORS } from "../../../tools/sim/runner/simulators.ts";
 import type { TraceLine } from "../../../tools/sim/state-machine/trace-lines.ts";
 import { repeated } from "../marathon.ts";
 

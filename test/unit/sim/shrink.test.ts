@@ -1,18 +1,18 @@
 import { beforeAll, describe, expect, test } from "vitest";
-import { diagramToSvg } from "../../../tools/sim/diagram-svg.ts";
-import { generateClusterTestPlan } from "../../../tools/sim/generate.ts";
-import type { InvariantChecker } from "../../../tools/sim/invariant-checker.ts";
-import { parseTestPlan, type TestPlan } from "../../../tools/sim/plan.ts";
+import type { InvariantChecker } from "../../../tools/sim/checking/invariant-checker.ts";
+import { generateClusterTestPlan } from "../../../tools/sim/plans/generate.ts";
+import { parseTestPlan, type TestPlan } from "../../../tools/sim/plans/plan.ts";
+import { diagramToSvg } from "../../../tools/sim/reports/diagram-svg.ts";
 import {
   buildFailureReport,
   type FailureReport,
   formatFailureReport,
   formatTestPlan,
-} from "../../../tools/sim/report.ts";
-import { type SimulationOptions, simulateSeedOrPlan } from "../../../tools/sim/run.ts";
-import { shrinkFailingPlan } from "../../../tools/sim/shrink.ts";
-import type { Simulator } from "../../../tools/sim/simulator.ts";
-import { SIMULATORS } from "../../../tools/sim/simulators.ts";
+} from "../../../tools/sim/reports/report.ts";
+import { type SimulationOptions, simulateSeedOrPlan } from "../../../tools/sim/runner/run.ts";
+import { shrinkFailingPlan } from "../../../tools/sim/runner/shrink.ts";
+import type { Simulator } from "../../../tools/sim/runner/simulator.ts";
+import { SIMULATORS } from "../../../tools/sim/runner/simulators.ts";
 import type { SimulatedCluster } from "../../../tools/sim/state-machine/cluster.ts";
 import type { TraceLine } from "../../../tools/sim/state-machine/trace-lines.ts";
 

@@ -2,8 +2,8 @@ import { describe, expect, test } from "vitest";
 import { generateObjectTestPlan } from "../../../tools/sim/durable-objects/generate.ts";
 import { runObjectSimulation } from "../../../tools/sim/durable-objects/run.ts";
 import { DurableObjectSimulation } from "../../../tools/sim/durable-objects/simulation.ts";
-import { INVARIANT_NO_UNCAUGHT_EXCEPTIONS } from "../../../tools/sim/run.ts";
-import { callWithNamedSimulator } from "../../../tools/sim/simulators.ts";
+import { INVARIANT_NO_UNCAUGHT_EXCEPTIONS } from "../../../tools/sim/runner/run.ts";
+import { callWithNamedSimulator } from "../../../tools/sim/runner/simulators.ts";
 
 /** Calls `run` while error stacks name files in `folder`, as they do in a checkout there. */
 async function inFolder<T>(folder: string, run: () => Promise<T>): Promise<T> {

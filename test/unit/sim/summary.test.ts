@@ -1,12 +1,12 @@
 import { expect, test } from "vitest";
 import { VirtualClock } from "../../../src/testing/virtual-clock.ts";
-import { REQUIRED_COVERAGE_POINTS } from "../../../tools/sim/coverage-points.ts";
-import { generateClusterTestPlan } from "../../../tools/sim/generate.ts";
-import type { TestPlan } from "../../../tools/sim/plan.ts";
-import { simulateSeedOrPlan } from "../../../tools/sim/run.ts";
-import { runSeedBatch } from "../../../tools/sim/run-seed-batch.ts";
-import { SIMULATORS } from "../../../tools/sim/simulators.ts";
-import { SummaryBuilder } from "../../../tools/sim/summary.ts";
+import { REQUIRED_COVERAGE_POINTS } from "../../../tools/sim/coverage/coverage-points.ts";
+import { generateClusterTestPlan } from "../../../tools/sim/plans/generate.ts";
+import type { TestPlan } from "../../../tools/sim/plans/plan.ts";
+import { SummaryBuilder } from "../../../tools/sim/reports/summary.ts";
+import { simulateSeedOrPlan } from "../../../tools/sim/runner/run.ts";
+import { runSeedBatch } from "../../../tools/sim/runner/run-seed-batch.ts";
+import { SIMULATORS } from "../../../tools/sim/runner/simulators.ts";
 
 const QUIET: Partial<TestPlan> = { nodes: 2, processes: 1, restAtMs: 3_000, operations: [] };
 

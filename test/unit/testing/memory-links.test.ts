@@ -3,7 +3,7 @@ import { SeededRandom } from "../../../src/kernel/random.ts";
 import { MemoryNetwork } from "../../../src/testing/memory-bus.ts";
 import { simulate } from "../../../src/testing/simulate.ts";
 import { VirtualClock } from "../../../src/testing/virtual-clock.ts";
-import { BusPeer } from "../../support/bus-peer.ts";
+import { BusPeer } from "../../support/network/bus-peer.ts";
 
 /** One byte per millisecond, so a frame of 100 bytes takes 100 ms. */
 const SLOW = { bytesPerSecond: 1_000 };

@@ -1,7 +1,7 @@
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
-import { HybridClock } from "../../../src/kernel/hlc.ts";
 import { makeIncarnation, makeNodeId, type NodeId } from "../../../src/kernel/ids.ts";
+import { HybridClock } from "../../../src/kernel/time/hybrid-logical-clock.ts";
 import {
   FrameSigner,
   FrameWriter,

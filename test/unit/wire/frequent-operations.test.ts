@@ -1,9 +1,9 @@
 import { describe, expect, test } from "vitest";
 import { claimMessages } from "../../../src/global/messages.ts";
-import { nameOperations } from "../../../src/global/name-ops.ts";
+import { nameOperations } from "../../../src/global/table/name-ops.ts";
 import { groupOperations } from "../../../src/groups/group-ops.ts";
-import { MalformedError } from "../../../src/kernel/malformed.ts";
-import { pack } from "../../../src/kernel/msgpack.ts";
+import { MalformedError } from "../../../src/kernel/errors/malformed.ts";
+import { pack } from "../../../src/kernel/values/msgpack.ts";
 import { operation } from "../../../src/machine/operations.ts";
 import { clusterMessages } from "../../../src/machine/protocol.ts";
 import { oneOf } from "../../../src/wire/schema.ts";

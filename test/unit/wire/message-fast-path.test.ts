@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
+import { MalformedError } from "../../../src/kernel/errors/malformed.ts";
 import type { Pid } from "../../../src/kernel/ids.ts";
-import { MalformedError } from "../../../src/kernel/malformed.ts";
-import { pack } from "../../../src/kernel/msgpack.ts";
+import { pack } from "../../../src/kernel/values/msgpack.ts";
 import { USER_MESSAGES, type UserMessage, userMessages } from "../../../src/wire/message-wire.ts";
 import { defineMessages } from "../../../src/wire/schema.ts";
 

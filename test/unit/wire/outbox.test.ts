@@ -1,8 +1,8 @@
 import { describe, expect, test } from "vitest";
 import type { BusConnection } from "../../../src/bus/port.ts";
-import { LimitExceededError } from "../../../src/kernel/errors.ts";
-import { HybridClock } from "../../../src/kernel/hlc.ts";
+import { LimitExceededError } from "../../../src/kernel/errors/errors.ts";
 import { makeIncarnation, makeNodeId, type NodeId } from "../../../src/kernel/ids.ts";
+import { HybridClock } from "../../../src/kernel/time/hybrid-logical-clock.ts";
 import { PieceAssembler } from "../../../src/machine/piece-assembler.ts";
 import { clusterMessages } from "../../../src/machine/protocol.ts";
 import { VirtualClock } from "../../../src/testing/virtual-clock.ts";

@@ -1,11 +1,11 @@
 import fc from "fast-check";
 import { Packr } from "msgpackr";
 import { describe, expect, test } from "vitest";
-import { InvariantError } from "../../../src/kernel/errors.ts";
+import { InvariantError } from "../../../src/kernel/errors/errors.ts";
+import { MalformedError } from "../../../src/kernel/errors/malformed.ts";
 import { makeNodeId, makePid } from "../../../src/kernel/ids.ts";
-import { MalformedError } from "../../../src/kernel/malformed.ts";
-import { pack, unpack } from "../../../src/kernel/msgpack.ts";
-import { readTuples } from "../../../src/kernel/tuple-reader.ts";
+import { pack, unpack } from "../../../src/kernel/values/msgpack.ts";
+import { readTuples } from "../../../src/kernel/values/tuple-reader.ts";
 import {
   bytes,
   defineMessages,

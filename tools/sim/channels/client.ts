@@ -1,5 +1,5 @@
+import type { FeedSubscription } from "../../../src/addons/channels/broadcast/feed.ts";
 import { applyPatch, type Operation } from "../../../src/addons/channels/client/patch.ts";
-import type { FeedSubscription } from "../../../src/addons/channels/feed.ts";
 import type { LiveSubscription } from "../../../src/addons/channels/live/live-objects.ts";
 import {
   INVARIANT_BROADCASTS_KEEP_ORDER,

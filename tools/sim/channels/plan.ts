@@ -1,9 +1,14 @@
 import { z } from "zod";
 import { SeededRandom } from "../../../src/kernel/random.ts";
-import { CHANNELS_WORKLOAD, parsePlanForWorkload } from "../base-plan.ts";
 import { faultSchema, type PlannedClusterFault } from "../durable-objects/plan.ts";
-import { RandomPicker } from "../random-picker.ts";
-import { planEndTimeMs, type ShrinkSteps, shortenPlanToEndTime, shorterVersionsOfFault } from "../shrink.ts";
+import { CHANNELS_WORKLOAD, parsePlanForWorkload } from "../plans/base-plan.ts";
+import { RandomPicker } from "../plans/random-picker.ts";
+import {
+  planEndTimeMs,
+  type ShrinkSteps,
+  shortenPlanToEndTime,
+  shorterVersionsOfFault,
+} from "../runner/shrink.ts";
 
 export const NODE_COUNT = 3;
 export const CLIENT_COUNT = 4;

@@ -1,7 +1,7 @@
 import type { ClusterFaultInjector } from "../durable-objects/faults.ts";
 import type { PlannedClusterFault } from "../durable-objects/plan.ts";
 import { runObjectSimulation } from "../durable-objects/run.ts";
-import type { SimulationResult } from "../run.ts";
+import type { SimulationResult } from "../runner/run.ts";
 import type { TraceLineListener } from "../state-machine/trace-lines.ts";
 import { SimulatedBrowserClient } from "./client.ts";
 import {

@@ -1,18 +1,18 @@
 import { z } from "zod";
 import { History } from "../../../src/addons/channels/history/history.ts";
 import { cursorOf, parseBatch } from "../../../src/addons/channels/history/log.ts";
+import { UserObjects } from "../../../src/addons/channels/limits/user-objects.ts";
 import { LiveObjects } from "../../../src/addons/channels/live/live-objects.ts";
-import { UserObjects } from "../../../src/addons/channels/user-objects.ts";
 import type { ClusterNode } from "../../../src/api/cluster-node.ts";
 import { checked, defineObject } from "../../../src/features/objects/define.ts";
 import { unpackState } from "../../../src/features/objects/host/activation/record.ts";
 import type { ObjectId, ObjectRecord, ObjectStore } from "../../../src/features/objects/store.ts";
 import type { ObjectWatch, Self } from "../../../src/features/objects/types.ts";
 import { randomId } from "../../../src/kernel/random.ts";
-import { Value } from "../../../src/kernel/value.ts";
+import { Value } from "../../../src/kernel/values/value.ts";
 import type { NodeInstance } from "../../../src/testing/simulated-cluster.ts";
-import { OBJECTS_WORKLOAD } from "../base-plan.ts";
 import { DurableObjectSimulation } from "../durable-objects/simulation.ts";
+import { OBJECTS_WORKLOAD } from "../plans/base-plan.ts";
 import type { TraceLineListener } from "../state-machine/trace-lines.ts";
 import {
   INVARIANT_BROADCASTS_KEEP_ORDER,

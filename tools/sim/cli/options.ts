@@ -1,7 +1,7 @@
 import { parseArgs } from "node:util";
-import { messageOf } from "../../../src/kernel/errors.ts";
-import { CLUSTER_WORKLOAD, SIMULATION_WORKLOADS } from "../base-plan.ts";
-import { CLUSTER_SIMULATOR_NAMES, type SimulatorName } from "../simulators.ts";
+import { messageOf } from "../../../src/kernel/errors/errors.ts";
+import { CLUSTER_WORKLOAD, SIMULATION_WORKLOADS } from "../plans/base-plan.ts";
+import { CLUSTER_SIMULATOR_NAMES, type SimulatorName } from "../runner/simulators.ts";
 
 export const USAGE_TEXT = `npm run sim -- [options]
 

@@ -1,6 +1,6 @@
-import { formatReplayCommand } from "../report.ts";
-import type { SimulatorInfo } from "../simulator.ts";
-import type { SimulationSummary } from "../summary.ts";
+import { formatReplayCommand } from "../reports/report.ts";
+import type { SimulationSummary } from "../reports/summary.ts";
+import type { SimulatorInfo } from "../runner/simulator.ts";
 
 /** How many failing seeds the text summary prints. The JSON summary lists more. */
 const MAX_FAILED_SEEDS_SHOWN = 10;

@@ -1,9 +1,9 @@
 import { type ChildProcess, fork } from "node:child_process";
-import type { Clock } from "../../../src/kernel/clock.ts";
-import type { BaseTestPlan } from "../base-plan.ts";
-import { runSeedBatch } from "../run-seed-batch.ts";
-import type { Simulator, SimulatorInfo } from "../simulator.ts";
-import { type SimulationSummary, SummaryBuilder } from "../summary.ts";
+import type { Clock } from "../../../src/kernel/time/clock.ts";
+import type { BaseTestPlan } from "../plans/base-plan.ts";
+import { type SimulationSummary, SummaryBuilder } from "../reports/summary.ts";
+import { runSeedBatch } from "../runner/run-seed-batch.ts";
+import type { Simulator, SimulatorInfo } from "../runner/simulator.ts";
 
 /** The range of seeds that the parent process assigns to a worker. */
 interface SeedRange {

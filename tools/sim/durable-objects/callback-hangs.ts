@@ -1,5 +1,5 @@
-import { pause } from "../../../src/kernel/clock.ts";
-import type { Logger } from "../../../src/kernel/logger.ts";
+import type { Logger } from "../../../src/kernel/logging/logger.ts";
+import { pause } from "../../../src/kernel/time/clock.ts";
 import type { NodeInstance } from "../../../src/testing/simulated-cluster.ts";
 import { INVARIANT_HANGING_CALLBACK_IS_LOGGED } from "./invariants.ts";
 import type { UserCallbackName } from "./plan.ts";

@@ -1,5 +1,5 @@
-import type { BaseTestPlan } from "../base-plan.ts";
-import type { DiagramConfig } from "../diagram.ts";
+import type { BaseTestPlan } from "../plans/base-plan.ts";
+import type { DiagramConfig } from "../reports/diagram.ts";
 
 /** The diagram of an object simulation has one column per node. */
 export const OBJECT_DIAGRAM_CONFIG: DiagramConfig<BaseTestPlan> = {

@@ -1,7 +1,7 @@
 import type { ClusterNode } from "../../../src/api/cluster-node.ts";
 import { groupOf, hostMetaOf } from "../../../src/features/objects/host-meta.ts";
 import { hasBit, SHARDS } from "../../../src/features/objects/shards.ts";
-import { originalStackTraceOf } from "../deterministic-stack-traces.ts";
+import { originalStackTraceOf } from "../determinism/deterministic-stack-traces.ts";
 import {
   INVARIANT_ACKNOWLEDGED_WRITES_PERSIST,
   INVARIANT_EVERY_OBJECT_IS_REACHABLE,

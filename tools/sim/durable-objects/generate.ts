@@ -1,6 +1,6 @@
 import { SeededRandom } from "../../../src/kernel/random.ts";
-import { OBJECTS_WORKLOAD } from "../base-plan.ts";
-import { RandomPicker } from "../random-picker.ts";
+import { OBJECTS_WORKLOAD } from "../plans/base-plan.ts";
+import { RandomPicker } from "../plans/random-picker.ts";
 import {
   type DurableObjectOperation,
   MAX_TOLERATED_NETWORK_DELAY_MS,

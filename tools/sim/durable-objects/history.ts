@@ -1,5 +1,5 @@
-import type { Outcome } from "../../../src/kernel/errors.ts";
-import type { InvariantViolation } from "../violation.ts";
+import type { Outcome } from "../../../src/kernel/errors/errors.ts";
+import type { InvariantViolation } from "../checking/violation.ts";
 import {
   INVARIANT_ACKNOWLEDGED_WRITES_PERSIST,
   INVARIANT_AT_MOST_ONCE_EXECUTION,

@@ -1,8 +1,13 @@
 import type { ClusterNode } from "../../../src/api/cluster-node.ts";
 import { objectNamed } from "../../../src/features/objects/define.ts";
 import type { Remote } from "../../../src/features/objects/types.ts";
-import { CallCircleError, CallFailedError, type Outcome, RollcallError } from "../../../src/kernel/errors.ts";
-import { originalStackTraceOf } from "../deterministic-stack-traces.ts";
+import {
+  CallCircleError,
+  CallFailedError,
+  type Outcome,
+  RollcallError,
+} from "../../../src/kernel/errors/errors.ts";
+import { originalStackTraceOf } from "../determinism/deterministic-stack-traces.ts";
 import type { AppendCallRecord } from "./history.ts";
 import {
   INVARIANT_DEADLOCKS_ARE_DETECTED,

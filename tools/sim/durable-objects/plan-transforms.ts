@@ -1,6 +1,6 @@
 import { shardOf } from "../../../src/features/objects/shards.ts";
 import type { Random } from "../../../src/kernel/random.ts";
-import { RandomPicker } from "../random-picker.ts";
+import { RandomPicker } from "../plans/random-picker.ts";
 import { HUNG_CALLBACK_WARNING_DEADLINE_MS } from "./callback-hangs.ts";
 import {
   CALLBACKS_THAT_MAY_HANG,

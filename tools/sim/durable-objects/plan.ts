@@ -1,5 +1,5 @@
 import { z } from "zod";
-import { OBJECTS_WORKLOAD, parsePlanForWorkload } from "../base-plan.ts";
+import { OBJECTS_WORKLOAD, parsePlanForWorkload } from "../plans/base-plan.ts";
 
 const millisecondsSchema = z.number().min(0);
 const nodeIndexSchema = z.number().int().min(0);

@@ -1,8 +1,11 @@
-import { DeterminismGuard } from "../async-guard.ts";
-import { originalStackTraceOf, useDeterministicStackTraces } from "../deterministic-stack-traces.ts";
-import { INVARIANT_NO_UNCAUGHT_EXCEPTIONS, type SimulationResult } from "../run.ts";
+import { InvariantViolation } from "../checking/violation.ts";
+import { DeterminismGuard } from "../determinism/async-guard.ts";
+import {
+  originalStackTraceOf,
+  useDeterministicStackTraces,
+} from "../determinism/deterministic-stack-traces.ts";
+import { INVARIANT_NO_UNCAUGHT_EXCEPTIONS, type SimulationResult } from "../runner/run.ts";
 import type { TraceLineListener } from "../state-machine/trace-lines.ts";
-import { InvariantViolation } from "../violation.ts";
 import { ClusterFaultInjector } from "./faults.ts";
 import { runFinalChecks, STABILIZATION_PERIOD_MS } from "./final-checks.ts";
 import { ObjectOperationRunner } from "./operations.ts";

@@ -1,4 +1,4 @@
-import type { RandomPicker } from "../random-picker.ts";
+import type { RandomPicker } from "../plans/random-picker.ts";
 import type { DurableObjectOperation, PlannedClusterFault } from "./plan.ts";
 
 /** A scripted sequence of events that occurs in real programs, but that random generation rarely produces. */

@@ -4,7 +4,7 @@ import {
   type ShrinkSteps,
   shortenPlanToEndTime,
   shorterVersionsOfFault,
-} from "../shrink.ts";
+} from "../runner/shrink.ts";
 import {
   type DurableObjectOperation,
   nodeIndexesUsedBy,

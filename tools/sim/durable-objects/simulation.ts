@@ -1,12 +1,12 @@
 import type { ClusterNode } from "../../../src/api/cluster-node.ts";
-import { pause } from "../../../src/kernel/clock.ts";
+import { pause } from "../../../src/kernel/time/clock.ts";
 import { DEFAULT_LEASE_SETTINGS } from "../../../src/lease/settings.ts";
 import { CuttableLeases } from "../../../src/testing/memory-leases.ts";
 import { type NodeInstance, SimulatedCluster } from "../../../src/testing/simulated-cluster.ts";
-import { INVARIANT_NO_UNCAUGHT_EXCEPTIONS } from "../run.ts";
+import { InvariantViolation } from "../checking/violation.ts";
+import { TraceHash } from "../determinism/trace-hash.ts";
+import { INVARIANT_NO_UNCAUGHT_EXCEPTIONS } from "../runner/run.ts";
 import type { TraceLineListener } from "../state-machine/trace-lines.ts";
-import { TraceHash } from "../trace-hash.ts";
-import { InvariantViolation } from "../violation.ts";
 import { CallbackHangInjector } from "./callback-hangs.ts";
 import { ObjectCallHistory } from "./history.ts";
 import {

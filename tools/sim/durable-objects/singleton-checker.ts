@@ -1,8 +1,8 @@
 import type { Role, Running, Singleton } from "../../../src/features/singleton/types.ts";
-import { pause } from "../../../src/kernel/clock.ts";
-import { RollcallError } from "../../../src/kernel/errors.ts";
+import { RollcallError } from "../../../src/kernel/errors/errors.ts";
+import { pause } from "../../../src/kernel/time/clock.ts";
 import type { NodeInstance } from "../../../src/testing/simulated-cluster.ts";
-import { originalStackTraceOf } from "../deterministic-stack-traces.ts";
+import { originalStackTraceOf } from "../determinism/deterministic-stack-traces.ts";
 import type { CallbackHangInjector } from "./callback-hangs.ts";
 import {
   INVARIANT_AT_MOST_ONE_LEASE_HOLDER,

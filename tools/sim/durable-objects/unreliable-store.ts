@@ -1,7 +1,7 @@
 import type { ObjectId, ObjectStore } from "../../../src/features/objects/store.ts";
 import { STORE_TIMEOUT_MS } from "../../../src/features/objects/stores/deadline.ts";
-import { type Clock, pause } from "../../../src/kernel/clock.ts";
 import { fraction, type Random } from "../../../src/kernel/random.ts";
+import { type Clock, pause } from "../../../src/kernel/time/clock.ts";
 import { SimulatedObjects } from "../../../src/testing/memory-objects.ts";
 
 /** The maximum delay of a store request. Longer than any caller waits for the reply. */

@@ -1,4 +1,4 @@
-import { CONFLICT_RESOLVER_BEHAVIOURS } from "../plan.ts";
+import { CONFLICT_RESOLVER_BEHAVIOURS } from "../plans/plan.ts";
 
 /*
  * Coverage points: situations that a batch of shell-tier runs must reach, as seen by programs or in node counters. If no

@@ -1,7 +1,7 @@
 import { fraction } from "../../../src/kernel/random.ts";
 import type { NodeInstance } from "../../../src/testing/simulated-cluster.ts";
-import { isSurvivableLinkFault } from "../network-bounds.ts";
-import type { PlannedFault } from "../plan-faults.ts";
+import { isSurvivableLinkFault } from "../checking/network-bounds.ts";
+import type { PlannedFault } from "../plans/plan-faults.ts";
 import { describeFault } from "../state-machine/trace-lines.ts";
 import { nodeNameForIndex, type SimulationRecorder } from "./simulation-recorder.ts";
 import type { TestAppRunner } from "./test-app-runner.ts";

@@ -1,12 +1,12 @@
 import type { Pid } from "../../../src/kernel/ids.ts";
 import type { Scope } from "../../../src/node/types.ts";
-import { findFirstMapDifference } from "../map-difference.ts";
-import { listUnfinishedWork } from "../unfinished-work.ts";
-import { PUBSUB_TOPICS } from "./generate.ts";
+import { findFirstMapDifference } from "../checking/map-difference.ts";
+import { listUnfinishedWork } from "../checking/unfinished-work.ts";
+import { PUBSUB_TOPICS } from "./plans/generate.ts";
 import type { SimulationRecorder } from "./simulation-recorder.ts";
 import type { TestApp } from "./test-app.ts";
 import type { TestAppRunner } from "./test-app-runner.ts";
-import { toGroupEntry, toPresenceEntries } from "./watch-event-replayer.ts";
+import { toGroupEntry, toPresenceEntries } from "./watches/watch-event-replayer.ts";
 
 /** Node counters, each with the coverage point that a nonzero value proves. */
 const COVERAGE_POINT_BY_METRIC = [

@@ -1,23 +1,23 @@
-import { LimitExceededError } from "../../../src/kernel/errors.ts";
+import { LimitExceededError } from "../../../src/kernel/errors/errors.ts";
 import { nodeOfPid } from "../../../src/kernel/ids.ts";
 import type { Registration } from "../../../src/resolve/types.ts";
-import type { PlannedOperation } from "../plan.ts";
-import { ConcurrentWatchersChecker } from "./concurrent-watchers.ts";
-import { DistributedLockChecker } from "./distributed-locks.ts";
-import { checkDuplicateNodeIsRejected } from "./duplicate-node-names.ts";
-import { ProcessLookupChecker } from "./lookups.ts";
-import { MessagingOperationRunner } from "./messaging.ts";
-import { MetadataUpdateChecker } from "./metadata-updates.ts";
-import { OverloadedWorkerChecker } from "./overloaded-workers.ts";
-import { PresenceReaderChecker } from "./presence-readers.ts";
-import { PresenceChecker } from "./presences.ts";
-import { ProcessMonitorChecker } from "./process-monitors.ts";
+import type { PlannedOperation } from "../plans/plan.ts";
+import { MessagingOperationRunner } from "./messaging/messaging.ts";
+import { OverloadedWorkerChecker } from "./messaging/overloaded-workers.ts";
+import { DistributedLockChecker } from "./names/distributed-locks.ts";
+import { ProcessLookupChecker } from "./names/lookups.ts";
+import { MetadataUpdateChecker } from "./names/metadata-updates.ts";
+import { NamespacedOperationRunner } from "./names/second-namespace.ts";
+import { WriteVisibilityChecker } from "./names/write-visibility-checker.ts";
+import { checkDuplicateNodeIsRejected } from "./nodes/duplicate-node-names.ts";
 import { exceedResourceLimits } from "./rejected-operations.ts";
-import { NamespacedOperationRunner } from "./second-namespace.ts";
 import { nodeIndexOf, type SimulationRecorder } from "./simulation-recorder.ts";
 import type { TestApp } from "./test-app.ts";
 import type { TestAppRunner } from "./test-app-runner.ts";
-import { WriteVisibilityChecker } from "./write-visibility-checker.ts";
+import { PresenceReaderChecker } from "./topics/presence-readers.ts";
+import { PresenceChecker } from "./topics/presences.ts";
+import { ConcurrentWatchersChecker } from "./watches/concurrent-watchers.ts";
+import { ProcessMonitorChecker } from "./watches/process-monitors.ts";
 
 type OperationOfKind<K extends PlannedOperation["kind"]> = Extract<PlannedOperation, { kind: K }>;
 

@@ -1,4 +1,4 @@
-import { RollcallError } from "../../../src/kernel/errors.ts";
+import { RollcallError } from "../../../src/kernel/errors/errors.ts";
 import type { NodeInstance } from "../../../src/testing/simulated-cluster.ts";
 import type { SimulationRecorder } from "./simulation-recorder.ts";
 

@@ -1,4 +1,4 @@
-import { BusClosedError, LimitExceededError } from "../../../src/kernel/errors.ts";
+import { BusClosedError, LimitExceededError } from "../../../src/kernel/errors/errors.ts";
 import type { SimulationRecorder } from "./simulation-recorder.ts";
 import type { TestApp } from "./test-app.ts";
 

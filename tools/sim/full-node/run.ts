@@ -1,16 +1,19 @@
-import { DeterminismGuard } from "../async-guard.ts";
-import { originalStackTraceOf, useDeterministicStackTraces } from "../deterministic-stack-traces.ts";
-import type { TestPlan } from "../plan.ts";
-import type { PlannedFault } from "../plan-faults.ts";
+import { InvariantViolation } from "../checking/violation.ts";
+import { DeterminismGuard } from "../determinism/async-guard.ts";
+import {
+  originalStackTraceOf,
+  useDeterministicStackTraces,
+} from "../determinism/deterministic-stack-traces.ts";
+import type { TestPlan } from "../plans/plan.ts";
+import type { PlannedFault } from "../plans/plan-faults.ts";
 import type { TraceLineListener } from "../state-machine/trace-lines.ts";
-import { InvariantViolation } from "../violation.ts";
 import { FaultInjector } from "./faults.ts";
 import { checkClusterConverged, checkNoLeaksAfterStop } from "./final-checks.ts";
 import { OperationRunner } from "./operations.ts";
-import { PRESENCE_REPAIR_MS } from "./presence-bounds.ts";
 import { SimulationRecorder } from "./simulation-recorder.ts";
 import { TestAppRunner } from "./test-app-runner.ts";
-import { TopicLeakChecker } from "./topic-leaks.ts";
+import { PRESENCE_REPAIR_MS } from "./topics/presence-bounds.ts";
+import { TopicLeakChecker } from "./topics/topic-leaks.ts";
 
 /**
  * Time after the last fault for the cluster to become quiescent. It covers the bus grace period, failure detection and

@@ -1,16 +1,16 @@
 import type { NodeId } from "../../../src/kernel/ids.ts";
 import type { ServerLink } from "../../../src/testing/memory-bus/servers.ts";
 import { type NodeInstance, SimulatedCluster } from "../../../src/testing/simulated-cluster.ts";
-import { brokerIndexOfNode, maxNetworkDelayMs } from "../network-bounds.ts";
-import type { TestPlan } from "../plan.ts";
-import type { PlannedFault } from "../plan-faults.ts";
-import { planLosesNoMessages } from "../plan-predicates.ts";
+import { brokerIndexOfNode, maxNetworkDelayMs } from "../checking/network-bounds.ts";
+import { InvariantViolation } from "../checking/violation.ts";
+import { TraceHash } from "../determinism/trace-hash.ts";
+import type { TestPlan } from "../plans/plan.ts";
+import type { PlannedFault } from "../plans/plan-faults.ts";
+import { planLosesNoMessages } from "../plans/plan-predicates.ts";
 import type { TraceLineListener } from "../state-machine/trace-lines.ts";
-import { TraceHash } from "../trace-hash.ts";
-import { InvariantViolation } from "../violation.ts";
-import { RetransmissionChecker } from "./retransmissions.ts";
+import { RetransmissionChecker } from "./messaging/retransmissions.ts";
+import { TrafficChecker } from "./nodes/traffic-checker.ts";
 import { NodeTraceWriter } from "./trace-lines.ts";
-import { TrafficChecker } from "./traffic-checker.ts";
 
 /** A run with more events than this is in a livelock. Correct runs stay far below it. */
 const LIVELOCK_EVENT_LIMIT = 400_000;

@@ -3,8 +3,8 @@ import type { Presence, PubSub } from "../../../src/features/pubsub/types.ts";
 import type { Scope } from "../../../src/node/types.ts";
 import type { Process } from "../../../src/runtime/types.ts";
 import type { NodeInstance } from "../../../src/testing/simulated-cluster.ts";
-import type { FilteredWatchChecker } from "./filtered-watches.ts";
-import type { WatchEventReplayer } from "./watch-event-replayer.ts";
+import type { FilteredWatchChecker } from "./watches/filtered-watches.ts";
+import type { WatchEventReplayer } from "./watches/watch-event-replayer.ts";
 
 /** The simulated application that runs on one node. */
 export interface TestApp {

@@ -1,6 +1,6 @@
 import { controlMessages } from "../../../src/features/pubsub/bus/protocol.ts";
+import { MalformedError } from "../../../src/kernel/errors/malformed.ts";
 import { nameOfNode, nodeOfPid, type Pid } from "../../../src/kernel/ids.ts";
-import { MalformedError } from "../../../src/kernel/malformed.ts";
 import { clusterMessages } from "../../../src/machine/protocol.ts";
 import type { ObservedFrame } from "../../../src/testing/memory-bus.ts";
 import {
@@ -13,9 +13,9 @@ import {
 } from "../../../src/wire/frame.ts";
 import { preludes, userMessages } from "../../../src/wire/message-wire.ts";
 import { ownMessage, readPayload } from "../../../src/wire/payload.ts";
-import type { TestPlan } from "../plan.ts";
+import type { TestPlan } from "../plans/plan.ts";
 import { type TraceLineListener, traceMessages } from "../state-machine/trace-lines.ts";
-import { isNumberedMessage } from "./numbered-message.ts";
+import { isNumberedMessage } from "./messaging/numbered-message.ts";
 
 const PID_PATTERN = /^[^@\s]+@[0-9a-z]{17}\/\d+$/;
 

@@ -1,6 +1,6 @@
 import { DEFAULT_SCOPE } from "../../../src/machine/scope-set.ts";
-import type { InvariantChecker } from "../invariant-checker.ts";
-import { findFirstMapDifference } from "../map-difference.ts";
+import type { InvariantChecker } from "../checking/invariant-checker.ts";
+import { findFirstMapDifference } from "../checking/map-difference.ts";
 import type { SimulatedCluster } from "../state-machine/cluster.ts";
 import type { SimulatedNode } from "../state-machine/node.ts";
 import { NAMESPACE_BY_PROCESS_GROUP_NAME } from "../state-machine/operations.ts";

@@ -1,8 +1,8 @@
 import type { Pid } from "../../../src/kernel/ids.ts";
-import type { Value } from "../../../src/kernel/value.ts";
+import type { Value } from "../../../src/kernel/values/value.ts";
 import { DEFAULT_SCOPE } from "../../../src/machine/scope-set.ts";
 import type { NodeInput } from "../../../src/machine/types.ts";
-import type { InvariantChecker } from "../invariant-checker.ts";
+import type { InvariantChecker } from "../checking/invariant-checker.ts";
 import type { SimulatedCluster } from "../state-machine/cluster.ts";
 import type { SimulatedNode } from "../state-machine/node.ts";
 

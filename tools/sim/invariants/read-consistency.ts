@@ -1,7 +1,7 @@
 import type { NodeId, Pid } from "../../../src/kernel/ids.ts";
 import { DEFAULT_SCOPE } from "../../../src/machine/scope-set.ts";
 import type { GroupReader, NodeEffect, NodeInput } from "../../../src/machine/types.ts";
-import type { InvariantChecker } from "../invariant-checker.ts";
+import type { InvariantChecker } from "../checking/invariant-checker.ts";
 import type { SimulatedCluster } from "../state-machine/cluster.ts";
 import type { SimulatedNode } from "../state-machine/node.ts";
 import { NAMESPACE_BY_PROCESS_GROUP_NAME } from "../state-machine/operations.ts";

@@ -1,6 +1,6 @@
-import { MAX_AHEAD_MS, type Stamp } from "../../../src/kernel/hlc.ts";
+import { MAX_AHEAD_MS, type Stamp } from "../../../src/kernel/time/hybrid-logical-clock.ts";
 import type { NodeEffect, NodeInput } from "../../../src/machine/types.ts";
-import type { InvariantChecker } from "../invariant-checker.ts";
+import type { InvariantChecker } from "../checking/invariant-checker.ts";
 import type { SimulatedCluster } from "../state-machine/cluster.ts";
 import type { SimulatedNode } from "../state-machine/node.ts";
 

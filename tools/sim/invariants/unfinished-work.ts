@@ -1,7 +1,7 @@
-import type { InvariantChecker } from "../invariant-checker.ts";
-import { planLosesNoMessages } from "../plan-predicates.ts";
+import type { InvariantChecker } from "../checking/invariant-checker.ts";
+import { listUnfinishedWork } from "../checking/unfinished-work.ts";
+import { planLosesNoMessages } from "../plans/plan-predicates.ts";
 import type { SimulatedCluster } from "../state-machine/cluster.ts";
-import { listUnfinishedWork } from "../unfinished-work.ts";
 
 /** Counters of repairs that are needed only after message loss. */
 const METRICS_THAT_IMPLY_MESSAGE_LOSS = ["tables.gaps", "tables.repairs", "monitors.repairs"] as const;

@@ -3,7 +3,7 @@ import type { GroupEvent, Member } from "../../../src/groups/types.ts";
 import { DEFAULT_SCOPE } from "../../../src/machine/scope-set.ts";
 import type { NodeEffect, NodeInput } from "../../../src/machine/types.ts";
 import type { Registration } from "../../../src/resolve/types.ts";
-import type { InvariantChecker } from "../invariant-checker.ts";
+import type { InvariantChecker } from "../checking/invariant-checker.ts";
 import type { SimulatedCluster } from "../state-machine/cluster.ts";
 import type { SimulatedNode } from "../state-machine/node.ts";
 

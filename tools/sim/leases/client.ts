@@ -1,4 +1,4 @@
-import type { Cancel, Clock, Now } from "../../../src/kernel/clock.ts";
+import type { Cancel, Clock, Now } from "../../../src/kernel/time/clock.ts";
 import { QuorumMachine } from "../../../src/lease/quorum/machine.ts";
 import type { LeaseEffect, LeaseInput } from "../../../src/lease/quorum/types.ts";
 import type { LeaseSettings } from "../../../src/lease/settings.ts";

@@ -1,5 +1,5 @@
-import type { DiagramConfig } from "../diagram.ts";
-import type { NodeStatusHistory } from "../node-status-history.ts";
+import type { DiagramConfig } from "../reports/diagram.ts";
+import type { NodeStatusHistory } from "../reports/node-status-history.ts";
 import type { NodeStatus, TraceLine } from "../state-machine/trace-lines.ts";
 import type { LeaseTestPlan } from "./plan.ts";
 import { columnTitle } from "./trace-lines.ts";

@@ -1,7 +1,7 @@
 import { type Random, SeededRandom } from "../../../src/kernel/random.ts";
 import type { LeaseSettings } from "../../../src/lease/settings.ts";
-import { LEASES_WORKLOAD } from "../base-plan.ts";
-import { RandomPicker } from "../random-picker.ts";
+import { LEASES_WORKLOAD } from "../plans/base-plan.ts";
+import { RandomPicker } from "../plans/random-picker.ts";
 import type { LeaseFault, LeaseOperation, LeaseTestPlan } from "./plan.ts";
 import { type ClusterSizeAndDuration, LEASE_SCENARIOS, type OperationsAndFaults } from "./scenarios.ts";
 

@@ -2,7 +2,7 @@ import {
   findLinearizabilityViolation,
   SearchLimitError,
   type TimedRegistryOperation,
-} from "../linearizability-checker.ts";
+} from "../checking/linearizability-checker.ts";
 
 interface LeaseGrant {
   readonly beganMs: number;

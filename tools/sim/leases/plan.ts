@@ -1,6 +1,6 @@
 import { z } from "zod";
 import { leaseTimes } from "../../../src/lease/settings.ts";
-import { LEASES_WORKLOAD, parsePlanForWorkload } from "../base-plan.ts";
+import { LEASES_WORKLOAD, parsePlanForWorkload } from "../plans/base-plan.ts";
 
 /**
  * A plan describes a whole lease simulation as plain JSON. Nodes and servers are identified by index, and a crashed

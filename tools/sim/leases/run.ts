@@ -1,13 +1,13 @@
 import type { LeaseEffect } from "../../../src/lease/quorum/types.ts";
-import { withDeterminismGuard } from "../determinism-guard.ts";
+import { InvariantViolation } from "../checking/violation.ts";
+import { withDeterminismGuard } from "../determinism/determinism-guard.ts";
+import { TraceHash } from "../determinism/trace-hash.ts";
 import {
   INVARIANT_NO_UNCAUGHT_EXCEPTIONS,
   type InvariantViolationInfo,
   type SimulationResult,
-} from "../run.ts";
+} from "../runner/run.ts";
 import type { TraceLineListener } from "../state-machine/trace-lines.ts";
-import { TraceHash } from "../trace-hash.ts";
-import { InvariantViolation } from "../violation.ts";
 import type { SimulatedLeaseClient } from "./client.ts";
 import { SimulatedLeaseCluster } from "./cluster.ts";
 import { LeaseFaultInjector } from "./faults.ts";

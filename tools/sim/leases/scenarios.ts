@@ -1,5 +1,5 @@
 import { type LeaseSettings, leaseTimes, majorityOf } from "../../../src/lease/settings.ts";
-import type { RandomPicker } from "../random-picker.ts";
+import type { RandomPicker } from "../plans/random-picker.ts";
 import type { LeaseFault, LeaseOperation, LeaseTestPlan } from "./plan.ts";
 
 /*

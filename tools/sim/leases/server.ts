@@ -1,4 +1,4 @@
-import type { Clock } from "../../../src/kernel/clock.ts";
+import type { Clock } from "../../../src/kernel/time/clock.ts";
 import type { ServerData } from "../../../src/lease/memory/data.ts";
 import { MemoryLeaseServer } from "../../../src/lease/memory/server.ts";
 import type { LeaseReply, LeaseRequest } from "../../../src/lease/requests.ts";

@@ -4,7 +4,7 @@ import {
   type ShrinkSteps,
   shortenPlanToEndTime,
   shorterVersionsOfFault,
-} from "../shrink.ts";
+} from "../runner/shrink.ts";
 import type { LeaseFault, LeaseOperation, LeaseTestPlan } from "./plan.ts";
 
 /** Nodes and servers are removed from the end, so that the indexes of the others do not change. */

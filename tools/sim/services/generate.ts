@@ -1,6 +1,6 @@
 import { SeededRandom } from "../../../src/kernel/random.ts";
-import { SERVICES_WORKLOAD } from "../base-plan.ts";
-import { RandomPicker } from "../random-picker.ts";
+import { SERVICES_WORKLOAD } from "../plans/base-plan.ts";
+import { RandomPicker } from "../plans/random-picker.ts";
 import {
   MAX_TOLERATED_LINK_DELAY_MS,
   NODE_COUNT,

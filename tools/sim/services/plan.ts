@@ -1,7 +1,12 @@
 import { z } from "zod";
-import { parsePlanForWorkload, SERVICES_WORKLOAD } from "../base-plan.ts";
 import { faultSchema } from "../durable-objects/plan.ts";
-import { planEndTimeMs, type ShrinkSteps, shortenPlanToEndTime, shorterVersionsOfFault } from "../shrink.ts";
+import { parsePlanForWorkload, SERVICES_WORKLOAD } from "../plans/base-plan.ts";
+import {
+  planEndTimeMs,
+  type ShrinkSteps,
+  shortenPlanToEndTime,
+  shorterVersionsOfFault,
+} from "../runner/shrink.ts";
 
 export const NODE_COUNT = 4;
 /** The default timeout of a request. All the work of a generated plan fits into it, even on one worker. */

@@ -1,7 +1,7 @@
 import type { ClusterNode } from "../../../src/api/cluster-node.ts";
 import { serviceNamed } from "../../../src/features/services/define.ts";
-import { pause } from "../../../src/kernel/clock.ts";
-import { CallFailedError, RollcallError, TimeoutError } from "../../../src/kernel/errors.ts";
+import { CallFailedError, RollcallError, TimeoutError } from "../../../src/kernel/errors/errors.ts";
+import { pause } from "../../../src/kernel/time/clock.ts";
 import type { NodeInstance } from "../../../src/testing/simulated-cluster.ts";
 import {
   INVARIANT_NO_PARTIAL_RESPONSES,

@@ -1,8 +1,8 @@
-import { sumOf } from "../../../src/kernel/gauges.ts";
+import { sumOf } from "../../../src/kernel/telemetry/gauges.ts";
 import type { NodeInstance } from "../../../src/testing/simulated-cluster.ts";
 import type { ClusterFaultInjector } from "../durable-objects/faults.ts";
 import { runObjectSimulation } from "../durable-objects/run.ts";
-import type { SimulationResult } from "../run.ts";
+import type { SimulationResult } from "../runner/run.ts";
 import type { TraceLineListener } from "../state-machine/trace-lines.ts";
 import {
   INVARIANT_CANCELLATION_ABORTS_HANDLER,

@@ -1,12 +1,12 @@
 import type { ClusterNode } from "../../../src/api/cluster-node.ts";
 import { defineService } from "../../../src/features/services/define.ts";
 import type { ServiceContext, ServiceInstance } from "../../../src/features/services/types.ts";
-import { pause } from "../../../src/kernel/clock.ts";
-import { NodeDownError } from "../../../src/kernel/errors.ts";
-import { markNotStarted } from "../../../src/runtime/outcome.ts";
+import { NodeDownError } from "../../../src/kernel/errors/errors.ts";
+import { pause } from "../../../src/kernel/time/clock.ts";
+import { markNotStarted } from "../../../src/runtime/calls/outcome.ts";
 import type { NodeInstance } from "../../../src/testing/simulated-cluster.ts";
-import { OBJECTS_WORKLOAD } from "../base-plan.ts";
 import { DurableObjectSimulation } from "../durable-objects/simulation.ts";
+import { OBJECTS_WORKLOAD } from "../plans/base-plan.ts";
 import type { TraceLineListener } from "../state-machine/trace-lines.ts";
 import {
   INVARIANT_CALLS_RUN_AT_MOST_ONCE,

@@ -1,7 +1,7 @@
 import { nameOfNode } from "../../../src/kernel/ids.ts";
 import { fraction } from "../../../src/kernel/random.ts";
 import { DEFAULT_TIMES } from "../../../src/monitor/settings.ts";
-import type { PlannedFault } from "../plan-faults.ts";
+import type { PlannedFault } from "../plans/plan-faults.ts";
 import type { SimulatedCluster } from "./cluster.ts";
 import type { SimulatedNode } from "./node.ts";
 

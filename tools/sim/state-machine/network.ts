@@ -1,6 +1,6 @@
 import { fraction, type Random } from "../../../src/kernel/random.ts";
 import type { VirtualClock } from "../../../src/testing/virtual-clock.ts";
-import type { PlannedFault } from "../plan-faults.ts";
+import type { PlannedFault } from "../plans/plan-faults.ts";
 
 /** The part of a node that the simulated network uses. */
 export interface NetworkEndpoint {

@@ -1,14 +1,14 @@
-import type { Cancel } from "../../../src/kernel/clock.ts";
 import { makePid, type NodeId, type Pid } from "../../../src/kernel/ids.ts";
 import { fraction, type Random } from "../../../src/kernel/random.ts";
+import type { Cancel } from "../../../src/kernel/time/clock.ts";
 import { NodeMachine } from "../../../src/machine/node-machine.ts";
 import type { ClusterMessage } from "../../../src/machine/protocol.ts";
 import { DEFAULT_SCOPE } from "../../../src/machine/scope-set.ts";
 import type { Answer, FailureDetection, NodeEffect, NodeInput } from "../../../src/machine/types.ts";
 import { SkewedClock } from "../../../src/testing/skewed-clock.ts";
 import type { VirtualClock } from "../../../src/testing/virtual-clock.ts";
-import type { TestPlan } from "../plan.ts";
-import type { PlannedFault } from "../plan-faults.ts";
+import type { TestPlan } from "../plans/plan.ts";
+import type { PlannedFault } from "../plans/plan-faults.ts";
 import type { NetworkEndpoint } from "./network.ts";
 
 type SideEffectOfKind<K extends NodeEffect["kind"]> = Extract<NodeEffect, { kind: K }>;

@@ -1,8 +1,8 @@
 import type { Pid } from "../../../src/kernel/ids.ts";
-import { Value } from "../../../src/kernel/value.ts";
+import { Value } from "../../../src/kernel/values/value.ts";
 import { DEFAULT_SCOPE } from "../../../src/machine/scope-set.ts";
 import type { NodeInput } from "../../../src/machine/types.ts";
-import type { PlannedOperation } from "../plan.ts";
+import type { PlannedOperation } from "../plans/plan.ts";
 import type { SimulatedCluster } from "./cluster.ts";
 import type { SimulatedNode } from "./node.ts";
 

@@ -1,7 +1,7 @@
-import type { ResolverOutcome } from "../../../src/global/clash-coordinator.ts";
+import type { ResolverOutcome } from "../../../src/global/clash/clash-coordinator.ts";
 import { keepNewest, keepOldest } from "../../../src/resolve/resolvers.ts";
 import type { Clash, Verdict } from "../../../src/resolve/types.ts";
-import type { ConflictResolverBehaviour } from "../plan.ts";
+import type { ConflictResolverBehaviour } from "../plans/plan.ts";
 
 /** Returns the outcome of a clash resolver with the given behaviour, or undefined if it never answers. */
 export function simulateConflictResolver(

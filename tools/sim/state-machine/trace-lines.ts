@@ -1,7 +1,7 @@
 import type { NodeId } from "../../../src/kernel/ids.ts";
 import type { ClusterMessage } from "../../../src/machine/protocol.ts";
 import type { NodeEffect, NodeInput } from "../../../src/machine/types.ts";
-import type { PlannedFault } from "../plan-faults.ts";
+import type { PlannedFault } from "../plans/plan-faults.ts";
 import type { SimulatedNode } from "./node.ts";
 
 interface ClusterTimeAndNodeLookup {

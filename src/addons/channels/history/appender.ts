@@ -1,10 +1,10 @@
 import { BusClosedError, LimitExceededError, TimeoutError } from "../../../index.ts";
-import { monotonicNow, pause, waitAtMost } from "../../../kernel/clock.ts";
-import { evictOldest } from "../../../kernel/evict-oldest.ts";
-import type { Gauges } from "../../../kernel/gauges.ts";
-import { asInternal } from "../../../kernel/internal.ts";
+import { evictOldest } from "../../../kernel/collections/evict-oldest.ts";
+import { asInternal } from "../../../kernel/internal-symbols.ts";
 import { exponentialBackoff } from "../../../kernel/random.ts";
-import type { FeedParts } from "../feed.ts";
+import type { Gauges } from "../../../kernel/telemetry/gauges.ts";
+import { monotonicNow, pause, waitAtMost } from "../../../kernel/time/clock.ts";
+import type { FeedParts } from "../broadcast/feed.ts";
 import { bytesOf, type LogType, type Message, parseCursor } from "./log.ts";
 
 const BATCH_BYTES = 32_768;

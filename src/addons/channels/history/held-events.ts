@@ -1,4 +1,4 @@
-import type { Subscriber } from "../feed.ts";
+import type { Subscriber } from "../broadcast/feed.ts";
 import { andThen } from "../schema.ts";
 
 export interface HeldEvent {

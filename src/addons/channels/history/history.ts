@@ -1,10 +1,15 @@
 import type { ObjectHost, ObjectStore, ObjectWatch } from "../../../index.ts";
-import { pause } from "../../../kernel/clock.ts";
-import { TimeoutError } from "../../../kernel/errors.ts";
-import type { Gauges } from "../../../kernel/gauges.ts";
-import { asInternal } from "../../../kernel/internal.ts";
+import { TimeoutError } from "../../../kernel/errors/errors.ts";
+import { asInternal } from "../../../kernel/internal-symbols.ts";
 import { exponentialBackoff } from "../../../kernel/random.ts";
-import { type FeedParts, type FeedSubscription, type Subscriber, subscribeShared } from "../feed.ts";
+import type { Gauges } from "../../../kernel/telemetry/gauges.ts";
+import { pause } from "../../../kernel/time/clock.ts";
+import {
+  type FeedParts,
+  type FeedSubscription,
+  type Subscriber,
+  subscribeShared,
+} from "../broadcast/feed.ts";
 import { andThen } from "../schema.ts";
 import { Appender, type AppendLimits } from "./appender.ts";
 import { type HeldEvent, HeldEvents } from "./held-events.ts";

@@ -1,4 +1,4 @@
-import type { Subscriber } from "../feed.ts";
+import type { Subscriber } from "../broadcast/feed.ts";
 import type { HeldEvents } from "./held-events.ts";
 import { type Batch, cursorOf, type Message, type Page, parseCursor, splitSender } from "./log.ts";
 

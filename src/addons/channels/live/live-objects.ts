@@ -1,15 +1,20 @@
 import { createHash } from "node:crypto";
 import { type AnyObjectType, CallFailedError, RollcallError } from "../../../index.ts";
-import { CHECKED } from "../../../kernel/checked.ts";
-import { monotonicNow } from "../../../kernel/clock.ts";
-import { InvalidArgumentError } from "../../../kernel/errors.ts";
-import { evictOldest } from "../../../kernel/evict-oldest.ts";
-import { type CallSequence, inSequence } from "../../../kernel/internal.ts";
-import { refusalIn } from "../../../kernel/refusal.ts";
-import { Value } from "../../../kernel/value.ts";
+import { evictOldest } from "../../../kernel/collections/evict-oldest.ts";
+import { InvalidArgumentError } from "../../../kernel/errors/errors.ts";
+import { refusalIn } from "../../../kernel/errors/refusal.ts";
+import { type CallSequence, inSequence } from "../../../kernel/internal-symbols.ts";
+import { monotonicNow } from "../../../kernel/time/clock.ts";
+import { CHECKED } from "../../../kernel/validation/checked.ts";
+import { Value } from "../../../kernel/values/value.ts";
 import { isPlainObject } from "../../web/plain-json.ts";
-import { type FeedConnection, type FeedParts, type FeedSubscription, subscribeShared } from "../feed.ts";
-import { errorReply, isForClient, okReply, type Reply } from "../reply.ts";
+import {
+  type FeedConnection,
+  type FeedParts,
+  type FeedSubscription,
+  subscribeShared,
+} from "../broadcast/feed.ts";
+import { errorReply, isForClient, okReply, type Reply } from "../protocol/reply.ts";
 import { type LiveSubscriber, LiveValue } from "./live-value.ts";
 import { SendQueue } from "./send-queue.ts";
 

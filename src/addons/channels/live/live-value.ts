@@ -1,8 +1,8 @@
 import { LimitExceededError, type ObjectWatch, type Seen } from "../../../index.ts";
-import { confirmWatch, refusalOf } from "../../../kernel/internal.ts";
+import { confirmWatch, refusalOf } from "../../../kernel/internal-symbols.ts";
 import { toJson } from "../../web/plain-json.ts";
+import type { Subscriber } from "../broadcast/feed.ts";
 import { isOlder } from "../client/version.ts";
-import type { Subscriber } from "../feed.ts";
 import { patchBetween } from "./patch.ts";
 import type { SendQueue, WaitingValue } from "./send-queue.ts";
 

@@ -1,6 +1,6 @@
-import type { Cancel, Clock } from "../../../kernel/clock.ts";
-import { SetsByKey } from "../../../kernel/sets-by-key.ts";
-import type { FeedConnection } from "../feed.ts";
+import { SetsByKey } from "../../../kernel/collections/sets-by-key.ts";
+import type { Cancel, Clock } from "../../../kernel/time/clock.ts";
+import type { FeedConnection } from "../broadcast/feed.ts";
 
 /** Transports do not report when a client has read, so full connections are polled. */
 const POLL_MS = 20;

@@ -1,6 +1,6 @@
 import type { ServerResponse } from "node:http";
 import { Socket } from "node:net";
-import type { Cancel, Clock } from "../../../kernel/clock.ts";
+import type { Cancel, Clock } from "../../../kernel/time/clock.ts";
 
 interface EventStreamOptions {
   readonly response: ServerResponse;

@@ -1,7 +1,7 @@
-import type { Clock } from "../../../kernel/clock.ts";
-import type { EvictingBudget } from "../../../kernel/evicting-budget.ts";
-import type { Gauges } from "../../../kernel/gauges.ts";
-import { NumberedLog } from "../../../kernel/numbered-log.ts";
+import { NumberedLog } from "../../../kernel/collections/numbered-log.ts";
+import type { EvictingBudget } from "../../../kernel/memory/evicting-budget.ts";
+import type { Gauges } from "../../../kernel/telemetry/gauges.ts";
+import type { Clock } from "../../../kernel/time/clock.ts";
 import { TableSnapshot } from "./snapshot.ts";
 import type { WriteScheduler } from "./write-scheduler.ts";
 

@@ -1,4 +1,4 @@
-import { evictOldest } from "../../../kernel/evict-oldest.ts";
+import { evictOldest } from "../../../kernel/collections/evict-oldest.ts";
 import type { Row, TableFeed } from "./feed.ts";
 import type { NodesTable, TimelineEvent } from "./tables.ts";
 

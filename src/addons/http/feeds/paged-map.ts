@@ -1,4 +1,4 @@
-import { lowerBound } from "../../../kernel/lower-bound.ts";
+import { lowerBound } from "../../../kernel/collections/lower-bound.ts";
 
 /** One page of a list, sorted by key. */
 export interface Page<T> {

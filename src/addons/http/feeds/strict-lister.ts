@@ -1,6 +1,6 @@
 import type { StrictHolder, StrictListing, StrictNameEvent, StrictNames } from "../../../index.ts";
 import { whenAborted } from "../../../kernel/abort-listeners.ts";
-import { type Cancel, type Clock, monotonicNow, pause } from "../../../kernel/clock.ts";
+import { type Cancel, type Clock, monotonicNow, pause } from "../../../kernel/time/clock.ts";
 import type { TableFeed } from "./feed.ts";
 import type { EmitToTimeline, StrictChange, StrictNamesTable } from "./tables.ts";
 

@@ -1,4 +1,4 @@
-import type { Clock } from "../../../kernel/clock.ts";
+import type { Clock } from "../../../kernel/time/clock.ts";
 
 /** Time budget for stream writes per turn of the event loop. Everything else, including heartbeats, waits meanwhile. */
 const TURN_MS = 20;

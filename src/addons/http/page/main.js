@@ -1,17 +1,17 @@
-import { Access } from "./access.js";
-import { drawClashes, drawRates, drawTimeline } from "./activity.js";
-import { getJson, useToken } from "./api.js";
-import { drawApplication, drawCoverage, recordTrends } from "./application.js";
-import { drawDiagram } from "./diagram.js";
-import { drawNames } from "./directory.js";
-import { createElement, element, reconcile, setParts, setText } from "./dom.js";
-import { formatDuration, pluralize } from "./format.js";
-import { drawGroups } from "./groups.js";
-import { summarizeHealth } from "./health.js";
-import { LiveStream } from "./live.js";
-import { Model } from "./model.js";
-import { escapeInvisible, truncate } from "./safe-text.js";
-import { closeStates } from "./type-states.js";
+import { drawNames } from "./model/directory.js";
+import { summarizeHealth } from "./model/health.js";
+import { Model } from "./model/model.js";
+import { getJson, useToken } from "./network/api.js";
+import { LiveStream } from "./network/live-stream.js";
+import { formatDuration, pluralize } from "./text/format.js";
+import { escapeInvisible, truncate } from "./text/safe-text.js";
+import { Access } from "./views/access.js";
+import { drawClashes, drawRates, drawTimeline } from "./views/activity.js";
+import { drawApplication, drawCoverage, recordTrends } from "./views/application.js";
+import { drawDiagram } from "./views/diagram.js";
+import { createElement, element, reconcile, setParts, setText } from "./views/dom.js";
+import { drawGroups } from "./views/groups.js";
+import { closeStates } from "./views/type-states.js";
 
 /* Events update the model immediately. The page is redrawn at most once per frame, and the long lists less often. */
 
@@ -25,7 +25,7 @@ const RESYNCED_MS = 15_000;
 
 const scope = new URLSearchParams(location.search).get("scope") ?? "default";
 const model = new Model();
-/** @type {import("./live.js").Status} */
+/** @type {import("./network/live-stream.js").Status} */
 let status = { kind: "connecting" };
 let statusAtMs = Date.now();
 let lastEventAtMs = Date.now();
@@ -33,7 +33,7 @@ let isDrawScheduled = false;
 let areListsDirty = true;
 let isListTimerSet = false;
 let listsDrawnAtMs = 0;
-/** @type {import("./application.js").Application | undefined} */
+/** @type {import("./views/application.js").Application | undefined} */
 let application;
 let isPolling = false;
 

@@ -1,8 +1,8 @@
 import type { OpenAPIHono } from "@hono/zod-openapi";
 import { z } from "@hono/zod-openapi";
 import type { NodeStats } from "../../../index.ts";
-import { InvariantError } from "../../../kernel/errors.ts";
-import { checkText } from "../../../kernel/text.ts";
+import { InvariantError } from "../../../kernel/errors/errors.ts";
+import { checkText } from "../../../kernel/validation/text.ts";
 import type { ServiceEnv, ServiceParts } from "../context.ts";
 import { holderJson, nodeJson, registrationJson } from "../feeds/tables.ts";
 import { nodeLoad } from "../reports.ts";

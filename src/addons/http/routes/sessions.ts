@@ -1,5 +1,5 @@
 import { type OpenAPIHono, z } from "@hono/zod-openapi";
-import { withoutPollution } from "../../../kernel/strict-object.ts";
+import { withoutPollution } from "../../../kernel/validation/strict-object.ts";
 import type { ServiceEnv, ServiceParts } from "../context.ts";
 import * as schemas from "../schemas.ts";
 import { endpoint, jsonBody } from "./endpoint.ts";

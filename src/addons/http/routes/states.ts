@@ -3,7 +3,7 @@ import { RESPONSE_ALREADY_SENT } from "@hono/node-server/utils/response";
 import { type OpenAPIHono, z } from "@hono/zod-openapi";
 import type { Context } from "hono";
 import { EMPTY_INPUT, isEmptyImport, keyOfInput } from "../../../api/inside.ts";
-import { quote } from "../../../kernel/quote.ts";
+import { quote } from "../../../kernel/errors/quote.ts";
 import { ServiceError } from "../../web/problem.ts";
 import type { ServiceEnv, ServiceParts } from "../context.ts";
 import { cutConnection, markEndedByClose } from "../cut-connection.ts";

@@ -1,7 +1,7 @@
 import { RESPONSE_ALREADY_SENT } from "@hono/node-server/utils/response";
 import { type OpenAPIHono, z } from "@hono/zod-openapi";
 import type { Context } from "hono";
-import { LimitExceededError } from "../../../kernel/errors.ts";
+import { LimitExceededError } from "../../../kernel/errors/errors.ts";
 import { ServiceError } from "../../web/problem.ts";
 import type { ServiceEnv, ServiceParts } from "../context.ts";
 import { CombinedStream } from "../feeds/combined-stream.ts";

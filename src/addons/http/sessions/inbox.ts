@@ -1,5 +1,5 @@
-import type { ByteBudget } from "../../../kernel/byte-budget.ts";
-import { type Gauges, sumOf } from "../../../kernel/gauges.ts";
+import type { ByteBudget } from "../../../kernel/memory/byte-budget.ts";
+import { type Gauges, sumOf } from "../../../kernel/telemetry/gauges.ts";
 
 /** One event for a session's client, encoded once. `id` counts from 1 in each session. */
 export interface InboxEvent {

@@ -1,6 +1,7 @@
 import { hostMetaOf, isCandidateStatus, singletonOfGroup, typeOfGroup } from "../../../api/inside.ts";
 import type { ClusterNode, Member, Scope } from "../../../index.ts";
-import { evictOldest } from "../../../kernel/evict-oldest.ts";
+import { evictOldest } from "../../../kernel/collections/evict-oldest.ts";
+import { quote } from "../../../kernel/errors/quote.ts";
 import { isPid, isPrivatePid, type Pid } from "../../../kernel/ids.ts";
 import {
   CHANNELS_GROUP_PREFIX,
@@ -11,9 +12,8 @@ import {
   SHARD_SCOPE,
   UNHOSTED_GROUP,
   UNREADY_GROUP_PREFIX,
-} from "../../../kernel/internal.ts";
-import { quote } from "../../../kernel/quote.ts";
-import { looseFields } from "../../../kernel/unknown-fields.ts";
+} from "../../../kernel/internal-symbols.ts";
+import { looseFields } from "../../../kernel/validation/unknown-fields.ts";
 import { ServiceError } from "../../web/problem.ts";
 import { SERVICE_SCOPE } from "../health.ts";
 

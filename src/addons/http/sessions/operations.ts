@@ -20,12 +20,16 @@ import {
   type Scope,
   type ServiceAddress,
 } from "../../../index.ts";
-import type { Clock } from "../../../kernel/clock.ts";
-import { InvalidArgumentError, LimitExceededError, NoSuchNameError } from "../../../kernel/errors.ts";
-import type { Gauges } from "../../../kernel/gauges.ts";
+import { InvalidArgumentError, LimitExceededError, NoSuchNameError } from "../../../kernel/errors/errors.ts";
 import { isPrivatePid, type NodeId, type Pid } from "../../../kernel/ids.ts";
-import { checkPubSubName, checkTopic, subscriberGroupPrefix } from "../../../kernel/topic-names.ts";
-import { looseFields } from "../../../kernel/unknown-fields.ts";
+import type { Gauges } from "../../../kernel/telemetry/gauges.ts";
+import type { Clock } from "../../../kernel/time/clock.ts";
+import {
+  checkPubSubName,
+  checkTopic,
+  subscriberGroupPrefix,
+} from "../../../kernel/validation/topic-names.ts";
+import { looseFields } from "../../../kernel/validation/unknown-fields.ts";
 import { toJson } from "../../web/json.ts";
 import { ServiceError } from "../../web/problem.ts";
 import { holderJson, registrationJson } from "../feeds/tables.ts";

@@ -1,12 +1,12 @@
 import type { IncomingMessage } from "node:http";
 import { z } from "zod";
 import type { ClusterNode, HandlerContext, Process } from "../../../index.ts";
-import type { Clock } from "../../../kernel/clock.ts";
-import { LimitExceededError, NodeDownError, NoSuchProcessError } from "../../../kernel/errors.ts";
-import type { Gauges } from "../../../kernel/gauges.ts";
+import { LimitExceededError, NodeDownError, NoSuchProcessError } from "../../../kernel/errors/errors.ts";
 import type { Pid } from "../../../kernel/ids.ts";
-import { asInternal } from "../../../kernel/internal.ts";
+import { asInternal } from "../../../kernel/internal-symbols.ts";
 import type { Random } from "../../../kernel/random.ts";
+import type { Gauges } from "../../../kernel/telemetry/gauges.ts";
+import type { Clock } from "../../../kernel/time/clock.ts";
 import { ServiceError } from "../../web/problem.ts";
 import type { ServiceLimits } from "../limits.ts";
 import { secretId } from "../secrets.ts";

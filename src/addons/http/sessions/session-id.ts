@@ -1,4 +1,4 @@
-import { HIDDEN } from "../../../kernel/describe.ts";
+import { HIDDEN } from "../../../kernel/errors/describe-value.ts";
 import { isPid, makeNodeId, nodeOfPid, type Pid } from "../../../kernel/ids.ts";
 import { ServiceError } from "../../web/problem.ts";
 

@@ -1,11 +1,11 @@
 import { keyOf } from "../../../api/inside.ts";
 import type { ClusterNode, HandlerContext, Lease, Monitor, Notice, Process, Scope } from "../../../index.ts";
-import type { Cancel, Clock } from "../../../kernel/clock.ts";
-import { LimitExceededError, TimeoutError } from "../../../kernel/errors.ts";
+import { LimitExceededError, TimeoutError } from "../../../kernel/errors/errors.ts";
 import type { ExitReason } from "../../../kernel/exit-reason.ts";
-import type { Gauges } from "../../../kernel/gauges.ts";
 import type { Pid } from "../../../kernel/ids.ts";
-import { withFilter } from "../../../kernel/internal.ts";
+import { withFilter } from "../../../kernel/internal-symbols.ts";
+import type { Gauges } from "../../../kernel/telemetry/gauges.ts";
+import type { Cancel, Clock } from "../../../kernel/time/clock.ts";
 import { toJson } from "../../web/json.ts";
 import { ServiceError } from "../../web/problem.ts";
 import type { ServiceLimits } from "../limits.ts";

@@ -1,12 +1,12 @@
 import type { ClusterNode, Scope } from "../../../index.ts";
-import { ByteBudget } from "../../../kernel/byte-budget.ts";
-import type { Clock } from "../../../kernel/clock.ts";
-import { LimitExceededError } from "../../../kernel/errors.ts";
-import { exposeGauges, type Gauges, sumOf } from "../../../kernel/gauges.ts";
+import { LimitExceededError } from "../../../kernel/errors/errors.ts";
 import type { Pid } from "../../../kernel/ids.ts";
-import type { Logger } from "../../../kernel/logger.ts";
-import type { MemoryGauge } from "../../../kernel/memory-gauge.ts";
+import type { Logger } from "../../../kernel/logging/logger.ts";
+import { ByteBudget } from "../../../kernel/memory/byte-budget.ts";
+import type { MemoryGauge } from "../../../kernel/memory/memory-gauge.ts";
 import type { Random } from "../../../kernel/random.ts";
+import { exposeGauges, type Gauges, sumOf } from "../../../kernel/telemetry/gauges.ts";
+import type { Clock } from "../../../kernel/time/clock.ts";
 import { ServiceError } from "../../web/problem.ts";
 import type { ServiceLimits } from "../limits.ts";
 import { secretId } from "../secrets.ts";

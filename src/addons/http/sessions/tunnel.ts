@@ -1,6 +1,6 @@
 import { Duplex } from "node:stream";
-import type { Cancel, Clock } from "../../../kernel/clock.ts";
-import { LimitExceededError } from "../../../kernel/errors.ts";
+import { LimitExceededError } from "../../../kernel/errors/errors.ts";
+import type { Cancel, Clock } from "../../../kernel/time/clock.ts";
 
 /** The messages that the two ends of a tunnel exchange. */
 export type TunnelMessage =

@@ -1,5 +1,5 @@
 import { mayBeSecret } from "../../../clients/options.ts";
-import { HIDDEN } from "../../../kernel/describe.ts";
+import { HIDDEN } from "../../../kernel/errors/describe-value.ts";
 
 /** A Redis server as users write it: `redis://user:password@host:port/2`, `rediss://…`, `host:port`, IPv6 in brackets. */
 export interface RedisAddress {

@@ -2,7 +2,7 @@ import { isIP } from "node:net";
 import type { ConnectionOptions } from "node:tls";
 import * as ioredis from "ioredis";
 import { messageWithoutValue, withoutHostName } from "../../../clients/options.ts";
-import { messageOf, NotSupportedError } from "../../../kernel/errors.ts";
+import { messageOf, NotSupportedError } from "../../../kernel/errors/errors.ts";
 import type { RedisAddress } from "./address.ts";
 
 // ioredis subclasses `String`, which leaves its prototype in V8's dictionary mode: no string method in the process is inlined any

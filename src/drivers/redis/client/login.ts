@@ -1,4 +1,4 @@
-import { redact } from "../../../kernel/redact.ts";
+import { redact } from "../../../kernel/errors/redact.ts";
 import type { RedisAddress } from "./address.ts";
 import { type RedisConnection, toResult } from "./connection.ts";
 

@@ -1,5 +1,5 @@
-import type { Cancel } from "../../../kernel/clock.ts";
-import { messageOf } from "../../../kernel/errors.ts";
+import { messageOf } from "../../../kernel/errors/errors.ts";
+import type { Cancel } from "../../../kernel/time/clock.ts";
 import { type LinkDependencies, type LinkHandlers, ReconnectBackoff } from "../../../lease/link.ts";
 import type { LeaseReply, LeaseRequest } from "../../../lease/requests.ts";
 import type { Argument } from "../client/connection.ts";

@@ -1,9 +1,9 @@
 import type { ConnectionOptions } from "node:tls";
 import { z } from "zod";
 import { checkBusOptions } from "../../../clients/options.ts";
-import { HIDDEN } from "../../../kernel/describe.ts";
-import { InvalidArgumentError } from "../../../kernel/errors.ts";
-import { isRecord } from "../../../kernel/unknown-fields.ts";
+import { HIDDEN } from "../../../kernel/errors/describe-value.ts";
+import { InvalidArgumentError } from "../../../kernel/errors/errors.ts";
+import { isRecord } from "../../../kernel/validation/unknown-fields.ts";
 import { MAX_SERVERS } from "../../../lease/limits.ts";
 import { DEFAULT_LEASE_SETTINGS, type LeaseSettings, leaseTimes } from "../../../lease/settings.ts";
 import { type RedisAddress, readRedisAddress } from "../client/address.ts";

@@ -1,4 +1,4 @@
-import type { Cancel, Clock } from "../../../kernel/clock.ts";
+import type { Cancel, Clock } from "../../../kernel/time/clock.ts";
 
 /** A silence is unusual when it lasts this many times as long as the latest request took. */
 const ROUND_TRIP_FACTOR = 1.5;

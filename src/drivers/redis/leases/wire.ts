@@ -1,4 +1,4 @@
-import { MalformedError } from "../../../kernel/malformed.ts";
+import { MalformedError } from "../../../kernel/errors/malformed.ts";
 import type {
   AcquireItem,
   AcquireResult,

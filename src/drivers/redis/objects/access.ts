@@ -5,10 +5,10 @@ import {
   type RequestTime,
   withDeadline,
 } from "../../../features/objects/stores/request.ts";
-import { realClock } from "../../../kernel/real-clock.ts";
-import { valueAt } from "../../../kernel/unknown-fields.ts";
+import { WarningFilter } from "../../../kernel/logging/warning-filter.ts";
+import { realClock } from "../../../kernel/time/real-clock.ts";
 import { inEmptyContext } from "../../../kernel/user-code.ts";
-import { WarningFilter } from "../../../kernel/warning-filter.ts";
+import { valueAt } from "../../../kernel/validation/unknown-fields.ts";
 import type { RedisAddress } from "../client/address.ts";
 import type { Argument } from "../client/connection.ts";
 import { RedisConnection, toResult } from "../client/connection.ts";

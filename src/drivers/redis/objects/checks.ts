@@ -1,6 +1,6 @@
 import type { StoreRequest } from "../../../features/objects/store.ts";
 import { CachedCheck } from "../../../features/objects/stores/cached-check.ts";
-import { getOrCreate } from "../../../kernel/get-or-create.ts";
+import { getOrCreate } from "../../../kernel/collections/get-or-create.ts";
 import { parseInfo } from "../client/info.ts";
 import type { RedisAccess } from "./access.ts";
 import { RedisFailure } from "./failure.ts";

@@ -1,4 +1,4 @@
-import { messageOf } from "../../../kernel/errors.ts";
+import { messageOf } from "../../../kernel/errors/errors.ts";
 
 /** Advice for the operator, by Redis error code. */
 const REMEDIES: ReadonlyMap<string, string> = new Map([

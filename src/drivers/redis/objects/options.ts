@@ -1,8 +1,8 @@
 import type { ConnectionOptions } from "node:tls";
 import { z } from "zod";
 import { checkBusOptions } from "../../../clients/options.ts";
-import { InvalidArgumentError } from "../../../kernel/errors.ts";
-import { hasMethod, isRecord } from "../../../kernel/unknown-fields.ts";
+import { InvalidArgumentError } from "../../../kernel/errors/errors.ts";
+import { hasMethod, isRecord } from "../../../kernel/validation/unknown-fields.ts";
 import { readRedisAddress } from "../client/address.ts";
 import { OwnConnection, type RedisAccess, type RedisClient, UserClient } from "./access.ts";
 

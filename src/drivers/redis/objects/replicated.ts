@@ -1,6 +1,6 @@
 import { STORE_TIMEOUT_MS } from "../../../features/objects/stores/deadline.ts";
 import type { RequestTime } from "../../../features/objects/stores/request.ts";
-import { inTraceOnly, shareSpans, spanOf, type WorkSpan } from "../../../kernel/span-context.ts";
+import { inTraceOnly, shareSpans, spanOf, type WorkSpan } from "../../../kernel/telemetry/span-context.ts";
 import type { RedisAccess } from "./access.ts";
 import { RedisFailure } from "./failure.ts";
 import { numberOf } from "./replies.ts";

@@ -1,6 +1,6 @@
 import { isUint8Array } from "node:util/types";
 import type { Claimed } from "../../../features/objects/store.ts";
-import { quote } from "../../../kernel/quote.ts";
+import { quote } from "../../../kernel/errors/quote.ts";
 import { RedisFailure } from "./failure.ts";
 
 // The client may be the user's, and its options decide whether a value arrives as bytes, as a string or as a number.

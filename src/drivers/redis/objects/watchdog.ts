@@ -1,7 +1,7 @@
 import type { Socket } from "node:net";
-import { monotonicNow } from "../../../kernel/clock.ts";
-import { realClock } from "../../../kernel/real-clock.ts";
-import { hasMethod, valueAt } from "../../../kernel/unknown-fields.ts";
+import { monotonicNow } from "../../../kernel/time/clock.ts";
+import { realClock } from "../../../kernel/time/real-clock.ts";
+import { hasMethod, valueAt } from "../../../kernel/validation/unknown-fields.ts";
 import type { Argument } from "../client/connection.ts";
 import { KEY_PREFIX, largeStateIn } from "./script.ts";
 

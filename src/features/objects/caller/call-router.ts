@@ -1,7 +1,7 @@
-import { ALWAYS_IDLE, type Cancel } from "../../../kernel/clock.ts";
-import { CallFailedError, LimitExceededError } from "../../../kernel/errors.ts";
-import { HashTable } from "../../../kernel/hash-table.ts";
+import { HashTable } from "../../../kernel/collections/hash-table.ts";
+import { CallFailedError, LimitExceededError } from "../../../kernel/errors/errors.ts";
 import type { Pid } from "../../../kernel/ids.ts";
+import { ALWAYS_IDLE, type Cancel } from "../../../kernel/time/clock.ts";
 import type { Cluster } from "../cluster.ts";
 import { groupOf, hostMetaOf, TOGETHER_DIFFERS } from "../host-meta.ts";
 import { CALL, type CallRequest, type HostReply, type HostRequest, NOT_OWNER } from "../messages.ts";

@@ -1,7 +1,7 @@
-import { evictOldest } from "../../../kernel/evict-oldest.ts";
-import { getOrCreate } from "../../../kernel/get-or-create.ts";
-import { type Operation, UNKNOWN_NAME } from "../../../kernel/telemetry.ts";
-import type { Span, Tracer } from "../../../runtime/tracer.ts";
+import { evictOldest } from "../../../kernel/collections/evict-oldest.ts";
+import { getOrCreate } from "../../../kernel/collections/get-or-create.ts";
+import { type Operation, UNKNOWN_NAME } from "../../../kernel/telemetry/telemetry.ts";
+import type { Span, Tracer } from "../../../runtime/telemetry/tracer.ts";
 import { textOfKey } from "../shards.ts";
 import type { Key } from "../store.ts";
 import type { AnyObjectType } from "../types.ts";

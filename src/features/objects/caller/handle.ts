@@ -1,5 +1,5 @@
-import { makeHandle } from "../../../kernel/handle.ts";
-import { quote } from "../../../kernel/quote.ts";
+import { quote } from "../../../kernel/errors/quote.ts";
+import { makeHandle } from "../../../kernel/method-proxy.ts";
 import type { Key } from "../store.ts";
 import type { AnyObjectType } from "../types.ts";
 

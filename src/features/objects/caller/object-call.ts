@@ -1,5 +1,4 @@
 import { whenAborted } from "../../../kernel/abort-listeners.ts";
-import { type Cancel, monotonicNow } from "../../../kernel/clock.ts";
 import {
   CallCircleError,
   CallFailedError,
@@ -10,14 +9,15 @@ import {
   ObjectMovedError,
   type Outcome,
   TimeoutError,
-} from "../../../kernel/errors.ts";
+} from "../../../kernel/errors/errors.ts";
+import { quote } from "../../../kernel/errors/quote.ts";
 import type { Pid } from "../../../kernel/ids.ts";
-import type { CallSequence } from "../../../kernel/internal.ts";
-import { quote } from "../../../kernel/quote.ts";
-import { Value } from "../../../kernel/value.ts";
-import { currentOnStopContext } from "../../../runtime/on-stop-context.ts";
-import { setOutcome } from "../../../runtime/outcome.ts";
-import { isUnsentAnswer } from "../../../runtime/reply.ts";
+import type { CallSequence } from "../../../kernel/internal-symbols.ts";
+import { type Cancel, monotonicNow } from "../../../kernel/time/clock.ts";
+import { Value } from "../../../kernel/values/value.ts";
+import { currentOnStopContext } from "../../../runtime/callbacks/on-stop-context.ts";
+import { setOutcome } from "../../../runtime/calls/outcome.ts";
+import { isUnsentAnswer } from "../../../runtime/calls/reply.ts";
 import type { Cluster } from "../cluster.ts";
 import { TOGETHER_DIFFERS } from "../host-meta.ts";
 import {

@@ -1,7 +1,7 @@
-import type { Cancel } from "../../../kernel/clock.ts";
-import { BusClosedError, CallFailedError } from "../../../kernel/errors.ts";
+import { BusClosedError, CallFailedError } from "../../../kernel/errors/errors.ts";
 import type { Pid } from "../../../kernel/ids.ts";
-import { type Deferred, deferred } from "../../../runtime/waits.ts";
+import type { Cancel } from "../../../kernel/time/clock.ts";
+import { type Deferred, deferred } from "../../../runtime/waiting/waits.ts";
 import type { Cluster } from "../cluster.ts";
 import { FIND, type HostReply, type HostRequest, VALUE } from "../messages.ts";
 import type { Key } from "../store.ts";

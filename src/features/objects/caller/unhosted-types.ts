@@ -1,6 +1,6 @@
-import { monotonicNow } from "../../../kernel/clock.ts";
-import { evictOldest } from "../../../kernel/evict-oldest.ts";
-import { UNHOSTED_GROUP } from "../../../kernel/internal.ts";
+import { evictOldest } from "../../../kernel/collections/evict-oldest.ts";
+import { UNHOSTED_GROUP } from "../../../kernel/internal-symbols.ts";
+import { monotonicNow } from "../../../kernel/time/clock.ts";
 import type { Process } from "../../../runtime/types.ts";
 import type { Cluster } from "../cluster.ts";
 

@@ -1,10 +1,10 @@
-import { type Cancel, monotonicNow, pause } from "../../../kernel/clock.ts";
-import { CallFailedError, messageOf } from "../../../kernel/errors.ts";
+import { CallFailedError, messageOf } from "../../../kernel/errors/errors.ts";
+import { quote } from "../../../kernel/errors/quote.ts";
 import type { Pid } from "../../../kernel/ids.ts";
-import { quote } from "../../../kernel/quote.ts";
 import { exponentialBackoff } from "../../../kernel/random.ts";
-import { looseFields } from "../../../kernel/unknown-fields.ts";
-import { Value } from "../../../kernel/value.ts";
+import { type Cancel, monotonicNow, pause } from "../../../kernel/time/clock.ts";
+import { looseFields } from "../../../kernel/validation/unknown-fields.ts";
+import { Value } from "../../../kernel/values/value.ts";
 import type { Cluster } from "../cluster.ts";
 import {
   CALL,

@@ -1,4 +1,4 @@
-import type { Gauges } from "../../../kernel/gauges.ts";
+import type { Gauges } from "../../../kernel/telemetry/gauges.ts";
 import { SHARDS } from "../shards.ts";
 import { Activation } from "./activation/activation.ts";
 import type { TypeHost } from "./host.ts";

@@ -1,4 +1,4 @@
-import { printAs } from "../../../kernel/print.ts";
+import { printAs } from "../../../kernel/logging/custom-inspect.ts";
 import type { ObjectHost } from "../types.ts";
 import type { TypeHost } from "./host.ts";
 

@@ -1,8 +1,8 @@
-import { type Cancel, monotonicNow } from "../../../kernel/clock.ts";
+import { type Cancel, monotonicNow } from "../../../kernel/time/clock.ts";
 import { SHARDS } from "../shards.ts";
 import type { Activation } from "./activation/activation.ts";
 import type { ActivationHost } from "./activation/activation-host.ts";
-import type { HandoverStates } from "./handover-states.ts";
+import type { HandoverStates } from "./shards/handover-states.ts";
 
 /** The search for idle objects is spread over this many steps, so that thousands do not stop at once. */
 const SWEEPS = 32;

@@ -1,5 +1,5 @@
-import { messageOf } from "../../../kernel/errors.ts";
-import { Value } from "../../../kernel/value.ts";
+import { messageOf } from "../../../kernel/errors/errors.ts";
+import { Value } from "../../../kernel/values/value.ts";
 import type { ObjectRecord } from "../store.ts";
 import { hookTurn, type Turn } from "../turn.ts";
 import type { Activation } from "./activation/activation.ts";

@@ -1,5 +1,5 @@
-import { monotonicNow } from "../../../kernel/clock.ts";
 import type { Pid } from "../../../kernel/ids.ts";
+import { monotonicNow } from "../../../kernel/time/clock.ts";
 import type { FailingObject } from "../host-report.ts";
 import { type CallLink, FULL, type HostReply, NOT_OWNER, NOT_STARTED } from "../messages.ts";
 import { hasRoom } from "../queue-capacity.ts";
@@ -16,17 +16,17 @@ import { Loader } from "./activation/loader.ts";
 import { OBJECT_BYTES } from "./activation/memory-account.ts";
 import { asViewed } from "./activation/record.ts";
 import { timeoutRefusal } from "./activation/turn-backlog.ts";
-import { AlarmStarts } from "./alarm-starts.ts";
-import { FailedStarts } from "./failed-starts.ts";
-import { type HandoverRecords, HandoverStates } from "./handover-states.ts";
+import { AlarmStarts } from "./alarms/alarm-starts.ts";
 import { IdleSweeper } from "./idle-sweeper.ts";
 import { IncomingCall } from "./incoming-call.ts";
 import { mergeState } from "./merge-state.ts";
-import { type Attempt, attemptStart, type StartParts } from "./start-attempt.ts";
-import { type PendingRequest, StartingObject } from "./starting-object.ts";
+import { type HandoverRecords, HandoverStates } from "./shards/handover-states.ts";
+import { FailedStarts } from "./starts/failed-starts.ts";
+import { type Attempt, attemptStart, type StartParts } from "./starts/start-attempt.ts";
+import { type PendingRequest, StartingObject } from "./starts/starting-object.ts";
 import { StateChange } from "./states/state-change.ts";
-import { StoreAdmission } from "./store-admission.ts";
-import type { StoreProbe } from "./store-probe.ts";
+import { StoreAdmission } from "./store/store-admission.ts";
+import type { StoreProbe } from "./store/store-probe.ts";
 
 /** An object that is running or starting. */
 export type Slot = Activation | StartingObject;

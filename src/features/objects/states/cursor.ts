@@ -1,4 +1,4 @@
-import { InvalidArgumentError } from "../../../kernel/errors.ts";
+import { InvalidArgumentError } from "../../../kernel/errors/errors.ts";
 import { isNodeId, isPid, type Pid } from "../../../kernel/ids.ts";
 import type { HostsMark } from "./lost-hosts.ts";
 

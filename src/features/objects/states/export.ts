@@ -1,5 +1,5 @@
-import { CallFailedError, messageOf, TimeoutError } from "../../../kernel/errors.ts";
-import { quote } from "../../../kernel/quote.ts";
+import { CallFailedError, messageOf, TimeoutError } from "../../../kernel/errors/errors.ts";
+import { quote } from "../../../kernel/errors/quote.ts";
 import type { Key, KeyPage, ObjectRecord } from "../store.ts";
 import { TOO_LARGE } from "./host-link.ts";
 

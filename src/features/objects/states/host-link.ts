@@ -1,4 +1,4 @@
-import { countdown, pause } from "../../../kernel/clock.ts";
+import { getOrCreate } from "../../../kernel/collections/get-or-create.ts";
 import {
   CallFailedError,
   NodeDownError,
@@ -6,11 +6,11 @@ import {
   NotHostedError,
   NotSupportedError,
   TimeoutError,
-} from "../../../kernel/errors.ts";
-import { getOrCreate } from "../../../kernel/get-or-create.ts";
+} from "../../../kernel/errors/errors.ts";
+import { quote } from "../../../kernel/errors/quote.ts";
 import type { Pid } from "../../../kernel/ids.ts";
-import { pack, unpack } from "../../../kernel/msgpack.ts";
-import { quote } from "../../../kernel/quote.ts";
+import { countdown, pause } from "../../../kernel/time/clock.ts";
+import { pack, unpack } from "../../../kernel/values/msgpack.ts";
 import type { Cluster, HostView } from "../cluster.ts";
 import { groupOf, hostMetaOf } from "../host-meta.ts";
 import { type HostRequest, STATES, VALUE } from "../messages.ts";

@@ -1,4 +1,4 @@
-import { InvalidArgumentError, RollcallError } from "../../../kernel/errors.ts";
+import { InvalidArgumentError, RollcallError } from "../../../kernel/errors/errors.ts";
 import { textOfKey } from "../shards.ts";
 import type { Key, ObjectRecord } from "../store.ts";
 import type { ImportTarget } from "./line.ts";

@@ -1,9 +1,9 @@
 import { isUtf8 } from "node:buffer";
-import { showKey } from "../../../kernel/describe.ts";
+import { showKey } from "../../../kernel/errors/describe-value.ts";
 import { digestBytes } from "../../../kernel/hash.ts";
-import { findJsonLosses } from "../../../kernel/json.ts";
-import { skipValue } from "../../../kernel/msgpack.ts";
-import { formatSegment, MAX_DEPTH, type PathSegment } from "../../../kernel/value-walk.ts";
+import { findJsonLosses } from "../../../kernel/text/json.ts";
+import { skipValue } from "../../../kernel/values/msgpack.ts";
+import { formatSegment, MAX_DEPTH, type PathSegment } from "../../../kernel/values/value-walk.ts";
 import { ByteWriter, PackedReader, TooLargeError } from "./packed.ts";
 
 /** One line as MessagePack. Tags make a state of 16 MiB up to 4.5 times as large, and the rest is room for its `answers`. */

@@ -1,6 +1,6 @@
-import { showKey } from "../../../kernel/describe.ts";
-import { quote } from "../../../kernel/quote.ts";
-import { Value } from "../../../kernel/value.ts";
+import { showKey } from "../../../kernel/errors/describe-value.ts";
+import { quote } from "../../../kernel/errors/quote.ts";
+import { Value } from "../../../kernel/values/value.ts";
 import { packState, unpackState } from "../host/activation/record.ts";
 import { checkKey } from "../shards.ts";
 import type { Key, ObjectRecord } from "../store.ts";

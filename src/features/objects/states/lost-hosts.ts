@@ -1,8 +1,8 @@
-import { NodeDownError } from "../../../kernel/errors.ts";
-import { getOrCreate } from "../../../kernel/get-or-create.ts";
+import { getOrCreate } from "../../../kernel/collections/get-or-create.ts";
+import { NodeDownError } from "../../../kernel/errors/errors.ts";
+import { quote } from "../../../kernel/errors/quote.ts";
 import { hashText } from "../../../kernel/hash.ts";
 import { type NodeId, nodeOfPid, type Pid } from "../../../kernel/ids.ts";
-import { quote } from "../../../kernel/quote.ts";
 import type { Cluster, HostView } from "../cluster.ts";
 import { groupOf, type HostMeta, hostMetaOf } from "../host-meta.ts";
 

@@ -1,4 +1,4 @@
-import { HEADER_BYTES, pack, readLength, skipValue, unpack } from "../../../kernel/msgpack.ts";
+import { HEADER_BYTES, pack, readLength, skipValue, unpack } from "../../../kernel/values/msgpack.ts";
 
 // MessagePack, read and written token by token. A state of 16 MiB can take a gigabyte of heap as JavaScript values, so exports
 // and imports convert between bytes and JSON without building them.

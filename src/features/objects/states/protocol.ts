@@ -1,4 +1,4 @@
-import { looseFields } from "../../../kernel/unknown-fields.ts";
+import { looseFields } from "../../../kernel/validation/unknown-fields.ts";
 import type { Cluster, HostView } from "../cluster.ts";
 import type { Key, KeyQuery, ObjectRecord } from "../store.ts";
 

@@ -1,5 +1,5 @@
-import { detectEncoding } from "../../../kernel/decode-text.ts";
-import { InvalidArgumentError, messageOf } from "../../../kernel/errors.ts";
+import { InvalidArgumentError, messageOf } from "../../../kernel/errors/errors.ts";
+import { detectEncoding } from "../../../kernel/text/decode-text.ts";
 import { JsonParser } from "./json-parser.ts";
 import { type ImportTarget, type ParsedLine, parseLine } from "./line.ts";
 import { TooLargeError } from "./packed.ts";

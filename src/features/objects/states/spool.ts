@@ -1,7 +1,7 @@
 import { type FileHandle, mkdtemp, open, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { LimitExceededError, messageOf } from "../../../kernel/errors.ts";
+import { LimitExceededError, messageOf } from "../../../kernel/errors/errors.ts";
 
 /** Input up to this size stays in memory. Larger input is written and read in blocks of this size. */
 const BLOCK_BYTES = 1_048_576;

@@ -1,10 +1,15 @@
-import { monotonicNow } from "../../../kernel/clock.ts";
-import { InvalidArgumentError } from "../../../kernel/errors.ts";
+import { InvalidArgumentError } from "../../../kernel/errors/errors.ts";
+import { quote } from "../../../kernel/errors/quote.ts";
 import type { Pid } from "../../../kernel/ids.ts";
-import { checkWholeNumber } from "../../../kernel/options.ts";
-import { quote } from "../../../kernel/quote.ts";
-import { checkFunction, checkMethodOptions, keysOf, toWaitOptions } from "../../../runtime/option-checks.ts";
+import { monotonicNow } from "../../../kernel/time/clock.ts";
+import { checkWholeNumber } from "../../../kernel/validation/options.ts";
 import type { WaitingOptions } from "../../../runtime/types.ts";
+import {
+  checkFunction,
+  checkMethodOptions,
+  keysOf,
+  toWaitOptions,
+} from "../../../runtime/waiting/wait-options.ts";
 import type { Cluster } from "../cluster.ts";
 import { checkKey, SHARDS, shardOf } from "../shards.ts";
 import type { Key, KeyPage, KeyQuery, ObjectRecord } from "../store.ts";

@@ -1,4 +1,4 @@
-import type { Clock } from "../../../kernel/clock.ts";
+import type { Clock } from "../../../kernel/time/clock.ts";
 
 /** Work that can take seconds. It yields now and then, so that its node keeps answering and is not declared down. */
 export type Steps<T = void> = Generator<void, T, undefined>;

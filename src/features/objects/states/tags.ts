@@ -1,5 +1,5 @@
-import { pack } from "../../../kernel/msgpack.ts";
-import { VIEWS } from "../../../kernel/value-builtins.ts";
+import { pack } from "../../../kernel/values/msgpack.ts";
+import { VIEWS } from "../../../kernel/values/value-builtins.ts";
 import type { PackedReader } from "./packed.ts";
 
 // A JSON form that keeps every value. What JSON lacks becomes an object whose only key is a tag.

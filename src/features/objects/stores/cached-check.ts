@@ -1,5 +1,5 @@
-import { monotonicNow } from "../../../kernel/clock.ts";
-import { realClock } from "../../../kernel/real-clock.ts";
+import { monotonicNow } from "../../../kernel/time/clock.ts";
+import { realClock } from "../../../kernel/time/real-clock.ts";
 import type { StoreRequest } from "../store.ts";
 import { withDeadline } from "./request.ts";
 

@@ -1,4 +1,4 @@
-import type { Cancel, Clock } from "../../../kernel/clock.ts";
+import type { Cancel, Clock } from "../../../kernel/time/clock.ts";
 import { abortInEmptyContext } from "../../../kernel/user-code.ts";
 import type { StoreRequest } from "../store.ts";
 

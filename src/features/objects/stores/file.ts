@@ -1,5 +1,5 @@
 import { dirname, join, resolve } from "node:path";
-import { InvalidArgumentError } from "../../../kernel/errors.ts";
+import { InvalidArgumentError } from "../../../kernel/errors/errors.ts";
 import { simulation } from "../../../kernel/simulation.ts";
 import { Semaphore } from "../semaphore.ts";
 import { SHARDS } from "../shards.ts";

@@ -1,5 +1,5 @@
-import { InvalidArgumentError } from "../../../kernel/errors.ts";
-import { checkText } from "../../../kernel/text.ts";
+import { InvalidArgumentError } from "../../../kernel/errors/errors.ts";
+import { checkText } from "../../../kernel/validation/text.ts";
 import type { Key, ObjectId } from "../store.ts";
 
 /**

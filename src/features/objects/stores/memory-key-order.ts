@@ -1,4 +1,4 @@
-import { lowerBound } from "../../../kernel/lower-bound.ts";
+import { lowerBound } from "../../../kernel/collections/lower-bound.ts";
 import type { Key, KeyPage, KeyQuery } from "../store.ts";
 import { decodeKey, hasPrefix } from "./id.ts";
 

@@ -1,6 +1,6 @@
-import { getOrCreate } from "../../../kernel/get-or-create.ts";
-import { HashTable } from "../../../kernel/hash-table.ts";
-import { type Linked, LinkedList } from "../../../kernel/linked-list.ts";
+import { getOrCreate } from "../../../kernel/collections/get-or-create.ts";
+import { HashTable } from "../../../kernel/collections/hash-table.ts";
+import { type Linked, LinkedList } from "../../../kernel/collections/linked-list.ts";
 import type { Claimed, Key, KeyPage, KeyQuery, ObjectId, ObjectRecord, ObjectStore } from "../store.ts";
 import { checkType, decodeKey, encodeId } from "./id.ts";
 import { KeyOrder, type KeyPlace } from "./memory-key-order.ts";

@@ -1,4 +1,4 @@
-import { realClock } from "../../../kernel/real-clock.ts";
+import { realClock } from "../../../kernel/time/real-clock.ts";
 import type { StoreRequest } from "../store.ts";
 import { StoreDeadline, transferMs } from "./deadline.ts";
 

@@ -1,9 +1,9 @@
-import type { RollcallError } from "../../../kernel/errors.ts";
+import type { RollcallError } from "../../../kernel/errors/errors.ts";
 import type { NodeId } from "../../../kernel/ids.ts";
-import { retryDelayMs } from "../../../kernel/retry-delay.ts";
-import type { NodeParts } from "../../../node/parts.ts";
-import { Deadline } from "../../../runtime/deadlines.ts";
-import { type Deferred, deferred } from "../../../runtime/waits.ts";
+import { retryDelayMs } from "../../../kernel/time/retry-delay.ts";
+import type { NodeParts } from "../../../node/assemble-node.ts";
+import { Deadline } from "../../../runtime/scheduling/deadlines.ts";
+import { type Deferred, deferred } from "../../../runtime/waiting/waits.ts";
 import type { Interest } from "./interest.ts";
 import { MAX_GROUPS_PER_SYNC, type TopicSubjects } from "./protocol.ts";
 import type { TopicSender } from "./sender.ts";

@@ -1,7 +1,7 @@
 import type { Pid } from "../../../kernel/ids.ts";
-import { Value } from "../../../kernel/value.ts";
+import { Value } from "../../../kernel/values/value.ts";
 import type { NodeCore } from "../../../node/core.ts";
-import type { Span } from "../../../runtime/tracer.ts";
+import type { Span } from "../../../runtime/telemetry/tracer.ts";
 import { REPEATED_FAMILY, type Stream } from "../../../wire/frame.ts";
 import { payloadOf, withTrace } from "../../../wire/payload.ts";
 import type { NodeTopics, Recipients, TopicRoute } from "../node-topics.ts";

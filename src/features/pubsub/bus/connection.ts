@@ -1,8 +1,8 @@
 import type { BusConnection, BusConnectOptions, BusStatus } from "../../../bus/port.ts";
-import { waitAtMost } from "../../../kernel/clock.ts";
-import { BusClosedError } from "../../../kernel/errors.ts";
-import type { NodeParts } from "../../../node/parts.ts";
-import { ReadThrottle } from "../../../node/read-throttle.ts";
+import { BusClosedError } from "../../../kernel/errors/errors.ts";
+import { waitAtMost } from "../../../kernel/time/clock.ts";
+import type { NodeParts } from "../../../node/assemble-node.ts";
+import { ReadThrottle } from "../../../node/messaging/read-throttle.ts";
 
 /** How long `stop()` waits for a connection that is still being opened, to send what is queued for it. */
 const OPEN_WAIT_MS = 1_000;

@@ -1,4 +1,4 @@
-import type { RollcallError } from "../../../kernel/errors.ts";
+import type { RollcallError } from "../../../kernel/errors/errors.ts";
 import type { NodeTopics } from "../node-topics.ts";
 import type { TopicConnection } from "./connection.ts";
 import type { TopicSender } from "./sender.ts";

@@ -1,8 +1,8 @@
-import type { ByteBudget } from "../../../kernel/byte-budget.ts";
-import { type Gauges, sumOf } from "../../../kernel/gauges.ts";
+import { SetsByKey } from "../../../kernel/collections/sets-by-key.ts";
 import type { NodeId } from "../../../kernel/ids.ts";
-import { SetsByKey } from "../../../kernel/sets-by-key.ts";
-import type { Value } from "../../../kernel/value.ts";
+import type { ByteBudget } from "../../../kernel/memory/byte-budget.ts";
+import { type Gauges, sumOf } from "../../../kernel/telemetry/gauges.ts";
+import type { Value } from "../../../kernel/values/value.ts";
 import { PresenceRepairs } from "./presence-repairs.ts";
 import { ASKS, type Ask, type Change, type ControlMessage, MAX_MEMBERS_PER_MESSAGE } from "./protocol.ts";
 import type { Task } from "./task-queue.ts";

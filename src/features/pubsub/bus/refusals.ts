@@ -5,7 +5,7 @@ import {
   messageOf,
   type RollcallError,
   UnauthorizedError,
-} from "../../../kernel/errors.ts";
+} from "../../../kernel/errors/errors.ts";
 
 const SUBSCRIPTION_LIMIT =
   'Topics with routing "bus" miss messages, because NATS allows no more subscriptions';

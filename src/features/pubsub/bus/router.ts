@@ -1,12 +1,12 @@
 import type { BusRefusal, BusStatus, PingServers } from "../../../bus/port.ts";
-import { ALWAYS_IDLE, monotonicNow, pause, untilAborted } from "../../../kernel/clock.ts";
-import type { RollcallError } from "../../../kernel/errors.ts";
+import type { RollcallError } from "../../../kernel/errors/errors.ts";
 import type { NodeId } from "../../../kernel/ids.ts";
-import { MIN_RETRY_MS } from "../../../kernel/retry-delay.ts";
+import { ALWAYS_IDLE, monotonicNow, pause, untilAborted } from "../../../kernel/time/clock.ts";
+import { MIN_RETRY_MS } from "../../../kernel/time/retry-delay.ts";
 import type { NodeEvent, NodeView } from "../../../monitor/types.ts";
-import type { NodeParts, TopicTraffic } from "../../../node/parts.ts";
-import { Deadline } from "../../../runtime/deadlines.ts";
-import { Wait, type WaitOptions } from "../../../runtime/waits.ts";
+import type { NodeParts, TopicTraffic } from "../../../node/assemble-node.ts";
+import { Deadline } from "../../../runtime/scheduling/deadlines.ts";
+import { Wait, type WaitOptions } from "../../../runtime/waiting/waits.ts";
 import type { NodeTopics } from "../node-topics.ts";
 import { busNodesOf } from "../routing-check.ts";
 import { Barrier, type RoundResult } from "./barrier.ts";

@@ -1,10 +1,10 @@
-import { BoundedQueue } from "../../../kernel/bounded-queue.ts";
-import { monotonicNow, nextMicrotask } from "../../../kernel/clock.ts";
-import { LimitExceededError } from "../../../kernel/errors.ts";
-import type { Stamp } from "../../../kernel/hlc.ts";
-import type { NodeParts } from "../../../node/parts.ts";
-import { pingWitnesses } from "../../../node/witnesses.ts";
-import { type Deferred, deferred } from "../../../runtime/waits.ts";
+import { BoundedQueue } from "../../../kernel/collections/bounded-queue.ts";
+import { LimitExceededError } from "../../../kernel/errors/errors.ts";
+import { monotonicNow, nextMicrotask } from "../../../kernel/time/clock.ts";
+import type { Stamp } from "../../../kernel/time/hybrid-logical-clock.ts";
+import type { NodeParts } from "../../../node/assemble-node.ts";
+import { pingWitnesses } from "../../../node/connectivity/witnesses.ts";
+import { type Deferred, deferred } from "../../../runtime/waiting/waits.ts";
 import { FlushWindow, MAX_WINDOW_BYTES } from "../../../wire/flush-window.ts";
 import { MAX_FRAME_BYTES, OVERHEAD_BYTES, STATE, type Stream } from "../../../wire/frame.ts";
 import { framingBytes, OutgoingFrame } from "../../../wire/outgoing-frame.ts";

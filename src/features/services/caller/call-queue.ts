@@ -1,6 +1,6 @@
-import { type DueEntry, DueHeap } from "../../../kernel/due-heap.ts";
-import { LoadShedder } from "../../../runtime/load-shedder.ts";
-import type { CallDeadline } from "../../../runtime/missed-deadlines.ts";
+import { type DueEntry, DueHeap } from "../../../kernel/collections/due-heap.ts";
+import { LoadShedder } from "../../../runtime/overload/load-shedder.ts";
+import type { CallDeadline } from "../../../runtime/overload/missed-deadlines.ts";
 
 /** `dueAtMs` is the call's serial number, so that a call that an instance has refused returns to its old place. */
 export interface QueuedCall extends DueEntry, CallDeadline {}

@@ -2,7 +2,7 @@ import { once } from "node:events";
 import { get } from "node:http";
 import { expect, test } from "vitest";
 import { WebSocket } from "ws";
-import { ChannelsFixture, type ChannelsNode } from "../../../support/channels-fixture.ts";
+import { ChannelsFixture, type ChannelsNode } from "../../../support/channels/channels-fixture.ts";
 
 /** Each starts a connection attempt, and returns the function that gives it up. */
 function openWebSocket({ url }: ChannelsNode): () => void {

@@ -9,10 +9,10 @@ import { afterAll, beforeAll, expect, test } from "vitest";
 import { WebSocketServer } from "ws";
 import { createChannels } from "../../../../src/channels.ts";
 import type { ClusterNode } from "../../../../src/index.ts";
-import { ChannelsFixture } from "../../../support/channels-fixture.ts";
-import { RawPoller } from "../../../support/raw-poller.ts";
-import { RawSocket } from "../../../support/raw-socket.ts";
-import { connectByName } from "../../../support/rooms.ts";
+import { ChannelsFixture } from "../../../support/channels/channels-fixture.ts";
+import { RawPoller } from "../../../support/channels/raw-poller.ts";
+import { RawSocket } from "../../../support/channels/raw-socket.ts";
+import { connectByName } from "../../../support/channels/rooms.ts";
 
 /** Loaded with `require`, because it has no type declarations. */
 const express = createRequire(import.meta.url)("express");

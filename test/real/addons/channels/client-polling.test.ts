@@ -1,8 +1,8 @@
 import { expect, onTestFinished, test } from "vitest";
 import { WebSocket } from "ws";
 import { type ConnectOptions, connect } from "../../../../src/channels-client.ts";
-import { deferred } from "../../../../src/runtime/waits.ts";
-import { ChannelsFixture } from "../../../support/channels-fixture.ts";
+import { deferred } from "../../../../src/runtime/waiting/waits.ts";
+import { ChannelsFixture } from "../../../support/channels/channels-fixture.ts";
 import { eventually } from "../../../support/eventually.ts";
 
 /** Creates a client whose WebSockets fail until `unblock` is called. */

@@ -1,12 +1,12 @@
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
-import { ChannelsFixture, type ChannelsNode } from "../../../support/channels-fixture.ts";
-import { eventually } from "../../../support/eventually.ts";
+import { ChannelsFixture, type ChannelsNode } from "../../../support/channels/channels-fixture.ts";
 import {
   JoinedChannel,
   PhoenixClient,
   type PhoenixTransport,
   PresenceView,
-} from "../../../support/phoenix-client.ts";
+} from "../../../support/channels/phoenix-client.ts";
+import { eventually } from "../../../support/eventually.ts";
 
 const options = {
   // A short poll timeout, so that a client that stops polling is soon detected.

@@ -3,10 +3,10 @@ import { connect as connectTcp, type Socket } from "node:net";
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
 import { type ConnectRequest, createChannels, type User } from "../../../../src/channels.ts";
 import { createPubSub } from "../../../../src/index.ts";
-import { ChannelsFixture, connectionsOf } from "../../../support/channels-fixture.ts";
+import { ChannelsFixture, connectionsOf } from "../../../support/channels/channels-fixture.ts";
+import { RawSocket } from "../../../support/channels/raw-socket.ts";
+import { addRooms, addSlow, connectByName } from "../../../support/channels/rooms.ts";
 import { eventually } from "../../../support/eventually.ts";
-import { RawSocket } from "../../../support/raw-socket.ts";
-import { addRooms, addSlow, connectByName } from "../../../support/rooms.ts";
 
 let fixture: ChannelsFixture;
 

@@ -1,9 +1,9 @@
 import { afterEach, beforeEach, describe, expect, test, vi } from "vitest";
 import { z } from "zod";
 import { createPubSub } from "../../../../src/index.ts";
-import { ChannelsFixture } from "../../../support/channels-fixture.ts";
+import { ChannelsFixture } from "../../../support/channels/channels-fixture.ts";
+import { RawSocket } from "../../../support/channels/raw-socket.ts";
 import { eventually } from "../../../support/eventually.ts";
-import { RawSocket } from "../../../support/raw-socket.ts";
 
 const Line = z.object({ line: z.string() });
 let fixture: ChannelsFixture;

@@ -1,7 +1,7 @@
 import { readFileSync } from "node:fs";
 import { onTestFinished, test } from "vitest";
-import { freePort } from "../../../support/free-port.ts";
-import { Programs } from "../../../support/program.ts";
+import { Programs } from "../../../support/docs/sample-runner.ts";
+import { freePort } from "../../../support/network/free-port.ts";
 
 const PAGE = readFileSync("docs/channels.md", "utf8");
 

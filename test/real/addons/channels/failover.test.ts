@@ -2,11 +2,15 @@ import type { Duplex } from "node:stream";
 import { LongPoll } from "phoenix";
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
 import { z } from "zod";
-import { ChannelsFixture } from "../../../support/channels-fixture.ts";
+import { ChannelsFixture } from "../../../support/channels/channels-fixture.ts";
+import {
+  PhoenixClient,
+  type PhoenixTransport,
+  PresenceView,
+} from "../../../support/channels/phoenix-client.ts";
 import { eventually } from "../../../support/eventually.ts";
-import { NodeProcess } from "../../../support/node-process.ts";
-import { PhoenixClient, type PhoenixTransport, PresenceView } from "../../../support/phoenix-client.ts";
-import { TcpProxy } from "../../../support/tcp-proxy.ts";
+import { TcpProxy } from "../../../support/network/tcp-proxy.ts";
+import { NodeProcess } from "../../../support/processes/node-process.ts";
 
 let fixture: ChannelsFixture;
 
@@ -145,7 +149,7 @@ describe.each<PhoenixTransport>(["websocket", "longpoll"])("the phoenix client o
 
   test(`over ${transport}, the phoenix client rejoins after its node is killed, and presence converges`, async () => {
     const staying = await fixture.start({ limits: { pollMs: 1_500 } });
-    const script = new URL("../../../support/channels-server.ts", import.meta.url);
+    const script = new URL("../../../support/channels/channels-server.ts", import.meta.url);
     await using doomed = new NodeProcess("doomed", script, [String(fixture.busPort), "doomed"]);
     const { port } = await doomed.saw("serving");
     const proxy = await TcpProxy.start(Number(port));

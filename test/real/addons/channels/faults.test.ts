@@ -2,19 +2,19 @@ import { isDeepStrictEqual } from "node:util";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import type { Routing } from "../../../../src/index.ts";
 import { programOf } from "../../../programs/program.ts";
-import type { ServerReport } from "../../../support/channels-faults-app.ts";
+import type { ServerReport } from "../../../support/channels/channels-faults-app.ts";
 import {
   PhoenixRecordingClient,
   type RecordingClient,
   type Request,
   RollcallRecordingClient,
-} from "../../../support/channels-faults-clients.ts";
+} from "../../../support/channels/channels-faults-clients.ts";
 import { eventually } from "../../../support/eventually.ts";
-import { NatsServer } from "../../../support/nats-server.ts";
-import { OsProcess } from "../../../support/os-process.ts";
-import { RedisServer } from "../../../support/redis-server.ts";
+import { TcpProxy } from "../../../support/network/tcp-proxy.ts";
+import { OsProcess } from "../../../support/processes/os-process.ts";
 import { ROUTINGS } from "../../../support/routings.ts";
-import { TcpProxy } from "../../../support/tcp-proxy.ts";
+import { NatsServer } from "../../../support/servers/nats-server.ts";
+import { RedisServer } from "../../../support/servers/redis-server.ts";
 import { repeated } from "../../../unit/marathon.ts";
 
 interface Server {
@@ -45,7 +45,7 @@ function own<T extends AsyncDisposable>(resource: T): T {
 }
 
 async function startServer(): Promise<Server> {
-  const program = programOf(new URL("../../../support/channels-faults-server.ts", import.meta.url));
+  const program = programOf(new URL("../../../support/channels/channels-faults-server.ts", import.meta.url));
   const process = own(new OsProcess([program, nats.url, redis.url, routing]));
   await process.says(/^port \d+\n/m);
   return { process, port: Number(/^port (\d+)/m.exec(process.stdout)?.[1]) };

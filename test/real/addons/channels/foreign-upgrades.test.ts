@@ -3,12 +3,12 @@ import { connect as connectTcp, type Socket } from "node:net";
 import { connect as connectTls } from "node:tls";
 import { beforeAll, describe, expect, test } from "vitest";
 import { WebSocket } from "ws";
-import { makeCertificates } from "../../../support/certificates.ts";
+import { Programs } from "../../../support/docs/sample-runner.ts";
 import { eventually } from "../../../support/eventually.ts";
-import { freePort } from "../../../support/free-port.ts";
+import { freePort } from "../../../support/network/free-port.ts";
 import { describeWith } from "../../../support/optional.ts";
-import { OsProcess } from "../../../support/os-process.ts";
-import { Programs } from "../../../support/program.ts";
+import { OsProcess } from "../../../support/processes/os-process.ts";
+import { makeCertificates } from "../../../support/servers/certificates.ts";
 
 /** Starts each kind of server twice, with and without channels, and prints the ports. */
 const PROGRAM = `import { once } from "node:events";

@@ -2,10 +2,10 @@ import { once } from "node:events";
 import { get, type IncomingMessage, type OutgoingHttpHeaders } from "node:http";
 import { json } from "node:stream/consumers";
 import { afterAll, beforeAll, expect, test } from "vitest";
-import { ChannelsFixture, connectionsOf } from "../../../support/channels-fixture.ts";
+import { ChannelsFixture, connectionsOf } from "../../../support/channels/channels-fixture.ts";
+import { RawPoller } from "../../../support/channels/raw-poller.ts";
+import { RawSocket } from "../../../support/channels/raw-socket.ts";
 import { eventually } from "../../../support/eventually.ts";
-import { RawPoller } from "../../../support/raw-poller.ts";
-import { RawSocket } from "../../../support/raw-socket.ts";
 
 const HANDSHAKE = {
   connection: "upgrade",

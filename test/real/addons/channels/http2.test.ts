@@ -15,11 +15,11 @@ import { text } from "node:stream/consumers";
 import { afterAll, beforeAll, expect, onTestFinished, test } from "vitest";
 import { type ChannelsOptions, createChannels, type User } from "../../../../src/channels.ts";
 import type { ClusterNode } from "../../../../src/index.ts";
-import { makeCertificates } from "../../../support/certificates.ts";
-import { ChannelsFixture, loggerTo } from "../../../support/channels-fixture.ts";
+import { ChannelsFixture, loggerTo } from "../../../support/channels/channels-fixture.ts";
+import type { PollBody } from "../../../support/channels/raw-poller.ts";
+import { addRooms, connectByName } from "../../../support/channels/rooms.ts";
 import { eventually } from "../../../support/eventually.ts";
-import type { PollBody } from "../../../support/raw-poller.ts";
-import { addRooms, connectByName } from "../../../support/rooms.ts";
+import { makeCertificates } from "../../../support/servers/certificates.ts";
 
 const JOIN = '["1","1","room:1","phx_join",{}]';
 

@@ -1,8 +1,8 @@
 import { buildSync } from "esbuild";
 import { expect, test } from "vitest";
 import { z } from "zod";
-import { ChannelsFixture } from "../../../support/channels-fixture.ts";
-import { openBrowser } from "../../../support/chromium.ts";
+import { openBrowser } from "../../../support/browser/chromium.ts";
+import { ChannelsFixture } from "../../../support/channels/channels-fixture.ts";
 import { eventually } from "../../../support/eventually.ts";
 
 /** It adds its listener after the client's own. A headless tab is never hidden, so the page pretends. */

@@ -2,10 +2,10 @@ import { once } from "node:events";
 import { request } from "node:http";
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
 import type { ConnectRequest } from "../../../../src/channels.ts";
-import { ChannelsFixture, nextResponse } from "../../../support/channels-fixture.ts";
+import { ChannelsFixture, nextResponse } from "../../../support/channels/channels-fixture.ts";
+import { RawPoller } from "../../../support/channels/raw-poller.ts";
+import { addSlow } from "../../../support/channels/rooms.ts";
 import { eventually } from "../../../support/eventually.ts";
-import { RawPoller } from "../../../support/raw-poller.ts";
-import { addSlow } from "../../../support/rooms.ts";
 
 const OK = (response: unknown = {}) => ({ status: "ok", response });
 const ERROR = (reason: string) => ({ status: "error", response: { reason } });

@@ -3,11 +3,11 @@
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
-import { ChannelsFixture, type ChannelsNode } from "../../../support/channels-fixture.ts";
+import { ChannelsFixture, type ChannelsNode } from "../../../support/channels/channels-fixture.ts";
+import { RawPoller } from "../../../support/channels/raw-poller.ts";
+import { RawSocket } from "../../../support/channels/raw-socket.ts";
 import { eventually } from "../../../support/eventually.ts";
-import { RawPoller } from "../../../support/raw-poller.ts";
-import { RawSocket } from "../../../support/raw-socket.ts";
-import { firstResponse, placeFor, ServerProcess } from "../../../support/server-process.ts";
+import { firstResponse, placeFor, ServerProcess } from "../../../support/servers/server-process.ts";
 
 const [, RECIPE = ""] = /```nginx\n(.*?)```/s.exec(readFileSync("docs/channels.md", "utf8")) ?? [];
 

@@ -1,7 +1,7 @@
 import { once } from "node:events";
 import { expect, test } from "vitest";
 import { WebSocket } from "ws";
-import { ChannelsFixture } from "../../../support/channels-fixture.ts";
+import { ChannelsFixture } from "../../../support/channels/channels-fixture.ts";
 
 /** Sends numbered pings in one write. */
 async function sendPings(url: string, count: number): Promise<WebSocket> {

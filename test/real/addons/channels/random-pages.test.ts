@@ -1,8 +1,8 @@
 import { expect, onTestFinished, test } from "vitest";
 import { embeddedBus, memoryObjects, startNode } from "../../../../src/index.ts";
-import { Counter, RandomPage } from "../../../support/channels-random-page.ts";
+import { Counter, RandomPage } from "../../../support/channels/channels-random-page.ts";
 import { eventually } from "../../../support/eventually.ts";
-import { freePort } from "../../../support/free-port.ts";
+import { freePort } from "../../../support/network/free-port.ts";
 
 /** `CHANNEL_SEEDS=200` runs more seeds, and `CHANNEL_SEEDS=57-57` only one. */
 const [LAST = 0, FIRST = 1] = (process.env["CHANNEL_SEEDS"] ?? "20").split("-").map(Number).reverse();

@@ -7,12 +7,12 @@ import { z } from "zod";
 import { createChannels } from "../../../../src/channels.ts";
 import { connect } from "../../../../src/channels-client.ts";
 import { checked, defineObject, embeddedBus, startNode } from "../../../../src/index.ts";
-import { loggerTo } from "../../../support/channels-fixture.ts";
+import { loggerTo } from "../../../support/channels/channels-fixture.ts";
 import { eventually } from "../../../support/eventually.ts";
-import { freePort } from "../../../support/free-port.ts";
+import { freePort } from "../../../support/network/free-port.ts";
+import { TcpProxy } from "../../../support/network/tcp-proxy.ts";
 import { describeUnless } from "../../../support/optional.ts";
-import { buildRelease, whyNoRelease } from "../../../support/released-build.ts";
-import { TcpProxy } from "../../../support/tcp-proxy.ts";
+import { buildRelease, whyNoRelease } from "../../../support/package/released-build.ts";
 
 const current = { checked, connect, createChannels, defineObject, embeddedBus, startNode };
 type Version = typeof current;

@@ -1,9 +1,9 @@
 import { afterEach, beforeEach, expect, test } from "vitest";
-import { ChannelsFixture, type ChannelsNode } from "../../../support/channels-fixture.ts";
+import { ChannelsFixture, type ChannelsNode } from "../../../support/channels/channels-fixture.ts";
+import { RawPoller } from "../../../support/channels/raw-poller.ts";
+import { RawSocket } from "../../../support/channels/raw-socket.ts";
+import { addSlow } from "../../../support/channels/rooms.ts";
 import { eventually } from "../../../support/eventually.ts";
-import { RawPoller } from "../../../support/raw-poller.ts";
-import { RawSocket } from "../../../support/raw-socket.ts";
-import { addSlow } from "../../../support/rooms.ts";
 
 const REPLY = ["1", "2", "slow", "phx_reply", { status: "ok", response: {} }];
 const RESTART = { code: 1012, reason: "restart" };

@@ -2,9 +2,9 @@ import type { Server } from "node:http";
 import { connect as connectTcp, type Socket } from "node:net";
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
 import { z } from "zod";
-import { ChannelsFixture, connectionsOf, nextResponse } from "../../../support/channels-fixture.ts";
+import { ChannelsFixture, connectionsOf, nextResponse } from "../../../support/channels/channels-fixture.ts";
+import { RawPoller } from "../../../support/channels/raw-poller.ts";
 import { eventually } from "../../../support/eventually.ts";
-import { RawPoller } from "../../../support/raw-poller.ts";
 
 /** So long that a test which waits for this timeout fails. */
 const NEVER_MS = 600_000;

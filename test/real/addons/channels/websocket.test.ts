@@ -1,8 +1,8 @@
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, test } from "vitest";
 import { createPubSub } from "../../../../src/index.ts";
-import { ChannelsFixture, type ChannelsNode } from "../../../support/channels-fixture.ts";
+import { ChannelsFixture, type ChannelsNode } from "../../../support/channels/channels-fixture.ts";
+import { RawSocket } from "../../../support/channels/raw-socket.ts";
 import { eventually } from "../../../support/eventually.ts";
-import { RawSocket } from "../../../support/raw-socket.ts";
 
 const OK = (response: unknown = {}) => ({ status: "ok", response });
 const ERROR = (reason: string) => ({ status: "error", response: { reason } });

@@ -6,7 +6,10 @@ import { io as connect } from "socket.io-client";
 import { expect, test } from "vitest";
 import { WebSocket } from "ws";
 import { z } from "zod";
-import { answeredErrorsOf, describeUnanswered } from "../../../../src/addons/http/page/application-rows.js";
+import {
+  answeredErrorsOf,
+  describeUnanswered,
+} from "../../../../src/addons/http/page/model/application-rows.js";
 import { applicationView } from "../../../../src/addons/http/routes/application.ts";
 import { createChannels } from "../../../../src/channels.ts";
 import { connect as connectChannels } from "../../../../src/channels-client.ts";
@@ -21,9 +24,9 @@ import {
 } from "../../../../src/index.ts";
 import { createAdapter, createEmitter } from "../../../../src/socket-io.ts";
 import { eventually } from "../../../support/eventually.ts";
-import { freePort } from "../../../support/free-port.ts";
-import { startNatsCluster } from "../../../support/nats-server.ts";
-import { ServiceFixture } from "../../../support/service-fixture.ts";
+import { ServiceFixture } from "../../../support/http/service-fixture.ts";
+import { freePort } from "../../../support/network/free-port.ts";
+import { startNatsCluster } from "../../../support/servers/nats-server.ts";
 
 const tokens = (["write", "admin"] as const).map((scope) => ({ scope, token: `${scope}-token-of-the-test` }));
 

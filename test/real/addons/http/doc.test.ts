@@ -5,12 +5,12 @@ import { readFileSync } from "node:fs";
 import { promisify } from "node:util";
 import { expect, test } from "vitest";
 import { DEFAULT_LIMITS } from "../../../../src/addons/http/limits.ts";
-import { defaultsIn } from "../../../support/documented-defaults.ts";
+import { defaultsIn } from "../../../support/docs/documented-defaults.ts";
+import { Programs } from "../../../support/docs/sample-runner.ts";
 import { eventually } from "../../../support/eventually.ts";
-import { freePort } from "../../../support/free-port.ts";
-import { HttpClient } from "../../../support/http-client.ts";
-import { Programs } from "../../../support/program.ts";
-import { ServiceProcess } from "../../../support/service-process.ts";
+import { HttpClient } from "../../../support/http/http-client.ts";
+import { ServiceProcess } from "../../../support/http/service-process.ts";
+import { freePort } from "../../../support/network/free-port.ts";
 
 const PAGE = readFileSync("docs/http.md", "utf8");
 const run = promisify(execFile);

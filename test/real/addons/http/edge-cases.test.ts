@@ -3,9 +3,9 @@ import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { startService } from "../../../../src/http.ts";
 import { natsBus, startNode } from "../../../../src/index.ts";
 import { eventually } from "../../../support/eventually.ts";
-import { HttpClient } from "../../../support/http-client.ts";
-import { type Served, ServiceFixture } from "../../../support/service-fixture.ts";
-import { SocketClient } from "../../../support/socket-client.ts";
+import { HttpClient } from "../../../support/http/http-client.ts";
+import { type Served, ServiceFixture } from "../../../support/http/service-fixture.ts";
+import { SocketClient } from "../../../support/http/socket-client.ts";
 
 /** Long enough that a session does not expire between two requests on a busy machine. */
 const TTL_MS = 5_000;

@@ -2,8 +2,8 @@ import { connect, type Socket } from "node:net";
 import fc from "fast-check";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { eventually } from "../../../support/eventually.ts";
-import { type Served, ServiceFixture } from "../../../support/service-fixture.ts";
-import { SocketClient } from "../../../support/socket-client.ts";
+import { type Served, ServiceFixture } from "../../../support/http/service-fixture.ts";
+import { SocketClient } from "../../../support/http/socket-client.ts";
 
 /** Set the variable `FUZZ_REQUESTS` for a longer run. */
 const REQUESTS = Number(process.env["FUZZ_REQUESTS"] ?? 1_200);

@@ -1,9 +1,9 @@
 import { describe, expect, test } from "vitest";
 import { redisLeases } from "../../../../src/redis.ts";
 import { eventually } from "../../../support/eventually.ts";
-import type { HttpClient } from "../../../support/http-client.ts";
-import { RedisServer } from "../../../support/redis-server.ts";
-import { ServiceFixture } from "../../../support/service-fixture.ts";
+import type { HttpClient } from "../../../support/http/http-client.ts";
+import { ServiceFixture } from "../../../support/http/service-fixture.ts";
+import { RedisServer } from "../../../support/servers/redis-server.ts";
 
 async function expectReadiness(
   client: HttpClient,

@@ -3,8 +3,8 @@ import { createChannels } from "../../../../src/channels.ts";
 import { parseTokens } from "../../../../src/http.ts";
 import { createPresence, createPubSub, defineObject } from "../../../../src/index.ts";
 import { eventually } from "../../../support/eventually.ts";
-import { HttpClient } from "../../../support/http-client.ts";
-import { ServiceFixture } from "../../../support/service-fixture.ts";
+import { HttpClient } from "../../../support/http/http-client.ts";
+import { ServiceFixture } from "../../../support/http/service-fixture.ts";
 
 const ROLES = ["read", "write", "admin"];
 const tokens = parseTokens(ROLES.map((role) => `${role}=${role.repeat(4)}`).join());

@@ -15,9 +15,9 @@ import {
 import { createBridge } from "../../../../src/nats.ts";
 import { createAdapter, createEmitter } from "../../../../src/socket-io.ts";
 import { eventually } from "../../../support/eventually.ts";
-import { NatsServer } from "../../../support/nats-server.ts";
-import { type Served, ServiceFixture } from "../../../support/service-fixture.ts";
-import { SocketClient } from "../../../support/socket-client.ts";
+import { type Served, ServiceFixture } from "../../../support/http/service-fixture.ts";
+import { SocketClient } from "../../../support/http/socket-client.ts";
+import { NatsServer } from "../../../support/servers/nats-server.ts";
 
 const Counter = defineObject("counter", { state: () => ({}), calls: { pid: (self) => self.pid } });
 const FORBIDDEN = { status: 403, body: { code: "FORBIDDEN" } };

@@ -1,7 +1,7 @@
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { defineObject } from "../../../../src/index.ts";
-import type { Answer } from "../../../support/http-client.ts";
-import { type Served, ServiceFixture } from "../../../support/service-fixture.ts";
+import type { Answer } from "../../../support/http/http-client.ts";
+import { type Served, ServiceFixture } from "../../../support/http/service-fixture.ts";
 
 let fixture: ServiceFixture;
 let served: Served;

@@ -2,10 +2,18 @@ import type { Browser, Page } from "playwright-core";
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, test } from "vitest";
 import { startService } from "../../../../src/http.ts";
 import { type ClusterNode, embeddedBus, startNode } from "../../../../src/index.ts";
-import { openBrowser } from "../../../support/chromium.ts";
-import { freePort } from "../../../support/free-port.ts";
-import { DESKTOP, giveToken, PHONE, says, textOf, type Visit, visit } from "../../../support/page-visit.ts";
-import { TcpProxy } from "../../../support/tcp-proxy.ts";
+import { openBrowser } from "../../../support/browser/chromium.ts";
+import {
+  DESKTOP,
+  giveToken,
+  PHONE,
+  says,
+  textOf,
+  type Visit,
+  visit,
+} from "../../../support/browser/page-visit.ts";
+import { freePort } from "../../../support/network/free-port.ts";
+import { TcpProxy } from "../../../support/network/tcp-proxy.ts";
 
 const MANY = 100_000;
 const READ = "read-token-of-the-test";

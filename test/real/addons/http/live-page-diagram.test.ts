@@ -1,10 +1,10 @@
 import type { Browser } from "playwright-core";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { defineObject } from "../../../../src/index.ts";
-import { openBrowser } from "../../../support/chromium.ts";
+import { openBrowser } from "../../../support/browser/chromium.ts";
+import { says, type Visit, visit } from "../../../support/browser/page-visit.ts";
 import { eventually } from "../../../support/eventually.ts";
-import { says, type Visit, visit } from "../../../support/page-visit.ts";
-import { ServiceFixture } from "../../../support/service-fixture.ts";
+import { ServiceFixture } from "../../../support/http/service-fixture.ts";
 
 const WIDTHS = [420, 800, 1_400];
 /** Node names of the maximum display width. */

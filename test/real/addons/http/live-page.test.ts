@@ -13,12 +13,20 @@ import {
   startNode,
 } from "../../../../src/index.ts";
 import { memoryLeases } from "../../../../src/testing.ts";
-import { openBrowser } from "../../../support/chromium.ts";
+import { openBrowser } from "../../../support/browser/chromium.ts";
+import {
+  DESKTOP,
+  giveToken,
+  PHONE,
+  says,
+  textOf,
+  type Visit,
+  visit,
+} from "../../../support/browser/page-visit.ts";
 import { rollcallInProcess } from "../../../support/cli/in-process.ts";
 import { eventually } from "../../../support/eventually.ts";
-import { freePort } from "../../../support/free-port.ts";
-import { HTML_NAME, LivePageFixture } from "../../../support/live-page-fixture.ts";
-import { DESKTOP, giveToken, PHONE, says, textOf, type Visit, visit } from "../../../support/page-visit.ts";
+import { HTML_NAME, LivePageFixture } from "../../../support/http/live-page-fixture.ts";
+import { freePort } from "../../../support/network/free-port.ts";
 
 let browser: Browser;
 

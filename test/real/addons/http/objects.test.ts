@@ -2,8 +2,8 @@ import { afterAll, beforeAll, expect, test } from "vitest";
 import { z } from "zod";
 import { checked, defineObject, type Key } from "../../../../src/index.ts";
 import { eventually } from "../../../support/eventually.ts";
-import { type Served, ServiceFixture } from "../../../support/service-fixture.ts";
-import { SocketClient } from "../../../support/socket-client.ts";
+import { type Served, ServiceFixture } from "../../../support/http/service-fixture.ts";
+import { SocketClient } from "../../../support/http/socket-client.ts";
 
 const List = defineObject("list", {
   state: (key: Key) => {

@@ -1,7 +1,7 @@
 import { Validator } from "@seriousme/openapi-schema-validator";
 import { expect, test } from "vitest";
 import { ownerOfSession } from "../../../../src/addons/http/sessions/session-id.ts";
-import { ServiceFixture } from "../../../support/service-fixture.ts";
+import { ServiceFixture } from "../../../support/http/service-fixture.ts";
 
 interface Operation {
   readonly operationId?: string;

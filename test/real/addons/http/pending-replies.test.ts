@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import type { Pid } from "../../../../src/index.ts";
-import { ServiceFixture } from "../../../support/service-fixture.ts";
+import { ServiceFixture } from "../../../support/http/service-fixture.ts";
 
 test("a call to an HTTP client is refused when that client has too many unanswered calls", async () => {
   await using fixture = await ServiceFixture.start();

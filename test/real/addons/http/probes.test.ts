@@ -4,9 +4,9 @@ import { type ProbeOptions, type ServiceOptions, startProbes, startService } fro
 import { natsBus, startNode } from "../../../../src/index.ts";
 import { rollcallInProcess } from "../../../support/cli/in-process.ts";
 import { eventually } from "../../../support/eventually.ts";
-import { freePort } from "../../../support/free-port.ts";
-import { NatsServer } from "../../../support/nats-server.ts";
-import { ServiceProcess } from "../../../support/service-process.ts";
+import { ServiceProcess } from "../../../support/http/service-process.ts";
+import { freePort } from "../../../support/network/free-port.ts";
+import { NatsServer } from "../../../support/servers/nats-server.ts";
 
 const TOKEN = "a-token-of-many-characters";
 /** Only sent as headers: the requests go to loopback. */

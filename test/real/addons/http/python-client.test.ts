@@ -3,9 +3,9 @@
 import { type ChildProcess, spawn } from "node:child_process";
 import { afterEach, expect, test } from "vitest";
 import { eventually } from "../../../support/eventually.ts";
-import { killOnExit } from "../../../support/kill-on-exit.ts";
-import { type Served, ServiceFixture } from "../../../support/service-fixture.ts";
-import { TcpProxy } from "../../../support/tcp-proxy.ts";
+import { type Served, ServiceFixture } from "../../../support/http/service-fixture.ts";
+import { TcpProxy } from "../../../support/network/tcp-proxy.ts";
+import { killOnExit } from "../../../support/processes/kill-on-exit.ts";
 
 const running = new Set<ChildProcess>();
 

@@ -1,8 +1,8 @@
 import { expect, test } from "vitest";
 import { pause } from "../../../support/eventually.ts";
-import { HttpClient } from "../../../support/http-client.ts";
-import { NatsServer } from "../../../support/nats-server.ts";
-import { ServiceProcess } from "../../../support/service-process.ts";
+import { HttpClient } from "../../../support/http/http-client.ts";
+import { ServiceProcess } from "../../../support/http/service-process.ts";
+import { NatsServer } from "../../../support/servers/nats-server.ts";
 
 /** Set the variable `RESTARTS` for a longer run. */
 const RESTARTS = Number(process.env["RESTARTS"] ?? 3);

@@ -1,12 +1,12 @@
 import { spawnSync } from "node:child_process";
 import { afterAll, beforeAll, expect, test } from "vitest";
-import { describeService } from "../../../../src/addons/http/page/application-rows.js";
+import { describeService } from "../../../../src/addons/http/page/model/application-rows.js";
 import { defineError, defineObject, defineService } from "../../../../src/index.ts";
 import { eventually } from "../../../support/eventually.ts";
-import { HttpClient } from "../../../support/http-client.ts";
+import { HttpClient } from "../../../support/http/http-client.ts";
+import { type Served, ServiceFixture } from "../../../support/http/service-fixture.ts";
+import { SocketClient } from "../../../support/http/socket-client.ts";
 import { describeWith } from "../../../support/optional.ts";
-import { type Served, ServiceFixture } from "../../../support/service-fixture.ts";
-import { SocketClient } from "../../../support/socket-client.ts";
 
 const orders: string[] = [];
 const waiting: AbortSignal[] = [];

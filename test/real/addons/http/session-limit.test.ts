@@ -1,5 +1,5 @@
 import { expect, test, vi } from "vitest";
-import { ServiceFixture } from "../../../support/service-fixture.ts";
+import { ServiceFixture } from "../../../support/http/service-fixture.ts";
 
 test("the HTTP server checks a session's quota without listing all its registrations on every request", async () => {
   const holdings = 100;

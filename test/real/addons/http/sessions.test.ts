@@ -1,9 +1,9 @@
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { eventually } from "../../../support/eventually.ts";
-import { HttpClient, HttpSession } from "../../../support/http-client.ts";
-import { NatsServer } from "../../../support/nats-server.ts";
-import { RedisServer } from "../../../support/redis-server.ts";
-import { ServiceProcess } from "../../../support/service-process.ts";
+import { HttpClient, HttpSession } from "../../../support/http/http-client.ts";
+import { ServiceProcess } from "../../../support/http/service-process.ts";
+import { NatsServer } from "../../../support/servers/nats-server.ts";
+import { RedisServer } from "../../../support/servers/redis-server.ts";
 
 /** Long enough that a session does not expire between two requests on a busy machine. */
 const TTL_MS = 5_000;

@@ -3,9 +3,9 @@ import { afterAll, beforeAll, describe, expect, test, vi } from "vitest";
 import { startService } from "../../../../src/http.ts";
 import { type Bus, natsBus, type Pid, startNode, TimeoutError } from "../../../../src/index.ts";
 import { eventually } from "../../../support/eventually.ts";
-import { HttpClient, HttpSession } from "../../../support/http-client.ts";
-import { type Served, ServiceFixture } from "../../../support/service-fixture.ts";
-import { SocketClient } from "../../../support/socket-client.ts";
+import { HttpClient, HttpSession } from "../../../support/http/http-client.ts";
+import { type Served, ServiceFixture } from "../../../support/http/service-fixture.ts";
+import { SocketClient } from "../../../support/http/socket-client.ts";
 
 /* These tests send a session's requests to any server, as a load balancer or the workers of `node:cluster` would. */
 

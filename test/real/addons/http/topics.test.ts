@@ -3,8 +3,8 @@ import { z } from "zod";
 import { createChannels } from "../../../../src/channels.ts";
 import { createPubSub, natsBus, type PubSub } from "../../../../src/index.ts";
 import { eventually } from "../../../support/eventually.ts";
-import { NatsServer } from "../../../support/nats-server.ts";
-import { type Served, ServiceFixture } from "../../../support/service-fixture.ts";
+import { type Served, ServiceFixture } from "../../../support/http/service-fixture.ts";
+import { NatsServer } from "../../../support/servers/nats-server.ts";
 
 let fixture: ServiceFixture;
 let gateway: Served;

@@ -1,11 +1,11 @@
 import { type ClientRequest, get } from "node:http";
 import { describe, expect, test } from "vitest";
 import { eventually } from "../../../support/eventually.ts";
-import { HttpClient, type SseEvent, SseText } from "../../../support/http-client.ts";
-import { NatsServer } from "../../../support/nats-server.ts";
-import { ServiceFixture } from "../../../support/service-fixture.ts";
-import { ServiceProcess } from "../../../support/service-process.ts";
-import { SocketClient } from "../../../support/socket-client.ts";
+import { HttpClient, type SseEvent, SseText } from "../../../support/http/http-client.ts";
+import { ServiceFixture } from "../../../support/http/service-fixture.ts";
+import { ServiceProcess } from "../../../support/http/service-process.ts";
+import { SocketClient } from "../../../support/http/socket-client.ts";
+import { NatsServer } from "../../../support/servers/nats-server.ts";
 
 const SESSIONS = 200;
 /** Every watcher reads every change, so the total cost grows only with their number. */

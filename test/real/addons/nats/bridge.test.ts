@@ -16,9 +16,9 @@ import {
 import { type BridgeLimits, createBridge } from "../../../../src/nats.ts";
 import { openTelemetry } from "../../../../src/otel.ts";
 import { eventually } from "../../../support/eventually.ts";
-import { NatsServer } from "../../../support/nats-server.ts";
+import { TcpProxy } from "../../../support/network/tcp-proxy.ts";
 import { RecordedSpans } from "../../../support/recorded-spans.ts";
-import { TcpProxy } from "../../../support/tcp-proxy.ts";
+import { NatsServer } from "../../../support/servers/nats-server.ts";
 
 const CONFIG = `max_payload: 65536
 no_auth_user: node

@@ -4,10 +4,10 @@ import { basename, resolve } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { DEBIAN_GOPATH } from "../../../../scripts/test-needs.ts";
 import { createPubSub, natsBus, startNode } from "../../../../src/index.ts";
+import { Programs } from "../../../support/docs/sample-runner.ts";
 import { eventually } from "../../../support/eventually.ts";
-import { NatsServer } from "../../../support/nats-server.ts";
-import { OsProcess } from "../../../support/os-process.ts";
-import { Programs } from "../../../support/program.ts";
+import { OsProcess } from "../../../support/processes/os-process.ts";
+import { NatsServer } from "../../../support/servers/nats-server.ts";
 
 const NODE = `
 import { setTimeout as sleep } from "node:timers/promises";

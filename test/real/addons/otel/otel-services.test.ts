@@ -9,7 +9,7 @@ import {
   serviceNamed,
 } from "../../../../src/index.ts";
 import { openTelemetry } from "../../../../src/otel.ts";
-import { Shells } from "../../../support/shells.ts";
+import { Shells } from "../../../support/clusters/shells.ts";
 import { exporter, own, paths, pointsOf, useSdk } from "./sdk.ts";
 
 useSdk();

@@ -6,10 +6,10 @@ import { ReplicatedWrites } from "../../../../src/drivers/redis/objects/replicat
 import { defineObject, memoryObjects, type ObjectStore } from "../../../../src/index.ts";
 import { openTelemetry } from "../../../../src/otel.ts";
 import { postgresObjects } from "../../../../src/postgres.ts";
+import { Shells } from "../../../support/clusters/shells.ts";
 import { eventually } from "../../../support/eventually.ts";
-import { PostgresServer } from "../../../support/postgres-server.ts";
 import { RecordedSpans } from "../../../support/recorded-spans.ts";
-import { Shells } from "../../../support/shells.ts";
+import { PostgresServer } from "../../../support/servers/postgres-server.ts";
 
 const Cart = defineObject("cart", {
   state: () => ({ items: 0 }),

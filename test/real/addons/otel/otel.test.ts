@@ -12,8 +12,8 @@ import { SeededRandom } from "../../../../src/kernel/random.ts";
 import { DEFAULT_LEASE_SETTINGS } from "../../../../src/lease/settings.ts";
 import { openTelemetry } from "../../../../src/otel.ts";
 import { CuttableLeases } from "../../../../src/testing/memory-leases.ts";
-import { ServiceFixture } from "../../../support/service-fixture.ts";
-import { Shells } from "../../../support/shells.ts";
+import { Shells } from "../../../support/clusters/shells.ts";
+import { ServiceFixture } from "../../../support/http/service-fixture.ts";
 import { exporter, own, paths, pointsOf, useSdk } from "./sdk.ts";
 
 useSdk();

@@ -2,7 +2,7 @@ import { describe, expect, test, vi } from "vitest";
 import { InvalidArgumentError } from "../../../../src/index.ts";
 import { adapterOf, createAdapter, createEmitter } from "../../../../src/socket-io.ts";
 import { eventually } from "../../../support/eventually.ts";
-import { NatsServer } from "../../../support/nats-server.ts";
+import { NatsServer } from "../../../support/servers/nats-server.ts";
 import { fixturePerTest, next, range, receivedFrom, roundTrip } from "./fixture.ts";
 
 const fixture = fixturePerTest();

@@ -5,7 +5,7 @@ import { Server } from "socket.io";
 import { Adapter } from "socket.io-adapter";
 import { expect, test } from "vitest";
 import { SeededRandom } from "../../../../src/kernel/random.ts";
-import { RandomPicker } from "../../../../tools/sim/random-picker.ts";
+import { RandomPicker } from "../../../../tools/sim/plans/random-picker.ts";
 import {
   CLIENTS,
   Difference,

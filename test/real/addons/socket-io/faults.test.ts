@@ -3,8 +3,8 @@ import { LimitExceededError } from "../../../../src/index.ts";
 import { adapterOf } from "../../../../src/socket-io.ts";
 import { programOf } from "../../../programs/program.ts";
 import { eventually, WAIT_TIMEOUT_MS } from "../../../support/eventually.ts";
-import { NatsServer } from "../../../support/nats-server.ts";
-import { OsProcess } from "../../../support/os-process.ts";
+import { OsProcess } from "../../../support/processes/os-process.ts";
+import { NatsServer } from "../../../support/servers/nats-server.ts";
 import {
   fixturePerTest,
   range,

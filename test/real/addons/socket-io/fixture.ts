@@ -13,9 +13,9 @@ import {
   type Emitter,
 } from "../../../../src/socket-io.ts";
 import { eventually, WAIT_TIMEOUT_MS } from "../../../support/eventually.ts";
-import { NatsServer } from "../../../support/nats-server.ts";
+import { TcpProxy } from "../../../support/network/tcp-proxy.ts";
 import { perTest } from "../../../support/per-test.ts";
-import { TcpProxy } from "../../../support/tcp-proxy.ts";
+import { NatsServer } from "../../../support/servers/nats-server.ts";
 
 /** Long timeouts, so that no node is declared down on a busy machine. */
 const LONG_TIMEOUTS = {

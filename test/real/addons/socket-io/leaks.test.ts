@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { adapterOf } from "../../../../src/socket-io.ts";
 import { eventually } from "../../../support/eventually.ts";
-import { collectGarbage } from "../../../support/heap.ts";
+import { collectGarbage } from "../../../support/memory/heap.ts";
 import { fixturePerTest, next, range, roundTrip } from "./fixture.ts";
 
 const fixture = fixturePerTest();

@@ -7,7 +7,7 @@ import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { InvalidArgumentError } from "../../../../src/index.ts";
 import { adapterOf, createAdapter } from "../../../../src/socket-io.ts";
 import { eventually, WAIT_TIMEOUT_MS } from "../../../support/eventually.ts";
-import { RedisServer } from "../../../support/redis-server.ts";
+import { RedisServer } from "../../../support/servers/redis-server.ts";
 import { type ConnectedClient, fixturePerTest, next, type TestServer } from "./fixture.ts";
 
 const fixture = fixturePerTest();

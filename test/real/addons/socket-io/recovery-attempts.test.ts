@@ -2,8 +2,8 @@ import { once } from "node:events";
 import type { Socket } from "socket.io";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { eventually, pause, WAIT_TIMEOUT_MS } from "../../../support/eventually.ts";
-import { NatsServer } from "../../../support/nats-server.ts";
-import { TcpProxy } from "../../../support/tcp-proxy.ts";
+import { TcpProxy } from "../../../support/network/tcp-proxy.ts";
+import { NatsServer } from "../../../support/servers/nats-server.ts";
 import {
   adapterIn,
   type Client,

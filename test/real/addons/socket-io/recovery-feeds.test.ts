@@ -1,6 +1,6 @@
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { eventually } from "../../../support/eventually.ts";
-import { NatsServer } from "../../../support/nats-server.ts";
+import { NatsServer } from "../../../support/servers/nats-server.ts";
 import { adapterIn, type Client, type Host, RecoveryFixture } from "./recovery-fixture.ts";
 
 const SHARED = { adapter: { sharedFeeds: ["note"] } };

@@ -1,6 +1,6 @@
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { eventually, WAIT_TIMEOUT_MS } from "../../../support/eventually.ts";
-import { NatsServer } from "../../../support/nats-server.ts";
+import { NatsServer } from "../../../support/servers/nats-server.ts";
 import { dropAndWait, type Host, RecoveryFixture, welcome } from "./recovery-fixture.ts";
 
 let nats: NatsServer;

@@ -1,8 +1,8 @@
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { adapterOf } from "../../../../src/socket-io.ts";
 import { eventually, pause, WAIT_TIMEOUT_MS } from "../../../support/eventually.ts";
-import { NatsServer } from "../../../support/nats-server.ts";
-import { TcpProxy } from "../../../support/tcp-proxy.ts";
+import { TcpProxy } from "../../../support/network/tcp-proxy.ts";
+import { NatsServer } from "../../../support/servers/nats-server.ts";
 import { dropAndWait, flushed, type Host, RecoveryFixture, socketOf } from "./recovery-fixture.ts";
 
 let nats: NatsServer;

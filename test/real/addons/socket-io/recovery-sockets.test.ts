@@ -1,8 +1,8 @@
 import { once } from "node:events";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { eventually } from "../../../support/eventually.ts";
-import { NatsServer } from "../../../support/nats-server.ts";
-import { TcpProxy } from "../../../support/tcp-proxy.ts";
+import { TcpProxy } from "../../../support/network/tcp-proxy.ts";
+import { NatsServer } from "../../../support/servers/nats-server.ts";
 import { adapterIn, Client, dropAndWait, RecoveryFixture, socketOf } from "./recovery-fixture.ts";
 
 let nats: NatsServer;

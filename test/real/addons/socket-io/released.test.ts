@@ -1,10 +1,10 @@
 import { afterAll, beforeAll, expect, test } from "vitest";
 import type { createEmitter } from "../../../../src/socket-io.ts";
 import { eventually } from "../../../support/eventually.ts";
-import { NatsServer } from "../../../support/nats-server.ts";
+import { TcpProxy } from "../../../support/network/tcp-proxy.ts";
 import { describeUnless } from "../../../support/optional.ts";
-import { buildRelease, whyNoRelease } from "../../../support/released-build.ts";
-import { TcpProxy } from "../../../support/tcp-proxy.ts";
+import { buildRelease, whyNoRelease } from "../../../support/package/released-build.ts";
+import { NatsServer } from "../../../support/servers/nats-server.ts";
 import { adapterIn, RecoveryFixture, socketOf } from "./recovery-fixture.ts";
 
 describeUnless(whyNoRelease(), "Socket.IO servers of release 0.2.0 and of this version", () => {

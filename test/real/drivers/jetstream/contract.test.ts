@@ -2,8 +2,8 @@ import { afterAll, beforeAll } from "vitest";
 import { type JetstreamLeasesOptions, jetstreamLeases } from "../../../../src/jetstream.ts";
 import { describeLeases, type LeaseHarness } from "../../../contract/lease.contract.ts";
 import { pause } from "../../../support/eventually.ts";
-import { NatsServer } from "../../../support/nats-server.ts";
-import { TcpProxy } from "../../../support/tcp-proxy.ts";
+import { TcpProxy } from "../../../support/network/tcp-proxy.ts";
+import { NatsServer } from "../../../support/servers/nats-server.ts";
 
 /** Short, because these tests use real time, but long enough for a busy machine to act within half a TTL. */
 const TTL_MS = 2_000;

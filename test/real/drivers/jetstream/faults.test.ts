@@ -7,11 +7,11 @@ import { type JetstreamLeasesOptions, jetstreamLeases } from "../../../../src/je
 import { makeSessionId } from "../../../../src/lease/requests.ts";
 import { SessionClient } from "../../../contract/lease/session-client.ts";
 import { eventually, pause } from "../../../support/eventually.ts";
-import { LeasePeer } from "../../../support/lease-peer.ts";
-import { type NatsCluster, NatsServer, startNatsCluster } from "../../../support/nats-server.ts";
+import { TcpProxy } from "../../../support/network/tcp-proxy.ts";
 import { ownedPerTest } from "../../../support/per-test.ts";
-import { QuorumNode } from "../../../support/quorum-node.ts";
-import { TcpProxy } from "../../../support/tcp-proxy.ts";
+import { type NatsCluster, NatsServer, startNatsCluster } from "../../../support/servers/nats-server.ts";
+import { LeasePeer } from "../../../support/strict/lease-peer.ts";
+import { QuorumNode } from "../../../support/strict/quorum-node.ts";
 
 /** The TTL of the contended name. Tests have to wait this long for each expiry. */
 const TTL_MS = 4_000;
@@ -166,7 +166,7 @@ async function withClient<T>(url: string, use: (client: NatsConnection) => Promi
   }
 }
 
-// `test/real/strict-storm-jetstream.test.ts` checks mutual exclusion while leaders and other servers are killed and
+// `test/real/strict/strict-storm-jetstream.test.ts` checks mutual exclusion while leaders and other servers are killed and
 // paused.
 test.concurrent("leases are granted while a JetStream follower is paused, and after it resumes", async () => {
   const cluster = await threeServers();

@@ -1,8 +1,8 @@
 import { expect, test } from "vitest";
 import { jetstreamLeases } from "../../../../src/jetstream.ts";
-import { LeasePeer } from "../../../support/lease-peer.ts";
-import { NatsServer } from "../../../support/nats-server.ts";
-import { withSilentDnsServer } from "../../../support/silent-dns-server.ts";
+import { NatsServer } from "../../../support/servers/nats-server.ts";
+import { withSilentDnsServer } from "../../../support/servers/silent-dns-server.ts";
+import { LeasePeer } from "../../../support/strict/lease-peer.ts";
 
 test("JetStream lease server names resolve through the system resolver, even if DNS is silent", async () => {
   const server = await NatsServer.start({ jetstream: true });

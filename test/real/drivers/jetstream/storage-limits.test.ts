@@ -4,9 +4,9 @@ import { type JetstreamLeasesOptions, jetstreamLeases } from "../../../../src/je
 import type { LeaseReply } from "../../../../src/lease/requests.ts";
 import { SessionClient } from "../../../contract/lease/session-client.ts";
 import { eventually } from "../../../support/eventually.ts";
-import { LeasePeer } from "../../../support/lease-peer.ts";
-import { NatsServer, startNatsCluster } from "../../../support/nats-server.ts";
 import { ownedPerTest } from "../../../support/per-test.ts";
+import { NatsServer, startNatsCluster } from "../../../support/servers/nats-server.ts";
+import { LeasePeer } from "../../../support/strict/lease-peer.ts";
 
 const STREAM = "rollcall-lease-default";
 /** Longer than any test takes. */

@@ -5,7 +5,7 @@ import { type PostgresPool, postgresObjects } from "../../../../src/postgres.ts"
 import { idOf, read, recordOf, take } from "../../../contract/objects-store/fixture.ts";
 import { describeObjectStore, type ObjectStoreHarness } from "../../../contract/objects-store.contract.ts";
 import { eventually } from "../../../support/eventually.ts";
-import { PostgresServer } from "../../../support/postgres-server.ts";
+import { PostgresServer } from "../../../support/servers/postgres-server.ts";
 import { describePostgresFaults } from "./faults.ts";
 
 let server: PostgresServer;

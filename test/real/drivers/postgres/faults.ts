@@ -1,12 +1,12 @@
 import { Client, type Pool, type PoolClient, type PoolConfig } from "pg";
 import { expect, onTestFinished, test, vi } from "vitest";
 import { withDeadline } from "../../../../src/features/objects/stores/request.ts";
-import { realClock } from "../../../../src/kernel/real-clock.ts";
+import { realClock } from "../../../../src/kernel/time/real-clock.ts";
 import { type PostgresPool, postgresObjects } from "../../../../src/postgres.ts";
 import { idOf, read, recordOf, saveWithin, take } from "../../../contract/objects-store/fixture.ts";
 import { eventually } from "../../../support/eventually.ts";
-import type { PostgresServer } from "../../../support/postgres-server.ts";
-import { TcpProxy } from "../../../support/tcp-proxy.ts";
+import { TcpProxy } from "../../../support/network/tcp-proxy.ts";
+import type { PostgresServer } from "../../../support/servers/postgres-server.ts";
 
 const [A, B] = [idOf("a"), idOf("b")];
 const TIMED_OUT = /did not answer within|Query read timeout/;

@@ -2,9 +2,9 @@ import { afterAll, beforeAll, expect, vi } from "vitest";
 import { redisLeases } from "../../../../src/redis.ts";
 import { describeLeases, type LeaseHarness } from "../../../contract/lease.contract.ts";
 import { eventually, pause } from "../../../support/eventually.ts";
-import { freePort } from "../../../support/free-port.ts";
-import { RedisServer } from "../../../support/redis-server.ts";
-import { TcpProxy } from "../../../support/tcp-proxy.ts";
+import { freePort } from "../../../support/network/free-port.ts";
+import { TcpProxy } from "../../../support/network/tcp-proxy.ts";
+import { RedisServer } from "../../../support/servers/redis-server.ts";
 
 /** Short, because these tests use real time, but long enough for a busy machine to act within half a TTL. */
 const TTL_MS = 2_000;

@@ -2,7 +2,7 @@ import { expect, test } from "vitest";
 import { ITEMS_PER_REQUEST } from "../../../../src/lease/limits.ts";
 import { redisLeases } from "../../../../src/redis.ts";
 import { VALUE } from "../../../contract/lease/session-client.ts";
-import type { RedisServer } from "../../../support/redis-server.ts";
+import type { RedisServer } from "../../../support/servers/redis-server.ts";
 import { RedisFixture } from "./leases-fixture.ts";
 
 const MANY = 10_000;

@@ -3,9 +3,9 @@ import { afterAll, beforeAll, expect, test } from "vitest";
 import { MemoryLeaseServer } from "../../../../src/lease/memory/server.ts";
 import { type LeaseRequest, makeSessionId } from "../../../../src/lease/requests.ts";
 import { redisLeases } from "../../../../src/redis.ts";
-import { LeasePeer } from "../../../support/lease-peer.ts";
-import { leaseRequest, OWNERS, withoutTimes } from "../../../support/lease-requests.ts";
-import { RedisServer } from "../../../support/redis-server.ts";
+import { RedisServer } from "../../../support/servers/redis-server.ts";
+import { LeasePeer } from "../../../support/strict/lease-peer.ts";
+import { leaseRequest, OWNERS, withoutTimes } from "../../../support/strict/lease-requests.ts";
 
 let server: RedisServer;
 beforeAll(async () => {

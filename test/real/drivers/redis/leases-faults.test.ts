@@ -4,7 +4,7 @@ import { type LeaseReply, makeSessionId } from "../../../../src/lease/requests.t
 import { redisLeases } from "../../../../src/redis.ts";
 import { only, SessionClient, VALUE } from "../../../contract/lease/session-client.ts";
 import { eventually, pause } from "../../../support/eventually.ts";
-import type { RedisServer } from "../../../support/redis-server.ts";
+import type { RedisServer } from "../../../support/servers/redis-server.ts";
 import { guardOf, RedisFixture, runsOf } from "./leases-fixture.ts";
 
 /** Long enough that nothing expires unless a test waits for it. */

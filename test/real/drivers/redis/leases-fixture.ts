@@ -3,9 +3,9 @@ import type { LeaseReply } from "../../../../src/lease/requests.ts";
 import { type RedisLeasesOptions, redisLeases } from "../../../../src/redis.ts";
 import { SessionClient } from "../../../contract/lease/session-client.ts";
 import { eventually } from "../../../support/eventually.ts";
-import { LeasePeer } from "../../../support/lease-peer.ts";
-import { RedisServer, type RedisServerOptions } from "../../../support/redis-server.ts";
-import { TcpProxy } from "../../../support/tcp-proxy.ts";
+import { TcpProxy } from "../../../support/network/tcp-proxy.ts";
+import { RedisServer, type RedisServerOptions } from "../../../support/servers/redis-server.ts";
+import { LeasePeer } from "../../../support/strict/lease-peer.ts";
 
 const SERVER = 0;
 

@@ -2,7 +2,7 @@ import { afterEach, beforeEach, expect, test } from "vitest";
 import { redisLeases } from "../../../../src/redis.ts";
 import { SessionClient } from "../../../contract/lease/session-client.ts";
 import { eventually } from "../../../support/eventually.ts";
-import type { RedisServer } from "../../../support/redis-server.ts";
+import type { RedisServer } from "../../../support/servers/redis-server.ts";
 import { RedisFixture } from "./leases-fixture.ts";
 
 const TTL_MS = 20_000;

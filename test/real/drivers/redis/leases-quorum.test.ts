@@ -1,8 +1,8 @@
 import { afterEach, beforeEach, expect, test } from "vitest";
 import { redisLeases } from "../../../../src/redis.ts";
 import { eventually } from "../../../support/eventually.ts";
-import { QuorumNode } from "../../../support/quorum-node.ts";
-import type { RedisServer } from "../../../support/redis-server.ts";
+import type { RedisServer } from "../../../support/servers/redis-server.ts";
+import { QuorumNode } from "../../../support/strict/quorum-node.ts";
 import { RedisFixture } from "./leases-fixture.ts";
 
 const TTL_MS = 5_000;

@@ -1,9 +1,9 @@
 import { readFileSync } from "node:fs";
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
 import { redisLeases } from "../../../../src/redis.ts";
-import { makeCertificates } from "../../../support/certificates.ts";
 import { eventually } from "../../../support/eventually.ts";
-import { freePort } from "../../../support/free-port.ts";
+import { freePort } from "../../../support/network/free-port.ts";
+import { makeCertificates } from "../../../support/servers/certificates.ts";
 import { RedisFixture } from "./leases-fixture.ts";
 
 let fixture: RedisFixture;

@@ -2,9 +2,9 @@ import { rmSync } from "node:fs";
 import { afterEach, beforeEach, expect, test } from "vitest";
 import { SeededRandom } from "../../../../src/kernel/random.ts";
 import { redisLeases } from "../../../../src/redis.ts";
+import { RealClock } from "../../../support/clocks/real-clock.ts";
 import { eventually } from "../../../support/eventually.ts";
-import { RealClock } from "../../../support/real-clock.ts";
-import { SilentServer } from "../../../support/silent-server.ts";
+import { SilentServer } from "../../../support/servers/silent-server.ts";
 import { RedisFixture } from "./leases-fixture.ts";
 
 let fixture: RedisFixture;

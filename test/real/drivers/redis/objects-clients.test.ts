@@ -5,9 +5,9 @@ import { withDeadline } from "../../../../src/features/objects/stores/request.ts
 import { type RedisClient, redisObjects } from "../../../../src/redis.ts";
 import { idOf, read, recordOf, saveWithin, take } from "../../../contract/objects-store/fixture.ts";
 import { eventually, pause } from "../../../support/eventually.ts";
-import { freePort } from "../../../support/free-port.ts";
-import { RedisServer } from "../../../support/redis-server.ts";
-import { TcpProxy } from "../../../support/tcp-proxy.ts";
+import { freePort } from "../../../support/network/free-port.ts";
+import { TcpProxy } from "../../../support/network/tcp-proxy.ts";
+import { RedisServer } from "../../../support/servers/redis-server.ts";
 
 const ID = idOf("home");
 const CLUSTER_KEY = 'rollcall:objects:{default/list}:state:"home"';

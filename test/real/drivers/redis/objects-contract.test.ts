@@ -3,8 +3,8 @@ import { afterAll, beforeAll } from "vitest";
 import { redisObjects } from "../../../../src/redis.ts";
 import { describeObjectStore } from "../../../contract/objects-store.contract.ts";
 import { eventually } from "../../../support/eventually.ts";
-import { freePort } from "../../../support/free-port.ts";
-import { RedisServer } from "../../../support/redis-server.ts";
+import { freePort } from "../../../support/network/free-port.ts";
+import { RedisServer } from "../../../support/servers/redis-server.ts";
 
 let server: RedisServer;
 let clustered: RedisServer;

@@ -6,7 +6,7 @@ import type { ObjectStore } from "../../../../src/features/objects/store.ts";
 import { redisObjects } from "../../../../src/redis.ts";
 import { idOf, read, recordOf, take } from "../../../contract/objects-store/fixture.ts";
 import { eventually } from "../../../support/eventually.ts";
-import { RedisServer } from "../../../support/redis-server.ts";
+import { RedisServer } from "../../../support/servers/redis-server.ts";
 
 const ID = idOf("home");
 const LOGGED = "appendonly yes\nappendfsync always";

@@ -7,8 +7,8 @@ import { type ObjectStore, type S3ObjectsOptions, s3Objects } from "../../../../
 import { idOf, recordOf, take } from "../../../contract/objects-store/fixture.ts";
 import { describeObjectStore } from "../../../contract/objects-store.contract.ts";
 import { describeWith } from "../../../support/optional.ts";
-import { S3Server } from "../../../support/s3-server.ts";
-import { SeaweedFsServer } from "../../../support/seaweedfs-server.ts";
+import { S3Server } from "../../../support/servers/s3-server.ts";
+import { SeaweedFsServer } from "../../../support/servers/seaweedfs-server.ts";
 
 // Tests on SeaweedFS mostly wait for it.
 vi.setConfig({ maxConcurrency: 16 });

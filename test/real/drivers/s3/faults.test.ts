@@ -3,7 +3,7 @@ import type { ObjectStore, StoreRequest } from "../../../../src/features/objects
 import { s3Objects } from "../../../../src/s3.ts";
 import { idOf, read, recordOf, take } from "../../../contract/objects-store/fixture.ts";
 import { eventually } from "../../../support/eventually.ts";
-import { type S3Fault, S3Server } from "../../../support/s3-server.ts";
+import { type S3Fault, S3Server } from "../../../support/servers/s3-server.ts";
 
 const ID = idOf("home");
 const FILE = "rollcall/list/objects/home";

@@ -9,7 +9,7 @@ import { afterEach, beforeEach, describe, expect, onTestFinished, test, vi } fro
 import type { ObjectStore } from "../../../../src/features/objects/store.ts";
 import { fileObjects } from "../../../../src/index.ts";
 import { idOf, read, recordOf, take } from "../../../contract/objects-store/fixture.ts";
-import { fakeRealClock } from "../../../support/fake-real-clock.ts";
+import { fakeRealClock } from "../../../support/clocks/fake-real-clock.ts";
 
 const HOME = idOf("home");
 const OTHER = idOf("other");

@@ -1,8 +1,8 @@
 import { execFile } from "node:child_process";
 import { promisify } from "node:util";
 import { expect, test } from "vitest";
-import { NatsServer } from "../../../support/nats-server.ts";
-import { TEST_WORKER_FLAGS } from "../../../support/node-flags.ts";
+import { TEST_WORKER_FLAGS } from "../../../support/processes/node-flags.ts";
+import { NatsServer } from "../../../support/servers/nats-server.ts";
 
 const AT_ONCE = 5_000;
 const ACTIVATIONS = Number(process.env["ACTIVATIONS"] ?? 20_000);

@@ -3,7 +3,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, onTestFinished, test, vi } from "vitest";
 import { defineObject, embeddedBus, fileObjects, startNode } from "../../../../src/index.ts";
-import { freePort } from "../../../support/free-port.ts";
+import { freePort } from "../../../support/network/free-port.ts";
 
 const Counter = defineObject("counter", {
   state: () => ({ count: 0 }),

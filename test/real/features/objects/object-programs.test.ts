@@ -13,8 +13,8 @@ import {
 import { postgresObjects } from "../../../../src/postgres.ts";
 import { simulate } from "../../../../src/testing.ts";
 import { eventually } from "../../../support/eventually.ts";
-import { freePort } from "../../../support/free-port.ts";
-import { PostgresServer } from "../../../support/postgres-server.ts";
+import { freePort } from "../../../support/network/free-port.ts";
+import { PostgresServer } from "../../../support/servers/postgres-server.ts";
 
 /* Typical first programs with objects, written as briefly as a user would write them. */
 

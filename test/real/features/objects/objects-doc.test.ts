@@ -2,7 +2,7 @@ import { execFile } from "node:child_process";
 import { readFileSync } from "node:fs";
 import { promisify } from "node:util";
 import { expect, onTestFinished, test } from "vitest";
-import { Programs } from "../../../support/program.ts";
+import { Programs } from "../../../support/docs/sample-runner.ts";
 
 test("the example program in the objects guide keeps its state between runs", async () => {
   const [, code = ""] = /```js\n([\s\S]*?)```/.exec(readFileSync("docs/objects.md", "utf8")) ?? [];

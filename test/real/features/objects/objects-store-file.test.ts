@@ -9,9 +9,9 @@ import { idOf, read, recordOf, take } from "../../../contract/objects-store/fixt
 import { describeObjectStore } from "../../../contract/objects-store.contract.ts";
 import { programOf } from "../../../programs/program.ts";
 import { eventually } from "../../../support/eventually.ts";
-import { OsProcess } from "../../../support/os-process.ts";
+import { OsProcess } from "../../../support/processes/os-process.ts";
 
-const WRITER = new URL("../../../support/object-store-writer.ts", import.meta.url);
+const WRITER = new URL("../../../support/objects/object-store-writer.ts", import.meta.url);
 /** Few enough keys that the processes contend, and enough that each gets to save. */
 const KEYS = ["one", "two", "three"];
 const HOME = idOf("home", { shard: 0 });

@@ -2,12 +2,12 @@ import { expect, test } from "vitest";
 import { natsBus, startNode } from "../../../../src/index.ts";
 import { programOf } from "../../../programs/program.ts";
 import { eventually, pause } from "../../../support/eventually.ts";
-import { Ledger } from "../../../support/ledger.ts";
-import { NatsServer } from "../../../support/nats-server.ts";
-import { OsProcess } from "../../../support/os-process.ts";
-import { PostgresServer } from "../../../support/postgres-server.ts";
+import { Ledger } from "../../../support/objects/ledger.ts";
+import { OsProcess } from "../../../support/processes/os-process.ts";
+import { NatsServer } from "../../../support/servers/nats-server.ts";
+import { PostgresServer } from "../../../support/servers/postgres-server.ts";
 
-const PROGRAM = new URL("../../../support/ledger-host.ts", import.meta.url);
+const PROGRAM = new URL("../../../support/objects/ledger-host.ts", import.meta.url);
 const OBJECTS = Number(process.env["ROLLING_OBJECTS"] ?? 200);
 const CALLERS = 32;
 /** The pause between a caller's calls. Measurement runs have no pause. */

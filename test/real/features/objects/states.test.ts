@@ -13,8 +13,8 @@ import { afterAll, beforeAll, expect, onTestFinished, test, vi } from "vitest";
 import { defineObject, fileObjects, memoryObjects, type ObjectStore } from "../../../../src/index.ts";
 import { postgresObjects } from "../../../../src/postgres.ts";
 import { rollcallInProcess } from "../../../support/cli/in-process.ts";
-import { PostgresServer } from "../../../support/postgres-server.ts";
-import { type Served, ServiceFixture } from "../../../support/service-fixture.ts";
+import { type Served, ServiceFixture } from "../../../support/http/service-fixture.ts";
+import { PostgresServer } from "../../../support/servers/postgres-server.ts";
 
 const TOKENS = (["read", "write", "admin"] as const).map((scope) => ({
   scope,

@@ -1,16 +1,16 @@
 import { expect, test } from "vitest";
 import { natsBus, startNode } from "../../../../src/index.ts";
 import { SeededRandom } from "../../../../src/kernel/random.ts";
-import { RandomPicker } from "../../../../tools/sim/random-picker.ts";
+import { RandomPicker } from "../../../../tools/sim/plans/random-picker.ts";
 import { programOf } from "../../../programs/program.ts";
 import { pause } from "../../../support/eventually.ts";
-import { Ledger } from "../../../support/ledger.ts";
-import { NatsServer } from "../../../support/nats-server.ts";
-import { OsProcess } from "../../../support/os-process.ts";
-import { PostgresServer } from "../../../support/postgres-server.ts";
-import { RedisServer } from "../../../support/redis-server.ts";
+import { Ledger } from "../../../support/objects/ledger.ts";
+import { OsProcess } from "../../../support/processes/os-process.ts";
+import { NatsServer } from "../../../support/servers/nats-server.ts";
+import { PostgresServer } from "../../../support/servers/postgres-server.ts";
+import { RedisServer } from "../../../support/servers/redis-server.ts";
 
-const PROGRAM = new URL("../../../support/ledger-host.ts", import.meta.url);
+const PROGRAM = new URL("../../../support/objects/ledger-host.ts", import.meta.url);
 const SECONDS = Number(process.env["STORM_SECONDS"] ?? 10);
 const SEED = process.env["STORM_SEED"] ?? String(Date.now());
 const KEYS = 1_000;

@@ -3,10 +3,10 @@ import { connect as connectV2 } from "nats";
 import { describe, expect, test } from "vitest";
 import { embeddedBus, natsBus } from "../../../../src/index.ts";
 import { eventually, pause } from "../../../support/eventually.ts";
-import { freePort } from "../../../support/free-port.ts";
-import { NatsServer, startNatsCluster } from "../../../support/nats-server.ts";
+import { freePort } from "../../../support/network/free-port.ts";
+import { TcpProxy } from "../../../support/network/tcp-proxy.ts";
 import { ownedPerTest } from "../../../support/per-test.ts";
-import { TcpProxy } from "../../../support/tcp-proxy.ts";
+import { NatsServer, startNatsCluster } from "../../../support/servers/nats-server.ts";
 import {
   busAt,
   expectTopicsWork,

@@ -1,10 +1,10 @@
 import { connect } from "nats";
 import { expect, test } from "vitest";
 import { openTelemetry } from "../../../../src/otel.ts";
-import type { BusMessage } from "../../../support/bus-observer.ts";
 import { eventually } from "../../../support/eventually.ts";
-import { NatsServer } from "../../../support/nats-server.ts";
+import type { BusMessage } from "../../../support/network/bus-observer.ts";
 import { ownedPerTest } from "../../../support/per-test.ts";
+import { NatsServer } from "../../../support/servers/nats-server.ts";
 import { exporter, own, paths, useSdk } from "../../addons/otel/sdk.ts";
 import { busAt, startSite, untilJoined } from "./sites.ts";
 

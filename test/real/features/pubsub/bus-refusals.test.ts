@@ -5,12 +5,12 @@ import { describe, expect, test } from "vitest";
 import { createChannels } from "../../../../src/channels.ts";
 import { startProbes } from "../../../../src/http.ts";
 import { type Bus, natsBus } from "../../../../src/index.ts";
-import { loggerTo } from "../../../support/channels-fixture.ts";
+import { loggerTo } from "../../../support/channels/channels-fixture.ts";
+import { JoinedChannel, PhoenixClient } from "../../../support/channels/phoenix-client.ts";
+import { addRooms, connectByName } from "../../../support/channels/rooms.ts";
 import { eventually } from "../../../support/eventually.ts";
-import { NatsServer } from "../../../support/nats-server.ts";
 import { ownedPerTest } from "../../../support/per-test.ts";
-import { JoinedChannel, PhoenixClient } from "../../../support/phoenix-client.ts";
-import { addRooms, connectByName } from "../../../support/rooms.ts";
+import { NatsServer } from "../../../support/servers/nats-server.ts";
 import { busAt, expectTopicsWork, keysIn, range, type Site, startSite, untilJoined } from "./sites.ts";
 
 const keep = ownedPerTest();

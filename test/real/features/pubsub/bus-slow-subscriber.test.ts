@@ -1,8 +1,8 @@
 import { expect, test } from "vitest";
+import { Programs } from "../../../support/docs/sample-runner.ts";
 import { eventually } from "../../../support/eventually.ts";
-import { NatsServer } from "../../../support/nats-server.ts";
 import { ownedPerTest } from "../../../support/per-test.ts";
-import { Programs } from "../../../support/program.ts";
+import { NatsServer } from "../../../support/servers/nats-server.ts";
 import { busAt, CLUSTER, range, startSite, untilJoined } from "./sites.ts";
 
 const keep = ownedPerTest();

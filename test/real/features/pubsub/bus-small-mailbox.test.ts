@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { eventually } from "../../../support/eventually.ts";
-import { NatsServer } from "../../../support/nats-server.ts";
 import { ownedPerTest } from "../../../support/per-test.ts";
+import { NatsServer } from "../../../support/servers/nats-server.ts";
 import { busAt, range, startSite, untilJoined } from "./sites.ts";
 
 const keep = ownedPerTest();

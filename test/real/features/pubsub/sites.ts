@@ -10,9 +10,9 @@ import {
   type PubSub,
   startNode,
 } from "../../../../src/index.ts";
-import { BusPeer } from "../../../support/bus-peer.ts";
 import { eventually } from "../../../support/eventually.ts";
-import type { NatsServer } from "../../../support/nats-server.ts";
+import { BusPeer } from "../../../support/network/bus-peer.ts";
+import type { NatsServer } from "../../../support/servers/nats-server.ts";
 
 export const CLUSTER = "bus-topics";
 

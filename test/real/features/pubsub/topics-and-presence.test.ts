@@ -13,11 +13,11 @@ import {
   type Routing,
   startNode,
 } from "../../../../src/index.ts";
+import { Programs } from "../../../support/docs/sample-runner.ts";
 import { eventually } from "../../../support/eventually.ts";
-import { NatsServer } from "../../../support/nats-server.ts";
-import { Programs } from "../../../support/program.ts";
+import { TcpProxy } from "../../../support/network/tcp-proxy.ts";
 import { createPubSubWith, ROUTINGS, routedTopics } from "../../../support/routings.ts";
-import { TcpProxy } from "../../../support/tcp-proxy.ts";
+import { NatsServer } from "../../../support/servers/nats-server.ts";
 
 interface Site {
   readonly node: ClusterNode;

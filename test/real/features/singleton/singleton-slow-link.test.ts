@@ -1,8 +1,8 @@
 import { expect, test } from "vitest";
 import { natsBus, startNode } from "../../../../src/index.ts";
-import { deferred } from "../../../../src/runtime/waits.ts";
-import { NatsServer } from "../../../support/nats-server.ts";
-import { TcpProxy } from "../../../support/tcp-proxy.ts";
+import { deferred } from "../../../../src/runtime/waiting/waits.ts";
+import { TcpProxy } from "../../../support/network/tcp-proxy.ts";
+import { NatsServer } from "../../../support/servers/nats-server.ts";
 
 test("a draining node waits until its cluster singleton's state has reached the successor over a slow link", async () => {
   await using server = await NatsServer.start();

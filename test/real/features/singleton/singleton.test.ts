@@ -4,8 +4,8 @@ import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { programOf } from "../../../programs/program.ts";
 import { eventually } from "../../../support/eventually.ts";
-import { NatsServer } from "../../../support/nats-server.ts";
-import { OsProcess } from "../../../support/os-process.ts";
+import { OsProcess } from "../../../support/processes/os-process.ts";
+import { NatsServer } from "../../../support/servers/nats-server.ts";
 
 const PROGRAM = new URL("../../../support/singleton-program.ts", import.meta.url);
 

@@ -3,7 +3,7 @@ import { beforeAll, expect, test } from "vitest";
 import { z } from "zod";
 import { createChannels } from "../../../../src/channels.ts";
 import { type ClusterNode, defineObject, InvalidArgumentError } from "../../../../src/index.ts";
-import { Shells } from "../../../support/shells.ts";
+import { Shells } from "../../../support/clusters/shells.ts";
 
 const Any = z.object({});
 const Counter = defineObject("counter", {

@@ -3,10 +3,10 @@ import { z } from "zod";
 import type { Transport } from "../../../../src/addons/channels/connection.ts";
 import type { Context, User } from "../../../../src/channels.ts";
 import { type ClusterNode, checked, defineObject } from "../../../../src/index.ts";
-import { type Served, serveWithoutSockets } from "../../../support/channels-connection.ts";
-import { fakeRealClock } from "../../../support/fake-real-clock.ts";
-import { addSlow } from "../../../support/rooms.ts";
-import { Shells } from "../../../support/shells.ts";
+import { type Served, serveWithoutSockets } from "../../../support/channels/channels-connection.ts";
+import { addSlow } from "../../../support/channels/rooms.ts";
+import { fakeRealClock } from "../../../support/clocks/fake-real-clock.ts";
+import { Shells } from "../../../support/clusters/shells.ts";
 
 const Any = z.looseObject({});
 const OK = { status: "ok", response: {} };

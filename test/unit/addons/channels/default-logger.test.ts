@@ -1,6 +1,6 @@
 import { expect, test, vi } from "vitest";
-import { serveWithoutSockets } from "../../../support/channels-connection.ts";
-import { Shells } from "../../../support/shells.ts";
+import { serveWithoutSockets } from "../../../support/channels/channels-connection.ts";
+import { Shells } from "../../../support/clusters/shells.ts";
 
 const cycle: Record<string, unknown> = {};
 cycle["self"] = cycle;

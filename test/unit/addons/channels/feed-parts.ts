@@ -1,7 +1,7 @@
-import type { FeedConnection, FeedParts } from "../../../../src/addons/channels/feed.ts";
-import { UserObjects } from "../../../../src/addons/channels/user-objects.ts";
+import type { FeedConnection, FeedParts } from "../../../../src/addons/channels/broadcast/feed.ts";
+import { UserObjects } from "../../../../src/addons/channels/limits/user-objects.ts";
 import type { ClusterNode } from "../../../../src/api/cluster-node.ts";
-import type { Clock } from "../../../../src/kernel/clock.ts";
+import type { Clock } from "../../../../src/kernel/time/clock.ts";
 
 /** The connection of a current client that reads everything at once. */
 export const owner: FeedConnection = { userId: "ann", unreadBytes: 0, isCurrentClient: true };

@@ -5,9 +5,9 @@ import {
   RecordingTransport,
   type Served,
   serveWithoutSockets,
-} from "../../../support/channels-connection.ts";
-import { fakeRealClock } from "../../../support/fake-real-clock.ts";
-import { Shells } from "../../../support/shells.ts";
+} from "../../../support/channels/channels-connection.ts";
+import { fakeRealClock } from "../../../support/clocks/fake-real-clock.ts";
+import { Shells } from "../../../support/clusters/shells.ts";
 
 const LIFETIME_MS = 60_000;
 

@@ -2,17 +2,17 @@ import crypto from "node:crypto";
 import type { IncomingHttpHeaders } from "node:http";
 import { Socket } from "node:net";
 import { describe, expect, onTestFinished, test } from "vitest";
-import { withSignal } from "../../../../src/addons/channels/context.ts";
-import { checkLimits } from "../../../../src/addons/channels/limits.ts";
-import { originCheck } from "../../../../src/addons/channels/origin.ts";
+import { withSignal } from "../../../../src/addons/channels/channel/context.ts";
+import { checkLimits } from "../../../../src/addons/channels/limits/limits.ts";
+import { Routes } from "../../../../src/addons/channels/routes.ts";
+import { originCheck } from "../../../../src/addons/channels/transports/origin.ts";
 import {
   connectRequest,
   loginDigests,
   speaksVersion,
   splitTarget,
   tokenOfProtocols,
-} from "../../../../src/addons/channels/request.ts";
-import { Routes } from "../../../../src/addons/channels/routes.ts";
+} from "../../../../src/addons/channels/transports/request.ts";
 import { InvalidArgumentError } from "../../../../src/index.ts";
 
 function routesOf(byPattern: Record<string, number>): Routes<number> {

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { byAttention } from "../../../../src/addons/http/page/application-rows.js";
+import { byAttention } from "../../../../src/addons/http/page/model/application-rows.js";
 import {
   MAX_COUNTED_ROOMS,
   MAX_REPORTED_ROOMS,

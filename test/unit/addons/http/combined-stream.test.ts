@@ -3,7 +3,7 @@ import { CombinedStream } from "../../../../src/addons/http/feeds/combined-strea
 import type { SseStream } from "../../../../src/addons/http/feeds/event-stream.ts";
 import { TableFeed } from "../../../../src/addons/http/feeds/feed.ts";
 import { WriteScheduler } from "../../../../src/addons/http/feeds/write-scheduler.ts";
-import { EvictingBudget } from "../../../../src/kernel/evicting-budget.ts";
+import { EvictingBudget } from "../../../../src/kernel/memory/evicting-budget.ts";
 import { VirtualClock } from "../../../../src/testing/virtual-clock.ts";
 
 const CAPACITY = 10;

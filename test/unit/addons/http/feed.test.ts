@@ -2,7 +2,7 @@ import { describe, expect, test } from "vitest";
 import { TableFeed } from "../../../../src/addons/http/feeds/feed.ts";
 import { type FeedSink, FeedStream } from "../../../../src/addons/http/feeds/feed-stream.ts";
 import { WriteScheduler } from "../../../../src/addons/http/feeds/write-scheduler.ts";
-import { EvictingBudget } from "../../../../src/kernel/evicting-budget.ts";
+import { EvictingBudget } from "../../../../src/kernel/memory/evicting-budget.ts";
 import { VirtualClock } from "../../../../src/testing/virtual-clock.ts";
 
 /** A client that accepts only as many writes as the test allows. */

@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
 import { SessionInbox } from "../../../../src/addons/http/sessions/inbox.ts";
-import { ByteBudget } from "../../../../src/kernel/byte-budget.ts";
+import { ByteBudget } from "../../../../src/kernel/memory/byte-budget.ts";
 
 const LIMITS = { inboxEvents: 3, inboxBytes: 1_000, essentialEvents: 5 };
 

@@ -5,7 +5,7 @@ import { StrictLister } from "../../../../src/addons/http/feeds/strict-lister.ts
 import { StrictNamesTable } from "../../../../src/addons/http/feeds/tables.ts";
 import { WriteScheduler } from "../../../../src/addons/http/feeds/write-scheduler.ts";
 import type { StrictHolder, StrictListing, StrictNames } from "../../../../src/index.ts";
-import { EvictingBudget } from "../../../../src/kernel/evicting-budget.ts";
+import { EvictingBudget } from "../../../../src/kernel/memory/evicting-budget.ts";
 import { VirtualClock } from "../../../../src/testing/virtual-clock.ts";
 
 type Holders = Record<string, StrictHolder>;

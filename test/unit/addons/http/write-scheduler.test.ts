@@ -1,6 +1,6 @@
 import { beforeEach, describe, expect, test } from "vitest";
 import { type ChunkWriter, WriteScheduler } from "../../../../src/addons/http/feeds/write-scheduler.ts";
-import type { Clock } from "../../../../src/kernel/clock.ts";
+import type { Clock } from "../../../../src/kernel/time/clock.ts";
 
 const CHUNK = 64 * 1024;
 

@@ -1,11 +1,11 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import { digestBytes } from "../../../../src/kernel/hash.ts";
-import { pack } from "../../../../src/kernel/msgpack.ts";
+import { pack } from "../../../../src/kernel/values/msgpack.ts";
 import { MARK_HISTORY_SIZE } from "../../../../src/lease/codec/limits.ts";
 import { makeSessionId } from "../../../../src/lease/requests.ts";
 import { leaseTimes } from "../../../../src/lease/settings.ts";
-import { leaseRequest } from "../../../support/lease-requests.ts";
+import { leaseRequest } from "../../../support/strict/lease-requests.ts";
 import { repeated } from "../../marathon.ts";
 import { ForkedLog, LogNode, SETTINGS } from "./forked-log.ts";
 

@@ -13,7 +13,7 @@ import { LOG_START } from "../../../../src/lease/codec/log-mark.ts";
 import { MemoryLeaseServer } from "../../../../src/lease/memory/server.ts";
 import { type LeaseRequest, makeSessionId } from "../../../../src/lease/requests.ts";
 import { leaseTimes } from "../../../../src/lease/settings.ts";
-import { leaseRequest, OWNERS, withoutTimes } from "../../../support/lease-requests.ts";
+import { leaseRequest, OWNERS, withoutTimes } from "../../../support/strict/lease-requests.ts";
 
 const SETTINGS = { ttlMs: 10_000, clockRateBound: 0.01, serverStepMs: 0 };
 const START_MS = 1_000_000_000;

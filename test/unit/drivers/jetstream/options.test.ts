@@ -7,7 +7,7 @@ import {
   planOf,
   warnOfVersion,
 } from "../../../../src/drivers/jetstream/stream.ts";
-import { InvalidArgumentError } from "../../../../src/kernel/errors.ts";
+import { InvalidArgumentError } from "../../../../src/kernel/errors/errors.ts";
 
 test("jetstreamLeases defaults to three replicas and a TTL that outlasts a leader election", () => {
   const store = jetstreamLeases();

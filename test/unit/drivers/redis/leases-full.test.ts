@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
-import { NoQuorumError } from "../../../../src/kernel/errors.ts";
-import { ScriptedQuorum } from "../../lease/scripted-quorum.ts";
+import { NoQuorumError } from "../../../../src/kernel/errors/errors.ts";
+import { ScriptedQuorum } from "../../lease/quorum/scripted-quorum.ts";
 
 const FULL = { kind: "full", reason: "OOM used memory > 'maxmemory'" } as const;
 

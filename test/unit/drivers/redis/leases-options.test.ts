@@ -1,7 +1,7 @@
 import { describe, expect, test } from "vitest";
 import { parseRedisAddress } from "../../../../src/drivers/redis/client/address.ts";
 import { checkInfo } from "../../../../src/drivers/redis/leases/handshake.ts";
-import { InvalidArgumentError } from "../../../../src/kernel/errors.ts";
+import { InvalidArgumentError } from "../../../../src/kernel/errors/errors.ts";
 import { redisLeases } from "../../../../src/redis.ts";
 
 const THREE = ["redis://a", "redis://b:6380", "rediss://:secret@C/2"];

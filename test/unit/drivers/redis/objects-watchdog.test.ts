@@ -1,7 +1,7 @@
 import { expect, onTestFinished, test, vi } from "vitest";
 import { KEY_PREFIX } from "../../../../src/drivers/redis/objects/script.ts";
 import { ConnectionWatchdog } from "../../../../src/drivers/redis/objects/watchdog.ts";
-import { realClock } from "../../../../src/kernel/real-clock.ts";
+import { realClock } from "../../../../src/kernel/time/real-clock.ts";
 import { VirtualClock } from "../../../../src/testing/virtual-clock.ts";
 
 const TIMEOUT_MS = 1_000;

@@ -2,9 +2,9 @@ import { createServer, type Server } from "node:http";
 import { afterEach, expect, test } from "vitest";
 import { openSite } from "../../../../examples/phoenix-like-pubsub/site.ts";
 import { embeddedBus } from "../../../../src/index.ts";
+import { PhoenixClient } from "../../../support/channels/phoenix-client.ts";
 import { eventually } from "../../../support/eventually.ts";
-import { freePort } from "../../../support/free-port.ts";
-import { PhoenixClient } from "../../../support/phoenix-client.ts";
+import { freePort } from "../../../support/network/free-port.ts";
 import { portOf, sendRequest } from "./http-client.ts";
 
 const VISITOR = { id: "0123456789abcdef" };

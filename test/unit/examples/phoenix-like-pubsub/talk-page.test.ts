@@ -1,5 +1,5 @@
 import { afterEach, beforeEach, expect, test, vi } from "vitest";
-import { TalkPage } from "../../../support/talk-page.ts";
+import { TalkPage } from "../../../support/examples/talk-page.ts";
 
 beforeEach(() => {
   vi.useFakeTimers();

@@ -1,8 +1,8 @@
 import { beforeEach, expect, test } from "vitest";
 import { ALLOWANCES, addTalk, EMOJI, TALK } from "../../../../examples/phoenix-like-pubsub/talk.ts";
 import type { ClusterNode } from "../../../../src/index.ts";
-import { type Served, serveWithoutSockets } from "../../../support/channels-connection.ts";
-import { Shells } from "../../../support/shells.ts";
+import { type Served, serveWithoutSockets } from "../../../support/channels/channels-connection.ts";
+import { Shells } from "../../../support/clusters/shells.ts";
 
 const ANN = { name: "Ann", rating: null };
 const ACTIONS = [

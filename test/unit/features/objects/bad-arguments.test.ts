@@ -2,7 +2,7 @@ import { expect, test } from "vitest";
 import { z } from "zod";
 import { checked, defineObject } from "../../../../src/features/objects/define.ts";
 import { checkKey, keyOfInput, keyOfText, textOfKey } from "../../../../src/features/objects/shards.ts";
-import { CHECKED } from "../../../../src/kernel/checked.ts";
+import { CHECKED } from "../../../../src/kernel/validation/checked.ts";
 import { failureOf, startCluster } from "./cluster.ts";
 
 const run = () => undefined;

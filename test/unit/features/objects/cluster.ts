@@ -1,7 +1,7 @@
 import type { ClusterNode } from "../../../../src/api/cluster-node.ts";
 import { SeededRandom } from "../../../../src/kernel/random.ts";
 import { SimulatedObjects } from "../../../../src/testing/memory-objects.ts";
-import { Shells } from "../../../support/shells.ts";
+import { Shells } from "../../../support/clusters/shells.ts";
 
 /** Starts nodes in virtual time, and a store that fails on command. */
 export async function startCluster<const N extends readonly string[]>(

@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { defineObject, objectNamed } from "../../../../src/features/objects/define.ts";
 import type { ObjectType, Self } from "../../../../src/features/objects/types.ts";
-import { pause } from "../../../../src/kernel/clock.ts";
+import { pause } from "../../../../src/kernel/time/clock.ts";
 import { failureOf, startCluster } from "./cluster.ts";
 
 type Calls = {

@@ -1,15 +1,15 @@
 import { expect, onTestFinished, test, vi } from "vitest";
 import { defineObject } from "../../../../src/features/objects/define.ts";
-import { ObjectMemory } from "../../../../src/features/objects/memory.ts";
+import { ObjectMemory } from "../../../../src/features/objects/eviction/object-memory.ts";
 import { FULL, type HostReply, NOT_OWNER, PROBE, VALUE } from "../../../../src/features/objects/messages.ts";
 import { Objects } from "../../../../src/features/objects/objects.ts";
 import { bitsOf, shardOf } from "../../../../src/features/objects/shards.ts";
 import { memoryObjects } from "../../../../src/index.ts";
-import { checkShare } from "../../../../src/kernel/internal.ts";
+import { checkShare } from "../../../../src/kernel/internal-symbols.ts";
 import { SeededRandom } from "../../../../src/kernel/random.ts";
 import { VirtualClock } from "../../../../src/testing/virtual-clock.ts";
-import { Shells } from "../../../support/shells.ts";
-import { startScripted } from "./scripted-host.ts";
+import { Shells } from "../../../support/clusters/shells.ts";
+import { startScripted } from "./caller/scripted-host.ts";
 
 const Box = defineObject("box", {
   state: () => 0,

@@ -24,7 +24,7 @@ import { isObjectAddress } from "../../../../src/features/objects/object-messagi
 import { Placement } from "../../../../src/features/objects/placement.ts";
 import { assign, bitsOf, SHARDS } from "../../../../src/features/objects/shards.ts";
 import { blockedCallsOf, callbackName, type Turn } from "../../../../src/features/objects/turn.ts";
-import { MalformedError } from "../../../../src/kernel/malformed.ts";
+import { MalformedError } from "../../../../src/kernel/errors/malformed.ts";
 import { VirtualClock } from "../../../../src/testing/virtual-clock.ts";
 
 const BYTES = Uint8Array.of(0x90);

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { CallFailedError, defineObject, InvalidArgumentError, memoryObjects } from "../../../../src/index.ts";
-import { Shells } from "../../../support/shells.ts";
+import { Shells } from "../../../support/clusters/shells.ts";
 
 const List = defineObject("list", {
   state: () => ({ todos: [] as string[] }),

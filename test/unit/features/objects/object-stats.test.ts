@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { defineObject, memoryObjects, type ObjectStore } from "../../../../src/index.ts";
-import { Shells } from "../../../support/shells.ts";
+import { Shells } from "../../../support/clusters/shells.ts";
 
 const Counter = defineObject("counter", {
   state: (key) => {

@@ -1,8 +1,8 @@
 import { expect, test } from "vitest";
 import { defineObject } from "../../../../src/features/objects/define.ts";
 import { memoryObjects } from "../../../../src/features/objects/stores/memory.ts";
-import { CallFailedError } from "../../../../src/kernel/errors.ts";
-import { Shells } from "../../../support/shells.ts";
+import { CallFailedError } from "../../../../src/kernel/errors/errors.ts";
+import { Shells } from "../../../support/clusters/shells.ts";
 
 const List = defineObject("list", {
   state: () => ({ todos: [] as string[] }),

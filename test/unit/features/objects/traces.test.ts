@@ -2,11 +2,11 @@ import { SpanStatusCode } from "@opentelemetry/api";
 import { expect, onTestFinished, test, vi } from "vitest";
 import { shardOf } from "../../../../src/features/objects/shards.ts";
 import { defineObject, memoryObjects } from "../../../../src/index.ts";
-import { pause } from "../../../../src/kernel/clock.ts";
+import { pause } from "../../../../src/kernel/time/clock.ts";
 import { openTelemetry } from "../../../../src/otel.ts";
 import { Outbox } from "../../../../src/wire/outbox.ts";
+import { Shells } from "../../../support/clusters/shells.ts";
 import { RecordedSpans } from "../../../support/recorded-spans.ts";
-import { Shells } from "../../../support/shells.ts";
 import { failureOf } from "./cluster.ts";
 
 async function setUp() {

@@ -1,8 +1,8 @@
 import { expect, test } from "vitest";
 import { defineObject, objectNamed } from "../../../../src/index.ts";
 import { openTelemetry } from "../../../../src/otel.ts";
+import { Shells } from "../../../support/clusters/shells.ts";
 import { RecordedSpans } from "../../../support/recorded-spans.ts";
-import { Shells } from "../../../support/shells.ts";
 
 const Cart = defineObject("cart", {
   state: () => ({}),

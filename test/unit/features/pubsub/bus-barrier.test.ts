@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { Barrier } from "../../../../src/features/pubsub/bus/barrier.ts";
 import type { NodeId } from "../../../../src/kernel/ids.ts";
-import { Deadlines } from "../../../../src/runtime/deadlines.ts";
+import { Deadlines } from "../../../../src/runtime/scheduling/deadlines.ts";
 import { VirtualClock } from "../../../../src/testing/virtual-clock.ts";
 
 test("a late reply does not count for the next round", () => {

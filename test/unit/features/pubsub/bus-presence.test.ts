@@ -9,7 +9,7 @@ import {
   type Presence,
   TimeoutError,
 } from "../../../../src/index.ts";
-import { Shells } from "../../../support/shells.ts";
+import { Shells } from "../../../support/clusters/shells.ts";
 
 const presenceOf = (node: ClusterNode): Presence => createPresence(createPubSub(node, { routing: "bus" }));
 const keysOf = (presence: Presence, topic = "room"): string[] => Object.keys(presence.list(topic)).sort();

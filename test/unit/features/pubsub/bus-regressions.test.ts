@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { type ClusterNode, createPresence, createPubSub, type Presence } from "../../../../src/index.ts";
-import { Shells } from "../../../support/shells.ts";
+import { Shells } from "../../../support/clusters/shells.ts";
 
 const presenceOf = (node: ClusterNode): Presence => createPresence(createPubSub(node, { routing: "bus" }));
 

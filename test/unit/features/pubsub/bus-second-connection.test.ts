@@ -1,10 +1,10 @@
 import { expect, test } from "vitest";
 import { type Bus, type BusConnectOptions, createPresence, createPubSub } from "../../../../src/index.ts";
-import { pause } from "../../../../src/kernel/clock.ts";
 import { isNodeId } from "../../../../src/kernel/ids.ts";
-import { asInternal } from "../../../../src/kernel/internal.ts";
-import { serveWithoutSockets } from "../../../support/channels-connection.ts";
-import { Shells } from "../../../support/shells.ts";
+import { asInternal } from "../../../../src/kernel/internal-symbols.ts";
+import { pause } from "../../../../src/kernel/time/clock.ts";
+import { serveWithoutSockets } from "../../../support/channels/channels-connection.ts";
+import { Shells } from "../../../support/clusters/shells.ts";
 
 /** Starts `b` with one connection, and `a` with a second one for topics, which the network calls "a2". */
 async function setUp(seed: string) {

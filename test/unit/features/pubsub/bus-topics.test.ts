@@ -5,7 +5,7 @@ import {
   InvalidArgumentError,
   type NodeOptions,
 } from "../../../../src/index.ts";
-import { Shells } from "../../../support/shells.ts";
+import { Shells } from "../../../support/clusters/shells.ts";
 
 const pubsubOf = (node: ClusterNode) => createPubSub(node, { routing: "bus" });
 const range = (length: number): number[] => Array.from({ length }, (_, index) => index);

@@ -1,7 +1,7 @@
 import { describe, expect, test, vi } from "vitest";
 import { partsOf } from "../../../../src/api/running-node.ts";
 import { type ClusterNode, createPresence, createPubSub, type Process } from "../../../../src/index.ts";
-import { Shells } from "../../../support/shells.ts";
+import { Shells } from "../../../support/clusters/shells.ts";
 
 /** Counts the exit callbacks that are still registered on a process. */
 function exitCallbacksOf(node: ClusterNode, { pid }: Process): () => number {

@@ -11,8 +11,8 @@ import {
   type Presences,
 } from "../../../../src/index.ts";
 import { SeededRandom } from "../../../../src/kernel/random.ts";
+import { Shells } from "../../../support/clusters/shells.ts";
 import { countCollectionWork } from "../../../support/counted-collections.ts";
-import { Shells } from "../../../support/shells.ts";
 
 async function setUp(seed: string) {
   const shells = new Shells(seed);

@@ -10,9 +10,9 @@ import {
   NoSuchProcessError,
   NotLocalError,
   NotTrackedError,
-} from "../../../../src/kernel/errors.ts";
+} from "../../../../src/kernel/errors/errors.ts";
+import { Shells } from "../../../support/clusters/shells.ts";
 import { createPubSubWith, ROUTINGS } from "../../../support/routings.ts";
-import { Shells } from "../../../support/shells.ts";
 
 describe.each(ROUTINGS)("with routing %s", (routing) => {
   const createPubSub = createPubSubWith(routing);

@@ -1,9 +1,9 @@
 import { describe, expect, test } from "vitest";
 import { z } from "zod";
 import type { StandardSchema } from "../../../../src/index.ts";
-import { InvalidArgumentError, LimitExceededError } from "../../../../src/kernel/errors.ts";
+import { InvalidArgumentError, LimitExceededError } from "../../../../src/kernel/errors/errors.ts";
+import { Shells } from "../../../support/clusters/shells.ts";
 import { createPubSubWith, ROUTINGS } from "../../../support/routings.ts";
-import { Shells } from "../../../support/shells.ts";
 
 describe.each(ROUTINGS)("with routing %s", (routing) => {
   const createPubSub = createPubSubWith(routing);

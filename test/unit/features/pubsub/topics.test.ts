@@ -5,9 +5,9 @@ import {
   InvalidArgumentError,
   NoSuchProcessError,
   NotLocalError,
-} from "../../../../src/kernel/errors.ts";
+} from "../../../../src/kernel/errors/errors.ts";
+import { Shells } from "../../../support/clusters/shells.ts";
 import { createPubSubWith, ROUTINGS, routedTopics } from "../../../support/routings.ts";
-import { Shells } from "../../../support/shells.ts";
 
 describe.each(ROUTINGS)("with routing %s", (routing) => {
   const createPubSub = createPubSubWith(routing);

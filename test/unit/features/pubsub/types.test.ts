@@ -7,7 +7,7 @@ import {
   type PubSub,
   type StandardSchema,
 } from "../../../../src/index.ts";
-import { Shells } from "../../../support/shells.ts";
+import { Shells } from "../../../support/clusters/shells.ts";
 
 const Move = z.object({ x: z.number(), y: z.number().default(0) });
 const Chat = z.string().transform((text) => ({ text }));

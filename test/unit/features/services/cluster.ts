@@ -1,5 +1,5 @@
 import type { AnyServiceType, ClusterNode, ServeOptions, ServiceInstance } from "../../../../src/index.ts";
-import { Shells } from "../../../support/shells.ts";
+import { Shells } from "../../../support/clusters/shells.ts";
 
 /** Nodes in virtual time: one caller, and one instance of a service on each of the others. */
 export class ServiceCluster extends Shells {

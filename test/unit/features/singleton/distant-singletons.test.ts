@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import type { Simulation } from "../../../../src/testing.ts";
-import { type Nodes, run } from "../../../support/distant-nodes.ts";
+import { type Nodes, run } from "../../../support/clusters/distant-nodes.ts";
 
 /**
  * Starts a singleton that hands over `state` and whose handler never returns. Records the length of the state that each

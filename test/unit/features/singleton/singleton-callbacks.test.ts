@@ -1,8 +1,8 @@
 import { expect, test } from "vitest";
 import type { ClusterNode } from "../../../../src/api/cluster-node.ts";
 import type { Role, Started } from "../../../../src/features/singleton/types.ts";
-import { pause } from "../../../../src/kernel/clock.ts";
-import { Shells } from "../../../support/shells.ts";
+import { pause } from "../../../../src/kernel/time/clock.ts";
+import { Shells } from "../../../support/clusters/shells.ts";
 import { setUp } from "../../node/strict/fixture.ts";
 
 const never = (): Promise<never> => new Promise(() => undefined);

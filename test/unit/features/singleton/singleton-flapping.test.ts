@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import type { NodeOptions } from "../../../../src/node/options.ts";
 import { keepBy } from "../../../../src/resolve/resolvers.ts";
-import { Shells } from "../../../support/shells.ts";
+import { Shells } from "../../../support/clusters/shells.ts";
 
 /** Starts a singleton on node `a`, with `b` and `c` as candidates, and records on which nodes an instance ends. */
 async function setUp(options: Partial<NodeOptions> = {}) {

@@ -1,8 +1,8 @@
 import { expect, onTestFinished, test, vi } from "vitest";
 import type { ClusterNode } from "../../../../src/api/cluster-node.ts";
 import type { Role } from "../../../../src/features/singleton/types.ts";
-import { InvalidArgumentError, NoSuchProcessError } from "../../../../src/kernel/errors.ts";
-import { Shells } from "../../../support/shells.ts";
+import { InvalidArgumentError, NoSuchProcessError } from "../../../../src/kernel/errors/errors.ts";
+import { Shells } from "../../../support/clusters/shells.ts";
 import { setUp, stall, TTL_MS } from "../../node/strict/fixture.ts";
 
 interface Seen {

@@ -2,7 +2,7 @@ import type { ClusterNode } from "../../../../src/api/cluster-node.ts";
 import { SeededRandom } from "../../../../src/kernel/random.ts";
 import type { NodeOptions } from "../../../../src/node/options.ts";
 import { MemoryLeases } from "../../../../src/testing/memory-lease-store.ts";
-import { Shells } from "../../../support/shells.ts";
+import { Shells } from "../../../support/clusters/shells.ts";
 
 export const TTL_MS = 10_000;
 

@@ -1,5 +1,9 @@
 import { describe, expect, test } from "vitest";
-import { IndeterminateError, NoSuchNameError, type TimeoutError } from "../../../../src/kernel/errors.ts";
+import {
+  IndeterminateError,
+  NoSuchNameError,
+  type TimeoutError,
+} from "../../../../src/kernel/errors/errors.ts";
 import { MAX_CACHED_HOLDERS } from "../../../../src/node/strict/limits.ts";
 import type { StrictNameEvent } from "../../../../src/node/strict/types.ts";
 import { setUp, TTL_MS } from "./fixture.ts";

@@ -4,7 +4,7 @@ import {
   type NoQuorumError,
   NoSuchNameError,
   NoSuchProcessError,
-} from "../../../../src/kernel/errors.ts";
+} from "../../../../src/kernel/errors/errors.ts";
 import type { ExitReason } from "../../../../src/kernel/exit-reason.ts";
 import type { Lease } from "../../../../src/node/strict/types.ts";
 import { setUp, stall, TTL_MS } from "./fixture.ts";

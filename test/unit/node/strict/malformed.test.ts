@@ -1,8 +1,8 @@
 import { describe, expect, test } from "vitest";
-import { IndeterminateError } from "../../../../src/kernel/errors.ts";
+import { IndeterminateError } from "../../../../src/kernel/errors/errors.ts";
+import { MalformedError } from "../../../../src/kernel/errors/malformed.ts";
 import { makeNodeId, makePid } from "../../../../src/kernel/ids.ts";
-import { MalformedError } from "../../../../src/kernel/malformed.ts";
-import { Value } from "../../../../src/kernel/value.ts";
+import { Value } from "../../../../src/kernel/values/value.ts";
 import { type LeaseRequest, makeSessionId } from "../../../../src/lease/requests.ts";
 import { type ClusterMessage, clusterMessages } from "../../../../src/machine/protocol.ts";
 import { encodeHolder, readHolder } from "../../../../src/node/strict/holder.ts";

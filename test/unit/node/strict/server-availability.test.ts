@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { NoQuorumError } from "../../../../src/kernel/errors.ts";
+import { NoQuorumError } from "../../../../src/kernel/errors/errors.ts";
 import type { LeaseOpenOptions } from "../../../../src/lease/port.ts";
 import { setUp, TTL_MS } from "./fixture.ts";
 

@@ -8,9 +8,9 @@ import {
   NoSuchProcessError,
   NotLocalError,
   TimeoutError,
-} from "../../../../src/kernel/errors.ts";
+} from "../../../../src/kernel/errors/errors.ts";
 import type { Lease } from "../../../../src/node/strict/types.ts";
-import { Shells } from "../../../support/shells.ts";
+import { Shells } from "../../../support/clusters/shells.ts";
 import { setUp, TTL_MS } from "./fixture.ts";
 
 describe("lease-backed names", () => {

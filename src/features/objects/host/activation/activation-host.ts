@@ -1,4 +1,4 @@
-import type { ByteLimit } from "../../../../kernel/value-walk.ts";
+import type { ByteLimit } from "../../../../kernel/values/value-walk.ts";
 import type { Process } from "../../../../runtime/types.ts";
 import type { Cluster } from "../../cluster.ts";
 import type { CycleProbe } from "../../deadlock-detector.ts";
@@ -6,7 +6,7 @@ import type { Key, ObjectId } from "../../store.ts";
 import type { StoreClient } from "../../stores/client/store-client.ts";
 import type { Caller } from "../../turn.ts";
 import type { AnyDefinition, AnyObjectType, ObjectCallOptions, Remote, StopReason } from "../../types.ts";
-import type { TypeObserver } from "../type-observer.ts";
+import type { TypeObserver } from "../type-telemetry.ts";
 
 /** The services that an activation needs from its host. */
 export interface ActivationHost<Activation> {

@@ -1,7 +1,7 @@
 import { runCaught } from "../../../../kernel/user-code.ts";
-import { Value } from "../../../../kernel/value.ts";
-import type { RunQueue } from "../../../../runtime/run-queue.ts";
-import type { Span } from "../../../../runtime/tracer.ts";
+import { Value } from "../../../../kernel/values/value.ts";
+import type { RunQueue } from "../../../../runtime/scheduling/run-queue.ts";
+import type { Span } from "../../../../runtime/telemetry/tracer.ts";
 import type { Turn } from "../../turn.ts";
 import { droppedAnswerError, type RememberedCall, readFailure } from "./answers.ts";
 import type { MemoryAccount } from "./memory-account.ts";

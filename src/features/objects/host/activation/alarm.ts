@@ -1,5 +1,5 @@
-import { type Cancel, type Clock, MAX_TIMER_MS } from "../../../../kernel/clock.ts";
 import { exponentialBackoff } from "../../../../kernel/random.ts";
+import { type Cancel, type Clock, MAX_TIMER_MS } from "../../../../kernel/time/clock.ts";
 import { hookTurn, type Turn } from "../../turn.ts";
 
 /** Retry backoff for an `onAlarm` that threw. */

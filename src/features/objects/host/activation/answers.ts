@@ -1,6 +1,6 @@
-import { LimitExceededError } from "../../../../kernel/errors.ts";
-import { MalformedError } from "../../../../kernel/malformed.ts";
-import { pack, unpack } from "../../../../kernel/msgpack.ts";
+import { LimitExceededError } from "../../../../kernel/errors/errors.ts";
+import { MalformedError } from "../../../../kernel/errors/malformed.ts";
+import { pack, unpack } from "../../../../kernel/values/msgpack.ts";
 import { thrownError } from "../../../../wire/reason.ts";
 import { attachTrace, trace, traceOf } from "../../../../wire/trace-wire.ts";
 

@@ -1,6 +1,6 @@
-import { InvalidArgumentError } from "../../../../kernel/errors.ts";
-import { createValidator, formatPath, showPath, valueAtPath } from "../../../../kernel/schema.ts";
-import { Value } from "../../../../kernel/value.ts";
+import { InvalidArgumentError } from "../../../../kernel/errors/errors.ts";
+import { createValidator, formatPath, showPath, valueAtPath } from "../../../../kernel/validation/schema.ts";
+import { Value } from "../../../../kernel/values/value.ts";
 import type { Key, ObjectRecord } from "../../store.ts";
 import type { AnyDefinition } from "../../types.ts";
 import type { Answers } from "./answers.ts";

@@ -1,14 +1,14 @@
-import { InvalidArgumentError, messageOf } from "../../../../kernel/errors.ts";
-import { evictOldest } from "../../../../kernel/evict-oldest.ts";
-import type { Span } from "../../../../runtime/tracer.ts";
+import { evictOldest } from "../../../../kernel/collections/evict-oldest.ts";
+import { InvalidArgumentError, messageOf } from "../../../../kernel/errors/errors.ts";
+import type { Span } from "../../../../runtime/telemetry/tracer.ts";
 import type { Cluster } from "../../cluster.ts";
+import type { ObjectStart } from "../../eviction/waiting-starts.ts";
 import { textOfKey } from "../../shards.ts";
 import type { Claimed, ObjectId } from "../../store.ts";
 import { LateReply } from "../../stores/client/late-reply.ts";
 import { readClaim } from "../../stores/client/replies.ts";
 import { readTimeoutMs, sendInSpan } from "../../stores/client/send-to-store.ts";
 import type { StoreClient } from "../../stores/client/store-client.ts";
-import type { ObjectStart } from "../../waiting-starts.ts";
 import { OBJECT_BYTES } from "./memory-account.ts";
 import { ownCopy } from "./record.ts";
 

@@ -1,5 +1,5 @@
-import type { LruList } from "../../lru-list.ts";
-import type { Evictable, ObjectMemory } from "../../memory.ts";
+import type { LruList } from "../../eviction/lru-list.ts";
+import type { Evictable, ObjectMemory } from "../../eviction/object-memory.ts";
 import { textOfKey } from "../../shards.ts";
 import type { ObjectId } from "../../store.ts";
 import { isForOnStop, type Turn } from "../../turn.ts";

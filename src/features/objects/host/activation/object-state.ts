@@ -1,7 +1,7 @@
-import type { Clock } from "../../../../kernel/clock.ts";
-import { LimitExceededError } from "../../../../kernel/errors.ts";
+import { LimitExceededError } from "../../../../kernel/errors/errors.ts";
+import type { Clock } from "../../../../kernel/time/clock.ts";
 import { inEmptyContext } from "../../../../kernel/user-code.ts";
-import type { Value } from "../../../../kernel/value.ts";
+import type { Value } from "../../../../kernel/values/value.ts";
 import type { Key, ObjectRecord } from "../../store.ts";
 import type { AnyDefinition } from "../../types.ts";
 import {

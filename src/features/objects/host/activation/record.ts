@@ -1,8 +1,8 @@
 import { Buffer } from "node:buffer";
-import { LimitExceededError, messageOf } from "../../../../kernel/errors.ts";
-import { MalformedError } from "../../../../kernel/malformed.ts";
-import { skipValue, unpack } from "../../../../kernel/msgpack.ts";
-import { Value } from "../../../../kernel/value.ts";
+import { LimitExceededError, messageOf } from "../../../../kernel/errors/errors.ts";
+import { MalformedError } from "../../../../kernel/errors/malformed.ts";
+import { skipValue, unpack } from "../../../../kernel/values/msgpack.ts";
+import { Value } from "../../../../kernel/values/value.ts";
 import type { ObjectRecord } from "../../store.ts";
 import { type Answers, checkAnswers } from "./answers.ts";
 

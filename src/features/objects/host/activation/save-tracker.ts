@@ -1,5 +1,5 @@
-import { appended } from "../../../../kernel/appended.ts";
-import type { Outcome } from "../../../../kernel/errors.ts";
+import { appended } from "../../../../kernel/collections/appended.ts";
+import type { Outcome } from "../../../../kernel/errors/errors.ts";
 import type { ObjectRecord } from "../../store.ts";
 
 export interface Save {

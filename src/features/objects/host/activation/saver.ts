@@ -1,7 +1,7 @@
-import { type Clock, monotonicNow } from "../../../../kernel/clock.ts";
-import type { Outcome } from "../../../../kernel/errors.ts";
-import { shareSpans, type WorkSpan } from "../../../../kernel/span-context.ts";
-import type { Span } from "../../../../runtime/tracer.ts";
+import type { Outcome } from "../../../../kernel/errors/errors.ts";
+import { shareSpans, type WorkSpan } from "../../../../kernel/telemetry/span-context.ts";
+import { type Clock, monotonicNow } from "../../../../kernel/time/clock.ts";
+import type { Span } from "../../../../runtime/telemetry/tracer.ts";
 import type { ObjectCounts } from "../../counts.ts";
 import type { Claimed, ObjectId, ObjectRecord, StoreRequest } from "../../store.ts";
 import type { StoreJob } from "../../stores/client/backlog.ts";
@@ -9,8 +9,8 @@ import { LateReply } from "../../stores/client/late-reply.ts";
 import { readSave } from "../../stores/client/replies.ts";
 import { type StoreResult, saveTimeoutMs, sendInSpan } from "../../stores/client/send-to-store.ts";
 import type { StoreClient } from "../../stores/client/store-client.ts";
-import { hintAlarm } from "../search-hints.ts";
-import type { TypeObserver } from "../type-observer.ts";
+import { hintAlarm } from "../alarms/search-hints.ts";
+import type { TypeObserver } from "../type-telemetry.ts";
 import { type Save, SaveTracker } from "./save-tracker.ts";
 
 /** Retry backoff for failed saves. */

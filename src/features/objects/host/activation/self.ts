@@ -1,9 +1,9 @@
-import { InvalidArgumentError } from "../../../../kernel/errors.ts";
+import { InvalidArgumentError } from "../../../../kernel/errors/errors.ts";
 import type { Pid } from "../../../../kernel/ids.ts";
-import { printAs } from "../../../../kernel/print.ts";
-import type { CallbackSite } from "../../../../runtime/callbacks.ts";
-import { setStack } from "../../../../runtime/failures.ts";
-import { OnStopContext } from "../../../../runtime/on-stop-context.ts";
+import { printAs } from "../../../../kernel/logging/custom-inspect.ts";
+import type { CallbackSite } from "../../../../runtime/callbacks/callbacks.ts";
+import { OnStopContext } from "../../../../runtime/callbacks/on-stop-context.ts";
+import { setStack } from "../../../../runtime/calls/caller-stacks.ts";
 import type { Cluster } from "../../cluster.ts";
 import type { Key } from "../../store.ts";
 import { isForOnStop, type Turn } from "../../turn.ts";

@@ -1,4 +1,4 @@
-import { Value } from "../../../../kernel/value.ts";
+import { Value } from "../../../../kernel/values/value.ts";
 
 /**
  * One version of an object's state. A decoded state takes several times the memory of its encoding, so the copy for reads is held

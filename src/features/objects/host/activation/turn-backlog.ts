@@ -1,6 +1,6 @@
-import { monotonicNow } from "../../../../kernel/clock.ts";
-import { LoadShedder } from "../../../../runtime/load-shedder.ts";
-import { SWEEP_MS } from "../../../../runtime/mailbox.ts";
+import { monotonicNow } from "../../../../kernel/time/clock.ts";
+import { LoadShedder } from "../../../../runtime/overload/load-shedder.ts";
+import { SWEEP_MS } from "../../../../runtime/processes/mailbox.ts";
 import type { Cluster } from "../../cluster.ts";
 import { FULL, type HostReply } from "../../messages.ts";
 import type { Turn } from "../../turn.ts";

@@ -1,6 +1,6 @@
-import { monotonicNow } from "../../../../kernel/clock.ts";
-import type { BlockedCall } from "../../../../runtime/callbacks.ts";
-import { callerOf } from "../../../../runtime/handler-context.ts";
+import { monotonicNow } from "../../../../kernel/time/clock.ts";
+import type { BlockedCall } from "../../../../runtime/callbacks/callbacks.ts";
+import { callerOf } from "../../../../runtime/processes/handler-context.ts";
 import type { HandlerContext } from "../../../../runtime/types.ts";
 import { reasonOf } from "../../host-report.ts";
 import { FULL, type HostReply, NOT_STARTED } from "../../messages.ts";
@@ -16,9 +16,9 @@ import type { ActivationHost } from "../activation/activation-host.ts";
 import { isNear } from "../activation/alarm.ts";
 import type { Loader } from "../activation/loader.ts";
 import { ownCopy } from "../activation/record.ts";
-import type { HandoverStates } from "../handover-states.ts";
-import { hintAlarm } from "../search-hints.ts";
-import { type PendingRequest, replyDeadline } from "../starting-object.ts";
+import { hintAlarm } from "../alarms/search-hints.ts";
+import type { HandoverStates } from "../shards/handover-states.ts";
+import { type PendingRequest, replyDeadline } from "../starts/starting-object.ts";
 
 export interface StateChangeHost extends ActivationHost<Activation> {
   ownsShard(shard: number): boolean;

@@ -1,5 +1,5 @@
+import { quote } from "../../../../kernel/errors/quote.ts";
 import type { Pid } from "../../../../kernel/ids.ts";
-import { quote } from "../../../../kernel/quote.ts";
 import type { HandlerContext } from "../../../../runtime/types.ts";
 import { reasonOf } from "../../host-report.ts";
 import type { CallLink, StateChunk } from "../../messages.ts";
@@ -12,7 +12,7 @@ import type { StoreClient } from "../../stores/client/store-client.ts";
 import { hasPrefix } from "../../stores/id.ts";
 import { Activation } from "../activation/activation.ts";
 import type { ObjectTable } from "../object-table.ts";
-import type { Ownership } from "../ownership.ts";
+import type { Ownership } from "../shards/ownership.ts";
 import { StateChange, type StateChangeHost } from "./state-change.ts";
 import { Transfers } from "./transfers.ts";
 

@@ -1,7 +1,7 @@
-import type { Cancel } from "../../../../kernel/clock.ts";
-import { sumOf } from "../../../../kernel/gauges.ts";
-import { pack, unpack } from "../../../../kernel/msgpack.ts";
-import { Envelope } from "../../../../kernel/value.ts";
+import { sumOf } from "../../../../kernel/telemetry/gauges.ts";
+import type { Cancel } from "../../../../kernel/time/clock.ts";
+import { pack, unpack } from "../../../../kernel/values/msgpack.ts";
+import { Envelope } from "../../../../kernel/values/value.ts";
 import type { Cluster } from "../../cluster.ts";
 import { FULL, type HostReply, type StateChunk, VALUE } from "../../messages.ts";
 import { chunkBytesOf, type StateReply, type StateRequest } from "../../states/protocol.ts";

@@ -1,5 +1,5 @@
-import { BoundedQueue } from "../../../../kernel/bounded-queue.ts";
-import type { ByteBudget } from "../../../../kernel/byte-budget.ts";
+import { BoundedQueue } from "../../../../kernel/collections/bounded-queue.ts";
+import type { ByteBudget } from "../../../../kernel/memory/byte-budget.ts";
 import type { StoreRequest } from "../../store.ts";
 import type { StoreResult } from "./send-to-store.ts";
 

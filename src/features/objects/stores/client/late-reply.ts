@@ -1,4 +1,4 @@
-import { type Clock, pause } from "../../../../kernel/clock.ts";
+import { type Clock, pause } from "../../../../kernel/time/clock.ts";
 import type { StoreResult } from "./send-to-store.ts";
 
 /** Catches a late reply to an attempt that has timed out. Such a reply cuts short the backoff, or the wait for the retry. */

@@ -1,7 +1,7 @@
-import { ByteBudget } from "../../../../kernel/byte-budget.ts";
-import { type Clock, monotonicNow } from "../../../../kernel/clock.ts";
-import { type Gauges, sumOf } from "../../../../kernel/gauges.ts";
-import { type Linked, LinkedList } from "../../../../kernel/linked-list.ts";
+import { type Linked, LinkedList } from "../../../../kernel/collections/linked-list.ts";
+import { ByteBudget } from "../../../../kernel/memory/byte-budget.ts";
+import { type Gauges, sumOf } from "../../../../kernel/telemetry/gauges.ts";
+import { type Clock, monotonicNow } from "../../../../kernel/time/clock.ts";
 import { STORE_TIMEOUT_MS, transferMs } from "../deadline.ts";
 import { StoreBacklog, type StoreJob, type WaitingJob } from "./backlog.ts";
 import { FailureStreak } from "./failure-streak.ts";

@@ -1,7 +1,7 @@
 import { isUint8Array } from "node:util/types";
-import { describeValue } from "../../../../kernel/describe.ts";
-import { quote } from "../../../../kernel/quote.ts";
-import { isRecord, looseFields } from "../../../../kernel/unknown-fields.ts";
+import { describeValue } from "../../../../kernel/errors/describe-value.ts";
+import { quote } from "../../../../kernel/errors/quote.ts";
+import { isRecord, looseFields } from "../../../../kernel/validation/unknown-fields.ts";
 import { isKey, SHARDS } from "../../shards.ts";
 import type { Claimed, Key, KeyPage, KeyQuery, ObjectRecord } from "../../store.ts";
 

@@ -1,8 +1,8 @@
-import type { Clock } from "../../../../kernel/clock.ts";
 import { exponentialBackoff } from "../../../../kernel/random.ts";
-import { attachSpan, type WorkSpan } from "../../../../kernel/span-context.ts";
+import { attachSpan, type WorkSpan } from "../../../../kernel/telemetry/span-context.ts";
+import type { Clock } from "../../../../kernel/time/clock.ts";
 import { inEmptyContext } from "../../../../kernel/user-code.ts";
-import { type Deferred, deferred } from "../../../../runtime/waits.ts";
+import { type Deferred, deferred } from "../../../../runtime/waiting/waits.ts";
 import type { StoreRequest } from "../../store.ts";
 import { STORE_TIMEOUT_MS, StoreDeadline, transferMs } from "../deadline.ts";
 

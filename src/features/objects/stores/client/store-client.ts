@@ -1,7 +1,7 @@
-import type { Clock } from "../../../../kernel/clock.ts";
-import type { Gauges } from "../../../../kernel/gauges.ts";
 import { type BackoffRange, exponentialBackoff, fraction, type Random } from "../../../../kernel/random.ts";
-import { MissedDeadlines } from "../../../../runtime/missed-deadlines.ts";
+import type { Gauges } from "../../../../kernel/telemetry/gauges.ts";
+import type { Clock } from "../../../../kernel/time/clock.ts";
+import { MissedDeadlines } from "../../../../runtime/overload/missed-deadlines.ts";
 import type { ObjectStore } from "../../store.ts";
 import { StoreProgress } from "./progress.ts";
 import { type StoreLimits, StoreQueue } from "./queue.ts";

@@ -2,7 +2,7 @@ import { createHash } from "node:crypto";
 import { constants, type Dir } from "node:fs";
 import { mkdir, mkdtemp, open, opendir, readdir, rename, rm, writeFile } from "node:fs/promises";
 import { dirname, join } from "node:path";
-import { looseFields } from "../../../../kernel/unknown-fields.ts";
+import { looseFields } from "../../../../kernel/validation/unknown-fields.ts";
 
 /** States may contain secrets, so only the user who runs the program can read them. */
 const FOLDER_MODE = 0o700;

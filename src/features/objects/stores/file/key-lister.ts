@@ -1,6 +1,6 @@
 import type { Dir } from "node:fs";
-import type { Cancel } from "../../../../kernel/clock.ts";
-import { realClock } from "../../../../kernel/real-clock.ts";
+import type { Cancel } from "../../../../kernel/time/clock.ts";
+import { realClock } from "../../../../kernel/time/real-clock.ts";
 import type { Key, KeyPage, KeyQuery } from "../../store.ts";
 import { DamagedError } from "../damage.ts";
 import { decodeKey, hasPrefix } from "../id.ts";

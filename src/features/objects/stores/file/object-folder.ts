@@ -1,6 +1,6 @@
 import { join } from "node:path";
-import { messageOf } from "../../../../kernel/errors.ts";
-import { looseFields } from "../../../../kernel/unknown-fields.ts";
+import { messageOf } from "../../../../kernel/errors/errors.ts";
+import { looseFields } from "../../../../kernel/validation/unknown-fields.ts";
 import type { ObjectRecord } from "../../store.ts";
 import { DamagedError, damaged } from "../damage.ts";
 import type { EncodedId } from "../id.ts";

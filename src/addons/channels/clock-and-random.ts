@@ -1,0 +1,22 @@
+import { randomBytes } from "node:crypto";
+import { monotonicNow } from "../../kernel/time/clock.ts";
+import { systemClock } from "../web/system-clock.ts";
+
+export { systemClock };
+export const monotonicMs = (): number => monotonicNow(systemClock());
+export const wallMs = (): number => systemClock().now().wallMs;
+
+/** Returns so many cryptographically random bytes, as base64url. */
+export function randomText(bytes: number): string {
+  return randomBytes(bytes).toString("base64url");
+}
+
+/** Rejects if a callback of the application has not settled after `limits.connectMs`. */
+export function withinConnectMs<T>(callback: string, connectMs: number, result: PromiseLike<T>): Promise<T> {
+  return new Promise((resolve, reject) => {
+    const cancel = systemClock().after(connectMs, () =>
+      reject(new Error(`${callback} timed out (limits.connectMs is ${connectMs}).`)),
+    );
+    void Promise.resolve(result).then(resolve, reject).then(cancel);
+  });
+}

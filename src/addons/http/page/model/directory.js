@@ -1,0 +1,196 @@
+import { formatJson, pluralize } from "../text/format.js";
+import { escapeInvisible, nodeName, truncate } from "../text/safe-text.js";
+import { createElement, element, reconcile, setText } from "../views/dom.js";
+import { SINGLETON_PREFIX } from "./internal-names.js";
+
+/**
+ * @typedef {import("./model.js").Model} Model
+ * @typedef {import("./model.js").NameRow} NameRow
+ * @typedef {import("./model.js").StrictRow} StrictRow
+ *
+ * @typedef {{ text: string, canEvict: boolean, evict: (row: NameRow) => void }} DirectoryOptions
+ */
+
+/** Maximum rows displayed. Users can find the others by searching. */
+const MAX_NAMES = 200;
+export const NAME_CHARS = 120;
+const META_CHARS = 64;
+const META_OPEN_CHARS = 20_000;
+
+/**
+ * Returns the first `limit` matching items in sort order, and the total number of matches.
+ *
+ * @template T
+ * @param {Iterable<T>} items
+ * @param {(item: T) => boolean} matches
+ * @param {(a: T, b: T) => boolean} isBefore
+ * @param {number} limit
+ * @returns {{ first: T[], count: number }}
+ */
+export function topMatches(items, matches, isBefore, limit) {
+  /** @type {T[]} */
+  const first = [];
+  let count = 0;
+  for (const item of items) {
+    if (!matches(item)) continue;
+    count += 1;
+    const last = first[limit - 1];
+    if (last !== undefined && !isBefore(item, last)) continue;
+    let low = 0;
+    let high = first.length;
+    while (low < high) {
+      const middle = (low + high) >>> 1;
+      const other = first[middle];
+      if (other !== undefined && isBefore(item, other)) high = middle;
+      else low = middle + 1;
+    }
+    first.splice(low, 0, item);
+    if (first.length > limit) first.pop();
+  }
+  return { first, count };
+}
+
+/**
+ * @param {Model} model
+ * @param {DirectoryOptions} options
+ */
+export function drawNames(model, { canEvict, evict, text }) {
+  const needle = text.toLowerCase();
+  const matches = (/** @type {NameRow} */ { name, pid }) =>
+    needle === "" || containsText(name, needle) || containsText(pid, needle);
+  element("names").classList.toggle("evicting", canEvict);
+  for (const { id, noteId, noun, onEvict, rows } of [
+    { id: "name", noteId: "names-note", noun: "name", rows: [...model.names.values()], onEvict: evict },
+    { id: "strict", noteId: "strict-names-note", noun: "strict name", rows: [...model.strictRows()] },
+  ]) {
+    const card = element(`${id}-card`);
+    const isPartial = card.querySelector(".stale-note:not([hidden])") !== null;
+    // A card keeps its place once it is used, so that a short-lived lock does not make the page jump.
+    if (rows.some(({ name }) => !model.groups.has(SINGLETON_PREFIX + name))) card.classList.add("used");
+    card.hidden = rows.length === 0 && !card.matches(".used") && !isPartial;
+    const { count, first } = topMatches(rows, matches, (a, b) => a.name < b.name, MAX_NAMES);
+    reconcile(
+      element(`${id}-rows`),
+      first,
+      ({ name }) => name,
+      (row) => createNameRow(row, onEvict),
+      updateNameRow,
+    );
+    setText(element(`${id}-count`), rows.length.toLocaleString("en"));
+    const showsAll = (count > 0 || isPartial) && first.length === rows.length;
+    setText(element(noteId), showsAll ? "" : formatCountNote(count, first.length, rows.length, noun));
+  }
+}
+
+/**
+ * @param {string} text
+ * @param {string} needle in lower case
+ */
+export function containsText(text, needle) {
+  return text.toLowerCase().includes(needle);
+}
+
+/**
+ * @param {number} count
+ * @param {number} shown
+ * @param {number} total
+ * @param {string} noun
+ */
+export function formatCountNote(count, shown, total, noun) {
+  if (total === 0) return `There are no ${noun}s.`;
+  if (count === 0) return `No ${noun} matches.`;
+  if (count > shown)
+    return `Showing the first ${shown} of ${pluralize(count, noun)}${count < total ? ` that match (${total.toLocaleString("en")} in total)` : ""}. Search to find others.`;
+  return count < total
+    ? `${pluralize(count, noun)} of ${total.toLocaleString("en")}`
+    : pluralize(count, noun);
+}
+
+/** The data last rendered in each table row, to detect changes. @type {WeakMap<Element, NameRow>} */
+const renderedRows = new WeakMap();
+
+/**
+ * @param {NameRow} row
+ * @param {((row: NameRow) => void) | undefined} evict undefined for a strict name, whose last cell shows its token
+ */
+function createNameRow(row, evict) {
+  const rowElement = createElement("tr");
+  const name = createElement("td", "name");
+  const bdi = createElement("bdi", "", truncate(escapeInvisible(row.name), NAME_CHARS));
+  bdi.title = truncate(escapeInvisible(row.name), 600);
+  name.append(bdi);
+  const holder = createElement("td", "holder");
+  holder.append(createElement("bdi"), createElement("small"));
+  const last = createElement("td", evict === undefined ? "token" : "act");
+  if (evict !== undefined) {
+    const button = createElement("button", "evict", "Evict");
+    button.type = "button";
+    button.addEventListener("click", () => evict(renderedRows.get(rowElement) ?? row));
+    button.setAttribute("aria-label", `Evict ${truncate(escapeInvisible(row.name), NAME_CHARS)}`);
+    last.append(button);
+  }
+  rowElement.append(name, holder, createElement("td", "meta"), last);
+  return rowElement;
+}
+
+/**
+ * @param {HTMLTableRowElement} rowElement
+ * @param {StrictRow} row
+ */
+function updateNameRow(rowElement, row) {
+  const [, holder, meta, last] = rowElement.children;
+  const previous = renderedRows.get(rowElement);
+  if (previous === row) return;
+  renderedRows.set(rowElement, row);
+  if (last?.className === "token") setText(last, escapeInvisible(row.token ?? "unknown"));
+  const [node, pid] = holder?.children ?? [];
+  if (node !== undefined) setText(node, truncate(escapeInvisible(nodeName(row.node)), 40));
+  if (pid !== undefined) setText(pid, escapeInvisible(row.pid.slice(row.node.length)));
+  if (holder instanceof HTMLElement) holder.title = escapeInvisible(row.pid);
+  if (meta !== undefined && !(previous !== undefined && isJsonEqual(previous.meta, row.meta)))
+    setMeta(meta, row.meta);
+  if (previous !== undefined) {
+    rowElement.classList.remove("changed");
+    // Force a reflow without the class, so that the animation restarts.
+    void rowElement.offsetWidth;
+    rowElement.classList.add("changed");
+  }
+}
+
+/**
+ * @param {unknown} a
+ * @param {unknown} b
+ */
+export function isJsonEqual(a, b) {
+  return a === b || JSON.stringify(a) === JSON.stringify(b);
+}
+
+/**
+ * @param {Element} cell
+ * @param {unknown} meta
+ */
+export function setMeta(cell, meta) {
+  if (meta === null || meta === undefined) {
+    cell.replaceChildren();
+    return;
+  }
+  const text = JSON.stringify(meta);
+  const short = truncate(escapeInvisible(text.slice(0, 2 * META_CHARS)), META_CHARS);
+  if (text.length <= META_CHARS) {
+    cell.replaceChildren(createElement("code", "", short));
+    return;
+  }
+  const details = createElement("details");
+  const summary = createElement("summary");
+  summary.append(
+    createElement("code", "", short),
+    createElement("small", "", ` ${pluralize(text.length, "character")}`),
+  );
+  details.append(summary);
+  // Render the full metadata lazily, because most rows are never expanded.
+  details.addEventListener("toggle", () => {
+    if (!details.open || details.children.length > 1) return;
+    details.append(createElement("pre", "", formatJson(meta, META_OPEN_CHARS)));
+  });
+  cell.replaceChildren(details);
+}

@@ -1,0 +1,130 @@
+import { describeVerdict, pluralize, toPlainText, userText } from "../text/format.js";
+import { createElement, element, reconcile, setParts, setText } from "./dom.js";
+
+/**
+ * @typedef {import("../model/model.js").Model} Model
+ * @typedef {import("../model/timeline.js").Entry} Entry
+ * @typedef {import("../model/timeline.js").EventCounts} EventCounts
+ */
+
+const MAX_VISIBLE_ENTRIES = 120;
+
+/** @type {Readonly<Record<import("../text/format.js").Tone, string>>} */
+const TONE_ICONS = { good: "+", bad: "✕", warn: "?", calm: "·", clash: "≠", moved: "→" };
+
+/**
+ * @param {Model} model
+ * @param {{ text: string, kind: string }} filter
+ */
+export function drawTimeline(model, { kind, text }) {
+  const needle = text.toLowerCase();
+  const { missed } = model.timeline;
+  const entries = model.timeline.entries.filter(({ isInternal }) => model.showsInternal || !isInternal);
+  const matchesKind = (/** @type {Entry} */ entry) =>
+    kind === "" || entry.kind === kind || (kind === "moves" && entry.tone === "moved");
+  const matchesText = (/** @type {Entry} */ { names, parts }) =>
+    needle === "" ||
+    toPlainText(parts).toLowerCase().includes(needle) ||
+    names.some((name) => name.toLowerCase().includes(needle));
+  const shown = entries
+    .filter((entry) => matchesKind(entry) && matchesText(entry))
+    .slice(0, MAX_VISIBLE_ENTRIES);
+  reconcile(
+    element("timeline"),
+    shown,
+    ({ key }) => String(key),
+    (entry) => {
+      const item = createElement("li", entry.tone);
+      const sign = createElement("span", "sign", TONE_ICONS[entry.tone]);
+      sign.setAttribute("aria-hidden", "true");
+      const time = createElement("time", "", formatTime(entry.atMs));
+      time.dateTime = new Date(entry.atMs).toISOString();
+      item.append(sign, createElement("p"), time);
+      return item;
+    },
+    (item, { parts }) => setParts(item.children[1], parts),
+  );
+  const note =
+    shown.length === 0
+      ? entries.length === 0
+        ? "No recent change of nodes, names or groups."
+        : "No matching events."
+      : "";
+  setText(
+    element("timeline-note"),
+    missed > 0 ? `${note} ${pluralize(missed, "event")} skipped, because too many came at once.` : note,
+  );
+}
+
+/** @param {number} atMs */
+function formatTime(atMs) {
+  return new Date(atMs).toLocaleTimeString("en-GB");
+}
+
+/** @param {Model} model */
+export function drawClashes(model) {
+  const { clashes } = model.timeline;
+  element("clashes").hidden = clashes.length === 0;
+  reconcile(
+    element("clash-rows"),
+    clashes.slice(0, 6),
+    ({ atMs, timelineEvent }) => `${atMs} ${timelineEvent.number}`,
+    ({ atMs, timelineEvent }) => {
+      const item = createElement("li");
+      const name = createElement("strong");
+      setParts(name, [userText(timelineEvent.name)]);
+      const verdict = createElement("span");
+      setParts(verdict, describeVerdict(timelineEvent));
+      item.append(name, verdict, createElement("time", "", formatTime(atMs)));
+      return item;
+    },
+    () => {},
+  );
+  setText(element("clashes-more"), clashes.length > 6 ? `${clashes.length - 6} more in the timeline` : "");
+}
+
+/**
+ * Draws a stacked bar for the events of each second, with losses in red on top.
+ *
+ * @param {readonly EventCounts[]} seconds
+ */
+export function drawRates(seconds) {
+  const canvas = /** @type {HTMLCanvasElement} */ (element("spark"));
+  const ratio = window.devicePixelRatio || 1;
+  const width = Math.round(canvas.clientWidth * ratio);
+  const height = Math.round(canvas.clientHeight * ratio);
+  if (canvas.width !== width || canvas.height !== height) {
+    canvas.width = width;
+    canvas.height = height;
+  }
+  const context = canvas.getContext("2d");
+  if (context === null) return;
+  const style = getComputedStyle(canvas);
+  const max = Math.max(5, ...seconds.map(({ gained, lost, other }) => gained + lost + other));
+  context.clearRect(0, 0, width, height);
+  context.fillStyle = style.getPropertyValue("--line");
+  context.fillRect(0, height - ratio, width, ratio);
+  const step = width / seconds.length;
+  for (const [index, { gained, lost, other }] of seconds.entries()) {
+    let top = height;
+    for (const [count, color] of /** @type {const} */ ([
+      [other, "--quiet"],
+      [gained, "--good"],
+      [lost, "--bad"],
+    ])) {
+      if (count === 0) continue;
+      // Use a minimum height, so that small counts stay visible next to large ones.
+      const size = Math.max(2 * ratio, (count / max) * height);
+      context.fillStyle = style.getPropertyValue(color);
+      context.fillRect(index * step, top - size, Math.max(1, step - ratio), size);
+      top -= size;
+    }
+  }
+  const recent =
+    seconds.slice(-10, -1).reduce((sum, { gained, lost, other }) => sum + gained + lost + other, 0) / 9;
+  setText(element("rate"), recent >= 10 ? Math.round(recent).toLocaleString("en") : recent.toFixed(1));
+  setText(
+    element("peak"),
+    `peak ${max === 5 ? Math.max(0, ...seconds.map((s) => s.gained + s.lost + s.other)) : max.toLocaleString("en")}`,
+  );
+}

@@ -1,0 +1,120 @@
+/**
+ * @typedef {import("../text/format.js").Part} Part
+ */
+
+const SVG_NAMESPACE = "http://www.w3.org/2000/svg";
+
+/**
+ * Returns the element with this id, and throws if it is missing.
+ *
+ * @param {string} id
+ * @returns {HTMLElement}
+ */
+export function element(id) {
+  const found = document.getElementById(id);
+  if (found === null) throw new Error(`the page has no #${id}`);
+  return found;
+}
+
+/**
+ * @template {keyof HTMLElementTagNameMap} T
+ * @param {T} tag
+ * @param {string} [className]
+ * @param {string} [text]
+ * @returns {HTMLElementTagNameMap[T]}
+ */
+export function createElement(tag, className = "", text = "") {
+  const created = document.createElement(tag);
+  if (className !== "") created.className = className;
+  if (text !== "") created.textContent = text;
+  return created;
+}
+
+/**
+ * @param {string} tag
+ * @param {Readonly<Record<string, string | number>>} [attributes]
+ */
+export function createSvgElement(tag, attributes = {}) {
+  const created = document.createElementNS(SVG_NAMESPACE, tag);
+  for (const [name, value] of Object.entries(attributes)) created.setAttribute(name, String(value));
+  return created;
+}
+
+/**
+ * Sets the text only if it differs, to avoid needless layout and repeated screen reader announcements.
+ *
+ * @param {Element} target
+ * @param {string} text
+ */
+export function setText(target, text) {
+  if (target.textContent !== text) target.textContent = text;
+}
+
+/**
+ * Renders a sentence. User-supplied names go in `<bdi>` elements, so that their text direction does not affect the rest.
+ *
+ * @param {Element} target
+ * @param {readonly Part[]} parts
+ */
+export function setParts(target, parts) {
+  const text = parts.map((part) => (typeof part === "string" ? part : part.userText)).join("");
+  if (target.textContent === text) return;
+  target.replaceChildren(
+    ...parts.map((part) => (typeof part === "string" ? part : createElement("bdi", "said", part.userText))),
+  );
+}
+
+/**
+ * Reconciles the children with the items by key. Elements are reused, so that focus, selection and animations survive updates.
+ *
+ * @template T
+ * @param {Element} parent
+ * @param {readonly T[]} items
+ * @param {(item: T) => string} keyOf
+ * @param {(item: T) => Element} create
+ * @param {(element: any, item: T) => void} update
+ */
+export function reconcile(parent, items, keyOf, create, update) {
+  const children = childrenByParent.get(parent) ?? new Map();
+  childrenByParent.set(parent, children);
+  const keys = new Set(items.map(keyOf));
+  for (const [key, element] of children) {
+    if (keys.has(key)) continue;
+    element.remove();
+    children.delete(key);
+  }
+  const focused = document.activeElement;
+  let cursor = parent.firstElementChild;
+  for (const item of items) {
+    const key = keyOf(item);
+    const element = children.get(key) ?? create(item);
+    children.set(key, element);
+    if (cursor !== null && element === cursor) cursor = cursor.nextElementSibling;
+    else parent.insertBefore(element, cursor);
+    // Update after insertion, so that the element can be measured.
+    update(element, item);
+  }
+  // Moving an element takes the focus out of it.
+  if (focused instanceof HTMLElement && focused !== document.activeElement && parent.contains(focused))
+    focused.focus({ preventScroll: true });
+}
+
+/** @type {Readonly<Record<"AP" | "CP", string>>} */
+const KINDS = {
+  AP: "Available: keeps working in a network split, when each side may have its own holder",
+  CP: "Strict: at most one holder, and unavailable without a majority of the lease servers",
+};
+
+/**
+ * @param {HTMLElement} badge
+ * @param {"AP" | "CP"} kind
+ */
+export function setBadge(badge, kind) {
+  badge.className = `badge ${kind.toLowerCase()}`;
+  badge.title = KINDS[kind];
+  setText(badge, kind);
+  return badge;
+}
+
+/** @type {WeakMap<Element, Map<string, Element>>} */
+const childrenByParent = new WeakMap();

@@ -1,0 +1,259 @@
+import type { NodeId, Pid } from "../../../../kernel/ids.ts";
+import { monotonicNow, pause } from "../../../../kernel/time/clock.ts";
+import type { Cluster } from "../../cluster.ts";
+import {
+  type HostMeta,
+  hostMetaOf,
+  type LeaveStage,
+  type OnStopStage,
+  typeOfGroup,
+} from "../../host-meta.ts";
+import { FINISH_MS } from "../activation/activation.ts";
+import type { ObjectTable } from "../object-table.ts";
+import type { HostMembership } from "./membership.ts";
+import { SERVE_MS, STOP_PAUSE_MS, STOP_ROUNDS } from "./shard-closer.ts";
+
+/** How long a leaving host waits for other nodes to learn of a change, and for itself to learn of theirs. */
+const NOTICE = { minMs: 500, roundTrips: 2 } as const;
+/** A signal that is sent to all nodes does not reach them at the same time. A last host waits this long for others to drain too. */
+const TOGETHER_MS = 250;
+/**
+ * Maximum number of stop rounds of a last host. Rounds beyond `STOP_ROUNDS` wait until no other host is stopping objects, or calls
+ * that trickle in would use them all up.
+ */
+const LAST_ROUNDS = 8;
+/** How long a host waits for the messages that its `onStop` hooks sent. Their target may hold them back for `STOP_PAUSE_MS`. */
+const SENDS = { minMs: 2 * STOP_PAUSE_MS, roundTrips: 6 } as const;
+/** How often a leaving host checks its stage and that of others, and how many shards it stops in one turn of the event loop. */
+const POLL_MS = 20;
+const SHARDS_PER_TURN = 16;
+
+export interface DepartureHost {
+  readonly cluster: Cluster;
+  readonly table: ObjectTable;
+  readonly hasOnStop: boolean;
+  /** True if some object is running a call or hook, or has an `onStop` to run. */
+  readonly hasObjectsToStop: boolean;
+  readonly owned: readonly number[];
+}
+
+interface Peer extends HostMeta {
+  readonly node: NodeId;
+  readonly isRemote: boolean;
+}
+
+/**
+ * The first part of leaving, in which a host still takes shards. Once the last host of a type has left, calls to that type go
+ * nowhere. So hosts that nobody can replace serve on until no leaving host, of any type on any node, has work left that may call them.
+ */
+export class Departure {
+  readonly #host: DepartureHost;
+  readonly #membership: HostMembership;
+  readonly #pid: Pid;
+  readonly #beganAtMs: number;
+  /** Unanswered messages to objects that this host's `onStop` hooks may have sent. They count as part of the hooks. */
+  readonly #sends = new Set<Promise<unknown>>();
+  #groups: readonly string[] | undefined;
+  /** Set while a last host stops its objects: the number of rounds started, and whether one is running. */
+  #finalStop: { rounds: number; isRunning: boolean } | undefined;
+  /** When the running round of stops began, or else when the host began to give up its shards. */
+  #stopsSinceMs: number | undefined;
+  #slowRounds = 0;
+  #hasStoppedAll = false;
+
+  constructor(host: DepartureHost, membership: HostMembership, pid: Pid) {
+    this.#host = host;
+    this.#membership = membership;
+    this.#pid = pid;
+    this.#beganAtMs = monotonicNow(host.cluster.clock);
+  }
+
+  /** True once a last host stops its objects. It then serves only calls from other objects, and those of `servesPlainCall`. */
+  get isStoppingAll(): boolean {
+    return this.#finalStop !== undefined || this.#hasStoppedAll;
+  }
+
+  /**
+   * True if a call that names no calling object is served although this host stops its objects. An `onStop` makes such calls through
+   * `node.object()` or through a process, and nothing tells them from the other calls of a leaving node. If this type has an `onStop`
+   * too, serving one costs another round, so it waits until some `onStop` seems to depend on it.
+   *
+   * @param from undefined for this node
+   */
+  servesPlainCall(from: NodeId | undefined): boolean {
+    if (!this.isStoppingAll) return false;
+    const peers = this.#peers;
+    if (from !== undefined && !peers.some(({ leaving, node }) => node === from && leaving !== undefined))
+      return false;
+    const stages = [this.#onStopStage, ...peers.map(({ onStop }) => onStop)];
+    return stages.includes("slow") || (!this.#host.hasOnStop && stages.includes("running"));
+  }
+
+  /** Resolves when the host may give up its shards. Never rejects. @param exited aborts when the host is gone */
+  async run(exited: AbortSignal): Promise<void> {
+    void this.#publishStages(exited);
+    // Defer, because a drain notifies all hosts of this node in the same tick.
+    await Promise.resolve();
+    // Of two hosts that leave together, at least one sees that of the other after a round trip. So they cannot both rely on the
+    // other to take over.
+    if (!this.#membership.isLastHost || this.#hasRemotePeers) await this.notifyPeers();
+    await this.#serveCallers();
+    await this.#stopObjects();
+    this.#stopsSinceMs = this.#elapsedMs;
+  }
+
+  /** Notes a one-way message from this node to an object. Nothing tells whether an `onStop` sent it, except that one is running. */
+  onSend(answer: Promise<unknown>): void {
+    const { hasObjectsToStop, hasOnStop } = this.#host;
+    if (this.#stopsSinceMs === undefined || !hasOnStop || !hasObjectsToStop) return;
+    const forget = (): boolean => this.#sends.delete(answer);
+    this.#sends.add(answer);
+    answer.then(forget, forget);
+  }
+
+  /** Resolves when the messages that `onStop` hooks have sent so far are answered, or have taken too long. */
+  async finishSends(): Promise<void> {
+    const sends = [...this.#sends];
+    if (sends.length === 0) return;
+    const { drainDeadline, roundTrips } = this.#host.cluster;
+    await drainDeadline.wait("stopCallbacks", roundTrips.waitMs(SENDS), Promise.allSettled(sends));
+    for (const send of sends) this.#sends.delete(send);
+  }
+
+  /** Tells the other hosts what this one is waiting for. */
+  publishStage(): void {
+    this.#membership.setLeaving(this.#stage, this.#onStopStage);
+  }
+
+  /** Resolves when the other nodes know this host's changes, or have taken too long. */
+  async notifyPeers(): Promise<void> {
+    const { cluster } = this.#host;
+    await cluster.drainDeadline.wait("calls", cluster.roundTrips.waitMs(NOTICE), cluster.settled());
+  }
+
+  get #stage(): LeaveStage {
+    const { cluster, hasObjectsToStop } = this.#host;
+    const last = this.#finalStop;
+    if (last?.isRunning === true) return "stopping";
+    if (last !== undefined) return last.rounds < LAST_ROUNDS && hasObjectsToStop ? "waiting" : "idle";
+    if (cluster.isFinishingWork()) return "working";
+    return hasObjectsToStop || this.#sends.size > 0 ? "stopping" : "idle";
+  }
+
+  get #onStopStage(): OnStopStage | undefined {
+    const { hasObjectsToStop, hasOnStop } = this.#host;
+    if (this.#stopsSinceMs === undefined || !hasOnStop) return undefined;
+    if (!hasObjectsToStop && this.#sends.size === 0) return undefined;
+    // Each slow round lets calls in that can cause another, so steady calls would use up all rounds.
+    return this.#isSlow && this.#slowRounds + 1 < STOP_ROUNDS ? "slow" : "running";
+  }
+
+  get #isSlow(): boolean {
+    return this.#stopsSinceMs !== undefined && this.#elapsedMs - this.#stopsSinceMs >= STOP_PAUSE_MS;
+  }
+
+  /** The other hosts of all types. */
+  get #peers(): readonly Peer[] {
+    const { cluster } = this.#host;
+    this.#groups ??= cluster.groups().filter((group) => typeOfGroup(group) !== undefined);
+    return this.#groups.flatMap((group) =>
+      cluster.hosts(group).flatMap((host) => {
+        const meta = host.pid === this.#pid ? undefined : hostMetaOf(host);
+        return meta === undefined ? [] : { ...meta, node: host.node, isRemote: host.node !== cluster.id };
+      }),
+    );
+  }
+
+  get #hasRemotePeers(): boolean {
+    return this.#peers.some(({ isRemote }) => isRemote);
+  }
+
+  get #elapsedMs(): number {
+    return monotonicNow(this.#host.cluster.clock) - this.#beganAtMs;
+  }
+
+  #isAnyPeer(...stages: readonly LeaveStage[]): boolean {
+    return this.#peers.some((peer) => stages.includes(stageOf(peer)));
+  }
+
+  async #publishStages(exited: AbortSignal): Promise<void> {
+    while (!exited.aborted) {
+      this.publishStage();
+      await pause(this.#host.cluster.clock, POLL_MS, exited);
+    }
+  }
+
+  /** As a last host, serves all calls while the handlers and singletons of draining nodes finish. */
+  async #serveCallers(): Promise<void> {
+    const { cluster } = this.#host;
+    const mayDrainToo = ({ isAble, isRemote, leaving }: Peer): boolean =>
+      isRemote && isAble && leaving === undefined;
+    const hasCallers = (): boolean =>
+      cluster.isFinishingWork() ||
+      this.#isAnyPeer("working") ||
+      (cluster.drainDeadline.isSet && this.#elapsedMs < TOGETHER_MS && this.#peers.some(mayDrainToo));
+    while (
+      this.#membership.isLastHost &&
+      this.#elapsedMs < FINISH_MS &&
+      !cluster.drainDeadline.hasPassed("calls") &&
+      hasCallers()
+    )
+      await pause(cluster.clock, POLL_MS);
+  }
+
+  /** As a last host, stops all objects in rounds, until no `onStop` on any leaving host can start one again. */
+  async #stopObjects(): Promise<void> {
+    const { clock, drainDeadline } = this.#host.cluster;
+    // A handler may have used up the wait for callers on a call that ends only when its signal aborts, so allow a minimum.
+    const finishMs = Math.max(STOP_PAUSE_MS, FINISH_MS - this.#elapsedMs);
+    const last = { rounds: 0, isRunning: false };
+    this.#finalStop = last;
+    let wasQuiet = false;
+    while (
+      this.#membership.isLastHost &&
+      !drainDeadline.hasPassed("stopCallbacks") &&
+      this.#elapsedMs < SERVE_MS
+    ) {
+      const mayStart = (): boolean => last.rounds < STOP_ROUNDS || !this.#isAnyPeer("working", "stopping");
+      if (this.#stage === "waiting" && mayStart()) {
+        last.rounds += 1;
+        last.isRunning = true;
+        this.#stopsSinceMs = this.#elapsedMs;
+        void this.#stopAll(finishMs).then(() => {
+          last.isRunning = false;
+          if (this.#finalStop === undefined) return;
+          if (this.#isSlow) this.#slowRounds += 1;
+          this.#stopsSinceMs = undefined;
+        });
+      }
+      this.publishStage();
+      const isQuiet = this.#stage === "idle" && !this.#isAnyPeer("working", "stopping", "waiting");
+      if (isQuiet && (wasQuiet || !this.#hasRemotePeers)) break;
+      wasQuiet = isQuiet;
+      // An `onStop` that has just ended may have started an object on a third node, whose news is still on its way.
+      await (isQuiet ? this.notifyPeers() : pause(clock, POLL_MS));
+    }
+    // Otherwise the calls that were sent back would start objects again, whose `onStop` has no host left to call.
+    this.#hasStoppedAll = this.#membership.isLastHost;
+    this.#finalStop = undefined;
+  }
+
+  async #stopAll(finishMs: number): Promise<void> {
+    const { cluster, hasOnStop, owned, table } = this.#host;
+    const stopped: Promise<void>[] = [];
+    for (const [index, shard] of owned.entries()) {
+      if (this.#finalStop === undefined) break;
+      table.refuseQueued(shard);
+      for (const slot of table.slotsOf(shard))
+        if (hasOnStop || !slot.isQuiet) stopped.push(table.stop(slot, "drained", finishMs));
+      if (index % SHARDS_PER_TURN === 0) await new Promise<void>((done) => cluster.clock.endOfTurn(done));
+    }
+    await Promise.all(stopped);
+    await this.finishSends();
+  }
+}
+
+/** Hosts of earlier versions publish no stage. They are stopping objects while they own shards but take no more. */
+function stageOf({ isAble, leaving, shards }: HostMeta): LeaveStage {
+  return leaving ?? (!isAble && shards.some((bits) => bits !== 0) ? "stopping" : "idle");
+}

@@ -1,0 +1,168 @@
+import { BusClosedError, LimitExceededError, messageOf } from "../../../../kernel/errors/errors.ts";
+import type { Pid } from "../../../../kernel/ids.ts";
+import { MAX_TIMER_MS, pause } from "../../../../kernel/time/clock.ts";
+import type { Cluster } from "../../cluster.ts";
+import { HANDOVER, type HostRequest } from "../../messages.ts";
+import type { Placement } from "../../placement.ts";
+import { keyOfText } from "../../shards.ts";
+import type { ObjectRecord } from "../../store.ts";
+import type { StoreClient } from "../../stores/client/store-client.ts";
+import type { AnyDefinition } from "../../types.ts";
+import { asViewed, isViewed, ownCopy } from "../activation/record.ts";
+import type { ObjectTable } from "../object-table.ts";
+import type { HandoverRecords } from "./handover-states.ts";
+import type { Ownership } from "./ownership.ts";
+
+const RETRY_MS = 100;
+const OVERLOAD_LIMITS: ReadonlySet<string> = new Set([
+  "mailbox",
+  "mailboxBytes",
+  "inboundBytes",
+  "outboundBytes",
+  "pendingCalls",
+  "pendingBytes",
+]);
+
+const LOST =
+  "Objects in memory may not have reached the next node. If not, they restart from their initial state.";
+
+const UNSENT =
+  "The drain ended before all objects without a store were handed over. Those that did not arrive restart from their initial state. Raise limits.drainMs, or use a store.";
+
+const NO_ROOM =
+  "States of objects without a store were handed to this node, but exceed its limits.objectBytes. These objects restart from their initial state.";
+
+interface HandoverOptions {
+  readonly cluster: Cluster;
+  readonly settings: {
+    readonly type: string;
+    readonly definition: AnyDefinition;
+    readonly store: StoreClient | undefined;
+  };
+  /** The pid of this host. */
+  readonly pid: Pid;
+  readonly table: ObjectTable;
+  readonly ownership: Ownership;
+  readonly placement: Placement;
+  /** Called when this node has taken over a shard from another node. */
+  onTaken(shard: number): void;
+}
+
+/** Sends the states of objects without a store to the next owner of their shard, and receives such states. */
+export class Handover {
+  readonly #options: HandoverOptions;
+  /** States of shards that this node is releasing but that are already assigned to it again. */
+  readonly #retained = new Map<number, HandoverRecords>();
+  /** Number of states that are on their way to another host. */
+  #unconfirmed = 0;
+
+  constructor(options: HandoverOptions) {
+    this.#options = options;
+  }
+
+  /** Hands over a shard whose objects have all stopped. Never rejects. @param winner the host that won a clash over the shard */
+  async handOver(shard: number, records: HandoverRecords, winner: Pid | undefined): Promise<void> {
+    const { pid, placement, settings } = this.#options;
+    // Releasing the shard's name ends an unresolved clash, so the other owner would never learn of it unless notified here.
+    const otherHost =
+      winner ?? (settings.definition.strict === true ? undefined : placement.otherOwnerOf(shard, pid));
+    if (records.length > 0 || otherHost !== undefined) await this.#forward(shard, records, otherHost);
+  }
+
+  /** Called when the host has exited. Warns if a drain has left states behind. */
+  reportUnsent(): void {
+    const { cluster, settings, table } = this.#options;
+    if (!cluster.drainDeadline.isSet || settings.store !== undefined) return;
+    const objects = table.size + table.handed.size + this.#unconfirmed;
+    if (objects > 0) cluster.logger.warn({ object: settings.type, objects }, UNSENT);
+  }
+
+  /** Called when this node has released the shard's name, and may register it again. */
+  released(shard: number): void {
+    const records = this.#retained.get(shard);
+    this.#retained.delete(shard);
+    if (records !== undefined) this.receive(shard, records);
+  }
+
+  /** Receives handed-over states, and acquires their shard. Otherwise the shard's next owner would start without them. */
+  receive(shard: number, records: HandoverRecords): void {
+    const { cluster, onTaken, ownership, settings, table } = this.#options;
+    const notify = (isOwned: boolean): void => {
+      if (!isOwned) {
+        void this.#forward(shard, records);
+        return;
+      }
+      // Another node may have changed the objects in the store, so the next call must reload them.
+      if (settings.store !== undefined) table.reload(shard);
+      onTaken(shard);
+      let dropped = 0;
+      for (const [text, record] of records) {
+        if (!cluster.memory.fitsStoreless("handover", record.state.length)) {
+          dropped += 1;
+          continue;
+        }
+        const id = { type: settings.type, key: keyOfText(text), shard };
+        table.receiveState(id, isViewed(record) ? asViewed(ownCopy(record)) : ownCopy(record));
+        if (record.alarmMs !== undefined) table.wake(id);
+      }
+      if (dropped > 0) cluster.logger.warn({ object: settings.type, objects: dropped }, NO_ROOM);
+    };
+    if (!ownership.acquire(shard, { isAwaited: () => true, notify })) notify(false);
+  }
+
+  /** Sends states to the next owner. If the shard is assigned to this node again, keeps them until it has been released. */
+  async #forward(
+    shard: number,
+    records: HandoverRecords,
+    to = this.#options.placement.assignedTo(shard)?.pid,
+  ): Promise<void> {
+    const { cluster, ownership, pid, settings } = this.#options;
+    if (to === pid && ownership.isClosing(shard))
+      this.#retained.set(shard, [...(this.#retained.get(shard) ?? []), ...records]);
+    if (to === undefined || to === pid) return;
+    this.#unconfirmed += records.length;
+    for (const part of batchesOf(records, cluster.messageLimit.bytes / 2)) {
+      const question: HostRequest = [HANDOVER, shard, part];
+      try {
+        await this.#send(to, question);
+      } catch (error) {
+        // `reportUnsent` counts these states in one warning.
+        if (error instanceof BusClosedError && cluster.drainDeadline.isSet) return;
+        cluster.logger.warn({ object: settings.type, objects: part.length, error: messageOf(error) }, LOST);
+      }
+      this.#unconfirmed -= part.length;
+    }
+  }
+
+  /** An overloaded node refuses the message without taking the states, so retry until `callMs` has passed. */
+  async #send(to: Pid, question: HostRequest): Promise<void> {
+    const { cluster, ownership } = this.#options;
+    for (let leftMs = Math.min(cluster.callMs * ownership.moveScale, MAX_TIMER_MS); ; leftMs -= RETRY_MS) {
+      try {
+        await cluster.call(to, question, { timeoutMs: leftMs });
+        return;
+      } catch (error) {
+        const isOverload = error instanceof LimitExceededError && OVERLOAD_LIMITS.has(error.limit);
+        if (!isOverload || leftMs <= RETRY_MS) throw error;
+        await pause(cluster.clock, RETRY_MS);
+      }
+    }
+  }
+}
+
+/** Splits records into batches of at most `bytes`, so that each fits in a message. */
+function* batchesOf(records: HandoverRecords, bytes: number): Iterable<HandoverRecords> {
+  let part: (readonly [string, ObjectRecord])[] = [];
+  let size = 0;
+  for (const entry of records) {
+    const entryBytes = entry[0].length * 3 + entry[1].state.length + 100;
+    if (part.length > 0 && size + entryBytes > bytes) {
+      yield part;
+      part = [];
+      size = 0;
+    }
+    part.push(entry);
+    size += entryBytes;
+  }
+  if (part.length > 0 || records.length === 0) yield part;
+}

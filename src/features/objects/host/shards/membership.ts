@@ -1,0 +1,214 @@
+import { backgroundOf, type Cancel, monotonicNow, pause } from "../../../../kernel/time/clock.ts";
+import type { Process } from "../../../../runtime/types.ts";
+import type { Cluster } from "../../cluster.ts";
+import { groupOf, type HostMeta, hostMetaOf, type LeaveStage, type OnStopStage } from "../../host-meta.ts";
+import { bitsOf } from "../../shards.ts";
+import { LostHosts } from "../../states/lost-hosts.ts";
+import type { HostSettings } from "../host-settings.ts";
+import { StoreProbe } from "../store/store-probe.ts";
+
+/** Ownership changes within this window are published in one update. */
+const PUBLISH_DELAY_MS = 2;
+/** How often to check that this node can run strict objects, and how long it may be disconnected from the bus. */
+const CHECK_MS = 1_000;
+const MAX_OFFLINE_MS = 10_000;
+
+export interface MembershipHost {
+  readonly cluster: Cluster;
+  readonly owned: readonly number[];
+  isWithdrawn(shard: number): boolean;
+}
+
+/**
+ * A host's entry in its type's group. It says which shards the host owns, and whether it takes more. Each host decides that for
+ * itself, so that nodes of earlier versions compute the same placement.
+ */
+export class HostMembership {
+  /** Undefined if the type has no store. */
+  readonly storeProbe: StoreProbe | undefined;
+  readonly #host: MembershipHost;
+  readonly #settings: HostSettings;
+  readonly #process: Process;
+  readonly #group: string;
+  readonly #closing = new AbortController();
+  /** Set for a type without a store, whose listings must notice a lost host. */
+  #lostHosts: LostHosts | undefined;
+  #cancelPublish: Cancel | undefined;
+  #isAvailable = true;
+  #standsBy: boolean;
+  #hasServed = false;
+  #leaving: LeaveStage | undefined;
+  #onStop: OnStopStage | undefined;
+  #hasLeft = false;
+
+  constructor(host: MembershipHost, settings: HostSettings, process: Process) {
+    const { cluster } = host;
+    const { store: client, type } = settings;
+    this.#host = host;
+    this.#settings = settings;
+    this.#process = process;
+    this.#group = groupOf(type);
+    const onChanged = (): void => {
+      this.#standsBy = this.#mustStandBy;
+      this.#publish();
+    };
+    const peers = {
+      hasPeer: () => cluster.hosts(this.#group).some(({ pid }) => pid !== process.pid),
+      hasWorkingPeer: () => this.#hasWorkingPeer,
+      peerTakesKey: () => this.#ablePeers.some(({ takesProbeKey }) => takesProbeKey),
+    };
+    this.storeProbe =
+      client && new StoreProbe({ cluster, type, client, signal: this.closing, onChanged, ...peers });
+    this.#standsBy = this.#mustStandBy;
+    // The node may stop without draining first.
+    void process.exited.then(() => this.#closing.abort());
+  }
+
+  /** Aborts when the host no longer takes shards, for good. */
+  get closing(): AbortSignal {
+    return this.#closing.signal;
+  }
+
+  /** True if the type has a store that has not answered this host yet. */
+  get awaitsStore(): boolean {
+    return this.storeProbe !== undefined && this.storeProbe.status !== "answered";
+  }
+
+  /** True while this host's store has not answered, and it leaves the shards to a host whose store has. */
+  get standsBy(): boolean {
+    return this.#standsBy;
+  }
+
+  /**
+   * Set while the store's first answer is due. Calls then wait without a shard, so that they can go to a host that gets an answer
+   * sooner, also one that has yet to start, without leaving a claim behind.
+   */
+  get storeWait(): Promise<void> | undefined {
+    return this.storeProbe?.outcome;
+  }
+
+  /** True if no host that stays can take this one's place. Hosts that leave together are all last hosts. */
+  get isLastHost(): boolean {
+    const canTakeOver = ({ awaitsStore, leaving }: HostMeta): boolean =>
+      leaving === undefined && (awaitsStore !== true || this.awaitsStore);
+    return this.#isAble && !this.#process.signal.aborted && !this.#ablePeers.some(canTakeOver);
+  }
+
+  join(): void {
+    if (this.#settings.store === undefined) {
+      this.#lostHosts = new LostHosts(this.#host.cluster, this.#settings.type, {
+        pid: this.#process.pid,
+        ownsShards: () => this.#host.owned.length > 0,
+        publish: () => this.#publish(),
+      });
+      void this.#process.exited.then(this.#lostHosts.unwatch);
+    }
+    this.#host.cluster.join(this.#group, this.#process, this.#meta());
+    this.storeProbe?.start();
+    if (this.#settings.definition.strict === true) void this.#monitorHealth();
+  }
+
+  onHostsChanged(): void {
+    this.storeProbe?.onHostsChanged();
+    if (this.#standsBy === this.#mustStandBy) return;
+    this.#standsBy = !this.#standsBy;
+    this.#publish();
+  }
+
+  setLeaving(stage: LeaveStage, onStop: OnStopStage | undefined): void {
+    if (stage === this.#leaving && onStop === this.#onStop) return;
+    this.#leaving = stage;
+    this.#onStop = onStop;
+    this.#publish();
+  }
+
+  publishSoon(): void {
+    this.#cancelPublish ??= this.#host.cluster.clock.after(PUBLISH_DELAY_MS, () => this.#publish());
+  }
+
+  /** Tells the other nodes to assign this host's shards elsewhere. */
+  close(): void {
+    this.#closing.abort();
+    this.#publish();
+  }
+
+  leave(): void {
+    this.#publish();
+    this.#hasLeft = true;
+    this.#host.cluster.leave(this.#group, this.#process);
+  }
+
+  get #isAble(): boolean {
+    return this.#isAvailable && !this.#standsBy && !this.closing.aborted;
+  }
+
+  get #ablePeers(): readonly HostMeta[] {
+    return this.#host.cluster.hosts(this.#group).flatMap((host) => {
+      const meta = host.pid === this.#process.pid ? undefined : hostMetaOf(host);
+      return meta?.isAble === true ? meta : [];
+    });
+  }
+
+  get #hasWorkingPeer(): boolean {
+    return this.#ablePeers.some(({ awaitsStore }) => awaitsStore !== true);
+  }
+
+  /** Without a working peer the host takes shards anyway, so that callers get the store's error, or succeed once it is back. */
+  get #mustStandBy(): boolean {
+    return this.awaitsStore && this.#hasWorkingPeer;
+  }
+
+  #meta(): HostMeta {
+    const { definition, deployment, store } = this.#settings;
+    const { owned } = this.#host;
+    this.#hasServed ||= owned.length > 0;
+    return {
+      hasServed: this.#hasServed,
+      stateVersion: definition.version ?? 1,
+      shards: bitsOf(owned.filter((shard) => !this.#host.isWithdrawn(shard))),
+      deployment,
+      strict: definition.strict === true,
+      isStored: store !== undefined,
+      hasTogether: definition.together !== undefined,
+      isAble: this.#isAble,
+      ...this.#lostHosts?.meta,
+      ...(this.awaitsStore && { awaitsStore: true }),
+      ...(this.awaitsStore && this.storeProbe?.isConclusive === true && { isUnready: true }),
+      ...(this.#leaving !== undefined && { leaving: this.#leaving }),
+      ...(this.#onStop !== undefined && { onStop: this.#onStop }),
+      ...(this.storeProbe?.takesKey === true && { takesProbeKey: true }),
+    };
+  }
+
+  #publish(): void {
+    this.#cancelPublish?.();
+    this.#cancelPublish = undefined;
+    if (this.#hasLeft || this.#process.signal.aborted) return;
+    this.#host.cluster.update(this.#group, this.#process, this.#meta());
+  }
+
+  /**
+   * Marks this host unavailable while it cannot get leases, so that its shards go to hosts that can. Does the same while it is
+   * disconnected from the bus, where it would keep its leases although its objects are unreachable. Never rejects.
+   */
+  async #monitorHealth(): Promise<void> {
+    const { cluster } = this.#host;
+    const clock = backgroundOf(cluster.clock);
+    let reachedAtMs = monotonicNow(clock);
+    let hasOthers = false;
+    while (!this.closing.aborted) {
+      await pause(clock, CHECK_MS, this.closing);
+      const nowMs = monotonicNow(clock);
+      if (cluster.isConnected()) {
+        reachedAtMs = nowMs;
+        hasOthers = cluster.hosts(this.#group).length > 1;
+      }
+      // If there are no other hosts, giving up the shards would not help.
+      const isCutOff = hasOthers && nowMs - reachedAtMs >= MAX_OFFLINE_MS;
+      const isAvailable = cluster.canLease() && !isCutOff;
+      if (isAvailable === this.#isAvailable) continue;
+      this.#isAvailable = isAvailable;
+      this.#publish();
+    }
+  }
+}

@@ -1,0 +1,180 @@
+import { exponentialBackoff } from "../../../../kernel/random.ts";
+import { MAX_TIMER_MS, monotonicNow } from "../../../../kernel/time/clock.ts";
+import type { Cluster } from "../../cluster.ts";
+import type { CallLink } from "../../messages.ts";
+import type { StopReason } from "../../types.ts";
+import { FINISH_MS } from "../activation/activation.ts";
+import type { ObjectTable, Slot } from "../object-table.ts";
+import type { HandoverRecords } from "./handover-states.ts";
+
+/**
+ * How long a closing shard pauses for its running calls. Grows with each attempt, so that overlapping calls cannot block it for
+ * ever.
+ */
+const PAUSE_MS = { first: 250, last: 2_000 } as const;
+/** How long a closing shard pauses for `onStop` and the last saves. */
+export const STOP_PAUSE_MS = 1_000;
+/** After this long, a closing shard no longer reopens to serve its other objects while it waits for slow ones. */
+export const SERVE_MS = 30_000;
+/** Maximum number of stop rounds. An `onStop` can start other objects, whose `onStop` can do the same. */
+export const STOP_ROUNDS = 3;
+
+/** Which calls a closing shard accepts: all, those of other objects, those that an `onStop` waits for, or none. */
+type Gate = "open" | "nested" | "onStop" | "withdrawn";
+
+interface Closing {
+  gate: Gate;
+  /** False if another node already owns the shard. */
+  isVoluntary: boolean;
+}
+
+export interface ShardCloserHost {
+  readonly cluster: Cluster;
+  readonly table: ObjectTable;
+  readonly hasOnStop: boolean;
+  /** True if the store has not answered this host yet, so that it cannot serve any object. */
+  readonly awaitsStore: boolean;
+  /** True while this host, as one of the type's last, stops the objects of all its shards. */
+  readonly isStoppingAll: boolean;
+  /** Tells the other nodes to send the shard's calls elsewhere. */
+  onWithdrawn(): void;
+}
+
+/**
+ * Stops the objects of shards that a node gives up. A shard can only move as a whole, so it waits for its slowest object. Meanwhile
+ * its other objects are served here, and calls that `onStop` makes still reach them.
+ */
+export class ShardCloser {
+  readonly #host: ShardCloserHost;
+  readonly #closing = new Map<number, Closing>();
+
+  constructor(host: ShardCloserHost) {
+    this.#host = host;
+  }
+
+  isClosing(shard: number): boolean {
+    return this.#host.isStoppingAll || this.#closing.has(shard);
+  }
+
+  isWithdrawn(shard: number): boolean {
+    return this.#closing.get(shard)?.gate === "withdrawn";
+  }
+
+  /** True if no node will serve the shard until all of its objects on this node have stopped. */
+  isUnreachable(shard: number): boolean {
+    return this.isWithdrawn(shard) && this.#closing.get(shard)?.isVoluntary === true;
+  }
+
+  /** @param chain the objects that wait for the call */
+  accepts(shard: number, chain: readonly CallLink[]): boolean {
+    switch (this.#closing.get(shard)?.gate ?? (this.#host.isStoppingAll ? "nested" : "open")) {
+      case "open":
+        return true;
+      case "nested":
+        return chain.length > 0;
+      case "onStop":
+        return chain.some(([, , , , isStopping]) => isStopping === true);
+      case "withdrawn":
+        return false;
+    }
+  }
+
+  /** Called when another node has taken the shard, possibly while this node was already closing it. */
+  lost(shard: number): void {
+    const closing = this.#closing.get(shard);
+    if (closing === undefined) return;
+    closing.isVoluntary = false;
+    if (closing.gate === "open") closing.gate = "nested";
+    this.#host.table.refuseQueued(shard);
+  }
+
+  /** Called when this node has released the shard's name. */
+  released(shard: number): void {
+    this.#closing.delete(shard);
+  }
+
+  /** Stops all objects of a shard. Never rejects. @returns their states, if the type has no store */
+  async close(shard: number, why: StopReason, isVoluntary: boolean): Promise<HandoverRecords> {
+    const closing: Closing = { gate: "nested", isVoluntary };
+    this.#closing.set(shard, closing);
+    await this.#windDown(shard, closing, why);
+    closing.gate = "withdrawn";
+    this.#host.onWithdrawn();
+    return this.#host.table.close(shard, why);
+  }
+
+  /**
+   * Resolves when the shard's remaining objects can be stopped at once, or time has run out. In each round:
+   *
+   * 1. Gate `nested`: wait briefly for running calls and saves. They may need other objects to finish.
+   * 2. If some are slow, gate `open`: stop only those, serve the others, and begin again.
+   * 3. Otherwise, gate `onStop`: stop all objects. Those that an `onStop` calls start again, for the next round.
+   */
+  async #windDown(shard: number, closing: Closing, why: StopReason): Promise<void> {
+    const { cluster, hasOnStop, table } = this.#host;
+    const serveUntilMs = this.#nowMs + SERVE_MS;
+    let giveUpAtMs = this.#nowMs + FINISH_MS;
+    let pauses = 0;
+    let stopRounds = 0;
+    const setGate = (gate: Gate): void => {
+      closing.gate = gate;
+      table.refuseQueued(shard);
+    };
+    /** Stops the slow objects, and serves the others until then. */
+    const waitFor = async (slow: readonly Slot[], finishMs: number): Promise<void> => {
+      // If the store is slow repeatedly, it is slow for all objects, and serving them would only add to the wait.
+      const helps = pauses <= 1 || slow.some((slot) => slot.isRunningHook);
+      const serves = closing.isVoluntary && helps && !this.#host.awaitsStore && this.#nowMs < serveUntilMs;
+      if (serves) setGate("open");
+      let left = slow.length;
+      // Close the gate before calls queued on the last slow object can restart it here.
+      const onStopped = (): void => {
+        left -= 1;
+        if (left === 0 && closing.gate === "open") setGate("nested");
+      };
+      const stopped = slow.map((slot) => table.stop(slot, why, finishMs, onStopped));
+      await cluster.drainDeadline.wait("calls", MAX_TIMER_MS, Promise.all(stopped));
+      if (serves) giveUpAtMs = this.#nowMs + FINISH_MS;
+    };
+    setGate("nested");
+    while (this.#nowMs < giveUpAtMs && !cluster.drainDeadline.hasPassed("calls")) {
+      const pauseMs = exponentialBackoff(PAUSE_MS, pauses);
+      const busy = table.slotsOf(shard).filter((slot) => !slot.isSettled);
+      const slow = await this.#unfinishedAfter(busy, pauseMs, (slot) => slot.settled());
+      if (slow.length > 0) {
+        pauses += 1;
+        await waitFor(slow, FINISH_MS - pauseMs);
+        continue;
+      }
+      const slots = table.slotsOf(shard);
+      // Calls from other objects have arrived in the meantime.
+      if (slots.some((slot) => !slot.isQuiet)) continue;
+      if (slots.length === 0 || !hasOnStop || !closing.isVoluntary || stopRounds === STOP_ROUNDS) return;
+      stopRounds += 1;
+      setGate("onStop");
+      const stopping = await this.#unfinishedAfter(slots, STOP_PAUSE_MS, (slot) =>
+        table.stop(slot, why, FINISH_MS),
+      );
+      // Reopen the shard only in the first round, because restarted objects may have an equally slow `onStop`.
+      if (stopping.length > 0 && stopRounds === 1) await waitFor(stopping, FINISH_MS);
+      else await this.#unfinishedAfter(stopping, MAX_TIMER_MS, (slot) => table.stop(slot, why, FINISH_MS));
+    }
+  }
+
+  /** Returns the objects whose `work` has not finished after `ms`. */
+  async #unfinishedAfter(
+    slots: readonly Slot[],
+    ms: number,
+    work: (slot: Slot) => Promise<void>,
+  ): Promise<readonly Slot[]> {
+    if (slots.length === 0) return slots;
+    const slow = new Set(slots);
+    const done = slots.map((slot) => work(slot).then(() => slow.delete(slot)));
+    await this.#host.cluster.drainDeadline.wait("calls", ms, Promise.all(done));
+    return [...slow];
+  }
+
+  get #nowMs(): number {
+    return monotonicNow(this.#host.cluster.clock);
+  }
+}

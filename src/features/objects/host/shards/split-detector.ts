@@ -1,0 +1,78 @@
+import { evictOldest } from "../../../../kernel/collections/evict-oldest.ts";
+import type { NodeId } from "../../../../kernel/ids.ts";
+import { monotonicNow } from "../../../../kernel/time/clock.ts";
+import type { Cluster, HostView, NodeChange } from "../../cluster.ts";
+import { hostMetaOf } from "../../host-meta.ts";
+
+/** Limit on remembered hosts and nodes. Equal to the number of shards, as no more hosts can own objects of a type. */
+const MAX_TRACKED = 1_024;
+/** A host that is lost this soon after a reconnect may have left while this node was disconnected from the bus. */
+const AFTER_RECONNECT_MS = 30_000;
+
+/**
+ * Detects that a network split may have healed. The sign is that a lost host returns, or a new node with its name appears: it may
+ * have run the same objects on the other side. So may a host that is new to this node but has already owned shards.
+ *
+ * A lost host that never returns looks like a crash. That is treated as a split if any other node returns from being down, or if
+ * this node was disconnected from the bus.
+ */
+export class SplitDetector {
+  readonly #cluster: Cluster;
+  #hosts: readonly HostView[] = [];
+  /** Node names of the lost hosts. */
+  readonly #lost = new Map<string, true>();
+  readonly #down = new Map<NodeId, true>();
+  /** When a host was last lost. Cleared when the objects are reloaded. */
+  #lostAtMs: number | undefined;
+  #reconnects: number;
+  #reconnectedAtMs = Number.NEGATIVE_INFINITY;
+
+  constructor(cluster: Cluster) {
+    this.#cluster = cluster;
+    this.#reconnects = cluster.reconnects();
+  }
+
+  /** Records a node going up or down. @returns true if the node may come from a lost host's side of a split */
+  recordNodeChange({ kind, node }: NodeChange): boolean {
+    if (kind === "down") {
+      this.#down.set(node.id, true);
+      evictOldest(this.#down, MAX_TRACKED);
+      return false;
+    }
+    const isBack = this.#down.delete(node.id);
+    return this.#lost.has(node.name) || (isBack && this.#lostAtMs !== undefined);
+  }
+
+  /** True if this node reconnected to the bus after it lost a host, or shortly before. */
+  wasCutOff(): boolean {
+    const reconnects = this.#cluster.reconnects();
+    if (reconnects !== this.#reconnects) this.#reconnectedAtMs = this.#nowMs;
+    this.#reconnects = reconnects;
+    return this.#lostAtMs !== undefined && this.#reconnectedAtMs > this.#lostAtMs - AFTER_RECONNECT_MS;
+  }
+
+  recordReload(): void {
+    this.#lostAtMs = undefined;
+  }
+
+  /** Records the current hosts. @returns true if one of them may be returning from a split */
+  recordHosts(hosts: readonly HostView[]): boolean {
+    const present = new Set(hosts.map(({ pid }) => pid));
+    // A host that shuts down cleanly leaves the group while its node is still up.
+    for (const { name, node, pid } of this.#hosts) {
+      if (present.has(pid) || this.#cluster.isUp(node)) continue;
+      this.#lost.set(name, true);
+      this.#lostAtMs = this.#nowMs;
+    }
+    evictOldest(this.#lost, MAX_TRACKED);
+    const known = new Set(this.#hosts.map(({ pid }) => pid));
+    this.#hosts = hosts;
+    let isBack = hosts.some((host) => !known.has(host.pid) && hostMetaOf(host)?.hasServed === true);
+    for (const { name } of hosts) if (this.#lost.delete(name)) isBack = true;
+    return isBack;
+  }
+
+  get #nowMs(): number {
+    return monotonicNow(this.#cluster.clock);
+  }
+}

@@ -1,0 +1,391 @@
+import { appended } from "../../kernel/collections/appended.ts";
+import { HashTable } from "../../kernel/collections/hash-table.ts";
+import {
+  LimitExceededError,
+  NameTakenError,
+  NodeDownError,
+  NoSuchNameError,
+  NoSuchProcessError,
+} from "../../kernel/errors/errors.ts";
+import { quote } from "../../kernel/errors/quote.ts";
+import { type NodeId, nodeOfPid, type Pid } from "../../kernel/ids.ts";
+import type { Value } from "../../kernel/values/value.ts";
+import { hasTimedOutOn, isOverdue, type NameContext } from "../context.ts";
+import type { Command, Outcome } from "../messages.ts";
+import { type NameEntry, pidOf, toRegistration } from "../table/name-entry.ts";
+import type { NameAnswer } from "../types.ts";
+import type { Owner } from "./owner.ts";
+import type { RemoteCommands } from "./remote-commands.ts";
+import { type Task, targetOf } from "./task.ts";
+
+/** A name operation requested by a caller on this node. */
+export type NameCommand =
+  | {
+      readonly kind: "register";
+      readonly request: number;
+      readonly name: string;
+      readonly pid: Pid;
+      readonly meta: Value;
+      /** Take the name from its current holder. */
+      readonly takeover: boolean;
+      /** Id of the registration's resolver, or 0 for the scope's resolver. Applies only to a local process. */
+      readonly resolver: number;
+    }
+  | {
+      readonly kind: "updateName";
+      readonly request: number;
+      readonly name: string;
+      /** The revision that the new metadata was computed from. */
+      readonly revision: string;
+      readonly meta: Value;
+    }
+  | { readonly kind: "transfer"; readonly request: number; readonly name: string; readonly to: Pid }
+  | {
+      readonly kind: "unregister";
+      readonly request: number;
+      readonly name: string;
+      readonly pid: Pid | undefined;
+    };
+
+/** A command that waits for the owner's reply, or for the owner's write to be applied here so that callers read their own writes. */
+class PendingCommand {
+  /** The local task to cancel if the command is abandoned. For a request to another node, `cancel` is set instead. */
+  task: Task | undefined;
+  cancel: (() => void) | undefined;
+  outcome: Outcome | undefined;
+  outcomeAtMs = 0;
+  wasParked = false;
+
+  constructor(
+    readonly request: number,
+    readonly command: Command,
+    readonly owner: NodeId,
+    readonly tries: number,
+    readonly sinceMs: number,
+  ) {}
+}
+
+/** Error message for each limit that an owner can report. */
+const LIMIT_MESSAGES: ReadonlyMap<string, string> = new Map([
+  ["namesPerNode", "The node of this process has too many names"],
+  ["tableBytes", "Names and group members take too much memory on the node of this process"],
+  ["inboundBytes", "Too many name operations are waiting on the node of this process"],
+]);
+
+/** Maximum number of times that a command is redirected because the name has moved to another node. */
+const MAX_REDIRECTS = 16;
+
+/** Handles name commands from local callers. Each is routed to the node that owns the process, and answered exactly once. */
+export class LocalCommands {
+  /** For each other node, the log position of its last write on this node's behalf. `settled` waits for these writes too. */
+  readonly remoteWrites = new Map<NodeId, number>();
+  readonly #context: NameContext;
+  readonly #owner: Owner;
+  readonly #remoteCommands: RemoteCommands;
+  readonly #pending = new HashTable<number, PendingCommand>();
+  /** Commands that have their outcome and are waiting for it to become visible on this node. */
+  readonly #waiting = new HashTable<number, PendingCommand>();
+  /** Requests waiting for another holder to go, by name. Thousands of takeovers can wait, so they are not checked on every step. */
+  readonly #parked = new HashTable<string, number[]>();
+
+  constructor(context: NameContext, owner: Owner, remoteCommands: RemoteCommands) {
+    this.#context = context;
+    this.#owner = owner;
+    this.#remoteCommands = remoteCommands;
+  }
+
+  get size(): number {
+    return this.#pending.size;
+  }
+
+  hasPendingBefore(request: number): boolean {
+    // Request numbers increase in submission order.
+    return (this.#pending.firstKey() ?? request) < request;
+  }
+
+  submit(command: NameCommand): void {
+    const { request, name } = command;
+    switch (command.kind) {
+      case "register": {
+        const { pid, meta, takeover, resolver } = command;
+        const { node } = this.#context;
+        const owner = node.isAlive(pid) ? node.self : nodeOfPid(pid);
+        this.#start(request, owner, { kind: "register", name, pid, meta, takeover }, resolver);
+        return;
+      }
+      case "updateName":
+        this.#update(request, name, command.revision, command.meta);
+        return;
+      case "transfer":
+        this.#transfer(request, name, command.to);
+        return;
+      case "unregister":
+        this.#unregister(request, name, command.pid);
+    }
+  }
+
+  #update(request: number, name: string, revision: string, meta: Value): void {
+    const holder = this.#context.table.holder(name);
+    if (holder === undefined) {
+      this.#answer(request, { kind: "error", error: new NoSuchNameError(name) });
+    } else if (`${holder.owner}:${holder.sequence}` !== revision) {
+      this.#answer(request, { kind: "conflict", registration: toRegistration(holder) });
+    } else {
+      this.#start(
+        request,
+        holder.owner,
+        { kind: "update", name, id: holder.id, sequence: holder.sequence, meta },
+        0,
+      );
+    }
+  }
+
+  #transfer(request: number, name: string, to: Pid): void {
+    const holder = this.#context.table.holder(name);
+    if (holder === undefined) this.#answer(request, { kind: "error", error: new NoSuchNameError(name) });
+    else this.#start(request, holder.owner, { kind: "transfer", name, to }, 0);
+  }
+
+  #unregister(request: number, name: string, pid: Pid | undefined): void {
+    const holder = this.#context.table.holder(name);
+    if (holder === undefined || (pid !== undefined && pidOf(holder) !== pid)) {
+      this.#answer(request, { kind: "flag", value: false });
+    } else {
+      this.#start(request, holder.owner, { kind: "unregister", name, pid }, 0);
+    }
+  }
+
+  abandon(request: number): void {
+    const pending = this.#pending.get(request);
+    if (pending === undefined) return;
+    this.#pending.delete(request);
+    this.#waiting.delete(request);
+    if (pending.task !== undefined) this.#owner.cancel(pending.task);
+    pending.cancel?.();
+    const { command, outcome, owner } = pending;
+    // The registration was written, but the caller gave up waiting for an older contender to go. Undo it.
+    if (owner === this.#context.node.self && command.kind === "register" && outcome?.kind === "registered")
+      this.#owner.undoRegistration(command.name, outcome.id);
+  }
+
+  /** Schedules the commands parked on this name for the next `review`. */
+  wake(name: string): void {
+    const parked = this.#parked.get(name);
+    if (parked === undefined) return;
+    this.#parked.delete(name);
+    for (const request of parked) {
+      const pending = this.#pending.get(request);
+      if (pending !== undefined) this.#waiting.set(request, pending);
+    }
+  }
+
+  /** Wakes all parked commands. Called on each tick and when a node goes down. */
+  wakeAll(): void {
+    for (const name of this.#parked.keys()) this.wake(name);
+  }
+
+  /** Answers the commands whose outcome has become visible after a log advanced, a name changed or a node went down. */
+  review(): void {
+    if (this.#waiting.size === 0) return;
+    for (const pending of this.#waiting.values()) {
+      if (pending.outcome !== undefined) this.#tryAnswer(pending.request, pending, pending.outcome);
+    }
+  }
+
+  #start(request: number, owner: NodeId, command: Command, resolver: number, tries = 0): void {
+    const pending = new PendingCommand(request, command, owner, tries, this.#context.nowMs);
+    this.#pending.set(request, pending);
+    const done = (outcome: Outcome) => {
+      if (this.#pending.get(request) !== pending) return;
+      pending.outcome = outcome;
+      pending.outcomeAtMs = this.#context.nowMs;
+      this.#noteWrite(pending, outcome);
+      this.#tryAnswer(request, pending, outcome);
+      if (this.#pending.get(request) === pending && !pending.wasParked) this.#waiting.set(request, pending);
+    };
+    if (owner === this.#context.node.self) {
+      pending.task = this.#owner.execute(command, resolver, done);
+    } else if (this.#context.log.follows(owner)) {
+      pending.cancel = this.#remoteCommands.request(owner, command, this.#context.nowMs, done);
+    } else {
+      done({ kind: "nodeDown", node: owner, leaving: undefined });
+    }
+  }
+
+  #recordRemoteWrite(owner: NodeId, position: number): void {
+    // Skip down nodes, whose entries are gone and which some peers never met, and this node, whose log position is known.
+    if (this.#context.log.follows(owner) && position > (this.remoteWrites.get(owner) ?? 0))
+      this.remoteWrites.set(owner, position);
+  }
+
+  #noteWrite(pending: PendingCommand, outcome: Outcome): void {
+    if (outcome.kind === "registered") this.#recordRemoteWrite(pending.owner, outcome.position);
+    else if (outcome.kind === "elsewhere") this.#recordRemoteWrite(outcome.owner, outcome.position);
+    else if (outcome.kind === "flag" && outcome.value)
+      this.#recordRemoteWrite(pending.owner, outcome.position);
+  }
+
+  #tryAnswer(request: number, pending: PendingCommand, outcome: Outcome): void {
+    const { command } = pending;
+    switch (outcome.kind) {
+      case "registered":
+        this.#answerRegistered(request, pending, pending.owner, outcome.id, outcome.position);
+        return;
+      case "elsewhere":
+        this.#answerRegistered(request, pending, outcome.owner, outcome.id, outcome.position);
+        return;
+      case "flag":
+        if (!this.#applied(pending.owner, outcome.position)) return;
+        if (!outcome.value && this.#redirect(request, pending)) return;
+        this.#answer(request, { kind: "flag", value: outcome.value });
+        return;
+      case "conflict": {
+        if (!this.#applied(pending.owner, outcome.position)) return;
+        const now = this.#context.table.whereis(command.name);
+        this.#answer(
+          request,
+          now === undefined ? noSuchName(command.name) : { kind: "conflict", registration: now },
+        );
+        return;
+      }
+      case "taken": {
+        const holder = outcome.holder ?? this.#context.table.whereis(command.name)?.pid;
+        this.#answer(
+          request,
+          holder === undefined
+            ? noSuchName(command.name)
+            : { kind: "error", error: new NameTakenError(command.name, holder) },
+        );
+        return;
+      }
+      case "noSuchName":
+        if (!this.#redirect(request, pending)) this.#answer(request, noSuchName(command.name));
+        return;
+      case "noSuchProcess": {
+        const pid = targetOf(command);
+        this.#answer(
+          request,
+          pid === undefined
+            ? noSuchName(command.name)
+            : { kind: "error", error: new NoSuchProcessError(pid) },
+        );
+        return;
+      }
+      case "nodeDown":
+        // The names of a down node are already free.
+        if (command.kind === "unregister") this.#answer(request, { kind: "flag", value: false });
+        else {
+          const error = new NodeDownError(outcome.node, outcome.leaving === true ? "leaving" : "down");
+          this.#answer(request, { kind: "error", error });
+        }
+        return;
+      case "limit": {
+        const what =
+          LIMIT_MESSAGES.get(outcome.limit) ??
+          `Too many operations are waiting for the name ${quote(command.name)}`;
+        this.#answer(request, {
+          kind: "error",
+          error: new LimitExceededError(outcome.limit, outcome.allowed, what),
+        });
+        return;
+      }
+    }
+  }
+
+  /** Redirects the command if the name has moved to another node since it was sent. Returns true if it did. */
+  #redirect(request: number, pending: PendingCommand): boolean {
+    const holder = this.#context.table.holder(pending.command.name);
+    if (holder === undefined || holder.owner === pending.owner || pending.tries >= MAX_REDIRECTS)
+      return false;
+    if (
+      pending.command.kind === "register" ||
+      pending.command.kind === "adopt" ||
+      pending.command.kind === "update"
+    )
+      return false;
+    if (pending.command.kind === "unregister" && pending.command.pid !== undefined) return false;
+    this.#waiting.delete(request);
+    this.#start(request, holder.owner, pending.command, 0, pending.tries + 1);
+    return true;
+  }
+
+  /** Answers once the registration is visible here or has already ended, so that callers read their own writes. */
+  #answerRegistered(
+    request: number,
+    pending: PendingCommand,
+    owner: NodeId,
+    id: number,
+    position: number,
+  ): void {
+    if (!this.#applied(owner, position)) return;
+    const { name } = pending.command;
+    const entry = this.#context.table.entryOf(owner, name);
+    const isLive = entry !== undefined && entry.id === id && entry.serial !== 0;
+    if (isLive && (this.#isHiddenByOlder(entry) || this.#awaitsPreviousHolder(pending, entry))) {
+      this.#waiting.delete(request);
+      this.#parked.set(name, appended(this.#parked.get(name), request));
+      pending.wasParked = true;
+      return;
+    }
+    const { command } = pending;
+    const pid = targetOf(command);
+    if (isLive)
+      this.#answer(request, {
+        kind: "registration",
+        registration: toRegistration(entry, pid, entry.meta.uncached()),
+      });
+    else if (pid === undefined) this.#answer(request, noSuchName(name));
+    else {
+      const meta = "meta" in command ? command.meta.get() : undefined;
+      this.#answer(request, {
+        kind: "registration",
+        registration: { name, pid, meta, node: owner, revision: `${owner}:${position}` },
+      });
+    }
+  }
+
+  /** True if an older holder is still shown. Either its release is in flight, or this is a clash that will be settled soon. */
+  #isHiddenByOlder(entry: NameEntry): boolean {
+    const { table } = this.#context;
+    const { name } = entry;
+    return (
+      table.holder(name) !== entry &&
+      table.superseder(entry, name) === undefined &&
+      table.visible(name).length > 1
+    );
+  }
+
+  /**
+   * True while a takeover must wait for the previous holder's node to yield. An unresponsive node is not waited for.
+   *
+   * 1. n2 takes the name over from n1, and releases it; n1 has seen neither. 2. The old holder on n1 registers it again, and n1
+   * accepts, believing that it still holds the name. 3. n3 registers it too, and its arbiter accepts as well.
+   */
+  #awaitsPreviousHolder(pending: PendingCommand, entry: NameEntry): boolean {
+    const { command, outcomeAtMs, sinceMs } = pending;
+    if (command.kind !== "register" || !command.takeover) return false;
+    return entry.supersedes.some(
+      ({ owner, id }) =>
+        owner !== entry.owner &&
+        !hasTimedOutOn(this.#context, owner, sinceMs) &&
+        !isOverdue(this.#context, owner, this.#context.nowMs - outcomeAtMs) &&
+        (owner === this.#context.node.self || this.#context.log.follows(owner)) &&
+        (this.#context.log.positionOf(owner) < id ||
+          this.#context.table.entryOf(owner, entry.name)?.id === id),
+    );
+  }
+
+  #applied(owner: NodeId, position: number): boolean {
+    return this.#context.log.positionOf(owner) >= position || !this.#context.log.follows(owner);
+  }
+
+  #answer(request: number, answer: NameAnswer): void {
+    this.#pending.delete(request);
+    this.#waiting.delete(request);
+    this.#context.emit({ kind: "answer", request, answer });
+  }
+}
+
+function noSuchName(name: string): NameAnswer {
+  return { kind: "error", error: new NoSuchNameError(name) };
+}

@@ -1,0 +1,487 @@
+import { EMPTY } from "../../kernel/collections/appended.ts";
+import { HashTable } from "../../kernel/collections/hash-table.ts";
+import type { ExitReason } from "../../kernel/exit-reason.ts";
+import { nodeOfPid, type Pid, serialOfPid } from "../../kernel/ids.ts";
+import { copyString } from "../../kernel/validation/text.ts";
+import { Value } from "../../kernel/values/value.ts";
+import type { Claimer, ClaimResult } from "../arbiter/claimer.ts";
+import { endOfLoser, informLoser } from "../clash/loser.ts";
+import type { NameContext } from "../context.ts";
+import { MAX_QUEUED_PER_NAME } from "../limits.ts";
+import type { Command, Outcome } from "../messages.ts";
+import {
+  collectSuperseded,
+  inheritSuperseded,
+  mergeSuperseded,
+  splitSuperseded,
+} from "../table/causality.ts";
+import { type EntryRef, type NameEntry, pidOf, toSuccessor } from "../table/name-entry.ts";
+import type {
+  NameEnd,
+  NamePut,
+  SettledClash,
+  Successor,
+  Superseded,
+  SupersededHow,
+} from "../table/name-ops.ts";
+import { exceededLimit } from "../table/table-limits.ts";
+import type { Notice } from "../types.ts";
+import { type Task, type TaskQueue, targetOf } from "./task.ts";
+
+/** Asks another node to take the name over for one of its processes. Returns a function that cancels the request. */
+type Adopt = (to: Pid, entry: NameEntry, done: (outcome: Outcome) => void) => () => void;
+
+/** Executes commands on this node's own name entries. No other class writes them. */
+export class Owner {
+  readonly #context: NameContext;
+  readonly #claimer: Claimer<Task>;
+  readonly #adopt: Adopt;
+  readonly #localNameCount: () => number; // In all scopes.
+  readonly #queues = new HashTable<string, TaskQueue>();
+  /** Resolver id of each name that was registered with its own resolver. */
+  readonly #resolvers = new HashTable<string, number>();
+  /** How often each name was registered again by its holder. Those callers rely on the registration too. */
+  readonly #repeatCounts = new HashTable<string, number>();
+  /** Names for which this node has a tombstone. */
+  readonly #tombstones = new Set<string>();
+
+  constructor(context: NameContext, claimer: Claimer<Task>, adopt: Adopt, countLocalNames: () => number) {
+    this.#context = context;
+    this.#claimer = claimer;
+    this.#adopt = adopt;
+    this.#localNameCount = countLocalNames;
+  }
+
+  /** Number of names with running commands. */
+  get size(): number {
+    return this.#queues.size;
+  }
+
+  entry(name: string): NameEntry | undefined {
+    const entry = this.#context.table.entryOf(this.#context.node.self, name);
+    return entry === undefined || entry.serial === 0 ? undefined : entry;
+  }
+
+  /** Undoes a registration whose caller gave up, unless another caller has requested the same registration. */
+  undoRegistration(name: string, id: number): void {
+    const entry = this.entry(name);
+    if (entry?.id !== id) return;
+    const others = this.#repeatCounts.get(name) ?? 0;
+    if (others > 0) this.#repeatCounts.set(name, others - 1);
+    else this.execute({ kind: "unregister", name, pid: pidOf(entry) }, 0, () => {});
+  }
+
+  resolverOf(name: string): number {
+    return this.#resolvers.get(name) ?? 0;
+  }
+
+  execute(command: Command, resolver: number, done: (outcome: Outcome) => void): Task {
+    const sinceMs = this.#context.nowMs;
+    const task: Task = {
+      command,
+      resolver,
+      done,
+      sinceMs,
+      started: false,
+      claim: undefined,
+      cancel: undefined,
+    };
+    const queue = this.#queues.get(command.name);
+    if (command.kind === "adopt") {
+      // Bypass the queue. Otherwise two nodes that transfer the same name to each other would deadlock.
+      task.started = true;
+      this.#run(task);
+    } else if (queue === undefined) {
+      const created = { tasks: [task], draining: false };
+      this.#queues.set(command.name, created);
+      this.#drainQueue(command.name, created);
+    } else if (queue.tasks.length >= MAX_QUEUED_PER_NAME) {
+      this.#forgetResolver(resolver);
+      done({ kind: "limit", limit: "queuedPerName", allowed: MAX_QUEUED_PER_NAME });
+    } else {
+      queue.tasks.push(task);
+    }
+    return task;
+  }
+
+  /** Cancels a task. Its `done` callback is not called. */
+  cancel(task: Task): void {
+    const queue = this.#queues.get(task.command.name);
+    const index = queue?.tasks.indexOf(task) ?? -1;
+    if (queue === undefined || index < 0) {
+      this.#abort(task);
+      return;
+    }
+    this.#forgetResolver(task.resolver);
+    if (index > 0) {
+      queue.tasks.splice(index, 1);
+      return;
+    }
+    this.#abort(task);
+    this.#next(task);
+  }
+
+  /** Continues a task whose claim was granted or refused. Returns true if a registration was written. */
+  claimEnded(task: Task, end: ClaimResult): boolean {
+    const { command } = task;
+    if (end.kind === "refused") {
+      // The holder that caused the refusal is already gone, so try again.
+      if (end.holder === undefined && command.kind === "register") this.#register(task, command);
+      else this.#finish(task, { kind: "taken", holder: end.holder });
+      return false;
+    }
+    const pid = targetOf(command);
+    if (pid === undefined || !this.#context.node.isAlive(pid)) {
+      this.#finish(task, { kind: "noSuchProcess" });
+      return false;
+    }
+    const former = this.entry(command.name);
+    if (command.kind === "transfer" && former === undefined) {
+      // 1. The claim is in flight. 2. The holder exits. 3. The arbiter grants the claim before it learns of the exit.
+      this.#finish(task, { kind: "noSuchName" });
+      return false;
+    }
+    const meta =
+      command.kind === "transfer"
+        ? (former?.meta ?? Value.undefined)
+        : command.kind === "unregister"
+          ? Value.undefined
+          : command.meta;
+    const takes = command.kind !== "register" || command.takeover;
+    // Check the limits again: concurrent registrations may have been written meanwhile.
+    if (this.#refuseIfFull(task, meta)) return false;
+    const { table } = this.#context;
+    const taken: readonly EntryRef[] = takes ? table.visible(command.name) : EMPTY;
+    const ended = table.recentEndsFor(command.name);
+    const replaced = collectSuperseded(end.current, table.supersededFor(command.name), ended, taken);
+    const id = this.#writeRegistration(command.name, pid, meta, end.claim, replaced, former);
+    this.#setResolver(command.name, command.kind === "register" ? task.resolver : 0);
+    this.#finish(task, { kind: "registered", id, position: id }, true);
+    return true;
+  }
+
+  /** Ends an exiting process's entries that supersede others, which may need tombstones. True if any are left for `exit`. */
+  prepareExit(pid: Pid, reason: ExitReason): boolean {
+    const entries = this.#context.table.entriesOfSerial(this.#context.node.self, serialOfPid(pid));
+    let left = 0;
+    for (const entry of entries) {
+      this.#setResolver(entry.name, 0);
+      if (entry.supersedes.length > 0) this.#end(entry, { kind: "ended", reason });
+      else left += 1;
+    }
+    return left > 0;
+  }
+
+  /** Called when a name's entries change. Yields if this node's entry was superseded, and drops a tombstone no longer needed. */
+  nameTouched(name: string): void {
+    const entry = this.entry(name);
+    if (entry !== undefined) {
+      const by = this.#context.table.superseder(entry, name);
+      if (by !== undefined) this.#yieldTo(entry, by.entry, by.how);
+    } else if (this.#tombstones.has(name)) {
+      this.#sweep(name);
+    }
+  }
+
+  /** Drops the tombstones that have nothing left to supersede, because logs advanced or nodes went down. */
+  sweep(): void {
+    for (const name of this.#tombstones) this.#sweep(name);
+  }
+
+  /** Commits a verdict that keeps this registration. It now supersedes the losers and everything they superseded. */
+  pin(
+    entry: NameEntry,
+    losers: readonly EntryRef[],
+    how: SupersededHow,
+    meta: Value | undefined,
+    settled: SettledClash,
+    inherited: readonly Superseded[],
+  ): void {
+    const added = losers.map(({ owner, id }) => ({ owner, id, how }));
+    const { supersedes, ended } = splitSuperseded(
+      this.#context,
+      entry.name,
+      inheritSuperseded(entry, inherited),
+    );
+    this.#context.log.write({
+      ...entry.operation,
+      meta: meta ?? entry.meta,
+      supersedes: [...supersedes, ...added],
+      settled,
+      ended,
+    });
+  }
+
+  /** Commits a verdict that keeps no contender. The entry becomes a tombstone that supersedes all of them. */
+  commitKeepNone(
+    entry: NameEntry,
+    losers: readonly NameEntry[],
+    notify: boolean,
+    settled: SettledClash,
+  ): void {
+    const how: SupersededHow = notify ? "clashFreed" : "clashDropped";
+    const added = losers.map(({ owner, id }) => ({ owner, id, how }));
+    const inherited = losers.flatMap((loser) => loser.supersedes);
+    const { supersedes, ended } = splitSuperseded(
+      this.#context,
+      entry.name,
+      inheritSuperseded(entry, inherited),
+    );
+    this.#setResolver(entry.name, 0);
+    const reason: NameEnd = {
+      kind: "ended",
+      reason: { kind: "nameClash", name: entry.name, winner: undefined },
+    };
+    this.#writeTombstone(entry, { supersedes: [...supersedes, ...added], ended, reason, settled });
+    if (notify)
+      this.#notify(pidOf(entry), { kind: "nameClash", name: entry.name, scope: this.#context.log.scope });
+  }
+
+  #run(task: Task): void {
+    const { command } = task;
+    switch (command.kind) {
+      case "register":
+        this.#register(task, command);
+        return;
+      case "update":
+        this.#update(task, command);
+        return;
+      case "transfer":
+        this.#transfer(task, command);
+        return;
+      case "adopt":
+        this.#claim(task, command.name, command.pid, true, command.from);
+        return;
+      case "unregister": {
+        const entry = this.entry(command.name);
+        const mine = entry !== undefined && (command.pid === undefined || pidOf(entry) === command.pid);
+        if (mine) this.#release(entry, { kind: "released" });
+        this.#finish(task, {
+          kind: "flag",
+          value: mine,
+          position: this.#context.log.positionOf(this.#context.node.self),
+        });
+      }
+    }
+  }
+
+  #register(task: Task, command: Extract<Command, { kind: "register" }>): void {
+    const entry = this.entry(command.name);
+    if (!this.#context.node.isAlive(command.pid)) {
+      this.#finish(task, { kind: "noSuchProcess" });
+    } else if (entry !== undefined && entry.serial === serialOfPid(command.pid)) {
+      if (this.#refuseIfFull(task, command.meta)) return;
+      if (task.resolver !== 0) this.#setResolver(command.name, task.resolver);
+      this.#repeatCounts.set(command.name, (this.#repeatCounts.get(command.name) ?? 0) + 1);
+      this.#finish(
+        task,
+        { kind: "registered", id: entry.id, position: this.#rewrite(entry, command.meta) },
+        true,
+      );
+    } else if (entry !== undefined && !command.takeover) {
+      this.#finish(task, { kind: "taken", holder: pidOf(entry) });
+    } else if (!this.#refuseIfFull(task, command.meta)) {
+      this.#claim(task, command.name, command.pid, command.takeover, undefined);
+    }
+  }
+
+  #update(task: Task, command: Extract<Command, { kind: "update" }>): void {
+    const entry = this.entry(command.name);
+    if (entry === undefined) {
+      this.#finish(task, { kind: "noSuchName" });
+    } else if (entry.id !== command.id || entry.sequence !== command.sequence) {
+      this.#finish(task, {
+        kind: "conflict",
+        position: this.#context.log.positionOf(this.#context.node.self),
+      });
+    } else if (!this.#refuseIfFull(task, command.meta)) {
+      this.#finish(task, { kind: "registered", id: entry.id, position: this.#rewrite(entry, command.meta) });
+    }
+  }
+
+  #transfer(task: Task, command: Extract<Command, { kind: "transfer" }>): void {
+    const entry = this.entry(command.name);
+    const node = nodeOfPid(command.to);
+    if (entry === undefined) {
+      this.#finish(task, { kind: "noSuchName" });
+    } else if (pidOf(entry) === command.to) {
+      this.#finish(task, { kind: "registered", id: entry.id, position: entry.sequence });
+    } else if (node === this.#context.node.self) {
+      this.#claim(task, command.name, command.to, true, entry);
+    } else if (!this.#context.log.follows(node)) {
+      this.#finish(task, { kind: "nodeDown", node, leaving: undefined });
+    } else {
+      task.cancel = this.#adopt(command.to, entry, (outcome) => {
+        const moved = outcome.kind === "registered";
+        this.#finish(
+          task,
+          moved ? { kind: "elsewhere", owner: node, id: outcome.id, position: outcome.position } : outcome,
+        );
+      });
+    }
+  }
+
+  #claim(task: Task, name: string, pid: Pid, takeover: boolean, expect: EntryRef | undefined): void {
+    if (!this.#context.node.isAlive(pid)) {
+      this.#finish(task, { kind: "noSuchProcess" });
+      return;
+    }
+    const expected = expect === undefined ? undefined : { owner: expect.owner, id: expect.id };
+    task.claim = this.#claimer.begin(task, name, takeover, expected, this.#context.nowMs);
+  }
+
+  /**
+   * Writes a new registration. It supersedes the registrations being taken over, as seen by the arbiters and by this node, and
+   * everything those superseded. Without a takeover it supersedes no entry that is still visible here: such an entry is either
+   * about to be removed, or a clash for the resolver.
+   */
+  #writeRegistration(
+    name: string,
+    pid: Pid,
+    meta: Value,
+    claim: number,
+    superseded: readonly Superseded[],
+    former: NameEntry | undefined,
+  ): number {
+    const { self } = this.#context.node;
+    // The repeated requests applied to the previous registration.
+    this.#repeatCounts.delete(name);
+    const inherited = this.#context.table.entryOf(self, name)?.supersedes ?? EMPTY;
+    const replaced = superseded.length === 0 ? inherited : mergeSuperseded(inherited, superseded, self);
+    if (this.#tombstones.size > 0) this.#tombstones.delete(name);
+    const { supersedes, ended } = splitSuperseded(this.#context, name, replaced);
+    const id = this.#context.log.write({
+      kind: "namePut",
+      name: copyString(name),
+      id: 0,
+      serial: serialOfPid(pid),
+      meta,
+      stamp: this.#context.node.nextStamp(),
+      claim,
+      supersedes,
+      reason: undefined,
+      settled: undefined,
+      successor: undefined,
+      ended,
+      was: 0,
+    });
+    if (former !== undefined) {
+      this.#notify(pidOf(former), { kind: "nameTakenOver", name, scope: this.#context.log.scope, by: pid });
+    }
+    return id;
+  }
+
+  /** Fails the task and returns true if writing its name with this metadata would exceed a limit. */
+  #refuseIfFull(task: Task, meta: Value): boolean {
+    const exceeded = exceededLimit(this.#context, this.#localNameCount(), task.command.name, meta);
+    if (exceeded !== undefined) this.#finish(task, exceeded);
+    return exceeded !== undefined;
+  }
+
+  /** Updates a registration's metadata, and returns the entry's log position. Writes nothing if the metadata is unchanged. */
+  #rewrite(entry: NameEntry, meta: Value): number {
+    if (entry.meta.equals(meta)) return entry.sequence;
+    return this.#context.log.write({
+      ...entry.operation,
+      meta,
+      ...splitSuperseded(this.#context, entry.name, entry.supersedes),
+    });
+  }
+
+  #release(entry: NameEntry, reason: NameEnd): void {
+    this.#setResolver(entry.name, 0);
+    this.#end(entry, reason);
+  }
+
+  /** Removes the entry, or leaves a tombstone if it must still supersede other registrations. */
+  #end(entry: NameEntry, reason: NameEnd, successor?: Successor): void {
+    const { name } = entry;
+    const { supersedes, ended } = splitSuperseded(this.#context, name, entry.supersedes);
+    if (supersedes.length > 0) this.#writeTombstone(entry, { supersedes, ended, reason, successor });
+    else this.#context.log.write({ kind: "nameDrop", name, reason, successor, ended });
+  }
+
+  /**
+   * Replaces the entry with a tombstone. 1. n1 holds a name as r; n2 takes it over as x, which supersedes r. 2. n2 releases x. 3.
+   * n3 applies x and its release, and only then r. Without a tombstone of x that supersedes r, n3 would revive r.
+   */
+  #writeTombstone(
+    entry: NameEntry,
+    left: Pick<NamePut, "supersedes" | "ended" | "reason"> & Partial<Pick<NamePut, "settled" | "successor">>,
+  ): void {
+    this.#tombstones.add(entry.name);
+    this.#context.log.write({
+      ...entry.operation,
+      serial: 0,
+      was: entry.serial || entry.was,
+      meta: Value.undefined,
+      ...left,
+    });
+  }
+
+  #sweep(name: string): void {
+    const entry = this.#context.table.entryOf(this.#context.node.self, name);
+    if (entry === undefined || entry.serial !== 0) {
+      this.#tombstones.delete(name);
+    } else if (splitSuperseded(this.#context, name, entry.supersedes).supersedes.length === 0) {
+      this.#tombstones.delete(name);
+      this.#end(entry, { kind: "released" });
+    }
+  }
+
+  #yieldTo(entry: NameEntry, by: NameEntry, how: SupersededHow): void {
+    const winner = by.serial === 0 ? undefined : pidOf(by);
+    this.#setResolver(entry.name, 0);
+    this.#end(entry, endOfLoser(entry.name, winner, how), by.serial === 0 ? undefined : toSuccessor(by));
+    informLoser(this.#context, pidOf(entry), by, how);
+  }
+
+  #finish(task: Task, outcome: Outcome, resolverKept = false): void {
+    if (!resolverKept) this.#forgetResolver(task.resolver);
+    task.claim = undefined;
+    task.cancel = undefined;
+    task.done(outcome);
+    this.#next(task);
+  }
+
+  #abort(task: Task): void {
+    if (task.claim !== undefined) this.#claimer.withdraw(task.claim, this.#context.nowMs);
+    task.cancel?.();
+  }
+
+  #next(task: Task): void {
+    const { name } = task.command;
+    const queue = this.#queues.get(name);
+    if (queue?.tasks[0] !== task) return;
+    queue.tasks.shift();
+    // If the task finished synchronously, the loop that started it continues. This keeps a long queue from deepening the stack.
+    if (!queue.draining) this.#drainQueue(name, queue);
+  }
+
+  #drainQueue(name: string, queue: TaskQueue): void {
+    queue.draining = true;
+    for (let task = queue.tasks[0]; task?.started === false; task = queue.tasks[0]) {
+      task.started = true;
+      this.#run(task);
+    }
+    queue.draining = false;
+    if (queue.tasks.length === 0) this.#queues.delete(name);
+  }
+
+  #setResolver(name: string, resolver: number): void {
+    if (resolver === 0 && this.#repeatCounts.size > 0) this.#repeatCounts.delete(name);
+    const former = this.#resolvers.get(name) ?? 0;
+    if (former === resolver) return;
+    this.#forgetResolver(former);
+    if (resolver === 0) this.#resolvers.delete(name);
+    else this.#resolvers.set(name, resolver);
+  }
+
+  #notify(pid: Pid, notice: Notice): void {
+    this.#context.emit({ kind: "notify", pid, notice });
+  }
+
+  #forgetResolver(resolver: number): void {
+    if (resolver !== 0) this.#context.emit({ kind: "forgetResolver", resolver });
+  }
+}

@@ -1,0 +1,24 @@
+import { stripBomAndNewline } from "../text/bom-and-newline.ts";
+
+export type EnvVariables = Readonly<Record<string, string | undefined>>;
+
+const QUOTED = /^(["'])(.*)\1$/s;
+
+/**
+ * Reads an environment variable. An empty value counts as unset, because compose files and systemd units omit variables that way.
+ * Env files add line breaks and spaces, and `docker --env-file` keeps quotes. These are stripped where they cannot be intended.
+ */
+export function readVariable(variables: EnvVariables, name: string): string | undefined {
+  const text = variables[name];
+  if (text === undefined || text === "") return undefined;
+  // Earlier versions use the cluster name untrimmed, and this node must still find their nodes.
+  if (name === "ROLLCALL_CLUSTER") return text;
+  // A blank secret or token is an error. Treating it as unset would turn off authentication.
+  if (name === "ROLLCALL_SECRET" || name === "ROLLCALL_TOKEN") return stripBomAndNewline(text);
+  return text.trim().replace(QUOTED, "$2").trim() || undefined;
+}
+
+/** True if the string has surrounding whitespace or quotes, as env files often leave. */
+export function isPadded(text: string): boolean {
+  return text !== text.trim() || QUOTED.test(text);
+}

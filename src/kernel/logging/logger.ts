@@ -1,0 +1,97 @@
+import { types } from "node:util";
+import { messageOf } from "../errors/errors.ts";
+import { inTraceOnly, type TracePosition } from "../telemetry/span-context.ts";
+import { runCaught } from "../user-code.ts";
+
+/** The logger that a node writes to. A pino logger fits this interface. */
+export interface Logger {
+  debug(details: object, message: string): void;
+  info(details: object, message: string): void;
+  warn(details: object, message: string): void;
+  error(details: object, message: string): void;
+}
+
+type LogLevel = keyof Logger;
+
+const ignore = (): void => undefined;
+const MAX_CAUSES = 4;
+const STACK_FRAME = /\n {4}at .*(:\d+:\d+|<anonymous>)\)?$/gm;
+/** JSON repeats the shared parts of a value, so a small value can take minutes to print. */
+const MAX_FIELD_CHARS = 100_000;
+/** Under Jest, the errors of Node.js itself belong to another realm, where `instanceof` fails. */
+const isError = (value: unknown): value is Error => value instanceof Error || types.isNativeError(value);
+
+/** A logger that writes a line about a call or message within its trace, so that the user's logger can add the trace id. */
+export type TracingLogger = Record<
+  LogLevel,
+  (details: object, message: string, trace?: TracePosition) => void
+>;
+
+/** Returns a logger that writes each entry of at least this level to standard error, as one line of JSON. */
+export function stderrLogger(lowest: LogLevel | "silent"): Logger {
+  const order = ["debug", "info", "warn", "error", "silent"];
+  const at = (level: LogLevel) =>
+    order.indexOf(level) < order.indexOf(lowest) ? ignore : writeLine.bind(undefined, level);
+  return { debug: at("debug"), info: at("info"), warn: at("warn"), error: at("error") };
+}
+
+/** The default logger. */
+export const warningsToStderr = stderrLogger("warn");
+
+/** The default logger for the add-ons of each node that follows `LOG_LEVEL`. */
+export const defaultLoggers = new WeakMap<object, Logger>();
+
+function writeLine(level: LogLevel, details: object, message: string): void {
+  const fields = Object.entries({ level, library: "rollcall", message, ...details });
+  const line = `${JSON.stringify(Object.fromEntries(fields.map(([key, value]) => [key, toPrintable(value)])))}\n`;
+  // A failed write, as to a closed pipe, also emits an `error` event, which would end the OS process if it had no listener.
+  process.stderr.write(line, (error) => error && process.stderr.off("error", ignore).once("error", ignore));
+}
+
+/** Users' code can throw anything, such as a cycle. A value that JSON cannot hold must not cost the line its other fields. */
+function toPrintable(value: unknown): unknown {
+  let chars = 0;
+  function replace(this: Record<string, unknown>, key: string, part: unknown): unknown {
+    if (chars > MAX_FIELD_CHARS) throw new RangeError("too large to print");
+    // Ignore an error's `toJSON`: that of an HTTP client returns the request, with its credentials.
+    const json = toJson(isError(this[key]) ? this[key] : part);
+    chars += key.length + (typeof json === "string" ? json.length : 1);
+    return json;
+  }
+  try {
+    return JSON.parse(JSON.stringify({ value }, replace)).value;
+  } catch {
+    // Not `inspect`: a circular object is often a request or a client, whose fields hold credentials.
+    return messageOf(value);
+  }
+}
+
+function toJson(value: unknown): unknown {
+  if (isError(value)) return `${value.stack ?? value.message}${causesOf(value, MAX_CAUSES)}`;
+  if (typeof value === "bigint" || typeof value === "symbol") return value.toString();
+  return value instanceof Map ? [...value] : value;
+}
+
+/** Leaves out messages, also a replaced one that is still in the stack. An error is often wrapped because its message repeats input. */
+function causesOf(error: Error, depth: number): string {
+  try {
+    const { cause } = error;
+    if (depth === 0 || !isError(cause)) return "";
+    const code = "code" in cause && /string|number/.test(typeof cause.code) ? ` ${cause.code}` : "";
+    const frames = String(cause.stack).replace(cause.message, "").match(STACK_FRAME) ?? [];
+    return `\nCaused by: ${cause.name}${code}${frames.join("")}${causesOf(cause, depth - 1)}`;
+  } catch {
+    return "";
+  }
+}
+
+/** Wraps a user's logger so that it never throws, because it is called from places that cannot handle an error. */
+export function safeLogger(logger: Logger): TracingLogger {
+  const guard =
+    (level: LogLevel) =>
+    (details: object, message: string, trace?: TracePosition): void =>
+      // Drop the current async context, or a logger that adds request ids would blame an unrelated request. Its errors cannot be
+      // reported.
+      void runCaught(() => inTraceOnly(trace, () => logger[level](details, message)), ignore);
+  return { debug: guard("debug"), info: guard("info"), warn: guard("warn"), error: guard("error") };
+}

@@ -1,0 +1,61 @@
+import { isAscii } from "node:buffer";
+import { HEADER_BYTES, readLength } from "../values/msgpack.ts";
+
+/** Sizes in V8, in bytes: a property or array item, and the header of a string, of an object or array, and of a buffer. */
+const SLOT = 8;
+const STRING = 16;
+const OBJECT = 56;
+const BUFFER = 200;
+
+/** Shorter strings are not checked for characters that make V8 use two bytes for each. */
+const LONG_STRING = 64;
+
+/** Estimates the heap size of an encoded value and its decoded form, which can be 60 times as large. Accepts malformed bytes. */
+export function memoryOfEncoded(bytes: Uint8Array): number {
+  let memory = BUFFER + OBJECT;
+  for (let position = 0; position < bytes.length; memory += SLOT) {
+    const token = bytes[position] as number;
+    position += 1;
+    if (token < 0x80 || token >= 0xe0 || token === 0xc1) continue;
+    const head = token < 0xc0 ? 0 : (HEADER_BYTES[token - 0xc0] as number);
+    if (position + head > bytes.length) return memory + bytes.length;
+    const isBuffer = token >= 0xc4 && token <= 0xc6;
+    if (token < 0xa0 || token >= 0xdc) memory += OBJECT;
+    else if (token < 0xc0 || token >= 0xd9 || isBuffer) {
+      const stated = head === 0 ? token & 0x1f : readLength(bytes, position, head);
+      const length = Math.min(stated, bytes.length - position - head);
+      const start = position + head;
+      const isWide = !isBuffer && length >= LONG_STRING && !isAscii(bytes.subarray(start, start + length));
+      memory += (isBuffer ? BUFFER : STRING) + (isWide ? 2 * length : length);
+      position += length;
+    } else if (head >= 4) memory += STRING;
+    position += head;
+  }
+  return memory;
+}
+
+/**
+ * Deeper objects are tracked to avoid counting them twice. Only metadata, which is nested deeper, has shared or cyclic
+ * references.
+ */
+const PLAIN_DEPTH = 1;
+
+/** Estimates the memory of an event, including everything that it references. */
+export function memoryOfEvent(event: unknown): number {
+  let seen: Set<object> | undefined;
+  const measure = (value: unknown, depth: number): number => {
+    if (typeof value === "string") return STRING + 2 * value.length;
+    if (typeof value !== "object" || value === null) return 0;
+    if (ArrayBuffer.isView(value) || value instanceof ArrayBuffer) return BUFFER + value.byteLength;
+    if (depth > PLAIN_DEPTH) {
+      seen ??= new Set();
+      if (seen.has(value)) return 0;
+      seen.add(value);
+    }
+    let memory = value instanceof Error ? measure(value.message, depth) + OBJECT : OBJECT;
+    const parts = value instanceof Map || value instanceof Set ? value : Object.values(value);
+    for (const part of parts) memory += SLOT + measure(part, depth + 1);
+    return memory;
+  };
+  return measure(event, 0);
+}

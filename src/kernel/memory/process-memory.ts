@@ -1,0 +1,152 @@
+import { readFileSync } from "node:fs";
+import { freemem, totalmem } from "node:os";
+import { getHeapSpaceStatistics, getHeapStatistics, type HeapSpaceInfo } from "node:v8";
+import { resourceLimits } from "node:worker_threads";
+import { sumOf } from "../telemetry/gauges.ts";
+import { monotonicNow } from "../time/clock.ts";
+import { realClock } from "../time/real-clock.ts";
+import type { MemorySource, MemoryUse } from "./memory-gauge.ts";
+
+/** A reading takes some tens of microseconds, and is reused for this long. */
+const REUSE_MS = 4;
+const MIB = 2 ** 20;
+/** The most that V8 sets aside for new objects: as a part of a heap that it has sized itself, and in any heap. */
+const YOUNG = { share: 0.1, bytes: 192 * MIB } as const;
+/** The young generation has three spaces of `--max-semi-space-size`. */
+const SEMI_SPACES = 3;
+/**
+ * How full the heap's pages are. Above `normal`, the gauge's own margin covers the rest. Below `worst`, the rest consists of holes,
+ * which V8 removes before it gives up.
+ */
+const PAGE_USE = { normal: 0.85, worst: 2 / 3 } as const;
+
+/** Where a container sees its own memory, with cgroups of version 2 and 1. */
+const CGROUP_FILES = ["/sys/fs/cgroup/memory.stat", "/sys/fs/cgroup/memory/memory.stat"];
+
+/**
+ * Reads the two kinds of memory that this OS process can run out of: the old generation of its heap, and the memory of its machine or
+ * container. Buffers, and so the states of idle objects, take only the second.
+ */
+export class ProcessMemory implements MemorySource {
+  readonly #collections = new FinalizationRegistry<() => void>((run) => run());
+  readonly #oldGeneration = new OldGeneration();
+  readonly #machineBytes = Math.min(
+    askSystem(totalmem),
+    process.constrainedMemory?.() || Number.POSITIVE_INFINITY,
+  );
+  readonly #isInContainer = this.#machineBytes < askSystem(totalmem);
+  #reading: readonly MemoryUse[] = [];
+  #readAtMs = Number.NEGATIVE_INFINITY;
+
+  read(): readonly MemoryUse[] {
+    return monotonicNow(realClock) - this.#readAtMs < REUSE_MS ? this.#reading : this.#readNow();
+  }
+
+  afterCollection(run: (reading: readonly MemoryUse[]) => void): void {
+    // Only a full collection finalizes objects.
+    this.#collections.register({}, () => run(this.#readNow()));
+  }
+
+  #readNow(): readonly MemoryUse[] {
+    const heap = getHeapStatistics();
+    const processBytes = heap.total_physical_size + (heap.external_memory ?? 0);
+    // macOS does not count its file cache as free.
+    const freeBytes = process.platform === "darwin" ? Number.POSITIVE_INFINITY : askSystem(freemem);
+    const containerFreeBytes = this.#isInContainer
+      ? this.#machineBytes - containerBytes(this.#machineBytes)
+      : freeBytes;
+    const limitBytes = Math.min(
+      this.#machineBytes,
+      processBytes + Math.max(0, Math.min(freeBytes, containerFreeBytes)),
+    );
+    this.#reading = [this.#oldGeneration.read(heap), { usedBytes: processBytes, limitBytes }];
+    this.#readAtMs = monotonicNow(realClock);
+    return this.#reading;
+  }
+}
+
+/**
+ * The memory that all processes of this container use. `process.availableMemory()` would also count the file cache, which the kernel
+ * gives up when it has to.
+ */
+export function containerBytes(limitBytes: number, files = CGROUP_FILES): number {
+  for (const file of files) {
+    try {
+      // Files on a volume in memory count as `shmem`, and cannot be given up.
+      const lines = [
+        ...readFileSync(file, "latin1").matchAll(/^(anon|shmem|total_rss|total_shmem) (\d+)$/gm),
+      ];
+      const isVersion1 = lines.some(([, name]) => name === "total_rss");
+      const bytes = sumOf(lines, ([, name, value]) => (isVersion1 && name === "shmem" ? 0 : Number(value)));
+      // Outside a container, as in a service with a memory limit, the file describes the whole machine.
+      if (bytes > 0 && bytes <= limitBytes) return bytes;
+    } catch {
+      // The file is that of the other version, or may not be read.
+    }
+  }
+  return process.memoryUsage.rss();
+}
+
+function askSystem(bytes: () => number): number {
+  try {
+    return bytes();
+  } catch {
+    // Deno needs a permission for this.
+    return Number.POSITIVE_INFINITY;
+  }
+}
+
+/** V8 applies its limit to whole pages. Strings of 90 kB leave a third of each page empty, so that less of them fits. */
+export class OldGeneration {
+  readonly #pageLimitBytes: number;
+  #pageBytes = 0;
+  /** The most that the present pages have held. The holes that a collection leaves in them can be filled again. */
+  #peakBytes = 0;
+
+  constructor(pageLimitBytes = oldGenerationLimit(getHeapStatistics().heap_size_limit)) {
+    this.#pageLimitBytes = pageLimitBytes;
+  }
+
+  read(heap = getHeapStatistics(), spaces = heapSpaces()): Required<MemoryUse> {
+    const old = spaces.filter(({ space_name: name }) => !name.startsWith("new_"));
+    const usedBytes = sumOf(old, (space) => space.space_used_size) || heap.used_heap_size;
+    const pageBytes = sumOf(old, (space) => space.space_size) || usedBytes;
+    if (pageBytes < this.#pageBytes) this.#peakBytes *= pageBytes / this.#pageBytes;
+    this.#peakBytes = Math.max(this.#peakBytes, usedBytes);
+    this.#pageBytes = pageBytes;
+    const pageUse = Math.max(PAGE_USE.worst, this.#peakBytes / pageBytes);
+    const limitBytes = this.#pageLimitBytes * Math.min(1, pageUse / PAGE_USE.normal);
+    return { usedBytes, limitBytes, youngBytes: Math.max(0, heap.used_heap_size - usedBytes) };
+  }
+}
+
+function heapSpaces(): HeapSpaceInfo[] {
+  try {
+    return getHeapSpaceStatistics();
+  } catch {
+    // Bun has no statistics of spaces.
+    return [];
+  }
+}
+
+/** V8 reports only the sum of both generations. With `--max-old-space-size=128`, that is 176 MiB or more. */
+export function oldGenerationLimit(
+  heapLimitBytes: number,
+  flags = [process.env["NODE_OPTIONS"], ...process.execArgv].join(" "),
+): number {
+  const flagBytes = (name: string): number | undefined => {
+    const [last] = [...flags.replaceAll("_", "-").matchAll(new RegExp(`--${name}=(\\d+)`, "g"))].slice(-1);
+    return Number(last?.[1] ?? 0) * MIB || undefined;
+  };
+  const workerBytes = (resourceLimits?.maxOldGenerationSizeMb ?? 0) * MIB || undefined;
+  const statedBytes = flagBytes("max-old-space-size") ?? workerBytes ?? heapLimitBytes;
+  const isStatedOtherwise =
+    /--max.(?:heap.size|old.space.size.percentage)/.test(flags) || "Deno" in globalThis;
+  if (statedBytes < heapLimitBytes && !isStatedOtherwise) return statedBytes;
+  const semiSpaceBytes = flagBytes("max-semi-space-size");
+  if (semiSpaceBytes !== undefined) return heapLimitBytes - SEMI_SPACES * semiSpaceBytes;
+  // Too low a guess only keeps the default limits from growing. Too high a guess would let the heap run out.
+  return isStatedOtherwise
+    ? Math.max(heapLimitBytes - YOUNG.bytes, heapLimitBytes / 4)
+    : heapLimitBytes * (1 - YOUNG.share);
+}

@@ -1,0 +1,129 @@
+import { showKey } from "../errors/describe-value.ts";
+import { formatSegment, MAX_DEPTH, type PathSegment } from "../values/value-walk.ts";
+
+/** A part of a JSON text that `JSON.parse` accepts but does not preserve: an inexact number or a duplicate key. */
+export interface JsonLoss {
+  /** The path to that part, as keys and array indexes. */
+  readonly steps: readonly PathSegment[];
+  /** A message that describes the problem and how to fix it. */
+  readonly why: string;
+  /** The number as written in the JSON text. Undefined for a duplicate key. */
+  readonly literal: string | undefined;
+}
+
+/** Parsing the JSON would lose data. The message gives the location, the problem, and what to send instead. */
+export class JsonLossError extends Error {}
+
+const NUMBER = /-?\d+(?:\.\d+)?(?:[eE][+-]?\d+)?/y;
+/** Shorter numbers without an exponent are always exact. */
+const MIN_INEXACT_CHARS = 16;
+/** Scanning stops at this depth. Deeper JSON exceeds `MAX_DEPTH` in any envelope, so it is rejected as a value anyway. */
+const MAX_SCAN_DEPTH = 2 * MAX_DEPTH;
+
+/**
+ * Parses external JSON, and rejects it if parsing would lose data. Decimal fractions are rounded to the nearest double, as
+ * senders that use floats expect.
+ *
+ * @param root the name of the whole value in error messages; omit it if the top-level keys are descriptive enough
+ * @throws SyntaxError if the text is not JSON; JsonLossError if data would be lost
+ */
+export function readJson(text: string, root = ""): unknown {
+  const value = parseJson(text);
+  for (const loss of findJsonLosses(text)) throw new JsonLossError(describeLoss(loss, root));
+  return value;
+}
+
+/** Like `JSON.parse`, whose error repeats the text around an unexpected token. @throws SyntaxError */
+function parseJson(text: string): unknown {
+  try {
+    return JSON.parse(text);
+  } catch (error) {
+    if (!(error instanceof SyntaxError)) throw error;
+    throw new SyntaxError(error.message.replace(/, (?:\.\.\.)?".*/s, ""));
+  }
+}
+
+export function describeLoss({ steps, why }: JsonLoss, root = ""): string {
+  const path = root + steps.map(showKey).map(formatSegment).join("");
+  return `${root === "" ? path.replace(/^\./, "") || "The value" : path} ${why}`;
+}
+
+/** An object or array that the scanner is currently inside. */
+interface Container {
+  /** The keys seen so far. Undefined for an array. */
+  readonly keys: Set<string> | undefined;
+  currentKey: PathSegment;
+}
+
+/**
+ * Finds inexact numbers and duplicate keys.
+ *
+ * @param text JSON that `JSON.parse` has accepted; its syntax is not checked again
+ */
+export function* findJsonLosses(text: string): Generator<JsonLoss> {
+  const containers: Container[] = [];
+  let isKeyNext = false;
+  const loss = (why: string, literal?: string): JsonLoss => ({
+    steps: containers.map(({ currentKey: at }) => at),
+    why,
+    literal,
+  });
+  for (let index = 0; index < text.length; index += 1) {
+    const character = text[index];
+    const container = containers.at(-1);
+    if (character === '"') {
+      const end = endOfString(text, index);
+      if (isKeyNext && container?.keys !== undefined) {
+        const raw = text.slice(index + 1, end - 1);
+        const key = raw.includes("\\") ? (JSON.parse(`"${raw}"`) as string) : raw;
+        container.currentKey = key;
+        if (container.keys.has(key)) yield loss("appears twice. Send each key only once.");
+        container.keys.add(key);
+        isKeyNext = false;
+      }
+      index = end - 1;
+    } else if (character === "{" || character === "[") {
+      if (containers.length === MAX_SCAN_DEPTH) return;
+      isKeyNext = character === "{";
+      containers.push(isKeyNext ? { keys: new Set(), currentKey: "" } : { keys: undefined, currentKey: 0 });
+    } else if (character === "}" || character === "]") {
+      containers.pop();
+      isKeyNext = false;
+    } else if (character === ",") {
+      if (typeof container?.currentKey === "number") container.currentKey += 1;
+      else isKeyNext = true;
+    } else if (character === "-" || isDigit(character)) {
+      NUMBER.lastIndex = index;
+      const literal = NUMBER.exec(text)?.[0] ?? "";
+      const why = whyInexact(literal);
+      if (why !== undefined) yield loss(why, literal);
+      index += literal.length - 1;
+    }
+  }
+}
+
+/** @returns the index after the closing quote */
+function endOfString(text: string, start: number): number {
+  for (let end = text.indexOf('"', start + 1); ; end = text.indexOf('"', end + 1)) {
+    let backslashes = 0;
+    while (text[end - 1 - backslashes] === "\\") backslashes += 1;
+    if (backslashes % 2 === 0) return end + 1;
+  }
+}
+
+function isDigit(character: string | undefined): boolean {
+  return character !== undefined && character >= "0" && character <= "9";
+}
+
+function whyInexact(literal: string): string | undefined {
+  const [digits = "", exponent] = literal.split(/e/i);
+  if (literal.length < MIN_INEXACT_CHARS && exponent === undefined) return undefined;
+  const value = Number(literal);
+  // The number overflows to infinity or underflows to zero.
+  if (!Number.isFinite(value) || (value === 0 && /[1-9]/.test(digits)))
+    return "is a number that does not fit into a 64-bit float. Send it as a string.";
+  // Integers are often ids, so they must round-trip exactly. Large integers that do are accepted, because JavaScript sends them.
+  if (/^-?\d+$/.test(literal) && String(value) !== literal)
+    return "is a number that loses digits as a 64-bit float. Send it as a string.";
+  return undefined;
+}

@@ -1,0 +1,27 @@
+import { InvalidArgumentError } from "../errors/errors.ts";
+import { checkText } from "./text.ts";
+
+/** Maximum length of a topic in UTF-8 bytes. A topic is any non-empty Unicode string; with a prefix it forms a group name. */
+const MAX_TOPIC_BYTES = 400;
+
+/** Excludes colons, which separate the pub-sub's name from the topic in group names. */
+const PUBSUB_NAME = /^[A-Za-z0-9_-]{1,64}$/;
+
+export function checkPubSubName(name: unknown): string {
+  if (typeof name === "string" && PUBSUB_NAME.test(name)) return name;
+  throw new InvalidArgumentError("name", name, "1 to 64 letters, digits, dashes and underscores");
+}
+
+export function checkTopic(topic: unknown): string {
+  return checkText(topic, "topic", MAX_TOPIC_BYTES);
+}
+
+/** Returns the prefix of the groups that track which nodes subscribe to each topic. */
+export function subscriberGroupPrefix(name: string): string {
+  return `pubsub:${name}:`;
+}
+
+/** Returns the prefix of the groups that track which processes are present in each topic. */
+export function presenceGroupPrefix(name: string): string {
+  return `presence:${name}:`;
+}

@@ -1,0 +1,316 @@
+import { Buffer } from "node:buffer";
+import { inspect, isDeepStrictEqual } from "node:util";
+import { MalformedError } from "../errors/malformed.ts";
+import { memoryOfEncoded } from "../memory/memory-estimate.ts";
+import { pack, unpack } from "./msgpack.ts";
+import { readValue } from "./tuple-reader.ts";
+import { TupleWriter } from "./tuple-writer.ts";
+import {
+  copyBytes,
+  fromLatin1,
+  isBuffer,
+  isBytes,
+  MAX_TREE_BUFFER,
+  toLatin1,
+  viewBytes,
+} from "./value-bytes.ts";
+import { flatten, type GraphNode, isBufferNode } from "./value-graph.ts";
+import { type DecodedValue, rebuild } from "./value-rebuild.ts";
+import { readText } from "./value-text.ts";
+import { finishTree, TreeEncoder } from "./value-tree.ts";
+import { type ByteLimit, tooLargeError, ValueWalk } from "./value-walk.ts";
+
+/**
+ * Prefix byte of a value that is encoded as a graph. MessagePack never uses this byte, so plain trees, the common case, need no
+ * prefix.
+ */
+const GRAPH_PREFIX = 0xc1;
+
+/** Beyond this size, a byte array's overhead matters less than converting a string for each use. */
+const MAX_STRING_META_BYTES = 512;
+
+const flatValues = new TupleWriter();
+
+const UNDEFINED_BYTES = pack(undefined);
+
+/** Replaces a cached mutable value after it was returned to a reader, so that no other reader gets the same object. */
+const CONSUMED: unique symbol = Symbol("consumed");
+
+/** Size allowance for an object's key, the name and id of a call, and the chain of its callers. */
+const ENVELOPE_BYTES = 4_096;
+
+/** An internal message that wraps a user's value. `Value.encode` does not count its overhead against the user's limit. */
+export class Envelope<T> {
+  constructor(
+    readonly message: T,
+    /** The default is an upper bound, for values whose size has already been checked. */
+    readonly overheadBytes = ENVELOPE_BYTES,
+  ) {}
+}
+
+/**
+ * An encoded user message or metadata value. The input is copied when it is encoded, and no reader can see another reader's
+ * changes.
+ *
+ * Accepts what structured clone accepts, except functions and class instances: primitives (not symbols), plain objects and
+ * arrays, Map, Set, Date, RegExp, ArrayBuffer, typed arrays and DataView, boxed primitives, and errors, with shared and cyclic
+ * references.
+ *
+ * Differences from structured clone: an object without a prototype arrives without one; a Buffer arrives as a Buffer; a view
+ * carries only its own bytes; a subclass of Error or Date arrives as the built-in class; extra properties of an array are
+ * dropped; lone surrogates are rejected.
+ */
+export class Value {
+  /** The encoding of `undefined`, used when no metadata is given. */
+  static readonly undefined: Value = new Value(UNDEFINED_BYTES);
+
+  /** The encoded bytes. Those of small metadata are a string with one character for each byte. */
+  declare readonly content: Uint8Array | string;
+  #metaBytes = 0;
+  #decoded: DecodedValue | undefined;
+
+  private constructor(content: Uint8Array | string, decoded?: DecodedValue) {
+    this.content = content;
+    this.#decoded = decoded;
+  }
+
+  /** MessagePack, optionally prefixed with the byte 0xc1. Must not be modified. */
+  get bytes(): Uint8Array {
+    return typeof this.content === "string" ? fromLatin1(this.content) : this.content;
+  }
+
+  /** Estimates the heap size of metadata after it has been read, which caches its decoded form. It does not decode the value. */
+  get metaBytes(): number {
+    if (this !== Value.undefined) this.#metaBytes ||= memoryOfEncoded(this.bytes);
+    return this.#metaBytes;
+  }
+
+  /** The number of encoded bytes. */
+  get size(): number {
+    return this.content.length;
+  }
+
+  /**
+   * Encodes a copy of `input`. Later changes to `input` have no effect.
+   *
+   * @param path the name of `input` in error messages
+   * @throws InvalidArgumentError if a part cannot be serialized, or is nested more than 200 deep; its `path` points to that part
+   * @throws LimitExceededError if the encoding is larger than `limit`
+   */
+  static encode(input: unknown, limit: ByteLimit, path: string): Value {
+    if (input === undefined) return Value.undefined;
+    const flat = Value.#encodeFlat(input, limit);
+    if (flat !== undefined) return flat;
+    if (input instanceof Envelope)
+      return Value.#encodeNested(input.message, limit, path, input.overheadBytes);
+    return Value.#encodeNested(input, limit, path, 0);
+  }
+
+  static #encodeNested(input: unknown, limit: ByteLimit, path: string, freeBytes: number): Value {
+    let { bytes, size } = new TreeEncoder(input, new ValueWalk(path, limit, freeBytes));
+    // The marks of Buffers do not count, nor does the graph that a long one needs, so that a Buffer fits wherever a Uint8Array does.
+    if (bytes === undefined) {
+      const nodes = flatten(input, new ValueWalk(path, limit, freeBytes + (size ?? 0)));
+      bytes = packGraph(nodes);
+      if (bytes.length - freeBytes <= limit.bytes) return new Value(bytes);
+      // Getters have run again, so measure what they returned this time.
+      size &&= new TreeEncoder(decode(bytes).value, new ValueWalk(path, limit, freeBytes)).size;
+      size ??= bytes.length - nodes.filter(isBufferNode).length;
+    }
+    const counted = (size as number) - freeBytes;
+    if (counted > limit.bytes) throw tooLargeError(path, limit, counted);
+    return new Value(bytes);
+  }
+
+  /** Fast path for valid strings and byte arrays within the limit. Returns undefined for any other input. */
+  static #encodeFlat(input: unknown, limit: ByteLimit): Value | undefined {
+    let bytes: Uint8Array;
+    let decoded: DecodedValue | undefined;
+    if (typeof input === "string") {
+      if (input.length > limit.bytes || !input.isWellFormed()) return undefined;
+      bytes = flatValues.pack(input);
+      decoded = { value: input, frozen: true, comparable: true, objectBytes: 0 };
+    } else {
+      // The traps of a proxy could use `flatValues` in the middle of a value.
+      if (!ArrayBuffer.isView(input) || !isBytes(input) || input.length > limit.bytes) return undefined;
+      if (input.length > MAX_TREE_BUFFER && input instanceof Buffer) return undefined;
+      bytes = packBytes(input);
+    }
+    return bytes.length > limit.bytes ? undefined : new Value(bytes, decoded);
+  }
+
+  /** Wraps bytes received from the bus without decoding or copying them. Use `ownedCopy` to get a copy. */
+  static fromBytes(bytes: Uint8Array): Value {
+    return new Value(bytes);
+  }
+
+  /**
+   * Copies encoded metadata for a table. A byte array takes 200 bytes besides its content, in three objects that the garbage
+   * collector must move. A string takes 16, so small metadata is kept as one.
+   */
+  static metaOf(bytes: Uint8Array): Value {
+    // Most metadata is undefined, and no other encoding starts with the same byte.
+    if (bytes[0] === UNDEFINED_BYTES[0]) return Value.undefined;
+    const meta = new Value(bytes.length > MAX_STRING_META_BYTES ? new Uint8Array(bytes) : toLatin1(bytes));
+    meta.#metaBytes = memoryOfEncoded(bytes);
+    return meta;
+  }
+
+  /** Returns the same value for a single read, whose decoded form this one does not keep in memory. */
+  uncached(): Value {
+    return this.#decoded === undefined && this !== Value.undefined ? new Value(this.content) : this;
+  }
+
+  /** Returns a copy that owns its bytes. A received value is a view that keeps its whole frame in memory. */
+  ownedCopy(): Value {
+    const { bytes } = this;
+    return bytes[0] === UNDEFINED_BYTES[0] ? Value.undefined : new Value(new Uint8Array(bytes));
+  }
+
+  /**
+   * True if `get` returns the same object to every reader. That is the case if the value has only primitives, plain objects and
+   * arrays, which are deeply frozen. Map, Set, Date, RegExp, Error, boxed primitives, buffers and typed arrays cannot be frozen.
+   *
+   * @throws MalformedError if the bytes cannot be decoded
+   */
+  get isShared(): boolean {
+    this.#decoded ??= decode(this.bytes);
+    return this.#decoded.frozen;
+  }
+
+  /**
+   * An estimate of the memory of the decoded value, which can be 60 times its encoded size.
+   *
+   * @throws MalformedError if the bytes cannot be decoded
+   */
+  get decodedBytes(): number {
+    this.#decoded ??= decode(this.bytes);
+    return this.size + this.#decoded.objectBytes;
+  }
+
+  /**
+   * Returns the decoded value. If it can be frozen, it is decoded once and shared. Otherwise each call returns a new copy.
+   *
+   * @throws MalformedError if the bytes cannot be decoded
+   */
+  get(): unknown {
+    this.#decoded ??= decode(this.bytes);
+    const { frozen, value } = this.#decoded;
+    if (frozen) return value;
+    if (value === CONSUMED) return decode(this.bytes).value;
+    this.#decoded.value = CONSUMED;
+    return value;
+  }
+
+  /**
+   * Returns a new copy that the caller may modify: nothing in it is frozen or shared.
+   *
+   * @param memory receives an estimate of the copy's memory, in addition to the encoded size
+   * @throws MalformedError if the bytes cannot be decoded
+   */
+  mutableCopy(memory?: { frozen: boolean; objectBytes: number }): unknown {
+    const { bytes } = this;
+    if (bytes[0] !== GRAPH_PREFIX)
+      return decodeFlat(bytes) ?? finishTree(readValue(bytes), bytes, memory, false);
+    const { objectBytes, value } = rebuild(unpack(bytes.subarray(1)), false);
+    if (memory !== undefined) memory.objectBytes += objectBytes;
+    return value;
+  }
+
+  /** For delivery to many readers: returns the decoded value if it can be shared, else this `Value`, on which each calls `get`. */
+  forFanOut(): unknown {
+    return this.isShared ? this.get() : this;
+  }
+
+  /**
+   * True if both values are deeply equal, ignoring key order. Values that are expensive to compare (shared references, objects in
+   * a Set or as Map keys) are compared by their bytes only. Never throws.
+   */
+  equals(other: Value): boolean {
+    if (this.hasSameBytes(other)) return true;
+    try {
+      return this.#comparable() && other.#comparable() && isDeepStrictEqual(this.get(), other.get());
+    } catch (error) {
+      if (error instanceof MalformedError) return false;
+      throw error;
+    }
+  }
+
+  hasSameBytes(other: Value): boolean {
+    if (typeof this.content === "string" && typeof other.content === "string")
+      return this.content === other.content;
+    return this === other || (this.size === other.size && Buffer.compare(this.bytes, other.bytes) === 0);
+  }
+
+  #comparable(): boolean {
+    this.#decoded ??= decode(this.bytes);
+    return this.#decoded.comparable;
+  }
+}
+
+/** Encodes one byte array. @param bytes if a Buffer, at most `MAX_TREE_BUFFER` long */
+export function packBytes(bytes: Uint8Array): Uint8Array {
+  flatValues.reset();
+  if (isBuffer(bytes)) flatValues.markedBytes(bytes);
+  else flatValues.item(bytes);
+  return flatValues.end();
+}
+
+function packGraph(nodes: readonly GraphNode[]): Uint8Array {
+  // The prefix replaces the one-byte header of the outer array, which saves a copy.
+  const bytes = pack([nodes]);
+  bytes[0] = GRAPH_PREFIX;
+  return bytes;
+}
+
+/** Fast path for a string or a byte array. Returns undefined for any other value. */
+function decodeFlat(bytes: Uint8Array): string | Uint8Array | undefined {
+  const flat = readText(bytes, 0, bytes.length) ?? viewBytes(bytes, 0, bytes.length);
+  return typeof flat === "object" ? copyBytes(flat, isBuffer(flat)) : flat;
+}
+
+function decode(bytes: Uint8Array): DecodedValue {
+  if (bytes[0] === GRAPH_PREFIX) return rebuild(unpack(bytes.subarray(1)));
+  const flat = decodeFlat(bytes);
+  if (flat !== undefined)
+    return { value: flat, frozen: typeof flat === "string", comparable: true, objectBytes: 0 };
+  const decoded: DecodedValue = { value: undefined, frozen: true, comparable: true, objectBytes: 0 };
+  decoded.value = finishTree(readValue(bytes), bytes, decoded, true);
+  return decoded;
+}
+
+/**
+ * Exposes metadata to users as the `meta` property of `holder`. The object may go to many users, such as all watchers of an
+ * event, so mutable metadata is decoded on each access through a getter. Frozen metadata becomes a plain property.
+ *
+ * Malformed metadata from a peer is first detected here. It appears as undefined, so that the rest of the object stays readable.
+ */
+export function exposeMeta<T extends { readonly meta: unknown }>(holder: T, meta: Value): T {
+  try {
+    if (meta.isShared) {
+      (holder as { meta: unknown }).meta = meta.get();
+      return holder;
+    }
+  } catch (error) {
+    if (error instanceof MalformedError) return holder;
+    throw error;
+  }
+  return defineMetaGetter(holder, () => meta.get());
+}
+
+/** Like `exposeMeta`, but always defines `meta` as a getter that calls `get` on each access. */
+export function defineMetaGetter<T extends { readonly meta: unknown }>(holder: T, get: () => unknown): T {
+  Object.defineProperty(holder, "meta", { get, enumerable: true, configurable: true });
+  // Make `util.inspect` print the value instead of "[Getter]".
+  Object.defineProperty(holder, inspect.custom, { value: plainCopy, configurable: true });
+  return holder;
+}
+
+function plainCopy(this: object): object {
+  return { ...this };
+}
+
+/** True if `exposeMeta` set `meta` as a plain property instead of a getter, so that the object can be copied safely. */
+export function hasPlainMeta(holder: object): boolean {
+  return !(inspect.custom in holder);
+}

@@ -1,0 +1,432 @@
+import type { BusConnection, BusRefusal, BusStatus } from "../bus/port.ts";
+import { AbortListeners } from "../kernel/abort-listeners.ts";
+import type { RollcallError } from "../kernel/errors/errors.ts";
+import { type NodeId, nameOfNode, type Pid } from "../kernel/ids.ts";
+import { LogLimiter } from "../kernel/logging/log-limiter.ts";
+import { safeLogger } from "../kernel/logging/logger.ts";
+import type { MemorySource } from "../kernel/memory/memory-gauge.ts";
+import type { Random } from "../kernel/random.ts";
+import { backgroundOf, type Clock } from "../kernel/time/clock.ts";
+import type { LeaseStore } from "../lease/port.ts";
+import { NodeMachine } from "../machine/node-machine.ts";
+import { clusterMessages } from "../machine/protocol.ts";
+import type { NodeEffect, NodeInput } from "../machine/types.ts";
+import type { NodeEvent } from "../monitor/types.ts";
+import { Callbacks } from "../runtime/callbacks/callbacks.ts";
+import { ResolverTable } from "../runtime/callbacks/resolver-table.ts";
+import { Failures } from "../runtime/calls/caller-stacks.ts";
+import { Calls } from "../runtime/calls/pending-calls.ts";
+import type { ReplyChannel } from "../runtime/calls/reply.ts";
+import { Pump } from "../runtime/machine-driver.ts";
+import { MachineRequests } from "../runtime/machine-requests.ts";
+import { LimitErrorCache } from "../runtime/overload/limit-error-cache.ts";
+import { RequestQueue } from "../runtime/overload/request-queue.ts";
+import { ProcessTable } from "../runtime/processes/process-table.ts";
+import { Deadlines } from "../runtime/scheduling/deadlines.ts";
+import { RunQueue } from "../runtime/scheduling/run-queue.ts";
+import { TurnScheduler } from "../runtime/scheduling/tick-scheduler.ts";
+import { Counts } from "../runtime/telemetry/counts.ts";
+import { OutgoingCalls } from "../runtime/telemetry/metrics.ts";
+import { Tracer } from "../runtime/telemetry/tracer.ts";
+import { DrainDeadline } from "../runtime/waiting/drain-deadline.ts";
+import { RoundTrips } from "../runtime/waiting/round-trips.ts";
+import { type WaitOptions, Waits } from "../runtime/waiting/waits.ts";
+import { EventStreams, WatchQuota } from "../runtime/watches/event-streams.ts";
+import { FrameSigner, FrameWriter, MAX_FRAME_BYTES } from "../wire/frame.ts";
+import { DROP_CAUSES, type DropCause, FrameGate } from "../wire/frame-gate.ts";
+import { Outbox } from "../wire/outbox.ts";
+import type { OutboxOptions } from "../wire/outbox-options.ts";
+import { RAISE_MAX_PAYLOAD } from "../wire/payload-limit.ts";
+import { Subjects } from "../wire/subjects.ts";
+import { LostNodes } from "./connectivity/lost-nodes.ts";
+import { ServerCheck } from "./connectivity/server-check.ts";
+import type { NodeCore } from "./core.ts";
+import { Effects } from "./effects.ts";
+import { makeNodeMemory } from "./memory-limits.ts";
+import { EarlyMessages, Inbox } from "./messaging/inbox.ts";
+import { Messaging } from "./messaging/messaging.ts";
+import { failUnsent, SendFailures } from "./messaging/send-failures.ts";
+import { MonitorHandles } from "./monitor-handles.ts";
+import type { NodeSettings } from "./options.ts";
+import { NodeProcessHost } from "./process-host.ts";
+import { Scopes } from "./scopes/scopes.ts";
+import { keyOf } from "./strict/key.ts";
+import { Leases, type LeasesOptions } from "./strict/leases.ts";
+import { LeaseListing } from "./strict/listing.ts";
+import { ScopeStrictNames } from "./strict/scope-strict-names.ts";
+
+/** The maximum number of senders whose frame sequence numbers are tracked. Live nodes are always tracked. */
+const MAX_SENDERS = 8_192;
+
+/** The stages that run at the end of an event-loop turn. */
+const RUN = 0;
+const FLUSH = 1;
+
+const STATE_DELAYED_WARNING =
+  "Other nodes receive changes of this node late. Too much data is waiting for the bus (see limits.outboundBytes).";
+const SLOW_RECEIVER =
+  "Messages to a node were dropped, because it reads too slowly and too much data is waiting for it (see limits.outboundBytes).";
+const STATE_TOO_LARGE = `Other nodes do not receive changes of this node, because they are too large for the bus. ${RAISE_MAX_PAYLOAD}`;
+const STATE_TOO_LARGE_FOR_OLD = `A node of an earlier version does not receive changes of this node, because they are too large for the bus. Upgrade that node. ${RAISE_MAX_PAYLOAD}`;
+const MESSAGES_TOO_LARGE = `Messages were dropped, because the bus accepts only smaller messages since the reconnect. ${RAISE_MAX_PAYLOAD}`;
+
+/** The inputs needed to construct a node. */
+export interface NodeDependencies {
+  readonly id: NodeId;
+  readonly settings: NodeSettings;
+  readonly clock: Clock;
+  readonly random: Random;
+  readonly memory: MemorySource;
+  readonly connection: BusConnection;
+  /** For telemetry: the size of the arguments of waiting calls, by object type. */
+  mailboxBytes(): ReadonlyMap<string, number>;
+}
+
+/** Callbacks from a node's components to the shell that owns them. */
+interface NodeHooks {
+  checkOpen(): void;
+  checkAcceptsWork(pid?: Pid): void;
+  /** Called when the starting node must subscribe to the cluster's broadcasts. */
+  onSubscribe(): void;
+  /** Called when the node has joined the cluster and synced its tables. */
+  onReady(): void;
+  onFatal(error: RollcallError): void;
+  onDown(node: NodeId): void;
+}
+
+/** The components of one node, wired together. */
+export interface NodeParts {
+  readonly core: NodeCore;
+  readonly deadlines: Deadlines;
+  readonly runQueue: RunQueue;
+  readonly log: LogLimiter;
+  readonly messaging: Messaging;
+  readonly monitors: MonitorHandles;
+  readonly scopes: Scopes;
+  /** Undefined if no lease servers are configured. */
+  readonly leases: Leases | undefined;
+  readonly leaseListing: LeaseListing;
+  readonly nodes: EventStreams<NodeEvent>;
+  readonly inbox: Inbox;
+  readonly gate: FrameGate;
+  readonly connection: BusConnection;
+  readonly writer: FrameWriter;
+  readonly deadAfterMs: number;
+  /** Returns a gate with sequence numbers of its own, for frames that do not pass the outbox. */
+  newGate(): FrameGate;
+  /** Set once a pub-sub lets the bus route its topics. */
+  topicTraffic: TopicTraffic | undefined;
+}
+
+/** Sends and receives on the subjects of topics, beside the node's outbox and inbox. */
+export interface TopicTraffic {
+  readonly stats: { readonly framesSent: number; readonly bytesSent: number; readonly queuedBytes: number };
+  /** Why topics do not work on this node, or undefined if they do. */
+  readonly problem: string | undefined;
+  /** Returns false if the subject is not a topic's. */
+  receive(subject: string, data: Uint8Array, tag: object | undefined): boolean;
+  onRefusal(refusal: BusRefusal): boolean;
+  onStatus(status: BusStatus): void;
+  /** Called when the outbox sends again after a reconnect. */
+  onResumed(): void;
+  /** Resolves when the other nodes have seen this node's subscriptions and presences. */
+  settled(wait: WaitOptions): Promise<void>;
+  /** Resolves when the bus has accepted all messages so far. */
+  flushed(wait: WaitOptions): Promise<void>;
+  /** Sends what is queued. Never rejects. */
+  close(): Promise<void>;
+}
+
+export function assembleNode(deps: NodeDependencies, hooks: NodeHooks): NodeParts {
+  const { connection, settings } = deps;
+  const { secrets } = settings;
+  const deadlines = new Deadlines(deps.clock);
+  const seal = secrets.length === 0 ? undefined : new FrameSigner(secrets);
+  const { core, log, runQueue, writer, bindLate } = makeCore(deps, hooks, deadlines, seal);
+  const leases = makeLeases(core, settings.leases, deadlines, log, (scope, change) => {
+    scopes.get(scope)?.strictNames.streams.emit(change.name, change);
+  });
+  const messaging = new Messaging(core, leases);
+  const leaseListing = new LeaseListing(core, leases, {
+    maxPayload: () => connection.maxPayload,
+    callNode: (...call) => messaging.callNode(...call),
+  });
+  const monitors = new MonitorHandles(core);
+  const scopes: Scopes = new Scopes(
+    ...([core, connection, settings.resolve] as const),
+    (scope) => new ScopeStrictNames(core, scope, leases, deadlines, leaseListing),
+  );
+  const nodes = new EventStreams<NodeEvent>({
+    quota: core.watchQuota,
+    watchQueue: core.limits.watchQueue,
+    snapshot: (kind) => ({ kind, nodes: core.machine.nodes() }),
+    onInterest: () => {},
+  });
+  const inbox = makeInbox(core, connection, scopes, deadlines, log);
+  const { onDown, onFatal, onReady, onSubscribe } = hooks;
+  const effects = new Effects({
+    core,
+    connection,
+    clusterMessages,
+    inbox,
+    monitors,
+    scopes,
+    leases,
+    nodes,
+    serverCheck: new ServerCheck(connection, deadlines, settings.failureDetection, (lagMs) =>
+      core.pump.feed({ kind: "busLagging", lagMs }),
+    ),
+    onSubscribe,
+    onReady,
+    onFatal,
+    onDown,
+  });
+  const newGate = (): FrameGate => makeGate(core, scopes, seal, log);
+  const gate = newGate();
+  bindLate({ scopes, effects, gate, leases });
+  return {
+    ...{ core, deadlines, runQueue, log, messaging, monitors, scopes, leases, nodes, inbox, gate },
+    ...{ connection, leaseListing, writer, newGate, topicTraffic: undefined },
+    deadAfterMs: settings.failureDetection.deadAfterMs,
+  };
+}
+
+/** Components that are bound late to break circular dependencies: pump and effects, and outgoing and incoming frames. */
+interface LateBoundParts {
+  readonly scopes: Scopes;
+  readonly effects: Effects;
+  readonly gate: FrameGate;
+  readonly leases: Leases | undefined;
+}
+
+interface CoreParts {
+  readonly core: NodeCore;
+  readonly log: LogLimiter;
+  readonly runQueue: RunQueue;
+  readonly writer: FrameWriter;
+  readonly bindLate: (late: LateBoundParts) => void;
+}
+
+function makeCore(
+  deps: NodeDependencies,
+  hooks: NodeHooks,
+  deadlines: Deadlines,
+  seal: FrameSigner | undefined,
+): CoreParts {
+  const { clock, connection, id, random, settings } = deps;
+  const { failureDetection, limits } = settings;
+  const logger = safeLogger(settings.logger);
+  const log = new LogLimiter(logger, clock);
+  const counts = new Counts();
+  const observers = makeObservers(deps, log);
+  const subjects = new Subjects(settings.cluster, id);
+  const memory = makeNodeMemory(settings, deps.memory, clock);
+  const { pending, served, tables } = memory;
+  const machine = new NodeMachine({ id, failureDetection, limits: { ...limits, served, tables } });
+  let late: LateBoundParts | undefined;
+  const execute = (effect: NodeEffect): void => late?.effects.execute(effect);
+  const pump = new Pump<NodeInput, NodeEffect>(
+    machine,
+    backgroundOf(clock),
+    execute,
+    bugListener(counts, log),
+  );
+  const writer = new FrameWriter(subjects.clusterHash, id, seal);
+  const outbox: Outbox = new Outbox({
+    ...{ connection, subjects, clock, writer },
+    outboundBytes: limits.outboundBytes,
+    stamp: () => machine.stamp(),
+    takesPieces: (node) => late?.gate.takesPieces(node) === true,
+    acknowledges: (node) => late?.gate.acknowledges(node) === true,
+    ...peerCallbacks(machine, failureDetection.suspectAfterMs),
+    onPending: () => turn.schedule(FLUSH),
+    pump,
+    ...dropListeners(deps, counts, log),
+    onCallDropped: (to, dropped, error) => failUnsent(core, to, dropped, error),
+  });
+  const { runQueue, turn } = makeTurn(clock, outbox, pump);
+  const callbacks = new Callbacks(clock, deadlines, logger, limits.slowCallbackMs, runQueue);
+  const host = new NodeProcessHost({
+    ...{ callbacks, clock, counts, deadlines, memory, log, pump, runQueue, tracer: observers.tracer },
+    processes: () => processes,
+    leases: () => late?.leases,
+    onEnded: () => late?.scopes.processEnded(),
+  });
+  const processes: ProcessTable = new ProcessTable(id, host, counts, limits.processes);
+  const metadata = { name: "metadataBytes", bytes: limits.metadataBytes };
+  const message = { name: "messageBytes", bytes: limits.messageBytes };
+  const aborts = new AbortListeners();
+  const waits = new Waits(deadlines, aborts, "pendingRequests", limits.pendingRequests, pending);
+  const limitErrors = new LimitErrorCache(clock);
+  const queue = new RequestQueue(clock, deadlines);
+  const { registerMs } = limits;
+  const core: NodeCore = {
+    ...{ self: id, cluster: settings.cluster, clock, random, limits, metadata, message, logger, counts },
+    ...{ machine, pump, outbox, turn, subjects, processes, callbacks, runQueue, waits, limitErrors },
+    ...observers,
+    memory,
+    ...{ failures: new Failures(clock, logger), lostNodes: new LostNodes(clock) },
+    ...{ drainDeadline: new DrainDeadline(clock, deadlines), roundTrips: new RoundTrips(clock, machine) },
+    calls: new Calls(deadlines, aborts, limits.pendingCalls, pending),
+    requests: new MachineRequests({ clock, waits, machine, pump, queue, limitErrors, registerMs }),
+    resolvers: new ResolverTable({ callbacks, metadata, counts, logger, resolverMs: limits.resolverMs }),
+    watchQuota: new WatchQuota(aborts, limits.watches, memory.watches),
+    sendFailures: new SendFailures(settings.onRefused, counts.messages, logger),
+    sender: undefined,
+    knowsStrictName: (scope, name) => late?.leases?.known.get(keyOf(scope, name)) !== undefined,
+    ...{ checkOpen: hooks.checkOpen, checkAcceptsWork: hooks.checkAcceptsWork },
+  };
+  return { core, log, runQueue, writer, bindLate: (lateParts) => (late = lateParts) };
+}
+
+function makeObservers(
+  { id, mailboxBytes, settings: { cluster, telemetry } }: NodeDependencies,
+  log: LogLimiter,
+): Pick<NodeCore, "tracer" | "outgoing"> {
+  const node = { name: nameOfNode(id), cluster, mailboxBytes };
+  const tracer = telemetry && new Tracer(telemetry, node, log);
+  const outgoing = {
+    process: new OutgoingCalls(tracer, "process"),
+    object: new OutgoingCalls(tracer, "object"),
+    service: new OutgoingCalls(tracer, "service"),
+  };
+  return { tracer, outgoing };
+}
+
+function makeTurn(clock: Clock, outbox: Outbox, pump: NodeCore["pump"]): Pick<NodeCore, "runQueue" | "turn"> {
+  const runQueue = new RunQueue(
+    clock,
+    () => turn.schedule(RUN),
+    () => turn.schedule(FLUSH),
+  );
+  const flush = (): void => {
+    runQueue.renew();
+    pump.catchUp();
+    outbox.flush();
+  };
+  const turn: TurnScheduler = new TurnScheduler(clock, [() => runQueue.endTurn(), flush], () =>
+    outbox.flush(),
+  );
+  return { runQueue, turn };
+}
+
+function peerCallbacks(
+  machine: NodeMachine,
+  stalledAfterMs: number,
+): Pick<OutboxOptions, "isUp" | "peersOf" | "roundTripMs" | "stalledAfterMs"> {
+  return {
+    stalledAfterMs,
+    roundTripMs: (node) => machine.roundTripMs(node),
+    isUp: (node) => node !== machine.id && machine.isUp(node),
+    peersOf: (scope) =>
+      machine.nodes().flatMap(({ id, scopes }) => (scope === undefined || scopes.includes(scope) ? id : [])),
+  };
+}
+
+function bugListener(counts: Counts, log: LogLimiter): (error: unknown, input: { kind: string }) => void {
+  return (error, input) => {
+    counts.bugs += 1;
+    log.error({ error, input: input.kind }, "Bug in Rollcall. Please report it.");
+  };
+}
+
+function dropListeners(
+  { connection, settings }: NodeDependencies,
+  { messages: counts }: Counts,
+  log: LogLimiter,
+): Pick<OutboxOptions, "onStateDropped" | "onUserDropped" | "onSkipped"> {
+  const { outboundBytes } = settings.limits;
+  return {
+    onStateDropped(messages, why) {
+      counts.stateDropped += messages;
+      if (why === "full") log.warn({ outboundBytes }, STATE_DELAYED_WARNING);
+      if (why === "large") log.warn({ maxPayload: connection.maxPayload }, STATE_TOO_LARGE);
+      if (why === "largeForOld") log.warn({ maxPayload: connection.maxPayload }, STATE_TOO_LARGE_FOR_OLD);
+    },
+    onSkipped(node) {
+      counts.undelivered += 1;
+      log.warn({ node, outboundBytes }, SLOW_RECEIVER);
+    },
+    onUserDropped(messages, why) {
+      counts.undelivered += messages;
+      if (why === "large") log.warn({ maxPayload: connection.maxPayload }, MESSAGES_TOO_LARGE);
+    },
+  };
+}
+
+function makeLeases(
+  core: NodeCore,
+  store: LeaseStore | undefined,
+  deadlines: Deadlines,
+  log: LogLimiter,
+  onChange: LeasesOptions["onChange"],
+): Leases | undefined {
+  return store === undefined ? undefined : new Leases({ core, store, deadlines, log, onChange });
+}
+
+function makeInbox(
+  core: NodeCore,
+  connection: BusConnection,
+  scopes: Scopes,
+  deadlines: Deadlines,
+  log: LogLimiter,
+): Inbox {
+  const { counts, message, outbox } = core;
+  const early = new EarlyMessages({
+    deadlines,
+    onDropped: (segments) => {
+      counts.messages.tooEarly += segments;
+    },
+  });
+  const onReplyDropped: ReplyChannel["onReplyDropped"] = (error, trace) => {
+    counts.messages.repliesDropped += 1;
+    log.warn({ error }, "An answer to a call was dropped.", trace);
+  };
+  return new Inbox({
+    core,
+    connection,
+    scopes,
+    clusterMessages,
+    early,
+    replies: { outbox, turn: core.turn, deadlines, message, onReplyDropped },
+  });
+}
+
+const SECRET_MISMATCH_WARNING =
+  "Messages from another node were dropped. It has another secret, or only one of the two nodes has a secret.";
+const DROP_WARNINGS = Object.fromEntries(
+  DROP_CAUSES.map((cause) => [
+    cause,
+    cause === "mac" ? SECRET_MISMATCH_WARNING : `Messages from another node were dropped (${cause}).`,
+  ]),
+) as Readonly<Record<DropCause, string>>;
+
+function makeGate(core: NodeCore, scopes: Scopes, seal: FrameSigner | undefined, log: LogLimiter): FrameGate {
+  const { counts, logger, machine, self, subjects } = core;
+  const name = nameOfNode(self);
+  return new FrameGate({
+    ...{ self, subjects, seal },
+    maxFrameBytes: MAX_FRAME_BYTES,
+    maxSenders: MAX_SENDERS,
+    accepts: (destination) => {
+      switch (destination.kind) {
+        case "all":
+          return true;
+        case "scope":
+          return scopes.hasHash(destination.scopeHash);
+        case "node":
+          return destination.node === self;
+        case "name":
+          return destination.name === name;
+      }
+    },
+    isUp: (node) => machine.isUp(node),
+    onDrop: (cause, subject) => {
+      counts.dropped[cause] += 1;
+      // Duplicates are expected here, because unconfirmed frames are resent after a reconnect.
+      if (cause === "replayed" || cause === "stale")
+        logger.debug({ cause, subject }, "A repeated frame was dropped.");
+      else log.warn({ cause, subject, sender: subject.split(".").at(-1) }, DROP_WARNINGS[cause]);
+    },
+  });
+}

@@ -1,0 +1,241 @@
+import { checkNodeId, type NodeId, nodeOfPid, type Pid, serialOfPid } from "../../kernel/ids.ts";
+import { Value } from "../../kernel/values/value.ts";
+import type { GroupReader } from "../../machine/types.ts";
+import { Delivery } from "../../runtime/processes/delivery.ts";
+import type { LocalProcess } from "../../runtime/processes/process.ts";
+import type { ProcessTable } from "../../runtime/processes/process-table.ts";
+import type { Span } from "../../runtime/telemetry/tracer.ts";
+import type { Stream } from "../../wire/frame.ts";
+import { repeatedStream } from "../../wire/message-wire.ts";
+import { type Payload, payloadOf, withTrace } from "../../wire/payload.ts";
+import { toPid } from "../arguments.ts";
+import type { NodeCore } from "../core.ts";
+import type { PublishOptions } from "../types.ts";
+import { checkFrom } from "./addressing.ts";
+
+/**
+ * Up to this many target nodes, a group message is appended to open per-node frames instead of being broadcast. A broadcast
+ * closes those frames, so traffic that mixes direct and group messages would otherwise never be batched.
+ */
+const MAX_DIRECT_NODES = 8;
+
+/** Receives group messages instead of the mailbox of a proxy member, which forwards them to other processes. */
+type Forwarder = (group: string, message: Payload, from: Pid | undefined, except: Pid | undefined) => void;
+
+/** Publishes messages to the groups of one scope, and delivers group messages to local members. */
+export class GroupMessaging {
+  readonly #core: NodeCore;
+  readonly #scope: string;
+  readonly #reader: GroupReader;
+  readonly #routes: GroupRouteCache;
+  readonly #forwarders = new Map<Pid, Forwarder>();
+  /** The cached number of other nodes that have the scope open. Undefined if it must be recounted. */
+  #peerCount: number | undefined;
+
+  constructor(core: NodeCore, scope: string, reader: GroupReader) {
+    this.#core = core;
+    this.#scope = scope;
+    this.#reader = reader;
+    this.#routes = new GroupRouteCache(core.self, scope, reader, core.processes);
+  }
+
+  /**
+   * @param topic the topic that the group stands for, if any
+   * @returns the number of recipients
+   * @throws LimitExceededError; in that case no member receives the message
+   */
+  publish(group: string, message: unknown, options: PublishOptions | undefined, topic?: string): number {
+    const span = this.#core.tracer?.start({
+      kind: topic === undefined ? "publish" : "broadcast",
+      name: topic ?? group,
+    });
+    if (span !== undefined) return this.#publishIn(span, group, message, options ?? {});
+    if (options !== undefined) return this.#publishWith(group, message, options, undefined);
+    const value = Value.encode(message, this.#core.message, "message");
+    const { locals, members, remotes, stream } = this.#routes.of(group);
+    if (remotes.length > 0) this.#sendToNodes(remotes, stream, value.bytes, locals.length > 0);
+    if (locals.length > 0) this.#deliver(group, locals, payloadOf(value, message), undefined, undefined);
+    return members;
+  }
+
+  /** Delivers to the members on this node. */
+  receive(group: string, message: Payload, from: Pid | undefined, except: Pid | undefined): void {
+    this.#deliver(group, this.#routes.of(group).locals, message, from, except);
+  }
+
+  addForwarder(member: Pid, forwarder: Forwarder): void {
+    this.#forwarders.set(member, forwarder);
+  }
+
+  removeForwarder(member: Pid): void {
+    this.#forwarders.delete(member);
+  }
+
+  /** Called when a node came up, went down, or opened a scope. */
+  membershipChanged(): void {
+    this.#peerCount = undefined;
+  }
+
+  /** Called when a local process has ended and left its groups. A stale route would keep it and its handler in memory. */
+  processEnded(): void {
+    this.#routes.releaseStale();
+  }
+
+  /** A method of its own, because a closure in `publish` would make every call of it allocate. */
+  #publishIn(span: Span, group: string, message: unknown, options: PublishOptions): number {
+    return span.cover(() => this.#publishWith(group, message, options, span.context));
+  }
+
+  #publishWith(group: string, message: unknown, options: PublishOptions, span: string | undefined): number {
+    const { message: limit, self } = this.#core;
+    const only = checkOnly(options.only, self);
+    const from = checkFrom(self, options.from);
+    const except = options.except === undefined ? undefined : toPid(options.except, "except");
+    const value = Value.encode(message, limit, "message");
+    const excludedNode =
+      except !== undefined && this.#reader.has(group, except) ? nodeOfPid(except) : undefined;
+    const remotes: NodeId[] = [];
+    let recipients = 0;
+    let isForUs = false;
+    for (const [node, members] of this.#reader.nodesOf(group)) {
+      if (only !== undefined && node !== only) continue;
+      const nodeRecipients = node === excludedNode ? members - 1 : members;
+      recipients += nodeRecipients;
+      if (nodeRecipients === 0) continue;
+      if (node === self) isForUs = true;
+      else remotes.push(node);
+    }
+    if (remotes.length > 0) {
+      const stream = repeatedStream({ kind: "group", scope: this.#scope, group, from, except, span });
+      this.#sendToNodes(remotes, stream, value.bytes, isForUs);
+    }
+    if (isForUs) this.receive(group, withTrace(payloadOf(value), span, group), from, except);
+    return recipients;
+  }
+
+  #deliver(
+    group: string,
+    locals: readonly LocalProcess[],
+    message: Payload,
+    from: Pid | undefined,
+    except: Pid | undefined,
+  ): void {
+    const { counts, processes } = this.#core;
+    if (locals.length === 0) counts.messages.undelivered += 1;
+    const forwarders = this.#forwarders.size === 0 ? undefined : this.#forwarders;
+    let delivery: Delivery | undefined;
+    for (const process of locals) {
+      if (except !== undefined && process.pid === except) continue;
+      const forwarder = forwarders?.get(process.pid);
+      if (forwarder !== undefined) {
+        forwarder(group, message, from, except);
+        continue;
+      }
+      delivery ??= Delivery.forMany(message, from, locals.length);
+      processes.deliverTo(process, delivery, this.#scope, group);
+    }
+  }
+
+  #sendToNodes(nodes: readonly NodeId[], stream: Stream, payload: Uint8Array, isForUs: boolean): void {
+    const scope = this.#shouldBroadcast(nodes.length) ? this.#scope : undefined;
+    this.#core.outbox.publish(nodes, scope, stream, payload, isForUs);
+  }
+
+  /** True if one broadcast is cheaper than a message per node: more than half of the scope's other nodes are targets. */
+  #shouldBroadcast(nodes: number): boolean {
+    if (nodes === 1 || (this.#core.outbox.hasOpenDirect && nodes <= MAX_DIRECT_NODES)) return false;
+    this.#peerCount ??= this.#countPeers();
+    return nodes * 2 > this.#peerCount;
+  }
+
+  #countPeers(): number {
+    const { machine, self } = this.#core;
+    return machine.nodes().filter((node) => node.id !== self && node.scopes.includes(this.#scope)).length;
+  }
+}
+
+function checkOnly(only: "local" | NodeId | undefined, self: NodeId): NodeId | undefined {
+  if (only === undefined) return undefined;
+  return only === "local" ? self : checkNodeId(only, "only");
+}
+
+/** The maximum number of cached routes per scope. */
+const MAX_CACHED_ROUTES = 10_000;
+
+/** The recipients of a group's messages. Valid until any of the scope's groups changes. */
+interface GroupRoute {
+  readonly members: number;
+  readonly locals: readonly LocalProcess[];
+  readonly remotes: readonly NodeId[];
+  /** The outbox stream for messages without `from` or `except`. */
+  readonly stream: Stream;
+}
+
+interface CachedRoute extends GroupRoute {
+  locals: readonly LocalProcess[];
+  readonly version: number;
+}
+
+/** Caches the routes of one scope's groups, because looking a group up in the tables costs more than sending a message to it. */
+class GroupRouteCache {
+  readonly #self: NodeId;
+  readonly #scope: string;
+  readonly #reader: GroupReader;
+  readonly #processes: ProcessTable;
+  readonly #routes = new Map<string, CachedRoute>();
+  /** The routes that refer to local processes. All have the same version. */
+  #withLocals: CachedRoute[] = [];
+
+  constructor(self: NodeId, scope: string, reader: GroupReader, processes: ProcessTable) {
+    this.#self = self;
+    this.#scope = scope;
+    this.#reader = reader;
+    this.#processes = processes;
+  }
+
+  of(group: string): GroupRoute {
+    const known = this.#routes.get(group);
+    return known?.version === this.#reader.version ? known : this.#buildRoute(group, known);
+  }
+
+  /** Removes the processes from stale routes. The routes stay, because their streams are costly to rebuild. */
+  releaseStale(): void {
+    const first = this.#withLocals[0];
+    if (first === undefined || first.version === this.#reader.version) return;
+    for (const route of this.#withLocals) route.locals = [];
+    this.#withLocals = [];
+  }
+
+  #buildRoute(group: string, known: CachedRoute | undefined): GroupRoute {
+    if (known === undefined && this.#routes.size >= MAX_CACHED_ROUTES) {
+      this.#routes.clear();
+      this.#withLocals = [];
+    }
+    this.releaseStale();
+    let members = 0;
+    const remotes: NodeId[] = [];
+    for (const [node, count] of this.#reader.nodesOf(group)) {
+      members += count;
+      if (node !== this.#self) remotes.push(node);
+    }
+    const locals: LocalProcess[] = [];
+    for (const pid of this.#reader.pidsOn(group, this.#self)) {
+      const process = this.#processes.get(serialOfPid(pid));
+      if (process !== undefined) locals.push(process);
+    }
+    const stream =
+      known?.stream ??
+      repeatedStream({
+        kind: "group",
+        scope: this.#scope,
+        group,
+        from: undefined,
+        except: undefined,
+        span: undefined,
+      });
+    const route = { members, locals, remotes, stream, version: this.#reader.version };
+    this.#routes.set(group, route);
+    if (locals.length > 0) this.#withLocals.push(route);
+    return route;
+  }
+}

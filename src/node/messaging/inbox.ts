@@ -1,0 +1,422 @@
+import type { BusConnection } from "../../bus/port.ts";
+import { HashTable } from "../../kernel/collections/hash-table.ts";
+import { MalformedError } from "../../kernel/errors/malformed.ts";
+import { isPidOnNode, type NodeId, type Pid } from "../../kernel/ids.ts";
+import { type Gauges, sumOf } from "../../kernel/telemetry/gauges.ts";
+import { backgroundOf, monotonicNow } from "../../kernel/time/clock.ts";
+import { Value } from "../../kernel/values/value.ts";
+import type { ClusterMessage } from "../../machine/protocol.ts";
+import { MAX_ROUND_TRIP_MS } from "../../monitor/limits.ts";
+import { callError, RemoteReply, type ReplyChannel } from "../../runtime/calls/reply.ts";
+import { PeerClocks } from "../../runtime/overload/peer-clocks.ts";
+import { Delivery } from "../../runtime/processes/delivery.ts";
+import { Deadline, type Deadlines } from "../../runtime/scheduling/deadlines.ts";
+import {
+  FLOW_FAMILY,
+  type RawSegment,
+  REPEATED_FAMILY,
+  RepeatedReader,
+  STATE_FAMILY,
+  USER_FAMILY,
+} from "../../wire/frame.ts";
+import type { AdmittedFrame } from "../../wire/frame-gate.ts";
+import { type Prelude, preludes, type UserMessage, userMessages } from "../../wire/message-wire.ts";
+import { mutablePayload, type Payload, readPayload, withTrace } from "../../wire/payload.ts";
+import type { Messages } from "../../wire/schema.ts";
+import { attachTrace } from "../../wire/trace-wire.ts";
+import type { NodeCore } from "../core.ts";
+import type { Scopes } from "../scopes/scopes.ts";
+import { keyOf, type ScopedName } from "../strict/key.ts";
+import { NODE_SERIAL, type Reporter } from "./addressing.ts";
+import { ReceivedCalls } from "./received-calls.ts";
+
+interface InboxOptions {
+  readonly core: NodeCore;
+  readonly connection: BusConnection;
+  readonly scopes: Scopes;
+  readonly clusterMessages: Messages<ClusterMessage>;
+  readonly early: EarlyMessages;
+  readonly replies: ReplyChannel;
+}
+
+/** Message kinds that can announce that a node opened or closed a scope. A `piece` can be the last part of such a message. */
+const SCOPE_CHANGE_KINDS: ReadonlySet<ClusterMessage["kind"]> = new Set(["hello", "scopesChanged", "piece"]);
+
+/** If a call arrives this late, its cancellation may be right behind it. Shorter delays are normal on a busy machine. */
+const LATE_MS = 100;
+
+/** Reading yields to the event loop after this many snapshot entries (a few ms of work), since all peers send snapshots at once. */
+const ENTRIES_PER_TURN = 2_000;
+
+/** Dispatches frames that passed the frame gate: cluster messages go to the state machine, and user messages go to mailboxes. */
+export class Inbox {
+  /** Answers calls to the node itself. Undefined until the node has started. */
+  reporter: Reporter | undefined;
+  readonly #options: InboxOptions;
+  readonly #clocks = new PeerClocks();
+  readonly #received = new ReceivedCalls();
+  /** Incoming calls that have no reply yet, by calling node and call id. */
+  readonly #pendingReplies = new Map<NodeId, HashTable<number, RemoteReply>>();
+  /** Snapshot entries since the last yield. Starts at the limit, because before JIT compilation a single part takes that long. */
+  #snapshotEntries = ENTRIES_PER_TURN;
+
+  constructor(options: InboxOptions) {
+    this.#options = options;
+  }
+
+  /** Handles all messages of a frame, in the order in which they were sent. Never throws. */
+  handleFrame(frame: AdmittedFrame): void {
+    const { from } = frame;
+    if (frame.segments[0]?.family !== STATE_FAMILY) this.#reportSender(frame);
+    for (const segment of frame.segments) {
+      if (segment.family === STATE_FAMILY) this.#handleState(frame, segment);
+      else if (segment.family === FLOW_FAMILY) this.#handleFlow(from, segment);
+      else this.#handleUserSegment(from, segment);
+    }
+  }
+
+  /** Decodes the cluster messages of a frame without passing them to the state machine. */
+  decodeClusterMessages(frame: AdmittedFrame): readonly ClusterMessage[] {
+    return frame.segments.flatMap((segment) =>
+      segment.family === STATE_FAMILY ? this.#decode(this.#options.clusterMessages, segment.content) : [],
+    );
+  }
+
+  /** Delivers the messages that a node sent before it came up. */
+  nodeUp(node: NodeId): void {
+    for (const segment of this.#options.early.take(node)) this.#handleUserSegment(node, segment);
+  }
+
+  /** Drops the state kept for a node, including messages that were buffered because it never came up. */
+  nodeDown(node: NodeId, hasLeft: boolean): void {
+    if (hasLeft) this.#received.forget(node);
+    this.#clocks.forget(node);
+    for (const reply of this.#pendingReplies.get(node)?.values() ?? []) reply.abandon("callerDown");
+    this.#pendingReplies.delete(node);
+    this.#options.core.counts.messages.tooEarly += this.#options.early.take(node).length;
+  }
+
+  /**
+   * Called once this node handles no more frames. Stalled nodes have not seen it leave, and may go on calling it when they resume.
+   * They are told which calls arrived, so that they can safely send the others elsewhere.
+   *
+   * @param lagging the nodes that have not confirmed the handover
+   */
+  reportLastCalls(lagging: readonly NodeId[]): void {
+    const { machine, outbox } = this.#options.core;
+    const suspects = machine.nodes().flatMap(({ id, state }) => (state === "suspect" ? [id] : []));
+    for (const node of new Set([...lagging, ...suspects, ...outbox.flow.silentNodes.ids]))
+      outbox.sendCallNotice(
+        node,
+        userMessages.encode({ kind: "lastReceived", call: this.#received.lastIdOf(node) }),
+      );
+  }
+
+  readGauges(gauges: Gauges): void {
+    this.#options.early.readGauges(gauges);
+    gauges.releases({ pendingReplies: sumOf(this.#pendingReplies.values(), ({ size }) => size) });
+  }
+
+  /**
+   * Any frame proves that its sender is alive. Handlers must not see that sender as suspect, and what they send must have a later
+   * stamp. The rest of the step affects only later steps, so it waits until the replies have left.
+   */
+  #reportSender({ from, stamp }: AdmittedFrame): void {
+    const { machine, pump, turn } = this.#options.core;
+    pump.postpone({ kind: "frame", from, stamp, messages: [] });
+    if (machine.isSuspect(from) || !machine.observe(stamp)) pump.catchUp();
+    else turn.scheduleLast();
+  }
+
+  #handleState(frame: AdmittedFrame, segment: RawSegment): void {
+    const { core, clusterMessages, scopes } = this.#options;
+    const messages = this.#decode(clusterMessages, segment.content);
+    if (messages.some(({ kind }) => SCOPE_CHANGE_KINDS.has(kind))) {
+      scopes.membershipChanged();
+      core.outbox.flow.membershipChanged();
+    }
+    core.pump.feed({ kind: "frame", from: frame.from, stamp: frame.stamp, messages });
+    for (const message of messages) {
+      if (message.kind === "beat") this.#recordPeerClock(frame.from, message.clockMs);
+      else if (message.kind === "snapshot") this.#countSnapshotEntries(message.entries.length);
+    }
+  }
+
+  #handleFlow(node: NodeId, segment: RawSegment): void {
+    try {
+      this.#options.core.outbox.flow.receive(node, segment.content);
+    } catch (error) {
+      this.reportMalformed(error);
+    }
+  }
+
+  #countSnapshotEntries(entries: number): void {
+    this.#snapshotEntries += entries;
+    if (this.#snapshotEntries < ENTRIES_PER_TURN) return;
+    this.#snapshotEntries = 0;
+    this.#options.connection.readLater?.();
+  }
+
+  #recordPeerClock(node: NodeId, clockMs: number | undefined): void {
+    const { clock, machine } = this.#options.core;
+    if (clockMs !== undefined && machine.isUp(node))
+      this.#clocks.observe(node, clockMs, monotonicNow(backgroundOf(clock)));
+  }
+
+  #handleUserSegment(node: NodeId, segment: RawSegment): void {
+    const { core, early } = this.#options;
+    if (!core.machine.isUp(node)) {
+      early.add(node, segment);
+      return;
+    }
+    switch (segment.family) {
+      case USER_FAMILY:
+        for (const message of this.#decode(userMessages, segment.content)) this.#handleMessage(node, message);
+        return;
+      case REPEATED_FAMILY:
+        this.#handleRepeated(node, segment.content);
+        return;
+      default:
+        core.counts.messages.unknown += 1;
+    }
+  }
+
+  #handleRepeated(node: NodeId, content: Uint8Array): void {
+    const reader = RepeatedReader.create(content);
+    if (reader === undefined) {
+      this.reportMalformed(new MalformedError("a repeated segment whose lengths do not add up"));
+      return;
+    }
+    const [prelude] = this.#decode(preludes, reader.prelude);
+    if (prelude === undefined) return;
+    if (isSpoofedSender(node, prelude.from)) {
+      this.reportMalformed(new MalformedError(`messages of ${node} that claim to be from ${prelude.from}`));
+      return;
+    }
+    const receive = this.#receiverOf(prelude);
+    const destination = prelude.kind === "group" ? prelude.group : undefined;
+    const { buffer } = content;
+    while (reader.next()) {
+      try {
+        receive(withTrace(readPayload(content, reader.start, reader.end, buffer), prelude.span, destination));
+      } catch (error) {
+        this.reportMalformed(error);
+      }
+    }
+  }
+
+  /** Returns the function that delivers each message of a repeated segment. */
+  #receiverOf(prelude: Prelude): (message: Payload) => void {
+    const { counts, processes } = this.#options.core;
+    const { from } = prelude;
+    if (prelude.kind === "send") {
+      const strictKey = keyOfHolding(prelude.holding);
+      return (message) => {
+        if (!processes.deliver(prelude.to, new Delivery(message, from, strictKey)))
+          counts.messages.undelivered += 1;
+      };
+    }
+    const scope = this.#options.scopes.get(prelude.scope);
+    return (message) => {
+      if (scope === undefined) counts.messages.undelivered += 1;
+      else scope.groups.messaging.receive(prelude.group, message, from, prelude.except);
+    };
+  }
+
+  #handleMessage(node: NodeId, message: UserMessage): void {
+    try {
+      switch (message.kind) {
+        case "call":
+          this.#handleCall(node, message);
+          return;
+        case "takenBack":
+          this.#pendingReplies
+            .get(node)
+            ?.get(message.call)
+            ?.cancel(monotonicNow(this.#options.core.clock), message.isSuperseded);
+          return;
+        case "tooLate":
+          this.#options.core.calls.find(node, message.call)?.resend();
+          return;
+        case "blocked": {
+          const call = this.#options.core.calls.find(node, message.call);
+          if (call !== undefined) call.blocker = message.by;
+          return;
+        }
+        case "lastReceived":
+          this.#options.core.calls.nodeStopped(node, message.call);
+          return;
+        case "clockStood":
+          this.#clocks.forget(node);
+          return;
+        default:
+          this.#handleAnswer(node, message);
+      }
+    } catch (error) {
+      this.reportMalformed(error);
+    }
+  }
+
+  #handleCall(node: NodeId, message: Extract<UserMessage, { kind: "call" }>): void {
+    const { clock, processes, tracer } = this.#options.core;
+    const { call, chain, from, isImpatient, holding, payload, sentAtMs, timeoutMs, to } = message;
+    if (isSpoofedSender(node, from))
+      throw new MalformedError(`a call of ${node} that claims to be from ${from}`);
+    this.#received.record(node, call);
+    const atMs = monotonicNow(clock);
+    // Heartbeats carry background time.
+    const skippedMs = clock.skipping?.skippedMs ?? 0;
+    const lateMs =
+      sentAtMs === undefined ? 0 : this.#clocks.observe(node, sentAtMs - skippedMs, atMs - skippedMs);
+    const content =
+      processes.get(to)?.settings.hasMutableCalls === true
+        ? mutablePayload(Value.fromBytes(payload))
+        : readPayload(payload, 0, payload.length);
+    const decoded = withTrace(content, message.span);
+    const trace = tracer?.at(decoded.trace?.context);
+    const arrived = { from: node, id: call, timeoutMs, isImpatient, atMs, trace, lateMs: lateMs ?? 0 };
+    const reply = new RemoteReply(this.#options.replies, arrived, this.#pendingRepliesOf(node));
+    const delivery = new Delivery(decoded, from, keyOfHolding(holding), reply, chain);
+    delivery.isLate = lateMs === undefined || lateMs > LATE_MS;
+    delivery.isForOnStop = message.isForOnStop;
+    if (to === NODE_SERIAL && this.reporter !== undefined) this.reporter.answer(delivery.message, reply);
+    else processes.deliver(to, delivery);
+  }
+
+  #pendingRepliesOf(node: NodeId): HashTable<number, RemoteReply> {
+    const known = this.#pendingReplies.get(node);
+    if (known !== undefined) return known;
+    const waiting = new HashTable<number, RemoteReply>();
+    this.#pendingReplies.set(node, waiting);
+    return waiting;
+  }
+
+  #handleAnswer(node: NodeId, message: Extract<UserMessage, { kind: "reply" | "failure" }>): void {
+    const { calls, counts } = this.#options.core;
+    const call = calls.find(node, message.call);
+    if (call === undefined) {
+      counts.messages.lateReplies += 1;
+    } else if (message.kind === "reply") {
+      call.resolve(Value.fromBytes(message.payload).mutableCopy());
+    } else {
+      const { cause, circle, isBehindAsync, isNotBegun, limit, mailbox, reason, trace } = message;
+      const error = reason?.kind === "error" ? attachTrace(reason.error, trace) : undefined;
+      call.reject(
+        callError(call.callee, { cause, error, limit, allowed: mailbox, circle, isBehindAsync, isNotBegun }),
+      );
+    }
+  }
+
+  /** Decodes messages. If the bytes are malformed, counts that and returns an empty list. */
+  #decode<M>(table: Messages<M>, bytes: Uint8Array): readonly M[] {
+    const counts = this.#options.core.counts.messages;
+    try {
+      return table.decodeAll(bytes, () => {
+        counts.unknown += 1;
+      });
+    } catch (error) {
+      this.reportMalformed(error);
+      return [];
+    }
+  }
+
+  /** Counts a message that cannot be read. Any other error is a bug. */
+  reportMalformed(error: unknown): void {
+    const { counts, logger } = this.#options.core;
+    if (error instanceof MalformedError) {
+      counts.messages.malformed += 1;
+      logger.debug({ error }, "Cannot read a message.");
+    } else {
+      counts.bugs += 1;
+      logger.error({ error }, "Bug in Rollcall: cannot handle a message. Please report it.");
+    }
+  }
+}
+
+function keyOfHolding(holding: ScopedName | undefined): string | undefined {
+  return holding === undefined ? undefined : keyOf(holding.scope, holding.name);
+}
+
+/** True if a message claims a sender that is not a process of the sending node. */
+function isSpoofedSender(node: NodeId, from: Pid | undefined): boolean {
+  return from !== undefined && !isPidOnNode(from, node);
+}
+
+/** The maximum total size of messages buffered for nodes that are not up yet. */
+const MAX_EARLY_BYTES = 8 * 1024 * 1024;
+
+/** The memory overhead per segment. Without it, an unlimited number of empty segments could be buffered. */
+const SEGMENT_MEMORY_BYTES = 256;
+
+/** How long messages are buffered. A handshake takes up to two round trips, whose length is not known until it ends. */
+const EARLY_TIMEOUT_MS = 2 * MAX_ROUND_TRIP_MS;
+
+interface EarlyMessagesOptions {
+  readonly deadlines: Deadlines;
+  /** Reports segments that were dropped because the buffer was full or they expired. */
+  onDropped(segments: number): void;
+}
+
+/** The buffered segments of one node, in order, until the node is up or the deadline passes. */
+interface EarlyBuffer<S> {
+  readonly segments: S[];
+  bytes: number;
+  readonly deadline: Deadline;
+}
+
+/**
+ * Buffers messages from nodes that this node does not consider up yet. This happens in normal operation:
+ *
+ * 1. A node loses its connection for a while, and queues the messages that its processes send.
+ * 2. Its peers declare it down.
+ * 3. It reconnects and sends the queued messages. The handshake that brings it up again takes one more round trip.
+ *
+ * So such messages are buffered briefly and delivered when their sender is up. They are dropped if it does not come up.
+ */
+export class EarlyMessages<S extends RawSegment = RawSegment> {
+  readonly #options: EarlyMessagesOptions;
+  readonly #byNode = new Map<NodeId, EarlyBuffer<S>>();
+  #bytes = 0;
+
+  constructor(options: EarlyMessagesOptions) {
+    this.#options = options;
+  }
+
+  /** @param segment a view into a frame's buffer; it is copied */
+  add(node: NodeId, segment: S): void {
+    const bytes = segment.content.length + SEGMENT_MEMORY_BYTES;
+    if (this.#bytes + bytes > MAX_EARLY_BYTES) {
+      this.#options.onDropped(1);
+      return;
+    }
+    const early = this.#byNode.get(node) ?? this.#createBuffer(node);
+    early.segments.push({ ...segment, content: new Uint8Array(segment.content) });
+    early.bytes += bytes;
+    this.#bytes += bytes;
+  }
+
+  /** Removes and returns the buffered segments of a node, once it is up or has failed to come up. */
+  take(node: NodeId): readonly S[] {
+    const early = this.#byNode.get(node);
+    if (early === undefined) return [];
+    this.#byNode.delete(node);
+    early.deadline.cancel();
+    this.#bytes -= early.bytes;
+    return early.segments;
+  }
+
+  readGauges(gauges: Gauges): void {
+    const segments = [...this.#byNode.values()].flatMap((early) => early.segments);
+    gauges.counts({ earlyBytes: this.#bytes });
+    gauges.holds({ earlyBytes: sumOf(segments, ({ content }) => content.length + SEGMENT_MEMORY_BYTES) });
+  }
+
+  #createBuffer(node: NodeId): EarlyBuffer<S> {
+    const { deadlines, onDropped } = this.#options;
+    const deadline = new Deadline(deadlines, () => onDropped(this.take(node).length));
+    const early = { segments: [], bytes: 0, deadline };
+    this.#byNode.set(node, early);
+    deadline.set(EARLY_TIMEOUT_MS);
+    return early;
+  }
+}

@@ -1,0 +1,304 @@
+import { NodeDownError, NoSuchNameError, NoSuchProcessError } from "../../kernel/errors/errors.ts";
+import { makePid, type NodeId, nodeOfPid, type Pid, serialOfPid } from "../../kernel/ids.ts";
+import { isInternal, isUrgent } from "../../kernel/internal-symbols.ts";
+import { PidParser } from "../../kernel/pid-parser.ts";
+import { Value } from "../../kernel/values/value.ts";
+import { currentOnStopContext, type OnStopContext } from "../../runtime/callbacks/on-stop-context.ts";
+import { completeOutcome, markNotStarted } from "../../runtime/calls/outcome.ts";
+import type { PendingCall } from "../../runtime/calls/pending-calls.ts";
+import { RemoteCall } from "../../runtime/calls/remote-call.ts";
+import { LocalReply } from "../../runtime/calls/reply.ts";
+import { Delivery } from "../../runtime/processes/delivery.ts";
+import { callerCodeOf } from "../../runtime/telemetry/metrics.ts";
+import type { Span } from "../../runtime/telemetry/tracer.ts";
+import type { PidLike } from "../../runtime/types.ts";
+import { toWaitOptions } from "../../runtime/waiting/wait-options.ts";
+import type { WaitOptions } from "../../runtime/waiting/waits.ts";
+import type { Stream } from "../../wire/frame.ts";
+import { repeatedStream, userMessages } from "../../wire/message-wire.ts";
+import { mutablePayload, payloadOf, withTrace } from "../../wire/payload.ts";
+import type { NodeCore } from "../core.ts";
+import { keyOf, type ScopedName } from "../strict/key.ts";
+import type { Leases } from "../strict/leases.ts";
+import { type Caller, isStrict, StrictMessaging } from "../strict/strict-messaging.ts";
+import type {
+  Address,
+  CallOptions,
+  GroupAddress,
+  MulticallResult,
+  NameAddress,
+  SendOptions,
+} from "../types.ts";
+import { checkFrom, membersOf, missingNameHint, NODE_SERIAL, resolveAddress } from "./addressing.ts";
+import { startOutgoing } from "./tracing.ts";
+
+/** A resolved address: a pid, a strict name that still needs a lookup, or undefined for a name without a holder. */
+type Target = Pid | ScopedName | undefined;
+
+const NO_CALLER: Caller = { from: undefined, chain: undefined, span: undefined, onStop: undefined };
+
+/** Implements `send`, `call` and `multicall`: resolves the recipient, encodes the message and routes it. */
+export class Messaging {
+  readonly #core: NodeCore;
+  readonly #strict: StrictMessaging;
+  readonly #callees = new PidParser();
+  /** Caches the stream of the last remote send, because the next send often goes to the same process. */
+  #lastStream: { readonly to: Pid; readonly from: Pid | undefined; readonly stream: Stream } | undefined;
+
+  constructor(core: NodeCore, leases: Leases | undefined) {
+    this.#core = core;
+    this.#strict = new StrictMessaging(core, leases, {
+      deliver: (to, value, from, span, holding) => this.#deliver(to, value, from, span, holding),
+      call: async (to, value, caller, wait, holding) => this.#begin(to, value, caller, wait, holding).promise,
+    });
+  }
+
+  send(to: Address, message: unknown, options: SendOptions | undefined): void {
+    const { tracer } = this.#core;
+    const span = tracer && startOutgoing(tracer, "send", to, options);
+    if (span === undefined) this.#send(to, message, options, undefined);
+    else span.cover(this.#send.bind(this, to, message, options, span.context));
+  }
+
+  #send(to: Address, message: unknown, options: SendOptions | undefined, span: string | undefined): void {
+    const { counts, machine, message: limit, self } = this.#core;
+    const strict = isStrict(to) ? this.#strict.check(to, "to") : undefined;
+    const pid = isStrict(to) ? undefined : resolveAddress(machine, to);
+    const from = checkFrom(self, options?.from);
+    const value = Value.encode(message, limit, "message");
+    if (strict !== undefined) this.#strict.send(strict, value, from, span);
+    else if (pid === undefined || !this.#deliver(pid, value, from, span)) counts.messages.undelivered += 1;
+    else if (isUrgent(options)) this.#core.turn.flushEarly();
+  }
+
+  /** Not `async`, so that it throws synchronously on invalid input and saves one promise per call. */
+  call(to: Address, message: unknown, options: CallOptions | undefined, span?: string): Promise<unknown> {
+    try {
+      return this.#checkAndCall(to, message, options, span);
+    } catch (error) {
+      throw markNotStarted(error, options?.signal);
+    }
+  }
+
+  /** Starts a call with a message that is already encoded. @throws if the call cannot start */
+  begin(pid: Pid, value: Value, wait: WaitOptions, caller: Caller = NO_CALLER): PendingCall {
+    return this.#begin(pid, value, caller, wait, undefined);
+  }
+
+  #checkAndCall(
+    to: Address,
+    message: unknown,
+    options: CallOptions | undefined,
+    span?: string,
+  ): Promise<unknown> {
+    const { limits, message: limit } = this.#core;
+    const target = this.#resolve(to, "to");
+    const caller = callerOf(this.#core, options?.from, span, currentOnStopContext());
+    const value = Value.encode(message, limit, "message");
+    const wait = toWaitOptions("call", options, limits.callMs);
+    if (typeof target === "string") return this.#begin(target, value, caller, wait, undefined).promise;
+    return this.#callTarget(target, to, value, caller, wait).then((reply) => reply.value);
+  }
+
+  multicall(
+    to: GroupAddress | readonly Address[],
+    message: unknown,
+    options: CallOptions | undefined,
+    wait: WaitOptions,
+  ): Promise<MulticallResult<unknown>> {
+    const { tracer } = this.#core;
+    const span = tracer && startOutgoing(tracer, "multicall", to, options);
+    const run = () => this.#multicall(to, message, options, wait, span);
+    return span === undefined ? run() : span.cover(run);
+  }
+
+  async #multicall(
+    to: GroupAddress | readonly Address[],
+    message: unknown,
+    options: CallOptions | undefined,
+    wait: WaitOptions,
+    span: Span | undefined,
+  ): Promise<MulticallResult<unknown>> {
+    const { machine, message: limit } = this.#core;
+    const addresses: readonly Address[] = isList(to) ? [...to] : membersOf(machine, to);
+    const targets = addresses.map((address, index) =>
+      this.#resolve(address, isList(to) ? `to[${index}]` : "to"),
+    );
+    const caller = callerOf(this.#core, options?.from, span?.context, currentOnStopContext());
+    const value = Value.encode(message, limit, "message");
+    wait.signal?.throwIfAborted();
+    const outcomes = await Promise.allSettled(
+      addresses.map((address, index) => this.#callTarget(targets[index], address, value, caller, wait)),
+    );
+    const counts = isInternal(options) ? undefined : this.#core.outgoing.process;
+    for (const outcome of outcomes) {
+      counts?.began();
+      if (outcome.status === "fulfilled") continue;
+      counts?.failed(outcome.reason);
+      span?.fail(outcome.reason, callerCodeOf(outcome.reason));
+    }
+    wait.signal?.throwIfAborted();
+    const replies: { pid: Pid; value: unknown }[] = [];
+    const failures: { to: Address; error: unknown }[] = [];
+    outcomes.forEach((outcome, index) => {
+      if (outcome.status === "fulfilled") replies.push(outcome.value);
+      else
+        failures.push({
+          to: addresses[index] as Address,
+          error: completeOutcome(outcome.reason, wait.signal),
+        });
+    });
+    return { replies, failures };
+  }
+
+  /** Calls another node itself, instead of one of its processes. */
+  async callNode(node: NodeId, request: unknown, timeoutMs: number, signal?: AbortSignal): Promise<unknown> {
+    const value = Value.encode(request, this.#core.message, "message");
+    const wait = toWaitOptions("call", { signal }, timeoutMs);
+    return this.begin(makePid(node, NODE_SERIAL), value, wait).promise;
+  }
+
+  #resolve(to: Address, path: string): Target {
+    return isStrict(to) ? this.#strict.check(to, path) : resolveAddress(this.#core.machine, to, path);
+  }
+
+  /** Calls the target. Also returns the pid that replied, which for a strict name is not known in advance. */
+  async #callTarget(
+    target: Target,
+    to: Address,
+    value: Value,
+    caller: Caller,
+    wait: WaitOptions,
+  ): Promise<{ readonly pid: Pid; readonly value: unknown }> {
+    if (target === undefined) {
+      const { name, scope } = to as NameAddress;
+      throw markNotStarted(new NoSuchNameError(name, missingNameHint(this.#core, name, scope)));
+    }
+    if (typeof target === "object") return this.#strict.call(target, value, caller, wait);
+    return { pid: target, value: await this.begin(target, value, wait, caller).promise };
+  }
+
+  /** Returns false if the message is known to be undeliverable. */
+  #deliver(
+    to: Pid,
+    value: Value,
+    from: Pid | undefined,
+    span: string | undefined,
+    holding?: ScopedName,
+  ): boolean {
+    const { machine, outbox, processes, self } = this.#core;
+    const node = nodeOfPid(to);
+    if (node === self) {
+      const strictKey = holding === undefined ? undefined : keyOf(holding.scope, holding.name);
+      return processes.deliver(
+        serialOfPid(to),
+        new Delivery(withTrace(payloadOf(value), span), from, strictKey),
+      );
+    }
+    if (!machine.isUp(node) || hasInvalidSerial(to)) return false;
+    const stream =
+      holding === undefined && span === undefined
+        ? this.#streamTo(to, from)
+        : repeatedStream({ kind: "send", to: serialOfPid(to), from, holding, span });
+    outbox.checkRoom(stream, value.bytes, node);
+    outbox.sendTo(node, stream, value.bytes);
+    return true;
+  }
+
+  #streamTo(to: Pid, from: Pid | undefined): Stream {
+    if (this.#lastStream?.to === to && this.#lastStream.from === from) return this.#lastStream.stream;
+    const stream = repeatedStream({
+      kind: "send",
+      to: serialOfPid(to),
+      from,
+      holding: undefined,
+      span: undefined,
+    });
+    this.#lastStream = { to, from, stream };
+    return stream;
+  }
+
+  #begin(
+    pid: Pid,
+    value: Value,
+    caller: Caller,
+    wait: WaitOptions,
+    holding: ScopedName | undefined,
+  ): PendingCall {
+    const { calls, machine, message, processes, self } = this.#core;
+    const { node, serial } = this.#callees.parse(pid);
+    const process = node === self ? processes.get(serial) : undefined;
+    if (!machine.isUp(node)) throw markNotStarted(new NodeDownError(node));
+    if ((node === self && process === undefined) || !Number.isSafeInteger(serial))
+      throw markNotStarted(new NoSuchProcessError(pid));
+    const call = calls.begin(pid, wait, process === undefined ? value.bytes.length : 0);
+    caller.onStop?.track(call.promise);
+    if (process !== undefined) {
+      const strictKey = holding === undefined ? undefined : keyOf(holding.scope, holding.name);
+      const reply = new LocalReply(call, message);
+      const { chain, from, onStop, span } = caller;
+      const payload = process.settings.hasMutableCalls === true ? mutablePayload(value) : payloadOf(value);
+      const delivery = new Delivery(withTrace(payload, span), from, strictKey, reply, chain);
+      delivery.isForOnStop = onStop !== undefined;
+      processes.deliverTo(process, delivery);
+      return call;
+    }
+    try {
+      this.#sendRemoteCall(node, serial, call, wait.timeoutMs, value, caller, holding);
+    } catch (error) {
+      call.reject(markNotStarted(error));
+    }
+    return call;
+  }
+
+  #sendRemoteCall(
+    node: NodeId,
+    serial: number,
+    call: PendingCall,
+    timeoutMs: number,
+    { bytes: payload }: Value,
+    caller: Caller,
+    holding: ScopedName | undefined,
+  ): void {
+    const { chain, from, span } = caller;
+    // The fields are listed explicitly, because spreading two objects costs more than the rest of this function.
+    const encoded = userMessages.encode({
+      kind: "call",
+      to: serial,
+      call: call.id,
+      timeoutMs: Math.ceil(timeoutMs),
+      payload,
+      from,
+      holding,
+      sentAtMs: call.dueAtMs - timeoutMs,
+      chain,
+      span,
+      isImpatient: call.isImpatient,
+      isForOnStop: caller.onStop !== undefined,
+    });
+    call.remote = new RemoteCall(this.#core.outbox, node, call.id, encoded);
+    call.remote.send();
+    if (this.#core.calls.size === 1) this.#core.turn.flushEarly();
+  }
+}
+
+/** @throws InvalidArgumentError, NotLocalError */
+function callerOf(
+  { processes, self }: NodeCore,
+  option: PidLike | undefined,
+  span: string | undefined,
+  onStop?: OnStopContext,
+): Caller {
+  const from = checkFrom(self, option);
+  const chain = from === undefined ? undefined : processes.find(from)?.callChain();
+  return { from, chain, span, onStop };
+}
+
+/** True for a well-formed pid whose serial is too large for any node to reach, and for the wire format. */
+function hasInvalidSerial(pid: Pid): boolean {
+  return !Number.isSafeInteger(serialOfPid(pid));
+}
+
+function isList(to: GroupAddress | readonly Address[]): to is readonly Address[] {
+  return Array.isArray(to);
+}

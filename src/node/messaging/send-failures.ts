@@ -1,0 +1,60 @@
+import { BusClosedError, LimitExceededError } from "../../kernel/errors/errors.ts";
+import type { NodeId } from "../../kernel/ids.ts";
+import type { Logger } from "../../kernel/logging/logger.ts";
+import { runCaught } from "../../kernel/user-code.ts";
+import { UNSENDABLE_ERROR, unsentReplyError } from "../../runtime/calls/reply.ts";
+import type { MessageCounts } from "../../runtime/telemetry/counts.ts";
+import { userMessages } from "../../wire/message-wire.ts";
+import type { NodeCore } from "../core.ts";
+import type { Refusal } from "../options.ts";
+
+/**
+ * Fails a queued call or reply that no longer fits, because the bus has a smaller size limit after a reconnect. The message is
+ * never sent, so the local or remote caller gets an error.
+ */
+export function failUnsent(
+  { calls, counts, outbox }: Pick<NodeCore, "calls" | "counts" | "outbox">,
+  to: NodeId,
+  message: Uint8Array,
+  error: LimitExceededError,
+): void {
+  for (const unsent of userMessages.decodeAll(message)) {
+    if (unsent.kind === "call") calls.find(to, unsent.call)?.reject(error);
+    if (unsent.kind !== "reply" && unsent.kind !== "failure") continue;
+    const cause = unsent.kind === "reply" ? unsentReplyError(error, unsent.payload.length) : UNSENDABLE_ERROR;
+    const failure = userMessages.encode({
+      kind: "failure",
+      call: unsent.call,
+      cause: "threw",
+      reason: { kind: "error", error: cause },
+      ...{ mailbox: undefined, trace: undefined, circle: undefined, limit: undefined },
+      ...{ isNotBegun: false, isBehindAsync: false },
+    });
+    if (!outbox.sendCallNotice(to, failure)) counts.messages.repliesDropped += 1;
+  }
+}
+
+/** Handles errors of `send`, `publish` and topic broadcasts: throws them, or passes them to `onRefused`. */
+export class SendFailures {
+  readonly #onRefused: ((error: Refusal) => void) | undefined;
+  readonly #counts: MessageCounts;
+  readonly #logger: Logger;
+
+  constructor(onRefused: ((error: Refusal) => void) | undefined, counts: MessageCounts, logger: Logger) {
+    this.#onRefused = onRefused;
+    this.#counts = counts;
+    this.#logger = logger;
+  }
+
+  /** @throws the error, unless it is a refusal and the user has set `onRefused` */
+  handle(error: unknown): void {
+    const isRefusal = error instanceof LimitExceededError || error instanceof BusClosedError;
+    if (this.#onRefused === undefined || !isRefusal) throw error;
+    this.#counts.refused += 1;
+    runCaught(
+      () => this.#onRefused?.(error),
+      // Only log it: rethrowing would crash a program that set `onRefused` to avoid exceptions.
+      (failure) => this.#logger.warn({ error: failure }, "The function onRefused threw an error."),
+    );
+  }
+}

@@ -1,0 +1,272 @@
+import { copyOfMember } from "../../groups/member-lists.ts";
+import type { GroupEvent, Member } from "../../groups/types.ts";
+import { InvalidArgumentError, NotLocalError } from "../../kernel/errors/errors.ts";
+import { hashText, rendezvousWeight } from "../../kernel/hash.ts";
+import { checkNodeId, compareText, type NodeId, nodeOfPid } from "../../kernel/ids.ts";
+import { printAs } from "../../kernel/logging/custom-inspect.ts";
+import type { Random } from "../../kernel/random.ts";
+import { syncResult } from "../../kernel/user-code.ts";
+import { checkText } from "../../kernel/validation/text.ts";
+import type { Value } from "../../kernel/values/value.ts";
+import type { GroupReader } from "../../machine/types.ts";
+import type { PidLike, Selector, WatchIterator, WatchOptions } from "../../runtime/types.ts";
+import { checkFunction, checkSignal } from "../../runtime/waiting/wait-options.ts";
+import { EventStreams } from "../../runtime/watches/event-streams.ts";
+import { checkOptions, toPid, toPids } from "../arguments.ts";
+import type { NodeCore } from "../core.ts";
+import { groupsHandle } from "../handles/handles.ts";
+import { GroupMessaging } from "../messaging/group-messaging.ts";
+import type { Groups, PickStrategy, PublishOptions } from "../types.ts";
+import { toPrefix, toWatched } from "./selectors.ts";
+import { checkGroupCapacity, encodeMeta } from "./table-capacity.ts";
+
+/** The public `Groups` of one scope. It validates arguments and passes changes to the state machine. */
+export class ScopeGroups implements Groups {
+  static {
+    printAs(ScopeGroups, "Groups", (groups) => ({ scope: groups.#scope }));
+  }
+
+  readonly #core: NodeCore;
+  readonly #scope: string;
+  readonly #reader: GroupReader;
+  readonly #picker: MemberPicker;
+  /** Sends and delivers the messages published to these groups. */
+  readonly messaging: GroupMessaging;
+  /** The open watches, which receive the state machine's group events. */
+  readonly streams: EventStreams<GroupEvent>;
+
+  constructor(core: NodeCore, scope: string, reader: GroupReader, onInterest: (watched: boolean) => void) {
+    this.#core = core;
+    this.messaging = new GroupMessaging(core, scope, reader);
+    this.#scope = scope;
+    this.#reader = reader;
+    this.#picker = new MemberPicker(reader, core.random.fork(`pick:${scope}`), ({ node }) =>
+      rankOf(core, node),
+    );
+    this.streams = new EventStreams<GroupEvent>({
+      quota: core.watchQuota,
+      watchQueue: core.limits.watchQueue,
+      snapshot: (kind, group, prefix) => ({
+        kind,
+        groups:
+          prefix === ""
+            ? reader.snapshot(group)
+            : new Map(this.#withPrefix(prefix).flatMap((each) => [...reader.snapshot(each)])),
+      }),
+      onInterest,
+    });
+  }
+
+  join(group: string, pid: PidLike | readonly PidLike[], options?: { readonly meta?: unknown }): void {
+    this.#core.checkAcceptsWork();
+    checkText(group, "group");
+    const pids = toPids(pid);
+    // Encode before checking the processes, because a getter in the metadata may end one of them.
+    const meta = this.#metaOf(checkOptions(options, "join"));
+    // All or nothing: every pid must be a live process of this node.
+    for (const each of pids) this.#core.processes.checkLocal(each, "join");
+    if (pids.length === 0) return;
+    checkGroupCapacity(this.#core, this.#scope, group, pids, meta);
+    this.#core.pump.feed({ kind: "join", scope: this.#scope, group, pids, meta });
+  }
+
+  leave(group: string, pid: PidLike | readonly PidLike[]): boolean {
+    this.#core.checkOpen();
+    checkText(group, "group");
+    const pids = toPids(pid);
+    for (const each of pids) {
+      if (nodeOfPid(each) !== this.#core.self) throw new NotLocalError(each, "leave()");
+    }
+    const members = pids.filter((each) => this.#reader.has(group, each));
+    if (members.length === 0) return false;
+    this.#core.pump.feed({ kind: "leave", scope: this.#scope, group, pids: members });
+    return true;
+  }
+
+  update(group: string, pid: PidLike, change: (meta: unknown) => unknown): void {
+    this.#core.checkOpen();
+    checkText(group, "group");
+    const member = this.#core.processes.checkLocal(toPid(pid), "update").pid;
+    checkFunction(
+      change,
+      "change",
+      "a function that takes the current metadata and returns the new metadata",
+    );
+    const present = this.#reader.member(group, member);
+    if (present === undefined)
+      throw new InvalidArgumentError("pid", member, `a member of the group ${JSON.stringify(group)}`);
+    const meta = encodeMeta(this.#core, syncResult("change", change(present.meta)));
+    checkGroupCapacity(this.#core, this.#scope, group, [member], meta);
+    this.#core.pump.feed({ kind: "updateMember", scope: this.#scope, group, pid: present.pid, meta });
+  }
+
+  members<Meta>(group: string): readonly Member<Meta>[] {
+    this.#core.checkOpen();
+    const members = this.#reader.members(group);
+    // A group with members has a valid name, so validate only on a miss.
+    if (members.length === 0) checkText(group, "group");
+    return members as readonly Member<Meta>[];
+  }
+
+  sharedMembers<Meta>(group: string): readonly Member<Meta>[] {
+    this.#core.checkOpen();
+    const members = this.#reader.memberList(group).frozen;
+    if (members.length === 0) checkText(group, "group");
+    return members as readonly Member<Meta>[];
+  }
+
+  localMembers<Meta>(group: string): readonly Member<Meta>[] {
+    this.#core.checkOpen();
+    return this.#reader.localMembers(checkText(group, "group")) as readonly Member<Meta>[];
+  }
+
+  of<Handle>(definition: unknown): Handle {
+    return groupsHandle(this.#core, this.#scope, this, definition) as Handle;
+  }
+
+  list(selector?: Selector): readonly string[] {
+    this.#core.checkOpen();
+    return this.#withPrefix(toPrefix(selector, "list"));
+  }
+
+  #withPrefix(prefix: string): readonly string[] {
+    const all = this.#reader.list();
+    return prefix === "" ? all : all.filter((group) => group.startsWith(prefix));
+  }
+
+  groupsOf(pid: PidLike): readonly string[] {
+    this.#core.checkOpen();
+    return this.#reader.groupsOf(toPid(pid));
+  }
+
+  count(group: string, options?: { readonly node?: NodeId | undefined }): number {
+    this.#core.checkOpen();
+    const node = checkOptions(options, "count")?.node;
+    return this.#reader.count(checkText(group, "group"), node === undefined ? undefined : checkNodeId(node));
+  }
+
+  pick<Meta>(group: string, strategy: PickStrategy = "nearest"): Member<Meta> | undefined {
+    this.#core.checkOpen();
+    const picked = this.#picker.pick(checkText(group, "group"), strategy);
+    return picked && (copyOfMember(picked) as Member<Meta>);
+  }
+
+  publish(group: string, message: unknown, options?: PublishOptions): number {
+    try {
+      this.#core.checkOpen();
+      checkText(group, "group");
+      const members = this.messaging.publish(group, message, checkOptions(options, "publish"));
+      this.#core.counts.messagesSent += 1;
+      return members;
+    } catch (error) {
+      this.#core.sendFailures.handle(error);
+      return 0;
+    }
+  }
+
+  watch<Meta>(group?: string | Selector, options?: WatchOptions): WatchIterator<GroupEvent<Meta>> {
+    this.#core.checkOpen();
+    const signal = checkSignal(checkOptions(options, "watch")?.signal);
+    const watch = this.streams.open(toWatched(group, "group"), signal);
+    return watch as WatchIterator<GroupEvent<Meta>>;
+  }
+
+  #metaOf(options: { readonly meta?: unknown } | undefined): Value | undefined {
+    if (options === undefined || !("meta" in options) || options.meta === undefined) return undefined;
+    return encodeMeta(this.#core, options.meta);
+  }
+}
+
+/** The maximum number of groups with a round-robin position. Beyond it, all positions are reset. */
+const MAX_CURSORS = 10_000;
+
+/** Lower ranks are picked first. A draining node still answers, which a suspect one may never do. */
+const RANK = { available: 0, draining: 1, suspect: 2 } as const;
+
+function rankOf({ drainDeadline, machine, self }: NodeCore, node: NodeId): number {
+  if (machine.isSuspect(node)) return RANK.suspect;
+  return (node === self ? drainDeadline.isSet : machine.isLeaving(node)) ? RANK.draining : RANK.available;
+}
+
+/** A random pick draws this often before it looks at every member of the group. */
+const MAX_DRAWS = 8;
+
+/** Chooses one member of a group. */
+class MemberPicker {
+  readonly #reader: GroupReader;
+  readonly #random: Random;
+  /** The next round-robin position of each group. */
+  readonly #cursors = new Map<string, number>();
+  readonly #rankOf: (member: Member) => number;
+
+  constructor(reader: GroupReader, random: Random, rank: (member: Member) => number) {
+    this.#rankOf = rank;
+    this.#reader = reader;
+    this.#random = random;
+  }
+
+  pick(group: string, strategy: PickStrategy): Member | undefined {
+    const near = strategy === "nearest" ? this.#pickRandom(this.#reader.localList(group).all) : undefined;
+    if (near !== undefined && this.#rankOf(near) === RANK.available) return near;
+    const list = this.#reader.memberList(group);
+    if (strategy === "nearest" || strategy === "random") {
+      const best = this.#pickBest(list.all);
+      return near !== undefined && best !== undefined && this.#rankOf(near) <= this.#rankOf(best)
+        ? near
+        : best;
+    }
+    if (strategy === "roundRobin") return this.#pickRoundRobin(group, list.all);
+    if (typeof strategy === "object" && strategy !== null && typeof strategy.hash === "string") {
+      return this.#pickByHash(strategy.hash, list.all);
+    }
+    throw new InvalidArgumentError(
+      "strategy",
+      strategy,
+      `"nearest", "random", "roundRobin" or { hash: string }`,
+    );
+  }
+
+  #pickBest(members: readonly Member[]): Member | undefined {
+    for (let draws = 0; draws < MAX_DRAWS; draws += 1) {
+      const picked = this.#pickRandom(members);
+      if (picked === undefined || this.#rankOf(picked) === RANK.available) return picked;
+    }
+    const best = members.reduce<number>((rank, member) => Math.min(rank, this.#rankOf(member)), RANK.suspect);
+    return this.#pickRandom(members.filter((member) => this.#rankOf(member) === best));
+  }
+
+  #pickRandom(members: readonly Member[]): Member | undefined {
+    return members.length <= 1 ? members[0] : members[this.#random.u32() % members.length];
+  }
+
+  #pickRoundRobin(group: string, members: readonly Member[]): Member | undefined {
+    const turn = this.#cursors.get(group) ?? 0;
+    if (this.#cursors.size >= MAX_CURSORS) this.#cursors.clear();
+    const { length } = members;
+    let skipped = 0;
+    let best = Number.POSITIVE_INFINITY;
+    for (let offset = 0; offset < length && best !== RANK.available; offset += 1) {
+      const rank = this.#rankOf(members[(turn + offset) % length] as Member);
+      if (rank >= best) continue;
+      best = rank;
+      skipped = offset;
+    }
+    this.#cursors.set(group, turn + skipped + 1);
+    return members[(turn + skipped) % length];
+  }
+
+  /** Picks by rendezvous hashing: every node picks the same member, and a join or leave moves only that member's keys. */
+  #pickByHash(key: string, members: readonly Member[]): Member | undefined {
+    const keyHash = hashText(key);
+    let best: Member | undefined;
+    let bestWeight = -1;
+    for (const member of members) {
+      const weight = rendezvousWeight(keyHash, hashText(member.pid));
+      if (weight < bestWeight) continue;
+      if (weight === bestWeight && best !== undefined && compareText(best.pid, member.pid) < 0) continue;
+      best = member;
+      bestWeight = weight;
+    }
+    return best;
+  }
+}

@@ -1,0 +1,402 @@
+import type { NameEvent } from "../../global/types.ts";
+import {
+  InvalidArgumentError,
+  NameTakenError,
+  NoSuchNameError,
+  NotLocalError,
+} from "../../kernel/errors/errors.ts";
+import { checkNodeId, isPidOnNode, nodeOfPid, type Pid } from "../../kernel/ids.ts";
+import { printAs } from "../../kernel/logging/custom-inspect.ts";
+import { countdown, monotonicNow } from "../../kernel/time/clock.ts";
+import { syncResult } from "../../kernel/user-code.ts";
+import { checkText } from "../../kernel/validation/text.ts";
+import type { Value } from "../../kernel/values/value.ts";
+import type { NameReader, ResolverRef } from "../../machine/types.ts";
+import type { Registration } from "../../resolve/types.ts";
+import { expectFlag, expectRegistration, memoryOfRequest } from "../../runtime/machine-requests.ts";
+import type { PidLike, Selector, WaitingOptions, WatchIterator, WatchOptions } from "../../runtime/types.ts";
+import { checkFunction, checkSignal, toWaitOptions } from "../../runtime/waiting/wait-options.ts";
+import { formatOperation, remainderOf, stepOf, Wait, type WaitOptions } from "../../runtime/waiting/waits.ts";
+import { EventStreams, type Watcher } from "../../runtime/watches/event-streams.ts";
+import { checkOptions, type Method, toPid } from "../arguments.ts";
+import type { NodeCore } from "../core.ts";
+import { namesHandle } from "../handles/handles.ts";
+import { missingNameHint } from "../messaging/addressing.ts";
+import { runWaiting } from "../run-waiting.ts";
+import type {
+  CountOptions,
+  NameRegisterOptions,
+  Names,
+  ResolvedRegisterOptions,
+  UnregisterOptions,
+} from "../types.ts";
+import { toPrefix, toWatched } from "./selectors.ts";
+import { encodeMeta } from "./table-capacity.ts";
+
+/** The public `Names` of one scope. It validates arguments, sends requests to the state machine, and awaits the answers. */
+export class ScopeNames implements Names {
+  static {
+    printAs(ScopeNames, "Names", (names) => ({ scope: names.#scope }));
+  }
+
+  readonly #core: NodeCore;
+  readonly #scope: string;
+  readonly #reader: NameReader;
+  /** The open watches, which receive the state machine's name events. */
+  readonly streams: EventStreams<NameEvent>;
+  /** Waiters for a taken name that are trying again right now. */
+  #retries = 0;
+
+  constructor(core: NodeCore, scope: string, reader: NameReader, onInterest: (watched: boolean) => void) {
+    this.#core = core;
+    this.#scope = scope;
+    this.#reader = reader;
+    this.streams = new EventStreams<NameEvent>({
+      quota: core.watchQuota,
+      watchQueue: core.limits.watchQueue,
+      snapshot: (kind, name, prefix) => ({ kind, registrations: this.#registrations(name, prefix) }),
+      onInterest,
+    });
+  }
+
+  of<Handle>(definition: unknown): Handle {
+    return namesHandle(this.#core, this.#scope, this, definition) as Handle;
+  }
+
+  register(name: string, pid: PidLike, options?: NameRegisterOptions): Promise<Registration> {
+    if (options?.wait === undefined || options.wait === false)
+      return this.#register("register", name, pid, options);
+    return this.#run("register", name, options, (wait) => this.#registerWhenFree(name, pid, options, wait));
+  }
+
+  reregister(name: string, pid: PidLike, options?: ResolvedRegisterOptions): Promise<Registration> {
+    return this.#register("reregister", name, pid, options);
+  }
+
+  async update(
+    name: string,
+    change: (meta: unknown) => unknown,
+    options?: WaitingOptions,
+  ): Promise<Registration> {
+    const { clock, failures, limits, requests } = this.#core;
+    this.#core.checkOpen();
+    checkText(name, "name");
+    checkFunction(
+      change,
+      "change",
+      "a function that takes the current metadata and returns the new metadata",
+    );
+    const wait = toWaitOptions("update", checkOptions(options, "update"), limits.registerMs, name);
+    const leftMs = countdown(clock, wait.timeoutMs);
+    // Without `runWaiting`, so that an error from `change` keeps its own stack.
+    const site = failures.capture();
+    let current = this.#reader.whereis(name);
+    // This loop terminates: each conflict means that another writer made progress, and there is a timeout.
+    while (current !== undefined) {
+      const refusal = requests.rejectIfFull(wait);
+      if (refusal !== undefined) return refusal;
+      const meta = encodeMeta(this.#core, syncResult("change", change(current.meta)));
+      const input = {
+        kind: "updateName",
+        scope: this.#scope,
+        name,
+        revision: current.revision,
+        meta,
+      } as const;
+      try {
+        const attempt = stepOf(wait, Math.max(1, leftMs()));
+        const answer = await requests.submit(attempt, (request) => ({ ...input, request }));
+        if (answer.kind !== "conflict") return expectRegistration(answer);
+        current = answer.registration;
+      } catch (error) {
+        throw failures.explain(error, site, wait);
+      }
+    }
+    throw failures.explain(new NoSuchNameError(name, missingNameHint(this.#core, name, this.#scope)), site);
+  }
+
+  transfer(name: string, target: PidLike, options?: WaitingOptions): Promise<Registration> {
+    const { requests, self } = this.#core;
+    const scope = this.#scope;
+    const begin = (wait: WaitOptions) => {
+      const to = toPid(target, "to");
+      if (nodeOfPid(to) === self) this.#core.checkAcceptsWork();
+      return (
+        requests.rejectIfFull(wait) ??
+        requests.submit(wait, (request) => ({ kind: "transfer", request, scope, name, to }))
+      );
+    };
+    return this.#run("transfer", name, options, begin, expectRegistration);
+  }
+
+  unregister(name: string, options?: UnregisterOptions): Promise<boolean> {
+    const { requests } = this.#core;
+    const scope = this.#scope;
+    const begin = (wait: WaitOptions) => {
+      const pid = options?.pid === undefined ? undefined : toPid(options.pid);
+      return (
+        requests.rejectIfFull(wait) ??
+        requests.submit(wait, (request) => ({ kind: "unregister", request, scope, name, pid }))
+      );
+    };
+    return this.#run("unregister", name, options, begin, expectFlag);
+  }
+
+  whereis<Meta>(name: string): Registration<Meta> | undefined {
+    this.#core.checkOpen();
+    const found = typeof name === "string" ? this.#reader.whereis(name) : undefined;
+    // A name with a holder is valid, so validate only on a miss.
+    if (found === undefined) checkText(name, "name");
+    return found as Registration<Meta> | undefined;
+  }
+
+  waitFor<Meta>(name: string, options?: WaitingOptions): Promise<Registration<Meta>> {
+    return this.#run("waitFor", name, options, (wait) => {
+      wait.signal?.throwIfAborted();
+      return (
+        this.#reader.whereis(name) ??
+        this.#core.requests.rejectIfFull() ??
+        this.streams.add(name, () => new NameWait(this.#core, this.streams, this.#scope, name, wait)).promise
+      );
+    }) as Promise<Registration<Meta>>;
+  }
+
+  list<Meta>(selector?: Selector): IterableIterator<Registration<Meta>> {
+    this.#core.checkOpen();
+    return (this.#registrations(undefined, toPrefix(selector, "list")) as Registration<Meta>[]).values();
+  }
+
+  count(options?: CountOptions): number {
+    this.#core.checkOpen();
+    const { node, prefix } = checkOptions(options, "names.count") ?? {};
+    if (node !== undefined) checkNodeId(node);
+    if (prefix === undefined) return this.#reader.count(node);
+    return [...this.list({ prefix })].filter((each) => node === undefined || each.node === node).length;
+  }
+
+  namesOf(pid: PidLike): readonly string[] {
+    this.#core.checkOpen();
+    return [...this.#reader.namesOf(toPid(pid))];
+  }
+
+  watch<Meta>(name?: string | Selector, options?: WatchOptions): WatchIterator<NameEvent<Meta>> {
+    this.#core.checkOpen();
+    const signal = checkSignal(checkOptions(options, "watch")?.signal);
+    const watch = this.streams.open(toWatched(name, "name"), signal);
+    return watch as WatchIterator<NameEvent<Meta>>;
+  }
+
+  /** Does the steps of `runWaiting` itself, because its closures slow down this hot path. */
+  async #register(
+    method: "register" | "reregister",
+    name: string,
+    pid: PidLike,
+    options: ResolvedRegisterOptions | undefined,
+  ): Promise<Registration> {
+    const { failures, limits } = this.#core;
+    const site = failures.capture();
+    try {
+      this.#core.checkOpen();
+      const wait = toWaitOptions(method, checkOptions(options, method), limits.registerMs, name);
+      return expectRegistration(await this.#claim(checkText(name, "name"), pid, options, wait));
+    } catch (error) {
+      throw failures.explain(error, site, options);
+    }
+  }
+
+  /** One attempt to register. */
+  #claim(
+    name: string,
+    target: PidLike,
+    options: ResolvedRegisterOptions | undefined,
+    wait: WaitOptions,
+    encoded?: Value,
+  ) {
+    const { pump, requests, resolvers } = this.#core;
+    const pid = toPid(target);
+    if (isPidOnNode(pid, this.#core.self)) this.#core.checkAcceptsWork(pid);
+    const refusal = requests.rejectIfFull(wait);
+    if (refusal !== undefined) return refusal;
+    const meta = encoded ?? encodeMeta(this.#core, options?.meta);
+    const resolver = this.#addResolver(options, pid, wait);
+    const scope = this.#scope;
+    const takeover = wait.operation === "reregister";
+    const answer = requests.submit(wait, (request) => ({
+      kind: "register",
+      request,
+      scope,
+      name,
+      pid,
+      meta,
+      takeover,
+      resolver,
+    }));
+    // If the machine still refers to this resolver, the default resolver is used instead.
+    if (resolver !== 0) answer.catch(() => pump.whenIdle(() => resolvers.forget(resolver)));
+    return answer;
+  }
+
+  /** Counts the requests that wait for a name to become free or to get a holder. Static, because users see the instances. */
+  static countWaiters(names: ScopeNames): number {
+    return names.streams.internalWatchers + names.#retries;
+  }
+
+  async #registerWhenFree(
+    name: string,
+    target: PidLike,
+    options: NameRegisterOptions,
+    wait: WaitOptions,
+  ): Promise<Registration> {
+    if (options.wait !== true) throw new InvalidArgumentError("wait", options.wait, "true or false");
+    const { clock, requests, waits } = this.#core;
+    const refusal = requests.rejectIfFull(wait);
+    if (refusal !== undefined) return refusal;
+    const meta = encodeMeta(this.#core, options.meta);
+    const left = remainderOf(clock, wait);
+    // Counts the memory of this suspended function. The request or wait that it awaits is counted separately.
+    const bytes = memoryOfRequest(name);
+    waits.budget.take(bytes);
+    try {
+      for (let retry = 0; ; retry = 1) {
+        this.#retries += retry;
+        try {
+          this.#core.checkOpen();
+          return await this.#claim(name, target, options, left(), meta).then(expectRegistration);
+        } catch (error) {
+          if (!(error instanceof NameTakenError)) throw error;
+        } finally {
+          this.#retries -= retry;
+        }
+        await this.#untilFree(name, target, meta, left());
+      }
+    } finally {
+      waits.budget.release(bytes);
+    }
+  }
+
+  async #untilFree(name: string, target: PidLike, meta: Value, wait: WaitOptions): Promise<void> {
+    // If this node knows no holder, the release event may already have been emitted, so retry soon.
+    const retryMs = this.#reader.whereis(name) === undefined ? QUICK_RETRY_MS : RETRY_MS;
+    const free = { ...wait, timeoutMs: Math.min(wait.timeoutMs, retryMs) };
+    const until = this.streams.add(name, () => new NameFreeWait(this.#core, this.streams, name, free));
+    until.chargeBytes(memoryOfRequest(name, meta));
+    if (retryMs === RETRY_MS) until.lastRetryMs = monotonicNow(this.#core.clock) + wait.timeoutMs - RETRY_MS;
+    const process = this.#core.processes.find(toPid(target));
+    process?.onEnd(until.wake);
+    try {
+      await until.promise;
+    } finally {
+      process?.offEnd(until.wake);
+    }
+  }
+
+  #addResolver(options: ResolvedRegisterOptions | undefined, pid: Pid, wait: WaitOptions): ResolverRef {
+    const resolve = options?.resolve;
+    if (resolve === undefined) return 0;
+    checkFunction(resolve, "resolve", "a resolver: a function that takes a clash and returns a verdict");
+    // A resolver function cannot be sent to the remote node that would have to run it.
+    if (nodeOfPid(pid) !== this.#core.self)
+      throw new NotLocalError(pid, `${formatOperation(wait)} with a resolver`);
+    return this.#core.resolvers.add(resolve);
+  }
+
+  #run<A, T = A>(
+    method: Method,
+    name: string,
+    options: WaitingOptions | undefined,
+    begin: (wait: WaitOptions) => A | Promise<A>,
+    finish?: (answer: A) => T,
+  ): Promise<T> {
+    const checked = (wait: WaitOptions) => {
+      checkText(name, "name");
+      return begin(wait);
+    };
+    return runWaiting(this.#core, { method, options, subject: name }, checked, finish);
+  }
+
+  #registrations(name: string | undefined, prefix: string): readonly Registration[] {
+    if (name === undefined) {
+      const all = [...this.#reader.list()];
+      return prefix === "" ? all : all.filter((each) => each.name.startsWith(prefix));
+    }
+    const registration = this.#reader.whereis(name);
+    return registration === undefined ? [] : [registration];
+  }
+}
+
+/** Delays before retrying a taken name, in milliseconds, in case its release event was missed. */
+const RETRY_MS = 5_000;
+const QUICK_RETRY_MS = 50;
+
+/** Waits until a name may be free: it was unregistered, the waiting process exited, or the retry delay has passed. */
+class NameFreeWait extends Wait<void> implements Watcher<NameEvent> {
+  /** Before this time, a retry finds the name free only after an event that ends this wait anyway. */
+  lastRetryMs = 0;
+  readonly #streams: EventStreams<NameEvent>;
+  readonly #name: string;
+
+  constructor(core: NodeCore, streams: EventStreams<NameEvent>, name: string, options: WaitOptions) {
+    super(core.waits, options);
+    this.#streams = streams;
+    this.#name = name;
+  }
+
+  push({ kind }: NameEvent): void {
+    if (kind === "unregistered") this.wake();
+  }
+
+  readonly wake = (): void => this.resolve();
+
+  override expire(): void {
+    this.wake();
+  }
+
+  /** Does nothing: when the node stops, it rejects this wait together with all other waits. */
+  end(): void {}
+
+  protected override onSettled(): void {
+    this.#streams.remove(this, this.#name);
+  }
+
+  idleUntil(): number {
+    return this.lastRetryMs;
+  }
+}
+
+/** Waits until a name has a holder. */
+class NameWait extends Wait<Registration> implements Watcher<NameEvent> {
+  readonly #core: NodeCore;
+  readonly #streams: EventStreams<NameEvent>;
+  readonly #scope: string;
+  readonly #name: string;
+
+  constructor(
+    core: NodeCore,
+    streams: EventStreams<NameEvent>,
+    scope: string,
+    name: string,
+    options: WaitOptions,
+  ) {
+    super(core.waits, options);
+    this.chargeBytes(memoryOfRequest(name));
+    this.#core = core;
+    this.#scope = scope;
+    this.#streams = streams;
+    this.#name = name;
+  }
+
+  protected override hint(): string {
+    return missingNameHint(this.#core, this.#name, this.#scope);
+  }
+
+  push(event: NameEvent): void {
+    if (event.kind === "registered" || event.kind === "updated") this.resolve(event.registration);
+  }
+
+  /** Does nothing: when the node stops, it rejects this wait together with all other waits. */
+  end(): void {}
+
+  protected override onSettled(): void {
+    this.#streams.remove(this, this.#name);
+  }
+}

@@ -1,0 +1,171 @@
+import type { BusConnection } from "../../bus/port.ts";
+import { InvariantError, LimitExceededError, type RollcallError } from "../../kernel/errors/errors.ts";
+import { printAs } from "../../kernel/logging/custom-inspect.ts";
+import { DEFAULT_SCOPE } from "../../machine/scope-set.ts";
+import type { ResolverRef } from "../../machine/types.ts";
+import type { Resolver } from "../../resolve/types.ts";
+import { Wait, type WaitOptions } from "../../runtime/waiting/waits.ts";
+import { Subjects } from "../../wire/subjects.ts";
+import type { NodeCore } from "../core.ts";
+import type { ScopeStrictNames } from "../strict/scope-strict-names.ts";
+import type { Scope } from "../types.ts";
+import { ScopeGroups } from "./scope-groups.ts";
+import { ScopeNames } from "./scope-names.ts";
+
+/** One scope that this node has open, or is opening. */
+class OpenScope implements Scope {
+  static {
+    printAs(OpenScope, "Scope", ({ scope }) => ({ scope }));
+  }
+
+  readonly scope: string;
+  readonly names: ScopeNames;
+  readonly strictNames: ScopeStrictNames;
+  readonly groups: ScopeGroups;
+  /** The id by which the state machine refers to this scope's resolver. */
+  readonly resolver: ResolverRef;
+  readonly #core: NodeCore;
+  #namesWatched = false;
+  #groupsWatched = false;
+
+  constructor(core: NodeCore, scope: string, resolver: ResolverRef, strictNames: ScopeStrictNames) {
+    const names = core.machine.names(scope);
+    const groups = core.machine.groups(scope);
+    if (names === undefined || groups === undefined)
+      throw new InvariantError(`the machine has opened scope ${scope}`);
+    this.#core = core;
+    this.scope = scope;
+    this.resolver = resolver;
+    this.strictNames = strictNames;
+    this.names = new ScopeNames(core, scope, names, (watched) => {
+      this.#namesWatched = watched;
+      this.#reportWatching();
+    });
+    this.groups = new ScopeGroups(core, scope, groups, (watched) => {
+      this.#groupsWatched = watched;
+      this.#reportWatching();
+    });
+  }
+
+  close(error: RollcallError | undefined): void {
+    this.names.streams.close(error);
+    this.strictNames.streams.close(error);
+    this.groups.streams.close(error);
+  }
+
+  #reportWatching(): void {
+    const { scope } = this;
+    this.#core.pump.feed({ kind: "watching", scope, names: this.#namesWatched, groups: this.#groupsWatched });
+  }
+}
+
+/** The scopes of one node. */
+export class Scopes {
+  readonly #core: NodeCore;
+  readonly #connection: BusConnection;
+  readonly #defaultResolver: Resolver;
+  readonly #makeStrictNames: (scope: string) => ScopeStrictNames;
+  readonly #open = new Map<string, OpenScope>();
+  /** Hashes of all subscribed scopes, including those whose opening was abandoned. They all count against `limits.scopes`. */
+  readonly #hashes = new Set<string>();
+  /** Scopes whose subscription the bus has not confirmed yet. */
+  readonly #unconfirmed = new Map<string, Promise<void>>();
+
+  constructor(
+    core: NodeCore,
+    connection: BusConnection,
+    defaultResolver: Resolver,
+    makeStrictNames: (scope: string) => ScopeStrictNames,
+  ) {
+    this.#core = core;
+    this.#makeStrictNames = makeStrictNames;
+    this.#connection = connection;
+    this.#defaultResolver = defaultResolver;
+  }
+
+  get(scope: string): OpenScope | undefined {
+    return this.#open.get(scope);
+  }
+
+  /** The number of requests that wait for a name to become free or to get a holder. */
+  get awaitingNames(): number {
+    return [...this.#open.values()].reduce((sum, { names }) => sum + ScopeNames.countWaiters(names), 0);
+  }
+
+  /** True if this node subscribes to the scope with this hash, as it appears in subjects. */
+  hasHash(hash: string): boolean {
+    return this.#hashes.has(hash);
+  }
+
+  /**
+   * Opens a scope, or waits until it is open, and sets its resolver.
+   *
+   * @throws LimitExceededError over `limits.scopes`; the bus's error if it rejects the subscription; the errors of a `Wait`
+   */
+  async open(scope: string, resolve: Resolver | undefined, wait: WaitOptions): Promise<OpenScope> {
+    const { limits, requests, resolvers, subjects, waits } = this.#core;
+    const hash = subjects.scopeHash(scope);
+    // Check before any setup: a rejected request would leave state behind that `limits.scopes` does not count.
+    waits.checkCapacity(wait);
+    if (!this.#hashes.has(hash) && this.#hashes.size >= limits.scopes) {
+      throw new LimitExceededError("scopes", limits.scopes, "This node has too many open scopes");
+    }
+    const listening = this.#open.has(scope) ? undefined : this.#subscribe(scope, hash);
+    if (listening !== undefined) {
+      const confirmed = new Wait<void>(waits, wait);
+      listening.then(
+        () => confirmed.resolve(),
+        (error: unknown) => confirmed.reject(error),
+      );
+      await confirmed.promise;
+    }
+    const known = this.#open.get(scope);
+    const resolver = known?.resolver ?? resolvers.add(resolve ?? this.#defaultResolver);
+    if (known !== undefined && resolve !== undefined) resolvers.replace(resolver, resolve);
+    if (scope === DEFAULT_SCOPE) resolvers.defaultScopeRef = resolver;
+    let opened = known;
+    await requests.submit(
+      wait,
+      (request) => ({ kind: "openScope", request, scope, resolver }),
+      // Create the scope synchronously, because the effects that follow already refer to it.
+      () => {
+        opened ??= new OpenScope(this.#core, scope, resolver, this.#makeStrictNames(scope));
+        this.#open.set(scope, opened);
+      },
+    );
+    if (opened === undefined) throw new InvariantError(`scope ${scope} is open`);
+    return opened;
+  }
+
+  /** Subscribes to a scope. Returns a promise for the bus's confirmation, or undefined if there is nothing to wait for. */
+  #subscribe(scope: string, hash: string): Promise<void> | undefined {
+    const pending = this.#unconfirmed.get(scope);
+    if (pending !== undefined) return pending;
+    const own = this.#core.subjects.scope(scope);
+    const subject = Subjects.withAnySender(own);
+    this.#hashes.add(hash);
+    this.#connection.subscribe(subject);
+    const confirmation = this.#connection.confirm?.(own).finally(() => this.#unconfirmed.delete(scope));
+    if (confirmation === undefined) return undefined;
+    this.#unconfirmed.set(scope, confirmation);
+    confirmation.catch(() => {
+      this.#hashes.delete(hash);
+      this.#connection.unsubscribe(subject);
+    });
+    return confirmation;
+  }
+
+  /** Called when a node came up, went down, or opened a scope. */
+  membershipChanged(): void {
+    for (const scope of this.#open.values()) scope.groups.messaging.membershipChanged();
+  }
+
+  /** Called when a local process has ended and left its groups. */
+  processEnded(): void {
+    for (const scope of this.#open.values()) scope.groups.messaging.processEnded();
+  }
+
+  close(error: RollcallError | undefined): void {
+    for (const scope of this.#open.values()) scope.close(error);
+  }
+}

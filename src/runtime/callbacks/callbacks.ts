@@ -1,0 +1,184 @@
+import { type Linked, LinkedList } from "../../kernel/collections/linked-list.ts";
+import type { NodeId } from "../../kernel/ids.ts";
+import type { TracingLogger } from "../../kernel/logging/logger.ts";
+import { spanOf } from "../../kernel/telemetry/span-context.ts";
+import { type Clock, monotonicNow } from "../../kernel/time/clock.ts";
+import { inEmptyContext } from "../../kernel/user-code.ts";
+import type { CallDeadline } from "../overload/missed-deadlines.ts";
+import { Deadline, type Deadlines } from "../scheduling/deadlines.ts";
+import type { RunQueue } from "../scheduling/run-queue.ts";
+
+/** How often pending callbacks are checked. A younger callback does not count as blocking its callers. */
+const CHECK_EVERY_MS = 100;
+/** A blocked caller is sent the reason this long before its timeout, so that the reason arrives in time. */
+const EXPLAIN_AHEAD_MS = 600;
+/** The maximum number of warnings per callback name and time window. The next warning reports how many were suppressed. */
+const WARNINGS = { count: 10, windowMs: 60_000 } as const;
+
+/** A call that waits for a callback. */
+export interface BlockedCall extends CallDeadline {
+  /** The caller's node, unless it is this one. */
+  readonly node?: NodeId;
+  /** Gives the caller a sentence for its `TimeoutError`. A later one is sent only if `waitsFor` has changed. */
+  explain(reason: string, waitsFor?: string): void;
+}
+
+/** Identifies a callback in warnings and errors. */
+export interface CallbackName {
+  /** The callback's name, such as `handler` or `cart.checkout`. It contains no object key, so there are few distinct names. */
+  readonly callback: string;
+  /** The entity that the callback runs for, such as `key "ann"`. */
+  readonly subject: string;
+  /** The same information as structured log fields. */
+  readonly details: object;
+  /** Sentences about the calls that the callback has open. */
+  readonly waitsFor?: string | undefined;
+}
+
+/** The call site of a user callback. It is consulted only for slow callbacks. */
+export interface CallbackSite {
+  describe(): CallbackName;
+  /** The delay before a warning, if it is shorter than `limits.slowCallbackMs`. */
+  readonly slowMs?: number;
+  /** The single call that waits for the callback, at sites where no other calls can queue behind it. */
+  readonly caller?: BlockedCall | undefined;
+  /** Returns the calls that wait for the callback. Undefined if its process or object has ended, so it need not be tracked. */
+  blockedCalls?(): Iterable<BlockedCall> | undefined;
+}
+
+interface PendingCallback extends Linked<PendingCallback> {
+  readonly site: CallbackSite;
+  readonly promise: Promise<unknown>;
+  readonly sinceMs: number;
+  isReported: boolean;
+}
+
+/** Runs all user callbacks of a node: in an empty async context, and with a warning if one does not finish. */
+export class Callbacks {
+  readonly #clock: Clock;
+  readonly #logger: TracingLogger;
+  readonly #runQueue: RunQueue;
+  readonly #slowMs: number;
+  readonly #timer: Deadline;
+  /** Callbacks whose promise has not settled, oldest first. */
+  readonly #pending = new LinkedList<PendingCallback>();
+  /** The oldest slow callback of each site that can block calls, as of the last check. */
+  readonly #blocking = new Map<CallbackSite, PendingCallback>();
+  readonly #warnings = new Map<string, { sinceMs: number; given: number; suppressed: number }>();
+
+  constructor(clock: Clock, deadlines: Deadlines, logger: TracingLogger, slowMs: number, runQueue: RunQueue) {
+    this.#runQueue = runQueue;
+    this.#clock = clock;
+    this.#logger = logger;
+    this.#slowMs = slowMs;
+    const idleUntil = (): number =>
+      [...this.#pending].reduce((atMs, each) => Math.min(atMs, this.#warnAtMs(each)), Infinity);
+    this.#timer = new Deadline(deadlines, () => this.#check(), idleUntil);
+  }
+
+  /**
+   * Runs a callback and returns its result or throws its error. A thenable is converted to a `Promise`.
+   *
+   * @param site undefined for Rollcall's own handlers, which report their own delays
+   */
+  run<T>(site: CallbackSite | undefined, callback: () => T): T | Promise<Awaited<T>> {
+    const result = inEmptyContext(callback, this.#clock);
+    if (site !== undefined && result instanceof Promise) this.watch(site, result);
+    return result;
+  }
+
+  /** Warns if a callback's promise stays pending for too long. */
+  watch(site: CallbackSite, promise: Promise<unknown>): void {
+    const sinceMs = this.#nowMs();
+    const pending = {
+      older: undefined,
+      newer: undefined,
+      list: undefined,
+      site,
+      promise,
+      sinceMs,
+      isReported: false,
+    };
+    const settled = (): void => void this.#pending.remove(pending);
+    this.#pending.push(pending);
+    promise.then(settled, settled);
+    this.#runQueue.startedAsync();
+    if (!this.#timer.isSet) this.#timer.set(CHECK_EVERY_MS);
+  }
+
+  /** Called when a call is queued at a site. Explains a blocked call now, because a short timeout may end before the next check. */
+  onCallQueued(site: CallbackSite, call: BlockedCall): void {
+    const pending = this.#blocking.size === 0 ? undefined : this.#blocking.get(site);
+    if (pending?.list !== undefined) explain(pending, [call], this.#nowMs());
+  }
+
+  #nowMs(): number {
+    return monotonicNow(this.#clock);
+  }
+
+  #warnAtMs({ isReported, sinceMs, site }: PendingCallback): number {
+    return isReported ? Infinity : sinceMs + Math.min(this.#slowMs, site.slowMs ?? this.#slowMs);
+  }
+
+  #check(): void {
+    const nowMs = this.#nowMs();
+    this.#blocking.clear();
+    for (const pending of this.#pending) {
+      const { isReported, sinceMs, site } = pending;
+      if (nowMs - sinceMs < CHECK_EVERY_MS) break;
+      if (site.blockedCalls !== undefined && !this.#blocking.has(site)) {
+        const calls = site.blockedCalls();
+        if (calls === undefined) {
+          this.#pending.remove(pending);
+          continue;
+        }
+        this.#blocking.set(site, pending);
+        explain(pending, calls, nowMs);
+      }
+      if (site.caller !== undefined) explain(pending, [site.caller], nowMs);
+      if (nowMs - sinceMs < Math.min(this.#slowMs, site.slowMs ?? this.#slowMs)) continue;
+      if (!isReported) this.#warn(pending, nowMs);
+      pending.isReported = true;
+      // A promise that never settles must not be tracked forever.
+      const isAwaited = site.blockedCalls !== undefined || (site.caller?.expiresAtMs ?? nowMs) > nowMs;
+      if (!isAwaited) this.#pending.remove(pending);
+    }
+    if (this.#pending.size > 0) this.#timer.set(CHECK_EVERY_MS);
+  }
+
+  #warn({ promise, sinceMs, site }: PendingCallback, nowMs: number): void {
+    const name = site.describe();
+    const { callback, details } = name;
+    const window = this.#warnings.get(callback) ?? { sinceMs: nowMs, given: 0, suppressed: 0 };
+    this.#warnings.set(callback, window);
+    if (nowMs - window.sinceMs >= WARNINGS.windowMs) Object.assign(window, { sinceMs: nowMs, given: 0 });
+    if (window.given >= WARNINGS.count) {
+      window.suppressed += 1;
+      return;
+    }
+    const ageMs = Math.round(nowMs - sinceMs);
+    const { suppressed } = window;
+    Object.assign(window, { given: window.given + 1, suppressed: 0 });
+    this.#logger.warn(
+      { callback, ...details, ageMs, ...(suppressed > 0 && { suppressed }) },
+      `${stillRunningMessage(name, ageMs)} Check what it awaits.`,
+      spanOf(promise),
+    );
+  }
+}
+
+function explain({ sinceMs, site }: PendingCallback, calls: Iterable<BlockedCall>, nowMs: number): void {
+  let name: CallbackName | undefined;
+  let reason: string | undefined;
+  for (const call of calls) {
+    const leftMs = call.expiresAtMs - nowMs;
+    if (leftMs <= 0 || leftMs > EXPLAIN_AHEAD_MS) continue;
+    name ??= site.describe();
+    reason ??= stillRunningMessage(name, nowMs - sinceMs);
+    call.explain(reason, name.waitsFor);
+  }
+}
+
+export function stillRunningMessage({ callback, subject, waitsFor }: CallbackName, ageMs: number): string {
+  return `The callback ${callback} (${subject}) is still running after ${Math.round(ageMs)} ms.${waitsFor ? ` ${waitsFor}` : ""}`;
+}

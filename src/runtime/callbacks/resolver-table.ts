@@ -1,0 +1,109 @@
+import type { ResolverOutcome } from "../../global/clash/clash-coordinator.ts";
+import { InvalidArgumentError } from "../../kernel/errors/errors.ts";
+import { quote } from "../../kernel/errors/quote.ts";
+import type { Logger } from "../../kernel/logging/logger.ts";
+import { Value } from "../../kernel/values/value.ts";
+import type { ByteLimit } from "../../kernel/values/value-walk.ts";
+import type { ResolverRef } from "../../machine/types.ts";
+import { keepOldest } from "../../resolve/resolvers.ts";
+import type { Clash, Contender, Resolver } from "../../resolve/types.ts";
+import { checkVerdict } from "../../resolve/verdict.ts";
+import type { Counts } from "../telemetry/counts.ts";
+import type { Callbacks } from "./callbacks.ts";
+
+const EXPECTED_VERDICT =
+  "{ keep, losers, meta? }, where keep is the pid of a contender and losers " +
+  '"exit" or "notify", or { keep: "none", notify }, where notify is true or false';
+
+interface ResolverTableOptions {
+  readonly callbacks: Callbacks;
+  readonly resolverMs: number;
+  readonly metadata: ByteLimit;
+  readonly counts: Counts;
+  readonly logger: Logger;
+}
+
+/** Stores and runs the clash resolvers. The state machine holds only plain data, so it refers to them by number. */
+export class ResolverTable {
+  /** The resolver of the default scope, once that is open. */
+  defaultScopeRef: ResolverRef = 0;
+  readonly #options: ResolverTableOptions;
+  readonly #byRef = new Map<ResolverRef, Resolver>();
+  #lastRef: ResolverRef = 0;
+
+  constructor(options: ResolverTableOptions) {
+    this.#options = options;
+  }
+
+  add(resolver: Resolver): ResolverRef {
+    this.#lastRef += 1;
+    this.#byRef.set(this.#lastRef, resolver);
+    return this.#lastRef;
+  }
+
+  get(ref: ResolverRef): Resolver {
+    return this.#byRef.get(ref) ?? keepOldest;
+  }
+
+  replace(ref: ResolverRef, resolver: Resolver): void {
+    this.#byRef.set(ref, resolver);
+  }
+
+  forget(ref: ResolverRef): void {
+    this.#byRef.delete(ref);
+  }
+
+  /**
+   * Runs a resolver, or the default resolver if `ref` is no longer known. Never throws.
+   *
+   * @param onOutcome called once; synchronously if the resolver is synchronous
+   */
+  run(ref: ResolverRef, clash: Clash, onOutcome: (outcome: ResolverOutcome) => void): void {
+    const resolver = this.get(ref);
+    const onVerdict = (verdict: unknown): void => onOutcome(this.#parseVerdict(verdict, clash));
+    const fail = (error: unknown): void => onOutcome(this.#failed(clash, error));
+    const { name, scope } = clash;
+    const describe = () => ({
+      callback: "resolver",
+      subject: `name ${quote(name)}`,
+      details: { name, scope },
+    });
+    // The verdict is checked against the original, whatever the resolver does to its argument.
+    const copy = { name, scope, contenders: clash.contenders.map(copyOfContender) };
+    try {
+      const verdict = this.#options.callbacks.run({ describe, slowMs: this.#options.resolverMs }, () =>
+        resolver(copy),
+      );
+      if (verdict instanceof Promise) verdict.then(onVerdict, fail);
+      else onVerdict(verdict);
+    } catch (error) {
+      fail(error);
+    }
+  }
+
+  #parseVerdict(result: unknown, clash: Clash): ResolverOutcome {
+    const verdict = checkVerdict(result, clash);
+    if (verdict === undefined)
+      return this.#failed(clash, new InvalidArgumentError("verdict", result, EXPECTED_VERDICT));
+    if ("notify" in verdict) return { kind: "none", notify: verdict.notify };
+    try {
+      const meta =
+        verdict.meta === undefined ? undefined : Value.encode(verdict.meta, this.#options.metadata, "meta");
+      return { kind: "keep", winner: verdict.keep, meta, losers: verdict.losers };
+    } catch (error) {
+      return this.#failed(clash, error);
+    }
+  }
+
+  #failed(clash: Clash, error: unknown): ResolverOutcome {
+    this.#options.counts.resolverErrors += 1;
+    const { name, scope } = clash;
+    this.#options.logger.error({ name, scope, error }, "A resolver failed. keepOldest decides instead.");
+    return { kind: "failed" };
+  }
+}
+
+/** Copies a contender. If `meta` is a getter it stays a getter, because such metadata is decoded again for each reader. */
+function copyOfContender(contender: Contender): Contender {
+  return Object.defineProperties({}, Object.getOwnPropertyDescriptors(contender)) as Contender;
+}

@@ -1,0 +1,367 @@
+import type { HashTable } from "../../kernel/collections/hash-table.ts";
+import {
+  CallCircleError,
+  CallFailedError,
+  LimitExceededError,
+  NoSuchProcessError,
+  type RollcallError,
+} from "../../kernel/errors/errors.ts";
+import type { NodeId, Pid } from "../../kernel/ids.ts";
+import { spanOf, type TracePosition } from "../../kernel/telemetry/span-context.ts";
+import { MAX_NAME_BYTES } from "../../kernel/validation/text.ts";
+import { Value } from "../../kernel/values/value.ts";
+import type { ByteLimit } from "../../kernel/values/value-walk.ts";
+import { USER } from "../../wire/frame.ts";
+import { type FailureCause, type UserMessage, userMessages } from "../../wire/message-wire.ts";
+import type { Outbox } from "../../wire/outbox.ts";
+import { tooLargeForBus } from "../../wire/payload-limit.ts";
+import { exitReason } from "../../wire/reason.ts";
+import { attachTrace, trace, traceOf } from "../../wire/trace-wire.ts";
+import type { BlockedCall } from "../callbacks/callbacks.ts";
+import { Deadline, type Deadlines } from "../scheduling/deadlines.ts";
+import type { TurnScheduler } from "../scheduling/tick-scheduler.ts";
+import { SignalledReply } from "./call-signal.ts";
+import { markNotStarted } from "./outcome.ts";
+import type { PendingCall } from "./pending-calls.ts";
+
+/** Why a call was not answered. */
+export interface Failure {
+  readonly cause: FailureCause;
+  /** The handler's error, if `cause` is `threw`. */
+  readonly error?: unknown;
+  /** The name and value of the limit, if `cause` is `mailboxFull`. */
+  readonly limit?: string | undefined;
+  readonly allowed?: number | undefined;
+  /** The processes in the call cycle, if `cause` is `circle`. */
+  readonly circle?: readonly Pid[] | undefined;
+  /** For `noSuchProcess`: true if the handler never got the call. */
+  readonly isNotBegun?: boolean | undefined;
+  /** For `mailboxFull`: true if the queue waits for an `async` handler, so that a higher `concurrency` may help. */
+  readonly isBehindAsync?: boolean | undefined;
+}
+
+/** The failure of a call that arrived after its process had ended. */
+export const NO_SUCH_PROCESS: Failure = { cause: "noSuchProcess", isNotBegun: true };
+
+/** Returns the failure of a call that did not start. With `notHolder`, the caller of a strict name repeats its lookup. */
+export function undelivered({ strictKey }: { readonly strictKey: string | undefined }): Failure {
+  return strictKey === undefined ? NO_SUCH_PROCESS : { cause: "notHolder" };
+}
+
+export const CONCURRENCY_HINT =
+  " Its handler is async: spawn() it with a higher `concurrency` to run more at once.";
+
+/** The callee's handle for replying to a call. */
+export interface ReplyTo extends BlockedCall {
+  /** Aborts when the caller stops waiting. */
+  readonly signal: AbortSignal;
+  /** Called before the handler starts. Returns false if the caller has given up, so the handler must not run. */
+  begin(nowMs: number): boolean;
+  /** True if the caller has given up, as far as this node knows. */
+  isAbandoned(nowMs: number): boolean;
+  answer(value: unknown): void;
+  fail(failure: Failure): void;
+}
+
+/** Replies to a caller on this node. The caller gets its own mutable copy, as a remote caller would. */
+export class LocalReply extends SignalledReply implements ReplyTo {
+  readonly #call: PendingCall;
+  readonly #limit: ByteLimit;
+
+  constructor(call: PendingCall, limit: ByteLimit) {
+    super();
+    call.local = this;
+    this.#call = call;
+    this.#limit = limit;
+  }
+
+  get expiresAtMs(): number {
+    return this.#call.dueAtMs;
+  }
+
+  get isImpatient(): boolean {
+    return this.#call.isImpatient;
+  }
+
+  get abandonedAtMs(): number | undefined {
+    return this.#call.abandonedAtMs;
+  }
+
+  get timeoutMs(): number {
+    return this.#call.timeoutMs;
+  }
+
+  begin(nowMs: number): boolean {
+    return !this.isAbandoned(nowMs);
+  }
+
+  isAbandoned(nowMs: number): boolean {
+    return this.#call.settled || nowMs >= this.expiresAtMs;
+  }
+
+  explain(reason: string, waitsFor?: string): void {
+    if (this.isNewExplanation(waitsFor)) this.#call.blocker = reason;
+  }
+
+  answer(value: unknown): void {
+    try {
+      const aborted = this.finish();
+      if (aborted !== undefined) throw aborted;
+      this.#call.resolve(encodeAnswer(value, this.#limit).mutableCopy());
+    } catch (error) {
+      this.fail({ cause: "threw", error });
+    }
+  }
+
+  fail(failure: Failure): void {
+    if (failure.cause === "noSuchProcess") this.abandon("processEnded");
+    else this.finish();
+    this.#call.reject(callError(this.#call.callee, { ...failure, error: asReceived(failure.error) }));
+  }
+}
+
+/** The services that a `RemoteReply` needs from its node. */
+export interface ReplyChannel {
+  readonly outbox: Outbox;
+  readonly turn: TurnScheduler;
+  readonly deadlines: Deadlines;
+  readonly message: ByteLimit;
+  /** Called if neither a reply nor an error could be sent to the caller. */
+  onReplyDropped(error: unknown, trace: TracePosition | undefined): void;
+}
+
+/** A reply of this size is no larger than the error that would replace it, so it may use the outbox space reserved for errors. */
+const SMALL_REPLY_BYTES = 128;
+
+/** The header of an incoming remote call. */
+interface IncomingCall {
+  readonly from: NodeId;
+  readonly id: number;
+  readonly timeoutMs: number;
+  readonly isImpatient: boolean;
+  readonly atMs: number;
+  /** The estimated transit delay of the call, or 0 if it is unknown. */
+  readonly lateMs: number;
+  readonly trace?: TracePosition | undefined;
+}
+
+/** Replies to a caller on another node. */
+export class RemoteReply extends SignalledReply implements ReplyTo {
+  readonly expiresAtMs: number;
+  abandonedAtMs: number | undefined;
+  readonly #channel: ReplyChannel;
+  readonly #call: IncomingCall;
+  /** The unanswered calls from the caller's node, by call id. */
+  readonly #pending: HashTable<number, RemoteReply>;
+  #isClosed = false;
+  #isFailed = false;
+  /** Aborts the signal at the timeout, in case the caller's cancellation is lost. */
+  #timeout: Deadline | undefined;
+
+  constructor(channel: ReplyChannel, call: IncomingCall, waiting: HashTable<number, RemoteReply>) {
+    super();
+    this.#channel = channel;
+    this.#call = call;
+    this.#pending = waiting;
+    this.expiresAtMs = call.atMs + call.timeoutMs - call.lateMs;
+    waiting.set(call.id, this);
+  }
+
+  get timeoutMs(): number {
+    return this.#call.timeoutMs;
+  }
+
+  get isImpatient(): boolean {
+    return this.#call.isImpatient;
+  }
+
+  get node(): NodeId {
+    return this.#call.from;
+  }
+
+  /** Called when the caller cancels the call. */
+  cancel(nowMs: number, isSuperseded = false): void {
+    this.abandonedAtMs = nowMs;
+    this.#pending.delete(this.#call.id);
+    this.#isClosed = true;
+    this.#timeout?.cancel();
+    this.abandon("cancelled", isSuperseded);
+  }
+
+  protected override onSignalCreated(): void {
+    const { deadlines } = this.#channel;
+    this.#timeout = new Deadline(deadlines, () => this.abandon("cancelled"));
+    // `expiresAtMs` is only an estimate, which may be early.
+    this.#timeout.set(this.#call.atMs + this.#call.timeoutMs - deadlines.nowMs());
+  }
+
+  begin(nowMs: number): boolean {
+    const { atMs, id, timeoutMs } = this.#call;
+    if (!this.isAbandoned(nowMs)) return true;
+    this.#pending.delete(id);
+    if (this.#isClosed) return false;
+    // The expiry is only an estimate from clocks, so notify the caller, which can resend the call.
+    if (nowMs < atMs + timeoutMs) this.#sendBrief({ kind: "tooLate", call: id });
+    return false;
+  }
+
+  isAbandoned(nowMs: number): boolean {
+    return this.#isClosed || nowMs >= this.expiresAtMs;
+  }
+
+  explain(reason: string, waitsFor?: string): void {
+    if (this.#isClosed || !this.isNewExplanation(waitsFor)) return;
+    // A string on the wire has at most `MAX_NAME_BYTES`. A truncated character becomes a 3-byte replacement character.
+    const by = Buffer.from(reason).toString("utf8", 0, MAX_NAME_BYTES - 3);
+    this.#trySend({ kind: "blocked", call: this.#call.id, by });
+  }
+
+  answer(value: unknown): void {
+    if (this.#isFailed) return;
+    this.#pending.delete(this.#call.id);
+    this.#timeout?.cancel();
+    const { message, outbox, turn } = this.#channel;
+    let bytes: number | undefined;
+    try {
+      const aborted = this.finish();
+      if (aborted !== undefined) throw aborted;
+      const { bytes: payload } = encodeAnswer(value, message);
+      bytes = payload.length;
+      const encoded = userMessages.encode({ kind: "reply", call: this.#call.id, payload });
+      if (bytes > SMALL_REPLY_BYTES || !outbox.sendCallNotice(this.#call.from, encoded)) {
+        outbox.checkRoom(USER, encoded, this.#call.from);
+        outbox.sendTo(this.#call.from, USER, encoded);
+      }
+      if (this.#pending.size === 0) turn.flushEarly();
+    } catch (error) {
+      this.fail({ cause: "threw", error: bytes === undefined ? error : unsentReplyError(error, bytes) });
+    }
+  }
+
+  fail(failure: Failure): void {
+    const { allowed, cause, circle, error, isBehindAsync = false, isNotBegun = false, limit } = failure;
+    this.#timeout?.cancel();
+    if (cause === "noSuchProcess") this.abandon("processEnded");
+    else this.finish();
+    if (this.#isClosed) return;
+    this.#isFailed = true;
+    this.#pending.delete(this.#call.id);
+    this.#isClosed = true;
+    const header = {
+      kind: "failure",
+      call: this.#call.id,
+      cause,
+      mailbox: allowed,
+      circle,
+      limit,
+      isNotBegun,
+      isBehindAsync,
+    } as const;
+    if (cause !== "threw") {
+      this.#sendBrief({ ...header, reason: undefined, trace: undefined });
+      return;
+    }
+    const reason = { kind: "error", error } as const;
+    // If the full error does not fit, send less detail, so that the caller at least learns that the call failed.
+    const isSent =
+      this.#trySend({ ...header, reason, trace: traceOf(error) }) ||
+      this.#trySend({ ...header, reason, trace: undefined });
+    if (!isSent)
+      this.#sendBrief({ ...header, reason: { kind: "error", error: UNSENDABLE_ERROR }, trace: undefined });
+  }
+
+  #trySend(message: UserMessage): boolean {
+    return this.#channel.outbox.sendCallNotice(this.#call.from, userMessages.encode(message));
+  }
+
+  #sendBrief(message: UserMessage): void {
+    if (!this.#trySend(message))
+      this.#channel.onReplyDropped(
+        new Error("Too much data is waiting for the bus."),
+        spanOf(this) ?? this.#call.trace,
+      );
+  }
+}
+
+export const UNSENDABLE_ERROR = new Error(
+  "The handler threw an error. It is too large to send, or too much data is waiting for the bus.",
+);
+
+/** Returns the error for a reply that is within `limits.messageBytes` but still cannot be sent. */
+export function unsentReplyError(error: unknown, bytes: number): unknown {
+  if (!(error instanceof LimitExceededError)) return error;
+  const { allowed, limit } = error;
+  if (limit !== "outboundBytes") return tooLargeForBus("The answer", bytes, allowed);
+  const what = `The answer has ${bytes} bytes, and too much data is waiting for the bus`;
+  return new LimitExceededError(limit, allowed, what);
+}
+
+/**
+ * True if a call failed with the error of `unsentReplyError`, so its handler succeeded. Matches the text, since only that survives the
+ * wire.
+ */
+export function isUnsentAnswer(cause: unknown): boolean {
+  return (
+    cause instanceof Error &&
+    /^The answer (?:has \d+ bytes, and|is too large for the bus)/.test(cause.message)
+  );
+}
+
+/** Like `isUnsentAnswer`, but only if the answer would fit once the outbox has emptied. */
+export function isAnswerBlocked(cause: unknown): boolean {
+  return cause instanceof Error && /^The answer has \d+ bytes, and/.test(cause.message);
+}
+
+/** The callee does not hold the strict name by which it was called, so its handler did not run. The caller repeats the lookup. */
+export class NotHolderError extends NoSuchProcessError {}
+
+/** Converts a failure to the error that the caller's promise rejects with. */
+export function callError(callee: Pid, failure: Failure): RollcallError {
+  switch (failure.cause) {
+    case "notHolder":
+      return markNotStarted(new NotHolderError(callee));
+    case "noSuchProcess":
+      return failure.isNotBegun === true
+        ? markNotStarted(new NoSuchProcessError(callee))
+        : new NoSuchProcessError(callee);
+    case "mailboxFull":
+      return refusalError(callee, failure);
+    case "threw":
+      return new CallFailedError(callee, failure.error);
+    case "circle":
+      return markNotStarted(new CallCircleError(failure.circle ?? [callee, callee]));
+  }
+}
+
+/** Returns the error for a call that was refused before it started. */
+function refusalError(
+  callee: Pid,
+  { allowed = 0, isBehindAsync, limit = "mailbox" }: Failure,
+): LimitExceededError {
+  const what =
+    limit === "timeoutMs"
+      ? `The call has not begun: ${callee} is too busy to answer it in time`
+      : limit === "inboundBytes"
+        ? `The call has not begun: queued messages take too much memory on the node of ${callee}`
+        : `The call has not begun: the mailbox of ${callee} is full`;
+  const error = new LimitExceededError(
+    limit,
+    allowed,
+    what,
+    limit === "timeoutMs" ? `timeoutMs is ${allowed}` : undefined,
+  );
+  if (isBehindAsync === true) error.message += CONCURRENCY_HINT;
+  return markNotStarted(error);
+}
+
+function encodeAnswer(value: unknown, limit: ByteLimit): Value {
+  return value instanceof Value ? value : Value.encode(value, limit, "answer");
+}
+
+/** Round-trips an error through the wire format, so that a caller sees the same error from a local and a remote callee. */
+function asReceived(error: unknown): unknown {
+  const reason = exitReason.read(exitReason.write({ kind: "error", error }));
+  if (reason.kind !== "error") return error;
+  const behind = traceOf(error);
+  return attachTrace(reason.error, behind === undefined ? undefined : trace.read(trace.write(behind)));
+}

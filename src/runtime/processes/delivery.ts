@@ -1,0 +1,69 @@
+import type { Pid } from "../../kernel/ids.ts";
+import { Value } from "../../kernel/values/value.ts";
+import type { CallChain } from "../../wire/call-chain.ts";
+import { copyOf, isShared, type MessageTrace, type Payload } from "../../wire/payload.ts";
+import type { ReplyTo } from "../calls/reply.ts";
+
+/** The memory overhead of a delivery, excluding its message. A call also has a reply, promises and table entries. */
+const OVERHEAD_BYTES = { message: 96, call: 768 } as const;
+
+/** One message queued for the handler of one process, or for all group members on this node. */
+export class Delivery {
+  declare readonly from: Pid | undefined;
+  /** The reply channel of a call. Undefined for a one-way message. */
+  declare readonly reply: ReplyTo | undefined;
+  /** The strict name that the message was sent to. The handler runs only if the process still holds that name at that time. */
+  declare readonly strictKey: string | undefined;
+  /** The callers that may be waiting for the answer. */
+  declare readonly chain: CallChain | undefined;
+  declare readonly trace: MessageTrace | undefined;
+  /** The estimated memory of this delivery. */
+  declare bytes: number;
+  /** True if the call arrived so late that its cancellation may already be waiting, unread, in the socket. */
+  isLate = false;
+  /** True if the `onStop` of an object waits for the reply. */
+  isForOnStop = false;
+  /** How many mailboxes and handlers reference this delivery. Its memory is counted once. */
+  holders = 0;
+  #content: unknown;
+  #isCopied = false;
+
+  /** Creates a delivery for one receiver. */
+  constructor(
+    { bytes, content, trace }: Payload,
+    from: Pid | undefined,
+    strictKey?: string,
+    reply?: ReplyTo,
+    chain?: CallChain,
+  ) {
+    this.#content = isShared(content) ? content : copyOf(content);
+    this.bytes = bytes + (reply === undefined ? OVERHEAD_BYTES.message : OVERHEAD_BYTES.call);
+    this.from = from;
+    this.strictKey = strictKey;
+    this.reply = reply;
+    this.chain = chain;
+    this.trace = trace;
+  }
+
+  /** Creates a delivery for several receivers. An unshareable message is queued once, and copied as each handler starts. */
+  static forMany(payload: Payload, from: Pid | undefined, receivers: number): Delivery {
+    const { bytes, content, trace } = payload;
+    if (receivers === 1 || isShared(content)) return new Delivery(payload, from);
+    const delivery = new Delivery({ bytes, content: undefined, trace }, from);
+    // In both cases the content is a view into a frame's buffer, which does not live long enough.
+    delivery.#content = content instanceof Value ? content.ownedCopy() : copyOf(content);
+    delivery.#isCopied = true;
+    return delivery;
+  }
+
+  /** Drops the message to free its memory. Only for `Mailbox`, which accounts for that memory. */
+  discard(): void {
+    this.#content = undefined;
+    this.bytes = 0;
+  }
+
+  /** The decoded, read-only message. */
+  get message(): unknown {
+    return this.#isCopied ? copyOf(this.#content) : this.#content;
+  }
+}

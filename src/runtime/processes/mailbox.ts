@@ -1,0 +1,191 @@
+import type { ByteBudget, MemoryLimit } from "../../kernel/memory/byte-budget.ts";
+import { type Gauges, sumOf } from "../../kernel/telemetry/gauges.ts";
+import { Delivery } from "./delivery.ts";
+
+/** A placeholder for a call that has expired in the middle of the queue. */
+export const EXPIRED = new Delivery({ content: undefined, bytes: 0 }, undefined);
+
+/** How often expired calls are removed from a queue that does not move. */
+export const SWEEP_MS = 500;
+
+/** The memory of one queue slot. */
+const SLOT_BYTES = 8;
+
+const CHUNK_SLOTS = 32;
+
+/** A part of a queue. A growing array would be copied again and again, for each member of a large group. */
+interface Chunk {
+  readonly slots: (Delivery | undefined)[];
+  next: Chunk | undefined;
+}
+
+/** Counts the messages dropped just before message number `before`. There are never more gaps than queued messages. */
+interface Gap {
+  readonly before: number;
+  missed: number;
+}
+
+/** The message queue of one process. It also accounts for the memory of queued messages and of those being handled. */
+export class Mailbox {
+  readonly #capacity: number;
+  length = 0;
+  /** A message that found the mailbox empty, so that a process that keeps up needs no chunks. */
+  #front: Delivery | undefined;
+  /** The others are in a list of chunks. Message number `n` has slot `n % CHUNK_SLOTS`. */
+  #head: Chunk | undefined;
+  #tail: Chunk | undefined;
+  readonly #inbound: ByteBudget;
+  #gaps: Gap[] | undefined;
+  /** How many messages have left the queue. */
+  dequeuedCount = 0;
+  /** How many of the queued messages are calls. */
+  calls = 0;
+  queuedBytes = 0;
+  #heldBytes = 0;
+
+  constructor(capacity: number, inbound: ByteBudget) {
+    this.#capacity = capacity;
+    this.#inbound = inbound;
+  }
+
+  get first(): Delivery | undefined {
+    return this.#front ?? this.#head?.slots[this.dequeuedCount % CHUNK_SLOTS];
+  }
+
+  /** True if, with `count` such messages, the mailbox uses less than a sixteenth of each limit, and the node less than half. */
+  hasAmpleRoom({ bytes }: Delivery, mailboxBytes: MemoryLimit, count: number): boolean {
+    return (
+      (this.length + count - 1) * 16 < this.#capacity &&
+      (this.queuedBytes + count * bytes) * 16 < mailboxBytes.bytes &&
+      this.#inbound.isAmple(count * bytes)
+    );
+  }
+
+  /** Returns the limit that this message would exceed, if any. */
+  limitReached(
+    { bytes }: Delivery,
+    mailboxBytes: MemoryLimit,
+  ): "mailbox" | "mailboxBytes" | "inboundBytes" | undefined {
+    if (this.length === this.#capacity) return "mailbox";
+    if (!mailboxBytes.allows(this.queuedBytes + bytes) && this.queuedBytes > 0) return "mailboxBytes";
+    // A process may hold at most twice the free memory. So any number of slow processes still leave room for those that keep up.
+    const { used } = this.#inbound;
+    const freeBytes = this.#inbound.allowedAt(used + bytes) - used;
+    const fits = this.#heldBytes === 0 ? freeBytes > 0 : this.#heldBytes + bytes <= 2 * freeBytes;
+    return fits ? undefined : "inboundBytes";
+  }
+
+  /** Queues a message. The caller must have checked `limitReached`. */
+  push(delivery: Delivery): void {
+    const { bytes } = delivery;
+    if (this.length === 0) this.#front = delivery;
+    else {
+      const slot = (this.dequeuedCount + this.length) % CHUNK_SLOTS;
+      const tail = slot === 0 || this.#tail === undefined ? this.#addChunk() : this.#tail;
+      tail.slots[slot] = delivery;
+    }
+    this.length += 1;
+    if (delivery.reply !== undefined) this.calls += 1;
+    this.queuedBytes += bytes;
+    this.#heldBytes += bytes;
+    this.#inbound.take(SLOT_BYTES + (delivery.holders === 0 ? bytes : 0));
+    delivery.holders += 1;
+  }
+
+  /** The memory of the message stays counted until `release`. */
+  shift(): Delivery | undefined {
+    const delivery = this.first;
+    if (delivery === undefined) return undefined;
+    if (this.#front === undefined) this.#clearSlot(this.#head as Chunk);
+    else this.#front = undefined;
+    this.length -= 1;
+    this.dequeuedCount += 1;
+    if (delivery !== EXPIRED) this.#dequeued(delivery);
+    return delivery;
+  }
+
+  release(delivery: Delivery): void {
+    const { bytes } = delivery;
+    this.#heldBytes -= bytes;
+    delivery.holders -= 1;
+    this.#inbound.release(SLOT_BYTES + (delivery.holders === 0 ? bytes : 0));
+  }
+
+  /** Releases the message of a call whose handler is still running, but no longer needs it. */
+  discard(call: Delivery): void {
+    this.#heldBytes -= call.bytes;
+    this.#inbound.release(call.bytes);
+    call.discard();
+  }
+
+  /** Removes and releases the calls for which `isExpired` is true. */
+  removeCalls(isExpired: (delivery: Delivery) => boolean): void {
+    const replace = (delivery: Delivery): Delivery => {
+      if (delivery.reply === undefined || !isExpired(delivery)) return delivery;
+      this.#dequeued(delivery);
+      this.release(delivery);
+      return EXPIRED;
+    };
+    this.#front &&= replace(this.#front);
+    for (let chunk = this.#head; chunk !== undefined; chunk = chunk.next)
+      for (const [slot, delivery] of chunk.slots.entries()) chunk.slots[slot] = delivery && replace(delivery);
+    while (this.first === EXPIRED) this.shift();
+  }
+
+  noteDropped(): void {
+    this.#gaps ??= [];
+    const last = this.#gaps.at(-1);
+    const before = this.dequeuedCount + this.length;
+    if (last?.before === before) last.missed += 1;
+    else this.#gaps.push({ before, missed: 1 });
+  }
+
+  /** Returns and resets the number of messages that were dropped before the most recently dequeued message. */
+  takeMissed(): number {
+    return this.#gaps === undefined ? 0 : this.#takeGaps(this.#gaps);
+  }
+
+  readGauges(gauges: Gauges, running: readonly (Delivery | undefined)[]): void {
+    const queued = [...this].filter((delivery) => delivery !== EXPIRED);
+    const queuedBytes = sumOf(queued, ({ bytes }) => bytes);
+    gauges.counts({ mailboxCalls: this.calls, mailboxBytes: this.queuedBytes, heldBytes: this.#heldBytes });
+    gauges.holds({
+      mailboxCalls: queued.filter(({ reply }) => reply !== undefined).length,
+      mailboxBytes: queuedBytes,
+      heldBytes: queuedBytes + sumOf(running, (delivery) => delivery?.bytes ?? 0),
+    });
+  }
+
+  #takeGaps(gaps: Gap[]): number {
+    let missed = 0;
+    while ((gaps[0]?.before ?? this.dequeuedCount) < this.dequeuedCount) missed += gaps.shift()?.missed ?? 0;
+    return missed;
+  }
+
+  *[Symbol.iterator](): IterableIterator<Delivery> {
+    if (this.#front !== undefined) yield this.#front;
+    for (let chunk = this.#head; chunk !== undefined; chunk = chunk.next)
+      for (const delivery of chunk.slots) if (delivery !== undefined) yield delivery;
+  }
+
+  #addChunk(): Chunk {
+    const chunk: Chunk = { slots: new Array(CHUNK_SLOTS), next: undefined };
+    if (this.#tail === undefined) this.#head = chunk;
+    else this.#tail.next = chunk;
+    this.#tail = chunk;
+    return chunk;
+  }
+
+  #clearSlot(head: Chunk): void {
+    const slot = this.dequeuedCount % CHUNK_SLOTS;
+    head.slots[slot] = undefined;
+    if (this.length > 1 && slot < CHUNK_SLOTS - 1) return;
+    this.#head = head.next;
+    this.#tail = this.#head && this.#tail;
+  }
+
+  #dequeued(delivery: Delivery): void {
+    if (delivery.reply !== undefined) this.calls -= 1;
+    this.queuedBytes -= delivery.bytes;
+  }
+}

@@ -1,0 +1,119 @@
+import { HashTable } from "../../kernel/collections/hash-table.ts";
+import { LimitExceededError, NoSuchProcessError, NotLocalError } from "../../kernel/errors/errors.ts";
+import {
+  isPidOnNode,
+  makePid,
+  type NodeId,
+  type Pid,
+  PRIVATE_SERIALS,
+  serialOfPid,
+} from "../../kernel/ids.ts";
+import { sumOf } from "../../kernel/telemetry/gauges.ts";
+import { NO_SUCH_PROCESS, undelivered } from "../calls/reply.ts";
+import type { Counts } from "../telemetry/counts.ts";
+import type { Delivery } from "./delivery.ts";
+import { LocalProcess } from "./process.ts";
+import type { ProcessHost, ProcessSettings } from "./process-types.ts";
+
+/** The processes of one node. */
+export class ProcessTable {
+  readonly #self: NodeId;
+  readonly #host: ProcessHost<LocalProcess>;
+  readonly #counts: Counts;
+  readonly #allowed: number;
+  readonly #bySerial = new HashTable<number, LocalProcess>();
+  #serial = 0;
+  #privateSerial = PRIVATE_SERIALS;
+
+  constructor(self: NodeId, host: ProcessHost<LocalProcess>, counts: Counts, allowed: number) {
+    this.#self = self;
+    this.#host = host;
+    this.#counts = counts;
+    this.#allowed = allowed;
+  }
+
+  get size(): number {
+    return this.#bySerial.size;
+  }
+
+  /** The total number of messages queued in all mailboxes. */
+  get queuedMessages(): number {
+    return sumOf(this.#bySerial.values(), (process) => process.queuedMessages);
+  }
+
+  get idle(): boolean {
+    for (const process of this.#bySerial.values()) {
+      if (!process.idle) return false;
+    }
+    return true;
+  }
+
+  /** True if a user's process still has messages or a notice to handle. */
+  get hasUserWork(): boolean {
+    for (const process of this.#bySerial.values())
+      if (!process.isInternal && (!process.idle || process.isHandlingNotice)) return true;
+    return false;
+  }
+
+  /** @throws LimitExceededError */
+  create(settings: ProcessSettings): LocalProcess {
+    if (this.#bySerial.size >= this.#allowed) {
+      throw new LimitExceededError("processes", this.#allowed, "This node has too many processes");
+    }
+    const serial = settings.isPrivate === true ? ++this.#privateSerial : ++this.#serial;
+    const process = new LocalProcess(this.#host, makePid(this.#self, serial), serial, settings);
+    this.#bySerial.set(serial, process);
+    return process;
+  }
+
+  remove(process: LocalProcess): void {
+    this.#bySerial.delete(process.serial);
+  }
+
+  get(serial: number): LocalProcess | undefined {
+    return this.#bySerial.get(serial);
+  }
+
+  /** Delivers to a process by its serial. Returns false if there is no such process. */
+  deliver(serial: number, delivery: Delivery): boolean {
+    const process = this.#bySerial.get(serial);
+    if (process === undefined) {
+      delivery.reply?.fail(undelivered(delivery));
+      return false;
+    }
+    this.deliverTo(process, delivery);
+    return true;
+  }
+
+  /**
+   * Puts a message into a process's mailbox. If that is full or its filter objects, the message is dropped and counted, or the call
+   * is refused.
+   */
+  deliverTo(process: LocalProcess, delivery: Delivery, scope?: string, group?: string): void {
+    const { filter } = process.settings;
+    if (filter !== undefined && !filter(delivery, scope, group)) {
+      this.#counts.messages.undelivered += 1;
+      delivery.reply?.fail(NO_SUCH_PROCESS);
+    } else if (process.deliver(delivery)) this.#counts.messages.delivered += 1;
+    else filter?.onDropped?.();
+  }
+
+  /** Returns the local process. Undefined if the pid belongs to another node or the process has exited. */
+  find(pid: Pid): LocalProcess | undefined {
+    return isPidOnNode(pid, this.#self) ? this.#bySerial.get(serialOfPid(pid)) : undefined;
+  }
+
+  /**
+   * @throws NotLocalError, NoSuchProcessError
+   */
+  checkLocal(pid: Pid, operation: string): LocalProcess {
+    if (!isPidOnNode(pid, this.#self)) throw new NotLocalError(pid, `${operation}()`);
+    const process = this.#bySerial.get(serialOfPid(pid));
+    if (process === undefined) throw new NoSuchProcessError(pid);
+    return process;
+  }
+
+  all(): LocalProcess[] {
+    return this.#bySerial.values();
+  }
+}

@@ -1,0 +1,85 @@
+import { type Cancel, type Clock, type IdleUntil, monotonicNow } from "../../kernel/time/clock.ts";
+
+/** A timer this late means that the event loop stalled. */
+const STALL_MS = 500;
+
+/**
+ * A single timer for the earliest deadline. After an event-loop stall, it fires only once the sockets have been read. Timers run
+ * before I/O, so a reply that arrived during the stall would otherwise count as timed out.
+ */
+export class Alarm {
+  readonly #clock: Clock;
+  readonly #onDue: () => void;
+  readonly #idleUntil: IdleUntil | undefined;
+  #dueAtMs: number | undefined;
+  #armedForMs: number | undefined;
+  #cancel: Cancel | undefined;
+  #isDeferring = false;
+  #closed = false;
+  #worstLatenessMs = 0;
+
+  /** @param onDue called when the deadline is reached. It must set the next deadline */
+  constructor(clock: Clock, onDue: () => void, idleUntil?: IdleUntil) {
+    this.#clock = clock;
+    this.#onDue = onDue;
+    this.#idleUntil = idleUntil;
+  }
+
+  /** The maximum lateness of the timer so far, which measures the longest event-loop stall. */
+  get worstLatenessMs(): number {
+    return this.#worstLatenessMs;
+  }
+
+  /** @param dueAtMs the deadline on the monotonic clock, or undefined for none */
+  set(dueAtMs: number | undefined): void {
+    this.#dueAtMs = dueAtMs;
+    if (dueAtMs === undefined || this.#isDeferring || this.#closed) return;
+    // Keep an earlier timer: firing too early is cheaper than resetting the timer on each change.
+    if (this.#armedForMs !== undefined && this.#armedForMs <= dueAtMs) return;
+    this.#arm(dueAtMs);
+  }
+
+  close(): void {
+    this.#closed = true;
+    this.#dueAtMs = undefined;
+    this.#disarm();
+  }
+
+  #arm(dueAtMs: number): void {
+    this.#disarm();
+    this.#armedForMs = dueAtMs;
+    const delayMs = Math.max(0, dueAtMs - monotonicNow(this.#clock));
+    this.#cancel = this.#clock.after(delayMs, this.#fire, this.#idleUntil);
+  }
+
+  #disarm(): void {
+    this.#cancel?.();
+    this.#cancel = undefined;
+    this.#armedForMs = undefined;
+  }
+
+  readonly #fire = (): void => {
+    const armedForMs = this.#armedForMs ?? 0;
+    this.#cancel = undefined;
+    this.#armedForMs = undefined;
+    const latenessMs = monotonicNow(this.#clock) - armedForMs;
+    this.#worstLatenessMs = Math.max(this.#worstLatenessMs, latenessMs);
+    if (latenessMs <= STALL_MS) this.#fireIfDue();
+    else {
+      // Skip two turns: the sockets are read once before the first, and the code that this wakes may need a second read.
+      this.#isDeferring = true;
+      this.#clock.endOfTurn(() =>
+        this.#clock.endOfTurn(() => {
+          this.#isDeferring = false;
+          this.#fireIfDue();
+        }),
+      );
+    }
+  };
+
+  #fireIfDue(): void {
+    if (this.#dueAtMs === undefined) return;
+    if (monotonicNow(this.#clock) < this.#dueAtMs) this.#arm(this.#dueAtMs);
+    else this.#onDue();
+  }
+}

@@ -1,0 +1,66 @@
+import { type Clock, nextMicrotask } from "../../kernel/time/clock.ts";
+
+/**
+ * Runs a node's end-of-turn work once per event-loop turn, in stages: first processes handle their messages, then the outbox is
+ * flushed. Microtasks run between the stages, so that replies of async handlers are sent in the same turn.
+ */
+export class TurnScheduler {
+  readonly #clock: Clock;
+  readonly #stages: readonly (() => void)[];
+  readonly #flush: () => void;
+  /** The index of the next stage. Equals the number of stages if no turn is in progress. */
+  #position: number;
+  #needsAnotherTurn = false;
+  #hasFlushedEarly = false;
+  #closed = false;
+
+  /** @param flush sends what the outbox has collected so far */
+  constructor(clock: Clock, stages: readonly (() => void)[], flush: () => void) {
+    this.#clock = clock;
+    this.#flush = () => this.#closed || flush();
+    this.#stages = stages;
+    this.#position = stages.length;
+  }
+
+  /** Ensures that a stage runs: in the current turn if it has not run yet, otherwise in the next turn. */
+  schedule(stage: number): void {
+    if (this.#closed) return;
+    if (this.#position === this.#stages.length) this.#start();
+    else if (stage < this.#position) this.#needsAnotherTurn = true;
+  }
+
+  /** Like `schedule`, for the last stage. */
+  scheduleLast(): void {
+    this.schedule(this.#stages.length - 1);
+  }
+
+  /**
+   * Flushes in a microtask, at most once per turn. For a call or reply that is alone, waiting for the end of the turn would only add
+   * latency. Call it after the message has been added to the outbox, which has scheduled a turn.
+   */
+  flushEarly(): void {
+    if (this.#hasFlushedEarly) return;
+    this.#hasFlushedEarly = true;
+    nextMicrotask(this.#flush);
+  }
+
+  close(): void {
+    this.#closed = true;
+  }
+
+  #start(): void {
+    this.#needsAnotherTurn = false;
+    this.#hasFlushedEarly = false;
+    this.#position = 0;
+    for (let stage = 0; stage < this.#stages.length; stage += 1) this.#clock.endOfTurn(this.#runNext);
+  }
+
+  readonly #runNext = (): void => {
+    if (this.#closed) return;
+    const stage = this.#stages[this.#position];
+    this.#position += 1;
+    stage?.();
+    if (!this.#needsAnotherTurn || this.#position < this.#stages.length) return;
+    this.#start();
+  };
+}

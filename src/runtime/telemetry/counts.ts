@@ -1,0 +1,70 @@
+import { DROP_CAUSES, type DropCause } from "../../wire/frame-gate.ts";
+
+/** Counters of message outcomes since the node started. */
+export interface MessageCounts {
+  /** Messages put into a mailbox of this node. */
+  delivered: number;
+  /** Messages for a dead or unknown process or node, a slow node, a name without a holder, or a process without a handler. */
+  undelivered: number;
+  /** Messages reported to `onRefused` instead of sent: too large, the outbound queue was full, or the node had stopped. */
+  refused: number;
+  /** Messages dropped, and calls refused, because of `limits.mailbox`, `mailboxBytes` or `inboundBytes`. */
+  mailboxFull: number;
+  /** Calls to processes and objects that were refused because they would not have been answered in time. */
+  shedCalls: number;
+  /** Errors thrown by `onNotice`, and by handlers of messages that were not calls. */
+  handlerErrors: number;
+  /** Calls that were not started because their caller had timed out or aborted. */
+  expiredCalls: number;
+  /** Replies that arrived after the caller had stopped waiting. */
+  lateReplies: number;
+  /** Calls for which neither a reply nor an error could be sent, because the outbound queue was full. */
+  repliesDropped: number;
+  /** Messages that arrived before this node considered their sender up, and could not be buffered until then. */
+  tooEarly: number;
+  /** Messages in accepted frames that could not be decoded or had a false sender. */
+  malformed: number;
+  /** Incoming topic messages that did not match their schema. */
+  misfits: number;
+  /** Messages of kinds that only newer versions know. */
+  unknown: number;
+  /** Unsolicited answers about leases, and questions about leases to a node without `leases`. */
+  unasked: number;
+  /** Internal state messages that were not sent while the bus was disconnected. Log replication repairs the loss. */
+  stateDropped: number;
+}
+
+/** The mutable counters behind `node.stats()`. */
+export class Counts {
+  readonly dropped = Object.fromEntries(DROP_CAUSES.map((cause) => [cause, 0])) as Record<DropCause, number>;
+  readonly messages: MessageCounts = {
+    delivered: 0,
+    undelivered: 0,
+    refused: 0,
+    mailboxFull: 0,
+    shedCalls: 0,
+    handlerErrors: 0,
+    expiredCalls: 0,
+    lateReplies: 0,
+    repliesDropped: 0,
+    tooEarly: 0,
+    malformed: 0,
+    misfits: 0,
+    unknown: 0,
+    unasked: 0,
+    stateDropped: 0,
+  };
+  /** The program's own messages to processes and groups. A broadcast counts once. */
+  messagesSent = 0;
+  framesReceived = 0;
+  bytesReceived = 0;
+  reconnects = 0;
+  topicGaps = 0;
+  resolverErrors = 0;
+  /** The number of open topic subscriptions. */
+  subscriptions = 0;
+  /** How many singletons this node is a candidate for. `singletonsRunning` counts those that run here. */
+  singletons = 0;
+  singletonsRunning = 0;
+  bugs = 0;
+}

@@ -1,0 +1,63 @@
+import { InvalidArgumentError } from "../../kernel/errors/errors.ts";
+import { MAX_TIMER_MS } from "../../kernel/time/clock.ts";
+import { checkKeys } from "../../kernel/validation/options.ts";
+import type { WaitingOptions } from "../types.ts";
+import type { WaitOptions } from "./waits.ts";
+
+/** Validates `timeoutMs` and `signal`, and returns them as the options of a `Wait`. */
+export function toWaitOptions(
+  operation: string,
+  options: WaitingOptions | undefined,
+  defaultMs: number,
+  subject?: string,
+): WaitOptions {
+  const given = options?.timeoutMs ?? defaultMs;
+  // `Infinity` becomes the longest timer delay, about 24 days.
+  const timeoutMs = given === Number.POSITIVE_INFINITY ? MAX_TIMER_MS : given;
+  if (typeof timeoutMs !== "number" || !(timeoutMs > 0 && timeoutMs <= MAX_TIMER_MS)) {
+    throw new InvalidArgumentError(
+      "timeoutMs",
+      timeoutMs,
+      `a number of milliseconds above 0 and up to ${MAX_TIMER_MS}, or Infinity`,
+    );
+  }
+  return { operation, subject, timeoutMs, signal: checkSignal(options?.signal) };
+}
+
+export function checkSignal(signal: unknown): AbortSignal | undefined {
+  if (signal === undefined || isAbortSignal(signal)) return signal;
+  throw new InvalidArgumentError("signal", signal, "an AbortSignal");
+}
+
+/** Checks by shape instead of `instanceof`, because test environments such as jsdom, and `vm` contexts, have their own class. */
+export function isAbortSignal(value: unknown): value is AbortSignal {
+  if (typeof value !== "object" || value === null) return false;
+  const { aborted, addEventListener, throwIfAborted } = value as Partial<AbortSignal>;
+  return (
+    typeof aborted === "boolean" &&
+    typeof addEventListener === "function" &&
+    typeof throwIfAborted === "function"
+  );
+}
+
+export function checkFunction<F>(value: F, path: string, expected: string): F {
+  if (typeof value === "function") return value;
+  throw new InvalidArgumentError(path, value, expected);
+}
+
+/** Returns the option keys of a method as a set. It does not compile unless all keys are listed. */
+export function keysOf<O extends object>(
+  keys: Readonly<Record<keyof O & string, true>>,
+): ReadonlySet<string> {
+  return new Set(Object.keys(keys));
+}
+
+/** Checks the optional last argument of a method. @throws InvalidArgumentError for an unknown key */
+export function checkMethodOptions<O extends object>(
+  options: O | undefined,
+  method: string,
+  known: ReadonlySet<string>,
+): O | undefined {
+  if (options !== undefined) checkKeys(options, known, `${method}()`, "options.");
+  return options;
+}

@@ -1,0 +1,179 @@
+import type { AbortListeners } from "../../kernel/abort-listeners.ts";
+import { BoundedQueue } from "../../kernel/collections/bounded-queue.ts";
+import type { RollcallError } from "../../kernel/errors/errors.ts";
+import type { Evictable } from "../../kernel/memory/evicting-budget.ts";
+import type { WatchIterator } from "../types.ts";
+import type { QueuedEvent, WatchBudget } from "./watch-budget.ts";
+
+/** The table that a watch observes. */
+interface StreamSource<T> {
+  /** Returns the current state as one event. */
+  snapshot(kind: "state" | "resync"): T;
+  /** Called once, when the watch ends. */
+  onEnd(watch: EventStream<T>): void;
+}
+
+interface Reader<T> {
+  resolve(result: IteratorResult<T, undefined>): void;
+  reject(error: unknown): void;
+}
+
+/**
+ * The async iterator of one watch: it yields the state at the start of the watch, then every change in order. Each event goes to
+ * one call of `next`.
+ *
+ * If more than `limits.watchQueue` events are queued, or the reader is among the slowest when `limits.watchBytes` is reached, its
+ * queue is dropped. It then gets one `resync` event with the state at the time of reading, followed by every later change.
+ *
+ * The iteration ends when the node stops or the signal aborts. It throws only if the node was stopped by an error.
+ */
+export class EventStream<T> implements WatchIterator<T>, Evictable {
+  /** The memory of its queued events. */
+  bytes = 0;
+  readonly #budget: WatchBudget;
+  readonly #source: StreamSource<T>;
+  readonly #queue: BoundedQueue<QueuedEvent<T>>;
+  readonly #aborts: AbortListeners;
+  readonly #signal: AbortSignal | undefined;
+  /** Pending `next` calls that wait for an event. */
+  #readers: Reader<T>[] = [];
+  #needsResync = false;
+  #isLoading = false;
+  #ended = false;
+  #error: RollcallError | undefined;
+
+  constructor(
+    source: StreamSource<T>,
+    watchQueue: number,
+    aborts: AbortListeners,
+    signal: AbortSignal | undefined,
+    budget: WatchBudget,
+  ) {
+    this.#budget = budget;
+    this.#source = source;
+    // One extra slot, so that the initial state event does not count against the limit.
+    this.#queue = new BoundedQueue({ name: "watchQueue", items: watchQueue + 1 });
+    this.#aborts = aborts;
+    this.#signal = signal;
+    this.#queue.push({ event: source.snapshot("state"), bytes: 0, readers: 1 });
+    budget.users.add(this);
+    if (signal?.aborted === true) this.#stop();
+    else if (signal !== undefined) aborts.add(signal, this.#stop);
+  }
+
+  get ended(): boolean {
+    return this.#ended;
+  }
+
+  get isBehind(): boolean {
+    return this.#needsResync;
+  }
+
+  get queued(): Iterable<QueuedEvent<T>> {
+    return this.#queue;
+  }
+
+  /** Queues a change, or passes it to a pending `next` call. */
+  push(event: T): void {
+    // A reader that is behind will see this change in its `resync` snapshot.
+    if (this.#ended || this.#needsResync || this.#isLoading) return;
+    const reader = this.#readers.shift();
+    if (reader !== undefined) reader.resolve({ value: event, done: false });
+    else if (this.#queue.length === this.#queue.capacity) this.evict();
+    else {
+      const queued = this.#budget.hold(event);
+      this.#queue.push(queued);
+      this.bytes += queued.bytes;
+      this.#budget.makeRoom();
+    }
+  }
+
+  /** Takes back the first event, because the table is still loading. Returns a function that starts the stream anew. */
+  postpone(): () => void {
+    this.#clear();
+    this.#isLoading = true;
+    return () => {
+      this.#isLoading = false;
+      if (!this.#ended) this.push(this.#source.snapshot("state"));
+    };
+  }
+
+  /** Drops the queued events. The reader gets a `resync` in their place. */
+  evict(): void {
+    this.#clear();
+    this.#needsResync = !this.#isLoading;
+  }
+
+  /** Ends the stream. @param error set for an abnormal end. The reader gets it after the queued events */
+  end(error?: RollcallError): void {
+    if (this.#ended) return;
+    this.#ended = true;
+    this.#error = error;
+    this.#budget.users.delete(this);
+    if (this.#signal !== undefined) this.#aborts.remove(this.#signal, this.#stop);
+    this.#source.onEnd(this);
+    const readers = this.#readers;
+    this.#readers = [];
+    for (const reader of readers) {
+      const failure = this.#takeError();
+      if (failure === undefined) reader.resolve({ value: undefined, done: true });
+      else reader.reject(failure);
+    }
+  }
+
+  async next(): Promise<IteratorResult<T, undefined>> {
+    while (this.#queue.length > 1) {
+      const pause = this.#budget.pause();
+      if (pause === undefined) break;
+      await pause;
+    }
+    const queued = this.#queue.shift();
+    if (queued !== undefined) {
+      this.bytes -= queued.bytes;
+      this.#budget.drop(queued);
+      return { value: queued.event, done: false };
+    }
+    if (this.#ended) {
+      const failure = this.#takeError();
+      if (failure !== undefined) throw failure;
+      return { value: undefined, done: true };
+    }
+    if (this.#needsResync) {
+      this.#needsResync = false;
+      return { value: this.#source.snapshot("resync"), done: false };
+    }
+    return new Promise((resolve, reject) => this.#readers.push({ resolve, reject }));
+  }
+
+  async return(): Promise<IteratorResult<T, undefined>> {
+    this.#clear();
+    this.end();
+    return { value: undefined, done: true };
+  }
+
+  [Symbol.asyncIterator](): WatchIterator<T> {
+    return this;
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    await this.return();
+  }
+
+  #clear(): void {
+    for (const queued of this.#queue) this.#budget.drop(queued);
+    this.#queue.clear();
+    this.bytes = 0;
+  }
+
+  /** As with any iterator, only one `next` call gets the error. Later calls get `done`. */
+  #takeError(): RollcallError | undefined {
+    const error = this.#error;
+    this.#error = undefined;
+    return error;
+  }
+
+  readonly #stop = (): void => {
+    this.#clear();
+    this.end();
+  };
+}

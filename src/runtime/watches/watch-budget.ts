@@ -1,0 +1,60 @@
+import { EvictingBudget } from "../../kernel/memory/evicting-budget.ts";
+import { memoryOfEvent } from "../../kernel/memory/memory-estimate.ts";
+import type { MemoryGauge } from "../../kernel/memory/memory-gauge.ts";
+import { type Clock, monotonicNow } from "../../kernel/time/clock.ts";
+import { TimeBudget } from "../scheduling/run-queue.ts";
+import { deferred } from "../waiting/waits.ts";
+
+export interface QueuedEvent<T> {
+  readonly event: T;
+  readonly bytes: number;
+  /** The number of reader queues that hold this event. */
+  readers: number;
+}
+
+/** Accounts for the memory of the events queued for watch readers. Readers share an event, so it counts once. */
+export class WatchBudget extends EvictingBudget {
+  /** The last queued event. One cache entry is enough, because an event is pushed to all its readers in a row. */
+  #latest: QueuedEvent<unknown> | undefined;
+
+  /** Separate from the time budget of callbacks, because a CPU-bound node would otherwise read only one event per turn. */
+  readonly #time: TimeBudget;
+  #nextTurn: Promise<void> | undefined;
+
+  constructor(watchBytes: number, clock: Clock, gauge?: MemoryGauge) {
+    super("watchBytes", watchBytes, gauge);
+    this.#time = new TimeBudget(
+      () => monotonicNow(clock),
+      () => {
+        const { promise, resolve } = deferred<void>();
+        this.#nextTurn = promise;
+        clock.endOfTurn(() => {
+          this.#time.renew();
+          resolve();
+        });
+      },
+    );
+  }
+
+  /**
+   * Returns a promise that a reader must await before its next event, to yield to the event loop. Undefined while there is
+   * budget.
+   */
+  pause(): Promise<void> | undefined {
+    return this.#time.take() ? undefined : this.#nextTurn;
+  }
+
+  hold<T>(event: T): QueuedEvent<T> {
+    if (this.#latest === undefined || this.#latest.event !== event)
+      this.#latest = { event, bytes: memoryOfEvent(event), readers: 0 };
+    const queued = this.#latest as QueuedEvent<T>;
+    if (queued.readers === 0) this.take(queued.bytes);
+    queued.readers += 1;
+    return queued;
+  }
+
+  drop(queued: QueuedEvent<unknown>): void {
+    queued.readers -= 1;
+    if (queued.readers === 0) this.release(queued.bytes);
+  }
+}

@@ -1,0 +1,488 @@
+// Needs: curl, jq, python3
+
+import { readdirSync, readFileSync } from "node:fs";
+import { cp, readFile, rename, symlink, writeFile } from "node:fs/promises";
+import { join, resolve } from "node:path";
+import type { Page } from "playwright-core";
+import { beforeAll, expect, test } from "vitest";
+import manifest from "../../../package.json" with { type: "json" };
+import { openBrowser } from "../../support/browser/chromium.ts";
+import { says, textOf, visit } from "../../support/browser/page-visit.ts";
+import { codeOf, DocReader } from "../../support/docs/doc-reader.ts";
+import { eventually } from "../../support/eventually.ts";
+import { HttpClient } from "../../support/http/http-client.ts";
+import { freePort } from "../../support/network/free-port.ts";
+import { PackedArchive } from "../../support/package/packed-archive.ts";
+import type { OsProcess } from "../../support/processes/os-process.ts";
+import { NatsServer } from "../../support/servers/nats-server.ts";
+import { PostgresServer } from "../../support/servers/postgres-server.ts";
+
+let archive: PackedArchive;
+const followed = new Set<string>();
+
+beforeAll(async () => {
+  archive = await PackedArchive.create();
+  return () => archive.remove();
+});
+
+/** Defines the test of a page. It fails unless the steps use all code that the page prints. */
+function follow(page: string, claim: string, steps: (reader: DocReader) => Promise<void>): void {
+  followed.add(page);
+  test(`${page}: ${claim}`, async () => {
+    await using reader = await DocReader.open(archive, page);
+    await steps(reader);
+    expect(reader.unused).toEqual([]);
+  });
+}
+
+async function ready(program: OsProcess, words: string): Promise<OsProcess> {
+  await program.says(words);
+  return program;
+}
+
+async function interrupt(program: OsProcess): Promise<void> {
+  program.signal("SIGINT");
+  expect(await program.ended(), program.output).toBe(0);
+}
+
+test("every introductory page with code has a test that runs it", () => {
+  const guides = readdirSync("docs/guides").map((name) => `docs/guides/${name}`);
+  const withCode = ["README.md", "docs/tutorial.md", ...guides].filter((page) =>
+    Object.values(codeOf(readFileSync(page, "utf8"))).some((code) => code.length > 0),
+  );
+  expect([...followed].sort()).toEqual(withCode.sort());
+});
+
+follow("README.md", "another copy takes the name when the leader is killed", async (reader) => {
+  await reader.save("app.mjs");
+  const leader = await ready(reader.start("node app.mjs"), "leads");
+  const others = await Promise.all([1, 2].map(() => ready(reader.start("node app.mjs"), "joined")));
+  for (const { pid } of others) await leader.says(`PID ${pid} joined`);
+  for (const { output } of others) expect(output).not.toContain("leads");
+  await reader.run("kill -9", { PID: `${leader.pid}` });
+  for (const copy of others) await copy.says("leads");
+  const announced = others.flatMap(({ lines }) => lines.filter((line) => line.endsWith("leads")));
+  expect(new Set(announced).size).toBe(1);
+});
+
+const GATEWAY_GUIDE = "docs/guides/name-per-connection.md";
+
+follow(GATEWAY_GUIDE, "the gateway compiles, passes its test, and follows a device", async (reader) => {
+  // The reader's project already has these packages.
+  for (const start of ["npm init", "npm install git+", "npm install -D"]) reader.command(start);
+  await reader.run("npm pkg set");
+  for (const file of ["tsconfig.json", "gateway.ts", "main.ts", "gateway.test.ts"]) await reader.save(file);
+  const [firstPort, secondPort] = [await reader.port(3001), await reader.port(3002)];
+  const gateways = await Promise.all(
+    [3001, 3002].map((port) => ready(reader.start(`npx tsx main.ts ${port}`), "ready")),
+  );
+  const device = reader.start("curl -N http://127.0.0.1:3001");
+
+  await saveFrom("README.md", "app.mjs", reader);
+  await rename(join(reader.folder, "app.mjs"), join(reader.folder, "readme.ts"));
+  await reader.run("npx tsc");
+  expect(await reader.run("npx tsx --test")).toMatch(/\bpass 1\b/);
+  const source = join(reader.folder, "gateway.ts");
+  await writeFile(source, (await readFile(source, "utf8")).replace("resolve: keepNewest,", ""));
+  await expect(reader.run("npx tsx --test")).rejects.toThrow("the wrong connection survived");
+
+  await device.says('"time"');
+  expect(await reader.run("curl -X POST")).toContain(`connected to gateway-${firstPort}`);
+  await device.says('"ping"');
+  reader.start("curl -N http://127.0.0.1:3002");
+  expect(await device.ended()).toBe(0);
+  expect(await reader.run("curl -X POST")).toContain(`connected to gateway-${secondPort}`);
+  for (const gateway of gateways) await interrupt(gateway);
+});
+
+const SERVICE_GUIDE = "docs/guides/call-a-service.md";
+
+follow(SERVICE_GUIDE, "two copies of the service answer a call, and both get a broadcast", async (reader) => {
+  await reader.save("service.mjs");
+  await reader.save("client.mjs");
+  const port = await freePort();
+  // This is what `npm start` runs.
+  await ready(reader.shell(`npx rollcall serve --port ${port}`), `:${port}`);
+  const page = new HttpClient(`http://127.0.0.1:${port}`);
+  const copies = await Promise.all([1, 2].map(() => ready(reader.start("node service.mjs"), "ready")));
+  const isListed = async () => JSON.stringify((await page.get("/v1/groups")).body).includes("caches");
+  await eventually(isListed);
+  expect(await reader.run("node client.mjs")).toContain("an apple costs 12");
+  for (const copy of copies) await copy.says("clearing apple");
+  for (const copy of copies) expect(copy.output).not.toContain('"warn"');
+  expect(JSON.stringify((await page.get("/v1/nodes")).body)).toMatch(/"name":"[^"]+-service-\w+"/);
+  await Promise.all(copies.map(interrupt));
+  await eventually(async () => !(await isListed()));
+});
+
+test("the Python example of the HTTP API calls the guide's service", async () => {
+  await using reader = await DocReader.open(archive, SERVICE_GUIDE);
+  await reader.save("service.mjs");
+  const port = await freePort();
+  await ready(reader.shell(`npx rollcall serve --port ${port}`), `:${port}`);
+  await ready(reader.start("node service.mjs"), "ready");
+  const [, code = ""] = /```python\n(.*?)```/s.exec(await readFile("docs/http.md", "utf8")) ?? [];
+  await writeFile(join(reader.folder, "quote.py"), code.replace("4780", `${port}`));
+  const python = reader.shell("python3 quote.py");
+  expect(await python.ended(), python.output).toBe(0);
+  expect(python.stdout).toBe("12\n");
+});
+
+/** Keeps 16 reads under way. It answers a line of input once each of them has ended 20 more times. */
+const LOAD = `const failures = [];
+const counts = Array(16).fill(0);
+counts.forEach(async (_, loop) => {
+  for (;; counts[loop] += 1)
+    await prices.quote("apple").then(
+      (price) => price === 12 || failures.push(price),
+      (error) => failures.push(error.message),
+    );
+});
+process.stdin.on("data", async (line) => {
+  const before = [...counts];
+  while (counts.some((count, loop) => count < before[loop] + 20)) await new Promise(setImmediate);
+  console.log(String(line).trim() + ":", JSON.stringify(failures));
+});`;
+
+/** Starts three copies of the guide's service, and its client with a load in place of the single read. */
+async function startUnderLoad(reader: DocReader) {
+  await reader.save("service.mjs");
+  await reader.save("client.mjs");
+  const [head] = (await readFile(join(reader.folder, "client.mjs"), "utf8")).split("console.log(");
+  await writeFile(join(reader.folder, "load.mjs"), head + LOAD);
+  const start = () => ready(reader.start("node service.mjs"), "ready");
+  const busHost = await start();
+  const load = reader.shell("node load.mjs");
+  const others = await Promise.all([start(), start()]);
+  const expectNoFailedRead = async (step: string): Promise<void> => {
+    load.type(step);
+    await load.says(new RegExp(`${step}: .*\n`));
+    expect(load.lines.at(-1)).toBe(`${step}: []`);
+  };
+  await expectNoFailedRead("started");
+  return { busHost, others, start, expectNoFailedRead };
+}
+
+test("the guide's service fails no read when instances are replaced or killed", async () => {
+  await using reader = await DocReader.open(archive, SERVICE_GUIDE);
+  const { busHost, others, start, expectNoFailedRead } = await startUnderLoad(reader);
+  const replacements: OsProcess[] = [];
+  for (const old of [busHost, ...others]) {
+    old.signal("SIGTERM");
+    expect(await old.ended(), old.output).toBe(0);
+    replacements.push(await start());
+    await expectNoFailedRead(`replaced ${old.pid}`);
+  }
+  await replacements[0]?.kill();
+  await expectNoFailedRead("killed");
+});
+
+test("the guide's service fails no read when the embedded bus host is killed", async () => {
+  await using reader = await DocReader.open(archive, SERVICE_GUIDE);
+  const { busHost, expectNoFailedRead } = await startUnderLoad(reader);
+  await busHost.kill();
+  await expectNoFailedRead("killed");
+});
+
+follow("docs/guides/worker-pool.md", "all jobs finish although a worker is stopped", async (reader) => {
+  await reader.save("worker.mjs");
+  await reader.save("submit.mjs");
+  const start = () => ready(reader.start("node worker.mjs"), "ready");
+  const workers = await Promise.all([start(), start()]);
+  const submitted = reader.run("node submit.mjs");
+  for (const worker of workers) await worker.says("resizing");
+  await interrupt(workers[0]);
+  expect((await submitted).match(/^small-\d+\.png$/gm)).toHaveLength(10);
+  const begun = workers.flatMap(({ lines }) => lines.filter((line) => line.startsWith("resizing")));
+  expect(begun.sort()).toEqual(Array.from({ length: 10 }, (_, index) => `resizing ${index}.png`));
+});
+
+async function say(tab: Page, text: string): Promise<void> {
+  await tab.fill("input", text);
+  await tab.press("input", "Enter");
+}
+
+async function allShow(tabs: readonly Page[], where: string, expected: string | RegExp): Promise<void> {
+  for (const tab of tabs) await says(tab, where, expected);
+}
+
+follow("docs/tutorial.md", "the chat example survives a killed node", async (reader) => {
+  // The test harness has already done both steps, without a registry.
+  reader.command("npm init -y");
+  reader.command(`npm install ./rollcall-${manifest.version}.tgz `);
+  for (const port of [3001, 3002, 3003, 4222, 4780]) await reader.port(port);
+  for (const file of ["server.mjs", "index.html", "page.js"]) await reader.save(file);
+  await reader.run("npx esbuild");
+  const serve = (port: number, variables = "") =>
+    ready(reader.start(`${variables}node server.mjs ${port}`), "PID");
+  await using browser = await openBrowser();
+  const open = async (port: number, name: string) =>
+    (await visit(browser, `http://127.0.0.1:${await reader.port(port)}/?name=${name}`)).page;
+
+  const first = await serve(3001);
+  const [ann, visitor] = await Promise.all([open(3001, "ann"), open(3001, "bob")]);
+  await allShow([ann, visitor], "#online", "Online: ann, bob");
+  await say(ann, "one");
+  await allShow([ann, visitor], "#lines", "ann: one");
+  await visitor.close();
+  await says(ann, "#online", /^Online: ann$/);
+
+  const others = await Promise.all([serve(3002), serve(3003)]);
+  const [bob, cy] = await Promise.all([open(3002, "bob"), open(3003, "cy")]);
+  await allShow([ann, bob, cy], "#online", "Online: ann, bob, cy");
+  await say(cy, "two");
+  await allShow([ann, bob, cy], "#lines", "cy: two");
+  expect((await reader.run("npx rollcall nodes")).match(/^chat-\d+/gm)).toHaveLength(3);
+
+  await reader.run("kill -9", { PID: /PID (\d+)/.exec(first.stdout)?.[1] ?? "" });
+  await says(ann, "#online", "Reconnecting…");
+  await allShow([bob, cy], "#online", "Online: bob, cy");
+  await say(bob, "three");
+  await says(cy, "#lines", "bob: three");
+  const restarted = await serve(3001);
+  await says(ann, "#lines", "bob: three");
+
+  await ready(reader.start("nats-server --"), "Server is ready");
+  for (const server of [restarted, ...others]) await interrupt(server);
+  await allShow([ann, bob, cy], "#online", "Reconnecting…");
+  const nats = "NATS_URL=nats://127.0.0.1:4222 ";
+  await Promise.all([3001, 3002, 3003].map((port) => serve(port, nats)));
+  await allShow([ann, bob, cy], "#online", "Online: ann, bob, cy");
+  await say(ann, "four");
+  await allShow([ann, bob, cy], "#lines", "ann: four");
+  expect(await textOf(ann, "#lines")).toBe("ann: one cy: two bob: three ann: four");
+  expect(await textOf(cy, "#lines")).toBe("cy: two bob: three ann: four");
+
+  const port = await reader.port(4780);
+  await ready(reader.start(`${nats}npx rollcall serve`), `:${port}`);
+  const { body } = await new HttpClient(`http://127.0.0.1:${port}`).get("/v1/nodes");
+  expect(new Set(JSON.stringify(body).match(/chat-\d+/g)).size).toBe(3);
+});
+
+test("the live page's first screen shows the tutorial's chat and the guide's service", async () => {
+  await using reader = await DocReader.open(archive, "docs/tutorial.md");
+  for (const file of ["server.mjs", "index.html", "page.js"]) await reader.save(file);
+  const [service = "", client = ""] = codeOf(await readFile(SERVICE_GUIDE, "utf8")).files;
+  await writeFile(join(reader.folder, "service.mjs"), service.replace(/^.*SIGINT.*$/m, ""));
+  await writeFile(join(reader.folder, "client.mjs"), client);
+  const [chatPort, pagePort] = [await reader.port(3001), await freePort()];
+  const busHost = await ready(reader.shell("node service.mjs"), "ready");
+  await Promise.all([
+    reader.run("npx esbuild"),
+    ready(reader.shell(`npx rollcall serve --port ${pagePort}`), "npx rollcall demo --shop"),
+    ready(reader.start("node server.mjs 3001"), "PID"),
+  ]);
+  expect(await reader.shell("node client.mjs").ended()).toBe(0);
+  await using browser = await openBrowser();
+  const { page: ann } = await visit(browser, `http://127.0.0.1:${chatPort}/?name=ann`);
+  await say(ann, "hello");
+  await says(ann, "#lines", "ann: hello");
+
+  const { page, problems } = await visit(browser, `http://127.0.0.1:${pagePort}/`);
+  await says(page, "#service-rows", /^prices 1 instance on \S+ 1 call 0 errors .*ms mean/);
+  await says(page, "#client-rows", "room:lobby 1 message 1 client");
+  for (const width of [1_440, 420]) {
+    await page.setViewportSize({ width, height: 900 });
+    const bottom = await page.evaluate(
+      'document.querySelector("#client-card").getBoundingClientRect().bottom',
+    );
+    expect(bottom).toBeLessThan(900);
+  }
+  // This copy of the service has no signal handler.
+  busHost.signal("SIGINT");
+  await says(page, "#details", "went away");
+  expect(await page.locator("#stage").getAttribute("data-tone")).toBe("good");
+  expect(await page.locator("#timeline .bad, .node.down").count()).toBe(0);
+  expect(problems).toEqual([]);
+});
+
+follow(
+  "docs/guides/run-a-job-once.md",
+  "the scheduled job loses no tick when servers are killed",
+  async (reader) => {
+    await reader.save("job.mjs");
+    const all: OsProcess[] = [];
+    const ticksOf = ({ stdout }: OsProcess) =>
+      [...stdout.matchAll(/^report for (.+)\n/gm)].map(([, time = ""]) => Date.parse(time));
+    const start = async () => all.push(await ready(reader.start("node job.mjs"), "ready"));
+    /** Waits for a tick that is still to come, and returns the process that ran it. */
+    const nextRunner = async (): Promise<OsProcess | undefined> => {
+      const nowMs = Date.now();
+      const find = () => all.find((each) => !each.hasEnded && ticksOf(each).some((tick) => tick > nowMs));
+      await eventually(() => find() !== undefined, {
+        what: () => all.map(({ output }) => output).join("\n"),
+      });
+      return find();
+    };
+
+    for (let count = 0; count < 3; count += 1) await start();
+    for (let kills = 0; kills < 3; kills += 1) await (await nextRunner())?.kill();
+    // Two ticks fall due while no server runs.
+    const downUntilMs = Date.now() + 2_000;
+    await eventually(() => Date.now() > downUntilMs);
+    await start();
+    await nextRunner();
+
+    const ticks = all.flatMap(ticksOf);
+    const distinct = [...new Set(ticks)].sort((left, right) => left - right);
+    expect(distinct.length).toBeGreaterThan(5);
+    expect(distinct).toEqual(distinct.map((_, index) => Math.min(...ticks) + index * 1_000));
+    expect(ticks.length - distinct.length, "at most one repeat for each kill").toBeLessThanOrEqual(3);
+  },
+);
+
+follow(
+  "docs/guides/one-owner-per-user.md",
+  "the rate limit holds across servers and kills",
+  async (reader) => {
+    await reader.save("login.mjs");
+    const login = (device: string, answer: string) =>
+      ready(reader.start(`node login.mjs ann ${device}`), answer);
+    const servers = [
+      await login("phone", "ann has phone (owner"),
+      await login("laptop", "ann has phone, laptop (owner"),
+      await login("tablet", "refused: Too many devices."),
+    ];
+    await Promise.all(servers.map((server) => server.kill()));
+    await interrupt(await login("tablet", "refused: Too many devices."));
+  },
+);
+
+const CHAIN_GUIDE = "docs/guides/chain-services.md";
+
+follow(
+  CHAIN_GUIDE,
+  "the chain passes on logins and errors, and survives a database restart",
+  async (reader) => {
+    await using postgres = await PostgresServer.start();
+    reader.env["DATABASE_URL"] = postgres.url;
+    await writeFile(join(reader.folder, "package.json"), '{ "type": "module" }');
+    await saveFrom(GATEWAY_GUIDE, "tsconfig.json", reader);
+    for (const file of ["schema.sql", "shop.ts", "server.ts", "buy.ts"]) await reader.save(file);
+    await postgres.ask(await readFile(join(reader.folder, "schema.sql"), "utf8"));
+    await reader.run("npx tsc");
+    const servers = await Promise.all(
+      ["checkout", "orders", "stock"].map((name) =>
+        ready(reader.start(`npx tsx server.ts ${name}`), "started"),
+      ),
+    );
+    expect(await reader.run("npx tsx buy.ts wrong-token")).toContain("please log in");
+    expect(await reader.run("npx tsx buy.ts ann-token")).toContain("ann pays 36");
+
+    await postgres.stop();
+    for (const server of servers) await server.says("not ready");
+    await postgres.run();
+    expect(await reader.run("npx tsx buy.ts ann-token")).toContain("only 2 left");
+    await Promise.all(servers.map(interrupt));
+  },
+);
+
+const FIRST_APP = "docs/guides/first-app.md";
+
+follow(FIRST_APP, "the cart keeps its total when a server is killed", async (reader) => {
+  for (const file of ["shop.mjs", "server.mjs", "buy.mjs"]) await reader.save(file);
+  for (const port of [3001, 3002]) await reader.port(port);
+  const first = await ready(reader.start("node server.mjs 3001"), "ready");
+  await ready(reader.start("node server.mjs 3002"), "ready");
+  expect(await reader.run("node buy.mjs 3001")).toContain("total 12");
+  await first.kill();
+  expect(await reader.run("node buy.mjs 3002")).toContain("total 24");
+});
+
+/** Saves the code block of another page whose first line names this file. */
+async function saveFrom(page: string, name: string, reader: DocReader): Promise<void> {
+  const code = codeOf(await readFile(page, "utf8")).files.find((file) => file.startsWith(`// ${name}`));
+  if (code === undefined) throw new Error(`${page} has no code for ${name}.`);
+  await writeFile(join(reader.folder, name), code);
+}
+
+test("the plain test in the testing guide passes and exits", async () => {
+  await using reader = await DocReader.open(archive, FIRST_APP);
+  await reader.save("shop.mjs");
+  await saveFrom("docs/testing.md", "shop.test.mjs", reader);
+  const run = reader.shell("node --test shop.test.mjs");
+  expect(await run.ended(), run.output).toBe(0);
+  expect(run.output).toMatch(/\bpass 1\b/);
+});
+
+follow(
+  "docs/guides/deploy.md",
+  "the example serves the shop and health probes, and drains",
+  async (reader) => {
+    await reader.save("app.mjs");
+    for (const file of ["shop.mjs", "buy.mjs"]) await saveFrom(FIRST_APP, file, reader);
+    await reader.run("npx esbuild");
+    reader.env["PROBE_PORT"] = "0";
+    const deploy = async (file: string): Promise<void> => {
+      const port = await freePort();
+      const app = await ready(reader.shell(`PORT=${port} node ${file}`), "ready http");
+      const url = `${/^ready (\S+)/m.exec(app.stdout)?.[1]}`;
+      const readiness = async () => (await fetch(new URL("/readyz", url))).status;
+      await eventually(async () => (await readiness()) === 200);
+      await reader.shell(`node buy.mjs ${port}`).says("total");
+      app.signal("SIGTERM");
+      await eventually(async () => (await readiness()) === 503);
+      await app.says("drained");
+      expect(await app.ended()).toBe(0);
+    };
+    await Promise.all(["app.mjs", "bundle.mjs"].map(deploy));
+  },
+);
+
+test("a bundle runs the deploy guide's strict singleton on JetStream", async () => {
+  const page = "docs/guides/deploy.md";
+  await using nats = await NatsServer.start({ jetstream: true });
+  await using reader = await DocReader.open(archive, page);
+  const [job] = /node\.singleton\([^`]+/.exec(await readFile(page, "utf8")) ?? [];
+  const program = `import { optionsFromEnvironment, startNode } from "rollcall";
+    const node = await startNode(optionsFromEnvironment());
+    const startBilling = () => console.log("billing runs");
+    ${job}`;
+  await writeFile(join(reader.folder, "app.mjs"), program);
+  await reader.run("npx esbuild");
+  await rename(join(reader.folder, "node_modules"), join(reader.folder, "unused"));
+  await reader.shell(`NATS_URL=${nats.url} ROLLCALL_LEASES=jetstream node bundle.mjs`).says("billing runs");
+});
+
+/** Hosts the type that the backup guide refers to. It answers each line of input with the list. */
+const LISTS = `import { defineObject, fileObjects, optionsFromEnvironment, startNode } from "rollcall";
+const List = defineObject("list", {
+  state: () => ({ todos: [] }),
+  calls: { add: (self, title) => self.state.todos.push(title) },
+  reads: { todos: (state) => state.todos },
+});
+const node = await startNode(optionsFromEnvironment());
+node.host(List, { store: fileObjects("./states") });
+await node.object(List, "home").add("milk");
+process.stdin.on("data", async (line) =>
+  console.log(String(line).trim() + ":", JSON.stringify(await node.object(List, "home").todos())));
+console.log("ready");`;
+
+follow("docs/guides/back-up-objects.md", "a backup restores an edited object state", async (reader) => {
+  await writeFile(join(reader.folder, "lists.mjs"), LISTS);
+  const host = await ready(reader.shell("node lists.mjs"), "ready");
+  await reader.run("npx rollcall states export");
+  await reader.run("npx rollcall states show");
+  host.type("edited");
+  await host.says("edited: []");
+  await reader.run("npx rollcall states import");
+  host.type("restored");
+  await host.says('restored: ["milk"]');
+});
+
+follow("docs/guides/hot-reload.md", "Vite runs an edited object, service and channel", async (reader) => {
+  await reader.save("cluster.mjs");
+  await cp("test/real/hot-reload", reader.folder, { recursive: true });
+  await symlink(resolve("node_modules/vite"), join(reader.folder, "node_modules/vite"));
+  const program = reader.shell("node vite.mjs");
+  expect(await program.ended(), program.output).toBe(0);
+  expect(program.lines.filter((line) => line.startsWith("answers"))).toEqual([
+    "answers first 1, first, first",
+    "answers second 2, second, second",
+  ]);
+  expect(program.output).not.toContain("two different definitions");
+});
+
+follow("docs/guides/troubleshooting.md", "`rollcall doctor` checks the bus", async (reader) => {
+  expect(await reader.run("npx rollcall doctor")).toContain("embedded bus");
+});

@@ -1,0 +1,223 @@
+import { existsSync, readFileSync } from "node:fs";
+import { transformWithOxc } from "vite";
+import { expect, test } from "vitest";
+import { Programs } from "../../support/docs/sample-runner.ts";
+
+/** A page, and a text that identifies one of its samples. */
+type Sample = readonly [page: string, text: string];
+
+interface Scenario {
+  readonly samples: readonly Sample[];
+  /** An expression that uses what the samples have started. Its value is printed. */
+  readonly use?: string;
+  /** An expression for the further variables that a fragment needs. */
+  readonly given?: string;
+  readonly prints: string;
+}
+
+const CLIENT = 'connect("http://127.0.0.1:3000/socket", { token: () => "ann", params: { name: "ann" } })';
+const SAY = `new Promise((done) => {
+  const room = ${CLIENT}.channel("room:1");
+  room.on("said", ({ line }) => done(line));
+  room.push("say", { text: "hi" });
+})`;
+
+const SCENARIOS: readonly Scenario[] = [
+  { samples: [["../README", "// app.mjs"]], prints: "leads" },
+  {
+    samples: [
+      ["guides/call-a-service", "// service.mjs"],
+      ["guides/call-a-service", "// client.mjs"],
+    ],
+    prints: "an apple costs 12; clearing apple",
+  },
+  { samples: [["services", "startNode("]], prints: "5; 12" },
+  { samples: [["services", "interface ServiceMeta"]], prints: "acme" },
+  { samples: [["services", "OUT_OF_STOCK"]], prints: "3" },
+  { samples: [["objects", "startNode("]], prints: "1; [ 'milk' ]" },
+  { samples: [["names", '"lobby"']], use: 'node.call({ name: "lobby" }, 0)', prints: "worker" },
+  {
+    samples: [["names", "node.singleton"]],
+    use: 'sim.sleep(9_000).then(() => node.call({ name: "crawler" }, 0)).then((done) => done > 3)',
+    prints: "true",
+  },
+  { samples: [["groups", "moves.broadcast"]], prints: "1" },
+  { samples: [["groups", "presence.track"]], prints: "ann" },
+  { samples: [["channels", "startNode("]], use: SAY, prints: "ann: hi" },
+  {
+    samples: [["channels", '.live("list:*"']],
+    use: `${CLIENT}.live("list:home").calls.add("milk")`,
+    prints: "1",
+  },
+  { samples: [["tutorial", "// server.mjs"]], use: SAY, prints: "ann: hi" },
+  {
+    samples: [
+      ["guides/first-app", "// server.mjs"],
+      ["guides/first-app", "// buy.mjs"],
+    ],
+    prints: "total 12",
+  },
+  {
+    samples: [
+      ["guides/first-app", "// server.mjs"],
+      ["guides/first-app", "// buy.mjs"],
+    ],
+    use: `sim.sleep(25 * 3_600_000).then(() => node.object(objectNamed("cart"), "ann").add(5))`,
+    prints: "total 12; 5",
+  },
+  {
+    samples: [
+      ["guides/worker-pool", "// worker.mjs"],
+      ["guides/worker-pool", "// submit.mjs"],
+    ],
+    prints: "small-9.png",
+  },
+  { samples: [["guides/run-a-job-once", "// job.mjs"]], prints: "report for 2023-" },
+  { samples: [["guides/one-owner-per-user", "// login.mjs"]], prints: "has phone" },
+  {
+    samples: [
+      ["api", "await node.drain()"],
+      ["limits", "startNode("],
+      ["processes", "doubler"],
+    ],
+    prints: "42",
+  },
+  {
+    samples: [["api", "SIGINT"]],
+    given: 'void setTimeout(() => process.emit("SIGTERM"), 2_000)',
+    prints: "up; closed: stopped",
+  },
+  {
+    samples: [["api", "names.watch()"]],
+    given: 'void setTimeout(() => node.names.register("lobby", worker).then(() => node.stop()), 100)',
+    prints: "lobby",
+  },
+  {
+    samples: [["callbacks", "tenants.run"]],
+    given: '{ tenants: new AsyncLocalStorage(), job: "job", work: console.log }',
+    prints: "job",
+  },
+  {
+    samples: [["processes", "node.monitor"]],
+    given: '{ pid: (await sim.start("b")).spawn().pid, timer: setTimeout(() => sim.kill("b"), 100) }',
+    prints: "is unreachable",
+  },
+  {
+    samples: [
+      ["scaling", '"europe"'],
+      ["scaling", "presence.fetch"],
+    ],
+    given: '{ id: "ann", socket: { send: console.log } }',
+    prints: "hello",
+  },
+  { samples: [["names", "mostOrders"]], use: 'node.call({ name: "cart" }, 0)', prints: "worker" },
+  {
+    samples: [
+      ["objects", "LIST_FULL"],
+      ["objects", "node.watch("],
+    ],
+    given: "{ List: hostList(node), timer: setTimeout(() => node.stop(), 5_000) }",
+    prints: "live [ 'milk' ]",
+  },
+  {
+    samples: [["http", "startService("]],
+    use: 'fetch("http://127.0.0.1:4782/livez").then(({ status }) => status)',
+    prints: "; 200",
+  },
+  {
+    samples: [["socket-io", "httpServer.listen"]],
+    use: `new Promise((done) => {
+      const socket = ioClient("http://127.0.0.1:3000", { forceNew: true, transports: ["websocket"] }).on("said", done);
+      socket.on("connect", () => createEmitter(node).to("lobby").emit("said", "from another node"));
+    })`,
+    prints: "from another node",
+  },
+  {
+    samples: [
+      ["socket-io", "httpServer.listen"],
+      ["scaling", '"europe"'], // Takes a round trip, in which the node learns of the server.
+      ["socket-io", "createEmitter(node)"],
+    ],
+    use: "node.closed",
+    prints: "stopped",
+  },
+  {
+    samples: [["guides/deploy", "// app.mjs"]],
+    given: 'void setTimeout(() => process.emit("SIGTERM"), 2_000)',
+    prints: "drained",
+  },
+];
+
+/** Runs each scenario twice with one seed. Samples that are only fragments find their variables among the globals. */
+const RUNNER = `
+import { AsyncLocalStorage } from "node:async_hooks";
+import { createServer } from "node:http";
+import { format } from "node:util";
+import * as rollcall from "rollcall";
+import { createChannels } from "rollcall/channels";
+import { connect } from "rollcall/channels/client";
+import { createEmitter } from "rollcall/socket.io";
+import { simulate } from "rollcall/testing";
+import { io as ioClient } from "socket.io-client";
+import { z } from "zod";
+
+const { log } = console;
+function hostList(node) {
+  const List = defineObject("list", { state: () => [], calls: { add: (self, todo) => self.state.push(todo) }, reads: { todos: (state) => state } });
+  node.host(List);
+  return List;
+}
+async function run(files, given, use) {
+  // Socket.IO fills its pools of random bytes at the first connection, which adds events. Round 0 is for that.
+  for (const round of String(use).includes("ioClient") ? [0, 1, 2] : [1, 2]) {
+    const lines = [];
+    console.log = (...values) => lines.push(format(...values));
+    const report = await simulate({ seeds: 1, nodes: 1, setup() {}, async workload(sim) {
+      const [node] = sim.nodes;
+      Object.assign(globalThis, rollcall, { createChannels, createServer, z, node, worker: node.spawn(() => "worker") });
+      Object.assign(globalThis, await given(sim));
+      for (const file of files) await import(file + "?" + round);
+      if (use) console.log(await use(sim));
+      await sim.sleep(2_000);
+    } });
+    if (round > 0) log(JSON.stringify({ printed: lines.join("; "), report }));
+  }
+}
+`;
+
+async function codeOf([page, text]: Sample): Promise<string> {
+  const blocks = [...readFileSync(`docs/${page}.md`, "utf8").matchAll(/```[jt]s\n(.*?)```/gs)];
+  const code =
+    blocks.find(([block]) => block.includes(text))?.[1] ?? expect.unreachable(`${text} in ${page}`);
+  return (await transformWithOxc(`${code}export {};`, "sample.ts")).code;
+}
+
+test("the docs' samples run unchanged inside simulate, alike in each run of a seed", async ({
+  onTestFinished,
+}) => {
+  const programs = new Programs("simulated-samples");
+  onTestFinished(() => programs.end());
+  programs.write("shop.mjs", await codeOf(["guides/first-app", "// shop.mjs"]));
+  let code = RUNNER;
+  for (const [index, { given, samples, use }] of SCENARIOS.entries()) {
+    const files = samples.map(async (sample, part) => {
+      programs.write(`${index}-${part}.mjs`, await codeOf(sample));
+      return `./${index}-${part}.mjs`;
+    });
+    code += `await run(${JSON.stringify(await Promise.all(files))}, async (sim) => (${given}), ${use && `(sim) => ${use}`});\n`;
+  }
+  const program = programs.run(
+    "runner",
+    `process.chdir(${JSON.stringify(programs.folder)});${code}`,
+    "3000",
+    "phone",
+  );
+  expect(await program.ended(), program.output).toBe(0);
+  const lines = program.output.trim().split("\n");
+  for (const [index, { prints }] of SCENARIOS.entries()) {
+    const [first = "", second] = lines.slice(2 * index);
+    expect(JSON.parse(first).printed).toContain(prints);
+    expect(second).toBe(first);
+  }
+  expect(existsSync(`${programs.folder}/states`)).toBe(false);
+});

@@ -1,0 +1,61 @@
+import { execFile } from "node:child_process";
+import { promisify } from "node:util";
+import { expect, test } from "vitest";
+import { freePort } from "../../support/network/free-port.ts";
+
+const HEAP_MIB = 96;
+
+/** Runs a program with default limits and a small heap. It fails if the heap runs out. */
+async function run(program: string): Promise<Record<string, number>> {
+  const source = `
+    import { getHeapSpaceStatistics } from "node:v8";
+    import { defineObject, embeddedBus, startNode } from "rollcall";
+    const logger = { debug() {}, info() {}, warn() {}, error() {} };
+    const node = await startNode({ cluster: "small", bus: embeddedBus({ port: ${await freePort()} }), logger });
+    const turn = () => new Promise(setImmediate);
+    const stuck = node.spawn(() => new Promise(() => {}));
+    const pages = () => getHeapSpaceStatistics().filter((space) => !space.space_name.startsWith("new_"))
+      .reduce((sum, space) => sum + space.space_size, 0) / 2 ** 20 / ${HEAP_MIB};
+    const report = (more) => (gc(), console.log(JSON.stringify({
+      dropped: node.stats().messages.mailboxFull, heap: process.memoryUsage().heapUsed / 2 ** 20 / ${HEAP_MIB}, pages: pages(), ...more })));
+    ${program}
+    await node.stop();`;
+  const flags = [`--max-old-space-size=${HEAP_MIB}`, "--expose-gc", "--input-type=module", "--eval", source];
+  return JSON.parse((await promisify(execFile)(process.execPath, flags)).stdout);
+}
+
+test("a mailbox drops no messages when its queued Buffers total twice the heap size", async () => {
+  const program =
+    "for (let sent = 0; sent < 400; sent += 1) node.send(stuck, Buffer.alloc(500_000)); report();";
+  expect(await run(program)).toMatchObject({ dropped: 0 });
+});
+
+// Two strings of 88 kB fit into one of V8's pages, and leave a third of it empty.
+test.each([
+  [88_000, "in one turn", "", 0.5],
+  [88_000, "over many turns", "await turn();", 0.5],
+  [100_000, "in one turn", "", 0.55],
+  [100_000, "over many turns", "await turn();", 0.55],
+  [125_000, "in one turn", "", 0.55],
+])(
+  "a mailbox drops messages before they exhaust the heap (strings of %i bytes sent %s)",
+  async (bytes, _when, pause, leastHeap) => {
+    const { dropped, heap, pages } = await run(`
+      for (let sent = 0; sent < 3_000; sent += 1) { node.send(stuck, String(sent).padEnd(${bytes})); ${pause} }
+      report();`);
+    expect(dropped).toBeGreaterThan(2_000);
+    expect(heap).toBeGreaterThan(leastHeap);
+    expect(heap).toBeLessThan(0.8);
+    expect(pages).toBeGreaterThan(0.6);
+    expect(pages).toBeLessThan(0.85);
+  },
+);
+
+test("full mailboxes do not exhaust a heap that the application has already partly filled", async () => {
+  const { heap, kept } = await run(`
+    const own = Array.from({ length: 40 }, () => new Array(2 ** 17).fill(0));
+    for (let sent = 0; sent < 1_000; sent += 1) { node.send(stuck, String(sent).padEnd(100_000)); await turn(); }
+    report({ kept: own.length });`);
+  expect(kept).toBe(40);
+  expect(heap).toBeLessThan(0.85);
+});

@@ -1,0 +1,121 @@
+// Needs: postgres
+
+import { execFile } from "node:child_process";
+import { existsSync, readdirSync } from "node:fs";
+import { join } from "node:path";
+import { promisify } from "node:util";
+import { Client } from "pg";
+import { eventually } from "../eventually.ts";
+import { placeFor, type ServerPlace, ServerProcess } from "./server-process.ts";
+
+const run = promisify(execFile);
+
+/** Where Debian installs the programs of each PostgreSQL version. */
+const VERSIONS = "/usr/lib/postgresql";
+/** PostgreSQL refuses to run as root, so run it as the user that Debian's package creates. */
+const AS_OTHER_USER = ["setpriv", "--reuid=postgres", "--regid=postgres", "--clear-groups"];
+
+/** A real PostgreSQL server on a loopback port, with its own data directory. */
+export class PostgresServer extends ServerProcess {
+  static async start(config?: string): Promise<PostgresServer> {
+    const server = new PostgresServer(await placeFor("postgres"));
+    try {
+      await server.#makeData();
+    } catch (error) {
+      await server[Symbol.asyncDispose]();
+      throw error;
+    }
+    return server.begin(config);
+  }
+
+  private constructor(place: ServerPlace) {
+    super(place);
+  }
+
+  get url(): string {
+    return `postgres://rollcall@127.0.0.1:${this.port}/postgres`;
+  }
+
+  /** Runs a query on a new connection. */
+  async ask(text: string, values: unknown[] = []): Promise<readonly Readonly<Record<string, unknown>>[]> {
+    const client = new Client({ connectionString: this.url });
+    client.on("error", () => undefined);
+    try {
+      await client.connect();
+      return (await client.query(text, values)).rows;
+    } finally {
+      await client.end();
+    }
+  }
+
+  /**
+   * Stops the server with SIGQUIT, because SIGKILL would leak shared memory until the next reboot. `run()` starts it
+   * again.
+   */
+  async stop(): Promise<void> {
+    const { pid } = this;
+    this.signal("SIGQUIT");
+    await eventually(() => pid === undefined || !isRunning(pid));
+  }
+
+  override async [Symbol.asyncDispose](): Promise<void> {
+    await this.stop();
+    await super[Symbol.asyncDispose]();
+  }
+
+  protected override command(configFile: string): readonly [string, ...string[]] {
+    return asUser(programOf("postgres"), "-D", this.#data, "-c", `config_file=${configFile}`);
+  }
+
+  protected override configuration(config: string): readonly string[] {
+    return [
+      "listen_addresses = '127.0.0.1'",
+      `port = ${this.port}`,
+      "unix_socket_directories = ''",
+      // Without fsync, only a machine crash loses data. Killing the server does not.
+      "fsync = off",
+      config,
+    ];
+  }
+
+  protected override answers(): Promise<boolean> {
+    return this.ask("SELECT 1").then(
+      () => true,
+      () => false,
+    );
+  }
+
+  get #data(): string {
+    return join(this.directory, "data");
+  }
+
+  async #makeData(): Promise<void> {
+    if (isRoot()) await run("chown", ["postgres:", this.directory]);
+    const options = ["--username=rollcall", "--auth=trust", "--encoding=UTF8", "--locale=C", "--no-sync"];
+    const [program, ...words] = asUser(programOf("initdb"), "-D", this.#data, ...options);
+    await run(program, words, { cwd: this.directory });
+  }
+}
+
+function isRunning(pid: number): boolean {
+  try {
+    return process.kill(pid, 0);
+  } catch {
+    return false;
+  }
+}
+
+function isRoot(): boolean {
+  return process.getuid?.() === 0;
+}
+
+function asUser(program: string, ...words: readonly string[]): readonly [string, ...string[]] {
+  const [first = program, ...rest] = [...(isRoot() ? AS_OTHER_USER : []), program];
+  return [first, ...rest, ...words];
+}
+
+function programOf(name: string): string {
+  const versions = existsSync(VERSIONS) ? readdirSync(VERSIONS) : [];
+  const newest = versions.sort((one, other) => Number(other) - Number(one))[0];
+  return newest === undefined ? name : join(VERSIONS, newest, "bin", name);
+}

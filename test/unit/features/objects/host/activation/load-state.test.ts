@@ -1,0 +1,87 @@
+import { expect, test } from "vitest";
+import { z } from "zod";
+import {
+  checkReturned,
+  loadState,
+} from "../../../../../../src/features/objects/host/activation/load-state.ts";
+import {
+  encodeState,
+  packState,
+  unpackState,
+} from "../../../../../../src/features/objects/host/activation/record.ts";
+import type { AnyDefinition } from "../../../../../../src/features/objects/types.ts";
+import { Value } from "../../../../../../src/kernel/values/value.ts";
+
+async function load(definition: object, stored: unknown, version = 1) {
+  const record = { version, state: packState(encodeState(stored).bytes, undefined).bytes };
+  const loaded = await loadState(definition as AnyDefinition, "k", record, (_, hook) => hook());
+  return [Value.fromBytes(loaded.state).get(), loaded.isUnsaved, loaded.schemaError?.message];
+}
+
+const counter = z.object({ n: z.number().default(0) });
+const inMap = (value: object) => new Map([["a", value]]);
+
+test.each<[string, unknown, unknown, unknown, boolean]>([
+  ["saved again if its schema fills in a default", counter, {}, { n: 0 }, true],
+  [
+    "saved again if its schema fills in a default inside a Map",
+    z.map(z.string(), counter),
+    inMap({}),
+    inMap({ n: 0 }),
+    true,
+  ],
+  [
+    "saved again if its schema fills in a default in a later array element",
+    z.array(counter),
+    [{ n: 1 }, {}],
+    [{ n: 1 }, { n: 0 }],
+    true,
+  ],
+  ["not saved again if its schema only drops a field", counter, { n: 1, newer: 2 }, { n: 1 }, false],
+  [
+    "not changed or saved by a non-idempotent schema transform",
+    z.string().transform((text) => `${text}!`),
+    "a",
+    "a",
+    false,
+  ],
+  [
+    "not changed or saved by a schema transform to another type",
+    z.string().transform(Number),
+    "1",
+    "1",
+    false,
+  ],
+])("a loaded state is %s", async (_, schema, stored, state, isUnsaved) => {
+  expect(await load({ schema }, stored)).toEqual([state, isUnsaved, undefined]);
+});
+
+test("an object state migrated to a new version is saved again, unless it fails the schema", async () => {
+  const definition = { version: 3, upgrade: (n: unknown, from: number) => ({ n, from }) };
+  expect(await load(definition, 5, 2)).toEqual([{ n: 5, from: 2 }, true, undefined]);
+  expect(await load({ ...definition, schema: counter }, "x", 2)).toEqual([
+    { n: "x", from: 2 },
+    false,
+    expect.stringContaining("state.n"),
+  ]);
+  await expect(load(definition, 5, 4)).rejects.toThrow("only knows version 3");
+  await expect(load({ version: 2 }, 5)).rejects.toThrow("no `upgrade`");
+});
+
+test("a hook such as merge() may not replace an existing state with undefined", () => {
+  expect([checkReturned("merge", undefined, undefined), checkReturned("merge", null, 1)]).toEqual([
+    undefined,
+    null,
+  ]);
+  expect(() => checkReturned("merge", undefined, null)).toThrow("merge() returned undefined");
+});
+
+test.each([
+  ["is a bare number", "01"],
+  ["is a list of one number", "9101"],
+  ["has a number in place of its cached results", "92c40001"],
+  ["has a cached result with a numeric id", "92c400919201c400"],
+  ["has a cached result that is not bytes", "92c4009192a16101"],
+])("a stored object record is rejected as damaged if it %s", (_label, hex) => {
+  expect(() => unpackState(Buffer.from(hex, "hex"))).toThrow("is damaged");
+});

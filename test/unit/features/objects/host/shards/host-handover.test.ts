@@ -1,0 +1,137 @@
+import { expect, test, vi } from "vitest";
+import { asViewed, isViewed } from "../../../../../../src/features/objects/host/activation/record.ts";
+import { IdleSweeper } from "../../../../../../src/features/objects/host/idle-sweeper.ts";
+import { Handover } from "../../../../../../src/features/objects/host/shards/handover.ts";
+import { HandoverStates } from "../../../../../../src/features/objects/host/shards/handover-states.ts";
+import { BusClosedError } from "../../../../../../src/kernel/errors/errors.ts";
+import { setUpMemory, yes } from "../../eviction/memory-fakes.ts";
+import { hang } from "../host-fakes.ts";
+
+const RECORD = { version: 1, state: new Uint8Array(1_000) };
+const TWO = [
+  ["a", RECORD],
+  ["b", asViewed(RECORD)],
+] as const;
+
+function setUp({
+  isDraining = true,
+  store = undefined as object | undefined,
+  next = "next",
+  isOwned = true,
+} = {}) {
+  const call = vi.fn(async (..._given: unknown[]): Promise<void> => undefined);
+  const [warn, onTaken] = [vi.fn(), vi.fn()];
+  const table = { size: 0, handed: { size: 0 }, reload: vi.fn(), receiveState: vi.fn() };
+  const handover = new Handover({
+    cluster: {
+      ...{ call, callMs: 300, messageLimit: { bytes: 10_000 }, logger: { warn } },
+      ...{ drainDeadline: { isSet: isDraining }, memory: { fitsStoreless: () => true } },
+    },
+    ...{ settings: { type: "t", definition: {}, store }, pid: "self", table, onTaken },
+    ownership: {
+      moveScale: 2,
+      isClosing: () => false,
+      acquire: (_: number, waiter: { notify(isOwned: boolean): void }) => waiter.notify(isOwned) ?? true,
+    },
+    placement: { assignedTo: () => (next === "" ? undefined : { pid: next }), otherOwnerOf: () => undefined },
+  } as never);
+  const warnings = () =>
+    warn.mock.calls.map(([{ objects }, message]) => `${objects}: ${message.slice(0, 15)}`);
+  return { call, handover, onTaken, table, warnings };
+}
+
+const closed = () => Promise.reject(new BusClosedError());
+
+test.each<[string, boolean, () => Promise<void>, string[]]>([
+  ["no warning if they arrive", true, async () => undefined, []],
+  ["an incomplete drain if the receiver never acknowledges them", true, hang, ["2: The drain ended"]],
+  ["an incomplete drain if the connection closes first", true, closed, ["2: The drain ended"]],
+  ["one warning if the send fails", true, () => Promise.reject(new Error("no")), ["2: Objects in memo"]],
+  ["one warning if the node stops without a drain", false, closed, ["2: Objects in memo"]],
+])("a handover of in-memory objects logs %s", async (_, isDraining, send, expected) => {
+  const { call, handover, warnings } = setUp({ isDraining });
+  call.mockImplementation(send);
+  void handover.handOver(1, TWO, undefined);
+  await new Promise(setImmediate);
+  handover.reportUnsent();
+  expect([warnings(), call.mock.lastCall?.[2]]).toEqual([expected, { timeoutMs: 600 }]);
+});
+
+test.each([
+  ["are logged after a drain if they have no store", {}, ["5: The drain ended"]],
+  ["are not logged after a stop without a drain", { isDraining: false }, []],
+  ["are not logged after a drain if they have a store", { store: {} }, []],
+])("objects that a node has not handed over %s", (_, options, expected) => {
+  const { handover, table, warnings } = setUp(options);
+  Object.assign(table, { size: 2, handed: { size: 3 } });
+  handover.reportUnsent();
+  expect(warnings()).toEqual(expected);
+});
+
+test.each([
+  ["forwards them if the shard is assigned to another host", "next", 1],
+  ["does not forward them to itself", "self", 0],
+  ["does not forward them if the shard is assigned to no host", "", 0],
+])("a host that receives states but cannot acquire their shard %s", (_, next, sends) => {
+  const { call, handover, onTaken } = setUp({ next, isOwned: false });
+  handover.receive(1, TWO);
+  handover.released(1);
+  expect([call.mock.calls.length, onTaken.mock.calls]).toEqual([sends, []]);
+});
+
+test.each([
+  ["of in-memory objects copies the states sent with it", undefined, []],
+  ["of persistent objects reloads them from its store", {}, [[1]]],
+])("a node that receives a shard %s", (_, store, reloads) => {
+  const { handover, onTaken, table } = setUp({ store });
+  handover.receive(1, TWO);
+  const records = table.receiveState.mock.calls.map(([, record]) => [
+    isViewed(record),
+    record.state === RECORD.state,
+  ]);
+  expect([table.reload.mock.calls, onTaken.mock.calls]).toEqual([reloads, [[1]]]);
+  expect(records).toEqual([
+    [false, false],
+    [true, false],
+  ]);
+});
+
+test("a node short of memory evicts a handed-over state only if no call ever changed it", () => {
+  const { memory } = setUpMemory();
+  const states = new HandoverStates(memory);
+  for (const key of ["viewed", "changed later", "deleted"]) states.set(1, key, [asViewed(RECORD)], -60_000);
+  states.set(1, "changed later", [RECORD], -60_000);
+  states.delete(1, "deleted");
+  states.set(1, "deleted", [RECORD], -60_000);
+  states.set(2, "mixed", [asViewed(RECORD), RECORD], -60_000);
+  expect(states.size).toBe(4);
+  memory.viewed.evict("storeless", 10, yes);
+  expect([[...states.keysOf(1)], states.size]).toEqual([["changed later", "deleted"], 3]);
+  expect([
+    states.expire(-60_001, () => false),
+    states.expire(-60_000, () => false),
+    memory.storelessBytes,
+  ]).toEqual([0, 3, 0]);
+});
+
+test("a handed-over state that is never used expires, unless its shard is moving", () => {
+  const { clock, memory } = setUpMemory();
+  const [handed, warn, closing] = [new HandoverStates(memory), vi.fn(), new Set([2])];
+  const host = {
+    cluster: { clock, logger: { warn } },
+    type: "t",
+    definition: { idleMs: 100 },
+    isClosing: (shard: number) => closing.has(shard),
+  };
+  for (const shard of [1, 2]) handed.set(shard, "a", [RECORD], 0);
+  new IdleSweeper(host as never, { size: 0, handed, activations: () => [], activationsIn: () => [] }).start();
+  const sizes = [99, 1, 9, 1].map((ms, step) => {
+    if (step === 2) closing.clear();
+    clock.advanceBy(ms);
+    return handed.size;
+  });
+  expect([sizes, clock.pending]).toEqual([[2, 1, 1, 0], 0]);
+  expect(warn.mock.calls).toEqual([
+    [{ object: "t", idleMs: 100 }, expect.stringContaining("its state was dropped")],
+  ]);
+});

@@ -1,0 +1,129 @@
+import { beforeEach, expect, test } from "vitest";
+import { withLeases } from "../../../../src/api/embedded-leases.ts";
+import type { HostService } from "../../../../src/bus/embedded/broker.ts";
+import { embeddedBus } from "../../../../src/bus/embedded/bus.ts";
+import type { HostHandover } from "../../../../src/bus/embedded/succession.ts";
+import type { Clock } from "../../../../src/kernel/time/clock.ts";
+import { pack, unpack } from "../../../../src/kernel/values/msgpack.ts";
+import { encodeEntry } from "../../../../src/lease/codec/entry.ts";
+import { LOG_START } from "../../../../src/lease/codec/log-mark.ts";
+import { type LeaseReply, type LeaseRequest, makeSessionId } from "../../../../src/lease/requests.ts";
+
+const SETTINGS = { ttlMs: 3_000, clockRateBound: 0, serverStepMs: 0 };
+const SESSION = makeSessionId("a@1", 1);
+const IN_SESSION = { session: SESSION, connection: 1 };
+const VALUE = Buffer.from("mine");
+
+/** The clock of the hosting process. Each host has a different one. */
+let nowMs = 0;
+let former: HostService;
+
+/** Starts the embedded bus's lease service as a new host process would, with an optional handover. */
+function host(handover: HostHandover | undefined): HostService {
+  const clock = { now: () => ({ monotonicMs: nowMs, wallMs: 0 }) } as Clock;
+  const bus = embeddedBus();
+  let begin: ((handover: HostHandover | undefined) => HostService) | undefined;
+  const serving: typeof bus.serving = (begins) => {
+    begin = begins;
+    return bus;
+  };
+  withLeases({ ...bus, serving }, "shop", clock, SETTINGS);
+  if (begin === undefined) throw new Error("it offers no service");
+  return begin(handover);
+}
+
+function ask(service: HostService, request: LeaseRequest, cluster = "shop"): LeaseReply | undefined {
+  const configuration = `${JSON.stringify(SETTINGS)}${cluster}`;
+  const entry = { author: "a", number: 1, id: 1, configuration, mark: LOG_START, request };
+  const answer = service.answer(encodeEntry(entry));
+  return answer && (unpack(answer.data) as [number, number, LeaseReply])[2];
+}
+
+function lookUp(service: HostService): LeaseReply | undefined {
+  return ask(service, { kind: "read", names: ["job", "free"] });
+}
+
+beforeEach(() => {
+  nowMs = 50_000;
+  former = host(undefined);
+  nowMs += 10_000;
+  const guarded = ask(former, { kind: "status" });
+  if (guarded?.kind !== "guarded") throw new Error("a new server keeps out first");
+  ask(former, { kind: "recover", guard: guarded.guard, floor: 40, first: true });
+  ask(former, { kind: "open", ...IN_SESSION });
+  const item = { name: "job", claim: 1, proposal: 41, value: VALUE, ticket: undefined };
+  expect(ask(former, { kind: "acquire", ...IN_SESSION, items: [item] })).toMatchObject({
+    items: [{ kind: "granted", token: 41 }],
+  });
+  nowMs += 1_000;
+});
+
+test("a replacement embedded lease server keeps each lease's holder and remaining time", () => {
+  const estate = former.end() ?? new Uint8Array();
+  nowMs = 7;
+  const next = host({ estate, ageMs: 20 });
+  expect(lookUp(next)).toMatchObject({
+    items: [{ kind: "vote", vote: { session: SESSION, token: 41 }, leftMs: 2_000 }, { kind: "none" }],
+  });
+  const other = { session: makeSessionId("b@1", 1), connection: 1 };
+  ask(next, { kind: "open", ...other });
+  nowMs += 2_000;
+  const item = { name: "job", claim: 1, proposal: 1, value: VALUE, ticket: undefined };
+  expect(ask(next, { kind: "acquire", ...other, items: [item] })).toMatchObject({
+    items: [{ kind: "granted", token: 42 }],
+  });
+});
+
+test("an embedded lease server stops answering after it has handed over its leases", () => {
+  expect(lookUp(former)).toBeDefined();
+  former.end();
+  expect(lookUp(former)).toBeUndefined();
+});
+
+test("a new embedded lease server ignores outdated handover data", () => {
+  const estate = former.end() ?? new Uint8Array();
+  expect(lookUp(host({ estate, ageMs: SETTINGS.ttlMs / 2 }))).toMatchObject({ kind: "guarded" });
+});
+
+test("an embedded lease server passes its remaining startup delay to its successor", () => {
+  const unsure = host(undefined);
+  expect(lookUp(unsure)).toMatchObject({ kind: "guarded" });
+  const estate = unsure.end() ?? new Uint8Array();
+  expect(lookUp(host({ estate, ageMs: 0 }))).toMatchObject({ kind: "guarded" });
+});
+
+test.each([
+  ["is garbage", Buffer.from("?")],
+  ["is an empty list", pack([])],
+  ["has a malformed entry", pack([1, [["shop", 1]]])],
+])("a new embedded lease server ignores invalid handover data: data that %s", (_label, estate) => {
+  expect(lookUp(host({ estate, ageMs: 0 }))).toMatchObject({ kind: "guarded" });
+});
+
+test("the embedded lease server ignores data that is not a lease request", () => {
+  const note = { kind: "endGuard", guard: "1.1" } as const;
+  const entry = { author: "a", number: 1, id: 1, configuration: "", mark: LOG_START, request: note };
+  expect([Buffer.from("?"), encodeEntry(entry)].map((data) => former.answer(data))).toEqual([
+    undefined,
+    undefined,
+  ]);
+});
+
+test("the embedded lease server keeps the leases of different clusters separate", () => {
+  const kinds = Array.from(
+    { length: 1_000 },
+    (_, index) => ask(former, { kind: "status" }, `other${index}`)?.kind,
+  );
+  expect(kinds).toEqual([...new Array(999).fill("guarded"), "failed"]);
+  expect(lookUp(former)?.kind).toBe("read");
+});
+
+test("the embedded lease server grants leases immediately after a long process pause", () => {
+  nowMs += 10 * SETTINGS.ttlMs;
+  expect(lookUp(former)).toEqual({ kind: "read", items: [{ kind: "none" }, { kind: "none" }] });
+});
+
+test("a replacement embedded lease server inherits its predecessor's uptime", () => {
+  const next = host({ estate: former.end() ?? new Uint8Array(), ageMs: 0 });
+  expect(ask(next, { kind: "status" }, "new")).toMatchObject({ empty: true, upMs: 11_000 });
+});

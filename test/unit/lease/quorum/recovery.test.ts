@@ -1,0 +1,279 @@
+import { describe, expect, test } from "vitest";
+import { type Grant, LeaseScenario } from "../scenario.ts";
+
+const TTL_MS = 10_000;
+/** Longer than the guard period of a server that may have lost data. */
+const GUARD_MS = 11_000;
+
+describe("recovery from server data loss", () => {
+  test("lease servers that have never been used are available at once", () => {
+    const world = new LeaseScenario();
+    const asked = world.acquire(world.startNode(), "x");
+    world.granted(asked);
+    expect(asked.endedMs).toBeLessThan(500);
+    expect(world.warnings()).toEqual([]);
+  });
+
+  test("brand-new lease servers become available even if most of their initialization requests are lost", () => {
+    const world = new LeaseScenario({ nodes: 0 });
+    const unheard = new Set([1, 2]);
+    world.shouldDeliverRequest = (_node, server, { request }) =>
+      request.kind !== "recover" || !unheard.delete(server);
+    const asked = world.acquire(world.startNode(), "x", { wait: true, timeoutMs: 30_000 });
+    world.granted(asked);
+    expect(unheard.size).toBe(0);
+    expect(asked.endedMs).toBeLessThan(5_000);
+    expect(world.warnings()).toEqual([]);
+  });
+
+  test.each(["kept", "older", "lost"] as const)(
+    "a lease never has two holders after a lease server restarts (server data: %s)",
+    (data) => {
+      const world = new LeaseScenario();
+      const [a, b] = [world.node(0), world.node(1)];
+      world.cutLink(a, 2);
+      world.servers[0]?.saveSnapshot();
+      const grant = world.take(a, "x");
+      world.restartServer(0, data);
+      // The holder has the votes of servers 0 and 1. Server 0 has restarted, and servers 0 and 2 would be a majority
+      // too.
+      world.cutLink(b, 1);
+      const asked = world.acquire(b, "x", { wait: true, timeoutMs: 60_000 });
+      let overlapped = false;
+      world.afterStateTransition = () => {
+        const other = asked.outcome?.kind === "granted" ? asked.outcome.grant : undefined;
+        overlapped ||= other !== undefined && world.holds(a, grant) && world.holds(b, other);
+      };
+      world.advanceTimeBy(3 * TTL_MS);
+      expect(overlapped).toBe(false);
+      world.healLink(a, 2);
+      world.healLink(b, 1);
+      world.advanceTimeBy(TTL_MS);
+      const later = world.take(b, "y");
+      world.cutLink(b, 2);
+      world.advanceTimeBy(3 * TTL_MS);
+      expect(world.holds(b, later)).toBe(true);
+    },
+  );
+
+  test("new fencing tokens exceed the tokens that a restarted lease server has forgotten", () => {
+    const world = new LeaseScenario();
+    const [a, b] = [world.node(0), world.node(1)];
+    a.clock.stepWall(86_400_000);
+    world.cutLink(a, 2);
+    world.advanceTimeBy(TTL_MS);
+    const grant = world.take(a, "x");
+    world.outcome(world.release(a, grant));
+    a.crash();
+    world.restartServer(0, "lost");
+    world.cutLink(b, 1);
+    world.advanceTimeBy(2 * TTL_MS);
+    // Only server 1 knows the token, and it cannot be reached. Server 0 has to wait for it.
+    expect(world.refused(world.acquire(b, "x"))).toMatchObject({ kind: "noQuorum" });
+    world.healLink(b, 1);
+    world.advanceTimeBy(3 * TTL_MS);
+    // A new node can learn the highest token only from these two servers.
+    const c = world.startNode();
+    world.cutLink(c, 1);
+    expect(world.take(c, "x").token).toBeGreaterThan(grant.token);
+  });
+
+  test("a node restores its lease on a wiped server even if other leases have higher fencing tokens", () => {
+    const world = new LeaseScenario();
+    const [a, b] = [world.node(0), world.node(1)];
+    const grant = world.take(a, "x");
+    b.clock.stepWall(3_600_000);
+    world.take(b, "y");
+    world.restartServer(1, "lost");
+    world.advanceTimeBy(GUARD_MS + TTL_MS);
+    world.cutLink(a, 0);
+    world.advanceTimeBy(3 * TTL_MS);
+    expect(world.holds(a, grant)).toBe(true);
+  });
+
+  test("no lease is lost during a slow rolling restart of the lease servers", () => {
+    const world = new LeaseScenario();
+    const a = world.node(0);
+    const grant = world.take(a, "x");
+    for (const server of [0, 1, 2]) {
+      world.restartServer(server, "lost");
+      world.advanceTimeBy(GUARD_MS + TTL_MS);
+    }
+    expect(world.holds(a, grant)).toBe(true);
+    expect(world.holder(world.node(1), "x")).toBe("n0");
+    world.advanceTimeBy(3 * TTL_MS);
+    expect(world.lost(a)).toEqual([]);
+  });
+
+  test.each([
+    ["all restart within one TTL", [0, 1, 2], "kept"],
+    ["two of three lose their data", [0, 1], "lost"],
+  ] as const)(
+    "lease servers grant nothing if they may have forgotten fencing tokens: %s",
+    (_what, servers, data) => {
+      const world = new LeaseScenario();
+      const [a, b] = [world.node(0), world.node(1)];
+      const grant = world.take(a, "x");
+      for (const server of servers) {
+        world.restartServer(server, data);
+        world.advanceTimeBy(1_000);
+      }
+      world.advanceTimeBy(3 * TTL_MS);
+      expect(world.holds(a, grant)).toBe(false);
+      expect(world.refused(world.acquire(b, "x"))).toMatchObject({ kind: "noQuorum" });
+      expect(world.refused(world.lookup(b, "x"))).toMatchObject({ kind: "noQuorum" });
+      expect(world.warnings().filter((message) => message.includes("another namespace"))).not.toEqual([]);
+    },
+  );
+
+  test("wiping a running lease server's data does not let another node take a held lease", () => {
+    const world = new LeaseScenario();
+    const [a, b] = [world.node(0), world.node(1)];
+    world.cutLink(a, 2);
+    const grant = world.take(a, "x");
+    world.servers[0]?.eraseAllData();
+    const other = world.acquire(b, "x", { wait: true, timeoutMs: 9_000 });
+    expect(world.refused(other)).toEqual({ kind: "timeout" });
+    world.advanceTimeBy(100);
+    expect(world.holds(a, grant)).toBe(true);
+    world.advanceTimeBy(3 * TTL_MS);
+    expect(world.take(b, "y")).toBeDefined();
+  });
+
+  test("a lease server that stalled for two lease TTLs executes none of its queued requests", () => {
+    const world = new LeaseScenario();
+    const [a, b] = [world.node(0), world.node(1)];
+    world.cutLink(a, 2);
+    const grant = world.take(a, "x");
+    world.servers[0]?.pause();
+    const asked = world.acquire(b, "x", { wait: true, timeoutMs: 100_000 });
+    world.advanceTimeBy(2 * TTL_MS);
+    const wasHeld = world.holds(a, grant);
+    world.servers[0]?.resume();
+    world.advanceTimeBy(100);
+    expect(wasHeld).toBe(false);
+    if (asked.outcome === undefined) world.healLink(a, 2);
+    expect(world.granted(asked).token).toBeGreaterThan(grant.token);
+  });
+
+  test("clients wait at least one lease TTL before restoring a wiped server's fencing token counter", () => {
+    // Asking earlier could miss a token:
+    // 1. Node a confirms a token at server 0.
+    // 2. Server 0 restarts empty.
+    // 3. The token reaches server 1 after it has reported its highest token.
+    const world = new LeaseScenario({ nodes: 3 });
+    const [a, b, c] = [world.node(0), world.node(1), world.node(2)];
+    world.advanceTimeBy(1_000);
+    const askedMs: number[] = [];
+    world.restartServer(0, "lost");
+    const restartedMs = world.nowMs;
+    world.shouldDeliverRequest = (_node, _server, { request }) => {
+      if (request.kind === "status") askedMs.push(world.nowMs);
+      return true;
+    };
+    world.advanceTimeBy(2 * TTL_MS);
+    expect(askedMs.length).toBeGreaterThan(0);
+    expect(Math.min(...askedMs) - restartedMs).toBeGreaterThan(TTL_MS);
+    expect([a, b, c].map((node) => world.take(node, `of ${node.leaseOwnerId}`)).length).toBe(3);
+  });
+
+  test("a wall clock correction does not shorten a restarted lease server's recovery delay", () => {
+    const world = new LeaseScenario({ nodes: 2 });
+    world.advanceTimeBy(1_000);
+    const askedMs: number[] = [];
+    world.restartServer(0, "lost");
+    const restartedMs = world.nowMs;
+    world.shouldDeliverRequest = (_node, _server, { request }) => {
+      if (request.kind === "recover") askedMs.push(world.nowMs);
+      return true;
+    };
+    // Each step is too small to be detected, but together they are half a TTL.
+    for (let step = 0; step < 2; step += 1) {
+      world.advanceTimeBy(TTL_MS / 5);
+      world.servers[0]?.clock.stepWall(TTL_MS * 0.25);
+    }
+    world.advanceTimeBy(2 * TTL_MS);
+    expect(Math.min(...askedMs) - restartedMs).toBeGreaterThan(TTL_MS);
+    expect(askedMs.length).toBeLessThan(10);
+  });
+
+  test("a restarted lease server recovers even if all its clients are short-lived", () => {
+    const world = new LeaseScenario({ nodes: 1 });
+    world.take(world.node(0), "x");
+    world.restartServer(0, "kept");
+    const restartedMs = world.nowMs;
+    const isReady = (): boolean => world.servers[0]?.isReady === true;
+    for (let life = 0; life < 10 && !isReady(); life += 1) {
+      world.advanceTimeBy(0.9 * TTL_MS, isReady);
+      world.nodes.at(-1)?.crash();
+      world.startNode();
+    }
+    expect(isReady()).toBe(true);
+    expect(world.nowMs - restartedMs).toBeGreaterThan(GUARD_MS);
+  });
+
+  test.each([1, 3])(
+    "a lease never has two holders when all running servers are wiped (servers: %d)",
+    (servers) => {
+      const world = new LeaseScenario({ servers, nodes: 2 });
+      const [a, b] = [world.node(0), world.node(1)];
+      const grant = world.take(a, "x");
+      world.advanceTimeBy(2 * TTL_MS);
+      for (const server of world.servers) server.eraseAllData();
+      const asked = world.acquire(b, "x", { wait: true, timeoutMs: 120_000 });
+      // A node that has just started does not know about the wipe either.
+      const late = world.acquire(world.startNode(), "x", { wait: true, timeoutMs: 120_000 });
+      world.advanceTimeBy(3 * TTL_MS, () => {
+        if (asked.outcome === undefined && late.outcome === undefined) return false;
+        expect(world.holds(a, grant)).toBe(false);
+        return true;
+      });
+      const [first] = [asked, late].filter(({ outcome }) => outcome !== undefined);
+      expect(first === undefined ? 0 : world.granted(first).token).toBeGreaterThan(grant.token);
+    },
+  );
+
+  test("fencing tokens keep increasing across repeated restarts of the lease servers", () => {
+    const world = new LeaseScenario();
+    const [a, b] = [world.node(0), world.node(1)];
+    const tokens: number[] = [];
+    let holder = a;
+    for (let round = 0; round < 9; round += 1) {
+      const grant: Grant = world.take(holder, "x");
+      tokens.push(grant.token);
+      world.outcome(world.release(holder, grant));
+      holder = holder === a ? b : a;
+      holder.clock.stepWall(round % 2 === 0 ? 7_200_000 : -7_200_000);
+      world.restartServer(round % 3, round % 2 === 0 ? "lost" : "older");
+      world.advanceTimeBy(GUARD_MS + TTL_MS);
+    }
+    expect(tokens).toEqual([...tokens].sort((left, right) => left - right));
+    expect(new Set(tokens).size).toBe(9);
+  });
+
+  test.each(["kept", "lost"] as const)(
+    "a single lease server issues higher fencing tokens after a restart (data: %s)",
+    (data) => {
+      const world = new LeaseScenario({ servers: 1 });
+      const [a, b] = [world.node(0), world.node(1)];
+      const grant = world.take(a, "x");
+      world.restartServer(0, data);
+      world.advanceTimeBy(GUARD_MS + TTL_MS);
+      expect(world.holds(a, grant)).toBe(false);
+      expect(world.take(b, "x").token).toBeGreaterThan(grant.token);
+      expect(world.warnings()).toEqual([]);
+    },
+  );
+
+  test("a lease server that is still recovering does not count toward the quorum", () => {
+    const world = new LeaseScenario();
+    const a = world.node(0);
+    world.take(a, "x");
+    expect(a.stateMachine.quorum(a.now())).toMatchObject({ reached: 3, needed: 2 });
+    world.restartServer(0, "lost");
+    world.advanceTimeBy(TTL_MS / 2);
+    expect(a.stateMachine.quorum(a.now())).toMatchObject({ reached: 2, needed: 2 });
+    world.advanceTimeBy(GUARD_MS + TTL_MS);
+    expect(a.stateMachine.quorum(a.now())).toMatchObject({ reached: 3, needed: 2 });
+  });
+});

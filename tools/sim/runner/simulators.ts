@@ -1,0 +1,218 @@
+import { REQUIRED_CHANNEL_COVERAGE_POINTS } from "../channels/invariants.ts";
+import {
+  CHANNEL_PLAN_SHRINK_STEPS,
+  type ChannelTestPlan,
+  generateChannelTestPlan,
+  parseChannelTestPlan,
+} from "../channels/plan.ts";
+import { runChannelTestPlan } from "../channels/run.ts";
+import { REQUIRED_COVERAGE_POINTS } from "../coverage/coverage-points.ts";
+import { REQUIRED_OBJECT_COVERAGE_POINTS } from "../durable-objects/coverage-points.ts";
+import { OBJECT_DIAGRAM_CONFIG } from "../durable-objects/diagram-config.ts";
+import { generateObjectTestPlan } from "../durable-objects/generate.ts";
+import { type ObjectTestPlan, parseObjectTestPlan } from "../durable-objects/plan.ts";
+import { runObjectTestPlan } from "../durable-objects/run.ts";
+import { OBJECT_PLAN_SHRINK_STEPS } from "../durable-objects/shrink-steps.ts";
+import {
+  REQUIRED_NODE_COVERAGE_POINTS,
+  REQUIRED_TOPIC_COVERAGE_POINTS,
+} from "../full-node/coverage-points.ts";
+import { generateFullNodeTestPlan } from "../full-node/plans/generate.ts";
+import { generateNetworkTestPlan } from "../full-node/plans/generate-network.ts";
+import { generateTopicTestPlan } from "../full-node/plans/generate-topics.ts";
+import { runFullNodeSimulation } from "../full-node/run.ts";
+import { REQUIRED_LEASE_COVERAGE_POINTS } from "../leases/coverage-points.ts";
+import { LEASE_DIAGRAM_CONFIG } from "../leases/diagram-config.ts";
+import { generateLeaseTestPlan } from "../leases/generate.ts";
+import { type LeaseTestPlan, parseLeaseTestPlan } from "../leases/plan.ts";
+import { runLeaseTestPlan } from "../leases/run.ts";
+import { LEASE_SHRINK_STEPS } from "../leases/shrink-steps.ts";
+import type { BaseTestPlan } from "../plans/base-plan.ts";
+import { parseTestPlan, type TestPlan } from "../plans/plan.ts";
+import type { PlannedFault } from "../plans/plan-faults.ts";
+import { generateStateMachineTestPlan } from "../plans/state-machine-scenarios.ts";
+import { CLUSTER_DIAGRAM_CONFIG } from "../reports/cluster-diagram-config.ts";
+import { generateServiceTestPlan } from "../services/generate.ts";
+import { REQUIRED_SERVICE_COVERAGE_POINTS } from "../services/invariants.ts";
+import { parseServiceTestPlan, SERVICE_SHRINK_STEPS, type ServiceTestPlan } from "../services/plan.ts";
+import { runServiceTestPlan } from "../services/run.ts";
+import type { TraceLineListener } from "../state-machine/trace-lines.ts";
+import { type SimulationResult, simulateSeedOrPlan } from "./run.ts";
+import { CLUSTER_SHRINK_STEPS } from "./shrink-steps.ts";
+import type { Simulator } from "./simulator.ts";
+
+/** The tiers that can run a cluster plan, from bare state machines to whole nodes on several servers. */
+export const CLUSTER_SIMULATOR_NAMES = ["machine", "shell", "network", "topics"] as const;
+export type SimulatorName =
+  | (typeof CLUSTER_SIMULATOR_NAMES)[number]
+  | "leases"
+  | "objects"
+  | "channels"
+  | "services";
+
+interface SimulatorsByName extends Readonly<Record<SimulatorName, unknown>> {
+  /** The synchronous state machines alone, without I/O or promises. */
+  readonly machine: Simulator<TestPlan>;
+  /** Whole nodes, tested through their public API. */
+  readonly shell: Simulator<TestPlan>;
+  /** Whole nodes on several bus servers, with slow or low-bandwidth links. */
+  readonly network: Simulator<TestPlan>;
+  /** Whole nodes that mostly use topics and presences, with either routing. */
+  readonly topics: Simulator<TestPlan>;
+  /** The lease protocol that strict names are built on. */
+  readonly leases: Simulator<LeaseTestPlan>;
+  /** Objects with one owner per key, on whole nodes. */
+  readonly objects: Simulator<ObjectTestPlan>;
+  /** Watches, history and live objects, on whole nodes with model clients. */
+  readonly channels: Simulator<ChannelTestPlan>;
+  /** Calls, reads, streams and one-way messages to services, on whole nodes. */
+  readonly services: Simulator<ServiceTestPlan>;
+}
+
+const CLUSTER_SIMULATOR_DEFAULTS = {
+  parsePlan: parseTestPlan,
+  shrinkSteps: CLUSTER_SHRINK_STEPS,
+  diagramConfig: CLUSTER_DIAGRAM_CONFIG,
+} as const;
+
+export const SIMULATORS: SimulatorsByName = {
+  machine: {
+    ...CLUSTER_SIMULATOR_DEFAULTS,
+    name: "machine",
+    cliArguments: ["--tier", "machine"],
+    runPlan: (plan, tracer) => simulateSeedOrPlan(plan, { tracer }),
+    generatePlan: generateStateMachineTestPlan,
+    requiredCoveragePoints: REQUIRED_COVERAGE_POINTS,
+    minSeedsForCoverageCheck: 10_000,
+  },
+  shell: {
+    ...CLUSTER_SIMULATOR_DEFAULTS,
+    name: "shell",
+    cliArguments: ["--tier", "shell"],
+    runPlan: runPlanThroughPublicApi,
+    generatePlan: generateFullNodeTestPlan,
+    requiredCoveragePoints: REQUIRED_NODE_COVERAGE_POINTS,
+    minSeedsForCoverageCheck: 1_000,
+  },
+  network: {
+    ...CLUSTER_SIMULATOR_DEFAULTS,
+    name: "network",
+    cliArguments: ["--tier", "network"],
+    runPlan: runPlanThroughPublicApi,
+    generatePlan: generateNetworkTestPlan,
+    requiredCoveragePoints: ["a large table is fetched", "a node starts while a peer is reachable"],
+    minSeedsForCoverageCheck: 100,
+  },
+  topics: {
+    ...CLUSTER_SIMULATOR_DEFAULTS,
+    name: "topics",
+    cliArguments: ["--tier", "topics"],
+    runPlan: runPlanThroughPublicApi,
+    generatePlan: generateTopicTestPlan,
+    requiredCoveragePoints: REQUIRED_TOPIC_COVERAGE_POINTS,
+    minSeedsForCoverageCheck: 1_000,
+  },
+  leases: {
+    name: "leases",
+    cliArguments: ["--workload", "leases"],
+    runPlan: runLeaseTestPlan,
+    generatePlan: generateLeaseTestPlan,
+    parsePlan: parseLeaseTestPlan,
+    shrinkSteps: LEASE_SHRINK_STEPS,
+    diagramConfig: LEASE_DIAGRAM_CONFIG,
+    requiredCoveragePoints: REQUIRED_LEASE_COVERAGE_POINTS,
+    minSeedsForCoverageCheck: 1_000,
+  },
+  objects: {
+    name: "objects",
+    cliArguments: ["--workload", "objects"],
+    runPlan: runObjectTestPlan,
+    generatePlan: generateObjectTestPlan,
+    parsePlan: parseObjectTestPlan,
+    shrinkSteps: OBJECT_PLAN_SHRINK_STEPS,
+    diagramConfig: OBJECT_DIAGRAM_CONFIG,
+    requiredCoveragePoints: REQUIRED_OBJECT_COVERAGE_POINTS,
+    minSeedsForCoverageCheck: 1_000,
+  },
+  channels: {
+    name: "channels",
+    cliArguments: ["--workload", "channels"],
+    runPlan: runChannelTestPlan,
+    generatePlan: generateChannelTestPlan,
+    parsePlan: parseChannelTestPlan,
+    shrinkSteps: CHANNEL_PLAN_SHRINK_STEPS,
+    diagramConfig: { ...OBJECT_DIAGRAM_CONFIG, isHiddenInDiagram: () => false },
+    requiredCoveragePoints: REQUIRED_CHANNEL_COVERAGE_POINTS,
+    minSeedsForCoverageCheck: 1_000,
+  },
+  services: {
+    name: "services",
+    cliArguments: ["--workload", "services"],
+    runPlan: runServiceTestPlan,
+    generatePlan: generateServiceTestPlan,
+    parsePlan: parseServiceTestPlan,
+    shrinkSteps: SERVICE_SHRINK_STEPS,
+    diagramConfig: { ...OBJECT_DIAGRAM_CONFIG, isHiddenInDiagram: () => false },
+    requiredCoveragePoints: REQUIRED_SERVICE_COVERAGE_POINTS,
+    minSeedsForCoverageCheck: 1_000,
+  },
+};
+
+/** Calls `use` with the named tier, keeping the tier's plan type. */
+export function callWithNamedSimulator<T>(
+  name: SimulatorName,
+  use: <P extends BaseTestPlan>(tier: Simulator<P>) => T,
+): T {
+  if (name === "services") return use(SIMULATORS.services);
+  if (name === "channels") return use(SIMULATORS.channels);
+  if (name === "objects") return use(SIMULATORS.objects);
+  return name === "leases" ? use(SIMULATORS.leases) : use(SIMULATORS[name]);
+}
+
+/**
+ * The network counter that shows whether each kind of fault had an effect. Kinds that are not listed always count as
+ * effective.
+ */
+const EFFECT_COUNTER_BY_FAULT_KIND: Partial<Record<PlannedFault["kind"], string>> = {
+  cut: "lostToCut",
+  break: "lostToCut",
+  deaf: "lostOneWay",
+  clog: "clogged",
+  repeat: "repeated",
+};
+
+async function runPlanThroughPublicApi(
+  plan: TestPlan,
+  tracer?: TraceLineListener,
+): Promise<SimulationResult> {
+  const {
+    simulatedEventCount,
+    traceHash,
+    coveragePoints,
+    injectedFaultCounts,
+    effectCountByFaultKind,
+    invariantViolation,
+  } = await runFullNodeSimulation(plan, {
+    tracer,
+  });
+  const effectiveKinds = [...injectedFaultCounts.keys()].filter((kind) => {
+    const effect = EFFECT_COUNTER_BY_FAULT_KIND[kind];
+    return effect === undefined || (effectCountByFaultKind[effect] ?? 0) > 0;
+  });
+  return {
+    seed: plan.seed,
+    eventCount: simulatedEventCount,
+    traceHash,
+    coveragePoints: [...coveragePoints],
+    injectedFaults: injectedFaultCounts,
+    triggeredFaultKinds: new Set(effectiveKinds),
+    violation:
+      invariantViolation === undefined
+        ? undefined
+        : {
+            invariant: invariantViolation.invariant,
+            seen: invariantViolation.seen,
+            atMs: invariantViolation.atMs,
+          },
+  };
+}

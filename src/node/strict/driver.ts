@@ -170,6 +170,8 @@ export class LeaseDriver {
     if (this.#closed || this.#cancelWarning !== undefined || this.noQuorum("") === undefined) return;
     this.#cancelWarning = this.#options.clock.after(QUORUM_WARNING_MS, () => {
       this.#cancelWarning = undefined;
+      // The embedded lease server restarts with the program that hosts it, so its short guard period is no sign of a fault.
+      if (this.#options.store.kind === "embedded" && this.quorum().keptOut > 0) return;
       const error = this.noQuorum("The request for a strict name");
       if (error !== undefined) this.#options.onDelayed(error.message);
     });

@@ -34,6 +34,26 @@ test("a lease request with the default timeout succeeds although idle lease serv
 });
 
 test.each([
+  ["embedded", "is in its guard period", 0],
+  ["embedded", "is unreachable", 1],
+  ["redis", "is in its guard period", 1],
+  ["jetstream", "is in its guard period", 1],
+] as const)("a wait for the %s lease server that %s logs %i warnings", async (kind, state, count) => {
+  const { cutAll, shells, start, store } = setUp("restarted program", 1);
+  const { servers, settings } = store;
+  const leases = { kind, servers, settings, open: (options: LeaseOpenOptions) => store.open(options) };
+  const first = await start("a", { leases });
+  await shells.until(first.strictNames.register("x", first.spawn()));
+  await shells.until(first.stop());
+  await shells.run(2 * TTL_MS);
+  if (state === "is unreachable") cutAll();
+  const second = await start("b", { leases });
+  const registered = second.strictNames.register("x", second.spawn(), { timeoutMs: TTL_MS / 2 });
+  expect(await shells.until(registered.catch((error: unknown) => error))).toBeInstanceOf(NoQuorumError);
+  expect(shells.log.filter(({ level }) => level === "warn")).toHaveLength(count);
+});
+
+test.each([
   ["succeeds once they connect", "onConnected", undefined],
   [
     "fails once they prove unreachable",

@@ -380,10 +380,10 @@ follow(
 const FIRST_APP = "docs/guides/first-app.md";
 
 follow(FIRST_APP, "the cart keeps its total when a server is killed", async (reader) => {
-  for (const file of ["shop.mjs", "server.mjs", "buy.mjs"]) await reader.save(file);
+  for (const file of ["shop.mjs", "shop-server.mjs", "buy.mjs"]) await reader.save(file);
   for (const port of [3001, 3002]) await reader.port(port);
-  const first = await ready(reader.start("node server.mjs 3001"), "ready");
-  await ready(reader.start("node server.mjs 3002"), "ready");
+  const first = await ready(reader.start("node shop-server.mjs 3001"), "ready");
+  await ready(reader.start("node shop-server.mjs 3002"), "ready");
   expect(await reader.run("node buy.mjs 3001")).toContain("total 12");
   await first.kill();
   expect(await reader.run("node buy.mjs 3002")).toContain("total 24");
@@ -407,25 +407,25 @@ test("the plain test in the testing guide passes and exits", async () => {
 
 follow(
   "docs/guides/deploy.md",
-  "the example serves the shop and health probes, and drains",
+  "the example serves the shop and health probes, and drains on SIGINT or SIGTERM",
   async (reader) => {
     await reader.save("app.mjs");
     for (const file of ["shop.mjs", "buy.mjs"]) await saveFrom(FIRST_APP, file, reader);
     await reader.run("npx esbuild");
     reader.env["PROBE_PORT"] = "0";
-    const deploy = async (file: string): Promise<void> => {
+    const deploy = async (file: string, signal: NodeJS.Signals): Promise<void> => {
       const port = await freePort();
       const app = await ready(reader.shell(`PORT=${port} node ${file}`), "ready http");
       const url = `${/^ready (\S+)/m.exec(app.stdout)?.[1]}`;
       const readiness = async () => (await fetch(new URL("/readyz", url))).status;
       await eventually(async () => (await readiness()) === 200);
       await reader.shell(`node buy.mjs ${port}`).says("total");
-      app.signal("SIGTERM");
+      app.signal(signal);
       await eventually(async () => (await readiness()) === 503);
       await app.says("drained");
       expect(await app.ended()).toBe(0);
     };
-    await Promise.all(["app.mjs", "bundle.mjs"].map(deploy));
+    await Promise.all([deploy("app.mjs", "SIGINT"), deploy("bundle.mjs", "SIGTERM")]);
   },
 );
 

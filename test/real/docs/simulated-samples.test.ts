@@ -52,14 +52,14 @@ const SCENARIOS: readonly Scenario[] = [
   { samples: [["tutorial", "// server.mjs"]], use: SAY, prints: "ann: hi" },
   {
     samples: [
-      ["guides/first-app", "// server.mjs"],
+      ["guides/first-app", "// shop-server.mjs"],
       ["guides/first-app", "// buy.mjs"],
     ],
     prints: "total 12",
   },
   {
     samples: [
-      ["guides/first-app", "// server.mjs"],
+      ["guides/first-app", "// shop-server.mjs"],
       ["guides/first-app", "// buy.mjs"],
     ],
     use: `sim.sleep(25 * 3_600_000).then(() => node.object(objectNamed("cart"), "ann").add(5))`,

@@ -22,8 +22,8 @@ const common = {
   unit: "µs (p50)",
   better: "less",
   items: { full: 2_000, quick: 50 },
-  // One at a time, it takes some thousands until the engine has compiled all that they need.
-  warmUpFactor: 5,
+  // V8 compiles in the background during the first 12,000 or so, which raises the p99.
+  warmUpFactor: 8,
   references: [plainRequest],
 } as const;
 

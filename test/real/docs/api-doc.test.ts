@@ -16,6 +16,7 @@ import type { Lease, StrictHolder, StrictRegisterOptions } from "../../../src/no
 import { SIMULATE_OPTIONS } from "../../../src/testing/simulate.ts";
 import { Simulation } from "../../../src/testing/simulation.ts";
 import * as testing from "../../../src/testing.ts";
+import { documentedSettings, writeDocSamples } from "../../support/docs/doc-samples.ts";
 import { defaultsIn } from "../../support/docs/documented-defaults.ts";
 import { Programs } from "../../support/docs/sample-runner.ts";
 import type { OsProcess } from "../../support/processes/os-process.ts";
@@ -23,7 +24,7 @@ import type { OsProcess } from "../../support/processes/os-process.ts";
 const page = (name: string): string => readFileSync(`docs/${name}`, "utf8");
 
 /** The pages whose code is compiled and run here. */
-const REFERENCE = [
+const REFERENCE_PAGES = [
   "api.md",
   "limits.md",
   "nats.md",
@@ -32,9 +33,9 @@ const REFERENCE = [
   "names.md",
   "groups.md",
   "typed-names.md",
-]
-  .map(page)
-  .join("\n");
+];
+
+const REFERENCE = REFERENCE_PAGES.map(page).join("\n");
 
 const USERS_PAGES = readdirSync("docs", { recursive: true, encoding: "utf8" })
   .filter((name) => name.endsWith(".md") && !name.startsWith("internals"))
@@ -54,15 +55,6 @@ function section(heading: string): string {
 /** Returns the runnable program under this heading. */
 function programUnder(heading: string): string {
   return /```js\n([\s\S]*?)```/.exec(section(heading))?.[1] ?? "";
-}
-
-/** Wraps a code fragment in the declarations that the document assumes. A complete program is returned unchanged. */
-function wholeProgram(part: string): string {
-  if (part.startsWith("import ")) return part;
-  return `import type { ClusterNode, Contender, Pid, Process, Resolver } from "rollcall";
-export async function part(node: ClusterNode, worker: Process, other: Process, pid: Pid): Promise<void> {
-${part}}
-`;
 }
 
 function isDocumented(name: string, text: string): boolean {
@@ -104,11 +96,9 @@ describe("the API reference", () => {
   }
 
   test("code fragments in the API reference compile with the documented compiler settings", async () => {
-    const parts = blocks("ts");
-    expect(parts.length).toBeGreaterThan(4);
-    for (const [index, part] of parts.entries()) programs.write(`part-${index}.ts`, wholeProgram(part));
-    const [settings] = blocks("json");
-    programs.write("tsconfig.json", settings ?? "");
+    const pages = REFERENCE_PAGES.map((name) => `docs/${name}`);
+    expect(writeDocSamples(pages, programs.folder).length).toBeGreaterThan(10);
+    programs.write("tsconfig.json", JSON.stringify(documentedSettings()));
     const compiler = ["node_modules/typescript/bin/tsc", "--noEmit", "-p", programs.folder];
     const compiled = await promisify(execFile)(process.execPath, compiler).catch((error: unknown) => error);
     expect(compiled).toMatchObject({ stdout: "" });

@@ -4,10 +4,14 @@ import { dirname, join } from "node:path";
 /** What a sample may use without declaring it. */
 const ASSUMED = `import type * as rollcall from "rollcall";
 type SomeObject = rollcall.ObjectType<object, { add(self: unknown, title: string): number }, {}>;
+declare const stock: { putBack(context: rollcall.ServiceContext, sku: string): void };
+const SomeStock = defineService("stock", { calls: stock });
 declare global {
   const node: rollcall.ClusterNode, worker: rollcall.Process, other: rollcall.Process, pid: rollcall.Pid;
   const List: SomeObject, Session: SomeObject, StoredDocument: SomeObject;
-  const { CallFailedError, defineObject }: typeof rollcall;
+  const context: rollcall.ServiceContext, Stock: typeof SomeStock, sku: string, lastPrice: number;
+  const pool: { query(sql: string): Promise<unknown> }, emitter: import("node:events").EventEmitter;
+  const { CallFailedError, defineObject, defineService }: typeof rollcall;
   type Resolver = rollcall.Resolver;
   type Contender = rollcall.Contender;
 }

@@ -13,6 +13,7 @@ import { LogLimiter } from "../../kernel/logging/log-limiter.ts";
 import type { TracingLogger } from "../../kernel/logging/logger.ts";
 import { type Clock, countdown, pause, untilAborted } from "../../kernel/time/clock.ts";
 import { inEmptyContext } from "../../kernel/user-code.ts";
+import type { Backlog } from "./backlog.ts";
 import { NOT_STARTED, traceContextOf } from "./messages.ts";
 import type { BridgeLimits, Intake } from "./types.ts";
 
@@ -44,6 +45,8 @@ interface SubscriberOptions {
   readonly name: string;
   /** How long a close waits for pending messages. */
   readonly finishMs: number;
+  /** Without it, each message is handled as it arrives. */
+  readonly backlog?: Backlog;
   beforeClose?(): Promise<unknown>;
 }
 
@@ -73,6 +76,7 @@ export class Subscriber {
       onNotice: ({ kind }) => kind === "draining" && this.close(),
     });
     this.process.signal.addEventListener("abort", () => {
+      options.backlog?.clear();
       void this.unsubscribe();
       void this.close();
     });
@@ -102,15 +106,18 @@ export class Subscriber {
   /** Resolves when the server has the subscriptions, or this subscriber has closed. */
   async subscribe(routes: readonly Route[]): Promise<void> {
     const { connection, node } = this.#parts;
+    const { backlog } = this.#options;
     const tracer = tracerOf(node);
     for (const { handle, subject, ...options } of routes) {
       const callback = (error: Error | null, message: Msg): void => {
         this.#received += 1;
         const trace = tracer?.at(traceContextOf(message));
         const run = (): void => void handle(message);
+        const deliver = (): void => void inEmptyContext(trace === undefined ? run : () => trace.enter(run));
         if (error)
           this.fail(new UnauthorizedError(`NATS refused a subscription of the bridge: ${error.message}`));
-        else inEmptyContext(trace === undefined ? run : () => trace.enter(run));
+        else if (backlog === undefined) deliver();
+        else backlog.add(deliver, message.data.length);
       };
       this.#subscriptions.push(connection.subscribe(subject, { ...options, callback }));
     }
@@ -178,6 +185,7 @@ export class Subscriber {
     // It throws if the node stops meanwhile.
     await this.#options.beforeClose?.().catch(() => undefined);
     await this.unsubscribe();
+    await this.until(() => !this.#options.backlog?.length, Number.POSITIVE_INFINITY);
     await this.until(() => this.#pendingMessages === 0, this.#options.finishMs);
     await this.#waitForServer([this.#parts.connection.flush()]);
     if (!this.process.signal.aborted) this.process.exit();

@@ -9,7 +9,10 @@ export interface BridgeOptions {
   readonly limits?: BridgeLimits | undefined;
 }
 
-/** Limits for each `expose` and each `feed`. Past one, a request is refused with 429, and a feed's message is dropped. */
+/**
+ * Limits for each `expose` and each `feed`. Past one, a request is refused with 429, and a feed's message is dropped.
+ * In a burst, a feed also queues up to this much for its listener.
+ */
 export interface BridgeLimits {
   /** Requests under way, or messages whose listener's promise is pending. Default 100,000. */
   readonly pendingMessages?: number | undefined;

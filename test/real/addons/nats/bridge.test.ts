@@ -6,6 +6,7 @@ import { z } from "zod";
 import {
   type ClusterNode,
   checked,
+  createPubSub,
   defineError,
   defineService,
   InvalidArgumentError,
@@ -335,7 +336,75 @@ describe.each([
     await bridge.feed("orders", "orders", hold);
     for (const index of range(25_000)) connection.publish("orders", String(index));
     await connection.flush();
-    expect(held.length).toBe(25_000);
+    await eventually(() => held.length === 25_000);
+  });
+
+  test("a burst does not overflow the mailbox of a fast subscriber", async () => {
+    const { bridge, connection, node } = await start();
+    const topics = createPubSub(node);
+    const got: unknown[] = [];
+    topics.subscribe("orders", (index) => void got.push(index), { mailbox: 1_000 });
+    const intake = await bridge.feed("orders", "orders", (index) => topics.broadcast("orders", index));
+    for (const index of range(10_000)) connection.publish("orders", String(index));
+    await intake.close();
+    await eventually(() => got.length === 10_000);
+    expect(got).toEqual(range(10_000));
+  });
+
+  test.each(["close", "drain"])("a %s delivers a queued burst in order (guarantee B10)", async (how) => {
+    const { bridge, connection, node } = await start({ limits: { pendingMessages: 15_000 } });
+    const got: unknown[] = [];
+    const intake = await bridge.feed("orders", "orders", (index) => got.push(index));
+    await (await start()).bridge.feed("orders", "orders", () => {});
+    for (const index of range(20_000)) connection.publish("orders", String(index));
+    await connection.flush();
+    expect(20_000 - got.length).toBeLessThanOrEqual(15_000);
+    await (how === "close" ? intake.close() : node.drain());
+    expect(got).toEqual(range(20_000));
+  });
+
+  test("a closing feed logs the total of its drops (guarantee B11)", async () => {
+    const { bridge, connection } = await start();
+    const intake = await bridge.feed("orders", "orders", () => {});
+    for (const _ of range(100)) connection.publish("orders", '{"pears":9007199254740993}');
+    await intake.close();
+    expect(log).toEqual([/send it as a string/, /dropped: 100/].map((line) => expect.stringMatching(line)));
+    expect(log.join()).not.toMatch(/pears|9007/);
+  });
+
+  test("a disconnected reader warns, and a connected node takes over (guarantee B13)", async () => {
+    await using proxy = await TcpProxy.start(server.port);
+    const [reader, standby] = [await start({ port: proxy.port }), await start()];
+    const got: unknown[] = [];
+    await reader.bridge.feed("orders", "orders", (message) => got.push(message));
+    const intake = await standby.bridge.feed("orders", "orders", () => void hold());
+    proxy.cut();
+    await eventually(() => {
+      client.publish("orders");
+      return held.length > 0;
+    });
+    expect(log).toEqual([expect.stringContaining("disconnected")]);
+    proxy.heal();
+    await eventually(() => reader.connection.info !== undefined);
+    await intake.close();
+    client.publish("orders", "1");
+    await eventually(() => got.includes(1));
+  });
+
+  test("a feed resumes without duplicates after all nodes were disconnected (guarantee B13)", async () => {
+    await using proxy = await TcpProxy.start(server.port);
+    const got: unknown[] = [];
+    for (const { bridge } of [await start({ port: proxy.port }), await start({ port: proxy.port })])
+      await bridge.feed("orders", "orders", (index) => got.push(index));
+    proxy.cut();
+    await eventually(() => log.length === 2);
+    proxy.heal();
+    let sent = 0;
+    await eventually(() => {
+      for (const _ of range(10)) client.publish("orders", String(sent++));
+      return got.length > 100;
+    });
+    expect(new Set(got).size).toBe(got.length);
   });
 
   test("a feed moves without loss in a close or drain, and survives a stop (guarantee B10)", async () => {
@@ -378,7 +447,9 @@ describe.each([
     await eventually(() => got.includes(undefined));
     expect(got).toEqual([long, undefined]);
     expect(log).toEqual(
-      [/JSON/, /thrown/, /dropped: 4.*pendingBytes/s].map((line) => expect.stringMatching(line)),
+      [/repeated key/, /not valid JSON/, /thrown/, /dropped: 4.*pendingBytes/s].map((line) =>
+        expect.stringMatching(line),
+      ),
     );
     expect(log.join()).not.toContain("pears");
   });

@@ -24,7 +24,7 @@ import { RequestQueue } from "../runtime/overload/request-queue.ts";
 import { ProcessTable } from "../runtime/processes/process-table.ts";
 import { Deadlines } from "../runtime/scheduling/deadlines.ts";
 import { RunQueue } from "../runtime/scheduling/run-queue.ts";
-import { TurnScheduler } from "../runtime/scheduling/tick-scheduler.ts";
+import { TurnScheduler } from "../runtime/scheduling/stage-scheduler.ts";
 import { Counts } from "../runtime/telemetry/counts.ts";
 import { OutgoingCalls } from "../runtime/telemetry/metrics.ts";
 import { Tracer } from "../runtime/telemetry/tracer.ts";

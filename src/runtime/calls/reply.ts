@@ -19,7 +19,7 @@ import { exitReason } from "../../wire/reason.ts";
 import { attachTrace, trace, traceOf } from "../../wire/trace-wire.ts";
 import type { BlockedCall } from "../callbacks/callbacks.ts";
 import { Deadline, type Deadlines } from "../scheduling/deadlines.ts";
-import type { TurnScheduler } from "../scheduling/tick-scheduler.ts";
+import type { TurnScheduler } from "../scheduling/stage-scheduler.ts";
 import { SignalledReply } from "./call-signal.ts";
 import { markNotStarted } from "./outcome.ts";
 import type { PendingCall } from "./pending-calls.ts";

@@ -11,7 +11,7 @@ import { LocalProcess } from "../../../../src/runtime/processes/process.ts";
 import type { ProcessHost, ProcessSettings } from "../../../../src/runtime/processes/process-types.ts";
 import { Deadlines } from "../../../../src/runtime/scheduling/deadlines.ts";
 import { RunQueue, TimeBudget } from "../../../../src/runtime/scheduling/run-queue.ts";
-import { TurnScheduler } from "../../../../src/runtime/scheduling/tick-scheduler.ts";
+import { TurnScheduler } from "../../../../src/runtime/scheduling/stage-scheduler.ts";
 import type { Handler } from "../../../../src/runtime/types.ts";
 import { VirtualClock } from "../../../../src/testing/virtual-clock.ts";
 

@@ -68,7 +68,7 @@ export interface NodeStats {
 
 export function statsOf(parts: NodeParts, objects: Objects, services: Services): NodeStats {
   const { core, leases, monitors, scopes } = parts;
-  const { calls, counts, machine, outbox, processes, pump, waits, watchQuota } = core;
+  const { calls, counts, machine, outbox, processes, machineDriver, waits, watchQuota } = core;
   const topics = parts.topicTraffic?.stats;
   return {
     frames: {
@@ -107,7 +107,7 @@ export function statsOf(parts: NodeParts, objects: Objects, services: Services):
     topicProblem: parts.topicTraffic?.problem ?? null,
     resolverErrors: counts.resolverErrors,
     bugs: counts.bugs,
-    worstStallMs: pump.worstLatenessMs,
+    worstStallMs: machineDriver.worstLatenessMs,
     cluster: machine.counters(),
   };
 }

@@ -17,14 +17,14 @@ import { ResolverTable } from "../runtime/callbacks/resolver-table.ts";
 import { Failures } from "../runtime/calls/caller-stacks.ts";
 import { Calls } from "../runtime/calls/pending-calls.ts";
 import type { ReplyChannel } from "../runtime/calls/reply.ts";
-import { Pump } from "../runtime/machine-driver.ts";
+import { MachineDriver } from "../runtime/machine-driver.ts";
 import { MachineRequests } from "../runtime/machine-requests.ts";
 import { LimitErrorCache } from "../runtime/overload/limit-error-cache.ts";
 import { RequestQueue } from "../runtime/overload/request-queue.ts";
 import { ProcessTable } from "../runtime/processes/process-table.ts";
 import { Deadlines } from "../runtime/scheduling/deadlines.ts";
 import { RunQueue } from "../runtime/scheduling/run-queue.ts";
-import { TurnScheduler } from "../runtime/scheduling/stage-scheduler.ts";
+import { StageScheduler } from "../runtime/scheduling/stage-scheduler.ts";
 import { Counts } from "../runtime/telemetry/counts.ts";
 import { OutgoingCalls } from "../runtime/telemetry/metrics.ts";
 import { Tracer } from "../runtime/telemetry/tracer.ts";
@@ -174,7 +174,7 @@ export function assembleNode(deps: NodeDependencies, hooks: NodeHooks): NodePart
     leases,
     nodes,
     serverCheck: new ServerCheck(connection, deadlines, settings.failureDetection, (lagMs) =>
-      core.pump.feed({ kind: "busLagging", lagMs }),
+      core.machineDriver.feed({ kind: "busLagging", lagMs }),
     ),
     onSubscribe,
     onReady,
@@ -191,7 +191,7 @@ export function assembleNode(deps: NodeDependencies, hooks: NodeHooks): NodePart
   };
 }
 
-/** Components that are bound late to break circular dependencies: pump and effects, and outgoing and incoming frames. */
+/** Components that are bound late to break circular dependencies: driver and effects, and outgoing and incoming frames. */
 interface LateBoundParts {
   readonly scopes: Scopes;
   readonly effects: Effects;
@@ -225,7 +225,7 @@ function makeCore(
   const machine = new NodeMachine({ id, failureDetection, limits: { ...limits, served, tables } });
   let late: LateBoundParts | undefined;
   const execute = (effect: NodeEffect): void => late?.effects.execute(effect);
-  const pump = new Pump<NodeInput, NodeEffect>(
+  const machineDriver = new MachineDriver<NodeInput, NodeEffect>(
     machine,
     backgroundOf(clock),
     execute,
@@ -239,15 +239,25 @@ function makeCore(
     takesPieces: (node) => late?.gate.takesPieces(node) === true,
     acknowledges: (node) => late?.gate.acknowledges(node) === true,
     ...peerCallbacks(machine, failureDetection.suspectAfterMs),
-    onPending: () => turn.schedule(FLUSH),
-    pump,
+    onPending: () => scheduler.schedule(FLUSH),
+    machineDriver,
     ...dropListeners(deps, counts, log),
     onCallDropped: (to, dropped, error) => failUnsent(core, to, dropped, error),
   });
-  const { runQueue, turn } = makeTurn(clock, outbox, pump);
+  const { runQueue, scheduler } = makeScheduler(clock, outbox, machineDriver);
   const callbacks = new Callbacks(clock, deadlines, logger, limits.slowCallbackMs, runQueue);
   const host = new NodeProcessHost({
-    ...{ callbacks, clock, counts, deadlines, memory, log, pump, runQueue, tracer: observers.tracer },
+    ...{
+      callbacks,
+      clock,
+      counts,
+      deadlines,
+      memory,
+      log,
+      machineDriver,
+      runQueue,
+      tracer: observers.tracer,
+    },
     processes: () => processes,
     leases: () => late?.leases,
     onEnded: () => late?.scopes.processEnded(),
@@ -262,13 +272,24 @@ function makeCore(
   const { registerMs } = limits;
   const core: NodeCore = {
     ...{ self: id, cluster: settings.cluster, clock, random, limits, metadata, message, logger, counts },
-    ...{ machine, pump, outbox, turn, subjects, processes, callbacks, runQueue, waits, limitErrors },
+    ...{
+      machine,
+      machineDriver,
+      outbox,
+      scheduler,
+      subjects,
+      processes,
+      callbacks,
+      runQueue,
+      waits,
+      limitErrors,
+    },
     ...observers,
     memory,
     ...{ failures: new Failures(clock, logger), lostNodes: new LostNodes(clock) },
     ...{ drainDeadline: new DrainDeadline(clock, deadlines), roundTrips: new RoundTrips(clock, machine) },
     calls: new Calls(deadlines, aborts, limits.pendingCalls, pending),
-    requests: new MachineRequests({ clock, waits, machine, pump, queue, limitErrors, registerMs }),
+    requests: new MachineRequests({ clock, waits, machine, machineDriver, queue, limitErrors, registerMs }),
     resolvers: new ResolverTable({ callbacks, metadata, counts, logger, resolverMs: limits.resolverMs }),
     watchQuota: new WatchQuota(aborts, limits.watches, memory.watches),
     sendFailures: new SendFailures(settings.onRefused, counts.messages, logger),
@@ -293,21 +314,25 @@ function makeObservers(
   return { tracer, outgoing };
 }
 
-function makeTurn(clock: Clock, outbox: Outbox, pump: NodeCore["pump"]): Pick<NodeCore, "runQueue" | "turn"> {
+function makeScheduler(
+  clock: Clock,
+  outbox: Outbox,
+  machineDriver: NodeCore["machineDriver"],
+): Pick<NodeCore, "runQueue" | "scheduler"> {
   const runQueue = new RunQueue(
     clock,
-    () => turn.schedule(RUN),
-    () => turn.schedule(FLUSH),
+    () => scheduler.schedule(RUN),
+    () => scheduler.schedule(FLUSH),
   );
   const flush = (): void => {
     runQueue.renew();
-    pump.catchUp();
+    machineDriver.catchUp();
     outbox.flush();
   };
-  const turn: TurnScheduler = new TurnScheduler(clock, [() => runQueue.endTurn(), flush], () =>
+  const scheduler: StageScheduler = new StageScheduler(clock, [() => runQueue.endTurn(), flush], () =>
     outbox.flush(),
   );
-  return { runQueue, turn };
+  return { runQueue, scheduler };
 }
 
 function peerCallbacks(
@@ -388,7 +413,7 @@ function makeInbox(
     scopes,
     clusterMessages,
     early,
-    replies: { outbox, turn: core.turn, deadlines, message, onReplyDropped },
+    replies: { outbox, scheduler: core.scheduler, deadlines, message, onReplyDropped },
   });
 }
 

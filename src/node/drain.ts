@@ -45,7 +45,7 @@ export async function drain(
   shell.beginDrain();
   core.drainDeadline.set(deadlineMs, core.roundTrips);
   // Peers must stop picking this node now. It retires only after its objects have stopped, and they wait for busy handlers.
-  core.pump.feed({ kind: "draining" });
+  core.machineDriver.feed({ kind: "draining" });
   let pendingNotices = 0;
   for (const process of core.processes.all()) {
     const notified = process.notify({ kind: "draining", deadlineMs });

@@ -40,7 +40,7 @@ export class Effects {
 
   execute(effect: NodeEffect): void {
     const { core, connection, leases, monitors, scopes } = this.#options;
-    const { outbox, processes, pump, resolvers, subjects } = core;
+    const { outbox, processes, machineDriver, resolvers, subjects } = core;
     switch (effect.kind) {
       case "send":
       case "broadcast":
@@ -69,7 +69,7 @@ export class Effects {
         processes.find(effect.pid)?.exit(effect.reason);
         return;
       case "notify":
-        pump.whenIdle(() => void processes.find(effect.pid)?.notify(effect.notice));
+        machineDriver.whenIdle(() => void processes.find(effect.pid)?.notify(effect.notice));
         return;
       case "nameEvent":
         scopes.get(effect.scope)?.names.streams.emitIfWatched(effect);
@@ -98,7 +98,7 @@ export class Effects {
         return;
       case "fatal":
         // Stopping feeds another input to the machine, so it must wait until this step has ended.
-        pump.whenIdle(() => this.#options.onFatal(effect.error));
+        machineDriver.whenIdle(() => this.#options.onFatal(effect.error));
         return;
       case "log":
         core.logger[effect.level](effect.details, effect.message);
@@ -107,11 +107,11 @@ export class Effects {
   }
 
   #resolve({ clash, details, resolver }: Extract<NodeEffect, { kind: "resolve" }>): void {
-    const { pump, resolvers, runQueue } = this.#options.core;
-    pump.whenIdle(() =>
+    const { machineDriver, resolvers, runQueue } = this.#options.core;
+    machineDriver.whenIdle(() =>
       runQueue.runTask(() =>
         resolvers.run(resolver, details, (outcome) =>
-          pump.feed({ kind: "resolved", scope: details.scope, clash, outcome }),
+          machineDriver.feed({ kind: "resolved", scope: details.scope, clash, outcome }),
         ),
       ),
     );

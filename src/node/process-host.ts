@@ -8,7 +8,7 @@ import type { NodeEffect, NodeInput } from "../machine/types.ts";
 import type { Callbacks } from "../runtime/callbacks/callbacks.ts";
 import { runForOnStop } from "../runtime/callbacks/on-stop-context.ts";
 import { CONCURRENCY_HINT } from "../runtime/calls/reply.ts";
-import type { Pump } from "../runtime/machine-driver.ts";
+import type { MachineDriver } from "../runtime/machine-driver.ts";
 import type { Delivery } from "../runtime/processes/delivery.ts";
 import type { LocalProcess } from "../runtime/processes/process.ts";
 import type { ProcessTable } from "../runtime/processes/process-table.ts";
@@ -30,7 +30,7 @@ interface NodeProcessHostOptions {
   readonly deadlines: Deadlines;
   readonly memory: NodeMemory;
   readonly log: LogLimiter;
-  readonly pump: Pump<NodeInput, NodeEffect>;
+  readonly machineDriver: MachineDriver<NodeInput, NodeEffect>;
   readonly runQueue: RunQueue;
   readonly tracer: Tracer | undefined;
   processes(): ProcessTable;
@@ -63,13 +63,13 @@ export class NodeProcessHost implements ProcessHost<LocalProcess> {
   }
 
   ended(process: LocalProcess, reason: ExitReason): void {
-    const { pump } = this.#options;
+    const { machineDriver } = this.#options;
     this.#options.processes().remove(process);
     process.end(reason);
     // Remove the process's names and memberships locally first. Only then is its own code notified of the exit.
-    pump.feed({ kind: "exited", pid: process.pid, reason });
+    machineDriver.feed({ kind: "exited", pid: process.pid, reason });
     this.#options.leases()?.processExited(process.pid);
-    pump.whenIdle(() => {
+    machineDriver.whenIdle(() => {
       this.#options.onEnded();
       if (reason.kind === "error") releaseStackFrames(reason.error);
       process.announceEnd();

@@ -186,7 +186,7 @@ export class Shell {
     const destination = core.subjects.parse(subject);
     if (destination?.kind === "all") {
       this.#subscriberCheck?.noSubscribers();
-      if (this.#isJoined) core.pump.feed({ kind: "noSubscribers" });
+      if (this.#isJoined) core.machineDriver.feed({ kind: "noSubscribers" });
     }
     if (destination?.kind === "name") {
       this.#subscriberCheck?.conclude();
@@ -194,15 +194,15 @@ export class Shell {
     }
     if (destination?.kind === "node" && this.#isJoined) {
       core.outbox.flow.silentNodes.delete(destination.node);
-      core.pump.feed({ kind: "noResponders", node: destination.node });
+      core.machineDriver.feed({ kind: "noResponders", node: destination.node });
     }
   }
 
   onAbsent(subject: string, serverId: string): void {
-    const { pump, subjects } = this.parts.core;
+    const { machineDriver, subjects } = this.parts.core;
     const destination = subjects.parse(subject);
     if (destination?.kind === "node" && this.#isJoined)
-      pump.feed({ kind: "absent", node: destination.node, serverId });
+      machineDriver.feed({ kind: "absent", node: destination.node, serverId });
   }
 
   onRefusal(refusal: BusRefusal): boolean {
@@ -226,18 +226,18 @@ export class Shell {
         // An outage that ends before peers are suspected does not need a warning.
         if (!this.#outageWarning.isSet)
           this.#outageWarning.set(this.#deps.settings.failureDetection.suspectAfterMs);
-        if (this.#isJoined) core.pump.feed({ kind: "busDisconnected" });
+        if (this.#isJoined) core.machineDriver.feed({ kind: "busDisconnected" });
         else this.#claim?.feed({ kind: "busDisconnected" });
         return;
       case "stopping":
-        if (this.#isJoined) core.pump.feed({ kind: "busStopping" });
+        if (this.#isJoined) core.machineDriver.feed({ kind: "busStopping" });
         return;
       case "closed":
         this.#fail(closeErrorOf(status));
         return;
       case "advisory":
         if (this.#isJoined && isNodeId(status.clientName) && status.clientName !== core.self) {
-          core.pump.feed({ kind: "advisory", node: status.clientName });
+          core.machineDriver.feed({ kind: "advisory", node: status.clientName });
         }
         return;
       case "warning":
@@ -290,8 +290,15 @@ export class Shell {
     const maxWaitMs = subscribers === "silent" ? 0 : (endsAtMs - monotonicNow(core.clock)) / 2;
     const hasSubscribers = subscribers === "some";
     const { serverId, serverName } = this.connection;
-    core.pump.feed({ kind: "start", serverId, serverName, replaces: true, hasSubscribers, maxWaitMs });
-    if (!this.connection.connected) core.pump.feed({ kind: "busDisconnected" });
+    core.machineDriver.feed({
+      kind: "start",
+      serverId,
+      serverName,
+      replaces: true,
+      hasSubscribers,
+      maxWaitMs,
+    });
+    if (!this.connection.connected) core.machineDriver.feed({ kind: "busDisconnected" });
     await this.#ready.promise;
   }
 
@@ -344,7 +351,7 @@ export class Shell {
     const payloadError = checkMaxPayload(this.connection.maxPayload);
     if (payloadError !== undefined) core.logger.warn({}, payloadError.message);
     const { serverName } = this.connection;
-    if (this.#isJoined) core.pump.feed({ kind: "busConnected", epoch, serverId, serverName });
+    if (this.#isJoined) core.machineDriver.feed({ kind: "busConnected", epoch, serverId, serverName });
     else this.#claim?.feed({ kind: "busConnected" });
   }
 
@@ -385,9 +392,9 @@ export class Shell {
 
   /** Reports the exits as usual, before the handover, so that names and memberships are released without waiting for the goodbye. */
   async #reportExits(processes: readonly LocalProcess[]): Promise<void> {
-    const { clock, pump } = this.parts.core;
+    const { clock, machineDriver } = this.parts.core;
     for (const [index, { pid }] of processes.entries()) {
-      pump.feed({ kind: "exited", pid, reason: SHUTDOWN });
+      machineDriver.feed({ kind: "exited", pid, reason: SHUTDOWN });
       if ((index + 1) % EXITS_PER_TURN === 0) await new Promise<void>((resolve) => clock.endOfTurn(resolve));
     }
   }
@@ -419,13 +426,13 @@ export class Shell {
     this.#phase = "stopped";
     if (isKnown) {
       inbox.reportLastCalls(this.#unconfirmed);
-      core.pump.feed({ kind: "goodbye" });
+      core.machineDriver.feed({ kind: "goodbye" });
     }
-    core.pump.close();
+    core.machineDriver.close();
     core.outbox.flush();
     this.#claim?.abandon(this.#closedError());
     core.waits.close(this.#closedError);
-    core.turn.close();
+    core.scheduler.close();
     core.outbox.close();
     deadlines.close();
     for (const process of processes) process.announceEnd();

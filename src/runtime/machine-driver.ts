@@ -1,5 +1,5 @@
 import type { Clock, Now } from "../kernel/time/clock.ts";
-import { Alarm } from "./scheduling/deadline-timer.ts";
+import { DeadlineTimer } from "./scheduling/deadline-timer.ts";
 
 interface Tick {
   readonly kind: "tick";
@@ -16,12 +16,12 @@ interface Steppable<Input, Effect> {
  * Drives a state machine: feeds it one input at a time, and executes that input's effects before the next. Inputs that arise in
  * the meantime are queued. User code is deferred until the queue is empty, so its own inputs take effect synchronously.
  */
-export class Pump<Input, Effect> {
+export class MachineDriver<Input, Effect> {
   readonly #machine: Steppable<Input, Effect>;
   readonly #clock: Clock;
   readonly #execute: (effect: Effect) => void;
   readonly #onBug: (error: unknown, input: Input | Tick) => void;
-  readonly #alarm: Alarm;
+  readonly #timer: DeadlineTimer;
   #inputs: (Input | Tick)[] = [];
   #postponed: Input | undefined;
   #deferred: (() => void)[] = [];
@@ -39,12 +39,12 @@ export class Pump<Input, Effect> {
     this.#clock = clock;
     this.#execute = execute;
     this.#onBug = onBug;
-    this.#alarm = new Alarm(clock, () => this.feed({ kind: "tick" }));
+    this.#timer = new DeadlineTimer(clock, () => this.feed({ kind: "tick" }));
   }
 
   /** The maximum lateness of the timer so far. */
   get worstLatenessMs(): number {
-    return this.#alarm.worstLatenessMs;
+    return this.#timer.worstLatenessMs;
   }
 
   feed(input: Input | Tick): void {
@@ -68,7 +68,7 @@ export class Pump<Input, Effect> {
     this.feed(input);
   }
 
-  /** Runs user code now if the pump is idle, otherwise after the queued inputs. The code must not throw. */
+  /** Runs user code now if the driver is idle, otherwise after the queued inputs. The code must not throw. */
   whenIdle(run: () => void): void {
     this.#deferred.push(run);
     if (!this.#running) this.#runDeferred();
@@ -78,7 +78,7 @@ export class Pump<Input, Effect> {
   close(): void {
     this.#closed = true;
     this.#inputs = [];
-    this.#alarm.close();
+    this.#timer.close();
   }
 
   #run(first: Input | Tick): void {
@@ -87,7 +87,7 @@ export class Pump<Input, Effect> {
     for (let input = this.#inputs.shift(); input !== undefined; input = this.#inputs.shift())
       this.#step(input);
     this.#running = false;
-    if (!this.#closed) this.#alarm.set(this.#machine.deadlineMs);
+    if (!this.#closed) this.#timer.set(this.#machine.deadlineMs);
     this.#runDeferred();
   }
 

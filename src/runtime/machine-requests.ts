@@ -5,7 +5,7 @@ import { type Clock, monotonicNow } from "../kernel/time/clock.ts";
 import { Value } from "../kernel/values/value.ts";
 import type { Answer, NodeEffect, NodeInput, NodeMachinePort, RequestId } from "../machine/types.ts";
 import type { Registration } from "../resolve/types.ts";
-import type { Pump } from "./machine-driver.ts";
+import type { MachineDriver } from "./machine-driver.ts";
 import type { LimitErrorCache } from "./overload/limit-error-cache.ts";
 import { MissedDeadlines } from "./overload/missed-deadlines.ts";
 import { type Queueable, REQUEST_WEIGHT, type RequestQueue } from "./overload/request-queue.ts";
@@ -71,7 +71,7 @@ class Request extends Wait<SuccessAnswer> implements Queueable {
   begin(): void {
     this.#hasBegun = true;
     if (this.weight > 0) this.chargeBytes(STARTED_BYTES);
-    this.#context.pump.feed(this.#input);
+    this.#context.machineDriver.feed(this.#input);
   }
 
   dequeued(nowMs: number): void {
@@ -95,7 +95,7 @@ class Request extends Wait<SuccessAnswer> implements Queueable {
   }
 
   protected override onAbandoned(): void {
-    if (this.#hasBegun) this.#context.pump.feed({ kind: "abandon", request: this.id });
+    if (this.#hasBegun) this.#context.machineDriver.feed({ kind: "abandon", request: this.id });
   }
 
   protected override lagging(): readonly NodeId[] {
@@ -107,7 +107,7 @@ interface RequestOptions {
   readonly clock: Clock;
   readonly waits: Waits;
   readonly machine: NodeMachinePort;
-  readonly pump: Pump<NodeInput, NodeEffect>;
+  readonly machineDriver: MachineDriver<NodeInput, NodeEffect>;
   readonly queue: RequestQueue;
   readonly limitErrors: LimitErrorCache;
   readonly registerMs: number;

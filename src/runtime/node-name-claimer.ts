@@ -6,7 +6,7 @@ import {
   type NodeNameClaimInput,
 } from "../monitor/node-name-claim.ts";
 import type { DetectionTimes } from "../monitor/settings.ts";
-import { Pump } from "./machine-driver.ts";
+import { MachineDriver } from "./machine-driver.ts";
 import { deferred } from "./waiting/waits.ts";
 
 interface NodeNameClaimerOptions {
@@ -19,13 +19,13 @@ interface NodeNameClaimerOptions {
 /** Checks, before a node starts, whether a live node already has the same name. */
 export class NodeNameClaimer {
   readonly #options: NodeNameClaimerOptions;
-  readonly #pump: Pump<NodeNameClaimInput, NodeNameClaimEffect>;
+  readonly #machineDriver: MachineDriver<NodeNameClaimInput, NodeNameClaimEffect>;
   readonly #outcome = deferred<void>();
 
   constructor(options: NodeNameClaimerOptions) {
     const { clock, times } = options;
     this.#options = options;
-    this.#pump = new Pump<NodeNameClaimInput, NodeNameClaimEffect>(
+    this.#machineDriver = new MachineDriver<NodeNameClaimInput, NodeNameClaimEffect>(
       new NodeNameClaim(times),
       clock,
       (effect) => this.#execute(effect),
@@ -43,16 +43,16 @@ export class NodeNameClaimer {
     try {
       await this.#outcome.promise;
     } finally {
-      this.#pump.close();
+      this.#machineDriver.close();
     }
   }
 
   feed(input: NodeNameClaimInput): void {
-    this.#pump.feed(input);
+    this.#machineDriver.feed(input);
   }
 
   abandon(error: unknown): void {
-    this.#pump.close();
+    this.#machineDriver.close();
     this.#outcome.reject(error);
   }
 

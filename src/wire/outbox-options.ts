@@ -21,7 +21,7 @@ export interface OutboxOptions extends FlowOptions {
   /** True if the node can reassemble messages sent in pieces. */
   takesPieces(node: NodeId): boolean;
   /** Used to make the state machines send their pending messages. */
-  readonly pump: { feed(input: { readonly kind: "flush" }): void };
+  readonly machineDriver: { feed(input: { readonly kind: "flush" }): void };
   /** Called when state messages are dropped. Log replication repairs the loss. */
   onStateDropped(messages: number, why: DropReason): void;
   /** Called when user messages are dropped because their node is down, or the bus's payload limit has shrunk. */

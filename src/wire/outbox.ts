@@ -441,7 +441,7 @@ export class Outbox {
   #flushState(): void {
     if (!this.#expectsState) return;
     this.#expectsState = false;
-    this.#options.pump.feed({ kind: "flush" });
+    this.#options.machineDriver.feed({ kind: "flush" });
   }
 
   #acceptsState(hasRoom: boolean): boolean {

@@ -46,20 +46,20 @@ export interface PresenceStore {
 
 /** Keeps presences as members of groups, which every node has. */
 export function groupStore(core: NodeCore, groups: ScopeGroups): PresenceStore {
-  const { pump } = core;
+  const { machineDriver } = core;
   const scope = DEFAULT_SCOPE;
   return {
     streams: groups.streams,
     count: (group) => groups.count(group),
     members: (group) => groups.members(group),
-    whenIdle: (run) => pump.whenIdle(run),
+    whenIdle: (run) => machineDriver.whenIdle(run),
     checkCapacity: (group, pid, meta) => {
       if (pid !== undefined) checkGroupCapacity(core, scope, group, [pid], meta);
     },
     put: (group, pid, meta, isMember) => {
-      if (isMember) pump.feed({ kind: "updateMember", scope, group, pid, meta });
-      else pump.feed({ kind: "join", scope, group, pids: [pid], meta });
+      if (isMember) machineDriver.feed({ kind: "updateMember", scope, group, pid, meta });
+      else machineDriver.feed({ kind: "join", scope, group, pids: [pid], meta });
     },
-    remove: (group, pid) => pump.feed({ kind: "leave", scope, group, pids: [pid] }),
+    remove: (group, pid) => machineDriver.feed({ kind: "leave", scope, group, pids: [pid] }),
   };
 }

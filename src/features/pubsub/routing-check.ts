@@ -45,7 +45,9 @@ export function prepareBusRouting(parts: NodeParts, name: string): (isRouting: b
   return (isRouting) => {
     if (core.processes.find(pid) === undefined) return;
     const member = { scope: DEFAULT_SCOPE, group: prefixes[0], pids: [pid] };
-    core.pump.feed(isRouting ? { kind: "join", ...member, meta: undefined } : { kind: "leave", ...member });
+    core.machineDriver.feed(
+      isRouting ? { kind: "join", ...member, meta: undefined } : { kind: "leave", ...member },
+    );
   };
 }
 

@@ -27,10 +27,10 @@ export class TableRoute implements TopicRoute {
 
   /** Spawns the proxy member if it does not exist. */
   prepare(): void {
-    const { processes, pump } = this.#core;
+    const { processes, machineDriver } = this.#core;
     if (this.#proxy !== undefined) return;
     this.#proxy = processes.create(checkSpawnOptions(undefined, undefined, 1));
-    pump.feed({ kind: "spawned", pid: this.#proxy.pid });
+    machineDriver.feed({ kind: "spawned", pid: this.#proxy.pid });
     this.#messaging.addForwarder(this.#proxy.pid, (group, message, from, except) => {
       const topic = group.slice(this.#groupPrefix.length);
       this.#topics.deliver(topic, withTrace(message, message.trace?.context, topic), from, except);
@@ -40,7 +40,7 @@ export class TableRoute implements TopicRoute {
   add(topic: string): void {
     if (this.#proxy === undefined) return;
     const pids = [this.#proxy.pid];
-    this.#core.pump.feed({
+    this.#core.machineDriver.feed({
       kind: "join",
       scope: DEFAULT_SCOPE,
       group: this.#groupPrefix + topic,
@@ -52,7 +52,12 @@ export class TableRoute implements TopicRoute {
   remove(topic: string): void {
     if (this.#proxy === undefined) return;
     const pids = [this.#proxy.pid];
-    this.#core.pump.feed({ kind: "leave", scope: DEFAULT_SCOPE, group: this.#groupPrefix + topic, pids });
+    this.#core.machineDriver.feed({
+      kind: "leave",
+      scope: DEFAULT_SCOPE,
+      group: this.#groupPrefix + topic,
+      pids,
+    });
   }
 
   /** Ends the proxy member. */

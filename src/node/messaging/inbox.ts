@@ -122,10 +122,10 @@ export class Inbox {
    * stamp. The rest of the step affects only later steps, so it waits until the replies have left.
    */
   #reportSender({ from, stamp }: AdmittedFrame): void {
-    const { machine, pump, turn } = this.#options.core;
-    pump.postpone({ kind: "frame", from, stamp, messages: [] });
-    if (machine.isSuspect(from) || !machine.observe(stamp)) pump.catchUp();
-    else turn.scheduleLast();
+    const { machine, machineDriver, scheduler } = this.#options.core;
+    machineDriver.postpone({ kind: "frame", from, stamp, messages: [] });
+    if (machine.isSuspect(from) || !machine.observe(stamp)) machineDriver.catchUp();
+    else scheduler.scheduleLast();
   }
 
   #handleState(frame: AdmittedFrame, segment: RawSegment): void {
@@ -135,7 +135,7 @@ export class Inbox {
       scopes.membershipChanged();
       core.outbox.flow.membershipChanged();
     }
-    core.pump.feed({ kind: "frame", from: frame.from, stamp: frame.stamp, messages });
+    core.machineDriver.feed({ kind: "frame", from: frame.from, stamp: frame.stamp, messages });
     for (const message of messages) {
       if (message.kind === "beat") this.#recordPeerClock(frame.from, message.clockMs);
       else if (message.kind === "snapshot") this.#countSnapshotEntries(message.entries.length);

@@ -68,7 +68,7 @@ export class Messaging {
     const value = Value.encode(message, limit, "message");
     if (strict !== undefined) this.#strict.send(strict, value, from, span);
     else if (pid === undefined || !this.#deliver(pid, value, from, span)) counts.messages.undelivered += 1;
-    else if (isUrgent(options)) this.#core.turn.flushEarly();
+    else if (isUrgent(options)) this.#core.scheduler.flushEarly();
   }
 
   /** Not `async`, so that it throws synchronously on invalid input and saves one promise per call. */
@@ -278,7 +278,7 @@ export class Messaging {
     });
     call.remote = new RemoteCall(this.#core.outbox, node, call.id, encoded);
     call.remote.send();
-    if (this.#core.calls.size === 1) this.#core.turn.flushEarly();
+    if (this.#core.calls.size === 1) this.#core.scheduler.flushEarly();
   }
 }
 

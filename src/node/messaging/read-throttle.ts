@@ -13,14 +13,14 @@ const BACKLOG_MS = 300;
 
 /** Keeps a flood of incoming frames from looking like a failure, of this node or of its peers. */
 export class ReadThrottle {
-  readonly #core: Pick<NodeCore, "clock" | "outbox" | "pump">;
+  readonly #core: Pick<NodeCore, "clock" | "outbox" | "machineDriver">;
   readonly #connection: Pick<BusConnection, "readLater">;
   #bytes = 0;
   /** The time of the first check in this turn of the event loop. */
   #beganAtMs: number | undefined;
 
   constructor(
-    core: Pick<NodeCore, "clock" | "outbox" | "pump">,
+    core: Pick<NodeCore, "clock" | "outbox" | "machineDriver">,
     connection: Pick<BusConnection, "readLater">,
   ) {
     this.#core = core;
@@ -32,7 +32,7 @@ export class ReadThrottle {
     this.#bytes += bytes;
     if (this.#bytes < CHECK_EVERY_BYTES) return;
     this.#bytes = 0;
-    const { clock, outbox, pump } = this.#core;
+    const { clock, outbox, machineDriver } = this.#core;
     const nowMs = monotonicNow(clock);
     if (this.#beganAtMs !== undefined) {
       if (nowMs - this.#beganAtMs > READ_BUDGET_MS) this.#connection.readLater?.();
@@ -44,6 +44,6 @@ export class ReadThrottle {
     });
     // Flow control prevents most backlogs, but nodes of earlier versions have none, and the windows of many senders add up.
     const { lagMs } = outbox.flow;
-    if (lagMs > BACKLOG_MS) pump.feed({ kind: "busLagging", lagMs });
+    if (lagMs > BACKLOG_MS) machineDriver.feed({ kind: "busLagging", lagMs });
   }
 }

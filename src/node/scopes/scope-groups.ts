@@ -67,7 +67,7 @@ export class ScopeGroups implements Groups {
     for (const each of pids) this.#core.processes.checkLocal(each, "join");
     if (pids.length === 0) return;
     checkGroupCapacity(this.#core, this.#scope, group, pids, meta);
-    this.#core.pump.feed({ kind: "join", scope: this.#scope, group, pids, meta });
+    this.#core.machineDriver.feed({ kind: "join", scope: this.#scope, group, pids, meta });
   }
 
   leave(group: string, pid: PidLike | readonly PidLike[]): boolean {
@@ -79,7 +79,7 @@ export class ScopeGroups implements Groups {
     }
     const members = pids.filter((each) => this.#reader.has(group, each));
     if (members.length === 0) return false;
-    this.#core.pump.feed({ kind: "leave", scope: this.#scope, group, pids: members });
+    this.#core.machineDriver.feed({ kind: "leave", scope: this.#scope, group, pids: members });
     return true;
   }
 
@@ -97,7 +97,13 @@ export class ScopeGroups implements Groups {
       throw new InvalidArgumentError("pid", member, `a member of the group ${JSON.stringify(group)}`);
     const meta = encodeMeta(this.#core, syncResult("change", change(present.meta)));
     checkGroupCapacity(this.#core, this.#scope, group, [member], meta);
-    this.#core.pump.feed({ kind: "updateMember", scope: this.#scope, group, pid: present.pid, meta });
+    this.#core.machineDriver.feed({
+      kind: "updateMember",
+      scope: this.#scope,
+      group,
+      pid: present.pid,
+      meta,
+    });
   }
 
   members<Meta>(group: string): readonly Member<Meta>[] {

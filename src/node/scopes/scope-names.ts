@@ -212,7 +212,7 @@ export class ScopeNames implements Names {
     wait: WaitOptions,
     encoded?: Value,
   ) {
-    const { pump, requests, resolvers } = this.#core;
+    const { machineDriver, requests, resolvers } = this.#core;
     const pid = toPid(target);
     if (isPidOnNode(pid, this.#core.self)) this.#core.checkAcceptsWork(pid);
     const refusal = requests.rejectIfFull(wait);
@@ -232,7 +232,7 @@ export class ScopeNames implements Names {
       resolver,
     }));
     // If the machine still refers to this resolver, the default resolver is used instead.
-    if (resolver !== 0) answer.catch(() => pump.whenIdle(() => resolvers.forget(resolver)));
+    if (resolver !== 0) answer.catch(() => machineDriver.whenIdle(() => resolvers.forget(resolver)));
     return answer;
   }
 

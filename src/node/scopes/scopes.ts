@@ -55,7 +55,12 @@ class OpenScope implements Scope {
 
   #reportWatching(): void {
     const { scope } = this;
-    this.#core.pump.feed({ kind: "watching", scope, names: this.#namesWatched, groups: this.#groupsWatched });
+    this.#core.machineDriver.feed({
+      kind: "watching",
+      scope,
+      names: this.#namesWatched,
+      groups: this.#groupsWatched,
+    });
   }
 }
 

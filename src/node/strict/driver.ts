@@ -5,7 +5,7 @@ import type { Cancel, Clock, Now } from "../../kernel/time/clock.ts";
 import type { LeaseLinks, LeaseStore } from "../../lease/port.ts";
 import { QuorumMachine } from "../../lease/quorum/machine.ts";
 import type { HolderQuery, LeaseEffect, LeaseInput, Quorum } from "../../lease/quorum/types.ts";
-import { Pump } from "../../runtime/machine-driver.ts";
+import { MachineDriver } from "../../runtime/machine-driver.ts";
 
 /** The effects that the driver passes to its owner instead of handling them itself. */
 export type OwnerEffect = Exclude<LeaseEffect, { kind: "send" | "warning" }>;
@@ -32,7 +32,7 @@ const QUORUM_WARNING_MS = 500;
 export class LeaseDriver {
   readonly #options: LeaseDriverOptions;
   readonly #machine: QuorumMachine;
-  readonly #pump: Pump<LeaseInput, LeaseEffect>;
+  readonly #machineDriver: MachineDriver<LeaseInput, LeaseEffect>;
   #batch: LeaseInput[] = [];
   #links: LeaseLinks | undefined;
   #closed = false;
@@ -51,7 +51,7 @@ export class LeaseDriver {
       settings: store.settings,
     });
     const machine = this.#machine;
-    this.#pump = new Pump<LeaseInput, LeaseEffect>(
+    this.#machineDriver = new MachineDriver<LeaseInput, LeaseEffect>(
       {
         step: (input, now) => this.#step(input, now),
         get deadlineMs() {
@@ -92,7 +92,7 @@ export class LeaseDriver {
   /** Feeds an input immediately, after any batched inputs. */
   feed(input: LeaseInput): void {
     this.#flushBatch();
-    this.#pump.feed(input);
+    this.#machineDriver.feed(input);
     if (input.kind === "lookup") this.#scheduleQuorumWarning();
   }
 
@@ -106,7 +106,7 @@ export class LeaseDriver {
 
   /** Runs user code after all queued inputs have been processed. */
   whenIdle(run: () => void): void {
-    this.#pump.whenIdle(() => this.#options.whenIdle(run));
+    this.#machineDriver.whenIdle(() => this.#options.whenIdle(run));
   }
 
   /**
@@ -148,7 +148,7 @@ export class LeaseDriver {
     this.#closed = true;
     this.#cancelWarning?.();
     this.#heldForMs = Number.POSITIVE_INFINITY;
-    this.#pump.close();
+    this.#machineDriver.close();
     const links = this.#links;
     this.#links = undefined;
     await links?.close();
@@ -158,7 +158,7 @@ export class LeaseDriver {
     const inputs = this.#batch;
     if (inputs.length === 0) return;
     this.#batch = [];
-    this.#pump.feed({ kind: "together", inputs });
+    this.#machineDriver.feed({ kind: "together", inputs });
     if (inputs.some(({ kind }) => kind === "acquire")) this.#scheduleQuorumWarning();
   }
 

@@ -84,7 +84,7 @@ export class Leases implements LeaseHost, CommandTable {
       clock: core.clock.skipping?.leases ?? core.clock,
       random: core.random.fork("leases"),
       execute: (effect) => this.#execute(effect),
-      whenIdle: (run) => core.pump.whenIdle(run),
+      whenIdle: (run) => core.machineDriver.whenIdle(run),
       onWarning: (server, message) => {
         this.counts.warnings += 1;
         core.logger.warn({ server, warning: message }, "A lease server reported a problem.");

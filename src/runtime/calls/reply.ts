@@ -19,7 +19,7 @@ import { exitReason } from "../../wire/reason.ts";
 import { attachTrace, trace, traceOf } from "../../wire/trace-wire.ts";
 import type { BlockedCall } from "../callbacks/callbacks.ts";
 import { Deadline, type Deadlines } from "../scheduling/deadlines.ts";
-import type { TurnScheduler } from "../scheduling/stage-scheduler.ts";
+import type { StageScheduler } from "../scheduling/stage-scheduler.ts";
 import { SignalledReply } from "./call-signal.ts";
 import { markNotStarted } from "./outcome.ts";
 import type { PendingCall } from "./pending-calls.ts";
@@ -123,7 +123,7 @@ export class LocalReply extends SignalledReply implements ReplyTo {
 /** The services that a `RemoteReply` needs from its node. */
 export interface ReplyChannel {
   readonly outbox: Outbox;
-  readonly turn: TurnScheduler;
+  readonly scheduler: StageScheduler;
   readonly deadlines: Deadlines;
   readonly message: ByteLimit;
   /** Called if neither a reply nor an error could be sent to the caller. */
@@ -220,7 +220,7 @@ export class RemoteReply extends SignalledReply implements ReplyTo {
     if (this.#isFailed) return;
     this.#pending.delete(this.#call.id);
     this.#timeout?.cancel();
-    const { message, outbox, turn } = this.#channel;
+    const { message, outbox, scheduler } = this.#channel;
     let bytes: number | undefined;
     try {
       const aborted = this.finish();
@@ -232,7 +232,7 @@ export class RemoteReply extends SignalledReply implements ReplyTo {
         outbox.checkRoom(USER, encoded, this.#call.from);
         outbox.sendTo(this.#call.from, USER, encoded);
       }
-      if (this.#pending.size === 0) turn.flushEarly();
+      if (this.#pending.size === 0) scheduler.flushEarly();
     } catch (error) {
       this.fail({ cause: "threw", error: bytes === undefined ? error : unsentReplyError(error, bytes) });
     }

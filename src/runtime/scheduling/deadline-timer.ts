@@ -7,7 +7,7 @@ const STALL_MS = 500;
  * A single timer for the earliest deadline. After an event-loop stall, it fires only once the sockets have been read. Timers run
  * before I/O, so a reply that arrived during the stall would otherwise count as timed out.
  */
-export class Alarm {
+export class DeadlineTimer {
   readonly #clock: Clock;
   readonly #onDue: () => void;
   readonly #idleUntil: IdleUntil | undefined;

@@ -1,6 +1,6 @@
 import { type DueEntry, DueHeap } from "../../kernel/collections/due-heap.ts";
 import { type Clock, type IdleUntil, monotonicNow } from "../../kernel/time/clock.ts";
-import { Alarm } from "./deadline-timer.ts";
+import { DeadlineTimer } from "./deadline-timer.ts";
 
 /** Only `Deadlines` writes `dueAtMs`. */
 export interface DeadlineEntry extends DueEntry {
@@ -47,14 +47,14 @@ export class Deadlines {
   /** For keep-alives and long polls: see `backgroundOf`. */
   readonly background: Deadlines;
   readonly #clock: Clock;
-  readonly #alarm: Alarm;
+  readonly #timer: DeadlineTimer;
   readonly #heap = new DueHeap<DeadlineEntry>();
 
   constructor(clock: Clock) {
     this.#clock = clock;
     this.background = clock.skipping === undefined ? this : new Deadlines(clock.skipping.background);
     const idleUntil = (): number => this.#heap.entries.reduce(earlierWorkMs, Number.POSITIVE_INFINITY);
-    this.#alarm = new Alarm(clock, () => this.#expireDue(), idleUntil);
+    this.#timer = new DeadlineTimer(clock, () => this.#expireDue(), idleUntil);
   }
 
   nowMs(): number {
@@ -82,7 +82,7 @@ export class Deadlines {
   }
 
   close(): void {
-    this.#alarm.close();
+    this.#timer.close();
     this.#heap.clear();
     if (this.background !== this) this.background.close();
   }
@@ -105,6 +105,6 @@ export class Deadlines {
   }
 
   #rearm(): void {
-    this.#alarm.set(this.#heap.first?.dueAtMs);
+    this.#timer.set(this.#heap.first?.dueAtMs);
   }
 }

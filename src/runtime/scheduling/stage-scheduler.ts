@@ -4,7 +4,7 @@ import { type Clock, nextMicrotask } from "../../kernel/time/clock.ts";
  * Runs a node's end-of-turn work once per event-loop turn, in stages: first processes handle their messages, then the outbox is
  * flushed. Microtasks run between the stages, so that replies of async handlers are sent in the same turn.
  */
-export class TurnScheduler {
+export class StageScheduler {
   readonly #clock: Clock;
   readonly #stages: readonly (() => void)[];
   readonly #flush: () => void;

@@ -265,7 +265,7 @@ export const SHELL: readonly Mutant[] = [
     edits: [
       {
         file: "src/node/monitor-handles.ts",
-        find: 'this.#pump.feed({ kind: "demonitor", monitor: id });',
+        find: 'this.#machineDriver.feed({ kind: "demonitor", monitor: id });',
         replace: "",
       },
     ],

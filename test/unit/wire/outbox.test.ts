@@ -87,7 +87,7 @@ function setUp(outboundBytes = 1_000_000) {
     onPending: () => {
       counts.pending += 1;
     },
-    pump: {
+    machineDriver: {
       feed: () => {
         for (const send of written.splice(0)) send();
       },

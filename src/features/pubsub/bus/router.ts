@@ -394,7 +394,7 @@ export class BusRouter implements TopicTraffic {
   #onNodeEvent(event: NodeEvent): void {
     if (!("node" in event)) return;
     const { id } = event.node;
-    const { machine, pump, self } = this.#parts.core;
+    const { machine, machineDriver, self } = this.#parts.core;
     if (event.kind === "up" && id !== self) {
       this.hasPeers = true;
       this.#receiver.nodeUp(id);
@@ -408,7 +408,7 @@ export class BusRouter implements TopicTraffic {
       this.hasPeers = machine.nodes().length > 1;
       if (!this.hasPeers) this.sender.dropMessages();
     }
-    pump.whenIdle(() => this.barrier.review());
+    machineDriver.whenIdle(() => this.barrier.review());
   }
 
   #requestResync(node: NodeId): void {

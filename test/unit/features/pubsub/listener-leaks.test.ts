@@ -75,8 +75,8 @@ describe("a process that exits", () => {
     process.exit();
     expect([listeners(), a.stats().subscriptions, a.groups.list()]).toEqual([0, 0, []]);
     await shells.run(20);
-    const { pump } = partsOf(a).core;
-    const feed = vi.spyOn(pump, "feed");
+    const { machineDriver } = partsOf(a).core;
+    const feed = vi.spyOn(machineDriver, "feed");
     // These calls would cause work if the node had kept any state for the process.
     presence.untrack(process);
     presence.untrack(process, "x");

@@ -309,7 +309,7 @@ describe("reentrant calls", () => {
         for await (const event of onA.watch("room")) events.push(event);
       })();
       stopped = a.stop();
-      partsOf(a).core.pump.whenIdle(() => {
+      partsOf(a).core.machineDriver.whenIdle(() => {
         areOthersDone = true;
       });
     }).catch(() => undefined);

@@ -481,7 +481,7 @@ describe("presences in groups", () => {
     const process = a.spawn();
     onA.track(process, "room", "ann");
     process.exit();
-    const feed = vi.spyOn(core.pump, "feed");
+    const feed = vi.spyOn(core.machineDriver, "feed");
     onA.untrack(process, "room");
     expect(feed).not.toHaveBeenCalled();
   });

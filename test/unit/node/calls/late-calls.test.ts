@@ -143,12 +143,12 @@ describe("abandoned calls", () => {
   test("a cancelled call leaves no state, even if the target process exits before running it", async () => {
     const shells = new Shells("forgotten");
     const [a, b] = [await shells.start("a"), await shells.startShell("b")];
-    const { message, outbox, turn } = b.parts.core;
+    const { message, outbox, scheduler } = b.parts.core;
     const onReplyDropped = (error: unknown): never => expect.fail(String(error));
     const waiting = new HashTable<number, RemoteReply>();
     const call = { from: a.id, id: 1, timeoutMs: 1_000, atMs: 0, lateMs: 0, isImpatient: false };
     const reply = new RemoteReply(
-      { message, outbox, turn, deadlines: new Deadlines(new VirtualClock()), onReplyDropped },
+      { message, outbox, scheduler, deadlines: new Deadlines(new VirtualClock()), onReplyDropped },
       call,
       waiting,
     );

@@ -11,7 +11,7 @@ import { LocalProcess } from "../../../../src/runtime/processes/process.ts";
 import type { ProcessHost, ProcessSettings } from "../../../../src/runtime/processes/process-types.ts";
 import { Deadlines } from "../../../../src/runtime/scheduling/deadlines.ts";
 import { RunQueue, TimeBudget } from "../../../../src/runtime/scheduling/run-queue.ts";
-import { TurnScheduler } from "../../../../src/runtime/scheduling/stage-scheduler.ts";
+import { StageScheduler } from "../../../../src/runtime/scheduling/stage-scheduler.ts";
 import type { Handler } from "../../../../src/runtime/types.ts";
 import { VirtualClock } from "../../../../src/testing/virtual-clock.ts";
 
@@ -46,8 +46,8 @@ function setUp() {
   const clock = new VirtualClock();
   const counts = { failed: 0, undelivered: 0, expired: 0, full: 0 };
   const ends: ExitReason[] = [];
-  const queue = new RunQueue(clock, () => turn.schedule(0));
-  const turn: TurnScheduler = new TurnScheduler(
+  const queue = new RunQueue(clock, () => scheduler.schedule(0));
+  const scheduler: StageScheduler = new StageScheduler(
     clock,
     [() => queue.endTurn(), () => queue.renew()],
     () => {},

@@ -10,7 +10,7 @@ import {
 import { makeIncarnation, makeNodeId, makePid } from "../../../../src/kernel/ids.ts";
 import { ByteBudget } from "../../../../src/kernel/memory/byte-budget.ts";
 import { Calls } from "../../../../src/runtime/calls/pending-calls.ts";
-import { Alarm } from "../../../../src/runtime/scheduling/deadline-timer.ts";
+import { DeadlineTimer } from "../../../../src/runtime/scheduling/deadline-timer.ts";
 import { type DeadlineEntry, Deadlines } from "../../../../src/runtime/scheduling/deadlines.ts";
 import { VirtualClock } from "../../../../src/testing/virtual-clock.ts";
 
@@ -98,30 +98,30 @@ describe("a reschedulable timer", () => {
       },
       endOfTurn: (run: () => void) => clock.endOfTurn(run),
     };
-    const alarm = new Alarm(stalling, () => events.push("ring"));
-    alarm.set(100);
+    const timer = new DeadlineTimer(stalling, () => events.push("ring"));
+    timer.set(100);
     nowMs = 3_100;
     fires[0]?.();
     expect(events).toEqual([]);
     clock.endOfTurn(() => events.push("sockets"));
-    alarm.set(200);
+    timer.set(200);
     expect(fires).toHaveLength(1);
     clock.runUntil(0);
     expect(events).toEqual(["sockets", "ring"]);
-    expect(alarm.worstLatenessMs).toBe(3_000);
+    expect(timer.worstLatenessMs).toBe(3_000);
   });
 
   test("a rescheduled timer fires at its new time, whether earlier or later", () => {
     const clock = new VirtualClock();
     const rings: number[] = [];
-    const alarm = new Alarm(clock, () => rings.push(clock.now().monotonicMs));
-    alarm.set(100);
-    alarm.set(50);
+    const timer = new DeadlineTimer(clock, () => rings.push(clock.now().monotonicMs));
+    timer.set(100);
+    timer.set(50);
     clock.advanceBy(60);
-    alarm.set(200);
-    alarm.set(300);
+    timer.set(200);
+    timer.set(300);
     clock.advanceBy(1_000);
-    alarm.set(undefined);
+    timer.set(undefined);
     clock.advanceBy(1_000);
     expect(rings).toEqual([50, 300]);
   });

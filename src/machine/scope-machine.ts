@@ -1,7 +1,7 @@
 import type { NameEffect, NameLimits } from "../global/context.ts";
 import type { NameMessage } from "../global/messages.ts";
 import { NameMachine } from "../global/name-machine.ts";
-import type { NamePut } from "../global/table/name-ops.ts";
+import { isTombstone, type NamePut } from "../global/table/name-ops.ts";
 import type { MemberPut } from "../groups/group-ops.ts";
 import { type GroupChange, GroupTable, leftEvent } from "../groups/group-table.ts";
 import type { GroupEvent } from "../groups/types.ts";
@@ -282,6 +282,6 @@ function mayFreeName(operation: Operation): boolean {
   return (
     operation.kind === "nameDrop" ||
     operation.kind === "exit" ||
-    (operation.kind === "namePut" && operation.serial === 0)
+    (operation.kind === "namePut" && isTombstone(operation))
   );
 }

@@ -43,7 +43,7 @@ export class ClashParticipant {
         if (this.#promised.get(message.name)?.clash === message.clash) this.#promised.delete(message.name);
         return;
       case "pin":
-        this.#pin(from, message);
+        this.#commit(from, message);
         return;
       default:
         return;
@@ -90,7 +90,7 @@ export class ClashParticipant {
   }
 
   /** Commits a verdict, but only for the coordinator that holds the promise. If it was presumed dead, another may hold it now. */
-  #pin(from: NodeId, message: Pin): void {
+  #commit(from: NodeId, message: Pin): void {
     const { scope, clash, name } = message;
     const entry = this.#owner.entry(name);
     const promised = this.#promised.get(name);
@@ -108,7 +108,7 @@ export class ClashParticipant {
       const winner = message.contenders.find(
         (contender) => contender.pid.startsWith(`${entry.owner}/`) && contender.stamp === entry.stamp,
       );
-      this.#owner.pin(
+      this.#owner.commitWinner(
         entry,
         message.losers,
         message.how.kind === "exit" ? "clashExit" : "clashNotify",

@@ -1,7 +1,7 @@
 import { makePid, type Pid } from "../../kernel/ids.ts";
 import type { NameContext } from "../context.ts";
 import { type NameEntry, pidOf } from "../table/name-entry.ts";
-import type { NameEnd, SupersededHow } from "../table/name-ops.ts";
+import { isTombstone, type NameEnd, type SupersededHow } from "../table/name-ops.ts";
 import type { Notice } from "../types.ts";
 
 /** Returns the logged reason for the end of a superseded registration. `winner` is undefined if a tombstone superseded it. */
@@ -14,7 +14,7 @@ export function endOfLoser(name: string, winner: Pid | undefined, how: Supersede
 export function informLoser(context: NameContext, pid: Pid, by: NameEntry, how: SupersededHow): void {
   const { name } = by;
   const { scope } = context.log;
-  const winner = by.serial === 0 ? undefined : pidOf(by);
+  const winner = isTombstone(by) ? undefined : pidOf(by);
   const notify = (notice: Notice): void => context.emit({ kind: "notify", pid, notice });
   if (how === "clashExit") context.emit({ kind: "exit", pid, reason: { kind: "nameClash", name, winner } });
   else if (how === "clashNotify" || how === "clashFreed") {

@@ -13,6 +13,7 @@ import type { Value } from "../../kernel/values/value.ts";
 import { hasTimedOutOn, isOverdue, type NameContext } from "../context.ts";
 import type { Command, Outcome } from "../messages.ts";
 import { type NameEntry, pidOf, toRegistration } from "../table/name-entry.ts";
+import { isTombstone } from "../table/name-ops.ts";
 import type { NameAnswer } from "../types.ts";
 import type { Owner } from "./owner.ts";
 import type { RemoteCommands } from "./remote-commands.ts";
@@ -320,7 +321,7 @@ export class LocalCommands {
     if (!this.#applied(owner, position)) return;
     const { name } = pending.command;
     const entry = this.#context.table.entryOf(owner, name);
-    const isLive = entry !== undefined && entry.id === id && entry.serial !== 0;
+    const isLive = entry !== undefined && entry.id === id && !isTombstone(entry);
     if (isLive && (this.#isHiddenByOlder(entry) || this.#awaitsPreviousHolder(pending, entry))) {
       this.#waiting.delete(request);
       this.#parked.set(name, appended(this.#parked.get(name), request));

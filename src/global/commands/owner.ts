@@ -16,13 +16,15 @@ import {
   splitSuperseded,
 } from "../table/causality.ts";
 import { type EntryRef, type NameEntry, pidOf, toSuccessor } from "../table/name-entry.ts";
-import type {
-  NameEnd,
-  NamePut,
-  SettledClash,
-  Successor,
-  Superseded,
-  SupersededHow,
+import {
+  isTombstone,
+  type NameEnd,
+  type NamePut,
+  type SettledClash,
+  type Successor,
+  type Superseded,
+  type SupersededHow,
+  TOMBSTONE_SERIAL,
 } from "../table/name-ops.ts";
 import { exceededLimit } from "../table/table-limits.ts";
 import type { Notice } from "../types.ts";
@@ -59,7 +61,7 @@ export class Owner {
 
   entry(name: string): NameEntry | undefined {
     const entry = this.#context.table.entryOf(this.#context.node.self, name);
-    return entry === undefined || entry.serial === 0 ? undefined : entry;
+    return entry === undefined || isTombstone(entry) ? undefined : entry;
   }
 
   /** Undoes a registration whose caller gave up, unless another caller has requested the same registration. */
@@ -189,7 +191,7 @@ export class Owner {
   }
 
   /** Commits a verdict that keeps this registration. It now supersedes the losers and everything they superseded. */
-  pin(
+  commitWinner(
     entry: NameEntry,
     losers: readonly EntryRef[],
     how: SupersededHow,
@@ -412,7 +414,7 @@ export class Owner {
     this.#tombstones.add(entry.name);
     this.#context.log.write({
       ...entry.operation,
-      serial: 0,
+      serial: TOMBSTONE_SERIAL,
       was: entry.serial || entry.was,
       meta: Value.undefined,
       ...left,
@@ -421,7 +423,7 @@ export class Owner {
 
   #sweep(name: string): void {
     const entry = this.#context.table.entryOf(this.#context.node.self, name);
-    if (entry === undefined || entry.serial !== 0) {
+    if (entry === undefined || !isTombstone(entry)) {
       this.#tombstones.delete(name);
     } else if (splitSuperseded(this.#context, name, entry.supersedes).supersedes.length === 0) {
       this.#tombstones.delete(name);
@@ -430,9 +432,9 @@ export class Owner {
   }
 
   #yieldTo(entry: NameEntry, by: NameEntry, how: SupersededHow): void {
-    const winner = by.serial === 0 ? undefined : pidOf(by);
+    const winner = isTombstone(by) ? undefined : pidOf(by);
     this.#setResolver(entry.name, 0);
-    this.#end(entry, endOfLoser(entry.name, winner, how), by.serial === 0 ? undefined : toSuccessor(by));
+    this.#end(entry, endOfLoser(entry.name, winner, how), isTombstone(by) ? undefined : toSuccessor(by));
     informLoser(this.#context, pidOf(entry), by, how);
   }
 

@@ -119,6 +119,9 @@ export type NameOperation = NamePut | NameDrop | ProcessExit;
 /** Maximum contenders in one clash, and maximum registrations that one entry supersedes. There is at most one per node. */
 export const MAX_CONTENDERS = 10_000;
 
+/** No process has this serial number. */
+export const TOMBSTONE_SERIAL = 0;
+
 const HOWS: readonly SupersededHow[] = [
   "takenOver",
   "clashExit",
@@ -215,3 +218,8 @@ export const nameOperations = {
     },
   ],
 } as const satisfies Variants;
+
+/** A tombstone has no process. It is kept for the registrations that it supersedes. */
+export function isTombstone(entry: Pick<NamePut, "serial">): boolean {
+  return entry.serial === TOMBSTONE_SERIAL;
+}

@@ -18,14 +18,16 @@ import {
   sameRegistration,
   toRegistration,
 } from "./name-entry.ts";
-import type {
-  NameDrop,
-  NameEnd,
-  NameOperation,
-  NamePut,
-  Successor,
-  Superseded,
-  SupersededHow,
+import {
+  isTombstone,
+  type NameDrop,
+  type NameEnd,
+  type NameOperation,
+  type NamePut,
+  type Successor,
+  type Superseded,
+  type SupersededHow,
+  TOMBSTONE_SERIAL,
 } from "./name-ops.ts";
 
 /** Callbacks that the table calls synchronously while it applies an operation. */
@@ -207,7 +209,7 @@ export class NameTable {
 
   /** Returns all entries of one process of `owner`, visible or not. */
   entriesOfSerial(owner: NodeId, serial: number): readonly NameEntry[] {
-    return serial === 0 ? [] : (this.#owners.get(owner)?.entries.of(serial) ?? []);
+    return serial === TOMBSTONE_SERIAL ? [] : (this.#owners.get(owner)?.entries.of(serial) ?? []);
   }
 
   entriesOf(owner: NodeId): readonly NameEntry[] {
@@ -305,7 +307,7 @@ export class NameTable {
     }
     const before = this.holder(entry.name);
     const former = this.entryOf(entry.owner, entry.name);
-    if (entry.serial === 0) this.#recentEnds.note(entry.name, entry);
+    if (isTombstone(entry)) this.#recentEnds.note(entry.name, entry);
     else if (former !== undefined && former.id !== entry.id) this.#recentEnds.note(entry.name, former);
     table.entries.add(entry);
     if (former !== undefined) table.entries.remove(former);
@@ -331,7 +333,7 @@ export class NameTable {
 
   /** Clears the end marks that this entry makes redundant: the owner's earlier registrations, and its own if it is a tombstone. */
   #clearEndMarks({ owner, name, id, serial }: NameEntry): void {
-    if (!this.#ended.isEmpty) this.#ended.endApplied(owner, name, serial === 0 ? id : id - 1);
+    if (!this.#ended.isEmpty) this.#ended.endApplied(owner, name, serial === TOMBSTONE_SERIAL ? id : id - 1);
   }
 
   /** Swaps a provisional entry for the owner's real one in a single change, so that readers never see both or neither. */
@@ -395,7 +397,7 @@ export class NameTable {
   }
 
   #isLive(entry: NameEntry): boolean {
-    return entry.serial !== 0 && !this.#ended.has(entry);
+    return !isTombstone(entry) && !this.#ended.has(entry);
   }
 
   /**
@@ -460,7 +462,7 @@ export class NameTable {
     // Not a takeover: 1. Two nodes hold the name, and the older is shown. 2. The older is released. 3. The younger is shown.
     const left = this.entryOf(before.owner, before.name);
     const endedItself =
-      before.owner !== after.owner && (left === undefined || left.serial === 0 || this.#ended.has(before));
+      before.owner !== after.owner && (left === undefined || isTombstone(left) || this.#ended.has(before));
     if (how === undefined && (end.kind === "ended" || endedItself)) return end;
     const taken: NameEnd = { kind: "takenOver", by: pidOf(after) };
     // 1. Three nodes hold the name. 2. The first loses a clash to the second. 3. The third, older than the second, is shown.
@@ -470,7 +472,7 @@ export class NameTable {
   #clashReasonOr(before: NameEntry, end: NameEnd): NameEnd {
     const by = this.superseder(before, before.name);
     if (by === undefined || by.how === "takenOver") return end;
-    const winner = by.entry.serial === 0 ? undefined : pidOf(by.entry);
+    const winner = isTombstone(by.entry) ? undefined : pidOf(by.entry);
     return { kind: "ended", reason: { kind: "nameClash", name: before.name, winner } };
   }
 
@@ -484,7 +486,7 @@ export class NameTable {
 
 /** Returns the entry's registration id, or undefined for a tombstone or a missing entry. */
 function liveId(entry: NameEntry | undefined): number | undefined {
-  return entry === undefined || entry.serial === 0 ? undefined : entry.id;
+  return entry === undefined || isTombstone(entry) ? undefined : entry.id;
 }
 
 /** Returns how `entry` supersedes `ref`, if it does. This covers the owner's earlier registrations, as it has one at a time. */

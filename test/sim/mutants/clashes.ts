@@ -23,7 +23,7 @@ export const CLASHES: readonly Mutant[] = [
     edits: [
       {
         file: "src/global/clash/clash-participant.ts",
-        find: "this.#owner.pin(\n        entry,",
+        find: "this.#owner.commitWinner(\n        entry,",
         replace: "((..._: readonly unknown[]) => {})(\n        entry,",
       },
     ],

@@ -12,10 +12,10 @@ const [a, b, c] = [nodeNamed("a"), nodeNamed("b"), nodeNamed("c")];
 /** Node a holds "x" as registration 1, and has promised it to coordinator b for the conflict "first". */
 function promised() {
   const entry = { owner: a, id: 1, stamp: "new", supersedes: [] as EntryRef[] };
-  const [send, pin] = [vi.fn(), vi.fn()];
+  const [send, commitWinner] = [vi.fn(), vi.fn()];
   const log = { follows: () => false, positionOf: () => 9 };
   const context = { node: { self: a }, log, table: { entriesForName: () => [] }, send };
-  const owner = { entry: () => entry, pin };
+  const owner = { entry: () => entry, commitWinner };
   const participant = new ClashParticipant(context as unknown as NameContext, owner as unknown as Owner);
   const receive = (from: NodeId, kind: string, clash: string, fields = {}) => {
     const verdict = {
@@ -39,7 +39,7 @@ function promised() {
     return answer.status?.kind ?? answer.done;
   };
   receive(b, "promise", "first");
-  return { entry, participant, pin, send, receive };
+  return { entry, participant, commitWinner, send, receive };
 }
 
 test("only one node at a time can lock a registration to resolve a name conflict", () => {
@@ -72,7 +72,7 @@ test("a lock taken for a name conflict is freed if its owner dies or the registr
 });
 
 test("only the node that has locked a registration can commit the result of its name conflict", () => {
-  const { pin, receive } = promised();
+  const { commitWinner, receive } = promised();
   expect([
     receive(c, "pin", "first"),
     receive(b, "pin", "other"),
@@ -85,17 +85,17 @@ test("only the node that has locked a registration can commit the result of its 
   ];
   const inherited = [{ owner: c, id: 1 }];
   expect(receive(b, "pin", "first", { contenders, inherited })).toBe(true);
-  expect(pin.mock.calls.map((call) => call.slice(2))).toEqual([
+  expect(commitWinner.mock.calls.map((call) => call.slice(2))).toEqual([
     ["clashExit", undefined, { contenders, winner: `${a}/2`, losers: "exit" }, inherited],
   ]);
   expect(receive(c, "promise", "other")).toBe("promised");
 });
 
 test("a node acknowledges a resent name conflict result only if it has already applied all of it", () => {
-  const { entry, pin, receive } = promised();
+  const { entry, commitWinner, receive } = promised();
   entry.supersedes.push({ owner: b, id: 4 }, { owner: c, id: 4 }, { owner: b, id: 5 });
   expect(receive(c, "pin", "other")).toBe(false);
   entry.supersedes.push({ owner: c, id: 5 });
   expect([receive(c, "pin", "other"), receive(c, "pin", "other", { id: 2 })]).toEqual([true, false]);
-  expect(pin).not.toHaveBeenCalled();
+  expect(commitWinner).not.toHaveBeenCalled();
 });

@@ -252,7 +252,7 @@ test.each(["clashExit", "clashDropped"] as const)(
     context.recorded.apply(a, 4, put("x", { atMs: 2, supersedes: [TAKEN] }));
     const [own, ...losers] = context.table.visible("x");
     if (own === undefined) throw new Error("the name has no holder");
-    if (how === "clashExit") owner.pin(own, losers, how, undefined, SETTLED, [TAKEN]);
+    if (how === "clashExit") owner.commitWinner(own, losers, how, undefined, SETTLED, [TAKEN]);
     else owner.commitKeepNone(own, losers, false, SETTLED);
     expect(writes[1]).toMatchObject({ supersedes: [TAKEN, { owner: a, id: 4, how }], settled: SETTLED });
   },

@@ -4,6 +4,7 @@ import { isInternal, isUrgent } from "../../kernel/internal-symbols.ts";
 import { PidParser } from "../../kernel/pid-parser.ts";
 import { Value } from "../../kernel/values/value.ts";
 import { currentOnStopContext, type OnStopContext } from "../../runtime/callbacks/on-stop-context.ts";
+import type { Caller } from "../../runtime/calls/caller.ts";
 import { completeOutcome, markNotStarted } from "../../runtime/calls/outcome.ts";
 import type { PendingCall } from "../../runtime/calls/pending-calls.ts";
 import { RemoteCall } from "../../runtime/calls/remote-call.ts";
@@ -20,7 +21,7 @@ import { mutablePayload, payloadOf, withTrace } from "../../wire/payload.ts";
 import type { NodeCore } from "../core.ts";
 import { keyOf, type ScopedName } from "../strict/key.ts";
 import type { Leases } from "../strict/leases.ts";
-import { type Caller, isStrict, StrictMessaging } from "../strict/strict-messaging.ts";
+import { isStrict, StrictMessaging } from "../strict/strict-messaging.ts";
 import type {
   Address,
   CallOptions,

@@ -5,27 +5,16 @@ import { exponentialBackoff } from "../../kernel/random.ts";
 import { exposeGauges, sumOf } from "../../kernel/telemetry/gauges.ts";
 import { monotonicNow } from "../../kernel/time/clock.ts";
 import type { Value } from "../../kernel/values/value.ts";
-import type { OnStopContext } from "../../runtime/callbacks/on-stop-context.ts";
+import type { Caller } from "../../runtime/calls/caller.ts";
 import { markNotStarted } from "../../runtime/calls/outcome.ts";
 import { NotHolderError } from "../../runtime/calls/reply.ts";
 import { remainderOf, Wait, type WaitOptions } from "../../runtime/waiting/waits.ts";
-import type { CallChain } from "../../wire/call-chain.ts";
 import type { NodeCore } from "../core.ts";
 import { checkName } from "../messaging/addressing.ts";
 import type { Address, StrictNameAddress } from "../types.ts";
 import { keyOf, type ScopedName } from "./key.ts";
 import type { Leases } from "./leases.ts";
 import { RETRY_MS } from "./limits.ts";
-
-/** The calling process, and the chain of calls that led to this call. */
-export interface Caller {
-  readonly from: Pid | undefined;
-  readonly chain: CallChain | undefined;
-  /** The context of the call's span. */
-  readonly span: string | undefined;
-  /** Set if the `onStop` of an object waits for the call. */
-  readonly onStop: OnStopContext | undefined;
-}
 
 /** Sends to a pid, once the strict name has been resolved. */
 interface PidMessaging {

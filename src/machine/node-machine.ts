@@ -8,8 +8,7 @@ import type { Now } from "../kernel/time/clock.ts";
 import { HybridClock, type Stamp } from "../kernel/time/hybrid-logical-clock.ts";
 import { LocalProcesses } from "../monitor/local-processes.ts";
 import { Membership } from "../monitor/membership.ts";
-import type { MembershipEffect, MembershipInput } from "../monitor/membership-types.ts";
-import { viewOf } from "../monitor/node-view.ts";
+import type { MembershipEffect, MembershipInput, NewPeer } from "../monitor/membership-types.ts";
 import type { MembershipMessage } from "../monitor/protocol.ts";
 import { Resumptions } from "../monitor/retries.ts";
 import type { NodeView } from "../monitor/types.ts";
@@ -471,4 +470,8 @@ export class NodeMachine implements NodeMachinePort {
     if (effect.kind === "send") this.#emit(effect);
     else this.#downs.add({ kind: "down", monitor: effect.monitor, down: effect.down });
   }
+}
+
+function viewOf(peer: NewPeer, state: "up" | "suspect"): NodeView {
+  return { id: peer.id, name: nameOfNode(peer.id), state, scopes: peer.scopes };
 }

@@ -25,13 +25,13 @@ import { Watches } from "./caller/watches.ts";
 import type { Cluster } from "./cluster.ts";
 import type { ObjectStats } from "./counts.ts";
 import { type CycleProbe, MAX_CYCLE_LENGTH } from "./deadlock-detector.ts";
-import { readHostGauges } from "./host/gauges.ts";
+import { Activation } from "./host/activation/activation.ts";
 import { TypeHost } from "./host/host.ts";
 import { HostHandle } from "./host/host-handle.ts";
 import { replacementFor } from "./host/replace-definition.ts";
 import { groupOf, hostMetaOf } from "./host-meta.ts";
 import { CALL, type CallLink, type HostReply, NOT_OWNER, PROBE, VALUE } from "./messages.ts";
-import { copyKey, keyOfText, shardOf, shardOfObject } from "./shards.ts";
+import { copyKey, keyOfText, SHARDS, shardOf, shardOfObject } from "./shards.ts";
 import { TypeStates } from "./states/states.ts";
 import type { States } from "./states/types.ts";
 import type { Key, ObjectStore } from "./store.ts";
@@ -383,4 +383,16 @@ function checkStore(store: unknown): asserts store is ObjectStore | undefined {
   const { claim, due, save } = (store ?? {}) as Partial<ObjectStore>;
   if (typeof claim !== "function" || typeof due !== "function" || typeof save !== "function")
     throw new InvalidArgumentError("store", store, "a store such as memoryObjects() or postgresObjects()");
+}
+
+function readHostGauges({ runningTurns, store, table }: TypeHost, gauges: Gauges): void {
+  const slots = [];
+  for (let shard = 0; shard < SHARDS; shard += 1) slots.push(...table.slotsOf(shard));
+  gauges.counts({ objects: table.size, activeObjects: table.active });
+  gauges.holds({
+    objects: slots.length,
+    activeObjects: slots.filter((slot) => slot instanceof Activation).length,
+  });
+  gauges.releases({ runningTurns });
+  store?.readGauges(gauges);
 }

@@ -1,5 +1,11 @@
 import type { BusRefusal, BusStatus, PingServers } from "../../../bus/port.ts";
-import type { RollcallError } from "../../../kernel/errors/errors.ts";
+import {
+  BusClosedError,
+  LimitExceededError,
+  messageOf,
+  type RollcallError,
+  UnauthorizedError,
+} from "../../../kernel/errors/errors.ts";
 import type { NodeId } from "../../../kernel/ids.ts";
 import { ALWAYS_IDLE, monotonicNow, pause, untilAborted } from "../../../kernel/time/clock.ts";
 import { MIN_RETRY_MS } from "../../../kernel/time/retry-delay.ts";
@@ -16,7 +22,6 @@ import { Interest } from "./interest.ts";
 import { PeerLiveness } from "./peer-liveness.ts";
 import { type ControlMessage, PROBE, TopicSubjects } from "./protocol.ts";
 import { TopicReceiver } from "./receiver.ts";
-import { notConnectedError, refusalError, refusalMessage } from "./refusals.ts";
 import { TopicSender } from "./sender.ts";
 import type { Task } from "./task-queue.ts";
 
@@ -482,4 +487,27 @@ class BarrierWait extends Wait<void> {
   protected override hint(): string {
     return this.#router.sender.isAway ? " This node is not connected to the bus." : "";
   }
+}
+
+const SUBSCRIPTION_LIMIT =
+  'Topics with routing "bus" miss messages, because NATS allows no more subscriptions';
+const RAISE_LIMIT = "raise max_subscriptions of the server, the account or the user";
+
+/** The same text for all subjects, so that it is logged once. */
+function refusalMessage({ operation, subject }: BusRefusal): string {
+  if (subject === undefined) return `${SUBSCRIPTION_LIMIT} (${RAISE_LIMIT}).`;
+  const verb = operation === "publish" ? "publish" : "subscribe";
+  return `Topics with routing "bus" miss messages, because this NATS user lacks a permission. Allow it to ${verb} to "rc.*.topic.>".`;
+}
+
+/** @param accepted how many subscriptions of topics the server is known to hold. It does not tell its limit */
+function refusalError(refusal: BusRefusal, accepted: number): RollcallError {
+  return refusal.subject === undefined
+    ? new LimitExceededError("max_subscriptions", accepted, SUBSCRIPTION_LIMIT, RAISE_LIMIT)
+    : new UnauthorizedError(`${refusalMessage(refusal)} NATS reported: ${refusal.errorText}`);
+}
+
+function notConnectedError(cause: unknown): RollcallError {
+  const message = `Topics with routing "bus" need a second connection to NATS. ${messageOf(cause)}`;
+  return new BusClosedError(message, { cause });
 }

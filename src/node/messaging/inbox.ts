@@ -6,11 +6,9 @@ import { type Gauges, sumOf } from "../../kernel/telemetry/gauges.ts";
 import { backgroundOf, monotonicNow } from "../../kernel/time/clock.ts";
 import { Value } from "../../kernel/values/value.ts";
 import type { ClusterMessage } from "../../machine/protocol.ts";
-import { MAX_ROUND_TRIP_MS } from "../../monitor/limits.ts";
 import { callError, RemoteReply, type ReplyChannel } from "../../runtime/calls/reply.ts";
 import { PeerClocks } from "../../runtime/overload/peer-clocks.ts";
 import { Delivery } from "../../runtime/processes/delivery.ts";
-import { Deadline, type Deadlines } from "../../runtime/scheduling/deadlines.ts";
 import {
   FLOW_FAMILY,
   type RawSegment,
@@ -28,6 +26,7 @@ import type { NodeCore } from "../core.ts";
 import type { Scopes } from "../scopes/scopes.ts";
 import { keyOf, type ScopedName } from "../strict/key.ts";
 import { NODE_SERIAL, type Reporter } from "./addressing.ts";
+import type { EarlyMessages } from "./early-messages.ts";
 import { ReceivedCalls } from "./received-calls.ts";
 
 interface InboxOptions {
@@ -340,83 +339,4 @@ function keyOfHolding(holding: ScopedName | undefined): string | undefined {
 /** True if a message claims a sender that is not a process of the sending node. */
 function isSpoofedSender(node: NodeId, from: Pid | undefined): boolean {
   return from !== undefined && !isPidOnNode(from, node);
-}
-
-/** The maximum total size of messages buffered for nodes that are not up yet. */
-const MAX_EARLY_BYTES = 8 * 1024 * 1024;
-
-/** The memory overhead per segment. Without it, an unlimited number of empty segments could be buffered. */
-const SEGMENT_MEMORY_BYTES = 256;
-
-/** How long messages are buffered. A handshake takes up to two round trips, whose length is not known until it ends. */
-const EARLY_TIMEOUT_MS = 2 * MAX_ROUND_TRIP_MS;
-
-interface EarlyMessagesOptions {
-  readonly deadlines: Deadlines;
-  /** Reports segments that were dropped because the buffer was full or they expired. */
-  onDropped(segments: number): void;
-}
-
-/** The buffered segments of one node, in order, until the node is up or the deadline passes. */
-interface EarlyBuffer<S> {
-  readonly segments: S[];
-  bytes: number;
-  readonly deadline: Deadline;
-}
-
-/**
- * Buffers messages from nodes that this node does not consider up yet. This happens in normal operation:
- *
- * 1. A node loses its connection for a while, and queues the messages that its processes send.
- * 2. Its peers declare it down.
- * 3. It reconnects and sends the queued messages. The handshake that brings it up again takes one more round trip.
- *
- * So such messages are buffered briefly and delivered when their sender is up. They are dropped if it does not come up.
- */
-export class EarlyMessages<S extends RawSegment = RawSegment> {
-  readonly #options: EarlyMessagesOptions;
-  readonly #byNode = new Map<NodeId, EarlyBuffer<S>>();
-  #bytes = 0;
-
-  constructor(options: EarlyMessagesOptions) {
-    this.#options = options;
-  }
-
-  /** @param segment a view into a frame's buffer; it is copied */
-  add(node: NodeId, segment: S): void {
-    const bytes = segment.content.length + SEGMENT_MEMORY_BYTES;
-    if (this.#bytes + bytes > MAX_EARLY_BYTES) {
-      this.#options.onDropped(1);
-      return;
-    }
-    const early = this.#byNode.get(node) ?? this.#createBuffer(node);
-    early.segments.push({ ...segment, content: new Uint8Array(segment.content) });
-    early.bytes += bytes;
-    this.#bytes += bytes;
-  }
-
-  /** Removes and returns the buffered segments of a node, once it is up or has failed to come up. */
-  take(node: NodeId): readonly S[] {
-    const early = this.#byNode.get(node);
-    if (early === undefined) return [];
-    this.#byNode.delete(node);
-    early.deadline.cancel();
-    this.#bytes -= early.bytes;
-    return early.segments;
-  }
-
-  readGauges(gauges: Gauges): void {
-    const segments = [...this.#byNode.values()].flatMap((early) => early.segments);
-    gauges.counts({ earlyBytes: this.#bytes });
-    gauges.holds({ earlyBytes: sumOf(segments, ({ content }) => content.length + SEGMENT_MEMORY_BYTES) });
-  }
-
-  #createBuffer(node: NodeId): EarlyBuffer<S> {
-    const { deadlines, onDropped } = this.#options;
-    const deadline = new Deadline(deadlines, () => onDropped(this.take(node).length));
-    const early = { segments: [], bytes: 0, deadline };
-    this.#byNode.set(node, early);
-    deadline.set(EARLY_TIMEOUT_MS);
-    return early;
-  }
 }

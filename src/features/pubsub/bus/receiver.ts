@@ -2,7 +2,7 @@ import { MalformedError } from "../../../kernel/errors/malformed.ts";
 import { isPidOnNode, type NodeId } from "../../../kernel/ids.ts";
 import { PieceAssembler } from "../../../machine/piece-assembler.ts";
 import type { NodeParts } from "../../../node/assemble-node.ts";
-import { EarlyMessages } from "../../../node/messaging/inbox.ts";
+import { EarlyMessages } from "../../../node/messaging/early-messages.ts";
 import { type RawSegment, REPEATED_FAMILY, RepeatedReader, STATE_FAMILY } from "../../../wire/frame.ts";
 import type { FrameGate } from "../../../wire/frame-gate.ts";
 import { readPayload, withTrace } from "../../../wire/payload.ts";

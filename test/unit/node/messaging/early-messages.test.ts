@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
 import { makeIncarnation, makeNodeId, type NodeId } from "../../../../src/kernel/ids.ts";
-import { EarlyMessages } from "../../../../src/node/messaging/inbox.ts";
+import { EarlyMessages } from "../../../../src/node/messaging/early-messages.ts";
 import { Deadlines } from "../../../../src/runtime/scheduling/deadlines.ts";
 import { VirtualClock } from "../../../../src/testing/virtual-clock.ts";
 import { USER_FAMILY } from "../../../../src/wire/frame.ts";

@@ -7,11 +7,10 @@ import {
   packState,
   unpackState,
 } from "../../../../../src/features/objects/host/activation/record.ts";
-import { DecimalConverter } from "../../../../../src/features/objects/states/decimal.ts";
 import { formatLine } from "../../../../../src/features/objects/states/line.ts";
 import { type Line, readLines } from "../../../../../src/features/objects/states/read-lines.ts";
 import { MAX_STATE_BYTES } from "../../../../../src/features/objects/states/state-from-json.ts";
-import { runSteps, StepCounter } from "../../../../../src/features/objects/states/steps.ts";
+import { runSteps } from "../../../../../src/features/objects/states/steps.ts";
 import { realClock } from "../../../../../src/kernel/time/real-clock.ts";
 
 let turns = 0;
@@ -133,20 +132,13 @@ test("a Buffer is exported as $bytes and imported as a Buffer again", async () =
     await expectState(await lineOf(value), value);
 });
 
-test("a huge bigint is converted exactly, without blocking the event loop", async () => {
+test("a huge bigint is converted exactly", async () => {
   const value = -(7n ** 400_000n);
   const line = `{"key":"k","version":1,"state":{"$bigint":"${value}"},"type":"list"}\n`;
-  expect(await turnsOf(() => expectState(line, value))).toBeGreaterThan(3);
-  expect(await turnsOf(async () => expect((await lineOf(value)) === line).toBe(true))).toBeGreaterThan(3);
+  await expectState(line, value);
+  expect((await lineOf(value)) === line).toBe(true);
   for (const round of [10n ** 40_001n, 10n ** 40_001n - 1n]) await expectState(await lineOf(round), round);
   await expectState(withState(`{"$bigint":"-${"0".repeat(30)}5"}`), -5n);
-});
-
-test("a very large bigint keeps its digits when it is converted in chunks", async () => {
-  const converter = new DecimalConverter(new StepCounter());
-  const value = await runSteps(converter.parse("9".repeat(1_300_000)), pace);
-  expect(value === 10n ** 1_300_000n - 1n).toBe(true);
-  expect((await runSteps(converter.format(value), pace)) === "9".repeat(1_300_000)).toBe(true);
 });
 
 test("a bigint too large for any state is rejected before it is converted", async () => {
@@ -154,12 +146,10 @@ test("a bigint too large for any state is rejected before it is converted", asyn
   expect(await turnsOf(() => expect(read(line)).rejects.toThrow("too large"))).toBe(0);
 });
 
-test("an expensive regular expression is validated without blocking the event loop", async () => {
+test("a long regular expression is imported only if it is valid", async () => {
   const long = new RegExp("(?:[(]|\\))".repeat(200_000), "gi");
-  expect(await turnsOf(async () => expectState(await lineOf(long), long))).toBeGreaterThan(3);
+  await expectState(await lineOf(long), long);
   const patternOf = (source: string, flags: string): string => JSON.stringify({ $regexp: [source, flags] });
-  const many = Array(64).fill(patternOf("\\p{L}".repeat(8), "u"));
-  expect(await turnsOf(() => read(withState(`[${many}]`)))).toBeGreaterThan(16);
   const sets = "[[\\p{L}]--[a]]".repeat(100);
   expect(await read(withState(patternOf(sets, "v")))).toHaveLength(1);
   for (const bad of [

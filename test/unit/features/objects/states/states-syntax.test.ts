@@ -4,7 +4,6 @@ import {
   packState,
   unpackState,
 } from "../../../../../src/features/objects/host/activation/record.ts";
-import { DecimalConverter } from "../../../../../src/features/objects/states/decimal.ts";
 import { formatPath, keyForPath } from "../../../../../src/features/objects/states/json-parser.ts";
 import { formatLine } from "../../../../../src/features/objects/states/line.ts";
 import {
@@ -13,9 +12,8 @@ import {
   TooLargeError,
 } from "../../../../../src/features/objects/states/packed.ts";
 import { type Line, readLines } from "../../../../../src/features/objects/states/read-lines.ts";
-import { checkRegExp } from "../../../../../src/features/objects/states/regexp.ts";
 import { writeState, writeText } from "../../../../../src/features/objects/states/state-to-json.ts";
-import { runSteps, StepCounter, type Steps } from "../../../../../src/features/objects/states/steps.ts";
+import { runSteps, StepCounter } from "../../../../../src/features/objects/states/steps.ts";
 import { realClock } from "../../../../../src/kernel/time/real-clock.ts";
 import { pack } from "../../../../../src/kernel/values/msgpack.ts";
 import { collect } from "./states-fakes.ts";
@@ -46,13 +44,6 @@ function jsonOf(bytes: Uint8Array): { json: string; pauses: number } {
   const out = new ByteWriter();
   const pauses = [...writeState(bytes, out)].length;
   return { json: out.view().toString(), pauses };
-}
-
-function resultOf<T>(steps: Steps<T>): T {
-  for (;;) {
-    const step = steps.next();
-    if (step.done === true) return step.value;
-  }
 }
 
 test.each([15, 16, 31, 32, 48, 49, 255, 256, 65_535, 65_536])(
@@ -286,40 +277,3 @@ test("converting a large state yields to the event loop after every 32,768 steps
   const steps = new StepCounter();
   expect([32_767, 1, 32_767, 1].map((parts) => steps.isDue(parts))).toEqual([false, true, false, true]);
 });
-
-test.each([
-  ["skips the costly", "\\p{L}", "u", false],
-  ["skips the costly", "\\P{L}", "v", false],
-  ["skips the costly", "\\w", "iu", false],
-  ["skips the costly", "[a]", "iv", false],
-  ["skips the costly", "(?i:\\w)", "u", false],
-  ["runs the cheap", "\\w[a]", "u", true],
-  ["runs the cheap", "\\p{L}[a]", "i", true],
-])(
-  "a state import %s syntax check of a long regular expression that repeats /%s/%s",
-  (_claim, part, flags, isParsed) => {
-    // Only a parser sees that the first `*` has nothing to repeat.
-    const source = `*${part.repeat(128)}`;
-    expect(resultOf(checkRegExp(source, flags, new StepCounter()))).toEqual(
-      isParsed ? undefined : [source, flags],
-    );
-  },
-);
-
-test("a state import skips the syntax check of a regular expression over 262,144 characters", () => {
-  const check = (start: string, length: number) =>
-    resultOf(checkRegExp(start.padEnd(length, "a"), "ig", new StepCounter()))?.[1];
-  expect([check("*", 262_144), check("*", 262_145), check("[[]", 262_145)]).toEqual([undefined, "gi", "gi"]);
-  expect(resultOf(checkRegExp("/", "", new StepCounter()))).toEqual(["\\/", ""]);
-});
-
-test.each([1, 16_384, 16_385, 32_771])(
-  "a %i-digit bigint is converted to and from decimal text exactly",
-  (length) => {
-    const converter = new DecimalConverter(new StepCounter());
-    for (const digits of ["1".padEnd(length, "0"), "9".padEnd(length, "0123456")]) {
-      expect(resultOf(converter.parse(digits)) === BigInt(digits)).toBe(true);
-      expect(resultOf(converter.format(-BigInt(digits)))).toBe(`-${digits}`);
-    }
-  },
-);

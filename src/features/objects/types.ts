@@ -54,7 +54,7 @@ export interface ObjectDefinition<S, C extends Calls<S>, R extends Reads<S>> {
   /**
    * Creates the initial state of an object. Put it first in the definition, so that TypeScript can infer the state's type for the
    * rest. The state is saved before anything answers from it, so it may contain random values. This function may run twice for
-   * one object when memory is short.
+   * one object, so keep it free of side effects.
    */
   readonly state: (key: Key) => S | PromiseLike<S>;
   /** Methods that may change the state. They run one at a time, in order. While one is saved, later ones run and share the next save. */

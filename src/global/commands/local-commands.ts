@@ -330,11 +330,7 @@ export class LocalCommands {
     }
     const { command } = pending;
     const pid = targetOf(command);
-    if (isLive)
-      this.#answer(request, {
-        kind: "registration",
-        registration: toRegistration(entry, pid, entry.meta.uncached()),
-      });
+    if (isLive) this.#answer(request, { kind: "registration", registration: toRegistration(entry, pid) });
     else if (pid === undefined) this.#answer(request, noSuchName(name));
     else {
       const meta = "meta" in command ? command.meta.get() : undefined;

@@ -160,8 +160,8 @@ export function byAge(left: NameEntry, right: NameEntry): number {
   return compareText(left.stamp, right.stamp) || compareText(left.owner, right.owner) || left.id - right.id;
 }
 
-export function toRegistration(entry: NameEntry, pid = pidOf(entry), meta = entry.meta): Registration {
-  const { name, owner, sequence } = entry;
+export function toRegistration(entry: NameEntry, pid = pidOf(entry)): Registration {
+  const { meta, name, owner, sequence } = entry;
   return exposeMeta({ name, pid, meta: undefined, node: owner, revision: `${owner}:${sequence}` }, meta);
 }
 

@@ -156,11 +156,6 @@ export class Value {
     return meta;
   }
 
-  /** Returns the same value for a single read, whose decoded form this one does not keep in memory. */
-  uncached(): Value {
-    return this.#decoded === undefined && this !== Value.undefined ? new Value(this.content) : this;
-  }
-
   /** Returns a copy that owns its bytes. A received value is a view that keeps its whole frame in memory. */
   ownedCopy(): Value {
     const { bytes } = this;

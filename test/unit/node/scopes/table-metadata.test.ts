@@ -48,3 +48,9 @@ test("a purge that overflows one watch still reaches the watches of single keys"
     },
     { limits: { watchQueue: 5 } },
   ));
+
+test("register and whereis return the same frozen metadata object", () =>
+  onThreeNodes(async ([node]) => {
+    const { meta } = await node.names.register("device", node.spawn(), { meta: { site: 1 } });
+    expect(node.names.whereis("device")?.meta).toBe(meta);
+  }));

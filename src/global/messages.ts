@@ -21,7 +21,7 @@ const refs = list(tuple({ owner: nodeId, id: nat }), MAX_CONTENDERS);
 const positions = list(tuple({ node: nodeId, position: nat }), MAX_NODES);
 const losers = oneOf({ exit: [0, {}], notify: [1, {}] });
 
-/** Messages that change the set of arbiters when nodes join or leave. See "Nodes that join and leave" in docs/internals/architecture.md. */
+/** Messages that change the set of arbiters when nodes join or leave. See "Nodes that join and leave" in docs/internals/names.md. */
 export const arbiterMembershipMessages = {
   /**
    * Asks a peer to acknowledge once it has no open claims that bypassed the sender. `digest` stands for the nodes that the sender

@@ -2,7 +2,10 @@ import { Buffer } from "node:buffer";
 import { inspect, isDeepStrictEqual } from "node:util";
 import { MalformedError } from "../errors/malformed.ts";
 import { memoryOfEncoded } from "../memory/memory-estimate.ts";
+import { type DecodedValue, rebuild } from "./graph-decoder.ts";
+import { flatten, type GraphNode, isBufferNode } from "./graph-encoder.ts";
 import { pack, unpack } from "./msgpack.ts";
+import { finishTree, TreeEncoder } from "./tree-encoder.ts";
 import { readValue } from "./tuple-reader.ts";
 import { TupleWriter } from "./tuple-writer.ts";
 import {
@@ -14,10 +17,7 @@ import {
   toLatin1,
   viewBytes,
 } from "./value-bytes.ts";
-import { flatten, type GraphNode, isBufferNode } from "./value-graph.ts";
-import { type DecodedValue, rebuild } from "./value-rebuild.ts";
 import { readText } from "./value-text.ts";
-import { finishTree, TreeEncoder } from "./value-tree.ts";
 import { type ByteLimit, tooLargeError, ValueWalk } from "./value-walk.ts";
 
 /**

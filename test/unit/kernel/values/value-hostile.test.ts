@@ -1,9 +1,9 @@
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { MalformedError } from "../../../../src/kernel/errors/malformed.ts";
+import { NODE } from "../../../../src/kernel/values/graph-encoder.ts";
 import { pack } from "../../../../src/kernel/values/msgpack.ts";
 import { Value } from "../../../../src/kernel/values/value.ts";
-import { NODE } from "../../../../src/kernel/values/value-graph.ts";
 import { MAX_DEPTH, MAX_HOLES } from "../../../../src/kernel/values/value-walk.ts";
 import { anyValue, encode } from "../../any-value.ts";
 import { repeated } from "../../marathon.ts";

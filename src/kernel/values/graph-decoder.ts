@@ -1,7 +1,7 @@
 import { MalformedError } from "../errors/malformed.ts";
+import { isBufferNode, NODE } from "./graph-encoder.ts";
 import { ERRORS, VIEWS } from "./value-builtins.ts";
 import { copyBytes } from "./value-bytes.ts";
-import { isBufferNode, NODE } from "./value-graph.ts";
 import { MAX_DEPTH, MAX_HOLES } from "./value-walk.ts";
 
 /** Average memory of a decoded graph node, in bytes. An empty Map takes three times as much, and a number takes none. */

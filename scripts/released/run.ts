@@ -17,6 +17,7 @@ import manifest from "../../package.json" with { type: "json" };
 import { documentedSettings, writeDocSamples } from "../../test/support/docs/doc-samples.ts";
 import { ACCEPTED, RELEASE } from "./accepted.ts";
 import { changedDefaults } from "./defaults.ts";
+import { builtPath, forwardModule, movedModules } from "./moved.ts";
 
 // Checks that programs written for the last release still compile and work. It unpacks that release, replaces its library with the
 // current build, and runs its tests with its own configuration. Arguments select the files whose path contains one of them.
@@ -38,7 +39,6 @@ interface Difference {
 const isSelected = (file: string): boolean =>
   FILTERS.length === 0 || FILTERS.some((part) => file.includes(part));
 const read = (file: string): string => readFileSync(file, "utf8");
-const builtPath = (source: string): string => source.replace(/^src(.+)\.ts$/, "build$1.js");
 
 unpackRelease();
 const tests = await publicTests();
@@ -51,7 +51,7 @@ if ([tests, examples, pages, sources].flat().length === 0) {
   );
   process.exit(1);
 }
-const moved = movedSources();
+const moved = movedModules(RELEASE, ROOT);
 const defaults = compareDefaults();
 useCurrentBuild();
 report([...defaults, ...checkTypes(), ...runTests()]);
@@ -85,15 +85,6 @@ async function publicTests(): Promise<readonly string[]> {
   );
 }
 
-/** Maps each source file of the release that has been moved to its current path. */
-function movedSources(): ReadonlyMap<string, string> {
-  const words = ["diff", "--find-renames=30%", "-l0", "--name-status", RELEASE, "--", "src"];
-  const changes = execFileSync("git", words, { cwd: ROOT, encoding: "utf8" });
-  return new Map(
-    Array.from(changes.matchAll(/^R\d+\t(.+\.ts)\t(.+)$/gm), ([, from = "", to = ""]) => [from, to]),
-  );
-}
-
 function compareDefaults(): readonly Difference[] {
   return sources.flatMap((file) => {
     const current = join(ROOT, builtPath(moved.get(file) ?? file));
@@ -104,9 +95,10 @@ function compareDefaults(): readonly Difference[] {
 
 function useCurrentBuild(): void {
   rmSync("dist", { recursive: true });
-  // Modules that have since been moved stay, because test helpers take types and constants from them.
+  // Modules that have since been removed stay, because test helpers take types and constants from them.
   for (const folder of ["dist", "build", "src", "tools"])
     cpSync(join(ROOT, folder), folder, { recursive: true });
+  for (const [from, to] of moved) forwardModule(from, to);
   const { scripts } = JSON.parse(read("package.json"));
   writeFileSync("package.json", JSON.stringify({ ...manifest, scripts }, undefined, 2));
   // Tests run npm scripts that start with a build, which would replace `dist`.

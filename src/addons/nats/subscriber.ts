@@ -76,6 +76,11 @@ export class Subscriber {
       onNotice: ({ kind }) => kind === "draining" && this.close(),
     });
     this.process.signal.addEventListener("abort", () => {
+      if (options.backlog?.length)
+        this.log.warn(
+          { feed: options.name, discarded: options.backlog.length },
+          "A feed has discarded queued messages, because its node stopped. To deliver them, await the feed's close() before the node stops.",
+        );
       options.backlog?.clear();
       void this.unsubscribe();
       void this.close();
@@ -117,7 +122,7 @@ export class Subscriber {
         if (error)
           this.fail(new UnauthorizedError(`NATS refused a subscription of the bridge: ${error.message}`));
         else if (backlog === undefined) deliver();
-        else backlog.add(deliver, message.data.length);
+        else if (!this.process.signal.aborted) backlog.add(deliver, message.data.length);
       };
       this.#subscriptions.push(connection.subscribe(subject, { ...options, callback }));
     }

@@ -363,6 +363,20 @@ describe.each([
     expect(got).toEqual(range(20_000));
   });
 
+  test("a stop during a burst logs the discarded messages, and delivers no later ones", async () => {
+    const { bridge, connection, node } = await start();
+    const got: unknown[] = [];
+    const intake = await bridge.feed("orders", "orders", (index) => got.push(index));
+    for (const index of range(50_000)) connection.publish("orders", String(index));
+    await connection.flush();
+    connection.publish("orders", '"late"');
+    await node.stop();
+    await intake.close();
+    await connection.flush();
+    expect.soft(got.includes("late")).toBe(false);
+    expect(log).toEqual([expect.stringMatching(/discarded: [1-9]/)]);
+  });
+
   test("a closing feed logs the total of its drops (guarantee B11)", async () => {
     const { bridge, connection } = await start();
     const intake = await bridge.feed("orders", "orders", () => {});

@@ -15,6 +15,10 @@ export const ACCEPTED: Readonly<Record<string, Readonly<Record<string, string>>>
     "the API reference covers every export and method":
       "The release's docs cannot list what was added since.",
   },
+  "test/real/two-copies.test.ts": {
+    "instanceof works for error classes across two copies of the package":
+      "The test takes every export whose name ends in Error for a class, and so also the new function defineError.",
+  },
   "test/real/addons/http/live-page-connection.test.ts": {
     "the live dashboard searches all 100,000 registered names, although it lists only some":
       "The live page lists strict names apart, so a row no longer says AP. Its layout is not an API.",

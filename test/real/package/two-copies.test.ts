@@ -46,14 +46,15 @@ async function startNode(cluster: string) {
 }
 
 test("instanceof works for error classes across two copies of the package", () => {
+  const isErrorClass = (name: string) => /^[A-Z]\w*Error$/.test(name);
   const classes = Object.entries(one).filter(
-    ([name, value]) => name.endsWith("Error") && name !== "RollcallError" && typeof value === "function",
+    ([name, value]) => isErrorClass(name) && name !== "RollcallError" && typeof value === "function",
   );
   expect(classes.length).toBeGreaterThan(15);
   for (const [name, value] of classes) {
     const error: unknown = Reflect.construct(value as ErrorConstructor, [["x"], [], []]);
     const holding = Object.entries(other).flatMap(([kind, type]) =>
-      kind.endsWith("Error") && error instanceof (type as unknown as ErrorConstructor) ? [kind] : [],
+      isErrorClass(kind) && error instanceof (type as unknown as ErrorConstructor) ? [kind] : [],
     );
     expect(holding.sort()).toEqual([name, "RollcallError"].sort());
   }

@@ -94,6 +94,8 @@ export class Ownership {
   #assignedAtMs = Number.NEGATIVE_INFINITY;
   #isUrgent = false;
   #moves = 0;
+  /** Shards that are closing, or have closed in this turn of the event loop. */
+  #closing = 0;
   /** Number of concurrent moves allowed on top of `MAX_MOVES`. */
   #extraMoves = 0;
   #cancelReconcile: Cancel | undefined;
@@ -104,8 +106,7 @@ export class Ownership {
     this.#options = options;
     options.cluster.exposeGauges((gauges) => {
       // A stop does not wait for shards that are closing.
-      if (![...this.#shards.values()].some(({ phase }) => phase === "closing"))
-        gauges.releases({ moves: this.#moves, extraMoves: this.#extraMoves });
+      if (this.#closing === 0) gauges.releases({ moves: this.#moves, extraMoves: this.#extraMoves });
     });
     // Open the scope early. A failure is reported later, when a shard is requested.
     this.#names().catch(() => undefined);
@@ -277,6 +278,7 @@ export class Ownership {
   async #close(shard: number, isVoluntary: boolean, winner?: Pid): Promise<void> {
     const held = this.#shards.get(shard);
     if (held?.phase !== "held") return;
+    this.#closing += 1;
     this.#moves += 1;
     let isCounted = true;
     const freeSlot = (): void => {
@@ -305,7 +307,10 @@ export class Ownership {
     this.#options.onChanged();
     cancel();
     // Yield to the event loop. Idle shards close without waiting, so all would move in one go and block calls and probes.
-    clock.endOfTurn(freeSlot);
+    clock.endOfTurn(() => {
+      this.#closing -= 1;
+      freeSlot();
+    });
   }
 
   /** Unregisters the shard's name. Retries on overload, because the next owner waits for the name without a timeout. */

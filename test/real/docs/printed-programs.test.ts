@@ -355,7 +355,7 @@ follow(
   "the chain passes on logins and errors, and survives a database restart",
   async (reader) => {
     await using postgres = await PostgresServer.start();
-    reader.env["DATABASE_URL"] = postgres.url;
+    Object.assign(reader.env, { DATABASE_URL: postgres.url, LOG_LEVEL: "info" });
     await writeFile(join(reader.folder, "package.json"), '{ "type": "module" }');
     await saveFrom(GATEWAY_GUIDE, "tsconfig.json", reader);
     for (const file of ["schema.sql", "shop.ts", "server.ts", "buy.ts"]) await reader.save(file);
@@ -366,12 +366,18 @@ follow(
         ready(reader.start(`npx tsx server.ts ${name}`), "started"),
       ),
     );
+    const allReady = () =>
+      eventually(() =>
+        servers.every(({ output }) => output.lastIndexOf("is ready") > output.lastIndexOf("not ready")),
+      );
+    await allReady();
     expect(await reader.run("npx tsx buy.ts wrong-token")).toContain("please log in");
     expect(await reader.run("npx tsx buy.ts ann-token")).toContain("ann pays 36");
 
     await postgres.stop();
     for (const server of servers) await server.says("not ready");
     await postgres.run();
+    await allReady();
     expect(await reader.run("npx tsx buy.ts ann-token")).toContain("only 2 left");
     await Promise.all(servers.map(interrupt));
   },

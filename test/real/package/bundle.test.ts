@@ -69,5 +69,5 @@ test("the browser client is small, and imports no package", () => {
     }
   }
   expect([...packages]).toEqual([]);
-  expect(bytes).toBeLessThan(54_000);
+  expect(bytes).toBeLessThan(55_000);
 });

@@ -15,6 +15,10 @@ export const ACCEPTED: Readonly<Record<string, Readonly<Record<string, string>>>
     "the API reference covers every export and method":
       "The release's docs cannot list what was added since.",
   },
+  "test/real/package.test.ts": {
+    "every sub-path of the package is imported by a test program":
+      "The release's programs cannot import rollcall/nats, which was added since.",
+  },
   "test/real/two-copies.test.ts": {
     "instanceof works for error classes across two copies of the package":
       "The test takes every export whose name ends in Error for a class, and so also the new function defineError.",

@@ -99,8 +99,11 @@ function useCurrentBuild(): void {
   for (const folder of ["dist", "build", "src", "tools"])
     cpSync(join(ROOT, folder), folder, { recursive: true });
   for (const [from, to] of moved) forwardModule(from, to);
-  const { scripts } = JSON.parse(read("package.json"));
+  const { scripts, version } = JSON.parse(read("package.json"));
   writeFileSync("package.json", JSON.stringify({ ...manifest, scripts }, undefined, 2));
+  // The tutorial installs the archive by its file name.
+  const tutorial = "docs/tutorial.md";
+  writeFileSync(tutorial, read(tutorial).replaceAll(`-${version}.tgz`, `-${manifest.version}.tgz`));
   // Tests run npm scripts that start with a build, which would replace `dist`.
   writeFileSync("scripts/build.js", "");
 }

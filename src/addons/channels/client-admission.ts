@@ -17,7 +17,7 @@ import {
 } from "./connection.ts";
 import { accountOf, NodeBudget } from "./limits/budgets.ts";
 import type { Settings } from "./options.ts";
-import type { Services } from "./shared-parts.ts";
+import type { Services } from "./server-parts.ts";
 import type { RefusalCause } from "./stats.ts";
 import { ORIGIN_WARNINGS, type OriginVerdict } from "./transports/origin.ts";
 import { connectRequest, isCurrentClient, speaksVersion } from "./transports/request.ts";

@@ -14,7 +14,7 @@ import type { ClientMessage, Frame } from "./protocol/messages.ts";
 import { errorReply, type Reply } from "./protocol/reply.ts";
 import { ChannelSession, type SessionEffect, type SessionInput } from "./protocol/session.ts";
 import { decodeText, encode, HEARTBEAT_TOPIC } from "./protocol/wire.ts";
-import type { Services } from "./shared-parts.ts";
+import type { Services } from "./server-parts.ts";
 import type { CloseCause, RefusalCause } from "./stats.ts";
 import { loginDigests, watchLoginHeaders, withToken } from "./transports/request.ts";
 import type { ConnectRequest, User } from "./types.ts";

@@ -19,7 +19,7 @@ import { LiveObjects } from "./live/live-objects.ts";
 import type { Settings } from "./options.ts";
 import { PresenceFeeds } from "./presence/presence-feeds.ts";
 import { Routes } from "./routes.ts";
-import type { Services } from "./shared-parts.ts";
+import type { Services } from "./server-parts.ts";
 import { type ChannelStats, zeroCounts } from "./stats.ts";
 import { attach, type Endpoint } from "./transports/attach.ts";
 import { LongPollHttp } from "./transports/longpoll-http.ts";

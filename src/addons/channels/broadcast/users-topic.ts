@@ -5,7 +5,7 @@ import type { Channel } from "../channel/channel.ts";
 import type { Clients } from "../client-admission.ts";
 import { randomText, systemClock } from "../clock-and-random.ts";
 import { HEARTBEAT_TOPIC } from "../protocol/wire.ts";
-import type { Services } from "../shared-parts.ts";
+import type { Services } from "../server-parts.ts";
 import { type Backlog, TopicInbox } from "./topic-inbox.ts";
 
 /** No channel can have this topic. */

@@ -1,7 +1,7 @@
 import type { Definition } from "../definitions.ts";
 import type { ClientMessage, Frame } from "../protocol/messages.ts";
 import type { SessionInput } from "../protocol/session.ts";
-import type { Services } from "../shared-parts.ts";
+import type { Services } from "../server-parts.ts";
 import type { User } from "../types.ts";
 
 /** A connection, as its channels see it. */

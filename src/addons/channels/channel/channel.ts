@@ -18,7 +18,7 @@ import { EXPIRED, errorReply, FAILED, NOT_STARTED, type Reply, reasonOf } from "
 import { checkFrameSize, encodePush, framePrefix } from "../protocol/wire.ts";
 import type { Match } from "../routes.ts";
 import { andThen } from "../schema.ts";
-import type { Services } from "../shared-parts.ts";
+import type { Services } from "../server-parts.ts";
 import type { User } from "../types.ts";
 import type { ChannelOwner, ChannelView } from "./channel-types.ts";
 import { contextOf, senderOf, visitOf } from "./context.ts";

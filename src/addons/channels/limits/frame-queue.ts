@@ -2,7 +2,7 @@ import type { Cancel } from "../../../kernel/time/clock.ts";
 import { monotonicMs, systemClock } from "../clock-and-random.ts";
 import { countValues, type Header, type Incoming } from "../protocol/frame-scan.ts";
 import { decodeHeader, HEARTBEAT_TOPIC, MalformedFrameError } from "../protocol/wire.ts";
-import type { Services } from "../shared-parts.ts";
+import type { Services } from "../server-parts.ts";
 import type { ConnectionBudget } from "./budgets.ts";
 
 /** Rollcall's client gives up after 10 s, and should have the refusal by then. Other clients choose their own timeout. */

@@ -1,5 +1,5 @@
 import { Buffer } from "node:buffer";
-import { appended, EMPTY } from "../collections/appended.ts";
+import { EMPTY } from "../collections/appended.ts";
 import { MalformedError } from "../errors/malformed.ts";
 import { TupleWriter } from "./tuple-writer.ts";
 import { copyBytes, isBytes, isMarked, MAX_TREE_BUFFER } from "./value-bytes.ts";
@@ -30,7 +30,7 @@ export class TreeEncoder {
   readonly #walk: ValueWalk;
   readonly #writer = idleWriter ?? new TupleWriter();
   /** The objects visited so far. Most values contain only a few, for which an array is faster than a set. */
-  #first: object[] | undefined;
+  readonly #first = new Array<object | undefined>(FEW_OBJECTS);
   #others: Set<object> | undefined;
   /** The keys of the last object that was encoded. The rows of a table repeat them, and need no second check. */
   #validKeys: readonly string[] = EMPTY;
@@ -79,9 +79,10 @@ export class TreeEncoder {
 
   #isNew(object: object): boolean {
     const first = this.#first;
-    if (first !== undefined) for (const known of first) if (known === object) return false;
-    if (first?.length !== FEW_OBJECTS) {
-      this.#first = appended(first, object);
+    for (let index = 0; index < FEW_OBJECTS; index += 1) {
+      if (first[index] === object) return false;
+      if (first[index] !== undefined) continue;
+      first[index] = object;
       return true;
     }
     this.#others ??= new Set();
@@ -165,8 +166,9 @@ export function finishTree(
       if (!isOwn.call(object, key)) continue;
       parts += 1;
       const part = object[key];
-      if (typeof part === "object" && part !== null)
-        object[key] = finishTree(part, packed, found, freezes, depth + 1);
+      if (typeof part !== "object" || part === null) continue;
+      const finished = finishTree(part, packed, found, freezes, depth + 1);
+      if (finished !== part) object[key] = finished;
     }
   }
   if (found !== undefined) found.objectBytes += MEMORY_BYTES.object + parts * MEMORY_BYTES.part;

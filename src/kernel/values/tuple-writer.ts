@@ -6,7 +6,7 @@ import { pack, plainView, UNDEFINED } from "./msgpack.ts";
 const SLAB_BYTES = 16 * 1024;
 /** The longest MessagePack header that is written here. */
 const MAX_HEADER_BYTES = 5;
-/** Up to this many bytes, a loop is faster than a native call. */
+/** For a text of up to this many bytes, a loop is faster than a native call. */
 const MAX_SHORT_BYTES = 48;
 const MAX_FIXSTR_BYTES = 31;
 const MAX_UNMEASURED_UNITS = 512;
@@ -172,17 +172,7 @@ export class TupleWriter {
   }
 
   #copy(from: Uint8Array): void {
-    const { length } = from;
-    // A detached array looks empty. Only the native copy throws for it.
-    if (length > MAX_SHORT_BYTES || length === 0) {
-      this.#content(from, length);
-      return;
-    }
-    this.#reserve(length);
-    const bytes = this.#bytes;
-    const at = this.#at;
-    for (let index = 0; index < length; index += 1) bytes[at + index] = from[index] as number;
-    this.#at = at + length;
+    this.#content(from, from.length);
   }
 
   #content(content: string | Uint8Array, length: number): void {

@@ -27,7 +27,8 @@ export type PathSegment = string | number | { readonly label: string };
 export class ValueWalk {
   readonly #path: string;
   readonly #limit: ByteLimit;
-  readonly #segments: PathSegment[] = [];
+  /** Has room for the usual depth. The first write to an empty array would allocate room for 17. */
+  readonly #segments: PathSegment[] = ["", "", "", ""];
   #depth = 0;
   #bytes = 0;
 

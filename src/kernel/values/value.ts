@@ -33,8 +33,14 @@ const flatValues = new TupleWriter();
 
 const UNDEFINED_BYTES = pack(undefined);
 
-/** Replaces a cached mutable value after it was returned to a reader, so that no other reader gets the same object. */
-const CONSUMED: unique symbol = Symbol("consumed");
+/** Marks an empty cache. A mutable value leaves the cache with its first reader, so that no other reader gets the same object. */
+const NOT_CACHED: unique symbol = Symbol("not cached");
+
+/** The flags of a `DecodedValue`. They share one number with its `objectBytes`, which is multiplied by `FLAG_RANGE`. */
+const DECODED = 1;
+const FROZEN = 2;
+const COMPARABLE = 4;
+const FLAG_RANGE = 8;
 
 /** Size allowance for an object's key, the name and id of a call, and the chain of its callers. */
 const ENVELOPE_BYTES = 4_096;
@@ -67,11 +73,23 @@ export class Value {
   /** The encoded bytes. Those of small metadata are a string with one character for each byte. */
   declare readonly content: Uint8Array | string;
   #metaBytes = 0;
-  #decoded: DecodedValue | undefined;
+  // Tables hold a `Value` for each entry. Keeping the `DecodedValue` in place of these two fields would double its size.
+  #cached: unknown = NOT_CACHED;
+  #flags = 0;
 
-  private constructor(content: Uint8Array | string, decoded?: DecodedValue) {
+  private constructor(content: Uint8Array | string) {
     this.content = content;
-    this.#decoded = decoded;
+  }
+
+  /** Decodes the value on first use. Static, because a private method adds a field to each instance. */
+  static #flagsOf(encoded: Value): number {
+    if (encoded.#flags === 0) {
+      const { comparable, frozen, objectBytes, value } = decode(encoded.bytes);
+      encoded.#cached = value;
+      encoded.#flags =
+        objectBytes * FLAG_RANGE + DECODED + (frozen ? FROZEN : 0) + (comparable ? COMPARABLE : 0);
+    }
+    return encoded.#flags;
   }
 
   /** MessagePack, optionally prefixed with the byte 0xc1. Must not be modified. */
@@ -124,19 +142,19 @@ export class Value {
 
   /** Fast path for valid strings and byte arrays within the limit. Returns undefined for any other input. */
   static #encodeFlat(input: unknown, limit: ByteLimit): Value | undefined {
-    let bytes: Uint8Array;
-    let decoded: DecodedValue | undefined;
+    let flat: Value;
     if (typeof input === "string") {
       if (input.length > limit.bytes || !input.isWellFormed()) return undefined;
-      bytes = flatValues.pack(input);
-      decoded = { value: input, frozen: true, comparable: true, objectBytes: 0 };
+      flat = new Value(flatValues.pack(input));
+      flat.#cached = input;
+      flat.#flags = DECODED + FROZEN + COMPARABLE;
     } else {
       // The traps of a proxy could use `flatValues` in the middle of a value.
       if (!ArrayBuffer.isView(input) || !isBytes(input) || input.length > limit.bytes) return undefined;
       if (input.length > MAX_TREE_BUFFER && input instanceof Buffer) return undefined;
-      bytes = packBytes(input);
+      flat = new Value(packBytes(input));
     }
-    return bytes.length > limit.bytes ? undefined : new Value(bytes, decoded);
+    return flat.size > limit.bytes ? undefined : flat;
   }
 
   /** Wraps bytes received from the bus without decoding or copying them. Use `ownedCopy` to get a copy. */
@@ -169,8 +187,7 @@ export class Value {
    * @throws MalformedError if the bytes cannot be decoded
    */
   get isShared(): boolean {
-    this.#decoded ??= decode(this.bytes);
-    return this.#decoded.frozen;
+    return (Value.#flagsOf(this) & FROZEN) !== 0;
   }
 
   /**
@@ -179,8 +196,7 @@ export class Value {
    * @throws MalformedError if the bytes cannot be decoded
    */
   get decodedBytes(): number {
-    this.#decoded ??= decode(this.bytes);
-    return this.size + this.#decoded.objectBytes;
+    return this.size + Math.floor(Value.#flagsOf(this) / FLAG_RANGE);
   }
 
   /**
@@ -189,12 +205,10 @@ export class Value {
    * @throws MalformedError if the bytes cannot be decoded
    */
   get(): unknown {
-    this.#decoded ??= decode(this.bytes);
-    const { frozen, value } = this.#decoded;
-    if (frozen) return value;
-    if (value === CONSUMED) return decode(this.bytes).value;
-    this.#decoded.value = CONSUMED;
-    return value;
+    if (this.isShared) return this.#cached;
+    const cached = this.#cached;
+    this.#cached = NOT_CACHED;
+    return cached === NOT_CACHED ? decode(this.bytes).value : cached;
   }
 
   /**
@@ -224,7 +238,8 @@ export class Value {
   equals(other: Value): boolean {
     if (this.hasSameBytes(other)) return true;
     try {
-      return this.#comparable() && other.#comparable() && isDeepStrictEqual(this.get(), other.get());
+      const areComparable = (Value.#flagsOf(this) & Value.#flagsOf(other) & COMPARABLE) !== 0;
+      return areComparable && isDeepStrictEqual(this.get(), other.get());
     } catch (error) {
       if (error instanceof MalformedError) return false;
       throw error;
@@ -235,11 +250,6 @@ export class Value {
     if (typeof this.content === "string" && typeof other.content === "string")
       return this.content === other.content;
     return this === other || (this.size === other.size && Buffer.compare(this.bytes, other.bytes) === 0);
-  }
-
-  #comparable(): boolean {
-    this.#decoded ??= decode(this.bytes);
-    return this.#decoded.comparable;
   }
 }
 

@@ -1,0 +1,53 @@
+import { quote } from "../../../kernel/errors/quote.ts";
+import type { HandleTarget } from "../../../kernel/method-proxy.ts";
+import { MAX_TIMER_MS } from "../../../kernel/time/clock.ts";
+import type { WaitOptions } from "../../../runtime/waiting/waits.ts";
+import { hasDefinition, kindOf } from "../define.ts";
+import type { AnyServiceType, ServiceContext } from "../types.ts";
+import type { Invocation, ServiceClient } from "./client.ts";
+
+interface HandleSettings extends Pick<Invocation, "service" | "key" | "meta" | "parent"> {
+  readonly type: AnyServiceType;
+  readonly wait: WaitOptions;
+  /** The method whose remaining time the calls inherit, if any. */
+  readonly timeoutFrom: ServiceContext | undefined;
+}
+
+/** Makes the calls of one service handle. A program that passes `meta` creates one for each request. */
+export class ServiceTarget implements HandleTarget {
+  constructor(
+    private readonly client: ServiceClient,
+    private readonly drainCheck: () => Invocation["isNeededInDrain"],
+    private readonly settings: HandleSettings,
+  ) {}
+
+  get hasDefinition(): boolean {
+    return hasDefinition(this.settings.type);
+  }
+
+  defines(method: string): boolean {
+    return kindOf(this.settings.type, method) !== undefined;
+  }
+
+  call(method: string, args: readonly unknown[]): unknown {
+    const { key, meta, parent, service, timeoutFrom, type, wait } = this.settings;
+    const kind = kindOf(type, method);
+    const leftMs = timeoutFrom?.remainingMs() ?? Number.POSITIVE_INFINITY;
+    const timeoutMs = Number.isFinite(leftMs) ? Math.min(Math.max(1, leftMs), MAX_TIMER_MS) : wait.timeoutMs;
+    const isNeededInDrain = parent === undefined ? this.drainCheck() : () => true;
+    const { signal } = wait;
+    const invocation = { service, method, kind, args, key, timeoutMs, signal, isNeededInDrain, parent, meta };
+    if (kind === undefined) return this.client.callOrStream(invocation);
+    return kind === "streams" ? this.client.stream(invocation) : this.client.call(invocation);
+  }
+
+  address(): object {
+    const { key, service } = this.settings;
+    return key === undefined ? { service } : { service, key };
+  }
+
+  describe(): string {
+    const { key, service } = this.settings;
+    return key === undefined ? service : `${service}(${quote(key)})`;
+  }
+}

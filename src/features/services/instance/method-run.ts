@@ -1,0 +1,149 @@
+import { definedIn } from "../../../kernel/errors/refusal.ts";
+import { isThenable } from "../../../kernel/user-code.ts";
+import type { NodeParts } from "../../../node/assemble-node.ts";
+import type { ReplyTo } from "../../../runtime/calls/reply.ts";
+import type { Delivery } from "../../../runtime/processes/delivery.ts";
+import { codeOf } from "../../../runtime/telemetry/metrics.ts";
+import type { Span } from "../../../runtime/telemetry/tracer.ts";
+import type { MethodMetrics } from "../../methods/metrics.ts";
+import type { ServiceMetrics } from "../metrics.ts";
+import type { Request } from "../protocol.ts";
+import type { AnyServiceType, ServiceAround, ServiceContext } from "../types.ts";
+import { encodeAnswer } from "./answer.ts";
+import { AroundRun, type WrappedMethod } from "./around.ts";
+import { type ContextHost, Run, type RunLimits } from "./context.ts";
+
+export interface Method {
+  readonly isRead: boolean;
+  run(context: ServiceContext, ...args: unknown[]): unknown;
+}
+
+/** Who gets a method's result: the caller, the function that reads a stream, or nobody for a one-way message. */
+export type Receiver = ReplyTo | ((iterable: unknown) => Promise<void>) | undefined;
+
+export interface RunOptions {
+  readonly parts: NodeParts;
+  readonly type: AnyServiceType;
+  readonly around: ServiceAround | undefined;
+  readonly contexts: ContextHost;
+  readonly metrics: ServiceMetrics;
+}
+
+/** Runs a method once, inside its span and `around`, and measures it. A class, because closures would allocate more for each call. */
+export class MethodRun implements WrappedMethod {
+  readonly #options: RunOptions;
+  readonly #method: Method;
+  readonly #request: Request;
+  readonly #limits: RunLimits;
+  readonly #receiver: Receiver;
+  readonly #onEnded: (() => void) | undefined;
+  readonly #measured: MethodMetrics;
+  readonly #startMs: number;
+  #span: Span | undefined;
+
+  constructor(
+    options: RunOptions,
+    method: Method,
+    request: Request,
+    limits: RunLimits,
+    receiver: Receiver,
+    onEnded: (() => void) | undefined,
+  ) {
+    this.#options = options;
+    this.#method = method;
+    this.#request = request;
+    this.#limits = limits;
+    this.#receiver = receiver;
+    this.#onEnded = onEnded;
+    this.#measured = options.metrics.method(request.method);
+    this.#startMs = options.contexts.nowMs();
+  }
+
+  /** Returns the encoded answer, or a promise of it. */
+  start(trace: Delivery["trace"]): unknown {
+    const { contexts, parts, type } = this.#options;
+    const { meta, method } = this.#request;
+    this.#span =
+      trace && parts.core.tracer?.start({ kind: "handleCall", service: type.name, method }, trace.context);
+    let result: unknown;
+    try {
+      const run = new Run(contexts, this.#limits, meta, this.#method.isRead);
+      result = this.#span === undefined ? this.#begin(run) : this.#span.enter(this.#begin.bind(this, run));
+      if (isThenable(result)) return this.#waitFor(Promise.resolve(result), run);
+    } catch (error) {
+      return this.#fail(error);
+    }
+    return this.#succeed(result);
+  }
+
+  invoke(context: ServiceContext): unknown {
+    return this.#method.run(context, ...this.#request.args);
+  }
+
+  /** The answer is encoded inside the run, so that one which cannot be sent counts as its failure. */
+  consume(result: unknown): unknown {
+    const { parts, type } = this.#options;
+    if (typeof this.#receiver !== "object") return this.#receiver?.(result);
+    return encodeAnswer(result, parts.core.message, "answer", type.useToJSON);
+  }
+
+  #begin({ context }: Run): unknown {
+    const { around, type } = this.#options;
+    const { args, method } = this.#request;
+    if (around !== undefined)
+      return new AroundRun(this, context).start(around, { service: type.name, method, args });
+    return typeof this.#receiver === "function" ? this.#readStream(context) : this.invoke(context);
+  }
+
+  async #readStream(context: ServiceContext): Promise<void> {
+    await this.consume(await this.invoke(context));
+  }
+
+  #waitFor(running: Promise<unknown>, run: Run): Promise<unknown> {
+    const { parts, type } = this.#options;
+    const caller = this.#receiver;
+    const describe = () => ({
+      callback: `${type.name}.${this.#request.method}`,
+      subject: "a service",
+      details: { service: type.name },
+      waitsFor: run.describeCalls(),
+    });
+    // A stream may stay open for any time.
+    if (typeof caller !== "function") parts.core.callbacks.watch({ describe, caller }, running);
+    return running.then(
+      (result) => this.#succeed(result),
+      (error: unknown) => this.#fail(error),
+    );
+  }
+
+  #succeed(result: unknown): unknown {
+    try {
+      const isConsumed = this.#options.around !== undefined || typeof this.#receiver === "function";
+      const answer = isConsumed ? result : this.consume(result);
+      this.#end();
+      return answer;
+    } catch (error) {
+      return this.#fail(error);
+    }
+  }
+
+  #fail(error: unknown): never {
+    const { contexts, metrics } = this.#options;
+    if (this.#limits.isSuperseded !== true) {
+      const isFailure = definedIn(error) === undefined;
+      if (isFailure) this.#measured.failures.incrementFor(error);
+      if (isFailure && typeof this.#receiver === "object" && this.#receiver.isAbandoned(contexts.nowMs()))
+        metrics.lateFailures += 1;
+      this.#span?.fail(error, codeOf(error));
+    }
+    this.#end();
+    throw error;
+  }
+
+  #end(): void {
+    this.#measured.calls.increment();
+    this.#measured.latency.record(this.#options.contexts.nowMs() - this.#startMs);
+    this.#span?.end();
+    this.#onEnded?.();
+  }
+}

@@ -136,21 +136,23 @@ function emits(to: number): Workload {
   };
 }
 
-const emitsToAll: Workload = async ({ place, server, subject }) => {
-  const port = await server.listen();
-  answer(place, `${subject}.port.${place.index}`, () => port);
-  let sent = 0;
-  return {
-    async send({ items }) {
-      for (let item = 1; item <= items; item += 1) {
-        server.io.emit("message", MESSAGE);
-        sent += 1;
-        if (item % PER_TURN === 0) await nextTurn();
-        if (item % AHEAD === 0 || item === items) await ask(place, `${subject}.received`, sent);
-      }
-    },
+const emitsToAll =
+  (perTurn: number): Workload =>
+  async ({ place, server, subject }) => {
+    const port = await server.listen();
+    answer(place, `${subject}.port.${place.index}`, () => port);
+    let sent = 0;
+    return {
+      async send({ items }) {
+        for (let item = 1; item <= items; item += 1) {
+          server.io.emit("message", MESSAGE);
+          sent += 1;
+          if (item % perTurn === 0) await nextTurn();
+          if (item % AHEAD === 0 || item === items) await ask(place, `${subject}.received`, sent);
+        }
+      },
+    };
   };
-};
 
 /** The clients of `emitsToAll`, in the place after the servers. */
 async function webSocketClients({ hostOf, place, subject }: Omit<Site, "server">): Promise<Part> {
@@ -231,6 +233,7 @@ function row(
 }
 
 const EMITS = { unit: "emits a second", better: "more", wanted: { ratio: 1.3 } } as const;
+const TO_ALL = { items: { full: 1_500, quick: 20 }, places: SERVERS + 1, quickPlaces: QUICK_SERVERS + 1 };
 const PACING = `${PER_TURN} in a turn, and at most ${AHEAD} ahead of the slowest receiver`;
 
 export const socketIoRows: readonly Benchmark[] = [
@@ -246,13 +249,20 @@ export const socketIoRows: readonly Benchmark[] = [
   row(
     {
       ...EMITS,
+      ...TO_ALL,
       name: "socket-io-all",
-      what: `emits to everybody, with ${WEB_SOCKETS.full} WebSockets on each of ${SERVERS} servers, ${PACING}. The clients are in a further process, and only count frames`,
-      items: { full: 1_500, quick: 20 },
-      places: SERVERS + 1,
-      quickPlaces: QUICK_SERVERS + 1,
+      what: `emits to everybody, with ${WEB_SOCKETS.full} WebSockets on each of ${SERVERS} servers, one in a turn. The clients are in a further process, and only count frames`,
     },
-    emitsToAll,
+    emitsToAll(1),
+  ),
+  row(
+    {
+      ...EMITS,
+      ...TO_ALL,
+      name: "socket-io-bursts",
+      what: `as socket-io-all, but with ${PER_TURN} emits in a turn`,
+    },
+    emitsToAll(PER_TURN),
   ),
   row(
     {

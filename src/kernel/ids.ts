@@ -71,7 +71,9 @@ export function startTimeOf(node: NodeId): number {
 }
 
 export function makePid(node: NodeId, serial: number): Pid {
-  return `${node}/${serial.toString(36)}` as Pid;
+  // V8 keeps an object for each concatenation with a long string, so the short parts are joined first.
+  const suffix = `/${serial.toString(36)}`;
+  return (node + suffix) as Pid;
 }
 
 export function isPid(value: unknown): value is Pid {

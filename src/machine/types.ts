@@ -162,7 +162,7 @@ export interface NameReader {
   whereis(name: string): Registration | undefined;
   /** Returns the live registrations of a name. There are several while a clash is being resolved. */
   visible(name: string): readonly { readonly owner: NodeId; readonly serial: number }[];
-  list(): IterableIterator<Registration>;
+  list(prefix?: string): readonly Registration[];
   count(node?: NodeId): number;
   namesOf(pid: Pid): readonly string[];
 }

@@ -162,7 +162,9 @@ export function byAge(left: NameEntry, right: NameEntry): number {
 
 export function toRegistration(entry: NameEntry, pid = pidOf(entry)): Registration {
   const { meta, name, owner, sequence } = entry;
-  return exposeMeta({ name, pid, meta: undefined, node: owner, revision: `${owner}:${sequence}` }, meta);
+  // The short parts are joined first, as in `makePid`.
+  const suffix = `:${sequence}`;
+  return exposeMeta({ name, pid, meta: undefined, node: owner, revision: owner + suffix }, meta);
 }
 
 export function toContender(entry: NameEntry): Contender {

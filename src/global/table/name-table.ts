@@ -74,7 +74,10 @@ export class NameTable {
 
   holder(name: string): NameEntry | undefined {
     const present = this.#byName.get(name);
-    if (present === undefined) return undefined;
+    return present === undefined ? undefined : this.#holderAmong(present);
+  }
+
+  #holderAmong(present: NameEntry | readonly NameEntry[]): NameEntry | undefined {
     if (!isMany(present)) return this.#isLive(present) ? present : undefined;
     let oldest: NameEntry | undefined;
     for (const entry of present)
@@ -175,11 +178,14 @@ export class NameTable {
     return this.#port.positionOf(ref.owner) < ref.id || liveId(this.entryOf(ref.owner, name)) === ref.id;
   }
 
-  *list(): IterableIterator<Registration> {
-    for (const name of this.#byName.keys()) {
-      const holder = this.holder(name);
-      if (holder !== undefined) yield toRegistration(holder);
+  list(prefix = ""): Registration[] {
+    const registrations: Registration[] = [];
+    for (const present of this.#byName.values()) {
+      const holder = this.#holderAmong(present);
+      if (holder !== undefined && (prefix === "" || holder.name.startsWith(prefix)))
+        registrations.push(toRegistration(holder));
     }
+    return registrations;
   }
 
   count(node?: NodeId): number {

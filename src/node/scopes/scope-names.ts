@@ -315,10 +315,7 @@ export class ScopeNames implements Names {
   }
 
   #registrations(name: string | undefined, prefix: string): readonly Registration[] {
-    if (name === undefined) {
-      const all = [...this.#reader.list()];
-      return prefix === "" ? all : all.filter((each) => each.name.startsWith(prefix));
-    }
+    if (name === undefined) return this.#reader.list(prefix);
     const registration = this.#reader.whereis(name);
     return registration === undefined ? [] : [registration];
   }

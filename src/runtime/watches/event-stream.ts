@@ -3,7 +3,14 @@ import { BoundedQueue } from "../../kernel/collections/bounded-queue.ts";
 import type { RollcallError } from "../../kernel/errors/errors.ts";
 import type { Evictable } from "../../kernel/memory/evicting-budget.ts";
 import type { WatchIterator } from "../types.ts";
+import { type Deferred, deferred } from "../waiting/waits.ts";
 import type { QueuedEvent, WatchBudget } from "./watch-budget.ts";
+
+/**
+ * After this many events are dropped, the `resync` waits for a turn of the event loop. So many come from a long step on a large
+ * table, such as the purge of a node, and listing that table at once would double the stall.
+ */
+const LONG_QUEUE = 1_000;
 
 /** The table that a watch observes. */
 interface StreamSource<T> {
@@ -38,6 +45,7 @@ export class EventStream<T> implements WatchIterator<T>, Evictable {
   /** Pending `next` calls that wait for an event. */
   #readers: Reader<T>[] = [];
   #needsResync = false;
+  #resyncDelay: Deferred<void> | undefined;
   #isLoading = false;
   #ended = false;
   #error: RollcallError | undefined;
@@ -100,6 +108,10 @@ export class EventStream<T> implements WatchIterator<T>, Evictable {
 
   /** Drops the queued events. The reader gets a `resync` in their place. */
   evict(): void {
+    if (this.#queue.length >= LONG_QUEUE) {
+      this.#resyncDelay ??= deferred();
+      this.#budget.afterFullTurn(() => this.#endResyncDelay());
+    }
     this.#clear();
     this.#needsResync = !this.#isLoading;
   }
@@ -109,6 +121,7 @@ export class EventStream<T> implements WatchIterator<T>, Evictable {
     if (this.#ended) return;
     this.#ended = true;
     this.#error = error;
+    this.#endResyncDelay();
     this.#budget.users.delete(this);
     if (this.#signal !== undefined) this.#aborts.remove(this.#signal, this.#stop);
     this.#source.onEnd(this);
@@ -127,6 +140,7 @@ export class EventStream<T> implements WatchIterator<T>, Evictable {
       if (pause === undefined) break;
       await pause;
     }
+    if (this.#resyncDelay !== undefined) await this.#resyncDelay.promise;
     const queued = this.#queue.shift();
     if (queued !== undefined) {
       this.bytes -= queued.bytes;
@@ -157,6 +171,11 @@ export class EventStream<T> implements WatchIterator<T>, Evictable {
 
   async [Symbol.asyncDispose](): Promise<void> {
     await this.return();
+  }
+
+  #endResyncDelay(): void {
+    this.#resyncDelay?.resolve();
+    this.#resyncDelay = undefined;
   }
 
   #clear(): void {

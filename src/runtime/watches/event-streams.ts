@@ -125,16 +125,20 @@ export class EventStreams<T> {
   emitIfWatched(change: { readonly key: string | undefined; readonly event: T }): void {
     const { key } = change;
     let event: T | undefined;
-    const push = (watcher: Watcher<T>): void => {
-      if (watcher.isBehind === true) return;
+    for (const watcher of this.#tableWatchers) {
+      if (watcher.isBehind === true) continue;
+      const prefix = this.#prefixes.get(watcher);
+      if (prefix !== undefined && key !== undefined && !key.startsWith(prefix)) continue;
       event ??= change.event;
       watcher.push(event);
-    };
-    for (const watcher of this.#tableWatchers) {
-      const prefix = this.#prefixes.get(watcher);
-      if (prefix === undefined || key === undefined || key.startsWith(prefix)) push(watcher);
     }
-    if (key !== undefined && this.#keyWatchers.size > 0) this.#keyWatchers.get(key)?.forEach(push);
+    const ofKey = key !== undefined && this.#keyWatchers.size > 0 ? this.#keyWatchers.get(key) : undefined;
+    if (ofKey === undefined) return;
+    for (const watcher of ofKey) {
+      if (watcher.isBehind === true) continue;
+      event ??= change.event;
+      watcher.push(event);
+    }
   }
 
   close(error?: RollcallError): void {

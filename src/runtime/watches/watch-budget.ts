@@ -19,10 +19,12 @@ export class WatchBudget extends EvictingBudget {
 
   /** Separate from the time budget of callbacks, because a CPU-bound node would otherwise read only one event per turn. */
   readonly #time: TimeBudget;
+  readonly #clock: Clock;
   #nextTurn: Promise<void> | undefined;
 
   constructor(watchBytes: number, clock: Clock, gauge?: MemoryGauge) {
     super("watchBytes", watchBytes, gauge);
+    this.#clock = clock;
     this.#time = new TimeBudget(
       () => monotonicNow(clock),
       () => {
@@ -42,6 +44,11 @@ export class WatchBudget extends EvictingBudget {
    */
   pause(): Promise<void> | undefined {
     return this.#time.take() ? undefined : this.#nextTurn;
+  }
+
+  /** Calls `run` at the end of the next turn, so after the event loop has run both timers and I/O. */
+  afterFullTurn(run: () => void): void {
+    this.#clock.endOfTurn(() => this.#clock.endOfTurn(run));
   }
 
   hold<T>(event: T): QueuedEvent<T> {

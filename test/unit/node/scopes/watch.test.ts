@@ -1,18 +1,20 @@
 import { describe, expect, test } from "vitest";
 import { AbortListeners } from "../../../../src/kernel/abort-listeners.ts";
 import { BusClosedError, LimitExceededError } from "../../../../src/kernel/errors/errors.ts";
+import type { Clock } from "../../../../src/kernel/time/clock.ts";
+import { realClock } from "../../../../src/kernel/time/real-clock.ts";
 import { EventStreams, type Watcher, WatchQuota } from "../../../../src/runtime/watches/event-streams.ts";
 import { WatchBudget } from "../../../../src/runtime/watches/watch-budget.ts";
 import { VirtualClock } from "../../../../src/testing/virtual-clock.ts";
 
 /** Sets up event streams over a state that is a single counter. */
-function setUp(options: { watchQueue?: number; watches?: number } = {}) {
+function setUp(options: { watchQueue?: number; watches?: number; clock?: Clock } = {}) {
   let value = 0;
   const interest: boolean[] = [];
   const quota = new WatchQuota(
     new AbortListeners(),
     options.watches ?? 100,
-    new WatchBudget(1_000_000, new VirtualClock()),
+    new WatchBudget(1_000_000, options.clock ?? new VirtualClock()),
   );
   const streams = new EventStreams<string>({
     quota,
@@ -62,6 +64,27 @@ describe("a watch", () => {
     change();
     expect(await take(watch, 1)).toEqual(["to 54"]);
     expect(quota.resyncs).toBe(1);
+  });
+
+  test("after a long queue overflows, the event loop runs before the table is listed, and no change is lost", async () => {
+    const { change, streams } = setUp({ watchQueue: 1_000, clock: realClock });
+    const watch = streams.open(undefined, undefined);
+    setImmediate(() => setImmediate(() => change()));
+    for (let count = 0; count < 2_000; count += 1) change();
+    const [first, second] = [watch.next(), watch.next()];
+    expect((await first).value).toBe("resync 2001");
+    change();
+    expect((await second).value).toBe("to 2002");
+  });
+
+  test("a watch that is closed while its resync waits ends at once, without listing the table", async () => {
+    const { change, streams, quota } = setUp({ watchQueue: 1_000 });
+    const watch = streams.open(undefined, undefined);
+    for (let count = 0; count < 2_000; count += 1) change();
+    const next = watch.next();
+    await watch.return();
+    expect(await next).toEqual({ value: undefined, done: true });
+    expect(quota.resyncs).toBe(0);
   });
 
   test("a watch's initial state does not count against its queue limit", async () => {

@@ -19,6 +19,7 @@ const AROUND = [
   "scripts/channel-packages.cjs",
   "scripts/declarations.js",
   "scripts/embed.js",
+  "scripts/source-maps.js",
 ];
 
 const sources = fingerprint();
@@ -34,6 +35,7 @@ if (!existsSync(BUILT_OF) || !existsSync(join(ROOT, "build")) || readFileSync(BU
   unwrapImport(join(ROOT, "build", "api", "environment-defaults.js"));
   run(join("scripts", "embed.js"));
   run(join("scripts", "bundle.js"));
+  run(join("scripts", "source-maps.js"));
   run(join("scripts", "declarations.js"));
   writeFileSync(BUILT_OF, sources);
 }

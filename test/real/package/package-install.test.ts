@@ -47,6 +47,16 @@ test("source maps name files of the repository by relative paths, and embed no s
   }
 });
 
+test("source maps have about one entry per line, so that a program's first error decodes little", async () => {
+  let [entries, lines] = [0, 0];
+  for (const file of files.filter((name) => name.endsWith(".js.map"))) {
+    const { mappings } = JSON.parse(await readFile(join(installed, file), "utf8"));
+    entries += mappings.match(/[^,;]+/g)?.length ?? 0;
+    lines += mappings.match(/[^;]+/g)?.length ?? 0;
+  }
+  expect(entries / lines).toBeLessThan(1.5);
+});
+
 test("each bundle chunk is named after the folder of one of its source files", async () => {
   const maps = files.filter((file) => /^dist.chunks.*\.map$/.test(file));
   expect(maps.length).toBeGreaterThan(20);

@@ -239,4 +239,32 @@ describe("names", () => {
     await shells.eventually(() => told.length > 0);
     expect(told).toEqual([{ kind: "nameClash", name: "n", scope: "default", winner: newer.pid }]);
   });
+
+  test.each([
+    { meta: "first", updates: 0 },
+    { meta: "merged", updates: 1 },
+  ])(
+    "a clash gives the winner a new revision, and emits `updated` only for new metadata: %o",
+    async ({ meta, updates }) => {
+      const shells = new Shells("revision");
+      const [a, b] = await shells.startAll("a", "b");
+      shells.network.partition([["a"], ["b"]]);
+      await shells.eventually(() => a.nodes().length === 1 && b.nodes().length === 1);
+      const { pid } = a.spawn();
+      const resolve = () => ({ keep: pid, losers: "exit" as const, meta });
+      const before = await shells.until(a.names.register("n", pid, { meta: "first", resolve }));
+      await shells.run(100);
+      await shells.until(b.names.register("n", b.spawn()));
+      const kinds: string[] = [];
+      void (async () => {
+        for await (const { kind } of a.names.watch()) kinds.push(kind);
+      })();
+      shells.network.heal();
+      await shells.eventually(() => kinds.includes("clash"));
+      await shells.until(a.settled());
+      expect(a.names.whereis("n")).toMatchObject({ pid, meta });
+      expect(a.names.whereis("n")?.revision).not.toEqual(before.revision);
+      expect(kinds.filter((kind) => kind === "updated")).toHaveLength(updates);
+    },
+  );
 });

@@ -64,7 +64,7 @@ export interface ServiceLimits {
   readonly stallMs: number;
   /** Lifetime of a session's event stream, in milliseconds. The client must then reconnect, which proves that it is alive. */
   readonly streamMs: number;
-  /** Maximum unsent bytes per WebSocket. Beyond it, the connection is closed and the session's grace period begins. */
+  /** Maximum unsent bytes per WebSocket, on top of `inboxBytes`. Beyond their sum, it closes and the session's grace period begins. */
   readonly socketBytes: number;
   /** Maximum pending calls, registrations and lookups on one node. */
   readonly waits: number;

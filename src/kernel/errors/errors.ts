@@ -145,7 +145,8 @@ export class LeaseLostError extends RollcallError {
  * An error arrives as an `Error` with the same `name`, `message`, `code` (if it is a string) and the callee's `stack`, and with
  * up to 4 nested `cause`s in the same form. Its plain fields, such as `status`, arrive up to 4 KiB. Long strings are truncated
  * (a stack at 4,096 characters). The class is lost, so check `name` or `code` instead of using `instanceof`. A thrown value
- * that is not an error arrives unchanged. An error of `defineError` does match `instanceof`, and is always the direct `cause`.
+ * that is not an error arrives unchanged if it can be encoded in 4 KiB. An error of `defineError` does match `instanceof`,
+ * and is always the direct `cause`.
  */
 export class CallFailedError extends RollcallError {
   readonly code = "CALL_FAILED";

@@ -10,11 +10,14 @@ import { freePort } from "../../support/network/free-port.ts";
 import { NatsServer } from "../../support/servers/nats-server.ts";
 import { RedisServer } from "../../support/servers/redis-server.ts";
 
-/**
- * Long enough for a busy machine: a server suspends grants after half a TTL without requests, which the doctor would
- * report.
- */
+/** Short, because new lease servers grant nothing for one TTL. */
 const TTL_MS = 2_000;
+
+/**
+ * For a cluster that must stay healthy although a busy machine stalls the test for seconds. A server suspends grants
+ * after half a TTL without requests, and the node loses its lease soon after.
+ */
+const HEALTHY_TTL_MS = 10_000;
 
 interface Report {
   readonly code: Ended["code"];
@@ -42,7 +45,7 @@ test("the `doctor` diagnostic command passes a healthy cluster without writing t
   const variables = {
     NATS_URL: nats.url,
     REDIS_URLS: urls.join(","),
-    ROLLCALL_LEASE_TTL_MS: String(TTL_MS),
+    ROLLCALL_LEASE_TTL_MS: String(HEALTHY_TTL_MS),
   };
   const fresh = reportOf(await rollcall(["doctor", "--json"], variables));
   expect(fresh.code).toBe(0);
@@ -56,9 +59,9 @@ test("the `doctor` diagnostic command passes a healthy cluster without writing t
     cluster: "default",
     name: "web-1",
     bus,
-    leases: redisLeases(urls, { ttlMs: TTL_MS }),
+    leases: redisLeases(urls, { ttlMs: HEALTHY_TTL_MS }),
   });
-  await node.strictNames.register("job", node.spawn(), { wait: true, timeoutMs: 20_000 });
+  const lease = await node.strictNames.register("job", node.spawn(), { wait: true, timeoutMs: 60_000 });
   const used = await doctor(variables);
   expect(used.code, used.lines.join("\n")).toBe(0);
   expect(used.findings.filter(({ level }) => level !== "ok").map(({ check }) => check)).toStrictEqual([
@@ -77,6 +80,7 @@ test("the `doctor` diagnostic command passes a healthy cluster without writing t
     other.lines.join("\n"),
   ).toBe(true);
   expect(other.lines).toContain("fail leases: 0 of 3 lease servers are available (2 needed).");
+  expect(lease.isHeld()).toBe(true);
 });
 
 test("`doctor` detects Redis servers that evict keys, are duplicates, or have lost data", async () => {

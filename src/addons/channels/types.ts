@@ -134,8 +134,8 @@ export interface ChannelsOptions<U> {
    * page. Other errors are logged, and the client gets HTTP 503.
    *
    * It runs again when the client renews its token. If it reads a cookie or the `Authorization` header, clients reconnect at
-   * `expiresMs` instead. If a renewal changes the user in more than `expiresMs`, those channels restart in which a handler that
-   * has taken `signal` is still running, or a handler of the former user calls `push` later.
+   * `expiresMs` instead. If a renewal changes the user, those channels restart whose handlers have taken `signal` or still `push`
+   * for the former user. The fields `expiresMs`, `iat`, `exp`, `nbf` and `jti` do not count as a change.
    */
   connect(
     request: ConnectRequest & {

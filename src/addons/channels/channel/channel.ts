@@ -23,7 +23,7 @@ import type { User } from "../types.ts";
 import type { ChannelOwner, ChannelView } from "./channel-types.ts";
 import { contextOf, senderOf, visitOf } from "./context.ts";
 import { EventQueue, withAge } from "./event-queue.ts";
-import { HandlerStreams, type OnStream } from "./handler-streams.ts";
+import { HandlerStreams } from "./handler-streams.ts";
 import { refuseUnknown, runHandler } from "./handlers.ts";
 import { JoinScope } from "./join-scope.ts";
 
@@ -396,11 +396,9 @@ export class Channel implements ChannelView {
     if (definition.kind === "channel" && accepted !== undefined) {
       if (this.user.expiresMs !== undefined)
         this.#streams ??= new HandlerStreams(this.owner, () => this.#restart());
-      const handle = (onStream?: OnStream) =>
-        runHandler(this, message, accepted, () =>
-          contextOf(this, definition, this.#handlers, this.user, onStream),
-        );
-      const result = this.#streams?.run(handle) ?? handle();
+      const onStream = this.#streams?.begin();
+      const context = () => contextOf(this, definition, this.#handlers, this.user, onStream);
+      const result = runHandler(this, message, accepted, context);
       return andThen(result, (reply) => this.#reply(message, reply, startMs));
     }
     if (event !== "call" || feed === undefined || !("call" in feed))

@@ -1,10 +1,11 @@
 import { isDeepStrictEqual } from "node:util";
-import type { Reply } from "../protocol/reply.ts";
-import { andThen } from "../schema.ts";
 import type { User } from "../types.ts";
 import type { ChannelOwner } from "./channel-types.ts";
 
 export type OnStream = (use: "signal" | "push") => void;
+
+/** Overwrites the fields that differ in every token, so that they do not count as a change of the user. */
+const TOKEN_FIELDS = { expiresMs: 0, iat: 0, exp: 0, nbf: 0, jti: 0 };
 
 /**
  * What a channel's handlers may have left running with their `signal` or `push`. Unlike `join`, a handler cannot run again for a
@@ -17,33 +18,29 @@ export class HandlerStreams {
   #user: User;
   /** Counts the renewals that have changed the user. */
   #changes = 0;
-  /** The handlers that have not returned yet. */
-  readonly #running = new Set<{ hasSignal: boolean }>();
+  /** Stays set after the handler has returned, because a subscription that it made runs until the signal aborts. */
+  #isSignalTaken = false;
 
   constructor(owner: ChannelOwner, restart: () => void) {
     this.#owner = owner;
     this.#restart = restart;
-    this.#user = { ...owner.user, expiresMs: 0 };
+    this.#user = { ...owner.user, ...TOKEN_FIELDS };
   }
 
-  /** Runs a handler. Once it has returned, only a later use of its context restarts the channel. */
-  run(handle: (onStream: OnStream) => Reply | Promise<Reply>): Reply | Promise<Reply> {
+  /** Call it before each handler. Most handlers that push have ended by the next renewal, so only a later push is a stream. */
+  begin(): OnStream {
     const changes = this.#changes;
-    const handler = { hasSignal: false };
-    this.#running.add(handler);
-    const reply = handle((use) => {
-      handler.hasSignal ||= use === "signal";
+    return (use) => {
+      this.#isSignalTaken ||= use === "signal";
       if (changes !== this.#changes) this.#restart();
-    });
-    void andThen(reply, () => this.#running.delete(handler));
-    return reply;
+    };
   }
 
   renewed(): void {
-    const user = { ...this.#owner.user, expiresMs: 0 };
+    const user = { ...this.#owner.user, ...TOKEN_FIELDS };
     if (isDeepStrictEqual(user, this.#user)) return;
     this.#user = user;
     this.#changes += 1;
-    if ([...this.#running].some(({ hasSignal }) => hasSignal)) this.#restart();
+    if (this.#isSignalTaken) this.#restart();
   }
 }

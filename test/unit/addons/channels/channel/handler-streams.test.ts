@@ -6,8 +6,11 @@ import { ok, twoServers } from "../../../../support/channels/channels-joins.ts";
 
 type Feed = Context<User, { news: Record<string, unknown> }>;
 
-/** A token is a role and a number. */
-const userWith = (token = "") => ({ id: "ann", role: token.split(" ")[0], expiresMs: Date.now() + 60_000 });
+/** A token is a role, a number, and optionally the name of a field for that number. */
+function userWith(token = "") {
+  const [role, number, field] = token.split(" ");
+  return { id: "ann", role, expiresMs: Date.now() + 60_000, ...(field && { [field]: number }) };
+}
 const world = twoServers({ connect: ({ token }) => userWith(token) });
 const Any = z.looseObject({});
 const RESTARTED = [["phx_error", { reason: "crashed" }]];
@@ -69,9 +72,16 @@ test("a channel restarts rather than deliver a message from a handler started un
   expect([await renew("member 2"), await pushNews()]).toEqual([[], RESTARTED]);
 });
 
-test("a change of the user's role does not restart a channel for a finished handler that took its signal", async () => {
+test("a change of the user's role restarts a channel for a finished handler that took its signal", async () => {
   const { ask, pushNews, renew } = await joinFeed();
   await ask("watch");
   await ask("follow");
-  expect([await pushNews(), await renew("guest 1")]).toEqual([[["news", {}]], []]);
+  expect([await pushNews(), await renew("guest 1")]).toEqual([[["news", {}]], RESTARTED]);
+});
+
+test.each(["iat", "exp", "nbf", "jti"])("a new %s does not count as a change of the user", async (field) => {
+  const { ask, renew } = await joinFeed();
+  await ask("watch");
+  expect([await renew(`member 1 ${field}`), await renew(`member 2 ${field}`)]).toEqual([[], []]);
+  expect(await renew("member 3 scope")).toEqual(RESTARTED);
 });

@@ -288,10 +288,10 @@ describe("long-running event handlers", () => {
     return client;
   }
 
-  test("a token renewal keeps a channel whose finished handler took its abort signal", async () => {
+  test("a token renewal restarts a channel whose handler uses an abort signal only if the user's data changed", async () => {
     const { renew } = await follow(({ signal }) => signal);
-    expect([await renew("member"), await renew("guest")]).toEqual([[], []]);
-    expect(world.here.app.stats()).toMatchObject({ channels: 1, errors: 0 });
+    expect([await renew("member"), await renew("guest")]).toEqual([[], restarted]);
+    expect(world.here.app.stats()).toMatchObject({ channels: 0, errors: 0 });
   });
 
   test("a channel restarts if an old handler pushes a message after the user's data has changed", async () => {

@@ -105,6 +105,7 @@ export interface BusConnection {
   /**
    * Asks a server whether one of its own clients subscribes to the subject, and triggers `onAbsent` if none does. An empty name
    * asks all servers. Unlike a probe, it gets no reply across a broken link. Absent or without effect if the bus cannot ask.
+   * Replies from outside this connection's NATS cluster are ignored.
    */
   queryServer?(serverName: string, subject: string): void;
   /** Resolves when the server has accepted everything published so far. Rejects if the connection drops first. */

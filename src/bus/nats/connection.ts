@@ -273,7 +273,7 @@ export class NatsBusConnection implements BusConnection {
     if (token.startsWith(QUERY_PREFIX)) {
       // The query stays in the table, because several servers may reply.
       const subject = this.#queries.get(token.slice(QUERY_PREFIX.length));
-      const serverId = readAbsence(message.data);
+      const serverId = readAbsence(message.data, this.#info);
       if (subject !== undefined && serverId !== undefined) this.#options.onAbsent?.(subject, serverId);
     } else if (message.data.length === 0 && message.headers?.code === NO_RESPONDERS) {
       const subject = this.#probes.take(token);

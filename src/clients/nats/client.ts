@@ -19,6 +19,8 @@ export interface NatsClient {
 export interface NatsServerInfo {
   readonly server_id: string;
   readonly server_name: string;
+  /** The name of the server's NATS cluster. */
+  readonly cluster?: string | undefined;
   readonly client_id: number;
   readonly max_payload: number;
   readonly headers?: boolean | undefined;

@@ -1,7 +1,9 @@
 import { readFileSync } from "node:fs";
-import { expect, test } from "vitest";
+import { connect } from "nats";
+import { expect, onTestFinished, test } from "vitest";
 import { natsBus, startNode } from "../../../src/index.ts";
 import { eventually } from "../../support/eventually.ts";
+import { freePort } from "../../support/network/free-port.ts";
 import { TcpProxy } from "../../support/network/tcp-proxy.ts";
 import { NatsServer, startNatsCluster } from "../../support/servers/nats-server.ts";
 
@@ -84,4 +86,49 @@ test("a server query reports only subjects without a subscriber", async () => {
   });
   await eventually(() => absent.length > 0);
   expect(absent).toEqual([["absent.b", serverId]]);
+});
+
+test.each([
+  ["no account", "OTHER"],
+  ["an unrelated account", "APP"],
+])("a server query ignores a leaf server that has %s of the same name", async (_, account) => {
+  const accounts = (name: string) => `system_account: SYS
+    accounts { ${name} { users: [{ user: app, password: p }] }, SYS { users: [{ user: sys, password: p }] } }`;
+  const login = ({ url }: NatsServer) => ({ servers: url, user: "app", pass: "p" });
+  const port = await freePort();
+  await using hub = await NatsServer.start({
+    config: `server_name: hub\n${accounts("APP")}\nleafnodes { listen: 127.0.0.1:${port} }`,
+  });
+  // Only the system account is linked, as during a reset of the nodes' link.
+  await using leaf = await NatsServer.start({
+    config: `server_name: leaf\n${accounts(account)}
+      leafnodes { remotes: [{ url: "nats://sys:p@127.0.0.1:${port}", account: SYS }] }`,
+  });
+  const [atHub, atLeaf] = await Promise.all([connect(login(hub)), connect(login(leaf))]);
+  onTestFinished(async () => void (await Promise.all([atHub.close(), atLeaf.close()])));
+  const askLeaf = () => atHub.request(SUBJECT, JSON.stringify({ server_name: "leaf" }));
+  await eventually(() => askLeaf().then(Boolean, () => false));
+
+  const bus = natsBus(login(hub));
+  const absent: string[] = [];
+  await using _node = await startNode({
+    cluster: "query",
+    bus: {
+      kind: bus.kind,
+      async connect(options) {
+        const connection = await bus.connect({
+          ...options,
+          onAbsent: (subject) => void absent.push(subject),
+        });
+        connection.queryServer?.("leaf", "at.leaf");
+        await connection.flush();
+        // The leaf server replies in order, so its first reply has then reached the hub.
+        await askLeaf();
+        connection.queryServer?.("hub", "at.hub");
+        return connection;
+      },
+    },
+  });
+  await eventually(() => absent.includes("at.hub"));
+  expect(absent).toEqual(["at.hub"]);
 });

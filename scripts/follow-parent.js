@@ -1,4 +1,4 @@
-// npm forwards SIGTERM only to its shell, which may end without passing it on. So this sends it when the parent process is gone.
+// npm or its shell may end without passing on a signal. So this sends SIGTERM when the parent process is gone.
 const CHECK_EVERY_MS = 250;
 
 const parent = process.ppid;

@@ -28,7 +28,8 @@ test("an unmet need names its remedy on that system", () => {
 test.each([
   ["Ctrl-C", (pid: number) => process.kill(-pid, "SIGINT")],
   ["SIGTERM to npm alone", (pid: number) => process.kill(pid, "SIGTERM")],
-])("the node of npm start drains at %s", async (_, interrupt) => {
+  ["SIGINT to npm alone", (pid: number) => process.kill(pid, "SIGINT")],
+])("the node of npm start drains at %s", async (how, interrupt) => {
   await using nats = await NatsServer.start();
   await using node = await startNode({ cluster: "default", bus: natsBus({ servers: nats.url }) });
   const port = await freePort();
@@ -46,7 +47,9 @@ test.each([
   const { down } = node.monitor({ node: served.id });
   interrupt(pid);
   expect((await down).reason).toMatchObject({ cause: "left" });
-  await closed;
+  const exit = await closed;
+  // npm exits with 0 only if it has waited for the server. Its repeat of Ctrl-C may hit a server that is already exiting.
+  if (how !== "Ctrl-C") expect(exit).toEqual([0, null]);
 });
 
 describeWith("actionlint", "the GitHub workflow", (actionlint) => {

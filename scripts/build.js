@@ -3,6 +3,7 @@ import { createHash } from "node:crypto";
 import { existsSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
+import { Replacement, replaceOrThrow } from "./replacement.js";
 
 // Compiles `src` into `build` and `tools` into `build/tools`, and bundles both into `dist`, unless they are up to date. It compares
 // contents, because a checkout changes all modification times.
@@ -15,10 +16,12 @@ const AROUND = [
   "package-lock.json",
   "tsconfig.json",
   "tsconfig.build.json",
+  "scripts/build.js",
   "scripts/bundle.js",
   "scripts/channel-packages.cjs",
   "scripts/declarations.js",
   "scripts/embed.js",
+  "scripts/replacement.js",
   "scripts/source-maps.js",
 ];
 
@@ -30,8 +33,13 @@ if (!existsSync(BUILT_OF) || !existsSync(join(ROOT, "build")) || readFileSync(BU
   run(compiler, "-p", "tsconfig.build.json", "--noCheck", "--sourceMap");
   run(compiler, "-p", join("tools", "tsconfig.json"), "--sourceMap");
   // The contents of `src` are at the top of `build`.
+  const sourcePaths = new Replacement(/("(?:\.\.\/)+)src\//g);
   for (const file of filesIn(join("build", "tools")).filter((name) => name.endsWith(".js")))
-    writeFileSync(file, readFileSync(file, "utf8").replaceAll(/("(?:\.\.\/)+)src\//g, "$1"));
+    writeFileSync(
+      file,
+      sourcePaths.apply(readFileSync(file, "utf8"), (_, parents) => parents),
+    );
+  sourcePaths.check();
   unwrapImport(join(ROOT, "build", "api", "environment-defaults.js"));
   run(join("scripts", "embed.js"));
   run(join("scripts", "bundle.js"));
@@ -47,10 +55,15 @@ if (!existsSync(BUILT_OF) || !existsSync(join(ROOT, "build")) || readFileSync(BU
  * @param {string} file
  */
 function unwrapImport(file) {
-  const code = readFileSync(file, "utf8")
-    .replace(/^var __rewriteRelativeImportExtension.*?^\};$/ms, (helper) => helper.replaceAll(/.+/g, ""))
-    .replaceAll(/__rewriteRelativeImportExtension\((.*?)\)/gs, "$1");
-  writeFileSync(file, code);
+  const code = replaceOrThrow(
+    readFileSync(file, "utf8"),
+    /^var __rewriteRelativeImportExtension.*?^\};$/ms,
+    (helper) => helper.replaceAll(/.+/g, ""),
+  );
+  writeFileSync(
+    file,
+    replaceOrThrow(code, /__rewriteRelativeImportExtension\((.*?)\)/gs, (_, specifier) => specifier),
+  );
 }
 
 function fingerprint() {

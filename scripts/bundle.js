@@ -2,6 +2,7 @@ import { copyFileSync, readdirSync, readFileSync, writeFileSync } from "node:fs"
 import { dirname, join, posix, relative, sep } from "node:path";
 import { fileURLToPath } from "node:url";
 import { build } from "rolldown";
+import { Replacement, replaceOrThrow } from "./replacement.js";
 
 // Bundles the modules in `build` into `dist`, because Node.js needs far longer to find and link hundreds of modules than to run them.
 // All entry points are bundled together, so each module is in exactly one file, and all sub-paths share its classes.
@@ -21,7 +22,7 @@ const CHANNEL_PACKAGES = "channel-packages.cjs";
 /** @type {{ exports: Record<string, string | { default: string }> }} */
 const manifest = JSON.parse(readFileSync(join(ROOT, "package.json"), "utf8"));
 const subPaths = Object.values(manifest.exports).flatMap((target) =>
-  typeof target === "string" ? [] : target.default.replace(/^\.\/dist\/(.+)\.js$/, "$1"),
+  typeof target === "string" ? [] : replaceOrThrow(target.default, /^\.\/dist\/(.+)\.js$/, (_, name) => name),
 );
 
 await build({
@@ -104,17 +105,21 @@ function readSourceMaps() {
  * @returns {import("rolldown").Plugin}
  */
 function redirectChannelPackages() {
+  const imports = [/\} from "ws";/g, /\} from "fast-json-patch[^"]*";/g].map(
+    (pattern) => new Replacement(pattern),
+  );
+  const redirect = () => `, checkPackages } from "MODULE_URL:${CHANNEL_PACKAGES}"; checkPackages();`;
   return {
     name: "redirect-channel-packages",
     transform: {
       filter: { id: /build.addons.channels./ },
       handler: (code) => ({
-        code: code.replaceAll(
-          /\} from "(ws|fast-json-patch[^"]*)";/g,
-          `, checkPackages } from "MODULE_URL:${CHANNEL_PACKAGES}"; checkPackages();`,
-        ),
+        code: imports.reduce((text, replacement) => replacement.apply(text, redirect), code),
         map: null,
       }),
+    },
+    generateBundle() {
+      for (const replacement of imports) replacement.check();
     },
   };
 }
@@ -168,12 +173,14 @@ function skipInside() {
       namesIn(names).map((name) => [name, path]),
     ),
   );
+  const imports = new Replacement(/^import \{(.*)\} from "(.+\/api\/)inside\.js";$/gm);
   return {
     name: "skip-inside",
+    generateBundle: () => imports.check(),
     transform: {
       filter: { code: "/api/inside.js" },
       handler: (code) => ({
-        code: code.replaceAll(/^import \{(.*)\} from "(.+\/api\/)inside\.js";$/gm, (_, names, api) =>
+        code: imports.apply(code, (_, names, api) =>
           namesIn(names)
             .map((name) => `import { ${name} } from "${api}${modules.get(name.replace(/ as .*/, ""))}";`)
             .join(" "),
@@ -191,23 +198,26 @@ function skipInside() {
  */
 function keepModuleUrls() {
   const slashed = (/** @type {string} */ path) => path.replaceAll(sep, posix.sep);
+  const urls = new Replacement(/import\.meta\.url/g);
+  const placeholders = new Replacement(/MODULE_URL:([^"]+)/g);
   return {
     name: "keep-module-urls",
+    generateBundle() {
+      urls.check();
+      placeholders.check();
+    },
     transform: {
       filter: { code: "import.meta.url" },
       handler: (code, id) => ({
-        code: code.replaceAll(
-          "import.meta.url",
-          `new URL("MODULE_URL:${slashed(relative(MODULES, id))}", import.meta.url).href`,
+        code: urls.apply(
+          code,
+          () => `new URL("MODULE_URL:${slashed(relative(MODULES, id))}", import.meta.url).href`,
         ),
         map: null,
       }),
     },
     renderChunk: (code, { fileName }) => ({
-      code: code.replaceAll(
-        /MODULE_URL:([^"]+)/g,
-        (_, path) => `./${slashed(relative(dirname(fileName), path))}`,
-      ),
+      code: placeholders.apply(code, (_, path) => `./${slashed(relative(dirname(fileName), path))}`),
       map: null,
     }),
   };
@@ -219,11 +229,11 @@ function keepModuleUrls() {
  * @returns {import("rolldown").Plugin}
  */
 function dropUnusedHelper() {
+  const helperImport = new Replacement(/^import \{ __name \} from ".+";$/m);
   return {
     name: "drop-unused-helper",
+    generateBundle: () => helperImport.check(),
     renderChunk: (code) =>
-      code.split("__name").length === 2
-        ? { code: code.replace(/^import \{ __name \} from ".+";$/m, ""), map: null }
-        : null,
+      code.split("__name").length === 2 ? { code: helperImport.apply(code, () => ""), map: null } : null,
   };
 }

@@ -2,6 +2,7 @@ import nodeCrypto from "node:crypto";
 import type { Random } from "../../kernel/random.ts";
 import type { SimulatedProcess } from "./process.ts";
 import { type Call, type Callable, type Restore, replace } from "./replace.ts";
+import { wallMs } from "./time.ts";
 import { Immediate } from "./timers.ts";
 
 /** The real functions run first, to check the arguments. Their result is then overwritten. */
@@ -21,6 +22,11 @@ export function replaceRandomness(): Restore[] {
     ),
     ...replace(nodeCrypto, {
       randomUUID,
+      randomUUIDv7({ caller, args, real }) {
+        real(...args);
+        const time = wallMs(caller).toString(16).padStart(12, "0");
+        return `${time.slice(0, 8)}-${time.slice(8)}-7${uuid(caller.random).slice(15)}`;
+      },
       randomBytes: withCallback(overwrite),
       randomFillSync: fillPart,
       randomFill: (call) =>

@@ -1,10 +1,13 @@
 import { createHook } from "node:async_hooks";
 import type { ChildProcess } from "node:child_process";
+import { subtle } from "node:crypto";
 import { subscribe, unsubscribe } from "node:diagnostics_channel";
+import { isPromise } from "node:util/types";
+import { IS_NODE } from "../../kernel/environment/runtime.ts";
 import { MAX_TIMER_MS, monotonicNow } from "../../kernel/time/clock.ts";
 import { realClock } from "../../kernel/time/real-clock.ts";
 import { currentProcess, type SimulatedProcess } from "./process.ts";
-import { type Callable, framesAbove, isApplicationFrame, type Restore } from "./replace.ts";
+import { type Callable, framesAbove, isApplicationFrame, type Restore, replace } from "./replace.ts";
 import { Timeout } from "./timers.ts";
 
 /** Virtual time waits this long for one request or child process. A read from a pipe may never end. */
@@ -29,10 +32,8 @@ export class RealWork {
   readonly unawaited = new Set<string>();
   /** Each child process whose output is still open, with the end of the wait for it. */
   readonly #children = new Map<ChildProcess & { readonly _handle?: { hasRef?(): boolean } | null }, number>();
-  readonly #requests = new Map<
-    number,
-    { readonly untilMs: number; readonly cryptoJob: object | undefined }
-  >();
+  /** Each request, by its async id or its promise, with the end of the wait for it. */
+  readonly #requests = new Map<number | Promise<unknown>, number>();
   /** Enabled by the first request, because it runs for every promise. */
   readonly #endings = createHook({ before: (id) => void this.#requests.delete(id) });
   #lastImmediate: { readonly _destroyed?: boolean } | undefined;
@@ -47,8 +48,8 @@ export class RealWork {
         const frame = framesAbove(init).find((each) => !TIMER_FRAME.test(each));
         // Test runners keep real timers on purpose, and so does the real clock.
         if (isApplicationFrame(frame) && !isOfRealClock(frame)) adopt(caller, resource as RealTimeout);
-      } else if (SYSTEM_REQUEST.test(type)) this.#add(id, undefined);
-      else if (CRYPTO_REQUEST.test(type)) this.#add(id, resource);
+      } else if (SYSTEM_REQUEST.test(type)) this.#add(id);
+      else if (CRYPTO_REQUEST.test(type)) this.#watchJob(id, resource as { run: Callable });
       else if (type === "Immediate") this.#lastImmediate = resource;
       else if (type === "ZLIB") this.#watchWrites(id, resource as { write: Callable });
       else if (type === "WORKER") this.unawaited.add("a worker thread");
@@ -56,7 +57,9 @@ export class RealWork {
     };
     subscribe("child_process", this.#onChild);
     const starts = createHook({ init }).enable();
+    const restores = IS_NODE ? [] : this.#watchWebCrypto();
     return () => {
+      for (const restore of restores) restore();
       unsubscribe("child_process", this.#onChild);
       starts.disable();
       this.#endings.disable();
@@ -69,10 +72,8 @@ export class RealWork {
     else if (this.#immediates++ < MAX_IMMEDIATES) return true;
     if (this.#awaitsChild()) return true;
     if (this.#requests.size === 0) return isVitestImporting();
-    for (const [id, { untilMs, cryptoJob }] of this.#requests) {
-      const isSynchronous = cryptoJob !== undefined && !("ondone" in cryptoJob);
-      if (isSynchronous || monotonicNow(realClock) > untilMs) this.#requests.delete(id);
-    }
+    for (const [request, untilMs] of this.#requests)
+      if (monotonicNow(realClock) > untilMs) this.#requests.delete(request);
     return true;
   }
 
@@ -98,13 +99,35 @@ export class RealWork {
     const { write } = handle;
     const sandbox = currentProcess()?.sandbox;
     handle.write = (...args) => {
-      if (sandbox?.isOver === false) this.#add(id, undefined);
+      if (sandbox?.isOver === false) this.#add(id);
       return write.apply(handle, args);
     };
   }
 
-  #add(id: number, cryptoJob: object | undefined): void {
-    this.#requests.set(id, { untilMs: monotonicNow(realClock) + MAX_REQUEST_MS, cryptoJob });
+  /** A job of node:crypto calls `ondone`, or is synchronous. From Node.js 26 on, a job of Web Crypto returns a promise instead. */
+  #watchJob(id: number, job: { run: Callable }): void {
+    const { run } = job;
+    job.run = (...args) => {
+      if ("ondone" in job) this.#add(id);
+      return this.#follow(run.apply(job, args));
+    };
+  }
+
+  /** Bun and Deno do not report their jobs to async hooks. */
+  #watchWebCrypto(): Restore[] {
+    return Object.getOwnPropertyNames(Object.getPrototypeOf(subtle))
+      .filter((name) => name !== "constructor")
+      .flatMap((name) => replace(subtle, { [name]: ({ args, real }) => this.#follow(real(...args)) }));
+  }
+
+  #follow(result: unknown): unknown {
+    if (!isPromise(result)) return result;
+    this.#requests.set(result, monotonicNow(realClock) + MAX_REQUEST_MS);
+    return result.finally(() => this.#requests.delete(result));
+  }
+
+  #add(id: number): void {
+    this.#requests.set(id, monotonicNow(realClock) + MAX_REQUEST_MS);
     this.#endings.enable();
   }
 }
@@ -127,7 +150,8 @@ function isVitestImporting(): boolean {
  */
 function adopt(caller: SimulatedProcess, real: RealTimeout): void {
   const { cleanups } = caller.sandbox;
-  const { _onTimeout: callback, _repeat: repeat } = real;
+  // Node.js 26 forgets the arguments when the timer is closed.
+  const { _onTimeout: callback, _repeat: repeat, _timerArgs: args = [] } = real;
   const close = (): void => {
     cleanups.delete(close);
     real.close();
@@ -138,7 +162,7 @@ function adopt(caller: SimulatedProcess, real: RealTimeout): void {
     const isCleared = !real._onTimeout;
     if (isCleared || repeat === null) close();
     if (isCleared) virtual.close();
-    else callback.apply(real, real._timerArgs ?? []);
+    else callback.apply(real, args);
   };
   const virtual = new Timeout(caller, [fire, real._idleTimeout], repeat !== null);
   real._idleTimeout = MAX_TIMER_MS;

@@ -1,4 +1,4 @@
-import { syncBuiltinESMExports } from "node:module";
+import nodeModule from "node:module";
 import type { Server } from "node:net";
 import type { ClusterNode } from "../../api/cluster-node.ts";
 import { DuplicateNodeError } from "../../kernel/errors/errors.ts";
@@ -77,15 +77,14 @@ export class Sandbox implements SharedState {
       for (const install of [replaceClocks, replaceTimers, replaceRandomness, replaceNetwork])
         for (const restore of install()) this.cleanups.add(restore);
       this.cleanups.add(this.realWork.watch()).add(this.#watchProcessEvents());
-      // Named imports of Node's modules follow only after this call.
-      syncBuiltinESMExports();
+      updateNamedImports();
       simulation.caller = (clock) => (clock === undefined ? currentProcess() : this.#processes.get(clock));
       await this.workload.enter(work);
     } finally {
       this.isOver = true;
       simulation.caller = undefined;
       for (const cleanup of [...this.cleanups].reverse()) cleanup();
-      syncBuiltinESMExports();
+      updateNamedImports();
       stopTrackingProcesses();
       this.ports.close();
     }
@@ -154,5 +153,14 @@ export class Sandbox implements SharedState {
     };
     events.on("unhandledRejection", onRejection).on("newListener", onListener);
     return () => events.off("unhandledRejection", onRejection).off("newListener", onListener);
+  }
+}
+
+/** Makes named imports of Node's modules follow the replaced functions. */
+function updateNamedImports(): void {
+  try {
+    nodeModule.syncBuiltinESMExports();
+  } catch {
+    // Deno 2.8 does not implement this function.
   }
 }

@@ -1,6 +1,6 @@
 import type { Now } from "../../kernel/time/clock.ts";
 import { currentProcess, type SimulatedProcess } from "./process.ts";
-import { type Restore, redefine, replace } from "./replace.ts";
+import { type Call, type Restore, redefine, replace } from "./replace.ts";
 
 /** Virtual time stands still while code runs. So many readings of one instant come from a loop that waits for it to move. */
 const MAX_READINGS = 3_000_000;
@@ -16,6 +16,7 @@ export function replaceClocks(): Restore[] {
   return [
     ...replaceDate(),
     ...replaceDefaultDates(),
+    ...replaceTemporal(),
     ...replace(performance, { now: ({ caller }) => monotonicMs(caller) }),
     redefine(performance, "timeOrigin", {
       get() {
@@ -52,6 +53,23 @@ function replaceDate(): Restore[] {
   ];
 }
 
+/** Node.js has `Temporal` from version 26 on, unless it was built without it. */
+function replaceTemporal(): Restore[] {
+  const { Instant, Now } = Reflect.get(globalThis, "Temporal") ?? {};
+  if (Now === undefined) return [];
+  const instant = ({ caller }: Call) => Instant.fromEpochMilliseconds(wallMs(caller));
+  // `timeZone` is the name in the draft that older versions have with `--harmony-temporal`.
+  const localZone = () => Now.timeZoneId?.() ?? Now.timeZone();
+  const zoned = (call: Call) => instant(call).toZonedDateTimeISO(call.args[0] ?? localZone());
+  return replace(Now, {
+    instant,
+    zonedDateTimeISO: zoned,
+    plainDateTimeISO: (call) => zoned(call).toPlainDateTime(),
+    plainDateISO: (call) => zoned(call).toPlainDate(),
+    plainTimeISO: (call) => zoned(call).toPlainTime(),
+  });
+}
+
 function replaceDefaultDates(): Restore[] {
   const { prototype } = Intl.DateTimeFormat;
   const real = Object.getOwnPropertyDescriptor(prototype, "format")?.get;
@@ -75,7 +93,7 @@ function orNow(date: unknown): unknown[] {
   return caller === undefined ? [] : [wallMs(caller)];
 }
 
-function wallMs(caller: SimulatedProcess): number {
+export function wallMs(caller: SimulatedProcess): number {
   const now = read(caller);
   // The wall clock's own fraction is too coarse: it could round differently before and after a timer.
   return Math.round(now.wallMs - now.monotonicMs) + Math.floor(rounded(now.monotonicMs));

@@ -1,4 +1,4 @@
-import { getHeapStatistics } from "node:v8";
+import { maxHeapBytes } from "../../kernel/memory/heap.ts";
 
 /**
  * The limits of the HTTP service. Anything over a limit is rejected with the code `LIMIT_EXCEEDED` and the limit's name, or is
@@ -72,7 +72,7 @@ export interface ServiceLimits {
 
 const KIB = 1024;
 const MIB = 1024 * KIB;
-const HEAP_BYTES = getHeapStatistics().heap_size_limit;
+const HEAP_BYTES = maxHeapBytes();
 
 export const DEFAULT_LIMITS: ServiceLimits = {
   bodyBytes: MIB,

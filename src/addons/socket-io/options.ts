@@ -1,7 +1,7 @@
-import { getHeapStatistics } from "node:v8";
 import type { ClusterNode } from "../../index.ts";
 import { InvalidArgumentError, messageOf } from "../../kernel/errors/errors.ts";
 import { WarningFilter } from "../../kernel/logging/warning-filter.ts";
+import { maxHeapBytes } from "../../kernel/memory/heap.ts";
 import { checkKeys } from "../../kernel/validation/options.ts";
 import { checkText } from "../../kernel/validation/text.ts";
 
@@ -59,7 +59,7 @@ export function parseOptions(
   if (typeof node?.spawn !== "function")
     throw new InvalidArgumentError("node", node, "the node that `await startNode()` returns");
   checkKeys(options, new Set(KEYS[owner]), `${owner}()`, "options.");
-  const heapBytes = getHeapStatistics().heap_size_limit;
+  const heapBytes = maxHeapBytes();
   const {
     bufferBytes = Math.floor(heapBytes / 8),
     peerTimeoutMs = 120_000,

@@ -1,4 +1,3 @@
-import { MessageChannel } from "node:worker_threads";
 import type { ServerAddress } from "../../clients/nats/address.ts";
 import {
   isUnauthorized,
@@ -18,6 +17,7 @@ import { TlsError } from "../../clients/nats/tls.ts";
 import { messageOf } from "../../kernel/errors/errors.ts";
 import { fraction, type Random } from "../../kernel/random.ts";
 import { type Cancel, type Clock, pause } from "../../kernel/time/clock.ts";
+import { keepProcessAlive } from "../../kernel/time/real-clock.ts";
 import { looseFields } from "../../kernel/validation/unknown-fields.ts";
 import type { PingServers } from "../port.ts";
 import { AuthFailureTracker } from "./auth-failure-tracker.ts";
@@ -455,15 +455,4 @@ function reasonOf(failure: unknown): string {
       : messageOf(error),
   );
   return [...new Set(words)].join("; ");
-}
-
-/**
- * Keeps the OS process alive until the returned function is called. During a bus outage there is no open socket to keep the
- * program running, and the clock's timers do not keep it alive either.
- */
-function keepProcessAlive(): () => void {
-  const { port1 } = new MessageChannel();
-  // A port with a listener keeps the event loop alive.
-  port1.on("message", () => undefined);
-  return () => port1.close();
 }

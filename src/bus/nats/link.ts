@@ -16,6 +16,7 @@ import {
   type TlsSetting,
   tlsOptionsFor,
 } from "../../clients/nats/tls.ts";
+import { IS_NODE } from "../../kernel/environment/runtime.ts";
 import { afterActiveTime } from "../../kernel/time/active-time.ts";
 import type { Cancel, Clock } from "../../kernel/time/clock.ts";
 import { isRecord } from "../../kernel/validation/unknown-fields.ts";
@@ -82,7 +83,9 @@ export class Link implements ServerSink {
   private constructor(plan: LinkOptions) {
     this.#options = plan;
     const target = { host: plan.address, port: plan.port };
-    this.#socket = createConnection(plan.tls ? target : { ...target, onread: this.#directReadOptions() });
+    // Only Node.js can start TLS on a socket that has `onread`, and the server may yet ask for TLS.
+    const needsStream = plan.tls || !IS_NODE;
+    this.#socket = createConnection(needsStream ? target : { ...target, onread: this.#directReadOptions() });
   }
 
   /**
@@ -292,9 +295,8 @@ export class Link implements ServerSink {
         if (room.length < MIN_READ_BYTES) room = plainView(Buffer.allocUnsafe(READ_BYTES));
         return room;
       },
-      callback: (length, filled) => {
-        // In Node.js, `filled` is `room`. Bun reads into a buffer of its own.
-        const chunk = filled.subarray(0, length);
+      callback: (length) => {
+        const chunk = room.subarray(0, length);
         room = room.subarray(length);
         this.#read(chunk);
         return true;

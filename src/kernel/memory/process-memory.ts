@@ -1,10 +1,10 @@
 import { readFileSync } from "node:fs";
 import { freemem, totalmem } from "node:os";
-import { getHeapSpaceStatistics, getHeapStatistics, type HeapSpaceInfo } from "node:v8";
 import { resourceLimits } from "node:worker_threads";
 import { sumOf } from "../telemetry/gauges.ts";
 import { monotonicNow } from "../time/clock.ts";
 import { realClock } from "../time/real-clock.ts";
+import { askSystem, heapSpaces, heapUse, machineBytes, maxHeapBytes } from "./heap.ts";
 import type { MemorySource, MemoryUse } from "./memory-gauge.ts";
 
 /** A reading takes some tens of microseconds, and is reused for this long. */
@@ -30,10 +30,7 @@ const CGROUP_FILES = ["/sys/fs/cgroup/memory.stat", "/sys/fs/cgroup/memory/memor
 export class ProcessMemory implements MemorySource {
   readonly #collections = new FinalizationRegistry<() => void>((run) => run());
   readonly #oldGeneration = new OldGeneration();
-  readonly #machineBytes = Math.min(
-    askSystem(totalmem),
-    process.constrainedMemory?.() || Number.POSITIVE_INFINITY,
-  );
+  readonly #machineBytes = machineBytes();
   readonly #isInContainer = this.#machineBytes < askSystem(totalmem);
   #reading: readonly MemoryUse[] = [];
   #readAtMs = Number.NEGATIVE_INFINITY;
@@ -48,7 +45,7 @@ export class ProcessMemory implements MemorySource {
   }
 
   #readNow(): readonly MemoryUse[] {
-    const heap = getHeapStatistics();
+    const heap = heapUse();
     const processBytes = heap.total_physical_size + (heap.external_memory ?? 0);
     // macOS does not count its file cache as free.
     const freeBytes = process.platform === "darwin" ? Number.POSITIVE_INFINITY : askSystem(freemem);
@@ -87,15 +84,6 @@ export function containerBytes(limitBytes: number, files = CGROUP_FILES): number
   return process.memoryUsage.rss();
 }
 
-function askSystem(bytes: () => number): number {
-  try {
-    return bytes();
-  } catch {
-    // Deno needs a permission for this.
-    return Number.POSITIVE_INFINITY;
-  }
-}
-
 /** V8 applies its limit to whole pages. Strings of 90 kB leave a third of each page empty, so that less of them fits. */
 export class OldGeneration {
   readonly #pageLimitBytes: number;
@@ -103,11 +91,11 @@ export class OldGeneration {
   /** The most that the present pages have held. The holes that a collection leaves in them can be filled again. */
   #peakBytes = 0;
 
-  constructor(pageLimitBytes = oldGenerationLimit(getHeapStatistics().heap_size_limit)) {
+  constructor(pageLimitBytes = oldGenerationLimit(maxHeapBytes())) {
     this.#pageLimitBytes = pageLimitBytes;
   }
 
-  read(heap = getHeapStatistics(), spaces = heapSpaces()): Required<MemoryUse> {
+  read(heap = heapUse(), spaces = heapSpaces()): Required<MemoryUse> {
     const old = spaces.filter(({ space_name: name }) => !name.startsWith("new_"));
     const usedBytes = sumOf(old, (space) => space.space_used_size) || heap.used_heap_size;
     const pageBytes = sumOf(old, (space) => space.space_size) || usedBytes;
@@ -117,15 +105,6 @@ export class OldGeneration {
     const pageUse = Math.max(PAGE_USE.worst, this.#peakBytes / pageBytes);
     const limitBytes = this.#pageLimitBytes * Math.min(1, pageUse / PAGE_USE.normal);
     return { usedBytes, limitBytes, youngBytes: Math.max(0, heap.used_heap_size - usedBytes) };
-  }
-}
-
-function heapSpaces(): HeapSpaceInfo[] {
-  try {
-    return getHeapSpaceStatistics();
-  } catch {
-    // Bun has no statistics of spaces.
-    return [];
   }
 }
 

@@ -45,3 +45,9 @@ function startTimer(delayMs: number, run: () => void): Cancel {
   timer.unref();
   return () => clearTimeout(timer);
 }
+
+/** Keeps the OS process alive until the returned function is called. During a bus outage there is no open socket to do that. */
+export function keepProcessAlive(): Cancel {
+  const timer: NodeJS.Timeout = setTimeout(() => timer.refresh(), MAX_TIMER_MS);
+  return () => clearTimeout(timer);
+}

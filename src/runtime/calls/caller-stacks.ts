@@ -45,7 +45,12 @@ export class Failures {
     const available = Math.min(CAPTURES.burst, this.#capturesLeft + earned);
     this.#capturesLeft = Math.max(-CAPTURES.maxDebt, available - 1);
     this.#countedAtMs = nowMs;
-    return available < 1 ? undefined : captureAbove(this.capture);
+    if (available < 1) return undefined;
+    // A custom `Error.prepareStackTrace` expects an error, with a name and a message.
+    const site: CallSite = Object.create(Error.prototype);
+    // This must not move into a tail call: Bun would drop the frame of `capture`, and then capture nothing.
+    Error.captureStackTrace(site, this.capture);
+    return site;
   }
 
   /**
@@ -92,13 +97,6 @@ export class Failures {
 export function setStack(error: Error, site: CallSite): void {
   // Drop the site's heading. A custom `Error.prepareStackTrace` may put the frames on the same line.
   error.stack = `${error.name}: ${error.message}${String(site.stack).replace(/^(.*(?=\n)|Error)/, "")}`;
-}
-
-function captureAbove(top: () => unknown): CallSite {
-  // A custom `Error.prepareStackTrace` expects an error, with a name and a message.
-  const site: CallSite = Object.create(Error.prototype);
-  Error.captureStackTrace(site, top);
-  return site;
 }
 
 function withName(error: RollcallError, call: string): string {

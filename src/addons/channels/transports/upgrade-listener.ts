@@ -1,6 +1,7 @@
 import type { IncomingMessage, ServerResponse } from "node:http";
 import type { Server } from "node:net";
 import type { Duplex } from "node:stream";
+import { IS_NODE } from "../../../kernel/environment/runtime.ts";
 
 type OnUpgrade = (request: IncomingMessage, socket: Duplex, head: Buffer) => void;
 /** Node.js has the callback since 22.21 and 24.9. */
@@ -25,8 +26,7 @@ export class UpgradeListener {
     this.#server = server;
     this.#route = route;
     // Bun and Deno cannot turn a request into an upgrade.
-    const isNode = !("bun" in process.versions || "deno" in process.versions);
-    this.#isHidden = this.#decidesByCount = isNode && shouldUpgradeCallback === undefined;
+    this.#isHidden = this.#decidesByCount = IS_NODE && shouldUpgradeCallback === undefined;
     server.listenerCount = (event, listener) => {
       const hides = event === "upgrade" && listener === undefined && this.#isHidden && this.#isListening;
       return listenerCount.call(server, event, listener) - (hides ? 1 : 0);

@@ -1,5 +1,6 @@
 import type { Duplex } from "node:stream";
 import type { WebSocket } from "ws";
+import { IS_BUN } from "../../../kernel/environment/runtime.ts";
 import { backgroundOf, type Cancel, monotonicNow } from "../../../kernel/time/clock.ts";
 import { inEmptyContext } from "../../../kernel/user-code.ts";
 import { monotonicMs, systemClock } from "../clock-and-random.ts";
@@ -25,7 +26,7 @@ const TOO_LARGE_CODES = new Set<unknown>([
   "WS_ERR_UNSUPPORTED_DATA_PAYLOAD_LENGTH",
 ]);
 /** Bun replaces `ws` with its own WebSockets, which do not use the socket of the upgrade, cannot pause, and ignore `maxPayload`. */
-export const HAS_RAW_SOCKETS = !("bun" in process.versions);
+export const HAS_RAW_SOCKETS = !IS_BUN;
 /** A corked socket is flushed early at this size. Larger writes save nothing, and would hold memory until its turn in the round. */
 const MAX_CORKED_BYTES = 64 * 1024;
 /** The header of a client's frame has 6 to 14 bytes. */

@@ -97,5 +97,6 @@ async function nextNames(entries: Dir, count: number): Promise<readonly string[]
 }
 
 async function close(entries: Dir | undefined): Promise<void> {
-  await entries?.close().catch(() => undefined);
+  // In Bun 1.3, `close` returns no promise.
+  await Promise.resolve(entries?.close()).catch(() => undefined);
 }

@@ -11,6 +11,7 @@ const PROGRAMS = {
   deno: { from: "conda-forge", name: "deno", major: 2, minor: 8, versionArgument: "--version" },
   // An LTS release. Later major versions may be none.
   node: { from: "conda-forge", name: "nodejs", major: 24, minor: 11, versionArgument: "--version" },
+  "node-26": { from: "conda-forge", name: "nodejs", major: 26, minor: 0, versionArgument: "--version" },
   "docker-compose": {
     from: "conda-forge",
     name: "docker-compose",
@@ -37,8 +38,8 @@ export function provideOptionalPrograms(): void {
 /** The command that starts the program. Undefined: it is missing or too old. */
 export function findProgram(program: OptionalProgram): string | undefined {
   const least = PROGRAMS[program];
-  const installed = join(folderOf(program), least.from === "Debian" ? "usr/bin" : "bin", program);
-  return [installed, program].find((command) => {
+  const installed = join(folderOf(program), least.from === "Debian" ? "usr/bin" : "bin", commandOf(program));
+  return [installed, commandOf(program)].find((command) => {
     const { stdout } = spawnSync(command, [least.versionArgument], { encoding: "utf8" });
     // conda-forge builds docker-compose without its version number.
     if (stdout?.trim() === "Docker Compose version dev") return true;
@@ -52,7 +53,7 @@ export function findProgram(program: OptionalProgram): string | undefined {
 export function whyMissing(program: OptionalProgram): string {
   const { from, name, major, minor } = PROGRAMS[program];
   const remedy = from === "Debian" ? "use a system with apt" : "install micromamba";
-  return `${program} ${major}.${minor} or later is not installed. Put it on the PATH, or ${remedy} so that npm run test:all can fetch ${name} from ${from}`;
+  return `${commandOf(program)} ${major}.${minor} or later is not installed. Put it on the PATH, or ${remedy} so that npm run test:all can fetch ${name} from ${from}`;
 }
 
 /** Puts the program into a folder, which needs no rights and starts no service. Does nothing without the package manager. */
@@ -62,7 +63,7 @@ function installProgram(program: OptionalProgram): void {
   rmSync(folder, { recursive: true, force: true });
   if (from === "conda-forge") {
     const options = ["--yes", "--quiet", "--override-channels", "-c", from, "-p", folder];
-    const below = program === "node" ? `,<${major + 1}` : "";
+    const below = name === "nodejs" ? `,<${major + 1}` : "";
     spawnSync("micromamba", ["create", ...options, `${name}>=${major}.${minor}${below}`], QUIETLY);
     return;
   }
@@ -71,6 +72,11 @@ function installProgram(program: OptionalProgram): void {
   if (findProgram(program) === undefined) unpackPackages([program], folder);
 }
 
+/** A suffix such as `-26` marks a second version of a program. */
+function commandOf(program: OptionalProgram): string {
+  return program.replace(/-\d+$/, "");
+}
+
 function folderOf(program: OptionalProgram): string {
-  return resolve(".tmp", PROGRAMS[program].name);
+  return resolve(".tmp", program.replace(commandOf(program), PROGRAMS[program].name));
 }

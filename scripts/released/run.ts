@@ -10,13 +10,16 @@ import {
   symlinkSync,
   writeFileSync,
 } from "node:fs";
-import { delimiter, join, relative } from "node:path";
+import { delimiter, join, posix, relative } from "node:path";
 import { fileURLToPath, pathToFileURL } from "node:url";
 import type { JsonTestResults } from "vitest/reporters";
 import manifest from "../../package.json" with { type: "json" };
 import { documentedSettings, writeDocSamples } from "../../test/support/docs/doc-samples.ts";
 import { ACCEPTED, RELEASE } from "./accepted.ts";
 import { changedDefaults } from "./defaults.ts";
+import { compareWithAccepted, type Difference, draftEntries } from "./differences.ts";
+import { missingImportsFinder } from "./imports.ts";
+import { LEFT_OUT_TITLES, whyLeftOut } from "./left-out.ts";
 import { builtPath, forwardModule, movedModules } from "./moved.ts";
 
 // Checks that programs written for the last release still compile and work. It unpacks that release, replaces its library with the
@@ -25,33 +28,32 @@ const ROOT = fileURLToPath(new URL("../..", import.meta.url));
 const FOLDER = join(ROOT, ".tmp", "released");
 const FILTERS = process.argv.slice(2);
 
-/** These import no internals, but test the repository's text and tools, the live page's modules, or need Next.js installed. */
-const LEFT_OUT =
-  /^test\/(style|next|unit\/(bench|sim|addons\/http\/page))\/|\/(bench-growth|real\/bundle|count|erlang-cases|guarantees-covered|guarantees\/doc|model|name-history)\.test/;
 /** These import internals, but check the docs' samples and defaults, or the public types. */
-const INCLUDED = /\/(api-doc|documented-limits|types)\.test/;
-
-interface Difference {
-  readonly file: string;
-  readonly what: string;
-}
+const COUNTS_AS_PUBLIC = /\b(api-doc|documented-limits|types)\.test/;
+/** These import internal JavaScript modules, which `isPublicOnly` does not see. */
+const PAGE_TESTS = "test/unit/addons/http/page/";
 
 const isSelected = (file: string): boolean =>
   FILTERS.length === 0 || FILTERS.some((part) => file.includes(part));
 const read = (file: string): string => readFileSync(file, "utf8");
 
 unpackRelease();
-const tests = await publicTests();
+const moved = movedModules(RELEASE, ROOT);
+const missingImports = missingImportsFinder({ released: FOLDER, current: ROOT, moved });
+const { isPublicOnly } = await import(pathToFileURL("scripts/test-target.ts").href);
+const selectedTests = selectedIn("test", ".test.ts");
+const productTests = selectedTests.filter((file) => whyLeftOut(file) === undefined);
+const publicTests = productTests.filter(
+  (file) => COUNTS_AS_PUBLIC.test(file) || (!file.startsWith(PAGE_TESTS) && isPublicOnly(join(FOLDER, file))),
+);
+const tests = productTests.filter((file) => publicTests.includes(file) || missingImports(file).length === 0);
 const examples = selectedIn("examples", ".ts");
 const pages = selectedIn("docs", ".md");
 const sources = selectedIn("src", ".ts");
-if ([tests, examples, pages, sources].flat().length === 0) {
-  console.error(
-    `No public test, example, doc page or source file of ${RELEASE} matches: ${FILTERS.join(" ")}`,
-  );
+if ([selectedTests, examples, pages, sources].flat().length === 0) {
+  console.error(`No test, example, doc page or source file of ${RELEASE} matches: ${FILTERS.join(" ")}`);
   process.exit(1);
 }
-const moved = movedModules(RELEASE, ROOT);
 const defaults = compareDefaults();
 useCurrentBuild();
 report([...defaults, ...checkTypes(), ...runTests()]);
@@ -76,13 +78,6 @@ function unpackRelease(): void {
 function selectedIn(folder: string, ending: string): readonly string[] {
   const files = execFileSync("git", ["ls-files", folder], { encoding: "utf8" }).split("\n");
   return files.filter((file) => file.endsWith(ending) && isSelected(file));
-}
-
-async function publicTests(): Promise<readonly string[]> {
-  const { isPublicOnly } = await import(pathToFileURL("scripts/test-target.ts").href);
-  return selectedIn("test", ".test.ts").filter(
-    (file) => INCLUDED.test(file) || (!LEFT_OUT.test(file) && isPublicOnly(join(FOLDER, file))),
-  );
 }
 
 function compareDefaults(): readonly Difference[] {
@@ -115,9 +110,10 @@ function checkTypes(): readonly Difference[] {
   cpSync("build/types", "src", { recursive: true });
   writeFileSync("tsconfig.types.json", read("tsconfig.json").replaceAll(/(\.\/src\/[\w-]+)\.ts/g, "$1.d.ts"));
   // The setup file declares what tests can inject.
-  const setup = tests.length > 0 ? ["test/programs/setup.ts"] : [];
+  const setup = publicTests.length > 0 ? ["test/programs/setup.ts"] : [];
   const errors = [
-    ...compile([...setup, ...tests, ...examples], { extends: "./tsconfig.types.json", include: [] }),
+    // Internal types may change, so the other tests only run.
+    ...compile([...setup, ...publicTests, ...examples], { extends: "./tsconfig.types.json", include: [] }),
     ...compile(samples, documentedSettings()),
   ];
   rmSync("src", { recursive: true });
@@ -136,18 +132,31 @@ function compile(files: readonly string[], settings: object): readonly Differenc
   return errors.map(([, file = "", line, code]) => ({ file, what: `${code} in line ${line}` }));
 }
 
+/** The setup bundles all test programs together, so one missing import would stop every test with real servers. */
+function disableBrokenPrograms(): void {
+  const { files }: { files: string[] } = JSON.parse(read("test/programs/tsconfig.json"));
+  for (const program of files.map((file) => posix.join("test/programs", file))) {
+    const missing = program.startsWith("src/") ? "" : missingImports(program).join(", ");
+    if (missing !== "") writeFileSync(program, `throw new Error(${JSON.stringify(missing)});\n`);
+  }
+}
+
 function runTests(): readonly Difference[] {
   if (tests.length === 0) return [];
+  disableBrokenPrograms();
   const reporters = ["dot", "json", join(ROOT, "scripts/released/unhandled-errors.ts")].map(
     (name) => `--reporter=${name}`,
   );
   const words = ["run", "--mode", "built", ...reporters, "--outputFile.json=.tmp/report.json", ...tests];
+  words.push(`--testNamePattern=^(?!.*(${LEFT_OUT_TITLES.join("|")}))`);
   const env = { ...process.env, PATH: [process.env["PATH"], join(ROOT, ".tmp", "bin")].join(delimiter) };
   spawnSync(process.execPath, ["node_modules/vitest/vitest.mjs", ...words], { env, stdio: "inherit" });
   const { testResults }: JsonTestResults = JSON.parse(read(".tmp/report.json"));
   const failures = tests.flatMap((file) => {
     const result = testResults.find(({ name }) => relative(name, file) === "");
     if (result === undefined) return { file, what: "did not run" };
+    for (const { fullName, status } of result.assertionResults)
+      if (status !== "passed" && status !== "failed") console.log(`SKIPPED ${file}: ${fullName}`);
     const failed = result.assertionResults
       .filter(({ status }) => status === "failed")
       .map(({ title }) => title);
@@ -158,21 +167,31 @@ function runTests(): readonly Difference[] {
   return [...failures, ...JSON.parse(read(".tmp/unhandled-errors.json"))];
 }
 
+function listFilesNotRun(): void {
+  const reasons = selectedTests.flatMap((file) => whyLeftOut(file) ?? []);
+  for (const why of new Set(reasons))
+    console.log(`LEFT OUT ${reasons.filter((each) => each === why).length} of the test files: ${why}`);
+  for (const file of productTests)
+    if (!tests.includes(file)) console.log(`COULD NOT RUN ${file}: ${missingImports(file).join(", ")}`);
+}
+
 function report(differences: readonly Difference[]): void {
   const label = ({ file, what }: Difference): string => `${file}: ${what}`;
-  const found = differences.map(label);
-  const accepted = Object.entries(ACCEPTED).flatMap(([file, reasons]) =>
-    Object.keys(reasons).map((what) => ({ file, what })),
-  );
-  const unexpected = differences.filter(({ file, what }) => ACCEPTED[file]?.[what] === undefined);
-  const stale = accepted.filter((entry) => isSelected(entry.file) && !found.includes(label(entry)));
+  const selected = Object.fromEntries(Object.entries(ACCEPTED).filter(([file]) => isSelected(file)));
+  const { unexpected } = compareWithAccepted(differences, ACCEPTED);
+  const { stale } = compareWithAccepted(differences, selected);
+  listFilesNotRun();
   for (const entry of unexpected) console.log(`DIFFERENT ${label(entry)}`);
   for (const entry of stale) console.log(`STALE ${label(entry)}`);
+  if (unexpected.length > 0)
+    console.log(
+      `To accept them, add these entries with reasons:\n${JSON.stringify(draftEntries(unexpected), undefined, 2)}`,
+    );
   console.log(
-    `Release ${RELEASE}: ${tests.length} test files, ${examples.length} example files, ${pages.length} doc pages, defaults in ${sources.length} source files.`,
+    `Release ${RELEASE}: ${tests.length} test files (${productTests.length - tests.length} more could not run), ${examples.length} example files, ${pages.length} doc pages, defaults in ${sources.length} source files.`,
   );
   console.log(
-    `Differences: ${unexpected.length} new, ${found.length - unexpected.length} accepted, ${stale.length} stale (scripts/released/accepted.ts).`,
+    `Differences: ${unexpected.length} new, ${differences.length - unexpected.length} accepted, ${stale.length} stale (scripts/released/accepted.ts).`,
   );
   if (unexpected.length + stale.length > 0) process.exitCode = 1;
 }

@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { NoLeasesError, natsBus, startNode } from "../../../src/index.ts";
 import { memoryLeases } from "../../../src/testing.ts";
-import { buildRelease, whyNoRelease } from "../../support/package/released-build.ts";
+import { buildRelease, RELEASE_0_2_0, whyNoRelease } from "../../support/package/released-build.ts";
 import { NatsServer } from "../../support/servers/nats-server.ts";
 
 test("a listing of strict names fits a small max_payload, and includes nodes without leases", async () => {
@@ -24,9 +24,9 @@ test("a listing of strict names fits a small max_payload, and includes nodes wit
 });
 
 test("a listing of strict names reports a node of an earlier release as unsupported", async ({ skip }) => {
-  const reason = whyNoRelease();
+  const reason = whyNoRelease(RELEASE_0_2_0);
   if (reason !== undefined) skip(reason);
-  const release = await import(`${await buildRelease()}/index.js`);
+  const release = await import(`${await buildRelease(RELEASE_0_2_0)}/index.js`);
   await using nats = await NatsServer.start();
   await using old = await release.startNode({
     cluster: "listing",

@@ -3,26 +3,26 @@ import { existsSync, mkdirSync, mkdtempSync, renameSync, rmSync } from "node:fs"
 import { isAbsolute, join, resolve } from "node:path";
 import { build } from "rolldown";
 
-const COMMIT = "8e3af53";
+export const RELEASE_0_2_0 = "8e3af53";
 
-/** Why release 0.2.0 cannot be built, or undefined if it can. */
-export function whyNoRelease(): string | undefined {
-  if (spawnSync("git", ["cat-file", "-e", `${COMMIT}^{commit}`]).status === 0) return undefined;
-  return "release 0.2.0 is not in this copy's history. Use a full Git clone";
+/** Why a release cannot be built, or undefined if it can. */
+export function whyNoRelease(commit: string): string | undefined {
+  if (spawnSync("git", ["cat-file", "-e", `${commit}^{commit}`]).status === 0) return undefined;
+  return `release ${commit} is not in this copy's history. Use a full Git clone`;
 }
 
 /**
- * Builds the main entry point and some others of release 0.2.0 from Git's history, once. They import this repository's packages.
+ * Builds the main entry point and some others of a release from Git's history, once. They import this repository's packages.
  *
  * @returns the folder of the entry points
  */
-export async function buildRelease(...entryPoints: string[]): Promise<string> {
-  const folder = resolve(".tmp", ["release", COMMIT, ...entryPoints].join("-"));
+export async function buildRelease(commit: string, ...entryPoints: string[]): Promise<string> {
+  const folder = resolve(".tmp", ["release", commit, ...entryPoints].join("-"));
   if (existsSync(folder)) return folder;
   mkdirSync(".tmp", { recursive: true });
   const sources = mkdtempSync(`${folder}-`);
   try {
-    execFileSync("git", ["archive", "--output", join(sources, "src.tar"), COMMIT, "src"]);
+    execFileSync("git", ["archive", "--output", join(sources, "src.tar"), commit, "src"]);
     execFileSync("tar", ["-xf", "src.tar"], { cwd: sources });
     await build({
       input: ["index", ...entryPoints].map((name) => join(sources, "src", `${name}.ts`)),

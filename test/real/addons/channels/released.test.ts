@@ -12,7 +12,7 @@ import { eventually } from "../../../support/eventually.ts";
 import { freePort } from "../../../support/network/free-port.ts";
 import { TcpProxy } from "../../../support/network/tcp-proxy.ts";
 import { describeUnless } from "../../../support/optional.ts";
-import { buildRelease, whyNoRelease } from "../../../support/package/released-build.ts";
+import { buildRelease, RELEASE_0_2_0, whyNoRelease } from "../../../support/package/released-build.ts";
 
 const current = { checked, connect, createChannels, defineObject, embeddedBus, startNode };
 type Version = typeof current;
@@ -72,11 +72,11 @@ async function serve(version: Version) {
 
 type Served = Awaited<ReturnType<typeof serve>>;
 
-describeUnless(whyNoRelease(), "release 0.2.0", () => {
+describeUnless(whyNoRelease(RELEASE_0_2_0), "release 0.2.0", () => {
   const versions = { current, "0.2.0": current };
 
   beforeAll(async () => {
-    const folder = await buildRelease("channels", "channels-client");
+    const folder = await buildRelease(RELEASE_0_2_0, "channels", "channels-client");
     const modules = ["index", "channels", "channels-client"].map((name) => import(`${folder}/${name}.js`));
     versions["0.2.0"] = Object.assign({}, ...(await Promise.all(modules)));
   });

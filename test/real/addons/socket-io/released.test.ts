@@ -3,16 +3,16 @@ import type { createEmitter } from "../../../../src/socket-io.ts";
 import { eventually } from "../../../support/eventually.ts";
 import { TcpProxy } from "../../../support/network/tcp-proxy.ts";
 import { describeUnless } from "../../../support/optional.ts";
-import { buildRelease, whyNoRelease } from "../../../support/package/released-build.ts";
+import { buildRelease, RELEASE_0_2_0, whyNoRelease } from "../../../support/package/released-build.ts";
 import { NatsServer } from "../../../support/servers/nats-server.ts";
 import { adapterIn, RecoveryFixture, socketOf } from "./recovery-fixture.ts";
 
-describeUnless(whyNoRelease(), "Socket.IO servers of release 0.2.0 and of this version", () => {
+describeUnless(whyNoRelease(RELEASE_0_2_0), "Socket.IO servers of release 0.2.0 and of this version", () => {
   let nats: NatsServer;
   let release: Parameters<RecoveryFixture["server"]>[0] & { createEmitter: typeof createEmitter };
   beforeAll(async () => {
     nats = await NatsServer.start();
-    const folder = await buildRelease("socket-io");
+    const folder = await buildRelease(RELEASE_0_2_0, "socket-io");
     release = { ...(await import(`${folder}/index.js`)), ...(await import(`${folder}/socket-io.js`)) };
   });
   afterAll(() => nats[Symbol.asyncDispose]());

@@ -1,0 +1,174 @@
+import { beforeAll, beforeEach, describe, expect, onTestFinished, test } from "vitest";
+import { RELEASE } from "../../../scripts/released/accepted.ts";
+import { defineService, natsBus, startNode } from "../../../src/index.ts";
+import { jetstreamLeases } from "../../../src/jetstream.ts";
+import { redisLeases } from "../../../src/redis.ts";
+import { eventually, WAIT_TIMEOUT_MS } from "../../support/eventually.ts";
+import { describeUnless } from "../../support/optional.ts";
+import { buildRelease, whyNoRelease } from "../../support/package/released-build.ts";
+import { NatsServer } from "../../support/servers/nats-server.ts";
+import { RedisServer } from "../../support/servers/redis-server.ts";
+
+const current = { defineService, jetstreamLeases, natsBus, redisLeases, startNode };
+const versions = { current, released: current };
+type Version = keyof typeof versions;
+
+const WAIT = { wait: true, timeoutMs: WAIT_TIMEOUT_MS };
+
+const shopOf = (version: Version) =>
+  versions[version].defineService("shop", {
+    calls: {
+      order(_context, count: number) {
+        if (count > 1) throw new Error("sold out");
+        return { version, count };
+      },
+    },
+    reads: { meta: (context) => context.meta },
+    streams: {
+      async *prices() {
+        yield* [1, 2, 3];
+      },
+    },
+  });
+
+describeUnless(whyNoRelease(RELEASE), "a cluster of the last release and this build", () => {
+  let nats: NatsServer;
+  let redis: RedisServer;
+  let namespace: string;
+
+  beforeAll(async () => {
+    [nats, redis] = await Promise.all([NatsServer.start({ jetstream: true }), RedisServer.start()]);
+    const folder = await buildRelease(RELEASE, "jetstream", "redis");
+    const modules = ["index", "jetstream", "redis"].map((name) => import(`${folder}/${name}.js`));
+    versions.released = Object.assign({}, ...(await Promise.all(modules)));
+    return () => Promise.all([nats, redis].map((server) => server[Symbol.asyncDispose]()));
+  });
+
+  // A namespace that has been idle would start with a guard period.
+  beforeEach(({ task }) => {
+    namespace = task.id;
+  });
+
+  async function start(version: Version, store: "JetStream" | "Redis" = "JetStream") {
+    const library = versions[version];
+    const node = await library.startNode({
+      cluster: "mixed",
+      bus: library.natsBus({ servers: nats.url }),
+      leases:
+        store === "Redis"
+          ? library.redisLeases(redis.url, { namespace })
+          : library.jetstreamLeases({ servers: nats.url, replicas: 1 }),
+      logger: { debug() {}, info() {}, warn() {}, error: console.error },
+      failureDetection: { discoveryMs: 50 },
+      limits: { callMs: WAIT_TIMEOUT_MS },
+    });
+    onTestFinished(() => node.stop());
+    return node;
+  }
+
+  describe.each([
+    ["released", "current"],
+    ["current", "released"],
+  ] as const)("a %s node starts first", (first, second) => {
+    test(`a ${second} node calls, monitors and inherits a name`, async () => {
+      const a = await start(first);
+      const holder = a.spawn((message) => message);
+      await a.names.register("leader", holder);
+      const b = await start(second);
+      await eventually(() => b.names.whereis("leader")?.pid === holder.pid);
+      const value = { text: "é", list: [1.5, null, 2n ** 60n], date: new Date(7) };
+      expect(await b.call({ name: "leader" }, value)).toEqual(value);
+      const next = b.spawn();
+      await expect(b.names.register("leader", next)).rejects.toMatchObject({ code: "NAME_TAKEN" });
+      const waiting = b.names.register("leader", next, WAIT);
+      const { down } = b.monitor(holder.pid);
+      holder.exit();
+      await Promise.all([down, waiting]);
+      await eventually(() => a.names.whereis("leader")?.pid === next.pid);
+    });
+
+    test(`a ${second} node joins, publishes to and leaves a group`, async () => {
+      const received: string[] = [];
+      const a = await start(first);
+      a.groups.join(
+        "room",
+        a.spawn((text) => received.push(`a: ${text}`)),
+      );
+      const b = await start(second);
+      const member = b.spawn((text) => received.push(`b: ${text}`));
+      b.groups.join("room", member);
+      await eventually(() => [a, b].every((node) => node.groups.members("room").length === 2));
+      b.groups.publish("room", "hello");
+      await eventually(() => received.length >= 2);
+      b.groups.leave("room", member);
+      await eventually(() => a.groups.members("room").length === 1);
+      expect(received.sort()).toEqual(["a: hello", "b: hello"]);
+    });
+
+    test.each([false, true])(
+      `a ${second} node takes over a singleton with its state (strict: %s)`,
+      async (strict) => {
+        const events: string[] = [];
+        const candidate = async (version: Version) => {
+          const node = await start(version);
+          await eventually(() => version === first || node.nodes().length === 2);
+          const singleton = node.singleton<string>(
+            "job",
+            ({ handed = "nothing" }) => {
+              events.push(`${version} starts with ${handed}`);
+              return { handle: () => version, stop: () => "state" };
+            },
+            { strict },
+          );
+          await singleton.ready({ timeoutMs: WAIT_TIMEOUT_MS });
+          return node;
+        };
+        const [a, b] = [await candidate(first), await candidate(second)];
+        expect(await b.call(strict ? { strictName: "job" } : { name: "job" }, "who")).toBe(first);
+        await a.drain();
+        await eventually(() => events.length >= 2);
+        expect(events).toEqual([`${first} starts with nothing`, `${second} starts with state`]);
+      },
+    );
+
+    test(`a ${second} node calls a service and replaces its instance`, async () => {
+      const [a, b] = [await start(first), await start(second)];
+      a.serve(shopOf(first));
+      const Shop = shopOf(second);
+      const shop = b.service(Shop, { meta: { user: "ann" }, timeoutMs: WAIT_TIMEOUT_MS });
+      expect(await shop.order(1)).toEqual({ version: first, count: 1 });
+      await expect(shop.order(2)).rejects.toThrow("sold out");
+      expect(await shop.meta()).toEqual({ user: "ann" });
+      const prices: number[] = [];
+      for await (const price of shop.prices()) prices.push(price);
+      expect(prices).toEqual([1, 2, 3]);
+      b.serve(Shop);
+      await a.drain();
+      await eventually(() => b.nodes().every(({ id }) => id !== a.id));
+      expect(await shop.order(1)).toEqual({ version: second, count: 1 });
+    });
+
+    test.each(["JetStream", "Redis"] as const)(
+      `a ${second} node finds and inherits a strict name on %s`,
+      async (store) => {
+        const [a, b] = [await start(first, store), await start(second, store)];
+        await eventually(() => [a, b].every((node) => node.nodes().length === 2));
+        const lease = await a.strictNames.register(
+          "billing",
+          a.spawn(() => first),
+          { ...WAIT, meta: "m" },
+        );
+        const { pid, token } = lease;
+        expect(await b.strictNames.lookup("billing")).toMatchObject({ pid, token, meta: "m" });
+        expect([...(await b.strictNames.list()).holders]).toMatchObject([["billing", { pid, token }]]);
+        expect(await b.call({ strictName: "billing" }, "who")).toBe(first);
+        await expect(b.strictNames.register("billing", b.spawn())).rejects.toMatchObject({
+          code: "NAME_TAKEN",
+        });
+        const waiting = b.strictNames.register("billing", b.spawn(), WAIT);
+        await lease.release();
+        expect((await waiting).token).toBeGreaterThan(token);
+      },
+    );
+  });
+});

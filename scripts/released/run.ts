@@ -108,6 +108,8 @@ function checkTypes(): readonly Difference[] {
   // Tests import the entry points from `src`. This gives them the built declarations, as users have them.
   renameSync("src", ".tmp/src");
   cpSync("build/types", "src", { recursive: true });
+  // The live page is JavaScript, and has no declarations.
+  cpSync(".tmp/src/addons/http/page", "src/addons/http/page", { recursive: true });
   writeFileSync("tsconfig.types.json", read("tsconfig.json").replaceAll(/(\.\/src\/[\w-]+)\.ts/g, "$1.d.ts"));
   // The setup file declares what tests can inject.
   const setup = publicTests.length > 0 ? ["test/programs/setup.ts"] : [];

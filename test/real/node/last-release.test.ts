@@ -100,9 +100,12 @@ describeUnless(whyNoRelease(RELEASE), "a cluster of the last release and this bu
       await eventually(() => [a, b].every((node) => node.groups.members("room").length === 2));
       b.groups.publish("room", "hello");
       await eventually(() => received.length >= 2);
+      const gaps = a.stats().cluster["tables.gaps"];
       b.groups.leave("room", member);
       await eventually(() => a.groups.members("room").length === 1);
       expect(received.sort()).toEqual(["a: hello", "b: hello"]);
+      // A repair would hide that the nodes do not understand each other's broadcasts.
+      expect(a.stats().cluster).toMatchObject({ "tables.gaps": gaps, "tables.digestMismatches": 0 });
     });
 
     test.each([false, true])(

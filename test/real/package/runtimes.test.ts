@@ -1,4 +1,4 @@
-import { mkdir, mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
+import { cp, mkdir, mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
 import { join, resolve } from "node:path";
 import { beforeAll, expect, test } from "vitest";
 import { optionsFromEnvironment, startNode } from "../../../src/index.ts";
@@ -26,19 +26,23 @@ beforeAll(async () => {
   await mkdir(".tmp", { recursive: true });
   folder = await mkdtemp(resolve(".tmp/runtimes-"));
   await writeFile(join(folder, "app.mjs"), codeOf(await readFile("README.md", "utf8")).files[0] ?? "");
+  await cp(new URL("runtimes", import.meta.url), folder, { recursive: true });
+  // Bun would follow the `paths` of the clone's tsconfig.json, and run the sources in place of the build.
+  await writeFile(join(folder, "tsconfig.json"), "{}");
   return () => rm(folder, { recursive: true });
 });
 
 function start(command: Command, words: readonly string[], variables: NodeJS.ProcessEnv): OsProcess {
   // Disables telemetry and update checks in Bun and Deno, and keeps their caches in this folder.
   const quiet = { DO_NOT_TRACK: "1", DENO_NO_UPDATE_CHECK: "1", BUN_RUNTIME_TRANSPILER_CACHE_PATH: "0" };
-  return new OsProcess(words, { env: { ...quiet, DENO_DIR: join(folder, "deno"), ...variables } }, command);
+  const env = { PATH: process.env["PATH"], ...quiet, DENO_DIR: join(folder, "deno"), ...variables };
+  return new OsProcess(words, { cwd: folder, env }, command);
 }
 
 /** Runs a program, which must exit by itself, and parses what it prints. */
 async function resultOf<T>(command: Command, name: string, variables: NodeJS.ProcessEnv = {}): Promise<T> {
   const bus = { ROLLCALL_BUS_PORT: `${await freePort()}` };
-  await using program = start(command, [`test/real/package/runtimes/${name}.mjs`], { ...bus, ...variables });
+  await using program = start(command, [`${name}.mjs`], { ...bus, ...variables });
   expect(await program.ended(), program.output).toBe(0);
   return JSON.parse(program.stdout);
 }
@@ -49,7 +53,7 @@ for (const [runtime, ...flags] of RUNTIMES)
 
     test("the README's program survives a restart of NATS, and replaces a killed leader", async () => {
       await using nats = await NatsServer.start();
-      const startCopy = () => start(command, [join(folder, "app.mjs")], { NATS_URL: nats.url });
+      const startCopy = () => start(command, ["app.mjs"], { NATS_URL: nats.url });
       await using leader = startCopy();
       await leader.says(`PID ${leader.pid} leads`);
       await using second = startCopy();
